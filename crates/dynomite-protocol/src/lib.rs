@@ -8,6 +8,7 @@
 //! | `resp/` | requests and replies of Redis |
 //! | `dnode` | the peer protocol |
 //! | `received` | which numbered writes a node has, and which it lacks |
+//! | `order` | one order for a token's writes: positions, and an engine's report |
 //! | `replication` | the replication stream between a donor and its replica |
 //! | `store` | differences between releases of Redis and Valkey |
 //! | `limits` | limits of the parsers |
@@ -21,6 +22,7 @@ pub mod consistency;
 pub mod dnode;
 pub mod hash;
 pub mod limits;
+pub mod order;
 pub mod received;
 pub mod replication;
 pub mod resp;

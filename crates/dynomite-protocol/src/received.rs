@@ -17,6 +17,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use crate::order::OrderPosition;
+
 /// Gaps kept for one coordinator. Beyond, the two nearest gaps are merged: the node then counts
 /// some received writes as missing, which costs a warm-up but no data.
 pub const MAX_GAPS: usize = 32;
@@ -37,9 +39,16 @@ pub const SOURCE_JUST_GONE: Duration = Duration::from_mins(1);
 /// The writes that a node has received, by the incarnation of their coordinator.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
-#[cfg_attr(feature = "serde", serde(transparent))]
 pub struct Received {
+    #[cfg_attr(feature = "serde", serde(flatten))]
     sources: BTreeMap<String, Source>,
+    /// With one order, the entries that the store has executed; the coordinators then only describe
+    /// the time before. Older readers take this for one more coordinator, because it has a `last`.
+    #[cfg_attr(
+        feature = "serde",
+        serde(rename = "@order", default, skip_serializing_if = "Option::is_none")
+    )]
+    pub position: Option<OrderPosition>,
 }
 
 /// The writes that a node has received from one coordinator.
@@ -209,6 +218,9 @@ impl Received {
     /// A coordinator unknown here counts only if `other` is connected to it, or was within
     /// [`SOURCE_JUST_GONE`]. This node may have forgotten an older coordinator.
     pub fn awaits(&self, other: &Self) -> u64 {
+        if let (Some(own), Some(other)) = (&self.position, &other.position) {
+            return own.lags(other);
+        }
         let just_gone = SOURCE_JUST_GONE.as_secs();
         let sources = other.sources.iter();
         let awaited = sources.map(
@@ -252,6 +264,7 @@ impl FromIterator<(String, Source)> for Received {
     fn from_iter<I: IntoIterator<Item = (String, Source)>>(sources: I) -> Self {
         Self {
             sources: sources.into_iter().collect(),
+            position: None,
         }
     }
 }

@@ -1,0 +1,197 @@
+//! One order for the writes of a token: what engines tell sidecars and the operator about it.
+//!
+//! One replica of a token, the leader, executes the writes and numbers their effects as entries of
+//! a log. The other replicas repeat the entries. The protocol itself is in `dynomite-engine`.
+
+use std::fmt;
+use std::time::Duration;
+
+/// The header of a seeds provider's answer that asks for one order; its value is an [`OrderWish`].
+pub const ORDER_HEADER: &str = "dynomite-order";
+
+/// The header of a seeds provider's answer with the loopback address at which the engine feeds its
+/// store. The store of a follower is a replica of this address.
+pub const FEED_HEADER: &str = "dynomite-store-feed";
+
+/// One period of leadership. Terms are ordered by counter, then by leader.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+pub struct Term {
+    /// Grows with each election; 0 for a replica that leads without an election.
+    pub counter: u64,
+    /// A random number of the leader, so that no term has two leaders.
+    pub leader: u64,
+}
+
+impl Term {
+    /// Whether a majority has voted for the leader.
+    pub fn is_elected(self) -> bool {
+        self.counter > 0
+    }
+}
+
+/// Identifies an entry. Two logs with the same entry are equal up to that entry.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+pub struct EntryId {
+    /// The term in which the entry was written.
+    pub term: Term,
+    /// The entry's number, from 1; 0 stands for the data before the first entry.
+    pub number: u64,
+}
+
+/// The entries that a store has executed.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+pub struct OrderPosition {
+    /// Identifies the first election; 0 before it. Only positions of one history can be compared.
+    pub history: u64,
+    /// Identifies the data before the first entry. Stores with the same base and the same last entry
+    /// are equal.
+    pub base: u64,
+    /// The term of the last entry.
+    pub term: Term,
+    /// The number of the last entry.
+    pub last: u64,
+    /// The last entry of an elected leader. The replica with the highest one has every write that a
+    /// majority acknowledged.
+    pub elected: EntryId,
+    /// Entries up to this number are known to be on a majority.
+    pub committed: u64,
+    /// How many later entries have a write that was acknowledged at `DC_ONE`.
+    pub unconfirmed: u64,
+    /// Whether the replica leads, or gets its leader's entries without delay.
+    pub level: bool,
+}
+
+impl OrderPosition {
+    /// The last entry.
+    pub fn entry(&self) -> EntryId {
+        EntryId {
+            term: self.term,
+            number: self.last,
+        }
+    }
+
+    /// How many entries `other` is ahead; at least 1 if it is ahead at all.
+    pub fn lags(&self, other: &Self) -> u64 {
+        let is_ahead = (other.elected, other.last) > (self.elected, self.last);
+        if is_ahead {
+            other.last.saturating_sub(self.last).max(1)
+        } else {
+            0
+        }
+    }
+}
+
+/// A replica's part in the order of its token.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+pub enum OrderRole {
+    /// The order is off here: coordinators distribute their writes.
+    #[default]
+    Classical,
+    /// The order is on, and the replica has no leader: it is on standby, or an election runs.
+    Waiting,
+    /// It repeats the entries of a leader.
+    Follower,
+    /// It leads, with or without a majority.
+    Leader,
+}
+
+/// An engine's report on the order of its token.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(feature = "serde", serde(rename_all = "camelCase", default))]
+#[expect(
+    clippy::struct_excessive_bools,
+    reason = "independent facts, not states of one machine"
+)]
+pub struct OrderFacts {
+    /// Whether the seeds provider asks for one order.
+    pub wanted: bool,
+    /// Why the order is wanted and cannot begin; empty otherwise.
+    pub obstacle: String,
+    /// The replica's role.
+    pub role: OrderRole,
+    /// The rack of its leader, which may be its own; empty without a leader.
+    pub leader: String,
+    /// Whether a majority follows that leader, so that `DC_QUORUM` works.
+    pub majority: bool,
+    /// Whether the replica counts for a majority. After a restart the others must admit it first.
+    pub admitted: bool,
+    /// The entries of its store; absent while the order is off, or the store's data is unknown.
+    pub position: Option<OrderPosition>,
+    /// Whether only a copy can make the store equal to its leader's. Until then other racks answer.
+    pub needs_copy: bool,
+    /// Whether it hears a leader without a majority whose log cannot be joined with its own. Both go
+    /// on at `DC_ONE`, until one of them is given a copy of the other.
+    pub apart: bool,
+    /// By how many milliseconds its clock is ahead of most other replicas; 0 up to a second.
+    pub clock_ahead_ms: i64,
+    /// Keys for which a write at `DC_ONE` was given up, because both sides of a partition wrote
+    /// them. Counted by the leader, since its start.
+    pub conflicts: u64,
+}
+
+/// The wish for one order, with its settings.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct OrderWish {
+    /// If restarts leave no majority that remembers its votes, the replicas wait until all of them
+    /// are heard. A replica that has been silent for this long is not waited for; `None` waits for
+    /// ever.
+    pub wait: Option<Duration>,
+}
+
+impl OrderWish {
+    /// Reads `one`, or `one; wait=<seconds>`. Unknown parameters are ignored.
+    pub fn parse(text: &str) -> Option<Self> {
+        let mut parts = text.split(';').map(str::trim);
+        (parts.next() == Some("one")).then(|| Self {
+            wait: parts
+                .find_map(|part| part.strip_prefix("wait=")?.parse().ok())
+                .map(Duration::from_secs),
+        })
+    }
+}
+
+impl fmt::Display for OrderWish {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.wait {
+            Some(wait) => write!(f, "one; wait={}", wait.as_secs()),
+            None => f.write_str("one"),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_wish_is_read_as_it_was_written() {
+        for wait in [None, Some(Duration::ZERO), Some(Duration::from_mins(5))] {
+            let wish = OrderWish { wait };
+            assert_eq!(OrderWish::parse(&wish.to_string()), Some(wish));
+        }
+        let newer = OrderWish::parse("one; colour=red; wait=7");
+        assert_eq!(newer.and_then(|it| it.wait), Some(Duration::from_secs(7)));
+        assert_eq!(OrderWish::parse("classical"), None);
+    }
+
+    #[test]
+    fn a_later_term_is_ahead_of_a_longer_log() {
+        let at = |counter, last| {
+            let term = Term { counter, leader: 1 };
+            OrderPosition {
+                term,
+                last,
+                elected: EntryId { term, number: last },
+                ..OrderPosition::default()
+            }
+        };
+        assert_eq!(at(1, 10).lags(&at(1, 14)), 4);
+        assert_eq!(at(1, 14).lags(&at(2, 10)), 1);
+        assert_eq!(at(2, 10).lags(&at(1, 14)), 0);
+    }
+}
