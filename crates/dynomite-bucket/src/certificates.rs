@@ -11,11 +11,11 @@ use rustls::{
     CertificateError, ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme,
 };
 
-use crate::error::{Error, Reason};
+use crate::error::{BucketError, FailureReason};
 use crate::open::ENTRY_CA;
 
 /// The TLS settings for a bundle of certificates in PEM, which may be empty.
-pub(crate) fn config(bundle: &str) -> Result<ClientConfig, Error> {
+pub(crate) fn config(bundle: &str) -> Result<ClientConfig, BucketError> {
     let given: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(bundle.as_bytes()).collect();
     let given = given.map_err(invalid)?;
     // The sidecar's image has no system certificates.
@@ -35,9 +35,9 @@ pub(crate) fn config(bundle: &str) -> Result<ClientConfig, Error> {
         .with_no_client_auth())
 }
 
-fn invalid(error: impl std::fmt::Display) -> Error {
+fn invalid(error: impl std::fmt::Display) -> BucketError {
     let what = format!("entry {ENTRY_CA} of the Secret: {error}");
-    Error::new(Reason::CredentialsInvalid, what)
+    BucketError::new(FailureReason::CredentialsInvalid, what)
 }
 
 /// Verifies chains as usual, and also accepts a server certificate that is itself in the bundle.

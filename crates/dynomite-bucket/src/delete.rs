@@ -6,7 +6,7 @@ use futures::{Stream, StreamExt as _, TryStreamExt as _};
 use object_store::path::Path;
 use object_store::{GetOptions, ObjectStoreExt as _};
 
-use crate::error::{Error, Reason};
+use crate::error::{BucketError, FailureReason};
 use crate::objects::missing;
 use crate::open::Bucket;
 use crate::orphaned_uploads::UploadListing;
@@ -28,7 +28,7 @@ impl Bucket {
     ///
     /// # Errors
     /// Any other error of the storage.
-    pub async fn delete(&self, key: &str) -> Result<(), Error> {
+    pub async fn delete(&self, key: &str) -> Result<(), BucketError> {
         let Err(error) = self.store.delete(&self.path(key)?).await else {
             return Ok(());
         };
@@ -46,7 +46,7 @@ impl Bucket {
     ///
     /// # Errors
     /// Any other error of the storage; some objects may be deleted then.
-    pub async fn delete_all(&self, keys: &[String]) -> Result<(), Error> {
+    pub async fn delete_all(&self, keys: &[String]) -> Result<(), BucketError> {
         self.deletions(keys.to_vec()).try_collect().await
     }
 
@@ -55,7 +55,7 @@ impl Bucket {
     ///
     /// # Errors
     /// Any other error of the storage; some objects may be deleted then.
-    pub async fn expire(&self, keys: &[String]) -> Result<Expired, Error> {
+    pub async fn expire(&self, keys: &[String]) -> Result<Expired, BucketError> {
         let sample = self.sample_version(keys).await;
         let mut locked = Vec::new();
         let mut deletions = self
@@ -64,7 +64,7 @@ impl Bucket {
         while let Some((deleted, key)) = deletions.next().await {
             match deleted {
                 // Some services answer a lock with a plain "access denied".
-                Err(error) if error.denied || error.reason == Reason::ObjectLocked => {
+                Err(error) if error.denied || error.reason == FailureReason::ObjectLocked => {
                     locked.push(key.clone());
                 }
                 other => other?,
@@ -88,7 +88,7 @@ impl Bucket {
         })
     }
 
-    fn deletions(&self, keys: Vec<String>) -> impl Stream<Item = Result<(), Error>> {
+    fn deletions(&self, keys: Vec<String>) -> impl Stream<Item = Result<(), BucketError>> {
         let delete = move |key: String| async move { self.delete(&key).await };
         futures::stream::iter(keys).map(delete).buffered(DELETIONS)
     }

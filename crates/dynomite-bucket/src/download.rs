@@ -22,7 +22,7 @@ use tokio::sync::mpsc;
 use tokio::task::{JoinHandle, spawn_blocking};
 use tokio::time::Instant;
 
-use crate::error::{Error, Reason};
+use crate::error::{BucketError, FailureReason};
 use crate::open::Bucket;
 
 /// The speed of the single connection is checked after every so many bytes.
@@ -77,7 +77,7 @@ struct Range {
 
 /// A range that a background task fetches.
 struct Prefetch {
-    pieces: mpsc::UnboundedReceiver<Result<Bytes, Error>>,
+    pieces: mpsc::UnboundedReceiver<Result<Bytes, BucketError>>,
     task: JoinHandle<()>,
 }
 
@@ -92,7 +92,7 @@ impl Bucket {
     ///
     /// # Errors
     /// Any error of the storage.
-    pub async fn download(&self, key: &str) -> Result<Download, Error> {
+    pub async fn download(&self, key: &str) -> Result<Download, BucketError> {
         let mut first = Range {
             bucket: self.clone(),
             key: key.to_owned(),
@@ -189,7 +189,7 @@ impl Download {
     ///
     /// # Errors
     /// When retries run out, or the object was replaced.
-    pub async fn next(&mut self) -> Result<Option<Bytes>, Error> {
+    pub async fn next(&mut self) -> Result<Option<Bytes>, BucketError> {
         let asked = Instant::now();
         let mut piece = self.first.next().await?;
         if let Some(piece) = &piece {
@@ -257,7 +257,7 @@ impl Range {
     }
 
     /// Sends the whole range to the channel, or the first error.
-    async fn give(mut self, to: mpsc::UnboundedSender<Result<Bytes, Error>>) {
+    async fn give(mut self, to: mpsc::UnboundedSender<Result<Bytes, BucketError>>) {
         while let Some(piece) = self.next().await.transpose() {
             let failed = piece.is_err();
             // The reader may be gone.
@@ -267,7 +267,7 @@ impl Range {
         }
     }
 
-    async fn next(&mut self) -> Result<Option<Bytes>, Error> {
+    async fn next(&mut self) -> Result<Option<Bytes>, BucketError> {
         loop {
             let end = self.end.unwrap_or(self.length);
             if self.at == end {
@@ -287,7 +287,7 @@ impl Range {
                     if piece.len() as u64 > left {
                         if self.end.is_none() {
                             let why = "it is longer than the storage said";
-                            return Err(self.failure(Reason::Changed, why));
+                            return Err(self.failure(FailureReason::Changed, why));
                         }
                         piece.truncate(usize::try_from(left).unwrap_or(usize::MAX));
                     }
@@ -301,11 +301,11 @@ impl Range {
         }
     }
 
-    async fn cut(&mut self, error: Error) -> Result<(), Error> {
+    async fn cut(&mut self, error: BucketError) -> Result<(), BucketError> {
         self.stream = None;
         self.cuts += 1;
         let patience = self.bucket.patience;
-        if self.cuts > patience.retries || error.reason != Reason::Unavailable {
+        if self.cuts > patience.retries || error.reason != FailureReason::Unavailable {
             return Err(error);
         }
         tracing::debug!(key = self.key, at = self.at, %error, "resuming a broken download");
@@ -315,7 +315,7 @@ impl Range {
         Ok(())
     }
 
-    async fn connect(&mut self) -> Result<(), Error> {
+    async fn connect(&mut self) -> Result<(), BucketError> {
         let path = self.bucket.path(&self.key)?;
         let range = match self.end {
             Some(end) => Some(GetRange::Bounded(self.at..end)),
@@ -335,17 +335,17 @@ impl Range {
             self.length = found.meta.size;
             self.tag.clone_from(&found.meta.e_tag);
         } else if found.meta.size != self.length {
-            return Err(self.failure(Reason::Changed, "its length is another now"));
+            return Err(self.failure(FailureReason::Changed, "its length is another now"));
         }
         self.stream = Some(pieces(found));
         Ok(())
     }
 
-    fn ended_early(&self) -> Error {
-        self.failure(Reason::Unavailable, "it ended early")
+    fn ended_early(&self) -> BucketError {
+        self.failure(FailureReason::Unavailable, "it ended early")
     }
 
-    fn failure(&self, reason: Reason, why: &str) -> Error {
+    fn failure(&self, reason: FailureReason, why: &str) -> BucketError {
         self.bucket.failure(reason, "read", &self.key, why)
     }
 }

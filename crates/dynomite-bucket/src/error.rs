@@ -4,7 +4,7 @@ use std::fmt;
 
 /// The kind of a failure; one word for status and reports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Reason {
+pub enum FailureReason {
     /// No Secret was handed over, or the pod has no identity.
     CredentialsMissing,
     /// The credentials cannot be parsed.
@@ -41,7 +41,7 @@ pub enum Reason {
     RequestRejected,
 }
 
-impl Reason {
+impl FailureReason {
     /// The word for status and reports, `CamelCase`.
     pub fn word(self) -> &'static str {
         match self {
@@ -116,9 +116,9 @@ impl Reason {
 
 /// A failure, for people; never with a secret in it.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub struct Error {
+pub struct BucketError {
     /// The kind of failure.
-    pub reason: Reason,
+    pub reason: FailureReason,
     /// The operation, its object, and the storage's answer.
     pub what: String,
     /// The advice for a person.
@@ -127,15 +127,15 @@ pub struct Error {
     pub(crate) denied: bool,
 }
 
-impl fmt::Display for Error {
+impl fmt::Display for BucketError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}: {}", self.what, self.remedy)
     }
 }
 
-impl Error {
+impl BucketError {
     /// An error with the default remedy of its reason.
-    pub fn new(reason: Reason, what: impl Into<String>) -> Self {
+    pub fn new(reason: FailureReason, what: impl Into<String>) -> Self {
         Self {
             reason,
             what: what.into(),

@@ -2,7 +2,7 @@
 
 use std::error::Error as StdError;
 
-use crate::error::{Error, Reason};
+use crate::error::{BucketError, FailureReason};
 
 /// Characters of a storage's message that are kept.
 const MAX_WORDS: usize = 300;
@@ -35,7 +35,7 @@ const LOCKED: [&str; 4] = [
 ];
 
 /// Explains an error of the storage, with `secrets` removed from its text.
-pub(crate) fn explain(error: &object_store::Error, doing: &str, secrets: &[String]) -> Error {
+pub(crate) fn explain(error: &object_store::Error, doing: &str, secrets: &[String]) -> BucketError {
     let text = chain(error);
     let mut explained = diagnosis(error)
         .cloned()
@@ -50,11 +50,11 @@ pub(crate) fn explain(error: &object_store::Error, doing: &str, secrets: &[Strin
 }
 
 /// The cause that this crate's HTTP client has already found.
-pub(crate) fn diagnosis<'a>(error: &'a (dyn StdError + 'static)) -> Option<&'a Error> {
+pub(crate) fn diagnosis<'a>(error: &'a (dyn StdError + 'static)) -> Option<&'a BucketError> {
     causes(error).find_map(|cause| cause.downcast_ref())
 }
 
-fn of_answer(error: &object_store::Error, text: &str) -> Error {
+fn of_answer(error: &object_store::Error, text: &str) -> BucketError {
     let code = between(text, "<Code>", "</Code>");
     let mut words = match (code, between(text, "<Message>", "</Message>")) {
         (Some(code), Some(message)) => format!("{code}: {message}"),
@@ -66,13 +66,13 @@ fn of_answer(error: &object_store::Error, text: &str) -> Error {
         },
     };
     let reason = reason_of(error, text, code);
-    if reason == Reason::WrongRegion
+    if reason == FailureReason::WrongRegion
         && let Some(region) = between(text, "<Region>", "</Region>")
     {
         words = format!("the bucket is in region {region}: {words}");
     }
-    let mut explained = Error::new(reason, words);
-    explained.denied = reason == Reason::Forbidden
+    let mut explained = BucketError::new(reason, words);
+    explained.denied = reason == FailureReason::Forbidden
         && code.map_or(status(text) == Some(403), |code| DENIED.contains(&code));
     let remedy = match (code, status(text)) {
         (Some("SlowDown" | "ServerBusy"), _) | (_, Some(429)) => {
@@ -86,20 +86,20 @@ fn of_answer(error: &object_store::Error, text: &str) -> Error {
 }
 
 /// The meaning of an error code of S3, Google or Azure.
-fn reason_of_code(code: &str, message: &str) -> Option<Reason> {
+fn reason_of_code(code: &str, message: &str) -> Option<FailureReason> {
     Some(match code {
-        "NoSuchBucket" | "ContainerNotFound" => Reason::NoSuchBucket,
+        "NoSuchBucket" | "ContainerNotFound" => FailureReason::NoSuchBucket,
         "PermanentRedirect"
         | "IllegalLocationConstraintException"
         | "IncorrectEndpoint"
         | "InvalidRegion"
-        | "InvalidRegionName" => Reason::WrongRegion,
+        | "InvalidRegionName" => FailureReason::WrongRegion,
         "AuthorizationHeaderMalformed"
         | "AuthorizationQueryParametersError"
         | "SignatureDoesNotMatch"
             if message.contains("region") || message.contains("scope") =>
         {
-            Reason::WrongRegion
+            FailureReason::WrongRegion
         }
         "AccessDenied"
         | "InvalidAccessKeyId"
@@ -109,16 +109,20 @@ fn reason_of_code(code: &str, message: &str) -> Option<Reason> {
         | "InvalidToken"
         | "TokenRefreshRequired"
         | "AuthenticationFailed"
-        | "AuthorizationFailure" => Reason::Forbidden,
+        | "AuthorizationFailure" => FailureReason::Forbidden,
         "ObjectLocked"
         | "ObjectLockedByBucketPolicy"
         | "RetentionPolicyNotMet"
         | "ObjectUnderActiveHold"
         | "BlobImmutableDueToPolicy"
-        | "BlobImmutableDueToLegalHold" => Reason::ObjectLocked,
-        "InvalidObjectState" | "BlobArchived" | "BlobBeingRehydrated" => Reason::ObjectArchived,
-        "QuotaExceeded" | "XMinioAdminBucketQuotaExceeded" | "XMinioStorageFull" => Reason::Full,
-        "InvalidPart" if message.contains("same length") => Reason::RequestRejected,
+        | "BlobImmutableDueToLegalHold" => FailureReason::ObjectLocked,
+        "InvalidObjectState" | "BlobArchived" | "BlobBeingRehydrated" => {
+            FailureReason::ObjectArchived
+        }
+        "QuotaExceeded" | "XMinioAdminBucketQuotaExceeded" | "XMinioStorageFull" => {
+            FailureReason::Full
+        }
+        "InvalidPart" if message.contains("same length") => FailureReason::RequestRejected,
         // These come with a status of 4xx, but another attempt or another node may succeed.
         "RequestTimeout"
         | "RequestTimeTooSkewed"
@@ -126,68 +130,70 @@ fn reason_of_code(code: &str, message: &str) -> Option<Reason> {
         | "BadDigest"
         | "XAmzContentSHA256Mismatch"
         | "InvalidPart"
-        | "InvalidBlockList" => Reason::Unavailable,
-        _ if code.contains("Throttl") => Reason::Unavailable,
+        | "InvalidBlockList" => FailureReason::Unavailable,
+        _ if code.contains("Throttl") => FailureReason::Unavailable,
         _ => return None,
     })
 }
 
-fn reason_of(error: &object_store::Error, text: &str, code: Option<&str>) -> Reason {
+fn reason_of(error: &object_store::Error, text: &str, code: Option<&str>) -> FailureReason {
     use object_store::Error as Of;
     if asked_for_credentials(error, text) {
         return match (status(text), code) {
             // The service is busy, or could not reach the issuer of the token.
             (Some(408 | 429), _) | (_, Some("IDPCommunicationError" | "Throttling")) => {
-                Reason::Unavailable
+                FailureReason::Unavailable
             }
             // Azure's codes for a wrong and for an expired client secret.
             _ if text.contains("AADSTS7000215") || text.contains("AADSTS7000222") => {
-                Reason::CredentialsInvalid
+                FailureReason::CredentialsInvalid
             }
-            (Some(400..500), _) => Reason::IdentityRefused,
-            _ => Reason::Unavailable,
+            (Some(400..500), _) => FailureReason::IdentityRefused,
+            _ => FailureReason::Unavailable,
         };
     }
     let no_identity = IDENTITY_SERVICES.iter().any(|name| text.contains(name));
     if no_identity || text.contains("token file") {
-        return Reason::CredentialsMissing;
+        return FailureReason::CredentialsMissing;
     }
     let message = between(text, "<Message>", "</Message>")
         .unwrap_or(text)
         .to_lowercase();
     if LOCKED.iter().any(|phrase| message.contains(phrase)) {
-        return Reason::ObjectLocked;
+        return FailureReason::ObjectLocked;
     }
     if let Some(reason) = code.and_then(|code| reason_of_code(code, &message)) {
         return reason;
     }
     if text.contains("redirect without LOCATION") {
-        return Reason::WrongRegion;
+        return FailureReason::WrongRegion;
     }
     if let Some(io) = io_of(error) {
         return match io {
-            std::io::ErrorKind::StorageFull | std::io::ErrorKind::QuotaExceeded => Reason::Full,
-            std::io::ErrorKind::PermissionDenied | std::io::ErrorKind::ReadOnlyFilesystem => {
-                Reason::Forbidden
+            std::io::ErrorKind::StorageFull | std::io::ErrorKind::QuotaExceeded => {
+                FailureReason::Full
             }
-            std::io::ErrorKind::NotFound => Reason::NoSuchObject,
-            _ => Reason::Unavailable,
+            std::io::ErrorKind::PermissionDenied | std::io::ErrorKind::ReadOnlyFilesystem => {
+                FailureReason::Forbidden
+            }
+            std::io::ErrorKind::NotFound => FailureReason::NoSuchObject,
+            _ => FailureReason::Unavailable,
         };
     }
     match error {
-        Of::NotFound { .. } => Reason::NoSuchObject,
-        Of::PermissionDenied { .. } | Of::Unauthenticated { .. } => Reason::Forbidden,
-        Of::Precondition { .. } | Of::NotModified { .. } => Reason::Changed,
-        Of::InvalidPath { .. } | Of::UnknownConfigurationKey { .. } => Reason::Invalid,
+        Of::NotFound { .. } => FailureReason::NoSuchObject,
+        Of::PermissionDenied { .. } | Of::Unauthenticated { .. } => FailureReason::Forbidden,
+        Of::Precondition { .. } | Of::NotModified { .. } => FailureReason::Changed,
+        Of::InvalidPath { .. } | Of::UnknownConfigurationKey { .. } => FailureReason::Invalid,
         _ => match status(text) {
-            Some(401 | 403) => Reason::Forbidden,
-            Some(404) => Reason::NoSuchObject,
-            Some(416) => Reason::Changed,
+            Some(401 | 403) => FailureReason::Forbidden,
+            Some(404) => FailureReason::NoSuchObject,
+            Some(416) => FailureReason::Changed,
             // The answer to HEAD has no body, so a bare 400 may be a token that has just expired.
-            Some(400) if text.trim_end().ends_with("Bad Request:") => Reason::Unavailable,
-            Some(400 | 405 | 411 | 413 | 501) => Reason::RequestRejected,
-            Some(507) => Reason::Full,
-            _ => Reason::Unavailable,
+            Some(400) if text.trim_end().ends_with("Bad Request:") => FailureReason::Unavailable,
+            Some(400 | 405 | 411 | 413 | 501) => FailureReason::RequestRejected,
+            Some(507) => FailureReason::Full,
+            _ => FailureReason::Unavailable,
         },
     }
 }
@@ -293,44 +299,44 @@ mod tests {
             (
                 "Server returned non-2xx status code: 404 Not Found: <Error><Code>NoSuchBucket</Code>\
                  <Message>It is not there</Message></Error>",
-                Reason::NoSuchBucket,
+                FailureReason::NoSuchBucket,
             ),
             (
                 "status code: 400 Bad Request: <Error><Code>ExpiredToken</Code></Error>",
-                Reason::Forbidden,
+                FailureReason::Forbidden,
             ),
-            ("status code: 403 Forbidden", Reason::Forbidden),
-            ("status code: 503 Slow Down", Reason::Unavailable),
-            ("connection refused", Reason::Unavailable),
+            ("status code: 403 Forbidden", FailureReason::Forbidden),
+            ("status code: 503 Slow Down", FailureReason::Unavailable),
+            ("connection refused", FailureReason::Unavailable),
             (
                 "GET http://hosts.example/tests.rdb - status code: 404 Not Found",
-                Reason::NoSuchObject,
+                FailureReason::NoSuchObject,
             ),
             (
                 "Error performing token request: status code: 400 Bad Request: AADSTS70021",
-                Reason::IdentityRefused,
+                FailureReason::IdentityRefused,
             ),
             (
                 "Error performing token request: status code: 401 Unauthorized: AADSTS7000222",
-                Reason::CredentialsInvalid,
+                FailureReason::CredentialsInvalid,
             ),
             (
                 "Error performing PUT http://169.254.169.254/latest/api/token: timed out",
-                Reason::CredentialsMissing,
+                FailureReason::CredentialsMissing,
             ),
             (
                 "Failed to read token file '/var/run/secrets/token': No such file or directory",
-                Reason::CredentialsMissing,
+                FailureReason::CredentialsMissing,
             ),
             (
                 "Error performing POST REDACTED in 1ms - Server returned non-2xx status code: 403 \
                  Forbidden: <ErrorResponse xmlns=\"https://sts.amazonaws.com/doc/2011-06-15/\">\
                  <Error><Code>AccessDenied</Code></Error></ErrorResponse>",
-                Reason::IdentityRefused,
+                FailureReason::IdentityRefused,
             ),
             (
                 "Error performing POST REDACTED in 1ms - HTTP error: connection refused",
-                Reason::Unavailable,
+                FailureReason::Unavailable,
             ),
         ];
         for (text, want) in table {
@@ -359,9 +365,9 @@ mod tests {
             source,
         };
         for (error, want) in [
-            (missing, Reason::NoSuchObject),
-            (expired, Reason::Forbidden),
-            (other, Reason::Unavailable),
+            (missing, FailureReason::NoSuchObject),
+            (expired, FailureReason::Forbidden),
+            (other, FailureReason::Unavailable),
         ] {
             let explained = explain(&error, "cannot read", &[]);
             assert_eq!(explained.reason, want, "{explained}");

@@ -31,8 +31,8 @@ mod upload;
 
 pub use delete::Expired;
 pub use download::Download;
-pub use error::{Error, Reason};
+pub use error::{BucketError, FailureReason};
 pub use identity::{Identity, entry_names};
-pub use open::{Bucket, ENTRY_CA, Patience};
-pub use throttle::Pace;
+pub use open::{Bucket, ENTRY_CA, RetryPolicy};
+pub use throttle::Throttle;
 pub use upload::Upload;

@@ -9,27 +9,33 @@ use jiff::Timestamp;
 use object_store::path::Path;
 use object_store::{ObjectMeta, ObjectStoreExt as _};
 
-use crate::error::{Error, Reason};
+use crate::error::{BucketError, FailureReason};
 use crate::open::Bucket;
 
 impl Bucket {
-    pub(crate) fn path(&self, key: &str) -> Result<Path, Error> {
-        Path::parse(key.trim_matches('/'))
-            .map_err(|error| self.failure(Reason::Invalid, "use the key", key, &error.to_string()))
+    pub(crate) fn path(&self, key: &str) -> Result<Path, BucketError> {
+        Path::parse(key.trim_matches('/')).map_err(|error| {
+            self.failure(
+                FailureReason::Invalid,
+                "use the key",
+                key,
+                &error.to_string(),
+            )
+        })
     }
 
     /// Writes a small object; an existing object is replaced.
     ///
     /// # Errors
     /// When the storage does not take it.
-    pub async fn put(&self, key: &str, content: Bytes) -> Result<(), Error> {
+    pub async fn put(&self, key: &str, content: Bytes) -> Result<(), BucketError> {
         let path = self.path(key)?;
         let Err(error) = self.store.put(&path, content.clone().into()).await else {
             return Ok(());
         };
         let error = self.explain("write", key, &error);
         // A write is repeated when its answer was lost, and a write-once bucket refuses the repeat.
-        if (error.denied || error.reason == Reason::ObjectLocked)
+        if (error.denied || error.reason == FailureReason::ObjectLocked)
             && self.get(key, content.len()).await == Ok(Some(content))
         {
             return Ok(());
@@ -41,7 +47,7 @@ impl Bucket {
     ///
     /// # Errors
     /// `TooLarge` above the limit; any error of the storage.
-    pub async fn get(&self, key: &str, limit: usize) -> Result<Option<Bytes>, Error> {
+    pub async fn get(&self, key: &str, limit: usize) -> Result<Option<Bytes>, BucketError> {
         let path = self.path(key)?;
         let explain = |error| self.explain("read", key, &error);
         let found = match self.store.get(&path).await {
@@ -50,7 +56,7 @@ impl Bucket {
         };
         let too_large = || {
             let why = format!("it has more than {limit} bytes");
-            self.failure(Reason::TooLarge, "read", key, &why)
+            self.failure(FailureReason::TooLarge, "read", key, &why)
         };
         if found.meta.size > limit as u64 {
             return Err(too_large());
@@ -71,7 +77,7 @@ impl Bucket {
     ///
     /// # Errors
     /// Any error of the storage.
-    pub async fn head(&self, key: &str) -> Result<Option<ObjectFacts>, Error> {
+    pub async fn head(&self, key: &str) -> Result<Option<ObjectFacts>, BucketError> {
         let path = self.path(key)?;
         match self.store.head(&path).await {
             Ok(found) => Ok(Some(facts(&found))),
@@ -90,7 +96,7 @@ impl Bucket {
         under: &str,
         after: Option<&str>,
         limit: usize,
-    ) -> Result<(Vec<ObjectFacts>, bool), Error> {
+    ) -> Result<(Vec<ObjectFacts>, bool), BucketError> {
         let path = self.path(under)?;
         let prefix = (!path.as_ref().is_empty()).then_some(&path);
         let after = after.map(|after| self.path(after)).transpose()?;
@@ -124,7 +130,7 @@ impl Bucket {
         doing: &str,
         key: &str,
         error: &object_store::Error,
-    ) -> Error {
+    ) -> BucketError {
         let error = self.explain(doing, key, error);
         if !error.denied {
             return error;
@@ -135,7 +141,9 @@ impl Bucket {
             Ok((found, _)) if found.iter().any(|object| object.key == key) => error.with_remedy(
                 "the object exists: allow the credentials to read it, and to use its KMS key",
             ),
-            Ok((_, false)) => self.failure(Reason::NoSuchObject, doing, key, "it does not exist"),
+            Ok((_, false)) => {
+                self.failure(FailureReason::NoSuchObject, doing, key, "it does not exist")
+            }
             Err(listing) if !listing.denied => error,
             // Never reported as missing: retention deletes a backup that has no manifest.
             _ => error.with_remedy(
@@ -147,9 +155,9 @@ impl Bucket {
     }
 }
 
-pub(crate) fn missing<T>(error: Error) -> Result<Option<T>, Error> {
+pub(crate) fn missing<T>(error: BucketError) -> Result<Option<T>, BucketError> {
     match error.reason {
-        Reason::NoSuchObject => Ok(None),
+        FailureReason::NoSuchObject => Ok(None),
         _ => Err(error),
     }
 }

@@ -16,7 +16,7 @@ use object_store::local::LocalFileSystem;
 use object_store::{BackoffConfig, ClientOptions, ObjectStore, RetryConfig};
 use url::Url;
 
-use crate::error::{Error, Reason};
+use crate::error::{BucketError, FailureReason};
 use crate::explain::explain;
 use crate::identity::{
     ENTRIES_AZURE, ENTRIES_S3, ENTRY_GOOGLE, IDENTITY_AZURE, IDENTITY_S3, Identity, METADATA_AZURE,
@@ -31,7 +31,7 @@ pub const ENTRY_CA: &str = "ca.crt";
 
 /// Retries and timeouts of requests to a storage.
 #[derive(Clone, Copy, Debug)]
-pub struct Patience {
+pub struct RetryPolicy {
     /// How often a request is sent again.
     pub retries: usize,
     /// The longest pause before a retry.
@@ -42,7 +42,7 @@ pub struct Patience {
     pub silence: Duration,
 }
 
-impl Default for Patience {
+impl Default for RetryPolicy {
     fn default() -> Self {
         Self {
             retries: 8,
@@ -53,7 +53,7 @@ impl Default for Patience {
     }
 }
 
-impl Patience {
+impl RetryPolicy {
     /// Shortened so that a request fails, with its cause, before `limit` is over.
     #[must_use]
     pub fn within(self, limit: Duration) -> Self {
@@ -87,7 +87,7 @@ impl Patience {
 #[derive(Clone)]
 pub struct Bucket {
     pub(crate) store: Arc<dyn ObjectStore>,
-    pub(crate) patience: Patience,
+    pub(crate) patience: RetryPolicy,
     pub(crate) begun: UploadListing,
     /// Whether listings are sorted by key.
     pub(crate) sorted: bool,
@@ -115,8 +115,8 @@ impl Bucket {
     pub fn open(
         place: &BackupPlace,
         credentials: Option<&StoreCredentials>,
-    ) -> Result<Self, Error> {
-        Self::open_with(place, credentials, Patience::default())
+    ) -> Result<Self, BucketError> {
+        Self::open_with(place, credentials, RetryPolicy::default())
     }
 
     /// Like [`open`](Self::open), with custom retries and timeouts.
@@ -126,8 +126,8 @@ impl Bucket {
     pub fn open_with(
         place: &BackupPlace,
         credentials: Option<&StoreCredentials>,
-        patience: Patience,
-    ) -> Result<Self, Error> {
+        patience: RetryPolicy,
+    ) -> Result<Self, BucketError> {
         Self::open_as(place, credentials, patience, &Identity::of_environment())
     }
 
@@ -139,16 +139,16 @@ impl Bucket {
     pub fn open_as(
         place: &BackupPlace,
         credentials: Option<&StoreCredentials>,
-        patience: Patience,
+        patience: RetryPolicy,
         identity: &Identity,
-    ) -> Result<Self, Error> {
+    ) -> Result<Self, BucketError> {
         let none = BTreeMap::new();
         let entries = match credentials {
             _ if place.credentials.is_empty() => &none,
             Some(held) if held.id == place.credentials => &held.entries,
             _ => {
                 let what = format!("the credentials of store `{}` are not at hand", place.store);
-                return Err(Error::new(Reason::CredentialsMissing, what));
+                return Err(BucketError::new(FailureReason::CredentialsMissing, what));
             }
         };
         // A provider that is installed already stays.
@@ -230,7 +230,7 @@ impl Bucket {
         let (store, begun) = opened.map_err(|error| {
             let doing = format!("cannot open {name}");
             let explained = explain(&error, &doing, &secrets);
-            Error::new(Reason::CredentialsInvalid, explained.what)
+            BucketError::new(FailureReason::CredentialsInvalid, explained.what)
         })?;
         Ok(Self {
             store,
@@ -242,13 +242,24 @@ impl Bucket {
         })
     }
 
-    pub(crate) fn explain(&self, doing: &str, key: &str, error: &object_store::Error) -> Error {
+    pub(crate) fn explain(
+        &self,
+        doing: &str,
+        key: &str,
+        error: &object_store::Error,
+    ) -> BucketError {
         let doing = format!("cannot {doing} {key} in {}", self.name);
         explain(error, &doing, &self.secrets)
     }
 
-    pub(crate) fn failure(&self, reason: Reason, doing: &str, key: &str, why: &str) -> Error {
-        Error::new(
+    pub(crate) fn failure(
+        &self,
+        reason: FailureReason,
+        doing: &str,
+        key: &str,
+        why: &str,
+    ) -> BucketError {
+        BucketError::new(
             reason,
             format!("cannot {doing} {key} in {}: {why}", self.name),
         )
@@ -256,7 +267,7 @@ impl Bucket {
 }
 
 /// Creates the directory if its volume is mounted.
-fn ensure_directory(path: &str, volume: Option<&str>) -> Result<(), Error> {
+fn ensure_directory(path: &str, volume: Option<&str>) -> Result<(), BucketError> {
     if File::new(path).is_dir() {
         return Ok(());
     }
@@ -268,7 +279,7 @@ fn ensure_directory(path: &str, volume: Option<&str>) -> Result<(), Error> {
         None => String::new(),
     };
     let what = format!("there is no directory {path}{why}");
-    Err(Error::new(Reason::NoSuchBucket, what))
+    Err(BucketError::new(FailureReason::NoSuchBucket, what))
 }
 
 fn shared(store: impl ObjectStore) -> Arc<dyn ObjectStore> {
@@ -289,7 +300,7 @@ fn name_of(provider: &Provider) -> String {
     }
 }
 
-fn client(provider: &Provider) -> Result<ClientOptions, Error> {
+fn client(provider: &Provider) -> Result<ClientOptions, BucketError> {
     let endpoint = match provider {
         Provider::S3 { endpoint, .. }
         | Provider::Google { endpoint, .. }
@@ -301,7 +312,7 @@ fn client(provider: &Provider) -> Result<ClientOptions, Error> {
         let usable = url.filter(|url| url.has_host() && matches!(url.scheme(), "http" | "https"));
         usable.ok_or_else(|| {
             let what = format!("endpoint `{text}` is no URL such as https://storage.example.com");
-            Error::new(Reason::Invalid, what)
+            BucketError::new(FailureReason::Invalid, what)
         })
     });
     let plain = endpoint
@@ -319,7 +330,7 @@ struct S3<'a> {
     identity: &'a Identity,
     client: ClientOptions,
     connector: Connector,
-    patience: Patience,
+    patience: RetryPolicy,
 }
 
 fn s3(place: &S3<'_>) -> object_store::Result<(Arc<dyn ObjectStore>, UploadListing)> {
@@ -378,7 +389,7 @@ fn google(
     entries: &BTreeMap<String, String>,
     client: ClientOptions,
     connector: Connector,
-    patience: Patience,
+    patience: RetryPolicy,
 ) -> object_store::Result<Arc<dyn ObjectStore>> {
     let mut builder = GoogleCloudStorageBuilder::new()
         .with_bucket_name(bucket)
@@ -453,7 +464,7 @@ mod tests {
             let opened = Bucket::open_as(
                 &place,
                 Some(&held),
-                Patience::default(),
+                RetryPolicy::default(),
                 &Identity::default(),
             );
             let UploadListing::S3(store, ..) = opened.expect("it can be opened").begun else {

@@ -13,7 +13,7 @@ use object_store::multipart::MultipartStore as _;
 use object_store::path::Path;
 use object_store::signer::{Method, SignedUrlOptions, Signer as _};
 
-use crate::error::{Error, Reason};
+use crate::error::{BucketError, FailureReason};
 use crate::open::Bucket;
 use crate::s3::S3State;
 
@@ -54,7 +54,7 @@ impl Bucket {
         &self,
         under: &str,
         left: impl Fn(&str, Timestamp) -> bool,
-    ) -> Result<usize, Error> {
+    ) -> Result<usize, BucketError> {
         let path = self.path(under)?;
         let mut ended = 0;
         match &self.begun {
@@ -69,7 +69,7 @@ impl Bucket {
                     match given_up.map_err(|error| self.explain("give up", &upload.key, &error)) {
                         Ok(()) => ended += 1,
                         // Another process aborted it first.
-                        Err(error) if error.reason == Reason::NoSuchObject => {}
+                        Err(error) if error.reason == FailureReason::NoSuchObject => {}
                         Err(error) => return Err(error),
                     }
                 }

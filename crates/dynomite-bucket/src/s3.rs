@@ -19,7 +19,7 @@ use object_store::client::{
     HttpResponseBody, HttpService,
 };
 
-use crate::error::{Error, Reason};
+use crate::error::{BucketError, FailureReason};
 use crate::transport::{Connector, no_retry};
 
 /// Every signed request to S3 has this header; a request for credentials does not.
@@ -107,7 +107,7 @@ impl Client {
             && !region.is_empty()
         {
             let what = format!("the bucket is in region {region}, not in {used}");
-            return Err(no_retry(Error::new(Reason::WrongRegion, what)));
+            return Err(no_retry(BucketError::new(FailureReason::WrongRegion, what)));
         }
         Ok(answer)
     }

@@ -9,13 +9,13 @@ const SAVED: Duration = Duration::from_millis(200);
 
 /// A throttle for a stream of bytes.
 #[derive(Debug)]
-pub struct Pace {
+pub struct Throttle {
     per_second: Option<u64>,
     /// When the bytes so far would be done at the exact rate.
     due: Instant,
 }
 
-impl Pace {
+impl Throttle {
     /// At most so many bytes per second; unlimited when absent or 0.
     pub fn new(per_second: Option<u64>) -> Self {
         Self {
@@ -44,7 +44,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn the_rate_is_kept_and_no_burst_follows_a_pause() {
-        let mut pace = Pace::new(Some(1000));
+        let mut pace = Throttle::new(Some(1000));
         let begin = Instant::now();
         for _ in 0..10 {
             pace.pass(500).await;
@@ -62,7 +62,7 @@ mod tests {
     async fn without_a_rate_nothing_waits() {
         for rate in [None, Some(0)] {
             let begin = Instant::now();
-            Pace::new(rate).pass(usize::MAX).await;
+            Throttle::new(rate).pass(usize::MAX).await;
             assert_eq!(begin.elapsed(), Duration::ZERO);
         }
     }

@@ -19,7 +19,7 @@ use object_store::{ClientConfigKey, ClientOptions};
 use url::Url;
 
 use crate::certificates;
-use crate::error::{Error, Reason};
+use crate::error::{BucketError, FailureReason};
 use crate::explain::{causes, chain};
 use crate::identity::{CONTAINER_URI, Identity};
 use crate::open::ENTRY_CA;
@@ -63,7 +63,7 @@ impl Connector {
         entries: &BTreeMap<String, String>,
         identity: &Identity,
         silence: Duration,
-    ) -> Result<Self, Error> {
+    ) -> Result<Self, BucketError> {
         let proxy = place.proxy.as_deref().map(|url| proxy(url, entries));
         Ok(Self {
             tls: certificates::config(entries.get(ENTRY_CA).map_or("", String::as_str))?,
@@ -115,7 +115,7 @@ impl HttpConnector for Connector {
     }
 }
 
-fn proxy(text: &str, entries: &BTreeMap<String, String>) -> Result<reqwest::Proxy, Error> {
+fn proxy(text: &str, entries: &BTreeMap<String, String>) -> Result<reqwest::Proxy, BucketError> {
     let text = text.trim();
     let scheme = if text.contains("://") { "" } else { "http://" };
     let proxy = Url::parse(&format!("{scheme}{text}"))
@@ -124,7 +124,7 @@ fn proxy(text: &str, entries: &BTreeMap<String, String>) -> Result<reqwest::Prox
         .and_then(|url| reqwest::Proxy::all(url).ok());
     // The text is not repeated: it may hold a password.
     let what = "proxy.url is not an address such as http://proxy.example.com:3128";
-    let proxy = proxy.ok_or_else(|| Error::new(Reason::Invalid, what))?;
+    let proxy = proxy.ok_or_else(|| BucketError::new(FailureReason::Invalid, what))?;
     // `kubectl create secret --from-file` keeps the end of the line.
     let entry = |name| Some(entries.get(name)?.trim_end_matches(['\r', '\n']));
     let Some(user) = entry(StoreCredentials::PROXY_USERNAME) else {
@@ -180,7 +180,7 @@ impl Transport {
     ) -> Result<HttpResponse, HttpError> {
         let missing = |why: String| {
             let what = format!("no credentials are given, and {why}");
-            Error::new(Reason::CredentialsMissing, what)
+            BucketError::new(FailureReason::CredentialsMissing, what)
         };
         if let Some(variable) = self.settings.metadata_off {
             let why = format!("{variable} forbids asking the metadata service");
@@ -207,13 +207,13 @@ impl Transport {
 }
 
 /// An error after which `object_store` does not send the request again.
-pub(crate) fn no_retry(cause: Error) -> HttpError {
+pub(crate) fn no_retry(cause: BucketError) -> HttpError {
     HttpError::new(HttpErrorKind::Unknown, cause)
 }
 
-fn login_refused() -> Error {
+fn login_refused() -> BucketError {
     let what = "the proxy wants a valid user and password (407)";
-    Error::new(Reason::ProxyRefused, what)
+    BucketError::new(FailureReason::ProxyRefused, what)
 }
 
 fn root_cause(error: &HttpError) -> String {
@@ -224,9 +224,11 @@ fn root_cause(error: &HttpError) -> String {
 }
 
 /// Why a request got no answer. The HTTP library keeps its error types private, so the text decides.
-fn diagnose(error: &HttpError, host: &str, proxied: bool) -> Error {
+fn diagnose(error: &HttpError, host: &str, proxied: bool) -> BucketError {
     let (text, cause) = (chain(error), root_cause(error));
-    let passing = |what: String, remedy| Error::new(Reason::Unavailable, what).with_remedy(remedy);
+    let passing = |what: String, remedy| {
+        BucketError::new(FailureReason::Unavailable, what).with_remedy(remedy)
+    };
     if text.contains("proxy authorization required") {
         login_refused()
     } else if text.contains("invalid peer certificate") {
@@ -262,13 +264,13 @@ fn diagnose(error: &HttpError, host: &str, proxied: bool) -> Error {
         )
     } else {
         let what = format!("the connection to {host} broke ({cause})");
-        Error::new(Reason::Unavailable, what)
+        BucketError::new(FailureReason::Unavailable, what)
     }
 }
 
-fn certificate_refused(host: &str, cause: &str) -> Error {
+fn certificate_refused(host: &str, cause: &str) -> BucketError {
     let what = format!("the certificate of {host} is not trusted ({cause})");
-    let error = Error::new(Reason::CertificateRefused, what);
+    let error = BucketError::new(FailureReason::CertificateRefused, what);
     // rustls writes `NotValidYet`, or `not valid yet` if it has details.
     let cause = cause.to_lowercase().replace(' ', "");
     if cause.contains("notvalidforname") {

@@ -10,7 +10,7 @@ use bytes::{Bytes, BytesMut};
 use object_store::{MultipartUpload, ObjectStoreExt as _};
 use tokio::task::JoinSet;
 
-use crate::error::{Error, Reason};
+use crate::error::{BucketError, FailureReason};
 use crate::open::Bucket;
 
 /// Bytes of the smallest part that S3 accepts, except for the last part.
@@ -48,14 +48,14 @@ impl Bucket {
     ///
     /// # Errors
     /// Any error of the storage.
-    pub async fn upload(&self, key: &str, expected: u64) -> Result<Upload, Error> {
+    pub async fn upload(&self, key: &str, expected: u64) -> Result<Upload, BucketError> {
         let path = self.path(key)?;
         let upload = self.store.put_multipart(&path).await;
         let upload = upload.map_err(|error| {
             let error = self.explain("write", key, &error);
             // On a write, "not found" can only mean the bucket.
-            if error.reason == Reason::NoSuchObject {
-                return Error::new(Reason::NoSuchBucket, error.what);
+            if error.reason == FailureReason::NoSuchObject {
+                return BucketError::new(FailureReason::NoSuchBucket, error.what);
             }
             error
         })?;
@@ -97,7 +97,7 @@ impl Upload {
     /// # Errors
     ///
     /// When a part still fails after its retries.
-    pub async fn push(&mut self, mut bytes: &[u8]) -> Result<(), Error> {
+    pub async fn push(&mut self, mut bytes: &[u8]) -> Result<(), BucketError> {
         while !bytes.is_empty() {
             if self.buffer.capacity() == 0 {
                 self.buffer = self.spare.pop().unwrap_or_default();
@@ -119,7 +119,7 @@ impl Upload {
     ///
     /// When the storage has not confirmed everything. The object may exist anyway, so the caller
     /// must delete it.
-    pub async fn complete(mut self) -> Result<u64, Error> {
+    pub async fn complete(mut self) -> Result<u64, BucketError> {
         if !self.buffer.is_empty() || self.parts == 0 {
             self.send().await?;
         }
@@ -149,7 +149,7 @@ impl Upload {
     /// # Errors
     ///
     /// When the storage does not remove them; they then take space until its own rules do.
-    pub async fn abort(mut self) -> Result<(), Error> {
+    pub async fn abort(mut self) -> Result<(), BucketError> {
         self.flying.shutdown().await;
         let Some(mut upload) = self.parts_of.take() else {
             return Ok(());
@@ -163,7 +163,7 @@ impl Upload {
         (BUDGET / self.part).saturating_sub(1).max(1)
     }
 
-    async fn send(&mut self) -> Result<(), Error> {
+    async fn send(&mut self) -> Result<(), BucketError> {
         while self.flying.len() >= self.places() {
             if let Some(landed) = self.flying.join_next().await {
                 self.landed(landed)?;
@@ -181,7 +181,7 @@ impl Upload {
         Ok(())
     }
 
-    fn collect(&mut self) -> Result<(), Error> {
+    fn collect(&mut self) -> Result<(), BucketError> {
         while let Some(landed) = self.flying.try_join_next() {
             self.landed(landed)?;
         }
@@ -189,10 +189,10 @@ impl Upload {
     }
 
     /// Reports an upload that the storage has forgotten as `Unavailable`: a new upload may succeed.
-    fn failed(&self, doing: &str, error: &object_store::Error) -> Error {
+    fn failed(&self, doing: &str, error: &object_store::Error) -> BucketError {
         let error = self.bucket.explain(doing, &self.key, error);
         match error.reason {
-            Reason::NoSuchObject => Error::new(Reason::Unavailable, error.what),
+            FailureReason::NoSuchObject => BucketError::new(FailureReason::Unavailable, error.what),
             _ => error,
         }
     }
@@ -200,7 +200,7 @@ impl Upload {
     fn landed(
         &mut self,
         landed: Result<object_store::Result<Bytes>, tokio::task::JoinError>,
-    ) -> Result<(), Error> {
+    ) -> Result<(), BucketError> {
         match landed {
             Ok(Ok(part)) => {
                 self.stored += part.len() as u64;
@@ -214,7 +214,7 @@ impl Upload {
             Ok(Err(error)) => Err(self.failed("write", &error)),
             Err(error) => {
                 let why = error.to_string();
-                let reason = Reason::Unavailable;
+                let reason = FailureReason::Unavailable;
                 Err(self.bucket.failure(reason, "write", &self.key, &why))
             }
         }

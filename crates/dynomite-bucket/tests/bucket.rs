@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use dynomite_api::contract::{BackupPlace, Provider, WebIdentity};
-use dynomite_bucket::{Bucket, Identity, Patience, Reason};
+use dynomite_bucket::{Bucket, FailureReason, Identity, RetryPolicy};
 use fake::{ACCESS_KEY, Act, Fault, S3, SECRET_KEY, credentials};
 
 /// Short timeouts, because the tests wait for failures.
-const IMPATIENT: Patience = Patience {
+const IMPATIENT: RetryPolicy = RetryPolicy {
     retries: 3,
     pause: Duration::from_millis(5),
     whole: Duration::from_secs(20),
@@ -45,7 +45,11 @@ fn bytes(length: usize) -> Bytes {
     (0..length).map(|_| next()).collect::<Vec<u8>>().into()
 }
 
-async fn upload(bucket: &Bucket, key: &str, content: &[u8]) -> Result<u64, dynomite_bucket::Error> {
+async fn upload(
+    bucket: &Bucket,
+    key: &str,
+    content: &[u8],
+) -> Result<u64, dynomite_bucket::BucketError> {
     let mut upload = bucket.upload(key, 0).await?;
     for piece in content.chunks(300_000) {
         upload.push(piece).await?;
@@ -53,7 +57,7 @@ async fn upload(bucket: &Bucket, key: &str, content: &[u8]) -> Result<u64, dynom
     upload.complete().await
 }
 
-async fn download(bucket: &Bucket, key: &str) -> Result<Vec<u8>, dynomite_bucket::Error> {
+async fn download(bucket: &Bucket, key: &str) -> Result<Vec<u8>, dynomite_bucket::BucketError> {
     let mut download = bucket.download(key).await?;
     let mut content = Vec::new();
     while let Some(piece) = download.next().await? {
@@ -78,7 +82,7 @@ async fn everything(bucket: &Bucket) {
     let small = bucket.get("a/1", 10).await.expect("comes down");
     assert_eq!(small.as_deref(), Some(b"new".as_slice()));
     let error = bucket.get("a/large", 10).await.expect_err("too large");
-    assert_eq!(error.reason, Reason::TooLarge);
+    assert_eq!(error.reason, FailureReason::TooLarge);
     assert_eq!(bucket.get("a/none", 10).await, Ok(None));
     assert_eq!(bucket.head("a/none").await, Ok(None));
     let head = bucket
@@ -123,7 +127,7 @@ async fn everything(bucket: &Bucket) {
         .put("a/../b", Bytes::new())
         .await
         .expect_err("leads elsewhere");
-    assert_eq!(error.reason, Reason::Invalid);
+    assert_eq!(error.reason, FailureReason::Invalid);
 }
 
 #[tokio::test]
@@ -192,7 +196,7 @@ async fn an_upload_that_dies_at_any_part_leaves_nothing() {
         let error = upload(&bucket, "x", &content)
             .await
             .expect_err("never succeeds");
-        assert_eq!(error.reason, Reason::Unavailable, "{act:?}: {error}");
+        assert_eq!(error.reason, FailureReason::Unavailable, "{act:?}: {error}");
         assert!(error.to_string().contains("SlowDown"), "{error}");
         until(|| server.inside().uploads.is_empty()).await;
         assert!(server.inside().objects.is_empty(), "{act:?}");
@@ -264,7 +268,7 @@ async fn a_download_goes_on_where_it_was_cut() {
     // Retries end when no bytes arrive.
     server.fails(Act::Get, Fault::Mute, usize::MAX);
     let error = download(&bucket, "x").await.expect_err("never comes");
-    assert_eq!(error.reason, Reason::Unavailable);
+    assert_eq!(error.reason, FailureReason::Unavailable);
     // A replaced object is detected, even if the storage ignores `If-Match`.
     for (careless, other, words) in [
         (
@@ -286,10 +290,10 @@ async fn a_download_goes_on_where_it_was_cut() {
             while download.next().await?.is_some() {
                 put(&other);
             }
-            Ok::<_, dynomite_bucket::Error>(())
+            Ok::<_, dynomite_bucket::BucketError>(())
         };
         let error = changed.await.expect_err("another object");
-        assert_eq!(error.reason, Reason::Changed, "{error}");
+        assert_eq!(error.reason, FailureReason::Changed, "{error}");
         assert!(error.what.contains(words), "{error}");
     }
 }
@@ -333,7 +337,7 @@ async fn a_slow_download_uses_several_connections_and_keeps_its_order() {
             Err(error) => break error,
         }
     };
-    assert_eq!(error.reason, Reason::Changed, "{error}");
+    assert_eq!(error.reason, FailureReason::Changed, "{error}");
 }
 
 #[tokio::test]
@@ -360,21 +364,21 @@ async fn refusals_are_told_apart_and_tell_no_secret() {
     };
     let missing = with(&named("other"), &credentials()).expect("opens");
     let mut texts = Vec::new();
-    let mut is = |error: dynomite_bucket::Error, reason| {
+    let mut is = |error: dynomite_bucket::BucketError, reason| {
         assert_eq!(error.reason, reason, "{error}");
         texts.push(format!("{error} {error:?}"));
     };
     is(
         missing.upload("x", 0).await.err().expect("no bucket"),
-        Reason::NoSuchBucket,
+        FailureReason::NoSuchBucket,
     );
     is(
         missing.list("", None, 1).await.expect_err("no bucket"),
-        Reason::NoSuchBucket,
+        FailureReason::NoSuchBucket,
     );
     is(
         missing.get("x", 1).await.expect_err("no bucket"),
-        Reason::NoSuchBucket,
+        FailureReason::NoSuchBucket,
     );
     let bucket = with(&place, &credentials()).expect("opens");
     for code in [
@@ -385,7 +389,7 @@ async fn refusals_are_told_apart_and_tell_no_secret() {
         server.fails(Act::Create, Fault::Refused(code), 1);
         let error = bucket.upload("x", 0).await.err().expect("refused");
         assert!(error.to_string().contains(code), "{error}");
-        is(error, Reason::Forbidden);
+        is(error, FailureReason::Forbidden);
     }
     let mut other = credentials();
     other
@@ -394,22 +398,22 @@ async fn refusals_are_told_apart_and_tell_no_secret() {
     let wrong = with(&place, &other).expect("opens");
     is(
         wrong.put("x", Bytes::new()).await.expect_err("refused"),
-        Reason::Forbidden,
+        FailureReason::Forbidden,
     );
     other.id = "2".to_owned();
     is(
         with(&place, &other).expect_err("not those"),
-        Reason::CredentialsMissing,
+        FailureReason::CredentialsMissing,
     );
     is(
         Bucket::open(&place, None).expect_err("none"),
-        Reason::CredentialsMissing,
+        FailureReason::CredentialsMissing,
     );
     let mut half = credentials();
     half.entries.remove("AWS_ACCESS_KEY_ID");
     is(
         with(&place, &half).expect_err("half"),
-        Reason::CredentialsInvalid,
+        FailureReason::CredentialsInvalid,
     );
     let mut forged = credentials();
     forged.entries.insert(
@@ -418,7 +422,7 @@ async fn refusals_are_told_apart_and_tell_no_secret() {
     );
     is(
         with(&place, &forged).expect_err("no CA"),
-        Reason::CredentialsInvalid,
+        FailureReason::CredentialsInvalid,
     );
     texts.push(format!("{bucket:?} {:?}", credentials()));
     for text in texts {
@@ -443,7 +447,7 @@ async fn a_directory_is_made_in_its_volume_and_nowhere_else() {
     };
     // The pod is older than the store: what is written there would be lost with it.
     let error = within("unmounted").expect_err("there is no volume");
-    assert_eq!(error.reason, Reason::NoSuchBucket);
+    assert_eq!(error.reason, FailureReason::NoSuchBucket);
     assert!(!path.path().join("unmounted").exists());
     std::fs::create_dir(path.path().join("nas")).expect("the volume");
     let bucket = within("nas").expect("opens");
@@ -472,7 +476,7 @@ async fn a_place_is_opened_by_the_role_that_it_names() {
         }
         let bucket = Bucket::open_as(&place, None, IMPATIENT, &of_pod).expect("opens");
         let error = bucket.list("ring", None, 1).await.expect_err("no token");
-        assert_eq!(error.reason, Reason::CredentialsMissing);
+        assert_eq!(error.reason, FailureReason::CredentialsMissing);
         assert!(error.what.contains(file), "{error}");
     }
 }
@@ -481,7 +485,7 @@ async fn a_place_is_opened_by_the_role_that_it_names() {
 async fn invalid_places_are_refused_before_anything_is_sent() {
     let path = tempfile::tempdir().expect("a directory");
     let error = Bucket::open(&directory(&path.path().join("none")), None).expect_err("none");
-    assert_eq!(error.reason, Reason::NoSuchBucket);
+    assert_eq!(error.reason, FailureReason::NoSuchBucket);
     let server = S3::start().await;
     let mut place = server.place();
     for wrong in ["storage.example.com", "ftp://x", "http://"] {
@@ -489,7 +493,7 @@ async fn invalid_places_are_refused_before_anything_is_sent() {
             *endpoint = Some(wrong.to_owned());
         }
         let error = Bucket::open(&place, Some(&credentials())).expect_err("no endpoint");
-        assert_eq!(error.reason, Reason::Invalid, "{wrong}");
+        assert_eq!(error.reason, FailureReason::Invalid, "{wrong}");
     }
     // TLS works without system certificates.
     if let Provider::S3 { endpoint, .. } = &mut place.provider {
@@ -500,5 +504,5 @@ async fn invalid_places_are_refused_before_anything_is_sent() {
         .put("x", Bytes::new())
         .await
         .expect_err("speaks no TLS");
-    assert_eq!(error.reason, Reason::Unavailable, "{error}");
+    assert_eq!(error.reason, FailureReason::Unavailable, "{error}");
 }

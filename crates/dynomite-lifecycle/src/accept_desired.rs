@@ -8,7 +8,7 @@ use thiserror::Error;
 
 /// Why a desired document was rejected.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
-pub enum Refusal {
+pub enum DesiredRefusal {
     /// The document is for another pod.
     #[error("this is pod {own:?}, the document is for pod {given:?}")]
     Pod {
@@ -67,9 +67,9 @@ pub fn accept(
     pod_uid: &str,
     held: Option<&NodeDesired>,
     given: &NodeDesired,
-) -> Result<(), Refusal> {
+) -> Result<(), DesiredRefusal> {
     if given.node.pod_uid != pod_uid {
-        return Err(Refusal::Pod {
+        return Err(DesiredRefusal::Pod {
             own: pod_uid.to_owned(),
             given: given.node.pod_uid.clone(),
         });
@@ -82,7 +82,7 @@ pub fn accept(
         same_identity(held, given)?;
         follows(expected, given)?;
         if given.cluster_generation < held.cluster_generation {
-            return Err(Refusal::ClusterGeneration {
+            return Err(DesiredRefusal::ClusterGeneration {
                 held: held.cluster_generation,
                 given: given.cluster_generation,
             });
@@ -95,7 +95,7 @@ pub fn accept(
         None => !same_pod,
     };
     if !may_follow {
-        return Err(Refusal::Cluster {
+        return Err(DesiredRefusal::Cluster {
             held: held.cluster.uid.clone(),
             given: given.cluster.uid.clone(),
         });
@@ -114,18 +114,18 @@ fn order(held: &ClusterRef, given: &ClusterRef) -> Option<Ordering> {
     (known && name(held) == name(given)).then(|| given.created.cmp(&held.created))
 }
 
-fn follows(expected: u64, given: &NodeDesired) -> Result<(), Refusal> {
+fn follows(expected: u64, given: &NodeDesired) -> Result<(), DesiredRefusal> {
     if given.generation == expected {
         return Ok(());
     }
-    Err(Refusal::Generation {
+    Err(DesiredRefusal::Generation {
         expected,
         given: given.generation,
     })
 }
 
 /// A node keeps its place in the ring as long as its cluster lives.
-fn same_identity(held: &NodeDesired, given: &NodeDesired) -> Result<(), Refusal> {
+fn same_identity(held: &NodeDesired, given: &NodeDesired) -> Result<(), DesiredRefusal> {
     let (was, is) = (&held.node, &given.node);
     let parts = [
         ("the token", was.token.to_string(), is.token.to_string()),
@@ -138,7 +138,7 @@ fn same_identity(held: &NodeDesired, given: &NodeDesired) -> Result<(), Refusal>
     ];
     for (what, held, given) in parts {
         if held != given {
-            return Err(Refusal::Identity { what, held, given });
+            return Err(DesiredRefusal::Identity { what, held, given });
         }
     }
     Ok(())
@@ -148,7 +148,7 @@ fn same_identity(held: &NodeDesired, given: &NodeDesired) -> Result<(), Refusal>
 mod tests {
     use dynomite_api::Token;
     use dynomite_api::contract::{
-        Consistency, EngineSettings, HealthSettings, NodeIdentity, StoreSettings,
+        EngineSettings, HealthSettings, NodeIdentity, ReadWriteConsistency, StoreSettings,
     };
 
     use super::*;
@@ -185,7 +185,7 @@ mod tests {
             distrust: None,
             hold: None,
             serve: true,
-            consistency: Consistency::default(),
+            consistency: ReadWriteConsistency::default(),
             quorum_racks: Vec::new(),
             engine: EngineSettings::default(),
             store: StoreSettings::default(),
@@ -202,11 +202,11 @@ mod tests {
     fn verdict(held: Option<&NodeDesired>, given: &NodeDesired) -> &'static str {
         match accept("p1", held, given) {
             Ok(()) => "taken",
-            Err(Refusal::Pod { .. }) => "pod",
-            Err(Refusal::Cluster { .. }) => "cluster",
-            Err(Refusal::Generation { .. }) => "generation",
-            Err(Refusal::ClusterGeneration { .. }) => "cluster generation",
-            Err(Refusal::Identity { what, .. }) => what,
+            Err(DesiredRefusal::Pod { .. }) => "pod",
+            Err(DesiredRefusal::Cluster { .. }) => "cluster",
+            Err(DesiredRefusal::Generation { .. }) => "generation",
+            Err(DesiredRefusal::ClusterGeneration { .. }) => "cluster generation",
+            Err(DesiredRefusal::Identity { what, .. }) => what,
         }
     }
 

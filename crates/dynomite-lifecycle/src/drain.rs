@@ -6,7 +6,7 @@ use std::time::Duration;
 use dynomite_api::contract::EngineState;
 use jiff::Timestamp;
 
-use crate::effect::{Effect, Order};
+use crate::effect::{NodeEffect, Order};
 use crate::lifecycle::Lifecycle;
 use crate::reason;
 use crate::record::ProofRecord;
@@ -71,7 +71,7 @@ impl Lifecycle {
             State::Stopped { exit: told } => {
                 if exit && !*told {
                     *told = true;
-                    self.effects.push(Effect::Exit);
+                    self.effects.push(NodeEffect::Exit);
                 }
             }
             _ => {
@@ -186,7 +186,7 @@ impl Lifecycle {
     /// The state after both processes have ended.
     fn after_drain(&mut self, exit: bool, back: bool) -> State {
         if exit {
-            self.effects.push(Effect::Exit);
+            self.effects.push(NodeEffect::Exit);
         } else if back {
             return State::Unproven;
         }

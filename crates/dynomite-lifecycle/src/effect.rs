@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
-use dynomite_api::contract::{Consistency, EngineState, Received};
+use dynomite_api::contract::{EngineState, ReadWriteConsistency, Received};
 
 use crate::event::{OrderId, ProcessName, WhichData};
 use crate::record::Record;
 
 /// An action that the sidecar carries out at once, in the given order.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Effect {
+pub enum NodeEffect {
     /// Write the configurations of both processes from the desired document;
     /// answered by [`Rendered`](crate::Event::Rendered). The processes read them
     /// only when they start.
@@ -102,7 +102,7 @@ pub enum Order {
     /// Set the engine's state.
     EngineState(EngineState),
     /// Set the engine's consistency.
-    Consistency(Consistency),
+    Consistency(ReadWriteConsistency),
     /// Set how long a request may take in the engine, milliseconds.
     Timeout(u32),
     /// Set one setting of the store while it runs.

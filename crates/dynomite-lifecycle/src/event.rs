@@ -1,7 +1,7 @@
 //! The machine's input: events from the launchers, the store, the engine, the donor and the
 //! operator.
 
-use dynomite_api::contract::{Cut, EngineFacts, NodeDesired, StoreFacts};
+use dynomite_api::contract::{CutPoint, EngineFacts, NodeDesired, StoreFacts};
 use jiff::Timestamp;
 
 use crate::hold::Word;
@@ -188,7 +188,7 @@ pub struct DonorSight {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum CutSight {
     /// The cut.
-    Cut(Box<Cut>),
+    Cut(Box<CutPoint>),
     /// The donor's engine cannot say which writes it has received.
     Unnumbered {
         /// Why, in words.

@@ -69,9 +69,9 @@ mod store_files;
 mod time;
 mod warm_up;
 
-pub use accept_desired::{Refusal, accept};
+pub use accept_desired::{DesiredRefusal, accept};
 pub use comparison::{Comparison, Difference, Verdict, merge_source, repairable, verdict};
-pub use effect::{Addressee, Effect, Note, Order};
+pub use effect::{Addressee, NodeEffect, Note, Order};
 pub use event::{
     CutSight, DataSight, DonorSight, EngineObservation, EngineSight, Event, OrderId, PingAnswer,
     ProcessEvent, ProcessName, Provided, ReplicaLink, SettingFault, StoreObservation, StoreSight,

@@ -5,7 +5,7 @@ use std::time::Duration;
 use dynomite_api::contract::{Donor, EngineState, NodeDesired};
 use jiff::Timestamp;
 
-use crate::effect::{Addressee, Effect, Note, Order};
+use crate::effect::{Addressee, NodeEffect, Note, Order};
 use crate::event::{
     EngineObservation, EngineSight, Event, PingAnswer, ProcessEvent, ProcessName, StoreObservation,
     StoreSight,
@@ -68,7 +68,7 @@ pub struct Lifecycle {
 
     // The output.
     pub(crate) orders: Orders,
-    pub(crate) effects: Vec<Effect>,
+    pub(crate) effects: Vec<NodeEffect>,
 }
 
 impl Lifecycle {
@@ -98,7 +98,7 @@ impl Lifecycle {
     }
 
     /// Takes in one event and returns the effects to carry out.
-    pub fn handle(&mut self, now: Timestamp, event: Event) -> Vec<Effect> {
+    pub fn handle(&mut self, now: Timestamp, event: Event) -> Vec<NodeEffect> {
         self.absorb(now, event);
         self.expire_order(now);
         for _ in 0..STEPS_LIMIT {
@@ -274,7 +274,7 @@ impl Lifecycle {
     fn keep_processes(&mut self, now: Timestamp) {
         if self.desired.is_some() && !self.settings.render_asked {
             self.settings.render_asked = true;
-            self.effects.push(Effect::Render);
+            self.effects.push(NodeEffect::Render);
         }
         let leaves = matches!(self.state, State::Draining(_) | State::Stopped { .. });
         if self.settings.rendered.is_none() || leaves {
@@ -358,17 +358,17 @@ impl Lifecycle {
     pub(crate) fn withdraw(&mut self) {
         if self.exposed {
             self.exposed = false;
-            self.effects.push(Effect::Withdraw);
+            self.effects.push(NodeEffect::Withdraw);
         }
     }
 
     pub(crate) fn save(&mut self) {
         self.effects
-            .push(Effect::Save(Box::new(self.record.clone())));
+            .push(NodeEffect::Save(Box::new(self.record.clone())));
     }
 
     pub(crate) fn note(&mut self, warning: bool, reason: &'static str, message: String) {
-        self.effects.push(Effect::Note(Note {
+        self.effects.push(NodeEffect::Note(Note {
             warning,
             reason,
             message,

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 
-use crate::effect::{Addressee, Effect, Order};
+use crate::effect::{Addressee, NodeEffect, Order};
 use crate::event::{OrderId, SettingFault};
 use crate::lifecycle::Lifecycle;
 use crate::reason;
@@ -78,7 +78,7 @@ impl Lifecycle {
     pub(crate) fn issue(&mut self, order: Order) -> OrderId {
         self.orders.last_id += 1;
         let id = OrderId(self.orders.last_id);
-        self.effects.push(Effect::Order(id, order));
+        self.effects.push(NodeEffect::Order(id, order));
         id
     }
 

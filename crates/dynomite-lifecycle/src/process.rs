@@ -16,7 +16,7 @@ use std::time::Duration;
 use dynomite_api::contract::ProcessFacts;
 use jiff::Timestamp;
 
-use crate::effect::Effect;
+use crate::effect::NodeEffect;
 use crate::event::{ProcessEvent, ProcessName};
 use crate::reason;
 use crate::time::{after, elapsed};
@@ -146,7 +146,7 @@ impl Process {
     }
 
     /// The effects that keep the process running.
-    pub(crate) fn keep_up(&mut self, now: Timestamp) -> Vec<Effect> {
+    pub(crate) fn keep_up(&mut self, now: Timestamp) -> Vec<NodeEffect> {
         let due = match &self.state {
             ProcessState::Down { restart_at } => *restart_at <= now,
             ProcessState::Starting { since } => elapsed(now, *since) >= START_LIMIT,
@@ -158,11 +158,15 @@ impl Process {
             return Vec::new();
         }
         self.state = ProcessState::Starting { since: now };
-        vec![Effect::Start(self.name)]
+        vec![NodeEffect::Start(self.name)]
     }
 
     /// The effects that stop the process; `None` once it has ended.
-    pub(crate) fn bring_down(&mut self, now: Timestamp, grace: Duration) -> Option<Vec<Effect>> {
+    pub(crate) fn bring_down(
+        &mut self,
+        now: Timestamp,
+        grace: Duration,
+    ) -> Option<Vec<NodeEffect>> {
         let ordered = match &self.state {
             ProcessState::NoLauncher | ProcessState::Down { .. } => return None,
             ProcessState::Stopping { since, grace } => {
@@ -174,7 +178,7 @@ impl Process {
             return Some(Vec::new());
         }
         self.state = ProcessState::Stopping { since: now, grace };
-        Some(vec![Effect::Stop {
+        Some(vec![NodeEffect::Stop {
             process: self.name,
             grace,
         }])

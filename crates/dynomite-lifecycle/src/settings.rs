@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
-use dynomite_api::contract::{Consistency, EngineSettings, Persistence, StoreSettings};
+use dynomite_api::contract::{EngineSettings, Persistence, ReadWriteConsistency, StoreSettings};
 use dynomite_protocol::store::log;
 use jiff::Timestamp;
 
@@ -38,7 +38,7 @@ pub(crate) struct AppliedSettings {
     /// The store settings that the running store rejected, by name.
     pub(crate) refused: BTreeMap<String, Refused>,
     /// The consistency that was set in the running engine.
-    pub(crate) consistency: Option<Consistency>,
+    pub(crate) consistency: Option<ReadWriteConsistency>,
 }
 
 /// The store's name for its memory limit.

@@ -5,7 +5,7 @@ use dynomite_planner::trial::quota_remedy;
 
 /// An error as status and metrics show it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Described {
+pub struct DescribedError {
     /// One word, `CamelCase`.
     pub reason: String,
     /// The message, without details that change between retries.
@@ -13,7 +13,7 @@ pub struct Described {
 }
 
 /// Describes an error of the API client.
-pub fn describe(error: &kube::Error) -> Described {
+pub fn describe(error: &kube::Error) -> DescribedError {
     let (reason, message) = match error {
         kube::Error::Api(status) if status.code == 403 && is_quota(&status.message) => (
             "QuotaExceeded".to_owned(),
@@ -67,7 +67,7 @@ pub fn describe(error: &kube::Error) -> Described {
             "the API server cannot be reached".to_owned(),
         ),
     };
-    Described { reason, message }
+    DescribedError { reason, message }
 }
 
 /// Whether the message says that the volume's class does not allow expansion.

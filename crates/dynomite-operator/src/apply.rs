@@ -10,7 +10,7 @@ use dynomite_api::annotations::{ANNOTATION_BEGUN, FIELD_MANAGER, FINALIZER};
 use dynomite_api::contract::{BackupPlace, CallAnswer, NodeDesired};
 use dynomite_api::crd::{DynomiteBackup, DynomiteCluster, DynomiteRestore};
 use dynomite_planner::{
-    Action, Cluster, EventKind, Failure, Kind, Outcome, Planned, StepName, told,
+    Action, Cluster, EventKind, Failure, ObjectKind, Outcome, Planned, StepName, told,
 };
 use dynomite_snapshot::errand::Errand;
 use either::Either;
@@ -35,7 +35,7 @@ use crate::dependents;
 use crate::errands::NodeBucket;
 use crate::index::{ClusterKey, Index};
 use crate::leadership::NotLeader;
-use crate::node_client::{Assigned, Error as NodeError, NodeClient, Target};
+use crate::node_client::{Assigned, NodeClient, NodeError, Target};
 use crate::observe::node_client;
 use crate::write_event::write_event;
 use crate::{evict_resize, objects, replacement_check};
@@ -45,7 +45,7 @@ const UNDER_WAY_MAX: usize = 8;
 
 /// Why an action was not carried out.
 #[derive(Debug, thiserror::Error)]
-pub enum Error {
+pub enum ApplyError {
     /// This operator does not lead.
     #[error(transparent)]
     NotLeader(#[from] NotLeader),
@@ -60,7 +60,7 @@ pub enum Error {
     NoClient(String),
     /// A certificate could not be made.
     #[error("{0}")]
-    Certificate(#[from] crate::certificates::Error),
+    Certificate(#[from] crate::certificates::CertificateError),
     /// The node rejected its desired document, usually because it already holds another.
     /// Repeated rejections reach the status.
     #[error("{0}")]
@@ -140,7 +140,7 @@ fn note(
     ctx: &Context,
     cluster: &Cluster,
     planned: &Planned,
-    result: Result<(), Error>,
+    result: Result<(), ApplyError>,
     applied: &mut Applied,
 ) {
     let (namespace, name) = (&cluster.id.namespace, &cluster.id.name);
@@ -152,24 +152,26 @@ fn note(
             tracing::info!(%namespace, cluster = %name, step, object = %target, why = %planned.why, "carried out an action");
             return;
         }
-        Err(Error::NotLeader(_)) => {
+        Err(ApplyError::NotLeader(_)) => {
             applied.deposed = true;
             return;
         }
-        Err(Error::Outdated | Error::Refused(_)) => {
+        Err(ApplyError::Outdated | ApplyError::Refused(_)) => {
             tracing::debug!(%namespace, cluster = %name, step, object = %target, "skipped an action: the object changed meanwhile");
             return;
         }
-        Err(Error::Api(error)) => {
+        Err(ApplyError::Api(error)) => {
             let described = describe(&error);
             (described.reason, described.message)
         }
-        Err(error @ (Error::Node(_) | Error::NoClient(_))) => {
+        Err(error @ (ApplyError::Node(_) | ApplyError::NoClient(_))) => {
             ("NodeUnreachable".to_owned(), error.to_string())
         }
         // Only a person can help.
-        Err(Error::Taken(why)) => ("NameTaken".to_owned(), why),
-        Err(error @ Error::Certificate(_)) => ("CertificateNotMade".to_owned(), error.to_string()),
+        Err(ApplyError::Taken(why)) => ("NameTaken".to_owned(), why),
+        Err(error @ ApplyError::Certificate(_)) => {
+            ("CertificateNotMade".to_owned(), error.to_string())
+        }
     };
     ctx.metrics.call_failed(step, &reason);
     tracing::warn!(%namespace, cluster = %name, step, object = %target, %reason, %message, "an action failed");
@@ -185,7 +187,7 @@ async fn assign_all(
     ctx: &Context,
     memory: &mut Memory,
     group: &[Planned],
-) -> Vec<Result<(), Error>> {
+) -> Vec<Result<(), ApplyError>> {
     let client = node_client(memory);
     let mut work = Vec::new();
     for planned in group {
@@ -197,7 +199,7 @@ async fn assign_all(
             else {
                 return Ok(());
             };
-            let client = client.map_err(Error::NoClient)?;
+            let client = client.map_err(ApplyError::NoClient)?;
             assign(ctx, &client, address, desired).await
         };
         work.push(assign.boxed());
@@ -207,7 +209,7 @@ async fn assign_all(
         if let Action::Assign { node, desired, .. } = &planned.action {
             match result {
                 Ok(()) => drop(memory.refusals.remove(node)),
-                Err(Error::Refused(why)) => {
+                Err(ApplyError::Refused(why)) => {
                     let refused = memory.refusals.entry(node.clone()).or_default();
                     refused.note(&desired.node.pod_uid, why);
                 }
@@ -228,11 +230,11 @@ async fn assign(
     client: &NodeClient,
     address: &str,
     desired: &NodeDesired,
-) -> Result<(), Error> {
+) -> Result<(), ApplyError> {
     ctx.leadership.check()?;
     let address = address
         .parse()
-        .map_err(|_| Error::NoClient(format!("{address:?} is not an address")))?;
+        .map_err(|_| ApplyError::NoClient(format!("{address:?} is not an address")))?;
     let target = Target {
         pod_uid: desired.node.pod_uid.clone(),
         address,
@@ -240,13 +242,19 @@ async fn assign(
     };
     match client.assign(&target, desired).await? {
         Assigned::Accepted => Ok(()),
-        Assigned::Conflict(why) => Err(Error::Refused(why)),
+        Assigned::Conflict(why) => Err(ApplyError::Refused(why)),
     }
 }
 
-fn target(cluster: &Cluster, node: &str, pod_uid: &str, address: &str) -> Result<Target, Error> {
+fn target(
+    cluster: &Cluster,
+    node: &str,
+    pod_uid: &str,
+    address: &str,
+) -> Result<Target, ApplyError> {
     let parsed = address.parse();
-    let address = parsed.map_err(|_| Error::NoClient(format!("{address:?} is not an address")))?;
+    let address =
+        parsed.map_err(|_| ApplyError::NoClient(format!("{address:?} is not an address")))?;
     Ok(Target {
         pod_uid: pod_uid.to_owned(),
         address,
@@ -258,11 +266,11 @@ async fn hand_credentials(
     ctx: &Context,
     memory: &mut Memory,
     target: &Target,
-) -> Result<(), Error> {
+) -> Result<(), ApplyError> {
     ctx.leadership.check()?;
-    let client = node_client(memory).map_err(Error::NoClient)?;
+    let client = node_client(memory).map_err(ApplyError::NoClient)?;
     let Some(held) = &memory.stores else {
-        return Err(Error::Outdated);
+        return Err(ApplyError::Outdated);
     };
     Ok(client.hand_credentials(target, &held.credentials).await?)
 }
@@ -272,9 +280,9 @@ async fn answer_call(
     memory: &mut Memory,
     target: &Target,
     answer: &CallAnswer,
-) -> Result<(), Error> {
+) -> Result<(), ApplyError> {
     ctx.leadership.check()?;
-    let client = node_client(memory).map_err(Error::NoClient)?;
+    let client = node_client(memory).map_err(ApplyError::NoClient)?;
     Ok(client.answer_call(target, answer).await?)
 }
 
@@ -285,9 +293,9 @@ fn run_errand(
     target: Target,
     place: &BackupPlace,
     (id, errand): (&str, &Errand),
-) -> Result<(), Error> {
+) -> Result<(), ApplyError> {
     ctx.leadership.check()?;
-    let client = node_client(memory).map_err(Error::NoClient)?;
+    let client = node_client(memory).map_err(ApplyError::NoClient)?;
     let place = place.clone();
     let bucket = NodeBucket {
         client,
@@ -312,9 +320,9 @@ async fn one_by_one(
     resource: &DynomiteCluster,
     cluster: &Cluster,
     group: &[Planned],
-) -> Vec<Result<(), Error>> {
+) -> Vec<Result<(), ApplyError>> {
     let namespace = cluster.id.namespace.as_str();
-    let mut results: Vec<Result<(), Error>> = Vec::new();
+    let mut results: Vec<Result<(), ApplyError>> = Vec::new();
     for planned in group {
         results.push(match &planned.action {
             Action::Delete {
@@ -461,7 +469,7 @@ async fn tell_all(
     resource: &DynomiteCluster,
     group: &[Planned],
     last: Option<(StepName, bool)>,
-) -> Vec<Result<(), Error>> {
+) -> Vec<Result<(), ApplyError>> {
     let mut results = Vec::new();
     for planned in group {
         results.push(match &planned.action {
@@ -473,7 +481,7 @@ async fn tell_all(
                 memory.tried.note_told(told(reason, message));
                 tell(ctx, resource, *kind, reason, message).await
             }
-            _ => Err(Error::Outdated),
+            _ => Err(ApplyError::Outdated),
         });
     }
     results
@@ -486,7 +494,7 @@ async fn make_scratch(
     memory: &mut Memory,
     namespace: &str,
     pod: &Pod,
-) -> Result<(), Error> {
+) -> Result<(), ApplyError> {
     ctx.leadership.check()?;
     let api: Api<Pod> = Api::namespaced(ctx.client.clone(), namespace);
     let parameters = PostParams {
@@ -507,7 +515,9 @@ async fn make_scratch(
                 .note_refused_pod(Some((name, status.message.clone())));
             Err(kube::Error::Api(status).into())
         }
-        Err(kube::Error::Api(status)) if status.reason == "AlreadyExists" => Err(Error::Outdated),
+        Err(kube::Error::Api(status)) if status.reason == "AlreadyExists" => {
+            Err(ApplyError::Outdated)
+        }
         Err(error) => Err(error.into()),
     }
 }
@@ -516,37 +526,39 @@ pub(crate) async fn delete_kind(
     ctx: &Context,
     memory: &mut Memory,
     namespace: &str,
-    kind: Kind,
+    kind: ObjectKind,
     name: &str,
     seen: Preconditions,
-) -> Result<(), Error> {
+) -> Result<(), ApplyError> {
     let world = &ctx.world;
     let seen = DeleteParams {
         preconditions: Some(seen),
         ..DeleteParams::default()
     };
     match kind {
-        Kind::StatefulSet => {
+        ObjectKind::StatefulSet => {
             delete::<StatefulSet>(ctx, namespace, name, seen, Some(&world.stateful_sets)).await
         }
-        Kind::Service => delete::<Service>(ctx, namespace, name, seen, Some(&world.services)).await,
-        Kind::ConfigMap => {
+        ObjectKind::Service => {
+            delete::<Service>(ctx, namespace, name, seen, Some(&world.services)).await
+        }
+        ObjectKind::ConfigMap => {
             delete::<ConfigMap>(ctx, namespace, name, seen, Some(&world.config_maps)).await
         }
-        Kind::PodDisruptionBudget => {
+        ObjectKind::PodDisruptionBudget => {
             delete::<PodDisruptionBudget>(ctx, namespace, name, seen, Some(&world.budgets)).await
         }
-        Kind::PersistentVolumeClaim => {
+        ObjectKind::PersistentVolumeClaim => {
             delete::<PersistentVolumeClaim>(ctx, namespace, name, seen, Some(&world.claims)).await
         }
-        Kind::Pod => delete::<Pod>(ctx, namespace, name, seen, Some(&world.pods)).await,
-        Kind::DynomiteBackup => {
+        ObjectKind::Pod => delete::<Pod>(ctx, namespace, name, seen, Some(&world.pods)).await,
+        ObjectKind::DynomiteBackup => {
             delete::<DynomiteBackup>(ctx, namespace, name, seen, Some(&world.backups)).await
         }
-        Kind::DynomiteRestore => {
+        ObjectKind::DynomiteRestore => {
             delete::<DynomiteRestore>(ctx, namespace, name, seen, Some(&world.restores)).await
         }
-        Kind::Secret => {
+        ObjectKind::Secret => {
             memory.secrets = None;
             delete::<Secret>(ctx, namespace, name, seen, None).await
         }
@@ -560,7 +572,7 @@ async fn delete<K>(
     name: &str,
     parameters: DeleteParams,
     index: Option<&Index<K>>,
-) -> Result<(), Error>
+) -> Result<(), ApplyError>
 where
     K: Resource<DynamicType = (), Scope = NamespaceResourceScope>,
     K: Clone + DeserializeOwned + Debug,
@@ -590,7 +602,7 @@ where
             }
             Ok(())
         }
-        Err(error) if is_conflict(&error) => Err(Error::Outdated),
+        Err(error) if is_conflict(&error) => Err(ApplyError::Outdated),
         Err(error) => Err(error.into()),
     }
 }
@@ -599,7 +611,7 @@ async fn set_finalizer(
     ctx: &Context,
     resource: &DynomiteCluster,
     present: bool,
-) -> Result<(), Error> {
+) -> Result<(), ApplyError> {
     ctx.leadership.check()?;
     let namespace = resource.namespace().unwrap_or_default();
     let api: Api<DynomiteCluster> = Api::namespaced(ctx.client.clone(), &namespace);
@@ -617,7 +629,7 @@ async fn take_annotation<K>(
     seen: &K,
     annotation: &str,
     value: &str,
-) -> Result<K, Error>
+) -> Result<K, ApplyError>
 where
     K: Resource<DynamicType = (), Scope = NamespaceResourceScope>
         + Clone
@@ -626,7 +638,7 @@ where
 {
     ctx.leadership.check()?;
     if seen.annotations().get(annotation).map(String::as_str) != Some(value) {
-        return Err(Error::Outdated);
+        return Err(ApplyError::Outdated);
     }
     let change = json!({"metadata": {
         "resourceVersion": seen.resource_version(),
@@ -639,7 +651,7 @@ where
         .await
         .map_err(|error| {
             if is_conflict(&error) {
-                Error::Outdated
+                ApplyError::Outdated
             } else {
                 error.into()
             }
@@ -653,10 +665,10 @@ async fn take_pod_annotation(
     pod: &str,
     uid: &str,
     (annotation, value): (&str, &str),
-) -> Result<(), Error> {
+) -> Result<(), ApplyError> {
     let seen = ctx.world.pods.get(namespace, pod);
     let seen = seen.filter(|seen| seen.metadata.uid.as_deref() == Some(uid));
-    let seen = seen.ok_or(Error::Outdated)?;
+    let seen = seen.ok_or(ApplyError::Outdated)?;
     let mut written = take_annotation(ctx, &*seen, annotation, value).await?;
     written.metadata.managed_fields = None;
     ctx.world.pods.absorb(written);
@@ -669,7 +681,7 @@ async fn tell(
     kind: EventKind,
     reason: &str,
     message: &str,
-) -> Result<(), Error> {
+) -> Result<(), ApplyError> {
     ctx.leadership.check()?;
     let type_ = match kind {
         EventKind::Normal => EventType::Normal,

@@ -36,7 +36,7 @@ pub struct Checked {
 }
 
 /// The cached credentials of a cluster's backup stores.
-pub struct Held {
+pub struct CachedCredentials {
     at: Instant,
     /// The spec that named the Secrets.
     spec: BackupSpec,
@@ -110,7 +110,12 @@ pub fn key_ids(memory: &Memory) -> BTreeSet<String> {
     keys.cloned().collect()
 }
 
-async fn read(ctx: &Context, namespace: &str, spec: &BackupSpec, now: Instant) -> Held {
+async fn read(
+    ctx: &Context,
+    namespace: &str,
+    spec: &BackupSpec,
+    now: Instant,
+) -> CachedCredentials {
     let api: Api<Secret> = Api::namespaced(ctx.client.clone(), namespace);
     let secret = async |name: &str| match api.get_opt(name).await {
         Ok(Some(secret)) => Ok(secret),
@@ -172,7 +177,7 @@ async fn read(ctx: &Context, namespace: &str, spec: &BackupSpec, now: Instant) -
         };
         ids.insert(store.name.clone(), id);
     }
-    Held {
+    CachedCredentials {
         at: now,
         spec: spec.clone(),
         credentials,

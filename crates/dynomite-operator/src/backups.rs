@@ -8,12 +8,12 @@ use serde::Serialize;
 
 use crate::dependents::Dependent;
 use crate::index::Index;
-use crate::world::World;
+use crate::world::Watches;
 
 impl Dependent for DynomiteBackup {
     const FINALIZER: &'static str = BACKUP_FINALIZER;
 
-    fn index(world: &World) -> &Index<Self> {
+    fn index(world: &Watches) -> &Index<Self> {
         &world.backups
     }
 

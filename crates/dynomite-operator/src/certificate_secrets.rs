@@ -15,7 +15,7 @@ use kube::api::{Api, Patch, PatchParams, PostParams};
 use kube::{Resource, ResourceExt};
 
 use crate::api_errors::is_conflict;
-use crate::apply::Error;
+use crate::apply::ApplyError;
 use crate::certificates::{self, KEY_CA, KEY_CERTIFICATE};
 use crate::context::{Context, Memory};
 use crate::secrets::CachedSecret;
@@ -27,7 +27,7 @@ pub async fn certificates(
     memory: &mut Memory,
     resource: &DynomiteCluster,
     wanted: &Certificates,
-) -> Result<(), Error> {
+) -> Result<(), ApplyError> {
     let result = issue(ctx, memory, resource, wanted).await;
     if result.is_err() {
         memory.secrets = None;
@@ -40,17 +40,17 @@ async fn issue(
     memory: &mut Memory,
     resource: &DynomiteCluster,
     wanted: &Certificates,
-) -> Result<(), Error> {
+) -> Result<(), ApplyError> {
     let now = ctx.now();
     let name = resource.name_any();
     // Replace only Secrets that were read: unknown is not absent.
     let Some(secrets) = &mut memory.secrets else {
-        return Err(Error::Outdated);
+        return Err(ApplyError::Outdated);
     };
     let (Ok(held_ca), Ok(held_node), Ok(held_admin)) =
         (&mut secrets.ca, &mut secrets.node, &mut secrets.admin)
     else {
-        return Err(Error::Outdated);
+        return Err(ApplyError::Outdated);
     };
     if wanted.new_ca {
         let trusted = [held_ca.as_ref(), held_node.as_ref()]
@@ -62,7 +62,7 @@ async fn issue(
         *held_ca = Some(CachedSecret::ca(secret));
     }
     let Some(ca) = held_ca else {
-        return Err(Error::Outdated);
+        return Err(ApplyError::Outdated);
     };
     if certificates::renewal_is_due(certificates::value(&ca.secret, KEY_CERTIFICATE), now) {
         let data = certificates::renew_operator(&ca.secret, now)?;
@@ -89,7 +89,7 @@ async fn write(
     name: &str,
     seen: Option<&CachedSecret>,
     data: BTreeMap<String, ByteString>,
-) -> Result<Secret, Error> {
+) -> Result<Secret, ApplyError> {
     ctx.leadership.check()?;
     let labels = [
         (LABEL_NAME, APP_NAME.to_owned()),
@@ -127,7 +127,7 @@ async fn write(
     };
     match written {
         Ok(secret) => Ok(secret),
-        Err(error) if is_conflict(&error) => Err(Error::Outdated),
+        Err(error) if is_conflict(&error) => Err(ApplyError::Outdated),
         Err(error) => Err(error.into()),
     }
 }

@@ -45,7 +45,7 @@ pub const KEY_CA_PRIVATE: &str = "ca.key";
 
 /// Why certificates could not be made. Never holds key material.
 #[derive(Debug, thiserror::Error)]
-pub enum Error {
+pub enum CertificateError {
     /// The library refused.
     #[error("making a certificate: {0}")]
     Make(#[from] rcgen::Error),
@@ -71,7 +71,7 @@ pub fn new_ca(
     cluster: &str,
     trusted: Option<&[u8]>,
     now: Timestamp,
-) -> Result<BTreeMap<String, ByteString>, Error> {
+) -> Result<BTreeMap<String, ByteString>, CertificateError> {
     let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
     let mut params = validity(CertificateParams::default(), now, 366 * CA_YEARS)?;
     params.distinguished_name.push(
@@ -95,7 +95,10 @@ pub fn new_ca(
 }
 
 /// The content of the CA's Secret with a new certificate for the operator, by the CA it holds.
-pub fn renew_operator(ca: &Secret, now: Timestamp) -> Result<BTreeMap<String, ByteString>, Error> {
+pub fn renew_operator(
+    ca: &Secret,
+    now: Timestamp,
+) -> Result<BTreeMap<String, ByteString>, CertificateError> {
     let operator = leaf(CN_OPERATOR, &[], &issuer(ca)?, now)?;
     let mut data = ca.data.clone().unwrap_or_default();
     data.extend(content([
@@ -110,19 +113,22 @@ pub fn new_node(
     ca: &Secret,
     dns_names: &[String],
     now: Timestamp,
-) -> Result<BTreeMap<String, ByteString>, Error> {
+) -> Result<BTreeMap<String, ByteString>, CertificateError> {
     let node = leaf(CN_NODE, dns_names, &issuer(ca)?, now)?;
     with_ca(ca, node)
 }
 
 /// The content of the admin Secret, signed by the CA of `ca`.
-pub fn new_admin(ca: &Secret, now: Timestamp) -> Result<BTreeMap<String, ByteString>, Error> {
+pub fn new_admin(
+    ca: &Secret,
+    now: Timestamp,
+) -> Result<BTreeMap<String, ByteString>, CertificateError> {
     let admin = leaf(CN_ADMIN, &[], &issuer(ca)?, now)?;
     with_ca(ca, admin)
 }
 
-fn with_ca(ca: &Secret, leaf: Pair) -> Result<BTreeMap<String, ByteString>, Error> {
-    let trusted = value(ca, KEY_CA).ok_or(Error::Missing(KEY_CA))?;
+fn with_ca(ca: &Secret, leaf: Pair) -> Result<BTreeMap<String, ByteString>, CertificateError> {
+    let trusted = value(ca, KEY_CA).ok_or(CertificateError::Missing(KEY_CA))?;
     let mut data = content([(KEY_CERTIFICATE, leaf.certificate), (KEY_PRIVATE, leaf.key)]);
     data.insert(KEY_CA.to_owned(), ByteString(trusted.to_vec()));
     Ok(data)
@@ -201,12 +207,14 @@ pub fn common_name(der: &CertificateDer<'_>) -> Option<String> {
     name.as_str().ok().map(str::to_owned)
 }
 
-fn issuer(ca: &Secret) -> Result<Issuer<'static, KeyPair>, Error> {
+fn issuer(ca: &Secret) -> Result<Issuer<'static, KeyPair>, CertificateError> {
     let authorities = certificates(value(ca, KEY_CA).unwrap_or_default());
-    let newest = authorities.first().ok_or(Error::Missing(KEY_CA))?;
+    let newest = authorities
+        .first()
+        .ok_or(CertificateError::Missing(KEY_CA))?;
     let key = value(ca, KEY_CA_PRIVATE)
         .and_then(private_key)
-        .ok_or(Error::Missing(KEY_CA_PRIVATE))?;
+        .ok_or(CertificateError::Missing(KEY_CA_PRIVATE))?;
     Ok(Issuer::from_ca_cert_der(newest, key)?)
 }
 
@@ -219,7 +227,7 @@ fn leaf(
     dns_names: &[String],
     issuer: &Issuer<'_, KeyPair>,
     now: Timestamp,
-) -> Result<Pair, Error> {
+) -> Result<Pair, CertificateError> {
     let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
     let mut params = validity(CertificateParams::new(dns_names)?, now, LEAF_DAYS)?;
     params
@@ -244,9 +252,9 @@ fn validity(
     mut params: CertificateParams,
     now: Timestamp,
     days: i64,
-) -> Result<CertificateParams, Error> {
+) -> Result<CertificateParams, CertificateError> {
     let today: Zoned = now.to_zoned(TimeZone::UTC);
-    let date = |zoned: Zoned| -> Result<_, Error> {
+    let date = |zoned: Zoned| -> Result<_, CertificateError> {
         let (month, day) = (zoned.month().unsigned_abs(), zoned.day().unsigned_abs());
         Ok(rcgen::date_time_ymd(i32::from(zoned.year()), month, day))
     };

@@ -5,13 +5,15 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use dynomite_planner::{Defaults, Kind, Object, Patience, ResizeRefused, Seen, VolumeFacts};
+use dynomite_planner::{
+    Defaults, GracePeriods, Object, ObjectKind, ResizeRefused, Seen, VolumeFacts,
+};
 use jiff::Timestamp;
 use kube::Client;
 use kube_runtime::events::Recorder;
 use tokio::time::Instant;
 
-use crate::backup_credentials::{Checked, Held};
+use crate::backup_credentials::{CachedCredentials, Checked};
 use crate::errands::Errands;
 use crate::index::ClusterKey;
 use crate::leadership::Leadership;
@@ -21,7 +23,7 @@ use crate::polling::{self, Crowd, Pauses};
 use crate::remotes::Remotes;
 use crate::replacement_check::ApiReplies;
 use crate::secrets::Secrets;
-use crate::world::World;
+use crate::world::Watches;
 
 /// How many reconciles with actions may follow each other without backoff. Provisioning
 /// needs fewer; more means a loop.
@@ -47,7 +49,7 @@ pub struct Context {
     /// The right to write.
     pub leadership: Leadership,
     /// The caches of the watches.
-    pub world: Arc<World>,
+    pub world: Arc<Watches>,
     /// The operator's metrics.
     pub metrics: Arc<Metrics>,
     /// Writes Events.
@@ -65,7 +67,7 @@ impl Context {
         client: Client,
         defaults: Defaults,
         leadership: Leadership,
-        world: Arc<World>,
+        world: Arc<Watches>,
         metrics: Arc<Metrics>,
         recorder: Recorder,
     ) -> Self {
@@ -134,13 +136,13 @@ pub struct Memory {
     /// When the write of the `ConfigMap` that signals deleted Secrets was last refused.
     pub guard_refused: Option<Instant>,
     /// Since when nodes have been silent and waits have lasted.
-    pub patience: Patience,
+    pub patience: GracePeriods,
     /// The version of the CA's Secret, and the node client made from it.
     pub nodes: Option<(String, Arc<NodeClient>)>,
     /// The backoff for nodes that time out.
     pub pauses: Pauses,
     /// Objects without our label that occupy names which the ring needs.
-    pub strangers: BTreeMap<(Kind, String), (Instant, Object)>,
+    pub strangers: BTreeMap<(ObjectKind, String), (Instant, Object)>,
     /// The volumes that were read, and when.
     pub volumes: BTreeMap<String, (Instant, Seen<VolumeFacts>)>,
     /// The newest warning of each `StatefulSet` that lacks pods.
@@ -154,7 +156,7 @@ pub struct Memory {
     /// Rejections of desired documents, by node name.
     pub refusals: BTreeMap<String, Refusals>,
     /// The credentials of the backup stores, while they are needed.
-    pub stores: Option<Held>,
+    pub stores: Option<CachedCredentials>,
     /// The last check of those credentials.
     pub stores_checked: Option<Checked>,
     /// The errands in their buckets.

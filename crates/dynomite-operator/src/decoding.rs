@@ -21,11 +21,11 @@ const OURS: &str = "dynomite.io/";
 
 /// A decoded object, or the identity of an undecodable one.
 #[derive(Clone, Debug)]
-pub struct Decoded<K>(pub Result<K, Box<Unreadable>>);
+pub struct Decoded<K>(pub Result<K, Box<Undecodable>>);
 
 /// The identity of an object that cannot be decoded.
 #[derive(Clone, Debug)]
-pub struct Unreadable {
+pub struct Undecodable {
     /// Its namespace, name, UID and version, and no more.
     pub metadata: ObjectMeta,
     /// The cluster it belongs to.
@@ -37,7 +37,7 @@ pub struct Unreadable {
     pub why: String,
 }
 
-impl Unreadable {
+impl Undecodable {
     fn new(kind: &str, object: &Value, why: String) -> Self {
         let metadata = &object["metadata"];
         let text = |value: &Value| value.as_str().map(str::to_owned);
@@ -90,7 +90,7 @@ where
         let decoded = K::deserialize(&object);
         Ok(Self(decoded.map_err(|error| {
             let kind = K::kind(&());
-            Box::new(Unreadable::new(&kind, &object, error.to_string()))
+            Box::new(Undecodable::new(&kind, &object, error.to_string()))
         })))
     }
 }
@@ -131,7 +131,7 @@ impl<K: Resource> Resource for Decoded<K> {
 }
 
 /// Separates events of decoded objects from events of undecodable objects.
-pub fn sorted<K>(event: Event<Decoded<K>>) -> Result<Event<K>, Event<Box<Unreadable>>> {
+pub fn sorted<K>(event: Event<Decoded<K>>) -> Result<Event<K>, Event<Box<Undecodable>>> {
     match event {
         Event::Init => Ok(Event::Init),
         Event::InitDone => Ok(Event::InitDone),

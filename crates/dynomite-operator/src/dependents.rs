@@ -18,10 +18,10 @@ use serde::de::DeserializeOwned;
 use serde_json::json;
 
 use crate::api_errors::{is_conflict, is_not_found};
-use crate::apply::Error;
+use crate::apply::ApplyError;
 use crate::context::Context;
 use crate::index::{ClusterKey, Index};
-use crate::world::World;
+use crate::world::Watches;
 use crate::write_event::write_event;
 
 /// The retry delay for writes to the resources of a deleted cluster.
@@ -42,7 +42,7 @@ pub trait Dependent:
     const FINALIZER: &'static str;
 
     /// The index that caches this kind.
-    fn index(world: &World) -> &Index<Self>;
+    fn index(world: &Watches) -> &Index<Self>;
 
     /// The name of its cluster.
     fn cluster(&self) -> &str;
@@ -73,8 +73,8 @@ pub(crate) fn absorb<K: Dependent>(ctx: &Context, mut written: K) {
 /// success.
 ///
 /// # Errors
-/// [`Error::Taken`] if the name belongs to another cluster, or an API error.
-pub async fn make<K: Dependent>(ctx: &Context, wanted: &K) -> Result<(), Error> {
+/// [`ApplyError::Taken`] if the name belongs to another cluster, or an API error.
+pub async fn make<K: Dependent>(ctx: &Context, wanted: &K) -> Result<(), ApplyError> {
     ctx.leadership.check()?;
     let api = api::<K>(ctx, &wanted.namespace().unwrap_or_default());
     let parameters = PostParams {
@@ -91,7 +91,7 @@ pub async fn make<K: Dependent>(ctx: &Context, wanted: &K) -> Result<(), Error> 
             let there = api.get(&name).await?;
             if there.cluster() != wanted.cluster() {
                 let (kind, of) = (K::kind(&()), there.cluster());
-                return Err(Error::Taken(format!(
+                return Err(ApplyError::Taken(format!(
                     "{kind} {name} is of cluster {of}: delete it when it has ended and nobody \
                      needs it, or choose another name"
                 )));
@@ -107,13 +107,13 @@ pub async fn make<K: Dependent>(ctx: &Context, wanted: &K) -> Result<(), Error> 
 /// version, and the next reconcile acts on it.
 ///
 /// # Errors
-/// [`Error::Outdated`] if the resource has changed, or an API error.
+/// [`ApplyError::Outdated`] if the resource has changed, or an API error.
 pub async fn write<K: Dependent>(
     ctx: &Context,
     namespace: &str,
     seen: &AsSeen,
     status: &impl Serialize,
-) -> Result<(), Error> {
+) -> Result<(), ApplyError> {
     ctx.leadership.check()?;
     let name = &seen.name;
     let change = json!({
@@ -132,7 +132,7 @@ pub async fn write<K: Dependent>(
             absorb(ctx, written);
             Ok(())
         }
-        Err(error) if is_not_found(&error) || is_conflict(&error) => Err(Error::Outdated),
+        Err(error) if is_not_found(&error) || is_conflict(&error) => Err(ApplyError::Outdated),
         Err(error) => Err(error.into()),
     }
 }
@@ -140,18 +140,18 @@ pub async fn write<K: Dependent>(
 /// Adds annotations to the resource with this UID; other annotations stay.
 ///
 /// # Errors
-/// [`Error::Outdated`] if the resource has changed, or an API error.
+/// [`ApplyError::Outdated`] if the resource has changed, or an API error.
 pub async fn annotate<K: Dependent>(
     ctx: &Context,
     namespace: &str,
     name: &str,
     uid: &str,
     annotations: &BTreeMap<String, String>,
-) -> Result<(), Error> {
+) -> Result<(), ApplyError> {
     ctx.leadership.check()?;
     let held = K::index(&ctx.world).get(namespace, name);
     let Some(held) = held.filter(|held| held.uid().as_deref() == Some(uid)) else {
-        return Err(Error::Outdated);
+        return Err(ApplyError::Outdated);
     };
     let change = json!({"metadata": {
         "resourceVersion": held.resource_version(),
@@ -164,7 +164,7 @@ pub async fn annotate<K: Dependent>(
             absorb(ctx, written);
             Ok(())
         }
-        Err(error) if is_not_found(&error) || is_conflict(&error) => Err(Error::Outdated),
+        Err(error) if is_not_found(&error) || is_conflict(&error) => Err(ApplyError::Outdated),
         Err(error) => Err(error.into()),
     }
 }
@@ -172,14 +172,14 @@ pub async fn annotate<K: Dependent>(
 /// Sets or removes the finalizer of the resource with this UID.
 ///
 /// # Errors
-/// [`Error::Outdated`] if the resource has changed, or an API error.
+/// [`ApplyError::Outdated`] if the resource has changed, or an API error.
 pub async fn set_finalizer<K: Dependent>(
     ctx: &Context,
     namespace: &str,
     name: &str,
     uid: &str,
     present: bool,
-) -> Result<(), Error> {
+) -> Result<(), ApplyError> {
     set_finalizer_with::<K>(ctx, namespace, name, uid, present, None).await
 }
 
@@ -195,11 +195,11 @@ pub async fn set_finalizer_with<K: Dependent>(
     uid: &str,
     present: bool,
     annotation: Option<(&str, &str)>,
-) -> Result<(), Error> {
+) -> Result<(), ApplyError> {
     ctx.leadership.check()?;
     let held = K::index(&ctx.world).get(namespace, name);
     let Some(held) = held.filter(|held| held.uid().as_deref() == Some(uid)) else {
-        return Err(Error::Outdated);
+        return Err(ApplyError::Outdated);
     };
     let finalizer = (K::FINALIZER, present);
     let written = finalize(&api::<K>(ctx, namespace), &*held, finalizer, annotation).await?;
@@ -213,13 +213,13 @@ pub async fn set_finalizer_with<K: Dependent>(
 /// Returns the object if it still exists.
 ///
 /// # Errors
-/// [`Error::Outdated`] if the object has changed, or an API error.
+/// [`ApplyError::Outdated`] if the object has changed, or an API error.
 pub(crate) async fn finalize<K>(
     api: &Api<K>,
     seen: &K,
     (finalizer, present): (&str, bool),
     annotation: Option<(&str, &str)>,
-) -> Result<Option<K>, Error>
+) -> Result<Option<K>, ApplyError>
 where
     K: Resource<DynamicType = ()> + Clone + Debug + DeserializeOwned,
 {
@@ -247,7 +247,7 @@ where
             Ok(stays.then_some(written))
         }
         Err(error) if is_not_found(&error) && !present => Ok(None),
-        Err(error) if is_conflict(&error) => Err(Error::Outdated),
+        Err(error) if is_conflict(&error) => Err(ApplyError::Outdated),
         Err(error) => Err(error.into()),
     }
 }

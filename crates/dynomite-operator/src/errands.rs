@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use dynomite_api::contract::{BackupPlace, BucketAction, BucketAnswer, BucketRequest};
 use dynomite_planner::ErrandState;
-use dynomite_snapshot::errand::{Bucket, Errand, ErrandError, ErrandOutput};
+use dynomite_snapshot::errand::{Errand, ErrandBucket, ErrandError, ErrandOutput};
 use jiff::Timestamp;
 use tokio::sync::{Semaphore, oneshot, watch};
 use tokio::time::{Instant, timeout};
@@ -84,7 +84,7 @@ impl Errands {
         &mut self,
         id: &str,
         errand: Errand,
-        bucket: impl Bucket + 'static,
+        bucket: impl ErrandBucket + 'static,
         leadership: &Leadership,
         wake: impl Fn() + Clone + Send + 'static,
     ) {
@@ -133,7 +133,7 @@ struct Guarded<B, W> {
     wake: W,
 }
 
-impl<B: Bucket, W: Fn() + Send> Bucket for Guarded<B, W> {
+impl<B: ErrandBucket, W: Fn() + Send> ErrandBucket for Guarded<B, W> {
     async fn call(&mut self, action: BucketAction) -> Result<BucketAnswer, String> {
         if matches!(
             action,
@@ -161,7 +161,7 @@ pub struct NodeBucket {
     pub place: BackupPlace,
 }
 
-impl Bucket for NodeBucket {
+impl ErrandBucket for NodeBucket {
     async fn call(&mut self, action: BucketAction) -> Result<BucketAnswer, String> {
         let deadline = match action {
             BucketAction::Load { .. }
@@ -200,7 +200,7 @@ mod tests {
         hangs: bool,
     }
 
-    impl Bucket for Recorder {
+    impl ErrandBucket for Recorder {
         async fn call(&mut self, _: BucketAction) -> Result<BucketAnswer, String> {
             self.trace.send(Trace::Called).expect("the test listens");
             if self.hangs {

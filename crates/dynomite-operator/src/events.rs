@@ -10,7 +10,7 @@ const NODES_TOLD_MAX: usize = 8;
 
 /// The Event reasons, apart from the planner's. `docs/events.md` explains each.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Reason {
+pub enum EventReason {
     /// Every node has its token.
     TokensAssigned,
     /// Every node is ready.
@@ -47,7 +47,7 @@ pub enum Reason {
     Resumed,
 }
 
-impl Reason {
+impl EventReason {
     /// All reasons, in the order of the page.
     pub const ALL: [Self; 17] = [
         Self::TokensAssigned,
@@ -113,7 +113,7 @@ const LEAVES: &str = "its pod is terminating";
 impl StatusEvent {
     /// Whether the Event is a warning.
     pub fn warns(&self) -> bool {
-        let planned = self.reason == Reason::NodeLost && self.message.ends_with(LEAVES);
+        let planned = self.reason == EventReason::NodeLost && self.message.ends_with(LEAVES);
         self.reason.warns() && !planned
     }
 }
@@ -122,7 +122,7 @@ impl StatusEvent {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StatusEvent {
     /// The Event's reason.
-    pub reason: Reason,
+    pub reason: EventReason,
     /// The Event's message.
     pub message: String,
 }
@@ -142,19 +142,19 @@ pub fn changes(old: &DynomiteClusterStatus, new: &DynomiteClusterStatus) -> Vec<
     let flips = [
         (
             ConditionType::TokensAssigned,
-            Some(Reason::TokensAssigned),
+            Some(EventReason::TokensAssigned),
             None,
         ),
-        (ConditionType::Ready, Some(Reason::Ready), None),
+        (ConditionType::Ready, Some(EventReason::Ready), None),
         (
             ConditionType::Stalled,
-            Some(Reason::Stalled),
-            Some(Reason::GoesOn),
+            Some(EventReason::Stalled),
+            Some(EventReason::GoesOn),
         ),
         (
             ConditionType::Paused,
-            Some(Reason::Paused),
-            Some(Reason::Resumed),
+            Some(EventReason::Paused),
+            Some(EventReason::Resumed),
         ),
     ];
     for (of, on_true, on_false) in flips {
@@ -173,10 +173,16 @@ pub fn changes(old: &DynomiteClusterStatus, new: &DynomiteClusterStatus) -> Vec<
     );
     match remotes {
         (None | Some(true), Some(false)) => {
-            tell(Reason::RemoteUnanswered, words(ConditionType::RemotesKnown));
+            tell(
+                EventReason::RemoteUnanswered,
+                words(ConditionType::RemotesKnown),
+            );
         }
         (Some(false), Some(true)) => {
-            tell(Reason::RemoteAnswers, words(ConditionType::RemotesKnown));
+            tell(
+                EventReason::RemoteAnswers,
+                words(ConditionType::RemotesKnown),
+            );
         }
         _ => {}
     }
@@ -187,16 +193,17 @@ pub fn changes(old: &DynomiteClusterStatus, new: &DynomiteClusterStatus) -> Vec<
             is(new, ConditionType::Available),
         ) {
             (Some(true), Some(false)) => {
-                tell(Reason::Unavailable, words(ConditionType::Available));
+                tell(EventReason::Unavailable, words(ConditionType::Available));
             }
             (Some(false), Some(true)) => {
-                tell(Reason::AvailableAgain, words(ConditionType::Available));
+                tell(EventReason::AvailableAgain, words(ConditionType::Available));
             }
             _ => {}
         }
         // While a ring comes up its nodes become ready for the first time.
         let returns = has_been_ready(old);
-        let news = nodes(old, new).filter(|(reason, _)| returns || *reason != Reason::NodeReturned);
+        let news =
+            nodes(old, new).filter(|(reason, _)| returns || *reason != EventReason::NodeReturned);
         for (reason, message) in news.take(NODES_TOLD_MAX) {
             tell(reason, message);
         }
@@ -227,7 +234,7 @@ fn has_been_ready(status: &DynomiteClusterStatus) -> bool {
 fn nodes<'a>(
     old: &'a DynomiteClusterStatus,
     new: &'a DynomiteClusterStatus,
-) -> impl Iterator<Item = (Reason, String)> + 'a {
+) -> impl Iterator<Item = (EventReason, String)> + 'a {
     let before = |name: &str| {
         old.racks
             .iter()
@@ -248,42 +255,42 @@ fn nodes<'a>(
 fn remedies<'a>(
     was: &'a NodeStatus,
     is: &'a NodeStatus,
-) -> impl Iterator<Item = (Reason, String)> + 'a {
+) -> impl Iterator<Item = (EventReason, String)> + 'a {
     let fresh = is.remedies.iter().filter(|r| !was.remedies.contains(r));
     fresh.map(|remedy| {
         let words = format!("node {}: {}: {}", is.name, remedy.reason, remedy.message);
-        (Reason::NodeRemedy, words)
+        (EventReason::NodeRemedy, words)
     })
 }
 
 /// The findings of a node that began or ended. `NodeFailed` is left out, because it has
 /// its own Event.
-fn findings(was: &NodeStatus, is: &NodeStatus) -> Vec<(Reason, String)> {
+fn findings(was: &NodeStatus, is: &NodeStatus) -> Vec<(EventReason, String)> {
     let name = &is.name;
     let lacks = |node: &NodeStatus, reason: &str| {
-        reason != Reason::NodeFailed.name() && node.findings.iter().all(|f| f.reason != reason)
+        reason != EventReason::NodeFailed.name() && node.findings.iter().all(|f| f.reason != reason)
     };
     let fresh = is.findings.iter().filter(|f| lacks(was, &f.reason));
     let over = was.findings.iter().filter(|f| lacks(is, &f.reason));
     let told = fresh.map(|f| {
         let words = format!("node {name}: {}: {}", f.reason, f.message);
-        (Reason::NodeFinding, words)
+        (EventReason::NodeFinding, words)
     });
     let untold = over.map(|f| {
         let words = format!("node {name}: {} is over", f.reason);
-        (Reason::NodeFindingOver, words)
+        (EventReason::NodeFindingOver, words)
     });
     told.chain(untold).collect()
 }
 
-fn node_change(was: &NodeStatus, is: &NodeStatus) -> Option<(Reason, String)> {
+fn node_change(was: &NodeStatus, is: &NodeStatus) -> Option<(EventReason, String)> {
     let name = &is.name;
     if is.ready && !was.ready {
-        return Some((Reason::NodeReturned, format!("node {name} is ready")));
+        return Some((EventReason::NodeReturned, format!("node {name} is ready")));
     }
     if was.ready && !is.ready {
         return Some((
-            Reason::NodeLost,
+            EventReason::NodeLost,
             format!("node {name} is not ready: {}", is.message),
         ));
     }
@@ -294,11 +301,14 @@ fn node_change(was: &NodeStatus, is: &NodeStatus) -> Option<(Reason, String)> {
         NodePhase::WarmingUp => {
             let donor = is.warm_up.as_ref().map_or("", |warm_up| &warm_up.donor);
             Some((
-                Reason::WarmingUp,
+                EventReason::WarmingUp,
                 format!("node {name} copies its data from {donor}"),
             ))
         }
-        NodePhase::Failed => Some((Reason::NodeFailed, format!("node {name}: {}", is.message))),
+        NodePhase::Failed => Some((
+            EventReason::NodeFailed,
+            format!("node {name}: {}", is.message),
+        )),
         _ => None,
     }
 }
@@ -352,7 +362,7 @@ mod tests {
         status
     }
 
-    fn reasons(old: &DynomiteClusterStatus, new: &DynomiteClusterStatus) -> Vec<Reason> {
+    fn reasons(old: &DynomiteClusterStatus, new: &DynomiteClusterStatus) -> Vec<EventReason> {
         changes(old, new)
             .into_iter()
             .map(|told| told.reason)
@@ -378,22 +388,22 @@ mod tests {
             (
                 ("x", true, Serving),
                 ("x", false, Starting),
-                Reason::NodeLost,
+                EventReason::NodeLost,
             ),
             (
                 ("x", false, WarmingUp),
                 ("x", true, Serving),
-                Reason::NodeReturned,
+                EventReason::NodeReturned,
             ),
             (
                 ("x", false, Starting),
                 ("x", false, WarmingUp),
-                Reason::WarmingUp,
+                EventReason::WarmingUp,
             ),
             (
                 ("x", false, WarmingUp),
                 ("x", false, Failed),
-                Reason::NodeFailed,
+                EventReason::NodeFailed,
             ),
         ];
         for (old, new, reason) in table {
@@ -402,21 +412,25 @@ mod tests {
         let flips = [
             (
                 ConditionType::Available,
-                Reason::AvailableAgain,
-                Some(Reason::Unavailable),
+                EventReason::AvailableAgain,
+                Some(EventReason::Unavailable),
             ),
             (
                 ConditionType::Stalled,
-                Reason::Stalled,
-                Some(Reason::GoesOn),
+                EventReason::Stalled,
+                Some(EventReason::GoesOn),
             ),
-            (ConditionType::Paused, Reason::Paused, Some(Reason::Resumed)),
+            (
+                ConditionType::Paused,
+                EventReason::Paused,
+                Some(EventReason::Resumed),
+            ),
             (
                 ConditionType::RemotesKnown,
-                Reason::RemoteAnswers,
-                Some(Reason::RemoteUnanswered),
+                EventReason::RemoteAnswers,
+                Some(EventReason::RemoteUnanswered),
             ),
-            (ConditionType::Ready, Reason::Ready, None),
+            (ConditionType::Ready, EventReason::Ready, None),
         ];
         for (of, on_true, on_false) in flips {
             let (no, yes) = (with(status(&[]), of, false), with(status(&[]), of, true));
@@ -432,7 +446,10 @@ mod tests {
         for (message, warns) in [(LEAVES, false), ("its store ended", true)] {
             message.clone_into(&mut new.racks[0].nodes[0].message);
             let told = changes(&old, &new);
-            assert_eq!((told[0].reason, told[0].warns()), (Reason::NodeLost, warns));
+            assert_eq!(
+                (told[0].reason, told[0].warns()),
+                (EventReason::NodeLost, warns)
+            );
         }
     }
 
@@ -447,9 +464,9 @@ mod tests {
                 since: None,
             })
             .to_vec();
-        assert_eq!(reasons(&old, &new), [Reason::NodeFinding]);
+        assert_eq!(reasons(&old, &new), [EventReason::NodeFinding]);
         assert_eq!(changes(&old, &new)[0].message, "node x: StoreHangs: m");
-        assert_eq!(reasons(&new, &old), [Reason::NodeFindingOver]);
+        assert_eq!(reasons(&new, &old), [EventReason::NodeFindingOver]);
         assert!(reasons(&new, &new).is_empty());
     }
 
@@ -465,11 +482,11 @@ mod tests {
         new.racks[0].nodes[0].remedies = vec![remedy(1)];
         let told = changes(&old, &new);
         assert_eq!(told.len(), 1);
-        assert_eq!(told[0].reason, Reason::NodeRemedy);
+        assert_eq!(told[0].reason, EventReason::NodeRemedy);
         assert_eq!(told[0].message, "node x: StoreHangs: it is restarted");
         let mut again = new.clone();
         again.racks[0].nodes[0].remedies.push(remedy(61));
-        assert_eq!(reasons(&new, &again), [Reason::NodeRemedy]);
+        assert_eq!(reasons(&new, &again), [EventReason::NodeRemedy]);
         assert!(reasons(&again, &again).is_empty());
         // A replacement pod has no remedies yet.
         assert!(reasons(&again, &old).is_empty());
@@ -500,11 +517,14 @@ mod tests {
         let first = old.conditions.iter_mut().find(ready).expect("it is there");
         first.status = "False".to_owned();
         first.last_transition_time = Time(Timestamp::UNIX_EPOCH);
-        assert_eq!(reasons(&old, &new), [Reason::Ready]);
+        assert_eq!(reasons(&old, &new), [EventReason::Ready]);
         // It was complete, and a node went.
         let flipped = old.conditions.iter_mut().find(ready).expect("it is there");
         flipped.last_transition_time = Time(Timestamp::UNIX_EPOCH + SignedDuration::from_hours(1));
-        assert_eq!(reasons(&old, &new), [Reason::Ready, Reason::NodeReturned]);
+        assert_eq!(
+            reasons(&old, &new),
+            [EventReason::Ready, EventReason::NodeReturned]
+        );
     }
 
     /// The reasons in the planner's source, which tells of what it does itself.
@@ -543,7 +563,9 @@ mod tests {
             .lines()
             .filter_map(|line| line.strip_prefix("| `")?.split('`').next())
             .collect();
-        let mut all: Vec<String> = Reason::ALL.map(|reason| reason.name().to_owned()).to_vec();
+        let mut all: Vec<String> = EventReason::ALL
+            .map(|reason| reason.name().to_owned())
+            .to_vec();
         let planned = planned();
         assert!(!planned.is_empty());
         all.extend(planned);

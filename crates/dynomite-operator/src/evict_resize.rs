@@ -1,14 +1,14 @@
 //! Evicts running pods, and resizes them in place.
 
 use dynomite_api::annotations::{ANNOTATION_RESOURCES, FIELD_MANAGER};
-use dynomite_planner::{ByContainer, Kind, ResizeRefused, Resources};
+use dynomite_planner::{ByContainer, ObjectKind, ResizeRefused, Resources};
 use k8s_openapi::api::core::v1::Pod;
 use kube::Resource;
 use kube::api::{Api, Patch, PatchParams, PostParams, Preconditions};
 use serde_json::json;
 
 use crate::api_errors::{describe, is_conflict, is_final};
-use crate::apply::{Error, delete_kind};
+use crate::apply::{ApplyError, delete_kind};
 use crate::context::{Context, Memory};
 
 /// Evicts the observed pod. A refusal by a disruption budget is recorded, so that the
@@ -19,7 +19,7 @@ pub async fn evict(
     namespace: &str,
     (name, uid): (&str, &str),
     resource_version: Option<&String>,
-) -> Result<(), Error> {
+) -> Result<(), ApplyError> {
     ctx.leadership.check()?;
     let api: Api<Pod> = Api::namespaced(ctx.client.clone(), namespace);
     let eviction = json!({
@@ -40,7 +40,7 @@ pub async fn evict(
         Err(error) => return Err(error.into()),
     };
     let why = match status.code {
-        404 | 409 => return Err(Error::Outdated),
+        404 | 409 => return Err(ApplyError::Outdated),
         429 if status.message.contains("disruption budget") => {
             "the disruption budget of its token lets no other node of it go now, as when a Kubernetes \
              node is drained at the same time; it goes when that one is back"
@@ -55,12 +55,12 @@ pub async fn evict(
                 uid: Some(uid.to_owned()),
                 resource_version: resource_version.cloned(),
             };
-            return delete_kind(ctx, memory, namespace, Kind::Pod, name, seen).await;
+            return delete_kind(ctx, memory, namespace, ObjectKind::Pod, name, seen).await;
         }
         _ => return Err(kube::Error::Api(status).into()),
     };
     memory.tried.note_eviction(name, uid, Err(why), ctx.now());
-    Err(Error::Outdated)
+    Err(ApplyError::Outdated)
 }
 
 /// Resizes a running pod, then records the template's resources on it. A final refusal
@@ -72,7 +72,7 @@ pub async fn resize(
     pod: &str,
     uid: &str,
     (resources, said): (&Resources, &str),
-) -> Result<(), Error> {
+) -> Result<(), ApplyError> {
     ctx.leadership.check()?;
     let list = |of: &ByContainer| -> Vec<serde_json::Value> {
         of.iter()
@@ -95,7 +95,7 @@ pub async fn resize(
         .await
     {
         Ok(_) => note_said(ctx, &api, pod, uid, said).await,
-        Err(error) if is_conflict(&error) => Err(Error::Outdated),
+        Err(error) if is_conflict(&error) => Err(ApplyError::Outdated),
         Err(error) => {
             if is_final(&error) {
                 let refused = ResizeRefused {
@@ -118,7 +118,7 @@ async fn note_said(
     pod: &str,
     uid: &str,
     said: &str,
-) -> Result<(), Error> {
+) -> Result<(), ApplyError> {
     let change = json!({
         "metadata": {"uid": uid, "annotations": {ANNOTATION_RESOURCES: said}},
     });
@@ -129,7 +129,7 @@ async fn note_said(
             ctx.world.pods.absorb(written);
             Ok(())
         }
-        Err(error) if is_conflict(&error) => Err(Error::Outdated),
+        Err(error) if is_conflict(&error) => Err(ApplyError::Outdated),
         Err(error) => Err(error.into()),
     }
 }

@@ -13,12 +13,12 @@ use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
 use crate::metrics::Metrics;
-use crate::world::World;
+use crate::world::Watches;
 
 #[derive(Clone)]
 struct Shared {
     metrics: Arc<Metrics>,
-    world: Arc<World>,
+    world: Arc<Watches>,
 }
 
 /// Listens at `address`; where IPv6 is switched off, at the same port of IPv4.
@@ -39,7 +39,7 @@ pub async fn listen(address: SocketAddr) -> std::io::Result<TcpListener> {
 pub async fn serve(
     listener: TcpListener,
     metrics: Arc<Metrics>,
-    world: Arc<World>,
+    world: Arc<Watches>,
     stop: CancellationToken,
 ) -> std::io::Result<()> {
     let router = Router::new()

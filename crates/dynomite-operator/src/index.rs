@@ -12,7 +12,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::compression::{Packed, Packer};
-use crate::decoding::Unreadable;
+use crate::decoding::Undecodable;
 
 /// How many deleted UIDs are remembered, so that the late answer to a write cannot bring
 /// a deleted object back.
@@ -100,7 +100,7 @@ struct Inner {
     /// Keys seen since the list of a scope began.
     listing: HashMap<Scope, HashSet<ObjectKey>>,
     /// Objects that exist but cannot be decoded.
-    unread: BTreeMap<ObjectKey, Unreadable>,
+    unread: BTreeMap<ObjectKey, Undecodable>,
     deleted_uids: VecDeque<String>,
     packer: Packer,
     changes: u64,
@@ -225,7 +225,7 @@ impl<K: Resource<DynamicType = ()> + Clone> Index<K> {
 
     /// Applies an event of an undecodable object. The last decoded version stays in the
     /// cache, because the object still exists.
-    pub fn handle_unread(&self, scope: &Scope, event: Event<Box<Unreadable>>) -> Vec<Change<K>> {
+    pub fn handle_unread(&self, scope: &Scope, event: Event<Box<Undecodable>>) -> Vec<Change<K>> {
         let mut inner = self.write();
         match event {
             Event::InitApply(object) | Event::Apply(object) => {
@@ -250,7 +250,7 @@ impl<K: Resource<DynamicType = ()> + Clone> Index<K> {
     }
 
     /// The undecodable objects.
-    pub fn unread(&self) -> Vec<Unreadable> {
+    pub fn unread(&self) -> Vec<Undecodable> {
         self.read().unread.values().cloned().collect()
     }
 
@@ -527,7 +527,7 @@ mod tests {
             name: "ring".into(),
         };
         let unread = |uid: &str, version| {
-            Box::new(Unreadable {
+            Box::new(Undecodable {
                 metadata: object("a", "x", uid, version).metadata,
                 cluster: Some(ring.clone()),
                 wish: false,

@@ -4,7 +4,7 @@
 use std::fmt::Debug;
 use std::time::Duration;
 
-use dynomite_planner::{Cluster, Kind, Object, Observed, is_ours, other_ring};
+use dynomite_planner::{Cluster, Object, ObjectKind, Observed, is_ours, other_ring};
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{ConfigMap, Service};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
@@ -20,11 +20,11 @@ use crate::context::{Context, Memory};
 /// How often an unlabelled object with one of our names is read again.
 const STRANGERS: Duration = Duration::from_secs(10);
 /// The kinds of objects that are named after the ring or its racks.
-const NAMED: [Kind; 4] = [
-    Kind::StatefulSet,
-    Kind::Service,
-    Kind::ConfigMap,
-    Kind::PodDisruptionBudget,
+const NAMED: [ObjectKind; 4] = [
+    ObjectKind::StatefulSet,
+    ObjectKind::Service,
+    ObjectKind::ConfigMap,
+    ObjectKind::PodDisruptionBudget,
 ];
 
 /// The owner of a name.
@@ -48,7 +48,7 @@ pub async fn holder(
 ) -> Result<Holder, kube::Error> {
     let (kind, name) = (object.kind(), object.name());
     let namespace = cluster.id.namespace.as_str();
-    if kind == Kind::PersistentVolumeClaim {
+    if kind == ObjectKind::PersistentVolumeClaim {
         // Claims are only marked, never created; the planner names the UID that it saw.
         return Ok(Holder::Us(object.metadata().uid.clone()));
     }
@@ -66,23 +66,28 @@ pub async fn holder(
 }
 
 /// The cached object of this kind and name, of any ring.
-pub fn watched(ctx: &Context, namespace: &str, kind: Kind, name: &str) -> Option<Object> {
+pub fn watched(ctx: &Context, namespace: &str, kind: ObjectKind, name: &str) -> Option<Object> {
     let world = &ctx.world;
     Some(match kind {
-        Kind::StatefulSet => {
+        ObjectKind::StatefulSet => {
             Object::StatefulSet(world.stateful_sets.get(namespace, name)?.as_ref().clone())
         }
-        Kind::Service => Object::Service(world.services.get(namespace, name)?.as_ref().clone()),
-        Kind::ConfigMap => {
+        ObjectKind::Service => {
+            Object::Service(world.services.get(namespace, name)?.as_ref().clone())
+        }
+        ObjectKind::ConfigMap => {
             Object::ConfigMap(world.config_maps.get(namespace, name)?.as_ref().clone())
         }
-        Kind::PodDisruptionBudget => {
+        ObjectKind::PodDisruptionBudget => {
             Object::PodDisruptionBudget(world.budgets.get(namespace, name)?.as_ref().clone())
         }
-        Kind::PersistentVolumeClaim => {
+        ObjectKind::PersistentVolumeClaim => {
             Object::PersistentVolumeClaim(world.claims.get(namespace, name)?.as_ref().clone())
         }
-        Kind::Pod | Kind::Secret | Kind::DynomiteBackup | Kind::DynomiteRestore => return None,
+        ObjectKind::Pod
+        | ObjectKind::Secret
+        | ObjectKind::DynomiteBackup
+        | ObjectKind::DynomiteRestore => return None,
     })
 }
 
@@ -90,7 +95,7 @@ pub fn watched(ctx: &Context, namespace: &str, kind: Kind, name: &str) -> Option
 async fn look_up(
     ctx: &Context,
     namespace: &str,
-    kind: Kind,
+    kind: ObjectKind,
     name: &str,
 ) -> Result<Option<Object>, kube::Error> {
     async fn get<K>(ctx: &Context, namespace: &str, name: &str) -> Result<Option<K>, kube::Error>
@@ -102,23 +107,23 @@ async fn look_up(
         api.get_opt(name).await
     }
     Ok(match kind {
-        Kind::StatefulSet => get::<StatefulSet>(ctx, namespace, name)
+        ObjectKind::StatefulSet => get::<StatefulSet>(ctx, namespace, name)
             .await?
             .map(Object::StatefulSet),
-        Kind::Service => get::<Service>(ctx, namespace, name)
+        ObjectKind::Service => get::<Service>(ctx, namespace, name)
             .await?
             .map(Object::Service),
-        Kind::ConfigMap => get::<ConfigMap>(ctx, namespace, name)
+        ObjectKind::ConfigMap => get::<ConfigMap>(ctx, namespace, name)
             .await?
             .map(Object::ConfigMap),
-        Kind::PodDisruptionBudget => get::<PodDisruptionBudget>(ctx, namespace, name)
+        ObjectKind::PodDisruptionBudget => get::<PodDisruptionBudget>(ctx, namespace, name)
             .await?
             .map(Object::PodDisruptionBudget),
-        Kind::PersistentVolumeClaim
-        | Kind::Pod
-        | Kind::Secret
-        | Kind::DynomiteBackup
-        | Kind::DynomiteRestore => None,
+        ObjectKind::PersistentVolumeClaim
+        | ObjectKind::Pod
+        | ObjectKind::Secret
+        | ObjectKind::DynomiteBackup
+        | ObjectKind::DynomiteRestore => None,
     })
 }
 
@@ -166,7 +171,7 @@ fn add_foreign_claims(ctx: &Context, cluster: &Cluster, observed: &mut Observed)
 /// Reads unlabelled objects again when they are due. If the read fails, the object is
 /// assumed to exist still.
 async fn look_again(ctx: &Context, memory: &mut Memory, namespace: &str, now: Instant) {
-    let due: Vec<(Kind, String)> = memory
+    let due: Vec<(ObjectKind, String)> = memory
         .strangers
         .iter()
         .filter(|(_, (at, _))| now.duration_since(*at) >= STRANGERS)

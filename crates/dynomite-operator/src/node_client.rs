@@ -45,7 +45,7 @@ static PROVIDER: LazyLock<Arc<CryptoProvider>> =
 
 /// Why a request to a node failed. The messages stay the same across retries.
 #[derive(Debug, thiserror::Error)]
-pub enum Error {
+pub enum NodeError {
     /// It did not answer in time.
     #[error("no answer within {}", seconds(.0))]
     Deadline(Duration),
@@ -115,13 +115,13 @@ type Sender = SendRequest<Full<Bytes>>;
 
 impl NodeClient {
     /// A client with the operator's certificate from the cluster's CA Secret.
-    pub fn new(ca: &Secret) -> Result<Self, Error> {
+    pub fn new(ca: &Secret) -> Result<Self, NodeError> {
         Self::with_port(ca, PORT_SECURE)
     }
 
     /// Like [`Self::new`], for nodes on another port.
-    pub fn with_port(ca: &Secret, port: u16) -> Result<Self, Error> {
-        let unusable = |what: &str| Error::Certificate(format!("{what} is missing or damaged"));
+    pub fn with_port(ca: &Secret, port: u16) -> Result<Self, NodeError> {
+        let unusable = |what: &str| NodeError::Certificate(format!("{what} is missing or damaged"));
         let pem = |key: &str| certificates::value(ca, key).ok_or_else(|| unusable(key));
         let mut roots = RootCertStore::empty();
         let (trusted, _) =
@@ -134,10 +134,10 @@ impl NodeClient {
             PrivateKeyDer::from_pem_slice(pem(KEY_PRIVATE)?).map_err(|_| unusable(KEY_PRIVATE))?;
         let mut config = ClientConfig::builder_with_provider(Arc::clone(&PROVIDER))
             .with_safe_default_protocol_versions()
-            .map_err(|error| Error::Certificate(error.to_string()))?
+            .map_err(|error| NodeError::Certificate(error.to_string()))?
             .with_root_certificates(roots)
             .with_client_auth_cert(chain, key)
-            .map_err(|error| Error::Certificate(error.to_string()))?;
+            .map_err(|error| NodeError::Certificate(error.to_string()))?;
         // Tickets hold a certificate chain each, which is too much memory among many rings.
         config.resumption = Resumption::disabled();
         Ok(Self {
@@ -156,30 +156,34 @@ impl NodeClient {
     }
 
     /// The node's report; an answer of another pod at the same address is an error.
-    pub async fn report(&self, target: &Target) -> Result<NodeReport, Error> {
+    pub async fn report(&self, target: &Target) -> Result<NodeReport, NodeError> {
         let request = self.send(target, Method::GET, PATH_REPORT, Bytes::new());
         let (status, body) = within(REPORT_DEADLINE, request).await?;
         if status != StatusCode::OK {
-            return Err(Error::Status(status, first_line(&body)));
+            return Err(NodeError::Status(status, first_line(&body)));
         }
-        let report: NodeReport =
-            serde_json::from_slice(&body).map_err(|error| Error::Unreadable(error.to_string()))?;
+        let report: NodeReport = serde_json::from_slice(&body)
+            .map_err(|error| NodeError::Unreadable(error.to_string()))?;
         if report.pod_uid != target.pod_uid {
-            return Err(Error::OtherPod);
+            return Err(NodeError::OtherPod);
         }
         Ok(report)
     }
 
     /// Hands the node a desired document.
-    pub async fn assign(&self, target: &Target, desired: &NodeDesired) -> Result<Assigned, Error> {
-        let body =
-            serde_json::to_vec(desired).map_err(|error| Error::Unreadable(error.to_string()))?;
+    pub async fn assign(
+        &self,
+        target: &Target,
+        desired: &NodeDesired,
+    ) -> Result<Assigned, NodeError> {
+        let body = serde_json::to_vec(desired)
+            .map_err(|error| NodeError::Unreadable(error.to_string()))?;
         let request = self.send(target, Method::PUT, PATH_DESIRED, body.into());
         let (status, body) = within(ASSIGN_DEADLINE, request).await?;
         match status {
             StatusCode::CONFLICT => Ok(Assigned::Conflict(words(&body))),
             status if status.is_success() => Ok(Assigned::Accepted),
-            status => Err(Error::Status(status, first_line(&body))),
+            status => Err(NodeError::Status(status, first_line(&body))),
         }
     }
 
@@ -188,25 +192,25 @@ impl NodeClient {
         &self,
         target: &Target,
         credentials: &Credentials,
-    ) -> Result<(), Error> {
+    ) -> Result<(), NodeError> {
         let body = serde_json::to_vec(credentials)
-            .map_err(|error| Error::Unreadable(error.to_string()))?;
+            .map_err(|error| NodeError::Unreadable(error.to_string()))?;
         let request = self.send(target, Method::PUT, PATH_CREDENTIALS, body.into());
         match within(ASSIGN_DEADLINE, request).await? {
             (status, _) if status.is_success() => Ok(()),
             // The body may echo the credentials.
-            (status, _) => Err(Error::Status(status, "the credentials".to_owned())),
+            (status, _) => Err(NodeError::Status(status, "the credentials".to_owned())),
         }
     }
 
     /// Sends the node the result of a user's pending call.
-    pub async fn answer_call(&self, target: &Target, answer: &CallAnswer) -> Result<(), Error> {
+    pub async fn answer_call(&self, target: &Target, answer: &CallAnswer) -> Result<(), NodeError> {
         let body =
-            serde_json::to_vec(answer).map_err(|error| Error::Unreadable(error.to_string()))?;
+            serde_json::to_vec(answer).map_err(|error| NodeError::Unreadable(error.to_string()))?;
         let request = self.send(target, Method::PUT, PATH_CALLS, body.into());
         match within(ASSIGN_DEADLINE, request).await? {
             (status, _) if status.is_success() => Ok(()),
-            (status, body) => Err(Error::Status(status, words(&body))),
+            (status, body) => Err(NodeError::Status(status, words(&body))),
         }
     }
 
@@ -215,15 +219,15 @@ impl NodeClient {
         &self,
         target: &Target,
         request: &BucketRequest,
-    ) -> Result<BucketAnswer, Error> {
-        let body =
-            serde_json::to_vec(request).map_err(|error| Error::Unreadable(error.to_string()))?;
+    ) -> Result<BucketAnswer, NodeError> {
+        let body = serde_json::to_vec(request)
+            .map_err(|error| NodeError::Unreadable(error.to_string()))?;
         let request = self.send(target, Method::POST, PATH_BUCKET, body.into());
         let (status, body) = within(BUCKET_DEADLINE, request).await?;
         if !status.is_success() {
-            return Err(Error::Status(status, words(&body)));
+            return Err(NodeError::Status(status, words(&body)));
         }
-        serde_json::from_slice(&body).map_err(|error| Error::Unreadable(error.to_string()))
+        serde_json::from_slice(&body).map_err(|error| NodeError::Unreadable(error.to_string()))
     }
 
     /// Closes all connections: each takes more memory than the rest of its node.
@@ -243,7 +247,7 @@ impl NodeClient {
         method: Method,
         path: &'static str,
         body: Bytes,
-    ) -> Result<(StatusCode, Bytes), Error> {
+    ) -> Result<(StatusCode, Bytes), NodeError> {
         if let Some(mut sender) = self.take(target) {
             // The node may close an idle connection at any time. That is no failure, so
             // retry on a new connection.
@@ -261,7 +265,7 @@ impl NodeClient {
         let earlier = earlier.filter(|(_, since)| since.elapsed() < EARLIER);
         match (&answer, earlier) {
             // Either side may lack the other's new CA.
-            (Err(Error::Handshake(_) | Error::Broken), Some((tls, _))) => {
+            (Err(NodeError::Handshake(_) | NodeError::Broken), Some((tls, _))) => {
                 self.begin(tls, target, request()?).await
             }
             _ => answer,
@@ -274,7 +278,7 @@ impl NodeClient {
         tls: &TlsConnector,
         target: &Target,
         request: Request<Full<Bytes>>,
-    ) -> Result<(StatusCode, Bytes), Error> {
+    ) -> Result<(StatusCode, Bytes), NodeError> {
         let mut sender = self.dial(tls, target).await?;
         let answer = exchange(&mut sender, request).await?;
         self.put(target, sender);
@@ -292,28 +296,28 @@ impl NodeClient {
         open.insert(target.pod_uid.clone(), (target.address, sender));
     }
 
-    async fn dial(&self, tls: &TlsConnector, target: &Target) -> Result<Sender, Error> {
+    async fn dial(&self, tls: &TlsConnector, target: &Target) -> Result<Sender, NodeError> {
         let tcp = TcpStream::connect((target.address, self.port))
             .await
-            .map_err(|error| Error::Connect(error.kind()))?;
+            .map_err(|error| NodeError::Connect(error.kind()))?;
         tcp.set_nodelay(true)
-            .map_err(|error| Error::Connect(error.kind()))?;
+            .map_err(|error| NodeError::Connect(error.kind()))?;
         let name = ServerName::try_from(target.host.clone())
-            .map_err(|error| Error::Handshake(error.to_string()))?;
+            .map_err(|error| NodeError::Handshake(error.to_string()))?;
         let stream = tls
             .connect(name, tcp)
             .await
-            .map_err(|error| Error::Handshake(error.to_string()))?;
+            .map_err(|error| NodeError::Handshake(error.to_string()))?;
         let peer = stream.get_ref().1.peer_certificates();
         let name = peer
             .and_then(|chain| certificates::common_name(chain.first()?))
             .unwrap_or_default();
         if name != CN_NODE {
-            return Err(Error::NotANode(name));
+            return Err(NodeError::NotANode(name));
         }
         let (sender, connection) = handshake(TokioIo::new(stream))
             .await
-            .map_err(|_| Error::Broken)?;
+            .map_err(|_| NodeError::Broken)?;
         // It ends when its sender is dropped or the node closes it.
         tokio::spawn(connection);
         Ok(sender)
@@ -322,11 +326,11 @@ impl NodeClient {
 
 async fn within<T>(
     deadline: Duration,
-    work: impl Future<Output = Result<T, Error>>,
-) -> Result<T, Error> {
+    work: impl Future<Output = Result<T, NodeError>>,
+) -> Result<T, NodeError> {
     tokio::time::timeout(deadline, work)
         .await
-        .unwrap_or(Err(Error::Deadline(deadline)))
+        .unwrap_or(Err(NodeError::Deadline(deadline)))
 }
 
 fn request(
@@ -334,29 +338,29 @@ fn request(
     method: &Method,
     path: &str,
     body: &Bytes,
-) -> Result<Request<Full<Bytes>>, Error> {
+) -> Result<Request<Full<Bytes>>, NodeError> {
     Request::builder()
         .method(method)
         .uri(path)
         .header(header::HOST, &target.host)
         .header(header::CONTENT_TYPE, "application/json")
         .body(Full::new(body.clone()))
-        .map_err(|error| Error::Unreadable(error.to_string()))
+        .map_err(|error| NodeError::Unreadable(error.to_string()))
 }
 
 async fn exchange(
     sender: &mut Sender,
     request: Request<Full<Bytes>>,
-) -> Result<(StatusCode, Bytes), Error> {
+) -> Result<(StatusCode, Bytes), NodeError> {
     let answer = sender
         .send_request(request)
         .await
-        .map_err(|_| Error::Broken)?;
+        .map_err(|_| NodeError::Broken)?;
     let status = answer.status();
     let body = Limited::new(answer.into_body(), ANSWER_MAX)
         .collect()
         .await
-        .map_err(|error| Error::Unreadable(error.to_string()))?;
+        .map_err(|error| NodeError::Unreadable(error.to_string()))?;
     Ok((status, body.to_bytes()))
 }
 

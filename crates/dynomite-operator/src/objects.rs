@@ -3,7 +3,7 @@
 use std::fmt::Debug;
 
 use dynomite_api::annotations::{ANNOTATION_APPLIED_HASH, FIELD_MANAGER};
-use dynomite_planner::{Action, Cluster, Difference, Object, Planned, differences};
+use dynomite_planner::{Action, Cluster, FieldDifference, Object, Planned, differences};
 use futures::FutureExt;
 use kube::api::{Api, Patch, PatchParams};
 use kube::core::NamespaceResourceScope;
@@ -13,7 +13,7 @@ use serde::de::DeserializeOwned;
 use tokio::time::Instant;
 
 use crate::api_errors::is_conflict;
-use crate::apply::{Error, at_once};
+use crate::apply::{ApplyError, at_once};
 use crate::context::{Context, Memory};
 use crate::index::Index;
 use crate::name_conflicts::{Holder, holder, watched};
@@ -22,9 +22,9 @@ use crate::name_conflicts::{Holder, holder, watched};
 #[derive(Default)]
 struct Changed {
     /// Fields that somebody changed since.
-    before: Vec<Difference>,
+    before: Vec<FieldDifference>,
     /// Fields that were changed in the same write, as a policy does.
-    always: Vec<Difference>,
+    always: Vec<FieldDifference>,
 }
 
 /// The digest of the object as we last applied it.
@@ -38,7 +38,7 @@ pub async fn apply_all(
     memory: &mut Memory,
     cluster: &Cluster,
     group: &[Planned],
-) -> Vec<Result<(), Error>> {
+) -> Vec<Result<(), ApplyError>> {
     let namespace = cluster.id.namespace.as_str();
     let makes = |planned: &Planned| match &planned.action {
         Action::Apply(o) => watched(ctx, namespace, o.kind(), o.name()).is_none(),
@@ -60,13 +60,13 @@ pub async fn apply_all(
             match holder(ctx, cluster, object).await {
                 Ok(Holder::Nobody) => (apply_object(ctx, namespace, object, None).await, None),
                 Ok(Holder::Us(uid)) => (apply_object(ctx, namespace, object, uid).await, None),
-                Ok(Holder::Stranger(stranger)) => (Err(Error::Outdated), Some(*stranger)),
+                Ok(Holder::Stranger(stranger)) => (Err(ApplyError::Outdated), Some(*stranger)),
                 Err(error) => (Err(error.into()), None),
             }
         };
         work.push(apply.boxed());
     }
-    let results: Vec<(Result<Changed, Error>, Option<Object>)> = at_once(work).await;
+    let results: Vec<(Result<Changed, ApplyError>, Option<Object>)> = at_once(work).await;
     let now = Instant::now();
     let mut outcomes = Vec::new();
     for (planned, (result, stranger)) in group.iter().zip(results) {
@@ -88,7 +88,11 @@ pub async fn apply_all(
                 .tried
                 .note_contested(&target, changed.always, true, now);
             // The next reconcile leaves the field alone and reports it.
-            if undone { Err(Error::Outdated) } else { Ok(()) }
+            if undone {
+                Err(ApplyError::Outdated)
+            } else {
+                Ok(())
+            }
         }));
     }
     outcomes
@@ -100,7 +104,7 @@ async fn apply_object(
     namespace: &str,
     object: &Object,
     uid: Option<String>,
-) -> Result<Changed, Error> {
+) -> Result<Changed, ApplyError> {
     let world = &ctx.world;
     match object.clone() {
         Object::StatefulSet(o) => patch(ctx, namespace, o, uid, &world.stateful_sets).await,
@@ -120,7 +124,7 @@ async fn patch<K>(
     mut object: K,
     uid: Option<String>,
     index: &Index<K>,
-) -> Result<Changed, Error>
+) -> Result<Changed, ApplyError>
 where
     K: Resource<DynamicType = (), Scope = NamespaceResourceScope>,
     K: Clone + DeserializeOwned + Serialize + Debug,
@@ -145,7 +149,7 @@ where
             index.absorb(written);
             Ok(changed)
         }
-        Err(error) if is_conflict(&error) => Err(Error::Outdated),
+        Err(error) if is_conflict(&error) => Err(ApplyError::Outdated),
         Err(error) => Err(error.into()),
     }
 }

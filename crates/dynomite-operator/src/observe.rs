@@ -24,7 +24,7 @@ use crate::backup_credentials::{key_ids, look_at_stores};
 use crate::context::{Context, Memory, Refusals};
 use crate::index::{ClusterKey, Index};
 use crate::name_conflicts::add_strangers;
-use crate::node_client::{Error as NodeError, NodeClient, Target};
+use crate::node_client::{NodeClient, NodeError, Target};
 use crate::polling::Answer;
 use crate::restores::is_open;
 use crate::secrets;

@@ -9,7 +9,7 @@ use dynomite_api::contract::NodeReport;
 use dynomite_planner::Seen;
 use tokio::time::Instant;
 
-use crate::queue::Need;
+use crate::queue::Priority;
 
 /// The pause after the first time a node did not answer.
 const PAUSE_MIN: Duration = Duration::from_millis(250);
@@ -124,10 +124,10 @@ pub struct Crowd {
 
 impl Crowd {
     /// Whether the connections to a ring's nodes stay open until the next reconcile.
-    pub fn keeps_connections(self, need: Need) -> bool {
+    pub fn keeps_connections(self, need: Priority) -> bool {
         let rings = match need {
-            Need::Nothing => self.rings,
-            Need::Change | Need::Help => self.in_need,
+            Priority::Nothing => self.rings,
+            Priority::Change | Priority::Help => self.in_need,
         };
         rings <= CONNECTED_RINGS_MAX
     }
@@ -191,10 +191,10 @@ mod tests {
             in_need,
             asks: true,
         };
-        assert!(among(10, 0).keeps_connections(Need::Nothing));
-        assert!(among(1000, 1).keeps_connections(Need::Help));
-        assert!(!among(1000, 1).keeps_connections(Need::Nothing));
-        assert!(!among(1000, 1000).keeps_connections(Need::Help));
+        assert!(among(10, 0).keeps_connections(Priority::Nothing));
+        assert!(among(1000, 1).keeps_connections(Priority::Help));
+        assert!(!among(1000, 1).keeps_connections(Priority::Nothing));
+        assert!(!among(1000, 1000).keeps_connections(Priority::Help));
     }
 
     #[test]

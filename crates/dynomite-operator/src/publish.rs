@@ -19,7 +19,7 @@ use crate::write_event::write_event;
 
 /// Why the status could not be written.
 #[derive(Debug, thiserror::Error)]
-pub enum Error {
+pub enum PublishError {
     /// This operator does not lead.
     #[error(transparent)]
     NotLeader(#[from] NotLeader),
@@ -44,7 +44,7 @@ pub async fn publish(
     written: &mut Option<Instant>,
     resource: &DynomiteCluster,
     status: &DynomiteClusterStatus,
-) -> Result<bool, Error> {
+) -> Result<bool, PublishError> {
     if let Some(key) = ClusterKey::of_self(resource) {
         ctx.metrics.cluster(&key, status);
     }

@@ -19,7 +19,7 @@ const DEBOUNCE: Duration = Duration::from_millis(10);
 
 /// The priority of a cluster, highest first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Need {
+pub enum Priority {
     /// It is new, deleted, or its spec has changed.
     Change,
     /// The cluster is not as declared.
@@ -28,13 +28,13 @@ pub enum Need {
     Nothing,
 }
 
-const NEEDS: [Need; 3] = [Need::Change, Need::Help, Need::Nothing];
+const NEEDS: [Priority; 3] = [Priority::Change, Priority::Help, Priority::Nothing];
 
 /// The time and priority of a cluster's next reconcile.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Turn {
     at: Instant,
-    need: Need,
+    need: Priority,
 }
 
 impl Turn {
@@ -53,7 +53,7 @@ struct Order {
     turns: HashMap<ClusterKey, Turn>,
     by_need: [BTreeSet<(Instant, ClusterKey)>; NEEDS.len()],
     /// The running reconciles, each with its follow-up, if any.
-    begun: HashMap<ClusterKey, (Need, Option<Turn>)>,
+    begun: HashMap<ClusterKey, (Priority, Option<Turn>)>,
 }
 
 impl Order {
@@ -85,11 +85,11 @@ impl Order {
         None
     }
 
-    fn has_room(&self, need: Need) -> bool {
+    fn has_room(&self, need: Priority) -> bool {
         let begun = self.begun.values();
         match need {
-            Need::Change | Need::Help => begun.len() < AT_ONCE,
-            Need::Nothing => begun.filter(|(of, _)| *of == need).count() < WELL_AT_ONCE,
+            Priority::Change | Priority::Help => begun.len() < AT_ONCE,
+            Priority::Nothing => begun.filter(|(of, _)| *of == need).count() < WELL_AT_ONCE,
         }
     }
 
@@ -123,7 +123,7 @@ pub struct Queue {
 
 impl Queue {
     /// Schedules a cluster's reconcile now.
-    pub fn push(&self, cluster: ClusterKey, need: Need) {
+    pub fn push(&self, cluster: ClusterKey, need: Priority) {
         let at = Instant::now() + DEBOUNCE;
         self.lock().add(cluster, Turn { at, need });
         self.woken.notify_one();
@@ -148,7 +148,7 @@ impl Queue {
     }
 
     /// Ends a reconcile. Without a pause, the cluster waits until it is woken.
-    pub fn end(&self, cluster: ClusterKey, pause: Option<(Duration, Need)>) {
+    pub fn end(&self, cluster: ClusterKey, pause: Option<(Duration, Priority)>) {
         let next = pause.map(|(pause, need)| Turn {
             at: Instant::now() + pause,
             need,
@@ -189,15 +189,18 @@ mod tests {
     async fn a_storm_of_events_wakes_a_cluster_once() {
         let queue = Queue::default();
         for _ in 0..1000 {
-            queue.push(key("ring"), Need::Nothing);
+            queue.push(key("ring"), Priority::Nothing);
         }
         assert_eq!(queue.begin().await, key("ring"));
         assert!(queue.begin().now_or_never().is_none());
         // Woken during its reconcile: it runs once more, but not concurrently.
-        queue.push(key("ring"), Need::Nothing);
+        queue.push(key("ring"), Priority::Nothing);
         tokio::time::sleep(DEBOUNCE).await;
         assert!(queue.begin().now_or_never().is_none());
-        queue.end(key("ring"), Some((Duration::from_mins(1), Need::Nothing)));
+        queue.end(
+            key("ring"),
+            Some((Duration::from_mins(1), Priority::Nothing)),
+        );
         assert_eq!(queue.begin().await, key("ring"));
         queue.end(key("ring"), None);
         assert!(queue.is_empty());
@@ -207,16 +210,16 @@ mod tests {
     async fn a_ring_in_need_waits_behind_no_other() {
         let queue = Queue::default();
         for ring in 0..1000 {
-            queue.push(key(&format!("ring-{ring}")), Need::Nothing);
+            queue.push(key(&format!("ring-{ring}")), Priority::Nothing);
         }
         for _ in 0..WELL_AT_ONCE {
             queue.begin().await;
         }
         assert!(queue.begin().now_or_never().is_none(), "the rest waits");
-        queue.push(key("zz-in-need"), Need::Help);
+        queue.push(key("zz-in-need"), Priority::Help);
         assert_eq!(queue.begin().await, key("zz-in-need"));
         // A waiting cluster moves ahead when its priority rises.
-        queue.push(key("ring-999"), Need::Help);
+        queue.push(key("ring-999"), Priority::Help);
         assert_eq!(queue.begin().await, key("ring-999"));
         assert_eq!(queue.len(), 1000 - WELL_AT_ONCE - 1);
     }
@@ -225,22 +228,22 @@ mod tests {
     async fn a_changed_ring_goes_before_a_thousand_that_are_stuck() {
         let queue = Queue::default();
         for ring in 0..1000 {
-            queue.push(key(&format!("ring-{ring}")), Need::Help);
+            queue.push(key(&format!("ring-{ring}")), Priority::Help);
         }
-        queue.push(key("zz-changed"), Need::Change);
+        queue.push(key("zz-changed"), Priority::Change);
         assert_eq!(queue.begin().await, key("zz-changed"));
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_pause_is_kept_and_a_change_ends_it() {
         let (queue, begun) = (Queue::default(), Instant::now());
-        queue.push(key("ring"), Need::Nothing);
+        queue.push(key("ring"), Priority::Nothing);
         let cluster = queue.begin().await;
-        queue.end(cluster, Some((Duration::from_mins(1), Need::Nothing)));
+        queue.end(cluster, Some((Duration::from_mins(1), Priority::Nothing)));
         let cluster = queue.begin().await;
         assert!(begun.elapsed() >= Duration::from_mins(1));
-        queue.end(cluster, Some((Duration::from_mins(1), Need::Nothing)));
-        queue.push(key("ring"), Need::Help);
+        queue.end(cluster, Some((Duration::from_mins(1), Priority::Nothing)));
+        queue.push(key("ring"), Priority::Help);
         queue.begin().await;
         assert!(begun.elapsed() < Duration::from_secs(61));
     }

@@ -19,7 +19,7 @@ use crate::errands::Errands;
 use crate::index::ClusterKey;
 use crate::observe::observe;
 use crate::publish::{self, publish};
-use crate::queue::Need;
+use crate::queue::Priority;
 use crate::secrets;
 
 /// When a follower looks whether it leads.
@@ -32,7 +32,7 @@ const BLOCKED_LOOK: Duration = Duration::from_mins(1);
 
 /// Why a reconcile did not come to its end.
 #[derive(Debug, thiserror::Error)]
-pub enum Error {
+pub enum ReconcileError {
     /// The spec is invalid. Only a change of the spec helps.
     #[error("the resource cannot be carried out: {0}")]
     Invalid(Violations),
@@ -41,13 +41,13 @@ pub enum Error {
     NotLeader,
     /// The status could not be written.
     #[error("publishing the status: {0}")]
-    Publish(publish::Error),
+    Publish(publish::PublishError),
     /// A bug. The other clusters do not suffer from it.
     #[error("panicked: {0}")]
     Panicked(String),
 }
 
-impl Error {
+impl ReconcileError {
     /// The error as a metric label.
     pub fn label(&self) -> &'static str {
         match self {
@@ -59,10 +59,10 @@ impl Error {
     }
 }
 
-impl From<publish::Error> for Error {
-    fn from(error: publish::Error) -> Self {
+impl From<publish::PublishError> for ReconcileError {
+    fn from(error: publish::PublishError) -> Self {
         match error {
-            publish::Error::NotLeader(_) => Self::NotLeader,
+            publish::PublishError::NotLeader(_) => Self::NotLeader,
             error => Self::Publish(error),
         }
     }
@@ -76,7 +76,7 @@ impl From<publish::Error> for Error {
 pub async fn reconcile(
     resource: Arc<DynomiteCluster>,
     ctx: Arc<Context>,
-) -> Result<Duration, Error> {
+) -> Result<Duration, ReconcileError> {
     let key = ClusterKey::of_self(resource.as_ref()).unwrap_or_default();
     if !is_seen(&ctx, &key, &resource) {
         return Ok(HIDDEN_LOOK);
@@ -95,7 +95,7 @@ pub async fn reconcile(
     }
     match &result {
         Ok(_) => ctx.succeeded(&key),
-        Err(Error::Panicked(words)) => {
+        Err(ReconcileError::Panicked(words)) => {
             // A panic may have left the cached state inconsistent.
             ctx.forget(&key);
             tell_of_panic(&ctx, &resource, words).await;
@@ -113,11 +113,13 @@ fn is_seen(ctx: &Context, key: &ClusterKey, resource: &DynomiteCluster) -> bool 
 }
 
 /// Turns a panic into an error.
-async fn guarded<T>(work: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
+async fn guarded<T>(
+    work: impl Future<Output = Result<T, ReconcileError>>,
+) -> Result<T, ReconcileError> {
     AssertUnwindSafe(work)
         .catch_unwind()
         .await
-        .unwrap_or_else(|panic| Err(Error::Panicked(words_of(panic.as_ref()))))
+        .unwrap_or_else(|panic| Err(ReconcileError::Panicked(words_of(panic.as_ref()))))
 }
 
 /// Reports a panic in the status. The ring keeps serving, and the next successful
@@ -147,8 +149,10 @@ async fn reconcile_once(
     ctx: &Context,
     key: &ClusterKey,
     resource: &DynomiteCluster,
-) -> Result<(Went, Duration), Error> {
-    ctx.leadership.check().map_err(|_| Error::NotLeader)?;
+) -> Result<(Went, Duration), ReconcileError> {
+    ctx.leadership
+        .check()
+        .map_err(|_| ReconcileError::NotLeader)?;
     let began = Instant::now();
     let memory = ctx.memory(key);
     let memory = &mut *memory.lock().await;
@@ -165,7 +169,7 @@ async fn reconcile_once(
                 let status = invalid_status(resource, &violations, ctx.now());
                 publish(ctx, &mut memory.status_written, resource, &status).await?;
                 dependents::block(ctx, key, &violations).await;
-                return Err(Error::Invalid(violations));
+                return Err(ReconcileError::Invalid(violations));
             }
         }
     };
@@ -186,13 +190,13 @@ async fn reconcile_once(
     // client
     let changed = publish(ctx, &mut memory.status_written, resource, &status).await?;
     if applied.deposed {
-        return Err(Error::NotLeader);
+        return Err(ReconcileError::NotLeader);
     }
     let went = went(&plan, &applied);
     let need = if went == Went::Settled {
-        Need::Nothing
+        Priority::Nothing
     } else {
-        Need::Help
+        Priority::Help
     };
     ctx.world.note_need(key, need);
     let asks = !observed.reports.is_empty();
@@ -264,15 +268,19 @@ fn until_wake(wake_at: Option<Timestamp>, pause: Duration, ctx: &Context) -> Dur
 /// then a look now and then costs nothing.
 ///
 /// Returns the pause before the next look, if there is to be one without a change.
-pub fn error_policy(cluster: &ClusterKey, error: &Error, ctx: &Context) -> Option<Duration> {
+pub fn error_policy(
+    cluster: &ClusterKey,
+    error: &ReconcileError,
+    ctx: &Context,
+) -> Option<Duration> {
     match error {
-        Error::NotLeader => Some(FOLLOWER_LOOK),
-        Error::Invalid(violations) => {
+        ReconcileError::NotLeader => Some(FOLLOWER_LOOK),
+        ReconcileError::Invalid(violations) => {
             tracing::warn!(%cluster, %violations, "the resource cannot be carried out");
             // Backups and restores that wait for the spec have a time limit.
             dependents::any_pending(ctx, cluster).then_some(BLOCKED_LOOK)
         }
-        Error::Publish(_) | Error::Panicked(_) => {
+        ReconcileError::Publish(_) | ReconcileError::Panicked(_) => {
             tracing::error!(%cluster, %error, "reconcile failed");
             Some(backoff(ctx.failed_again(cluster)))
         }
@@ -297,7 +305,7 @@ mod tests {
             Ok(())
         });
         let result = panics.await;
-        assert!(matches!(&result, Err(Error::Panicked(words)) if words.contains("a bug")));
+        assert!(matches!(&result, Err(ReconcileError::Panicked(words)) if words.contains("a bug")));
         assert!(guarded(async { Ok(which()) }).await.is_ok());
     }
 }

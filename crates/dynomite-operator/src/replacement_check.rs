@@ -6,10 +6,10 @@
 use std::collections::BTreeMap;
 
 use dynomite_api::annotations::FIELD_MANAGER;
-use dynomite_planner::trial::{self, Judgement, Obstacle, Place, QuotaSeen};
+use dynomite_planner::trial::{self, CandidateNode, Judgement, Obstacle, QuotaSeen};
 use dynomite_planner::{
-    CONTEST_LOST, Cluster, Contest, Difference, EvictionRefused, Replies, Resources, Trial,
-    TrialVerdict, digest,
+    CONTEST_LOST, Cluster, Contest, EvictionRefused, FieldDifference, LatestReplies, Resources,
+    Trial, TrialVerdict, digest,
 };
 use futures::FutureExt;
 use jiff::{SignedDuration, Timestamp};
@@ -21,7 +21,7 @@ use kube::ResourceExt;
 use kube::api::{Api, ListParams, PostParams};
 
 use crate::api_errors::describe;
-use crate::apply::{Error, at_once};
+use crate::apply::{ApplyError, at_once};
 use crate::context::{Context, Memory};
 
 /// How many Kubernetes nodes have their pods listed concurrently.
@@ -35,14 +35,14 @@ const CONTEST_KEPT: SignedDuration = SignedDuration::from_mins(10);
 /// The API server's answers, kept between reconciles.
 #[derive(Default)]
 pub struct ApiReplies {
-    replies: Replies,
+    replies: LatestReplies,
     /// Evicted pods with their UIDs. The watch may show them as running a moment longer.
     evicted: BTreeMap<String, String>,
 }
 
 impl ApiReplies {
     /// Returns the answers about these pods, and marks evicted pods as terminating.
-    pub fn look(&mut self, pods: &mut BTreeMap<String, Pod>, now: Timestamp) -> Replies {
+    pub fn look(&mut self, pods: &mut BTreeMap<String, Pod>, now: Timestamp) -> LatestReplies {
         let is = |name: &String, uid: &String| {
             let pod = pods.get(name).and_then(|pod| pod.metadata.uid.as_ref());
             pod == Some(uid)
@@ -109,7 +109,7 @@ impl ApiReplies {
     pub fn note_contested(
         &mut self,
         object: &str,
-        fields: Vec<Difference>,
+        fields: Vec<FieldDifference>,
         always: bool,
         now: Timestamp,
     ) {
@@ -134,11 +134,11 @@ pub async fn successor(
     cluster: &Cluster,
     (node, uid): (&str, &str),
     pod: &Pod,
-) -> Result<(), Error> {
+) -> Result<(), ApplyError> {
     ctx.leadership.check()?;
     let goes = ctx.world.pods.get(&cluster.id.namespace, node);
     let goes = goes.filter(|goes| goes.metadata.uid.as_deref() == Some(uid));
-    let goes = goes.ok_or(Error::Outdated)?;
+    let goes = goes.ok_or(ApplyError::Outdated)?;
     let verdict = verdict(ctx, cluster, &goes, pod).await?;
     let now = ctx.now();
     let trials = memory.tried.replies.trials.get_or_insert_default();
@@ -160,7 +160,7 @@ async fn verdict(
     cluster: &Cluster,
     goes: &Pod,
     comes: &Pod,
-) -> Result<TrialVerdict, Error> {
+) -> Result<TrialVerdict, ApplyError> {
     let api: Api<Pod> = Api::namespaced(ctx.client.clone(), &cluster.id.namespace);
     let parameters = PostParams {
         dry_run: true,
@@ -278,7 +278,12 @@ async fn obstacle(ctx: &Context, cluster: &Cluster, goes: &Pod, comes: &Pod) -> 
 }
 
 /// The resource that a Kubernetes node lacks for a pod, given its current pods.
-async fn lacking(ctx: &Context, place: &Place<'_>, goes: &str, comes: &Pod) -> Option<String> {
+async fn lacking(
+    ctx: &Context,
+    place: &CandidateNode<'_>,
+    goes: &str,
+    comes: &Pod,
+) -> Option<String> {
     let api: Api<Pod> = Api::all(ctx.client.clone());
     let of_node = ListParams::default().fields(&format!("spec.nodeName={}", place.name));
     let there = known(ctx, api.list(&of_node).await)?.items;

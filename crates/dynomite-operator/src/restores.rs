@@ -11,12 +11,12 @@ use serde::Serialize;
 
 use crate::dependents::Dependent;
 use crate::index::Index;
-use crate::world::World;
+use crate::world::Watches;
 
 impl Dependent for DynomiteRestore {
     const FINALIZER: &'static str = RESTORE_FINALIZER;
 
-    fn index(world: &World) -> &Index<Self> {
+    fn index(world: &Watches) -> &Index<Self> {
         &world.restores
     }
 
@@ -45,7 +45,7 @@ pub fn is_open(restore: &DynomiteRestore) -> bool {
 
 /// The directories of all backups that are being restored, into any ring. One ring may
 /// read a backup that another ring's retention would delete.
-pub fn being_restored(world: &World) -> BTreeSet<String> {
+pub fn being_restored(world: &Watches) -> BTreeSet<String> {
     let restores = world.restores.all();
     let open: Vec<_> = restores.iter().filter(|restore| is_open(restore)).collect();
     if open.is_empty() {
@@ -88,7 +88,7 @@ mod tests {
 
     #[test]
     fn what_any_ring_is_being_restored_from_is_seen() {
-        let world = World::new(false, Arc::new(Metrics::default()));
+        let world = Watches::new(false, Arc::new(Metrics::default()));
         for (namespace, phase, directory) in [
             ("staging", "Staging", "shop/ring/uid/monday/"),
             ("staging-2", "Completed", "shop/ring/uid/sunday/"),

@@ -24,9 +24,9 @@ use crate::leadership::Leadership;
 use crate::lease::Election;
 use crate::metrics::Metrics;
 use crate::options::{Options, PullPolicy};
-use crate::queue::Need;
+use crate::queue::Priority;
 use crate::reconcile::{error_policy, reconcile};
-use crate::world::World;
+use crate::world::Watches;
 
 /// The name of the operator in Events.
 const NAME: &str = "dynomite-operator";
@@ -35,7 +35,7 @@ const API_DEADLINE: Duration = Duration::from_secs(20);
 
 /// Why the operator could not run.
 #[derive(Debug, thiserror::Error)]
-pub enum Error {
+pub enum RunError {
     /// No way to the API server is configured.
     #[error("no way to a Kubernetes API server is configured: {0}")]
     Config(String),
@@ -58,9 +58,9 @@ pub enum Error {
 
 /// Runs until SIGTERM or SIGINT, then finishes running reconciles and releases the
 /// lease.
-pub async fn run(options: Options) -> Result<(), Error> {
+pub async fn run(options: Options) -> Result<(), RunError> {
     if options.image.is_empty() {
-        return Err(Error::NoImage);
+        return Err(RunError::NoImage);
     }
     let stop = stop_on_signal()?;
     let client = client().await?;
@@ -70,12 +70,12 @@ pub async fn run(options: Options) -> Result<(), Error> {
         names => names.iter().cloned().map(Some).collect(),
     };
     let nodes = options.namespaces.is_empty() && options.watch_nodes;
-    let world = Arc::new(World::new(nodes, Arc::clone(&metrics)));
+    let world = Arc::new(Watches::new(nodes, Arc::clone(&metrics)));
     let watches = world.watches(&client, &scopes);
 
     let listener = http::listen(options.metrics_addr)
         .await
-        .map_err(|error| Error::Listen(options.metrics_addr, error))?;
+        .map_err(|error| RunError::Listen(options.metrics_addr, error))?;
     let http_stop = CancellationToken::new();
     let serving = http::serve(
         listener,
@@ -169,7 +169,7 @@ async fn look(ctx: &Arc<Context>, cluster: ClusterKey) {
         ctx.forget(&cluster);
         ctx.succeeded(&cluster);
         ctx.metrics.forget(&cluster);
-        ctx.world.note_need(&cluster, Need::Nothing);
+        ctx.world.note_need(&cluster, Priority::Nothing);
         dependents::release_orphaned::<DynomiteBackup>(ctx, &cluster).await;
         dependents::release_orphaned::<DynomiteRestore>(ctx, &cluster).await;
         let backups = dependents::fail_orphaned::<DynomiteBackup>(ctx, &cluster).await;
@@ -178,7 +178,7 @@ async fn look(ctx: &Arc<Context>, cluster: ClusterKey) {
         return ctx
             .world
             .queue
-            .end(cluster, pause.map(|pause| (pause, Need::Nothing)));
+            .end(cluster, pause.map(|pause| (pause, Priority::Nothing)));
     };
     let pause = match reconcile(resource, Arc::clone(ctx)).await {
         Ok(pause) => Some(pause),
@@ -187,10 +187,10 @@ async fn look(ctx: &Arc<Context>, cluster: ClusterKey) {
     ctx.world.look_again(cluster, pause);
 }
 
-async fn client() -> Result<Client, Error> {
+async fn client() -> Result<Client, RunError> {
     let mut config = Config::infer()
         .await
-        .map_err(|error| Error::Config(error.to_string()))?;
+        .map_err(|error| RunError::Config(error.to_string()))?;
     // Watches are ended by the server earlier than this; the client applies
     // its read timeout to silence, not to the whole answer.
     config.write_timeout = Some(API_DEADLINE);
@@ -241,10 +241,10 @@ fn defaults(options: &Options, knows_same_zone: bool) -> Defaults {
     }
 }
 
-fn stop_on_signal() -> Result<CancellationToken, Error> {
+fn stop_on_signal() -> Result<CancellationToken, RunError> {
     let stop = CancellationToken::new();
-    let mut terminate = signal(SignalKind::terminate()).map_err(Error::Signals)?;
-    let mut interrupt = signal(SignalKind::interrupt()).map_err(Error::Signals)?;
+    let mut terminate = signal(SignalKind::terminate()).map_err(RunError::Signals)?;
+    let mut interrupt = signal(SignalKind::interrupt()).map_err(RunError::Signals)?;
     let told = stop.clone();
     tokio::spawn(async move {
         tokio::select! {

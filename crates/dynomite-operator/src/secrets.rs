@@ -25,7 +25,7 @@ use kube::{Resource, ResourceExt};
 use tokio::time::Instant;
 
 use crate::api_errors::{describe, is_conflict, is_final};
-use crate::apply::Error;
+use crate::apply::ApplyError;
 use crate::certificates;
 use crate::context::{Context, Memory};
 use crate::node_client::NodeClient;
@@ -203,8 +203,8 @@ pub async fn guard(
     }
     let map = guard_map(resource, secrets);
     memory.guard_refused = match write(ctx, resource, map).await {
-        Err(Error::Api(error)) if is_final(&error) => Some(now),
-        Err(Error::Taken(_)) => Some(now),
+        Err(ApplyError::Api(error)) if is_final(&error) => Some(now),
+        Err(ApplyError::Taken(_)) => Some(now),
         // The next reconcile retries.
         Ok(()) | Err(_) => None,
     };
@@ -244,7 +244,11 @@ fn guard_map(resource: &DynomiteCluster, secrets: &Secrets) -> ConfigMap {
 }
 
 /// Writes the `ConfigMap` unless somebody else has one of its name.
-async fn write(ctx: &Context, resource: &DynomiteCluster, map: ConfigMap) -> Result<(), Error> {
+async fn write(
+    ctx: &Context,
+    resource: &DynomiteCluster,
+    map: ConfigMap,
+) -> Result<(), ApplyError> {
     ctx.leadership.check()?;
     let (namespace, name) = (resource.namespace().unwrap_or_default(), map.name_any());
     let api: Api<ConfigMap> = Api::namespaced(ctx.client.clone(), &namespace);
@@ -257,10 +261,10 @@ async fn write(ctx: &Context, resource: &DynomiteCluster, map: ConfigMap) -> Res
             Ok(())
         }
         Err(error) if is_conflict(&error) => match api.get_opt(&name).await? {
-            Some(there) if there.labels().get(LABEL_MANAGED_BY).is_none() => {
-                Err(Error::Taken(format!("somebody else made ConfigMap {name}")))
-            }
-            _ => Err(Error::Outdated),
+            Some(there) if there.labels().get(LABEL_MANAGED_BY).is_none() => Err(
+                ApplyError::Taken(format!("somebody else made ConfigMap {name}")),
+            ),
+            _ => Err(ApplyError::Outdated),
         },
         Err(error) => Err(error.into()),
     }

@@ -26,11 +26,11 @@ use serde::de::DeserializeOwned;
 use tokio::sync::watch;
 
 use crate::api_errors::is_final;
-use crate::decoding::{Decoded, Unreadable, sorted};
+use crate::decoding::{Decoded, Undecodable, sorted};
 use crate::index::{Change, ClusterKey, Index, Scope};
 use crate::metrics::Metrics;
 use crate::polling::Crowd;
-use crate::queue::{Need, Queue};
+use crate::queue::{Priority, Queue};
 use crate::restores::being_restored;
 
 /// How many objects one page of a list holds: a limit on memory at the start.
@@ -47,7 +47,7 @@ const TAINTS_NOT_READY: [&str; 2] = [
 ];
 
 /// Everything the operator watches.
-pub struct World {
+pub struct Watches {
     /// The resources people write.
     pub clusters: Index<DynomiteCluster>,
     /// Racks.
@@ -71,7 +71,7 @@ pub struct World {
     /// The clusters to reconcile.
     pub queue: Queue,
     /// The clusters that are not as declared, by their last status.
-    in_need: Mutex<HashMap<ClusterKey, Need>>,
+    in_need: Mutex<HashMap<ClusterKey, Priority>>,
     /// The facts of the Kubernetes nodes. Cached, because every plan needs them and
     /// heartbeats change the nodes constantly.
     hosts: Mutex<Arc<BTreeMap<String, KubernetesNode>>>,
@@ -98,7 +98,7 @@ struct Progress {
     refused: bool,
 }
 
-impl World {
+impl Watches {
     /// An empty world; `nodes` says whether Kubernetes nodes may be read.
     pub fn new(nodes: bool, metrics: Arc<Metrics>) -> Self {
         Self {
@@ -219,7 +219,7 @@ impl World {
         client: &Client,
         scope: &Scope,
         labels: &str,
-        index: fn(&World) -> &Index<K>,
+        index: fn(&Watches) -> &Index<K>,
     ) -> BoxFuture<'static, ()>
     where
         K: Resource<DynamicType = (), Scope = NamespaceResourceScope>,
@@ -427,11 +427,11 @@ impl World {
         self.queue.end(cluster, pause.map(|pause| (pause, need)));
     }
 
-    fn need(&self, cluster: &ClusterKey) -> Need {
+    fn need(&self, cluster: &ClusterKey) -> Priority {
         lock(&self.in_need)
             .get(cluster)
             .copied()
-            .unwrap_or(Need::Nothing)
+            .unwrap_or(Priority::Nothing)
     }
 
     /// The operator's current load.
@@ -444,11 +444,11 @@ impl World {
     }
 
     /// Sets a cluster's priority.
-    pub fn note_need(&self, cluster: &ClusterKey, need: Need) {
+    pub fn note_need(&self, cluster: &ClusterKey, need: Priority) {
         let mut in_need = lock(&self.in_need);
         match need {
-            Need::Change | Need::Help => in_need.insert(cluster.clone(), need),
-            Need::Nothing => in_need.remove(cluster),
+            Priority::Change | Priority::Help => in_need.insert(cluster.clone(), need),
+            Priority::Nothing => in_need.remove(cluster),
         };
     }
 
@@ -464,7 +464,7 @@ impl World {
         {
             let gone = matches!(change, Change::Deleted(_));
             let need = if gone {
-                Need::Nothing
+                Priority::Nothing
             } else {
                 need_of(cluster)
             };
@@ -473,21 +473,21 @@ impl World {
             && let Some(key) = ClusterKey::of_child(pod)
             && !is_ready(pod)
         {
-            self.note_need(&key, self.need(&key).min(Need::Help));
+            self.note_need(&key, self.need(&key).min(Priority::Help));
         }
     }
 }
 
 /// How urgent a cluster is, by its last status.
-fn need_of(cluster: &DynomiteCluster) -> Need {
+fn need_of(cluster: &DynomiteCluster) -> Priority {
     let current = cluster.status.as_ref().filter(|status| {
         status.observed_generation == cluster.metadata.generation
             && cluster.metadata.deletion_timestamp.is_none()
     });
     match current.map(|status| status.phase) {
-        None => Need::Change,
-        Some(Some(ClusterPhase::Ready | ClusterPhase::Paused)) => Need::Nothing,
-        Some(_) => Need::Help,
+        None => Priority::Change,
+        Some(Some(ClusterPhase::Ready | ClusterPhase::Paused)) => Priority::Nothing,
+        Some(_) => Priority::Help,
     }
 }
 
@@ -515,9 +515,9 @@ fn is_refused(error: &Error) -> bool {
 }
 
 /// Logs an undecodable object once, with the remedy.
-fn tell_of<K: Resource<DynamicType = ()> + Clone>(index: &Index<K>, object: &Unreadable) {
+fn tell_of<K: Resource<DynamicType = ()> + Clone>(index: &Index<K>, object: &Undecodable) {
     let meta = &object.metadata;
-    let told = |known: &Unreadable| known.metadata.uid == meta.uid && known.why == object.why;
+    let told = |known: &Undecodable| known.metadata.uid == meta.uid && known.why == object.why;
     if index.unread().iter().any(told) {
         return;
     }

@@ -8,11 +8,11 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use bytes::Bytes;
 use dynomite_api::Token;
 use dynomite_api::contract::{
-    ClusterRef, Consistency, EngineSettings, HealthSettings, NodeDesired, NodeIdentity, NodePhase,
-    NodeReport, Proof, ProofKind, StoreSettings,
+    ClusterRef, EngineSettings, HealthSettings, NodeDesired, NodeIdentity, NodePhase, NodeReport,
+    Proof, ProofKind, ReadWriteConsistency, StoreSettings,
 };
 use dynomite_operator::certificates;
-use dynomite_operator::node_client::{Assigned, Error, NodeClient, Target};
+use dynomite_operator::node_client::{Assigned, NodeClient, NodeError, Target};
 use http::{Method, Request, Response, StatusCode};
 use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
@@ -178,7 +178,7 @@ fn desired() -> NodeDesired {
         distrust: None,
         hold: None,
         serve: false,
-        consistency: Consistency::default(),
+        consistency: ReadWriteConsistency::default(),
         quorum_racks: Vec::new(),
         engine: EngineSettings::default(),
         store: StoreSettings::default(),
@@ -222,7 +222,10 @@ async fn only_a_node_of_this_cluster_is_believed() {
         let impostor = node(shown, &ours.ca, Manner::Answer).await;
         let result = client(&ours.ca, &impostor).report(&target("pod-1")).await;
         assert!(
-            matches!(result, Err(Error::Handshake(_) | Error::NotANode(_))),
+            matches!(
+                result,
+                Err(NodeError::Handshake(_) | NodeError::NotANode(_))
+            ),
             "{result:?}"
         );
     }
@@ -231,7 +234,7 @@ async fn only_a_node_of_this_cluster_is_believed() {
     let mut elsewhere = target("pod-1");
     elsewhere.host = "other-a-0.other-nodes.db.svc.cluster.local".into();
     let result = client(&ours.ca, &node).report(&elsewhere).await;
-    assert!(matches!(result, Err(Error::Handshake(_))), "{result:?}");
+    assert!(matches!(result, Err(NodeError::Handshake(_))), "{result:?}");
 }
 
 #[tokio::test]
@@ -239,7 +242,7 @@ async fn the_answer_of_another_pod_at_the_address_does_not_count() {
     let secrets = secrets();
     let node = node(&secrets.node, &secrets.ca, Manner::Answer).await;
     let result = client(&secrets.ca, &node).report(&target("pod-2")).await;
-    assert!(matches!(result, Err(Error::OtherPod)), "{result:?}");
+    assert!(matches!(result, Err(NodeError::OtherPod)), "{result:?}");
 }
 
 #[tokio::test]
@@ -249,7 +252,7 @@ async fn refusals_and_conflicts_are_told_apart() {
     let client = client(&secrets.ca, &node);
     let result = client.report(&target("pod-1")).await;
     assert!(
-        matches!(&result, Err(Error::Status(StatusCode::FORBIDDEN, why)) if why == "not you"),
+        matches!(&result, Err(NodeError::Status(StatusCode::FORBIDDEN, why)) if why == "not you"),
         "{result:?}"
     );
     let assigned = client.assign(&target("pod-1"), &desired()).await;
@@ -264,7 +267,7 @@ async fn a_node_that_hangs_costs_a_second() {
     let secrets = secrets();
     let node = node(&secrets.node, &secrets.ca, Manner::Hang).await;
     let result = client(&secrets.ca, &node).report(&target("pod-1")).await;
-    assert!(matches!(result, Err(Error::Deadline(_))), "{result:?}");
+    assert!(matches!(result, Err(NodeError::Deadline(_))), "{result:?}");
 }
 
 #[test]
@@ -272,5 +275,5 @@ fn a_damaged_secret_makes_no_client() {
     let mut ca = secrets().ca;
     ca.data.get_or_insert_default().remove("tls.key");
     let error = NodeClient::new(&ca).err().expect("an error");
-    assert!(matches!(error, Error::Certificate(_)), "{error}");
+    assert!(matches!(error, NodeError::Certificate(_)), "{error}");
 }

@@ -14,7 +14,7 @@ use crate::plan::Resources;
 
 /// The latest replies of the API server.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Replies {
+pub struct LatestReplies {
     /// The trials by node; `None` in simulations without dry runs.
     pub trials: Option<BTreeMap<String, Trial>>,
     /// Evictions that a disruption budget has refused, by pod.
@@ -40,12 +40,12 @@ pub struct Trial {
     /// Since when the node's next pod has been refused.
     pub refused_since: Option<Timestamp>,
     /// The result.
-    pub verdict: Verdict,
+    pub verdict: TrialVerdict,
 }
 
 /// Whether a pod could be made, and would find a place.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Verdict {
+pub enum TrialVerdict {
     /// It can, and would get these resources, defaults of the namespace included; `None` where
     /// the API server did not name them.
     Comes(Option<Resources>),

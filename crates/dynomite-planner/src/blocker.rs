@@ -2,7 +2,7 @@
 
 use k8s_openapi::api::core::v1::{ContainerStatus, PersistentVolumeClaim, Pod};
 
-use crate::cluster::Rack;
+use crate::cluster::DeclaredRack;
 use crate::observed::{Observed, Seen};
 use crate::trial;
 
@@ -21,7 +21,7 @@ fn blocker(reason: &'static str, message: String) -> Blocker {
 
 /// The external cause that keeps a pod from running, if any.
 pub fn of_pod(
-    rack: &Rack,
+    rack: &DeclaredRack,
     pod: &Pod,
     claim: Option<&PersistentVolumeClaim>,
     observed: &Observed,
@@ -51,7 +51,7 @@ pub fn of_set(set: &str, observed: &Observed) -> Option<Blocker> {
 
 /// Why the scheduler finds no place.
 fn unschedulable(
-    rack: &Rack,
+    rack: &DeclaredRack,
     pod: &Pod,
     claim: Option<&PersistentVolumeClaim>,
     observed: &Observed,

@@ -9,7 +9,8 @@ use dynomite_api::annotations::{
     ANNOTATION_SKIP_CHECKS, ANNOTATION_UPDATE_IMAGES, FINALIZER,
 };
 use dynomite_api::contract::{
-    ClusterRef, Consistency, EngineSettings, HealthSettings, Peer, Persistence, StoreSettings,
+    ClusterRef, EngineSettings, HealthSettings, Peer, Persistence, ReadWriteConsistency,
+    StoreSettings,
 };
 use dynomite_api::crd::{
     DynomiteCluster, DynomiteClusterSpec, MAX_STATEFULSET_NAME, RackSpec, RefreshStatus,
@@ -20,7 +21,7 @@ use serde::Serialize;
 
 use crate::quantity;
 use crate::remotes::{self, Remote};
-use crate::settings::{self, Fault};
+use crate::settings::{self, InvalidSetting};
 
 /// Defaults that come from the operator's installation.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -74,7 +75,7 @@ pub struct Cluster {
     /// with it.
     pub status_addresses: BTreeMap<String, String>,
     /// Its racks, in the order of the spec.
-    pub racks: Vec<Rack>,
+    pub racks: Vec<DeclaredRack>,
     /// The tokens of each rack by ordinal, by the spec or by the formula.
     pub tokens: Vec<Token>,
     /// Whether the spec names the tokens.
@@ -84,13 +85,13 @@ pub struct Cluster {
     /// The remote datacenters that have a `describe` URL.
     pub remotes: Vec<Remote>,
     /// How many replicas must agree.
-    pub consistency: Consistency,
+    pub consistency: ReadWriteConsistency,
     /// How the engine runs.
     pub engine: EngineSettings,
     /// How the store runs.
     pub store: StoreSettings,
     /// Engine and store settings that are dropped, because no process would start with them.
-    pub faults: Vec<Fault>,
+    pub faults: Vec<InvalidSetting>,
     /// Wrong fields that the ring runs without.
     pub left_out: Vec<Violation>,
     /// How health is checked.
@@ -107,7 +108,7 @@ pub struct Cluster {
 
 /// A rack.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Rack {
+pub struct DeclaredRack {
     /// Its name.
     pub name: String,
     /// The zone it lies in, if it is bound to one.
@@ -240,12 +241,12 @@ impl Cluster {
             status_addresses: nodes()
                 .filter_map(|n| Some((n.name.clone(), n.addresses.first()?.clone())))
                 .collect(),
-            racks: spec.racks.iter().map(Rack::from).collect(),
+            racks: spec.racks.iter().map(DeclaredRack::from).collect(),
             tokens,
             tokens_given,
             remote_peers,
             remotes,
-            consistency: Consistency {
+            consistency: ReadWriteConsistency {
                 read: spec.consistency.read,
                 write: spec.consistency.write,
             },
@@ -305,7 +306,7 @@ impl Cluster {
     /// How many same-token nodes the consistency levels need in this datacenter.
     pub fn required(&self) -> usize {
         let racks = self.racks.len();
-        let Consistency { read, write } = self.consistency;
+        let ReadWriteConsistency { read, write } = self.consistency;
         read.required(racks).max(write.required(racks))
     }
 
@@ -325,7 +326,7 @@ impl Cluster {
     }
 }
 
-impl From<&RackSpec> for Rack {
+impl From<&RackSpec> for DeclaredRack {
     fn from(spec: &RackSpec) -> Self {
         Self {
             name: spec.name.clone(),

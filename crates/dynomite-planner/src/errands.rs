@@ -10,7 +10,7 @@
 
 use dynomite_api::contract::{BackupPlace, BucketAction, NodeReport};
 use dynomite_snapshot::errand::{Errand, ErrandError, ErrandOutput};
-use dynomite_snapshot::layout::Object;
+use dynomite_snapshot::layout::BackupObject;
 use jiff::{SignedDuration, Timestamp};
 
 use crate::digest::digest;
@@ -99,7 +99,7 @@ pub(crate) fn carriers<'a>(ring: &'a Ring<'_>) -> Vec<Carrier<'a>> {
 
 /// The errand that reads the manifest in a directory.
 pub(crate) fn read_manifest(directory: &str) -> Errand {
-    let key = format!("{directory}{}", Object::Manifest);
+    let key = format!("{directory}{}", BackupObject::Manifest);
     Errand::Request(BucketAction::Get { key })
 }
 

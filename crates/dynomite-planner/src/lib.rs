@@ -69,12 +69,10 @@ mod warm_up;
 #[cfg(test)]
 mod world;
 
-pub use api_replies::{
-    CONTEST_LOST, Contest, EvictionRefused, Replies, Trial, Verdict as TrialVerdict,
-};
+pub use api_replies::{CONTEST_LOST, Contest, EvictionRefused, LatestReplies, Trial, TrialVerdict};
 pub use backup::{Due, backups_need_stores, due};
 pub use bucket::DIR_BACKUPS;
-pub use cluster::{Cluster, Defaults, Rack, Violation, Violations};
+pub use cluster::{Cluster, DeclaredRack, Defaults, Violation, Violations};
 pub use digest::digest;
 pub use errands::ErrandState;
 pub use notice::{Notice, Weight};
@@ -85,18 +83,18 @@ pub use observed::{
 pub use orphaned::{Orphaned, orphaned_backup, orphaned_restore};
 pub use ownership::{is_ours, other_ring};
 pub use plan::{
-    Action, AsSeen, ByContainer, Certificates, EventKind, Failure, Kind, Object, Outcome, Plan,
-    Planned, Resources, StepName, Waiting,
+    Action, AsSeen, ByContainer, Certificates, EventKind, Failure, Object, ObjectKind, Outcome,
+    Plan, Planned, Resources, StepName, Waiting,
 };
-pub use provision::drift::{Difference, differences};
+pub use provision::drift::{FieldDifference, differences};
 pub use racks::quorum::{Counted, Headroom};
 pub use remotes::{
     DescribeUrl, Described, REMOTE_NODES_MAX, Remote, is_unreachable, read_description,
 };
 pub use repair::missed_writes::{Behind, Levels};
 pub use ring::{Node, Ring};
-pub use settings::Fault;
-pub use status::grace_periods::Patience;
+pub use settings::InvalidSetting;
+pub use status::grace_periods::GracePeriods;
 pub use status::{invalid_status, status};
 pub use step::told;
 pub use steps::{blocked_by_spec, plan};

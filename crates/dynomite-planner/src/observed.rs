@@ -10,7 +10,7 @@ use k8s_openapi::api::core::v1::{ConfigMap, PersistentVolumeClaim, Pod, Service}
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 
-use crate::api_replies::Replies;
+use crate::api_replies::LatestReplies;
 use crate::errands::ErrandState;
 use crate::remotes::Described;
 
@@ -105,7 +105,7 @@ pub struct Observed {
     /// yet.
     pub described: BTreeMap<String, Described>,
     /// The API server's replies to earlier actions.
-    pub replies: Replies,
+    pub replies: LatestReplies,
 }
 
 /// The pod that loads backups to prove them.
@@ -158,7 +158,7 @@ impl Default for Observed {
             encryption_keys: BTreeSet::new(),
             errands: BTreeMap::new(),
             described: BTreeMap::new(),
-            replies: Replies::default(),
+            replies: LatestReplies::default(),
         }
     }
 }

@@ -4,11 +4,11 @@ use dynomite_api::annotations::{FIELD_MANAGER, LABEL_INSTANCE, LABEL_MANAGED_BY}
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
 
 use crate::cluster::Cluster;
-use crate::plan::Kind;
+use crate::plan::ObjectKind;
 use crate::wait::Wait;
 
 /// Whether the operator may write an object that has one of this cluster's names.
-pub fn is_ours(cluster: &Cluster, kind: Kind, metadata: &ObjectMeta) -> bool {
+pub fn is_ours(cluster: &Cluster, kind: ObjectKind, metadata: &ObjectMeta) -> bool {
     obstacle(cluster, kind, metadata).is_none()
 }
 
@@ -19,7 +19,7 @@ pub fn other_ring<'a>(cluster: &Cluster, metadata: &'a ObjectMeta) -> Option<&'a
 }
 
 /// Why an object that has one of our names must not be touched; `None` when it is ours.
-pub(crate) fn obstacle(cluster: &Cluster, kind: Kind, metadata: &ObjectMeta) -> Option<Wait> {
+pub(crate) fn obstacle(cluster: &Cluster, kind: ObjectKind, metadata: &ObjectMeta) -> Option<Wait> {
     let name = metadata.name.clone().unwrap_or_default();
     let owners = metadata.owner_references.as_deref().unwrap_or_default();
     match owners.iter().find(|owner| owner.controller == Some(true)) {

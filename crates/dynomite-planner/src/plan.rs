@@ -17,7 +17,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use serde::Serialize;
 
 use crate::digest;
-use crate::status::grace_periods::Patience;
+use crate::status::grace_periods::GracePeriods;
 use crate::wait::Wait;
 
 /// The operator's actions and waits for one pass.
@@ -148,7 +148,7 @@ pub enum Action {
     /// Delete, with preconditions on the UID and, if given, the resource version.
     Delete {
         /// Kind of the object.
-        kind: Kind,
+        kind: ObjectKind,
         /// Its name, in the cluster's namespace.
         name: String,
         /// The UID it was seen with.
@@ -174,7 +174,7 @@ pub enum Action {
         resource_version: Option<String>,
     },
     /// Dry-run the pod that would replace a node's pod. The next pass sees the result in
-    /// [`Replies::trials`](crate::Replies::trials).
+    /// [`LatestReplies::trials`](crate::LatestReplies::trials).
     TrySuccessor {
         /// The node, which is its pod.
         node: String,
@@ -372,14 +372,16 @@ impl Action {
             Self::Apply(object) => format!("{} {}", object.kind().name(), object.name()),
             Self::Delete { kind, name, .. } => format!("{} {name}", kind.name()),
             Self::DeleteAtOnce { name, .. } | Self::EndScratch { name, .. } => {
-                format!("{} {name}", Kind::Pod.name())
+                format!("{} {name}", ObjectKind::Pod.name())
             }
-            Self::Evict { name, .. } => format!("{} {name}", Kind::Pod.name()),
-            Self::TrySuccessor { node, .. } => format!("successor of {} {node}", Kind::Pod.name()),
+            Self::Evict { name, .. } => format!("{} {name}", ObjectKind::Pod.name()),
+            Self::TrySuccessor { node, .. } => {
+                format!("successor of {} {node}", ObjectKind::Pod.name())
+            }
             Self::Assign { node, .. } => format!("node {node}"),
-            Self::Orphan { name, .. } => format!("{} {name}", Kind::StatefulSet.name()),
+            Self::Orphan { name, .. } => format!("{} {name}", ObjectKind::StatefulSet.name()),
             Self::Resize { pod, .. } | Self::TakePodAnnotation { pod, .. } => {
-                format!("{} {pod}", Kind::Pod.name())
+                format!("{} {pod}", ObjectKind::Pod.name())
             }
             Self::IssueCertificates(what) if what.new_node => {
                 format!("Secret {}", what.node_secret)
@@ -410,7 +412,7 @@ impl Action {
             | Self::SetRestoreFinalizer { name, .. } => format!("DynomiteRestore {name}"),
             Self::MakeScratch(pod) => {
                 let name = pod.metadata.name.as_deref().unwrap_or_default();
-                format!("{} {name}", Kind::Pod.name())
+                format!("{} {name}", ObjectKind::Pod.name())
             }
             Self::SetFinalizer { .. } => "DynomiteCluster".to_owned(),
             Self::Event { reason, .. } => format!("Event {reason}"),
@@ -426,7 +428,7 @@ impl Action {
                 uid,
                 resource_version,
             } => Self::Delete {
-                kind: Kind::Pod,
+                kind: ObjectKind::Pod,
                 name,
                 uid,
                 resource_version,
@@ -438,7 +440,7 @@ impl Action {
     /// Whether it takes a node out of the ring.
     pub fn disrupts(&self) -> bool {
         match self {
-            Self::Delete { kind, .. } => matches!(kind, Kind::Pod | Kind::StatefulSet),
+            Self::Delete { kind, .. } => matches!(kind, ObjectKind::Pod | ObjectKind::StatefulSet),
             Self::DeleteAtOnce { .. } | Self::Evict { .. } => true,
             Self::Assign { desired, .. } => desired.distrust.is_some(),
             _ => false,
@@ -515,7 +517,7 @@ pub enum Object {
 
 /// The kinds of objects that are applied or deleted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Kind {
+pub enum ObjectKind {
     /// `apps/v1`.
     StatefulSet,
     /// `v1`.
@@ -536,7 +538,7 @@ pub enum Kind {
     DynomiteRestore,
 }
 
-impl Kind {
+impl ObjectKind {
     /// The kind as Kubernetes writes it.
     pub fn name(self) -> &'static str {
         match self {
@@ -555,13 +557,13 @@ impl Kind {
 
 impl Object {
     /// Its kind.
-    pub fn kind(&self) -> Kind {
+    pub fn kind(&self) -> ObjectKind {
         match self {
-            Self::StatefulSet(_) => Kind::StatefulSet,
-            Self::Service(_) => Kind::Service,
-            Self::ConfigMap(_) => Kind::ConfigMap,
-            Self::PodDisruptionBudget(_) => Kind::PodDisruptionBudget,
-            Self::PersistentVolumeClaim(_) => Kind::PersistentVolumeClaim,
+            Self::StatefulSet(_) => ObjectKind::StatefulSet,
+            Self::Service(_) => ObjectKind::Service,
+            Self::ConfigMap(_) => ObjectKind::ConfigMap,
+            Self::PodDisruptionBudget(_) => ObjectKind::PodDisruptionBudget,
+            Self::PersistentVolumeClaim(_) => ObjectKind::PersistentVolumeClaim,
         }
     }
 
@@ -588,7 +590,7 @@ pub struct Outcome {
     /// The actions that failed.
     pub failures: Vec<Failure>,
     /// The grace periods of silences and waits. Without them, everything is reported at once.
-    pub patience: Option<Patience>,
+    pub patience: Option<GracePeriods>,
 }
 
 /// An action that failed.

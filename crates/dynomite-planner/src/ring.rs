@@ -15,10 +15,10 @@ use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 
 use crate::blocker::{self, Blocker};
-use crate::cluster::{Cluster, Rack};
+use crate::cluster::{Cluster, DeclaredRack};
 use crate::observed::{Observed, Seen};
 use crate::ownership::is_ours;
-use crate::plan::Kind;
+use crate::plan::ObjectKind;
 use crate::racks::quorum::Counted;
 use crate::repair::missed_writes::{Levels, may_run};
 use crate::tokens::{self, Tokens};
@@ -45,7 +45,7 @@ pub struct Node<'a> {
     /// Its name, which is its pod's.
     pub name: String,
     /// Its rack.
-    pub rack: Cow<'a, Rack>,
+    pub rack: Cow<'a, DeclaredRack>,
     /// Its number within the rack.
     pub ordinal: usize,
     /// Its token.
@@ -131,7 +131,7 @@ impl<'a> Node<'a> {
     fn new(
         cluster: &'a Cluster,
         observed: &'a Observed,
-        rack: Cow<'a, Rack>,
+        rack: Cow<'a, DeclaredRack>,
         ordinal: usize,
         token: Token,
     ) -> Self {
@@ -140,7 +140,7 @@ impl<'a> Node<'a> {
         let set = observed
             .stateful_sets
             .get(&set_name)
-            .filter(|set| is_ours(cluster, Kind::StatefulSet, &set.metadata));
+            .filter(|set| is_ours(cluster, ObjectKind::StatefulSet, &set.metadata));
         let pod = observed.pods.get(&name).filter(|pod| of_set(pod, set));
         let claim = observed.claims.get(&Cluster::claim_name(&name));
         let report = report(observed, &name, pod);
@@ -395,7 +395,7 @@ fn leaving<'a>(cluster: &'a Cluster, observed: &'a Observed, tokens: &Tokens) ->
             let (Some(ordinal), Some(token)) = (ordinal, tokens.record.get(name)) else {
                 continue;
             };
-            let rack = Cow::Owned(Rack {
+            let rack = Cow::Owned(DeclaredRack {
                 name: rack.clone(),
                 zone: None,
             });

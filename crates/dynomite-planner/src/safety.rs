@@ -11,7 +11,7 @@ use crate::ring::{Node, Ring};
 
 /// Why a node may not leave.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Refusal {
+pub enum LeaveRefusal {
     /// Another node is not ready: one at a time.
     OtherNodeDown {
         /// That node.
@@ -81,16 +81,16 @@ pub enum Refusal {
 /// Silent, terminating and unproven nodes count as down. In a ring of one rack every roll is a
 /// partial outage. It is allowed if the volume keeps the data, because there is no other way to
 /// apply a change.
-pub fn may_leave(cluster: &Cluster, ring: &Ring<'_>, node: &Node<'_>) -> Result<(), Refusal> {
+pub fn may_leave(cluster: &Cluster, ring: &Ring<'_>, node: &Node<'_>) -> Result<(), LeaveRefusal> {
     let others = || ring.nodes.iter().filter(|other| other.name != node.name);
     if let Some(peer) = others().find(|o| o.token == node.token && o.warming_up()) {
-        return Err(Refusal::PeerWarmingUp {
+        return Err(LeaveRefusal::PeerWarmingUp {
             peer: peer.name.clone(),
         });
     }
     let matters = |other: &&Node<'_>| !other.ready() && !ring.counted.is_dispensable(other);
     if let Some(other) = others().find(matters) {
-        return Err(Refusal::OtherNodeDown {
+        return Err(LeaveRefusal::OtherNodeDown {
             other: other.name.clone(),
             message: other.lacks(),
         });
@@ -100,7 +100,7 @@ pub fn may_leave(cluster: &Cluster, ring: &Ring<'_>, node: &Node<'_>) -> Result<
     let told = others().find(|other| other.is_to_renew());
     let behind = behind.find(|other| **other != node.name);
     if let Some(other) = behind.or(told.map(|other| &other.name)) {
-        return Err(Refusal::OtherBehind {
+        return Err(LeaveRefusal::OtherBehind {
             other: other.clone(),
         });
     }
@@ -108,16 +108,20 @@ pub fn may_leave(cluster: &Cluster, ring: &Ring<'_>, node: &Node<'_>) -> Result<
         return if cluster.persistent() && !changes_persistence(cluster, node) {
             Ok(())
         } else {
-            Err(Refusal::WouldLoseData)
+            Err(LeaveRefusal::WouldLoseData)
         };
     }
     has_headroom(cluster, ring, node)
 }
 
 /// Whether an outdated pod may be replaced by a pod of the current spec.
-pub(crate) fn may_roll(cluster: &Cluster, ring: &Ring<'_>, node: &Node<'_>) -> Result<(), Refusal> {
+pub(crate) fn may_roll(
+    cluster: &Cluster,
+    ring: &Ring<'_>,
+    node: &Node<'_>,
+) -> Result<(), LeaveRefusal> {
     if refuses_a_setting(cluster, ring) {
-        return Err(Refusal::SettingRefused);
+        return Err(LeaveRefusal::SettingRefused);
     }
     may_leave(cluster, ring, node)
 }
@@ -197,7 +201,7 @@ pub(crate) fn may_replace(
     node: &Node<'_>,
     cause: &Cause,
     cause_of: impl Fn(&Node<'_>) -> Option<Cause>,
-) -> Result<(), Refusal> {
+) -> Result<(), LeaveRefusal> {
     let forced = matches!(cause, Cause::Asked { forced: true });
     let keeps_volume = matches!(cause, Cause::HostGone { .. }) && cluster.has_volumes();
     if forced || keeps_volume || ring.served_since.is_none() {
@@ -206,7 +210,7 @@ pub(crate) fn may_replace(
     let peers = || ring.replicas(node.token).filter(|o| o.name != node.name);
     let whole = |peer: &Node<'_>| peer.ready() && ring.levels.behind(&peer.name).is_none();
     if let Some(peer) = peers().find(|peer| peer.warming_up()) {
-        return Err(Refusal::PeerWarmingUp {
+        return Err(LeaveRefusal::PeerWarmingUp {
             peer: peer.name.clone(),
         });
     }
@@ -214,7 +218,7 @@ pub(crate) fn may_replace(
         // What serves is there to be copied, and a replica is about to.
         let comes = peers().find(|peer| node.may_serve() && is_coming(peer));
         return Err(
-            comes.map_or(Refusal::OnlyCopy, |peer| Refusal::OtherNodeDown {
+            comes.map_or(LeaveRefusal::OnlyCopy, |peer| LeaveRefusal::OtherNodeDown {
                 other: peer.name.clone(),
                 message: peer.lacks(),
             }),
@@ -228,7 +232,7 @@ pub(crate) fn may_replace(
     if let Some(peer) =
         peers().find(|peer| !peer.ready() && !is_lost(peer) && !ring.counted.is_dispensable(peer))
     {
-        return Err(Refusal::OtherNodeDown {
+        return Err(LeaveRefusal::OtherNodeDown {
             other: peer.name.clone(),
             message: peer.lacks(),
         });
@@ -256,7 +260,7 @@ pub(crate) fn risk_of_reviving(
         return Some("the node was told to stay out of service, and a new pod would serve");
     }
     let safe = if cluster.persistent() {
-        may_leave(cluster, ring, node) != Err(Refusal::WouldLoseData)
+        may_leave(cluster, ring, node) != Err(LeaveRefusal::WouldLoseData)
     } else {
         // A dead store has nothing in memory any more.
         let mut others = ring
@@ -269,11 +273,11 @@ pub(crate) fn risk_of_reviving(
 }
 
 /// Whether enough replicas of a node's token stay that count for a quorum.
-fn has_headroom(cluster: &Cluster, ring: &Ring<'_>, node: &Node<'_>) -> Result<(), Refusal> {
+fn has_headroom(cluster: &Cluster, ring: &Ring<'_>, node: &Node<'_>) -> Result<(), LeaveRefusal> {
     let left = ring.headroom(cluster, node.token, Some(&node.name));
     let (ready, required) = (left.ready, left.required);
     if ready < required {
-        return Err(Refusal::NoHeadroom { ready, required });
+        return Err(LeaveRefusal::NoHeadroom { ready, required });
     }
     Ok(())
 }
@@ -286,22 +290,22 @@ fn has_headroom(cluster: &Cluster, ring: &Ring<'_>, node: &Node<'_>) -> Result<(
 ///
 /// Every running replica must be ready. Between two attempts to copy, a renewed node looks like any
 /// other node that is down, and a silent node may be under renewal.
-pub fn may_renew(cluster: &Cluster, ring: &Ring<'_>, node: &Node<'_>) -> Result<(), Refusal> {
+pub fn may_renew(cluster: &Cluster, ring: &Ring<'_>, node: &Node<'_>) -> Result<(), LeaveRefusal> {
     let others = || ring.nodes.iter().filter(|other| other.name != node.name);
     let peers = || others().filter(|other| other.token == node.token);
     if let Some(peer) = peers().find(|peer| peer.warming_up()) {
-        return Err(Refusal::PeerWarmingUp {
+        return Err(LeaveRefusal::PeerWarmingUp {
             peer: peer.name.clone(),
         });
     }
     // That peer leaves once it has a donor, even if its order was withdrawn: documents may be late.
     if let Some(peer) = peers().find(|peer| peer.is_to_renew()) {
-        return Err(Refusal::OtherBehind {
+        return Err(LeaveRefusal::OtherBehind {
             other: peer.name.clone(),
         });
     }
     if let Some(peer) = peers().find(|peer| peer.address().is_some() && !peer.ready()) {
-        return Err(Refusal::OtherNodeDown {
+        return Err(LeaveRefusal::OtherNodeDown {
             other: peer.name.clone(),
             message: peer.lacks(),
         });
@@ -311,7 +315,7 @@ pub fn may_renew(cluster: &Cluster, ring: &Ring<'_>, node: &Node<'_>) -> Result<
     let moves = |other: &&Node<'_>| other.warming_up() || other.terminating();
     let mut elsewhere = others().filter(|other| other.rack.name != node.rack.name);
     if let Some(other) = elsewhere.find(moves) {
-        return Err(Refusal::OtherNodeDown {
+        return Err(LeaveRefusal::OtherNodeDown {
             other: other.name.clone(),
             message: other.lacks(),
         });
@@ -331,12 +335,12 @@ pub fn may_renew(cluster: &Cluster, ring: &Ring<'_>, node: &Node<'_>) -> Result<
 
 /// Refuses if the node or its reference is full. Replicas fill up together, so a full store misses
 /// writes again after each copy.
-fn has_room(ring: &Ring<'_>, node: &Node<'_>) -> Result<(), Refusal> {
+fn has_room(ring: &Ring<'_>, node: &Node<'_>) -> Result<(), LeaveRefusal> {
     let behind = ring.levels.behind(&node.name);
     let copied = |other: &Node<'_>| behind.is_some_and(|b| b.reference == other.name);
     let mut holders = ring.holders(node.token);
     match holders.find(|o| (o.name == node.name || copied(o)) && o.is_full()) {
-        Some(full) => Err(Refusal::StoreFull {
+        Some(full) => Err(LeaveRefusal::StoreFull {
             other: full.name.clone(),
         }),
         None => Ok(()),
@@ -345,10 +349,10 @@ fn has_room(ring: &Ring<'_>, node: &Node<'_>) -> Result<(), Refusal> {
 
 /// During a partition, a replica on the other side is of no use, and it is unknown which side has
 /// which writes.
-fn no_partition(ring: &Ring<'_>, node: &Node<'_>) -> Result<(), Refusal> {
+fn no_partition(ring: &Ring<'_>, node: &Node<'_>) -> Result<(), LeaveRefusal> {
     let mut cut_off = ring.levels.all_cut_off();
     match cut_off.find(|(other, _)| **other != node.name) {
-        Some((other, _)) => Err(Refusal::OtherCutOff {
+        Some((other, _)) => Err(LeaveRefusal::OtherCutOff {
             other: other.clone(),
         }),
         None => Ok(()),
@@ -370,22 +374,22 @@ fn changes_persistence(cluster: &Cluster, node: &Node<'_>) -> bool {
 /// another rack.
 ///
 /// A ring that never served has nothing to lose.
-pub fn may_do_without(cluster: &Cluster, ring: &Ring<'_>) -> Result<(), Refusal> {
+pub fn may_do_without(cluster: &Cluster, ring: &Ring<'_>) -> Result<(), LeaveRefusal> {
     if ring.served_since.is_none() {
         return Ok(());
     }
     have_all(cluster, ring)?;
     let mut racks = ring.leaving.iter().map(|node| &node.rack.name);
     match racks.find(|rack| ring.counted.counts(rack)) {
-        Some(rack) => Err(Refusal::StillCounted { rack: rack.clone() }),
+        Some(rack) => Err(LeaveRefusal::StillCounted { rack: rack.clone() }),
         None => Ok(()),
     }
 }
 
 /// Whether every declared node is ready, has all writes of the leaving racks, and has them on disk.
-pub(crate) fn have_all(cluster: &Cluster, ring: &Ring<'_>) -> Result<(), Refusal> {
+pub(crate) fn have_all(cluster: &Cluster, ring: &Ring<'_>) -> Result<(), LeaveRefusal> {
     if let Some(other) = ring.nodes.iter().find(|node| !node.ready()) {
-        return Err(Refusal::OtherNodeDown {
+        return Err(LeaveRefusal::OtherNodeDown {
             other: other.name.clone(),
             message: other.lacks(),
         });
@@ -393,7 +397,7 @@ pub(crate) fn have_all(cluster: &Cluster, ring: &Ring<'_>) -> Result<(), Refusal
     // A silent node would look as if it had no further writes.
     let mut leaving = ring.leaving.iter();
     if let Some((other, why)) = leaving.find_map(|node| Some((node, node.in_doubt()?))) {
-        return Err(Refusal::OtherUnknown {
+        return Err(LeaveRefusal::OtherUnknown {
             other: other.name.clone(),
             why: why.to_owned(),
             command: do_without(cluster, other),
@@ -402,23 +406,23 @@ pub(crate) fn have_all(cluster: &Cluster, ring: &Ring<'_>) -> Result<(), Refusal
     for node in &ring.nodes {
         let other = node.name.clone();
         if ring.levels.behind(&other).is_some() || node.is_to_renew() {
-            return Err(Refusal::OtherBehind { other });
+            return Err(LeaveRefusal::OtherBehind { other });
         }
         let mut leaving = ring.leaving.iter().filter(|o| o.token == node.token);
         let may_lack = leaving.any(|leaving| ring.levels.may_lack(&other, &leaving.name));
         if may_lack || ring.levels.cut_off_from(&other).is_some() {
-            return Err(Refusal::OtherCutOff { other });
+            return Err(LeaveRefusal::OtherCutOff { other });
         }
         let kept = node.report.as_ref().is_ok_and(|report| report.proof.before);
         if cluster.persistent() && !kept {
-            return Err(Refusal::NotOnDisk { other });
+            return Err(LeaveRefusal::NotOnDisk { other });
         }
     }
     let required = cluster.required();
     for token in &ring.tokens.by_ordinal {
         let ready = ring.replicas(*token).filter(|node| node.ready()).count();
         if ready < required {
-            return Err(Refusal::NoHeadroom { ready, required });
+            return Err(LeaveRefusal::NoHeadroom { ready, required });
         }
     }
     Ok(())
@@ -431,7 +435,7 @@ pub(crate) fn do_without(cluster: &Cluster, node: &Node<'_>) -> String {
     format!("kubectl delete statefulset {set} --namespace {namespace}")
 }
 
-impl fmt::Display for Refusal {
+impl fmt::Display for LeaveRefusal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::OtherNodeDown { other, message } => {
@@ -492,7 +496,7 @@ mod tests {
     use crate::observed::Seen;
     use crate::world::World;
 
-    fn verdict(world: &World, name: &str) -> Result<(), Refusal> {
+    fn verdict(world: &World, name: &str) -> Result<(), LeaveRefusal> {
         let cluster = world.cluster();
         let ring = Ring::new(&cluster, &world.observed);
         let node = ring.nodes.iter().find(|node| node.name == name);
@@ -523,7 +527,7 @@ mod tests {
         let refused = may_leave(&cluster, &ring, &ring.nodes[0]);
         assert_eq!(
             refused,
-            Err(Refusal::NoHeadroom {
+            Err(LeaveRefusal::NoHeadroom {
                 ready: 1,
                 required: 2
             })
@@ -547,7 +551,7 @@ mod tests {
         let peer = "ring-b-0".to_owned();
         assert_eq!(
             verdict(&world, "ring-a-0"),
-            Err(Refusal::PeerWarmingUp { peer })
+            Err(LeaveRefusal::PeerWarmingUp { peer })
         );
     }
 
@@ -558,7 +562,7 @@ mod tests {
         let other = "ring-b-1".to_owned();
         assert_eq!(
             verdict(&world, "ring-a-0"),
-            Err(Refusal::OtherBehind { other })
+            Err(LeaveRefusal::OtherBehind { other })
         );
         assert_eq!(verdict(&world, "ring-b-1"), Ok(()));
     }
@@ -570,6 +574,9 @@ mod tests {
             panic!("it was heard");
         };
         report.restart_required = vec!["store.persistence".to_owned()];
-        assert_eq!(verdict(&world, "ring-a-0"), Err(Refusal::WouldLoseData));
+        assert_eq!(
+            verdict(&world, "ring-a-0"),
+            Err(LeaveRefusal::WouldLoseData)
+        );
     }
 }

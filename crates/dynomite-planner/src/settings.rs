@@ -1,6 +1,6 @@
 //! Classifies store and engine settings: applied live, needing a restart, or invalid.
 
-use dynomite_api::contract::{Persistence, Settings, check_directive};
+use dynomite_api::contract::{Persistence, SettingsByName, check_directive};
 use dynomite_api::crd::DynomiteClusterSpec;
 use dynomite_api::settings::{engine_value, store_lines};
 use serde::Serialize;
@@ -75,7 +75,7 @@ enum Shape {
 
 /// A setting of a resource with which no process would start.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Fault {
+pub struct InvalidSetting {
     /// `dynomite.settings` or `store.settings`.
     pub of: &'static str,
     /// The setting's name.
@@ -90,7 +90,7 @@ pub(crate) fn faults(
     spec: &DynomiteClusterSpec,
     persistence: Persistence,
     defaults: &Defaults,
-) -> Vec<Fault> {
+) -> Vec<InvalidSetting> {
     let ours = runs_our_engine(spec, defaults);
     let engine = spec
         .dynomite
@@ -110,7 +110,7 @@ pub(crate) fn faults(
         };
         Some(("store.settings", name, why))
     });
-    let fault = |(of, name, why): (_, &String, _)| Fault {
+    let fault = |(of, name, why): (_, &String, _)| InvalidSetting {
         of,
         name: name.clone(),
         why,
@@ -164,7 +164,11 @@ fn runs_our_engine(spec: &DynomiteClusterSpec, defaults: &Defaults) -> bool {
 }
 
 /// Settings without those that are known to be wrong.
-pub(crate) fn without(faults: &[Fault], of: &str, settings: &Settings) -> Settings {
+pub(crate) fn without(
+    faults: &[InvalidSetting],
+    of: &str,
+    settings: &SettingsByName,
+) -> SettingsByName {
     let wrong = |name: &String| faults.iter().any(|f| f.of == of && f.name == *name);
     let right = settings.iter().filter(|(name, _)| !wrong(name));
     right.map(|(k, v)| (k.clone(), v.clone())).collect()
@@ -178,8 +182,8 @@ const UNCHANGED_TIMEOUT_MS: u32 = 5000;
 #[derive(Serialize)]
 struct NeedsRestart<'a> {
     engine_timeout_ms: u32,
-    engine: &'a Settings,
-    store: Settings,
+    engine: &'a SettingsByName,
+    store: SettingsByName,
 }
 
 /// A digest of the settings that need a restart: all engine settings, and the store settings in

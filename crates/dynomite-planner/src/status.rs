@@ -14,7 +14,7 @@ use dynomite_api::crd::{
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 
-use crate::cluster::{Cluster, Rack, Violations};
+use crate::cluster::{Cluster, DeclaredRack, Violations};
 use crate::observed::Observed;
 use crate::plan::{Action, Outcome, Plan, StepName, Waiting};
 use crate::racks::quorum::Headroom;
@@ -58,7 +58,7 @@ pub fn status(
     if let Some(previous) = previous {
         keep_remedies(&ring, previous, &mut racks);
     }
-    let complete = |rack: &&Rack| ring.of_rack(&rack.name).all(|node| view.serves(node));
+    let complete = |rack: &&DeclaredRack| ring.of_rack(&rack.name).all(|node| view.serves(node));
     let racks_ready = cluster.racks.iter().filter(complete).count();
     let mut conditions = previous.map(|p| p.conditions.clone()).unwrap_or_default();
     if cluster.spec.backup.is_none() {
@@ -578,7 +578,7 @@ impl StatusInput<'_> {
         }
     }
 
-    fn rack(&self, rack: &Rack) -> RackStatus {
+    fn rack(&self, rack: &DeclaredRack) -> RackStatus {
         let nodes: Vec<&Node<'_>> = self.ring.of_rack(&rack.name).collect();
         let ready = nodes.iter().filter(|node| self.serves(node)).count();
         let stuck = nodes.iter().find(|node| node.blocker.is_some());

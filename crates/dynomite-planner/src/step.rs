@@ -5,7 +5,7 @@ use jiff::Timestamp;
 use crate::cluster::Cluster;
 use crate::digest;
 use crate::observed::Observed;
-use crate::plan::{Action, EventKind, Kind, Object, Plan, Planned, StepName, Waiting};
+use crate::plan::{Action, EventKind, Object, ObjectKind, Plan, Planned, StepName, Waiting};
 use crate::repair::comparison;
 use crate::ring::Ring;
 use crate::wait::Wait;
@@ -120,14 +120,14 @@ pub(crate) fn tell_once(pass: &Pass<'_>, step: &mut Step, (kind, reason, message
 /// Kind, reason and message of an Event.
 pub(crate) type EventText = (EventKind, &'static str, String);
 
-/// The key of an Event in [`Replies::told`](crate::Replies::told).
+/// The key of an Event in [`LatestReplies::told`](crate::LatestReplies::told).
 pub fn told(reason: &str, message: &str) -> String {
     digest::digest(&(reason, message))
 }
 
 /// A deletion of exactly the object that was seen.
 pub(crate) fn delete_seen(
-    kind: Kind,
+    kind: ObjectKind,
     metadata: &k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta,
     exact: bool,
 ) -> Option<Action> {

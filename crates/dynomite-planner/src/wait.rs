@@ -6,8 +6,8 @@ use dynomite_api::contract::{FINDING_SETTING_REFUSED, FINDING_STORE_FULL};
 use jiff::Timestamp;
 
 use crate::notice::{Notice, Weight};
-use crate::plan::Kind;
-use crate::safety::Refusal;
+use crate::plan::ObjectKind;
+use crate::safety::LeaveRefusal;
 
 /// Why the operator waits.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -33,7 +33,7 @@ pub enum Wait {
     /// An object of ours has a name that someone else's object holds.
     NameTaken {
         /// Its kind.
-        kind: Kind,
+        kind: ObjectKind,
         /// Its name.
         name: String,
         /// Its owner, in words.
@@ -42,7 +42,7 @@ pub enum Wait {
     /// An object of a deleted cluster of the same name is still being collected.
     PreviousOwner {
         /// Its kind.
-        kind: Kind,
+        kind: ObjectKind,
         /// Its name.
         name: String,
     },
@@ -146,14 +146,14 @@ pub enum Wait {
         /// The node.
         node: String,
         /// Why not.
-        refusal: Refusal,
+        refusal: LeaveRefusal,
     },
     /// A rack left the spec, and the others cannot do without it yet.
     RackStays {
         /// Its `StatefulSet`.
         set: String,
         /// Why not.
-        refusal: Refusal,
+        refusal: LeaveRefusal,
     },
     /// A node is to get a fresh volume and a new pod, and may not yet.
     MayNotReplace {
@@ -162,7 +162,7 @@ pub enum Wait {
         /// Why it is to be replaced.
         why: String,
         /// Why not yet.
-        refusal: Refusal,
+        refusal: LeaveRefusal,
         /// The command that replaces it all the same.
         command: String,
     },
@@ -182,7 +182,7 @@ pub enum Wait {
         /// The replica it is made equal to.
         reference: String,
         /// Why not yet; `None` when it has been told to.
-        refusal: Option<Refusal>,
+        refusal: Option<LeaveRefusal>,
     },
     /// Keys of a node's token are not the same on all its replicas.
     ReplicasDiffer {
@@ -523,11 +523,11 @@ impl Wait {
                 | Self::NoProvenReplica(_)
                 | Self::Silent { .. }
                 | Self::MayNotLeave {
-                    refusal: Refusal::WouldLoseData,
+                    refusal: LeaveRefusal::WouldLoseData,
                     ..
                 }
                 | Self::MayNotReplace {
-                    refusal: Refusal::OnlyCopy,
+                    refusal: LeaveRefusal::OnlyCopy,
                     ..
                 }
         )
@@ -552,21 +552,21 @@ impl Wait {
     }
 }
 
-fn refused(refusal: &Refusal) -> &'static str {
+fn refused(refusal: &LeaveRefusal) -> &'static str {
     match refusal {
-        Refusal::OtherNodeDown { .. } => "OtherNodeDown",
-        Refusal::PeerWarmingUp { .. } => "PeerWarmingUp",
-        Refusal::OtherBehind { .. } => "OtherNodeBehind",
-        Refusal::OtherCutOff { .. } => "OtherNodeCutOff",
-        Refusal::StoreFull { .. } => FINDING_STORE_FULL,
-        Refusal::ComparedFirst => "ComparedFirst",
-        Refusal::NoHeadroom { .. } => "NoHeadroom",
-        Refusal::WouldLoseData => "WouldLoseData",
-        Refusal::SettingRefused => FINDING_SETTING_REFUSED,
-        Refusal::NotOnDisk { .. } => "NotOnDisk",
-        Refusal::OtherUnknown { .. } => "OtherNodeUnknown",
-        Refusal::OnlyCopy => "OnlyCopy",
-        Refusal::StillCounted { .. } => "StillCounted",
+        LeaveRefusal::OtherNodeDown { .. } => "OtherNodeDown",
+        LeaveRefusal::PeerWarmingUp { .. } => "PeerWarmingUp",
+        LeaveRefusal::OtherBehind { .. } => "OtherNodeBehind",
+        LeaveRefusal::OtherCutOff { .. } => "OtherNodeCutOff",
+        LeaveRefusal::StoreFull { .. } => FINDING_STORE_FULL,
+        LeaveRefusal::ComparedFirst => "ComparedFirst",
+        LeaveRefusal::NoHeadroom { .. } => "NoHeadroom",
+        LeaveRefusal::WouldLoseData => "WouldLoseData",
+        LeaveRefusal::SettingRefused => FINDING_SETTING_REFUSED,
+        LeaveRefusal::NotOnDisk { .. } => "NotOnDisk",
+        LeaveRefusal::OtherUnknown { .. } => "OtherNodeUnknown",
+        LeaveRefusal::OnlyCopy => "OnlyCopy",
+        LeaveRefusal::StillCounted { .. } => "StillCounted",
     }
 }
 

@@ -18,12 +18,12 @@ use k8s_openapi::api::core::v1::{
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference, Time};
 use serde_json::json;
 
-use crate::api_replies::{Trial, Verdict as TrialVerdict};
+use crate::api_replies::{Trial, TrialVerdict};
 use crate::backup::tests::storage;
 use crate::cluster::{Cluster, Defaults};
 use crate::digest;
 use crate::observed::{Observed, SecretFacts, Seen};
-use crate::plan::{Action, Kind, Object, Outcome, Plan, Resources, StepName};
+use crate::plan::{Action, Object, ObjectKind, Outcome, Plan, Resources, StepName};
 use crate::restore::tests::Goes;
 use crate::status::status;
 use crate::steps::plan;
@@ -254,7 +254,7 @@ impl World {
             } = &planned.action.clone().without_budgets()
             {
                 assert!(!uid.is_empty(), "{name} is deleted without a UID");
-                if *kind == Kind::Pod {
+                if *kind == ObjectKind::Pod {
                     self.check_loss(name);
                 }
             }
@@ -363,7 +363,7 @@ impl World {
                 name,
                 uid,
                 resource_version,
-            } => self.delete(Kind::Pod, name, uid, resource_version.as_deref()),
+            } => self.delete(ObjectKind::Pod, name, uid, resource_version.as_deref()),
             Action::TrySuccessor { node, uid, pod } => self.try_successor(node, uid, pod),
             Action::Orphan { name, uid } => self.orphan(name, uid),
             Action::Resize {
@@ -508,17 +508,17 @@ impl World {
         }
     }
 
-    fn delete(&mut self, kind: Kind, name: &str, uid: &str, version: Option<&str>) {
+    fn delete(&mut self, kind: ObjectKind, name: &str, uid: &str, version: Option<&str>) {
         let o = &mut self.observed;
         let same = |meta: &ObjectMeta| meta.uid.as_deref() == Some(uid);
         match kind {
-            Kind::Pod => {
+            ObjectKind::Pod => {
                 let pod = o.pods.get(name).filter(|pod| same(&pod.metadata));
                 if pod.is_some_and(|pod| pod.metadata.resource_version.as_deref() == version) {
                     self.kill(name);
                 }
             }
-            Kind::StatefulSet => {
+            ObjectKind::StatefulSet => {
                 if o.stateful_sets
                     .get(name)
                     .is_some_and(|set| same(&set.metadata))
@@ -536,9 +536,9 @@ impl World {
                     }
                 }
             }
-            Kind::Service => drop(o.services.remove(name)),
-            Kind::ConfigMap => drop(o.config_maps.remove(name)),
-            Kind::PersistentVolumeClaim => {
+            ObjectKind::Service => drop(o.services.remove(name)),
+            ObjectKind::ConfigMap => drop(o.config_maps.remove(name)),
+            ObjectKind::PersistentVolumeClaim => {
                 // Its pod holds it until it is gone; here that is in the same moment.
                 if o.claims
                     .get(name)
@@ -552,14 +552,14 @@ impl World {
                     }
                 }
             }
-            Kind::PodDisruptionBudget => drop(o.pod_disruption_budgets.remove(name)),
-            Kind::DynomiteBackup => {
+            ObjectKind::PodDisruptionBudget => drop(o.pod_disruption_budgets.remove(name)),
+            ObjectKind::DynomiteBackup => {
                 self.observed.backups.remove(name);
             }
-            Kind::DynomiteRestore => {
+            ObjectKind::DynomiteRestore => {
                 self.observed.restores.remove(name);
             }
-            Kind::Secret => {}
+            ObjectKind::Secret => {}
         }
     }
 

@@ -4,7 +4,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use dynomite_api::contract::{Cut, Received, RingView};
+use dynomite_api::contract::{CutPoint, Received, RingView};
 use dynomite_lifecycle::CutSight;
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::Bytes;
@@ -95,7 +95,7 @@ pub(crate) async fn read_cut(admin: SocketAddr) -> Result<CutSight, EngineError>
         let answered = exchange(admin, Method::GET, "/cut", Bytes::new()).await?;
         if answered.status == StatusCode::OK {
             // Netflix's engine answers OK to every path.
-            let cut = serde_json::from_slice::<Cut>(&answered.body);
+            let cut = serde_json::from_slice::<CutPoint>(&answered.body);
             return Ok(cut.map_or_else(
                 |_| CutSight::Unnumbered {
                     why: "the donor's engine does not number its writes".to_owned(),

@@ -15,9 +15,9 @@ use clap::Args;
 use dynomite_api::contract::{BackupPlace, MAX_SMALL_OBJECT, Provider, StoreCredentials};
 use dynomite_bucket::{Bucket, ENTRY_CA, entry_names};
 use dynomite_snapshot::commands::Commands;
-use dynomite_snapshot::envelope::Key;
+use dynomite_snapshot::envelope::EncryptionKey;
 use dynomite_snapshot::manifest::{Manifest, Snapshot};
-use dynomite_snapshot::transfer::Download;
+use dynomite_snapshot::transfer::SnapshotDecoder;
 use jiff::Timestamp;
 
 use crate::snapshot::APPEND_ONLY_ADVICE;
@@ -159,7 +159,7 @@ async fn object(
     let key = key
         .map(|with| encryption_key(arguments, &with.key_id))
         .transpose()?;
-    let mut download = Download::new(manifest, snapshot, key.as_ref(), Timestamp::now())?;
+    let mut download = SnapshotDecoder::new(manifest, snapshot, key.as_ref(), Timestamp::now())?;
     let name = format!("{directory}{}", snapshot.object);
     let mut pieces = bucket.download(&name).await?;
     let (mut commands, mut text) = (Commands::new(LARGEST), BytesMut::new());
@@ -189,7 +189,7 @@ async fn object(
     Ok(out.write_all(&text)?)
 }
 
-fn encryption_key(arguments: &Arguments, id: &str) -> anyhow::Result<Key> {
+fn encryption_key(arguments: &Arguments, id: &str) -> anyhow::Result<EncryptionKey> {
     let Some((_, file)) = arguments.key.iter().find(|(given, _)| given == id) else {
         bail!("it is encrypted with the key `{id}`: give it by --key {id}=FILE");
     };
@@ -197,7 +197,7 @@ fn encryption_key(arguments: &Arguments, id: &str) -> anyhow::Result<Key> {
     let bytes: [u8; 32] = bytes
         .try_into()
         .map_err(|_| anyhow::anyhow!("{} does not have 32 bytes", file.display()))?;
-    Ok(Key::new(bytes))
+    Ok(EncryptionKey::new(bytes))
 }
 
 /// The storage provider, and the key prefix of the backup.
@@ -265,7 +265,7 @@ mod tests {
 
     use dynomite_snapshot::envelope::{SALT, Secret};
     use dynomite_snapshot::manifest::{Compression, Extent};
-    use dynomite_snapshot::transfer::{Upload, context};
+    use dynomite_snapshot::transfer::{SnapshotEncoder, context};
     use serde_json::json;
 
     use super::*;
@@ -276,7 +276,7 @@ mod tests {
     const ID: &str = "20261120T000000Z-00c0ffee00c0ffee-before-upgrade";
 
     /// Writes a backup with one token into a directory, as a node and the operator do.
-    fn lay(directory: &Path, rdb: &[u8], key: &Key) {
+    fn lay(directory: &Path, rdb: &[u8], key: &EncryptionKey) {
         let bound = context(UID, ID, dynomite_protocol::token::Token(7));
         let secret = Secret {
             key,
@@ -284,7 +284,8 @@ mod tests {
             context: &bound,
         };
         let now = Timestamp::UNIX_EPOCH;
-        let mut upload = Upload::new(Compression::Zstd, Some(&secret), now).expect("begins");
+        let mut upload =
+            SnapshotEncoder::new(Compression::Zstd, Some(&secret), now).expect("begins");
         let mut object = Vec::new();
         upload.push(rdb, &mut object).expect("it is an RDB");
         let (summary, stored) = upload.finish(&mut object).expect("it is whole");
@@ -324,7 +325,11 @@ mod tests {
             let origin = Store::start(&server, &[]);
             origin.fill();
             let directory = tempfile::tempdir().expect("a directory");
-            lay(directory.path(), &origin.dump(), &Key::new([7; 32]));
+            lay(
+                directory.path(),
+                &origin.dump(),
+                &EncryptionKey::new([7; 32]),
+            );
             let file = directory.path().join("key");
             std::fs::write(&file, [7; 32]).expect("can be written");
             let mut asked = arguments(&directory.path().to_string_lossy());

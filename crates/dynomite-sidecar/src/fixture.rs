@@ -10,9 +10,9 @@ use std::sync::atomic::{AtomicU8, Ordering};
 
 use dynomite_api::Token;
 use dynomite_api::contract::{
-    ClusterRef, Consistency, DIR_DATA, DIR_RUN, DIR_TLS, Donor, EngineFacts, EngineSettings,
-    EngineState, HealthSettings, NodeDesired, NodeIdentity, NodePhase, NodeReport, PORT_PEER,
-    PORT_SECURE, Peer, ProcessFacts, Proof, ProofKind, StoreFacts, StoreSettings,
+    ClusterRef, DIR_DATA, DIR_RUN, DIR_TLS, Donor, EngineFacts, EngineSettings, EngineState,
+    HealthSettings, NodeDesired, NodeIdentity, NodePhase, NodeReport, PORT_PEER, PORT_SECURE, Peer,
+    ProcessFacts, Proof, ProofKind, ReadWriteConsistency, StoreFacts, StoreSettings,
 };
 use jiff::Timestamp;
 
@@ -77,7 +77,7 @@ pub(crate) fn desired() -> NodeDesired {
         distrust: None,
         hold: None,
         serve: true,
-        consistency: Consistency::default(),
+        consistency: ReadWriteConsistency::default(),
         quorum_racks: Vec::new(),
         engine: EngineSettings {
             timeout_ms: 5000,

@@ -10,8 +10,8 @@ use std::sync::Arc;
 
 use dynomite_api::Token;
 use dynomite_api::contract::{self, Donor, NodeDesired, NodeReport, Peer};
+use dynomite_lifecycle::{DesiredRefusal, Word};
 pub(crate) use dynomite_lifecycle::{ProcessEvent, ProcessName};
-use dynomite_lifecycle::{Refusal, Word};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
@@ -188,7 +188,7 @@ pub(crate) enum Input {
 #[derive(Debug)]
 pub(crate) struct Refused {
     /// Why.
-    pub(crate) why: Refusal,
+    pub(crate) why: DesiredRefusal,
     /// The node's report, for the answer 409.
     pub(crate) report: NodeReport,
 }

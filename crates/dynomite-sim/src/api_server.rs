@@ -3,13 +3,13 @@
 use std::collections::BTreeSet;
 
 use dynomite_api::crd::{DynomiteCluster, DynomiteClusterStatus};
-use dynomite_planner::{Action, Certificates, Kind, Object, Observed, SecretFacts, Seen};
+use dynomite_planner::{Action, Certificates, Object, ObjectKind, Observed, SecretFacts, Seen};
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time};
 
 /// Why a call failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Refused {
+pub enum CallRefused {
     /// The named object is gone or was replaced.
     Conflict,
     /// It is not there.
@@ -48,22 +48,22 @@ impl Server {
     }
 
     /// Whether an object of this kind and name is there.
-    pub fn holds(&self, kind: Kind, name: &str) -> bool {
+    pub fn holds(&self, kind: ObjectKind, name: &str) -> bool {
         let o = &self.objects;
         match kind {
-            Kind::StatefulSet => o.stateful_sets.contains_key(name),
-            Kind::Service => o.services.contains_key(name),
-            Kind::ConfigMap => o.config_maps.contains_key(name),
-            Kind::PodDisruptionBudget => o.pod_disruption_budgets.contains_key(name),
-            Kind::PersistentVolumeClaim => o.claims.contains_key(name),
-            Kind::Pod => o.pods.contains_key(name),
-            Kind::Secret | Kind::DynomiteBackup | Kind::DynomiteRestore => false,
+            ObjectKind::StatefulSet => o.stateful_sets.contains_key(name),
+            ObjectKind::Service => o.services.contains_key(name),
+            ObjectKind::ConfigMap => o.config_maps.contains_key(name),
+            ObjectKind::PodDisruptionBudget => o.pod_disruption_budgets.contains_key(name),
+            ObjectKind::PersistentVolumeClaim => o.claims.contains_key(name),
+            ObjectKind::Pod => o.pods.contains_key(name),
+            ObjectKind::Secret | ObjectKind::DynomiteBackup | ObjectKind::DynomiteRestore => false,
         }
     }
 
     /// Server-side apply with force, by the only manager of these fields. A field that is no longer
     /// applied is removed.
-    pub fn apply(&mut self, now: Timestamp, object: &Object) -> Result<(), Refused> {
+    pub fn apply(&mut self, now: Timestamp, object: &Object) -> Result<(), CallRefused> {
         let name = object.name().to_owned();
         let uid = self.fresh(object.kind().name());
         let version = self.version.to_string();
@@ -123,9 +123,9 @@ impl Server {
                 o.stateful_sets.insert(name, new);
             }
             Object::PersistentVolumeClaim(new) => {
-                let claim = o.claims.get_mut(&name).ok_or(Refused::Conflict)?;
+                let claim = o.claims.get_mut(&name).ok_or(CallRefused::Conflict)?;
                 if claim.metadata.uid != new.metadata.uid {
-                    return Err(Refused::Conflict);
+                    return Err(CallRefused::Conflict);
                 }
                 let marks = new.metadata.annotations.unwrap_or_default();
                 claim
@@ -145,20 +145,20 @@ impl Server {
     pub fn delete(
         &mut self,
         now: Timestamp,
-        kind: Kind,
+        kind: ObjectKind,
         name: &str,
         uid: &str,
         version: Option<&str>,
-    ) -> Result<(), Refused> {
-        let seen = self.metadata(kind, name).ok_or(Refused::NotFound)?;
+    ) -> Result<(), CallRefused> {
+        let seen = self.metadata(kind, name).ok_or(CallRefused::NotFound)?;
         let same_version = version.is_none() || seen.resource_version.as_deref() == version;
         if seen.uid.as_deref() != Some(uid) || !same_version {
-            return Err(Refused::Conflict);
+            return Err(CallRefused::Conflict);
         }
         let fresh = self.bump();
         let o = &mut self.objects;
         match kind {
-            Kind::Pod => {
+            ObjectKind::Pod => {
                 if let Some(pod) = o.pods.get_mut(name)
                     && pod.metadata.deletion_timestamp.is_none()
                 {
@@ -166,18 +166,18 @@ impl Server {
                     pod.metadata.resource_version = Some(fresh);
                 }
             }
-            Kind::StatefulSet => drop(o.stateful_sets.remove(name)),
-            Kind::Service => drop(o.services.remove(name)),
-            Kind::ConfigMap => drop(o.config_maps.remove(name)),
-            Kind::PodDisruptionBudget => drop(o.pod_disruption_budgets.remove(name)),
-            Kind::PersistentVolumeClaim => {
+            ObjectKind::StatefulSet => drop(o.stateful_sets.remove(name)),
+            ObjectKind::Service => drop(o.services.remove(name)),
+            ObjectKind::ConfigMap => drop(o.config_maps.remove(name)),
+            ObjectKind::PodDisruptionBudget => drop(o.pod_disruption_budgets.remove(name)),
+            ObjectKind::PersistentVolumeClaim => {
                 // A pod that uses it keeps it for as long as it runs.
                 if let Some(claim) = o.claims.get_mut(name) {
                     claim.metadata.deletion_timestamp = Some(Time(now));
                     claim.metadata.resource_version = Some(fresh);
                 }
             }
-            Kind::Secret | Kind::DynomiteBackup | Kind::DynomiteRestore => {}
+            ObjectKind::Secret | ObjectKind::DynomiteBackup | ObjectKind::DynomiteRestore => {}
         }
         Ok(())
     }
@@ -189,10 +189,12 @@ impl Server {
     }
 
     /// Deletes a pod without waiting for its kubelet.
-    fn delete_at_once(&mut self, name: &str, uid: &str) -> Result<(), Refused> {
-        let seen = self.metadata(Kind::Pod, name).ok_or(Refused::NotFound)?;
+    fn delete_at_once(&mut self, name: &str, uid: &str) -> Result<(), CallRefused> {
+        let seen = self
+            .metadata(ObjectKind::Pod, name)
+            .ok_or(CallRefused::NotFound)?;
         if seen.uid.as_deref() != Some(uid) {
-            return Err(Refused::Conflict);
+            return Err(CallRefused::Conflict);
         }
         self.bump();
         self.objects.pods.remove(name);
@@ -205,30 +207,36 @@ impl Server {
         uid: &str,
         annotation: &str,
         value: &str,
-    ) -> Result<(), Refused> {
+    ) -> Result<(), CallRefused> {
         let version = self.bump();
-        let pod = self.objects.pods.get_mut(name).ok_or(Refused::NotFound)?;
+        let pod = self
+            .objects
+            .pods
+            .get_mut(name)
+            .ok_or(CallRefused::NotFound)?;
         let annotations = pod.metadata.annotations.get_or_insert_default();
         let is_same = pod.metadata.uid.as_deref() == Some(uid)
             && annotations.get(annotation).map(String::as_str) == Some(value);
         if !is_same {
-            return Err(Refused::Conflict);
+            return Err(CallRefused::Conflict);
         }
         annotations.remove(annotation);
         pod.metadata.resource_version = Some(version);
         Ok(())
     }
 
-    fn metadata(&self, kind: Kind, name: &str) -> Option<&ObjectMeta> {
+    fn metadata(&self, kind: ObjectKind, name: &str) -> Option<&ObjectMeta> {
         let o = &self.objects;
         match kind {
-            Kind::StatefulSet => o.stateful_sets.get(name).map(|o| &o.metadata),
-            Kind::Service => o.services.get(name).map(|o| &o.metadata),
-            Kind::ConfigMap => o.config_maps.get(name).map(|o| &o.metadata),
-            Kind::PodDisruptionBudget => o.pod_disruption_budgets.get(name).map(|o| &o.metadata),
-            Kind::PersistentVolumeClaim => o.claims.get(name).map(|o| &o.metadata),
-            Kind::Pod => o.pods.get(name).map(|o| &o.metadata),
-            Kind::Secret | Kind::DynomiteBackup | Kind::DynomiteRestore => None,
+            ObjectKind::StatefulSet => o.stateful_sets.get(name).map(|o| &o.metadata),
+            ObjectKind::Service => o.services.get(name).map(|o| &o.metadata),
+            ObjectKind::ConfigMap => o.config_maps.get(name).map(|o| &o.metadata),
+            ObjectKind::PodDisruptionBudget => {
+                o.pod_disruption_budgets.get(name).map(|o| &o.metadata)
+            }
+            ObjectKind::PersistentVolumeClaim => o.claims.get(name).map(|o| &o.metadata),
+            ObjectKind::Pod => o.pods.get(name).map(|o| &o.metadata),
+            ObjectKind::Secret | ObjectKind::DynomiteBackup | ObjectKind::DynomiteRestore => None,
         }
     }
 
@@ -277,14 +285,14 @@ impl Server {
         &mut self,
         now: Timestamp,
         action: &Action,
-        seen: &BTreeSet<(Kind, String)>,
-    ) -> Result<(), Refused> {
+        seen: &BTreeSet<(ObjectKind, String)>,
+    ) -> Result<(), CallRefused> {
         match action {
             Action::Apply(object) => {
                 let key = (object.kind(), object.name().to_owned());
-                let claim = object.kind() == Kind::PersistentVolumeClaim;
+                let claim = object.kind() == ObjectKind::PersistentVolumeClaim;
                 if !claim && !seen.contains(&key) && self.holds(key.0, &key.1) {
-                    return Err(Refused::Conflict);
+                    return Err(CallRefused::Conflict);
                 }
                 self.apply(now, object)
             }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use dynomite_api::contract::ConsistencyLevel;
 
-use crate::processes::{Arrival, Engine};
+use crate::processes::{Arrival, SimulatedEngine};
 use crate::world::World;
 use crate::writes::{Delivery, Payload, Write};
 
@@ -90,7 +90,7 @@ impl World {
             let takes = self
                 .nodes
                 .get(owner)
-                .filter(|other| other.engine.as_ref().is_some_and(Engine::is_open));
+                .filter(|other| other.engine.as_ref().is_some_and(SimulatedEngine::is_open));
             let known = node.peers.get(owner);
             *owner != name && takes.is_some_and(|other| known != Some(&other.address))
         });

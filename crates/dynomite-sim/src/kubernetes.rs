@@ -10,7 +10,7 @@ use k8s_openapi::api::core::v1::{
 };
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference, Time};
 
-use crate::node::{Node, Without, moment};
+use crate::node::{SimulatedNode, Without, moment};
 use crate::random::Random;
 use crate::world::World;
 
@@ -293,7 +293,7 @@ impl World {
         } else {
             crate::node::Disk::default()
         };
-        let mut node = Node::new(name, &uid, address.clone(), disk, self.now);
+        let mut node = SimulatedNode::new(name, &uid, address.clone(), disk, self.now);
         node.starts_normal = self.config.starts_normal;
         node.without = self.config.without;
         node.numbers = self.config.numbers;

@@ -7,13 +7,13 @@ use dynomite_api::contract::{
     Received, StoreRole,
 };
 use dynomite_lifecycle::{
-    Beginning, CutSight, Effect, EngineObservation, EngineSight, Event, Lifecycle, Order, OrderId,
-    Outline, PingAnswer, ProcessEvent, ProcessName, Record, Refusal, StoreObservation, Told, Word,
-    accept,
+    Beginning, CutSight, DesiredRefusal, EngineObservation, EngineSight, Event, Lifecycle,
+    NodeEffect, Order, OrderId, Outline, PingAnswer, ProcessEvent, ProcessName, Record,
+    StoreObservation, Told, Word, accept,
 };
 use jiff::Timestamp;
 
-use crate::processes::{Engine, Store};
+use crate::processes::{SimulatedEngine, SimulatedStore};
 use crate::writes::WriteSet;
 
 /// The content of a node's data volume.
@@ -69,7 +69,7 @@ type Orders = VecDeque<(u64, OrderId, Order)>;
     clippy::struct_excessive_bools,
     reason = "each answers a question of its own"
 )]
-pub struct Node {
+pub struct SimulatedNode {
     /// The pod's name.
     pub name: String,
     /// The pod's UID.
@@ -81,9 +81,9 @@ pub struct Node {
     /// When a sidecar that is down comes back, milliseconds.
     pub sidecar_at: u64,
     /// The store's process.
-    pub store: Option<Store>,
+    pub store: Option<SimulatedStore>,
     /// The engine's process.
-    pub engine: Option<Engine>,
+    pub engine: Option<SimulatedEngine>,
     /// Whether each launcher runs, store first.
     pub launchers: [bool; 2],
     /// When launchers that are down come back, milliseconds.
@@ -150,7 +150,7 @@ fn index(name: ProcessName) -> usize {
     }
 }
 
-impl Node {
+impl SimulatedNode {
     /// A pod just before its containers start.
     pub fn new(name: &str, uid: &str, address: String, disk: Disk, now: u64) -> Self {
         Self {
@@ -216,29 +216,29 @@ impl Node {
         }
     }
 
-    fn carry_out(&mut self, now: u64, effect: Effect) -> Option<Event> {
+    fn carry_out(&mut self, now: u64, effect: NodeEffect) -> Option<Event> {
         match effect {
-            Effect::Render => return Some(Event::Rendered(Ok(()))),
-            Effect::Start(name) => return self.start(now, name),
-            Effect::Stop { process, .. } => return self.stop(now, process),
-            Effect::Withdraw => self.exposed = (self.without == Without::Proof) && self.exposed,
+            NodeEffect::Render => return Some(Event::Rendered(Ok(()))),
+            NodeEffect::Start(name) => return self.start(now, name),
+            NodeEffect::Stop { process, .. } => return self.stop(now, process),
+            NodeEffect::Withdraw => self.exposed = (self.without == Without::Proof) && self.exposed,
             // The model's donors never number their writes, so nothing holds a stream.
-            Effect::OpenStream | Effect::EndProviding => {}
-            Effect::Save(record) => self.unsaved = Some(*record),
-            Effect::Order(id, Order::Expose) => {
+            NodeEffect::OpenStream | NodeEffect::EndProviding => {}
+            NodeEffect::Save(record) => self.unsaved = Some(*record),
+            NodeEffect::Order(id, Order::Expose) => {
                 if self.store.is_none() {
                     return Some(Event::Failed(id, "no socket".to_owned()));
                 }
                 self.exposed = true;
                 return Some(Event::Done(id));
             }
-            Effect::Order(id, order) => self.orders.push_back((now + 10, id, order)),
-            Effect::Note(note) => {
+            NodeEffect::Order(id, order) => self.orders.push_back((now + 10, id, order)),
+            NodeEffect::Note(note) => {
                 let name = &self.name;
                 self.log
                     .push(format!("{name} {}: {}", note.reason, note.message));
             }
-            Effect::Exit => self.exited = true,
+            NodeEffect::Exit => self.exited = true,
         }
         None
     }
@@ -252,7 +252,11 @@ impl Node {
         match name {
             ProcessName::Store if self.store.is_none() => {
                 let loaded = now + self.loading_ms;
-                self.store = Some(Store::new(incarnation, self.disk.files.clone(), loaded));
+                self.store = Some(SimulatedStore::new(
+                    incarnation,
+                    self.disk.files.clone(),
+                    loaded,
+                ));
                 self.exposed |= self.without == Without::Proof;
             }
             ProcessName::Engine if self.engine.is_none() => {
@@ -261,7 +265,7 @@ impl Node {
                 } else {
                     EngineState::Standby
                 };
-                self.engine = Some(Engine::new(incarnation, state));
+                self.engine = Some(SimulatedEngine::new(incarnation, state));
             }
             _ => {}
         }
@@ -401,7 +405,7 @@ impl Node {
     }
 
     /// Accepts or rejects a document, as a real sidecar does.
-    pub fn assign(&mut self, now: u64, given: &NodeDesired) -> Result<(), Refusal> {
+    pub fn assign(&mut self, now: u64, given: &NodeDesired) -> Result<(), DesiredRefusal> {
         self.heard_at = Some(now);
         if self.without != Without::OrderOfDocuments {
             accept(&self.uid, self.disk.desired.as_ref(), given)?;

@@ -6,11 +6,12 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use dynomite_api::contract::NodeReport;
 use dynomite_api::crd::DynomiteCluster;
 use dynomite_planner::{
-    Action, Cluster, Failure, Kind, Observed, Outcome, Plan, Planned, Seen, StepName, plan, status,
+    Action, Cluster, Failure, ObjectKind, Observed, Outcome, Plan, Planned, Seen, StepName, plan,
+    status,
 };
 use jiff::Timestamp;
 
-use crate::api_server::Refused;
+use crate::api_server::CallRefused;
 use crate::node::{Without, moment, shown};
 use crate::world::{World, defaults};
 
@@ -23,7 +24,7 @@ const UNCHANGED_MS: u64 = 2000;
 
 /// The operator.
 #[derive(Default)]
-pub struct Operator {
+pub struct SimulatedOperator {
     /// When it looks next, milliseconds.
     pub pass_at: u64,
     /// Until when each node cannot be asked, milliseconds.
@@ -47,7 +48,7 @@ pub struct Operator {
     seen: (u64, u64, Vec<(String, Option<NodeReport>)>),
 }
 
-impl Operator {
+impl SimulatedOperator {
     /// The last plan in few words.
     pub fn summary(&self) -> String {
         let actions = self.last.actions.iter().map(|p| p.action.target());
@@ -284,7 +285,7 @@ impl World {
                 action => {
                     self.check_disruption(action);
                     let result = self.server.act(now, action, &seen);
-                    result.map_err(|why| (why == Refused::NotFound, "NotFound"))
+                    result.map_err(|why| (why == CallRefused::NotFound, "NotFound"))
                 }
             };
             let result = if fails {
@@ -432,16 +433,19 @@ fn disrupt_more(plan: &mut Plan, observed: &Observed) {
 }
 
 /// The objects that the watches showed.
-fn watched(observed: &Observed) -> BTreeSet<(Kind, String)> {
+fn watched(observed: &Observed) -> BTreeSet<(ObjectKind, String)> {
     let mut seen = BTreeSet::new();
-    let mut add = |kind: Kind, names: Vec<&String>| {
+    let mut add = |kind: ObjectKind, names: Vec<&String>| {
         seen.extend(names.into_iter().map(|name| (kind, name.clone())));
     };
-    add(Kind::StatefulSet, observed.stateful_sets.keys().collect());
-    add(Kind::Service, observed.services.keys().collect());
-    add(Kind::ConfigMap, observed.config_maps.keys().collect());
     add(
-        Kind::PodDisruptionBudget,
+        ObjectKind::StatefulSet,
+        observed.stateful_sets.keys().collect(),
+    );
+    add(ObjectKind::Service, observed.services.keys().collect());
+    add(ObjectKind::ConfigMap, observed.config_maps.keys().collect());
+    add(
+        ObjectKind::PodDisruptionBudget,
         observed.pod_disruption_budgets.keys().collect(),
     );
     seen

@@ -13,11 +13,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use dynomite_api::Token;
 use dynomite_api::annotations::ANNOTATION_SERVED_SINCE;
-use dynomite_api::contract::{NodeDesired, ProofKind, Settings};
+use dynomite_api::contract::{NodeDesired, ProofKind, SettingsByName};
 use dynomite_api::crd::{DynomiteCluster, DynomiteClusterStatus};
-use dynomite_planner::{Action, Cluster, Kind, Observed, Outcome, Plan, Ring};
+use dynomite_planner::{Action, Cluster, ObjectKind, Observed, Outcome, Plan, Ring};
 
-use crate::node::Node;
+use crate::node::SimulatedNode;
 use crate::world::World;
 use crate::writes::Payload;
 
@@ -32,7 +32,7 @@ pub struct Oracle {
     tokens: BTreeMap<String, Token>,
     /// Newest document of each node: the resource's generation, the pod, the document's own.
     generations: BTreeMap<String, (i64, String, u64)>,
-    settings: BTreeMap<i64, Settings>,
+    settings: BTreeMap<i64, SettingsByName>,
     /// Nodes that the operator took out while they were ready, and that have not come back.
     taken: BTreeSet<String>,
     /// Tokens that had enough ready replicas once.
@@ -109,7 +109,7 @@ impl World {
             // Each permission counts once.
             let permitted = self.oracle.permitted.remove(&node.uid);
             // The operator accepts a store when no node of the token has a proof.
-            let has_peer = |other: &Node| {
+            let has_peer = |other: &SimulatedNode| {
                 let of_token = other
                     .disk
                     .desired
@@ -144,7 +144,7 @@ impl World {
         annotations.is_some_and(|all| all.contains_key(ANNOTATION_SERVED_SINCE))
     }
 
-    fn check_node(&self, node: &Node) -> Option<String> {
+    fn check_node(&self, node: &SimulatedNode) -> Option<String> {
         let name = &node.name;
         if node.is_ready() {
             if !self.record_says_served() {
@@ -186,7 +186,7 @@ impl World {
     }
 
     /// Whether a node that answers reads has all that it owes.
-    fn check_data(&self, node: &Node) -> Option<String> {
+    fn check_data(&self, node: &SimulatedNode) -> Option<String> {
         let token = node.disk.desired.as_ref()?.node.token;
         let owed = self.writes.owed.get(&token)?;
         let store = node.store.as_ref()?;
@@ -216,7 +216,7 @@ impl World {
     /// Checks that the replicas of each token have the same writes, including all owed writes. Call
     /// it when the world has settled.
     pub fn check_in_sync(&self) -> Result<(), String> {
-        let mut first: BTreeMap<Token, &Node> = BTreeMap::new();
+        let mut first: BTreeMap<Token, &SimulatedNode> = BTreeMap::new();
         for node in self.nodes.values() {
             let (Some(desired), Some(store)) = (&node.disk.desired, &node.store) else {
                 continue;
@@ -280,7 +280,7 @@ impl World {
                 uid,
                 resource_version,
             } = &planned.action
-                && (uid.is_empty() || (*kind == Kind::Pod && resource_version.is_none()))
+                && (uid.is_empty() || (*kind == ObjectKind::Pod && resource_version.is_none()))
             {
                 let what = format!("{name} is to be deleted without a UID or version");
                 self.oracle.fail(what);
@@ -307,7 +307,7 @@ impl World {
     pub(crate) fn check_disruption(&mut self, action: &Action) {
         match action {
             Action::Delete {
-                kind: Kind::Pod,
+                kind: ObjectKind::Pod,
                 name,
                 uid,
                 resource_version,
@@ -316,7 +316,7 @@ impl World {
                 self.check_deletion(name);
             }
             Action::Delete {
-                kind: Kind::StatefulSet,
+                kind: ObjectKind::StatefulSet,
                 name,
                 uid,
                 ..
@@ -334,17 +334,18 @@ impl World {
     }
 
     fn check_deletion(&mut self, name: &str) {
-        let began = |node: &Node| {
+        let began = |node: &SimulatedNode| {
             let desired = node.disk.desired.as_ref();
             desired.is_some_and(|desired| desired.serve)
         };
-        let counts = |node: &Node| node.is_ready() || node.is_proven(self.now);
+        let counts = |node: &SimulatedNode| node.is_ready() || node.is_proven(self.now);
         if !self.nodes.values().any(began) || !self.nodes.get(name).is_some_and(counts) {
             return;
         }
         let declared = self.declared();
         let mut others = declared.iter().filter(|other| *other != name);
-        let down = others.find(|other| !self.nodes.get(*other).is_some_and(Node::is_ready));
+        let down =
+            others.find(|other| !self.nodes.get(*other).is_some_and(SimulatedNode::is_ready));
         if let Some(other) = down {
             let what = format!("{name} is taken out while {other} is down");
             self.oracle.fail(what);
@@ -354,7 +355,7 @@ impl World {
 
     /// Checks a node that was told to give up its proof. From then on it counts as taken out.
     pub(crate) fn check_renewal(&mut self, name: &str) {
-        let token = |node: &Node| Some(node.disk.desired.as_ref()?.node.token);
+        let token = |node: &SimulatedNode| Some(node.disk.desired.as_ref()?.node.token);
         let node = self.nodes.get(name);
         let Some(node) = node.filter(|node| node.is_distrusted(self.now)) else {
             return;
@@ -491,7 +492,7 @@ impl World {
             self.oracle
                 .fail("Ready is True although an action failed".to_owned());
         }
-        let ready_now = |name: &String| self.nodes.get(name).is_some_and(Node::is_ready);
+        let ready_now = |name: &String| self.nodes.get(name).is_some_and(SimulatedNode::is_ready);
         let all = self.declared().iter().all(ready_now);
         if ready.status == "True" && fresh && !all {
             self.oracle

@@ -13,7 +13,7 @@ pub const HOLD_MS: u64 = 5000;
 
 /// One incarnation of a store.
 #[derive(Clone, Debug)]
-pub struct Store {
+pub struct SimulatedStore {
     /// Its name.
     pub run_id: String,
     /// The writes it has.
@@ -58,7 +58,7 @@ pub struct Link {
     pub up: bool,
 }
 
-impl Store {
+impl SimulatedStore {
     /// A store that starts with what its files hold.
     pub fn new(run_id: String, has: WriteSet, loading_until: u64) -> Self {
         Self {
@@ -193,7 +193,7 @@ impl Store {
 
 /// One incarnation of an engine.
 #[derive(Clone, Debug)]
-pub struct Engine {
+pub struct SimulatedEngine {
     /// Its name.
     pub incarnation: String,
     /// Its state.
@@ -217,7 +217,7 @@ pub enum Arrival {
     Refused,
 }
 
-impl Engine {
+impl SimulatedEngine {
     /// An engine that starts in a state: Netflix's is NORMAL at once.
     pub fn new(incarnation: String, state: EngineState) -> Self {
         Self {

@@ -9,8 +9,8 @@ use serde_json::json;
 
 use crate::api_server::Server;
 use crate::kubernetes::PodRuntime;
-use crate::node::{Disk, Node, Without};
-use crate::operator::Operator;
+use crate::node::{Disk, SimulatedNode, Without};
+use crate::operator::SimulatedOperator;
 use crate::oracle::Oracle;
 use crate::processes::Link;
 use crate::random::Random;
@@ -31,7 +31,7 @@ const LOG_LIMIT: usize = 4000;
     clippy::struct_excessive_bools,
     reason = "each answers a question of its own"
 )]
-pub struct Config {
+pub struct WorldConfig {
     /// Racks of the ring.
     pub racks: usize,
     /// Nodes in each.
@@ -72,7 +72,7 @@ pub struct Config {
     pub without: Without,
 }
 
-impl Default for Config {
+impl Default for WorldConfig {
     fn default() -> Self {
         Self {
             racks: 3,
@@ -102,19 +102,19 @@ pub struct World {
     /// The time since the world began, milliseconds.
     pub now: u64,
     /// The configuration.
-    pub config: Config,
+    pub config: WorldConfig,
     /// The source of randomness.
     pub random: Random,
     /// The API server.
     pub server: Server,
     /// Pods with running containers, by name.
-    pub nodes: BTreeMap<String, Node>,
+    pub nodes: BTreeMap<String, SimulatedNode>,
     /// The volumes of pods that do not run, by pod name.
     pub disks: BTreeMap<String, Disk>,
     /// The clients' writes.
     pub writes: Writes,
     /// The operator.
-    pub operator: Operator,
+    pub operator: SimulatedOperator,
     /// The invariants.
     pub oracle: Oracle,
     /// The transcript.
@@ -142,7 +142,7 @@ pub fn defaults() -> Defaults {
     }
 }
 
-fn resource(config: &Config) -> DynomiteCluster {
+fn resource(config: &WorldConfig) -> DynomiteCluster {
     let racks: Vec<_> = ["a", "b", "c", "d", "e"]
         .iter()
         .take(config.racks)
@@ -167,7 +167,7 @@ fn resource(config: &Config) -> DynomiteCluster {
 
 impl World {
     /// A world in which somebody has just applied a `DynomiteCluster`.
-    pub fn new(seed: u64, config: Config) -> Self {
+    pub fn new(seed: u64, config: WorldConfig) -> Self {
         let mut server = Server::new(resource(&config));
         let mut hosts = BTreeMap::new();
         for zone in server
@@ -198,7 +198,7 @@ impl World {
             nodes: BTreeMap::new(),
             disks: BTreeMap::new(),
             writes: Writes::default(),
-            operator: Operator::default(),
+            operator: SimulatedOperator::default(),
             oracle: Oracle::default(),
             log: Vec::new(),
             cuts: BTreeSet::new(),
@@ -360,7 +360,7 @@ impl World {
 
     /// The donor a node copies, if it may; a copy that began goes on while the
     /// donor is proven.
-    fn reach_donor(&self, name: &str) -> Result<(String, &Node), String> {
+    fn reach_donor(&self, name: &str) -> Result<(String, &SimulatedNode), String> {
         let nobody = || "there is no donor".to_owned();
         let node = self.nodes.get(name).ok_or_else(nobody)?;
         let life = node.life.as_ref().ok_or_else(nobody)?;
@@ -445,9 +445,9 @@ impl World {
 
     /// Whether every declared node is ready, according to itself and to Kubernetes.
     pub fn all_ready(&self) -> bool {
-        self.declared()
-            .iter()
-            .all(|name| self.in_endpoints(name) && self.nodes.get(name).is_some_and(Node::is_ready))
+        self.declared().iter().all(|name| {
+            self.in_endpoints(name) && self.nodes.get(name).is_some_and(SimulatedNode::is_ready)
+        })
     }
 
     /// Why the world has not settled, in words.

@@ -2,7 +2,7 @@
 
 use dynomite_sim::node::Without;
 use dynomite_sim::scenario::{Scenario, run};
-use dynomite_sim::world::{Config, World};
+use dynomite_sim::world::{World, WorldConfig};
 
 /// The first complaint among some seeds.
 fn complaint(scenario: Scenario, without: Without) -> String {
@@ -113,7 +113,7 @@ fn waits_that_the_status_does_not_tell() {
 
 #[test]
 fn a_world_that_never_settles() {
-    let mut world = World::new(1, Config::default());
+    let mut world = World::new(1, WorldConfig::default());
     for name in world.declared() {
         world.operator.mute.insert(name, u64::MAX);
     }

@@ -19,10 +19,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use dynomite_protocol::token::Token;
 use jiff::{SignedDuration, Timestamp};
 
-use crate::layout::{BackupId, Directory, Found, Object, find};
+use crate::layout::{BackupId, BackupObject, Directory, Found, find};
 use crate::manifest::Manifest;
 
-pub use crate::retention::{Policy, Retention};
+pub use crate::retention::{Policy, RetentionDecision};
 
 /// An object as a listing shows it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -66,17 +66,17 @@ pub struct Facts {
 /// The backups of a bucket.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Catalog {
-    entries: Vec<Entry>,
+    entries: Vec<CatalogEntry>,
     days: Vec<ManagerDay>,
 }
 
 /// A backup in any state, including running and failed.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Entry {
+pub struct CatalogEntry {
     /// Where it is.
     pub directory: Directory,
     /// Whether it can be restored.
-    pub state: State,
+    pub state: BackupState,
     /// Whether it must stay whatever its age.
     pub in_use: bool,
     /// Whether an upload into it is running.
@@ -87,7 +87,7 @@ pub struct Entry {
 
 /// Whether a backup can be restored.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum State {
+pub enum BackupState {
     /// It can.
     Good(Box<Manifest>),
     /// It cannot, and why.
@@ -143,13 +143,13 @@ impl Catalog {
             }
         }
         let entries = objects.into_iter();
-        let mut entries: Vec<Entry> = entries
-            .map(|(directory, objects)| Entry::new(directory, objects, facts))
+        let mut entries: Vec<CatalogEntry> = entries
+            .map(|(directory, objects)| CatalogEntry::new(directory, objects, facts))
             .filter(|entry| entry.exists(facts))
             .collect();
         // Newest first; within one second, any fixed order.
         entries.sort_by(|a, b| {
-            let time = |entry: &Entry| entry.directory.id.started();
+            let time = |entry: &CatalogEntry| entry.directory.id.started();
             time(b).cmp(&time(a)).then(a.directory.cmp(&b.directory))
         });
         let days = days.into_iter().rev();
@@ -166,12 +166,12 @@ impl Catalog {
     }
 
     /// All backups, newest first.
-    pub fn entries(&self) -> &[Entry] {
+    pub fn entries(&self) -> &[CatalogEntry] {
         &self.entries
     }
 
     /// The backups of one ring, newest first.
-    pub fn of<'a>(&'a self, uid: &'a str) -> impl Iterator<Item = &'a Entry> {
+    pub fn of<'a>(&'a self, uid: &'a str) -> impl Iterator<Item = &'a CatalogEntry> {
         let entries = self.entries.iter();
         entries.filter(move |entry| entry.directory.place.uid() == uid)
     }
@@ -190,9 +190,12 @@ impl Catalog {
                 continue;
             }
             let ours: BTreeSet<String> = match &entry.state {
-                State::Good(manifest) => entry.keys_of(manifest).collect(),
-                State::Failed => BTreeSet::new(),
-                State::Bad(_) | State::Running | State::Unread | State::Unknown(_) => continue,
+                BackupState::Good(manifest) => entry.keys_of(manifest).collect(),
+                BackupState::Failed => BTreeSet::new(),
+                BackupState::Bad(_)
+                | BackupState::Running
+                | BackupState::Unread
+                | BackupState::Unknown(_) => continue,
             };
             // A recent object may belong to an upload that we do not know about.
             let objects = || entry.objects.iter().filter(|(key, _)| !ours.contains(*key));
@@ -204,7 +207,7 @@ impl Catalog {
     }
 }
 
-impl Entry {
+impl CatalogEntry {
     fn new(
         directory: Directory,
         objects: BTreeMap<String, (u64, Timestamp)>,
@@ -213,27 +216,27 @@ impl Entry {
         let running = facts.running.contains(&directory);
         let mut entry = Self {
             in_use: facts.in_use.contains(&directory),
-            state: State::Failed,
+            state: BackupState::Failed,
             running,
             directory,
             objects,
         };
         entry.state = match facts.manifests.get(&entry.directory) {
             Some(Asked::Read(manifest)) => match entry.obstacle(manifest, facts) {
-                Some(why) => State::Bad(why),
-                None => State::Good(manifest.clone()),
+                Some(why) => BackupState::Bad(why),
+                None => BackupState::Good(manifest.clone()),
             },
-            Some(Asked::Unreadable(why)) => State::Bad(why.clone()),
-            Some(Asked::Unknown(why)) => State::Unknown(why.clone()),
-            _ if running => State::Running,
-            Some(Asked::Absent) => State::Failed,
+            Some(Asked::Unreadable(why)) => BackupState::Bad(why.clone()),
+            Some(Asked::Unknown(why)) => BackupState::Unknown(why.clone()),
+            _ if running => BackupState::Running,
+            Some(Asked::Absent) => BackupState::Failed,
             None if entry
                 .objects
-                .contains_key(&entry.directory.key(Object::Manifest)) =>
+                .contains_key(&entry.directory.key(BackupObject::Manifest)) =>
             {
-                State::Unread
+                BackupState::Unread
             }
-            None => State::Unknown("its manifest was not asked for".to_owned()),
+            None => BackupState::Unknown("its manifest was not asked for".to_owned()),
         };
         entry
     }
@@ -263,20 +266,20 @@ impl Entry {
     fn keys_of<'a>(&'a self, manifest: &'a Manifest) -> impl Iterator<Item = String> + 'a {
         let snapshots = manifest.snapshots.iter();
         let snapshots = snapshots.map(|snapshot| format!("{}{}", self.directory, snapshot.object));
-        snapshots.chain([self.directory.key(Object::Manifest)])
+        snapshots.chain([self.directory.key(BackupObject::Manifest)])
     }
 
     /// Its manifest, if it can be restored.
     pub fn manifest(&self) -> Option<&Manifest> {
         match &self.state {
-            State::Good(manifest) => Some(manifest),
+            BackupState::Good(manifest) => Some(manifest),
             _ => None,
         }
     }
 
     /// Keys to delete, manifest first, so that a half-deleted backup never looks complete.
     pub fn deletion(&self) -> Vec<String> {
-        let manifest = self.directory.key(Object::Manifest);
+        let manifest = self.directory.key(BackupObject::Manifest);
         let others = self.objects.keys().filter(|key| **key != manifest).cloned();
         let others: Vec<String> = others.collect();
         [vec![manifest], others].concat()

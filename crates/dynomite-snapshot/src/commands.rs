@@ -14,17 +14,17 @@ mod value;
 use bytes::BytesMut;
 use dynomite_protocol::resp::write;
 
-use crate::rdb::{self, Event, Key, Reader, Record, Version, crc64_of};
+use crate::rdb::{self, RdbEvent, RdbKey, Reader, RecordKind, Version, crc64_of};
 
 /// Maximum elements in one command, so that no command blocks a store for long.
 const BATCH: usize = 64;
 
 /// Why a snapshot cannot be written as commands.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum Error {
+pub enum CommandsError {
     /// It is broken.
     #[error(transparent)]
-    Rdb(#[from] rdb::Error),
+    Rdb(#[from] rdb::RdbError),
     /// A value or library is larger than may be held.
     #[error("the record at byte {at} is larger than {limit} bytes: allow more, or load the file")]
     TooLarge {
@@ -66,7 +66,7 @@ impl Commands {
     }
 
     /// Takes the next bytes of the file and appends the commands that are complete.
-    pub fn push(&mut self, bytes: &[u8], out: &mut BytesMut) -> Result<(), Error> {
+    pub fn push(&mut self, bytes: &[u8], out: &mut BytesMut) -> Result<(), CommandsError> {
         let mut rest = bytes;
         loop {
             let (begin, version) = (self.reader.offset(), self.reader.version());
@@ -75,7 +75,7 @@ impl Commands {
             rest = left;
             if self.route == Buffering::Held {
                 if self.held.len() + piece.len() > self.limit {
-                    return Err(Error::TooLarge {
+                    return Err(CommandsError::TooLarge {
                         at: begin - self.held.len() as u64,
                         limit: self.limit,
                     });
@@ -84,8 +84,10 @@ impl Commands {
             }
             let Some(event) = event else { return Ok(()) };
             match event {
-                Event::Began(Record::Function) | Event::Key(_) => self.route = Buffering::Held,
-                Event::Ended(Record::Function) => {
+                RdbEvent::Began(RecordKind::Function) | RdbEvent::Key(_) => {
+                    self.route = Buffering::Held;
+                }
+                RdbEvent::Ended(RecordKind::Function) => {
                     if let Some(code) = value::text(&self.held, self.limit) {
                         // The snapshot of every token has the same libraries.
                         command(out, &[b"FUNCTION", b"LOAD", b"REPLACE", &code]);
@@ -93,10 +95,10 @@ impl Commands {
                     self.route = Buffering::Skipped;
                     self.held.clear();
                 }
-                Event::KeyEnded(key) => {
+                RdbEvent::KeyEnded(key) => {
                     if !key.whole {
                         let (at, limit) = (key.begin, crate::limits::MAX_KEY);
-                        return Err(Error::TooLarge { at, limit });
+                        return Err(CommandsError::TooLarge { at, limit });
                     }
                     if self.database != Some(key.database) {
                         self.database = Some(key.database);
@@ -113,7 +115,7 @@ impl Commands {
     }
 
     /// After the last byte: an error unless the file was whole.
-    pub fn finish(mut self, out: &mut BytesMut) -> Result<(), Error> {
+    pub fn finish(mut self, out: &mut BytesMut) -> Result<(), CommandsError> {
         self.push(&[], out)?;
         self.reader.finish()?;
         Ok(())
@@ -127,7 +129,7 @@ fn command(out: &mut BytesMut, arguments: &[&[u8]]) {
     }
 }
 
-fn entry(version: Option<Version>, key: &Key, bytes: &[u8], limit: usize, out: &mut BytesMut) {
+fn entry(version: Option<Version>, key: &RdbKey, bytes: &[u8], limit: usize, out: &mut BytesMut) {
     let decoded = value::decode(key.encoding, bytes, limit);
     match decoded {
         Some(value::Value::String(text)) => command(out, &[b"SET", &key.name, &text]),

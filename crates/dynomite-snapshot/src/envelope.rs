@@ -18,7 +18,7 @@ use crate::digest;
 use crate::manifest::{Compression, Extent};
 use seal::{Open, Seal};
 
-pub use seal::{Key, OVERHEAD, SALT};
+pub use seal::{EncryptionKey, OVERHEAD, SALT};
 
 /// The zstd level. Higher levels take several times as long and save only a few percent.
 pub const LEVEL: i32 = 1;
@@ -36,7 +36,7 @@ const STEP: usize = 64 << 10;
 
 /// Why an object cannot be made or unpacked.
 #[derive(Debug, thiserror::Error)]
-pub enum Error {
+pub enum EnvelopeError {
     /// The compressor failed.
     #[error("compression failed: {0}")]
     Compress(#[source] io::Error),
@@ -120,7 +120,7 @@ impl Stored {
 /// The inputs of an object's encryption.
 pub struct Secret<'a> {
     /// The key; one for many objects.
-    pub key: &'a Key,
+    pub key: &'a EncryptionKey,
     /// Random for each object, never used again with the key.
     pub salt: [u8; SALT],
     /// Identifies the object, such as by backup and token; decryption needs the same context.
@@ -129,13 +129,17 @@ pub struct Secret<'a> {
 
 impl Pack {
     /// Begins an object.
-    pub fn new(compression: Compression, secret: Option<&Secret<'_>>) -> Result<Self, Error> {
+    pub fn new(
+        compression: Compression,
+        secret: Option<&Secret<'_>>,
+    ) -> Result<Self, EnvelopeError> {
         let zstd = match compression {
             Compression::None => None,
             Compression::Zstd => {
-                let mut zstd = Encoder::new(LEVEL).map_err(Error::Compress)?;
+                let mut zstd = Encoder::new(LEVEL).map_err(EnvelopeError::Compress)?;
                 let checked = CParameter::ChecksumFlag(true);
-                zstd.set_parameter(checked).map_err(Error::Compress)?;
+                zstd.set_parameter(checked)
+                    .map_err(EnvelopeError::Compress)?;
                 Some(zstd)
             }
         };
@@ -149,13 +153,13 @@ impl Pack {
     }
 
     /// Takes bytes and appends the finished part of the object to `out`.
-    pub fn push(&mut self, mut bytes: &[u8], out: &mut Vec<u8>) -> Result<(), Error> {
+    pub fn push(&mut self, mut bytes: &[u8], out: &mut Vec<u8>) -> Result<(), EnvelopeError> {
         let Some(zstd) = &mut self.zstd else {
             return store(&mut self.seal, &mut self.stored, bytes, out);
         };
         while !bytes.is_empty() {
             let run = zstd.run_on_buffers(bytes, &mut self.step);
-            let run = run.map_err(Error::Compress)?;
+            let run = run.map_err(EnvelopeError::Compress)?;
             bytes = &bytes[run.bytes_read..];
             self.between
                 .extend_from_slice(&self.step[..run.bytes_written]);
@@ -166,11 +170,13 @@ impl Pack {
     }
 
     /// Appends the rest, and returns the object's size and digest.
-    pub fn finish(mut self, out: &mut Vec<u8>) -> Result<Extent, Error> {
+    pub fn finish(mut self, out: &mut Vec<u8>) -> Result<Extent, EnvelopeError> {
         if let Some(zstd) = &mut self.zstd {
             loop {
                 let mut step = zstd::zstd_safe::OutBuffer::around(self.step.as_mut_slice());
-                let left = zstd.finish(&mut step, true).map_err(Error::Compress)?;
+                let left = zstd
+                    .finish(&mut step, true)
+                    .map_err(EnvelopeError::Compress)?;
                 store(&mut self.seal, &mut self.stored, step.as_slice(), out)?;
                 if left == 0 {
                     break;
@@ -191,7 +197,7 @@ fn store(
     stored: &mut Stored,
     bytes: &[u8],
     out: &mut Vec<u8>,
-) -> Result<(), Error> {
+) -> Result<(), EnvelopeError> {
     let from = out.len();
     match seal {
         Some(seal) => seal.push(bytes, out)?,
@@ -204,13 +210,16 @@ fn store(
 impl Unpack {
     /// Starts to unpack an object, which contains its salt. Only [`finish`](Self::finish) proves
     /// that the output is complete.
-    pub fn new(compression: Compression, secret: Option<(&Key, &[u8])>) -> Result<Self, Error> {
+    pub fn new(
+        compression: Compression,
+        secret: Option<(&EncryptionKey, &[u8])>,
+    ) -> Result<Self, EnvelopeError> {
         let zstd = match compression {
             Compression::None => None,
             Compression::Zstd => {
-                let mut zstd = Decoder::new().map_err(Error::Damaged)?;
+                let mut zstd = Decoder::new().map_err(EnvelopeError::Damaged)?;
                 let window = DParameter::WindowLogMax(WINDOW);
-                zstd.set_parameter(window).map_err(Error::Damaged)?;
+                zstd.set_parameter(window).map_err(EnvelopeError::Damaged)?;
                 Some(zstd)
             }
         };
@@ -229,7 +238,7 @@ impl Unpack {
 
     /// Consumes bytes of `input` and appends about [`OUTPUT`] bytes at most to `out`. Call it until
     /// the input is empty.
-    pub fn push(&mut self, input: &mut &[u8], out: &mut Vec<u8>) -> Result<(), Error> {
+    pub fn push(&mut self, input: &mut &[u8], out: &mut Vec<u8>) -> Result<(), EnvelopeError> {
         let limit = out.len() + OUTPUT;
         loop {
             self.decompress(out, limit)?;
@@ -248,7 +257,7 @@ impl Unpack {
 
     /// After the last byte: appends about [`OUTPUT`] more bytes at most. Call it until it returns
     /// the object's size and digest.
-    pub fn finish(&mut self, out: &mut Vec<u8>) -> Result<Option<Extent>, Error> {
+    pub fn finish(&mut self, out: &mut Vec<u8>) -> Result<Option<Extent>, EnvelopeError> {
         if !self.opened {
             if let Some(open) = &mut self.open {
                 open.finish(&mut self.between)?;
@@ -261,23 +270,23 @@ impl Unpack {
             return Ok(None);
         }
         if self.zstd.is_some() && !self.ended {
-            return Err(Error::Truncated);
+            return Err(EnvelopeError::Truncated);
         }
         Ok(Some(self.stored.extent()))
     }
 
     /// Decompresses the decrypted bytes into `out`.
-    fn decompress(&mut self, out: &mut Vec<u8>, limit: usize) -> Result<(), Error> {
+    fn decompress(&mut self, out: &mut Vec<u8>, limit: usize) -> Result<(), EnvelopeError> {
         let Some(zstd) = &mut self.zstd else {
             out.append(&mut self.between);
             return Ok(());
         };
         while out.len() < limit && (self.full || self.taken < self.between.len()) {
             if self.ended {
-                return Err(Error::Trailing);
+                return Err(EnvelopeError::Trailing);
             }
             let run = zstd.run_on_buffers(&self.between[self.taken..], &mut self.step);
-            let run = run.map_err(Error::Damaged)?;
+            let run = run.map_err(EnvelopeError::Damaged)?;
             self.taken += run.bytes_read;
             out.extend_from_slice(&self.step[..run.bytes_written]);
             self.ended = run.remaining == 0;

@@ -9,7 +9,7 @@ use dynomite_api::contract::{BUCKET_REFUSALS, BucketAction, BucketAnswer, Object
 use dynomite_protocol::token::Token;
 use jiff::Timestamp;
 
-use crate::layout::{Directory, Found, Object, find};
+use crate::layout::{BackupObject, Directory, Found, find};
 use crate::manager::{Wanted, choose};
 use crate::retention::{RetentionOrder, RetentionReport, retain};
 
@@ -21,7 +21,7 @@ const PAGES: usize = 100;
 pub(crate) const KEYS_PER_DELETE: usize = 500;
 
 /// A bucket, as the route of a node offers it.
-pub trait Bucket: Send {
+pub trait ErrandBucket: Send {
     /// Sends one request. An error says why no answer came.
     fn call(
         &mut self,
@@ -101,7 +101,7 @@ pub struct FileHead {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ErrandError {
     /// Where the failure comes from.
-    pub origin: Origin,
+    pub origin: FailureOrigin,
     /// One word, for a status.
     pub reason: String,
     /// For people.
@@ -110,7 +110,7 @@ pub struct ErrandError {
 
 /// Where a failure comes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Origin {
+pub enum FailureOrigin {
     /// The node gave no answer.
     NoAnswer,
     /// The bucket has a fault that may pass.
@@ -125,7 +125,7 @@ impl ErrandError {
     /// The node gave no answer.
     pub fn no_answer(message: impl Into<String>) -> Self {
         Self {
-            origin: Origin::NoAnswer,
+            origin: FailureOrigin::NoAnswer,
             reason: "Unavailable".to_owned(),
             message: message.into(),
         }
@@ -133,7 +133,7 @@ impl ErrandError {
 
     fn content(reason: &str, message: impl Into<String>) -> Self {
         Self {
-            origin: Origin::Content,
+            origin: FailureOrigin::Content,
             reason: reason.to_owned(),
             message: message.into(),
         }
@@ -149,7 +149,7 @@ impl ErrandError {
 
     /// Whether a retry may succeed without any help.
     pub fn is_transient(&self) -> bool {
-        matches!(self.origin, Origin::NoAnswer | Origin::Outage)
+        matches!(self.origin, FailureOrigin::NoAnswer | FailureOrigin::Outage)
     }
 
     /// Whether the bucket rejects the credentials, which may be about to be replaced.
@@ -160,7 +160,7 @@ impl ErrandError {
 
 impl Errand {
     /// Runs the errand up to its first failure.
-    pub async fn run(&self, bucket: &mut impl Bucket) -> Result<ErrandOutput, ErrandError> {
+    pub async fn run(&self, bucket: &mut impl ErrandBucket) -> Result<ErrandOutput, ErrandError> {
         Ok(match self {
             Self::Request(action) => ErrandOutput::Answer(request(bucket, action.clone()).await?),
             Self::Remove { directory, keep } => {
@@ -187,7 +187,7 @@ impl Errand {
 
 /// Sends one request, and turns every failure into an error.
 pub(crate) async fn request(
-    bucket: &mut impl Bucket,
+    bucket: &mut impl ErrandBucket,
     action: BucketAction,
 ) -> Result<BucketAnswer, ErrandError> {
     match bucket.call(action).await.map_err(ErrandError::no_answer)? {
@@ -197,9 +197,9 @@ pub(crate) async fn request(
             retry,
         } => Err(ErrandError {
             origin: if retry {
-                Origin::Outage
+                FailureOrigin::Outage
             } else {
-                Origin::Refusal
+                FailureOrigin::Refusal
             },
             reason,
             message,
@@ -210,7 +210,7 @@ pub(crate) async fn request(
 
 /// All objects under a prefix and after a key.
 pub(crate) async fn list(
-    bucket: &mut impl Bucket,
+    bucket: &mut impl ErrandBucket,
     under: &str,
     start: Option<String>,
     pages: usize,
@@ -242,10 +242,10 @@ pub(crate) async fn list(
 
 /// The text of the manifest in a directory, if there is a manifest.
 pub(crate) async fn manifest_text(
-    bucket: &mut impl Bucket,
+    bucket: &mut impl ErrandBucket,
     directory: &Directory,
 ) -> Result<Option<String>, ErrandError> {
-    let key = directory.key(Object::Manifest);
+    let key = directory.key(BackupObject::Manifest);
     match request(bucket, BucketAction::Get { key }).await? {
         BucketAnswer::Text { text } => Ok(Some(text)),
         BucketAnswer::Missing => Ok(None),
@@ -256,7 +256,7 @@ pub(crate) async fn manifest_text(
 /// The directories with a manifest in a listing, newest first.
 fn backups(prefix: &str, objects: &[ObjectFacts]) -> Vec<Directory> {
     let with_manifest = |object: &ObjectFacts| match find(prefix, &object.key) {
-        Found::Ours(directory, Object::Manifest) => Some(directory),
+        Found::Ours(directory, BackupObject::Manifest) => Some(directory),
         _ => None,
     };
     let mut directories: Vec<Directory> = objects.iter().filter_map(with_manifest).collect();
@@ -266,11 +266,11 @@ fn backups(prefix: &str, objects: &[ObjectFacts]) -> Vec<Directory> {
 
 /// The manifest goes first, so that a half-deleted backup is never taken for whole.
 async fn remove(
-    bucket: &mut impl Bucket,
+    bucket: &mut impl ErrandBucket,
     directory: &str,
     keep: &[String],
 ) -> Result<(), ErrandError> {
-    let manifest = format!("{directory}{}", Object::Manifest);
+    let manifest = format!("{directory}{}", BackupObject::Manifest);
     if !keep.contains(&manifest) {
         delete(bucket, &[manifest]).await?;
     }
@@ -280,7 +280,7 @@ async fn remove(
     delete(bucket, &keys).await
 }
 
-async fn delete(bucket: &mut impl Bucket, keys: &[String]) -> Result<(), ErrandError> {
+async fn delete(bucket: &mut impl ErrandBucket, keys: &[String]) -> Result<(), ErrandError> {
     for chunk in keys.chunks(KEYS_PER_DELETE) {
         let keys = chunk.to_vec();
         match request(bucket, BucketAction::Delete { keys }).await? {
@@ -292,7 +292,7 @@ async fn delete(bucket: &mut impl Bucket, keys: &[String]) -> Result<(), ErrandE
 }
 
 async fn manager_files(
-    bucket: &mut impl Bucket,
+    bucket: &mut impl ErrandBucket,
     base: &str,
     wanted: &Wanted,
 ) -> Result<Vec<(String, Option<Token>)>, ErrandError> {
@@ -310,7 +310,7 @@ async fn manager_files(
 }
 
 async fn inspect(
-    bucket: &mut impl Bucket,
+    bucket: &mut impl ErrandBucket,
     files: Vec<(String, Option<Token>)>,
 ) -> Result<Vec<FileHead>, ErrandError> {
     let mut heads = Vec::new();

@@ -17,14 +17,14 @@ use jiff::Timestamp;
 
 use crate::limits::MAX_HELD;
 use crate::ownership::Ownership;
-use crate::rdb::{self, Counts, Event, Key, Reader, Record, Version, crc64};
+use crate::rdb::{self, Counts, RdbEvent, RdbKey, Reader, RecordKind, Version, crc64};
 
 /// Why an RDB cannot be copied.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum Error {
+pub enum FilterError {
     /// The source is broken.
     #[error(transparent)]
-    Rdb(#[from] rdb::Error),
+    Rdb(#[from] rdb::RdbError),
     /// The key is too long to hold, so its owner is unknown.
     #[error("the key at byte {at} is longer than {MAX_HELD} bytes: delete it and back up again")]
     KeyTooLong {
@@ -133,7 +133,7 @@ impl Filter {
 
     /// Takes the next bytes of the source and appends the copied part to `out`. After an error the
     /// copy is unusable.
-    pub fn push(&mut self, bytes: &[u8], out: &mut Vec<u8>) -> Result<(), Error> {
+    pub fn push(&mut self, bytes: &[u8], out: &mut Vec<u8>) -> Result<(), FilterError> {
         let mut rest = bytes;
         loop {
             let (taken, event) = self.reader.read(rest)?;
@@ -147,11 +147,11 @@ impl Filter {
             let Some(event) = event else { break };
             let first = self.output.sources == 0;
             match event {
-                Event::Header(version) => {
+                RdbEvent::Header(version) => {
                     self.output.header(version, out)?;
                     self.route = Route::Held;
                 }
-                Event::Began(record) => {
+                RdbEvent::Began(record) => {
                     self.route = route_of(record, first);
                     if self.route == Route::Copied {
                         self.output.write(&self.held, out);
@@ -162,29 +162,29 @@ impl Filter {
                 }
                 // Drop the replication id and offset: filtered data must not continue the source's
                 // replication.
-                Event::Aux { name, .. } => {
+                RdbEvent::Aux { name, .. } => {
                     if first && !name.starts_with(b"repl-") {
                         self.output.write(&self.held, out);
                     }
                     self.held.clear();
                 }
-                Event::Database(database) => {
+                RdbEvent::Database(database) => {
                     (self.database, self.hint) = (database, None);
                     self.route = Route::Held;
                 }
-                Event::Resize { keys, expiring } => {
+                RdbEvent::Resize { keys, expiring } => {
                     self.hint = Some((keys, if self.remove_expiry { 0 } else { expiring }));
                     self.route = Route::Held;
                 }
-                Event::Key(key) => {
+                RdbEvent::Key(key) => {
                     if !key.whole {
-                        return Err(Error::KeyTooLong { at: key.begin });
+                        return Err(FilterError::KeyTooLong { at: key.begin });
                     }
                     let source = self.source.as_ref();
                     let wanted = judge(self.placement, &self.target, source, key);
                     self.route = Route::Dropped;
                     if self.remove_expiry && cut_expiry(&mut self.held) {
-                        let key = Key {
+                        let key = RdbKey {
                             expiry: None,
                             ..key.clone()
                         };
@@ -205,12 +205,12 @@ impl Filter {
                     }
                     self.held.clear();
                 }
-                Event::KeyEnded(_) | Event::Ended(_) => self.route = Route::Held,
-                Event::Finished(_) => self.route = Route::Dropped,
+                RdbEvent::KeyEnded(_) | RdbEvent::Ended(_) => self.route = Route::Held,
+                RdbEvent::Finished(_) => self.route = Route::Dropped,
             }
         }
         if self.held.len() > MAX_HELD {
-            return Err(Error::KeyTooLong {
+            return Err(FilterError::KeyTooLong {
                 at: self.reader.offset() - self.held.len() as u64,
             });
         }
@@ -218,7 +218,11 @@ impl Filter {
     }
 
     /// The source ended; another one begins, which owned `source`.
-    pub fn next(&mut self, source: Option<Ownership>, out: &mut Vec<u8>) -> Result<(), Error> {
+    pub fn next(
+        &mut self,
+        source: Option<Ownership>,
+        out: &mut Vec<u8>,
+    ) -> Result<(), FilterError> {
         self.end(out)?;
         self.reader = Reader::new();
         self.source = source;
@@ -229,12 +233,12 @@ impl Filter {
     }
 
     /// The last source ended: completes the copy.
-    pub fn finish(mut self, out: &mut Vec<u8>) -> Result<Filtered, Error> {
+    pub fn finish(mut self, out: &mut Vec<u8>) -> Result<Filtered, FilterError> {
         self.end(out)?;
         Ok(self.output.finish(out))
     }
 
-    fn end(&mut self, out: &mut Vec<u8>) -> Result<(), Error> {
+    fn end(&mut self, out: &mut Vec<u8>) -> Result<(), FilterError> {
         // Formats without checksum end with a record that needs no further byte.
         self.push(&[], out)?;
         self.reader.finish()?;
@@ -258,17 +262,17 @@ fn cut_expiry(entry: &mut Vec<u8>) -> bool {
 }
 
 /// Routes a record by its first byte; `first` is true in the first source.
-fn route_of(record: Record, first: bool) -> Route {
+fn route_of(record: RecordKind, first: bool) -> Route {
     match record {
-        Record::Entry | Record::Aux => Route::Held,
+        RecordKind::Entry | RecordKind::Aux => Route::Held,
         // Every node has the same libraries, and a store refuses one twice.
-        Record::Function | Record::ModuleAux if first => Route::Copied,
+        RecordKind::Function | RecordKind::ModuleAux if first => Route::Copied,
         _ => Route::Dropped,
     }
 }
 
 impl Filtered {
-    fn count(&mut self, wanted: KeyFate, key: &Key, now: Timestamp) {
+    fn count(&mut self, wanted: KeyFate, key: &RdbKey, now: Timestamp) {
         match wanted {
             KeyFate::Yes => self.kept.add(key, now),
             KeyFate::No => self.others += 1,
@@ -278,7 +282,7 @@ impl Filtered {
 }
 
 /// A 64-bit hash of a key's database and name.
-fn mark(key: &Key) -> u64 {
+fn mark(key: &RdbKey) -> u64 {
     let mut hasher = DefaultHasher::new();
     (key.database, &key.name).hash(&mut hasher);
     hasher.finish()
@@ -296,7 +300,7 @@ fn judge(
     placement: Placement,
     target: &Ownership,
     source: Option<&Ownership>,
-    key: &Key,
+    key: &RdbKey,
 ) -> KeyFate {
     let token = placement.token(&key.name);
     match (target.owns(token), source) {
@@ -351,7 +355,7 @@ impl RdbWriter {
     }
 
     /// Writes the header for the first source. Values of the others must be readable under it.
-    fn header(&mut self, version: Version, out: &mut Vec<u8>) -> Result<(), Error> {
+    fn header(&mut self, version: Version, out: &mut Vec<u8>) -> Result<(), FilterError> {
         let Some(first) = self.version else {
             self.version = Some(version);
             self.write(version.to_string().as_bytes(), out);
@@ -361,7 +365,7 @@ impl RdbWriter {
             return Ok(());
         }
         let later = version;
-        Err(Error::Newer { first, later })
+        Err(FilterError::Newer { first, later })
     }
 
     /// Selects a database, unless it is selected, and says how many keys to expect.

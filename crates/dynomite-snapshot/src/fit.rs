@@ -25,7 +25,7 @@ const FULL: u64 = 8;
 
 /// The target ring of a restore.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Wish {
+pub struct TargetRing {
     /// Tokens of each of its racks.
     pub tokens: Vec<Token>,
     /// How it places keys.
@@ -58,16 +58,16 @@ pub enum Room {
 
 /// The data that each node loads.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Plan {
+pub struct LoadPlan {
     /// By ascending token. Nodes of one token in all racks load the same.
-    pub nodes: Vec<Load>,
+    pub nodes: Vec<PlannedLoad>,
     /// Keys outside of database 0. They are loaded, but no client of Dynomite can ask for them.
     pub unreachable: u64,
 }
 
 /// The data that the nodes of one token load.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Load {
+pub struct PlannedLoad {
     /// The token.
     pub token: Token,
     /// Objects to read, in this order.
@@ -239,7 +239,7 @@ struct Material<'a> {
 }
 
 /// Plans the restore of a backup onto a ring, or returns all obstacles.
-pub fn fits(manifest: &Manifest, wish: &Wish) -> Result<Plan, Vec<Misfit>> {
+pub fn fits(manifest: &Manifest, wish: &TargetRing) -> Result<LoadPlan, Vec<Misfit>> {
     let mut misfits = Vec::new();
     match manifest.ring.placement() {
         Ok(placement) if placement == wish.placement => {}
@@ -279,7 +279,7 @@ fn describe(placement: Placement) -> String {
 /// Plans the restore of files without a manifest, or returns all obstacles. Files with tokens must
 /// cover all tokens of one ring. Two things are assumed here and checked during the load: the keys
 /// are placed as in the target ring, and files without tokens share no key.
-pub fn fits_files(files: &[File], wish: &Wish) -> Result<Plan, Vec<Misfit>> {
+pub fn fits_files(files: &[File], wish: &TargetRing) -> Result<LoadPlan, Vec<Misfit>> {
     let tokens: Vec<Token> = files.iter().filter_map(|file| file.token).collect();
     let mut misfits = Vec::new();
     if tokens.iter().collect::<BTreeSet<_>>().len() != tokens.len() {
@@ -336,9 +336,9 @@ impl<'a> Material<'a> {
 
 fn plan(
     materials: &[Material<'_>],
-    wish: &Wish,
+    wish: &TargetRing,
     mut misfits: Vec<Misfit>,
-) -> Result<Plan, Vec<Misfit>> {
+) -> Result<LoadPlan, Vec<Misfit>> {
     let tokens: BTreeSet<Token> = wish.tokens.iter().copied().collect();
     if materials.is_empty() {
         misfits.push(Misfit::Empty("data"));
@@ -352,7 +352,7 @@ fn plan(
     let wanted = tokens
         .iter()
         .filter(|token| wish.only.is_empty() || wish.only.contains(token));
-    let nodes: Vec<Load> = wanted
+    let nodes: Vec<PlannedLoad> = wanted
         .map(|token| load(materials, wish, *token, same, &mut misfits))
         .collect();
     for node in &nodes {
@@ -375,7 +375,7 @@ fn plan(
         return Err(unique);
     }
     let unreachable = materials.iter().map(|part| part.unreachable);
-    Ok(Plan {
+    Ok(LoadPlan {
         nodes,
         unreachable: unreachable.fold(0, u64::saturating_add),
     })
@@ -383,11 +383,11 @@ fn plan(
 
 fn load(
     materials: &[Material<'_>],
-    wish: &Wish,
+    wish: &TargetRing,
     token: Token,
     same: bool,
     misfits: &mut Vec<Misfit>,
-) -> Load {
+) -> PlannedLoad {
     let target = Ownership::new(&wish.tokens, token);
     let mut parts: Vec<&Material<'_>> = materials
         .iter()
@@ -421,7 +421,7 @@ fn load(
         let all = parts.iter().map(|part| each(part));
         all.fold(0, u64::saturating_add)
     };
-    Load {
+    PlannedLoad {
         token,
         download: sum(&|part| part.stored),
         raw: sum(&|part| part.share(part.raw, keep.as_ref())),

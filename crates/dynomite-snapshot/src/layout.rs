@@ -27,7 +27,7 @@ const MANIFEST: &str = "manifest.json";
 
 /// Why no key can be made.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum Error {
+pub enum LayoutError {
     /// A name that could not be parsed from a key again.
     #[error(
         "{what} `{text}` cannot be part of an object's key: use 1 to 253 letters, digits, `-`, `.` \
@@ -77,7 +77,7 @@ pub struct Directory {
 
 /// An object within a backup.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Object {
+pub enum BackupObject {
     /// The manifest, which makes the backup complete.
     Manifest,
     /// The data of one token.
@@ -97,7 +97,7 @@ pub enum Object {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Found {
     /// A part of a backup.
-    Ours(Directory, Object),
+    Ours(Directory, BackupObject),
     /// A file of Dynomite-manager.
     Manager(ManagerFile),
     /// Any other object; it is left alone.
@@ -119,13 +119,13 @@ pub struct ManagerFile {
     pub day: Timestamp,
 }
 
-fn name(what: &'static str, text: &str) -> Result<String, Error> {
+fn name(what: &'static str, text: &str) -> Result<String, LayoutError> {
     let fine = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'.' | b'_');
     let some = text.bytes().any(|byte| byte != b'.');
     if some && text.len() <= MAX_NAME && text.bytes().all(fine) {
         return Ok(text.to_owned());
     }
-    Err(Error::Name {
+    Err(LayoutError::Name {
         what,
         text: text.chars().take(MAX_NAME).collect(),
     })
@@ -133,11 +133,16 @@ fn name(what: &'static str, text: &str) -> Result<String, Error> {
 
 impl Place {
     /// The place of a ring under a prefix, which may be empty.
-    pub fn new(prefix: &str, namespace: &str, cluster: &str, uid: &str) -> Result<Self, Error> {
+    pub fn new(
+        prefix: &str,
+        namespace: &str,
+        cluster: &str,
+        uid: &str,
+    ) -> Result<Self, LayoutError> {
         let trimmed = prefix.trim_matches('/');
         let mut parts = trimmed.split('/');
         if !trimmed.is_empty() && !parts.all(|part| name("prefix", part).is_ok()) {
-            return Err(Error::Prefix(prefix.to_owned()));
+            return Err(LayoutError::Prefix(prefix.to_owned()));
         }
         Ok(Self {
             prefix: trimmed.to_owned(),
@@ -180,11 +185,11 @@ impl fmt::Display for Place {
 
 impl BackupId {
     /// A backup that began at `started`, of which whole seconds count; `suffix` is random.
-    pub fn new(started: Timestamp, suffix: u64, backup: &str) -> Result<Self, Error> {
+    pub fn new(started: Timestamp, suffix: u64, backup: &str) -> Result<Self, LayoutError> {
         let started = Timestamp::from_second(started.as_second())
             .ok()
             .filter(|at| (0..=9999).contains(&at.to_zoned(TimeZone::UTC).year()))
-            .ok_or(Error::Start(started))?;
+            .ok_or(LayoutError::Start(started))?;
         Ok(Self {
             started,
             suffix,
@@ -222,7 +227,7 @@ impl fmt::Display for BackupId {
     }
 }
 
-impl fmt::Display for Object {
+impl fmt::Display for BackupObject {
     /// The last part of the key.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -241,7 +246,7 @@ impl fmt::Display for Object {
     }
 }
 
-impl Object {
+impl BackupObject {
     /// Reads what [`Display`](fmt::Display) wrote.
     pub fn parse(text: &str) -> Option<Self> {
         if text == MANIFEST {
@@ -274,7 +279,7 @@ impl fmt::Display for Directory {
 
 impl Directory {
     /// The key of one of its objects.
-    pub fn key(&self, object: Object) -> String {
+    pub fn key(&self, object: BackupObject) -> String {
         format!("{self}{object}")
     }
 }
@@ -305,7 +310,7 @@ fn ours(place: [&str; 4], backup: &str, object: &str) -> Option<Found> {
         place: Place::new(prefix, namespace, cluster, uid).ok()?,
         id: BackupId::parse(backup)?,
     };
-    Some(Found::Ours(directory, Object::parse(object)?))
+    Some(Found::Ours(directory, BackupObject::parse(object)?))
 }
 
 fn manager(datacenter: &str, rack: &str, token: &str, day: &str) -> Option<Found> {
@@ -343,10 +348,10 @@ mod tests {
             "before-upgrade",
         );
         assert_eq!(
-            directory.key(Object::Manifest),
+            directory.key(BackupObject::Manifest),
             "team/backups/shop/ring/5f2c/20261120T000000Z-0000000000c0ffee-before-upgrade/manifest.json"
         );
-        let object = Object::Snapshot {
+        let object = BackupObject::Snapshot {
             token: Token(1_383_429_731),
             attempt: 2,
             compressed: true,
@@ -384,7 +389,7 @@ mod tests {
 
     #[test]
     fn what_is_not_ours_is_left_alone() {
-        let ours = directory("p", 0, 1, "a").key(Object::Manifest);
+        let ours = directory("p", 0, 1, "a").key(BackupObject::Manifest);
         assert!(matches!(find("p", &ours), Found::Ours(..)));
         for key in [
             String::new(),
@@ -442,8 +447,8 @@ mod tests {
             compressed in any::<bool>(),
             encrypted in any::<bool>(),
         ) {
-            let snapshot = Object::Snapshot { token: Token(token), attempt, compressed, encrypted };
-            for object in [Object::Manifest, snapshot] {
+            let snapshot = BackupObject::Snapshot { token: Token(token), attempt, compressed, encrypted };
+            for object in [BackupObject::Manifest, snapshot] {
                 let key = directory.key(object);
                 let found = find(&directory.place.prefix, &key);
                 prop_assert_eq!(found, Found::Ours(directory.clone(), object));
@@ -468,7 +473,7 @@ mod tests {
             let place = if of(3) { other.place } else { one.place.clone() };
             let other = Directory { place, id };
             if one != other && one.place.prefix == other.place.prefix {
-                prop_assert_ne!(one.key(Object::Manifest), other.key(Object::Manifest));
+                prop_assert_ne!(one.key(BackupObject::Manifest), other.key(BackupObject::Manifest));
                 prop_assert!(!one.to_string().starts_with(&other.to_string()));
             }
         }

@@ -31,7 +31,7 @@ pub struct Manifest {
     /// Id and times of the backup.
     pub backup: Backup,
     /// The ring that was backed up.
-    pub ring: Ring,
+    pub ring: RingShape,
     /// One for each token, by ascending token.
     pub snapshots: Vec<Snapshot>,
 }
@@ -53,7 +53,7 @@ pub struct Backup {
 /// The shape of a ring, as far as it decides where keys are.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
-pub struct Ring {
+pub struct RingShape {
     /// Name of the `DynomiteCluster`.
     pub cluster: String,
     /// Its namespace.
@@ -101,7 +101,7 @@ pub struct Snapshot {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub memory_bytes: Option<u64>,
     /// The node that it was taken from.
-    pub source: Source,
+    pub source: SourceNode,
     /// How it was compressed.
     pub compression: Compression,
     /// How it was encrypted after that, if it was.
@@ -126,7 +126,7 @@ pub struct Extent {
 /// The node that gave a snapshot, and the state of its data.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
-pub struct Source {
+pub struct SourceNode {
     /// Name of the node.
     pub node: String,
     /// Its rack.
@@ -173,7 +173,7 @@ pub enum Cipher {
 
 /// Why a manifest cannot be used.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum Unreadable {
+pub enum ManifestError {
     /// It exceeds the size limit.
     #[error("it has {0} bytes, more than the {MAX_MANIFEST} that a manifest may have: {DAMAGED}")]
     TooLarge(usize),
@@ -208,37 +208,37 @@ struct VersionOnly {
 
 impl Manifest {
     /// Reads a manifest.
-    pub fn read(bytes: &[u8]) -> Result<Self, Unreadable> {
+    pub fn read(bytes: &[u8]) -> Result<Self, ManifestError> {
         if bytes.len() > MAX_MANIFEST {
-            return Err(Unreadable::TooLarge(bytes.len()));
+            return Err(ManifestError::TooLarge(bytes.len()));
         }
         let head: VersionOnly = strict(bytes)?;
         if head.format_version > FORMAT_VERSION {
-            return Err(Unreadable::Newer(head.format_version));
+            return Err(ManifestError::Newer(head.format_version));
         }
         let manifest: Self = strict(bytes)?;
         let flaws = check::flaws(&manifest);
         if flaws.is_empty() {
             Ok(manifest)
         } else {
-            Err(Unreadable::Flaws(flaws))
+            Err(ManifestError::Flaws(flaws))
         }
     }
 
     /// Writes it in its canonical form: equal manifests have equal bytes. Refuses what
     /// [`read`](Self::read) would refuse, so that a Completed backup is always readable.
-    pub fn write(&self) -> Result<Vec<u8>, Unreadable> {
+    pub fn write(&self) -> Result<Vec<u8>, ManifestError> {
         let flaws = check::flaws(self);
         if !flaws.is_empty() {
-            return Err(Unreadable::Flaws(flaws));
+            return Err(ManifestError::Flaws(flaws));
         }
-        let mut bytes = serde_json::to_vec_pretty(self).map_err(|error| Unreadable::Field {
+        let mut bytes = serde_json::to_vec_pretty(self).map_err(|error| ManifestError::Field {
             field: ".".to_owned(),
             why: error.to_string(),
         })?;
         bytes.push(b'\n');
         if bytes.len() > MAX_MANIFEST {
-            return Err(Unreadable::TooLarge(bytes.len()));
+            return Err(ManifestError::TooLarge(bytes.len()));
         }
         Ok(bytes)
     }
@@ -261,20 +261,21 @@ impl Manifest {
     }
 }
 
-fn strict<T: for<'de> Deserialize<'de>>(bytes: &[u8]) -> Result<T, Unreadable> {
+fn strict<T: for<'de> Deserialize<'de>>(bytes: &[u8]) -> Result<T, ManifestError> {
     let mut json = serde_json::Deserializer::from_slice(bytes);
-    let value = serde_path_to_error::deserialize(&mut json).map_err(|error| Unreadable::Field {
-        field: error.path().to_string(),
-        why: error.into_inner().to_string(),
-    })?;
-    json.end().map_err(|error| Unreadable::Field {
+    let value =
+        serde_path_to_error::deserialize(&mut json).map_err(|error| ManifestError::Field {
+            field: error.path().to_string(),
+            why: error.into_inner().to_string(),
+        })?;
+    json.end().map_err(|error| ManifestError::Field {
         field: ".".to_owned(),
         why: error.to_string(),
     })?;
     Ok(value)
 }
 
-impl Ring {
+impl RingShape {
     /// How it places keys.
     pub fn placement(&self) -> Result<Placement, Flaw> {
         let hash: Hash = self

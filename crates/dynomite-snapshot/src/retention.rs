@@ -9,12 +9,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use dynomite_api::contract::{BucketAction, BucketAnswer};
 use jiff::{SignedDuration, Timestamp};
 
-use crate::catalog::{Asked, Catalog, Entry, Facts, Listed};
-use crate::errand::{Bucket, ErrandError, KEYS_PER_DELETE, list, manifest_text, request};
-use crate::layout::{BackupId, Directory, Found, Object, Place, find};
+use crate::catalog::{Asked, Catalog, CatalogEntry, Facts, Listed};
+use crate::errand::{ErrandBucket, ErrandError, KEYS_PER_DELETE, list, manifest_text, request};
+use crate::layout::{BackupId, BackupObject, Directory, Found, Place, find};
 use crate::manifest::Manifest;
 
-pub use rules::{Policy, Retention};
+pub use rules::{Policy, RetentionDecision};
 
 /// The least age of an orphaned object: an unknown upload may still go on.
 const ORPHAN_GRACE: SignedDuration = SignedDuration::from_hours(24);
@@ -61,7 +61,7 @@ pub struct RetentionReport {
 }
 
 pub(crate) async fn retain(
-    bucket: &mut impl Bucket,
+    bucket: &mut impl ErrandBucket,
     order: &RetentionOrder,
 ) -> Result<RetentionReport, ErrandError> {
     let mut report = RetentionReport::default();
@@ -70,19 +70,19 @@ pub(crate) async fn retain(
         let catalog = read_catalog(bucket, order).await?;
         let rule = |policy| catalog.retention(order.ring.uid(), policy, order.now);
         let expired = match order.policy.map(rule) {
-            Some(Retention::Delete(expired)) => expired,
-            Some(Retention::Wait { newest, why }) => {
+            Some(RetentionDecision::Delete(expired)) => expired,
+            Some(RetentionDecision::Wait { newest, why }) => {
                 report.waits_for = Some((newest, why));
                 break catalog;
             }
             None => break catalog,
         };
-        let mut entries: Vec<&Entry> = catalog.entries().iter().collect();
+        let mut entries: Vec<&CatalogEntry> = catalog.entries().iter().collect();
         entries.retain(|entry| {
             expired.contains(&entry.directory) && !report.gone.contains(&entry.directory)
         });
         // Manifests go first, so that no half backup is taken for whole. A locked backup stays whole.
-        let manifest = |entry: &&Entry| entry.directory.key(Object::Manifest);
+        let manifest = |entry: &&CatalogEntry| entry.directory.key(BackupObject::Manifest);
         let manifests: Vec<String> = entries.iter().map(manifest).collect();
         expire(bucket, order, &manifests, &mut report).await?;
         entries.retain(|entry| !report.locked.contains(&manifest(entry)));
@@ -101,7 +101,7 @@ pub(crate) async fn retain(
         for entry in catalog.entries() {
             if entry
                 .objects
-                .contains_key(&entry.directory.key(Object::Manifest))
+                .contains_key(&entry.directory.key(BackupObject::Manifest))
             {
                 unlisted.remove(&entry.directory);
             }
@@ -120,7 +120,7 @@ pub(crate) async fn retain(
 
 /// Without a policy, only directories that may hold orphans are read.
 async fn read_catalog(
-    bucket: &mut impl Bucket,
+    bucket: &mut impl ErrandBucket,
     order: &RetentionOrder,
 ) -> Result<Catalog, ErrandError> {
     let prefix = order.ring.prefix();
@@ -134,7 +134,7 @@ async fn read_catalog(
     let mut has_manifest: BTreeMap<Directory, bool> = BTreeMap::new();
     for object in list(bucket, &order.ring.to_string(), start, PAGES).await? {
         if let Found::Ours(directory, kind) = find(prefix, &object.key) {
-            *has_manifest.entry(directory).or_default() |= kind == Object::Manifest;
+            *has_manifest.entry(directory).or_default() |= kind == BackupObject::Manifest;
         }
         facts.listing.push(Listed {
             key: object.key,
@@ -156,7 +156,7 @@ async fn read_catalog(
 }
 
 async fn read_manifest(
-    bucket: &mut impl Bucket,
+    bucket: &mut impl ErrandBucket,
     directory: &Directory,
 ) -> Result<Asked, ErrandError> {
     Ok(match manifest_text(bucket, directory).await {
@@ -182,7 +182,7 @@ fn window_start(order: &RetentionOrder) -> Option<String> {
 
 /// Deletes objects, and reports what the bucket keeps.
 async fn expire(
-    bucket: &mut impl Bucket,
+    bucket: &mut impl ErrandBucket,
     order: &RetentionOrder,
     keys: &[String],
     report: &mut RetentionReport,

@@ -2,19 +2,19 @@
 
 use jiff::Timestamp;
 
-use crate::envelope::{self, Key, Pack, Secret, Unpack};
+use crate::envelope::{self, EncryptionKey, Pack, Secret, Unpack};
 use crate::manifest::{Compression, Extent, Manifest, Snapshot};
 use crate::rdb::{self, Summary, Verifier};
 
 /// Why a transfer fails.
 #[derive(Debug, thiserror::Error)]
-pub enum Error {
+pub enum TransferError {
     /// The RDB is broken or incomplete.
     #[error(transparent)]
-    Rdb(#[from] rdb::Error),
+    Rdb(#[from] rdb::RdbError),
     /// The object cannot be made or unpacked.
     #[error(transparent)]
-    Envelope(#[from] envelope::Error),
+    Envelope(#[from] envelope::EnvelopeError),
     /// It is encrypted and no key was given.
     #[error("the object is encrypted with key `{0}`, which is not at hand")]
     Key(String),
@@ -43,19 +43,19 @@ impl Manifest {
 }
 
 /// From the store to the object.
-pub struct Upload {
+pub struct SnapshotEncoder {
     verifier: Verifier,
     /// `None` if the object is the plain RDB; one digest then serves both.
     pack: Option<Pack>,
 }
 
-impl Upload {
+impl SnapshotEncoder {
     /// Begins; keys that expire up to `now` are counted as expired.
     pub fn new(
         compression: Compression,
         secret: Option<&Secret<'_>>,
         now: Timestamp,
-    ) -> Result<Self, Error> {
+    ) -> Result<Self, TransferError> {
         Ok(Self {
             verifier: Verifier::new(now),
             pack: match (compression, secret) {
@@ -72,7 +72,11 @@ impl Upload {
 
     /// Takes bytes from the store and returns the bytes to upload: either `raw`, or the new content
     /// of `out`. After an error the object must not be completed.
-    pub fn push<'a>(&mut self, raw: &'a [u8], out: &'a mut Vec<u8>) -> Result<&'a [u8], Error> {
+    pub fn push<'a>(
+        &mut self,
+        raw: &'a [u8],
+        out: &'a mut Vec<u8>,
+    ) -> Result<&'a [u8], TransferError> {
         self.verifier.update(raw)?;
         let Some(pack) = &mut self.pack else {
             return Ok(raw);
@@ -84,7 +88,7 @@ impl Upload {
 
     /// After the store's last byte: appends the rest of the object. Returns the RDB's summary and
     /// the object's size and digest. Only now may the object be completed.
-    pub fn finish(self, out: &mut Vec<u8>) -> Result<(Summary, Extent), Error> {
+    pub fn finish(self, out: &mut Vec<u8>) -> Result<(Summary, Extent), TransferError> {
         let summary = self.verifier.finish()?;
         let stored = match self.pack {
             Some(pack) => pack.finish(out)?,
@@ -95,7 +99,7 @@ impl Upload {
 }
 
 /// From the object to the store.
-pub struct Download {
+pub struct SnapshotDecoder {
     snapshot: Snapshot,
     /// `None` if the object is the plain RDB.
     unpack: Option<Unpack>,
@@ -104,14 +108,14 @@ pub struct Download {
     taken: u64,
 }
 
-impl Download {
+impl SnapshotDecoder {
     /// Begins with the object of `snapshot`; `key` is the one that it names, if it is encrypted.
     pub fn new(
         manifest: &Manifest,
         snapshot: &Snapshot,
-        key: Option<&Key>,
+        key: Option<&EncryptionKey>,
         now: Timestamp,
-    ) -> Result<Self, Error> {
+    ) -> Result<Self, TransferError> {
         Self::of(snapshot, &manifest.context(snapshot), key, now)
     }
 
@@ -119,13 +123,13 @@ impl Download {
     pub fn of(
         snapshot: &Snapshot,
         context: &[u8],
-        key: Option<&Key>,
+        key: Option<&EncryptionKey>,
         now: Timestamp,
-    ) -> Result<Self, Error> {
+    ) -> Result<Self, TransferError> {
         let secret = match (&snapshot.encryption, key) {
             (None, _) => None,
             (Some(_), Some(key)) => Some((key, context)),
-            (Some(encryption), None) => return Err(Error::Key(encryption.key_id.clone())),
+            (Some(encryption), None) => return Err(TransferError::Key(encryption.key_id.clone())),
         };
         Ok(Self {
             unpack: match (snapshot.compression, secret) {
@@ -141,7 +145,7 @@ impl Download {
     /// Consumes bytes of `object` and appends a bounded part of the RDB to `raw`. Call it until
     /// `object` is empty. The output may be staged, but loaded only after [`finish`](Self::finish)
     /// succeeds.
-    pub fn push(&mut self, object: &mut &[u8], raw: &mut Vec<u8>) -> Result<(), Error> {
+    pub fn push(&mut self, object: &mut &[u8], raw: &mut Vec<u8>) -> Result<(), TransferError> {
         let before = object.len();
         let from = raw.len();
         if let Some(unpack) = &mut self.unpack {
@@ -163,7 +167,7 @@ impl Download {
     }
 
     /// After the object's last byte: appends more of the RDB. Call it until it returns the summary.
-    pub fn finish(&mut self, raw: &mut Vec<u8>) -> Result<Option<Summary>, Error> {
+    pub fn finish(&mut self, raw: &mut Vec<u8>) -> Result<Option<Summary>, TransferError> {
         let from = raw.len();
         let packed = match &mut self.unpack {
             Some(unpack) => unpack.finish(raw)?.map(Some),
@@ -193,7 +197,7 @@ impl Download {
         Ok(Some(summary))
     }
 
-    fn verify(&mut self, raw: &[u8]) -> Result<(), Error> {
+    fn verify(&mut self, raw: &[u8]) -> Result<(), TransferError> {
         if let Some(verifier) = &mut self.verifier {
             verifier.update(raw)?;
         }
@@ -201,15 +205,19 @@ impl Download {
     }
 }
 
-fn same<T: PartialEq + ToString>(what: &'static str, found: &T, expected: &T) -> Result<(), Error> {
+fn same<T: PartialEq + ToString>(
+    what: &'static str,
+    found: &T,
+    expected: &T,
+) -> Result<(), TransferError> {
     if found == expected {
         return Ok(());
     }
     Err(differ(what, found, expected))
 }
 
-fn differ(what: &'static str, found: &impl ToString, expected: &impl ToString) -> Error {
-    Error::Differs {
+fn differ(what: &'static str, found: &impl ToString, expected: &impl ToString) -> TransferError {
+    TransferError::Differs {
         what,
         found: found.to_string(),
         expected: expected.to_string(),
@@ -226,8 +234,8 @@ mod tests {
 
     const REDIS_7: &[u8] = include_bytes!("../fixtures/redis-7.0.rdb");
 
-    fn key() -> Key {
-        Key::new([3; 32])
+    fn key() -> EncryptionKey {
+        EncryptionKey::new([3; 32])
     }
 
     /// An object of a real file, and a manifest of it.
@@ -240,7 +248,8 @@ mod tests {
             context: &context,
         };
         let secret = encrypted.then_some(&secret);
-        let mut upload = Upload::new(compression, secret, Timestamp::UNIX_EPOCH).expect("begins");
+        let mut upload =
+            SnapshotEncoder::new(compression, secret, Timestamp::UNIX_EPOCH).expect("begins");
         let (mut object, mut packed) = (Vec::new(), Vec::new());
         for piece in REDIS_7.chunks(100) {
             object.extend_from_slice(upload.push(piece, &mut packed).expect("in order"));
@@ -256,10 +265,11 @@ mod tests {
         (manifest, object)
     }
 
-    fn download(manifest: &Manifest, object: &[u8]) -> Result<Vec<u8>, Error> {
+    fn download(manifest: &Manifest, object: &[u8]) -> Result<Vec<u8>, TransferError> {
         let key = key();
         let snapshot = &manifest.snapshots[0];
-        let mut download = Download::new(manifest, snapshot, Some(&key), Timestamp::UNIX_EPOCH)?;
+        let mut download =
+            SnapshotDecoder::new(manifest, snapshot, Some(&key), Timestamp::UNIX_EPOCH)?;
         let mut raw = Vec::new();
         for mut piece in object.chunks(77) {
             while !piece.is_empty() {
@@ -287,11 +297,14 @@ mod tests {
     #[test]
     fn broken_stream_completes_no_object() {
         let now = Timestamp::UNIX_EPOCH;
-        let mut upload = Upload::new(Compression::None, None, now).expect("begins");
+        let mut upload = SnapshotEncoder::new(Compression::None, None, now).expect("begins");
         let mut object = Vec::new();
         let cut = &REDIS_7[..REDIS_7.len() - 1];
         upload.push(cut, &mut object).expect("so far");
-        assert!(matches!(upload.finish(&mut object), Err(Error::Rdb(_))));
+        assert!(matches!(
+            upload.finish(&mut object),
+            Err(TransferError::Rdb(_))
+        ));
     }
 
     #[test]
@@ -300,10 +313,10 @@ mod tests {
         let mut other = manifest.clone();
         other.backup.id = other.backup.id.replace("before", "after");
         let error = download(&other, &object).expect_err("moved");
-        assert!(matches!(error, Error::Envelope(_)), "{error}");
+        assert!(matches!(error, TransferError::Envelope(_)), "{error}");
         let now = Timestamp::UNIX_EPOCH;
-        let keyless = Download::new(&manifest, &manifest.snapshots[0], None, now);
-        assert!(matches!(keyless, Err(Error::Key(_))));
+        let keyless = SnapshotDecoder::new(&manifest, &manifest.snapshots[0], None, now);
+        assert!(matches!(keyless, Err(TransferError::Key(_))));
     }
 
     #[test]
@@ -314,7 +327,7 @@ mod tests {
         let end = other.len() - 8;
         other[end..].fill(0);
         let error = download(&manifest, &other).expect_err("another");
-        assert!(matches!(error, Error::Differs { .. }), "{error}");
+        assert!(matches!(error, TransferError::Differs { .. }), "{error}");
         let larger = vec![0; REDIS_7.len() + 1];
         assert!(download(&manifest, &larger).is_err());
     }

@@ -21,7 +21,7 @@ use dynomite_protocol::token::Token;
 use dynomite_snapshot::commands::Commands;
 use dynomite_snapshot::filter::Filter;
 use dynomite_snapshot::ownership::Ownership;
-use dynomite_snapshot::rdb::{Checksum, Kind, Summary, Verifier};
+use dynomite_snapshot::rdb::{Checksum, Summary, ValueType, Verifier};
 use jiff::Timestamp;
 
 /// Values of every type, in sizes on both sides of where stores change the encoding.
@@ -262,7 +262,10 @@ fn stores_take_what_was_filtered_or_written_as_commands_and_nothing_is_lost() {
         );
         assert_eq!(counts.expiring, 400);
         assert_eq!(
-            (counts.keys[&Kind::Stream], counts.keys[&Kind::List]),
+            (
+                counts.keys[&ValueType::Stream],
+                counts.keys[&ValueType::List]
+            ),
             (40, 41)
         );
 

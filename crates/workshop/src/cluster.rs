@@ -28,11 +28,11 @@ use crate::stage::Stages;
 use control::Request;
 pub use control::{ComponentAction, NodeAction};
 use layout::{Layout, NODES, Node};
-pub use programs::Release;
+pub use programs::KubernetesRelease;
 
 /// Selects a cluster.
 #[derive(Args, Clone, Debug)]
-pub struct Options {
+pub struct ClusterOptions {
     /// Uses an existing cluster: this context of the kubeconfig.
     #[arg(long, global = true)]
     pub context: Option<String>,
@@ -42,10 +42,10 @@ pub struct Options {
     /// Creates a cluster with this provider. The default is kind if Docker and kind are
     /// installed, else the embedded cluster.
     #[arg(long, global = true, value_enum, env = PROVIDER_VARIABLE)]
-    pub provider: Option<Provider>,
+    pub provider: Option<ClusterProvider>,
     /// Which Kubernetes the embedded cluster runs.
     #[arg(long, global = true, value_enum, env = KUBERNETES_VARIABLE)]
-    pub kubernetes: Option<Release>,
+    pub kubernetes: Option<KubernetesRelease>,
     /// The cluster's name. The default is `dynomite`, or `tests` for tests.
     #[arg(long, global = true, env = NAME_VARIABLE)]
     pub name: Option<String>,
@@ -58,14 +58,14 @@ pub const PROVIDER_VARIABLE: &str = "DYNOMITE_PROVIDER";
 /// The environment variable that says which Kubernetes the embedded cluster runs.
 pub const KUBERNETES_VARIABLE: &str = "DYNOMITE_KUBERNETES";
 
-impl Options {
+impl ClusterOptions {
     /// The name of the cluster to make.
     pub fn name(&self) -> &str {
         self.name.as_deref().unwrap_or("dynomite")
     }
 
     /// The Kubernetes that the embedded cluster runs.
-    fn release(&self) -> Release {
+    fn release(&self) -> KubernetesRelease {
         self.kubernetes.unwrap_or_default()
     }
 
@@ -80,7 +80,7 @@ impl Options {
     pub fn for_tests(&self) -> Self {
         let mut options = self.clone();
         if !self.is_existing() {
-            options.provider.get_or_insert(Provider::Embedded);
+            options.provider.get_or_insert(ClusterProvider::Embedded);
             options.name.get_or_insert_with(|| "tests".to_owned());
         }
         options
@@ -89,7 +89,7 @@ impl Options {
 
 /// The tool that creates the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub enum Provider {
+pub enum ClusterProvider {
     /// A real Kubernetes in namespaces of this machine, held by one process.
     Embedded,
     /// Kubernetes in Docker.
@@ -98,9 +98,9 @@ pub enum Provider {
 
 /// The arguments of `cargo xtask cluster`.
 #[derive(Args)]
-pub struct Command {
+pub struct ClusterCommand {
     #[command(flatten)]
-    options: Options,
+    options: ClusterOptions,
     #[command(subcommand)]
     action: Action,
 }
@@ -180,18 +180,18 @@ enum Action {
 
 /// A cluster that is up.
 #[derive(Clone, Debug)]
-pub struct Cluster {
+pub struct RunningCluster {
     /// A self-contained kubeconfig.
     pub kubeconfig: PathBuf,
     /// A compatible kubectl.
     pub kubectl: PathBuf,
     /// How the cluster was created.
-    pub origin: Origin,
+    pub origin: ClusterOrigin,
 }
 
 /// How a cluster was created. This decides which operations it supports.
 #[derive(Clone, Debug)]
-pub enum Origin {
+pub enum ClusterOrigin {
     /// The embedded one, by its name.
     Embedded(String),
     /// Made by kind, by its name.
@@ -201,8 +201,8 @@ pub enum Origin {
 }
 
 /// Runs one cluster command.
-pub fn run(command: Command) -> Result<()> {
-    let Command { options, action } = command;
+pub fn run(command: ClusterCommand) -> Result<()> {
+    let ClusterCommand { options, action } = command;
     match action {
         Action::Up => {
             let mut stages = Stages::new();
@@ -257,14 +257,14 @@ pub fn run(command: Command) -> Result<()> {
 }
 
 /// Starts the selected cluster, unless it is up.
-pub fn ensure_up(options: &Options, stages: &mut Stages) -> Result<Cluster> {
+pub fn ensure_up(options: &ClusterOptions, stages: &mut Stages) -> Result<RunningCluster> {
     if options.is_existing() {
         return find(options);
     }
     let name = options.name();
     let did = match provider(options) {
-        Provider::Kind => kind::up(name, stages)?,
-        Provider::Embedded => holder::up(&Layout::new(name)?, options.release(), stages)?,
+        ClusterProvider::Kind => kind::up(name, stages)?,
+        ClusterProvider::Embedded => holder::up(&Layout::new(name)?, options.release(), stages)?,
     };
     if !did {
         println!("  = the cluster {name} is already up");
@@ -273,7 +273,7 @@ pub fn ensure_up(options: &Options, stages: &mut Stages) -> Result<Cluster> {
 }
 
 /// Finds the selected cluster; fails if it is not up.
-pub fn find(options: &Options) -> Result<Cluster> {
+pub fn find(options: &ClusterOptions) -> Result<RunningCluster> {
     let mut stages = Stages::new();
     if options.is_existing() {
         ensure!(
@@ -284,41 +284,41 @@ pub fn find(options: &Options) -> Result<Cluster> {
     }
     let name = options.name();
     match provider(options) {
-        Provider::Kind => {
+        ClusterProvider::Kind => {
             ensure!(
                 kind::exists(name)?,
                 "kind has no cluster {name}: run `cargo xtask cluster up`"
             );
-            Ok(Cluster {
+            Ok(RunningCluster {
                 kubeconfig: kind::kubeconfig(name),
                 kubectl: existing::kubectl(&mut stages)?,
-                origin: Origin::Kind(name.to_owned()),
+                origin: ClusterOrigin::Kind(name.to_owned()),
             })
         }
-        Provider::Embedded => {
+        ClusterProvider::Embedded => {
             let layout = Layout::new(name)?;
             ensure!(
                 holder::is_up(&layout),
                 "the cluster {name} is not up: run `cargo xtask cluster up`"
             );
-            Ok(Cluster {
+            Ok(RunningCluster {
                 kubeconfig: layout.kubeconfig(),
                 kubectl: programs::kubectl(options.release(), &mut stages)?,
-                origin: Origin::Embedded(name.to_owned()),
+                origin: ClusterOrigin::Embedded(name.to_owned()),
             })
         }
     }
 }
 
 /// Gives every node of the cluster the images of the archives.
-pub fn load(cluster: &Cluster, archives: &[PathBuf], stages: &mut Stages) -> Result<()> {
+pub fn load(cluster: &RunningCluster, archives: &[PathBuf], stages: &mut Stages) -> Result<()> {
     for archive in archives {
         let archive = archive
             .canonicalize()
             .with_context(|| format!("no archive {}", archive.display()))?;
         let name = archive.file_name().unwrap_or_default().to_string_lossy();
         stages.run(&format!("loading {name}"), |_| match &cluster.origin {
-            Origin::Embedded(name) => {
+            ClusterOrigin::Embedded(name) => {
                 let layout = Layout::new(name)?;
                 std::thread::scope(|scope| {
                     NODES
@@ -333,8 +333,8 @@ pub fn load(cluster: &Cluster, archives: &[PathBuf], stages: &mut Stages) -> Res
                         })
                 })
             }
-            Origin::Kind(name) => kind::load(name, &archive),
-            Origin::Named => bail!(
+            ClusterOrigin::Kind(name) => kind::load(name, &archive),
+            ClusterOrigin::Named => bail!(
                 "images cannot be loaded into a cluster that we did not make: push them to a \
                  registry it can pull from"
             ),
@@ -348,7 +348,7 @@ pub fn helm(stages: &mut Stages) -> Result<PathBuf> {
     programs::helm(stages)
 }
 
-impl Cluster {
+impl RunningCluster {
     /// A kubectl command for this cluster.
     pub fn kubectl(&self) -> Process {
         let mut command = Process::new(&self.kubectl);
@@ -386,8 +386,10 @@ impl Cluster {
 
     fn layout(&self) -> Result<Layout> {
         match &self.origin {
-            Origin::Embedded(name) => Layout::new(name),
-            Origin::Kind(_) | Origin::Named => bail!("only the embedded cluster can do this"),
+            ClusterOrigin::Embedded(name) => Layout::new(name),
+            ClusterOrigin::Kind(_) | ClusterOrigin::Named => {
+                bail!("only the embedded cluster can do this")
+            }
         }
     }
 
@@ -406,25 +408,25 @@ impl Cluster {
     }
 }
 
-fn provider(options: &Options) -> Provider {
+fn provider(options: &ClusterOptions) -> ClusterProvider {
     options.provider.unwrap_or_else(|| {
         if kind::usable() {
-            Provider::Kind
+            ClusterProvider::Kind
         } else {
-            Provider::Embedded
+            ClusterProvider::Embedded
         }
     })
 }
 
-fn down(options: &Options) -> Result<()> {
+fn down(options: &ClusterOptions) -> Result<()> {
     ensure!(
         !options.is_existing(),
         "an existing cluster is not ours to end"
     );
     let name = options.name();
     let found = match provider(options) {
-        Provider::Kind => kind::down(name)?,
-        Provider::Embedded => holder::down(&Layout::new(name)?)?,
+        ClusterProvider::Kind => kind::down(name)?,
+        ClusterProvider::Embedded => holder::down(&Layout::new(name)?)?,
     };
     if found {
         println!("the cluster {name} is gone");
@@ -434,8 +436,8 @@ fn down(options: &Options) -> Result<()> {
     Ok(())
 }
 
-fn status(options: &Options) -> Result<()> {
-    if !options.is_existing() && provider(options) == Provider::Embedded {
+fn status(options: &ClusterOptions) -> Result<()> {
+    if !options.is_existing() && provider(options) == ClusterProvider::Embedded {
         let layout = Layout::new(options.name())?;
         if holder::is_half_up(&layout) {
             println!(

@@ -8,7 +8,7 @@ use anyhow::{Context, Result, bail, ensure};
 
 use crate::image::sha256_digits;
 use crate::stage::{Stage, Stages};
-use crate::tools::{self, Need, need};
+use crate::tools::{self, NeededProgram, need};
 use crate::{process, workspace};
 
 /// Where conda-forge publishes its packages for this kind of machine.
@@ -17,7 +17,7 @@ const CHANNEL: &str = "https://conda.anaconda.org/conda-forge/linux-64";
 /// Debian's packages, for a version that conda-forge lacks. The pinned digest protects the download.
 const DEBIAN_POOL: &str = "http://deb.debian.org/debian/pool/main";
 
-const NEEDS: &[Need] = &[
+const NEEDS: &[NeededProgram] = &[
     need("curl", "curl", "downloads programs"),
     need("unzip", "unzip", "unpacks programs"),
     need("zstd", "zstd", "unpacks programs"),
@@ -32,7 +32,7 @@ pub(crate) struct Package {
 }
 
 /// Packages that are unpacked into one directory.
-pub struct Download {
+pub struct PackageSet {
     /// Names the directory in the cache.
     pub(crate) name: &'static str,
     pub(crate) version: &'static str,
@@ -40,7 +40,7 @@ pub struct Download {
 }
 
 /// The control plane, kubelet, kube-proxy and kubectl.
-pub const KUBERNETES: Download = Download {
+pub const KUBERNETES: PackageSet = PackageSet {
     name: "kubernetes",
     version: "1.34.3",
     packages: &[
@@ -60,7 +60,7 @@ pub const KUBERNETES: Download = Download {
 };
 
 /// The API server's store.
-pub const ETCD: Download = Download {
+pub const ETCD: PackageSet = PackageSet {
     name: "etcd",
     version: "3.4.16",
     packages: &[Package {
@@ -70,7 +70,7 @@ pub const ETCD: Download = Download {
 };
 
 /// The cluster's name server, a static program.
-pub const COREDNS: Download = Download {
+pub const COREDNS: PackageSet = PackageSet {
     name: "coredns",
     version: "1.8.4",
     packages: &[Package {
@@ -80,7 +80,7 @@ pub const COREDNS: Download = Download {
 };
 
 /// The client that installs charts.
-pub const HELM: Download = Download {
+pub const HELM: PackageSet = PackageSet {
     name: "helm",
     version: "4.2.0",
     packages: &[Package {
@@ -90,7 +90,7 @@ pub const HELM: Download = Download {
 };
 
 /// The previous major version of Helm, with which the chart must work too.
-pub const HELM_3: Download = Download {
+pub const HELM_3: PackageSet = PackageSet {
     name: "helm",
     version: "3.19.0",
     packages: &[Package {
@@ -100,7 +100,7 @@ pub const HELM_3: Download = Download {
 };
 
 /// A store; it links libraries that Debian has as well.
-pub const VALKEY: Download = Download {
+pub const VALKEY: PackageSet = PackageSet {
     name: "valkey",
     version: "9.1.0",
     packages: &[Package {
@@ -110,7 +110,7 @@ pub const VALKEY: Download = Download {
 };
 
 /// An S3 server.
-pub const SEAWEEDFS: Download = Download {
+pub const SEAWEEDFS: PackageSet = PackageSet {
     name: "seaweedfs",
     version: "4.18",
     packages: &[Package {
@@ -124,7 +124,7 @@ pub fn run_here() -> bool {
     cfg!(all(target_os = "linux", target_arch = "x86_64"))
 }
 
-impl Download {
+impl PackageSet {
     /// The version of all programs in it.
     pub fn version(&self) -> &'static str {
         self.version

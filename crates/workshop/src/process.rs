@@ -17,14 +17,14 @@ const TAIL_LINES: usize = 120;
 const FOR_PROGRAMS: &str = "{\"reason\":";
 
 /// A program's output and exit status.
-pub struct Output {
+pub struct ProgramOutput {
     /// Standard output and standard error, as they came.
     pub text: String,
     /// Whether the exit status was zero.
     pub success: bool,
 }
 
-impl Output {
+impl ProgramOutput {
     /// The last lines, enough to see why a program failed.
     pub fn tail(&self) -> String {
         let lines = self.text.lines();
@@ -36,12 +36,16 @@ impl Output {
 }
 
 /// Runs `command` to its end with both outputs merged; the newest line is the stage's live message.
-pub fn capture(command: &mut Command, stage: &Stage) -> Result<Output> {
+pub fn capture(command: &mut Command, stage: &Stage) -> Result<ProgramOutput> {
     follow(command, stage, |_| {})
 }
 
 /// Like [`capture`], and calls `each` for every line as it arrives.
-pub fn follow(command: &mut Command, stage: &Stage, mut each: impl FnMut(&str)) -> Result<Output> {
+pub fn follow(
+    command: &mut Command,
+    stage: &Stage,
+    mut each: impl FnMut(&str),
+) -> Result<ProgramOutput> {
     let said = describe(command);
     let (reader, writer) = std::io::pipe()?;
     command
@@ -66,7 +70,7 @@ pub fn follow(command: &mut Command, stage: &Stage, mut each: impl FnMut(&str)) 
         line.clear();
     }
     let status = child.wait()?;
-    Ok(Output {
+    Ok(ProgramOutput {
         text,
         success: status.success(),
     })
@@ -164,7 +168,7 @@ mod tests {
 
     #[test]
     fn tail_keeps_the_end() {
-        let output = Output {
+        let output = ProgramOutput {
             text: (0..500)
                 .map(|line| line.to_string())
                 .collect::<Vec<_>>()

@@ -6,12 +6,12 @@ use std::path::PathBuf;
 use anyhow::{Context, Result};
 
 use crate::image::{self, unpacked};
-use crate::prebuilt::{self, Download, Package, VALKEY};
+use crate::prebuilt::{self, Package, PackageSet, VALKEY};
 use crate::stage::Stages;
 
 /// The newest and the oldest supported release of each vendor.
-const ENDS: &[Download] = &[
-    Download {
+const ENDS: &[PackageSet] = &[
+    PackageSet {
         name: "redis",
         version: "8.8.0",
         packages: &[Package {
@@ -19,7 +19,7 @@ const ENDS: &[Download] = &[
             digest: "5b3e688329464e616cb933e24486ddb267390a742d37a4a72be98ddf586f51a7",
         }],
     },
-    Download {
+    PackageSet {
         name: "redis",
         version: "6.2.6",
         packages: &[Package {
@@ -28,7 +28,7 @@ const ENDS: &[Download] = &[
         }],
     },
     VALKEY,
-    Download {
+    PackageSet {
         name: "valkey",
         version: "8.0.1",
         packages: &[Package {
@@ -39,8 +39,8 @@ const ENDS: &[Download] = &[
 ];
 
 /// The releases between them that have a package.
-const BETWEEN: &[Download] = &[
-    Download {
+const BETWEEN: &[PackageSet] = &[
+    PackageSet {
         name: "redis",
         version: "7.0.12",
         packages: &[Package {
@@ -48,7 +48,7 @@ const BETWEEN: &[Download] = &[
             digest: "249629ac67a149179cb30bfa98802a61c2b8d6ed46e467c040bcc83f36401f60",
         }],
     },
-    Download {
+    PackageSet {
         name: "redis",
         version: "7.2.11",
         packages: &[Package {
@@ -56,7 +56,7 @@ const BETWEEN: &[Download] = &[
             digest: "b3c7deed195bd314ae452ba917863039351946188284667556ecdd102e2cf704",
         }],
     },
-    Download {
+    PackageSet {
         name: "redis",
         version: "7.4.7",
         packages: &[Package {
@@ -64,7 +64,7 @@ const BETWEEN: &[Download] = &[
             digest: "c49d1f8c19a5f045bf7526825429fd94c520e2081c1246734301aeb2006aa6b6",
         }],
     },
-    Download {
+    PackageSet {
         name: "redis",
         version: "8.6.2",
         packages: &[Package {
@@ -72,7 +72,7 @@ const BETWEEN: &[Download] = &[
             digest: "b756b10e6af5d2a3dabd859709d5f5ab246f6023b846deb783790e52cd003626",
         }],
     },
-    Download {
+    PackageSet {
         name: "valkey",
         version: "9.0.3",
         packages: &[Package {

@@ -9,22 +9,26 @@ use crate::stage::Stage;
 
 /// A program, the Debian package that has it, and what it is for.
 #[derive(Clone, Copy, Debug)]
-pub struct Need {
+pub struct NeededProgram {
     program: &'static str,
     package: &'static str,
     purpose: &'static str,
 }
 
 /// One line of a table of needed programs.
-pub const fn need(program: &'static str, package: &'static str, purpose: &'static str) -> Need {
-    Need {
+pub const fn need(
+    program: &'static str,
+    package: &'static str,
+    purpose: &'static str,
+) -> NeededProgram {
+    NeededProgram {
         program,
         package,
         purpose,
     }
 }
 
-impl Need {
+impl NeededProgram {
     /// The needs that this machine does not meet, each package once.
     pub fn missing(needs: &[Self]) -> Vec<Self> {
         let mut missing: Vec<Self> = Vec::new();
@@ -39,13 +43,13 @@ impl Need {
 }
 
 /// Installs the programs that are missing, or says which are and how to get them.
-pub fn ensure(needs: &[Need], stage: &Stage) -> Result<()> {
-    let missing = Need::missing(needs);
+pub fn ensure(needs: &[NeededProgram], stage: &Stage) -> Result<()> {
+    let missing = NeededProgram::missing(needs);
     if missing.is_empty() {
         return Ok(());
     }
     install(&missing, stage)?;
-    let still: Vec<_> = Need::missing(needs)
+    let still: Vec<_> = NeededProgram::missing(needs)
         .iter()
         .map(|need| need.program)
         .collect();
@@ -59,7 +63,7 @@ pub fn ensure(needs: &[Need], stage: &Stage) -> Result<()> {
 }
 
 /// Installs the packages of `needs` with apt.
-pub fn install(needs: &[Need], stage: &Stage) -> Result<()> {
+pub fn install(needs: &[NeededProgram], stage: &Stage) -> Result<()> {
     let why: Vec<_> = needs
         .iter()
         .map(|need| format!("{} ({})", need.package, need.purpose))
@@ -112,7 +116,7 @@ mod tests {
             need("no-such-program", "none", "a"),
             need("no-such-program-2", "none", "b"),
         ];
-        let missing = Need::missing(&needs);
+        let missing = NeededProgram::missing(&needs);
         assert_eq!(missing.len(), 1);
         assert_eq!(missing[0].program, "no-such-program");
     }

@@ -29,7 +29,7 @@ pub(crate) enum Command {
         #[command(flatten)]
         rings: rings::Arguments,
         #[command(flatten)]
-        cluster: cluster::Options,
+        cluster: cluster::ClusterOptions,
     },
     /// Snapshots and their loading against `redis-cli --rdb`, a plain upload, and a start from a file.
     Snapshot {
@@ -82,7 +82,7 @@ pub(crate) fn run(command: &Command) -> Result<()> {
     }
 }
 
-fn operator(mebibytes: u64, rounds: usize, cluster: &cluster::Options) -> Result<()> {
+fn operator(mebibytes: u64, rounds: usize, cluster: &cluster::ClusterOptions) -> Result<()> {
     let args = [
         "--mebibytes".to_owned(),
         mebibytes.to_string(),

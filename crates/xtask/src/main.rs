@@ -33,7 +33,7 @@ struct Arguments {
 #[derive(Subcommand)]
 enum Command {
     /// A Kubernetes to run on: an existing one, kind, or the embedded one.
-    Cluster(cluster::Command),
+    Cluster(cluster::ClusterCommand),
     /// Builds the container images, without Docker.
     Images(image::Arguments),
     /// Writes the custom resource definitions from their Rust types.

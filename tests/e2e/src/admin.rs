@@ -7,8 +7,8 @@ use std::process::{Child, ChildStdout, Command, Stdio};
 
 use anyhow::{Context as _, Result, ensure};
 
-use crate::Ring;
-use crate::cluster::{Cluster, run};
+use crate::TestRing;
+use crate::cluster::{TestCluster, run};
 
 /// How long one call may take, seconds.
 const PATIENCE: &str = "60";
@@ -16,8 +16,8 @@ const PATIENCE: &str = "60";
 /// A caller with a client certificate.
 #[derive(Debug)]
 pub struct Person<'a> {
-    cluster: &'a Cluster,
-    ring: &'a Ring<'a>,
+    cluster: &'a TestCluster,
+    ring: &'a TestRing<'a>,
     /// With `ca.crt`, `tls.crt` and `tls.key`.
     files: PathBuf,
 }
@@ -38,7 +38,7 @@ impl Drop for Forward {
 }
 
 impl Forward {
-    fn to(cluster: &Cluster, namespace: &str, pod: &str) -> Result<Self> {
+    fn to(cluster: &TestCluster, namespace: &str, pod: &str) -> Result<Self> {
         let pod = format!("pod/{pod}");
         let mut command = cluster.command(&["port-forward", "-n", namespace, &pod, ":8443"]);
         let mut kubectl = command
@@ -64,7 +64,7 @@ impl Forward {
 impl<'a> Person<'a> {
     /// A caller with the certificate from a Secret of the ring, `admin-tls` or
     /// `node-tls`.
-    pub fn with(cluster: &'a Cluster, ring: &'a Ring<'a>, secret: &str) -> Result<Self> {
+    pub fn with(cluster: &'a TestCluster, ring: &'a TestRing<'a>, secret: &str) -> Result<Self> {
         let name = format!("{}-{secret}", ring.name);
         let files = std::env::temp_dir().join(format!("{name}-{}", std::process::id()));
         fs::create_dir_all(&files)?;

@@ -11,14 +11,14 @@ use crate::api;
 
 /// The cluster, as `cargo xtask test` describes it in the environment.
 #[derive(Clone, Debug)]
-pub struct Cluster {
+pub struct TestCluster {
     kubeconfig: PathBuf,
     kubectl: PathBuf,
 }
 
 /// The output of a command.
 #[derive(Clone, Debug)]
-pub struct Output {
+pub struct CommandOutput {
     /// Whether it exited with 0.
     pub success: bool,
     /// Its standard output.
@@ -27,7 +27,7 @@ pub struct Output {
     pub stderr: String,
 }
 
-impl Cluster {
+impl TestCluster {
     /// Reads the environment.
     ///
     /// # Errors
@@ -52,7 +52,7 @@ impl Cluster {
     }
 
     /// Runs kubectl and gives back what it said, whether it succeeded or not.
-    pub fn try_kubectl(&self, args: &[&str], stdin: Option<&str>) -> Result<Output> {
+    pub fn try_kubectl(&self, args: &[&str], stdin: Option<&str>) -> Result<CommandOutput> {
         run(self.command(args), stdin).with_context(|| format!("kubectl {}", args.join(" ")))
     }
 
@@ -100,7 +100,7 @@ pub fn variable(name: &str) -> Result<String> {
 }
 
 /// Runs a command to its end.
-pub fn run(mut command: Command, stdin: Option<&str>) -> Result<Output> {
+pub fn run(mut command: Command, stdin: Option<&str>) -> Result<CommandOutput> {
     command
         .stdin(if stdin.is_some() {
             Stdio::piped()
@@ -117,7 +117,7 @@ pub fn run(mut command: Command, stdin: Option<&str>) -> Result<Output> {
         pipe.write_all(text.as_bytes())?;
     }
     let output = child.wait_with_output()?;
-    Ok(Output {
+    Ok(CommandOutput {
         success: output.status.success(),
         stdout: String::from_utf8_lossy(&output.stdout).into_owned(),
         stderr: String::from_utf8_lossy(&output.stderr).into_owned(),

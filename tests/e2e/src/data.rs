@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 
-use crate::{Cluster, Ring, wait_for};
+use crate::{TestCluster, TestRing, wait_for};
 
 /// The time limit for replicas without a backlog to become equal.
 const LEVEL_WITHIN: Duration = Duration::from_secs(20);
@@ -62,13 +62,13 @@ return string.format('%d %.0f %.0f %.0f %.0f', keys, unpack(sums))
 
 /// A digest of the data of one or several stores.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct Held {
+pub struct DataDigest {
     /// How many keys.
     pub keys: u64,
     sums: [u64; 4],
 }
 
-impl std::iter::Sum for Held {
+impl std::iter::Sum for DataDigest {
     fn sum<I: Iterator<Item = Self>>(all: I) -> Self {
         all.fold(Self::default(), |mut whole, part| {
             whole.keys += part.keys;
@@ -80,7 +80,7 @@ impl std::iter::Sum for Held {
     }
 }
 
-impl std::str::FromStr for Held {
+impl std::str::FromStr for DataDigest {
     type Err = anyhow::Error;
 
     fn from_str(text: &str) -> Result<Self> {
@@ -96,7 +96,13 @@ impl std::str::FromStr for Held {
 /// Writes data of every type through a node's engine, `keys` keys and some more.
 ///
 /// The same `seed` gives the same data.
-pub fn fill(cluster: &Cluster, ring: &Ring<'_>, pod: &str, seed: &str, keys: usize) -> Result<()> {
+pub fn fill(
+    cluster: &TestCluster,
+    ring: &TestRing<'_>,
+    pod: &str,
+    seed: &str,
+    keys: usize,
+) -> Result<()> {
     let text = commands(seed, keys);
     let args = [
         "exec",
@@ -129,7 +135,12 @@ pub fn fill(cluster: &Cluster, ring: &Ring<'_>, pod: &str, seed: &str, keys: usi
 
 /// The RDB file of a standalone Redis with the data of [`fill`]. That Redis runs
 /// temporarily beside the ring, from the image of its stores.
-pub fn foreign(cluster: &Cluster, ring: &Ring<'_>, seed: &str, keys: usize) -> Result<Vec<u8>> {
+pub fn foreign(
+    cluster: &TestCluster,
+    ring: &TestRing<'_>,
+    seed: &str,
+    keys: usize,
+) -> Result<Vec<u8>> {
     let (namespace, pod) = (ring.namespace(), "outside");
     let pods = ring.pods()?;
     let mut containers = pods
@@ -242,7 +253,7 @@ fn commands(seed: &str, keys: usize) -> String {
 }
 
 /// The data digest of each node's store, by node.
-pub fn held(ring: &Ring<'_>) -> Result<BTreeMap<String, Held>> {
+pub fn held(ring: &TestRing<'_>) -> Result<BTreeMap<String, DataDigest>> {
     let pods = ring.pod_uids()?;
     pods.into_keys()
         .map(|pod| {
@@ -256,7 +267,7 @@ pub fn held(ring: &Ring<'_>) -> Result<BTreeMap<String, Held>> {
 }
 
 /// Waits until all racks hold the same data; returns each token's digest, by ordinal.
-pub fn level(ring: &Ring<'_>) -> Result<Vec<Held>> {
+pub fn level(ring: &TestRing<'_>) -> Result<Vec<DataDigest>> {
     wait_for("all racks to hold the same", LEVEL_WITHIN, || {
         let all = held(ring)?;
         let mut tokens = BTreeMap::new();

@@ -8,7 +8,7 @@ use std::process::Command;
 use anyhow::{Context as _, Result, bail, ensure};
 use serde_json::json;
 
-use crate::cluster::{Cluster, run, variable};
+use crate::cluster::{TestCluster, run, variable};
 use crate::harm::{self, LAUNCHERS, NODES};
 
 /// The declared capacity of the volumes; the real capacity is smaller.
@@ -25,7 +25,7 @@ const INODES: usize = 4096;
 /// A `StorageClass` of small disks on the embedded cluster's nodes.
 #[derive(Debug)]
 pub struct SmallDisks {
-    cluster: Cluster,
+    cluster: TestCluster,
     class: String,
     volumes: Vec<String>,
     /// Where they are mounted, by node.
@@ -34,7 +34,12 @@ pub struct SmallDisks {
 
 impl SmallDisks {
     /// Makes a class with `per_node` volumes of `mebibytes` on each of the nodes.
-    pub fn make(cluster: &Cluster, class: &str, per_node: usize, mebibytes: usize) -> Result<Self> {
+    pub fn make(
+        cluster: &TestCluster,
+        class: &str,
+        per_node: usize,
+        mebibytes: usize,
+    ) -> Result<Self> {
         let mut disks = Self {
             cluster: cluster.clone(),
             class: class.to_owned(),

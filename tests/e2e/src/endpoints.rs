@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, bail};
 use serde_json::Value;
 
-use crate::Cluster;
+use crate::TestCluster;
 
 /// A watch of a Service's endpoints.
 #[derive(Debug)]
@@ -24,7 +24,7 @@ pub struct EndpointWatch {
 impl EndpointWatch {
     /// Watches a Service; returns once `pod` was seen among its ready endpoints.
     pub fn start(
-        cluster: &Cluster,
+        cluster: &TestCluster,
         namespace: &str,
         service: &str,
         pod: &str,

@@ -29,12 +29,12 @@ pub mod trouble;
 pub mod wait;
 
 pub use admin::Person;
-pub use cluster::{Cluster, Output};
+pub use cluster::{CommandOutput, TestCluster};
 pub use endpoints::EndpointWatch;
 pub use load::{Load, Tally};
 pub use namespace::Namespace;
 pub use operator::Operator;
-pub use ring::Ring;
+pub use ring::TestRing;
 pub use shared_ring::SharedRing;
 pub use storage::ObjectStorage;
 pub use wait::wait_for;

@@ -4,20 +4,20 @@ use std::time::Duration;
 
 use anyhow::Result;
 
-use crate::Cluster;
+use crate::TestCluster;
 
 /// A namespace that goes away with the test, unless the test fails: then it
 /// stays to be looked at.
 #[derive(Debug)]
 pub struct Namespace {
-    cluster: Cluster,
+    cluster: TestCluster,
     /// Its name.
     pub name: String,
 }
 
 impl Namespace {
     /// Makes the namespace; what an earlier run left of it goes first.
-    pub fn create(cluster: &Cluster, name: &str) -> Result<Self> {
+    pub fn create(cluster: &TestCluster, name: &str) -> Result<Self> {
         cluster.kubectl(&[
             "delete",
             "namespace",

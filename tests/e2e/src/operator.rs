@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use serde_json::Value;
 
-use crate::cluster::{Cluster, run, variable};
+use crate::cluster::{TestCluster, run, variable};
 use crate::{harm, wait_for};
 
 /// The namespace of the release.
@@ -20,7 +20,7 @@ const READY_WITHIN: Duration = Duration::from_mins(3);
 /// The installed operator. It stays: the next test finds it.
 #[derive(Clone, Debug)]
 pub struct Operator {
-    cluster: Cluster,
+    cluster: TestCluster,
     helm: PathBuf,
     chart: PathBuf,
     /// The images of the operator with its sidecar, and of the engine.
@@ -29,7 +29,7 @@ pub struct Operator {
 
 impl Operator {
     /// Installs the operator from the chart of this repository, or finds it installed.
-    pub fn ensure(cluster: &Cluster) -> Result<Self> {
+    pub fn ensure(cluster: &TestCluster) -> Result<Self> {
         let images = [
             variable("DYNOMITE_E2E_OPERATOR_IMAGE")?,
             variable("DYNOMITE_E2E_ENGINE_IMAGE")?,
@@ -38,13 +38,13 @@ impl Operator {
     }
 
     /// Installs an earlier release, from its own chart.
-    pub fn earlier(cluster: &Cluster) -> Result<Self> {
+    pub fn earlier(cluster: &TestCluster) -> Result<Self> {
         let root = variable("DYNOMITE_E2E_EARLIER_ROOT").context("give --from COMMIT")?;
         let image = variable("DYNOMITE_E2E_EARLIER_IMAGE")?;
         Self::install(cluster, &root, [image.clone(), image])
     }
 
-    fn install(cluster: &Cluster, root: &str, images: [String; 2]) -> Result<Self> {
+    fn install(cluster: &TestCluster, root: &str, images: [String; 2]) -> Result<Self> {
         let operator = Self {
             cluster: cluster.clone(),
             helm: variable("DYNOMITE_E2E_HELM")?.into(),

@@ -8,7 +8,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, bail};
 use serde_json::{Value, json};
 
-use crate::cluster::{Cluster, variable};
+use crate::cluster::{TestCluster, variable};
 use crate::{Namespace, wait_for};
 
 /// Where a node's store listens for its engine.
@@ -19,16 +19,16 @@ pub const READY_WITHIN: Duration = Duration::from_mins(2);
 
 /// A `DynomiteCluster` in a namespace of a test.
 #[derive(Debug)]
-pub struct Ring<'a> {
-    cluster: &'a Cluster,
+pub struct TestRing<'a> {
+    cluster: &'a TestCluster,
     namespace: &'a Namespace,
     /// Its name.
     pub name: String,
 }
 
-impl<'a> Ring<'a> {
+impl<'a> TestRing<'a> {
     /// Applies one of `deploy/examples`, word for word.
-    pub fn example(cluster: &'a Cluster, namespace: &'a Namespace, file: &str) -> Result<Self> {
+    pub fn example(cluster: &'a TestCluster, namespace: &'a Namespace, file: &str) -> Result<Self> {
         let path = PathBuf::from(variable("DYNOMITE_E2E_ROOT")?)
             .join("deploy/examples")
             .join(file);
@@ -38,7 +38,7 @@ impl<'a> Ring<'a> {
 
     /// Applies a small ring with one node in each rack.
     pub fn small(
-        cluster: &'a Cluster,
+        cluster: &'a TestCluster,
         namespace: &'a Namespace,
         name: &str,
         racks: &[&str],
@@ -61,7 +61,11 @@ impl<'a> Ring<'a> {
     }
 
     /// Applies a manifest.
-    pub fn manifest(cluster: &'a Cluster, namespace: &'a Namespace, text: &str) -> Result<Self> {
+    pub fn manifest(
+        cluster: &'a TestCluster,
+        namespace: &'a Namespace,
+        text: &str,
+    ) -> Result<Self> {
         let document: Value = serde_yaml::from_str(text)?;
         let name = document["metadata"]["name"]
             .as_str()

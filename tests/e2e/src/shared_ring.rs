@@ -4,13 +4,13 @@ use std::sync::OnceLock;
 
 use anyhow::{Context as _, Result};
 
-use crate::{Cluster, Load, Namespace, Operator, Ring};
+use crate::{Load, Namespace, Operator, TestCluster, TestRing};
 
 /// A ring by `deploy/examples/three-zones.yaml`, filled with keys.
 #[derive(Debug)]
 pub struct SharedRing {
     /// The cluster it is in.
-    pub cluster: Cluster,
+    pub cluster: TestCluster,
     /// The operator that sees to it.
     pub operator: Operator,
     /// The namespace it is in.
@@ -22,7 +22,7 @@ impl SharedRing {
     /// `keys` keys when it is asked for first.
     pub fn get<'a>(cell: &'a OnceLock<Self>, namespace: &str, keys: &str) -> Result<&'a Self> {
         if cell.get().is_none() {
-            let cluster = Cluster::from_env()?;
+            let cluster = TestCluster::from_env()?;
             let operator = Operator::ensure(&cluster)?;
             let namespace = Namespace::create(&cluster, namespace)?;
             let shared = cell.get_or_init(|| Self {
@@ -37,8 +37,8 @@ impl SharedRing {
     }
 
     /// The ring as the example has it, once it is Ready.
-    pub fn ring(&self) -> Result<Ring<'_>> {
-        let ring = Ring::example(&self.cluster, &self.namespace, "three-zones.yaml")?;
+    pub fn ring(&self) -> Result<TestRing<'_>> {
+        let ring = TestRing::example(&self.cluster, &self.namespace, "three-zones.yaml")?;
         ring.wait_ready()?;
         Ok(ring)
     }

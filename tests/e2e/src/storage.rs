@@ -8,7 +8,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use dynomite_api::contract::{BackupPlace, Provider, StoreCredentials};
 
-use crate::{Cluster, Namespace, harm, wait_for};
+use crate::{Namespace, TestCluster, harm, wait_for};
 
 /// The bucket.
 pub const BUCKET: &str = "backups";
@@ -53,13 +53,13 @@ pub fn place(endpoint: &str) -> (BackupPlace, StoreCredentials) {
 /// An S3 server with one bucket.
 #[derive(Debug)]
 pub struct ObjectStorage<'a> {
-    cluster: &'a Cluster,
+    cluster: &'a TestCluster,
     namespace: &'a str,
 }
 
 impl<'a> ObjectStorage<'a> {
     /// Starts the server and makes its bucket.
-    pub fn start(cluster: &'a Cluster, namespace: &'a Namespace) -> Result<Self> {
+    pub fn start(cluster: &'a TestCluster, namespace: &'a Namespace) -> Result<Self> {
         let namespace = namespace.name.as_str();
         cluster.apply(namespace, &manifest())?;
         let wait = format!("--timeout={}s", STARTS_WITHIN.as_secs());
@@ -99,7 +99,7 @@ impl<'a> ObjectStorage<'a> {
     }
 
     /// The server that was started in a namespace.
-    pub fn of(cluster: &'a Cluster, namespace: &'a Namespace) -> Self {
+    pub fn of(cluster: &'a TestCluster, namespace: &'a Namespace) -> Self {
         let namespace = namespace.name.as_str();
         Self { cluster, namespace }
     }

@@ -8,7 +8,7 @@ pub use proxy::Proxy;
 
 /// A kind of fault between operator and API server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
-pub enum Kind {
+pub enum TroubleKind {
     /// No fault: the baseline.
     Calm,
     /// The operator is killed after every single write, before it hears of it.
@@ -24,7 +24,7 @@ pub enum Kind {
     Lag,
 }
 
-impl Kind {
+impl TroubleKind {
     /// How many operators there are; of several, one leads.
     pub fn operators(self) -> usize {
         match self {

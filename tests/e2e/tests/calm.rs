@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use dynomite_e2e::{Cluster, Load, Namespace, Operator, Ring, wait_for};
+use dynomite_e2e::{Load, Namespace, Operator, TestCluster, TestRing, wait_for};
 use serde_json::json;
 
 const WITHIN: Duration = Duration::from_mins(2);
@@ -15,19 +15,19 @@ const KEYS: &str = "200";
 /// Runs a test on a small ring that holds keys.
 fn with_ring(
     name: &str,
-    test: impl Fn(&Cluster, &Namespace, &Ring<'_>) -> Result<()>,
+    test: impl Fn(&TestCluster, &Namespace, &TestRing<'_>) -> Result<()>,
 ) -> Result<()> {
-    let cluster = Cluster::from_env()?;
+    let cluster = TestCluster::from_env()?;
     Operator::ensure(&cluster)?;
     let namespace = Namespace::create(&cluster, name)?;
-    let ring = Ring::small(&cluster, &namespace, "ring", &RACKS, "Volume")?;
+    let ring = TestRing::small(&cluster, &namespace, "ring", &RACKS, "Volume")?;
     ring.wait_settled(PODS.len(), WITHIN)?;
     Load::run(&["fill", "--target", &ring.rack_targets()?[0], "--keys", KEYS])?;
     test(&cluster, &namespace, &ring).map_err(|error| error.context(ring.describe()))
 }
 
 /// The ring is whole, has its keys, and has written no Event with one of these reasons.
-fn is_whole_without(ring: &Ring<'_>, alarms: &[&str]) -> Result<()> {
+fn is_whole_without(ring: &TestRing<'_>, alarms: &[&str]) -> Result<()> {
     ring.wait_settled(PODS.len(), WITHIN)?;
     for pod in PODS {
         ensure!(
@@ -54,7 +54,7 @@ fn a_ring_that_loses_its_resource_or_certificates_alarms_nobody() -> Result<()> 
             "--cascade=orphan",
             "--timeout=120s",
         ])?;
-        Ring::small(cluster, namespace, "ring", &RACKS, "Volume")?;
+        TestRing::small(cluster, namespace, "ring", &RACKS, "Volume")?;
         is_whole_without(ring, &alarms)?;
         let secrets = |verb| {
             namespace.kubectl(&[verb, "secret", "ring-ca", "ring-node-tls", "ring-admin-tls"])
@@ -88,7 +88,7 @@ fn a_person_is_asked_only_when_all_volumes_are_empty() -> Result<()> {
         println!("only the token record is left, as in a copied namespace");
         namespace.kubectl(&["delete", "dyn", "ring", "--timeout=120s"])?;
         namespace.kubectl(&["delete", "pvc", "--all", "--timeout=120s"])?;
-        Ring::small(cluster, namespace, "ring", &RACKS, "Volume")?;
+        TestRing::small(cluster, namespace, "ring", &RACKS, "Volume")?;
         ring.wait_status(&["every volume that was found is empty"], WITHIN)
     })
 }

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, ensure};
 use dynomite_e2e::cluster::variable;
 use dynomite_e2e::harm::{self, STORE};
-use dynomite_e2e::{Load, Namespace, Ring, SharedRing, long, wait_for};
+use dynomite_e2e::{Load, Namespace, SharedRing, TestRing, long, wait_for};
 use serde_json::{Value, json};
 
 const NAMESPACE: &str = "e2e-changes";
@@ -88,7 +88,7 @@ fn setting_that_needs_a_restart_rolls_one_pod_at_a_time() -> Result<()> {
 }
 
 /// How often each container of the ring was restarted, all together, by pod.
-fn restarts(ring: &Ring) -> Result<Vec<(String, u64)>> {
+fn restarts(ring: &TestRing) -> Result<Vec<(String, u64)>> {
     let of = |pod: &Value, list: &str| -> u64 {
         let all = pod["status"][list].as_array().into_iter().flatten();
         all.filter_map(|c| c["restartCount"].as_u64()).sum()
@@ -216,7 +216,7 @@ fn volumes_grow_without_a_restart_and_a_restart_can_be_asked_for_in_long_runs() 
     let example =
         Path::new(&variable("DYNOMITE_E2E_ROOT")?).join("deploy/examples/three-zones.yaml");
     let text = fs::read_to_string(example)?.replace("nodesPerRack: 2", "nodesPerRack: 1");
-    let ring = Ring::manifest(&fixture.cluster, &namespace, &text)?;
+    let ring = TestRing::manifest(&fixture.cluster, &namespace, &text)?;
     ring.wait_ready()?;
     let kubectl = |args: &[&str]| {
         let mut all = vec!["-n", namespace.name.as_str()];
@@ -306,7 +306,7 @@ fn volumes_grow_without_a_restart_and_a_restart_can_be_asked_for_in_long_runs() 
 }
 
 /// A rack that is added copies what the others have, and one that is taken out leaves no trace in them.
-fn racks_come_and_go(ring: &Ring) -> Result<()> {
+fn racks_come_and_go(ring: &TestRing) -> Result<()> {
     const NEW: &str = "ring-dc1-d-0";
     ring.wait_settled(3, ROLLED_WITHIN)?;
     let before = ring.pod_uids()?;
@@ -360,7 +360,7 @@ fn racks_come_and_go(ring: &Ring) -> Result<()> {
 }
 
 fn quota_is_told_and_raising_it_heals(
-    ring: &Ring,
+    ring: &TestRing,
     kubectl: &dyn Fn(&[&str]) -> Result<String>,
 ) -> Result<()> {
     let victim = "ring-dc1-b-0";
@@ -664,7 +664,7 @@ fn zone_without_nodes_is_told_and_the_other_racks_serve_in_long_runs() -> Result
         Path::new(&variable("DYNOMITE_E2E_ROOT")?).join("deploy/examples/memory-only.yaml"),
     )?;
     let wrong = text.replace("zone-c", "zone-x");
-    let ring = Ring::manifest(&fixture.cluster, &fixture.namespace, &wrong)?;
+    let ring = TestRing::manifest(&fixture.cluster, &fixture.namespace, &wrong)?;
     wait_for("the other racks to serve", Duration::from_mins(2), || {
         let available = ring.condition("Available")?;
         Ok(if available.0 == "True" {
@@ -682,7 +682,7 @@ fn zone_without_nodes_is_told_and_the_other_racks_serve_in_long_runs() -> Result
     );
     let filled = Load::run(&["fill", "--target", &ring.rack_targets()?[0], "--keys", KEYS])?;
     assert_eq!(filled.acknowledged.to_string(), KEYS);
-    let ring = Ring::manifest(&fixture.cluster, &fixture.namespace, &text)?;
+    let ring = TestRing::manifest(&fixture.cluster, &fixture.namespace, &text)?;
     wait_for("the ring to be whole", Duration::from_mins(3), || {
         let ready = ring.condition("Ready")?;
         let endpoints = ring.endpoints(&ring.name)?.len();
@@ -738,7 +738,7 @@ fn y_deleted_ring_keeps_its_volumes_and_comes_back() -> Result<()> {
         "the volumes stay"
     );
 
-    let ring = Ring::example(&fixture.cluster, &fixture.namespace, "three-zones.yaml")?;
+    let ring = TestRing::example(&fixture.cluster, &fixture.namespace, "three-zones.yaml")?;
     ring.wait_ready()?;
     assert_eq!(ring.tokens()?, tokens, "each node keeps its token");
     for target in ring.rack_targets()? {

@@ -13,14 +13,14 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
-use dynomite_e2e::chaos::{History, Judged, Random, State, check, digest};
+use dynomite_e2e::chaos::{ChaosRandom, History, Judged, RackData, check, digest};
 use dynomite_e2e::cluster::variable;
 use dynomite_e2e::disk::{self, SmallDisks};
 use dynomite_e2e::harm::{self, CutOff, ENGINE, LAUNCHERS, NoApiServer, OneWay, STORE, Way};
 use dynomite_e2e::power::{self, Unsynced};
 use dynomite_e2e::ring::said;
 use dynomite_e2e::storage::{BUCKET, ENDPOINT, SECRET};
-use dynomite_e2e::{Cluster, Load, Namespace, ObjectStorage, Operator, Ring, wait_for};
+use dynomite_e2e::{Load, Namespace, ObjectStorage, Operator, TestCluster, TestRing, wait_for};
 use serde_json::{Value, json};
 
 const NAMESPACE: &str = "e2e-chaos";
@@ -116,10 +116,10 @@ const FIRST: [Harm; 8] = [
 ];
 
 struct World<'a> {
-    cluster: &'a Cluster,
+    cluster: &'a TestCluster,
     operator: &'a Operator,
-    ring: &'a Ring<'a>,
-    random: Random,
+    ring: &'a TestRing<'a>,
+    random: ChaosRandom,
     /// How often a setting was changed: each change gives another value.
     changes: u64,
     /// The periods in which power cuts may have lost writes.
@@ -140,19 +140,19 @@ fn ring_survives_chaos() -> Result<()> {
     let minutes = number("DYNOMITE_CHAOS_MINUTES", 5)?;
     let seed = number("DYNOMITE_CHAOS_SEED", 1)?;
     println!("{minutes} minutes of harm, seed {seed}");
-    let cluster = Cluster::from_env()?;
+    let cluster = TestCluster::from_env()?;
     let operator = Operator::ensure(&cluster)?;
     let namespace = Namespace::create(&cluster, NAMESPACE)?;
     // Two nodes in each zone, with disks that can be filled.
     let disks = SmallDisks::make(&cluster, CLASS, 2, DISK_MIB)?;
-    let ring = Ring::manifest(&cluster, &namespace, &manifest()?)?;
+    let ring = TestRing::manifest(&cluster, &namespace, &manifest()?)?;
     let storage = ObjectStorage::start(&cluster, &namespace)?;
     ring.wait_ready()?;
     let mut world = World {
         cluster: &cluster,
         operator: &operator,
         ring: &ring,
-        random: Random::new(seed),
+        random: ChaosRandom::new(seed),
         changes: 0,
         unsynced: Vec::new(),
         on_again: None,
@@ -177,18 +177,18 @@ fn ring_survives_chaos() -> Result<()> {
 /// test could see it.
 #[test]
 fn copies_take_over_to_the_write_without_repairs() -> Result<()> {
-    let cluster = Cluster::from_env()?;
+    let cluster = TestCluster::from_env()?;
     let operator = Operator::ensure(&cluster)?;
     let namespace = Namespace::create(&cluster, "e2e-copies")?;
     let mut manifest = example()?;
     manifest["spec"]["compare"] = json!({"enabled": false});
-    let ring = Ring::manifest(&cluster, &namespace, &manifest.to_string())?;
+    let ring = TestRing::manifest(&cluster, &namespace, &manifest.to_string())?;
     ring.wait_ready()?;
     let mut world = World {
         cluster: &cluster,
         operator: &operator,
         ring: &ring,
-        random: Random::new(1),
+        random: ChaosRandom::new(1),
         changes: 0,
         unsynced: Vec::new(),
         on_again: None,
@@ -239,8 +239,8 @@ fn manifest() -> Result<String> {
 
 /// A Service for each rack that outlives the ring: the ring's own Services get other addresses when
 /// it is applied again, and the load would write nothing from then on.
-fn lasting_targets(ring: &Ring) -> Result<Vec<String>> {
-    let cluster = Cluster::from_env()?;
+fn lasting_targets(ring: &TestRing) -> Result<Vec<String>> {
+    let cluster = TestCluster::from_env()?;
     let expose = |rack| {
         let (service, name) = (
             format!("{}-dc1-{rack}", ring.name),
@@ -262,7 +262,7 @@ fn lasting_targets(ring: &Ring) -> Result<Vec<String>> {
     ["a", "b", "c"].into_iter().map(expose).collect()
 }
 
-fn start_load(ring: &Ring, file: &Path, seed: u64, minutes: u64) -> Result<Load> {
+fn start_load(ring: &TestRing, file: &Path, seed: u64, minutes: u64) -> Result<Load> {
     let targets = lasting_targets(ring)?.join(",");
     let file = file.to_str().context("a path in UTF-8")?;
     // It is ended from here; the bound is for the case that this process dies.
@@ -671,12 +671,12 @@ impl World<'_> {
     }
 
     /// The keys of the load as every rack has them.
-    fn read(&self, file: &Path) -> Result<BTreeMap<String, State>> {
+    fn read(&self, file: &Path) -> Result<BTreeMap<String, RackData>> {
         let path = file.to_str().context("a path in UTF-8")?;
         let targets = self.ring.rack_targets()?.join(",");
         let args = ["read", "--targets", &targets, "--history", path];
         let printed = Load::start_program("dynomite-history", &args)?.output()?;
-        let racks: BTreeMap<String, State> = serde_json::from_slice(&printed)?;
+        let racks: BTreeMap<String, RackData> = serde_json::from_slice(&printed)?;
         ensure!(racks.len() == 3, "not every rack was read");
         Ok(racks)
     }

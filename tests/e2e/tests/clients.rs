@@ -6,7 +6,7 @@ use std::process::Command;
 
 use anyhow::{Context as _, Result, ensure};
 use dynomite_e2e::cluster::{run, variable};
-use dynomite_e2e::{Cluster, Load, Namespace, Operator, Ring};
+use dynomite_e2e::{Load, Namespace, Operator, TestCluster, TestRing};
 
 /// A pod that stays, with Redis' own programs in it.
 fn client_pod(image: &str) -> String {
@@ -32,10 +32,10 @@ spec:
 
 #[test]
 fn clients_of_others_work_through_the_service() -> Result<()> {
-    let cluster = Cluster::from_env()?;
+    let cluster = TestCluster::from_env()?;
     Operator::ensure(&cluster)?;
     let namespace = Namespace::create(&cluster, "e2e-clients")?;
-    let ring = Ring::example(&cluster, &namespace, "memory-only.yaml")?;
+    let ring = TestRing::example(&cluster, &namespace, "memory-only.yaml")?;
     cluster.apply(
         &namespace.name,
         &client_pod(&variable("DYNOMITE_E2E_STORE_IMAGE")?),
@@ -96,7 +96,7 @@ fn redis_cli(service: &str, client: &dyn Fn(&[&str]) -> Result<String>) -> Resul
 }
 
 /// `redis-cli --pipe` loads commands like those that `dynomite-sidecar export` writes.
-fn redis_cli_pipe(cluster: &Cluster, namespace: &str, service: &str) -> Result<()> {
+fn redis_cli_pipe(cluster: &TestCluster, namespace: &str, service: &str) -> Result<()> {
     const KEYS: usize = 500;
     let mut commands = vec!["SELECT 0".to_owned()];
     for key in 0..KEYS {
@@ -173,7 +173,7 @@ fn redis_benchmark(service: &str, client: &dyn Fn(&[&str]) -> Result<String>) ->
     Ok(())
 }
 
-fn redis_rs(ring: &Ring) -> Result<()> {
+fn redis_rs(ring: &TestRing) -> Result<()> {
     let targets = ring.rack_targets()?;
     let wrote = Load::run(&["fill", "--target", &targets[0], "--keys", "500"])?;
     let read = Load::run(&["verify", "--target", &targets[2], "--keys", "500"])?;
@@ -182,7 +182,7 @@ fn redis_rs(ring: &Ring) -> Result<()> {
 }
 
 /// The most used client of Python, from its registry.
-fn redis_py(ring: &Ring) -> Result<()> {
+fn redis_py(ring: &TestRing) -> Result<()> {
     let place: PathBuf = std::env::temp_dir().join("dynomite-e2e-python");
     let python = place.join("bin/python");
     if !place.join("ready").exists() {

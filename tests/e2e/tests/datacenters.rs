@@ -9,7 +9,7 @@ use anyhow::{Context as _, Result};
 use dynomite_e2e::cluster::variable;
 use dynomite_e2e::harm::{self, CutOff, STORE};
 use dynomite_e2e::ring::{READY_WITHIN, said};
-use dynomite_e2e::{Cluster, Load, Namespace, Operator, Ring, wait_for};
+use dynomite_e2e::{Load, Namespace, Operator, TestCluster, TestRing, wait_for};
 use serde_json::json;
 
 const NAMESPACE: &str = "e2e-datacenters";
@@ -19,13 +19,13 @@ const FAR: &str = "far-dc2-a-0";
 
 /// The keys a node's own store has, of those that begin with a word; either ring
 /// knows the pods of both.
-fn keys(ring: &Ring, pod: &str, word: &str) -> Result<BTreeSet<String>> {
+fn keys(ring: &TestRing, pod: &str, word: &str) -> Result<BTreeSet<String>> {
     let text = ring.redis_cli(pod, &["keys", &format!("{word}:*")])?;
     Ok(text.lines().map(str::to_owned).collect())
 }
 
 /// Writes through a ring for a moment.
-fn write(ring: &Ring, word: &str) -> Result<u64> {
+fn write(ring: &TestRing, word: &str) -> Result<u64> {
     let targets = ring.rack_targets()?.join(",");
     let args = ["hammer", "--targets", &targets, "--prefix", word];
     let load = Load::start(&[&args[..], &["--seconds", "2"]].concat())?;
@@ -34,7 +34,7 @@ fn write(ring: &Ring, word: &str) -> Result<u64> {
     Ok(tally.acknowledged)
 }
 
-fn wait_level(ring: &Ring, from: &str, to: &str, word: &str) -> Result<usize> {
+fn wait_level(ring: &TestRing, from: &str, to: &str, word: &str) -> Result<usize> {
     wait_for(
         &format!("{to} to have what {from} has of {word}"),
         REPLICATED_WITHIN,
@@ -51,7 +51,7 @@ fn wait_level(ring: &Ring, from: &str, to: &str, word: &str) -> Result<usize> {
 
 #[test]
 fn two_datacenters_replicate_and_never_copy_from_afar() -> Result<()> {
-    let cluster = Cluster::from_env()?;
+    let cluster = TestCluster::from_env()?;
     let _operator = Operator::ensure(&cluster)?;
     let namespace = Namespace::create(&cluster, NAMESPACE)?;
     let path = format!(
@@ -61,8 +61,8 @@ fn two_datacenters_replicate_and_never_copy_from_afar() -> Result<()> {
     let text = fs::read_to_string(&path).with_context(|| path.clone())?;
     let text = text.replace(".default.svc", &format!(".{NAMESPACE}.svc"));
     let (near, far) = text.split_once("---\n").context("two documents")?;
-    let near = Ring::manifest(&cluster, &namespace, near)?;
-    let far = Ring::manifest(&cluster, &namespace, far)?;
+    let near = TestRing::manifest(&cluster, &namespace, near)?;
+    let far = TestRing::manifest(&cluster, &namespace, far)?;
     near.wait_ready()?;
     far.wait_ready()?;
 
@@ -126,7 +126,7 @@ fn two_datacenters_replicate_and_never_copy_from_afar() -> Result<()> {
 }
 
 /// A ring's view of its remote datacenter: the addresses, and whether it answers.
-fn followed(ring: &Ring) -> Result<(BTreeSet<String>, String)> {
+fn followed(ring: &TestRing) -> Result<(BTreeSet<String>, String)> {
     let ring = ring.get()?;
     let nodes = ring["status"]["remoteDatacenters"][0]["nodes"].as_array();
     let addresses = nodes.into_iter().flatten();
@@ -134,7 +134,7 @@ fn followed(ring: &Ring) -> Result<(BTreeSet<String>, String)> {
     Ok((addresses.collect(), said(&ring, "RemotesKnown").0))
 }
 
-fn wait_followed(near: &Ring, wanted: &BTreeSet<String>, answers: &str) -> Result<()> {
+fn wait_followed(near: &TestRing, wanted: &BTreeSet<String>, answers: &str) -> Result<()> {
     wait_for("the other side to be followed", REPLICATED_WITHIN, || {
         let found = followed(near)?;
         Ok(if (&found.0, found.1.as_str()) == (wanted, answers) {
@@ -149,7 +149,7 @@ fn wait_followed(near: &Ring, wanted: &BTreeSet<String>, answers: &str) -> Resul
 /// The near ring knows the far one by its describing URL alone: a rack that is
 /// added there and a pod that is replaced are found, and nothing is forgotten
 /// when nobody answers.
-fn follow(cluster: &Cluster, near: &Ring, far: &Ring) -> Result<()> {
+fn follow(cluster: &TestCluster, near: &TestRing, far: &TestRing) -> Result<()> {
     let url = |name: &str| {
         let host = format!("{name}.{NAMESPACE}.svc.cluster.local:8080");
         let describe = format!("http://{host}/REST/v1/admin/cluster_describe");

@@ -6,9 +6,11 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use dynomite_e2e::cluster::variable;
-use dynomite_e2e::data::{self, Held};
+use dynomite_e2e::data::{self, DataDigest};
 use dynomite_e2e::storage::{BUCKET, ENDPOINT, SECRET};
-use dynomite_e2e::{Cluster, Load, Namespace, ObjectStorage, Operator, Ring, harm, wait_for};
+use dynomite_e2e::{
+    Load, Namespace, ObjectStorage, Operator, TestCluster, TestRing, harm, wait_for,
+};
 use serde_json::{Value, json};
 
 /// The time limit for a ring to recover, and for a backup or restore.
@@ -40,8 +42,8 @@ fn manifest() -> Result<String> {
 }
 
 struct World<'a> {
-    cluster: &'a Cluster,
-    ring: Ring<'a>,
+    cluster: &'a TestCluster,
+    ring: TestRing<'a>,
 }
 
 impl World<'_> {
@@ -73,14 +75,14 @@ impl World<'_> {
     }
 
     /// Restores the first backup, and compares what the ring has then.
-    fn restore(&self, name: &str, expected: Held) -> Result<()> {
+    fn restore(&self, name: &str, expected: DataDigest) -> Result<()> {
         let from = json!({"cluster": "ring", "from": {"backup": "first"}});
         self.completes("DynomiteRestore", name, &from)?;
         ensure!(self.held()? == expected, "{name} brought something else");
         Ok(())
     }
 
-    fn held(&self) -> Result<Held> {
+    fn held(&self) -> Result<DataDigest> {
         Ok(data::level(&self.ring)?.into_iter().sum())
     }
 
@@ -96,11 +98,11 @@ impl World<'_> {
 
 #[test]
 fn a_ring_of_an_earlier_release_goes_on() -> Result<()> {
-    let cluster = Cluster::from_env()?;
+    let cluster = TestCluster::from_env()?;
     Operator::earlier(&cluster)?;
     let namespace = Namespace::create(&cluster, "e2e-earlier")?;
     let _storage = ObjectStorage::start(&cluster, &namespace)?;
-    let ring = Ring::manifest(&cluster, &namespace, &manifest()?)?;
+    let ring = TestRing::manifest(&cluster, &namespace, &manifest()?)?;
     ring.wait_ready()?;
     let world = World {
         cluster: &cluster,

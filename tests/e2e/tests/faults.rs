@@ -9,7 +9,9 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, ensure};
 use dynomite_e2e::data::level;
 use dynomite_e2e::harm::{self, CutOff, ENGINE, NoApiServer, OneWay, STORE, Way};
-use dynomite_e2e::{Cluster, EndpointWatch, Load, Output, Ring, SharedRing, Tally, wait_for};
+use dynomite_e2e::{
+    CommandOutput, EndpointWatch, Load, SharedRing, Tally, TestCluster, TestRing, wait_for,
+};
 use serde_json::json;
 
 const NAMESPACE: &str = "e2e-faults";
@@ -41,7 +43,7 @@ struct Witnesses {
 }
 
 impl Witnesses {
-    fn of(ring: &Ring, victim: &str, name: &str) -> Result<Self> {
+    fn of(ring: &TestRing, victim: &str, name: &str) -> Result<Self> {
         let targets = ring.rack_targets()?.join(",");
         let node = format!(
             "{victim}.{}-nodes.{}.svc.cluster.local:8102",
@@ -78,7 +80,11 @@ impl Witnesses {
 }
 
 /// Harms a node under load; gives the time until it left the endpoints.
-fn harmed(victim: &str, name: &str, harm: impl FnOnce(&Ring) -> Result<()>) -> Result<Duration> {
+fn harmed(
+    victim: &str,
+    name: &str,
+    harm: impl FnOnce(&TestRing) -> Result<()>,
+) -> Result<Duration> {
     let fixture = fixture()?;
     let ring = fixture.ring()?;
     let token = ring.tokens()?.get(victim).copied();
@@ -183,7 +189,7 @@ fn harmed_sidecar(signal: &str) -> Result<()> {
         "the sidecar has {resident} KiB resident"
     );
     let restarts = restarts(&ring, victim)?;
-    let ready = |ring: &Ring| -> Result<serde_json::Value> {
+    let ready = |ring: &TestRing| -> Result<serde_json::Value> {
         let pods = ring.pods()?;
         let pod = pods.iter().find(|p| p["metadata"]["name"] == victim);
         let conditions = pod.and_then(|pod| pod["status"]["conditions"].as_array());
@@ -229,7 +235,7 @@ fn harmed_sidecar(signal: &str) -> Result<()> {
     Ok(())
 }
 
-fn restarts(ring: &Ring, pod: &str) -> Result<u64> {
+fn restarts(ring: &TestRing, pod: &str) -> Result<u64> {
     let pods = ring.pods()?;
     let pod = pods
         .iter()
@@ -302,7 +308,11 @@ fn claim(fixture: &SharedRing, pod: &str) -> Result<String> {
 
 /// Injects a fault that forces the replacement of nodes, under load. Expects fresh pods
 /// and volumes, the same tokens and keys, and no lost write.
-fn replaced(victims: &[&str], name: &str, harm: impl FnOnce(&Ring) -> Result<()>) -> Result<()> {
+fn replaced(
+    victims: &[&str],
+    name: &str,
+    harm: impl FnOnce(&TestRing) -> Result<()>,
+) -> Result<()> {
     let fixture = fixture()?;
     let ring = fixture.ring()?;
     let (tokens, uids) = (ring.tokens()?, ring.pod_uids()?);
@@ -373,7 +383,7 @@ struct Gone(&'static str);
 const OUT_OF_SERVICE: &str = "node.kubernetes.io/out-of-service";
 
 impl Gone {
-    fn node(cluster: &Cluster, name: &'static str) -> Result<Self> {
+    fn node(cluster: &TestCluster, name: &'static str) -> Result<Self> {
         harm::cluster(&["node", name, "stop"])?;
         let gone = Self(name);
         let taint = format!("{OUT_OF_SERVICE}=nodeshutdown:NoExecute");
@@ -381,7 +391,7 @@ impl Gone {
         Ok(gone)
     }
 
-    fn back(self, cluster: &Cluster) -> Result<()> {
+    fn back(self, cluster: &TestCluster) -> Result<()> {
         let taint = format!("{OUT_OF_SERVICE}-");
         cluster
             .kubectl(&["taint", "node", self.0, &taint])
@@ -415,7 +425,7 @@ fn nodes_of_a_machine_that_is_gone_are_replaced_in_long_runs() -> Result<()> {
 }
 
 /// Asks for a pod's eviction, as a drain does.
-fn evict(fixture: &SharedRing, pod: &str) -> Result<Output> {
+fn evict(fixture: &SharedRing, pod: &str) -> Result<CommandOutput> {
     let namespace = &fixture.namespace.name;
     let path = format!("/api/v1/namespaces/{namespace}/pods/{pod}/eviction");
     let eviction = json!({

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use dynomite_e2e::{
-    Cluster, Load, Namespace, Operator, Ring, data, long, operator, power, wait_for,
+    Load, Namespace, Operator, TestCluster, TestRing, data, long, operator, power, wait_for,
 };
 use jiff::{SignedDuration, Timestamp};
 use serde_json::Value;
@@ -22,11 +22,11 @@ const KEYS: &str = "200";
 #[test]
 fn small_rings_that_were_off_together_come_back_together() -> Result<()> {
     let count = if long() { 20 } else { 5 };
-    let cluster = Cluster::from_env()?;
+    let cluster = TestCluster::from_env()?;
     Operator::ensure(&cluster)?;
     let namespace = Namespace::create(&cluster, "e2e-many")?;
-    let apply = || -> Result<Vec<Ring<'_>>> {
-        let ring = |i| Ring::small(&cluster, &namespace, &format!("ring{i}"), &RACKS, "Volume");
+    let apply = || -> Result<Vec<TestRing<'_>>> {
+        let ring = |i| TestRing::small(&cluster, &namespace, &format!("ring{i}"), &RACKS, "Volume");
         (0..count).map(ring).collect()
     };
     let rings = apply()?;
@@ -35,7 +35,8 @@ fn small_rings_that_were_off_together_come_back_together() -> Result<()> {
         Load::run(&["fill", "--target", &ring.rack_targets()?[0], "--keys", KEYS])?;
     }
 
-    let start_load = |ring: &Ring<'_>| Load::new_keys(&ring.rack_targets()?.join(","), "off", 1);
+    let start_load =
+        |ring: &TestRing<'_>| Load::new_keys(&ring.rack_targets()?.join(","), "off", 1);
     let loads: Vec<Load> = rings
         .iter()
         .take(WRITTEN_RINGS)
@@ -73,7 +74,11 @@ fn small_rings_that_were_off_together_come_back_together() -> Result<()> {
     Ok(())
 }
 
-fn come_back(what: &str, rings: &[Ring<'_>], switch_off: impl Fn() -> Result<()>) -> Result<()> {
+fn come_back(
+    what: &str,
+    rings: &[TestRing<'_>],
+    switch_off: impl Fn() -> Result<()>,
+) -> Result<()> {
     let off = Timestamp::now();
     switch_off()?;
     let mut slowest = SignedDuration::ZERO;
@@ -102,7 +107,7 @@ fn come_back(what: &str, rings: &[Ring<'_>], switch_off: impl Fn() -> Result<()>
 
 /// From the start of the ring's last container until its first pod is ready, by the kubelets' own
 /// records. An error while the ring has not come back since `off`.
-fn time_to_serve(ring: &Ring<'_>, off: Timestamp) -> Result<SignedDuration> {
+fn time_to_serve(ring: &TestRing<'_>, off: Timestamp) -> Result<SignedDuration> {
     let since_off = |time: &Value| {
         time.as_str()?
             .parse::<Timestamp>()
@@ -112,8 +117,8 @@ fn time_to_serve(ring: &Ring<'_>, off: Timestamp) -> Result<SignedDuration> {
     let pods = ring.pods()?;
     ensure!(pods.len() == RACKS.len(), "{} pods", pods.len());
     // After a power cut the ring also needs the operator, and its machine may be switched on last.
-    let operators =
-        Cluster::from_env()?.read(&format!("/api/v1/namespaces/{}/pods", operator::NAMESPACE))?;
+    let operators = TestCluster::from_env()?
+        .read(&format!("/api/v1/namespaces/{}/pods", operator::NAMESPACE))?;
     let operator = &operators["items"][0]["status"]["containerStatuses"][0];
     let mut started = since_off(&operator["state"]["running"]["startedAt"]).unwrap_or(off);
     let mut ready = Vec::new();

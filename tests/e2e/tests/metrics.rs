@@ -7,10 +7,10 @@ use std::process::Command;
 use anyhow::{Context as _, Result, ensure};
 use dynomite_e2e::cluster::{run, variable};
 use dynomite_e2e::operator::NAMESPACE;
-use dynomite_e2e::{Cluster, Namespace, Operator, Ring};
+use dynomite_e2e::{Namespace, Operator, TestCluster, TestRing};
 
 /// A pod's answer at `/metrics`.
-fn metrics(cluster: &Cluster, namespace: &str, pod: &str) -> Result<String> {
+fn metrics(cluster: &TestCluster, namespace: &str, pod: &str) -> Result<String> {
     let path = format!("/api/v1/namespaces/{namespace}/pods/{pod}:8080/proxy/metrics");
     let text = cluster.kubectl(&["get", "--raw", &path])?;
     ensure!(text.lines().count() > 10, "{pod} has few metrics: {text}");
@@ -39,10 +39,10 @@ fn described(text: &str) -> BTreeSet<String> {
 
 #[test]
 fn metrics_pass_the_linter_and_are_documented() -> Result<()> {
-    let cluster = Cluster::from_env()?;
+    let cluster = TestCluster::from_env()?;
     let operator = Operator::ensure(&cluster)?;
     let namespace = Namespace::create(&cluster, "e2e-metrics")?;
-    let ring = Ring::example(&cluster, &namespace, "memory-only.yaml")?;
+    let ring = TestRing::example(&cluster, &namespace, "memory-only.yaml")?;
     ring.wait_ready()?;
     let mut pages = Vec::new();
     for pod in operator.pods()? {

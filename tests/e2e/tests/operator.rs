@@ -8,7 +8,7 @@ use anyhow::{Context as _, Result, ensure};
 use dynomite_e2e::cluster::{run, variable};
 use dynomite_e2e::harm;
 use dynomite_e2e::operator::{NAMESPACE, RELEASE};
-use dynomite_e2e::{Cluster, Load, Namespace, Operator, Ring, wait_for};
+use dynomite_e2e::{Load, Namespace, Operator, TestCluster, TestRing, wait_for};
 use serde_json::json;
 
 /// The smallest ring with a replica: two racks of one node, in memory.
@@ -28,7 +28,7 @@ const PLAIN: &str = "deployment/dynomite-operator";
 
 #[test]
 fn roles_only_run_the_rings_of_the_named_namespaces() -> Result<()> {
-    let cluster = Cluster::from_env()?;
+    let cluster = TestCluster::from_env()?;
     let operator = Operator::ensure(&cluster)?;
     let watched = Namespace::create(&cluster, "e2e-watched")?;
     let other = Namespace::create(&cluster, "e2e-unwatched")?;
@@ -38,8 +38,8 @@ fn roles_only_run_the_rings_of_the_named_namespaces() -> Result<()> {
         !roles.contains("dynomite-operator"),
         "a release for namespaces has cluster-wide rights: {roles}"
     );
-    let ring = Ring::manifest(&cluster, &watched, SMALL)?;
-    let ignored = Ring::manifest(&cluster, &other, SMALL)?;
+    let ring = TestRing::manifest(&cluster, &watched, SMALL)?;
+    let ignored = TestRing::manifest(&cluster, &other, SMALL)?;
     ring.wait_ready()?;
     let tokens: Vec<u64> = ring.tokens()?.into_values().collect();
     assert_eq!(tokens, [TOKEN, TOKEN], "the spec's tokens");
@@ -54,10 +54,10 @@ fn roles_only_run_the_rings_of_the_named_namespaces() -> Result<()> {
 
 #[test]
 fn ring_lives_on_while_the_release_is_gone_in_long_runs() -> Result<()> {
-    let cluster = Cluster::from_env()?;
+    let cluster = TestCluster::from_env()?;
     let operator = Operator::ensure(&cluster)?;
     let namespace = Namespace::create(&cluster, "e2e-release")?;
-    let ring = Ring::manifest(&cluster, &namespace, SMALL)?;
+    let ring = TestRing::manifest(&cluster, &namespace, SMALL)?;
     ring.wait_ready()?;
     let pods = ring.pod_uids()?;
     let mut uninstall = operator.helm();
@@ -92,7 +92,7 @@ fn ring_lives_on_while_the_release_is_gone_in_long_runs() -> Result<()> {
 }
 
 /// `deploy/operator.yaml`, without Helm, makes the smallest example serve; and leaves.
-fn with_the_plain_manifest(cluster: &Cluster, namespace: &Namespace) -> Result<()> {
+fn with_the_plain_manifest(cluster: &TestCluster, namespace: &Namespace) -> Result<()> {
     let path = Path::new(&variable("DYNOMITE_E2E_ROOT")?).join("deploy/operator.yaml");
     let text = fs::read_to_string(&path).with_context(|| path.display().to_string())?;
     let image = variable("DYNOMITE_E2E_OPERATOR_IMAGE")?;
@@ -113,10 +113,10 @@ fn with_the_plain_manifest(cluster: &Cluster, namespace: &Namespace) -> Result<(
     served
 }
 
-fn serve_the_smallest_example(cluster: &Cluster, namespace: &Namespace) -> Result<()> {
+fn serve_the_smallest_example(cluster: &TestCluster, namespace: &Namespace) -> Result<()> {
     let rollout = ["rollout", "status", "-n", NAMESPACE, PLAIN, "--timeout=60s"];
     cluster.kubectl(&rollout)?;
-    let single = Ring::example(cluster, namespace, "one-rack.yaml")?;
+    let single = TestRing::example(cluster, namespace, "one-rack.yaml")?;
     single.wait_ready()?;
     let target = single.rack_targets()?.swap_remove(0);
     let filled = Load::run(&["fill", "--target", &target, "--keys", "500"])?;

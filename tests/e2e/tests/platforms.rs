@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use dynomite_e2e::cluster::{run, variable};
-use dynomite_e2e::{Cluster, Namespace, Operator, Ring, operator, wait_for};
+use dynomite_e2e::{Namespace, Operator, TestCluster, TestRing, operator, wait_for};
 use serde_json::{Value, json};
 
 const WITHIN: Duration = Duration::from_mins(3);
@@ -35,7 +35,7 @@ fn read(file: &str) -> Result<Value> {
 
 #[test]
 fn helm_3_takes_the_definitions_over_and_helm_4_upgrades_its_release() -> Result<()> {
-    let cluster = Cluster::from_env()?;
+    let cluster = TestCluster::from_env()?;
     Operator::ensure(&cluster)?;
     let helm_3 = |args: &[&str]| {
         let mut helm = Command::new(variable("DYNOMITE_E2E_HELM_3")?);
@@ -94,7 +94,7 @@ fn kustomize_renames_the_secrets_and_rings_that_a_resource_names() -> Result<()>
         directory.join("kustomization.yaml"),
         recipe("namePrefix")?.to_string(),
     )?;
-    let built = Cluster::from_env()?.kubectl(&["kustomize", &directory.to_string_lossy()])?;
+    let built = TestCluster::from_env()?.kubectl(&["kustomize", &directory.to_string_lossy()])?;
     fs::remove_dir_all(directory)?;
     assert_eq!(built.matches("prod-s3-keys-").count(), 5, "{built}");
     assert_eq!(built.matches("prod-shop").count(), 6, "{built}");
@@ -103,7 +103,7 @@ fn kustomize_renames_the_secrets_and_rings_that_a_resource_names() -> Result<()>
 
 #[test]
 fn a_ring_without_zones_follows_the_recipes() -> Result<()> {
-    let cluster = Cluster::from_env()?;
+    let cluster = TestCluster::from_env()?;
     Operator::ensure(&cluster)?;
     let namespace = Namespace::create(&cluster, "e2e-platforms")?;
     namespace.kubectl(&["create", "quota", "limits", "--hard=limits.cpu=100"])?;
@@ -111,7 +111,7 @@ fn a_ring_without_zones_follows_the_recipes() -> Result<()> {
         let used = namespace.kubectl(&["get", "quota", "limits", "-o=jsonpath={.status.used}"])?;
         Ok(if used.is_empty() { Err(used) } else { Ok(()) })
     })?;
-    let ring = Ring::small(&cluster, &namespace, "ring", &["a", "b", "c"], "Volume")?;
+    let ring = TestRing::small(&cluster, &namespace, "ring", &["a", "b", "c"], "Volume")?;
     ring.wait_status(
         &[
             "store.resources",
@@ -163,12 +163,12 @@ fn a_ring_without_zones_follows_the_recipes() -> Result<()> {
 /// Spreading the ring as a whole would also allow two replicas of one token on a machine.
 #[test]
 fn replicas_of_each_token_get_different_machines_without_zones() -> Result<()> {
-    let cluster = Cluster::from_env()?;
+    let cluster = TestCluster::from_env()?;
     Operator::ensure(&cluster)?;
     let namespace = Namespace::create(&cluster, "e2e-spread")?;
     let mut manifest = read("deploy/examples/three-zones.yaml")?;
     manifest["spec"]["racks"] = json!([{"name": "a"}, {"name": "b"}, {"name": "c"}]);
-    let ring = Ring::manifest(&cluster, &namespace, &manifest.to_string())?;
+    let ring = TestRing::manifest(&cluster, &namespace, &manifest.to_string())?;
     let placed = wait_for("six pods to have machines", WITHIN, || {
         let place = |pod: &Value| {
             let index = pod["metadata"]["labels"]["apps.kubernetes.io/pod-index"].as_str()?;
@@ -187,7 +187,7 @@ fn replicas_of_each_token_get_different_machines_without_zones() -> Result<()> {
 }
 
 /// Argo CD's health checks are Lua 5.1, as the scripts of a store are.
-fn argo_health(ring: &Ring<'_>, object: &Value) -> Result<String> {
+fn argo_health(ring: &TestRing<'_>, object: &Value) -> Result<String> {
     let kind = object["kind"].as_str().context("a kind")?;
     let checks = read("deploy/argocd/health.yaml")?;
     let check =
@@ -203,7 +203,7 @@ fn argo_health(ring: &Ring<'_>, object: &Value) -> Result<String> {
 }
 
 /// Flux's health checks are CEL. An admission policy evaluates them, and refuses with the results.
-fn assert_flux_health(cluster: &Cluster, cases: &[(Value, &str)]) -> Result<()> {
+fn assert_flux_health(cluster: &TestCluster, cases: &[(Value, &str)]) -> Result<()> {
     let flux = read("deploy/flux/rings.yaml")?;
     let checks = flux["spec"]["healthCheckExprs"]
         .as_array()
@@ -279,10 +279,10 @@ fn literal(value: &Value) -> String {
 
 #[test]
 fn a_newer_store_is_rolled_in_and_an_older_one_is_refused_with_both_versions() -> Result<()> {
-    let cluster = Cluster::from_env()?;
+    let cluster = TestCluster::from_env()?;
     Operator::ensure(&cluster)?;
     let namespace = Namespace::create(&cluster, "e2e-store-image")?;
-    let ring = Ring::small(&cluster, &namespace, "ring", &["a"], "Volume")?;
+    let ring = TestRing::small(&cluster, &namespace, "ring", &["a"], "Volume")?;
     ring.wait_ready()?;
     ring.redis_cli("ring-a-0", &["SET", "key", "kept"])?;
     let set_image = |image: &str| ring.patch(&json!({"spec": {"store": {"image": image}}}));

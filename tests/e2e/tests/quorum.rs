@@ -4,13 +4,17 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use dynomite_e2e::ring::READY_WITHIN;
-use dynomite_e2e::{Cluster, Load, Namespace, Operator, Ring, Tally, wait_for};
+use dynomite_e2e::{Load, Namespace, Operator, Tally, TestCluster, TestRing, wait_for};
 use serde_json::{Value, json};
 
 /// The time limit for exchanging or adding racks.
 const CHANGED_WITHIN: Duration = Duration::from_mins(4);
 
-fn ring<'a>(cluster: &'a Cluster, namespace: &'a Namespace, racks: &[&str]) -> Result<Ring<'a>> {
+fn ring<'a>(
+    cluster: &'a TestCluster,
+    namespace: &'a Namespace,
+    racks: &[&str],
+) -> Result<TestRing<'a>> {
     let text = json!({
         "apiVersion": "dynomite.io/v1alpha1", "kind": "DynomiteCluster",
         "metadata": {"name": "ring"},
@@ -21,7 +25,7 @@ fn ring<'a>(cluster: &'a Cluster, namespace: &'a Namespace, racks: &[&str]) -> R
             "storage": {"size": "1Gi"},
         },
     });
-    let ring = Ring::manifest(cluster, namespace, &text.to_string())?;
+    let ring = TestRing::manifest(cluster, namespace, &text.to_string())?;
     ring.wait_ready()?;
     Ok(ring)
 }
@@ -36,7 +40,7 @@ fn level(racks: usize) -> Value {
 }
 
 /// Writes through a Service; each write that fails is tried `retries` times more.
-fn write(cluster: &Cluster, ring: &Ring, service: &str, retries: &str) -> Result<Load> {
+fn write(cluster: &TestCluster, ring: &TestRing, service: &str, retries: &str) -> Result<Load> {
     let address = ["-o", "jsonpath={.spec.clusterIP}"];
     let get = ["get", "service", service, "-n", ring.namespace()];
     let address = cluster.kubectl(&[&get[..], &address].concat())?;
@@ -52,7 +56,7 @@ fn assert_whole(tally: &Tally) {
 
 #[test]
 fn racks_that_cannot_start_yet_fail_no_write() -> Result<()> {
-    let cluster = Cluster::from_env()?;
+    let cluster = TestCluster::from_env()?;
     let _operator = Operator::ensure(&cluster)?;
     let namespace = Namespace::create(&cluster, "e2e-quorum")?;
     let ring = ring(&cluster, &namespace, &["a", "b", "c"])?;
@@ -76,7 +80,7 @@ fn racks_that_cannot_start_yet_fail_no_write() -> Result<()> {
 
 #[test]
 fn racks_are_added_and_exchanged_without_a_failed_write() -> Result<()> {
-    let cluster = Cluster::from_env()?;
+    let cluster = TestCluster::from_env()?;
     let _operator = Operator::ensure(&cluster)?;
     let namespace = Namespace::create(&cluster, "e2e-racks")?;
     let ring = ring(&cluster, &namespace, &["a"])?;
@@ -98,7 +102,7 @@ fn racks_are_added_and_exchanged_without_a_failed_write() -> Result<()> {
 }
 
 /// Waits until the engine of every rack counts just these.
-fn counted(cluster: &Cluster, ring: &Ring, racks: &[&str]) -> Result<()> {
+fn counted(cluster: &TestCluster, ring: &TestRing, racks: &[&str]) -> Result<()> {
     for rack in racks {
         let pod = format!("ring-{rack}-0");
         wait_for("the racks to count", CHANGED_WITHIN, || {

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use dynomite_e2e::harm::{self, OneWay, Way};
-use dynomite_e2e::{Cluster, Load, Namespace, Operator, Ring, wait_for};
+use dynomite_e2e::{Load, Namespace, Operator, TestCluster, TestRing, wait_for};
 use serde_json::json;
 
 /// Within what time a ring that was off is whole again.
@@ -13,20 +13,20 @@ const RACKS: [&str; 3] = ["dc1-a", "dc1-b", "dc1-c"];
 
 /// What a test works in.
 struct Place {
-    cluster: Cluster,
+    cluster: TestCluster,
     namespace: Namespace,
 }
 
 impl Place {
     fn new(name: &str) -> Result<Self> {
-        let cluster = Cluster::from_env()?;
+        let cluster = TestCluster::from_env()?;
         Operator::ensure(&cluster)?;
         let namespace = Namespace::create(&cluster, name)?;
         Ok(Self { cluster, namespace })
     }
 
-    fn ring(&self, name: &str, racks: &[&str], medium: &str) -> Result<Ring<'_>> {
-        Ring::small(&self.cluster, &self.namespace, name, racks, medium)
+    fn ring(&self, name: &str, racks: &[&str], medium: &str) -> Result<TestRing<'_>> {
+        TestRing::small(&self.cluster, &self.namespace, name, racks, medium)
     }
 
     fn kubectl(&self, args: &[&str]) -> Result<String> {
@@ -35,7 +35,7 @@ impl Place {
 }
 
 /// Waits until the ring is whole, and sees that nobody was asked for anything.
-fn comes_back(ring: &Ring<'_>, pods: usize) -> Result<()> {
+fn comes_back(ring: &TestRing<'_>, pods: usize) -> Result<()> {
     ring.wait_settled(pods, BACK_WITHIN)?;
     let asked = ring.events("Stalled")?;
     ensure!(asked.is_empty(), "a person was asked: {asked:?}");
@@ -44,12 +44,12 @@ fn comes_back(ring: &Ring<'_>, pods: usize) -> Result<()> {
 
 /// Cordons all Kubernetes nodes until it is dropped.
 struct Closed<'a> {
-    cluster: &'a Cluster,
+    cluster: &'a TestCluster,
     nodes: Vec<String>,
 }
 
 impl<'a> Closed<'a> {
-    fn new(cluster: &'a Cluster) -> Result<Self> {
+    fn new(cluster: &'a TestCluster) -> Result<Self> {
         let names = cluster.kubectl(&["get", "nodes", "-o", "name"])?;
         let nodes = names.lines().map(str::to_owned).collect();
         let closed = Self { cluster, nodes };
@@ -73,7 +73,7 @@ impl Drop for Closed<'_> {
 }
 
 /// Waits until a node's store has taken so many writes more.
-fn writes_go_on(ring: &Ring<'_>, pod: &str, count: u64) -> Result<()> {
+fn writes_go_on(ring: &TestRing<'_>, pod: &str, count: u64) -> Result<()> {
     let taken = || -> Result<u64> {
         let info = ring.redis_cli(pod, &["INFO", "persistence"])?;
         let line = info
@@ -140,7 +140,7 @@ fn overwrite(place: &Place, pod: &str, value: &str) -> Result<()> {
 }
 
 /// Checks that every store has this value under all keys of [`overwrite`].
-fn all_have(ring: &Ring<'_>, value: &str) -> Result<()> {
+fn all_have(ring: &TestRing<'_>, value: &str) -> Result<()> {
     let keys = keys();
     let mut args = vec!["MGET"];
     args.extend(keys.iter().map(String::as_str));
@@ -186,7 +186,7 @@ fn ring_and_cache_serve_when_a_machine_stays_off_after_a_power_cut() -> Result<(
                 "recovery": {"waitSeconds": 10},
             },
         });
-        Ring::manifest(&place.cluster, &place.namespace, &ring.to_string())
+        TestRing::manifest(&place.cluster, &place.namespace, &ring.to_string())
     };
     let (ring, cache) = (apply("ring", "Volume")?, apply("cache", "None")?);
     ring.wait_ready()?;

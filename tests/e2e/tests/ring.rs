@@ -5,18 +5,18 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use dynomite_api::Token;
-use dynomite_e2e::{Cluster, Load, Namespace, Operator, Ring, wait_for};
+use dynomite_e2e::{Load, Namespace, Operator, TestCluster, TestRing, wait_for};
 use serde_json::json;
 
 const KEYS: u64 = 10_000;
 
 #[test]
 fn three_zones_serve_what_one_rack_has_written() -> Result<()> {
-    let cluster = Cluster::from_env()?;
+    let cluster = TestCluster::from_env()?;
     let operator = Operator::ensure(&cluster)?;
     let namespace = Namespace::create(&cluster, "e2e-ring")?;
     let begin = Instant::now();
-    let ring = Ring::example(&cluster, &namespace, "three-zones.yaml")?;
+    let ring = TestRing::example(&cluster, &namespace, "three-zones.yaml")?;
     ring.wait_ready()?;
     let took = begin.elapsed();
     println!("from apply to Ready: {:.1} s", took.as_secs_f64());
@@ -32,7 +32,7 @@ fn three_zones_serve_what_one_rack_has_written() -> Result<()> {
 
 /// Data that only one store has, as after a race of two writers, is reported, and
 /// repaired if allowed.
-fn check_differences(cluster: &Cluster, ring: &Ring) -> Result<()> {
+fn check_differences(cluster: &TestCluster, ring: &TestRing) -> Result<()> {
     let uids = ring.pod_uids()?;
     let compare = |repair: bool| {
         let spec = json!({"enabled": true, "intervalSeconds": 10, "repair": repair});
@@ -98,7 +98,7 @@ fn check_differences(cluster: &Cluster, ring: &Ring) -> Result<()> {
 }
 
 /// Six nodes; the formula's tokens, the same in every rack.
-fn check_tokens(ring: &Ring) -> Result<()> {
+fn check_tokens(ring: &TestRing) -> Result<()> {
     let tokens = ring.tokens()?;
     let mut wanted = BTreeMap::new();
     for rack in ["dc1-a", "dc1-b", "dc1-c"] {
@@ -119,7 +119,7 @@ fn check_tokens(ring: &Ring) -> Result<()> {
 }
 
 /// Data written through one rack is read through every rack.
-fn check_data(ring: &Ring) -> Result<()> {
+fn check_data(ring: &TestRing) -> Result<()> {
     let targets = ring.rack_targets()?;
     let keys = KEYS.to_string();
     let written = Load::run(&["fill", "--target", &targets[0], "--keys", &keys])?;
@@ -136,7 +136,7 @@ fn check_data(ring: &Ring) -> Result<()> {
 }
 
 /// `kubectl get` and `kubectl describe` answer what a person asks first.
-fn check_words(cluster: &Cluster, ring: &Ring) -> Result<()> {
+fn check_words(cluster: &TestCluster, ring: &TestRing) -> Result<()> {
     let listed = cluster.kubectl(&["get", "dyn", &ring.name, "-n", ring.namespace()])?;
     for word in ["True", "6/6", "3/3", "Ready"] {
         assert!(listed.contains(word), "{word} is not in: {listed}");
@@ -161,7 +161,7 @@ fn check_words(cluster: &Cluster, ring: &Ring) -> Result<()> {
 }
 
 /// Tokens outlive the pods, the operator and the status they are written in.
-fn check_tokens_survive(cluster: &Cluster, operator: &Operator, ring: &Ring) -> Result<()> {
+fn check_tokens_survive(cluster: &TestCluster, operator: &Operator, ring: &TestRing) -> Result<()> {
     let before = ring.tokens()?;
     let pods = ring.pod_uids()?;
     let namespace = ["-n", ring.namespace()];

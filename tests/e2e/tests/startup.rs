@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result};
 use dynomite_e2e::cluster::variable;
-use dynomite_e2e::{Cluster, Namespace, Operator, Ring, wait_for};
+use dynomite_e2e::{Namespace, Operator, TestCluster, TestRing, wait_for};
 
 /// Each is measured so often, in turn, and the medians are compared.
 const ROUNDS: usize = 3;
@@ -82,7 +82,7 @@ fn share(operator: &Operator, namespace: &Namespace) -> Result<f64> {
 #[test]
 fn ring_comes_up_about_as_fast_as_bare_pods_in_long_runs() -> Result<()> {
     // Beside other tests nothing could be judged but the limit, which `ring` judges.
-    let cluster = Cluster::from_env()?;
+    let cluster = TestCluster::from_env()?;
     let operator = Operator::ensure(&cluster)?;
     let image = variable("DYNOMITE_E2E_OPERATOR_IMAGE")?;
     let (mut rings, mut bares, mut shares) = (Vec::new(), Vec::new(), Vec::new());
@@ -109,7 +109,7 @@ fn ring_comes_up_about_as_fast_as_bare_pods_in_long_runs() -> Result<()> {
 
         let namespace = Namespace::create(&cluster, &format!("e2e-startup-{round}"))?;
         let begin = Instant::now();
-        let ring = Ring::example(&cluster, &namespace, "three-zones.yaml")?;
+        let ring = TestRing::example(&cluster, &namespace, "three-zones.yaml")?;
         ring.wait_ready()?;
         rings.push(begin.elapsed().as_secs_f64());
         shares.push(share(&operator, &namespace)?);

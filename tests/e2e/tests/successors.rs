@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use dynomite_e2e::{Cluster, Namespace, Operator, Ring, wait_for};
+use dynomite_e2e::{Namespace, Operator, TestCluster, TestRing, wait_for};
 use serde_json::{Value, json};
 
 /// The time limit for the operator to notice and report a change.
@@ -30,14 +30,14 @@ fn manifest() -> String {
 }
 
 struct World {
-    cluster: Cluster,
+    cluster: TestCluster,
     namespace: Namespace,
     _operator: Operator,
 }
 
 impl World {
     fn new(name: &str) -> Result<Self> {
-        let cluster = Cluster::from_env()?;
+        let cluster = TestCluster::from_env()?;
         let operator = Operator::ensure(&cluster)?;
         let namespace = Namespace::create(&cluster, name)?;
         Ok(Self {
@@ -47,8 +47,8 @@ impl World {
         })
     }
 
-    fn ring(&self) -> Result<Ring<'_>> {
-        let ring = Ring::manifest(&self.cluster, &self.namespace, &manifest())?;
+    fn ring(&self) -> Result<TestRing<'_>> {
+        let ring = TestRing::manifest(&self.cluster, &self.namespace, &manifest())?;
         ring.wait_settled(1, CHANGED_WITHIN)?;
         Ok(ring)
     }
@@ -78,7 +78,7 @@ impl World {
 }
 
 /// Waits until the plan of the ring's status has these words.
-fn wait_told(ring: &Ring<'_>, words: &[&str]) -> Result<()> {
+fn wait_told(ring: &TestRing<'_>, words: &[&str]) -> Result<()> {
     wait_for(&format!("the ring to say {words:?}"), TOLD_WITHIN, || {
         let plan = ring.get()?["status"]["plan"].to_string();
         let told = words.iter().all(|word| plan.contains(word));
@@ -88,7 +88,7 @@ fn wait_told(ring: &Ring<'_>, words: &[&str]) -> Result<()> {
 }
 
 /// Waits until the ring's one pod is another than before.
-fn wait_replaced(ring: &Ring<'_>, before: &BTreeMap<String, String>, what: &str) -> Result<()> {
+fn wait_replaced(ring: &TestRing<'_>, before: &BTreeMap<String, String>, what: &str) -> Result<()> {
     wait_for(what, CHANGED_WITHIN, || {
         let now = ring.pod_uids()?;
         Ok(if now != *before && now.len() == 1 {

@@ -10,7 +10,7 @@ use dynomite_api::annotations::ANNOTATION_SHAPE;
 use dynomite_e2e::cluster::variable;
 use dynomite_e2e::load::sibling;
 use dynomite_e2e::trouble::Trouble;
-use dynomite_e2e::{Cluster, Load, Namespace, Operator, Ring, wait_for};
+use dynomite_e2e::{Load, Namespace, Operator, TestCluster, TestRing, wait_for};
 use serde_json::{Value, json};
 
 /// The time limit for a ring to be Ready, or rolled, in spite of the faults.
@@ -28,7 +28,7 @@ spec:
 ";
 
 /// An operator of this build with trouble in its way, for one namespace.
-fn troubled_operator(cluster: &Cluster, namespace: &str, kind: &str) -> Result<Load> {
+fn troubled_operator(cluster: &TestCluster, namespace: &str, kind: &str) -> Result<Load> {
     let endpoints = cluster.json(&["get", "endpointslices", "kubernetes", "-n", "default"])?;
     let address = endpoints["endpoints"][0]["addresses"][0].as_str();
     let port = endpoints["ports"][0]["port"].as_u64();
@@ -61,7 +61,7 @@ fn troubled_operator(cluster: &Cluster, namespace: &str, kind: &str) -> Result<L
 }
 
 /// A ring's objects, without the fields that differ between rings.
-fn objects(ring: &Ring, cluster: &Cluster) -> Result<BTreeMap<String, Value>> {
+fn objects(ring: &TestRing, cluster: &TestCluster) -> Result<BTreeMap<String, Value>> {
     const KINDS: &str =
         "statefulsets,services,poddisruptionbudgets,configmaps,secrets,persistentvolumeclaims";
     let list = cluster.json(&["get", KINDS, "-n", ring.namespace()])?;
@@ -106,7 +106,7 @@ fn objects(ring: &Ring, cluster: &Cluster) -> Result<BTreeMap<String, Value>> {
 }
 
 /// The UIDs of a ring's volume claims.
-fn volumes(ring: &Ring, cluster: &Cluster) -> Result<Vec<Value>> {
+fn volumes(ring: &TestRing, cluster: &TestCluster) -> Result<Vec<Value>> {
     let list = cluster.json(&["get", "persistentvolumeclaims", "-n", ring.namespace()])?;
     let claims = list["items"].as_array().cloned().unwrap_or_default();
     let uid = |claim: Value| claim["metadata"]["uid"].clone();
@@ -114,8 +114,8 @@ fn volumes(ring: &Ring, cluster: &Cluster) -> Result<Vec<Value>> {
 }
 
 /// Makes a ring, rolls a change through it, and says what it ended as.
-fn life(cluster: &Cluster, namespace: &Namespace) -> Result<BTreeMap<String, Value>> {
-    let ring = Ring::manifest(cluster, namespace, RING)?;
+fn life(cluster: &TestCluster, namespace: &Namespace) -> Result<BTreeMap<String, Value>> {
+    let ring = TestRing::manifest(cluster, namespace, RING)?;
     wait_for("the ring to be Ready", DONE_WITHIN, || {
         let (status, _, message) = ring.condition("Ready")?;
         Ok(if status == "True" {
@@ -155,7 +155,7 @@ fn life(cluster: &Cluster, namespace: &Namespace) -> Result<BTreeMap<String, Val
 
 #[test]
 fn trouble_with_the_api_server_changes_nothing_in_the_end_in_long_runs() -> Result<()> {
-    let cluster = Cluster::from_env()?;
+    let cluster = TestCluster::from_env()?;
     let operator = Operator::ensure(&cluster)?;
     operator.scale(0)?;
     let outcome = compare(&cluster);
@@ -163,7 +163,7 @@ fn trouble_with_the_api_server_changes_nothing_in_the_end_in_long_runs() -> Resu
     outcome
 }
 
-fn compare(cluster: &Cluster) -> Result<()> {
+fn compare(cluster: &TestCluster) -> Result<()> {
     // Each in a namespace of its own, at the same time.
     let [calm, killed, stormed, lagging] = thread::scope(|scope| {
         ["calm", "kill", "storm", "lag"]
@@ -198,7 +198,7 @@ fn compare(cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
-fn troubled_life(cluster: &Cluster, kind: &str) -> Result<(BTreeMap<String, Value>, Trouble)> {
+fn troubled_life(cluster: &TestCluster, kind: &str) -> Result<(BTreeMap<String, Value>, Trouble)> {
     let namespace = Namespace::create(cluster, &format!("e2e-{kind}"))?;
     let operator = troubled_operator(cluster, &namespace.name, kind)?;
     let ended = life(cluster, &namespace);

@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use dynomite_e2e::disk::{self, SmallDisks};
 use dynomite_e2e::harm::{self, STORE};
-use dynomite_e2e::{Cluster, Load, Namespace, Operator, Ring, wait_for};
+use dynomite_e2e::{Load, Namespace, Operator, TestCluster, TestRing, wait_for};
 use serde_json::{Value, json};
 
 const KEYS: &str = "500";
@@ -35,13 +35,13 @@ fn manifest(name: &str, racks: usize, class: &str) -> String {
 }
 
 /// A `StorageClass` like the cluster's own, by another name.
-fn make_class(cluster: &Cluster, name: &str) -> Result<()> {
+fn make_class(cluster: &TestCluster, name: &str) -> Result<()> {
     let mut class = cluster.json(&["get", "storageclass", "local"])?;
     class["metadata"] = json!({"name": name});
     cluster.apply("default", &class.to_string())
 }
 
-fn delete_class(cluster: &Cluster, name: &str) -> Result<()> {
+fn delete_class(cluster: &TestCluster, name: &str) -> Result<()> {
     let args = ["delete", "storageclass", name, "--ignore-not-found"];
     cluster.kubectl(&args).map(drop)
 }
@@ -49,11 +49,11 @@ fn delete_class(cluster: &Cluster, name: &str) -> Result<()> {
 #[test]
 fn volume_that_cannot_be_bound_is_told_and_heals_when_it_can_in_long_runs() -> Result<()> {
     const CLASS: &str = "e2e-late";
-    let cluster = Cluster::from_env()?;
+    let cluster = TestCluster::from_env()?;
     Operator::ensure(&cluster)?;
     let namespace = Namespace::create(&cluster, "e2e-unbound")?;
     delete_class(&cluster, CLASS)?;
-    let ring = Ring::manifest(&cluster, &namespace, &manifest("late", 2, CLASS))?;
+    let ring = TestRing::manifest(&cluster, &namespace, &manifest("late", 2, CLASS))?;
     ring.wait_unready("VolumeNotBound", CLASS, TOLD_WITHIN)?;
     make_class(&cluster, CLASS)?;
     ring.wait_settled(2, WHOLE_WITHIN)?;
@@ -88,7 +88,7 @@ fn volume_that_cannot_be_bound_is_told_and_heals_when_it_can_in_long_runs() -> R
 }
 
 /// The reasons of what is wrong with a node, as the ring's status has it.
-fn findings(ring: &Ring, node: &str) -> Result<Vec<String>> {
+fn findings(ring: &TestRing, node: &str) -> Result<Vec<String>> {
     let ring = ring.get()?;
     let racks = ring["status"]["racks"].as_array().into_iter().flatten();
     let mut nodes = racks.flat_map(|rack| rack["nodes"].as_array().into_iter().flatten());
@@ -105,11 +105,11 @@ fn findings(ring: &Ring, node: &str) -> Result<Vec<String>> {
 fn full_disk_is_told_costs_no_write_and_heals_with_room_in_long_runs() -> Result<()> {
     const CLASS: &str = "e2e-small";
     // In short runs chaos fills disks.
-    let cluster = Cluster::from_env()?;
+    let cluster = TestCluster::from_env()?;
     Operator::ensure(&cluster)?;
     let disks = SmallDisks::make(&cluster, CLASS, 1, 48)?;
     let namespace = Namespace::create(&cluster, "e2e-full")?;
-    let ring = Ring::manifest(&cluster, &namespace, &manifest("full", 3, CLASS))?;
+    let ring = TestRing::manifest(&cluster, &namespace, &manifest("full", 3, CLASS))?;
     ring.wait_settled(3, WHOLE_WITHIN)?;
     let targets = ring.rack_targets()?;
     Load::run(&["fill", "--target", &targets[0], "--keys", KEYS])?;

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 /// are not in `received`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub struct Cut {
+pub struct CutPoint {
     /// The donor's replication id; the copy must follow this one.
     pub replication_id: String,
     /// The donor's replication offset, bytes.

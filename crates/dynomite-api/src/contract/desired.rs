@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::Token;
 
 /// Further settings by name, as text: values of `dynomite.yml` or of the store.
-pub type Settings = BTreeMap<String, String>;
+pub type SettingsByName = BTreeMap<String, String>;
 
 /// Everything one node has to know, as the operator last decided it.
 ///
@@ -56,7 +56,7 @@ pub struct NodeDesired {
     /// Whether the node may get client traffic once its data is proven.
     pub serve: bool,
     /// How many replicas must agree.
-    pub consistency: Consistency,
+    pub consistency: ReadWriteConsistency,
     /// The racks of the datacenter that count for a quorum, in alphabetical order; empty means all.
     /// The other racks get every write, but no request waits for them. The report repeats this
     /// list.
@@ -254,7 +254,7 @@ impl ConsistencyLevel {
 /// The consistency of reads and of writes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub struct Consistency {
+pub struct ReadWriteConsistency {
     /// For reads.
     pub read: ConsistencyLevel,
     /// For writes.
@@ -269,7 +269,7 @@ pub struct EngineSettings {
     pub timeout_ms: u32,
     /// Further keys of `dynomite.yml`; they take effect when the engine starts.
     #[serde(default)]
-    pub settings: Settings,
+    pub settings: SettingsByName,
 }
 
 /// Which store a node runs.
@@ -320,7 +320,7 @@ pub struct StoreSettings {
     /// Further settings. They apply at once if the running store accepts them, otherwise at its
     /// next start.
     #[serde(default)]
-    pub settings: Settings,
+    pub settings: SettingsByName,
 }
 
 /// How often and how patiently a node is checked.

@@ -19,10 +19,10 @@ pub use comparison::{
     CompareOrder, CompareQuestion, CompareReport, CompareRound, CompareTally, Key, KeyVote,
     Leveled, Merge,
 };
-pub use cut::{Cut, RingView};
+pub use cut::{CutPoint, RingView};
 pub use desired::{
-    ClusterRef, Consistency, ConsistencyLevel, Distrust, Donor, EngineSettings, Grant,
-    HealthSettings, Hold, HoldStore, NodeDesired, NodeIdentity, Peer, Persistence, Settings,
+    ClusterRef, ConsistencyLevel, Distrust, Donor, EngineSettings, Grant, HealthSettings, Hold,
+    HoldStore, NodeDesired, NodeIdentity, Peer, Persistence, ReadWriteConsistency, SettingsByName,
     StoreKind, StoreSettings,
 };
 pub use dynomite_protocol::config::{ConfigError, check_directive};

@@ -19,7 +19,7 @@ pub const PATH_DESIRED: &str = "/v1/desired";
 pub const PATH_REPORT: &str = "/v1/report";
 /// `GET` with `Upgrade: dynomite-replication`: a stream to this node's store for a same-token peer.
 pub const PATH_REPLICATION: &str = "/v1/replication";
-/// `GET`, by a same-token peer that copies this node: a [`Cut`](super::Cut).
+/// `GET`, by a same-token peer that copies this node: a [`CutPoint`](super::CutPoint).
 pub const PATH_CUT: &str = "/v1/cut";
 /// `GET`, by any node of the cluster: a [`RingView`](super::RingView).
 pub const PATH_RING: &str = "/v1/ring";

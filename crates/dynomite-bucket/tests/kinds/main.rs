@@ -9,11 +9,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use dynomite_api::contract::{BackupPlace, Provider, StoreCredentials};
-use dynomite_bucket::{Bucket, Error, Identity, Patience, Reason};
+use dynomite_bucket::{Bucket, BucketError, FailureReason, Identity, RetryPolicy};
 use fake::{Act, BUCKET, Fault, S3};
 use service::{DENIED, Habit, start};
 
-const QUICK: Patience = Patience {
+const QUICK: RetryPolicy = RetryPolicy {
     retries: 2,
     pause: Duration::from_millis(5),
     whole: Duration::from_mins(1),
@@ -86,13 +86,13 @@ impl Store {
         Bucket::open_as(&self.place, Some(&self.secret), QUICK, &self.identity).expect("opens")
     }
 
-    async fn write(&self) -> Result<(), Error> {
+    async fn write(&self) -> Result<(), BucketError> {
         self.open().put("ring/x", Bytes::from_static(b"x")).await
     }
 }
 
 #[track_caller]
-fn assert_fails<T>(result: Result<T, Error>, reason: Reason, words: &str) {
+fn assert_fails<T>(result: Result<T, BucketError>, reason: FailureReason, words: &str) {
     let error = result.map(drop).expect_err(words);
     let text = error.for_status();
     assert_eq!(error.reason, reason, "{text}");
@@ -129,7 +129,7 @@ async fn buckets_that_want_checksums_or_equal_parts_take_a_backup() {
 
 #[tokio::test]
 async fn locked_objects_are_named_and_do_not_stop_other_deletions() {
-    let (locked, unclear) = (Reason::ObjectLocked, Reason::Forbidden);
+    let (locked, unclear) = (FailureReason::ObjectLocked, FailureReason::Forbidden);
     for (cloud, refusal, reason) in [
         (Cloud::Amazon, DENIED, unclear),
         (
@@ -179,7 +179,7 @@ async fn a_repeated_write_to_a_write_once_bucket_succeeds_with_the_same_content_
     assert_eq!(bucket.put("held", "x".into()).await, Ok(()));
     assert_fails(
         bucket.put("held", "y".into()).await,
-        Reason::ObjectLocked,
+        FailureReason::ObjectLocked,
         "cannot write",
     );
 }
@@ -201,14 +201,22 @@ async fn a_wrong_region_is_final_and_the_right_one_is_named() {
     for status in [301, 400] {
         let mut store = Store::of(Cloud::Amazon, &start(Habit::InEurope(status)).await);
         let (bucket, words) = (store.open(), "in region eu-central-1, not in us-east-1");
-        assert_fails(store.write().await, Reason::WrongRegion, words);
-        assert_fails(bucket.head("x").await, Reason::WrongRegion, words);
-        assert_fails(bucket.list("", None, 1).await, Reason::WrongRegion, words);
-        assert_fails(bucket.upload("x", 0).await, Reason::WrongRegion, words);
+        assert_fails(store.write().await, FailureReason::WrongRegion, words);
+        assert_fails(bucket.head("x").await, FailureReason::WrongRegion, words);
+        assert_fails(
+            bucket.list("", None, 1).await,
+            FailureReason::WrongRegion,
+            words,
+        );
+        assert_fails(
+            bucket.upload("x", 0).await,
+            FailureReason::WrongRegion,
+            words,
+        );
         store.identity = Identity::from([("AWS_REGION", "eu-central-1".to_owned())]);
         assert_eq!(store.write().await, Ok(()));
     }
-    assert!(!Reason::WrongRegion.is_passing());
+    assert!(!FailureReason::WrongRegion.is_passing());
 }
 
 #[tokio::test]
@@ -216,9 +224,21 @@ async fn a_403_for_a_missing_object_does_not_blame_the_credentials() {
     for cloud in [Cloud::Amazon, Cloud::Google] {
         let bucket = Store::of(cloud, &start(Habit::HidesMissing { lists: false }).await).open();
         let words = "does not exist, or may not be read";
-        assert_fails(bucket.get("ring/none", 9).await, Reason::Forbidden, words);
-        assert_fails(bucket.head("ring/none").await, Reason::Forbidden, words);
-        assert_fails(bucket.download("ring/none").await, Reason::Forbidden, words);
+        assert_fails(
+            bucket.get("ring/none", 9).await,
+            FailureReason::Forbidden,
+            words,
+        );
+        assert_fails(
+            bucket.head("ring/none").await,
+            FailureReason::Forbidden,
+            words,
+        );
+        assert_fails(
+            bucket.download("ring/none").await,
+            FailureReason::Forbidden,
+            words,
+        );
 
         let server = start(Habit::HidesMissing { lists: true }).await;
         let bucket = Store::of(cloud, &server).open();
@@ -228,7 +248,7 @@ async fn a_403_for_a_missing_object_does_not_blame_the_credentials() {
         server.fails(Act::Get, Fault::Refused("AccessDenied"), 1);
         assert_fails(
             bucket.get("ring/x", 9).await,
-            Reason::Forbidden,
+            FailureReason::Forbidden,
             "the object exists",
         );
     }
@@ -239,38 +259,50 @@ async fn every_refusal_names_its_cause_and_whether_it_is_tried_again() {
     for (refusal, reason, words) in [
         (
             (400, "AuthorizationHeaderMalformed", "region is home"),
-            Reason::WrongRegion,
+            FailureReason::WrongRegion,
             "home",
         ),
         (
             (301, "PermanentRedirect", ""),
-            Reason::WrongRegion,
+            FailureReason::WrongRegion,
             "region",
         ),
-        ((503, "SlowDown", ""), Reason::Unavailable, "rate"),
-        ((503, "ServerBusy", ""), Reason::Unavailable, "rate"),
-        ((429, "TooManyRequests", ""), Reason::Unavailable, "rate"),
-        ((400, "RequestTimeout", ""), Reason::Unavailable, "Timeout"),
+        ((503, "SlowDown", ""), FailureReason::Unavailable, "rate"),
+        ((503, "ServerBusy", ""), FailureReason::Unavailable, "rate"),
+        (
+            (429, "TooManyRequests", ""),
+            FailureReason::Unavailable,
+            "rate",
+        ),
+        (
+            (400, "RequestTimeout", ""),
+            FailureReason::Unavailable,
+            "Timeout",
+        ),
         (
             (403, "RequestTimeTooSkewed", ""),
-            Reason::Unavailable,
+            FailureReason::Unavailable,
             "clock",
         ),
-        ((403, "QuotaExceeded", ""), Reason::Full, "room"),
+        ((403, "QuotaExceeded", ""), FailureReason::Full, "room"),
         (
             (403, "InvalidObjectState", ""),
-            Reason::ObjectArchived,
+            FailureReason::ObjectArchived,
             "tier",
         ),
-        ((409, "BlobArchived", ""), Reason::ObjectArchived, "tier"),
+        (
+            (409, "BlobArchived", ""),
+            FailureReason::ObjectArchived,
+            "tier",
+        ),
         (
             (400, "KMS.DisabledException", ""),
-            Reason::RequestRejected,
+            FailureReason::RequestRejected,
             "KMS",
         ),
         (
             (501, "NotImplemented", ""),
-            Reason::RequestRejected,
+            FailureReason::RequestRejected,
             "endpoint",
         ),
     ] {

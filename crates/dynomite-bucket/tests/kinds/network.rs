@@ -10,7 +10,7 @@ use axum::http::Uri;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use dynomite_api::contract::StoreCredentials;
-use dynomite_bucket::{Bucket, ENTRY_CA, Identity, Patience, Reason};
+use dynomite_bucket::{Bucket, ENTRY_CA, FailureReason, Identity, RetryPolicy};
 use rcgen::{BasicConstraints, CertificateParams, IsCa, KeyPair};
 use rustls::ServerConfig;
 use rustls::pki_types::PrivateKeyDer;
@@ -115,7 +115,7 @@ async fn a_self_signed_authority_is_trusted_if_it_is_given_valid_and_for_this_ho
         ] {
             assert_fails(
                 store(address, &pem).write().await,
-                Reason::CertificateRefused,
+                FailureReason::CertificateRefused,
                 words,
             );
         }
@@ -133,7 +133,7 @@ async fn a_bucket_is_reached_through_a_proxy_with_and_without_a_password() {
                 Store::at(cloud, &format!("{scheme}://{unreachable}")).with(ENTRY_CA, &pem);
             assert_fails(
                 store.write().await,
-                Reason::Unavailable,
+                FailureReason::Unavailable,
                 "accepts no connection",
             );
             store.place.proxy = Some(proxy(target, false).await.to_string());
@@ -143,13 +143,13 @@ async fn a_bucket_is_reached_through_a_proxy_with_and_without_a_password() {
             store.place.proxy = Some(format!("http://{}", proxy(target, true).await));
             assert_fails(
                 store.write().await,
-                Reason::ProxyRefused,
+                FailureReason::ProxyRefused,
                 "proxy.credentialsSecret",
             );
             let store = store
                 .with(StoreCredentials::PROXY_USERNAME, "corp\\ann\n")
                 .with(StoreCredentials::PROXY_PASSWORD, "canary-wrong");
-            assert_fails(store.write().await, Reason::ProxyRefused, "407");
+            assert_fails(store.write().await, FailureReason::ProxyRefused, "407");
             let store = store.with(StoreCredentials::PROXY_PASSWORD, PASSWORD);
             assert_eq!(store.write().await, Ok(()));
         }
@@ -167,21 +167,21 @@ async fn a_broken_way_to_the_bucket_is_named() {
         (Some(proxy(unreachable, false).await), "allow that host"),
     ] {
         store.place.proxy = proxy.map(|address| address.to_string());
-        assert_fails(store.write().await, Reason::Unavailable, words);
+        assert_fails(store.write().await, FailureReason::Unavailable, words);
     }
     store.place.proxy = Some(format!("http://ann:canary@{unreachable}"));
     assert_fails(
         Bucket::open(&store.place, Some(&store.secret)),
-        Reason::Invalid,
+        FailureReason::Invalid,
         "proxy.url",
     );
 
     server.fails(Act::Get, Fault::Mute, usize::MAX);
-    let patience = Patience::default().within(Duration::from_millis(200));
+    let patience = RetryPolicy::default().within(Duration::from_millis(200));
     let bucket = Bucket::open_with(&server.place(), Some(&store.secret), patience).expect("opens");
     assert_fails(
         bucket.get("x", 9).await,
-        Reason::Unavailable,
+        FailureReason::Unavailable,
         "does not answer in time",
     );
 }
@@ -211,7 +211,7 @@ async fn a_metadata_service_that_never_answered_is_asked_once() {
         let store = by_metadata(cloud, &server, listen(hang_up).await);
         assert_fails(
             store.write().await,
-            Reason::CredentialsMissing,
+            FailureReason::CredentialsMissing,
             "metadata service at 127.0.0.1",
         );
         assert_eq!(asked.load(Ordering::SeqCst), 1);
@@ -250,7 +250,7 @@ async fn a_disabled_metadata_service_is_not_asked() {
     ]);
     assert_fails(
         store.write().await,
-        Reason::CredentialsMissing,
+        FailureReason::CredentialsMissing,
         "AWS_EC2_METADATA_DISABLED",
     );
 }

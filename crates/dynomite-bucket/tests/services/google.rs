@@ -5,7 +5,7 @@
 
 use bytes::Bytes;
 use dynomite_api::contract::Provider;
-use dynomite_bucket::{Bucket, ENTRY_CA, Patience, Reason};
+use dynomite_bucket::{Bucket, ENTRY_CA, FailureReason, RetryPolicy};
 use reqwest::Method;
 use std::time::Duration;
 
@@ -32,9 +32,9 @@ async fn google_gives_lists_and_deletes() {
     let Some(endpoint) = service("FAKE_GCS") else {
         return;
     };
-    let patience = Patience {
+    let patience = RetryPolicy {
         pause: Duration::from_millis(50),
-        ..Patience::default()
+        ..RetryPolicy::default()
     };
     let open = |endpoint: &str| {
         let place = place(google(BUCKET, endpoint), None);
@@ -100,6 +100,6 @@ async fn google_takes_objects_in_parts() {
     keeps_what_it_is_given(&open("of-google")).await;
     let error = open("elsewhere").list("ring", None, 1).await;
     let error = error.expect_err("is not there");
-    assert_eq!(error.reason, Reason::NoSuchBucket, "{error}");
+    assert_eq!(error.reason, FailureReason::NoSuchBucket, "{error}");
     assert!(!error.to_string().contains("PRIVATE"), "{error}");
 }

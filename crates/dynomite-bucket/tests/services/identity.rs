@@ -15,7 +15,7 @@ use axum::response::{IntoResponse as _, Response};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use dynomite_api::contract::{Provider, StoreCredentials, WebIdentity};
-use dynomite_bucket::{Bucket, ENTRY_CA, Error, Identity, Patience, Reason};
+use dynomite_bucket::{Bucket, BucketError, ENTRY_CA, FailureReason, Identity, RetryPolicy};
 use jiff::Timestamp;
 use reqwest::{Certificate, Client, Method};
 use tokio::net::{TcpListener, TcpStream};
@@ -202,7 +202,12 @@ impl Place {
             ("AWS_ENDPOINT_URL_STS", self.sts.clone()),
         ]);
         let place = place(s3(&self.moto), Some(&self.trusted));
-        let opened = Bucket::open_as(&place, Some(&self.trusted), Patience::default(), &identity);
+        let opened = Bucket::open_as(
+            &place,
+            Some(&self.trusted),
+            RetryPolicy::default(),
+            &identity,
+        );
         opened.expect("opens")
     }
 
@@ -218,13 +223,18 @@ impl Place {
         }
         let place = place(provider, Some(&self.trusted));
         let nothing = Identity::default();
-        let opened = Bucket::open_as(&place, Some(&self.trusted), Patience::default(), &nothing);
+        let opened = Bucket::open_as(
+            &place,
+            Some(&self.trusted),
+            RetryPolicy::default(),
+            &nothing,
+        );
         opened.expect("opens")
     }
 }
 
 /// A refusal that says what to do, and shows no token.
-async fn refusal(bucket: &Bucket, reason: Reason, words: &[&str]) {
+async fn refusal(bucket: &Bucket, reason: FailureReason, words: &[&str]) {
     let error = bucket.list("ring", None, 1).await.expect_err("is refused");
     let text = format!("{error} {error:?} {bucket:?}");
     assert_eq!(error.reason, reason, "{text}");
@@ -263,7 +273,7 @@ async fn a_role_is_taken_with_the_token_that_lies_there_now() {
     let path = place.file.as_str();
     refusal(
         &bucket,
-        Reason::CredentialsMissing,
+        FailureReason::CredentialsMissing,
         &[path, "ServiceAccount"],
     )
     .await;
@@ -279,23 +289,23 @@ async fn a_role_is_taken_with_the_token_that_lies_there_now() {
 
     sts.trusts(&token(2));
     let words = ["Token expired", "***", "audience of the pods' token"];
-    refusal(&bucket, Reason::IdentityRefused, &words).await;
+    refusal(&bucket, FailureReason::IdentityRefused, &words).await;
     assert_eq!(sts.shown(), [token(1)], "asked once: no second try helps");
     write(&file, &token(2));
-    let listed: Result<_, Error> = bucket.list("ring", None, 1).await;
+    let listed: Result<_, BucketError> = bucket.list("ring", None, 1).await;
     assert_eq!(listed.expect("the new token is read").0, []);
     assert_eq!(sts.shown(), [token(2)]);
 
     let words = ["sts:AssumeRoleWithWebIdentity", "***", "let the role trust"];
-    refusal(&place.open(REFUSES), Reason::IdentityRefused, &words).await;
+    refusal(&place.open(REFUSES), FailureReason::IdentityRefused, &words).await;
     let words = ["AccessDenied", "may read, write, list"];
-    refusal(&place.open(STRANGER), Reason::Forbidden, &words).await;
+    refusal(&place.open(STRANGER), FailureReason::Forbidden, &words).await;
     let nobody = Place {
         sts: "https://127.0.0.1:9".to_owned(),
         ..place
     };
     let words = ["service of identities"];
-    refusal(&nobody.open(ROLE), Reason::Unavailable, &words).await;
+    refusal(&nobody.open(ROLE), FailureReason::Unavailable, &words).await;
 }
 
 /// A second S3 service. Orphaned uploads are listed by a signed URL, and moto does not read its

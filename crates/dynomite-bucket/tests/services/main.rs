@@ -13,7 +13,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use dynomite_api::contract::{BackupPlace, Provider, StoreCredentials};
-use dynomite_bucket::{Bucket, Patience, Reason};
+use dynomite_bucket::{Bucket, FailureReason, RetryPolicy};
 use jiff::Timestamp;
 use reqwest::{Client, Method};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
@@ -150,7 +150,7 @@ async fn refuses(bucket: &Bucket, secrets: &[&str]) {
         .put("ring/x", Bytes::new())
         .await
         .expect_err("is refused");
-    assert_eq!(error.reason, Reason::Forbidden, "{error}");
+    assert_eq!(error.reason, FailureReason::Forbidden, "{error}");
     let text = format!("{error} {error:?} {bucket:?}");
     for secret in secrets {
         assert!(!text.contains(secret), "{text}");
@@ -193,7 +193,7 @@ async fn seaweedfs() {
     let error = open(elsewhere, SECRET_KEY).list("ring", None, 1).await;
     assert_eq!(
         error.expect_err("is not there").reason,
-        Reason::NoSuchBucket
+        FailureReason::NoSuchBucket
     );
 }
 
@@ -247,9 +247,9 @@ async fn survives_cuts(endpoint: &str) {
         ("AWS_ACCESS_KEY_ID", ACCESS_KEY),
         ("AWS_SECRET_ACCESS_KEY", SECRET_KEY),
     ]);
-    let patience = Patience {
+    let patience = RetryPolicy {
         pause: Duration::from_millis(50),
-        ..Patience::default()
+        ..RetryPolicy::default()
     };
     let content: Bytes = (0_u32..3 << 20).flat_map(u32::to_le_bytes).collect();
     for after in [1, 1 << 20, 6 << 20, 11 << 20] {

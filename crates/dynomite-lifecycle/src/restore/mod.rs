@@ -27,7 +27,7 @@ use dynomite_api::contract::{
 };
 use jiff::Timestamp;
 
-use crate::effect::{Effect, Order};
+use crate::effect::{NodeEffect, Order};
 use crate::event::{DataSight, OrderId, Provided, WhichData};
 use crate::lifecycle::Lifecycle;
 use crate::reason;
@@ -421,14 +421,14 @@ impl Lifecycle {
         if self.reverts_unproven(&load.restore, load.goal) {
             self.record.before = !self.writes_no_files();
             self.save();
-            self.effects.push(Effect::EndProviding);
+            self.effects.push(NodeEffect::EndProviding);
             let message = "the node has its old data again, without a proof as before".to_owned();
             self.unprove(now, reason::LOAD_ABORTED, message);
             return Ok(None);
         }
         let next = self.prove(now, proof, Entry::Grant);
         if next.is_some() {
-            self.effects.push(Effect::EndProviding);
+            self.effects.push(NodeEffect::EndProviding);
             self.failure = None;
             self.warm_ups.reset_failures();
         }
@@ -438,7 +438,7 @@ impl Lifecycle {
     /// Ends a failed load. Before the mark, the data is unchanged.
     fn end_load(&mut self, now: Timestamp, load: &Load, fault: Fault) -> Option<State> {
         self.orders.abandon();
-        self.effects.push(Effect::EndProviding);
+        self.effects.push(NodeEffect::EndProviding);
         if load.step.is_before() {
             // The mark may already be on disk without a proof, so the old record is saved again.
             self.record.proof = load.had.as_deref().cloned();

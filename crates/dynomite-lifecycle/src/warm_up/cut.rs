@@ -18,10 +18,10 @@
 
 use std::time::Duration;
 
-use dynomite_api::contract::{Cut, EngineState, ProofKind, StoreRole};
+use dynomite_api::contract::{CutPoint, EngineState, ProofKind, StoreRole};
 use jiff::Timestamp;
 
-use crate::effect::{Effect, Order};
+use crate::effect::{NodeEffect, Order};
 use crate::event::CutSight;
 use crate::lifecycle::Lifecycle;
 use crate::reason;
@@ -104,7 +104,7 @@ impl Lifecycle {
 
     /// The copy has reached the cut and detaches from its donor. That cannot be undone, so the
     /// deadline is extended: a longer hold costs less than a new copy.
-    fn leave(&self, until: Timestamp, cut: Option<Box<Cut>>) -> Turn {
+    fn leave(&self, until: Timestamp, cut: Option<Box<CutPoint>>) -> Turn {
         let until = after(until, self.hold_limit(u32::MAX) / 2);
         Turn::Advance(WarmUpStep::Detach { until, cut })
     }
@@ -173,7 +173,7 @@ impl Lifecycle {
             .is_none_or(|sight| sight.facts.state == EngineState::WritesOnly)
     }
 
-    fn level(&self, until: Timestamp, cut: Box<Cut>) -> Turn {
+    fn level(&self, until: Timestamp, cut: Box<CutPoint>) -> Turn {
         let Some(sight) = self.store.fresh() else {
             return Turn::Stay;
         };
@@ -216,7 +216,7 @@ impl Lifecycle {
         now: Timestamp,
         copy: &WarmUp,
         until: Timestamp,
-        cut: Option<Box<Cut>>,
+        cut: Option<Box<CutPoint>>,
     ) -> Turn {
         let Some(sight) = self.store.fresh() else {
             return Turn::Stay;
@@ -245,7 +245,7 @@ impl Lifecycle {
         &mut self,
         now: Timestamp,
         until: Timestamp,
-        cut: Option<Box<Cut>>,
+        cut: Option<Box<CutPoint>>,
     ) -> Option<State> {
         let run_id = self.store.last()?.facts.run_id.clone();
         let engine = self.engine_process.incarnation()?.to_owned();
@@ -277,7 +277,7 @@ impl Lifecycle {
     pub(crate) fn open_stream(&mut self) {
         if self.warm_ups.stream_held {
             self.warm_ups.stream_held = false;
-            self.effects.push(Effect::OpenStream);
+            self.effects.push(NodeEffect::OpenStream);
         }
     }
 

@@ -14,7 +14,7 @@ pub(crate) mod steps;
 
 use std::time::Duration;
 
-use dynomite_api::contract::{Cut, EngineState, NodeDesired};
+use dynomite_api::contract::{CutPoint, EngineState, NodeDesired};
 use jiff::Timestamp;
 
 use crate::effect::Order;
@@ -66,7 +66,7 @@ pub(crate) enum Turn {
     /// The copy is complete, at `cut` if that is known. The engine holds writes until `until`.
     Whole {
         until: Timestamp,
-        cut: Option<Box<Cut>>,
+        cut: Option<Box<CutPoint>>,
     },
 }
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use dynomite_api::contract::{Cut, Donor, WarmUpStage};
+use dynomite_api::contract::{CutPoint, Donor, WarmUpStage};
 use jiff::Timestamp;
 
 use crate::state::Progress;
@@ -74,13 +74,22 @@ pub(crate) enum WarmUpStep {
     /// The donor is asked for a cut.
     ReadCut { until: Timestamp },
     /// The engine's captured writes must follow the cut without a gap.
-    Check { until: Timestamp, cut: Box<Cut> },
+    Check {
+        until: Timestamp,
+        cut: Box<CutPoint>,
+    },
     /// There is still a gap, so another cut is requested at `at`.
     Again { until: Timestamp, at: Timestamp },
     /// The stream passes up to the cut.
-    LetThrough { until: Timestamp, cut: Box<Cut> },
+    LetThrough {
+        until: Timestamp,
+        cut: Box<CutPoint>,
+    },
     /// The replica must reach exactly the cut.
-    Level { until: Timestamp, cut: Box<Cut> },
+    Level {
+        until: Timestamp,
+        cut: Box<CutPoint>,
+    },
     /// Writes are held since `held_at`; the donor is read for the first time.
     First {
         until: Timestamp,
@@ -96,7 +105,7 @@ pub(crate) enum WarmUpStep {
     /// The store becomes a primary. `cut` is where it left the donor, if that is known.
     Detach {
         until: Timestamp,
-        cut: Option<Box<Cut>>,
+        cut: Option<Box<CutPoint>>,
     },
 }
 

@@ -18,11 +18,12 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use dynomite_api::Token;
 use dynomite_api::contract::{
-    ClusterRef, Consistency, Donor, EngineSettings, EngineState, Grant, HealthSettings, Hold,
-    HoldStore, NodeDesired, NodeIdentity, NodePhase, Peer, Received, StoreRole, StoreSettings,
+    ClusterRef, Donor, EngineSettings, EngineState, Grant, HealthSettings, Hold, HoldStore,
+    NodeDesired, NodeIdentity, NodePhase, Peer, ReadWriteConsistency, Received, StoreRole,
+    StoreSettings,
 };
 use dynomite_lifecycle::{
-    Beginning, Effect, Event, Lifecycle, Order, OrderId, Outline, ProcessName, Record, Word,
+    Beginning, Event, Lifecycle, NodeEffect, Order, OrderId, Outline, ProcessName, Record, Word,
 };
 use jiff::Timestamp;
 
@@ -232,7 +233,7 @@ pub fn desired() -> NodeDesired {
         distrust: None,
         hold: None,
         serve: true,
-        consistency: Consistency::default(),
+        consistency: ReadWriteConsistency::default(),
         quorum_racks: Vec::new(),
         engine: EngineSettings {
             timeout_ms: 5000,
@@ -392,39 +393,39 @@ impl World {
         }
     }
 
-    fn carry_out(&mut self, effect: Effect) -> Vec<Event> {
+    fn carry_out(&mut self, effect: NodeEffect) -> Vec<Event> {
         match effect {
-            Effect::Render => {
+            NodeEffect::Render => {
                 let desired = self.life.desired().expect("there is something to render");
                 self.file = self.life.startable(&desired.store).settings;
                 return vec![Event::Rendered(Ok(()))];
             }
-            Effect::Start(name) => return self.start(name),
-            Effect::Stop { process, .. } => return self.stop(process),
-            Effect::Withdraw => self.exposed = false,
-            Effect::OpenStream => self.limit = None,
-            Effect::EndProviding => self.given = None,
-            Effect::Save(record) => {
+            NodeEffect::Start(name) => return self.start(name),
+            NodeEffect::Stop { process, .. } => return self.stop(process),
+            NodeEffect::Withdraw => self.exposed = false,
+            NodeEffect::OpenStream => self.limit = None,
+            NodeEffect::EndProviding => self.given = None,
+            NodeEffect::Save(record) => {
                 if !self.disk_full {
                     self.record = *record;
                 }
             }
-            Effect::Order(id, Order::Expose) => {
+            NodeEffect::Order(id, Order::Expose) => {
                 if self.store.is_none() {
                     return vec![Event::Failed(id, "no socket".to_owned())];
                 }
                 self.exposed = true;
                 return vec![Event::Done(id)];
             }
-            Effect::Order(id, Order::SavePrevious { restore }) => {
+            NodeEffect::Order(id, Order::SavePrevious { restore }) => {
                 if let Some(store) = &self.store {
                     self.previous = Some((restore, store.has.clone()));
                 }
                 return vec![Event::Done(id)];
             }
-            Effect::Order(id, order) => self.orders.push_back((id, order)),
-            Effect::Note(_) => {}
-            Effect::Exit => self.exited = true,
+            NodeEffect::Order(id, order) => self.orders.push_back((id, order)),
+            NodeEffect::Note(_) => {}
+            NodeEffect::Exit => self.exited = true,
         }
         Vec::new()
     }

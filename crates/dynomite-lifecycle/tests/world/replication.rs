@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use dynomite_api::contract::{Cut, EngineState, Received, StoreRole};
+use dynomite_api::contract::{CutPoint, EngineState, Received, StoreRole};
 use dynomite_lifecycle::CutSight;
 
 use super::{
@@ -176,7 +176,7 @@ impl World {
         for number in 1..=last {
             received.source_mut(COORDINATOR).arrived(number);
         }
-        CutSight::Cut(Box::new(Cut {
+        CutSight::Cut(Box::new(CutPoint {
             replication_id: self.donor_history(),
             offset: self.donor_offset(),
             keys: self.ring.applied.len() as u64,

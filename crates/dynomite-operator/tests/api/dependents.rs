@@ -2,7 +2,7 @@
 //! resources belong to this cluster.
 
 use dynomite_api::crd::{DynomiteBackup, DynomiteRestore, DynomiteRestoreStatus, RestorePhase};
-use dynomite_operator::apply::Error;
+use dynomite_operator::apply::ApplyError;
 use dynomite_operator::dependents;
 use dynomite_planner::AsSeen;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
@@ -51,7 +51,7 @@ async fn a_status_that_was_decided_from_an_older_one_is_not_written() {
         .expect("it is written");
     // An operator that was deposed meanwhile writes from a stale read.
     let refused = write(late, RestorePhase::Loading).await;
-    assert!(matches!(refused, Err(Error::Outdated)), "{refused:?}");
+    assert!(matches!(refused, Err(ApplyError::Outdated)), "{refused:?}");
     let status = &held(&server, "dynomiterestores")["status"];
     assert_eq!(status["phase"], "Leveling");
     write(seen(&server), RestorePhase::Completed)
@@ -104,7 +104,7 @@ async fn what_another_cluster_has_by_that_name_is_no_success() {
     dependents::make(&ctx, &wanted).await.expect("it is there");
     let other: DynomiteRestore = serde_json::from_value(restore("ring-2")).expect("a restore");
     let refused = dependents::make(&ctx, &other).await;
-    assert!(matches!(refused, Err(Error::Taken(_))), "{refused:?}");
+    assert!(matches!(refused, Err(ApplyError::Taken(_))), "{refused:?}");
     let backup = |cluster: &str| -> DynomiteBackup {
         let backup = json!({
             "apiVersion": "dynomite.io/v1alpha1", "kind": "DynomiteBackup",
@@ -116,7 +116,7 @@ async fn what_another_cluster_has_by_that_name_is_no_success() {
         .await
         .expect("it is made");
     let refused = dependents::make(&ctx, &backup("ring-2")).await;
-    assert!(matches!(refused, Err(Error::Taken(_))), "{refused:?}");
+    assert!(matches!(refused, Err(ApplyError::Taken(_))), "{refused:?}");
 }
 
 #[tokio::test(start_paused = true)]
@@ -165,7 +165,7 @@ async fn a_mark_is_written_beside_others_and_on_no_successor() {
     assert_eq!(annotations, both);
     server.put("dynomitebackups", backup);
     let refused = write().await;
-    assert!(matches!(refused, Err(Error::Outdated)), "{refused:?}");
+    assert!(matches!(refused, Err(ApplyError::Outdated)), "{refused:?}");
 }
 
 /// They may be deleted after the operator, and then nothing would remove the finalizer.

@@ -19,8 +19,8 @@ use dynomite_operator::index::{ClusterKey, Index};
 use dynomite_operator::leadership::Leadership;
 use dynomite_operator::lease::Election;
 use dynomite_operator::metrics::Metrics;
-use dynomite_operator::reconcile::{Error, reconcile};
-use dynomite_operator::world::World;
+use dynomite_operator::reconcile::{ReconcileError, reconcile};
+use dynomite_operator::world::Watches;
 use dynomite_planner::Defaults;
 use http::StatusCode;
 use k8s_openapi::api::coordination::v1::Lease;
@@ -57,7 +57,7 @@ fn server_with(cluster: Value) -> Server {
 /// An operator that has just started: it knows nothing.
 fn operator(server: &Server, leadership: Leadership) -> Arc<Context> {
     let metrics = Arc::new(Metrics::default());
-    let world = Arc::new(World::new(false, Arc::clone(&metrics)));
+    let world = Arc::new(Watches::new(false, Arc::clone(&metrics)));
     let client = server.client();
     let defaults = Defaults {
         sidecar_image: "operator:1".into(),
@@ -98,12 +98,12 @@ where
     index.handle(&None, Event::InitDone);
 }
 
-async fn look(server: &Server, ctx: &Arc<Context>) -> Result<(), Error> {
+async fn look(server: &Server, ctx: &Arc<Context>) -> Result<(), ReconcileError> {
     show(server, ctx);
     look_at(ctx, "ring").await
 }
 
-async fn look_at(ctx: &Arc<Context>, name: &str) -> Result<(), Error> {
+async fn look_at(ctx: &Arc<Context>, name: &str) -> Result<(), ReconcileError> {
     let found = ctx.world.clusters.get("db", name).expect("the cluster");
     reconcile(found, Arc::clone(ctx)).await.map(|_| ())
 }
@@ -240,7 +240,7 @@ async fn a_panic_over_one_cluster_is_told_there_and_keeps_no_other_waiting() {
         None
     })));
     let ended = look(&server, &ctx).await;
-    assert!(matches!(&ended, Err(Error::Panicked(words)) if words.contains("a bug")));
+    assert!(matches!(&ended, Err(ReconcileError::Panicked(words)) if words.contains("a bug")));
     let (reason, message) = stalled(&server, "ring").expect("it is told");
     assert_eq!(reason, "OperatorPanicked");
     assert!(message.contains("a bug"), "{message}");
@@ -469,10 +469,16 @@ async fn a_deposed_leader_writes_nothing() {
             None
         })));
         let result = look(&server, &ctx).await;
-        assert!(matches!(result, Err(Error::NotLeader)), "{result:?}");
+        assert!(
+            matches!(result, Err(ReconcileError::NotLeader)),
+            "{result:?}"
+        );
         let writes = server.writes();
         assert!(writes <= written + under_way, "{writes}");
-        assert!(matches!(look(&server, &ctx).await, Err(Error::NotLeader)));
+        assert!(matches!(
+            look(&server, &ctx).await,
+            Err(ReconcileError::NotLeader)
+        ));
         assert_eq!(server.writes(), writes);
     }
 }
@@ -559,12 +565,18 @@ async fn a_resource_that_cannot_be_carried_out_says_so_and_costs_nothing_more() 
     let server = server_with(bad);
     let ctx = operator(&server, Leadership::unlimited());
     let result = look(&server, &ctx).await;
-    assert!(matches!(result, Err(Error::Invalid(_))), "{result:?}");
+    assert!(
+        matches!(result, Err(ReconcileError::Invalid(_))),
+        "{result:?}"
+    );
     let after = status(&server).status.expect("a status");
     assert_eq!(after.phase, Some(ClusterPhase::Stalled));
     let calls = server.calls();
     let result = look(&server, &ctx).await;
-    assert!(matches!(result, Err(Error::Invalid(_))), "{result:?}");
+    assert!(
+        matches!(result, Err(ReconcileError::Invalid(_))),
+        "{result:?}"
+    );
     assert_eq!(server.calls(), calls);
     let made = |key: &Key| key.0 != "dynomiteclusters" && key.0 != "events";
     assert_eq!(server.objects().keys().filter(|key| made(key)).count(), 0);

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use dynomite_operator::apply::Error;
+use dynomite_operator::apply::ApplyError;
 use dynomite_operator::context::{Context, Memory};
 use dynomite_operator::leadership::Leadership;
 use dynomite_operator::{evict_resize, replacement_check};
-use dynomite_planner::{Cluster, Replies, TrialVerdict};
+use dynomite_planner::{Cluster, LatestReplies, TrialVerdict};
 use k8s_openapi::api::core::v1::Pod;
 use serde_json::{Value, json};
 use tokio::time::sleep;
@@ -108,7 +108,7 @@ fn pod(name: &str, memory: &str) -> Value {
             "labels": {"app.kubernetes.io/name": "dynomite", "app.kubernetes.io/instance": "ring"}}})
 }
 
-fn replies(memory: &mut Memory, ctx: &Context) -> Replies {
+fn replies(memory: &mut Memory, ctx: &Context) -> LatestReplies {
     let pods = ctx.world.pods.all();
     let named = |pod: &std::sync::Arc<Pod>| {
         let name = pod.metadata.name.clone().unwrap_or_default();
@@ -170,7 +170,7 @@ async fn a_disruption_budget_is_asked_and_remembered() {
         (subresource == "eviction").then(|| (429, words.to_owned()))
     }));
     let evicted = evict_resize::evict(&ctx, &mut memory, "db", ("ring-dc1-a-0", &uid), None).await;
-    assert!(matches!(evicted, Err(Error::Outdated)), "{evicted:?}");
+    assert!(matches!(evicted, Err(ApplyError::Outdated)), "{evicted:?}");
     let refused = replies(&mut memory, &ctx).evictions;
     assert!(
         refused["ring-dc1-a-0"].why.contains("drained"),

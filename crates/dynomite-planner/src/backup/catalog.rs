@@ -14,7 +14,7 @@ use dynomite_api::contract::{BackupPlace, BucketAnswer};
 use dynomite_api::crd::{BackupPhase, DynomiteBackup, DynomiteBackupStatus};
 use dynomite_snapshot::digest::Sha256;
 use dynomite_snapshot::errand::{Errand, ErrandOutput};
-use dynomite_snapshot::layout::{Directory, Found, Object, find};
+use dynomite_snapshot::layout::{BackupObject, Directory, Found, find};
 use dynomite_snapshot::manifest::Manifest;
 use jiff::SignedDuration;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -70,8 +70,8 @@ fn read_into_status(
     let place = named_or_first(view.cluster, view.observed, backup.spec.store.as_deref())
         .map_err(|why| NotImported::Yet(why.reason(), why.message()))?;
     let given = imported_directory(backup).unwrap_or_default();
-    let key = format!("{}/{}", given.trim_matches('/'), Object::Manifest);
-    let Found::Ours(directory, Object::Manifest) = find(&place.prefix, &key) else {
+    let key = format!("{}/{}", given.trim_matches('/'), BackupObject::Manifest);
+    let Found::Ours(directory, BackupObject::Manifest) = find(&place.prefix, &key) else {
         let why = format!(
             "directory {given:?} is not a backup directory of store {}: the form is \
              {}/NAMESPACE/CLUSTER/UID/START-SUFFIX-NAME/",

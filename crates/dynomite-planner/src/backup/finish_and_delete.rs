@@ -6,8 +6,8 @@ use dynomite_api::contract::{BucketAction, BucketAnswer};
 use dynomite_api::crd::{BackupDeletionPolicy, BackupPhase, DynomiteBackup, DynomiteBackupStatus};
 use dynomite_snapshot::digest::Sha256;
 use dynomite_snapshot::errand::{Errand, ErrandOutput};
-use dynomite_snapshot::layout::Object;
-use dynomite_snapshot::manifest::{Backup, FORMAT_VERSION, Manifest, Ring, Snapshot};
+use dynomite_snapshot::layout::BackupObject;
+use dynomite_snapshot::manifest::{Backup, FORMAT_VERSION, Manifest, RingShape, Snapshot};
 use jiff::SignedDuration;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
@@ -49,7 +49,7 @@ pub(crate) fn finish(view: &BackupView<'_>, status: &mut DynomiteBackupStatus, s
         Err(why) => return fail(status, why.reason(), &why.message(), now),
     };
     let digest = Sha256::of(text.as_bytes());
-    let key = format!("{}{}", status.directory, Object::Manifest);
+    let key = format!("{}{}", status.directory, BackupObject::Manifest);
     // The manifest has the same bytes each time, so it may be written twice.
     let put = Errand::Request(BucketAction::Put { key, text });
     match view.order(&place, put, step) {
@@ -115,7 +115,7 @@ fn manifest(view: &BackupView<'_>, status: &DynomiteBackupStatus) -> Result<Mani
             finished_at: ends.chain(started).max().unwrap_or(view.now),
             operator_version: env!("CARGO_PKG_VERSION").to_owned(),
         },
-        ring: Ring {
+        ring: RingShape {
             cluster: cluster.id.name.clone(),
             namespace: cluster.id.namespace.clone(),
             uid: cluster.id.uid.clone(),
@@ -147,7 +147,7 @@ pub(crate) fn clean(view: &BackupView<'_>, status: &mut DynomiteBackupStatus, st
             .filter_map(|token| token.entry.as_ref());
         let objects = entries.filter_map(|entry| entry["object"].as_str());
         keep.extend(objects.map(|object| format!("{}{object}", status.directory)));
-        keep.push(format!("{}{}", status.directory, Object::Manifest));
+        keep.push(format!("{}{}", status.directory, BackupObject::Manifest));
     }
     status.cleaning = remove(view, status, keep, step).is_err() && !late;
 }

@@ -417,7 +417,7 @@ fn begin(
         return Err(("NeverServed", message.to_owned()));
     }
     let name = backup.metadata.name.as_deref().unwrap_or_default();
-    let unnameable = |why: dynomite_snapshot::layout::Error| ("Unnameable", why.to_string());
+    let unnameable = |why: dynomite_snapshot::layout::LayoutError| ("Unnameable", why.to_string());
     let id = &cluster.id;
     let directory = Directory {
         place: Place::new(&place.prefix, &id.namespace, &id.name, &id.uid).map_err(unnameable)?,

@@ -19,7 +19,7 @@ use super::verify::{is_doubtful, is_verified_now};
 use super::{BackupView, imported_directory, is_active, status_of};
 use crate::bucket::{place, sidecar_without, url};
 use crate::errands::ErrandProgress;
-use crate::plan::{Action, AsSeen, EventKind, Kind};
+use crate::plan::{Action, AsSeen, EventKind, ObjectKind};
 use crate::restore;
 use crate::step::Step;
 
@@ -254,7 +254,7 @@ fn has_failed(backup: &DynomiteBackup) -> bool {
 fn remove_object(backup: &DynomiteBackup, why: &'static str, step: &mut Step) {
     let meta = &backup.metadata;
     let delete = Action::Delete {
-        kind: Kind::DynomiteBackup,
+        kind: ObjectKind::DynomiteBackup,
         name: meta.name.clone().unwrap_or_default(),
         uid: meta.uid.clone().unwrap_or_default(),
         resource_version: None,

@@ -3,7 +3,7 @@
 use dynomite_api::Token;
 use dynomite_api::contract::{SnapshotReport, SnapshotState};
 use dynomite_api::crd::{BackupTokenPhase, BackupTokenStatus};
-use dynomite_snapshot::layout::Object;
+use dynomite_snapshot::layout::BackupObject;
 use dynomite_snapshot::manifest::Snapshot;
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -150,11 +150,11 @@ fn heard(token: &mut BackupTokenStatus, report: &SnapshotReport, begun: bool, no
 fn checked_entry(token: &BackupTokenStatus, entry: &serde_json::Value) -> Result<Snapshot, String> {
     let entry: Snapshot = serde_json::from_value(entry.clone())
         .map_err(|error| format!("the node's entry for the manifest cannot be read: {error}"))?;
-    let is_ours = |object: Object| {
-        matches!(object, Object::Snapshot { token: of, attempt, .. }
+    let is_ours = |object: BackupObject| {
+        matches!(object, BackupObject::Snapshot { token: of, attempt, .. }
             if of.0 == token.token.0 && attempt == token.attempt)
     };
-    let object = Object::parse(&entry.object);
+    let object = BackupObject::parse(&entry.object);
     if entry.token.0 == token.token.0 && object.is_some_and(is_ours) {
         return Ok(entry);
     }

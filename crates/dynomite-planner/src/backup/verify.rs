@@ -17,7 +17,7 @@ use dynomite_api::crd::{
     VerificationPhase, period, set_verified,
 };
 use dynomite_snapshot::digest::Sha256;
-use dynomite_snapshot::errand::{Errand, ErrandOutput, Origin};
+use dynomite_snapshot::errand::{Errand, ErrandOutput, FailureOrigin};
 use dynomite_snapshot::manifest::{Manifest, Snapshot};
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -311,7 +311,7 @@ fn advance_one(
             return Ok(());
         }
         // A load outlasts its requests, and has a limit of its own.
-        ErrandProgress::Failing(error, lasted) if error.origin == Origin::NoAnswer => {
+        ErrandProgress::Failing(error, lasted) if error.origin == FailureOrigin::NoAnswer => {
             *lasted = SignedDuration::ZERO;
         }
         // Decryption fails in the same way for a changed object and for a wrong key.

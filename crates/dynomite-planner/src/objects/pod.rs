@@ -25,7 +25,7 @@ use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use super::affinity::affinity;
 use super::{Images, Pairs, no_prune, selector};
 use crate::bucket::DIR_BACKUPS;
-use crate::cluster::{Cluster, Rack};
+use crate::cluster::{Cluster, DeclaredRack};
 use crate::digest;
 use crate::names::CLAIM;
 use crate::settings;
@@ -50,7 +50,7 @@ pub(super) const BACKUPS: &str = "backups-";
 const ZONE: &str = "topology.kubernetes.io/zone";
 
 /// The template of a rack's pods.
-pub(crate) fn template(cluster: &Cluster, rack: &Rack, images: &Images) -> PodTemplateSpec {
+pub(crate) fn template(cluster: &Cluster, rack: &DeclaredRack, images: &Images) -> PodTemplateSpec {
     let mut template = PodTemplateSpec {
         metadata: Some(ObjectMeta {
             labels: Some(labels(cluster, rack)),
@@ -96,7 +96,7 @@ fn fixed(given: &ResourceRequirements) -> Option<ResourceRequirements> {
     (rest != ResourceRequirements::default()).then_some(rest)
 }
 
-fn labels(cluster: &Cluster, rack: &Rack) -> Pairs {
+fn labels(cluster: &Cluster, rack: &DeclaredRack) -> Pairs {
     let mut labels = cluster.spec.pod.labels.clone();
     labels.extend(selector(cluster, Some(&rack.name)));
     let ours = [
@@ -128,7 +128,7 @@ fn annotations(cluster: &Cluster) -> Pairs {
     annotations
 }
 
-fn spec(cluster: &Cluster, rack: &Rack, images: &Images) -> PodSpec {
+fn spec(cluster: &Cluster, rack: &DeclaredRack, images: &Images) -> PodSpec {
     let pod = &cluster.spec.pod;
     let declared = cluster.rack_spec(&rack.name);
     PodSpec {
@@ -160,7 +160,7 @@ pub(super) fn some<T: Clone>(list: &[T]) -> Option<Vec<T>> {
     (!list.is_empty()).then(|| list.to_vec())
 }
 
-fn node_selector(rack: &Rack, declared: Option<&RackSpec>) -> Pairs {
+fn node_selector(rack: &DeclaredRack, declared: Option<&RackSpec>) -> Pairs {
     let mut labels = declared
         .map(|r| r.node_selector.clone())
         .unwrap_or_default();

@@ -18,7 +18,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta};
 
 use super::template_origin::{self, TemplateOrigin};
 use super::{Images, owned, pod, seal, selector};
-use crate::cluster::{Cluster, Rack};
+use crate::cluster::{Cluster, DeclaredRack};
 use crate::names::CLAIM;
 use crate::observed::Observed;
 
@@ -35,7 +35,7 @@ const TRY_AGAIN: SignedDuration = SignedDuration::from_secs(20);
 pub(crate) fn stateful_set(
     cluster: &Cluster,
     observed: &Observed,
-    rack: &Rack,
+    rack: &DeclaredRack,
     template: Template,
     now: Timestamp,
 ) -> StatefulSet {
@@ -99,7 +99,7 @@ pub(crate) struct Template {
 
 impl Template {
     /// The template of a rack. It is made once in a pass: its digests are most of what a pass costs.
-    pub(crate) fn of(cluster: &Cluster, observed: &Observed, rack: &Rack) -> Self {
+    pub(crate) fn of(cluster: &Cluster, observed: &Observed, rack: &DeclaredRack) -> Self {
         let images = Images::of_rack(cluster, observed, &rack.name);
         let pods = pod::template(cluster, rack, &images);
         let origin = TemplateOrigin::of(cluster, rack, &images, &pods);

@@ -16,7 +16,7 @@ use k8s_openapi::api::core::v1::{PodTemplateSpec, ResourceRequirements, Tolerati
 use serde::{Deserialize, Serialize};
 
 use super::{Images, pod};
-use crate::cluster::{Cluster, Defaults, Rack};
+use crate::cluster::{Cluster, DeclaredRack, Defaults};
 use crate::digest;
 use crate::observed::Observed;
 use crate::ring::owned_by;
@@ -73,7 +73,7 @@ fn reference_templates() -> Option<[PodTemplateSpec; 3]> {
 struct Inputs<'a> {
     cluster: &'a str,
     datacenter: &'a str,
-    rack: &'a Rack,
+    rack: &'a DeclaredRack,
     node_selector: Option<&'a BTreeMap<String, String>>,
     tolerations: Option<&'a Vec<Toleration>>,
     pod: &'a PodSpec,
@@ -92,7 +92,7 @@ struct Inputs<'a> {
 impl TemplateOrigin {
     pub(crate) fn of(
         cluster: &Cluster,
-        rack: &Rack,
+        rack: &DeclaredRack,
         images: &Images,
         template: &PodTemplateSpec,
     ) -> Self {
@@ -151,7 +151,7 @@ pub(crate) fn changes_template(existing: &StatefulSet, wanted: &StatefulSet) -> 
 pub(crate) fn held(
     cluster: &Cluster,
     observed: &Observed,
-    rack: &Rack,
+    rack: &DeclaredRack,
     (fresh, template): (&TemplateOrigin, &PodTemplateSpec),
 ) -> Option<(PodTemplateSpec, TemplateOrigin)> {
     if cluster.approves_upgrade() {

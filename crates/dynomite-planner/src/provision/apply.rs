@@ -14,8 +14,8 @@ use crate::api_replies::CONTEST_LOST;
 use crate::cluster::Cluster;
 use crate::names::CLAIM;
 use crate::ownership::obstacle;
-use crate::plan::{Action, EventKind, Kind, Object};
-use crate::provision::drift::{self, Difference};
+use crate::plan::{Action, EventKind, Object, ObjectKind};
+use crate::provision::drift::{self, FieldDifference};
 use crate::step::{Pass, Step, tell_once};
 use crate::wait::Wait;
 
@@ -54,7 +54,7 @@ fn repair<T: Serialize>(
 ) {
     let target = format!("{} {}", object.kind().name(), object.name());
     let contested = pass.observed.replies.contested.get(&target);
-    let lost = |d: &Difference| {
+    let lost = |d: &FieldDifference| {
         let contest = contested.and_then(|fields| fields.get(&d.field));
         contest.is_some_and(|contest| contest.times >= CONTEST_LOST)
     };
@@ -108,7 +108,7 @@ fn hash(metadata: &ObjectMeta) -> Option<&String> {
     metadata.annotations.as_ref()?.get(ANNOTATION_APPLIED_HASH)
 }
 
-fn differences<T: Serialize>(wanted: &Object, seen: &T) -> Vec<Difference> {
+fn differences<T: Serialize>(wanted: &Object, seen: &T) -> Vec<FieldDifference> {
     match wanted {
         Object::StatefulSet(o) => drift::differences(o, seen),
         Object::Service(o) => drift::differences(o, seen),
@@ -119,15 +119,15 @@ fn differences<T: Serialize>(wanted: &Object, seen: &T) -> Vec<Difference> {
 }
 
 /// Advice on what to change instead of the operator's object.
-fn advice_for(cluster: &Cluster, object: &Object, difference: &Difference) -> String {
+fn advice_for(cluster: &Cluster, object: &Object, difference: &FieldDifference) -> String {
     let (name, namespace) = (&cluster.id.name, &cluster.id.namespace);
     let field = difference.field.as_str();
-    if object.kind() == Kind::Service && object.name() == name {
+    if object.kind() == ObjectKind::Service && object.name() == name {
         return format!(
             "Type, labels, annotations and address families are set in spec.service: kubectl edit dyn {name} --namespace {namespace}. For other ports or pods, make a Service of your own"
         );
     }
-    if object.kind() != Kind::StatefulSet {
+    if object.kind() != ObjectKind::StatefulSet {
         return format!(
             "For settings that the DynomiteCluster lacks, create an object of your own: \
              {} belongs to ring {name}",
@@ -157,7 +157,7 @@ fn advice_for(cluster: &Cluster, object: &Object, difference: &Difference) -> St
 }
 
 /// The volume claims that a `StatefulSet` may have made for nodes that the ring does not have.
-fn surplus_claims(cluster: &Cluster, object: &Object, difference: &Difference) -> String {
+fn surplus_claims(cluster: &Cluster, object: &Object, difference: &FieldDifference) -> String {
     let count = |text: &str| text.parse::<usize>().unwrap_or_default();
     let (ours, theirs) = (count(&difference.ours), count(&difference.seen));
     // Name at most eight claims.

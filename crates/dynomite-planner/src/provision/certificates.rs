@@ -4,7 +4,7 @@ use jiff::{SignedDuration, Timestamp};
 
 use crate::observed::{SecretFacts, Seen};
 use crate::ownership::obstacle;
-use crate::plan::{Action, Certificates, Kind};
+use crate::plan::{Action, Certificates, ObjectKind};
 use crate::step::{Pass, Step};
 use crate::wait::Wait;
 
@@ -33,7 +33,7 @@ pub(crate) fn certificates(pass: &Pass<'_>, step: &mut Step) {
     ];
     for name in &names {
         let seen = pass.observed.secrets.get(name);
-        if let Some(wait) = seen.and_then(|seen| obstacle(cluster, Kind::Secret, seen)) {
+        if let Some(wait) = seen.and_then(|seen| obstacle(cluster, ObjectKind::Secret, seen)) {
             step.wait(wait);
             return;
         }
@@ -42,7 +42,7 @@ pub(crate) fn certificates(pass: &Pass<'_>, step: &mut Step) {
         if let Some(owner) = facts.and_then(|f| f.owner_uid.as_ref())
             && *owner != cluster.id.uid
         {
-            let kind = Kind::Secret;
+            let kind = ObjectKind::Secret;
             step.wait(Wait::PreviousOwner { kind, name });
             return;
         }

@@ -5,7 +5,7 @@ use dynomite_api::crd::Retention;
 use crate::cluster::Cluster;
 use crate::objects::selector;
 use crate::ownership::obstacle;
-use crate::plan::{Action, Kind};
+use crate::plan::{Action, ObjectKind};
 use crate::ring::controller_uid;
 use crate::step::{Pass, Step, delete_seen};
 use crate::wait::Wait;
@@ -43,12 +43,12 @@ pub(crate) fn delete(pass: &Pass<'_>) -> Step {
 fn volumes_are_gone(pass: &Pass<'_>, step: &mut Step) -> bool {
     let mut pods = Vec::new();
     for set in pass.observed.stateful_sets.values() {
-        if obstacle(pass.cluster, Kind::StatefulSet, &set.metadata).is_some() {
+        if obstacle(pass.cluster, ObjectKind::StatefulSet, &set.metadata).is_some() {
             continue;
         }
         pods.extend(set.metadata.name.clone());
         if set.metadata.deletion_timestamp.is_none()
-            && let Some(action) = delete_seen(Kind::StatefulSet, &set.metadata, false)
+            && let Some(action) = delete_seen(ObjectKind::StatefulSet, &set.metadata, false)
         {
             step.act(action, "the cluster is being deleted");
         }
@@ -70,16 +70,17 @@ fn volumes_are_gone(pass: &Pass<'_>, step: &mut Step) -> bool {
         }
         gone = false;
         if claim.metadata.deletion_timestamp.is_none()
-            && let Some(action) = delete_seen(Kind::PersistentVolumeClaim, &claim.metadata, false)
+            && let Some(action) =
+                delete_seen(ObjectKind::PersistentVolumeClaim, &claim.metadata, false)
         {
             step.act(action, "storage.retention is Delete");
         }
     }
     if let Some(record) = pass.observed.config_maps.get(&pass.cluster.token_record())
-        && obstacle(pass.cluster, Kind::ConfigMap, &record.metadata).is_none()
+        && obstacle(pass.cluster, ObjectKind::ConfigMap, &record.metadata).is_none()
     {
         gone = false;
-        if let Some(action) = delete_seen(Kind::ConfigMap, &record.metadata, false) {
+        if let Some(action) = delete_seen(ObjectKind::ConfigMap, &record.metadata, false) {
             step.act(action, "the volumes it was kept for go");
         }
     }
@@ -158,7 +159,7 @@ mod tests {
         assert!(first.actions.iter().all(|p| matches!(
             p.action,
             Action::Delete {
-                kind: Kind::StatefulSet,
+                kind: ObjectKind::StatefulSet,
                 ..
             }
         )));

@@ -7,7 +7,7 @@ use crate::quantity;
 
 /// A field of the operator that has another value in the observed object.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Difference {
+pub struct FieldDifference {
     /// Its path, such as `spec.template.spec.containers[store].image`.
     pub field: String,
     /// The wanted value.
@@ -26,7 +26,7 @@ pub fn holds(ours: &impl Serialize, seen: &impl Serialize) -> bool {
 /// Fields that only `seen` has are defaults or belong to others. Lists with a merge key in
 /// server-side apply are compared element by element, because others may add elements. All other
 /// lists must be equal in length.
-pub fn differences(ours: &impl Serialize, seen: &impl Serialize) -> Vec<Difference> {
+pub fn differences(ours: &impl Serialize, seen: &impl Serialize) -> Vec<FieldDifference> {
     let mut found = Vec::new();
     // Objects of Kubernetes always serialise.
     let value = |result: serde_json::Result<Value>| result.unwrap_or_default();
@@ -79,10 +79,10 @@ fn compare(
     field: &str,
     ours: &Value,
     seen: Option<&Value>,
-    found: &mut Vec<Difference>,
+    found: &mut Vec<FieldDifference>,
 ) {
     let mut differs = || {
-        found.push(Difference {
+        found.push(FieldDifference {
             field: text_of(at),
             ours: shown(ours),
             seen: seen.map(shown).unwrap_or_default(),
@@ -122,7 +122,7 @@ fn object(
     field: &str,
     ours: &Map<String, Value>,
     seen: &Map<String, Value>,
-    found: &mut Vec<Difference>,
+    found: &mut Vec<FieldDifference>,
 ) {
     for (key, value) in ours {
         let here = FieldPath {
@@ -140,7 +140,7 @@ fn list(
     field: &str,
     (ours, seen): (&[Value], &[Value]),
     keys: Option<&'static [&'static str]>,
-    found: &mut Vec<Difference>,
+    found: &mut Vec<FieldDifference>,
 ) {
     for (index, element) in ours.iter().enumerate() {
         let (name, field, other) = match keys {

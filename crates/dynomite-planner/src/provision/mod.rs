@@ -13,10 +13,10 @@ use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 
-use crate::cluster::{Cluster, Rack};
+use crate::cluster::{Cluster, DeclaredRack};
 use crate::objects;
 use crate::ownership::{obstacle, other_ring};
-use crate::plan::{Action, Kind, Object};
+use crate::plan::{Action, Object, ObjectKind};
 use crate::provision::apply::ensure;
 use crate::provision::certificates::certificates;
 use crate::quantity;
@@ -153,12 +153,12 @@ fn nodes_with_newer_spec<'p>(pass: &'p Pass<'_>) -> impl Iterator<Item = &'p Nod
 fn foreign_record(pass: &Pass<'_>) -> Option<Wait> {
     let name = pass.cluster.token_record();
     let seen = pass.observed.config_maps.get(&name)?;
-    obstacle(pass.cluster, Kind::ConfigMap, &seen.metadata)
+    obstacle(pass.cluster, ObjectKind::ConfigMap, &seen.metadata)
 }
 
 /// A wait if another ring's claim has a name that this rack needs. A `StatefulSet` adopts claims by
 /// name alone.
-fn foreign_volume(pass: &Pass<'_>, rack: &Rack) -> Option<Wait> {
+fn foreign_volume(pass: &Pass<'_>, rack: &DeclaredRack) -> Option<Wait> {
     let cluster = pass.cluster;
     let mut nodes = pass
         .ring
@@ -169,7 +169,7 @@ fn foreign_volume(pass: &Pass<'_>, rack: &Rack) -> Option<Wait> {
         let claim = pass.observed.foreign_claims.get(&name)?;
         let ring = other_ring(cluster, &claim.metadata)?;
         Some(Wait::NameTaken {
-            kind: Kind::PersistentVolumeClaim,
+            kind: ObjectKind::PersistentVolumeClaim,
             name,
             owner: format!("it holds data of ring {ring}"),
         })
@@ -178,7 +178,7 @@ fn foreign_volume(pass: &Pass<'_>, rack: &Rack) -> Option<Wait> {
 
 /// Deletes claims that never got a volume, and returns whether there were any. A new `StatefulSet`
 /// would adopt them, with their old class and size.
-fn clear_unbound(pass: &Pass<'_>, rack: &Rack, step: &mut Step) -> bool {
+fn clear_unbound(pass: &Pass<'_>, rack: &DeclaredRack, step: &mut Step) -> bool {
     let never_bound = |claim: &&PersistentVolumeClaim| {
         let phase = claim.status.as_ref().and_then(|s| s.phase.as_deref());
         let volume = claim.spec.as_ref().and_then(|s| s.volume_name.as_ref());
@@ -188,7 +188,7 @@ fn clear_unbound(pass: &Pass<'_>, rack: &Rack, step: &mut Step) -> bool {
     let mut any = false;
     for claim in claims.filter(never_bound) {
         any = true;
-        let kind = Kind::PersistentVolumeClaim;
+        let kind = ObjectKind::PersistentVolumeClaim;
         if claim.metadata.deletion_timestamp.is_some() {
             let name = name_of(&claim.metadata).to_owned();
             step.wait(Wait::PreviousOwner { kind, name });
@@ -204,8 +204,8 @@ fn clear_unbound(pass: &Pass<'_>, rack: &Rack, step: &mut Step) -> bool {
 
 /// Orphans a `StatefulSet` if its immutable claim template differs from the spec, so that it is
 /// recreated. If the template is only too small, all existing claims must have grown first.
-fn orphan_if_outdated(pass: &Pass<'_>, rack: &Rack) -> Option<(Action, &'static str)> {
-    let (cluster, kind) = (pass.cluster, Kind::StatefulSet);
+fn orphan_if_outdated(pass: &Pass<'_>, rack: &DeclaredRack) -> Option<(Action, &'static str)> {
+    let (cluster, kind) = (pass.cluster, ObjectKind::StatefulSet);
     let set = pass
         .observed
         .stateful_sets
@@ -257,7 +257,7 @@ fn disruption_budgets(pass: &Pass<'_>, step: &mut Step) {
     let seen = &pass.observed.pod_disruption_budgets;
     // A new rack that cannot start has no pod to spare: counting it would block every eviction.
     let ring = pass.ring;
-    let has_begun = |rack: &&Rack| {
+    let has_begun = |rack: &&DeclaredRack| {
         !ring
             .of_rack(&rack.name)
             .all(|node| ring.counted.is_dispensable(node))
@@ -280,7 +280,7 @@ fn disruption_budgets(pass: &Pass<'_>, step: &mut Step) {
             Object::PodDisruptionBudget,
         );
     }
-    let kind = Kind::PodDisruptionBudget;
+    let kind = ObjectKind::PodDisruptionBudget;
     for (name, seen) in seen {
         let stays = names.contains(name)
             || seen.metadata.deletion_timestamp.is_some()

@@ -16,7 +16,7 @@
 
 use std::collections::BTreeSet;
 
-use dynomite_api::contract::Consistency;
+use dynomite_api::contract::ReadWriteConsistency;
 
 use crate::cluster::Cluster;
 use crate::notice::{Notice, Weight};
@@ -123,7 +123,7 @@ impl Counted {
     /// Warns if engines without such lists count racks that hold no data.
     pub(crate) fn notice(&self, cluster: &Cluster, ring: &Ring<'_>) -> Option<Notice> {
         let node = self.unaware.as_ref()?;
-        let Consistency { read, write } = cluster.consistency;
+        let ReadWriteConsistency { read, write } = cluster.consistency;
         let of_many = read.required(3).max(write.required(3)) > 1;
         let racks = cluster.racks.iter().map(|rack| rack.name.as_str());
         let empty: Vec<&str> = racks.filter(|rack| has_nothing(ring, rack)).collect();
@@ -268,7 +268,7 @@ impl Ring<'_> {
         without: Option<&str>,
         is_ready: &dyn Fn(&Node<'_>) -> bool,
     ) -> Headroom {
-        let Consistency { read, write } = cluster.consistency;
+        let ReadWriteConsistency { read, write } = cluster.consistency;
         let of = |nodes: &mut dyn Iterator<Item = &Node<'_>>, racks: usize| {
             let mut headroom = Headroom {
                 ready: 0,

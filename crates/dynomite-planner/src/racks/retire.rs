@@ -5,7 +5,7 @@ use dynomite_api::contract::{PORT_PEER, Peer};
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 
-use crate::plan::{Action, EventKind, Kind};
+use crate::plan::{Action, EventKind, ObjectKind};
 use crate::repair::renew::tell_dropped;
 use crate::ring::{Node, owned_by};
 use crate::safety;
@@ -32,7 +32,7 @@ pub(crate) fn retire(pass: &Pass<'_>) -> Step {
         step.wait(Wait::RackStays { set: name, refusal });
         return step;
     }
-    if let Some(action) = delete_seen(Kind::StatefulSet, &set.metadata, false) {
+    if let Some(action) = delete_seen(ObjectKind::StatefulSet, &set.metadata, false) {
         let why = "its rack is no longer in the spec";
         step.act(action, why);
         let told = Action::Event {
@@ -57,7 +57,7 @@ fn services(pass: &Pass<'_>, step: &mut Step) {
         let meta = &service.metadata;
         if is_leaving(pass, meta)
             && meta.deletion_timestamp.is_none()
-            && let Some(action) = delete_seen(Kind::Service, meta, false)
+            && let Some(action) = delete_seen(ObjectKind::Service, meta, false)
         {
             step.act(action, "its rack is no longer in the spec");
         }

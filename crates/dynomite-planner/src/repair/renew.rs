@@ -15,7 +15,7 @@ use crate::plan::{Action, EventKind};
 use crate::repair::comparison;
 use crate::repair::missed_writes::Behind;
 use crate::ring::Node;
-use crate::safety::{self, Refusal};
+use crate::safety::{self, LeaveRefusal};
 use crate::step::{Pass, Step};
 use crate::wait::Wait;
 use crate::warm_up::donors;
@@ -57,7 +57,7 @@ pub(crate) fn distrust(pass: &Pass<'_>, node: &Node<'_>, report: &NodeReport) ->
 
 /// Whether it is the turn of a node that is behind. Among the racks that can be spared, the first
 /// by name goes first, with at most `maxParallel` nodes at once.
-fn verdict(pass: &Pass<'_>, node: &Node<'_>) -> Result<(), Refusal> {
+fn verdict(pass: &Pass<'_>, node: &Node<'_>) -> Result<(), LeaveRefusal> {
     may_renew(pass, node)?;
     let place = |node: &Node<'_>| (node.rack.name.clone(), node.ordinal);
     let goes_first = |other: &Node<'_>| {
@@ -66,7 +66,7 @@ fn verdict(pass: &Pass<'_>, node: &Node<'_>) -> Result<(), Refusal> {
             && may_renew(pass, other).is_ok()
     };
     let refused = |other: &Node<'_>| {
-        Err(Refusal::OtherBehind {
+        Err(LeaveRefusal::OtherBehind {
             other: other.name.clone(),
         })
     };
@@ -98,10 +98,10 @@ fn verdict(pass: &Pass<'_>, node: &Node<'_>) -> Result<(), Refusal> {
 }
 
 /// Whether a node can be spared, and no comparison has to come first.
-fn may_renew(pass: &Pass<'_>, node: &Node<'_>) -> Result<(), Refusal> {
+fn may_renew(pass: &Pass<'_>, node: &Node<'_>) -> Result<(), LeaveRefusal> {
     safety::may_renew(pass.cluster, pass.ring, node)?;
     if pass.compared.goes_first(node.token) {
-        return Err(Refusal::ComparedFirst);
+        return Err(LeaveRefusal::ComparedFirst);
     }
     Ok(())
 }

@@ -7,7 +7,7 @@ use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::ContainerStatus;
 
 use crate::notice::{Notice, Weight};
-use crate::plan::{Action, EventKind, Kind};
+use crate::plan::{Action, EventKind, ObjectKind};
 use crate::ring::Node;
 use crate::safety;
 use crate::step::{Pass, Step, delete_seen};
@@ -49,7 +49,7 @@ pub(crate) fn revive(pass: &Pass<'_>) -> Step {
             && !pass.is_moving()
             && let Some(delete) = node
                 .pod
-                .and_then(|pod| delete_seen(Kind::Pod, &pod.metadata, true))
+                .and_then(|pod| delete_seen(ObjectKind::Pod, &pod.metadata, true))
         {
             step.act(delete, &why);
             let event = Action::Event {

@@ -22,10 +22,10 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
 use crate::notice::{Notice, Weight};
 use crate::observed::KubernetesNode;
-use crate::plan::{Action, EventKind, Kind};
+use crate::plan::{Action, EventKind, ObjectKind};
 use crate::ring::Node;
 use crate::roll::next_pod;
-use crate::safety::{self, Cause, Refusal};
+use crate::safety::{self, Cause, LeaveRefusal};
 use crate::step::{Pass, Step, delete_seen};
 use crate::wait::Wait;
 
@@ -103,10 +103,10 @@ fn may_go(pass: &Pass<'_>, node: &Node<'_>, cause: &Cause, step: &mut Step) -> b
 }
 
 /// The reason of a temporary refusal. Its message offers no command that loses data.
-fn heals(pass: &Pass<'_>, refusal: &Refusal) -> Option<&'static str> {
+fn heals(pass: &Pass<'_>, refusal: &LeaveRefusal) -> Option<&'static str> {
     match refusal {
-        Refusal::PeerWarmingUp { .. } => Some("PeerWarmingUp"),
-        Refusal::OtherNodeDown { other, .. } => {
+        LeaveRefusal::PeerWarmingUp { .. } => Some("PeerWarmingUp"),
+        LeaveRefusal::OtherNodeDown { other, .. } => {
             let mut nodes = pass.ring.nodes.iter();
             let other = nodes.find(|node| node.name == *other)?;
             safety::is_coming(other).then_some("OtherNodeDown")
@@ -223,7 +223,7 @@ fn act(pass: &Pass<'_>, node: &Node<'_>, cause: &Cause, step: &mut Step) -> bool
     let fresh = matches!(cause, Cause::Asked { .. } | Cause::VolumeLost { .. });
     if let Some(claim) = node.claim.filter(|_| fresh && pass.cluster.has_volumes())
         && claim.metadata.deletion_timestamp.is_none()
-        && let Some(action) = delete_seen(Kind::PersistentVolumeClaim, &claim.metadata, false)
+        && let Some(action) = delete_seen(ObjectKind::PersistentVolumeClaim, &claim.metadata, false)
     {
         step.act(action, why.clone());
         acted = true;
@@ -263,7 +263,7 @@ fn pod_goes(pass: &Pass<'_>, node: &Node<'_>, cause: &Cause) -> Option<Action> {
     if goes_for_another(node, cause) {
         return Some(next_pod::eviction(node));
     }
-    delete_seen(Kind::Pod, &pod.metadata, true)
+    delete_seen(ObjectKind::Pod, &pod.metadata, true)
 }
 
 /// Asks a person about a node that has been silent for long.

@@ -16,7 +16,7 @@ use super::{is_open, phase};
 use crate::backup::{Due, due};
 use crate::cluster::Cluster;
 use crate::observed::Observed;
-use crate::plan::{Action, Kind};
+use crate::plan::{Action, ObjectKind};
 use crate::ring::Ring;
 use crate::step::Step;
 
@@ -168,7 +168,7 @@ fn prune(cluster: &Cluster, observed: &Observed, spec: &RefreshSpec, step: &mut 
             continue;
         }
         let delete = Action::Delete {
-            kind: Kind::DynomiteRestore,
+            kind: ObjectKind::DynomiteRestore,
             name: meta.name.clone().unwrap_or_default(),
             uid: super::uid(restore).to_owned(),
             resource_version: None,

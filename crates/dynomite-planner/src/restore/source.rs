@@ -8,9 +8,11 @@ use dynomite_api::contract::{BackupPlace, BucketAnswer, RestorePart, StoreFacts,
 use dynomite_api::crd::{BackupPhase, DynomiteRestore, RestoreFileStatus};
 use dynomite_protocol::token::Token as FitToken;
 use dynomite_snapshot::digest::Sha256;
-use dynomite_snapshot::errand::{BackupSearch, Choice, Errand, ErrandOutput, Origin, Selector};
-use dynomite_snapshot::fit::{Load, Misfit, Part, Room, Wish, fits};
-use dynomite_snapshot::manifest::{Manifest, Ring as RingShape};
+use dynomite_snapshot::errand::{
+    BackupSearch, Choice, Errand, ErrandOutput, FailureOrigin, Selector,
+};
+use dynomite_snapshot::fit::{Misfit, Part, PlannedLoad, Room, TargetRing, fits};
+use dynomite_snapshot::manifest::{Manifest, RingShape};
 use dynomite_snapshot::rdb::Version;
 use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -171,8 +173,8 @@ pub(super) fn range(own: FitToken, ring: &[FitToken]) -> TokenRange {
 }
 
 pub(super) fn token_load(
-    load: &Load,
-    wish: &Wish,
+    load: &PlannedLoad,
+    wish: &TargetRing,
     part: impl Fn(&Part) -> RestorePart,
 ) -> TokenLoad {
     TokenLoad {
@@ -296,8 +298,8 @@ pub(super) fn run<'a>(
         ErrandProgress::Done(output) => Ok(output),
         ErrandProgress::Running => Err(NoSource::Pending(String::new())),
         ErrandProgress::Failing(error, lasted) => Err(match error.origin {
-            Origin::Content => NoSource::Never(error.reason, error.message),
-            Origin::Refusal if !error.is_denial() || lasted >= DENIED => {
+            FailureOrigin::Content => NoSource::Never(error.reason, error.message),
+            FailureOrigin::Refusal if !error.is_denial() || lasted >= DENIED => {
                 NoSource::never("StoreRefuses", error.message)
             }
             _ => NoSource::Pending(error.message),
@@ -306,7 +308,10 @@ pub(super) fn run<'a>(
 }
 
 /// The properties of the ring that the data must fit.
-pub(super) fn wish(view: &RestoreView<'_>, restore: &DynomiteRestore) -> Result<Wish, NoSource> {
+pub(super) fn wish(
+    view: &RestoreView<'_>,
+    restore: &DynomiteRestore,
+) -> Result<TargetRing, NoSource> {
     let cluster = view.cluster;
     let setting = |name: &str| cluster.engine.settings.get(name).cloned();
     let shape = RingShape {
@@ -356,7 +361,7 @@ pub(super) fn wish(view: &RestoreView<'_>, restore: &DynomiteRestore) -> Result<
         None => Room::Unlimited,
     };
     let tokens = &view.ring.tokens.by_ordinal;
-    Ok(Wish {
+    Ok(TargetRing {
         tokens: tokens.iter().map(|token| FitToken(token.0)).collect(),
         placement,
         reads,

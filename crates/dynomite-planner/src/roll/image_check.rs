@@ -234,7 +234,7 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
-    use crate::plan::Kind;
+    use crate::plan::ObjectKind;
     use crate::world::World;
 
     /// A ring of Redis 7.4 with a changed image, and the pod that checks the new image.
@@ -274,7 +274,7 @@ mod tests {
 
     fn goes_ahead(world: &World) -> bool {
         let mut actions = world.plan().actions.into_iter();
-        actions.any(|planned| matches!(planned.action, Action::Apply(object) if object.kind() == Kind::StatefulSet))
+        actions.any(|planned| matches!(planned.action, Action::Apply(object) if object.kind() == ObjectKind::StatefulSet))
     }
 
     #[test]

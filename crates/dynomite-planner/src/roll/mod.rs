@@ -6,11 +6,11 @@ pub(crate) mod next_pod;
 
 use k8s_openapi::api::apps::v1::StatefulSet;
 
-use crate::plan::{Action, EventKind, Kind};
+use crate::plan::{Action, EventKind, ObjectKind};
 use crate::resize::{self, Fit, revision};
 use crate::ring::Node;
 use crate::roll::next_pod::{eviction, may_evict};
-use crate::safety::{self, Refusal};
+use crate::safety::{self, LeaveRefusal};
 use crate::settings;
 use crate::step::{Pass, Step, delete_seen};
 use crate::wait::Wait;
@@ -51,7 +51,7 @@ pub(crate) fn roll(pass: &Pass<'_>) -> Step {
         }
         let may_leave = safety::may_roll(pass.cluster, pass.ring, node);
         // Do not ask a person to delete a pod if the next pod cannot be created.
-        let decided = matches!(may_leave, Ok(()) | Err(Refusal::WouldLoseData));
+        let decided = matches!(may_leave, Ok(()) | Err(LeaveRefusal::WouldLoseData));
         if decided && !next_pod::comes(pass, node, &mut step) {
             if step.actions.is_empty() {
                 refused.push(&node.rack.name);
@@ -103,7 +103,7 @@ fn runs_older_settings(node: &Node<'_>) -> bool {
 /// Deletes a pod that serves nobody.
 fn replace(step: &mut Step, node: &Node<'_>, why: &str) {
     let pod = node.pod.map(|pod| &pod.metadata);
-    if let Some(action) = pod.and_then(|pod| delete_seen(Kind::Pod, pod, true)) {
+    if let Some(action) = pod.and_then(|pod| delete_seen(ObjectKind::Pod, pod, true)) {
         step.act(action, why);
         tell(step, node, why);
     }

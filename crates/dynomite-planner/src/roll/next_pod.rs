@@ -14,8 +14,8 @@ use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{Container, Pod};
 
-use crate::api_replies::{Trial, Verdict};
-use crate::cluster::Rack;
+use crate::api_replies::{Trial, TrialVerdict};
+use crate::cluster::DeclaredRack;
 use crate::notice::{Notice, Weight};
 use crate::objects;
 use crate::plan::{Action, EventKind, Resources};
@@ -58,12 +58,12 @@ pub(crate) fn last_result<'a>(pass: &'a Pass<'_>, node: &Node<'_>) -> Successor<
     match trial(pass, node, &pod) {
         None => Successor::Untried,
         Some(trial) => match &trial.verdict {
-            Verdict::Comes(resources) if fresh(trial, pass.now) => {
+            TrialVerdict::Comes(resources) if fresh(trial, pass.now) => {
                 Successor::Comes(resources.as_ref())
             }
-            Verdict::NotPossible(_) if fresh(trial, pass.now) => Successor::Comes(None),
-            Verdict::Comes(_) | Verdict::NotPossible(_) => Successor::Untried,
-            Verdict::Refused { .. } => Successor::Refused,
+            TrialVerdict::NotPossible(_) if fresh(trial, pass.now) => Successor::Comes(None),
+            TrialVerdict::Comes(_) | TrialVerdict::NotPossible(_) => Successor::Untried,
+            TrialVerdict::Refused { .. } => Successor::Refused,
         },
     }
 }
@@ -89,7 +89,7 @@ pub(crate) fn comes_with(
 /// Whether a rack's `StatefulSet` may get the template of `wanted`. If not, the step says why.
 pub(crate) fn accepts_template(
     pass: &Pass<'_>,
-    rack: &Rack,
+    rack: &DeclaredRack,
     wanted: &StatefulSet,
     step: &mut Step,
 ) -> bool {
@@ -148,10 +148,10 @@ fn passes_trial(pass: &Pass<'_>, node: &Node<'_>, pod: Pod, advice: &str, step: 
     }
     let last = trial(pass, node, &pod);
     match last.map(|trial| &trial.verdict) {
-        Some(Verdict::Refused { why, remedy }) => {
+        Some(TrialVerdict::Refused { why, remedy }) => {
             stays(node, why, &format!("{remedy}{advice}"), step);
         }
-        Some(Verdict::NotPossible(why)) if last.is_some_and(|last| fresh(last, pass.now)) => {
+        Some(TrialVerdict::NotPossible(why)) if last.is_some_and(|last| fresh(last, pass.now)) => {
             let message = format!(
                 "pods are replaced without trying first whether the next one can be made: {why}"
             );
@@ -162,7 +162,9 @@ fn passes_trial(pass: &Pass<'_>, node: &Node<'_>, pod: Pod, advice: &str, step: 
             );
             return true;
         }
-        Some(Verdict::Comes(_)) if last.is_some_and(|last| fresh(last, pass.now)) => return true,
+        Some(TrialVerdict::Comes(_)) if last.is_some_and(|last| fresh(last, pass.now)) => {
+            return true;
+        }
         _ => {}
     }
     if let Some(again) = last.and_then(again).filter(|again| *again > pass.now) {
@@ -357,7 +359,7 @@ mod tests {
         // One rack: the ring would be down.
         let mut world = tried(1);
         let before = world.uids();
-        world.judge = |_| Verdict::Refused {
+        world.judge = |_| TrialVerdict::Refused {
             why: "no PriorityClass with name no-such was found".to_owned(),
             remedy: "Correct spec.pod.priorityClassName".to_owned(),
         };
@@ -367,7 +369,7 @@ mod tests {
         let message = refusal(&world).expect("it is told");
         assert!(message.contains("priorityClassName"), "{message}");
         // Somebody creates the class, and the operator retries.
-        world.judge = |_| Verdict::Comes(None);
+        world.judge = |_| TrialVerdict::Comes(None);
         world.settle();
         assert_ne!(world.uids(), before);
     }
@@ -420,7 +422,7 @@ mod tests {
     fn where_nothing_can_be_tried_the_change_goes_on_and_one_event_says_so() {
         let mut world = tried(3);
         let before = world.uids();
-        world.judge = |_| Verdict::NotPossible("the operator may not".to_owned());
+        world.judge = |_| TrialVerdict::NotPossible("the operator may not".to_owned());
         world.edit(|spec| spec.store.image = "store:2".to_owned());
         let mut told = 0;
         for _ in 0..60 {
@@ -484,7 +486,7 @@ mod tests {
             world.judge = |pod| {
                 let mut admitted = pod.clone();
                 add_defaults(&mut admitted);
-                Verdict::Comes(Some(Resources::of(admitted.spec.as_ref())))
+                TrialVerdict::Comes(Some(Resources::of(admitted.spec.as_ref())))
             };
             let before = world.uids();
             for pod in world.observed.pods.values_mut() {
@@ -530,11 +532,11 @@ mod tests {
             .as_ref()
             .and_then(|s| s.priority_class_name.as_ref())
         {
-            Some(_) => Verdict::Refused {
+            Some(_) => TrialVerdict::Refused {
                 why: "no such PriorityClass".to_owned(),
                 remedy: "Correct it".to_owned(),
             },
-            None => Verdict::Comes(None),
+            None => TrialVerdict::Comes(None),
         };
         world.edit(|spec| spec.pod.priority_class_name = Some("no-such".to_owned()));
         world

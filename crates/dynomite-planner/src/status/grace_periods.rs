@@ -24,11 +24,11 @@ const HEALS: SignedDuration = SignedDuration::from_secs(15);
 
 /// The start of each current silence and wait.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Patience {
+pub struct GracePeriods {
     since: BTreeMap<String, (Timestamp, SignedDuration)>,
 }
 
-impl Patience {
+impl GracePeriods {
     /// Records the silences and waits of a pass, and forgets those that have ended.
     pub fn note(&mut self, observed: &Observed, plan: &Plan, now: Timestamp) {
         let unheard = observed.reports.iter().filter_map(|(name, report)| {

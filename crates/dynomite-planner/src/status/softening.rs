@@ -9,7 +9,7 @@ use jiff::{SignedDuration, Timestamp};
 use crate::notice::{Notice, Weight};
 use crate::plan::Waiting;
 use crate::ring::{Node, Ring};
-use crate::status::grace_periods::Patience;
+use crate::status::grace_periods::GracePeriods;
 use crate::wait::Wait;
 
 /// Findings about a copy that the node retries, usually with success.
@@ -25,7 +25,7 @@ pub(super) fn passes(finding: &Finding, now: Timestamp) -> bool {
 
 /// The short disturbances of a ring.
 pub(super) struct Calm<'a> {
-    patience: Option<&'a Patience>,
+    patience: Option<&'a GracePeriods>,
     now: Timestamp,
     /// The previous status of nodes that have a ready pod and are briefly silent.
     kept: BTreeMap<String, &'a NodeStatus>,
@@ -39,7 +39,7 @@ impl<'a> Calm<'a> {
     pub(super) fn new(
         ring: &Ring<'_>,
         previous: Option<&'a DynomiteClusterStatus>,
-        patience: Option<&'a Patience>,
+        patience: Option<&'a GracePeriods>,
         now: Timestamp,
     ) -> Self {
         let mut calm = Self {

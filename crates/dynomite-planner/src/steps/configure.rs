@@ -7,7 +7,7 @@ use crate::remotes;
 use crate::repair::renew;
 use crate::restore::{self, Terms};
 use crate::ring::Node;
-use crate::settings::Fault;
+use crate::settings::InvalidSetting;
 use crate::step::{Pass, Step};
 use crate::wait::Wait;
 use crate::warm_up::donors::{donors, turn};
@@ -137,7 +137,7 @@ fn only_order_differs(
 /// The messages about ignored settings, from validation and from the nodes, without duplicates.
 fn refused_settings(pass: &Pass<'_>) -> Vec<String> {
     let known = pass.cluster.faults.iter().map(|fault| {
-        let Fault { of, name, why } = fault;
+        let InvalidSetting { of, name, why } = fault;
         format!("{of} {name} is left out (correct it in the resource, or take it out): {why}")
     });
     let reported = pass.ring.nodes.iter().filter_map(Node::refused_setting);

@@ -9,9 +9,9 @@ use dynomite_api::contract::NodeDesired;
 use dynomite_api::crd::{DynomiteClusterSpec, definition};
 use serde_json::{Value, json};
 
-use crate::api_replies::Replies;
+use crate::api_replies::LatestReplies;
 use crate::cluster::Cluster;
-use crate::plan::{Action, Kind, Object, Plan};
+use crate::plan::{Action, Object, ObjectKind, Plan};
 use crate::world::{World, resource};
 
 const EXAMPLES: [&str; 2] = [
@@ -165,7 +165,8 @@ fn comes(world: &World, spec: DynomiteClusterSpec) -> Option<Comes> {
                 Action::Evict { .. }
                 | Action::Resize { .. }
                 | Action::Delete {
-                    kind: Kind::Pod, ..
+                    kind: ObjectKind::Pod,
+                    ..
                 } => return Some(ToPods),
                 Action::Assign { node, desired, .. } => {
                     let held = before[node].desired.as_ref().map(told);
@@ -207,9 +208,9 @@ fn every_field_that_is_changed_arrives_or_is_refused() {
     let mut alone = base.clone();
     alone["remoteDatacenters"] = json!([]);
     world.edit(|old| *old = spec(&alone));
-    world.observed.replies = Replies {
+    world.observed.replies = LatestReplies {
         trials: Some(std::collections::BTreeMap::new()),
-        ..Replies::default()
+        ..LatestReplies::default()
     };
     world.settle();
     world.edit(|old| *old = spec(&base));

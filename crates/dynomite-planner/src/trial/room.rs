@@ -16,7 +16,7 @@ const ZONE: &str = "topology.kubernetes.io/zone";
 
 /// A Kubernetes node that could take a pod, if there is room.
 #[derive(Clone, Debug)]
-pub struct Place<'a> {
+pub struct CandidateNode<'a> {
     /// Its name.
     pub name: &'a str,
     allocatable: Amounts,
@@ -27,7 +27,7 @@ pub fn candidates<'a>(
     nodes: &'a [Node],
     pod: &PodSpec,
     volumes: &[PersistentVolume],
-) -> Result<Vec<Place<'a>>, Obstacle> {
+) -> Result<Vec<CandidateNode<'a>>, Obstacle> {
     let mut left: Vec<&Node> = nodes.iter().collect();
     let mut keep = |fits: &dyn Fn(&Node) -> bool, obstacle: &dyn Fn() -> Obstacle| {
         left.retain(|node| fits(node));
@@ -118,7 +118,7 @@ pub fn candidates<'a>(
     })?;
     Ok(left
         .into_iter()
-        .map(|node| Place {
+        .map(|node| CandidateNode {
             name: node.metadata.name.as_deref().unwrap_or_default(),
             allocatable: allocatable(node),
         })
@@ -127,7 +127,12 @@ pub fn candidates<'a>(
 
 /// The resource that a Kubernetes node lacks for a pod. The replaced pod and preemptable pods count
 /// as gone.
-pub fn lacks_room(place: &Place<'_>, there: &[Pod], goes: &str, comes: &Pod) -> Option<String> {
+pub fn lacks_room(
+    place: &CandidateNode<'_>,
+    there: &[Pod],
+    goes: &str,
+    comes: &Pod,
+) -> Option<String> {
     let none = PodSpec::default();
     let spec = comes.spec.as_ref().unwrap_or(&none);
     let rank = |spec: &PodSpec| spec.priority.unwrap_or(0);

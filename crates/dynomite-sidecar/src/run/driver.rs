@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use dynomite_api::contract::{DesiredMark, NodeDesired, NodePhase, NodeReport};
 use dynomite_lifecycle::{
-    Beginning, DataSight, Effect, Event, Lifecycle, Order, OrderId, ProcessName, Provided, Record,
-    StoreObservation, WhichData, accept, room_for_copy,
+    Beginning, DataSight, Event, Lifecycle, NodeEffect, Order, OrderId, ProcessName, Provided,
+    Record, StoreObservation, WhichData, accept, room_for_copy,
 };
 use jiff::Timestamp;
 use tokio::sync::{mpsc, oneshot, watch};
@@ -325,9 +325,9 @@ impl Driver {
     }
 
     /// Carries out one effect. Some effects have an immediate result.
-    fn carry_out(&mut self, effect: Effect) -> Option<Event> {
+    fn carry_out(&mut self, effect: NodeEffect) -> Option<Event> {
         match effect {
-            Effect::Render => {
+            NodeEffect::Render => {
                 let desired = self.desired.as_deref()?;
                 let store = self.life.startable(&desired.store);
                 let startable = NodeDesired {
@@ -337,7 +337,7 @@ impl Driver {
                 let rendered = disk::render(&self.site, &startable);
                 return Some(Event::Rendered(rendered.map_err(|error| error.to_string())));
             }
-            Effect::Start(name) => {
+            NodeEffect::Start(name) => {
                 let outlived = self.life.has_outlived_files();
                 if name == ProcessName::Store && outlived {
                     disk::remove_outlived(&self.site);
@@ -347,21 +347,21 @@ impl Driver {
                 self.launcher(name).start();
                 return written.map(Event::FilesFound);
             }
-            Effect::Stop { process, grace } => self.launcher(process).stop(grace),
-            Effect::Withdraw => {
+            NodeEffect::Stop { process, grace } => self.launcher(process).stop(grace),
+            NodeEffect::Withdraw => {
                 if let Err(error) = sockets::withdraw(&self.site) {
                     tracing::error!(%error, "cannot take the store's socket from the engine");
                 }
             }
-            Effect::OpenStream => self.gate.open(),
-            Effect::EndProviding => self.gate.plays(None),
-            Effect::Save(record) => {
+            NodeEffect::OpenStream => self.gate.open(),
+            NodeEffect::EndProviding => self.gate.plays(None),
+            NodeEffect::Save(record) => {
                 if self.writings.try_send(WriteRequest::Save(record)).is_err() {
                     tracing::warn!("the disk is too slow to save the node's record");
                 }
             }
-            Effect::Order(id, order) => return self.pass_on(id, order),
-            Effect::Note(note) => {
+            NodeEffect::Order(id, order) => return self.pass_on(id, order),
+            NodeEffect::Note(note) => {
                 let reason = note.reason;
                 if note.warning {
                     tracing::warn!(reason, "{}", note.message);
@@ -369,7 +369,7 @@ impl Driver {
                     tracing::info!(reason, "{}", note.message);
                 }
             }
-            Effect::Exit => self.ended = true,
+            NodeEffect::Exit => self.ended = true,
         }
         None
     }

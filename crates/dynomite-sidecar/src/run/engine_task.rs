@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::BytesMut;
-use dynomite_api::contract::{Consistency, EngineFacts, EngineState, Received};
+use dynomite_api::contract::{EngineFacts, EngineState, ReadWriteConsistency, Received};
 use dynomite_lifecycle::{EngineObservation, EngineSight, PingAnswer};
 use dynomite_protocol::dnode::{self, Header, Kind, Tag};
 use serde_json::{Map, Value};
@@ -24,7 +24,7 @@ pub(super) enum EngineOrder {
     /// Switch to this state.
     State(EngineState),
     /// Use this consistency.
-    Consistency(Consistency),
+    Consistency(ReadWriteConsistency),
     /// Set the request timeout, milliseconds.
     Timeout(u32),
     /// Check that the captured writes continue from the donor's received writes.

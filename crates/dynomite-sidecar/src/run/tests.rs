@@ -7,7 +7,7 @@ use std::time::Duration;
 use dynomite_api::contract::{
     FINDING_SETTING_REFUSED, Grant, NodeDesired, NodePhase, Persistence, ProofKind,
 };
-use dynomite_lifecycle::{Refusal, Word};
+use dynomite_lifecycle::{DesiredRefusal, Word};
 use rustix::fs::{Mode, OFlags};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinHandle;
@@ -68,7 +68,7 @@ impl DrivenNode {
         }
     }
 
-    async fn desire(&self, desired: &NodeDesired) -> Result<NodePhase, Refusal> {
+    async fn desire(&self, desired: &NodeDesired) -> Result<NodePhase, DesiredRefusal> {
         let (answer, answered) = oneshot::channel();
         let input = Input::Desired(Box::new(desired.clone()), answer);
         self.inputs.send(input).await.expect("the driver listens");
@@ -119,7 +119,7 @@ async fn a_node_lives() {
     assert!(site.store_conf().exists() && site.engine_conf().exists());
     let again = node.desire(&desired).await;
     assert!(
-        matches!(again, Err(Refusal::Generation { .. })),
+        matches!(again, Err(DesiredRefusal::Generation { .. })),
         "{again:?}"
     );
     let view = node.until("ready", |view| view.ready).await;

@@ -64,8 +64,8 @@ impl JobFailure {
     }
 }
 
-impl From<dynomite_bucket::Error> for JobFailure {
-    fn from(error: dynomite_bucket::Error) -> Self {
+impl From<dynomite_bucket::BucketError> for JobFailure {
+    fn from(error: dynomite_bucket::BucketError) -> Self {
         Self {
             reason: error.reason.word(),
             message: error.for_status(),
@@ -74,9 +74,9 @@ impl From<dynomite_bucket::Error> for JobFailure {
     }
 }
 
-impl From<dynomite_snapshot::transfer::Error> for JobFailure {
-    fn from(error: dynomite_snapshot::transfer::Error) -> Self {
-        use dynomite_snapshot::transfer::Error as Of;
+impl From<dynomite_snapshot::transfer::TransferError> for JobFailure {
+    fn from(error: dynomite_snapshot::transfer::TransferError) -> Self {
+        use dynomite_snapshot::transfer::TransferError as Of;
         let reason = match &error {
             Of::Rdb(_) => "NotWhole",
             Of::Envelope(_) => "Damaged",

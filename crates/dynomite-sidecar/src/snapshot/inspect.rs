@@ -2,7 +2,7 @@
 
 use dynomite_api::contract::BucketAnswer;
 use dynomite_bucket::Bucket;
-use dynomite_snapshot::rdb::{Event, Reader, Record};
+use dynomite_snapshot::rdb::{RdbEvent, Reader, RecordKind};
 use jiff::Timestamp;
 
 use super::failure::JobFailure;
@@ -27,7 +27,7 @@ struct Head {
 
 pub(super) async fn inspect(bucket: &Bucket, key: &str) -> Result<BucketAnswer, JobFailure> {
     let mut download = match bucket.download(key).await {
-        Err(error) if error.reason == dynomite_bucket::Reason::NoSuchObject => {
+        Err(error) if error.reason == dynomite_bucket::FailureReason::NoSuchObject => {
             return Ok(BucketAnswer::Missing);
         }
         download => download?,
@@ -66,13 +66,13 @@ impl Head {
         &mut self,
         reader: &mut Reader,
         bytes: &[u8],
-    ) -> Result<(), dynomite_snapshot::rdb::Error> {
+    ) -> Result<(), dynomite_snapshot::rdb::RdbError> {
         let mut rest = bytes;
         while let (taken, Some(event)) = reader.read(rest)? {
             rest = &rest[taken..];
             match event {
-                Event::Aux { name, value } => self.note(name, value),
-                Event::Header(_) | Event::Began(Record::Aux) | Event::Ended(_) => {}
+                RdbEvent::Aux { name, value } => self.note(name, value),
+                RdbEvent::Header(_) | RdbEvent::Began(RecordKind::Aux) | RdbEvent::Ended(_) => {}
                 _ => {
                     self.over = true;
                     return Ok(());

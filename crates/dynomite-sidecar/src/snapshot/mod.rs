@@ -39,9 +39,9 @@ use dynomite_api::contract::{
     BackupPlace, BucketAction, BucketAnswer, BucketRequest, Credentials, NodeReport, RestoreOrder,
     RestoreReport, RestoreState, SnapshotReport,
 };
-use dynomite_bucket::{Bucket, Patience};
+use dynomite_bucket::{Bucket, RetryPolicy};
 use dynomite_lifecycle::DataSight;
-use dynomite_snapshot::envelope::Key;
+use dynomite_snapshot::envelope::EncryptionKey;
 use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, oneshot, watch};
 
@@ -74,7 +74,7 @@ pub(crate) struct SnapshotService {
     scratch: OnceLock<Scratch>,
     /// The client of the other replicas; set only in a node of a ring.
     client: OnceLock<Client>,
-    patience: Patience,
+    patience: RetryPolicy,
 }
 
 /// The results that go into the report.
@@ -91,10 +91,10 @@ struct Results {
 impl SnapshotService {
     /// Starts the worker threads.
     pub(crate) fn new(site: Arc<Site>) -> io::Result<Self> {
-        Self::with_patience(site, Patience::default())
+        Self::with_patience(site, RetryPolicy::default())
     }
 
-    fn with_patience(site: Arc<Site>, patience: Patience) -> io::Result<Self> {
+    fn with_patience(site: Arc<Site>, patience: RetryPolicy) -> io::Result<Self> {
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(WORKERS)
             .thread_name("snapshots")
@@ -219,14 +219,14 @@ impl SnapshotService {
         self.open_with(place, self.patience)
     }
 
-    fn open_with(&self, place: &BackupPlace, patience: Patience) -> Result<Bucket, JobFailure> {
+    fn open_with(&self, place: &BackupPlace, patience: RetryPolicy) -> Result<Bucket, JobFailure> {
         let held = self.credentials.borrow().clone();
         let store = held.stores.get(&place.store);
         Ok(Bucket::open_with(place, store, patience)?)
     }
 
     /// The encryption key with this id.
-    fn key(&self, id: &str) -> Result<Key, JobFailure> {
+    fn key(&self, id: &str) -> Result<EncryptionKey, JobFailure> {
         let held = self.credentials.borrow().clone();
         let Some(text) = held.encryption_keys.get(id) else {
             let what = format!("the key of encryption `{id}` is not at hand");
@@ -234,7 +234,7 @@ impl SnapshotService {
         };
         let bytes = STANDARD.decode(text.trim()).ok();
         let bytes: Option<[u8; 32]> = bytes.and_then(|bytes| bytes.try_into().ok());
-        bytes.map(Key::new).ok_or_else(|| {
+        bytes.map(EncryptionKey::new).ok_or_else(|| {
             let what = format!("the key of encryption `{id}` is not 32 bytes in Base64");
             JobFailure::permanent("EncryptionKeyInvalid", what)
         })

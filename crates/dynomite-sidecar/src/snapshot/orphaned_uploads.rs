@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use dynomite_protocol::token::Token;
-use dynomite_snapshot::layout::{Directory, Found, Object, find};
+use dynomite_snapshot::layout::{BackupObject, Directory, Found, find};
 use jiff::Timestamp;
 
 /// The age at which another backup's unfinished upload counts as orphaned.
@@ -31,7 +31,7 @@ pub(super) fn is_orphaned(
         return age.is_ok_and(|age| age > LEFT_AFTER);
     }
     let (own, this) = attempt;
-    matches!(object, Object::Snapshot { token, attempt, .. } if token == own && attempt < this)
+    matches!(object, BackupObject::Snapshot { token, attempt, .. } if token == own && attempt < this)
 }
 
 #[cfg(test)]

@@ -94,7 +94,7 @@ fn unwritable(error: std::io::Error) -> JobFailure {
     JobFailure::retryable("DiskFull", message)
 }
 
-fn damaged(error: dynomite_snapshot::rdb::Error) -> JobFailure {
+fn damaged(error: dynomite_snapshot::rdb::RdbError) -> JobFailure {
     JobFailure::retryable(
         "StreamBroke",
         format!("what the store sent is damaged: {error}"),

@@ -301,7 +301,7 @@ impl Scratch {
         let sockets: [&Path; 1] = [&socket];
         let mut snapshot = psync::Snapshot::ask(&sockets).await?;
         let mut verifier = Verifier::new(Timestamp::now());
-        let unreadable = |error: dynomite_snapshot::rdb::Error| {
+        let unreadable = |error: dynomite_snapshot::rdb::RdbError| {
             let message = format!("what the store gives out cannot be read: {error}");
             JobFailure::retryable("StreamBroke", message)
         };

@@ -16,18 +16,19 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use dynomite_api::contract::{
-    BUCKET_REFUSALS, RestoreOrder, RestorePart, RestoreReport, RestoreState, Settings, TokenRange,
+    BUCKET_REFUSALS, RestoreOrder, RestorePart, RestoreReport, RestoreState, SettingsByName,
+    TokenRange,
 };
-use dynomite_bucket::{Bucket, Pace};
+use dynomite_bucket::{Bucket, Throttle};
 use dynomite_protocol::hash::{HashTag, Placement};
 use dynomite_protocol::token::Token;
 use dynomite_snapshot::digest::Sha256;
-use dynomite_snapshot::envelope::Key;
+use dynomite_snapshot::envelope::EncryptionKey;
 use dynomite_snapshot::filter::Filter;
 use dynomite_snapshot::manifest::Snapshot;
 use dynomite_snapshot::ownership::Ownership;
 use dynomite_snapshot::rdb::{Counts, Summary, Verifier};
-use dynomite_snapshot::transfer::{self, Download};
+use dynomite_snapshot::transfer::{self, SnapshotDecoder};
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use tokio::fs::{self, File};
@@ -104,7 +105,7 @@ pub(super) struct Note {
 struct Part<'a> {
     ordered: &'a RestorePart,
     entry: Option<Snapshot>,
-    key: Option<Key>,
+    key: Option<EncryptionKey>,
 }
 
 /// The inputs that a staging needs before it can start.
@@ -387,7 +388,7 @@ impl Staging {
         out: &mut impl Out,
     ) -> Result<(Counts, u64), JobFailure> {
         let now = Timestamp::now();
-        let mut throttle = Pace::new(self.order.bytes_per_second);
+        let mut throttle = Throttle::new(self.order.bytes_per_second);
         let mut done = 0;
         let mut keep = self.keep();
         // Files of a ring never share keys. Other files may.
@@ -578,7 +579,7 @@ impl Part<'_> {
 
 /// Unpacks and verifies one object.
 enum Unpacker {
-    Ours(Box<Download>),
+    Ours(Box<SnapshotDecoder>),
     /// A file without a manifest, verified only by its own structure and checksum.
     Foreign(Option<Box<Verifier>>),
 }
@@ -589,7 +590,7 @@ impl Unpacker {
             return Ok(Self::Foreign(Some(Box::new(Verifier::new(now)))));
         };
         let context = format!("{}/{}", part.ordered.context, entry.token).into_bytes();
-        let download = Download::of(entry, &context, part.key.as_ref(), now);
+        let download = SnapshotDecoder::of(entry, &context, part.key.as_ref(), now);
         Ok(Self::Ours(Box::new(download.map_err(damaged)?)))
     }
 
@@ -635,7 +636,7 @@ fn ownership(range: &TokenRange) -> Ownership {
 }
 
 /// How the ring places keys, by the settings of its engine.
-pub(super) fn placement(settings: &Settings) -> Placement {
+pub(super) fn placement(settings: &SettingsByName) -> Placement {
     let mut placement = Placement::default();
     if let Some(hash) = settings.get("hash").and_then(|text| text.parse().ok()) {
         placement.hash = hash;
@@ -699,7 +700,7 @@ pub(super) fn unwritable(error: io::Error) -> JobFailure {
     JobFailure::retryable("DiskFull", message)
 }
 
-fn damaged(error: transfer::Error) -> JobFailure {
+fn damaged(error: transfer::TransferError) -> JobFailure {
     JobFailure {
         retry: false,
         ..JobFailure::from(error)
@@ -710,6 +711,6 @@ fn damaged(error: transfer::Error) -> JobFailure {
     clippy::needless_pass_by_value,
     reason = "it is what map_err hands over"
 )]
-fn unfiltered(error: dynomite_snapshot::filter::Error) -> JobFailure {
+fn unfiltered(error: dynomite_snapshot::filter::FilterError) -> JobFailure {
     JobFailure::permanent("NotWhole", error.to_string())
 }

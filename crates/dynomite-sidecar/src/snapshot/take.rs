@@ -10,14 +10,14 @@ use std::sync::Arc;
 use dynomite_api::contract::{
     BackupPlace, NodeDesired, SnapshotOrder, SnapshotReport, SnapshotSource, SnapshotState,
 };
-use dynomite_bucket::{Bucket, Pace};
+use dynomite_bucket::{Bucket, Throttle};
 use dynomite_lifecycle::room_for_copy;
 use dynomite_protocol::token::Token;
-use dynomite_snapshot::envelope::{Key, SALT, Secret};
-use dynomite_snapshot::layout::{BackupId, Directory, Object, Place};
-use dynomite_snapshot::manifest::{Cipher, Compression, Encryption, Extent, Snapshot, Source};
+use dynomite_snapshot::envelope::{EncryptionKey, SALT, Secret};
+use dynomite_snapshot::layout::{BackupId, BackupObject, Directory, Place};
+use dynomite_snapshot::manifest::{Cipher, Compression, Encryption, Extent, Snapshot, SourceNode};
 use dynomite_snapshot::rdb::Summary;
-use dynomite_snapshot::transfer::{self, Upload};
+use dynomite_snapshot::transfer::{self, SnapshotEncoder};
 use jiff::Timestamp;
 use rustls::crypto::ring::default_provider;
 use tokio::sync::{oneshot, watch};
@@ -47,7 +47,7 @@ pub(super) struct SnapshotJob {
 /// The inputs that a snapshot needs before it can start.
 struct SnapshotInputs {
     bucket: Bucket,
-    key: Option<Key>,
+    key: Option<EncryptionKey>,
     store: StoreBefore,
     moment: Moment,
 }
@@ -145,7 +145,7 @@ impl SnapshotJob {
             ))
         })?;
         let token = token_of(&self.desired);
-        let object = Object::Snapshot {
+        let object = BackupObject::Snapshot {
             token,
             attempt: self.order.attempt,
             compressed: self.order.compress,
@@ -188,7 +188,7 @@ impl SnapshotJob {
         })
     }
 
-    async fn look(&self) -> Result<(Bucket, Option<Key>, StoreBefore), JobFailure> {
+    async fn look(&self) -> Result<(Bucket, Option<EncryptionKey>, StoreBefore), JobFailure> {
         if !is_proven(&self.view.borrow()) {
             let message = "the node's data is not proven now";
             return Err(JobFailure::retryable("Unproven", message));
@@ -258,7 +258,7 @@ impl SnapshotJob {
             context: &target.context,
         });
         let compression = compression(&self.order);
-        let pack = Upload::new(compression, secret.as_ref(), started)?;
+        let pack = SnapshotEncoder::new(compression, secret.as_ref(), started)?;
         self.sweep(ready, target).await;
         // Start the upload first, so that a failure there costs the store no fork.
         let object = ready.bucket.upload(&target.key, ready.store.memory).await?;
@@ -302,7 +302,7 @@ impl SnapshotJob {
 
     async fn send_stream(
         &self,
-        pack: Upload,
+        pack: SnapshotEncoder,
         object: dynomite_bucket::Upload,
     ) -> Result<Sent, JobFailure> {
         let site = &self.snapshots.site;
@@ -321,7 +321,7 @@ impl SnapshotJob {
     async fn send_file(
         &self,
         ready: &SnapshotInputs,
-        pack: Upload,
+        pack: SnapshotEncoder,
         object: dynomite_bucket::Upload,
     ) -> Result<Sent, JobFailure> {
         let socket = self.view.borrow().store_socket.clone();
@@ -334,10 +334,10 @@ impl SnapshotJob {
         pipeline.finish(ready.store.history.clone()).await
     }
 
-    fn pipeline(&self, pack: Upload, object: dynomite_bucket::Upload) -> Pipeline<'_> {
+    fn pipeline(&self, pack: SnapshotEncoder, object: dynomite_bucket::Upload) -> Pipeline<'_> {
         Pipeline {
             work: self,
-            throttle: Pace::new(self.order.bytes_per_second),
+            throttle: Throttle::new(self.order.bytes_per_second),
             pack,
             object,
             packed: Vec::new(),
@@ -365,7 +365,12 @@ impl SnapshotJob {
 
     /// Describes the snapshot's origin. A saved file has its own replication id and offset, if the
     /// store had any.
-    fn source(&self, ready: &SnapshotInputs, summary: &Summary, history: (String, u64)) -> Source {
+    fn source(
+        &self,
+        ready: &SnapshotInputs,
+        summary: &Summary,
+        history: (String, u64),
+    ) -> SourceNode {
         let aux = |name: &str| summary.aux.get(name);
         let in_file = aux("repl-id").cloned().zip(aux("repl-offset"));
         let in_file = in_file.and_then(|(id, offset)| Some((id, offset.parse().ok()?)));
@@ -374,7 +379,7 @@ impl SnapshotJob {
             SnapshotSource::Replication => history,
         };
         let version = summary.store_version().unwrap_or(&ready.store.version);
-        Source {
+        SourceNode {
             node: self.desired.node.name.clone(),
             rack: self.desired.node.rack.clone(),
             replication_id: id,
@@ -396,8 +401,8 @@ struct Sent {
 /// The pipeline from the store's bytes to the object.
 struct Pipeline<'a> {
     work: &'a SnapshotJob,
-    throttle: Pace,
-    pack: Upload,
+    throttle: Throttle,
+    pack: SnapshotEncoder,
     object: dynomite_bucket::Upload,
     packed: Vec<u8>,
 }
@@ -431,7 +436,7 @@ struct EntryParts<'a> {
     target: &'a Target,
     summary: Summary,
     stored: Extent,
-    source: Source,
+    source: SourceNode,
     memory: u64,
     started: Timestamp,
 }

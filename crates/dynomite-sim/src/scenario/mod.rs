@@ -10,7 +10,7 @@ use std::fmt;
 
 use crate::node::Without;
 use crate::random::Random;
-use crate::world::{Config, World};
+use crate::world::{World, WorldConfig};
 
 /// The time within which a healthy world must settle, milliseconds.
 pub(crate) const SETTLES_MS: u64 = 240_000;
@@ -195,15 +195,15 @@ fn conclude(
     }
 }
 
-fn config_of(scenario: Scenario, seed: u64, without: Without) -> Config {
+fn config_of(scenario: Scenario, seed: u64, without: Without) -> WorldConfig {
     let mut chance = Random::new(seed ^ 0x5eed);
-    let mut config = Config {
+    let mut config = WorldConfig {
         persistent: chance.one_in(2),
         quorum: !chance.one_in(4),
         starts_normal: chance.one_in(2),
         nodes: u32::try_from(chance.between(1, 2)).unwrap_or(1),
         without,
-        ..Config::default()
+        ..WorldConfig::default()
     };
     match scenario {
         Scenario::Provision if chance.one_in(5) => {

@@ -5,7 +5,7 @@ use dynomite_planner::Cluster;
 
 use super::ends_in_sync;
 use crate::kubernetes::Death;
-use crate::node::Node;
+use crate::node::SimulatedNode;
 use crate::world::World;
 
 pub(super) fn kill_things(world: &mut World, roll: bool) -> Result<(), String> {
@@ -98,7 +98,7 @@ pub(super) fn volumes_fill(world: &mut World) -> Result<(), String> {
 }
 
 /// Whether a node follows its donor, and looks at it every moment.
-fn follows(node: &Node, world: &World) -> bool {
+fn follows(node: &SimulatedNode, world: &World) -> bool {
     let outline = node.outline(world.now);
     outline.is_some_and(|outline| outline.phase == NodePhase::CatchingUp)
 }
@@ -134,7 +134,7 @@ pub(super) fn clock_jumps(world: &mut World) -> Result<(), String> {
             world.steps(pause)?;
         }
         let off = *world.random.pick(&[-HOUR_MS, HOUR_MS, 0]).unwrap_or(&0);
-        let waits = |node: &&Node| {
+        let waits = |node: &&SimulatedNode| {
             let outline = node.outline(world.now);
             outline.is_none_or(|outline| outline.phase != NodePhase::Serving)
         };

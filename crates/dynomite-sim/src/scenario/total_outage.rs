@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use dynomite_lifecycle::ProcessName;
 
 use super::SETTLES_MS;
-use crate::node::Node;
+use crate::node::SimulatedNode;
 use crate::world::World;
 use crate::writes::WriteSet;
 
@@ -114,7 +114,7 @@ pub(super) fn power_cut(world: &mut World) -> Result<(), String> {
     world.steps(3000)?;
     let owed = world.writes.owed.clone();
     world.steps(ARRIVES_MS)?;
-    let store = |node: &Node| {
+    let store = |node: &SimulatedNode| {
         node.store
             .as_ref()
             .map(|store| store.files(world.now).clone())

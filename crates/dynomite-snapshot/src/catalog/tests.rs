@@ -30,7 +30,7 @@ fn add(facts: &mut Facts, directory: &Directory) {
         });
     }
     facts.listing.push(Listed {
-        key: directory.key(Object::Manifest),
+        key: directory.key(BackupObject::Manifest),
         bytes: 1,
         modified,
     });
@@ -55,7 +55,7 @@ fn keep(count: u32) -> Policy {
     }
 }
 
-fn state<'a>(catalog: &'a Catalog, directory: &Directory) -> &'a State {
+fn state<'a>(catalog: &'a Catalog, directory: &Directory) -> &'a BackupState {
     let mut entries = catalog.entries().iter();
     let found = entries.find(|entry| entry.directory == *directory);
     &found.expect("known").state
@@ -89,10 +89,16 @@ fn what_cannot_be_restored_says_why() {
         "its manifest is of another backup",
         "it is not JSON",
     ]) {
-        assert_eq!(*state(&catalog, directory), State::Bad(why.to_owned()));
+        assert_eq!(
+            *state(&catalog, directory),
+            BackupState::Bad(why.to_owned())
+        );
     }
-    assert_eq!(*state(&catalog, &directories[5]), State::Unread);
-    assert!(matches!(state(&catalog, &directories[6]), State::Good(_)));
+    assert_eq!(*state(&catalog, &directories[5]), BackupState::Unread);
+    assert!(matches!(
+        state(&catalog, &directories[6]),
+        BackupState::Good(_)
+    ));
 }
 
 #[test]
@@ -113,8 +119,8 @@ fn retention_keeps_what_any_rule_wants() {
     let deleted = |count, hours: Option<i64>| {
         let age = hours.map(SignedDuration::from_hours);
         match catalog.retention("u", Policy { count, age }, now) {
-            Retention::Delete(deleted) => deleted.len(),
-            wait @ Retention::Wait { .. } => panic!("{wait:?}"),
+            RetentionDecision::Delete(deleted) => deleted.len(),
+            wait @ RetentionDecision::Wait { .. } => panic!("{wait:?}"),
         }
     };
     assert_eq!(deleted(None, None), 0);
@@ -125,11 +131,14 @@ fn retention_keeps_what_any_rule_wants() {
     // The last one stays whatever the rules say.
     assert_eq!(deleted(Some(0), Some(0)), 4);
     let oldest_first = catalog.retention("u", keep(3), now);
-    assert_eq!(oldest_first, Retention::Delete(directories[..2].to_vec()));
+    assert_eq!(
+        oldest_first,
+        RetentionDecision::Delete(directories[..2].to_vec())
+    );
     // A backup may still be running after its manifest is written.
     facts.running.insert(directories[0].clone());
     let waits = Catalog::new("p", &facts).retention("u", keep(3), now);
-    assert_eq!(waits, Retention::Delete(directories[1..2].to_vec()));
+    assert_eq!(waits, RetentionDecision::Delete(directories[1..2].to_vec()));
 }
 
 /// A ring that has lost its data keeps taking backups, which are good but empty.
@@ -157,11 +166,11 @@ fn retention_keeps_the_newest_backup_that_has_keys_beside_newer_empty_ones() {
         let catalog = Catalog::new("p", facts);
         catalog.retention("u", keep(1), at(BEGIN + 9 * HOUR))
     };
-    let expired = Retention::Delete(vec![older.clone(), empty.clone()]);
+    let expired = RetentionDecision::Delete(vec![older.clone(), empty.clone()]);
     assert_eq!(retention(&facts), expired);
     // Once a newer backup has keys, the old backup loses its protection.
     add(&mut facts, newest);
-    let expired = Retention::Delete(directories[..3].to_vec());
+    let expired = RetentionDecision::Delete(directories[..3].to_vec());
     assert_eq!(retention(&facts), expired);
 }
 
@@ -180,7 +189,8 @@ fn unread_backups_count_towards_the_retention_count() {
     }
     let catalog = Catalog::new("p", &facts);
     for (count, gone) in [(1, 4), (6, 3), (8, 2), (10, 0)] {
-        let Retention::Delete(expired) = catalog.retention("u", keep(count), at(BEGIN)) else {
+        let RetentionDecision::Delete(expired) = catalog.retention("u", keep(count), at(BEGIN))
+        else {
             panic!("the newest is good");
         };
         assert_eq!(expired.len(), gone, "{count}: {expired:?}");
@@ -214,14 +224,14 @@ fn retention_waits_beside_a_newest_one_that_is_not_good() {
     unknown.manifests.insert(newest.clone(), asked);
     for facts in [failed, refuted, unknown] {
         assert!(
-            matches!(retention(&facts), Retention::Wait { newest: found, .. } if found == newest)
+            matches!(retention(&facts), RetentionDecision::Wait { newest: found, .. } if found == newest)
         );
     }
     let mut running = whole.clone();
     add_failed(&mut running, &newest);
     running.running.insert(newest);
     assert_eq!(retention(&running), retention(&whole));
-    assert!(matches!(retention(&whole), Retention::Delete(deleted) if deleted.len() == 2));
+    assert!(matches!(retention(&whole), RetentionDecision::Delete(deleted) if deleted.len() == 2));
 }
 
 #[test]
@@ -232,7 +242,7 @@ fn deletion_begins_with_the_manifest() {
     let catalog = Catalog::new("p", &facts);
     let keys = catalog.entries()[0].deletion();
     assert_eq!(keys.len(), 3);
-    assert_eq!(keys[0], directory.key(Object::Manifest));
+    assert_eq!(keys[0], directory.key(BackupObject::Manifest));
 }
 
 #[test]
@@ -391,11 +401,11 @@ proptest! {
         let catalog = Catalog::new("p", &facts);
         let newest = catalog.of("u").find(|entry| entry.manifest().is_some()).cloned();
         match catalog.retention("u", policy, now) {
-            Retention::Wait { newest, .. } => {
+            RetentionDecision::Wait { newest, .. } => {
                 let kind = all.iter().find(|(directory, _)| *directory == newest);
                 prop_assert!(!matches!(kind, Some((_, Kind::Good | Kind::InUse | Kind::Running))));
             }
-            Retention::Delete(deleted) => {
+            RetentionDecision::Delete(deleted) => {
                 for directory in &deleted {
                     let kind = all.iter().find(|(one, _)| one == directory);
                     prop_assert!(matches!(kind, Some((_, Kind::Good))));
@@ -414,7 +424,7 @@ proptest! {
                 let catalog = Catalog::new("p", &after);
                 let still = catalog.of("u").find(|entry| entry.manifest().is_some());
                 prop_assert_eq!(still, newest.as_ref());
-                prop_assert_eq!(catalog.retention("u", policy, now), Retention::Delete(Vec::new()));
+                prop_assert_eq!(catalog.retention("u", policy, now), RetentionDecision::Delete(Vec::new()));
             }
         }
     }

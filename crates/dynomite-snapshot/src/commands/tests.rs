@@ -14,7 +14,7 @@ const VALKEY_9: &[u8] = include_bytes!("../../fixtures/valkey-9.1.rdb");
 
 const LIMIT: usize = 1 << 20;
 
-fn commands_in(rdb: &[u8], piece: usize, limit: usize) -> Result<Vec<Vec<Bytes>>, Error> {
+fn commands_in(rdb: &[u8], piece: usize, limit: usize) -> Result<Vec<Vec<Bytes>>, CommandsError> {
     let mut commands = Commands::new(limit);
     let mut out = BytesMut::new();
     for piece in rdb.chunks(piece) {
@@ -116,14 +116,14 @@ fn values_above_the_limit_are_refused_with_their_place() {
     let fits = commands_in(REDIS_7, 100, 3000).expect("held");
     assert!(of_key(&fits, "string:compressed").contains_key("RESTORE"));
     for limit in [0, 100, 2000] {
-        let Err(Error::TooLarge { at, .. }) = commands_in(REDIS_7, 100, limit) else {
+        let Err(CommandsError::TooLarge { at, .. }) = commands_in(REDIS_7, 100, limit) else {
             panic!("{limit} bytes suffice");
         };
         assert!((81..REDIS_7.len() as u64).contains(&at), "{at}");
     }
     assert!(matches!(
         commands_in(&REDIS_7[..100], 100, LIMIT),
-        Err(Error::Rdb(_))
+        Err(CommandsError::Rdb(_))
     ));
 }
 

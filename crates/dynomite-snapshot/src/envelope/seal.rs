@@ -13,7 +13,7 @@ use std::fmt;
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, MAX_TAG_LEN, NONCE_LEN, Nonce, UnboundKey};
 use ring::hkdf::{HKDF_SHA256, Salt};
 
-use super::{Error, Secret};
+use super::{EnvelopeError, Secret};
 
 /// Bytes of a salt.
 pub const SALT: usize = 32;
@@ -31,16 +31,16 @@ const TAG: usize = MAX_TAG_LEN;
 pub const OVERHEAD: (usize, usize) = (MAGIC.len() + SALT, TAG);
 
 /// A secret key of 32 bytes.
-pub struct Key([u8; 32]);
+pub struct EncryptionKey([u8; 32]);
 
-impl Key {
+impl EncryptionKey {
     /// A key; it should come from a source of randomness, not from a person.
     pub fn new(bytes: [u8; 32]) -> Self {
         Self(bytes)
     }
 }
 
-impl fmt::Debug for Key {
+impl fmt::Debug for EncryptionKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Key(..)")
     }
@@ -53,7 +53,7 @@ struct Pieces {
 }
 
 impl Pieces {
-    fn new(key: &Key, salt: &[u8], context: &[u8]) -> Option<Self> {
+    fn new(key: &EncryptionKey, salt: &[u8], context: &[u8]) -> Option<Self> {
         let extracted = Salt::new(HKDF_SHA256, salt).extract(&key.0);
         let info = [MAGIC.as_slice(), context];
         let key = extracted.expand(&info, &AES_256_GCM).ok()?;
@@ -70,8 +70,8 @@ impl Pieces {
         Nonce::assume_unique_for_key(nonce)
     }
 
-    fn next(&mut self) -> Result<(), Error> {
-        self.number = self.number.checked_add(1).ok_or(Error::TooLong)?;
+    fn next(&mut self) -> Result<(), EnvelopeError> {
+        self.number = self.number.checked_add(1).ok_or(EnvelopeError::TooLong)?;
         Ok(())
     }
 }
@@ -94,7 +94,11 @@ impl Seal {
         }
     }
 
-    pub(super) fn push(&mut self, mut bytes: &[u8], out: &mut Vec<u8>) -> Result<(), Error> {
+    pub(super) fn push(
+        &mut self,
+        mut bytes: &[u8],
+        out: &mut Vec<u8>,
+    ) -> Result<(), EnvelopeError> {
         while !bytes.is_empty() {
             if self.piece.len() == PIECE {
                 self.seal(false, out)?;
@@ -106,18 +110,18 @@ impl Seal {
         Ok(())
     }
 
-    pub(super) fn finish(mut self, out: &mut Vec<u8>) -> Result<(), Error> {
+    pub(super) fn finish(mut self, out: &mut Vec<u8>) -> Result<(), EnvelopeError> {
         self.seal(true, out)
     }
 
-    fn seal(&mut self, last: bool, out: &mut Vec<u8>) -> Result<(), Error> {
+    fn seal(&mut self, last: bool, out: &mut Vec<u8>) -> Result<(), EnvelopeError> {
         out.append(&mut self.head);
-        let pieces = self.pieces.as_mut().ok_or(Error::TooLong)?;
+        let pieces = self.pieces.as_mut().ok_or(EnvelopeError::TooLong)?;
         let nonce = pieces.nonce(last);
         let sealed = pieces
             .key
             .seal_in_place_append_tag(nonce, Aad::empty(), &mut self.piece);
-        sealed.map_err(|_| Error::TooLong)?;
+        sealed.map_err(|_| EnvelopeError::TooLong)?;
         out.append(&mut self.piece);
         if last { Ok(()) } else { pieces.next() }
     }
@@ -125,7 +129,7 @@ impl Seal {
 
 /// Opens a stream.
 pub(super) struct Open {
-    key: Key,
+    key: EncryptionKey,
     context: Vec<u8>,
     /// `None` until the salt was read.
     pieces: Option<Pieces>,
@@ -134,16 +138,20 @@ pub(super) struct Open {
 }
 
 impl Open {
-    pub(super) fn new(key: &Key, context: &[u8]) -> Self {
+    pub(super) fn new(key: &EncryptionKey, context: &[u8]) -> Self {
         Self {
-            key: Key(key.0),
+            key: EncryptionKey(key.0),
             context: context.to_vec(),
             pieces: None,
             held: Vec::with_capacity(PIECE + TAG),
         }
     }
 
-    pub(super) fn push(&mut self, mut bytes: &[u8], out: &mut Vec<u8>) -> Result<(), Error> {
+    pub(super) fn push(
+        &mut self,
+        mut bytes: &[u8],
+        out: &mut Vec<u8>,
+    ) -> Result<(), EnvelopeError> {
         while !bytes.is_empty() {
             let full = match &self.pieces {
                 None => OVERHEAD.0,
@@ -163,30 +171,30 @@ impl Open {
         Ok(())
     }
 
-    pub(super) fn finish(&mut self, out: &mut Vec<u8>) -> Result<(), Error> {
+    pub(super) fn finish(&mut self, out: &mut Vec<u8>) -> Result<(), EnvelopeError> {
         if self.pieces.is_none() || self.held.len() < TAG {
-            return Err(Error::Truncated);
+            return Err(EnvelopeError::Truncated);
         }
         self.open(true, out)
     }
 
-    fn begin(&mut self) -> Result<(), Error> {
+    fn begin(&mut self) -> Result<(), EnvelopeError> {
         let (magic, salt) = self.held.split_at(MAGIC.len());
         if magic != MAGIC {
-            return Err(Error::NotEncrypted);
+            return Err(EnvelopeError::NotEncrypted);
         }
         self.pieces = Pieces::new(&self.key, salt, &self.context);
         self.held.clear();
         Ok(())
     }
 
-    fn open(&mut self, last: bool, out: &mut Vec<u8>) -> Result<(), Error> {
-        let pieces = self.pieces.as_mut().ok_or(Error::NotEncrypted)?;
+    fn open(&mut self, last: bool, out: &mut Vec<u8>) -> Result<(), EnvelopeError> {
+        let pieces = self.pieces.as_mut().ok_or(EnvelopeError::NotEncrypted)?;
         let nonce = pieces.nonce(last);
         let opened = pieces
             .key
             .open_in_place(nonce, Aad::empty(), &mut self.held);
-        let opened = opened.map_err(|_| Error::Forged(pieces.number))?;
+        let opened = opened.map_err(|_| EnvelopeError::Forged(pieces.number))?;
         out.extend_from_slice(opened);
         self.held.clear();
         if last { Ok(()) } else { pieces.next() }

@@ -11,8 +11,8 @@ const KINDS: [(Compression, bool); 4] = [
 
 const CONTEXT: &[u8] = b"ring/backup/token";
 
-fn key() -> Key {
-    Key::new([7; 32])
+fn key() -> EncryptionKey {
+    EncryptionKey::new([7; 32])
 }
 
 fn pack(compression: Compression, encrypted: bool, raw: &[u8], piece: usize) -> Vec<u8> {
@@ -35,10 +35,10 @@ fn pack(compression: Compression, encrypted: bool, raw: &[u8], piece: usize) -> 
 
 fn unpack_with(
     compression: Compression,
-    secret: Option<(&Key, &[u8])>,
+    secret: Option<(&EncryptionKey, &[u8])>,
     object: &[u8],
     piece: usize,
-) -> Result<Vec<u8>, Error> {
+) -> Result<Vec<u8>, EnvelopeError> {
     let mut unpack = Unpack::new(compression, secret)?;
     let mut raw = Vec::new();
     for mut piece in object.chunks(piece) {
@@ -60,7 +60,11 @@ fn unpack_with(
     }
 }
 
-fn unpack(compression: Compression, encrypted: bool, object: &[u8]) -> Result<Vec<u8>, Error> {
+fn unpack(
+    compression: Compression,
+    encrypted: bool,
+    object: &[u8],
+) -> Result<Vec<u8>, EnvelopeError> {
     let key = key();
     let secret = encrypted.then_some((&key, CONTEXT));
     unpack_with(compression, secret, object, 1000)
@@ -140,7 +144,7 @@ fn pieces_cannot_be_cut_off_moved_repeated_or_changed() {
         let chosen: Vec<&[u8]> = order.iter().map(|number| pieces[*number]).collect();
         let error = open(&chosen).expect_err("noticed");
         assert!(
-            matches!(error, Error::Forged(number) if number == forged),
+            matches!(error, EnvelopeError::Forged(number) if number == forged),
             "{order:?} {error}"
         );
     }
@@ -148,19 +152,19 @@ fn pieces_cannot_be_cut_off_moved_repeated_or_changed() {
         let mut changed = object.clone();
         changed[at] ^= 1;
         let changed = unpack(Compression::None, true, &changed);
-        assert!(matches!(changed, Err(Error::Forged(_))), "{at}");
+        assert!(matches!(changed, Err(EnvelopeError::Forged(_))), "{at}");
     }
     let not = unpack(Compression::None, true, &noise(100));
-    assert!(matches!(not, Err(Error::NotEncrypted)));
+    assert!(matches!(not, Err(EnvelopeError::NotEncrypted)));
 }
 
 #[test]
 fn another_key_or_context_opens_nothing() {
     let object = pack(Compression::Zstd, true, b"secret", 100);
-    let other = Key::new([8; 32]);
+    let other = EncryptionKey::new([8; 32]);
     for (key, context) in [(&key(), b"ring/backup/other".as_slice()), (&other, CONTEXT)] {
         let opened = unpack_with(Compression::Zstd, Some((key, context)), &object, 10);
-        assert!(matches!(opened, Err(Error::Forged(0))));
+        assert!(matches!(opened, Err(EnvelopeError::Forged(0))));
     }
     assert!(!object.windows(6).any(|bytes| bytes == b"secret"));
     assert_eq!(format!("{:?}", key()), "Key(..)");
@@ -172,7 +176,7 @@ fn bytes_behind_compressed_data_are_refused() {
     let twice = [object.clone(), object.clone()].concat();
     for more in [twice, [object, vec![0]].concat()] {
         let error = unpack(Compression::Zstd, false, &more).expect_err("more");
-        assert!(matches!(error, Error::Trailing), "{error}");
+        assert!(matches!(error, EnvelopeError::Trailing), "{error}");
     }
 }
 
@@ -189,7 +193,7 @@ fn windows_that_would_take_much_memory_are_refused() {
     encoder.finish(&mut end, true).expect("packs");
     let length = run.bytes_written + end.as_slice().len();
     let refused = unpack(Compression::Zstd, false, &out[..length]);
-    assert!(matches!(refused, Err(Error::Damaged(_))));
+    assert!(matches!(refused, Err(EnvelopeError::Damaged(_))));
 }
 
 /// The expected bytes were computed with Python's `hmac` and `cryptography`.

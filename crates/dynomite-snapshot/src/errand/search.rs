@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::Timestamp;
 
-use super::{Bucket, ErrandError, PAGES, backups, list, manifest_text};
+use super::{ErrandBucket, ErrandError, PAGES, backups, list, manifest_text};
 use crate::catalog::lacks;
 use crate::layout::{BackupId, Directory};
 use crate::manifest::Manifest;
@@ -62,7 +62,7 @@ impl Selector {
 }
 
 impl BackupSearch {
-    pub(super) async fn run(&self, bucket: &mut impl Bucket) -> Result<Choice, ErrandError> {
+    pub(super) async fn run(&self, bucket: &mut impl ErrandBucket) -> Result<Choice, ErrandError> {
         let objects = list(bucket, &self.under, None, PAGES).await?;
         let mut directories = backups(&self.prefix, &objects);
         directories.retain(|directory| self.selector.matches(&directory.id));

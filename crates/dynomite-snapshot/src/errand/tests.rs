@@ -22,7 +22,7 @@ struct MemoryBucket {
     cut: Option<(usize, bool)>,
 }
 
-impl Bucket for MemoryBucket {
+impl ErrandBucket for MemoryBucket {
     async fn call(&mut self, action: BucketAction) -> Result<BucketAnswer, String> {
         self.calls += 1;
         let cut = self.cut.filter(|(at, _)| *at == self.calls);
@@ -102,7 +102,7 @@ impl MemoryBucket {
             });
             bucket
                 .objects
-                .insert(directory.key(Object::Manifest), manifest.to_string());
+                .insert(directory.key(BackupObject::Manifest), manifest.to_string());
             bucket
                 .objects
                 .insert(format!("{directory}{DATA}"), String::new());
@@ -169,7 +169,10 @@ fn a_search_reads_100_pages_and_200_manifests_once_each() {
     assert_eq!(bucket.calls, 100 + 200);
     bucket.page = Some(3);
     let error = bucket.run(&latest()).expect_err("too many pages");
-    assert_eq!((error.origin, &*error.reason), (Origin::Content, "TooMany"));
+    assert_eq!(
+        (error.origin, &*error.reason),
+        (FailureOrigin::Content, "TooMany")
+    );
 }
 
 #[test]

@@ -55,7 +55,7 @@ fn entries(bytes: &[u8]) -> BTreeMap<(u32, Vec<u8>), Vec<u8>> {
     let mut entries = BTreeMap::new();
     while let (taken, Some(event)) = reader.read(&bytes[at..]).expect("in order") {
         at += taken;
-        if let Event::KeyEnded(key) = event {
+        if let RdbEvent::KeyEnded(key) = event {
             let begin = usize::try_from(key.begin).expect("small");
             let entry = bytes[begin..at].to_vec();
             let double = entries.insert((key.database, key.name.clone()), entry);
@@ -200,7 +200,7 @@ fn a_key_that_cannot_be_held_is_refused() {
     let piece = vec![b'k'; 1 << 16];
     let endless = std::iter::repeat_with(|| filter.push(&piece, &mut out));
     let error = endless.take(100).find_map(Result::err);
-    assert_eq!(error, Some(Error::KeyTooLong { at: 9 }));
+    assert_eq!(error, Some(FilterError::KeyTooLong { at: 9 }));
 }
 
 proptest! {

@@ -4,8 +4,8 @@ use dynomite_protocol::hash::HashTag;
 
 const HALF: u32 = 1 << 31;
 
-fn wish(tokens: &[u32]) -> Wish {
-    Wish {
+fn wish(tokens: &[u32]) -> TargetRing {
+    TargetRing {
         tokens: tokens.iter().copied().map(Token).collect(),
         placement: Placement::default(),
         reads: Some(Version::Redis(10)),
@@ -17,7 +17,7 @@ fn wish(tokens: &[u32]) -> Wish {
     }
 }
 
-fn objects(load: &Load) -> Vec<&str> {
+fn objects(load: &PlannedLoad) -> Vec<&str> {
     let parts = load.parts.iter();
     parts.map(|part| part.object.as_str()).collect()
 }
@@ -103,7 +103,7 @@ fn all_obstacles_are_reported_at_once() {
 
 #[test]
 fn a_store_that_was_full_gets_its_own_data_back() {
-    let memory = |has| Wish {
+    let memory = |has| TargetRing {
         memory: Room::Bytes(has),
         ..wish(&[5, HALF])
     };

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 
 use super::{Compression, FORMAT_VERSION, Manifest, Snapshot};
-use crate::layout::{BackupId, Object};
+use crate::layout::{BackupId, BackupObject};
 
 /// An invalid field.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -99,8 +99,8 @@ fn of_snapshot(snapshot: &Snapshot) -> Vec<(&'static str, &'static str)> {
     let mut flaws = Vec::new();
     let compressed = snapshot.compression == Compression::Zstd;
     let encrypted = snapshot.encryption.is_some();
-    let object = match Object::parse(&snapshot.object) {
-        Some(Object::Snapshot {
+    let object = match BackupObject::parse(&snapshot.object) {
+        Some(BackupObject::Snapshot {
             token,
             compressed: zst,
             encrypted: enc,

@@ -2,7 +2,7 @@ use proptest::prelude::*;
 use serde_json::Value;
 
 use super::*;
-use crate::rdb::Kind;
+use crate::rdb::ValueType;
 
 pub(crate) fn at(second: i64) -> Timestamp {
     Timestamp::from_second(second).expect("in range")
@@ -19,7 +19,7 @@ pub(crate) fn manifest(tokens: &[u32]) -> Manifest {
             finished_at: at(begin + 42),
             operator_version: "0.1.0".to_owned(),
         },
-        ring: Ring {
+        ring: RingShape {
             cluster: "ring".to_owned(),
             namespace: "shop".to_owned(),
             uid: "0d3f8a6e-1f0b-4c55-9d9e-0a5a3a1c2b3d".to_owned(),
@@ -51,14 +51,14 @@ fn snapshot(token: u32, begin: i64) -> Snapshot {
         keys: BTreeMap::from([(
             0,
             Counts {
-                keys: BTreeMap::from([(Kind::String, 9_000), (Kind::SortedSet, 1_000)]),
+                keys: BTreeMap::from([(ValueType::String, 9_000), (ValueType::SortedSet, 1_000)]),
                 expiring: 500,
                 expired: 3,
             },
         )]),
         functions: 0,
         memory_bytes: Some(2_000_000),
-        source: Source {
+        source: SourceNode {
             node: "ring-dc1-a-0".to_owned(),
             rack: "dc1-a".to_owned(),
             replication_id: "8371b4fb1155b71f4a04d3e1bc3e18c4a990aeeb".to_owned(),
@@ -80,7 +80,7 @@ fn json(manifest: &Manifest) -> Value {
     serde_json::from_slice(&manifest.write().expect("fine")).expect("JSON")
 }
 
-fn read(json: &Value) -> Result<Manifest, Unreadable> {
+fn read(json: &Value) -> Result<Manifest, ManifestError> {
     Manifest::read(json.to_string().as_bytes())
 }
 
@@ -109,11 +109,11 @@ fn documented_example_is_a_manifest() {
 fn newer_formats_are_refused_whatever_else_they_hold() {
     let newer = br#"{"formatVersion": 2, "something": "new"}"#;
     let error = Manifest::read(newer).expect_err("newer");
-    assert_eq!(error, Unreadable::Newer(2));
+    assert_eq!(error, ManifestError::Newer(2));
     assert!(error.to_string().contains("update the operator"));
     assert!(matches!(
         Manifest::read(br#"{"formatVersion": 0}"#),
-        Err(Unreadable::Field { .. })
+        Err(ManifestError::Field { .. })
     ));
 }
 
@@ -189,7 +189,7 @@ fn all_flaws_come_at_once() {
     manifest.ring.hash = "none".to_owned();
     manifest.snapshots[0].finished_at = at(0);
     manifest.snapshots[1].raw.bytes = 0;
-    let Err(Unreadable::Flaws(flaws)) = manifest.write() else {
+    let Err(ManifestError::Flaws(flaws)) = manifest.write() else {
         panic!("nobody could read it");
     };
     let fields: Vec<&str> = flaws.iter().map(|flaw| flaw.field.as_str()).collect();

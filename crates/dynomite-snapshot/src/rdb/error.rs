@@ -3,16 +3,16 @@
 /// A fault and where it is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("RDB is broken at byte {at}: {fault}")]
-pub struct Error {
+pub struct RdbError {
     /// How many bytes before it were in order.
     pub at: u64,
     /// The fault.
-    pub fault: Fault,
+    pub fault: RdbFault,
 }
 
 /// A fault in an RDB.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub enum Fault {
+pub enum RdbFault {
     /// The header is missing.
     #[error("it does not begin with REDIS or VALKEY and a version: it is no RDB")]
     Version,

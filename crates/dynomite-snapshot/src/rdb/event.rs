@@ -1,10 +1,10 @@
 //! The events that a reader reports.
 
-use super::{Checksum, Kind, Version};
+use super::{Checksum, ValueType, Version};
 
 /// The kind of a record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Record {
+pub enum RecordKind {
     /// A field about the file.
     Aux,
     /// A library of functions.
@@ -25,11 +25,11 @@ pub enum Record {
 
 /// A key and where it is.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Key {
+pub struct RdbKey {
     /// Its database.
     pub database: u32,
     /// The type of its value.
-    pub kind: Kind,
+    pub kind: ValueType,
     /// How the value is written: the type byte.
     pub encoding: u8,
     /// The name, unpacked.
@@ -46,11 +46,11 @@ pub struct Key {
 
 /// The item that the reader has just completed.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Event<'a> {
+pub enum RdbEvent<'a> {
     /// The version is known.
     Header(Version),
     /// The first byte of a record was read.
-    Began(Record),
+    Began(RecordKind),
     /// An auxiliary field ended.
     Aux {
         /// Name, cut at its limit.
@@ -68,11 +68,11 @@ pub enum Event<'a> {
         expiring: u64,
     },
     /// All of a key but its value was read.
-    Key(&'a Key),
+    Key(&'a RdbKey),
     /// A value ended, and with it a key.
-    KeyEnded(&'a Key),
+    KeyEnded(&'a RdbKey),
     /// Another record ended.
-    Ended(Record),
+    Ended(RecordKind),
     /// The RDB ended. No byte may follow.
     Finished(Checksum),
 }

@@ -8,7 +8,7 @@ use super::packed::Form;
 /// The type of a value, as `TYPE` reports it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub enum Kind {
+pub enum ValueType {
     /// A string, `HyperLogLog` and bitmap included.
     String,
     /// A list.
@@ -196,40 +196,40 @@ const ARRAY: &[Item] = &[ManyAfter(
 )];
 
 /// The kind and the items of a value by its type byte; `None` for types that are not known.
-pub(super) fn value(version: Version, code: u8) -> Option<(Kind, &'static [Item])> {
+pub(super) fn value(version: Version, code: u8) -> Option<(ValueType, &'static [Item])> {
     let valkey = matches!(version, Version::Valkey(_));
-    let items: (Kind, &'static [Item]) = match code {
-        0 => (Kind::String, &[SKIP]),
-        1 => (Kind::List, &[Many(&[SKIP])]),
-        2 => (Kind::Set, &[Many(&[SKIP])]),
-        3 => (Kind::SortedSet, &[Many(&[SKIP, Score])]),
-        4 => (Kind::Hash, &[Many(&[SKIP, SKIP])]),
-        5 => (Kind::SortedSet, &[Many(&[SKIP, Bytes(8)])]),
-        7 => (Kind::Module, &[Length, Module]),
-        9 => (Kind::Hash, &[ZIPMAP]),
-        10 => (Kind::List, &[ZIPLIST]),
-        11 => (Kind::Set, &[INTSET]),
-        12 => (Kind::SortedSet, &[ZIPLIST_OF_PAIRS]),
-        13 => (Kind::Hash, &[ZIPLIST_OF_PAIRS]),
-        14 => (Kind::List, &[Many(&[ZIPLIST])]),
-        15 => (Kind::Stream, STREAM_1),
-        16 => (Kind::Hash, &[LISTPACK_OF_PAIRS]),
-        17 => (Kind::SortedSet, &[LISTPACK_OF_PAIRS]),
-        18 => (Kind::List, &[Many(&[Node])]),
-        19 => (Kind::Stream, STREAM_2),
-        20 => (Kind::Set, &[LISTPACK]),
-        21 => (Kind::Stream, STREAM_3),
+    let items: (ValueType, &'static [Item]) = match code {
+        0 => (ValueType::String, &[SKIP]),
+        1 => (ValueType::List, &[Many(&[SKIP])]),
+        2 => (ValueType::Set, &[Many(&[SKIP])]),
+        3 => (ValueType::SortedSet, &[Many(&[SKIP, Score])]),
+        4 => (ValueType::Hash, &[Many(&[SKIP, SKIP])]),
+        5 => (ValueType::SortedSet, &[Many(&[SKIP, Bytes(8)])]),
+        7 => (ValueType::Module, &[Length, Module]),
+        9 => (ValueType::Hash, &[ZIPMAP]),
+        10 => (ValueType::List, &[ZIPLIST]),
+        11 => (ValueType::Set, &[INTSET]),
+        12 => (ValueType::SortedSet, &[ZIPLIST_OF_PAIRS]),
+        13 => (ValueType::Hash, &[ZIPLIST_OF_PAIRS]),
+        14 => (ValueType::List, &[Many(&[ZIPLIST])]),
+        15 => (ValueType::Stream, STREAM_1),
+        16 => (ValueType::Hash, &[LISTPACK_OF_PAIRS]),
+        17 => (ValueType::SortedSet, &[LISTPACK_OF_PAIRS]),
+        18 => (ValueType::List, &[Many(&[Node])]),
+        19 => (ValueType::Stream, STREAM_2),
+        20 => (ValueType::Set, &[LISTPACK]),
+        21 => (ValueType::Stream, STREAM_3),
         // Valkey: field, value, and the field's expiry or -1.
-        22 if valkey => (Kind::Hash, &[Many(&[SKIP, SKIP, Bytes(8)])]),
+        22 if valkey => (ValueType::Hash, &[Many(&[SKIP, SKIP, Bytes(8)])]),
         // Redis: each field begins with its expiry relative to the least one, which comes first;
         // release candidates had absolute ones instead.
-        22 => (Kind::Hash, &[Many(&[Length, SKIP, SKIP])]),
-        23 if !valkey => (Kind::Hash, &[LISTPACK_OF_THREES]),
-        24 if !valkey => (Kind::Hash, &[Bytes(8), Many(&[Length, SKIP, SKIP])]),
-        25 if !valkey => (Kind::Hash, &[Bytes(8), LISTPACK_OF_THREES]),
-        26 if !valkey => (Kind::Stream, STREAM_4),
-        27 if !valkey => (Kind::Stream, STREAM_5),
-        28 if !valkey => (Kind::Array, ARRAY),
+        22 => (ValueType::Hash, &[Many(&[Length, SKIP, SKIP])]),
+        23 if !valkey => (ValueType::Hash, &[LISTPACK_OF_THREES]),
+        24 if !valkey => (ValueType::Hash, &[Bytes(8), Many(&[Length, SKIP, SKIP])]),
+        25 if !valkey => (ValueType::Hash, &[Bytes(8), LISTPACK_OF_THREES]),
+        26 if !valkey => (ValueType::Stream, STREAM_4),
+        27 if !valkey => (ValueType::Stream, STREAM_5),
+        28 if !valkey => (ValueType::Array, ARRAY),
         _ => return None,
     };
     Some(items)

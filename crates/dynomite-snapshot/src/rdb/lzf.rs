@@ -1,6 +1,6 @@
 //! LZF, unpacked in pieces: literals and references at most 8 KiB back.
 
-use super::Fault;
+use super::RdbFault;
 
 /// How far back a reference reaches at most.
 const REACH: usize = 1 << 13;
@@ -53,7 +53,7 @@ impl Lzf {
     }
 
     /// Takes at most [`PIECE`] compressed bytes; what they give is in [`take`](Self::take).
-    pub(super) fn push(&mut self, mut bytes: &[u8]) -> Result<(), Fault> {
+    pub(super) fn push(&mut self, mut bytes: &[u8]) -> Result<(), RdbFault> {
         while let Some((&first, rest)) = bytes.split_first() {
             let byte = usize::from(first);
             match self.state {
@@ -107,27 +107,27 @@ impl Lzf {
     }
 
     /// Checks that the output is complete.
-    pub(super) fn finish(&self) -> Result<(), Fault> {
+    pub(super) fn finish(&self) -> Result<(), RdbFault> {
         if !matches!(self.state, LzfState::Control) {
-            return Err(Fault::Compressed("it ends in the middle"));
+            return Err(RdbFault::Compressed("it ends in the middle"));
         }
         if self.produced != self.expected {
-            return Err(Fault::Compressed("it gives fewer bytes than it says"));
+            return Err(RdbFault::Compressed("it gives fewer bytes than it says"));
         }
         Ok(())
     }
 
-    fn grow(&mut self, by: usize) -> Result<(), Fault> {
+    fn grow(&mut self, by: usize) -> Result<(), RdbFault> {
         self.produced += by as u64;
         if self.produced > self.expected {
-            return Err(Fault::Compressed("it gives more bytes than it says"));
+            return Err(RdbFault::Compressed("it gives more bytes than it says"));
         }
         Ok(())
     }
 
-    fn refer(&mut self, distance: usize, length: usize) -> Result<(), Fault> {
+    fn refer(&mut self, distance: usize, length: usize) -> Result<(), RdbFault> {
         if distance as u64 > self.produced {
-            return Err(Fault::Compressed("a reference points before its start"));
+            return Err(RdbFault::Compressed("a reference points before its start"));
         }
         self.grow(length)?;
         if let Some(output) = &mut self.output {
@@ -157,7 +157,7 @@ pub(crate) fn unpack(compressed: &[u8], length: u64) -> Option<Vec<u8>> {
 mod tests {
     use super::*;
 
-    fn unpack(compressed: &[u8], expected: u64, piece: usize) -> Result<Vec<u8>, Fault> {
+    fn unpack(compressed: &[u8], expected: u64, piece: usize) -> Result<Vec<u8>, RdbFault> {
         let mut lzf = Lzf::new(expected, true);
         let mut sizes = Lzf::new(expected, false);
         let mut output = Vec::new();

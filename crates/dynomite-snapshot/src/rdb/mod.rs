@@ -17,9 +17,9 @@ mod text;
 mod verify;
 
 pub use dynomite_protocol::store::Format as Version;
-pub use error::{Error, Fault};
-pub use event::{Event, Key, Record};
-pub use grammar::Kind;
+pub use error::{RdbError, RdbFault};
+pub use event::{RdbEvent, RdbKey, RecordKind};
+pub use grammar::ValueType;
 pub(crate) use lzf::unpack;
 pub use reader::Reader;
 pub use verify::{Counts, Summary, Verifier};
@@ -37,7 +37,7 @@ pub(crate) fn crc64_of(bytes: &[u8]) -> u64 {
     crc_fast::checksum(CrcAlgorithm::Crc64Redis, bytes)
 }
 
-/// Whether a file has a checksum. A wrong checksum is an [`Error`].
+/// Whether a file has a checksum. A wrong checksum is an [`RdbError`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum Checksum {

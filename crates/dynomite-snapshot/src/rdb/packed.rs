@@ -9,7 +9,7 @@
 //! intset     width:4 count:4  integers
 //! ```
 
-use super::Fault;
+use super::RdbFault;
 
 /// How a value is packed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -82,7 +82,7 @@ impl Packed {
     }
 
     /// Takes the next bytes of the string.
-    pub(super) fn push(&mut self, mut bytes: &[u8]) -> Result<(), Fault> {
+    pub(super) fn push(&mut self, mut bytes: &[u8]) -> Result<(), RdbFault> {
         while let Some((&byte, rest)) = bytes.split_first() {
             if let PackedState::Payload { left } = self.state {
                 let skipped = left.min(bytes.len() as u64);
@@ -103,7 +103,7 @@ impl Packed {
                 continue;
             }
             if self.state == PackedState::Ended {
-                return Err(Fault::Packed("bytes behind its end"));
+                return Err(RdbFault::Packed("bytes behind its end"));
             }
             self.held[self.filled] = byte;
             self.filled += 1;
@@ -113,20 +113,20 @@ impl Packed {
     }
 
     /// Checks that the string was a complete value.
-    pub(super) fn finish(&self) -> Result<(), Fault> {
+    pub(super) fn finish(&self) -> Result<(), RdbFault> {
         if self.state != PackedState::Ended {
-            return Err(Fault::Packed("no end"));
+            return Err(RdbFault::Packed("no end"));
         }
         if self.announced != UNCOUNTED && self.announced != self.count {
-            return Err(Fault::Packed("its count does not match its header"));
+            return Err(RdbFault::Packed("its count does not match its header"));
         }
         if !self.count.is_multiple_of(self.multiple) {
-            return Err(Fault::Packed("an element without its partner"));
+            return Err(RdbFault::Packed("an element without its partner"));
         }
         Ok(())
     }
 
-    fn step(&mut self) -> Result<(), Fault> {
+    fn step(&mut self) -> Result<(), RdbFault> {
         match self.state {
             PackedState::Header => self.header(),
             PackedState::Head => self.head(),
@@ -142,7 +142,7 @@ impl Packed {
             .fold(0, |number, &byte| number << 8 | u64::from(byte))
     }
 
-    fn header(&mut self) -> Result<(), Fault> {
+    fn header(&mut self) -> Result<(), RdbFault> {
         let length = match self.form {
             Form::Listpack => 6,
             Form::Ziplist => 10,
@@ -156,13 +156,13 @@ impl Packed {
         if self.form == Form::Intset {
             let (width, count) = (self.little(0, 4), self.little(4, 4));
             if !matches!(width, 2 | 4 | 8) || self.size != 8 + width * count {
-                return Err(Fault::Packed("integers of a wrong width or count"));
+                return Err(RdbFault::Packed("integers of a wrong width or count"));
             }
             self.count = count;
             return self.payload(width * count);
         }
         if self.little(0, 4) != self.size {
-            return Err(Fault::Packed("its size does not match its header"));
+            return Err(RdbFault::Packed("its size does not match its header"));
         }
         self.tail = self.little(4, 4);
         self.announced = self.little(length - 2, 2);
@@ -170,7 +170,7 @@ impl Packed {
         Ok(())
     }
 
-    fn head(&mut self) -> Result<(), Fault> {
+    fn head(&mut self) -> Result<(), RdbFault> {
         if self.filled == 1 && self.held[0] == END {
             return self.end();
         }
@@ -188,7 +188,7 @@ impl Packed {
     }
 
     /// Lengths of the current element's head and payload, once its head is complete.
-    fn ziplist_head(&mut self) -> Result<Option<(u64, u64)>, Fault> {
+    fn ziplist_head(&mut self) -> Result<Option<(u64, u64)>, RdbFault> {
         let before = if self.held[0] < 254 { 1 } else { 5 };
         if self.filled <= before {
             return Ok(None);
@@ -199,7 +199,7 @@ impl Packed {
                 _ => self.little(1, 4),
             };
             if previous != self.length {
-                return Err(Fault::Packed(
+                return Err(RdbFault::Packed(
                     "an element does not match its recorded length",
                 ));
             }
@@ -209,9 +209,9 @@ impl Packed {
         Ok(encoded.map(|(head, payload)| (before as u64 + head, payload)))
     }
 
-    fn payload(&mut self, left: u64) -> Result<(), Fault> {
+    fn payload(&mut self, left: u64) -> Result<(), RdbFault> {
         if left > self.size.saturating_sub(self.at) {
-            return Err(Fault::Packed("an element reaches over its end"));
+            return Err(RdbFault::Packed("an element reaches over its end"));
         }
         self.state = match (left, self.form) {
             (1.., _) => PackedState::Payload { left },
@@ -222,13 +222,13 @@ impl Packed {
         Ok(())
     }
 
-    fn behind(&mut self) -> Result<(), Fault> {
+    fn behind(&mut self) -> Result<(), RdbFault> {
         let (bytes, length) = length_behind(self.length);
         if self.filled < length {
             return Ok(());
         }
         if self.held[..length] != bytes[..length] {
-            return Err(Fault::Packed(
+            return Err(RdbFault::Packed(
                 "an element does not match its recorded length",
             ));
         }
@@ -237,12 +237,12 @@ impl Packed {
         Ok(())
     }
 
-    fn end(&mut self) -> Result<(), Fault> {
+    fn end(&mut self) -> Result<(), RdbFault> {
         if self.at != self.size {
-            return Err(Fault::Packed("its end mark comes too early"));
+            return Err(RdbFault::Packed("its end mark comes too early"));
         }
         if self.form == Form::Ziplist && self.tail != self.begin {
-            return Err(Fault::Packed("its last element is elsewhere"));
+            return Err(RdbFault::Packed("its last element is elsewhere"));
         }
         self.state = PackedState::Ended;
         Ok(())
@@ -250,7 +250,7 @@ impl Packed {
 }
 
 /// Head and payload of an element of a listpack, once its head is here.
-fn listpack_head(held: &[u8]) -> Result<Option<(u64, u64)>, Fault> {
+fn listpack_head(held: &[u8]) -> Result<Option<(u64, u64)>, RdbFault> {
     let Some(&first) = held.first() else {
         return Ok(None);
     };
@@ -268,12 +268,12 @@ fn listpack_head(held: &[u8]) -> Result<Option<(u64, u64)>, Fault> {
         0xf2 => Some((1, 3)),
         0xf3 => Some((1, 4)),
         0xf4 => Some((1, 8)),
-        _ => return Err(Fault::Packed("an element of unknown encoding")),
+        _ => return Err(RdbFault::Packed("an element of unknown encoding")),
     })
 }
 
 /// Like [`listpack_head`], for the bytes after the previous element's length.
-fn ziplist_encoding(held: &[u8]) -> Result<Option<(u64, u64)>, Fault> {
+fn ziplist_encoding(held: &[u8]) -> Result<Option<(u64, u64)>, RdbFault> {
     let Some(&first) = held.first() else {
         return Ok(None);
     };
@@ -291,7 +291,7 @@ fn ziplist_encoding(held: &[u8]) -> Result<Option<(u64, u64)>, Fault> {
         0xf0 => Some((1, 3)),
         0xfe => Some((1, 1)),
         0xf1..=0xfd => Some((1, 0)),
-        _ => return Err(Fault::Packed("an element of unknown encoding")),
+        _ => return Err(RdbFault::Packed("an element of unknown encoding")),
     })
 }
 
@@ -318,7 +318,7 @@ fn length_behind(length: u64) -> ([u8; 5], usize) {
 mod tests {
     use super::*;
 
-    fn check(form: Form, multiple: u64, bytes: &[u8]) -> Result<(), Fault> {
+    fn check(form: Form, multiple: u64, bytes: &[u8]) -> Result<(), RdbFault> {
         let whole = {
             let mut packed = Packed::new(form, multiple, bytes.len() as u64);
             packed.push(bytes).and_then(|()| packed.finish())

@@ -11,10 +11,10 @@
 //! The grammar defines the items of a record. A stack of a few frames remembers the position in it
 //! when the input ends.
 
-use super::event::{Event, Key, Record};
+use super::event::{RdbEvent, RdbKey, RecordKind};
 use super::grammar::{self, Item, Use};
 use super::text::Text;
-use super::{Checksum, Error, Fault, Kind, Version, crc64};
+use super::{Checksum, RdbError, RdbFault, ValueType, Version, crc64};
 
 /// Longest primitive: the text of a score.
 const SCRATCH: usize = 256;
@@ -30,11 +30,11 @@ pub struct Reader {
     frames: Vec<Frame>,
     text: Option<Text>,
     prelude: Prelude,
-    record: Record,
+    record: RecordKind,
     /// Expiry, idle time or frequency came, its key not yet.
     prefixed: bool,
     database: u32,
-    key: Key,
+    key: RdbKey,
     /// Name and value of an auxiliary field.
     fields: [Vec<u8>; 2],
     numbers: [u64; 2],
@@ -61,7 +61,7 @@ struct Frame {
     left: u64,
 }
 
-/// An [`Event`] before it borrows.
+/// An [`RdbEvent`] before it borrows.
 enum Signal {
     Header(Version),
     Began,
@@ -106,12 +106,12 @@ impl Reader {
             frames: Vec::with_capacity(8),
             text: None,
             prelude: Prelude::Form,
-            record: Record::End,
+            record: RecordKind::End,
             prefixed: false,
             database: 0,
-            key: Key {
+            key: RdbKey {
                 database: 0,
-                kind: Kind::String,
+                kind: ValueType::String,
                 encoding: 0,
                 name: Vec::new(),
                 whole: true,
@@ -142,7 +142,7 @@ impl Reader {
 
     /// Reads up to the next event and says how many bytes of `input` that took. Without an event
     /// all of it was read.
-    pub fn read(&mut self, input: &[u8]) -> Result<(usize, Option<Event<'_>>), Error> {
+    pub fn read(&mut self, input: &[u8]) -> Result<(usize, Option<RdbEvent<'_>>), RdbError> {
         let (taken, signal) = self.step(input)?;
         if !self.is_past_end() || matches!(signal, Some(Signal::Began)) {
             self.digest.update(&input[..taken]);
@@ -155,8 +155,8 @@ impl Reader {
     pub fn read_all(
         &mut self,
         input: &[u8],
-        mut tell: impl FnMut(Event<'_>) -> Result<(), Error>,
-    ) -> Result<(), Error> {
+        mut tell: impl FnMut(RdbEvent<'_>) -> Result<(), RdbError>,
+    ) -> Result<(), RdbError> {
         let mut rest = input;
         let mut undigested = if self.is_past_end() { &[] } else { input };
         loop {
@@ -182,11 +182,11 @@ impl Reader {
     }
 
     /// Reads up to the next event, and digests nothing.
-    fn step(&mut self, input: &[u8]) -> Result<(usize, Option<Signal>), Error> {
+    fn step(&mut self, input: &[u8]) -> Result<(usize, Option<Signal>), RdbError> {
         let mut rest = input;
         let result = self.advance(&mut rest);
         let taken = input.len() - rest.len();
-        let fault = |fault| Error {
+        let fault = |fault| RdbError {
             at: self.at + taken as u64,
             fault,
         };
@@ -199,40 +199,40 @@ impl Reader {
     }
 
     /// After the last byte: an error unless the RDB is whole.
-    pub fn finish(&self) -> Result<(), Error> {
+    pub fn finish(&self) -> Result<(), RdbError> {
         if self.is_finished() {
             return Ok(());
         }
-        Err(Error {
+        Err(RdbError {
             at: self.at,
-            fault: Fault::Truncated,
+            fault: RdbFault::Truncated,
         })
     }
 
-    fn event(&self, signal: &Signal) -> Event<'_> {
+    fn event(&self, signal: &Signal) -> RdbEvent<'_> {
         match *signal {
-            Signal::Header(version) => Event::Header(version),
-            Signal::Began => Event::Began(self.record),
-            Signal::Key => Event::Key(&self.key),
-            Signal::Finished(checksum) => Event::Finished(checksum),
+            Signal::Header(version) => RdbEvent::Header(version),
+            Signal::Began => RdbEvent::Began(self.record),
+            Signal::Key => RdbEvent::Key(&self.key),
+            Signal::Finished(checksum) => RdbEvent::Finished(checksum),
             Signal::Ended => match self.record {
-                Record::Entry => Event::KeyEnded(&self.key),
-                Record::Aux => Event::Aux {
+                RecordKind::Entry => RdbEvent::KeyEnded(&self.key),
+                RecordKind::Aux => RdbEvent::Aux {
                     name: &self.fields[0],
                     value: &self.fields[1],
                 },
-                Record::Select => Event::Database(self.database),
-                Record::Resize => Event::Resize {
+                RecordKind::Select => RdbEvent::Database(self.database),
+                RecordKind::Resize => RdbEvent::Resize {
                     keys: self.numbers[0],
                     expiring: self.numbers[1],
                 },
-                record => Event::Ended(record),
+                record => RdbEvent::Ended(record),
             },
         }
     }
 
     /// Reads until an event occurs or the input is used up.
-    fn advance(&mut self, input: &mut &[u8]) -> Result<Option<Signal>, Fault> {
+    fn advance(&mut self, input: &mut &[u8]) -> Result<Option<Signal>, RdbFault> {
         loop {
             match self.state {
                 ReaderState::Header => {
@@ -240,9 +240,9 @@ impl Reader {
                         return Ok(None);
                     }
                     let text = &self.scratch[..Version::LENGTH];
-                    let version = Version::parse_any(text).ok_or(Fault::Version)?;
+                    let version = Version::parse_any(text).ok_or(RdbFault::Version)?;
                     if !version.is_known() {
-                        return Err(Fault::Newer(version));
+                        return Err(RdbFault::Newer(version));
                     }
                     self.version = Some(version);
                     self.next(ReaderState::Opcode);
@@ -276,12 +276,12 @@ impl Reader {
                 }
                 ReaderState::Checksum => return self.checksum(input),
                 ReaderState::Ended if input.is_empty() => return Ok(None),
-                ReaderState::Ended => return Err(Fault::Trailing),
+                ReaderState::Ended => return Err(RdbFault::Trailing),
             }
         }
     }
 
-    fn checksum(&mut self, input: &mut &[u8]) -> Result<Option<Signal>, Fault> {
+    fn checksum(&mut self, input: &mut &[u8]) -> Result<Option<Signal>, RdbFault> {
         let written = self.version.is_some_and(Version::has_checksum);
         if written && !self.gather(input, 8) {
             return Ok(None);
@@ -293,13 +293,13 @@ impl Reader {
         }
         let computed = self.digest.finalize();
         if stored != computed {
-            return Err(Fault::Checksum { stored, computed });
+            return Err(RdbFault::Checksum { stored, computed });
         }
         Ok(Some(Signal::Finished(Checksum::Right)))
     }
 
     /// Begins the record of an opcode or type.
-    fn opcode(&mut self, code: u8) -> Result<(), Fault> {
+    fn opcode(&mut self, code: u8) -> Result<(), RdbFault> {
         let version = self.version.unwrap_or(Version::Redis(1));
         let prefix = match code {
             243 if matches!(version, Version::Redis(13..)) => Some(grammar::KEY_METADATA),
@@ -316,38 +316,40 @@ impl Reader {
         }
         if let Some(items) = prefix {
             self.prefixed = true;
-            self.record = Record::Entry;
+            self.record = RecordKind::Entry;
             self.push(items, 1);
             return Ok(());
         }
         let (record, items) = match code {
-            243 if matches!(version, Version::Valkey(_)) => (Record::Slot, grammar::SLOT_IMPORT),
-            244 => (Record::Slot, grammar::SLOT),
-            245 => (Record::Function, grammar::FUNCTION),
-            247 => (Record::ModuleAux, grammar::MODULE_AUX),
-            250 => (Record::Aux, grammar::AUX),
-            251 => (Record::Resize, grammar::RESIZE),
-            254 => (Record::Select, grammar::SELECT),
-            255 => (Record::End, grammar::NOTHING),
+            243 if matches!(version, Version::Valkey(_)) => {
+                (RecordKind::Slot, grammar::SLOT_IMPORT)
+            }
+            244 => (RecordKind::Slot, grammar::SLOT),
+            245 => (RecordKind::Function, grammar::FUNCTION),
+            247 => (RecordKind::ModuleAux, grammar::MODULE_AUX),
+            250 => (RecordKind::Aux, grammar::AUX),
+            251 => (RecordKind::Resize, grammar::RESIZE),
+            254 => (RecordKind::Select, grammar::SELECT),
+            255 => (RecordKind::End, grammar::NOTHING),
             _ => {
-                let (kind, items) = grammar::value(version, code).ok_or(Fault::Opcode(code))?;
+                let (kind, items) = grammar::value(version, code).ok_or(RdbFault::Opcode(code))?;
                 self.key.kind = kind;
                 self.key.encoding = code;
                 self.key.database = self.database;
                 self.key.name.clear();
                 self.push(items, 1);
                 self.prefixed = false;
-                (Record::Entry, grammar::NAME)
+                (RecordKind::Entry, grammar::NAME)
             }
         };
         if self.prefixed {
-            return Err(Fault::NoKey);
+            return Err(RdbFault::NoKey);
         }
         self.record = record;
         self.parts = 0;
         self.fields.iter_mut().for_each(Vec::clear);
         self.push(items, 1);
-        if record == Record::End {
+        if record == RecordKind::End {
             self.state = ReaderState::Checksum;
         }
         Ok(())
@@ -388,7 +390,7 @@ impl Reader {
     }
 
     /// Reads an item; `false` if it needs more input.
-    fn item(&mut self, item: Item, input: &mut &[u8]) -> Result<bool, Fault> {
+    fn item(&mut self, item: Item, input: &mut &[u8]) -> Result<bool, RdbFault> {
         match item {
             Item::Text(purpose) => return self.text(purpose, input),
             Item::Bytes(length) => {
@@ -426,7 +428,7 @@ impl Reader {
     }
 
     /// Goes on after the number with which an item begins.
-    fn counted(&mut self, item: Item, number: u64) -> Result<(), Fault> {
+    fn counted(&mut self, item: Item, number: u64) -> Result<(), RdbFault> {
         // The parts of a module's value go on until their end mark.
         let goes_on = matches!(item, Item::Module) && number != 0;
         if !goes_on {
@@ -441,12 +443,12 @@ impl Reader {
             }
             Item::OneOf(forms) => {
                 let form = usize::try_from(number).ok().and_then(|tag| forms.get(tag));
-                self.push(form.ok_or(Fault::Tag(number))?, 1);
+                self.push(form.ok_or(RdbFault::Tag(number))?, 1);
             }
             Item::Node => match number {
                 1 => self.push(grammar::PLAIN_NODE, 1),
                 2 => self.push(grammar::PACKED_NODE, 1),
-                _ => return Err(Fault::Node(number)),
+                _ => return Err(RdbFault::Node(number)),
             },
             Item::Module => match number {
                 0 => {}
@@ -454,16 +456,16 @@ impl Reader {
                 3 => self.push(grammar::MODULE_FLOAT, 1),
                 4 => self.push(grammar::MODULE_DOUBLE, 1),
                 5 => self.push(grammar::MODULE_STRING, 1),
-                _ => return Err(Fault::Module(number)),
+                _ => return Err(RdbFault::Module(number)),
             },
             _ => {}
         }
         Ok(())
     }
 
-    fn remember(&mut self, number: u64) -> Result<(), Fault> {
-        if self.record == Record::Select {
-            self.database = u32::try_from(number).map_err(|_| Fault::Number(number))?;
+    fn remember(&mut self, number: u64) -> Result<(), RdbFault> {
+        if self.record == RecordKind::Select {
+            self.database = u32::try_from(number).map_err(|_| RdbFault::Number(number))?;
         }
         if let Some(place) = self.numbers.get_mut(self.parts) {
             *place = number;
@@ -473,7 +475,7 @@ impl Reader {
     }
 
     /// A score as text: its length, or one of three values without text.
-    fn score(&mut self, input: &mut &[u8]) -> Result<bool, Fault> {
+    fn score(&mut self, input: &mut &[u8]) -> Result<bool, RdbFault> {
         if !self.gather(input, 1) {
             return Ok(false);
         }
@@ -484,13 +486,13 @@ impl Reader {
             }
             let text = std::str::from_utf8(&self.scratch[1..=length]);
             let number = text.ok().and_then(|text| text.parse::<f64>().ok());
-            number.ok_or(Fault::Score)?;
+            number.ok_or(RdbFault::Score)?;
         }
         self.done();
         Ok(true)
     }
 
-    fn text(&mut self, purpose: Use, input: &mut &[u8]) -> Result<bool, Fault> {
+    fn text(&mut self, purpose: Use, input: &mut &[u8]) -> Result<bool, RdbFault> {
         if self.text.is_none() {
             let Some(text) = self.begin_text(purpose, input)? else {
                 return Ok(false);
@@ -519,7 +521,7 @@ impl Reader {
 
     /// Reads what stands before the bytes of a string. Strings written as numbers are kept as the
     /// digits that they stand for.
-    fn begin_text(&mut self, purpose: Use, input: &mut &[u8]) -> Result<Option<Text>, Fault> {
+    fn begin_text(&mut self, purpose: Use, input: &mut &[u8]) -> Result<Option<Text>, RdbFault> {
         loop {
             match self.prelude {
                 Prelude::Form => {}
@@ -548,7 +550,7 @@ impl Reader {
                 }
                 Length::Special(form @ 0..=2) => {
                     if !matches!(purpose, Use::Skip | Use::Name | Use::Aux) {
-                        return Err(Fault::Encoding(form));
+                        return Err(RdbFault::Encoding(form));
                     }
                     if !self.gather(input, 1 + (1 << form)) {
                         return Ok(None);
@@ -561,7 +563,7 @@ impl Reader {
                     self.filled = 0;
                     self.prelude = Prelude::Compressed;
                 }
-                Length::Special(form) => return Err(Fault::Encoding(form)),
+                Length::Special(form) => return Err(RdbFault::Encoding(form)),
             }
         }
     }
@@ -583,19 +585,19 @@ impl Reader {
     }
 
     /// A length where no special form may stand.
-    fn number(&mut self, input: &mut &[u8]) -> Result<Option<u64>, Fault> {
+    fn number(&mut self, input: &mut &[u8]) -> Result<Option<u64>, RdbFault> {
         match self.peek_length(input)? {
             None => Ok(None),
             Some(Length::Of(number)) => {
                 self.filled = 0;
                 Ok(Some(number))
             }
-            Some(Length::Special(_)) => Err(Fault::Length(self.scratch[0])),
+            Some(Length::Special(_)) => Err(RdbFault::Length(self.scratch[0])),
         }
     }
 
     /// A length; it stays in the scratch because a special form goes on behind it.
-    fn peek_length(&mut self, input: &mut &[u8]) -> Result<Option<Length>, Fault> {
+    fn peek_length(&mut self, input: &mut &[u8]) -> Result<Option<Length>, RdbFault> {
         if !self.gather(input, 1) {
             return Ok(None);
         }
@@ -605,7 +607,7 @@ impl Reader {
             0x40..0x80 => 2,
             0x80 => 5,
             0x81 => 9,
-            _ => return Err(Fault::Length(first)),
+            _ => return Err(RdbFault::Length(first)),
         };
         if !self.gather(input, size) {
             return Ok(None);

@@ -18,7 +18,7 @@ fn late() -> Timestamp {
     Timestamp::from_second(4_102_444_802).expect("in range")
 }
 
-fn verify_pieces<'a>(pieces: impl IntoIterator<Item = &'a [u8]>) -> Result<Summary, Error> {
+fn verify_pieces<'a>(pieces: impl IntoIterator<Item = &'a [u8]>) -> Result<Summary, RdbError> {
     let mut verifier = Verifier::new(late());
     for piece in pieces {
         verifier.update(piece)?;
@@ -26,7 +26,7 @@ fn verify_pieces<'a>(pieces: impl IntoIterator<Item = &'a [u8]>) -> Result<Summa
     verifier.finish()
 }
 
-fn verify(bytes: &[u8]) -> Result<Summary, Error> {
+fn verify(bytes: &[u8]) -> Result<Summary, RdbError> {
     verify_pieces([bytes])
 }
 
@@ -38,7 +38,7 @@ fn file(header: &str, records: &[u8]) -> Vec<u8> {
     bytes
 }
 
-fn read(reader: &mut Reader, bytes: &[u8]) -> Result<(), Error> {
+fn read(reader: &mut Reader, bytes: &[u8]) -> Result<(), RdbError> {
     let mut rest = bytes;
     while let (taken, Some(_)) = reader.read(rest)? {
         rest = &rest[taken..];
@@ -47,7 +47,7 @@ fn read(reader: &mut Reader, bytes: &[u8]) -> Result<(), Error> {
 }
 
 /// All keys of a file, in order, with where they begin and end.
-fn keys(bytes: &[u8]) -> Vec<(Key, u64)> {
+fn keys(bytes: &[u8]) -> Vec<(RdbKey, u64)> {
     let mut reader = Reader::new();
     let mut rest = bytes;
     let mut keys = Vec::new();
@@ -56,7 +56,7 @@ fn keys(bytes: &[u8]) -> Vec<(Key, u64)> {
         rest = &rest[taken..];
         let key = match event {
             None => break,
-            Some(Event::KeyEnded(key)) => key.clone(),
+            Some(RdbEvent::KeyEnded(key)) => key.clone(),
             Some(_) => continue,
         };
         keys.push((key, reader.offset()));
@@ -81,12 +81,12 @@ fn files_of_real_stores_are_read_whole() {
         assert_eq!(summary.aux["redis-bits"], "64");
         assert_eq!(summary.functions, functions);
         let expected = [
-            (Kind::String, 14),
-            (Kind::List, 3),
-            (Kind::Set, 5),
-            (Kind::SortedSet, 3),
-            (Kind::Hash, hashes),
-            (Kind::Stream, 2),
+            (ValueType::String, 14),
+            (ValueType::List, 3),
+            (ValueType::Set, 5),
+            (ValueType::SortedSet, 3),
+            (ValueType::Hash, hashes),
+            (ValueType::Stream, 2),
         ];
         assert_eq!(summary.databases[&0].keys, BTreeMap::from(expected));
         assert_eq!(summary.databases[&3].total(), 1);
@@ -119,7 +119,7 @@ fn files_of_real_stores_have_the_encodings_of_their_time() {
 #[test]
 fn keys_come_with_name_expiry_and_place() {
     let mut at_end = 0;
-    let found: BTreeMap<Vec<u8>, Key> = keys(REDIS_7)
+    let found: BTreeMap<Vec<u8>, RdbKey> = keys(REDIS_7)
         .into_iter()
         .inspect(|(key, end)| {
             assert!(at_end <= key.begin && key.begin < key.value && key.value < *end);
@@ -128,7 +128,7 @@ fn keys_come_with_name_expiry_and_place() {
         .map(|(key, _)| (key.name.clone(), key))
         .collect();
     let binary = &found[b"binary:\x00\xff\r\n{tag}".as_slice()];
-    assert_eq!((binary.kind, binary.whole), (Kind::String, true));
+    assert_eq!((binary.kind, binary.whole), (ValueType::String, true));
     let compressed = [b"key:compressed:".as_slice(), &[b'a'; 72]].concat();
     assert!(
         found
@@ -164,7 +164,7 @@ fn every_truncation_and_every_changed_byte_is_refused() {
         let mut reader = Reader::new();
         for at in 0..bytes.len() {
             let fault = reader.finish().expect_err("no end").fault;
-            assert_eq!(fault, Fault::Truncated, "cut at {at}");
+            assert_eq!(fault, RdbFault::Truncated, "cut at {at}");
             assert_eq!(read(&mut reader, &bytes[at..=at]), Ok(()), "{at}");
         }
         assert_eq!(reader.finish(), Ok(()));
@@ -197,7 +197,7 @@ fn missing_checksum_is_said() {
 fn bytes_behind_the_end_are_refused() {
     let bytes = [REDIS_7, b"*".as_slice()].concat();
     let fault = verify(&bytes).expect_err("one byte more").fault;
-    assert_eq!(fault, Fault::Trailing);
+    assert_eq!(fault, RdbFault::Trailing);
 }
 
 #[test]
@@ -205,7 +205,7 @@ fn opcode_243_is_key_metadata_in_redis_and_a_slot_import_in_valkey() {
     let metadata = b"\xf3\x01abcd\x02\x07\x00\x00\x01k\x01v";
     assert_eq!(keys(&file("REDIS0013", metadata))[0].0.begin, 9);
     let error = verify(&file("REDIS0012", metadata)).expect_err("too early");
-    assert_eq!(error.fault, Fault::Opcode(243));
+    assert_eq!(error.fault, RdbFault::Opcode(243));
     let import = b"\xf3\x03job\x01\x05\x09\x00\x01k\x01v";
     assert_eq!(keys(&file("VALKEY080", import))[0].0.begin, 17);
 }
@@ -213,30 +213,30 @@ fn opcode_243_is_key_metadata_in_redis_and_a_slot_import_in_valkey() {
 #[test]
 fn an_array_element_of_unknown_form_is_refused() {
     let error = verify(&file("REDIS0014", b"\x1c\x01k\x01\x00\x00\x04")).expect_err("tag");
-    assert_eq!(error.fault, Fault::Tag(4));
+    assert_eq!(error.fault, RdbFault::Tag(4));
 }
 
 #[test]
 fn unknown_versions_and_types_are_refused() {
     for header in ["REDIS0000", "VALKEY079", "REDIS+010", "*3\r\n$3\r\nS"] {
         let fault = verify(&file(header, b"")).expect_err(header).fault;
-        assert_eq!(fault, Fault::Version, "{header}");
+        assert_eq!(fault, RdbFault::Version, "{header}");
     }
     for newer in [Version::Redis(15), Version::Valkey(81)] {
         let error = verify(&file(&newer.to_string(), b"")).expect_err("too new");
-        assert_eq!(error.fault, Fault::Newer(newer));
+        assert_eq!(error.fault, RdbFault::Newer(newer));
     }
     let fault = verify(&file("REDIS0012", b"\x63\x01a"))
         .expect_err("type")
         .fault;
-    assert_eq!(fault, Fault::Opcode(0x63));
+    assert_eq!(fault, RdbFault::Opcode(0x63));
 }
 
 #[test]
 fn expiry_belongs_to_a_key() {
     let dangling = [[252].as_slice(), &[0; 8]].concat();
     let fault = verify(&file("REDIS0010", &dangling)).expect_err("no key");
-    assert_eq!(fault.fault, Fault::NoKey);
+    assert_eq!(fault.fault, RdbFault::NoKey);
     let entry = b"\xfd\x02\x00\x00\x00\xf8\x05\xf9\x07\x00\x01a\x01b";
     let keys = keys(&file("REDIS0010", entry));
     assert_eq!(keys[0].0.expiry, Some(2000));
@@ -247,12 +247,12 @@ fn expiry_belongs_to_a_key() {
 #[test]
 fn old_and_rare_encodings_are_read() {
     for (records, kind) in [
-        (b"\x01\x01k\x02\x01a\x01b".as_slice(), Kind::List),
-        (b"\x03\x01k\x03\x01a\x031.5\x01b\xfe\x01c\xfd", Kind::SortedSet),
-        (b"\x09\x01k\x07\x01\x01a\x01\x00b\xff", Kind::Hash),
-        (b"\x07\x01k\x81\x01\x02\x03\x04\x05\x06\x07\x08\x02\x05\x05\x03abc\x04\x00\x00\x00\x00\x00\x00\x00\x00\x00", Kind::Module),
-        (b"\x18\x01k\x00\x00\x00\x00\x00\x00\x00\x00\x01\x05\x01f\x01v", Kind::Hash),
-        (b"\x0a\x01k\x11\x11\x00\x00\x00\x0d\x00\x00\x00\x02\x00\x00\x01a\x03\x01b\xff", Kind::List),
+        (b"\x01\x01k\x02\x01a\x01b".as_slice(), ValueType::List),
+        (b"\x03\x01k\x03\x01a\x031.5\x01b\xfe\x01c\xfd", ValueType::SortedSet),
+        (b"\x09\x01k\x07\x01\x01a\x01\x00b\xff", ValueType::Hash),
+        (b"\x07\x01k\x81\x01\x02\x03\x04\x05\x06\x07\x08\x02\x05\x05\x03abc\x04\x00\x00\x00\x00\x00\x00\x00\x00\x00", ValueType::Module),
+        (b"\x18\x01k\x00\x00\x00\x00\x00\x00\x00\x00\x01\x05\x01f\x01v", ValueType::Hash),
+        (b"\x0a\x01k\x11\x11\x00\x00\x00\x0d\x00\x00\x00\x02\x00\x00\x01a\x03\x01b\xff", ValueType::List),
     ] {
         let records = records.to_vec();
         let found = verify(&file("REDIS0012", &records));
@@ -265,16 +265,16 @@ fn old_and_rare_encodings_are_read() {
 fn structure_is_checked_where_no_checksum_is() {
     for (records, fault) in [
         // A score that is no number.
-        (b"\x03\x01k\x01\x01a\x03abc".as_slice(), Fault::Score),
+        (b"\x03\x01k\x01\x01a\x03abc".as_slice(), RdbFault::Score),
         // A list node that is neither.
-        (b"\x12\x01k\x01\x03\x01a", Fault::Node(3)),
-        (b"\x00\x01k\xc4", Fault::Encoding(4)),
-        (b"\x00\x82", Fault::Length(0x82)),
+        (b"\x12\x01k\x01\x03\x01a", RdbFault::Node(3)),
+        (b"\x00\x01k\xc4", RdbFault::Encoding(4)),
+        (b"\x00\x82", RdbFault::Length(0x82)),
         // A packed value of a few bytes.
-        (b"\x10\x01k\x03abc", Fault::Packed("no end")),
+        (b"\x10\x01k\x03abc", RdbFault::Packed("no end")),
         // An id of a stream that is no id.
-        (b"\x15\x01k\x01\x01a", Fault::Number(1)),
-        (b"\x07\x01k\x01\x09", Fault::Module(9)),
+        (b"\x15\x01k\x01\x01a", RdbFault::Number(1)),
+        (b"\x07\x01k\x01\x09", RdbFault::Module(9)),
     ] {
         let found = verify(&file("REDIS0012", records)).expect_err("broken");
         assert_eq!(found.fault, fault);
@@ -293,7 +293,7 @@ fn declared_lengths_take_no_memory() {
     ] {
         let bytes = [b"REDIS0010".as_slice(), records].concat();
         let fault = verify(&bytes).expect_err("no end").fault;
-        assert_eq!(fault, Fault::Truncated);
+        assert_eq!(fault, RdbFault::Truncated);
     }
 }
 

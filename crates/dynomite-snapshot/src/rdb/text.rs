@@ -1,6 +1,6 @@
 //! One string while it passes: plain, compressed or written as a number.
 
-use super::Fault;
+use super::RdbFault;
 use super::grammar::Use;
 use super::lzf::{Lzf, PIECE};
 use super::packed::Packed;
@@ -34,7 +34,7 @@ pub(super) struct Text {
 
 impl Text {
     /// A string that stands there as it is.
-    pub(super) fn plain(length: u64, purpose: Use) -> Result<Self, Fault> {
+    pub(super) fn plain(length: u64, purpose: Use) -> Result<Self, RdbFault> {
         Ok(Self {
             source: TextSource::Plain { left: length },
             sink: Sink::new(purpose, length)?,
@@ -42,7 +42,7 @@ impl Text {
     }
 
     /// A string of `compressed` bytes that unpack to `length`.
-    pub(super) fn compressed(compressed: u64, length: u64, purpose: Use) -> Result<Self, Fault> {
+    pub(super) fn compressed(compressed: u64, length: u64, purpose: Use) -> Result<Self, RdbFault> {
         let sink = Sink::new(purpose, length)?;
         let lzf = Lzf::new(length, !matches!(sink, Sink::Nowhere));
         Ok(Self {
@@ -56,7 +56,7 @@ impl Text {
 
     /// Consumes the string's bytes from `input`; kept bytes go to `kept`. Returns whether the
     /// string is complete.
-    pub(super) fn push(&mut self, input: &mut &[u8], kept: &mut Vec<u8>) -> Result<bool, Fault> {
+    pub(super) fn push(&mut self, input: &mut &[u8], kept: &mut Vec<u8>) -> Result<bool, RdbFault> {
         match &mut self.source {
             TextSource::Plain { left } => {
                 let piece = split(input, left);
@@ -74,7 +74,7 @@ impl Text {
     }
 
     /// After the last byte: whether the kept bytes are the whole string.
-    pub(super) fn finish(self) -> Result<bool, Fault> {
+    pub(super) fn finish(self) -> Result<bool, RdbFault> {
         if let TextSource::Compressed { lzf, .. } = &self.source {
             lzf.finish()?;
         }
@@ -87,19 +87,19 @@ impl Text {
 }
 
 impl Sink {
-    fn new(purpose: Use, length: u64) -> Result<Self, Fault> {
+    fn new(purpose: Use, length: u64) -> Result<Self, RdbFault> {
         let kept = |limit| Self::Kept { limit, whole: true };
         Ok(match purpose {
             Use::Skip => Self::Nowhere,
             Use::Name => kept(MAX_KEY),
             Use::Aux => kept(MAX_AUX),
             Use::StreamId if length == 16 => Self::Nowhere,
-            Use::StreamId => return Err(Fault::Number(length)),
+            Use::StreamId => return Err(RdbFault::Number(length)),
             Use::Packed(form, multiple) => Self::Packed(Packed::new(form, multiple, length)),
         })
     }
 
-    fn push(&mut self, bytes: &[u8], into: &mut Vec<u8>) -> Result<(), Fault> {
+    fn push(&mut self, bytes: &[u8], into: &mut Vec<u8>) -> Result<(), RdbFault> {
         match self {
             Self::Nowhere => Ok(()),
             Self::Kept { limit, whole } => {

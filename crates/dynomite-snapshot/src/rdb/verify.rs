@@ -6,7 +6,7 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
-use super::{Checksum, Error, Event, Fault, Key, Kind, Reader, Version};
+use super::{Checksum, RdbError, RdbEvent, RdbFault, RdbKey, Reader, ValueType, Version};
 use crate::limits::{MAX_AUX_FIELDS, MAX_DATABASES};
 
 /// The contents of a verified RDB.
@@ -33,7 +33,7 @@ pub struct Summary {
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct Counts {
     /// All keys, by type.
-    pub keys: BTreeMap<Kind, u64>,
+    pub keys: BTreeMap<ValueType, u64>,
     /// Keys with an expiry.
     pub expiring: u64,
     /// Keys that had expired: a store drops them when it loads the file.
@@ -49,7 +49,7 @@ impl Counts {
     }
 
     /// Counts a key, as of `now`.
-    pub fn add(&mut self, key: &Key, now: Timestamp) {
+    pub fn add(&mut self, key: &RdbKey, now: Timestamp) {
         *self.keys.entry(key.kind).or_default() += 1;
         if let Some(expiry) = key.expiry {
             self.expiring += 1;
@@ -103,26 +103,26 @@ struct Tally {
 }
 
 impl Tally {
-    fn take(&mut self, event: &Event<'_>) -> Result<(), Error> {
+    fn take(&mut self, event: &RdbEvent<'_>) -> Result<(), RdbError> {
         match *event {
-            Event::Key(key) => {
+            RdbEvent::Key(key) => {
                 if self.databases.len() >= MAX_DATABASES
                     && !self.databases.contains_key(&key.database)
                 {
-                    return Err(Error {
+                    return Err(RdbError {
                         at: key.begin,
-                        fault: Fault::Databases(MAX_DATABASES),
+                        fault: RdbFault::Databases(MAX_DATABASES),
                     });
                 }
                 let counts = self.databases.entry(key.database).or_default();
                 counts.add(key, self.now);
             }
-            Event::Aux { name, value } if self.aux.len() < MAX_AUX_FIELDS => {
+            RdbEvent::Aux { name, value } if self.aux.len() < MAX_AUX_FIELDS => {
                 let text = |bytes| String::from_utf8_lossy(bytes).into_owned();
                 self.aux.insert(text(name), text(value));
             }
-            Event::Ended(super::Record::Function) => self.functions += 1,
-            Event::Finished(checksum) => self.checksum = Some(checksum),
+            RdbEvent::Ended(super::RecordKind::Function) => self.functions += 1,
+            RdbEvent::Finished(checksum) => self.checksum = Some(checksum),
             _ => {}
         }
         Ok(())
@@ -151,21 +151,21 @@ impl Verifier {
     }
 
     /// Takes the next bytes. After an error it must not be used any more.
-    pub fn update(&mut self, bytes: &[u8]) -> Result<(), Error> {
+    pub fn update(&mut self, bytes: &[u8]) -> Result<(), RdbError> {
         self.sha256.update(bytes);
         let found = &mut self.found;
         self.reader.read_all(bytes, |event| found.take(&event))
     }
 
     /// After the last byte: the summary, if the RDB was complete.
-    pub fn finish(mut self) -> Result<Summary, Error> {
+    pub fn finish(mut self) -> Result<Summary, RdbError> {
         // Formats without checksum end with a record that needs no further byte.
         self.update(&[])?;
         self.reader.finish()?;
         let (Some(version), Some(checksum)) = (self.reader.version(), self.found.checksum) else {
-            return Err(Error {
+            return Err(RdbError {
                 at: self.reader.offset(),
-                fault: Fault::Truncated,
+                fault: RdbFault::Truncated,
             });
         };
         Ok(Summary {

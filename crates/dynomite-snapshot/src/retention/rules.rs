@@ -2,7 +2,7 @@
 
 use jiff::{SignedDuration, Timestamp};
 
-use crate::catalog::{Catalog, Entry, State};
+use crate::catalog::{BackupState, Catalog, CatalogEntry};
 use crate::layout::Directory;
 
 /// A backup is kept while any rule wants it. Without rules it is kept forever.
@@ -16,7 +16,7 @@ pub struct Policy {
 
 /// The decision of retention.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Retention {
+pub enum RetentionDecision {
     /// Delete these backups, oldest first.
     Delete(Vec<Directory>),
     /// Delete nothing while the newest backup is not good: an older backup may be the last good
@@ -33,13 +33,15 @@ impl Catalog {
     /// Decides which backups of a ring may be deleted. Whatever the rules say, it keeps the newest
     /// good backup, the newest backup with keys, and backups in use. Backups that are not good stay
     /// for a person to examine.
-    pub fn retention(&self, uid: &str, policy: Policy, now: Timestamp) -> Retention {
+    pub fn retention(&self, uid: &str, policy: Policy, now: Timestamp) -> RetentionDecision {
         // A running backup is no reason to wait: it ends as good or bad.
-        let newest = self.of(uid).find(|entry| entry.state != State::Running);
+        let newest = self
+            .of(uid)
+            .find(|entry| entry.state != BackupState::Running);
         if let Some(entry) = newest
             && let Some(why) = trouble(entry)
         {
-            return Retention::Wait {
+            return RetentionDecision::Wait {
                 newest: entry.directory.clone(),
                 why,
             };
@@ -56,23 +58,23 @@ impl Catalog {
             }
             // With many backups, only the newest and oldest manifests are read. The unread backups
             // must count too, or a count above the number read would keep everything.
-            newer += usize::from(good || entry.state == State::Unread);
+            newer += usize::from(good || entry.state == BackupState::Unread);
         }
         expired.reverse();
-        Retention::Delete(expired)
+        RetentionDecision::Delete(expired)
     }
 }
 
-fn trouble(entry: &Entry) -> Option<String> {
+fn trouble(entry: &CatalogEntry) -> Option<String> {
     match &entry.state {
-        State::Good(_) | State::Running => None,
-        State::Bad(why) | State::Unknown(why) => Some(why.clone()),
-        State::Unread => Some("its manifest was not read".to_owned()),
-        State::Failed => Some("it has no manifest".to_owned()),
+        BackupState::Good(_) | BackupState::Running => None,
+        BackupState::Bad(why) | BackupState::Unknown(why) => Some(why.clone()),
+        BackupState::Unread => Some("its manifest was not read".to_owned()),
+        BackupState::Failed => Some("it has no manifest".to_owned()),
     }
 }
 
-impl Entry {
+impl CatalogEntry {
     /// Whether it brings back any data.
     fn has_keys(&self) -> bool {
         let manifest = self.manifest();
@@ -82,7 +84,7 @@ impl Entry {
 
 impl Policy {
     /// Whether no rule wants to keep a backup that has `newer` good ones before it.
-    fn expires(self, newer: usize, entry: &Entry, now: Timestamp) -> bool {
+    fn expires(self, newer: usize, entry: &CatalogEntry, now: Timestamp) -> bool {
         let counted = self.count.map(|count| newer < count as usize);
         let young = self.age.map(|age| {
             let begun = entry.directory.id.started();

@@ -7,12 +7,12 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 
-use super::{Cluster, Options, Origin, programs};
+use super::{ClusterOptions, ClusterOrigin, RunningCluster, programs};
 use crate::stage::Stages;
 use crate::{process, workspace};
 
 /// Finds the cluster and asks it for its version.
-pub(super) fn find(options: &Options, stages: &mut Stages) -> Result<Cluster> {
+pub(super) fn find(options: &ClusterOptions, stages: &mut Stages) -> Result<RunningCluster> {
     let kubectl = kubectl(stages)?;
     let mut view = Command::new(&kubectl);
     view.args(["config", "view", "--minify", "--flatten"]);
@@ -37,10 +37,10 @@ pub(super) fn find(options: &Options, stages: &mut Stages) -> Result<Cluster> {
     let kubeconfig = directory.join(format!("{name}.kubeconfig"));
     fs::write(&kubeconfig, output.stdout)?;
     fs::set_permissions(&kubeconfig, fs::Permissions::from_mode(0o600))?;
-    let cluster = Cluster {
+    let cluster = RunningCluster {
         kubeconfig,
         kubectl,
-        origin: Origin::Named,
+        origin: ClusterOrigin::Named,
     };
     let answer = cluster
         .kubectl()
@@ -58,6 +58,6 @@ pub(super) fn find(options: &Options, stages: &mut Stages) -> Result<Cluster> {
 pub(super) fn kubectl(stages: &mut Stages) -> Result<PathBuf> {
     match process::find("kubectl") {
         Some(kubectl) => Ok(kubectl),
-        None => programs::kubectl(programs::Release::default(), stages),
+        None => programs::kubectl(programs::KubernetesRelease::default(), stages),
     }
 }

@@ -21,7 +21,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use super::cgroups::Hierarchies;
 use super::control::{self, Request};
 use super::layout::Layout;
-use super::programs::{Programs, Release};
+use super::programs::{KubernetesRelease, Programs};
 use super::{prerequisites, supervisor, system_images};
 use crate::stage::Stages;
 use crate::workspace;
@@ -35,7 +35,7 @@ const END_LIMIT: Duration = Duration::from_secs(20);
 
 /// Starts the cluster unless it is up, after removing the leftovers of an earlier
 /// attempt. Returns whether it started the cluster.
-pub(super) fn up(layout: &Layout, release: Release, stages: &mut Stages) -> Result<bool> {
+pub(super) fn up(layout: &Layout, release: KubernetesRelease, stages: &mut Stages) -> Result<bool> {
     ensure!(
         cfg!(target_os = "linux") && rustix::process::geteuid().is_root(),
         "the embedded cluster needs Linux and root, for its namespaces and mounts; run this as \
@@ -107,7 +107,7 @@ fn lock(layout: &Layout) -> Result<File> {
 }
 
 /// Starts the holder, detached from the terminal and from this process.
-fn spawn(layout: &Layout, release: Release) -> Result<Child> {
+fn spawn(layout: &Layout, release: KubernetesRelease) -> Result<Child> {
     fs::create_dir_all(layout.logs())?;
     // Made here, on the host's loopback; the cluster accepts on it from within.
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;

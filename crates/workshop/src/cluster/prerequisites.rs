@@ -5,9 +5,9 @@ use std::path::PathBuf;
 use anyhow::{Result, ensure};
 
 use crate::stage::Stages;
-use crate::tools::{self, Need, need};
+use crate::tools::{self, NeededProgram, need};
 
-const NEEDS: &[Need] = &[
+const NEEDS: &[NeededProgram] = &[
     need("containerd", "containerd", "runs the nodes' containers"),
     need("ctr", "containerd", "loads images into the nodes"),
     need("runc", "runc", "starts one container"),
@@ -29,7 +29,7 @@ const PLUGIN_DIRECTORIES: [&str; 4] = [
     "/usr/lib/cni-plugins",
 ];
 const PLUGINS: [&str; 3] = ["ptp", "host-local", "loopback"];
-const PLUGIN_PACKAGE: Need = need(
+const PLUGIN_PACKAGE: NeededProgram = need(
     "ptp",
     "containernetworking-plugins",
     "gives pods their network",
@@ -37,7 +37,7 @@ const PLUGIN_PACKAGE: Need = need(
 
 /// Installs what is missing, or says what is missing and how to get it.
 pub(super) fn ensure_installed(stages: &mut Stages) -> Result<()> {
-    let mut missing = Need::missing(NEEDS);
+    let mut missing = NeededProgram::missing(NEEDS);
     if plugin_directory().is_none() {
         missing.push(PLUGIN_PACKAGE);
     }

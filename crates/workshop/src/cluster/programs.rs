@@ -104,14 +104,14 @@ fn helm_version(version: &str) -> String {
 
 /// Which Kubernetes the embedded cluster runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub enum Release {
+pub enum KubernetesRelease {
     /// Prebuilt programs of a supported version, downloaded in seconds.
     Finished,
     /// The newest version, compiled from Go modules in a quarter of an hour.
     Newest,
 }
 
-impl Default for Release {
+impl Default for KubernetesRelease {
     /// Prebuilt programs, if there are any for this platform.
     fn default() -> Self {
         if prebuilt::run_here() {
@@ -122,7 +122,7 @@ impl Default for Release {
     }
 }
 
-impl Release {
+impl KubernetesRelease {
     /// Its name on the command line.
     pub(super) fn name(self) -> &'static str {
         match self {
@@ -147,14 +147,14 @@ pub(super) struct Programs {
 
 impl Programs {
     /// Downloads or builds the programs that the cache lacks.
-    pub(super) fn ensure(release: Release, stages: &mut Stages) -> Result<Self> {
+    pub(super) fn ensure(release: KubernetesRelease, stages: &mut Stages) -> Result<Self> {
         let [kubernetes, etcd, coredns] = match release {
-            Release::Finished => [
+            KubernetesRelease::Finished => [
                 prebuilt::KUBERNETES.ensure(stages)?,
                 prebuilt::ETCD.ensure(stages)?,
                 prebuilt::COREDNS.ensure(stages)?,
             ],
-            Release::Newest => [
+            KubernetesRelease::Newest => [
                 ensure_built(&KUBERNETES, stages)?,
                 ensure_built(&ETCD, stages)?,
                 ensure_built(&COREDNS, stages)?,
@@ -164,11 +164,13 @@ impl Programs {
     }
 
     /// The programs in the cache; an error says that some are missing.
-    pub(super) fn cached(release: Release) -> Result<Self> {
+    pub(super) fn cached(release: KubernetesRelease) -> Result<Self> {
         let [kubernetes, etcd, coredns] = match release {
-            Release::Finished => [prebuilt::KUBERNETES, prebuilt::ETCD, prebuilt::COREDNS]
-                .map(|programs| programs.directory()),
-            Release::Newest => [
+            KubernetesRelease::Finished => {
+                [prebuilt::KUBERNETES, prebuilt::ETCD, prebuilt::COREDNS]
+                    .map(|programs| programs.directory())
+            }
+            KubernetesRelease::Newest => [
                 destination(&KUBERNETES, &flags(&KUBERNETES)?)?,
                 destination(&ETCD, &flags(&ETCD)?)?,
                 destination(&COREDNS, &flags(&COREDNS)?)?,
@@ -200,19 +202,19 @@ impl Programs {
 }
 
 /// A kubectl of the cluster's version.
-pub(super) fn kubectl(release: Release, stages: &mut Stages) -> Result<PathBuf> {
+pub(super) fn kubectl(release: KubernetesRelease, stages: &mut Stages) -> Result<PathBuf> {
     let programs = match release {
-        Release::Finished => prebuilt::KUBERNETES.ensure(stages)?,
-        Release::Newest => ensure_built(&KUBERNETES, stages)?,
+        KubernetesRelease::Finished => prebuilt::KUBERNETES.ensure(stages)?,
+        KubernetesRelease::Newest => ensure_built(&KUBERNETES, stages)?,
     };
     Ok(programs.join("kubectl"))
 }
 
 /// A real helm.
 pub(super) fn helm(stages: &mut Stages) -> Result<PathBuf> {
-    let programs = match Release::default() {
-        Release::Finished => prebuilt::HELM.ensure(stages)?,
-        Release::Newest => ensure_built(&HELM, stages)?,
+    let programs = match KubernetesRelease::default() {
+        KubernetesRelease::Finished => prebuilt::HELM.ensure(stages)?,
+        KubernetesRelease::Newest => ensure_built(&HELM, stages)?,
     };
     Ok(programs.join("helm"))
 }

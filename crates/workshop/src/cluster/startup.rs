@@ -20,7 +20,7 @@ use super::cgroups::Hierarchies;
 use super::control::{self, NodeAction};
 use super::layout::{API_PORT, DNS_SERVICE, Layout, NODES, Node, fill};
 use super::node::{self, Host};
-use super::programs::{Programs, Release};
+use super::programs::{KubernetesRelease, Programs};
 use super::supervisor::Supervisor;
 use super::{control_plane, system_images};
 
@@ -49,7 +49,7 @@ enum Power {
 }
 
 /// Runs as process 1 or, beneath it, as the cluster.
-pub(super) fn run(layout: &Layout, release: Release) -> Result<()> {
+pub(super) fn run(layout: &Layout, release: KubernetesRelease) -> Result<()> {
     if std::process::id() == 1 {
         reap(layout, release)
     } else {
@@ -63,7 +63,7 @@ pub(super) fn run(layout: &Layout, release: Release) -> Result<()> {
 
 /// Orphans become children of process 1, so it does nothing but wait for children; it ends, and
 /// with it everything in the namespaces, when the cluster's process does.
-fn reap(layout: &Layout, release: Release) -> Result<()> {
+fn reap(layout: &Layout, release: KubernetesRelease) -> Result<()> {
     let cluster = Command::new("/proc/self/exe")
         .args(["cluster", "--name", layout.name()])
         .args(["--kubernetes", release.name(), "inner"])
@@ -82,7 +82,7 @@ fn reap(layout: &Layout, release: Release) -> Result<()> {
     }
 }
 
-fn start(layout: &Layout, release: Release) -> Result<()> {
+fn start(layout: &Layout, release: KubernetesRelease) -> Result<()> {
     report(layout, "stage", "control plane")?;
     let outside = host_listener()?;
     let port = outside.local_addr()?.port();

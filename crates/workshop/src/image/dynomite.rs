@@ -10,8 +10,8 @@ use std::process::Command;
 use anyhow::{Context, Result};
 
 use super::oci::{ImageSpec, sha256};
-use super::tree::{Entry, Tree};
-use super::{EARLIER, OTHER_ENGINE, OURS, Record, elf, store, unchanged};
+use super::tree::{LayerEntry, Tree};
+use super::{EARLIER, ImageRecord, OTHER_ENGINE, OURS, elf, store, unchanged};
 use crate::stage::Stage;
 use crate::{process, workspace};
 
@@ -29,7 +29,7 @@ const USER: u32 = 65_532;
 const CERTIFICATES: &str = "/etc/ssl/certs/ca-certificates.crt";
 
 /// Builds the binaries and packs them, if they changed.
-pub fn build(stage: &Stage) -> Result<Record> {
+pub fn build(stage: &Stage) -> Result<ImageRecord> {
     let mut tree = base();
     for (name, path) in binaries(stage)? {
         elf::ensure_static(&path)?;
@@ -142,7 +142,7 @@ pub fn build_engine(engine: &Path, stage: &Stage) -> Result<()> {
     pack("dynomite-other", OTHER_ENGINE, tree, stage).map(drop)
 }
 
-fn pack(name: &str, reference: &str, tree: Tree, stage: &Stage) -> Result<Record> {
+fn pack(name: &str, reference: &str, tree: Tree, stage: &Stage) -> Result<ImageRecord> {
     let inputs = sha256(format!("{reference}\n{}", sha256(&tree.to_tar()?)).as_bytes());
     if let Some(record) = unchanged(name, &inputs) {
         return Ok(record);
@@ -181,7 +181,7 @@ fn base() -> Tree {
     );
     tree.add_text("etc/group", &format!("root:x:0:\nnonroot:x:{USER}:\n"));
     tree.add_text("etc/nsswitch.conf", "hosts: files dns\n");
-    tree.add("tmp", Entry::Directory { mode: 0o1777 });
+    tree.add("tmp", LayerEntry::Directory { mode: 0o1777 });
     tree
 }
 

@@ -69,7 +69,7 @@ pub struct Arguments {
 
 /// The metadata of an image archive.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Record {
+pub struct ImageRecord {
     /// All names of the image; the first is the one tests use.
     pub references: Vec<String>,
     /// Digest of the image's manifest.
@@ -205,7 +205,7 @@ pub fn archive(name: &str) -> PathBuf {
 }
 
 /// The records of all existing archives, by the image's short name.
-fn records() -> BTreeMap<String, Record> {
+fn records() -> BTreeMap<String, ImageRecord> {
     let Ok(entries) = fs::read_dir(directory()) else {
         return BTreeMap::new();
     };
@@ -220,7 +220,7 @@ fn records() -> BTreeMap<String, Record> {
 }
 
 /// The record of `name`, if its archive still exists.
-fn record(name: &str) -> Option<Record> {
+fn record(name: &str) -> Option<ImageRecord> {
     let text = fs::read(archive(name).with_extension("json")).ok()?;
     archive(name)
         .is_file()
@@ -228,16 +228,16 @@ fn record(name: &str) -> Option<Record> {
 }
 
 /// The record of `name` when it was made from `inputs` already.
-fn unchanged(name: &str, inputs: &str) -> Option<Record> {
+fn unchanged(name: &str, inputs: &str) -> Option<ImageRecord> {
     record(name).filter(|record| record.inputs == inputs)
 }
 
 /// Writes `spec` as the archive `name` and remembers what it was made from.
-fn store(name: &str, spec: &ImageSpec, inputs: String, stage: &Stage) -> Result<Record> {
+fn store(name: &str, spec: &ImageSpec, inputs: String, stage: &Stage) -> Result<ImageRecord> {
     stage.note(&format!("packing {}", spec.references.join(", ")));
     let out = archive(name);
     let written = oci::write(spec, &out)?;
-    let record = Record {
+    let record = ImageRecord {
         references: spec.references.clone(),
         digest: written.digest,
         compressed: written.compressed,

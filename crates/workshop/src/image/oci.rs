@@ -10,7 +10,7 @@ use flate2::{Compression, GzBuilder};
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
-use super::tree::{Entry, Tree, append};
+use super::tree::{LayerEntry, Tree, append};
 
 /// The contents and configuration of an image.
 pub struct ImageSpec {
@@ -89,7 +89,7 @@ pub fn write(spec: &ImageSpec, out: &Path) -> Result<Written> {
         let path = blob.path();
         files.add(
             &path,
-            Entry::File {
+            LayerEntry::File {
                 mode: 0o644,
                 content: blob.content,
             },

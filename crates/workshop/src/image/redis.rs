@@ -6,7 +6,7 @@ use anyhow::{Context, Result};
 
 use super::debian::Unpacked;
 use super::oci::{ImageSpec, sha256};
-use super::tree::{Entry, Tree};
+use super::tree::{LayerEntry, Tree};
 use super::{store, unchanged};
 use crate::stage::Stage;
 use crate::workspace;
@@ -67,8 +67,8 @@ pub fn base(user: &str) -> Tree {
     );
     tree.add_text("etc/group", &format!("root:x:0:\n{user}:x:{USER}:\n"));
     tree.add_text("etc/nsswitch.conf", "hosts: files dns\n");
-    tree.add("tmp", Entry::Directory { mode: 0o1777 });
-    tree.add("data", Entry::Directory { mode: 0o1777 });
+    tree.add("tmp", LayerEntry::Directory { mode: 0o1777 });
+    tree.add("data", LayerEntry::Directory { mode: 0o1777 });
     tree
 }
 

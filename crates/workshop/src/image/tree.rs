@@ -9,7 +9,7 @@ use anyhow::{Context, Result, ensure};
 
 /// One entry of a layer.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Entry {
+pub enum LayerEntry {
     /// A directory with its permission bits.
     Directory { mode: u32 },
     /// A regular file with its permission bits.
@@ -21,7 +21,7 @@ pub enum Entry {
 /// A root file system: paths without a leading slash, sorted; owner is always root.
 #[derive(Clone, Debug, Default)]
 pub struct Tree {
-    entries: BTreeMap<String, Entry>,
+    entries: BTreeMap<String, LayerEntry>,
 }
 
 impl Tree {
@@ -31,12 +31,12 @@ impl Tree {
     }
 
     /// Adds an entry and the directories above it. A later entry replaces an earlier one.
-    pub fn add(&mut self, path: &str, entry: Entry) {
+    pub fn add(&mut self, path: &str, entry: LayerEntry) {
         let path = path.trim_matches('/');
         for (position, _) in path.match_indices('/') {
             self.entries
                 .entry(path[..position].to_owned())
-                .or_insert(Entry::Directory { mode: 0o755 });
+                .or_insert(LayerEntry::Directory { mode: 0o755 });
         }
         self.entries.insert(path.to_owned(), entry);
     }
@@ -45,7 +45,7 @@ impl Tree {
     pub fn add_text(&mut self, path: &str, text: &str) {
         self.add(
             path,
-            Entry::File {
+            LayerEntry::File {
                 mode: 0o644,
                 content: text.as_bytes().to_vec(),
             },
@@ -58,12 +58,12 @@ impl Tree {
         let executable = fs::metadata(from)?.permissions().mode() & 0o111 != 0;
         // The host's umask must not reach the image's digest.
         let mode = if executable { 0o755 } else { 0o644 };
-        self.add(path, Entry::File { mode, content });
+        self.add(path, LayerEntry::File { mode, content });
         Ok(())
     }
 
     /// All entries, parents before children.
-    pub fn entries(&self) -> impl Iterator<Item = (&str, &Entry)> {
+    pub fn entries(&self) -> impl Iterator<Item = (&str, &LayerEntry)> {
         self.entries
             .iter()
             .map(|(path, entry)| (path.as_str(), entry))
@@ -81,26 +81,26 @@ impl Tree {
 }
 
 /// Appends one entry with the fixed owner and time that make archives comparable.
-pub fn append(archive: &mut tar::Builder<Vec<u8>>, path: &str, entry: &Entry) -> Result<()> {
+pub fn append(archive: &mut tar::Builder<Vec<u8>>, path: &str, entry: &LayerEntry) -> Result<()> {
     ensure!(!path.is_empty(), "an entry needs a name");
     let mut header = tar::Header::new_gnu();
     header.set_uid(0);
     header.set_gid(0);
     header.set_mtime(0);
     match entry {
-        Entry::Directory { mode } => {
+        LayerEntry::Directory { mode } => {
             header.set_entry_type(tar::EntryType::Directory);
             header.set_mode(*mode);
             header.set_size(0);
             archive.append_data(&mut header, format!("{path}/"), std::io::empty())?;
         }
-        Entry::File { mode, content } => {
+        LayerEntry::File { mode, content } => {
             header.set_entry_type(tar::EntryType::Regular);
             header.set_mode(*mode);
             header.set_size(content.len() as u64);
             archive.append_data(&mut header, path, content.as_slice())?;
         }
-        Entry::Link { target } => {
+        LayerEntry::Link { target } => {
             header.set_entry_type(tar::EntryType::Symlink);
             header.set_mode(0o777);
             header.set_size(0);
@@ -118,9 +118,9 @@ mod tests {
     fn parents_come_before_children_and_order_of_adding_does_not_matter() {
         let mut one = Tree::new();
         one.add_text("/etc/passwd", "root");
-        one.add("tmp", Entry::Directory { mode: 0o1777 });
+        one.add("tmp", LayerEntry::Directory { mode: 0o1777 });
         let mut two = Tree::new();
-        two.add("tmp", Entry::Directory { mode: 0o1777 });
+        two.add("tmp", LayerEntry::Directory { mode: 0o1777 });
         two.add_text("etc/passwd", "root");
         let paths: Vec<_> = one.entries().map(|(path, _)| path.to_owned()).collect();
         assert_eq!(paths, ["etc", "etc/passwd", "tmp"]);

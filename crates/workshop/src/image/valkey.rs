@@ -2,7 +2,7 @@
 
 use anyhow::Result;
 
-use super::tree::Entry;
+use super::tree::LayerEntry;
 use super::{redis, store, unchanged};
 use crate::prebuilt::VALKEY;
 use crate::stage::Stage;
@@ -31,7 +31,7 @@ pub fn build(stage: &Stage, fresh: bool) -> Result<()> {
         // The official image has these names as well; pods start whichever they know.
         let target = format!("valkey-{name}");
         let link = format!("usr/local/bin/redis-{name}");
-        tree.add(&link, Entry::Link { target });
+        tree.add(&link, LayerEntry::Link { target });
     }
     let mut references = vec![
         format!("localhost/valkey:{}", redis::major(version)),

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result};
 use serde::Deserialize;
 
-use crate::cluster::{self, Cluster, ComponentAction};
+use crate::cluster::{self, ComponentAction, RunningCluster};
 use crate::stage::{Stage, Stages};
 use crate::{process, suite, workspace};
 
@@ -55,7 +55,10 @@ impl Arguments {
 }
 
 /// Measures serving rings and rings with unschedulable pods; returns the section of the page.
-pub(crate) fn run(arguments: &Arguments, options: &cluster::Options) -> Result<Option<String>> {
+pub(crate) fn run(
+    arguments: &Arguments,
+    options: &cluster::ClusterOptions,
+) -> Result<Option<String>> {
     if arguments.rings == 0 {
         return Ok(None);
     }
@@ -89,7 +92,7 @@ fn operator(stages: &mut Stages) -> Result<PathBuf> {
 
 /// Creates the namespace and the definitions, and stops the components that would
 /// interfere.
-fn prepare(cluster: &Cluster, stage: &Stage) -> Result<()> {
+fn prepare(cluster: &RunningCluster, stage: &Stage) -> Result<()> {
     let definitions = workspace::root().join("crds");
     process::run(
         cluster
@@ -119,7 +122,7 @@ fn prepare(cluster: &Cluster, stage: &Stage) -> Result<()> {
 }
 
 fn play(
-    cluster: &Cluster,
+    cluster: &RunningCluster,
     player: &Path,
     operator: &Path,
     rings: usize,

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
 
-use crate::cluster::Cluster;
+use crate::cluster::RunningCluster;
 use crate::stage::Stage;
 
 /// The port on which the ring speaks Redis.
@@ -27,7 +27,7 @@ const VALUE: &str = "value-";
 
 /// redis-cli in a pod of the ring, connected to the Service of one rack.
 pub(crate) struct Client<'cluster> {
-    pub(crate) cluster: &'cluster Cluster,
+    pub(crate) cluster: &'cluster RunningCluster,
     pub(crate) namespace: &'cluster str,
     /// A pod with redis-cli in its store container.
     pub(crate) pod: String,

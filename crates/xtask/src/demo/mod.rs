@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 
-use crate::cluster::{self, Cluster, Origin};
+use crate::cluster::{self, ClusterOrigin, RunningCluster};
 use crate::image::{self, Name};
 use crate::stage::{Stage, Stages};
 use crate::{process, workspace};
@@ -47,7 +47,7 @@ pub(crate) struct Arguments {
     #[arg(long, value_name = "REFERENCE")]
     image: Option<String>,
     #[command(flatten)]
-    cluster: cluster::Options,
+    cluster: cluster::ClusterOptions,
 }
 
 /// Brings everything up, writes and reads, prints the ring.
@@ -62,7 +62,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     Ok(())
 }
 
-fn show(arguments: &Arguments, stages: &mut Stages) -> Result<(Cluster, Ring)> {
+fn show(arguments: &Arguments, stages: &mut Stages) -> Result<(RunningCluster, Ring)> {
     ensure!(
         arguments.image.is_some() || !arguments.cluster.is_existing(),
         "images cannot be loaded into a cluster that we did not make: build one by `cargo xtask \
@@ -86,7 +86,7 @@ fn show(arguments: &Arguments, stages: &mut Stages) -> Result<(Cluster, Ring)> {
 
 /// Runs the demo as a test, on a running cluster that has the images, and cleans up
 /// afterwards.
-pub(crate) fn rehearse(cluster: &Cluster, stages: &mut Stages) -> Result<()> {
+pub(crate) fn rehearse(cluster: &RunningCluster, stages: &mut Stages) -> Result<()> {
     const KEYS: u32 = 1000;
     let shown = on(cluster, None, KEYS, stages).map(drop);
     let helm = cluster::helm(stages)?;
@@ -103,7 +103,12 @@ pub(crate) fn rehearse(cluster: &Cluster, stages: &mut Stages) -> Result<()> {
     shown.and(removed)
 }
 
-fn on(cluster: &Cluster, image: Option<&str>, keys: u32, stages: &mut Stages) -> Result<Ring> {
+fn on(
+    cluster: &RunningCluster,
+    image: Option<&str>,
+    keys: u32,
+    stages: &mut Stages,
+) -> Result<Ring> {
     let helm = cluster::helm(stages)
         .inspect_err(|error| println!("    no helm ({error:#}): plain manifests instead"))
         .ok();
@@ -125,7 +130,7 @@ fn on(cluster: &Cluster, image: Option<&str>, keys: u32, stages: &mut Stages) ->
 }
 
 /// Makes a namespace in which only pods of the restricted level may run.
-fn ensure_namespace(cluster: &Cluster, name: &str, stage: &Stage) -> Result<()> {
+fn ensure_namespace(cluster: &RunningCluster, name: &str, stage: &Stage) -> Result<()> {
     let mut get = cluster.kubectl();
     if !process::capture(get.args(["get", "namespace", name]), stage)?.success {
         let mut create = cluster.kubectl();
@@ -137,7 +142,12 @@ fn ensure_namespace(cluster: &Cluster, name: &str, stage: &Stage) -> Result<()> 
     process::run(&mut label, stage).map(drop)
 }
 
-fn by_helm(cluster: &Cluster, helm: &PathBuf, image: Option<&str>, stage: &Stage) -> Result<()> {
+fn by_helm(
+    cluster: &RunningCluster,
+    helm: &PathBuf,
+    image: Option<&str>,
+    stage: &Stage,
+) -> Result<()> {
     stage.note("helm upgrade --install");
     let mut command = Command::new(helm);
     command
@@ -165,7 +175,7 @@ fn by_helm(cluster: &Cluster, helm: &PathBuf, image: Option<&str>, stage: &Stage
     process::run(&mut command, stage).map(drop)
 }
 
-fn rolled_out(cluster: &Cluster, stage: &Stage) -> Result<()> {
+fn rolled_out(cluster: &RunningCluster, stage: &Stage) -> Result<()> {
     let mut command = cluster.kubectl();
     command
         .args(["--namespace", OPERATOR_NAMESPACE, "rollout", "status"])
@@ -174,7 +184,7 @@ fn rolled_out(cluster: &Cluster, stage: &Stage) -> Result<()> {
     process::run(&mut command, stage).map(drop)
 }
 
-fn by_manifests(cluster: &Cluster, stage: &Stage) -> Result<()> {
+fn by_manifests(cluster: &RunningCluster, stage: &Stage) -> Result<()> {
     stage.note("kubectl apply");
     let root = workspace::root();
     let mut command = cluster.kubectl();
@@ -186,9 +196,9 @@ fn by_manifests(cluster: &Cluster, stage: &Stage) -> Result<()> {
     rolled_out(cluster, stage)
 }
 
-fn apply_example(cluster: &Cluster, stage: &Stage) -> Result<()> {
+fn apply_example(cluster: &RunningCluster, stage: &Stage) -> Result<()> {
     let mut example = workspace::root().join(EXAMPLE);
-    if matches!(cluster.origin, Origin::Named) {
+    if matches!(cluster.origin, ClusterOrigin::Named) {
         let text = fs::read_to_string(&example)?;
         let text = in_zones(&text, &zones(cluster)?)?;
         example = workspace::target().join("demo.yaml");
@@ -203,7 +213,7 @@ fn apply_example(cluster: &Cluster, stage: &Stage) -> Result<()> {
 }
 
 /// The zones that a cluster's nodes are in.
-fn zones(cluster: &Cluster) -> Result<BTreeSet<String>> {
+fn zones(cluster: &RunningCluster) -> Result<BTreeSet<String>> {
     let label = r"jsonpath={.items[*].metadata.labels.topology\.kubernetes\.io/zone}";
     let said = process::read(cluster.kubectl().args(["get", "nodes", "-o", label]))?;
     Ok(said.split_whitespace().map(str::to_owned).collect())
@@ -226,7 +236,7 @@ fn in_zones(example: &str, zones: &BTreeSet<String>) -> Result<String> {
 }
 
 /// Waits until the ring is Ready, and reports each node that becomes ready.
-fn wait_until_ready(cluster: &Cluster, stage: &Stage) -> Result<Ring> {
+fn wait_until_ready(cluster: &RunningCluster, stage: &Stage) -> Result<Ring> {
     let begun = Instant::now();
     let mut known = Vec::new();
     loop {
@@ -259,7 +269,7 @@ fn wait_until_ready(cluster: &Cluster, stage: &Stage) -> Result<Ring> {
 }
 
 /// Writes through the first rack and reads everything through each of the others.
-fn exercise(cluster: &Cluster, ring: &Ring, keys: u32, stages: &mut Stages) -> Result<()> {
+fn exercise(cluster: &RunningCluster, ring: &Ring, keys: u32, stages: &mut Stages) -> Result<()> {
     let client = |rack: &str| -> Result<Client<'_>> {
         let node = ring
             .nodes
@@ -287,10 +297,10 @@ fn exercise(cluster: &Cluster, ring: &Ring, keys: u32, stages: &mut Stages) -> R
 }
 
 /// How to go on from here.
-fn farewell(cluster: &Cluster, options: &cluster::Options) -> String {
+fn farewell(cluster: &RunningCluster, options: &cluster::ClusterOptions) -> String {
     let kubectl = cluster.kubectl.display();
     let remove = match (&cluster.origin, &options.name) {
-        (Origin::Named, _) => format!(
+        (ClusterOrigin::Named, _) => format!(
             "{kubectl} delete namespace {NAMESPACE}
   helm uninstall {RELEASE} --namespace {OPERATOR_NAMESPACE}"
         ),

@@ -3,7 +3,7 @@
 use anyhow::Result;
 use serde_json::Value;
 
-use crate::cluster::Cluster;
+use crate::cluster::RunningCluster;
 use crate::process;
 
 /// The parts of a `DynomiteCluster` that the demo needs.
@@ -32,7 +32,7 @@ pub(crate) struct Node {
 
 impl Ring {
     /// Reads the resource.
-    pub(crate) fn read(cluster: &Cluster, namespace: &str, name: &str) -> Result<Self> {
+    pub(crate) fn read(cluster: &RunningCluster, namespace: &str, name: &str) -> Result<Self> {
         let mut command = cluster.kubectl();
         command.args([
             "--namespace",

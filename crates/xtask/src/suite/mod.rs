@@ -15,7 +15,7 @@ use std::thread;
 use anyhow::{Result, bail, ensure};
 use clap::ValueEnum as _;
 
-use crate::cluster::{self, Cluster, Origin, Release};
+use crate::cluster::{self, ClusterOrigin, KubernetesRelease, RunningCluster};
 use crate::stage::{Stage, Stages, say};
 use crate::{demo, image, process, services, tidy, workspace};
 use binaries::{Level, Program};
@@ -61,7 +61,7 @@ pub(crate) struct Arguments {
     #[arg(skip)]
     chaos: Option<Chaos>,
     #[command(flatten)]
-    cluster: cluster::Options,
+    cluster: cluster::ClusterOptions,
 }
 
 /// The arguments of `cargo xtask chaos`.
@@ -77,7 +77,7 @@ pub(crate) struct Chaos {
     #[arg(long, value_name = "PATH")]
     engine: Option<PathBuf>,
     #[command(flatten)]
-    cluster: cluster::Options,
+    cluster: cluster::ClusterOptions,
 }
 
 /// The earliest commit from which rings, volumes and backups must stay usable.
@@ -100,7 +100,11 @@ pub(crate) fn chaos(chaos: &Chaos) -> Result<()> {
 
 /// Runs a program of the end-to-end package on a cluster with the images of this
 /// checkout, and gives back what it prints.
-pub(crate) fn program(options: &cluster::Options, name: &str, args: &[String]) -> Result<String> {
+pub(crate) fn program(
+    options: &cluster::ClusterOptions,
+    name: &str,
+    args: &[String],
+) -> Result<String> {
     let options = &options.for_tests();
     let arguments = Arguments {
         parts: Vec::new(),
@@ -137,7 +141,10 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
         ..arguments.clone()
     };
     if arguments.long {
-        arguments.cluster.kubernetes.get_or_insert(Release::Newest);
+        arguments
+            .cluster
+            .kubernetes
+            .get_or_insert(KubernetesRelease::Newest);
         arguments.from.get_or_insert(FIRST_RELEASE.to_owned());
     }
     let mut run = Run::new(&arguments);
@@ -449,7 +456,7 @@ impl<'a> Run<'a> {
         }
     }
 
-    fn suites(&mut self, cluster: &Cluster, programs: &[Program]) {
+    fn suites(&mut self, cluster: &RunningCluster, programs: &[Program]) {
         let own = &self.arguments.cluster;
         if self.wants(Part::Api) {
             let queue = Mutex::new(of_level(programs, Level::Api).collect());
@@ -492,8 +499,8 @@ impl<'a> Run<'a> {
 
     /// Whether a second cluster shares the tests. Not with a filter,
     /// `--long`, chaos, or a cluster that is not embedded.
-    fn has_room_beside(&self, cluster: &Cluster) -> bool {
-        matches!(cluster.origin, Origin::Embedded(_))
+    fn has_room_beside(&self, cluster: &RunningCluster) -> bool {
+        matches!(cluster.origin, ClusterOrigin::Embedded(_))
             && self.arguments.filter.is_none()
             && !self.arguments.long
             && self.arguments.chaos.is_none()
@@ -534,8 +541,8 @@ impl<'a> Run<'a> {
         &mut self,
         name: &str,
         queue: &Mutex<VecDeque<&Program>>,
-        options: &cluster::Options,
-        cluster: &Cluster,
+        options: &cluster::ClusterOptions,
+        cluster: &RunningCluster,
     ) {
         let environment = environment(self.arguments, options, cluster, &mut self.stages);
         let Some(environment) = self.note(name, environment) else {
@@ -597,8 +604,8 @@ fn lengthen(command: &mut Command, long: bool) {
 /// The environment variables of the cluster tests.
 fn environment(
     arguments: &Arguments,
-    options: &cluster::Options,
-    cluster: &Cluster,
+    options: &cluster::ClusterOptions,
+    cluster: &RunningCluster,
     stages: &mut Stages,
 ) -> Result<Vec<(&'static str, std::ffi::OsString)>> {
     let engine = match arguments.engine {
@@ -666,7 +673,7 @@ fn promtool(stages: &mut Stages) -> Result<PathBuf> {
 }
 
 /// The environment variables by which a child `xtask` finds the same cluster.
-fn same_cluster(options: &cluster::Options) -> Vec<(&'static str, std::ffi::OsString)> {
+fn same_cluster(options: &cluster::ClusterOptions) -> Vec<(&'static str, std::ffi::OsString)> {
     let provider = options.provider.and_then(|it| it.to_possible_value());
     let provider = provider.map(|it| (cluster::PROVIDER_VARIABLE, it.get_name().into()));
     let release = options.kubernetes.and_then(|it| it.to_possible_value());
@@ -676,7 +683,7 @@ fn same_cluster(options: &cluster::Options) -> Vec<(&'static str, std::ffi::OsSt
 }
 
 /// Ends the cluster by our own command line.
-pub(crate) fn down(options: &cluster::Options, stage: &Stage) -> Result<()> {
+pub(crate) fn down(options: &cluster::ClusterOptions, stage: &Stage) -> Result<()> {
     let mut command = Command::new(workspace::this_program()?);
     command
         .args(["cluster", "down"])

@@ -13,7 +13,7 @@ use anyhow::{Result, anyhow, ensure};
 use clap::Parser;
 use dynomite_e2e::cluster::variable;
 use dynomite_e2e::harm::{self, STORE};
-use dynomite_e2e::{Cluster, Load, Namespace, Operator, Ring, wait_for};
+use dynomite_e2e::{Load, Namespace, Operator, TestCluster, TestRing, wait_for};
 use serde::Serialize;
 
 const NAMESPACE: &str = "bench-operator";
@@ -53,12 +53,12 @@ struct Round {
 fn main() -> Result<()> {
     let arguments = Arguments::parse();
     let keys = (arguments.mebibytes << 20) / VALUE_BYTES;
-    let cluster = Cluster::from_env()?;
+    let cluster = TestCluster::from_env()?;
     let _operator = Operator::ensure(&cluster)?;
     let namespace = Namespace::create(&cluster, NAMESPACE)?;
     let bench = Bench {
         cluster: &cluster,
-        ring: Ring::manifest(&cluster, &namespace, &ring(arguments.mebibytes))?,
+        ring: TestRing::manifest(&cluster, &namespace, &ring(arguments.mebibytes))?,
     };
     bench.ring.wait_ready()?;
     cluster.apply(&namespace.name, &bare(arguments.mebibytes)?)?;
@@ -130,8 +130,8 @@ spec:
 }
 
 struct Bench<'a> {
-    cluster: &'a Cluster,
-    ring: Ring<'a>,
+    cluster: &'a TestCluster,
+    ring: TestRing<'a>,
 }
 
 impl Bench<'_> {

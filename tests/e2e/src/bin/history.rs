@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use clap::{Parser, Subcommand};
-use dynomite_e2e::chaos::{self, History, Judged, Rate, State};
+use dynomite_e2e::chaos::{self, History, Judged, RackData, Rate};
 use dynomite_e2e::stop_flag::until_input_ends;
 use dynomite_e2e::storage;
 
@@ -83,7 +83,7 @@ fn main() -> Result<()> {
         }
         Command::Read { targets, history } => {
             let history = load(&history)?;
-            let states: BTreeMap<&String, State> = targets
+            let states: BTreeMap<&String, RackData> = targets
                 .iter()
                 .map(|target| Ok((target, chaos::read_state(target, &history)?)))
                 .collect::<Result<_>>()?;

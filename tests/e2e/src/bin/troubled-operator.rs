@@ -18,14 +18,14 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use clap::Parser;
 use dynomite_e2e::stop_flag::until_input_ends;
-use dynomite_e2e::trouble::{Kind, Proxy};
+use dynomite_e2e::trouble::{Proxy, TroubleKind};
 use rustix::process::{Pid, Signal, kill_process};
 
 #[derive(Parser)]
 struct Arguments {
     /// The kind of fault.
     #[arg(long)]
-    trouble: Kind,
+    trouble: TroubleKind,
     /// The API server's address where this runs.
     #[arg(long)]
     server: String,

@@ -11,12 +11,12 @@ use dynomite_snapshot::commands::Commands;
 use dynomite_snapshot::limits::MAX_MANIFEST;
 use dynomite_snapshot::manifest::{Manifest, Snapshot};
 use dynomite_snapshot::ownership::Ownership;
-use dynomite_snapshot::transfer::Download;
+use dynomite_snapshot::transfer::SnapshotDecoder;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::check::check;
-use super::history::{History, Outcome, State, Value, digest};
+use super::history::{History, OperationOutcome, RackData, Value, digest};
 
 /// A write acknowledged this long before a snapshot began must be in it, because the
 /// node first asks its replicas. The margin covers clock skew and network delay.
@@ -68,7 +68,7 @@ pub async fn judge(
         verdict: String::new(),
         holds: 0,
     };
-    let mut whole = State::new();
+    let mut whole = RackData::new();
     for snapshot in &manifest.snapshots {
         let owned = Ownership::new(&manifest.ring.tokens, snapshot.token);
         let (from, to) = (
@@ -117,11 +117,11 @@ async fn read(
     manifest: &Manifest,
     snapshot: &Snapshot,
     directory: &str,
-) -> Result<State> {
+) -> Result<RackData> {
     let mut object = bucket
         .download(&format!("{directory}/{}", snapshot.object))
         .await?;
-    let mut download = Download::new(manifest, snapshot, None, snapshot.finished_at)?;
+    let mut download = SnapshotDecoder::new(manifest, snapshot, None, snapshot.finished_at)?;
     let mut commands = Commands::new(LARGEST_VALUE);
     let (mut raw, mut out) = (Vec::new(), BytesMut::new());
     while let Some(piece) = object.next().await? {
@@ -152,8 +152,8 @@ async fn read(
 }
 
 /// The state of a store after these commands.
-fn apply(commands: &[u8]) -> Result<State> {
-    let mut state = State::new();
+fn apply(commands: &[u8]) -> Result<RackData> {
+    let mut state = RackData::new();
     let mut rest = commands;
     while !rest.is_empty() {
         let words = command(&mut rest).context("commands come whole")?;
@@ -220,7 +220,7 @@ impl History {
             .filter(|it| it.begun <= to && of(&it.key));
         let operations = begun.cloned().map(|mut operation| {
             if operation.begun + operation.took >= from {
-                operation.outcome = Outcome::Unknown;
+                operation.outcome = OperationOutcome::Unknown;
             }
             operation
         });
@@ -238,14 +238,14 @@ impl History {
 
 #[cfg(test)]
 mod tests {
-    use super::super::history::{Operation, What};
+    use super::super::history::{Operation, OperationEffect};
     use super::*;
 
     fn operation(element: u64, begun: u64) -> Operation {
         Operation {
             key: "set:1".to_owned(),
-            what: What::Insert(element),
-            outcome: Outcome::Acknowledged,
+            what: OperationEffect::Insert(element),
+            outcome: OperationOutcome::Acknowledged,
             begun,
             took: 10,
         }
@@ -257,7 +257,7 @@ mod tests {
                 .map(|(element, begun)| operation(element, begun))
                 .to_vec(),
         };
-        let state = State::from([("set:1".to_owned(), Value::Set(held.to_vec()))]);
+        let state = RackData::from([("set:1".to_owned(), Value::Set(held.to_vec()))]);
         let racks = BTreeMap::from([("node".to_owned(), state)]);
         check(&history.between(from, to, |_| true), &racks).complained
     }
@@ -305,7 +305,7 @@ mod tests {
         let state = apply(text.as_bytes()).expect("is read");
         assert_eq!(
             state,
-            State::from([
+            RackData::from([
                 ("counter:1".to_owned(), Value::Number(7)),
                 ("list:0:0".to_owned(), Value::List(vec![3, 9, 4])),
                 ("set:1".to_owned(), Value::Set(vec![2, 8])),

@@ -3,14 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use super::history::{History, Operation, Outcome, State, Value, What};
+use super::history::{History, Operation, OperationEffect, OperationOutcome, RackData, Value};
 
 /// How many complaints a verdict spells out.
 const COMPLAINTS: usize = 20;
 
 /// The result of the check.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Verdict {
+pub struct HistoryVerdict {
     /// Operations that were acknowledged.
     pub acknowledged: usize,
     /// Operations with an unknown outcome.
@@ -23,7 +23,7 @@ pub struct Verdict {
     pub complained: usize,
 }
 
-impl Verdict {
+impl HistoryVerdict {
     fn complain(&mut self, words: String) {
         self.complained += 1;
         if self.complaints.len() < COMPLAINTS {
@@ -32,7 +32,7 @@ impl Verdict {
     }
 }
 
-impl fmt::Display for Verdict {
+impl fmt::Display for HistoryVerdict {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
@@ -47,13 +47,13 @@ impl fmt::Display for Verdict {
 }
 
 /// Judges what each rack, by its name, holds after a history.
-pub fn check(history: &History, racks: &BTreeMap<String, State>) -> Verdict {
-    let mut verdict = Verdict::default();
+pub fn check(history: &History, racks: &BTreeMap<String, RackData>) -> HistoryVerdict {
+    let mut verdict = HistoryVerdict::default();
     let mut by_key: BTreeMap<&str, Vec<&Operation>> = BTreeMap::new();
     for operation in &history.operations {
         match operation.outcome {
-            Outcome::Acknowledged => verdict.acknowledged += 1,
-            Outcome::Unknown => verdict.unknown += 1,
+            OperationOutcome::Acknowledged => verdict.acknowledged += 1,
+            OperationOutcome::Unknown => verdict.unknown += 1,
         }
         by_key.entry(&operation.key).or_default().push(operation);
     }
@@ -92,10 +92,12 @@ fn short(value: &Value) -> String {
 
 fn possible(operations: &[&Operation], value: &Value) -> Result<(), String> {
     match operations.first().map(|operation| operation.what) {
-        Some(What::Add(_)) => counter(operations, value),
-        Some(What::Insert(_)) => set(operations, value),
-        Some(What::Append(_)) => list(operations, value),
-        Some(What::Set(_) | What::Delete) | None => register(operations, value),
+        Some(OperationEffect::Add(_)) => counter(operations, value),
+        Some(OperationEffect::Insert(_)) => set(operations, value),
+        Some(OperationEffect::Append(_)) => list(operations, value),
+        Some(OperationEffect::Set(_) | OperationEffect::Delete) | None => {
+            register(operations, value)
+        }
     }
 }
 
@@ -103,10 +105,10 @@ fn counter(operations: &[&Operation], value: &Value) -> Result<(), String> {
     let sum = |only_acknowledged: bool| -> u64 {
         let counted = operations
             .iter()
-            .filter(|o| !only_acknowledged || o.outcome == Outcome::Acknowledged);
+            .filter(|o| !only_acknowledged || o.outcome == OperationOutcome::Acknowledged);
         counted
             .map(|operation| match operation.what {
-                What::Add(amount) => amount,
+                OperationEffect::Add(amount) => amount,
                 _ => 0,
             })
             .sum()
@@ -126,14 +128,16 @@ fn counter(operations: &[&Operation], value: &Value) -> Result<(), String> {
     }
 }
 
-fn elements(operations: &[&Operation], wanted: Option<Outcome>) -> Vec<u64> {
+fn elements(operations: &[&Operation], wanted: Option<OperationOutcome>) -> Vec<u64> {
     let chosen = operations
         .iter()
         .filter(|operation| wanted.is_none_or(|wanted| operation.outcome == wanted));
     chosen
         .filter_map(|operation| match operation.what {
-            What::Insert(element) | What::Append(element) | What::Set(element) => Some(element),
-            What::Add(_) | What::Delete => None,
+            OperationEffect::Insert(element)
+            | OperationEffect::Append(element)
+            | OperationEffect::Set(element) => Some(element),
+            OperationEffect::Add(_) | OperationEffect::Delete => None,
         })
         .collect()
 }
@@ -159,7 +163,7 @@ fn membership(operations: &[&Operation], found: &[u64]) -> Result<(), String> {
     if let Some(stranger) = there.difference(&tried).next() {
         return Err(format!("element {stranger} was never written"));
     }
-    let acknowledged = elements(operations, Some(Outcome::Acknowledged));
+    let acknowledged = elements(operations, Some(OperationOutcome::Acknowledged));
     match acknowledged.iter().find(|element| !there.contains(element)) {
         Some(lost) => Err(format!("element {lost} was acknowledged and is gone")),
         None => Ok(()),
@@ -190,9 +194,9 @@ fn list(operations: &[&Operation], value: &Value) -> Result<(), String> {
 fn register(operations: &[&Operation], value: &Value) -> Result<(), String> {
     let last = operations
         .iter()
-        .rposition(|operation| operation.outcome == Outcome::Acknowledged);
+        .rposition(|operation| operation.outcome == OperationOutcome::Acknowledged);
     let outcome = |operation: &Operation| match operation.what {
-        What::Set(value) => Value::Number(value),
+        OperationEffect::Set(value) => Value::Number(value),
         _ => Value::Absent,
     };
     let mut allowed: Vec<Value> = operations[last.unwrap_or_default()..]
@@ -217,7 +221,7 @@ fn register(operations: &[&Operation], value: &Value) -> Result<(), String> {
 mod tests {
     use super::*;
 
-    fn operation(what: What, outcome: Outcome) -> Operation {
+    fn operation(what: OperationEffect, outcome: OperationOutcome) -> Operation {
         Operation {
             key: "k".to_owned(),
             what,
@@ -227,12 +231,12 @@ mod tests {
         }
     }
 
-    fn done(what: What) -> Operation {
-        operation(what, Outcome::Acknowledged)
+    fn done(what: OperationEffect) -> Operation {
+        operation(what, OperationOutcome::Acknowledged)
     }
 
-    fn unknown(what: What) -> Operation {
-        operation(what, Outcome::Unknown)
+    fn unknown(what: OperationEffect) -> Operation {
+        operation(what, OperationOutcome::Unknown)
     }
 
     fn complaints(operations: &[Operation], racks: &[Value]) -> usize {
@@ -240,7 +244,7 @@ mod tests {
             operations: operations.to_vec(),
         };
         let racks = racks.iter().enumerate().map(|(number, value)| {
-            let state = State::from([("k".to_owned(), value.clone())]);
+            let state = RackData::from([("k".to_owned(), value.clone())]);
             (format!("rack-{number}"), state)
         });
         check(&history, &racks.collect()).complained
@@ -249,9 +253,9 @@ mod tests {
     #[test]
     fn a_counter_lies_between_acknowledged_and_attempted() {
         let history = [
-            done(What::Add(2)),
-            unknown(What::Add(3)),
-            done(What::Add(1)),
+            done(OperationEffect::Add(2)),
+            unknown(OperationEffect::Add(3)),
+            done(OperationEffect::Add(1)),
         ];
         for (value, expected) in [
             (Value::Number(2), 1),
@@ -271,7 +275,10 @@ mod tests {
 
     #[test]
     fn a_set_has_what_was_acknowledged_and_nothing_strange() {
-        let history = [done(What::Insert(1)), unknown(What::Insert(2))];
+        let history = [
+            done(OperationEffect::Insert(1)),
+            unknown(OperationEffect::Insert(2)),
+        ];
         for (value, expected) in [
             (Value::Set(vec![1]), 0),
             (Value::Set(vec![1, 2]), 0),
@@ -290,9 +297,9 @@ mod tests {
     #[test]
     fn a_list_has_each_element_once_and_in_order() {
         let history = [
-            done(What::Append(1)),
-            done(What::Append(2)),
-            unknown(What::Append(3)),
+            done(OperationEffect::Append(1)),
+            done(OperationEffect::Append(2)),
+            unknown(OperationEffect::Append(3)),
         ];
         for (value, expected) in [
             (Value::List(vec![1, 2]), 0),
@@ -313,10 +320,10 @@ mod tests {
     #[test]
     fn a_register_holds_the_last_acknowledged_value_or_a_later_one() {
         let history = [
-            done(What::Set(1)),
-            unknown(What::Set(2)),
-            done(What::Set(3)),
-            unknown(What::Delete),
+            done(OperationEffect::Set(1)),
+            unknown(OperationEffect::Set(2)),
+            done(OperationEffect::Set(3)),
+            unknown(OperationEffect::Delete),
         ];
         for (value, expected) in [
             (Value::Number(3), 0),
@@ -330,15 +337,21 @@ mod tests {
                 "{value:?}"
             );
         }
-        assert_eq!(complaints(&[unknown(What::Set(1))], &[Value::Absent]), 0);
+        assert_eq!(
+            complaints(&[unknown(OperationEffect::Set(1))], &[Value::Absent]),
+            0
+        );
         // A deleted value must not come back.
-        let deleted = [done(What::Set(1)), done(What::Delete)];
+        let deleted = [done(OperationEffect::Set(1)), done(OperationEffect::Delete)];
         assert_eq!(complaints(&deleted, &[Value::Number(1)]), 1);
     }
 
     #[test]
     fn racks_must_not_differ() {
-        let history = [done(What::Set(1)), unknown(What::Set(2))];
+        let history = [
+            done(OperationEffect::Set(1)),
+            unknown(OperationEffect::Set(2)),
+        ];
         let differing = [Value::Number(1), Value::Number(1), Value::Number(2)];
         assert_eq!(complaints(&history, &differing), 1);
         assert_eq!(complaints(&history, &differing[..2]), 0);

@@ -12,7 +12,7 @@ use crate::power::Unsynced;
 /// The effect of an operation on its key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum What {
+pub enum OperationEffect {
     /// `INCRBY`; any number of writers share the key.
     Add(u64),
     /// `SADD` of an element that no other operation names; any number of writers.
@@ -28,7 +28,7 @@ pub enum What {
 /// The outcome of an operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Outcome {
+pub enum OperationOutcome {
     /// It was answered with success.
     Acknowledged,
     /// It failed, or was not answered: it may have happened, or may yet.
@@ -42,9 +42,9 @@ pub struct Operation {
     /// The key.
     pub key: String,
     /// The effect on the key.
-    pub what: What,
+    pub what: OperationEffect,
     /// The outcome.
-    pub outcome: Outcome,
+    pub outcome: OperationOutcome,
     /// When it was begun, milliseconds since 1970.
     pub begun: u64,
     /// How long it took, milliseconds.
@@ -74,7 +74,7 @@ impl History {
         for operation in &mut self.operations {
             let answered = operation.begun + operation.took;
             if answered >= of.from && operation.begun <= of.to {
-                operation.outcome = Outcome::Unknown;
+                operation.outcome = OperationOutcome::Unknown;
             }
         }
     }
@@ -107,10 +107,10 @@ pub enum Value {
 }
 
 /// The keys of a load as one rack has them.
-pub type State = BTreeMap<String, Value>;
+pub type RackData = BTreeMap<String, Value>;
 
 /// A hash of a state, comparable only within one build of these programs.
-pub fn digest(state: &State) -> u64 {
+pub fn digest(state: &RackData) -> u64 {
     let mut hasher = DefaultHasher::new();
     let held = state.iter().filter(|(_, value)| **value != Value::Absent);
     held.for_each(|entry| entry.hash(&mut hasher));

@@ -9,8 +9,8 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use anyhow::{Context as _, Result};
 use redis::{Connection, FromRedisValue as _, RedisResult};
 
-use super::history::{History, Operation, Outcome, State, Value, What};
-use super::random::Random;
+use super::history::{History, Operation, OperationEffect, OperationOutcome, RackData, Value};
+use super::random::ChaosRandom;
 use crate::client::connect;
 
 /// Keys that all writers share, of each kind.
@@ -82,7 +82,7 @@ struct Writer<'a> {
     number: u64,
     at: usize,
     connection: Option<Connection>,
-    random: Random,
+    random: ChaosRandom,
     begin: Begin,
     /// The next element that no operation has named.
     elements: &'a AtomicU64,
@@ -101,9 +101,9 @@ struct OwnKey {
 }
 
 impl OwnKey {
-    fn written(&mut self, outcome: Outcome) {
+    fn written(&mut self, outcome: OperationOutcome) {
         self.writes += 1;
-        if outcome == Outcome::Unknown || self.writes >= OWN_KEY_WRITES {
+        if outcome == OperationOutcome::Unknown || self.writes >= OWN_KEY_WRITES {
             self.number += 1;
             self.writes = 0;
         }
@@ -123,7 +123,7 @@ impl<'a> Writer<'a> {
             number,
             at: usize::try_from(number).unwrap_or_default(),
             connection: None,
-            random: Random::new(seed.wrapping_add(number)),
+            random: ChaosRandom::new(seed.wrapping_add(number)),
             begin,
             elements,
             list: OwnKey::default(),
@@ -137,25 +137,25 @@ impl<'a> Writer<'a> {
         match self.random.below(10) {
             0..3 => {
                 let amount = 1 + self.random.below(3);
-                self.operate(format!("counter:{shared}"), What::Add(amount));
+                self.operate(format!("counter:{shared}"), OperationEffect::Add(amount));
             }
             3..6 => {
                 let element = self.element();
-                self.operate(format!("set:{shared}"), What::Insert(element));
+                self.operate(format!("set:{shared}"), OperationEffect::Insert(element));
             }
             6..8 => {
                 let key = format!("list:{}:{}", self.number, self.list.number);
                 let element = self.element();
-                if let Some(outcome) = self.operate(key, What::Append(element)) {
+                if let Some(outcome) = self.operate(key, OperationEffect::Append(element)) {
                     self.list.written(outcome);
                 }
             }
             choice => {
                 let key = format!("register:{}:{}", self.number, self.register.number);
                 let what = if choice == 9 && self.random.below(2) == 0 {
-                    What::Delete
+                    OperationEffect::Delete
                 } else {
-                    What::Set(self.element())
+                    OperationEffect::Set(self.element())
                 };
                 if let Some(outcome) = self.operate(key, what) {
                     self.register.written(outcome);
@@ -169,13 +169,13 @@ impl<'a> Writer<'a> {
     }
 
     /// Does one operation and records it; nothing when no rack takes a connection.
-    fn operate(&mut self, key: String, what: What) -> Option<Outcome> {
+    fn operate(&mut self, key: String, what: OperationEffect) -> Option<OperationOutcome> {
         let mut connection = self.connection.take().or_else(|| self.connect())?;
         let begun = Instant::now();
         let answer = execute(&mut connection, &key, what);
         let outcome = match &answer {
-            Ok(()) => Outcome::Acknowledged,
-            Err(_) => Outcome::Unknown,
+            Ok(()) => OperationOutcome::Acknowledged,
+            Err(_) => OperationOutcome::Unknown,
         };
         match answer {
             Ok(()) => self.connection = Some(connection),
@@ -205,47 +205,47 @@ fn milliseconds(time: Duration) -> u64 {
     u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }
 
-fn execute(connection: &mut Connection, key: &str, what: What) -> RedisResult<()> {
+fn execute(connection: &mut Connection, key: &str, what: OperationEffect) -> RedisResult<()> {
     let command = |name: &str| {
         let mut command = redis::cmd(name);
         command.arg(key);
         command
     };
     match what {
-        What::Add(amount) => command("INCRBY")
+        OperationEffect::Add(amount) => command("INCRBY")
             .arg(amount)
             .query::<u64>(connection)
             .map(drop),
-        What::Insert(element) => command("SADD")
+        OperationEffect::Insert(element) => command("SADD")
             .arg(element)
             .query::<u64>(connection)
             .map(drop),
-        What::Append(element) => command("RPUSH")
+        OperationEffect::Append(element) => command("RPUSH")
             .arg(element)
             .query::<u64>(connection)
             .map(drop),
-        What::Set(value) => command("SET")
+        OperationEffect::Set(value) => command("SET")
             .arg(value)
             .query::<String>(connection)
             .map(drop),
-        What::Delete => command("DEL").query::<u64>(connection).map(drop),
+        OperationEffect::Delete => command("DEL").query::<u64>(connection).map(drop),
     }
 }
 
 /// Reads the keys of a history as one rack has them. The rack must serve, and
 /// reads must be answered by the rack they come to.
-pub fn read_state(target: &str, history: &History) -> Result<State> {
+pub fn read_state(target: &str, history: &History) -> Result<RackData> {
     let mut connection = connect(target)?;
     let mut kinds: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
     for operation in &history.operations {
         let command = match operation.what {
-            What::Add(_) | What::Set(_) | What::Delete => "GET",
-            What::Insert(_) => "SMEMBERS",
-            What::Append(_) => "LRANGE",
+            OperationEffect::Add(_) | OperationEffect::Set(_) | OperationEffect::Delete => "GET",
+            OperationEffect::Insert(_) => "SMEMBERS",
+            OperationEffect::Append(_) => "LRANGE",
         };
         kinds.entry(command).or_default().insert(&operation.key);
     }
-    let mut state = State::new();
+    let mut state = RackData::new();
     for (command, keys) in kinds {
         let keys: Vec<&str> = keys.into_iter().collect();
         for batch in keys.chunks(BATCH) {

@@ -18,7 +18,7 @@ mod load;
 mod random;
 
 pub use backup::{Judged, judge};
-pub use check::{Verdict, check};
-pub use history::{History, Operation, Outcome, State, Value, What, digest};
+pub use check::{HistoryVerdict, check};
+pub use history::{History, Operation, OperationEffect, OperationOutcome, RackData, Value, digest};
 pub use load::{Rate, read_state, write};
-pub use random::Random;
+pub use random::ChaosRandom;

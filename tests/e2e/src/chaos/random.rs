@@ -2,9 +2,9 @@
 
 /// A generator: splitmix64, by Sebastiano Vigna (public domain).
 #[derive(Clone, Debug)]
-pub struct Random(u64);
+pub struct ChaosRandom(u64);
 
-impl Random {
+impl ChaosRandom {
     /// The generator of a seed.
     pub fn new(seed: u64) -> Self {
         Self(seed)

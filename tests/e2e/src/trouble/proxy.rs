@@ -10,8 +10,8 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, ensure};
 use rustix::process::Signal;
 
-use super::{Kind, Trouble};
-use crate::chaos::Random;
+use super::{Trouble, TroubleKind};
+use crate::chaos::ChaosRandom;
 
 /// In a storm, one request in this many fails.
 const ONE_IN: u64 = 10;
@@ -32,14 +32,14 @@ const GONE: &str = r#"{"type":"ERROR","object":{"kind":"Status","apiVersion":"v1
 
 /// Between operators and an API server that speaks plain HTTP.
 pub struct Proxy {
-    kind: Kind,
+    kind: TroubleKind,
     upstream: String,
     signal: Box<dyn Fn(usize, Signal) + Send + Sync>,
     state: Mutex<ProxyState>,
 }
 
 struct ProxyState {
-    random: Random,
+    random: ChaosRandom,
     seen: Trouble,
     /// By request: how often it came, and its first answer that had anything in it.
     lists: BTreeMap<String, (u64, Option<Vec<u8>>)>,
@@ -161,7 +161,7 @@ fn read_head(from: &mut BufReader<TcpStream>) -> Result<Option<String>> {
 impl Proxy {
     /// A proxy before `upstream`; `signal` reaches an operator's process by its number.
     pub fn new(
-        kind: Kind,
+        kind: TroubleKind,
         upstream: String,
         seed: u64,
         signal: impl Fn(usize, Signal) + Send + Sync + 'static,
@@ -171,7 +171,7 @@ impl Proxy {
             upstream,
             signal: Box::new(signal),
             state: Mutex::new(ProxyState {
-                random: Random::new(seed),
+                random: ChaosRandom::new(seed),
                 seen: Trouble::default(),
                 lists: BTreeMap::new(),
                 leader: None,
@@ -337,14 +337,14 @@ impl ProxyState {
         loses
     }
 
-    fn fate(&mut self, kind: Kind, operator: usize, request: &Request) -> Fate {
+    fn fate(&mut self, kind: TroubleKind, operator: usize, request: &Request) -> Fate {
         self.seen.requests += 1;
         self.seen.writes += u64::from(request.writes());
         let fate = match kind {
-            Kind::Calm => Fate::Pass,
-            Kind::Kill => self.fate_of_the_killed(request),
-            Kind::Storm => self.fate_in_a_storm(request),
-            Kind::Lag => self.fate_of_the_late(operator, request),
+            TroubleKind::Calm => Fate::Pass,
+            TroubleKind::Kill => self.fate_of_the_killed(request),
+            TroubleKind::Storm => self.fate_in_a_storm(request),
+            TroubleKind::Lag => self.fate_of_the_late(operator, request),
         };
         self.seen.troubled += u64::from(!matches!(fate, Fate::Pass));
         fate
@@ -501,7 +501,10 @@ mod tests {
     }
 
     impl Tried {
-        fn new(kind: Kind, answer: impl Fn(usize) -> String + Send + 'static) -> Result<Self> {
+        fn new(
+            kind: TroubleKind,
+            answer: impl Fn(usize) -> String + Send + 'static,
+        ) -> Result<Self> {
             let signals = Arc::new(Mutex::new(Vec::new()));
             let noted = Arc::clone(&signals);
             let proxy = Proxy::new(kind, server(answer)?, 1, move |operator, signal| {
@@ -530,7 +533,7 @@ mod tests {
 
     #[test]
     fn every_other_list_is_the_first_that_had_anything_in_it() -> Result<()> {
-        let tried = Tried::new(Kind::Lag, |number| match number {
+        let tried = Tried::new(TroubleKind::Lag, |number| match number {
             0 => ok(r#"{"items":[]}"#),
             _ => ok(&format!(r#"{{"items":[{number}]}}"#)),
         })?;
@@ -547,7 +550,7 @@ mod tests {
     #[test]
     fn a_watch_loses_events_and_then_expires() -> Result<()> {
         let event = "{\"type\":\"ADDED\"}\n{\"type\":\"BOOKMARK\"}\n";
-        let tried = Tried::new(Kind::Lag, move |_| ok(&event.repeat(50)))?;
+        let tried = Tried::new(TroubleKind::Lag, move |_| ok(&event.repeat(50)))?;
         let watch = |list: &str| tried.ask(0, &list.replace("limit=200", "watch=true"));
         let (pods, rings) = (watch(PODS)?, watch(RINGS)?);
         let lost = usize::try_from(tried.proxy.seen().lost_events)?;
@@ -561,7 +564,7 @@ mod tests {
 
     #[test]
     fn a_leader_is_halted_until_the_other_writes_and_is_to_write_no_more() -> Result<()> {
-        let tried = Tried::new(Kind::Lag, |number| match number {
+        let tried = Tried::new(TroubleKind::Lag, |number| match number {
             1 => "HTTP/1.0 409 Conflict\r\n\r\n".to_owned(),
             _ => ok("{}"),
         })?;
@@ -583,7 +586,7 @@ mod tests {
 
     #[test]
     fn an_operator_dies_by_its_writes_and_its_successor_sees_an_older_ring() -> Result<()> {
-        let tried = Tried::new(Kind::Kill, |number| ok(&number.to_string()))?;
+        let tried = Tried::new(TroubleKind::Kill, |number| ok(&number.to_string()))?;
         assert!(tried.ask(0, RINGS)?.ends_with('0'));
         assert_eq!(tried.ask(0, CHANGE)?, "");
         assert_eq!(tried.signals(), [(0, Signal::KILL)]);

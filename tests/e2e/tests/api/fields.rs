@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context as _, Result, ensure};
-use dynomite_e2e::{Cluster, Namespace};
+use dynomite_e2e::{Namespace, TestCluster};
 use serde_json::{Value, json};
 
 /// Two rings that use every field, with different values.
@@ -164,7 +164,7 @@ pub(super) fn found<'a>(
     all
 }
 
-fn schema(cluster: &Cluster) -> Result<Value> {
+fn schema(cluster: &TestCluster) -> Result<Value> {
     let definition = cluster.json(&["get", "crd", "dynomiteclusters.dynomite.io"])?;
     let spec = definition.pointer("/spec/versions/0/schema/openAPIV3Schema/properties/spec");
     Ok(spec.context("the definition has a schema")?.clone())

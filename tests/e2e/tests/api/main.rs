@@ -10,11 +10,11 @@ mod suggestions;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use dynomite_e2e::{Cluster, Namespace, wait_for};
+use dynomite_e2e::{Namespace, TestCluster, wait_for};
 use serde_json::{Value, json};
 
-fn cluster_with_definition() -> Result<Cluster> {
-    let cluster = Cluster::from_env()?;
+fn cluster_with_definition() -> Result<TestCluster> {
+    let cluster = TestCluster::from_env()?;
     let text = serde_yaml::to_string(&dynomite_api::crd::definition())?;
     let args = ["apply", "--server-side", "--force-conflicts", "-f", "-"];
     let applied = cluster.try_kubectl(&args, Some(&text))?;
@@ -77,7 +77,7 @@ fn merged(mut document: Value, patch: &Value) -> Value {
     document
 }
 
-fn refusal(cluster: &Cluster, namespace: &str, manifest: &Value) -> Result<Option<String>> {
+fn refusal(cluster: &TestCluster, namespace: &str, manifest: &Value) -> Result<Option<String>> {
     let args = ["apply", "--dry-run=server", "-n", namespace, "-f", "-"];
     let output = cluster.try_kubectl(&args, Some(&manifest.to_string()))?;
     Ok((!output.success).then_some(output.stderr))
@@ -481,7 +481,7 @@ fn wrong_once_served() -> Vec<(&'static str, Value, &'static [&'static str])> {
 
 /// One line for each row that was not refused as it should be.
 fn expect_refusals(
-    cluster: &Cluster,
+    cluster: &TestCluster,
     namespace: &str,
     rows: Vec<(&'static str, Value, &'static [&'static str])>,
 ) -> Result<Vec<String>> {

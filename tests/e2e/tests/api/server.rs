@@ -4,7 +4,7 @@ use std::fmt;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use dynomite_e2e::{Cluster, Namespace, wait_for};
+use dynomite_e2e::{Namespace, TestCluster, wait_for};
 use kube::config::{KubeConfigOptions, Kubeconfig};
 use kube::{Client, Config};
 use serde_json::{Value, json};
@@ -12,7 +12,7 @@ use tokio::runtime::{Builder, Runtime};
 
 /// The API server with all our definitions, and a namespace for one test.
 pub struct Server {
-    pub cluster: Cluster,
+    pub cluster: TestCluster,
     namespace: Namespace,
     client: Client,
     runtime: Runtime,
@@ -58,7 +58,7 @@ impl Refusal {
 
 impl Server {
     pub fn new(namespace: &str) -> Result<Self> {
-        let cluster = Cluster::from_env()?;
+        let cluster = TestCluster::from_env()?;
         let runtime = Builder::new_current_thread().enable_all().build()?;
         // Another test may have installed the provider already.
         let _ = rustls::crypto::ring::default_provider().install_default();

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use dynomite_e2e::data::level;
-use dynomite_e2e::{Operator, Ring, harm, wait_for};
+use dynomite_e2e::{Operator, TestRing, harm, wait_for};
 use serde_json::json;
 
 use super::{Fixture, NAMESPACE, stores, text};
@@ -34,7 +34,7 @@ enum Part {
     Store,
 }
 
-fn kill(part: Part, fixture: &Fixture, ring: &Ring<'_>, operator: &Operator) -> Result<()> {
+fn kill(part: Part, fixture: &Fixture, ring: &TestRing<'_>, operator: &Operator) -> Result<()> {
     let pods = ring.pod_uids()?;
     let uid = |pod: &str| pods.get(pod).with_context(|| format!("no pod {pod}"));
     match part {

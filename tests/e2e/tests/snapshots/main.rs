@@ -9,11 +9,12 @@ use std::sync::OnceLock;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use dynomite_e2e::data::{Held, level};
+use dynomite_e2e::data::{DataDigest, level};
 use dynomite_e2e::operator::NAMESPACE as OPERATOR;
 use dynomite_e2e::storage::{BUCKET, ENDPOINT, SECRET};
 use dynomite_e2e::{
-    Cluster, EndpointWatch, Namespace, ObjectStorage, Operator, Person, Ring, data, long, wait_for,
+    EndpointWatch, Namespace, ObjectStorage, Operator, Person, TestCluster, TestRing, data, long,
+    wait_for,
 };
 use serde_json::{Value, json};
 
@@ -24,7 +25,7 @@ const DONE_WITHIN: Duration = Duration::from_mins(2);
 const KEYS: usize = 500;
 
 struct Fixture {
-    cluster: Cluster,
+    cluster: TestCluster,
     namespace: Namespace,
 }
 
@@ -35,7 +36,7 @@ impl Fixture {
         if let Some(fixture) = FIXTURE.get() {
             return Ok(fixture);
         }
-        let cluster = Cluster::from_env()?;
+        let cluster = TestCluster::from_env()?;
         Operator::ensure(&cluster)?;
         let namespace = Namespace::create(&cluster, NAMESPACE)?;
         let fixture = FIXTURE.get_or_init(|| Self { cluster, namespace });
@@ -48,8 +49,8 @@ impl Fixture {
     }
 
     /// A ring that may be backed up, Ready. It differs from the example in `changes`.
-    fn ring(&self, name: &str, changes: &Value) -> Result<Ring<'_>> {
-        let ring = Ring::manifest(&self.cluster, &self.namespace, &manifest(name, changes)?)?;
+    fn ring(&self, name: &str, changes: &Value) -> Result<TestRing<'_>> {
+        let ring = TestRing::manifest(&self.cluster, &self.namespace, &manifest(name, changes)?)?;
         ring.wait_ready()?;
         Ok(ring)
     }
@@ -141,7 +142,7 @@ impl Fixture {
     }
 
     /// Fills a ring through one of its nodes with what `seed` names.
-    fn fill(&self, ring: &Ring<'_>, seed: &str) -> Result<()> {
+    fn fill(&self, ring: &TestRing<'_>, seed: &str) -> Result<()> {
         let pods = ring.pod_uids()?;
         let pod = pods.keys().next().context("the ring has pods")?;
         data::fill(&self.cluster, ring, pod, seed, KEYS)
@@ -149,7 +150,7 @@ impl Fixture {
 }
 
 /// The digest of the whole ring's data, once all racks are equal.
-fn whole(ring: &Ring<'_>) -> Result<Held> {
+fn whole(ring: &TestRing<'_>) -> Result<DataDigest> {
     Ok(level(ring)?.into_iter().sum())
 }
 
@@ -467,7 +468,12 @@ fn a_token_comes_back_after_losing_all_replicas_in_long_runs() -> Result<()> {
 
 /// A refresh discards the writes to a test ring. `source` selects one of several rings
 /// that had the same name.
-fn refreshed(fixture: &Fixture, ring: &Ring<'_>, source: &str, of_backup: Held) -> Result<()> {
+fn refreshed(
+    fixture: &Fixture,
+    ring: &TestRing<'_>,
+    source: &str,
+    of_backup: DataDigest,
+) -> Result<()> {
     fixture.fill(ring, "only for a test")?;
     ensure!(whole(ring)?.keys > of_backup.keys, "the ring has more");
     let source = json!({"name": "ring", "uid": source});

@@ -7,7 +7,7 @@ use dynomite_api::annotations::BACKUP_FINALIZER;
 use dynomite_api::contract::{
     BucketAction, BucketAnswer, ObjectFacts, SnapshotOrder, SnapshotReport, SnapshotState,
 };
-use dynomite_snapshot::errand::Bucket;
+use dynomite_snapshot::errand::ErrandBucket;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use serde_json::{Value, json};
 
@@ -55,7 +55,7 @@ pub(crate) struct Storage {
 /// The storage as one node reaches it.
 struct Through<'a>(&'a str, &'a mut Storage);
 
-impl Bucket for Through<'_> {
+impl ErrandBucket for Through<'_> {
     async fn call(&mut self, action: BucketAction) -> Result<BucketAnswer, String> {
         let Self(node, storage) = self;
         if storage.denied.contains(*node) {

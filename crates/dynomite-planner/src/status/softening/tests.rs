@@ -14,7 +14,7 @@ const HEALED: SignedDuration = SignedDuration::from_secs(15);
 /// An operator with its grace periods.
 #[derive(Default)]
 struct Operator {
-    patience: Patience,
+    patience: GracePeriods,
 }
 
 impl Operator {

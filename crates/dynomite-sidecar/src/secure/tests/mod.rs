@@ -12,10 +12,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use dynomite_api::contract::{
-    CN_ADMIN, CN_NODE, CN_OPERATOR, CallAnswer, CallOutcome, Cut, Donor, NodeReport, Peer, Source,
-    Wish,
+    CN_ADMIN, CN_NODE, CN_OPERATOR, CallAnswer, CallOutcome, CutPoint, Donor, NodeReport, Peer,
+    Source, Wish,
 };
-use dynomite_lifecycle::{CutSight, Refusal, Word};
+use dynomite_lifecycle::{CutSight, DesiredRefusal, Word};
 use http_body_util::{BodyExt, Full};
 use hyper::{Request, StatusCode};
 use hyper_util::rt::TokioIo;
@@ -267,7 +267,7 @@ async fn drive(mut inputs: mpsc::Receiver<Input>) {
         match input {
             Input::Desired(desired, reply) if desired.generation == 0 => {
                 let refused = Refused {
-                    why: Refusal::Generation {
+                    why: DesiredRefusal::Generation {
                         expected: 1,
                         given: 0,
                     },

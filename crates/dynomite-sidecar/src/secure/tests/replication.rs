@@ -142,7 +142,7 @@ async fn a_peer_that_may_copy_gets_a_cut() {
     // Netflix's engine answers every path.
     let sight = client.cut(&node.donor(), &ask()).await.unwrap();
     assert!(matches!(sight, CutSight::Unnumbered { .. }), "{sight:?}");
-    let cut = Cut {
+    let cut = CutPoint {
         replication_id: "r1".to_owned(),
         offset: 1000,
         keys: 3,

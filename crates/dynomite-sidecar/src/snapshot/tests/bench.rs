@@ -12,10 +12,10 @@ use dynomite_api::contract::{
     BackupPlace, Credentials, NodeDesired, NodeReport, Provider, RestoreGoal, RestoreOrder,
     RestorePart, RestoreState, SnapshotOrder, SnapshotSource, SnapshotState,
 };
-use dynomite_bucket::Patience;
-use dynomite_snapshot::envelope::Key;
+use dynomite_bucket::RetryPolicy;
+use dynomite_snapshot::envelope::EncryptionKey;
 use dynomite_snapshot::manifest::Snapshot;
-use dynomite_snapshot::transfer::{self, Download};
+use dynomite_snapshot::transfer::{self, SnapshotDecoder};
 use jiff::Timestamp;
 use rustix::process::{Pid, Signal, kill_process_group};
 use tokio::net::TcpListener;
@@ -39,7 +39,7 @@ pub(super) const ENCRYPTION_KEY: &str = "Y2FuYXJ5LWNhbmFyeS1jYW5hcnktY2FuYXJ5LTA
 
 pub(super) const BACKUP: &str = "20261120T000000Z-00c0ffee00c0ffee-before-upgrade";
 
-const IMPATIENT: Patience = Patience {
+const IMPATIENT: RetryPolicy = RetryPolicy {
     retries: 2,
     pause: Duration::from_millis(5),
     whole: Duration::from_secs(20),
@@ -487,11 +487,11 @@ pub(super) async fn plays(source: impl Source + 'static) -> (u16, JoinHandle<Res
     (port, playing)
 }
 
-pub(super) fn unpack(entry: &Snapshot, object: &[u8]) -> Result<Vec<u8>, transfer::Error> {
-    let key = Key::new(*b"canary-canary-canary-canary-0000");
+pub(super) fn unpack(entry: &Snapshot, object: &[u8]) -> Result<Vec<u8>, transfer::TransferError> {
+    let key = EncryptionKey::new(*b"canary-canary-canary-canary-0000");
     let context = transfer::context("cluster", BACKUP, entry.token);
     let now = Timestamp::now();
-    let mut download = Download::of(entry, &context, Some(&key), now)?;
+    let mut download = SnapshotDecoder::of(entry, &context, Some(&key), now)?;
     let (mut raw, mut rest) = (Vec::new(), object);
     while !rest.is_empty() {
         download.push(&mut rest, &mut raw)?;

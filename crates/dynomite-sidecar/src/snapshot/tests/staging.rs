@@ -6,7 +6,7 @@ use dynomite_api::contract::{
     BUCKET_REFUSALS, BucketAction, BucketAnswer, BucketRequest, RestoreGoal, RestoreOrder,
     RestorePart, RestoreState, TokenRange,
 };
-use dynomite_bucket::Reason;
+use dynomite_bucket::FailureReason;
 use dynomite_lifecycle::DataSight;
 use dynomite_snapshot::manifest::Snapshot;
 use dynomite_snapshot::rdb::{Summary, Verifier};
@@ -52,12 +52,12 @@ fn read(rdb: &[u8]) -> Summary {
 #[test]
 fn storage_and_operator_use_the_same_reasons_for_refusals() {
     let refusals = [
-        Reason::CredentialsInvalid,
-        Reason::Forbidden,
-        Reason::IdentityRefused,
-        Reason::ProxyRefused,
+        FailureReason::CredentialsInvalid,
+        FailureReason::Forbidden,
+        FailureReason::IdentityRefused,
+        FailureReason::ProxyRefused,
     ];
-    assert_eq!(refusals.map(Reason::word), BUCKET_REFUSALS);
+    assert_eq!(refusals.map(FailureReason::word), BUCKET_REFUSALS);
 }
 
 fn failure(state: &RestoreState) -> (&str, bool) {
