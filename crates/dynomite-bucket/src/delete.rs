@@ -7,9 +7,9 @@ use object_store::path::Path;
 use object_store::{GetOptions, ObjectStoreExt as _};
 
 use crate::error::{BucketError, FailureReason};
-use crate::objects::missing;
 use crate::open::Bucket;
 use crate::orphaned_uploads::UploadListing;
+use crate::small_objects::missing;
 
 /// Concurrent deletions.
 const DELETIONS: usize = 16;

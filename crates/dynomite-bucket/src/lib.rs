@@ -3,11 +3,11 @@
 //! | files, in reading order | contents |
 //! |---|---|
 //! | `open`, `identity` | opening a bucket, and choosing its credentials |
-//! | `objects`, `delete` | small objects, listings and deletions |
+//! | `small_objects`, `delete` | small objects, listings and deletions |
 //! | `upload`, `download`, `throttle` | large objects |
 //! | `orphaned_uploads` | aborting the uploads that a killed process left |
 //! | `error`, `explain` | reasons and remedies for the storage's errors |
-//! | `transport`, `certificates`, `s3` | HTTP: proxies, TLS, and the special needs of S3 |
+//! | `transport`, `trust_roots`, `s3` | HTTP: proxies, TLS, and the special needs of S3 |
 //!
 //! ```text
 //! BackupPlace + StoreCredentials ──open──▶ Bucket ──┬─▶ put, get, head, list, delete
@@ -15,18 +15,18 @@
 //!                                                   └─▶ Download  ranges, goes on after a cut
 //! ```
 
-mod certificates;
 mod delete;
 mod download;
 mod error;
 mod explain;
 mod identity;
-mod objects;
 mod open;
 mod orphaned_uploads;
 mod s3;
+mod small_objects;
 mod throttle;
 mod transport;
+mod trust_roots;
 mod upload;
 
 pub use delete::Expired;

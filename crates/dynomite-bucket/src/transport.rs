@@ -18,11 +18,11 @@ use object_store::client::{
 use object_store::{ClientConfigKey, ClientOptions};
 use url::Url;
 
-use crate::certificates;
 use crate::error::{BucketError, FailureReason};
 use crate::explain::{causes, chain};
 use crate::identity::{CONTAINER_URI, Identity};
 use crate::open::ENTRY_CA;
+use crate::trust_roots;
 
 /// The timeout of a new connection.
 const CONNECT: Duration = Duration::from_secs(5);
@@ -66,7 +66,7 @@ impl Connector {
     ) -> Result<Self, BucketError> {
         let proxy = place.proxy.as_deref().map(|url| proxy(url, entries));
         Ok(Self {
-            tls: certificates::config(entries.get(ENTRY_CA).map_or("", String::as_str))?,
+            tls: trust_roots::config(entries.get(ENTRY_CA).map_or("", String::as_str))?,
             proxy: proxy.transpose()?,
             silence,
             metadata_off: identity.metadata_off(&place.provider),

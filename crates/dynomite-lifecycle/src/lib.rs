@@ -12,7 +12,7 @@
 //! - `restore/`: loading a backup, and reverting
 //! - `store_files/`: when the store's files are moved aside
 //! - `hold`, `drain`: staying out of service, and shutting down
-//! - `process`, `settings`: restarting the processes, and changing their settings
+//! - `keep_running`, `settings`: restarting the processes, and changing their settings
 //! - `health/`: readiness, findings and their remedies, the report
 //! - `comparison`: which value wins when replicas differ
 //! - `reason`, `time`: reason words, and time arithmetic
@@ -56,9 +56,9 @@ mod effect;
 mod event;
 mod health;
 mod hold;
+mod keep_running;
 mod lifecycle;
 mod orders;
-mod process;
 mod proof;
 pub mod reason;
 mod record;

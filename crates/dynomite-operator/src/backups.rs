@@ -8,7 +8,7 @@ use serde::Serialize;
 
 use crate::dependents::Dependent;
 use crate::index::Index;
-use crate::world::Watches;
+use crate::watches::Watches;
 
 impl Dependent for DynomiteBackup {
     const FINALIZER: &'static str = BACKUP_FINALIZER;

@@ -23,7 +23,7 @@ use crate::polling::{self, Crowd, Pauses};
 use crate::remotes::Remotes;
 use crate::replacement_check::ApiReplies;
 use crate::secrets::Secrets;
-use crate::world::Watches;
+use crate::watches::Watches;
 
 /// How many reconciles with actions may follow each other without backoff. Provisioning
 /// needs fewer; more means a loop.

@@ -21,7 +21,7 @@ use crate::api_errors::{is_conflict, is_not_found};
 use crate::apply::ApplyError;
 use crate::context::Context;
 use crate::index::{ClusterKey, Index};
-use crate::world::Watches;
+use crate::watches::Watches;
 use crate::write_event::write_event;
 
 /// The retry delay for writes to the resources of a deleted cluster.

@@ -13,7 +13,7 @@ use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
 use crate::metrics::Metrics;
-use crate::world::Watches;
+use crate::watches::Watches;
 
 #[derive(Clone)]
 struct Shared {

@@ -1,7 +1,7 @@
 //! The operator's hand: it observes clusters, carries out the planner's plans and publishes what it found.
 //!
 //! ```text
-//! watches --> world --+                                     +--> API server
+//! watches ------------+                                     +--> API server
 //! Secrets ------------+--> observe --> plan --> apply ------+
 //! nodes' reports -----+    (client)   (pure)   (client)     +--> nodes
 //!                                        |
@@ -12,7 +12,7 @@
 //!
 //! - Start: [`options`], [`run`], [`lease`], [`leadership`], [`queue`]
 //! - One reconcile: [`reconcile`], [`context`], [`polling`]
-//! - Watches: [`world`], [`index`], [`decoding`], [`compression`]
+//! - Watches: [`watches`], [`index`], [`decoding`], [`compression`]
 //! - Reading: [`observe`], [`node_client`], [`volumes`], [`remotes`], [`name_conflicts`]
 //! - Writing: [`apply`], [`objects`], [`replacement_check`], [`evict_resize`], [`api_errors`]
 //! - Certificates: [`certificates`], [`secrets`], [`certificate_secrets`]
@@ -55,5 +55,5 @@ pub mod run;
 pub mod secrets;
 pub mod telemetry;
 pub mod volumes;
-pub mod world;
+pub mod watches;
 pub mod write_event;

@@ -11,7 +11,7 @@ use serde::Serialize;
 
 use crate::dependents::Dependent;
 use crate::index::Index;
-use crate::world::Watches;
+use crate::watches::Watches;
 
 impl Dependent for DynomiteRestore {
     const FINALIZER: &'static str = RESTORE_FINALIZER;

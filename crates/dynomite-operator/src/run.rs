@@ -26,7 +26,7 @@ use crate::metrics::Metrics;
 use crate::options::{Options, PullPolicy};
 use crate::queue::Priority;
 use crate::reconcile::{error_policy, reconcile};
-use crate::world::Watches;
+use crate::watches::Watches;
 
 /// The name of the operator in Events.
 const NAME: &str = "dynomite-operator";

@@ -12,8 +12,8 @@ use std::time::Instant;
 use dynomite_protocol::hash::Placement;
 use dynomite_protocol::token::Token;
 use dynomite_snapshot::filter::Filter;
-use dynomite_snapshot::ownership::Ownership;
 use dynomite_snapshot::rdb::Verifier;
+use dynomite_snapshot::token_ranges::Ownership;
 use jiff::Timestamp;
 
 type Failure = Box<dyn std::error::Error>;

@@ -16,8 +16,8 @@ use dynomite_protocol::hash::Placement;
 use jiff::Timestamp;
 
 use crate::limits::MAX_HELD;
-use crate::ownership::Ownership;
 use crate::rdb::{self, Counts, RdbEvent, RdbKey, Reader, RecordKind, Version, crc64};
+use crate::token_ranges::Ownership;
 
 /// Why an RDB cannot be copied.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

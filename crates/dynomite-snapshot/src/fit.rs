@@ -16,8 +16,8 @@ use dynomite_protocol::store::Release;
 use dynomite_protocol::token::Token;
 
 use crate::manifest::{Manifest, Snapshot};
-use crate::ownership::Ownership;
 use crate::rdb::Version;
+use crate::token_ranges::Ownership;
 
 /// A full store uses a little more than its limit, and must be able to restore its own data. So
 /// data may exceed the limit by 1/`FULL`.

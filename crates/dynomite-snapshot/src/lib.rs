@@ -7,7 +7,7 @@
 //! | `envelope`, `transfer`, `digest` | compression and encryption, to an object and back |
 //! | `manifest`, `layout` | the manifest of a backup, and the keys of its objects |
 //! | `catalog`, `catalog/retention` | the backups in a bucket, and which may be deleted |
-//! | `fit`, `ownership`, `filter` | whether a backup fits a ring, and re-sharding it |
+//! | `fit`, `token_ranges`, `filter` | whether a backup fits a ring, and re-sharding it |
 //! | `manager` | backup files of Dynomite-manager |
 //! | `commands` | a snapshot as Redis commands |
 //! | `limits` | memory limits |
@@ -26,7 +26,7 @@ pub mod layout;
 pub mod limits;
 pub mod manager;
 pub mod manifest;
-pub mod ownership;
 pub mod rdb;
 pub mod retention;
+pub mod token_ranges;
 pub mod transfer;

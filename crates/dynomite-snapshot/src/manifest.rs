@@ -4,7 +4,7 @@
 //! It is JSON in one canonical form. Reading is strict, because a restore acts by it: an unknown
 //! field, a token twice or a digest of the wrong length makes the manifest unusable.
 
-mod check;
+mod validate;
 
 use std::collections::BTreeMap;
 
@@ -17,7 +17,7 @@ use crate::digest::Sha256;
 use crate::limits::MAX_MANIFEST;
 use crate::rdb::{Checksum, Counts, Summary, Version};
 
-pub use check::Flaw;
+pub use validate::Flaw;
 
 /// The format that is written, and the newest that is read.
 pub const FORMAT_VERSION: u32 = 1;
@@ -217,7 +217,7 @@ impl Manifest {
             return Err(ManifestError::Newer(head.format_version));
         }
         let manifest: Self = strict(bytes)?;
-        let flaws = check::flaws(&manifest);
+        let flaws = validate::flaws(&manifest);
         if flaws.is_empty() {
             Ok(manifest)
         } else {
@@ -228,7 +228,7 @@ impl Manifest {
     /// Writes it in its canonical form: equal manifests have equal bytes. Refuses what
     /// [`read`](Self::read) would refuse, so that a Completed backup is always readable.
     pub fn write(&self) -> Result<Vec<u8>, ManifestError> {
-        let flaws = check::flaws(self);
+        let flaws = validate::flaws(self);
         if !flaws.is_empty() {
             return Err(ManifestError::Flaws(flaws));
         }

@@ -20,8 +20,8 @@ use dynomite_protocol::resp::{Request, RequestParser};
 use dynomite_protocol::token::Token;
 use dynomite_snapshot::commands::Commands;
 use dynomite_snapshot::filter::Filter;
-use dynomite_snapshot::ownership::Ownership;
 use dynomite_snapshot::rdb::{Checksum, Summary, ValueType, Verifier};
+use dynomite_snapshot::token_ranges::Ownership;
 use jiff::Timestamp;
 
 /// Values of every type, in sizes on both sides of where stores change the encoding.

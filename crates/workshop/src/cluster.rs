@@ -6,8 +6,8 @@ mod control_plane;
 mod existing;
 mod holder;
 mod kind;
-mod layout;
-mod node;
+mod kubernetes_node;
+mod locations;
 mod pki;
 mod prerequisites;
 mod programs;
@@ -27,7 +27,7 @@ use clap::{Args, Subcommand, ValueEnum};
 use crate::stage::Stages;
 use control::Request;
 pub use control::{ComponentAction, NodeAction};
-use layout::{Layout, NODES, Node};
+use locations::{Layout, NODES, Node};
 pub use programs::KubernetesRelease;
 
 /// Selects a cluster.
@@ -324,7 +324,7 @@ pub fn load(cluster: &RunningCluster, archives: &[PathBuf], stages: &mut Stages)
                     NODES
                         .map(|node| {
                             let (socket, archive) = (layout.containerd(node), &archive);
-                            scope.spawn(move || node::import(&socket, archive))
+                            scope.spawn(move || kubernetes_node::import(&socket, archive))
                         })
                         .into_iter()
                         .try_for_each(|load| {

@@ -2,7 +2,7 @@
 //!
 //! - `demo`: from nothing to a ring that serves
 //! - `suite`: `cargo xtask test` and `chaos`
-//! - `services`: third-party object storage for tests
+//! - `storage_services`: third-party object storage for tests
 //! - `tidy`: checks of the repository's own rules
 //! - `crds`, `manifests`: generated files
 //! - `bench`: measurements
@@ -13,7 +13,7 @@ mod bench;
 mod crds;
 mod demo;
 mod manifests;
-mod services;
+mod storage_services;
 mod suite;
 mod tidy;
 

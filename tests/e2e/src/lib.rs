@@ -4,34 +4,34 @@
 //! - [`ring`], [`shared_ring`], [`wait`], [`endpoints`]: the ring under test, and
 //!   waiting for it
 //! - [`client`], [`load`], [`stop_flag`], [`data`]: clients and their data
-//! - [`admin`], [`storage`]: a node's admin port, and an S3 server
-//! - [`harm`], [`disk`], [`power`], [`trouble`]: faults
+//! - [`mutual_tls`], [`storage`]: a node's admin port, and an S3 server
+//! - [`harm`], [`small_disk`], [`power`], [`trouble`]: faults
 //! - [`chaos`]: a recorded load and its check
 
-pub mod admin;
 mod api;
 pub mod chaos;
 pub mod client;
 pub mod cluster;
 pub mod data;
-pub mod disk;
 pub mod endpoints;
 pub mod harm;
 pub mod load;
+pub mod mutual_tls;
 pub mod namespace;
 pub mod operator;
 pub mod power;
 pub mod ring;
 pub mod shared_ring;
+pub mod small_disk;
 pub mod stop_flag;
 pub mod storage;
 pub mod trouble;
 pub mod wait;
 
-pub use admin::Person;
 pub use cluster::{CommandOutput, TestCluster};
 pub use endpoints::EndpointWatch;
 pub use load::{Load, Tally};
+pub use mutual_tls::Person;
 pub use namespace::Namespace;
 pub use operator::Operator;
 pub use ring::TestRing;

@@ -8,8 +8,8 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context as _, Result};
 
-use crate::disk;
 use crate::harm::{self, NODES};
+use crate::small_disk;
 
 /// How often a store syncs its append-only file: what is older is on the disk.
 const SYNC_PERIOD: Duration = Duration::from_secs(1);
@@ -65,7 +65,7 @@ fn now() -> u64 {
 /// synced before they count.
 fn append_only_files(pod_uid: &str) -> Result<Vec<(PathBuf, u64)>> {
     let mut files = Vec::new();
-    let directory = disk::root(pod_uid)?.join(APPEND_ONLY);
+    let directory = small_disk::root(pod_uid)?.join(APPEND_ONLY);
     let entries = fs::read_dir(&directory).with_context(|| directory.display().to_string())?;
     for entry in entries {
         let entry = entry?;

@@ -15,10 +15,10 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, ensure};
 use dynomite_e2e::chaos::{ChaosRandom, History, Judged, RackData, check, digest};
 use dynomite_e2e::cluster::variable;
-use dynomite_e2e::disk::{self, SmallDisks};
 use dynomite_e2e::harm::{self, CutOff, ENGINE, LAUNCHERS, NoApiServer, OneWay, STORE, Way};
 use dynomite_e2e::power::{self, Unsynced};
 use dynomite_e2e::ring::said;
+use dynomite_e2e::small_disk::{self, SmallDisks};
 use dynomite_e2e::storage::{BUCKET, ENDPOINT, SECRET};
 use dynomite_e2e::{Load, Namespace, ObjectStorage, Operator, TestCluster, TestRing, wait_for};
 use serde_json::{Value, json};
@@ -385,9 +385,9 @@ impl World<'_> {
                 return Ok(format!("{node} {what} {way:?} for {seconds} s"));
             }
             Harm::FillDisk => {
-                disk::fill(uid)?;
+                small_disk::fill(uid)?;
                 let told = self.full_disk_is_told(pod);
-                disk::free(uid)?;
+                small_disk::free(uid)?;
                 told?;
                 self.missed_writes_are_noticed();
             }

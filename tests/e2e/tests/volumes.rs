@@ -4,8 +4,8 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use dynomite_e2e::disk::{self, SmallDisks};
 use dynomite_e2e::harm::{self, STORE};
+use dynomite_e2e::small_disk::{self, SmallDisks};
 use dynomite_e2e::{Load, Namespace, Operator, TestCluster, TestRing, wait_for};
 use serde_json::{Value, json};
 
@@ -117,7 +117,7 @@ fn full_disk_is_told_costs_no_write_and_heals_with_room_in_long_runs() -> Result
     let writer = Load::hammer(&all, "full")?;
     let victim = "full-dc1-b-0";
     let uids = ring.pod_uids()?;
-    disk::fill(&uids[victim])?;
+    small_disk::fill(&uids[victim])?;
     wait_for("the full disk to be told", TOLD_WITHIN, || {
         let found = findings(&ring, victim)?;
         let told = found.iter().any(|reason| reason == "StoreCannotSave");
@@ -128,15 +128,15 @@ fn full_disk_is_told_costs_no_write_and_heals_with_room_in_long_runs() -> Result
         })
     })
     .map_err(|error| error.context(ring.describe()))?;
-    disk::free(&uids[victim])?;
+    small_disk::free(&uids[victim])?;
     ring.wait_settled(3, WHOLE_WITHIN)?;
 
     // There is space, but no free inode: a node that dies now cannot write its proof.
-    disk::fill_inodes(&uids[victim])?;
+    small_disk::fill_inodes(&uids[victim])?;
     harm::kill(&uids[victim], STORE)?;
     ring.wait_endpoint(victim, false, TOLD_WITHIN)?;
     ring.wait_unready("NodeFailed", victim, TOLD_WITHIN)?;
-    disk::free_inodes(&uids[victim])?;
+    small_disk::free_inodes(&uids[victim])?;
     ring.wait_settled(3, WHOLE_WITHIN)?;
     let wrote = writer.stop()?;
     assert_eq!((wrote.failed, wrote.lost), (0, 0), "{:?}", wrote.examples);

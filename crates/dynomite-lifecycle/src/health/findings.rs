@@ -12,8 +12,8 @@ use dynomite_api::contract::{Finding, Peer, Remedy, StoreFacts};
 use jiff::Timestamp;
 
 use crate::event::ProcessName;
+use crate::keep_running::Process;
 use crate::lifecycle::Lifecycle;
-use crate::process::Process;
 use crate::reason;
 use crate::restore::LoadStage;
 use crate::state::State;

@@ -7,13 +7,13 @@ use dynomite_api::contract::{
 use jiff::Timestamp;
 
 use crate::health::readiness::Why;
+use crate::keep_running::Process;
 use crate::lifecycle::Lifecycle;
-use crate::process::Process;
 use crate::proof::complains;
 use crate::reason;
 use crate::state::State;
 use crate::time::elapsed;
-use crate::warm_up::steps::{WarmUp, WarmUpStep};
+use crate::warm_up::attempt::{WarmUp, WarmUpStep};
 
 /// This many exits in a row count as a crash loop.
 const CRASHING: u32 = 3;

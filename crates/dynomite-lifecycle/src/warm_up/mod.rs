@@ -1,16 +1,16 @@
 //! A warm-up copies a donor. This file chooses the donor, attaches, copies and follows.
 //!
-//! - `steps`: the state of one attempt
+//! - `attempt`: the state of one attempt
 //! - `cut`: the end of the copy
 //! - `donor_search`, `missed_writes`: finding a donor before data is given up
 //! - `donate`, `donor_memory`: this node as a donor
 
+pub(crate) mod attempt;
 mod cut;
 mod donate;
 pub(crate) mod donor_memory;
 mod donor_search;
 mod missed_writes;
-pub(crate) mod steps;
 
 use std::time::Duration;
 
@@ -23,9 +23,9 @@ use crate::lifecycle::Lifecycle;
 use crate::reason;
 use crate::state::{Progress, State};
 use crate::time::{after, elapsed};
+use crate::warm_up::attempt::{WarmUp, WarmUpStep};
 use crate::warm_up::donor_search::DonorSearch;
 use crate::warm_up::missed_writes::Renewal;
-use crate::warm_up::steps::{WarmUp, WarmUpStep};
 
 /// A copy without progress for this long is given up.
 const STALL_LIMIT: Duration = Duration::from_secs(30);

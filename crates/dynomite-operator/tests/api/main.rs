@@ -20,7 +20,7 @@ use dynomite_operator::leadership::Leadership;
 use dynomite_operator::lease::Election;
 use dynomite_operator::metrics::Metrics;
 use dynomite_operator::reconcile::{ReconcileError, reconcile};
-use dynomite_operator::world::Watches;
+use dynomite_operator::watches::Watches;
 use dynomite_planner::Defaults;
 use http::StatusCode;
 use k8s_openapi::api::coordination::v1::Lease;

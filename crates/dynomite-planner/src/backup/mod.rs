@@ -16,11 +16,11 @@
 
 mod catalog;
 mod finish_and_delete;
-mod health;
 mod limits;
 mod retention;
 mod schedule;
-mod token;
+mod summary;
+mod token_snapshot;
 mod trigger;
 mod verify;
 
@@ -51,9 +51,9 @@ use crate::step::Step;
 pub(crate) use catalog::{import, rebuild};
 use finish_and_delete::finish;
 pub(crate) use finish_and_delete::{clean, deletion, settle};
-pub(crate) use health::{cluster_status, health};
 pub(crate) use limits::enforce as enforce_limits;
 pub(crate) use retention::retain;
+pub(crate) use summary::{cluster_status, health};
 pub(crate) use trigger::{on_call, triggers};
 pub(crate) use verify::{end as end_scratch, is_refuted, verify};
 
@@ -438,7 +438,7 @@ fn begin(
     status.started_at = Some(Time(view.now));
     let mut tokens = view.ring.tokens.by_ordinal.clone();
     tokens.sort_unstable();
-    status.tokens = tokens.into_iter().map(token::waiting).collect();
+    status.tokens = tokens.into_iter().map(token_snapshot::waiting).collect();
     count(status);
     set_phase(status, BackupPhase::Running, "", "", view.now);
     Ok(())
@@ -470,16 +470,16 @@ fn run(view: &BackupView<'_>, status: &mut DynomiteBackupStatus, busy: &mut Busy
         Err(why) => return fail(status, why.reason(), &why.message(), view.now),
     };
     let id = status.id.clone();
-    let taken = status.tokens.iter().any(token::was_taken);
+    let taken = status.tokens.iter().any(token_snapshot::was_taken);
     for token in &mut status.tokens {
-        token::follow(view, (&id, taken), token);
+        token_snapshot::follow(view, (&id, taken), token);
     }
     if let Some(given_up) = status
         .tokens
         .iter()
         .find(|token| token.phase == BackupTokenPhase::Failed)
     {
-        let (reason, message) = (given_up.reason.clone(), token::given_up(given_up));
+        let (reason, message) = (given_up.reason.clone(), token_snapshot::given_up(given_up));
         return fail(status, &reason, &message, view.now);
     }
     if let Some(place) = &place {
@@ -530,11 +530,11 @@ fn assign(
             continue;
         }
         if busy.tokens.contains(&token.token) || busy.nodes >= limit {
-            token::wait(token, "Queued", "it waits for its turn");
+            token_snapshot::wait(token, "Queued", "it waits for its turn");
             token.unheard_since = None;
             continue;
         }
-        if token::choose(view, token) {
+        if token_snapshot::choose(view, token) {
             busy.nodes += 1;
             busy.tokens.insert(token.token);
         }

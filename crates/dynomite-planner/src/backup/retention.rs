@@ -14,7 +14,7 @@ use dynomite_snapshot::layout::{BackupId, Directory, Place};
 use dynomite_snapshot::retention::{Policy, RetentionOrder, RetentionReport};
 use jiff::{SignedDuration, Timestamp};
 
-use super::health::last_verified;
+use super::summary::last_verified;
 use super::verify::{is_doubtful, is_verified_now};
 use super::{BackupView, imported_directory, is_active, status_of};
 use crate::bucket::{place, sidecar_without, url};

@@ -1,6 +1,6 @@
 //! Creates and repairs the certificates, token record, Services, disruption budgets and `StatefulSets`.
 
-mod apply;
+mod apply_object;
 mod certificates;
 pub(crate) mod delete_cluster;
 pub(crate) mod drift;
@@ -17,7 +17,7 @@ use crate::cluster::{Cluster, DeclaredRack};
 use crate::objects;
 use crate::ownership::{obstacle, other_ring};
 use crate::plan::{Action, Object, ObjectKind};
-use crate::provision::apply::ensure;
+use crate::provision::apply_object::ensure;
 use crate::provision::certificates::certificates;
 use crate::quantity;
 use crate::resize;

@@ -40,7 +40,7 @@ pub(super) fn block<'a>(
         if let Some(message) = overdue(&mut status.waiting_since, why, now) {
             backup::fail(&mut status, REASON, &message, now);
         }
-        super::snapshot::write(backup, status, &mut step);
+        super::backup::write(backup, status, &mut step);
     }
     for restore in restores.filter(|restore| restore::is_new(restore)) {
         let mut status = restore.status.clone().unwrap_or_default();
@@ -84,7 +84,7 @@ pub(super) fn behind_restore(
     let mut step = Step::default();
     for backup in observed.backups.values().filter(|b| backup::is_new(b)) {
         let status = backup::queued_behind(backup, name, now);
-        super::snapshot::write(backup, status, &mut step);
+        super::backup::write(backup, status, &mut step);
     }
     step
 }

@@ -3,16 +3,16 @@
 //! Steps that only add or report (`provision`, `volume_claims`, `configure`, `warm_up`, `renew`)
 //! act in the same pass: a node must be able to start while another object waits. Steps that may
 //! delete a pod (`replace`, `dead_container`, `retire`, `resize`, `roll`) come last, yield to earlier
-//! changes of a `StatefulSet`, and do one thing in a pass. Backups (`snapshot`) begin when nothing
+//! changes of a `StatefulSet`, and do one thing in a pass. Backups begin when nothing
 //! is being deleted, and comparisons (`compare_orders`) when no backup runs. A step that finds the state
 //! unsafe, such as contradicting tokens, stops the pass.
 
 mod answer;
+mod backup;
 mod blocked;
 pub(crate) mod configure;
 mod mesh_advice;
 mod restore;
-mod snapshot;
 
 use dynomite_api::crd::RestorePhase;
 use jiff::Timestamp;
@@ -48,7 +48,7 @@ const STEPS: &[(StepName, StepFn)] = &[
     (StepName::Retire, retire::retire),
     (StepName::Resize, resize::resize),
     (StepName::Roll, roll::roll),
-    (StepName::Snapshot, snapshot::snapshot),
+    (StepName::Snapshot, backup::snapshot),
     (StepName::Compare, compare_orders::compare),
 ];
 
@@ -59,7 +59,7 @@ const STEPS: &[(StepName, StepFn)] = &[
 pub fn plan(cluster: &Cluster, observed: &Observed, now: Timestamp) -> Plan {
     let ring = Ring::new(cluster, observed);
     let mut plan = Plan::default();
-    let deletions = snapshot::deletions(cluster, observed, &ring, now);
+    let deletions = backup::deletions(cluster, observed, &ring, now);
     record(&mut plan, StepName::Snapshot, deletions);
     if cluster.paused() && !cluster.deleting {
         plan.waits.push(Waiting {

@@ -6,7 +6,7 @@ use dynomite_api::contract::{Broken, COMPARE_BODY_MAX, CompareKeys, Key, KeyVote
 use redis::aio::MultiplexedConnection;
 use redis::{Cmd, ConnectionAddr, FromRedisValue, Value};
 
-use crate::store::info::Info;
+use crate::store::info_reply::Info;
 use crate::store::{self, StoreError};
 
 const VOTES: &str = concat!(include_str!("digest.lua"), include_str!("votes.lua"));

@@ -17,8 +17,8 @@ use tokio::time::Instant;
 
 use super::machine::{Effect, Event, Machine};
 use super::memory;
-use super::output::Output;
 use super::process;
+use super::program_output::Output;
 use super::protocol::{Command, Lines, Message, encode};
 
 /// Connections at a time: the running sidecar, one that has just crashed, and a person who debugs.

@@ -27,8 +27,8 @@ mod launcher;
 mod launcher_client;
 pub(crate) mod machine;
 pub(crate) mod memory;
-mod output;
 mod process;
+mod program_output;
 pub(crate) mod protocol;
 mod sidecar;
 

@@ -7,7 +7,7 @@ use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::Stdio;
 
-use super::output::Output;
+use super::program_output::Output;
 use rustix::process::{Pid, Signal, WaitOptions, WaitStatus};
 
 /// Starts a program with the launcher's environment plus `environment`. The program gets its own

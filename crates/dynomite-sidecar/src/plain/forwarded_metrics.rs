@@ -13,7 +13,7 @@ use redis::ConnectionAddr;
 
 use crate::engine_rest;
 use crate::store;
-use crate::store::info::Info;
+use crate::store::info_reply::Info;
 
 /// Timeout for engine and store; shorter than a scraper's timeout.
 const PATIENCE: Duration = Duration::from_secs(1);

@@ -4,8 +4,8 @@
 //! manager's mutating paths. Like the manager, it accepts `/REST/v1/admin/` and `/v1/admin/` in
 //! upper or lower case. It answers `get_seeds` only on loopback.
 
-mod admin;
 mod forwarded_metrics;
+mod manager_api;
 mod metrics;
 mod resolve;
 mod seeds;
@@ -23,7 +23,7 @@ use tokio::net::TcpListener;
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 
-use self::admin::{Admin, RingFacts};
+use self::manager_api::{Admin, RingFacts};
 use self::resolve::Resolver;
 use crate::http::{self, Answer, LimitedListener, failure, wrong_method};
 use crate::shared::{Input, SidecarView, Site};
@@ -64,7 +64,7 @@ impl PlainRoute {
         let name = ADMIN_PREFIXES
             .iter()
             .find_map(|prefix| path.strip_prefix(prefix))?;
-        if admin::MUTATING.contains(&name) {
+        if manager_api::MUTATING.contains(&name) {
             return Some(Self::Mutating);
         }
         Admin::of(name).map(Self::Admin)
@@ -185,7 +185,7 @@ impl PlainServer {
             }
             PlainRoute::Metrics => self.metrics().await,
             PlainRoute::Admin(admin) => self.admin(admin, from),
-            PlainRoute::Mutating => admin::refuse_mutating(&self.view.borrow()),
+            PlainRoute::Mutating => manager_api::refuse_mutating(&self.view.borrow()),
         }
     }
 

@@ -57,8 +57,8 @@ async fn no_path_takes_anything_but_get_and_none_mutates() {
     let mut paths: Vec<String> = ["/startupz", "/readyz", "/livez", "/metrics"]
         .map(str::to_owned)
         .into();
-    let describing = admin::PATHS.iter().map(|(name, _)| *name);
-    for name in describing.chain(admin::MUTATING) {
+    let describing = manager_api::PATHS.iter().map(|(name, _)| *name);
+    for name in describing.chain(manager_api::MUTATING) {
         paths.push(format!("/REST/v1/admin/{name}"));
         paths.push(format!("/v1/Admin/{}", name.to_uppercase()));
     }
@@ -66,14 +66,14 @@ async fn no_path_takes_anything_but_get_and_none_mutates() {
         for method in ["PUT", "POST", "DELETE", "PATCH", "HEAD", "OPTIONS"] {
             let (status, _) = node.ask(method, path, HERE).await;
             let name = path.rsplit('/').next().unwrap().to_lowercase();
-            let mutating = admin::MUTATING.contains(&name.as_str()) && method == "POST";
+            let mutating = manager_api::MUTATING.contains(&name.as_str()) && method == "POST";
             let want = if mutating { 403 } else { 405 };
             assert_eq!(status, want, "{method} {path}");
         }
         for from in [HERE, ELSEWHERE] {
             let (status, body) = node.ask("GET", path, from).await;
             let name = path.rsplit('/').next().unwrap().to_lowercase();
-            let mutating = admin::MUTATING.contains(&name.as_str());
+            let mutating = manager_api::MUTATING.contains(&name.as_str());
             let seeds = name == "get_seeds" && from == ELSEWHERE;
             let want = if mutating || seeds { 403 } else { 200 };
             assert_eq!(status, want, "{path} from {from}: {body}");

@@ -12,7 +12,7 @@ use tokio::sync::mpsc;
 
 use super::tasks::{Action, Inbox, ORDER_LIMIT, TaskMessage};
 use crate::shared::Site;
-use crate::store::info::Info;
+use crate::store::info_reply::Info;
 use crate::store::{StoreError, connect, describe, is_reply};
 
 /// How long a busy store may delay the reading of its donor.

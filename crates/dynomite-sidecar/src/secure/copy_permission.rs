@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use dynomite_api::contract::{Donor, NodeDesired, PORT_SECURE};
 
-use super::client::{Client, PeerError};
+use super::peer_client::{Client, PeerError};
 use crate::shared::ReplicationAsk;
 
 /// Failed checks in a row that end a stream. The peer's sidecar may only be restarting.

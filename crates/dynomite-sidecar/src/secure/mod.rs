@@ -18,10 +18,10 @@
 //! donor ([`HEADER_DONOR`]). The donor then checks back with the caller ([`copy_permission`]).
 
 mod backup_calls;
-mod client;
+mod common_name;
 mod copy_permission;
 mod credentials;
-mod identity;
+mod peer_client;
 mod replication_filter;
 mod server;
 #[cfg(test)]
@@ -37,8 +37,8 @@ use crate::shared::{Input, SidecarView, Site};
 use crate::snapshot::SnapshotService;
 use crate::tunnel::Traffic;
 
-pub(crate) use client::{Client, Link};
 pub(crate) use credentials::Credentials;
+pub(crate) use peer_client::{Client, Link};
 use server::SecureServer;
 
 /// The name of the node that requests a copy.

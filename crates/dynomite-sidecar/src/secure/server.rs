@@ -28,10 +28,10 @@ use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 
 use super::backup_calls::{self, Calls, ParameterError};
-use super::client::Client;
+use super::common_name::Identity;
 use super::copy_permission::{self, OpenStream, OpenStreams};
 use super::credentials::Credentials;
-use super::identity::Identity;
+use super::peer_client::Client;
 use super::replication_filter::guarded;
 use super::{Backends, HEADER_CLUSTER, HEADER_DONOR, HEADER_NODE, HEADER_TOKEN};
 use crate::compare::Reply;

@@ -11,9 +11,9 @@ use tokio::fs::File;
 use tokio::io::AsyncReadExt as _;
 
 use super::failure::JobFailure;
-use super::stage::{SPARE, free};
+use super::staging::{SPARE, free};
 use crate::shared::Site;
-use crate::store::info::Info;
+use crate::store::info_reply::Info;
 
 /// How often the store is asked whether it has saved.
 const LOOK: Duration = Duration::from_millis(200);

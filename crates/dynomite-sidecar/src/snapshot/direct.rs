@@ -20,7 +20,7 @@ use tokio::sync::mpsc;
 
 use super::SnapshotService;
 use super::failure::JobFailure;
-use super::stage::{Out, Staging};
+use super::staging::{Out, Staging};
 use crate::tunnel::{Opened, Source};
 
 /// The most pieces that may queue for the store.
@@ -180,7 +180,7 @@ impl AsyncRead for Pieces {
 
 #[cfg(test)]
 mod tests {
-    use super::super::stage::BUFFER;
+    use super::super::staging::BUFFER;
     use super::*;
 
     #[tokio::test]

@@ -18,7 +18,7 @@ use tokio::sync::mpsc;
 use tokio::task::{JoinHandle, spawn_blocking};
 
 use super::failure::JobFailure;
-use super::stage::{Out, unwritable};
+use super::staging::{Out, unwritable};
 
 /// The most full buffers that may queue for the disk.
 const WAITING: usize = 8;
@@ -121,7 +121,7 @@ fn write(
 
 #[cfg(test)]
 mod tests {
-    use super::super::stage::BUFFER;
+    use super::super::staging::BUFFER;
     use super::*;
 
     #[tokio::test]

@@ -1,9 +1,9 @@
 //! Snapshots and restores of this node's store, on the operator's order and off the driver's
 //! thread.
 //!
-//! - [`orders`] follows the orders in the desired document.
+//! - [`follow_orders`] follows the orders in the desired document.
 //! - [`take`] uploads a snapshot: store, verify, compress, encrypt, bucket.
-//! - [`stage`] downloads a backup: bucket, decrypt, verify, filter, file or store.
+//! - [`staging`] downloads a backup: bucket, decrypt, verify, filter, file or store.
 //! - [`bucket_requests`] answers `POST /v1/bucket`: list, get, put, delete, inspect.
 //! - [`scratch`] verifies a backup: stage, load, compare.
 //!
@@ -19,13 +19,13 @@ mod direct;
 mod duplicate_keys;
 mod failure;
 mod file_writer;
+mod follow_orders;
 mod inspect;
-mod orders;
 mod orphaned_uploads;
 mod psync;
 mod rollback_file;
 mod scratch;
-mod stage;
+mod staging;
 mod take;
 #[cfg(test)]
 mod tests;
@@ -51,9 +51,9 @@ use direct::Direct;
 use failure::JobFailure;
 pub(crate) use inspect::APPEND_ONLY_ADVICE;
 
-pub(crate) use orders::attend;
+pub(crate) use follow_orders::attend;
 pub(crate) use scratch::{Process, Scratch};
-pub(crate) use stage::bytes_below;
+pub(crate) use staging::bytes_below;
 
 /// One thread for verification and one for object storage.
 const WORKERS: usize = 2;

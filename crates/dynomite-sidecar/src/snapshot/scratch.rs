@@ -27,12 +27,12 @@ use tokio::sync::{Mutex, watch};
 use super::SnapshotService;
 use super::failure::JobFailure;
 use super::psync;
-use super::stage::{self, Staging};
+use super::staging::{self, Staging};
 use crate::launch;
 use crate::render;
 use crate::shared::Site;
 use crate::store::connect;
-use crate::store::info::Info;
+use crate::store::info_reply::Info;
 use crate::tunnel::{File, Gate, Opened, Play, Source, fresh_history};
 
 /// The name of the staged file. A pod loads one object at a time.
@@ -128,7 +128,7 @@ impl Scratch {
             direct: false,
             remove_expiry: false,
         };
-        let question = stage::digest(&order);
+        let question = staging::digest(&order);
         let mut done = self.done.lock().await;
         if let Some(answer) = done.get(&question) {
             return answer.clone();
@@ -136,7 +136,7 @@ impl Scratch {
         let loaded = self.try_load(snapshots, order).await;
         self.gate.plays(None);
         self.launcher.stop(GRACE);
-        stage::tidy(&self.site.restore_dir(), "");
+        staging::tidy(&self.site.restore_dir(), "");
         let answer = match loaded {
             Ok(keys) => BucketAnswer::Loaded { keys },
             Err(broken) => broken.into_answer(),
@@ -158,8 +158,8 @@ impl Scratch {
             let message = "an object cannot be verified without its manifest entry";
             return Err(JobFailure::permanent("Invalid", message));
         };
-        let expected = stage::read_entry(entry)?;
-        stage::tidy(&self.site.restore_dir(), "");
+        let expected = staging::read_entry(entry)?;
+        staging::tidy(&self.site.restore_dir(), "");
         let staging = Staging {
             snapshots: Arc::clone(snapshots),
             order,

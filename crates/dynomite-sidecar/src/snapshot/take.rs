@@ -28,7 +28,7 @@ use super::orphaned_uploads::is_orphaned;
 use super::{SnapshotService, bgsave, is_proven, psync};
 use crate::launch;
 use crate::shared::{ProcessName, SidecarView};
-use crate::store::info::Info;
+use crate::store::info_reply::Info;
 
 /// Pause between two checks whether the snapshot can start.
 const LOOK: std::time::Duration = std::time::Duration::from_millis(500);

@@ -14,7 +14,7 @@ mod lzf;
 mod packed;
 mod reader;
 mod text;
-mod verify;
+mod verifier;
 
 pub use dynomite_protocol::store::Format as Version;
 pub use error::{RdbError, RdbFault};
@@ -22,7 +22,7 @@ pub use event::{RdbEvent, RdbKey, RecordKind};
 pub use grammar::ValueType;
 pub(crate) use lzf::unpack;
 pub use reader::Reader;
-pub use verify::{Counts, Summary, Verifier};
+pub use verifier::{Counts, Summary, Verifier};
 
 use crc_fast::{CrcAlgorithm, Digest};
 use serde::{Deserialize, Serialize};

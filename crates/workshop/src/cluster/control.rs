@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 
-use super::layout::{Layout, Node};
+use super::locations::{Layout, Node};
 use super::startup::Running;
 
 /// Longest line that is read from a caller.

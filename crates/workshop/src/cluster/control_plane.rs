@@ -5,7 +5,7 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use anyhow::Result;
 
-use super::layout::{
+use super::locations::{
     API_PORT, API_SERVICE, CONTROL_PLANE, DNS_SERVICE, Layout, NODES, PODS, SERVICES,
 };
 use super::pki::{Authority, Subject};

@@ -20,7 +20,7 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use super::cgroups::Hierarchies;
 use super::control::{self, Request};
-use super::layout::Layout;
+use super::locations::Layout;
 use super::programs::{KubernetesRelease, Programs};
 use super::{prerequisites, supervisor, system_images};
 use crate::stage::Stages;

@@ -18,8 +18,8 @@ use rustix::process::WaitOptions;
 
 use super::cgroups::Hierarchies;
 use super::control::{self, NodeAction};
-use super::layout::{API_PORT, DNS_SERVICE, Layout, NODES, Node, fill};
-use super::node::{self, Host};
+use super::kubernetes_node::{self, Host};
+use super::locations::{API_PORT, DNS_SERVICE, Layout, NODES, Node, fill};
 use super::programs::{KubernetesRelease, Programs};
 use super::supervisor::Supervisor;
 use super::{control_plane, system_images};
@@ -100,7 +100,7 @@ fn start(layout: &Layout, release: KubernetesRelease) -> Result<()> {
         supervisor: Supervisor::new(&layout.logs())?,
         programs,
     };
-    node::create_network()?;
+    kubernetes_node::create_network()?;
     control_plane::write_credentials(layout, port)?;
     fs::write(layout.state().join("resolv-none.conf"), "")?;
     for component in control_plane::api(layout, &host.programs)? {
@@ -133,7 +133,7 @@ fn start(layout: &Layout, release: KubernetesRelease) -> Result<()> {
     for node in NODES {
         host.join(node)?;
     }
-    node::route_services(NODES[0])?;
+    kubernetes_node::route_services(NODES[0])?;
     create_addons(&host)?;
     wait_until("three nodes to be Ready", &host, || nodes_ready(&host))?;
     report(layout, "stage", "cluster DNS")?;
@@ -177,11 +177,11 @@ impl Running {
                 bail!("{} is switched off: start it first", node.name)
             }
             (NodeAction::Cut, _) => {
-                node::set_cable(node, false)?;
+                kubernetes_node::set_cable(node, false)?;
                 Power::Cut
             }
             (NodeAction::Join, _) => {
-                node::set_cable(node, true)?;
+                kubernetes_node::set_cable(node, true)?;
                 Power::On
             }
             (NodeAction::Stop, Power::Off) => Power::Off,
@@ -205,7 +205,7 @@ impl Running {
             .into_iter()
             .find(|node| nodes.get(node.name) == Some(&Power::On));
         match connected {
-            Some(node) => node::route_services(node),
+            Some(node) => kubernetes_node::route_services(node),
             None => Ok(()),
         }
     }
@@ -263,7 +263,12 @@ fn isolate(layout: &Layout) -> Result<()> {
     mount_change("/", everything | MountPropagationFlags::PRIVATE)?;
     // The kubelet asks for mounts that spread into containers; they spread no further than here.
     mount_change("/", everything | MountPropagationFlags::SHARED)?;
-    for directory in ["/run", "/var/log", "/var/lib/cni", node::KUBELET_DIRECTORY] {
+    for directory in [
+        "/run",
+        "/var/log",
+        "/var/lib/cni",
+        kubernetes_node::KUBELET_DIRECTORY,
+    ] {
         fs::create_dir_all(directory)?;
         mount_memory(directory.as_ref())?;
     }

@@ -18,7 +18,7 @@ use anyhow::{Context, Result, bail, ensure};
 use serde_json::{Value, json};
 
 use super::control_plane::VOLUMES;
-use super::layout::{API_PORT, CONTROL_PLANE, Layout, Node};
+use super::locations::{API_PORT, CONTROL_PLANE, Layout, Node};
 
 /// The provisioner that a `StorageClass` names to have its volumes made here.
 const PROVISIONER: &str = "dynomite.io/local-volumes";

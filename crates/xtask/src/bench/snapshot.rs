@@ -10,8 +10,8 @@ use anyhow::{Context as _, Result, ensure};
 use serde::Deserialize;
 
 use super::{bars, median, replace_section, rows_of};
-use crate::services::{self, Service};
 use crate::stage::{Stage, Stages};
+use crate::storage_services::{self, Service};
 use crate::{image, process, suite, workspace};
 
 /// The program with the measurement, and its name there.
@@ -63,7 +63,7 @@ pub(super) fn run(mebibytes: u64, rounds: usize, program: Option<&Path>) -> Resu
             .inspect_err(|error| stage.note(&format!("{error:#}")))
             .ok())
     })?;
-    let service = stages.run("start SeaweedFS", services::seaweedfs)?;
+    let service = stages.run("start SeaweedFS", storage_services::seaweedfs)?;
     make_bucket(&service)?;
     let before = load();
     let rounds = stages.run("measure", |stage| {
@@ -127,8 +127,8 @@ fn measure(
     let wanted = serde_json::json!({
         "endpoint": service.variable("DYNOMITE_SERVICE_SEAWEEDFS"),
         "bucket": BUCKET,
-        "accessKey": services::ACCESS_KEY,
-        "secretKey": services::SECRET_KEY,
+        "accessKey": storage_services::ACCESS_KEY,
+        "secretKey": storage_services::SECRET_KEY,
         "mebibytes": mebibytes,
         "rounds": rounds,
         "rclone": rclone,

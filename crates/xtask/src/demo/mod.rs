@@ -1,7 +1,7 @@
 //! `cargo xtask demo`: from nothing to a ring that serves, with a proof that it does.
 
-mod keys;
 mod ring;
+mod sample_data;
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -15,8 +15,8 @@ use crate::cluster::{self, ClusterOrigin, RunningCluster};
 use crate::image::{self, Name};
 use crate::stage::{Stage, Stages};
 use crate::{process, workspace};
-use keys::Client;
 use ring::Ring;
+use sample_data::Client;
 
 /// Where the operator is installed, and the name of its release.
 const OPERATOR_NAMESPACE: &str = "dynomite-system";
@@ -318,7 +318,7 @@ From this machine, with any Redis client on port {port}:
 Remove everything:
   {remove}",
         kubeconfig = cluster.kubeconfig.display(),
-        port = keys::PORT,
+        port = sample_data::PORT,
     )
 }
 

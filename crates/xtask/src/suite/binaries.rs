@@ -9,7 +9,7 @@ use anyhow::{Context, Result};
 use serde::Deserialize;
 
 use super::tally::Tally;
-use super::{Urgency, failure};
+use super::{Urgency, failure_report};
 use crate::process;
 use crate::stage::Stage;
 use crate::workspace::{self, FEATURES};
@@ -171,7 +171,11 @@ impl Program {
         let log = workspace::target().join(format!("failed-{}.log", self.name.replace(' ', "-")));
         fs::write(&log, &output.text)?;
         let tail = format!("{}\nAll of it: {}", output.tail(), log.display());
-        Ok(Some(failure::report(&self.name, &output.text, &tail)))
+        Ok(Some(failure_report::report(
+            &self.name,
+            &output.text,
+            &tail,
+        )))
     }
 }
 

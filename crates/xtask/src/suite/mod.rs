@@ -3,7 +3,7 @@
 mod binaries;
 mod chart;
 mod deny;
-mod failure;
+mod failure_report;
 mod tally;
 
 use std::collections::VecDeque;
@@ -17,7 +17,7 @@ use clap::ValueEnum as _;
 
 use crate::cluster::{self, ClusterOrigin, KubernetesRelease, RunningCluster};
 use crate::stage::{Stage, Stages, say};
-use crate::{demo, image, process, services, tidy, workspace};
+use crate::{demo, image, process, storage_services, tidy, workspace};
 use binaries::{Level, Program};
 pub(crate) use binaries::{build_program, build_release_test as release_test};
 use tally::Tally;
@@ -152,7 +152,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     println!();
     run.stages.summary();
     for report in &run.failures {
-        println!("\nFAILED {}", failure::summary(report));
+        println!("\nFAILED {}", failure_report::summary(report));
     }
     println!("\n{}", run.tally);
     ensure!(
@@ -396,7 +396,7 @@ impl<'a> Run<'a> {
     /// Runs the tests against third-party object storage.
     fn services(&mut self, programs: &[Program], urgency: Urgency) {
         let mut tally = std::mem::take(&mut self.tally);
-        let (running, failed) = services::all(&mut self.stages);
+        let (running, failed) = storage_services::all(&mut self.stages);
         for (name, error) in failed {
             self.note::<()>(&name, Err(error));
         }

@@ -1,6 +1,6 @@
 //! Calls that a brain must not make, and leftovers that nobody may leave.
 
-use super::source::{Source, line, words};
+use super::rust_source::{Source, line, words};
 use super::{Findings, dependencies};
 
 /// Words that read a clock, sleep, roll dice or touch the world, and what to do instead.

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::Findings;
-use super::source::Source;
+use super::rust_source::Source;
 
 /// Where the table is.
 pub(crate) const PAGE: &str = "docs/faults.md";

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use super::Findings;
-use super::source::line;
+use super::rust_source::line;
 
 /// Every broken relative link of `pages`.
 pub(crate) fn check(root: &Path, pages: &[PathBuf]) -> Findings {

@@ -5,8 +5,8 @@ mod banned;
 mod dependencies;
 mod faults;
 mod links;
+mod rust_source;
 mod size;
-mod source;
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -16,7 +16,7 @@ use anyhow::{Context, Result, ensure};
 
 use crate::stage::Stages;
 use crate::{crds, workspace};
-use source::Source;
+use rust_source::Source;
 
 /// Runs every check and fails if one found something.
 pub(crate) fn run() -> Result<()> {
@@ -29,7 +29,7 @@ pub(crate) fn run() -> Result<()> {
 /// The checks as stages of a longer command; all of them run before the first failure counts.
 pub(crate) fn check(stages: &mut Stages) -> Result<()> {
     let root = workspace::root();
-    let sources = source::read_all(&root)?;
+    let sources = rust_source::read_all(&root)?;
     let checks = [
         stages.run("tidy: dependencies", |_| report(&dependencies::check()?)),
         stages.run("tidy: banned calls", |_| report(&banned::check(&sources))),

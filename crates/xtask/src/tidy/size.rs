@@ -1,6 +1,6 @@
 //! Lists what is long: places to look at, never a failure.
 
-use super::source::{Source, line, words};
+use super::rust_source::{Source, line, words};
 
 /// Lines a function may have before it is listed.
 const FUNCTION_LINES: usize = 70;
@@ -32,7 +32,7 @@ fn functions(code: &str) -> Vec<(usize, &str, usize)> {
         .filter_map(|start| {
             let signature = &code[start + 3..];
             let name = signature
-                .split(|c: char| !super::source::is_word(c))
+                .split(|c: char| !super::rust_source::is_word(c))
                 .next()?;
             let open = signature.find(['{', ';'])?;
             if name.is_empty() || signature[open..].starts_with(';') {

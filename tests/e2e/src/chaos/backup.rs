@@ -10,7 +10,7 @@ use dynomite_bucket::Bucket;
 use dynomite_snapshot::commands::Commands;
 use dynomite_snapshot::limits::MAX_MANIFEST;
 use dynomite_snapshot::manifest::{Manifest, Snapshot};
-use dynomite_snapshot::ownership::Ownership;
+use dynomite_snapshot::token_ranges::Ownership;
 use dynomite_snapshot::transfer::SnapshotDecoder;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};

@@ -14,7 +14,7 @@ use super::entry;
 use super::scratch_load::ScratchPod;
 use crate::fixture;
 use crate::fixture::real_store::{Store, connect};
-use crate::store::info::Info;
+use crate::store::info_reply::Info;
 use crate::tunnel::{File, Gate, relay};
 
 /// A write that not every release knows, and the read that shows its value. `|` separates arguments.

@@ -20,7 +20,7 @@ const AZURITE: &str = "3.35.0";
 /// delete.
 const FAKE_GCS: &str = "1.56.1";
 /// Amazon's S3 and STS, in Python packages, each with its version.
-const MOTO: &str = include_str!("services/moto.txt");
+const MOTO: &str = include_str!("storage_services/moto.txt");
 /// How long a service may take until it listens.
 const STARTS_WITHIN: Duration = Duration::from_mins(1);
 /// The S3 server's credentials, which the tests know too.

@@ -13,7 +13,7 @@ use rustix::mount::{UnmountFlags, unmount};
 
 use super::cgroups::Hierarchies;
 use super::control_plane::arguments;
-use super::layout::{CONTROL_PLANE, DNS_SERVICE, Layout, NODES, Node, PODS, SERVICES, fill};
+use super::locations::{CONTROL_PLANE, DNS_SERVICE, Layout, NODES, Node, PODS, SERVICES, fill};
 use super::programs::Programs;
 use super::supervisor::{Component, Supervisor};
 use super::{prerequisites, system_images};

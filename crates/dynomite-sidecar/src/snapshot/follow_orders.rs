@@ -12,7 +12,7 @@ use tokio::sync::{oneshot, watch};
 
 use super::SnapshotService;
 use super::failure::JobFailure;
-use super::stage::{self, Staging};
+use super::staging::{self, Staging};
 use super::take::SnapshotJob;
 use crate::shared::SidecarView;
 
@@ -116,7 +116,7 @@ impl Ordered {
     fn of(order: &RestoreOrder) -> Self {
         Self {
             restore: order.restore.clone(),
-            digest: stage::digest(order),
+            digest: staging::digest(order),
             attempt: order.attempt,
             place: order.place.clone(),
             bytes_per_second: order.bytes_per_second,
@@ -182,7 +182,7 @@ fn follow_restore(
     // A held node may still have to roll back to its saved data.
     let kept = order.is_none() && desired.hold.is_some();
     if !kept && staged.tidied.as_ref() != Some(&only) {
-        stage::tidy(&snapshots.site.restore_dir(), &only);
+        staging::tidy(&snapshots.site.restore_dir(), &only);
         staged.tidied = Some(only);
     }
     let Some(order) = order.filter(|order| order.pod_uid == snapshots.site.pod_uid) else {
@@ -193,7 +193,7 @@ fn follow_restore(
     let staging = Staging {
         snapshots: Arc::clone(snapshots),
         order: order.clone(),
-        placement: stage::placement(&desired.engine.settings),
+        placement: staging::placement(&desired.engine.settings),
     };
     let (job, gone) = oneshot::channel();
     snapshots.worker.spawn(staging.run(gone));
