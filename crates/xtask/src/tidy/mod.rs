@@ -1,4 +1,5 @@
-//! Checks what compiler and clippy cannot see: the crate table, banned calls, generated files, links.
+//! Checks what compiler and clippy cannot see: the crate table, banned calls, type names,
+//! generated files, links.
 
 mod annotations;
 mod banned;
@@ -7,6 +8,7 @@ mod faults;
 mod links;
 mod rust_source;
 mod size;
+mod type_names;
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -33,6 +35,7 @@ pub(crate) fn check(stages: &mut Stages) -> Result<()> {
     let checks = [
         stages.run("tidy: dependencies", |_| report(&dependencies::check()?)),
         stages.run("tidy: banned calls", |_| report(&banned::check(&sources))),
+        stages.run("tidy: type names", |_| report(&type_names::check(&sources))),
         stages.run("tidy: links", |_| {
             report(&links::check(&root, &files(&root, "md")?))
         }),
