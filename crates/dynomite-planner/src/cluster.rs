@@ -19,6 +19,7 @@ use dynomite_api::crd::{
 use jiff::Timestamp;
 use serde::Serialize;
 
+use crate::kubectl;
 use crate::quantity;
 use crate::remotes::{self, Remote};
 use crate::settings::{self, InvalidSetting};
@@ -299,8 +300,7 @@ impl Cluster {
 
     /// The command that sets an annotation on this resource.
     pub(crate) fn annotate_command(&self, key: &str, value: &str) -> String {
-        let (name, namespace) = (&self.id.name, &self.id.namespace);
-        format!("kubectl annotate dyn {name} --namespace {namespace} --overwrite {key}={value}")
+        kubectl::annotate("dyn", &self.id.name, &self.id.namespace, key, value)
     }
 
     /// How many same-token nodes the consistency levels need in this datacenter.

@@ -26,7 +26,7 @@
 //! | a change of the spec | `resize/`, `roll/`, `trial/` (dry runs), `racks/` |
 //! | a node is lost | `replace/` |
 //! | backups | `backup/`, `restore/`, `bucket`, `errands`, `calls`, `orphaned` |
-//! | helpers | `digest`, `quantity` |
+//! | helpers | `digest`, `quantity`, `kubectl` (commands in messages) |
 //! | tests | `world` (a fake cluster), `tests/` |
 
 mod api_replies;
@@ -37,6 +37,7 @@ mod calls;
 mod cluster;
 mod digest;
 mod errands;
+mod kubectl;
 mod names;
 mod notice;
 mod objects;

@@ -5,6 +5,7 @@ use dynomite_api::annotations::ANNOTATION_UPDATE_IMAGES;
 use dynomite_api::contract::{FINDING_SETTING_REFUSED, FINDING_STORE_FULL};
 use jiff::Timestamp;
 
+use crate::kubectl;
 use crate::notice::{Notice, Weight};
 use crate::plan::ObjectKind;
 use crate::safety::LeaveRefusal;
@@ -479,7 +480,8 @@ impl Wait {
                 runs,
                 image,
             } => format!(
-                "nodes run as an earlier operator made them, with image {runs}. To let them restart one at a time as this one makes them: kubectl annotate dyn {cluster} --namespace {namespace} --overwrite {ANNOTATION_UPDATE_IMAGES}={image}"
+                "nodes run as an earlier operator made them, with image {runs}. To let them restart one at a time as this one makes them: {}",
+                kubectl::annotate("dyn", cluster, namespace, ANNOTATION_UPDATE_IMAGES, image)
             ),
             Self::PodsLeaving { pods } => format!("still leaving: {}", pods.join(", ")),
         }

@@ -26,6 +26,7 @@ use jiff::{SignedDuration, Timestamp, Unit};
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 
 use crate::cluster::Cluster;
+use crate::kubectl;
 use crate::notice::{Notice, Weight};
 use crate::plan::{Action, EventKind};
 use crate::recover::freshest::{Basis, Freshest, Volume, freshest, missing_from};
@@ -597,14 +598,18 @@ fn clock_is_off(pass: &Pass<'_>, report: &NodeReport) -> bool {
 /// The command that accepts a node's data. A used annotation must be removed first, so that it
 /// cannot accept a new loss.
 fn acceptance(pass: &Pass<'_>, node: &Node<'_>) -> String {
-    let mark = if accepted_by_person(node) {
-        format!("{ANNOTATION_ACCEPT_LOSS}-")
-    } else {
-        format!("--overwrite {ANNOTATION_ACCEPT_LOSS}={}", node.pod_uid())
-    };
-    format!(
-        "kubectl annotate pod {} --namespace {} {mark}",
-        node.name, pass.cluster.id.namespace
+    let (pod, namespace) = (&node.name, &pass.cluster.id.namespace);
+    if accepted_by_person(node) {
+        return format!(
+            "kubectl annotate pod {pod} --namespace {namespace} {ANNOTATION_ACCEPT_LOSS}-"
+        );
+    }
+    kubectl::annotate(
+        "pod",
+        pod,
+        namespace,
+        ANNOTATION_ACCEPT_LOSS,
+        node.pod_uid(),
     )
 }
 

@@ -20,6 +20,7 @@ use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::{Pod, PodCondition};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
+use crate::kubectl;
 use crate::notice::{Notice, Weight};
 use crate::observed::KubernetesNode;
 use crate::plan::{Action, EventKind, ObjectKind};
@@ -299,13 +300,9 @@ fn not_ready_since(pod: &Pod) -> Option<Timestamp> {
 
 /// The command by which a person has a node replaced.
 fn command(pass: &Pass<'_>, node: &Node<'_>, forced: bool) -> String {
-    format!(
-        "kubectl annotate pod {} --namespace {} --overwrite {ANNOTATION_REPLACE}={}{}",
-        node.name,
-        pass.cluster.id.namespace,
-        node.pod_uid(),
-        if forced { FORCE } else { "" }
-    )
+    let value = format!("{}{}", node.pod_uid(), if forced { FORCE } else { "" });
+    let namespace = &pass.cluster.id.namespace;
+    kubectl::annotate("pod", &node.name, namespace, ANNOTATION_REPLACE, &value)
 }
 
 #[cfg(test)]

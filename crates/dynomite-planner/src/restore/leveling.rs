@@ -7,6 +7,7 @@ use super::node_data::{Data, data};
 use super::stage_and_load::follow;
 use super::token_state::{Stateful, TokenState};
 use super::{RestoreView, concerns, count, end, limits, set_phase, uid};
+use crate::kubectl;
 use crate::ring::Node;
 
 /// Replicas copy the loaded nodes. The restore is complete when no node has old data.
@@ -167,16 +168,15 @@ fn lost(
         heir.pod_uid().clone_into(&mut token.pod_uid);
     }
     let namespace = &view.cluster.id.namespace;
+    let (pod, uid) = (&token.node, &token.pod_uid);
+    let name = restore.metadata.name.as_deref().unwrap_or_default();
+    let accept = kubectl::annotate("pod", pod, namespace, ANNOTATION_ACCEPT_LOSS, uid);
+    let load = kubectl::annotate("dynr", name, namespace, ANNOTATION_LOAD_AGAIN, word);
     token.message = format!(
         "token {} has served the new data and lost it before another node had copied it: accept \
-         what the volume of its node has (kubectl annotate pod {} --namespace {namespace} \
-         --overwrite {ANNOTATION_ACCEPT_LOSS}={}), or load the backup again, without what was \
-         written since (kubectl annotate dynr {} --namespace {namespace} --overwrite \
-         {ANNOTATION_LOAD_AGAIN}={word})",
+         what the volume of its node has ({accept}), or load the backup again, without what was \
+         written since ({load})",
         token.token,
-        token.node,
-        token.pod_uid,
-        restore.metadata.name.as_deref().unwrap_or_default(),
     );
 }
 

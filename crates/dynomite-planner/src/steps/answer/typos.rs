@@ -6,6 +6,7 @@ use dynomite_api::annotations::{
 };
 
 use crate::cluster::{Cluster, Violation};
+use crate::kubectl;
 use crate::notice::{Notice, Weight};
 use crate::quantity;
 use crate::ring::{Node, Ring};
@@ -96,9 +97,8 @@ fn on_pod(cluster: &Cluster, node: &Node<'_>) -> Vec<String> {
         };
         (named != uid).then(|| {
             format!(
-                "annotation {key} on pod {name} is {:?} and has no effect. Its value is the pod's UID{more}: \
-                 kubectl annotate pod {name} --namespace {namespace} --overwrite {key}={uid}",
-                shown(value)
+                "annotation {key} on pod {name} is {:?} and has no effect. Its value is the pod's UID{more}: {}",
+ shown(value), kubectl::annotate("pod", name, namespace, key, uid)
             )
         })
     };
