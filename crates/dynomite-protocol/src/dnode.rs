@@ -83,11 +83,6 @@ impl Kind {
             Self::Other(other) => other,
         }
     }
-
-    /// Whether a RESP message follows the header.
-    pub fn has_payload(self) -> bool {
-        !matches!(self, Self::Numbers | Self::Other(_))
-    }
 }
 
 /// The information that our engines put in the `data` of a message.

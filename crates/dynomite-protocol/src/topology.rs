@@ -135,11 +135,6 @@ impl<N: Copy> Topology<N> {
         self.local_rack
     }
 
-    /// Racks of the local datacenter.
-    pub fn local_racks(&self) -> usize {
-        self.datacenters[self.local_datacenter].racks.len()
-    }
-
     /// The racks of the local datacenter, in the order of [`Segment::local`].
     pub fn racks(&self) -> &[Rack<N>] {
         &self.datacenters[self.local_datacenter].racks

@@ -70,10 +70,6 @@ pub const FILE_LAUNCHER: &str = "/run/dynomite/bin/dynomite-sidecar";
 pub const FILE_STORE_CONF: &str = "/run/dynomite/conf/store.conf";
 /// The engine's rendered configuration.
 pub const FILE_ENGINE_CONF: &str = "/run/dynomite/conf/dynomite.yml";
-/// The socket on which the store listens before its data is proven.
-pub const SOCKET_STORE_PRIVATE: &str = "/run/dynomite/private/store.sock";
-/// The socket at which the engine finds the store once its data is proven.
-pub const SOCKET_STORE: &str = "/run/dynomite/store.sock";
 
 /// The environment variables that tell a pod its identity.
 pub mod env {

@@ -141,11 +141,6 @@ impl RequestParser {
         Ok(Some(Request { raw, args }))
     }
 
-    /// Whether a request has begun and is not complete.
-    pub fn is_in_request(&self) -> bool {
-        self.expected > 0
-    }
-
     /// Reads `*count`; arrays without elements are skipped, as Redis does.
     fn array_header(
         &mut self,
