@@ -1029,14 +1029,7 @@ fn says(name: &str, uid: &str, life: &Life, ready: bool) -> NodeReport {
     let report = json!({
         "node": name, "podUid": uid, "version": "1",
         "at": life.since + SignedDuration::from_hours(1),
-        "desired": life.desired.as_ref().map(|d| DesiredMark {
-            cluster_uid: d.cluster.uid.clone(),
-            pod_uid: d.node.pod_uid.clone(),
-            cluster_generation: d.cluster_generation,
-            generation: d.generation,
-            digest: d.digest(),
-            quorum_racks: Some(d.quorum_racks.clone()),
-        }),
+        "desired": life.desired.as_ref().map(DesiredMark::of),
         "phase": phase, "since": "2026-01-01T00:02:00Z", "ready": ready,
         "proof": {
             "kind": life.proof.unwrap_or(ProofKind::Unproven),

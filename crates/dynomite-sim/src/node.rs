@@ -643,11 +643,7 @@ impl SimulatedNode {
 
 fn mark_of(held: &NodeDesired) -> DesiredMark {
     DesiredMark {
-        cluster_uid: held.cluster.uid.clone(),
-        pod_uid: held.node.pod_uid.clone(),
-        cluster_generation: held.cluster_generation,
-        generation: held.generation,
-        digest: held.digest(),
         quorum_racks: None,
+        ..DesiredMark::of(held)
     }
 }

@@ -215,6 +215,20 @@ pub struct DesiredMark {
     pub quorum_racks: Option<Vec<String>>,
 }
 
+impl DesiredMark {
+    /// The mark of a document.
+    pub fn of(desired: &super::NodeDesired) -> Self {
+        Self {
+            cluster_uid: desired.cluster.uid.clone(),
+            pod_uid: desired.node.pod_uid.clone(),
+            cluster_generation: desired.cluster_generation,
+            generation: desired.generation,
+            digest: desired.digest(),
+            quorum_racks: Some(desired.quorum_racks.clone()),
+        }
+    }
+}
+
 /// The phase of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "crd", derive(schemars::JsonSchema))]

@@ -149,7 +149,7 @@ impl Driver {
         let now = clock.now();
         let phase = (life.outline(now).phase, now);
         let desired = desired.map(Arc::new);
-        let mark = desired.as_deref().map(mark_of);
+        let mark = desired.as_deref().map(DesiredMark::of);
         let mut report = make_report(&site, &life, desired.as_deref(), mark.clone(), phase, now);
         services.add_to(&mut report, desired.as_deref());
         let view = watch::Sender::new(SidecarView {
@@ -299,7 +299,7 @@ impl Driver {
             }
             Err(_) => Some(answer),
         };
-        self.mark = Some(mark_of(&desired));
+        self.mark = Some(DesiredMark::of(&desired));
         self.desired = Some(Arc::new((*desired).clone()));
         self.operator_heard_at = Some(Instant::now());
         tracing::info!(generation = desired.generation, "a new desired document");
@@ -674,17 +674,6 @@ fn pace_of(life: &Lifecycle) -> Pace {
         interval: life.interval(),
         timeout,
         client_port: life.asks_client_port(),
-    }
-}
-
-fn mark_of(desired: &NodeDesired) -> DesiredMark {
-    DesiredMark {
-        cluster_uid: desired.cluster.uid.clone(),
-        pod_uid: desired.node.pod_uid.clone(),
-        cluster_generation: desired.cluster_generation,
-        generation: desired.generation,
-        digest: desired.digest(),
-        quorum_racks: Some(desired.quorum_racks.clone()),
     }
 }
 

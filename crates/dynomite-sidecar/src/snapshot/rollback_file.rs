@@ -13,6 +13,7 @@ use tokio::io::AsyncWriteExt as _;
 use super::SnapshotService;
 use super::failure::JobFailure;
 use super::psync::Snapshot;
+use super::staging::unwritable;
 
 /// Starts to save. [`SnapshotService::previous`] reports the progress.
 pub(super) fn begin(snapshots: &Arc<SnapshotService>, restore: String) {
@@ -83,15 +84,6 @@ async fn save(snapshots: &SnapshotService, restore: &str) -> Result<(u64, u64), 
         directory.sync_all().await.map_err(unwritable)?;
     }
     Ok((counts.total(), counts.expiring))
-}
-
-#[expect(
-    clippy::needless_pass_by_value,
-    reason = "it is what map_err hands over"
-)]
-fn unwritable(error: std::io::Error) -> JobFailure {
-    let message = format!("it cannot be written to the data volume: {error}; give it more room");
-    JobFailure::retryable("DiskFull", message)
 }
 
 fn damaged(error: dynomite_snapshot::rdb::RdbError) -> JobFailure {

@@ -14,6 +14,11 @@ pub(super) const DATA_BUFFER: usize = 256 * 1024;
 /// The buffer of the other direction, bytes: it carries acknowledgements.
 pub(super) const REPLY_BUFFER: usize = 8 * 1024;
 
+/// The error of a stream whose bytes cannot be parsed.
+pub(super) fn garbled(error: impl std::error::Error + Send + Sync + 'static) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, error)
+}
+
 /// Copies both ways until both streams end, and adds the bytes from `source` to `count`.
 pub(crate) async fn pipe<S, T>(source: S, mut target: T, count: &AtomicU64) -> io::Result<()>
 where

@@ -29,7 +29,7 @@ use sha2::{Digest, Sha256};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 use super::gate::{Gate, Passage};
-use super::pipe::{DATA_BUFFER, REPLY_BUFFER};
+use super::pipe::{DATA_BUFFER, REPLY_BUFFER, garbled};
 
 /// A replica's handshake requests are short.
 const REQUESTS: Limits = Limits {
@@ -195,10 +195,6 @@ async fn give(
 async fn to(store: &mut (impl AsyncWrite + Unpin), bytes: &[u8]) -> Result<(), Ended> {
     store.write_all(bytes).await.map_err(Ended::Store)?;
     store.flush().await.map_err(Ended::Store)
-}
-
-fn garbled(error: impl std::error::Error + Send + Sync + 'static) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, error)
 }
 
 #[cfg(test)]

@@ -5,11 +5,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 
 use bytes::BytesMut;
-use dynomite_protocol::replication::{Piece, ReplicationError, Replies, Requests, What};
+use dynomite_protocol::replication::{Piece, Replies, Requests, What};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 use super::gate::{Gate, Passage};
-use super::pipe::{DATA_BUFFER, REPLY_BUFFER};
+use super::pipe::{DATA_BUFFER, REPLY_BUFFER, garbled};
 
 /// Relays both ways until either end closes, and adds the donor's bytes to `count`. Fails on
 /// invalid replication data, or if the gate refuses the stream.
@@ -105,10 +105,6 @@ async fn pass(
         What::Reply | What::KeepAlive | What::SnapshotEnd => {}
     }
     store.write_all(&piece.raw).await
-}
-
-fn garbled(error: ReplicationError) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, error)
 }
 
 #[cfg(test)]
