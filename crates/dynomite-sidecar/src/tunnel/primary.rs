@@ -106,6 +106,15 @@ pub(crate) async fn play<S>(store: S, play: &Play, gate: &Gate) -> Result<(), En
 where
     S: AsyncRead + AsyncWrite,
 {
+    play_with_pings(store, play, gate, PING_PERIOD).await
+}
+
+async fn play_with_pings(
+    store: impl AsyncRead + AsyncWrite,
+    play: &Play,
+    gate: &Gate,
+    ping_period: Duration,
+) -> Result<(), Ended> {
     let (mut from_store, mut to_store) = tokio::io::split(store);
     handshake(&mut from_store, &mut to_store)
         .await
@@ -114,7 +123,7 @@ where
     let passage = gate.connect();
     tokio::select! {
         ended = ignore(&mut from_store) => ended.map_err(Ended::Store),
-        ended = give(&mut to_store, &play.history, &mut opened, &passage) => ended,
+        ended = give(&mut to_store, &play.history, &mut opened, &passage, ping_period) => ended,
     }
 }
 
@@ -164,6 +173,7 @@ async fn give(
     history: &str,
     opened: &mut Opened,
     passage: &Passage<'_>,
+    ping_period: Duration,
 ) -> Result<(), Ended> {
     let begins = passage.begins(history, 0).map_err(io::Error::other);
     begins.map_err(Ended::Store)?;
@@ -187,7 +197,7 @@ async fn give(
     }
     drop(buffer);
     loop {
-        tokio::time::sleep(PING_PERIOD).await;
+        tokio::time::sleep(ping_period).await;
         to(store, PING).await?;
     }
 }

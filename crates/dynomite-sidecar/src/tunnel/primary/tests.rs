@@ -10,6 +10,9 @@ use crate::fixture::real_store::Store;
 
 const HISTORY: &str = "00112233445566778899aabbccddeeff00112233";
 
+/// A PING moves the offset of the replica, and a slow machine may look at the offset late.
+const NO_PINGS: Duration = Duration::from_hours(1);
+
 /// Replication commands and state of a test store.
 trait Copies {
     fn replica_of(&self, port: u16);
@@ -80,7 +83,7 @@ impl Primary {
                 let serve = async {
                     let gate = Gate::default();
                     while let Ok((stream, _)) = listener.accept().await {
-                        let _ = play(stream, &given, &gate).await;
+                        let _ = play_with_pings(stream, &given, &gate, NO_PINGS).await;
                     }
                 };
                 tokio::select! {
