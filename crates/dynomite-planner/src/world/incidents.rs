@@ -1,0 +1,79 @@
+//! The things that a test lets happen to a node.
+
+use dynomite_api::contract::{
+    Broken, CompareRound, CompareTally, FINDING_WRITES_MISSED, Finding, Received,
+};
+
+use super::{Life, World};
+use crate::observed::Seen;
+
+impl World {
+    /// A pod is gone, and what lived in it; its volume keeps the last document.
+    pub(crate) fn kill(&mut self, pod: &str) {
+        self.observed.pods.remove(pod);
+        self.observed.reports.remove(pod);
+        if let Some(life) = self.lives.get_mut(pod) {
+            *life = Life {
+                desired: life.desired.take(),
+                keys: life.files.unwrap_or(life.keys),
+                before: life.before,
+                served_until: life.served_until,
+                account: life.account.take(),
+                data: std::mem::take(&mut life.data),
+                previous: life.previous.take(),
+                received: life.received.as_ref().map(|_| Received::default()),
+                ..Life::default()
+            };
+        }
+    }
+
+    /// A store ends; what a load has not touched is still in its files.
+    pub(crate) fn crash_store(&mut self, name: &str) {
+        if let Some(life) = self.lives.get_mut(name) {
+            (life.proof, life.warming) = (None, false);
+            life.keys = life.files.take().unwrap_or(life.keys);
+            crate::restore::tests::store_ended(life);
+        }
+    }
+
+    /// A node reports that it missed writes, and serves until a donor answers.
+    pub(crate) fn misses_writes(&mut self, name: &str) {
+        let Some(Seen::Known(report)) = self.observed.reports.get_mut(name) else {
+            panic!("it was heard");
+        };
+        report.findings.push(Finding {
+            reason: FINDING_WRITES_MISSED.to_owned(),
+            message: "it serves until a donor answers".to_owned(),
+            since: report.at,
+            remedies: 0,
+        });
+    }
+
+    /// The leader of a comparison says how it has ended: with what it found, or early and why.
+    pub(crate) fn ends_comparison(
+        &mut self,
+        leader: &str,
+        found: CompareTally,
+        broken: Option<&str>,
+    ) {
+        let now = self.now;
+        let life = self.lives.get_mut(leader).expect("it lives");
+        let order = life.desired.as_ref().and_then(|d| d.compare.clone());
+        let order = order.expect("it was told");
+        assert_eq!(order.leader, leader);
+        let said = life.compare.as_mut().expect("it knows comparisons");
+        said.left = found.left;
+        said.last = Some(CompareRound {
+            round: order.round,
+            basis: order.basis,
+            started_at: now,
+            finished_at: Some(now),
+            broken: broken.map(|reason| Broken {
+                reason: reason.to_owned(),
+                message: "it ended early".to_owned(),
+            }),
+            found,
+        });
+        self.tick();
+    }
+}

@@ -1,0 +1,48 @@
+//! The invariants that every plan of every test must keep.
+
+use super::{Life, World, summary};
+use crate::plan::{Action, ObjectKind, Plan};
+
+impl World {
+    /// Checks the invariants of a plan.
+    pub(crate) fn check(&self, plan: &Plan) {
+        let disruptive = plan.disruptions();
+        let restored = crate::restore::in_the_way(&self.cluster(), &self.observed).is_some();
+        if !self.cluster().deleting && !restored {
+            assert!(disruptive <= 1, "two disruptions: {:?}", summary(plan));
+        }
+        for planned in &plan.actions {
+            if let Action::Delete {
+                uid, name, kind, ..
+            } = &planned.action.clone().without_budgets()
+            {
+                assert!(!uid.is_empty(), "{name} is deleted without a UID");
+                if *kind == ObjectKind::Pod {
+                    self.check_loss(name);
+                }
+            }
+        }
+    }
+
+    /// A pod that holds proven data leaves only if enough others really hold it too.
+    fn check_loss(&self, pod: &str) {
+        let proven = |name: &String| {
+            let life = self.lives.get(name).filter(|life| life.proof.is_some());
+            life.filter(|_| self.observed.pods.contains_key(name))
+        };
+        let cluster = self.cluster();
+        // A ring that never served has nothing to lose, and a lone rack has nobody to keep it.
+        let served = crate::tokens::served_since(&cluster, &self.observed).is_some();
+        let matters = served && cluster.racks.len() > 1;
+        let Some(life) = proven(&pod.to_owned()).filter(|_| matters) else {
+            return;
+        };
+        let token = life.desired.as_ref().map(|d| d.node.token);
+        let same = |other: &Life| other.desired.as_ref().map(|d| d.node.token) == token;
+        let names = self.lives.keys().filter(|name| *name != pod);
+        let stay = names.filter_map(proven).filter(|other| same(other)).count();
+        let ring = crate::ring::Ring::new(&cluster, &self.observed);
+        let required = token.map(|token| ring.headroom(&cluster, token, None).required);
+        assert!(Some(stay) >= required, "{pod} leaves and {stay} stay");
+    }
+}

@@ -1,0 +1,263 @@
+//! The nodes: they take documents, warm up, and report.
+
+use std::collections::BTreeMap;
+
+use dynomite_api::contract::{
+    Awaiting, CompareReport, DesiredMark, Donor, EngineState, FINDING_FILES_SPOILT,
+    FINDING_STORE_FULL, Finding, Grant, NodeDesired, NodePhase, NodeReport, Permission, ProofKind,
+    RestoreGoal, RestoreState, StoreFacts, Unproven,
+};
+use jiff::SignedDuration;
+use k8s_openapi::api::core::v1::PodCondition;
+use serde_json::json;
+
+use super::{Life, World};
+use crate::observed::Seen;
+use crate::restore::tests::Goes;
+
+impl World {
+    /// A document arrives: taken only if it follows the one that is held.
+    pub(super) fn assign(&mut self, node: &str, desired: &NodeDesired) {
+        let Some(pod) = self.observed.pods.get(node) else {
+            return;
+        };
+        if self.deaf.iter().any(|deaf| deaf == node) {
+            return;
+        }
+        assert_eq!(
+            pod.metadata.uid.as_deref(),
+            Some(desired.node.pod_uid.as_str())
+        );
+        let life = self.lives.entry(node.to_owned()).or_default();
+        let held = life.desired.as_ref();
+        assert_eq!(
+            held.map_or(0, |d| d.generation) + 1,
+            desired.generation,
+            "{node}"
+        );
+        if let Some(held) = held
+            && held.cluster.uid == desired.cluster.uid
+        {
+            assert_eq!(held.node.token, desired.node.token, "{node} lost its token");
+        }
+        life.desired = Some(desired.clone());
+    }
+
+    /// One step of a node's life, by what everyone was before.
+    pub(super) fn live(&mut self, name: &str, before: &BTreeMap<String, Life>) {
+        let uid = self.observed.pods[name]
+            .metadata
+            .uid
+            .clone()
+            .unwrap_or_default();
+        let life = self.lives.entry(name.to_owned()).or_default();
+        let Some(desired) = life.desired.clone().filter(|d| d.node.pod_uid == uid) else {
+            return;
+        };
+        let writes = !self.unwritten.iter().any(|unwritten| unwritten == name);
+        if life.proof.is_some() && writes && life.files.take().is_some() {
+            life.before = true;
+        }
+        let doubted = desired.distrust.as_ref().map(|d| d.proof_since);
+        if life.proof.is_some() && doubted == Some(life.since) {
+            life.proof = None;
+        }
+        if let Some(why) = self.broken.get(name) {
+            let order = desired.restore.as_ref();
+            let staged = life.restore.as_ref().map(|report| &report.state);
+            let loads = order.is_some_and(|order| order.goal == RestoreGoal::Load)
+                && matches!(staged, Some(RestoreState::Staged { .. }));
+            let proven = |donor: &Donor| before.get(&donor.name).is_some_and(|d| d.proof.is_some());
+            let is_replaced = loads || desired.donors.iter().any(proven);
+            if *why == FINDING_FILES_SPOILT && is_replaced {
+                // The files are moved aside, and the store starts empty.
+                self.broken.remove(name);
+                (life.before, life.keys, life.data) = (false, 0, String::new());
+            } else if order.is_none_or(|order| order.goal != RestoreGoal::Stage) {
+                return;
+            }
+        }
+        let goes = if self.storage.damaged_objects.contains(name) {
+            Goes::Unstaged
+        } else if self.storage.failing_loads.contains(name) {
+            Goes::Unloaded
+        } else if self.storage.slow_loads.contains(name) {
+            Goes::Slowly
+        } else {
+            Goes::Well
+        };
+        if crate::restore::tests::live(life, &desired, goes, self.now) {
+            return;
+        }
+        let slow = self.slow.iter().any(|slow| slow == name);
+        if life.proof.is_some() || slow || self.broken.contains_key(name) {
+            return;
+        }
+        let proven = |name: &str| {
+            let donor = before.get(name).filter(|donor| donor.proof.is_some());
+            let held = |d: &NodeDesired| d.hold.as_ref().is_some_and(|hold| hold.ring);
+            let gives = |d: &NodeDesired| (d.serve && d.hold.is_none()) || held(d);
+            donor.is_some_and(|donor| donor.desired.as_ref().is_some_and(gives))
+        };
+        let waits = desired.copy_not_before.is_some_and(|turn| self.now < turn);
+        let mut donors = desired.donors.iter().filter(|_| !waits || life.warming);
+        let donor = donors.find(|donor| proven(&donor.name));
+        let had = life.proof;
+        match desired.grant {
+            Some(Grant::AcceptLocal { pod_uid }) if pod_uid == uid => {
+                life.proof = Some(ProofKind::AcceptedLocal);
+                life.before = true;
+            }
+            Some(Grant::Bootstrap { pod_uid }) if pod_uid == uid && !life.spent => {
+                life.spent = true;
+                life.proof = Some(ProofKind::Bootstrap);
+                life.before = true;
+            }
+            _ if life.warming && self.failing.iter().any(|failing| failing == name) => {
+                life.warming = false;
+                life.failures += 1;
+            }
+            _ if life.warming && donor.is_some() => {
+                life.warming = false;
+                life.proof = Some(ProofKind::WarmUp);
+                life.before = false;
+                life.files.get_or_insert(life.keys);
+                let of = donor.and_then(|donor| before.get(&donor.name));
+                life.received = of.and_then(|donor| donor.received.clone());
+                life.keys = of.map_or(0, |donor| donor.keys);
+                life.data = of.map_or(String::new(), |donor| donor.data.clone());
+            }
+            _ => {
+                (life.warming, life.failures) = (donor.is_some(), 0);
+                life.donor = donor.map(|donor| donor.name.clone()).unwrap_or_default();
+            }
+        }
+        if life.proof != had {
+            life.since = self.now;
+        }
+    }
+
+    /// The sidecar's report and the kubelet's view of it.
+    pub(super) fn report(&mut self, name: &str) {
+        let pod = self.observed.pods.get_mut(name).expect("it is there");
+        let life = self.lives.entry(name.to_owned()).or_default();
+        let status = pod.status.get_or_insert_default();
+        if status.pod_ip.is_none() {
+            let why = "no address".to_owned();
+            self.observed
+                .reports
+                .insert(name.to_owned(), Seen::Unknown(why));
+            return;
+        }
+        match life.proof {
+            Some(_) => life.unproven_since = None,
+            None => drop(life.unproven_since.get_or_insert(self.now)),
+        }
+        let uid = pod.metadata.uid.clone().unwrap_or_default();
+        let ours = life.desired.as_ref().filter(|d| d.node.pod_uid == uid);
+        let ready = life.proof.is_some() && ours.is_some_and(|d| d.serve && d.hold.is_none());
+        let kubelet = PodCondition {
+            type_: "Ready".to_owned(),
+            status: if ready { "True" } else { "False" }.to_owned(),
+            ..PodCondition::default()
+        };
+        let conditions = status.conditions.get_or_insert_default();
+        conditions.retain(|condition| condition.type_ != "Ready");
+        conditions.push(kubelet);
+        let seen = if self.mute.iter().any(|mute| mute == name) {
+            Seen::Unknown("it does not answer".to_owned())
+        } else {
+            let mut said = says(name, &uid, life, ready);
+            said.store = Some(StoreFacts {
+                keys: life.keys,
+                ..self.stores.clone()
+            });
+            if life.proof.is_none() {
+                said.at = self.now;
+            }
+            if self.starting.iter().any(|starting| starting == name) {
+                said.proof.kind = ProofKind::Unproven;
+                said.proof.remembered = said.proof.since.take();
+                (said.phase, said.engine) = (NodePhase::Starting, None);
+            }
+            let mut find = |reason: &str, message: &str| {
+                said.findings.push(Finding {
+                    reason: reason.to_owned(),
+                    message: message.to_owned(),
+                    since: said.since,
+                    remedies: 0,
+                });
+            };
+            if self.full.iter().any(|full| full == name) {
+                find(FINDING_STORE_FULL, "it refuses writes");
+            }
+            if let Some(why) = self.broken.get(name) {
+                find(why, "it does not start");
+                (said.store, said.awaiting) = (None, None);
+            }
+            Seen::Known(said)
+        };
+        self.observed.reports.insert(name.to_owned(), seen);
+    }
+}
+
+fn says(name: &str, uid: &str, life: &Life, ready: bool) -> NodeReport {
+    let held = life.desired.as_ref().is_some_and(|d| d.hold.is_some());
+    let phase = match (life.proof.is_some(), life.warming) {
+        (true, _) if held => NodePhase::Held,
+        (true, _) => NodePhase::Serving,
+        (_, true) => NodePhase::WarmingUp,
+        _ if life.failures > 0 => NodePhase::Failed,
+        _ => NodePhase::Starting,
+    };
+    let awaiting = match (&life.desired, life.proof) {
+        (None, _) => Some(Awaiting::Desired),
+        (_, None) if !life.warming => Some(Awaiting::DonorOrGrant),
+        (_, Some(_)) if !ready => Some(Awaiting::Serve),
+        _ => None,
+    };
+    let accepts = |desired: &&NodeDesired| matches!(&desired.grant, Some(Grant::AcceptLocal { pod_uid }) if pod_uid == uid);
+    let permission = life.desired.as_ref().filter(accepts);
+    let unproven = life.unproven_since.map(|since| Unproven {
+        since,
+        permission: permission.map(|_| Permission::Open),
+        account: life.account.clone(),
+    });
+    let state = if life.proof.is_some() && !held {
+        EngineState::Normal
+    } else {
+        EngineState::Standby
+    };
+    // By its JSON form: a report may have more fields than matter here.
+    let report = json!({
+        "node": name, "podUid": uid, "version": "1",
+        "at": life.since + SignedDuration::from_hours(1),
+        "desired": life.desired.as_ref().map(DesiredMark::of),
+        "phase": phase, "since": "2026-01-01T00:02:00Z", "ready": ready,
+        "proof": {
+            "kind": life.proof.unwrap_or(ProofKind::Unproven),
+            "since": life.proof.map(|_| life.since),
+            "before": life.before,
+            "servedUntil": life.served_until.filter(|_| life.proof.is_none()),
+        },
+        "unproven": unproven,
+        "awaiting": awaiting,
+        "engine": {
+            "state": state, "incarnation": format!("{uid}-engine"), "uptimeSeconds": 3600,
+            "received": life.received,
+            "quorumRacks": life.counts.as_ref().or(life.desired.as_ref().map(|d| &d.quorum_racks)),
+        },
+        "features": NodeReport::current_features(),
+        "compare": life.compare.as_ref().map(|said| CompareReport {
+            ordered: life.desired.as_ref().and_then(|d| Some(d.compare.as_ref()?.round)),
+            ..said.clone()
+        }),
+        "restore": life.restore, "snapshot": life.snapshot, "credentials": life.credentials,
+        "calls": life.calls,
+        "warmUp": life.warming.then(|| json!({
+            "donor": life.donor, "stage": "Copying", "startedAt": "2026-01-01T00:02:00Z",
+            "attempt": 1, "bytesDone": 0,
+        })),
+    });
+    serde_json::from_value(report).expect("a report")
+}
