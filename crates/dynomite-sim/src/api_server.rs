@@ -67,39 +67,28 @@ impl Server {
         let name = object.name().to_owned();
         let uid = self.fresh(object.kind().name());
         let version = self.version.to_string();
+        // An object that exists keeps its UID and its age.
+        let stamp = |new: &mut ObjectMeta, old: Option<&ObjectMeta>| {
+            new.uid = old.and_then(|old| old.uid.clone()).or(Some(uid));
+            let created = old.and_then(|old| old.creation_timestamp.clone());
+            new.creation_timestamp = created.or(Some(Time(now)));
+            new.resource_version = Some(version.clone());
+        };
         let o = &mut self.objects;
         match object.clone() {
             Object::Service(mut new) => {
                 let old = o.services.get(&name);
-                stamp(
-                    &mut new.metadata,
-                    old.map(|o| &o.metadata),
-                    uid,
-                    version,
-                    now,
-                );
+                stamp(&mut new.metadata, old.map(|o| &o.metadata));
                 o.services.insert(name, new);
             }
             Object::ConfigMap(mut new) => {
                 let old = o.config_maps.get(&name);
-                stamp(
-                    &mut new.metadata,
-                    old.map(|o| &o.metadata),
-                    uid,
-                    version,
-                    now,
-                );
+                stamp(&mut new.metadata, old.map(|o| &o.metadata));
                 o.config_maps.insert(name, new);
             }
             Object::PodDisruptionBudget(mut new) => {
                 let old = o.pod_disruption_budgets.get(&name);
-                stamp(
-                    &mut new.metadata,
-                    old.map(|o| &o.metadata),
-                    uid,
-                    version,
-                    now,
-                );
+                stamp(&mut new.metadata, old.map(|o| &o.metadata));
                 o.pod_disruption_budgets.insert(name, new);
             }
             Object::StatefulSet(mut new) => {
@@ -111,13 +100,7 @@ impl Server {
                         old.metadata.generation.unwrap_or(1) + i64::from(moved)
                     }
                 };
-                stamp(
-                    &mut new.metadata,
-                    old.map(|o| &o.metadata),
-                    uid,
-                    version,
-                    now,
-                );
+                stamp(&mut new.metadata, old.map(|o| &o.metadata));
                 new.metadata.generation = Some(generation);
                 new.status = old.and_then(|old| old.status.clone());
                 o.stateful_sets.insert(name, new);
@@ -340,19 +323,4 @@ impl Server {
             | Action::Event { .. } => Ok(()),
         }
     }
-}
-
-/// An applied object keeps the metadata that the API server gave it.
-fn stamp(
-    new: &mut ObjectMeta,
-    old: Option<&ObjectMeta>,
-    uid: String,
-    version: String,
-    now: Timestamp,
-) {
-    new.uid = old.and_then(|old| old.uid.clone()).or(Some(uid));
-    new.creation_timestamp = old
-        .and_then(|old| old.creation_timestamp.clone())
-        .or(Some(Time(now)));
-    new.resource_version = Some(version);
 }
