@@ -12,7 +12,7 @@
 //! - `restore/`: loading a backup, and reverting
 //! - `store_files/`: when the store's files are moved aside
 //! - `hold`, `drain`: staying out of service, and shutting down
-//! - `process`, `settings`: restarting the processes, and changing their settings
+//! - `keep_running`, `settings`: restarting the processes, and changing their settings
 //! - `health/`: readiness, findings and their remedies, the report
 //! - `comparison`: which value wins when replicas differ
 //! - `reason`, `time`: reason words, and time arithmetic
@@ -56,9 +56,9 @@ mod effect;
 mod event;
 mod health;
 mod hold;
+mod keep_running;
 mod lifecycle;
 mod orders;
-mod process;
 mod proof;
 pub mod reason;
 mod record;
@@ -69,9 +69,9 @@ mod store_files;
 mod time;
 mod warm_up;
 
-pub use accept_desired::{Refusal, accept};
+pub use accept_desired::{DesiredRefusal, accept};
 pub use comparison::{Comparison, Difference, Verdict, merge_source, repairable, verdict};
-pub use effect::{Addressee, Effect, Note, Order};
+pub use effect::{Addressee, NodeEffect, Note, Order};
 pub use event::{
     CutSight, DataSight, DonorSight, EngineObservation, EngineSight, Event, OrderId, PingAnswer,
     ProcessEvent, ProcessName, Provided, ReplicaLink, SettingFault, StoreObservation, StoreSight,

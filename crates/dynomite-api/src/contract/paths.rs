@@ -19,7 +19,7 @@ pub const PATH_DESIRED: &str = "/v1/desired";
 pub const PATH_REPORT: &str = "/v1/report";
 /// `GET` with `Upgrade: dynomite-replication`: a stream to this node's store for a same-token peer.
 pub const PATH_REPLICATION: &str = "/v1/replication";
-/// `GET`, by a same-token peer that copies this node: a [`Cut`](super::Cut).
+/// `GET`, by a same-token peer that copies this node: a [`CutPoint`](super::CutPoint).
 pub const PATH_CUT: &str = "/v1/cut";
 /// `GET`, by any node of the cluster: a [`RingView`](super::RingView).
 pub const PATH_RING: &str = "/v1/ring";
@@ -70,10 +70,6 @@ pub const FILE_LAUNCHER: &str = "/run/dynomite/bin/dynomite-sidecar";
 pub const FILE_STORE_CONF: &str = "/run/dynomite/conf/store.conf";
 /// The engine's rendered configuration.
 pub const FILE_ENGINE_CONF: &str = "/run/dynomite/conf/dynomite.yml";
-/// The socket on which the store listens before its data is proven.
-pub const SOCKET_STORE_PRIVATE: &str = "/run/dynomite/private/store.sock";
-/// The socket at which the engine finds the store once its data is proven.
-pub const SOCKET_STORE: &str = "/run/dynomite/store.sock";
 
 /// The environment variables that tell a pod its identity.
 pub mod env {

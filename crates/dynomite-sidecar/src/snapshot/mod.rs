@@ -1,9 +1,9 @@
 //! Snapshots and restores of this node's store, on the operator's order and off the driver's
 //! thread.
 //!
-//! - [`orders`] follows the orders in the desired document.
+//! - [`follow_orders`] follows the orders in the desired document.
 //! - [`take`] uploads a snapshot: store, verify, compress, encrypt, bucket.
-//! - [`stage`] downloads a backup: bucket, decrypt, verify, filter, file or store.
+//! - [`staging`] downloads a backup: bucket, decrypt, verify, filter, file or store.
 //! - [`bucket_requests`] answers `POST /v1/bucket`: list, get, put, delete, inspect.
 //! - [`scratch`] verifies a backup: stage, load, compare.
 //!
@@ -19,13 +19,13 @@ mod direct;
 mod duplicate_keys;
 mod failure;
 mod file_writer;
+mod follow_orders;
 mod inspect;
-mod orders;
 mod orphaned_uploads;
 mod psync;
 mod rollback_file;
 mod scratch;
-mod stage;
+mod staging;
 mod take;
 #[cfg(test)]
 mod tests;
@@ -39,9 +39,9 @@ use dynomite_api::contract::{
     BackupPlace, BucketAction, BucketAnswer, BucketRequest, Credentials, NodeReport, RestoreOrder,
     RestoreReport, RestoreState, SnapshotReport,
 };
-use dynomite_bucket::{Bucket, Patience};
+use dynomite_bucket::{Bucket, RetryPolicy};
 use dynomite_lifecycle::DataSight;
-use dynomite_snapshot::envelope::Key;
+use dynomite_snapshot::envelope::EncryptionKey;
 use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, oneshot, watch};
 
@@ -51,9 +51,9 @@ use direct::Direct;
 use failure::JobFailure;
 pub(crate) use inspect::APPEND_ONLY_ADVICE;
 
-pub(crate) use orders::attend;
+pub(crate) use follow_orders::attend;
 pub(crate) use scratch::{Process, Scratch};
-pub(crate) use stage::bytes_below;
+pub(crate) use staging::bytes_below;
 
 /// One thread for verification and one for object storage.
 const WORKERS: usize = 2;
@@ -74,7 +74,7 @@ pub(crate) struct SnapshotService {
     scratch: OnceLock<Scratch>,
     /// The client of the other replicas; set only in a node of a ring.
     client: OnceLock<Client>,
-    patience: Patience,
+    patience: RetryPolicy,
 }
 
 /// The results that go into the report.
@@ -91,10 +91,10 @@ struct Results {
 impl SnapshotService {
     /// Starts the worker threads.
     pub(crate) fn new(site: Arc<Site>) -> io::Result<Self> {
-        Self::with_patience(site, Patience::default())
+        Self::with_patience(site, RetryPolicy::default())
     }
 
-    fn with_patience(site: Arc<Site>, patience: Patience) -> io::Result<Self> {
+    fn with_patience(site: Arc<Site>, patience: RetryPolicy) -> io::Result<Self> {
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(WORKERS)
             .thread_name("snapshots")
@@ -219,14 +219,14 @@ impl SnapshotService {
         self.open_with(place, self.patience)
     }
 
-    fn open_with(&self, place: &BackupPlace, patience: Patience) -> Result<Bucket, JobFailure> {
+    fn open_with(&self, place: &BackupPlace, patience: RetryPolicy) -> Result<Bucket, JobFailure> {
         let held = self.credentials.borrow().clone();
         let store = held.stores.get(&place.store);
         Ok(Bucket::open_with(place, store, patience)?)
     }
 
     /// The encryption key with this id.
-    fn key(&self, id: &str) -> Result<Key, JobFailure> {
+    fn key(&self, id: &str) -> Result<EncryptionKey, JobFailure> {
         let held = self.credentials.borrow().clone();
         let Some(text) = held.encryption_keys.get(id) else {
             let what = format!("the key of encryption `{id}` is not at hand");
@@ -234,7 +234,7 @@ impl SnapshotService {
         };
         let bytes = STANDARD.decode(text.trim()).ok();
         let bytes: Option<[u8; 32]> = bytes.and_then(|bytes| bytes.try_into().ok());
-        bytes.map(Key::new).ok_or_else(|| {
+        bytes.map(EncryptionKey::new).ok_or_else(|| {
             let what = format!("the key of encryption `{id}` is not 32 bytes in Base64");
             JobFailure::permanent("EncryptionKeyInvalid", what)
         })
