@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use dynomite_protocol::hash::Placement;
 
-use super::random::Random;
 use super::world::{NODES, PER_RACK, World};
+use crate::tests::random::Random;
 use crate::tests::world::token;
 
 /// Keys of one kind that a client writes.

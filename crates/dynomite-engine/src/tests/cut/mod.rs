@@ -12,7 +12,6 @@
 
 mod load;
 mod newcomer;
-mod random;
 mod store;
 mod world;
 

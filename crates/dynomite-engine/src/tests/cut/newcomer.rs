@@ -9,9 +9,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::random::Random;
 use super::store::{Entry, Value};
 use super::world::{NODES, World, is_counted};
+use crate::tests::random::Random;
 use crate::{Cut, CutId, Engine, RunState};
 
 const AGAIN: Duration = Duration::from_millis(100);

@@ -13,10 +13,10 @@ use dynomite_protocol::config::Endpoint;
 use dynomite_protocol::resp::Request;
 use dynomite_protocol::seeds::Seed;
 
-use super::random::Random;
 use super::store::{Store, StoreSession};
 use crate::limits::{MAX_LINK_UNSENT_BYTES, TICK};
 use crate::protection::Protection;
+use crate::tests::random::Random;
 use crate::tests::world::{settings, token};
 use crate::{
     Attempt, Conn, Cut, CutId, CutRefused, Engine, LinkId, Now, Output, RunState, SessionId,

@@ -1,0 +1,284 @@
+//! Random faults under a load at `DC_QUORUM`, and the proof that each rule of the protocol is needed.
+//!
+//! `DYNOMITE_TEST_SEED=7` runs one seed, `DYNOMITE_TEST_TRACE=1` prints what happens, and
+//! `DYNOMITE_TEST_LONG=1` runs more seeds.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use super::checker::Checker;
+use super::load::{Load, check, judge};
+use super::ms;
+use super::world::{Plan, World};
+use crate::RunState;
+use crate::protection::Protection;
+use crate::tests::random::Random;
+
+/// Faults in one run.
+const FAULTS: usize = 8;
+
+fn seeds() -> Range<u64> {
+    if let Ok(seed) = std::env::var("DYNOMITE_TEST_SEED") {
+        let seed = seed.parse().expect("DYNOMITE_TEST_SEED is a number");
+        seed..seed + 1
+    } else if std::env::var_os("DYNOMITE_TEST_LONG").is_some() {
+        0..20_000
+    } else {
+        0..1000
+    }
+}
+
+struct Chaos {
+    world: World,
+    load: Load,
+}
+
+impl Chaos {
+    fn new(seed: u64, without: Option<Protection>) -> Self {
+        let mut random = Random(!seed);
+        let racks = random.pick(&[2, 3, 3, 3, 3, 3, 3, 5]);
+        let mut world = World::new(Plan {
+            seed,
+            without,
+            tokens: if racks < 5 && random.one_in(8) { 2 } else { 1 },
+            delay: ms(random.pick(&[1, 4, 15, 40])),
+            skew: Duration::from_mins(random.pick(&[0, 0, 0, 10])),
+            ..Plan::racks(racks)
+        });
+        let load = Load::new(&mut world);
+        Self { world, load }
+    }
+
+    /// Lets the load run for a random time between two limits, in milliseconds.
+    fn pass(&mut self, least: u64, most: u64) {
+        let time = ms(least) + self.world.random.millis(most - least);
+        self.load.run(&mut self.world, time);
+    }
+
+    /// Any node, but a leader more often.
+    fn victim(&mut self) -> usize {
+        let world = &mut self.world;
+        let node = world.random.pick(&world.all().collect::<Vec<_>>());
+        let leader = world.leader(node).filter(|_| world.random.one_in(2));
+        leader.unwrap_or(node)
+    }
+
+    fn other_replica(&mut self, node: usize) -> usize {
+        let others = self.world.replicas(node).filter(|it| *it != node);
+        self.world.random.pick(&others.collect::<Vec<_>>())
+    }
+
+    /// Kills a node, unless more than a minority of its token would then have lost its memory.
+    fn kill(&mut self, node: usize) {
+        let world = &mut self.world;
+        let remembers = |it: &usize| {
+            *it != node && world.facts(*it).admitted && world.nodes[*it].sidecar.is_idle()
+        };
+        if world.replicas(node).filter(remembers).count() > world.plan.racks / 2 {
+            world.kill(node);
+        }
+    }
+
+    /// Ends a freeze, a standby or the absence of a node.
+    fn revive(&mut self, node: usize) {
+        let world = &mut self.world;
+        if world.nodes[node].is_frozen || world.nodes[node].is_store_frozen {
+            world.thaw(node);
+        }
+        match world.state(node) {
+            None => world.restart(node),
+            Some(RunState::Standby) if world.nodes[node].sidecar.is_idle() => {
+                world.set_state(node, RunState::Normal);
+            }
+            Some(_) => {}
+        }
+    }
+
+    fn strike(&mut self) {
+        let node = self.victim();
+        let other = self.other_replica(node);
+        let world = &mut self.world;
+        match world.random.below(13) {
+            0 | 1 => world.isolate(node),
+            2 => world.separate(node, other),
+            3 => world.block(node, other),
+            4 => {
+                let is_mute = world.random.one_in(2);
+                for other in world.all().filter(|it| *it != node) {
+                    let (from, to) = if is_mute {
+                        (node, other)
+                    } else {
+                        (other, node)
+                    };
+                    world.block(from, to);
+                }
+            }
+            5 => {
+                world.break_connections(node, other);
+                if world.random.one_in(2) {
+                    world.break_connections(other, node);
+                }
+            }
+            6 => world.freeze(node),
+            7 => world.freeze_store(node),
+            8 => self.kill(node),
+            9 if world.nodes[node].sidecar.is_idle() && !world.nodes[node].is_frozen => {
+                world.set_state(node, RunState::Standby);
+            }
+            10 => self.restart_beside_a_stale_replica(node, other),
+            11 => self.return_during_an_election(node),
+            _ => {
+                let delay = ms(world.random.pick(&[100, 300, 800]));
+                world.trace(format_args!("FAULT n{node} > n{other} takes {delay:?}"));
+                world.network.slow.insert((node, other), delay);
+            }
+        }
+    }
+
+    /// One replica falls behind. Another replica restarts, and can reach only the stale replica.
+    fn restart_beside_a_stale_replica(&mut self, node: usize, stale: usize) {
+        self.world.isolate(stale);
+        self.pass(100, 400);
+        let restarts = self.other_replica(node);
+        self.kill(restarts);
+        self.world.heal_network();
+        self.world.isolate(node);
+        self.revive(restarts);
+        self.pass(1000, 2000);
+    }
+
+    /// A node is away for about the time in which the others elect a new leader.
+    fn return_during_an_election(&mut self, node: usize) {
+        self.world.isolate(node);
+        self.pass(450, 900);
+        self.world.heal_network();
+        let other = self.other_replica(node);
+        self.world.separate(node, other);
+    }
+
+    fn heal(&mut self) {
+        self.world.heal_network();
+        for node in self.world.all() {
+            self.revive(node);
+        }
+    }
+
+    fn run(&mut self) -> Result<(), String> {
+        self.pass(50, 200);
+        for _ in 0..FAULTS {
+            self.strike();
+            let longest = self.world.random.pick(&[30, 300, 900, 1800]);
+            self.pass(0, longest);
+            if !self.world.random.one_in(3) {
+                self.heal();
+                self.pass(0, 500);
+            }
+        }
+        self.heal();
+        let world = &mut self.world;
+        let is_answered = |it: &World| it.operations.iter().all(|it| it.reply.is_some());
+        check(world.reaches(ms(10_000), is_answered), || {
+            let open = world.operations.iter().find(|it| it.reply.is_none());
+            format!("no reply: {open:?}")
+        })?;
+        check(world.reaches(ms(10_000), World::is_level), || {
+            "the ring does not recover".to_owned()
+        })?;
+        self.load.read_all(world)?;
+        let is_equal = world.reaches(ms(2000), |it| it.difference().is_none());
+        judge(world)?;
+        check(is_equal, || "the stores differ".to_owned())?;
+        check(world.complaints.is_empty(), || world.complaints.join("; "))
+    }
+}
+
+#[test]
+fn random_faults_lose_no_acknowledged_write() {
+    let mut checker = Checker::from_environment();
+    let mut failures = Vec::new();
+    let (mut sent, mut acknowledged) = (0, 0);
+    for seed in seeds() {
+        let mut chaos = Chaos::new(seed, None);
+        let outcome = chaos.run();
+        let world = &chaos.world;
+        if let Err(fault) = outcome {
+            failures.push(format!("seed {seed}: {fault}\n{}", world.report()));
+        }
+        sent += world.operations.len();
+        acknowledged += world.sent("").filter(|it| it.is_acknowledged()).count();
+        if let Some(checker) = &mut checker {
+            checker.add(world);
+        }
+    }
+    failures.extend(checker.iter_mut().flat_map(Checker::check));
+    let count = failures.len();
+    failures.truncate(20);
+    assert!(count == 0, "{count} failures:\n{}", failures.join("\n\n"));
+    assert!(
+        acknowledged * 2 > sent,
+        "{acknowledged} of {sent} requests succeed"
+    );
+}
+
+#[test]
+fn a_seed_gives_the_same_run_every_time() {
+    let history = |seed| {
+        let mut chaos = Chaos::new(seed, None);
+        format!("{:?} {:?}", chaos.run(), chaos.world.operations)
+    };
+    for seed in 0..10 {
+        assert!(history(seed) == history(seed), "seed {seed}");
+    }
+}
+
+/// Some seed passes with the protection, and fails without it: by the built-in judges, and by the
+/// checker if one is given.
+fn expect_needed(protection: Protection, mut checker: Option<Checker>) {
+    let mut is_found = false;
+    for seed in seeds() {
+        let mut chaos = Chaos::new(seed, Some(protection));
+        let Err(fault) = chaos.run() else { continue };
+        if Chaos::new(seed, None).run().is_err() {
+            continue;
+        }
+        eprintln!("without {protection:?}, seed {seed}: {fault}");
+        is_found = true;
+        let Some(checker) = &mut checker else { return };
+        checker.add(&chaos.world);
+        if !checker.check().is_empty() {
+            return;
+        }
+    }
+    assert!(is_found, "no seed fails without {protection:?}");
+    panic!("the checker accepts every history without {protection:?}");
+}
+
+#[test]
+fn the_promise_of_a_vote_is_needed() {
+    expect_needed(Protection::Promise, Checker::from_environment());
+}
+
+#[test]
+fn the_wait_for_a_majority_is_needed() {
+    expect_needed(Protection::Majority, Checker::from_environment());
+}
+
+#[test]
+fn the_comparison_of_positions_in_a_vote_is_needed() {
+    expect_needed(Protection::Replay, Checker::from_environment());
+}
+
+#[test]
+fn the_repair_of_a_tail_is_needed() {
+    expect_needed(Protection::Repair, Checker::from_environment());
+}
+
+#[test]
+fn the_admission_after_a_restart_is_needed() {
+    expect_needed(Protection::Admission, None);
+}
+
+#[test]
+fn the_detection_of_duplicates_is_needed() {
+    expect_needed(Protection::Duplicates, None);
+}
