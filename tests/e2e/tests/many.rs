@@ -41,7 +41,7 @@ fn small_rings_that_were_off_together_come_back_together() -> Result<()> {
         .take(WRITTEN_RINGS)
         .map(start_load)
         .collect::<Result<_>>()?;
-    come_back("all pods deleted", &rings, || {
+    let deleted = come_back("all pods deleted", &rings, || {
         namespace
             .kubectl(&["delete", "pod", "--all", "--wait=false"])
             .map(drop)
@@ -52,11 +52,11 @@ fn small_rings_that_were_off_together_come_back_together() -> Result<()> {
     }
     let held = || rings.iter().map(data::level).collect::<Result<Vec<_>>>();
     let written = held()?;
-    come_back("deleted and applied again", &rings, || {
+    let applied = come_back("deleted and applied again", &rings, || {
         namespace.kubectl(&["delete", "dyn", "--all", "--timeout=300s"])?;
         apply().map(drop)
     })?;
-    come_back("power cut", &rings, || {
+    let cut = come_back("power cut", &rings, || {
         let mut pods = BTreeMap::new();
         for ring in &rings {
             pods.extend(ring.pod_uids()?);
@@ -70,34 +70,37 @@ fn small_rings_that_were_off_together_come_back_together() -> Result<()> {
             ensure!(read.wrong == 0, "{}: {:?}", ring.name, read.examples);
         }
     }
+    // Judged last, so that one slow ring does not hide the times of the other outages.
+    let late: Vec<String> = [deleted, applied, cut].concat();
+    ensure!(late.is_empty(), "{}", late.join("\n"));
     Ok(())
 }
 
-fn come_back(what: &str, rings: &[Ring<'_>], switch_off: impl Fn() -> Result<()>) -> Result<()> {
+/// Prints the time to serve of each ring, and returns a line for each ring that was too slow.
+fn come_back(
+    what: &str,
+    rings: &[Ring<'_>],
+    switch_off: impl Fn() -> Result<()>,
+) -> Result<Vec<String>> {
     let off = Timestamp::now();
     switch_off()?;
-    let mut slowest = SignedDuration::ZERO;
+    let mut seconds = Vec::new();
+    let mut late = Vec::new();
     for ring in rings {
         let took = wait_for(what, STARTED_WITHIN, || time_to_serve(ring, off).map(Ok))
             .with_context(|| ring.describe())?;
-        ensure!(
-            took <= SERVES_WITHIN,
-            "{}\n{what}: {} took {took:#}",
-            ring.describe(),
-            ring.name
-        );
-        slowest = slowest.max(took);
+        seconds.push(format!("{:3}", took.as_secs()));
+        if took > SERVES_WITHIN {
+            late.push(format!("{what}: {} took {took:#}", ring.name));
+        }
     }
+    println!("{what:26} seconds to serve, by ring:{}", seconds.concat());
     for ring in rings {
         ring.wait_settled(RACKS.len(), STARTED_WITHIN)?;
         let asked = ring.events("Stalled")?;
         ensure!(asked.is_empty(), "{what}: a person was asked: {asked:?}");
     }
-    println!(
-        "{what}: the slowest of {} rings served {slowest:#} after its last container",
-        rings.len()
-    );
-    Ok(())
+    Ok(late)
 }
 
 /// From the start of the ring's last container until its first pod is ready, by the kubelets' own
