@@ -14,10 +14,16 @@ const PATIENCE: Duration = Duration::from_secs(20);
 /// The polling interval.
 const LOOK: Duration = Duration::from_millis(20);
 
-/// Ten times the default processor share, for cgroup v1 and v2.
-const SHARES: [(&str, &str); 2] = [("cpu.shares", "10240"), ("cpu.weight", "1000")];
-/// Weighs about as much, by the kernel's table of niceness.
-const SESSION_NICENESS: &str = "-10";
+/// The file with a group's share of the processors, and its default, for cgroup v1 and v2.
+const SHARES: [(&str, u32); 2] = [("cpu.shares", 1024), ("cpu.weight", 100)];
+
+/// The cluster's weight beside other programs: cluster tests have time limits, and builds do not.
+pub(super) const CLUSTER_WEIGHT: u32 = 20;
+/// The control plane weighs as much as all nodes together, because a real control plane has its own
+/// machines. A kubelet reports its pods one by one, so a slow API server delays each pod's address.
+pub(super) const CONTROL_PLANE_WEIGHT: u32 = 3;
+/// A node's own programs weigh as much as its pods on two processors.
+pub(super) const NODE_SYSTEM_WEIGHT: u32 = 2;
 
 /// Where this machine's hierarchies are mounted: one per controller, or a single unified one.
 pub(super) struct Hierarchies {
@@ -85,26 +91,31 @@ impl Hierarchies {
         Ok(())
     }
 
-    /// Gives `group` and this session priority for processor time, because cluster tests
-    /// have time limits and builds do not. Errors are ignored: only speed depends on
-    /// this.
-    pub(super) fn favour(&self, group: &str) {
+    /// Gives `group` so many times the default share of the processors. Errors are ignored: only
+    /// speed depends on this.
+    pub(super) fn weigh(&self, group: &str, weight: u32) {
         for root in &self.roots {
-            for (file, share) in SHARES {
+            for (file, default) in SHARES {
                 let path = root.join(group).join(file);
                 if path.is_file() {
-                    let _ = fs::write(path, share);
+                    let _ = fs::write(path, (default * weight).to_string());
                 }
             }
         }
-        // With autogroups, a process' own niceness counts only within its session.
-        let _ = fs::write("/proc/self/autogroup", SESSION_NICENESS);
     }
 
-    /// Puts a process and its children to come into `group`, where [`Self::members`] finds them.
+    /// Puts a process and its children to come into `group`, where [`Self::members`] finds them
+    /// and the group's weight applies.
     pub(super) fn enter(&self, group: &str, pid: u32) -> Result<()> {
-        let procs = self.tracking().join(group).join("cgroup.procs");
-        fs::write(&procs, pid.to_string()).with_context(|| format!("writing {}", procs.display()))
+        // In cgroup v1 the processors have a hierarchy of their own.
+        let has_shares = |root: &&Path| root.join(group).join("cpu.shares").is_file();
+        let processors = self.roots.iter().map(PathBuf::as_path).find(has_shares);
+        for root in processors.into_iter().chain([self.tracking()]) {
+            let procs = root.join(group).join("cgroup.procs");
+            fs::write(&procs, pid.to_string())
+                .with_context(|| format!("writing {}", procs.display()))?;
+        }
+        Ok(())
     }
 
     /// Kills every process in `group` and below, and waits until none is left.

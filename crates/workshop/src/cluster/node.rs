@@ -11,7 +11,7 @@ use anyhow::{Context, Result, bail, ensure};
 use rustix::io::Errno;
 use rustix::mount::{UnmountFlags, unmount};
 
-use super::cgroups::Hierarchies;
+use super::cgroups::{Hierarchies, NODE_SYSTEM_WEIGHT};
 use super::control_plane::arguments;
 use super::layout::{CONTROL_PLANE, DNS_SERVICE, Layout, NODES, Node, PODS, SERVICES, fill};
 use super::programs::Programs;
@@ -68,6 +68,7 @@ impl Host {
         self.write_configuration(node)?;
         let hierarchies = Hierarchies::find()?;
         hierarchies.create(&self.system_group(node))?;
+        hierarchies.weigh(&self.system_group(node), NODE_SYSTEM_WEIGHT);
         let directory = self.layout.node(node);
         self.supervisor.start(self.component(
             node,

@@ -16,7 +16,7 @@ use anyhow::{Context, Result, bail, ensure};
 use rustix::mount::{MountFlags, MountPropagationFlags, mount, mount_change};
 use rustix::process::WaitOptions;
 
-use super::cgroups::Hierarchies;
+use super::cgroups::{CLUSTER_WEIGHT, CONTROL_PLANE_WEIGHT, Hierarchies};
 use super::control::{self, NodeAction};
 use super::layout::{API_PORT, DNS_SERVICE, Layout, NODES, Node, fill};
 use super::node::{self, Host};
@@ -91,7 +91,8 @@ fn start(layout: &Layout, release: Release) -> Result<()> {
     let group = control_plane::group(layout);
     hierarchies.create(&group)?;
     hierarchies.enter(&group, std::process::id())?;
-    hierarchies.favour(&layout.cgroup());
+    hierarchies.weigh(&layout.cgroup(), CLUSTER_WEIGHT);
+    hierarchies.weigh(&group, CONTROL_PLANE_WEIGHT);
 
     let programs = Programs::cached(release)?;
     let archives = system_images::packed(&programs)?;
