@@ -73,6 +73,8 @@ spec:
           image: {{coredns}}
           imagePullPolicy: Never
           command: [/coredns, -conf, /etc/coredns/Corefile]
+          # As kubeadm sets it. Without a request, busy pods leave the name server no processor time.
+          resources: {requests: {cpu: 100m}}
           # Ports below 1024 are for root here.
           securityContext: {runAsUser: 0}
           ports:
