@@ -280,7 +280,7 @@ spec:
             limits:
               memory: 256Mi
             requests:
-              cpu: 50m
+              cpu: 250m
               memory: 64Mi
           securityContext:
             allowPrivilegeEscalation: false

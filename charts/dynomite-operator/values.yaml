@@ -60,7 +60,9 @@ extraEnv: []
 
 resources:
   requests:
-    cpu: 50m
+    # The request is the operator's share of a busy machine. After an outage all pods start at
+    # once, and every ring waits for the operator.
+    cpu: 250m
     memory: 64Mi
   limits:
     memory: 256Mi
