@@ -9,7 +9,7 @@ use dynomite_api::contract::{
     FINDING_STORE_CANNOT_SAVE, FINDING_STORE_CRASHING, FINDING_STORE_FULL, FINDING_STORE_HANGS,
     FINDING_WRITES_MISSED, NodePhase, NodeReport, PORT_SECURE, ProofKind,
 };
-use jiff::Timestamp;
+use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
@@ -22,6 +22,10 @@ use crate::plan::Kind;
 use crate::racks::quorum::Counted;
 use crate::repair::missed_writes::{Levels, may_run};
 use crate::tokens::{self, Tokens};
+
+/// How long a node may find no donor before that counts as a failure. After an outage the replicas
+/// start one by one, and their names resolve only seconds later.
+const DONORS_START_WITHIN: SignedDuration = SignedDuration::from_mins(1);
 
 /// A ring: all declared nodes, rack by rack, in order of their ordinals.
 pub struct Ring<'a> {
@@ -352,6 +356,14 @@ impl<'a> Node<'a> {
             .is_ok_and(|report| report.phase == NodePhase::Held && report.awaiting.is_none())
     }
 
+    /// Since when the node has needed a donor, if it finds no donor and that is still normal.
+    pub(crate) fn awaits_donor_since(&self) -> Option<Timestamp> {
+        let report = self.report.as_ref().ok()?;
+        let since = report.unproven.as_ref()?.since;
+        let finds_none = report.phase == NodePhase::Failed && report.reason == "DonorUnavailable";
+        (finds_none && report.at.duration_since(since) < DONORS_START_WITHIN).then_some(since)
+    }
+
     /// Why the node is not ready; empty if it is ready.
     pub fn lacks(&self) -> String {
         if self.ready() {
@@ -365,6 +377,9 @@ impl<'a> Node<'a> {
         }
         if self.terminating() {
             return "its pod is terminating".to_owned();
+        }
+        if self.awaits_donor_since().is_some() {
+            return "it waits for a replica that it can copy".to_owned();
         }
         match &self.report {
             Err(why) => format!("its sidecar does not answer the operator: {why}"),

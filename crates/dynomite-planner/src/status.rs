@@ -6,7 +6,9 @@ mod softening;
 use std::collections::BTreeMap;
 
 use dynomite_api::Token;
-use dynomite_api::contract::{NodeReport, PORT_CLIENT, Remedy, WarmUpProgress, WarmUpStage};
+use dynomite_api::contract::{
+    NodePhase, NodeReport, PORT_CLIENT, Remedy, WarmUpProgress, WarmUpStage,
+};
 use dynomite_api::crd::{
     ClusterPhase, ConditionType, DynomiteCluster, DynomiteClusterStatus, FindingStatus, NodeStatus,
     PlanStatus, RackStatus, RemedyStatus, TokenStatus, WarmUpStatus, set_condition,
@@ -605,6 +607,11 @@ impl StatusInput<'_> {
             let known = self.observed.kubernetes_nodes.known()?;
             known.get(host)?.zone.clone()
         });
+        let (phase, since) = match node.awaits_donor_since() {
+            Some(since) => Some((NodePhase::Starting, Time(since))),
+            None => report.map(|report| (report.phase, Time(report.since))),
+        }
+        .unzip();
         NodeStatus {
             name: node.name.clone(),
             token: node.token,
@@ -612,8 +619,8 @@ impl StatusInput<'_> {
             addresses: self.addresses(node),
             kubernetes_node: host,
             zone,
-            phase: report.map(|report| report.phase),
-            since: report.map(|report| Time(report.since)),
+            phase,
+            since,
             ready: node.pod_ready(),
             message: self.calm.lacks(node),
             warm_up: report.and_then(|report| warm_up(report)),

@@ -180,7 +180,7 @@ fn progress(pass: &Pass<'_>, node: &Node<'_>, step: &mut Step) {
             node: name,
             message: report.message.clone(),
         }),
-        NodePhase::Failed => step.wait(Wait::NodeFailed {
+        NodePhase::Failed if node.awaits_donor_since().is_none() => step.wait(Wait::NodeFailed {
             node: name,
             message: report.message.clone(),
         }),

@@ -1,5 +1,6 @@
 //! The status stays ready while the operator briefly cannot reach the nodes.
 
+use dynomite_api::contract::{NodePhase, Unproven};
 use dynomite_api::crd::{ClusterPhase, ConditionType, condition};
 
 use super::*;
@@ -195,5 +196,48 @@ fn a_command_that_loses_data_is_offered_only_when_waiting_does_not_help() {
         assert_eq!(status.phase == Some(ClusterPhase::Stalled), lasts);
         let text = format!("{:?} {:?}", status.plan, status.conditions);
         assert_eq!(text.contains("kubectl"), lasts, "{text}");
+    }
+}
+
+/// The status of a ring in which node a has found no donor for so many seconds.
+fn without_donor(seconds: i64, reason: &str) -> DynomiteClusterStatus {
+    let mut world = World::settled(2, 1);
+    world.kill("ring-a-0");
+    world.tick();
+    world.tick();
+    let Some(Seen::Known(report)) = world.observed.reports.get_mut("ring-a-0") else {
+        panic!("the new pod answers");
+    };
+    report.phase = NodePhase::Failed;
+    reason.clone_into(&mut report.reason);
+    "copying ring-b-0: its name is not found; accept the loss".clone_into(&mut report.message);
+    report.unproven = Some(Unproven {
+        since: report.at - SignedDuration::from_secs(seconds),
+        permission: None,
+        account: None,
+    });
+    Operator::default().pass(&mut world)
+}
+
+#[test]
+fn a_node_has_not_failed_while_its_donors_may_still_be_starting() {
+    // The phase `Failed` becomes the Warning `NodeFailed`.
+    let status = without_donor(59, "DonorUnavailable");
+    let node = &status.racks[0].nodes[0];
+    assert_eq!(node.phase, Some(NodePhase::Starting));
+    assert_eq!(node.message, "it waits for a replica that it can copy");
+    let text = serde_json::to_string(&status).expect("serialises");
+    assert!(!text.contains("NodeFailed"), "{text}");
+    assert!(!text.contains("accept the loss"), "{text}");
+}
+
+#[test]
+fn a_lasting_lack_of_donors_and_other_failures_are_reported() {
+    for (seconds, reason) in [(60, "DonorUnavailable"), (0, "RecordFailed")] {
+        let status = without_donor(seconds, reason);
+        let node = &status.racks[0].nodes[0];
+        assert_eq!(node.phase, Some(NodePhase::Failed), "{reason}");
+        assert_eq!(node.findings[0].reason, "NodeFailed", "{reason}");
+        assert!(node.message.contains("is not found"), "{}", node.message);
     }
 }
