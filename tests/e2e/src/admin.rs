@@ -1,4 +1,4 @@
-//! Calls a node's mutual-TLS port as the documentation describes: with kubectl and curl.
+//! Calls a node's ports as the documentation describes: with kubectl and curl.
 
 use std::fs;
 use std::io::{BufRead as _, BufReader};
@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use std::process::{Child, ChildStdout, Command, Stdio};
 
 use anyhow::{Context as _, Result, ensure};
+use dynomite_api::contract::{PORT_SECURE, PREFIX_ADMIN};
 
 use crate::Ring;
 use crate::cluster::{Cluster, run};
@@ -38,9 +39,9 @@ impl Drop for Forward {
 }
 
 impl Forward {
-    fn to(cluster: &Cluster, namespace: &str, pod: &str) -> Result<Self> {
-        let pod = format!("pod/{pod}");
-        let mut command = cluster.command(&["port-forward", "-n", namespace, &pod, ":8443"]);
+    fn to(cluster: &Cluster, namespace: &str, pod: &str, port: u16) -> Result<Self> {
+        let (pod, port) = (format!("pod/{pod}"), format!(":{port}"));
+        let mut command = cluster.command(&["port-forward", "-n", namespace, &pod, &port]);
         let mut kubectl = command
             .stdout(Stdio::piped())
             .stderr(Stdio::null())
@@ -59,6 +60,23 @@ impl Forward {
         let port = line.split([':', ' ']).find_map(|word| word.parse().ok());
         port.with_context(|| format!("kubectl port-forward says {line:?}"))
     }
+}
+
+/// Reads a page from a port without TLS. The request arrives on the pod's loopback address.
+pub fn read_page(
+    cluster: &Cluster,
+    ring: &Ring<'_>,
+    pod: &str,
+    port: u16,
+    path: &str,
+) -> Result<String> {
+    let mut forward = Forward::to(cluster, ring.namespace(), pod, port)?;
+    let mut curl = Command::new("curl");
+    curl.args(["-sS", "--fail", "--max-time", PATIENCE])
+        .arg(format!("http://127.0.0.1:{}{path}", forward.port()?));
+    let said = run(curl, None)?;
+    ensure!(said.success, "curl {path}: {}", said.stderr.trim());
+    Ok(said.stdout)
 }
 
 impl<'a> Person<'a> {
@@ -91,8 +109,19 @@ impl<'a> Person<'a> {
     /// Calls a node and returns status and body. Without an accepted certificate there
     /// is no answer, which is an error.
     pub fn call(&self, pod: &str, what: &str, shown: bool) -> Result<(u16, String)> {
+        self.request(pod, "POST", &format!("{PREFIX_ADMIN}{what}"), shown)
+    }
+
+    /// Reads a page of a node's mutual-TLS port.
+    pub fn read(&self, pod: &str, path: &str) -> Result<String> {
+        let (status, body) = self.request(pod, "GET", path, true)?;
+        ensure!(status == 200, "{path} answered {status}: {body}");
+        Ok(body)
+    }
+
+    fn request(&self, pod: &str, method: &str, path: &str, shown: bool) -> Result<(u16, String)> {
         let namespace = self.ring.namespace();
-        let mut forward = Forward::to(self.cluster, namespace, pod)?;
+        let mut forward = Forward::to(self.cluster, namespace, pod, PORT_SECURE)?;
         let port = forward.port()?;
         let host = format!(
             "{pod}.{}-nodes.{namespace}.svc.cluster.local",
@@ -100,13 +129,13 @@ impl<'a> Person<'a> {
         );
         let file = |name: &str| self.files.join(name).display().to_string();
         let mut curl = Command::new("curl");
-        curl.args(["-sS", "--max-time", PATIENCE, "-X", "POST"])
+        curl.args(["-sS", "--max-time", PATIENCE, "-X", method])
             .args(["-w", "\n%{http_code}", "--cacert", &file("ca.crt")])
             .args(["--connect-to", &format!("{host}:8443:127.0.0.1:{port}")]);
         if shown {
             curl.args(["--cert", &file("tls.crt"), "--key", &file("tls.key")]);
         }
-        curl.arg(format!("https://{host}:8443/REST/v1/admin/{what}"));
+        curl.arg(format!("https://{host}:8443{path}"));
         let said = run(curl, None)?;
         ensure!(said.success, "curl: {}", said.stderr.trim());
         let (text, status) = said.stdout.rsplit_once('\n').context("a status")?;

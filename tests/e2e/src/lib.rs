@@ -7,6 +7,7 @@
 //! - [`admin`], [`storage`]: a node's admin port, and an S3 server
 //! - [`harm`], [`disk`], [`power`], [`trouble`]: faults
 //! - [`chaos`]: a recorded load and its check
+//! - [`recording`]: the documents of a ring, saved as samples
 
 pub mod admin;
 mod api;
@@ -21,6 +22,7 @@ pub mod load;
 pub mod namespace;
 pub mod operator;
 pub mod power;
+pub mod recording;
 pub mod ring;
 pub mod shared_ring;
 pub mod stop_flag;

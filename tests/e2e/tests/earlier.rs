@@ -1,14 +1,19 @@
 //! Rings, volumes and backups of an earlier release go on under this one:
 //! `cargo xtask test e2e --from COMMIT --filter earlier`.
+//!
+//! If `DYNOMITE_E2E_RECORD` names a folder, the test also saves that release's documents there.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use dynomite_e2e::cluster::variable;
 use dynomite_e2e::data::{self, Held};
 use dynomite_e2e::storage::{BUCKET, ENDPOINT, SECRET};
-use dynomite_e2e::{Cluster, Load, Namespace, ObjectStorage, Operator, Ring, harm, wait_for};
+use dynomite_e2e::{
+    Cluster, Load, Namespace, ObjectStorage, Operator, Ring, harm, recording, wait_for,
+};
 use serde_json::{Value, json};
 
 /// The time limit for a ring to recover, and for a backup or restore.
@@ -99,7 +104,7 @@ fn a_ring_of_an_earlier_release_goes_on() -> Result<()> {
     let cluster = Cluster::from_env()?;
     Operator::earlier(&cluster)?;
     let namespace = Namespace::create(&cluster, "e2e-earlier")?;
-    let _storage = ObjectStorage::start(&cluster, &namespace)?;
+    let storage = ObjectStorage::start(&cluster, &namespace)?;
     let ring = Ring::manifest(&cluster, &namespace, &manifest()?)?;
     ring.wait_ready()?;
     let world = World {
@@ -109,6 +114,14 @@ fn a_ring_of_an_earlier_release_goes_on() -> Result<()> {
     world.fill("first")?;
     let first = world.held()?;
     world.backup("first")?;
+    if let Some(folder) = std::env::var_os("DYNOMITE_E2E_RECORD") {
+        // Node a then has a proof from a restore, and node b a proof from a warm-up.
+        world.restore("recorded", first)?;
+        let pods = world.ring.pod_uids()?;
+        harm::kill_and_see_others(&pods["ring-dc1-b-0"], harm::STORE, DONE_WITHIN)?;
+        world.ring.wait_settled(PODS, DONE_WITHIN)?;
+        recording::save(&cluster, &world.ring, &storage, Path::new(&folder))?;
+    }
     let targets = world.ring.rack_targets()?.join(",");
 
     println!("the new operator, and pods of the earlier release");
