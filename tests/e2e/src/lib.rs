@@ -7,6 +7,7 @@
 //! - [`mutual_tls`], [`storage`]: a node's admin port, and an S3 server
 //! - [`harm`], [`small_disk`], [`power`], [`trouble`]: faults
 //! - [`chaos`]: a recorded load and its check
+//! - [`recording`]: the documents of a ring, saved as samples
 
 mod api;
 pub mod chaos;
@@ -20,6 +21,7 @@ pub mod mutual_tls;
 pub mod namespace;
 pub mod operator;
 pub mod power;
+pub mod recording;
 pub mod ring;
 pub mod shared_ring;
 pub mod small_disk;
