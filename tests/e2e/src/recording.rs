@@ -7,7 +7,7 @@ use anyhow::{Context as _, Result};
 use dynomite_api::contract::{PATH_REPORT, PORT_ENGINE_ADMIN, PORT_PLAIN, PREFIX_ADMIN};
 
 use crate::mutual_tls::{Person, read_page};
-use crate::{ObjectStorage, TestCluster, TestRing, disk};
+use crate::{ObjectStorage, TestCluster, TestRing, small_disk};
 
 /// Each file with the kind and the name of its object.
 const OBJECTS: [(&str, &str, &str); 4] = [
@@ -49,7 +49,7 @@ pub fn save(
     let peer = Person::with(cluster, ring, "node-tls")?;
     let uids = ring.pod_uids()?;
     for (prefix, pod) in NODES {
-        let saved = disk::root(&uids[pod])?.join("data/.dynomite");
+        let saved = small_disk::root(&uids[pod])?.join("data/.dynomite");
         for file in ["desired.json", "record.json"] {
             let text = fs::read_to_string(saved.join(file))?;
             write(&format!("{prefix}-{file}"), text)?;
