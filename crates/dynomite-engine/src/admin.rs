@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use dynomite_protocol::config::Endpoint;
 use dynomite_protocol::consistency::Consistency;
+use dynomite_protocol::order::OrderFacts;
 use dynomite_protocol::seeds::Seed;
 use dynomite_protocol::topology::Datacenter;
 
@@ -57,6 +58,8 @@ pub struct Report<'a> {
     pub write_consistency: Consistency,
     /// The racks that count for a quorum; empty means all.
     pub quorum_racks: &'a [String],
+    /// The order of this node's token.
+    pub order: OrderFacts,
     /// The multiplier of `timeout`.
     pub timeout_factor: u32,
     /// Connected clients.
@@ -103,10 +106,19 @@ impl Engine {
             state: self.state,
             read_consistency: self.read_level,
             write_consistency: self.write_level,
-            quorum_racks: &self.quorum_racks,
+            quorum_racks: if self.replica.has_settled_racks() {
+                &self.quorum_racks
+            } else {
+                &self.switch.former_racks
+            },
+            order: self.order_facts(),
             timeout_factor: self.timeout_factor,
             clients: self.clients,
-            peer_sessions: self.sessions.len() - self.clients,
+            peer_sessions: self
+                .sessions
+                .values()
+                .filter(|it| it.peer().is_some())
+                .count(),
             client_in_flight: self.client_jobs,
             in_flight: self.jobs.len(),
             in_flight_bytes: self.job_bytes,
@@ -114,7 +126,11 @@ impl Engine {
             topology_known: self.topology_known,
             links,
             datacenters: self.topology.datacenters(),
-            missing_writes: self.numbers.missing(),
+            missing_writes: if self.replica.holds_store() {
+                0
+            } else {
+                self.numbers.missing()
+            },
             sources: self.numbers.sources(),
             counters: &self.counters,
             store_requests: &self.store_requests,
@@ -156,6 +172,8 @@ impl Engine {
             self.refuse_held(now);
         }
         self.release_held(now);
+        self.touch_order(now);
+        self.review_switch(now);
         self.settle(now);
     }
 

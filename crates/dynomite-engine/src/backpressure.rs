@@ -60,6 +60,11 @@ impl Engine {
         }
     }
 
+    /// Much is on its way to the leaders.
+    pub(crate) fn note_busy_order(&mut self) {
+        self.pressure.peer_is_busy = true;
+    }
+
     /// Resumes waiting sessions when the backlogs fall below half of the limit.
     pub(crate) fn relieve(&mut self, now: Now) {
         let before = (self.pressure.store_is_busy, self.pressure.peer_is_busy);
@@ -68,7 +73,8 @@ impl Engine {
         }
         let is_busy = |link: &Link| link.same_dc && link.is_busy(2) && link.moves(now.since_start);
         let store_is_busy = self.link(LinkId::STORE).is_some_and(is_busy);
-        let peer_is_busy = self.links.iter().skip(1).flatten().any(is_busy);
+        let peer_is_busy = self.links.iter().skip(1).flatten().any(is_busy)
+            || self.routes.is_busy(now.since_start, 2);
         if before != (store_is_busy, peer_is_busy) {
             self.pressure.store_is_busy = store_is_busy;
             self.pressure.peer_is_busy = peer_is_busy;

@@ -17,7 +17,7 @@ use crate::now::Now;
 use crate::numbers::WriteNumber;
 use crate::output::{Conn, LinkId, SessionId};
 use crate::pxat_fallback::without_pxat;
-use crate::routing::{Order, RequestPlan};
+use crate::routing::{JobPlan, RequestPlan};
 use crate::run_state::{Admission, RunState};
 use crate::session::Session;
 use crate::verdict::{Rule, Verdict, Vote};
@@ -42,18 +42,25 @@ impl Engine {
                 self.answer(id, sequence, answer);
                 self.stop_reading(id);
             }
-            RequestPlan::Ask(order) => self.start(now, id, sequence, order),
+            RequestPlan::Ask(plan) => self.start_in_lane(now, id, sequence, plan),
         }
     }
 
-    fn start(&mut self, now: Now, session: SessionId, sequence: u64, order: Order) {
-        let Order {
+    pub(crate) fn start(
+        &mut self,
+        now: Now,
+        session: SessionId,
+        sequence: u64,
+        plan: JobPlan,
+        through_leader: bool,
+    ) {
+        let bytes = plan.bytes();
+        let JobPlan {
             access,
             parts,
             merge,
             copies,
-        } = order;
-        let bytes = parts.iter().map(|part| part.payload.len()).sum();
+        } = plan;
         if self.jobs.len() >= MAX_IN_FLIGHT || self.job_bytes + bytes > MAX_IN_FLIGHT_BYTES {
             self.counters.client_dropped_requests += 1;
             for part in &parts {
@@ -81,8 +88,14 @@ impl Engine {
         self.client_jobs += usize::from(from_client);
         self.forget_finished_jobs();
         self.jobs_by_age.push_back((now.since_start, job));
+        self.enter_lane(session, through_leader);
+        if through_leader {
+            self.touch_order(now);
+        }
         for part in 0..count {
-            self.launch(now, job, part);
+            if !(through_leader && self.launch_in_order(now, job, part)) {
+                self.distribute(now, job, part);
+            }
         }
     }
 
@@ -96,10 +109,16 @@ impl Engine {
         }
     }
 
-    fn launch(&mut self, now: Now, job: JobId, index: usize) {
-        let Some(part) = self.jobs.get(job).and_then(|job| job.parts.get(index)) else {
+    /// Sends a part to the racks, without a leader.
+    pub(crate) fn distribute(&mut self, now: Now, job: JobId, index: usize) {
+        let Some(part) = self
+            .jobs
+            .get_mut(job)
+            .and_then(|job| job.parts.get_mut(index))
+        else {
             return;
         };
+        part.is_submitted = false;
         let one_by_one = part.question.access == Access::Read
             && part.question.rule == Rule::Level(Consistency::DcOne);
         // Racks outside the quorum need every write, but no read.
@@ -146,6 +165,7 @@ impl Engine {
             }
         }
         if taken {
+            self.switch.has_distributed = true;
             self.numbers.give(home, tag.number);
             if home == self.settings.token {
                 // If the local store refused the write, this node now misses it.
@@ -257,7 +277,7 @@ impl Engine {
     }
 
     pub(crate) fn is_trusted(&self, target: LinkId) -> bool {
-        let own_serves = self.state == RunState::Normal && !self.is_behind;
+        let own_serves = self.state == RunState::Normal && !self.is_behind && !self.replica.lags();
         let serves = target != LinkId::STORE || own_serves;
         serves && self.link(target).is_some_and(Link::is_trusted)
     }
@@ -271,15 +291,26 @@ impl Engine {
         let vote = match self.state.admission(message.access) {
             Admission::Refuse => self.refused(target, message.access, error_text::STATE),
             Admission::Hold => self.hold(now, message),
-            // Held writes go first.
-            Admission::Send if message.access == Access::Write && self.held.len() > 0 => {
+            // Held writes go first. A write that is distributed waits for the end of the order.
+            Admission::Send
+                if message.access == Access::Write
+                    && (self.held.len() > 0 || self.replica.holds_store()) =>
+            {
                 self.hold(now, message)
+            }
+            Admission::Send
+                if message.access == Access::Read
+                    && self.replica.lags()
+                    && self.reads_keys(message.purpose) =>
+            {
+                self.refused(target, message.access, error_text::STATE)
             }
             Admission::Send => {
                 match message.access {
                     Access::Read => self.store_requests.read_requests += 1,
                     Access::Write => self.store_requests.write_requests += 1,
                 }
+                self.switch.has_distributed |= message.access == Access::Write;
                 self.transmit(now, target, message)
             }
         };
@@ -292,6 +323,18 @@ impl Engine {
             _ => {}
         }
         vote
+    }
+
+    /// Whether a message asks for data, and not for the state of the store.
+    fn reads_keys(&self, purpose: Purpose) -> bool {
+        let Purpose::Leg(leg) = purpose else {
+            return false;
+        };
+        let part = self
+            .jobs
+            .get(leg.job)
+            .and_then(|job| job.parts.get(leg.part as usize));
+        part.is_some_and(|part| part.reads_keys)
     }
 
     pub(crate) fn transmit(&mut self, now: Now, target: LinkId, message: Message<'_>) -> Vote {
@@ -405,6 +448,18 @@ impl Engine {
         self.settle_part(now, leg.job, index);
     }
 
+    /// Gives a part the answer of its leader.
+    pub(crate) fn finish_part(&mut self, now: Now, job: JobId, index: usize, answer: Bytes) {
+        if let Some(part) = self
+            .jobs
+            .get_mut(job)
+            .and_then(|job| job.parts.get_mut(index))
+        {
+            part.answer.get_or_insert(answer);
+            self.finish_if_answered(now, job);
+        }
+    }
+
     fn finish_if_answered(&mut self, now: Now, id: JobId) {
         let Some(answer) = self.jobs.get(id).and_then(Job::answer) else {
             return;
@@ -413,6 +468,7 @@ impl Engine {
             return;
         };
         self.job_bytes -= job.bytes;
+        self.leave_lane(job.session);
         if job.from_client {
             self.client_jobs -= 1;
             self.latency
@@ -455,6 +511,15 @@ impl Engine {
         };
         if part.answer.is_some() {
             return;
+        }
+        if part.is_submitted {
+            self.counters.peer_timedout_requests += 1;
+            return self.finish_part(
+                now,
+                job,
+                index,
+                error_text::reply(error_text::UNKNOWN_OUTCOME),
+            );
         }
         let mut late: SmallVec<[LinkId; 3]> = SmallVec::new();
         for (vote, &target) in part.votes.iter_mut().zip(&part.targets) {

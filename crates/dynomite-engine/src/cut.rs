@@ -93,6 +93,11 @@ pub enum NotCaptured {
          or were too many): go back to STANDBY and begin again"
     )]
     Void,
+    /// The donor has one order, and this engine was given no address to feed its store.
+    #[error(
+        "the donor orders its writes, and this node's sidecar is too old for that: renew its pod"
+    )]
+    NoFeed,
     /// Some writes of this coordinator are neither in the copy nor held.
     #[error(
         "writes of coordinator {0} from before the cut are still on their way, and the cut is tried \
@@ -129,6 +134,10 @@ impl Engine {
             return Err(CutRefused::State(self.state));
         }
         self.check_counted().map_err(CutRefused::NotCounted)?;
+        if self.replica.holds_store() {
+            self.cuts.next += 1;
+            return self.cut_in_order(now, CutId(self.cuts.next - 1));
+        }
         if self.held.len() > 0 {
             return Err(CutRefused::Held);
         }
@@ -205,7 +214,9 @@ impl Engine {
     /// writes.
     pub fn received(&self, now: Now) -> Result<Received, NotCounted> {
         self.check_counted()?;
-        Ok(self.numbers.received(now.since_start))
+        let mut received = self.numbers.received(now.since_start);
+        received.position = self.replica.position();
+        Ok(received)
     }
 
     /// Whether every engine of the datacenter numbers its writes.
@@ -227,6 +238,10 @@ impl Engine {
     pub fn check_capture(&self, donor: &Received) -> Result<(), NotCaptured> {
         match self.numbers.capture {
             Capture::Off => return Err(NotCaptured::State(self.state)),
+            // The leader's log has the writes after the copy.
+            _ if donor.position.is_some() => {
+                return self.can_follow().then_some(()).ok_or(NotCaptured::NoFeed);
+            }
             Capture::Void => return Err(NotCaptured::Void),
             Capture::On => {}
         }
@@ -263,6 +278,7 @@ impl Engine {
             self.tell_refused(now, write, error_text::PAST);
         }
         self.numbers.end_capture();
+        self.adopt_position(now, donor);
         tracing::info!(?committed, "warm-up copy committed");
         self.handle_state(now, RunState::Resuming);
         Ok(committed)

@@ -23,6 +23,7 @@ use crate::limits::{
 use crate::link::Link;
 use crate::now::Now;
 use crate::numbers::Numbers;
+use crate::order::{Replica, Routes, Switch};
 use crate::output::{Conn, LinkId, Output, SessionId};
 use crate::overtaken::Newest;
 use crate::quorum_racks::Voters;
@@ -121,6 +122,8 @@ pub enum SessionKind {
     Client(String),
     /// Another node of the ring.
     Peer,
+    /// The local store, at the address of [`Engine::set_order`].
+    Store,
 }
 
 /// The engine takes no more connections of this kind.
@@ -169,6 +172,11 @@ pub struct Engine {
     pub(crate) store_lacks_pxat: bool,
     pub(crate) newest: Newest,
     pub(crate) cuts: Cuts,
+    pub(crate) switch: Switch,
+    pub(crate) routes: Routes,
+    pub(crate) replica: Replica,
+    /// Whether the order has events to look at.
+    pub(crate) order_is_due: bool,
     pub(crate) pressure: Pressure,
     /// Peers of the local datacenter, connected to us, that do not number their writes.
     pub(crate) plain_sessions: usize,
@@ -236,6 +244,14 @@ impl Engine {
             store_lacks_pxat: false,
             newest: Newest::default(),
             cuts: Cuts::default(),
+            switch: Switch::default(),
+            routes: Routes::default(),
+            replica: Replica::new(
+                &settings.incarnation,
+                settings.store.clone(),
+                settings.timeout,
+            ),
+            order_is_due: false,
             pressure: Pressure::default(),
             plain_sessions: 0,
             read_level: settings.read_consistency,
@@ -265,7 +281,7 @@ impl Engine {
 
     /// A connection was accepted.
     pub fn handle_accept(&mut self, kind: SessionKind) -> Result<SessionId, Refused> {
-        if self.draining {
+        if self.draining && kind != SessionKind::Store {
             return Err(Refused);
         }
         let role = match kind {
@@ -281,12 +297,9 @@ impl Engine {
                     ..ClientState::default()
                 })
             }
-            SessionKind::Peer => {
-                if self.sessions.len() - self.clients >= MAX_PEER_SESSIONS {
-                    return Err(Refused);
-                }
-                Role::Peer(PeerState::default())
-            }
+            _ if self.sessions.len() - self.clients >= MAX_PEER_SESSIONS => return Err(Refused),
+            SessionKind::Peer => Role::Peer(PeerState::default()),
+            SessionKind::Store => Role::Store,
         };
         Ok(self.sessions.insert(Session::new(role)))
     }
@@ -299,6 +312,9 @@ impl Engine {
         if session.closing {
             return;
         }
+        if session.is_store() {
+            return self.feed_bytes(now, id, &bytes);
+        }
         session.note_arrival(now.since_start);
         self.partial_bytes += bytes.len();
         if session.inbox.is_empty() {
@@ -306,6 +322,7 @@ impl Engine {
         } else {
             session.inbox.extend_from_slice(&bytes);
         }
+        self.note_peer_bytes(id);
         self.woken.push(id);
         self.settle(now);
         if self.partial_bytes > MAX_PARTIAL_BYTES {
@@ -318,7 +335,7 @@ impl Engine {
         if let Some(session) = self.sessions.get_mut(id) {
             if session.is_client() {
                 self.counters.client_eof += 1;
-            } else {
+            } else if !session.is_store() {
                 self.counters.dnode_client_eof += 1;
             }
             self.end_source(now, id);
@@ -330,6 +347,7 @@ impl Engine {
 
     /// Records that a coordinator sends nothing more over this connection.
     fn end_source(&mut self, now: Now, id: SessionId) {
+        self.end_order_session(now, id);
         let peer = self.sessions.get(id).and_then(Session::peer);
         if let Some(PeerSpeaks::Source(source)) = peer.map(|peer| peer.speaks) {
             self.numbers.session_ended(now.since_start, source, id);
@@ -348,7 +366,8 @@ impl Engine {
             }
             let speaks = session.peer().map(|peer| peer.speaks);
             self.plain_sessions -= usize::from(speaks == Some(PeerSpeaks::Plain));
-            if !session.closed && !session.closing {
+            self.start_abandoned(now, id, std::mem::take(&mut session.lane));
+            if !session.closed && !session.closing && !session.is_store() {
                 if session.is_client() {
                     self.counters.client_err += 1;
                 } else {
@@ -364,6 +383,9 @@ impl Engine {
         match to {
             Conn::Session(id) => {
                 if let Some(session) = self.sessions.get_mut(id) {
+                    if session.is_store() {
+                        return self.note_store_progress(count);
+                    }
                     session.out.sent(count);
                     session.count_unread(&mut self.unread_bytes);
                     if session.paused {
@@ -372,6 +394,7 @@ impl Engine {
                     }
                 }
             }
+            Conn::Link(id, _) if id.belongs_to_order() => self.note_store_progress(count),
             Conn::Link(id, attempt) => {
                 if let Some(link) = self.link_mut(id).filter(|link| link.attempt == attempt) {
                     link.out.sent(count);
@@ -386,7 +409,12 @@ impl Engine {
     /// Takes no more requests; every session closes when its answers have left.
     pub fn handle_drain(&mut self, now: Now) {
         self.draining = true;
-        let ids: Vec<SessionId> = self.sessions.keys().collect();
+        self.touch_order(now);
+        let ids = self
+            .sessions
+            .keys()
+            .filter(|id| !self.is_needed_to_hand_over(*id));
+        let ids: Vec<SessionId> = ids.collect();
         for id in ids {
             self.stop_reading(id);
             self.woken.push(id);
@@ -401,6 +429,7 @@ impl Engine {
 
     /// The next thing to do, or `None` until something happens.
     pub fn poll_output(&mut self) -> Option<Output> {
+        self.advance_order();
         while let Some(to) = self.listed.last().copied() {
             let out = match to {
                 Conn::Session(id) => self.sessions.get_mut(id).map(|session| &mut session.out),
@@ -503,6 +532,7 @@ impl Engine {
     /// Processes every woken session: takes more requests, pauses or resumes reading, or closes it.
     pub(crate) fn settle(&mut self, now: Now) {
         while let Some(id) = self.woken.pop() {
+            self.start_waiting(now, id);
             self.take_requests(now, id);
             let Some(session) = self.sessions.get_mut(id) else {
                 continue;

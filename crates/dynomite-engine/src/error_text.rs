@@ -10,6 +10,9 @@ pub const PAST: &[u8] =
     b"-ERR Dynomite: Dynomite's current state has this write already, or has given it up\r\n";
 /// Too few racks answered, or their answers differ.
 pub const NO_QUORUM: &[u8] = b"-ERR Dynomite: Failed to achieve Quorum\r\n";
+/// A request was sent to its leader, and its answer did not come back.
+pub const UNKNOWN_OUTCOME: &[u8] =
+    b"-ERR Dynomite: No answer in time; the request may or may not have been executed\r\n";
 /// There is no connection to the peer.
 pub const PEER_NOT_CONNECTED: &[u8] = b"-ERR Peer: Peer Node is not connected\r\n";
 /// The connection to the peer broke, or it did not answer in time.

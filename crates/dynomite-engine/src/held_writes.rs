@@ -36,6 +36,7 @@ impl Engine {
                 return;
             };
             self.store_requests.write_requests += 1;
+            self.switch.has_distributed = true;
             let message = Message {
                 purpose: write.purpose,
                 access: Access::Write,
@@ -50,6 +51,7 @@ impl Engine {
     fn may_release(&self) -> bool {
         let store = self.link(LinkId::STORE);
         self.state.admission(Access::Write) == Admission::Send
+            && !self.replica.holds_store()
             && store.is_some_and(|link| link.is_up() && !link.is_congested())
     }
 

@@ -3,12 +3,14 @@
 use std::time::Duration;
 
 use dynomite_protocol::dnode::{Header, Introduction, Kind, Tag, is_ring};
+use dynomite_protocol::limits::MAX_REPLY;
 use dynomite_protocol::resp::{ProtocolError, Request, write};
 
 use crate::engine::Engine;
 use crate::limits::MAX_OUTPUT_BYTES;
 use crate::now::{Now, millis};
 use crate::numbers;
+use crate::order::OrderMessage;
 use crate::output::{Conn, Output, SessionId};
 use crate::session::{PeerSpeaks, Role, Session};
 
@@ -18,6 +20,8 @@ enum Next {
     Request(Request, Option<Header>),
     /// A control message from a peer.
     Word(Tag),
+    /// A message of the order; `None` for one of a later release.
+    Order(Option<OrderMessage>),
     /// Invalid bytes from a client, which gets the error.
     Malformed(ProtocolError),
     /// A peer that cannot be understood.
@@ -75,6 +79,8 @@ impl Engine {
                     self.take(now, id, &request, header.as_ref());
                 }
                 Next::Word(tag) => self.take_word(now, id, tag),
+                Next::Order(Some(message)) => self.take_order_message(now, id, message),
+                Next::Order(None) => {}
                 Next::Malformed(error) => {
                     self.counters.client_err += 1;
                     let sequence = session.open_slot(None);
@@ -148,6 +154,7 @@ impl Engine {
             self.list(Conn::Session(id));
             return;
         }
+        let order_state = self.own_order_state();
         let session = self.sessions.get_mut(id).filter(|_| header.same_dc);
         let Some(session) = session else { return };
         let Some(peer) = session.peer_mut() else {
@@ -158,6 +165,7 @@ impl Engine {
         }
         if header.tag == Tag::Offer {
             peer.speaks = PeerSpeaks::Numbers;
+            session.tell(Tag::Order(order_state));
             session.tell(Tag::Offer);
             session.tell(Tag::Clock(millis(now.since_start)));
             self.list(Conn::Session(id));
@@ -276,11 +284,26 @@ fn next_request(session: &mut Session, limits: &dynomite_protocol::limits::Limit
             Ok(Some(header)) if header.kind == Kind::Numbers => return Next::Word(header.tag),
             Ok(Some(header)) => {
                 // Skip gossip and unsolicited answers, with their payload.
-                peer.header =
-                    matches!(header.kind, Kind::Request | Kind::Forward).then_some(header);
+                peer.header = matches!(header.kind, Kind::Request | Kind::Forward | Kind::Order)
+                    .then_some(header);
             }
             Err(error) => return Next::Unusable(error.to_string()),
         }
+    }
+    if peer
+        .header
+        .as_ref()
+        .is_some_and(|header| header.kind == Kind::Order)
+    {
+        return match peer.strings.parse(&mut session.inbox, MAX_REPLY) {
+            Ok(Some(string)) => {
+                peer.header = None;
+                OrderMessage::read(&string)
+                    .map_or_else(|why| Next::Unusable(why.to_owned()), Next::Order)
+            }
+            Ok(None) => Next::Nothing,
+            Err(error) => Next::Unusable(error.to_string()),
+        };
     }
     match session.parser.parse(&mut session.inbox, limits) {
         Ok(Some(request)) => Next::Request(request, peer.header.take()),

@@ -36,6 +36,12 @@ pub(crate) struct JobPart {
     pub(crate) votes: SmallVec<[Vote; 3]>,
     pub(crate) answer: Option<Bytes>,
     pub(crate) numbering: Numbering,
+    /// The token of its keys, if it may go through that token's leader.
+    pub(crate) home: Option<Token>,
+    /// Whether it has gone that way.
+    pub(crate) is_submitted: bool,
+    /// Whether a store that lags must not answer it.
+    pub(crate) reads_keys: bool,
 }
 
 /// Which number a write has.
@@ -59,6 +65,9 @@ impl JobPart {
             votes,
             answer: None,
             numbering: Numbering::None,
+            home: None,
+            is_submitted: false,
+            reads_keys: false,
         }
     }
 
@@ -84,6 +93,8 @@ pub(crate) enum Merge {
     Sum,
     /// All are `+OK`.
     AllOk,
+    /// The store's `INFO`, as a primary would give it.
+    Info,
 }
 
 /// A request in flight.
@@ -121,6 +132,9 @@ fn merged(merge: &Merge, answers: &[Bytes]) -> Bytes {
     let unusable = || error_text::reply(b"-ERR unknown: unknown\r\n");
     match merge {
         Merge::Only | Merge::AllOk => answers.first().cloned().unwrap_or_else(unusable),
+        Merge::Info => answers
+            .first()
+            .map_or_else(unusable, crate::order::as_primary),
         Merge::Sum => {
             let sum: Option<i64> = answers.iter().map(|answer| reply::integer(answer)).sum();
             sum.map_or_else(unusable, write::integer_reply)

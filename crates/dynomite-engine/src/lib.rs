@@ -9,6 +9,7 @@
 //! | `routing`, `whole_ring`, `scan`, `scripts` | which nodes get a request |
 //! | `rewrite`, `pxat_fallback` | making writes deterministic, also for old stores |
 //! | `job`, `coordinate` | sending a request's parts and collecting the replies |
+//! | `order/` | one order for a token's writes: leader, log, election, repair |
 //! | `verdict`, `quorum_racks`, `stale_replicas` | which reply wins, and which racks count |
 //! | `resp3`, `error_text` | the form of answers |
 //! | `link`, `link_events`, `membership` | connections to the store and to peers |
@@ -58,6 +59,7 @@ mod local_commands;
 mod membership;
 mod now;
 mod numbers;
+mod order;
 mod output;
 mod overtaken;
 mod protection;

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use dynomite_protocol::config::Endpoint;
-use dynomite_protocol::dnode::{self, Header, HeaderParser, Kind};
+use dynomite_protocol::dnode::{self, Header, HeaderParser, Kind, OrderState};
 use dynomite_protocol::limits::MAX_REPLY;
 use dynomite_protocol::resp::ReplyParser;
 use dynomite_protocol::seeds::Seed;
@@ -23,6 +23,7 @@ use crate::limits::{
 };
 use crate::now::millis;
 use crate::numbers::WriteNumber;
+use crate::order::OrderMessage;
 use crate::output::{Attempt, Outgoing};
 
 /// Why a message was sent on a link.
@@ -118,6 +119,10 @@ pub(crate) struct Link {
     pub(crate) clients: Option<u64>,
     /// How many writes the peer's store lacks, if it reports that.
     pub(crate) missing: Option<u64>,
+    /// What the peer last said of its order; `None` for an engine that knows no order.
+    pub(crate) order: Option<OrderState>,
+    /// The same over the present connection, until its greeting is complete.
+    offered_order: Option<OrderState>,
     pub(crate) counters: LinkCounters,
 }
 
@@ -138,6 +143,10 @@ pub(crate) enum Heard {
     Answer(Answer),
     /// The peer announces that it counts writes.
     Greeting,
+    /// Its replica has become available or unavailable.
+    OrderState,
+    /// Its replica answers requests; `None` for a message of a later release.
+    Order(Option<OrderMessage>),
 }
 
 /// One answer that came over a link.
@@ -177,6 +186,8 @@ impl Link {
             trouble: String::new(),
             clients: None,
             missing: None,
+            order: None,
+            offered_order: None,
             counters: LinkCounters::default(),
         }
     }
@@ -225,6 +236,7 @@ impl Link {
         self.told = None;
         self.clients = None;
         self.missing = None;
+        self.offered_order = None;
         self.clock = None;
         self.timed = Duration::ZERO;
         self.last_received = now;
@@ -255,6 +267,11 @@ impl Link {
         self.headers = HeaderParser::default();
         self.header = None;
         std::mem::take(&mut self.in_flight)
+    }
+
+    /// Retries soon: the replicas of a token must find each other at once after a partition.
+    pub(crate) fn keep_trying(&mut self) {
+        self.backoff = self.backoff.min(2 * PEER_RETRY_MIN);
     }
 
     /// Sends a message. `id` and `kind` concern peers only.
@@ -306,7 +323,7 @@ impl Link {
     }
 
     /// Tells the peer, at most once per tick, the send time of the next messages by its own clock.
-    fn tell_time(&mut self, now: Duration) {
+    pub(crate) fn tell_time(&mut self, now: Duration) {
         let is_due = self.counts() && now.saturating_sub(self.timed) >= TICK;
         if let Some(time) = self.their_time(now).filter(|_| is_due) {
             self.timed = now;
@@ -318,6 +335,7 @@ impl Link {
     fn greet(&mut self, speaks: Speaks) {
         self.told = Some(0);
         self.speaks = speaks;
+        self.order = self.offered_order;
         self.backoff = PEER_RETRY_MIN;
         self.away_since = None;
     }
@@ -374,6 +392,13 @@ impl Link {
                     self.greet(Speaks::Numbers);
                     return Ok(Some(Heard::Greeting));
                 }
+                if let dnode::Tag::Order(state) = header.tag {
+                    self.offered_order = Some(state);
+                    if self.told.is_some() {
+                        self.order = Some(state);
+                        return Ok(Some(Heard::OrderState));
+                    }
+                }
                 if let dnode::Tag::Clients(count) = header.tag {
                     self.clients = Some(count);
                 }
@@ -386,7 +411,7 @@ impl Link {
                     let known = self.their_time(now).unwrap_or_default();
                     self.clock = Some((said.max(known), now));
                 }
-                if header.kind == Kind::Response {
+                if matches!(header.kind, Kind::Response | Kind::Order) {
                     if self.told.is_none() {
                         self.greet(Speaks::Plain);
                     }
@@ -402,11 +427,17 @@ impl Link {
         let Some(reply) = reply else {
             return Ok(None);
         };
-        self.header = None;
+        let is_order = self
+            .header
+            .take()
+            .is_some_and(|header| header.kind == Kind::Order);
         self.counters.responses += 1;
         self.counters.response_bytes += reply.len() as u64;
         if self.inbox.is_empty() {
             self.inbox = BytesMut::new();
+        }
+        if is_order {
+            return Ok(Some(Heard::Order(OrderMessage::read(&reply)?)));
         }
         Ok(Some(Heard::Answer(Answer { id, reply })))
     }

@@ -26,6 +26,9 @@ impl Engine {
     /// meanwhile: the caller must then drop the connection.
     #[must_use]
     pub fn handle_link_up(&mut self, now: Now, id: LinkId, attempt: Attempt) -> bool {
+        if id.belongs_to_order() {
+            return self.store_link_up(now, id, attempt);
+        }
         let fresh = self
             .link_mut(id)
             .filter(|link| link.attempt == attempt && link.state == LinkState::Connecting);
@@ -35,6 +38,8 @@ impl Engine {
             tracing::info!(link = %link.endpoint, "link connected");
             if id == LinkId::STORE {
                 self.release_held(now);
+                self.touch_order(now);
+                self.review_switch(now);
             } else {
                 self.probe(now, id);
             }
@@ -45,6 +50,9 @@ impl Engine {
 
     /// Bytes arrived over a link.
     pub fn handle_link_bytes(&mut self, now: Now, id: LinkId, attempt: Attempt, bytes: BytesMut) {
+        if id.belongs_to_order() {
+            return self.store_link_bytes(now, id, attempt, bytes);
+        }
         let Some(link) = self
             .link_mut(id)
             .filter(|link| link.attempt == attempt && link.is_up())
@@ -55,7 +63,13 @@ impl Engine {
         while let Some(link) = self.link_mut(id) {
             match link.next_heard() {
                 Ok(None) => break,
-                Ok(Some(Heard::Greeting)) => self.introduce(id),
+                Ok(Some(Heard::Greeting)) => {
+                    self.introduce(id);
+                    self.note_order_link(now, id);
+                }
+                Ok(Some(Heard::OrderState)) => self.review_routes(now),
+                Ok(Some(Heard::Order(Some(message)))) => self.take_order_reply(now, id, message),
+                Ok(Some(Heard::Order(None))) => {}
                 Ok(Some(Heard::Answer(answer))) => {
                     if !self.take_answer(now, id, answer) {
                         self.drop_link(now, id, "an answer without a request");
@@ -74,6 +88,9 @@ impl Engine {
 
     /// A connection ended, or could not be made.
     pub fn handle_link_down(&mut self, now: Now, id: LinkId, attempt: Attempt) {
+        if id.belongs_to_order() {
+            return self.store_link_down(now, id, attempt);
+        }
         let current = self.link(id).is_some_and(|link| {
             link.attempt == attempt && !matches!(link.state, LinkState::Down { .. })
         });
@@ -99,6 +116,7 @@ impl Engine {
         self.watch_turn(now);
         self.expire(now);
         self.release_held(now);
+        self.tick_order(now);
         self.settle(now);
     }
 
@@ -187,7 +205,7 @@ impl Engine {
         }
     }
 
-    fn probe(&mut self, now: Now, id: LinkId) {
+    pub(crate) fn probe(&mut self, now: Now, id: LinkId) {
         if let Some(link) = self.link_mut(id) {
             link.last_probe = now.since_start;
         }
@@ -317,13 +335,18 @@ impl Engine {
     }
 
     pub(crate) fn fail_link(&mut self, now: Now, id: LinkId) {
+        let is_replica = self.is_replica_link(id);
         let Some(link) = self.link_mut(id) else {
             return;
         };
         if link.is_up() {
             tracing::info!(link = %link.endpoint, "link disconnected");
         }
+        if is_replica {
+            link.keep_trying();
+        }
         let lost = link.down(now.since_start);
+        self.note_order_link(now, id);
         self.fail(now, id, lost);
     }
 

@@ -230,7 +230,7 @@ impl Engine {
                     .values()
                     .filter_map(|session| match &session.role {
                         Role::Client(client) => Some(client_line(client)),
-                        Role::Peer(_) => None,
+                        Role::Peer(_) | Role::Store => None,
                     })
                     .collect();
                 RequestPlan::Answer(write::bulk_reply(lines.as_bytes()))

@@ -73,6 +73,9 @@ impl Engine {
         for id in gone {
             self.remove_peer(now, id);
         }
+        self.find_replicas();
+        self.touch_order(now);
+        self.review_switch(now);
         self.settle(now);
     }
 
@@ -84,7 +87,8 @@ impl Engine {
         if racks != self.quorum_racks {
             tracing::info!(?racks, "quorum racks changed");
             self.voters = Voters::new(&self.topology, &racks);
-            self.quorum_racks = racks;
+            let former = std::mem::replace(&mut self.quorum_racks, racks);
+            self.note_new_racks(former);
         }
     }
 

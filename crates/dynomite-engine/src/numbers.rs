@@ -275,6 +275,23 @@ impl Numbers {
         seen
     }
 
+    /// Distributed writes begin again after an order, whose entries count as one ended coordinator.
+    pub(crate) fn restart_account(&mut self, now: Duration, name: &str, source: Source) {
+        self.trust();
+        let id = self
+            .by_name
+            .get(name)
+            .copied()
+            .unwrap_or_else(|| self.insert(name));
+        if let Some(known) = self.sources.get_mut(id) {
+            known.source = source;
+            known.closed = Some(Closed {
+                at: now,
+                before: Duration::ZERO,
+            });
+        }
+    }
+
     /// The store was copied without a cut: assume that it has all writes so far.
     pub(crate) fn trust(&mut self) {
         for known in self.sources.values_mut() {

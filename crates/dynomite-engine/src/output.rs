@@ -19,6 +19,14 @@ pub struct LinkId(pub u32);
 impl LinkId {
     /// The link to the local store.
     pub const STORE: Self = Self(0);
+    /// A second link to the local store, over which the order executes requests and sets its role.
+    pub const COMMANDS: Self = Self(u32::MAX);
+    /// A third link to the local store, over which a leader reads what it did.
+    pub const EFFECTS: Self = Self(u32::MAX - 1);
+
+    pub(crate) fn belongs_to_order(self) -> bool {
+        self >= Self::EFFECTS
+    }
 }
 
 /// One attempt to connect a link. Events of an older attempt are ignored, so the end of a dropped

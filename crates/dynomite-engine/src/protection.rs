@@ -1,4 +1,4 @@
-//! The protections of numbers and cut, by name: tests take one out at a time and see what breaks.
+//! The protections of numbers, cut and order: tests take one out at a time and see what breaks.
 
 use crate::engine::Engine;
 
@@ -19,6 +19,18 @@ pub(crate) enum Protection {
     LostWrites,
     /// The same, when a cut waits for the store's answer.
     LossesInCuts,
+    /// A replica that has voted takes no entry of an earlier leader.
+    Promise,
+    /// An entry commits when a majority has it.
+    Majority,
+    /// A replica votes only for a candidate that has all its entries.
+    Replay,
+    /// The keys of a tail get the leader's values.
+    Repair,
+    /// A restarted replica counts only after enough others have admitted it.
+    Admission,
+    /// The leader executes a request id once.
+    Duplicates,
 }
 
 impl Engine {

@@ -32,16 +32,23 @@ pub(crate) enum RequestPlan {
     /// Answer, then close the connection.
     AnswerAndClose(Bytes),
     /// Ask stores or peers.
-    Ask(Order),
+    Ask(JobPlan),
 }
 
 /// The parts to send, and how to merge their answers.
-pub(crate) struct Order {
+#[derive(Debug)]
+pub(crate) struct JobPlan {
     pub(crate) access: Access,
     pub(crate) parts: SmallVec<[JobPart; 1]>,
     pub(crate) merge: Merge,
     /// For each part the segment of its keys, when other datacenters must get it too.
     pub(crate) copies: SmallVec<[usize; 1]>,
+}
+
+impl JobPlan {
+    pub(crate) fn bytes(&self) -> usize {
+        self.parts.iter().map(|part| part.payload.len()).sum()
+    }
 }
 
 /// How far a request travels, and at which consistency level.
@@ -52,13 +59,13 @@ pub(crate) struct Reach {
     pub(crate) abroad: bool,
 }
 
-/// An order, or an immediate answer.
-pub(crate) type Planned = Result<Order, Bytes>;
+/// A job, or an immediate answer.
+pub(crate) type Planned = Result<JobPlan, Bytes>;
 
 impl From<Planned> for RequestPlan {
     fn from(planned: Planned) -> Self {
         match planned {
-            Ok(order) => Self::Ask(order),
+            Ok(job) => Self::Ask(job),
             Err(answer) => Self::Answer(answer),
         }
     }
@@ -145,6 +152,13 @@ impl Engine {
         }
         match command.class {
             Class::Own => return self.answer_own(id, command, request),
+            Class::Store if command.name == "info" && self.replica.holds_store() => {
+                let merge = Merge::Info;
+                return RequestPlan::Ask(JobPlan {
+                    merge,
+                    ..store_only(command, request)
+                });
+            }
             Class::Store => return RequestPlan::Ask(store_only(command, request)),
             Class::WholeRing(gather) => {
                 return self.plan_whole_ring(command, gather, request).into();
@@ -175,7 +189,7 @@ impl Engine {
         };
         let planned = command_of(request).and_then(|command| match command.class {
             Class::Store | Class::Own | Class::WholeRing(_) | Class::Scan(_) => {
-                self.order_for_peer(command, request)
+                self.plan_own_store(command, request)
             }
             _ => self.plan_by_keys(now, command, request, reach),
         });
@@ -193,7 +207,7 @@ impl Engine {
         let Some(tag) = tag else {
             let planned = command_of(request);
             return planned
-                .and_then(|command| self.order_for_peer(command, request))
+                .and_then(|command| self.plan_own_store(command, request))
                 .into();
         };
         if self.numbers.is_late(tag) && self.protects_by(Protection::LateNumbers) {
@@ -217,15 +231,15 @@ impl Engine {
             }
             return RequestPlan::Answer(error_text::reply(error_text::PAST));
         }
-        match self.order_for_peer(command, request) {
-            Ok(mut order) => {
+        match self.plan_own_store(command, request) {
+            Ok(mut job) => {
                 // A numbered request is a write, even if this version classifies it as a read.
-                order.access = Access::Write;
-                for part in &mut order.parts {
+                job.access = Access::Write;
+                for part in &mut job.parts {
                     part.question.access = Access::Write;
                     part.numbering = Numbering::Given(tag);
                 }
-                RequestPlan::Ask(order)
+                RequestPlan::Ask(job)
             }
             Err(answer) => {
                 self.numbers.passed(tag);
@@ -247,7 +261,9 @@ impl Engine {
         if !self.topology_known {
             return Err(error_text::reply(error_text::STATE));
         }
-        let rewritten = if self.settings.deterministic_writes {
+        // With one order, the leader's store decides. Other datacenters have their own leaders.
+        let is_decided = self.switch.agreed && self.topology.datacenters().len() == 1;
+        let rewritten = if self.settings.deterministic_writes && !is_decided {
             rewrite::deterministic(command.name, request, now, &mut self.stream_clock)
         } else {
             None
@@ -257,7 +273,7 @@ impl Engine {
             _ if self.may_send(request) => request,
             _ => return Err(not_for_netflix(command)),
         };
-        let order = match command.class {
+        let job = match command.class {
             Class::Keyed(keys) => self.plan_keyed(command, keys, request, reach),
             Class::Script => self.plan_script(command, request, reach),
             Class::Split(split) => self.plan_split(command, split, request, reach),
@@ -268,10 +284,10 @@ impl Engine {
             | Class::Scan(_)
             | Class::Refused(_) => Err(unknown(request)),
         }?;
-        if command.access == Access::Write {
+        if command.access == Access::Write && !self.switch.agreed {
             self.note_own_write(now, command, request);
         }
-        Ok(order)
+        Ok(job)
     }
 
     /// Whether every peer understands a request.
@@ -305,7 +321,7 @@ impl Engine {
         if is_spread && command.name.starts_with("sort") && command::sorts_by_other_keys(request) {
             return Err(error_text::reply(error_text::SORT_SPANS));
         }
-        Ok(self.order_one(command, request, segment, reach))
+        Ok(self.plan_one(command, request, segment, reach))
     }
 
     fn plan_script(
@@ -327,12 +343,12 @@ impl Engine {
             .ok_or_else(|| error_text::reply(error_text::SCRIPT_SPANS))?;
         if !is_digest(command) {
             self.scripts.learn(request.arg(1), false);
-            return Ok(self.order_one(command, request, segment, reach));
+            return Ok(self.plan_one(command, request, segment, reach));
         }
         match self.scripts.spelled_out(request) {
-            Some(request) => Ok(self.order_one(command, &request, segment, reach)),
+            Some(request) => Ok(self.plan_one(command, &request, segment, reach)),
             // A forwarded write is never sent again, and some store may know the script.
-            None if !reach.abroad => Ok(self.order_one(command, request, segment, reach)),
+            None if !reach.abroad => Ok(self.plan_one(command, request, segment, reach)),
             None => Err(error_text::reply(error_text::NO_SCRIPT)),
         }
     }
@@ -373,20 +389,21 @@ impl Engine {
         };
         let segment = self.topology.segment(segment);
         let mut part = JobPart::new(payload, question, self.voters.arrange(&segment.local));
+        (part.home, part.reads_keys) = (Some(segment.home), true);
         if command.access == Access::Write {
             part.numbering = Numbering::Home(segment.home);
         }
         part
     }
 
-    fn order_one(
+    fn plan_one(
         &self,
         command: &Command,
         request: &Request,
         segment: usize,
         reach: Reach,
-    ) -> Order {
-        Order {
+    ) -> JobPlan {
+        JobPlan {
             access: command.access,
             parts: smallvec![self.part(command, request.raw().clone(), segment, reach)],
             merge: Merge::Only,
@@ -420,7 +437,7 @@ impl Engine {
             places.push(*place);
         }
         if let [segment] = segments[..] {
-            return Ok(self.order_one(command, request, segment, reach));
+            return Ok(self.plan_one(command, request, segment, reach));
         }
         self.counters.fragments += segments.len() as u64;
         let parts = fragments(command.name, request, step, &places, segments.len())
@@ -433,7 +450,7 @@ impl Engine {
             Split::Sum => Merge::Sum,
             Split::Pairs => Merge::AllOk,
         };
-        Ok(Order {
+        Ok(JobPlan {
             access: command.access,
             parts,
             merge,
@@ -458,7 +475,7 @@ impl Engine {
             voters: targets.len(),
             needed: targets.len(),
         };
-        Ok(Order {
+        Ok(JobPlan {
             access: command.access,
             parts: smallvec![JobPart::new(request.raw().clone(), question, targets)],
             merge: Merge::Only,
@@ -466,7 +483,7 @@ impl Engine {
         })
     }
 
-    fn order_for_peer(&mut self, command: &'static Command, request: &Request) -> Planned {
+    fn plan_own_store(&mut self, command: &'static Command, request: &Request) -> Planned {
         match command.class {
             Class::Refused(reason) => Err(write::error_reply(&reason.text(command.name))),
             Class::Own => Err(unknown(request)),
@@ -517,15 +534,17 @@ pub(crate) fn store_question(command: &Command) -> Question {
     }
 }
 
-/// An order for the local store only.
-fn store_only(command: &Command, request: &Request) -> Order {
-    Order {
+/// A job for the local store only.
+fn store_only(command: &Command, request: &Request) -> JobPlan {
+    let targets = smallvec![LinkId::STORE];
+    let mut part = JobPart::new(request.raw().clone(), store_question(command), targets);
+    part.reads_keys = matches!(
+        command.class,
+        Class::Keyed(_) | Class::Split(_) | Class::Script
+    );
+    JobPlan {
         access: command.access,
-        parts: smallvec![JobPart::new(
-            request.raw().clone(),
-            store_question(command),
-            smallvec![LinkId::STORE]
-        )],
+        parts: smallvec![part],
         merge: Merge::Only,
         copies: SmallVec::new(),
     }

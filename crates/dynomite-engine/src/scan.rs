@@ -20,7 +20,7 @@ use crate::engine::Engine;
 use crate::error_text;
 use crate::job::{JobPart, Merge};
 use crate::output::LinkId;
-use crate::routing::{Order, Planned, not_for_netflix, store_question};
+use crate::routing::{JobPlan, Planned, not_for_netflix, store_question};
 
 const PLACE_SHIFT: u32 = 40;
 const DIGEST_SHIFT: u32 = 32;
@@ -101,7 +101,7 @@ impl Engine {
         if target != LinkId::STORE && !self.may_send(&sent) || places.len() as u64 > MAX_PLACE {
             return Err(not_for_netflix(command));
         }
-        Ok(Order {
+        Ok(JobPlan {
             access: command.access,
             parts: smallvec![JobPart::new(
                 sent.raw().clone(),

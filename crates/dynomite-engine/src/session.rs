@@ -6,10 +6,11 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use dynomite_protocol::consistency::Consistency;
 use dynomite_protocol::dnode::{self, Header, HeaderParser, Kind, Tag};
-use dynomite_protocol::resp::{Request, RequestParser};
+use dynomite_protocol::resp::{ReplyParser, Request, RequestParser};
 
 use crate::limits::{FIRST_WINDOW, LARGE_ANSWER, MAX_SESSION_IN_FLIGHT, PAUSE_OUTPUT_BYTES};
 use crate::numbers::SourceId;
+use crate::order::Lane;
 use crate::output::Outgoing;
 use crate::resp3::{self, Shape};
 
@@ -20,6 +21,8 @@ pub(crate) enum Role {
     Client(ClientState),
     /// Another node of the ring.
     Peer(PeerState),
+    /// The local store, as a replica of this engine.
+    Store,
 }
 
 /// The state of a client's connection.
@@ -55,6 +58,8 @@ pub(crate) struct ClientState {
 pub(crate) struct PeerState {
     pub(crate) headers: HeaderParser,
     pub(crate) header: Option<Header>,
+    /// Reads a message of the order, which is one string.
+    pub(crate) strings: ReplyParser,
     pub(crate) speaks: PeerSpeaks,
     /// The earliest send time of the next messages, by our clock; `None` if the peer does not
     /// report it.
@@ -92,6 +97,7 @@ pub(crate) struct Session {
     pub(crate) inbox: BytesMut,
     pub(crate) parser: RequestParser,
     pub(crate) out: Outgoing,
+    pub(crate) lane: Lane,
     slots: VecDeque<Slot>,
     /// Sequence number of the first slot.
     first: u64,
@@ -115,6 +121,7 @@ impl Session {
             inbox: BytesMut::new(),
             parser: RequestParser::default(),
             out: Outgoing::default(),
+            lane: Lane::default(),
             slots: VecDeque::new(),
             first: 0,
             window: FIRST_WINDOW,
@@ -129,28 +136,28 @@ impl Session {
     pub(crate) fn peer_mut(&mut self) -> Option<&mut PeerState> {
         match &mut self.role {
             Role::Peer(peer) => Some(peer),
-            Role::Client(_) => None,
+            _ => None,
         }
     }
 
     pub(crate) fn peer(&self) -> Option<&PeerState> {
         match &self.role {
             Role::Peer(peer) => Some(peer),
-            Role::Client(_) => None,
+            _ => None,
         }
     }
 
     pub(crate) fn client(&self) -> Option<&ClientState> {
         match &self.role {
             Role::Client(client) => Some(client),
-            Role::Peer(_) => None,
+            _ => None,
         }
     }
 
     pub(crate) fn client_mut(&mut self) -> Option<&mut ClientState> {
         match &mut self.role {
             Role::Client(client) => Some(client),
-            Role::Peer(_) => None,
+            _ => None,
         }
     }
 
@@ -167,11 +174,16 @@ impl Session {
         matches!(self.role, Role::Client(_))
     }
 
+    pub(crate) fn is_store(&self) -> bool {
+        matches!(self.role, Role::Store)
+    }
+
     /// A name for the log.
     pub(crate) fn name(&self) -> &str {
         match &self.role {
             Role::Client(client) => &client.address,
             Role::Peer(_) => "a peer",
+            Role::Store => "the store",
         }
     }
 
@@ -290,13 +302,17 @@ impl Session {
         }
     }
 
+    fn backlog(&self) -> usize {
+        self.out.unsent + self.lane.waiting_bytes()
+    }
+
     /// Whether so many requests or unsent bytes are pending that reading must pause.
     pub(crate) fn is_full(&self) -> bool {
-        self.slots.len() >= self.window() || self.out.unsent >= PAUSE_OUTPUT_BYTES
+        self.slots.len() >= self.window() || self.backlog() >= PAUSE_OUTPUT_BYTES
     }
 
     /// Whether reading may resume.
     pub(crate) fn has_room(&self) -> bool {
-        self.slots.len() <= self.window() / 2 && self.out.unsent < PAUSE_OUTPUT_BYTES / 2
+        self.slots.len() <= self.window() / 2 && self.backlog() < PAUSE_OUTPUT_BYTES / 2
     }
 }

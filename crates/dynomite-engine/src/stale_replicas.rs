@@ -12,7 +12,12 @@ use crate::output::LinkId;
 
 impl Engine {
     pub(crate) fn note_stale_stores(&mut self, now: Now) {
-        let missing = self.numbers.missing();
+        // With one order, a replica gets what it has missed from its leader.
+        let missing = if self.replica.holds_store() {
+            0
+        } else {
+            self.numbers.missing()
+        };
         if missing > self.lacks.0 {
             self.lacks.1 = now.since_start;
         }

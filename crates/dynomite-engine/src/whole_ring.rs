@@ -10,7 +10,7 @@ use crate::engine::Engine;
 use crate::error_text;
 use crate::job::{JobPart, Merge};
 use crate::output::LinkId;
-use crate::routing::{Order, Planned, Reach, not_for_netflix, store_question};
+use crate::routing::{JobPlan, Planned, Reach, not_for_netflix, store_question};
 
 impl Engine {
     /// Asks every node of a rack and merges the answers.
@@ -56,7 +56,7 @@ impl Engine {
             Gather::Sum => Merge::Sum,
             Gather::Any => Merge::Any(usize::try_from(self.next_message).unwrap_or_default()),
         };
-        Ok(Order {
+        Ok(JobPlan {
             access: command.access,
             parts,
             merge,

@@ -42,6 +42,8 @@ pub const MAGIC: &[u8] = b"$2014$";
 
 /// The type of [`Kind::Numbers`]: the first type that Netflix's engine does not use.
 const NUMBERS: u8 = 14;
+/// The type of [`Kind::Order`].
+const ORDER: u8 = 15;
 
 /// Bytes of the longest header that is written.
 const LONGEST_LINE: usize = 128 + MAX_RING;
@@ -59,6 +61,9 @@ pub enum Kind {
     Response,
     /// A control message without payload, only between our engines.
     Numbers,
+    /// A message of the order of writes, as one RESP string; only for engines that have sent a
+    /// [`Tag::Order`].
+    Order,
     /// Gossip and everything else that has no RESP payload and is not acted on.
     Other(u8),
 }
@@ -70,6 +75,7 @@ impl Kind {
             4 => Self::Forward,
             5 => Self::Response,
             NUMBERS => Self::Numbers,
+            ORDER => Self::Order,
             other => Self::Other(other),
         }
     }
@@ -80,6 +86,7 @@ impl Kind {
             Self::Forward => 4,
             Self::Response => 5,
             Self::Numbers => NUMBERS,
+            Self::Order => ORDER,
             Self::Other(other) => other,
         }
     }
@@ -114,6 +121,21 @@ pub enum Tag {
     Clients(u64),
     /// How many writes the store of that node lacks.
     Missing(u64),
+    /// The accepting node knows the order of writes. It says this before its `Offer`, and after
+    /// each change.
+    Order(OrderState),
+}
+
+/// Whether a replica takes requests for the order of its token.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum OrderState {
+    /// It takes distributed writes.
+    #[default]
+    Off,
+    /// It is part of the order, and another rack should be asked.
+    Unavailable,
+    /// It takes requests.
+    Serving,
 }
 
 /// The coordinator and token that the numbers on a connection belong to.
@@ -138,6 +160,11 @@ impl Tag {
             Some(b's') => number(&data[1..]).map(Self::Sent),
             Some(b'k') => number(&data[1..]).map(Self::Clients),
             Some(b'm') => number(&data[1..]).map(Self::Missing),
+            Some(b'o') => match &data[1..] {
+                b"0" => Some(Self::Order(OrderState::Off)),
+                b"2" => Some(Self::Order(OrderState::Serving)),
+                _ => Some(Self::Order(OrderState::Unavailable)),
+            },
             Some(b'r') => ring(&data[1..]).map(|ring| Self::Ring(ring.into())),
             Some(b'h') if data.len() == 1 => Some(Self::Where),
             Some(b'h') => ring(&data[1..]).map(|name| Self::Here(name.into())),
@@ -265,6 +292,7 @@ impl HeaderLine {
             Tag::Sent(millis) => self.counted(b's', *millis),
             Tag::Clients(count) => self.counted(b'k', *count),
             Tag::Missing(count) => self.counted(b'm', *count),
+            Tag::Order(state) => self.counted(b'o', *state as u64),
             Tag::Where => self.put(b"1 h"),
             Tag::Ring(ring) => self.named(b" r", ring),
             Tag::Here(datacenter) => self.named(b" h", datacenter),

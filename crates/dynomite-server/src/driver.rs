@@ -19,7 +19,7 @@ use std::rc::Rc;
 
 use dynomite_engine::limits::TICK;
 use dynomite_engine::{
-    Attempt, Conn, CutId, Engine, LinkId, Output, RunState, SessionId, Settings,
+    Attempt, Conn, CutId, Engine, LinkId, Output, RunState, SessionId, SessionKind, Settings,
 };
 use dynomite_protocol::config::{Config, Endpoint, SeedProvider};
 use dynomite_protocol::dnode::is_ring;
@@ -44,10 +44,14 @@ use connection::Connection;
 pub(crate) async fn run(config: &Config) -> anyhow::Result<()> {
     let (events, incoming) = mpsc::channel(MAX_EVENTS);
     let mut listeners = Vec::new();
-    for (endpoint, peers) in [(&config.listen, false), (&config.dyn_listen, true)] {
+    let peer: fn(String) -> SessionKind = |_| SessionKind::Peer;
+    for (endpoint, kind) in [
+        (&config.dyn_listen, peer),
+        (&config.listen, SessionKind::Client),
+    ] {
         let listener = listen::bind(endpoint, config.backlog).await?;
         listeners
-            .push(tokio::task::spawn_local(listener.serve(peers, events.clone())).abort_handle());
+            .push(tokio::task::spawn_local(listener.serve(kind, events.clone())).abort_handle());
     }
     let stats = listen::bind(&config.stats_listen, config.backlog).await?;
     tokio::task::spawn_local(admin::serve(stats, events.clone()));
@@ -253,6 +257,8 @@ impl Driver {
             }
             DriverEvent::Seeds(known) => {
                 self.engine.set_quorum_racks(known.quorum_racks);
+                // Before the peers, so that no write is distributed in a ring with one order.
+                self.engine.set_order(now, known.order, known.feed);
                 self.engine.handle_seeds(now, known.seeds);
             }
             DriverEvent::Admin(asked, reply) => {

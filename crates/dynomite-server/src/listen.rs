@@ -86,15 +86,11 @@ impl Listener {
     }
 
     /// Accepts until the driver ends. Errors are temporary or concern one connection.
-    pub(crate) async fn serve(self, peers: bool, events: Sender<DriverEvent>) {
+    pub(crate) async fn serve(self, kind: fn(String) -> SessionKind, events: Sender<DriverEvent>) {
         loop {
             match self.accept().await {
                 Ok((socket, address)) => {
-                    let kind = if peers {
-                        SessionKind::Peer
-                    } else {
-                        SessionKind::Client(address)
-                    };
+                    let kind = kind(address);
                     if events
                         .send(DriverEvent::Accepted(socket, kind))
                         .await

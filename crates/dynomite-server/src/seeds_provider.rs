@@ -1,9 +1,13 @@
 //! The florida seeds provider: an HTTP server, usually the sidecar, that knows the ring.
 
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use anyhow::{Context as _, bail};
+use dynomite_engine::SessionKind;
+use dynomite_protocol::config::Endpoint;
 use dynomite_protocol::limits::MAX_SEEDS_LIST;
+use dynomite_protocol::order::{FEED_HEADER, ORDER_HEADER, OrderWish};
 use dynomite_protocol::seeds::{QUORUM_RACKS_HEADER, Seed, parse_list};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
@@ -12,6 +16,7 @@ use tokio::time::timeout;
 
 use crate::event::DriverEvent;
 use crate::limits::{EMPTY_SEEDS, MAX_HTTP_HEAD, SEEDS_INTERVAL_MIN, SEEDS_TIMEOUT};
+use crate::listen;
 
 const DEFAULT_REQUEST: &str = "GET /REST/v1/admin/get_seeds HTTP/1.0\r\nHost: 127.0.0.1\r\n\
      User-Agent: HTMLGET 1.0\r\n\r\n";
@@ -24,6 +29,10 @@ pub(crate) struct ProvidedRing {
     pub(crate) seeds: Vec<Seed>,
     /// The racks that count for a quorum; all when the provider names none.
     pub(crate) quorum_racks: Vec<String>,
+    /// The wish for one order of writes.
+    pub(crate) order: Option<OrderWish>,
+    /// The loopback address at which the store is fed.
+    pub(crate) feed: Option<(String, u16)>,
 }
 
 /// The provider's address, and the request to send.
@@ -66,6 +75,8 @@ impl Florida {
                 return Ok(ProvidedRing {
                     seeds: parse_list(&list).context("the list is not usable")?,
                     quorum_racks: quorum_racks(&answer),
+                    order: header(&answer, ORDER_HEADER).and_then(|it| OrderWish::parse(&it)),
+                    feed: feed(&answer),
                 });
             }
         }
@@ -104,18 +115,44 @@ fn body(answer: &[u8], ended: bool) -> anyhow::Result<Option<String>> {
     Ok(complete.map(|body| String::from_utf8_lossy(body).into_owned()))
 }
 
-/// The quorum racks from the headers of a complete answer.
-fn quorum_racks(answer: &[u8]) -> Vec<String> {
+/// A header of a complete answer.
+fn header(answer: &[u8], wanted: &str) -> Option<String> {
     let head = String::from_utf8_lossy(answer);
     let head = head.lines().take_while(|line| !line.is_empty());
     let mut named = head.filter_map(|line| {
         let (name, value) = line.split_once(':')?;
-        name.eq_ignore_ascii_case(QUORUM_RACKS_HEADER)
+        name.eq_ignore_ascii_case(wanted)
             .then(|| value.trim().to_owned())
     });
-    let racks = named.next().unwrap_or_default();
+    named.next()
+}
+
+/// Only a loopback address is taken: the caller at that address is sent the writes.
+fn feed(answer: &[u8]) -> Option<(String, u16)> {
+    let address: SocketAddr = header(answer, FEED_HEADER)?.parse().ok()?;
+    address
+        .ip()
+        .is_loopback()
+        .then(|| (address.ip().to_string(), address.port()))
+}
+
+fn quorum_racks(answer: &[u8]) -> Vec<String> {
+    let racks = header(answer, QUORUM_RACKS_HEADER).unwrap_or_default();
     let racks = racks.split('|').filter(|rack| !rack.is_empty());
     racks.map(str::to_owned).collect()
+}
+
+/// Listens for the store. Returns the address, or `None` if that fails.
+async fn listen_for_store(
+    feed: (String, u16),
+    events: &Sender<DriverEvent>,
+) -> Option<(String, u16)> {
+    let listener = listen::bind(&Endpoint::Tcp(feed.0.clone(), feed.1), 8).await;
+    let listener = listener
+        .inspect_err(|error| tracing::warn!("the store's feed: {error:#}"))
+        .ok()?;
+    tokio::task::spawn_local(listener.serve(|_| SessionKind::Store, events.clone()));
+    Some(feed)
 }
 
 /// Polls the provider, and tells the driver when the answer changes.
@@ -123,10 +160,15 @@ pub(crate) async fn poll(provider: Florida, every: Duration, events: Sender<Driv
     let mut last: Option<ProvidedRing> = None;
     let mut empty = 0;
     let mut complained = false;
+    let mut feed = None;
     loop {
         let asked = timeout(SEEDS_TIMEOUT, provider.ask()).await;
         match asked.unwrap_or_else(|_| Err(anyhow::anyhow!("no answer in time"))) {
-            Ok(known) => {
+            Ok(mut known) => {
+                if let Some(wanted) = known.feed.take().filter(|_| feed.is_none()) {
+                    feed = listen_for_store(wanted, &events).await;
+                }
+                known.feed.clone_from(&feed);
                 complained = false;
                 empty = if known.seeds.is_empty() { empty + 1 } else { 0 };
                 let believed = !known.seeds.is_empty() || empty >= EMPTY_SEEDS;

@@ -31,9 +31,14 @@ pub fn array(out: &mut BytesMut, length: usize) {
     header(out, b'*', count(length));
 }
 
+/// Appends the head of a bulk string; its bytes and CR LF must follow.
+pub fn bulk_head(out: &mut BytesMut, length: usize) {
+    header(out, b'$', count(length));
+}
+
 /// Appends a bulk string.
 pub fn bulk(out: &mut BytesMut, bytes: &[u8]) {
-    header(out, b'$', count(bytes.len()));
+    bulk_head(out, bytes.len());
     out.put_slice(bytes);
     out.put_slice(b"\r\n");
 }

@@ -38,6 +38,7 @@ held_writes                   writes held back by WRITES_ONLY now
 held_writes_expired           held writes that were refused in the end
 received                      by coordinator: the last number of its writes, and those that are missing here
 quorum_racks                  the racks that count for a quorum; all when the list is empty
+order                         one order of writes: this replica's role, leader and position
 unreached                     nodes of other datacenters that get nothing, and why
 missing_writes                numbered writes that did not reach this node
 late_writes                   numbered writes refused because they came too late: given up, or overtaken by a later one
@@ -135,6 +136,7 @@ pub(super) fn render(
     put("state", json!(report.state.name()));
     put("topology_known", json!(report.topology_known));
     put("quorum_racks", json!(report.quorum_racks));
+    put("order", json!(report.order));
     put("client_in_flight", json!(report.client_in_flight));
     put("in_flight", json!(report.in_flight));
     put("in_flight_bytes", json!(report.in_flight_bytes));

@@ -1,0 +1,161 @@
+//! The commands in an entry: their keys, and their expiry times.
+
+use bytes::{Bytes, BytesMut};
+use dynomite_protocol::limits::Limits;
+use dynomite_protocol::resp::{Request, RequestParser};
+
+use crate::command;
+
+/// A store writes what it accepted, so only the parser's own bounds apply.
+pub(super) const ANY_SIZE: Limits = Limits {
+    max_bytes: u32::MAX as usize,
+    max_args: u32::MAX as usize,
+};
+
+/// Commands that happen together: one command, or all from `MULTI` to `EXEC`.
+#[derive(Debug, Default)]
+pub(super) struct Unit {
+    pub(super) commands: Vec<Request>,
+    pub(super) keys: Vec<Bytes>,
+    /// It changes more than its keys, as `FLUSHALL` in a script does.
+    pub(super) unbounded: bool,
+}
+
+impl Unit {
+    pub(super) fn write(&self, out: &mut BytesMut) {
+        for command in &self.commands {
+            out.extend_from_slice(command.raw());
+        }
+    }
+}
+
+pub(super) fn is(command: &Request, name: &str) -> bool {
+    command.arg(0).eq_ignore_ascii_case(name.as_bytes())
+}
+
+fn is_any(command: &Request, names: &[&str]) -> bool {
+    names.iter().any(|name| is(command, name))
+}
+
+fn commands(effects: &[u8]) -> impl Iterator<Item = Request> + use<> {
+    let (mut parser, mut rest) = (RequestParser::default(), BytesMut::from(effects));
+    std::iter::from_fn(move || parser.parse(&mut rest, &ANY_SIZE).ok().flatten())
+}
+
+pub(super) fn units(effects: &[u8]) -> impl Iterator<Item = Unit> + use<> {
+    let mut commands = commands(effects);
+    std::iter::from_fn(move || {
+        let mut unit = Unit::default();
+        for command in commands.by_ref() {
+            let is_last =
+                is(&command, "exec") || unit.commands.is_empty() && !is(&command, "multi");
+            unit.unbounded |= is_any(&command, &["flushall", "flushdb", "swapdb"]);
+            let keys = key_places(&command).into_iter();
+            unit.keys
+                .extend(keys.map(|at| Bytes::copy_from_slice(command.arg(at))));
+            unit.commands.push(command);
+            if is_last {
+                return Some(unit);
+            }
+        }
+        None
+    })
+}
+
+fn key_places(effect: &Request) -> Vec<usize> {
+    let keyless = [
+        "multi", "exec", "select", "publish", "spublish", "script", "function",
+    ];
+    if effect.len() < 2 || is_any(effect, &keyless) {
+        return Vec::new();
+    }
+    if is(effect, "msetex") {
+        let count = effect
+            .number(1)
+            .and_then(|count| usize::try_from(count).ok());
+        return (2..effect.len())
+            .step_by(2)
+            .take(count.unwrap_or(0))
+            .collect();
+    }
+    let known = command::lookup(effect.arg(0));
+    let places = known.and_then(|known| command::all_keys_of(known, effect));
+    // Effects that clients cannot send, such as `XCLAIM` and `HPEXPIREAT`, begin with their key.
+    places.map_or_else(|| vec![1], smallvec::SmallVec::into_vec)
+}
+
+/// The place of an absolute expiry time in milliseconds. Stores write all their expiry times so.
+fn expiry_place(effect: &Request) -> Option<usize> {
+    let option = |from: usize, word: &str| {
+        (from..effect.len()).find(|&at| effect.arg(at).eq_ignore_ascii_case(word.as_bytes()))
+    };
+    if is_any(effect, &["pexpireat", "hpexpireat"]) {
+        Some(2)
+    } else if is(effect, "restore") {
+        option(4, "absttl").map(|_| 2)
+    } else if is(effect, "set") {
+        option(3, "pxat").map(|at| at + 1)
+    } else if is(effect, "hsetex") {
+        let before_fields = |at: &usize| Some(*at) < option(2, "fields");
+        option(2, "pxat").filter(before_fields).map(|at| at + 1)
+    } else {
+        None
+    }
+}
+
+/// The effects for a clock that is `ahead_ms` ahead of their author's.
+pub(super) fn shifted(effects: &Bytes, ahead_ms: i64) -> Bytes {
+    if ahead_ms == 0 {
+        return effects.clone();
+    }
+    let mut out = BytesMut::with_capacity(effects.len());
+    for effect in commands(effects) {
+        let expiry = expiry_place(&effect).and_then(|at| Some((at, effect.number(at)?)));
+        // To `RESTORE`, 0 means no expiry.
+        let Some((at, time)) = expiry.filter(|(_, time)| *time > 0) else {
+            out.extend_from_slice(effect.raw());
+            continue;
+        };
+        let time = time.saturating_add(ahead_ms).max(1).to_string();
+        let mut args: Vec<&[u8]> = effect.args_from(0).collect();
+        args[at] = time.as_bytes();
+        out.extend_from_slice(Request::from_args(&args).raw());
+    }
+    out.freeze()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn effects(text: &str) -> Bytes {
+        let command = |words: &str| Request::from_args(&words.split(' ').collect::<Vec<_>>());
+        let commands = text.split("; ").map(command);
+        commands.flat_map(|command| command.raw().clone()).collect()
+    }
+
+    #[test]
+    fn a_transaction_is_one_unit_with_all_its_keys() {
+        let all = effects("SET a 1; MULTI; RENAME b c; HPEXPIREAT d 5 FIELDS 1 f; EXEC; FLUSHALL");
+        let found: Vec<_> = units(&all)
+            .map(|unit| (unit.keys.concat(), unit.unbounded))
+            .collect();
+        let expected = [("a", false), ("bcd", false), ("", true)];
+        assert_eq!(
+            found,
+            expected.map(|(keys, all)| (keys.as_bytes().to_vec(), all))
+        );
+    }
+
+    #[test]
+    fn only_expiry_times_are_shifted() {
+        let at = |time: u32| {
+            effects(&format!(
+                "SET a 9 PXAT {time}; PEXPIREAT a {time}; RESTORE a {time} x ABSTTL; \
+                 RESTORE a 0 x ABSTTL; SET pxat 7; HSETEX h PXAT {time} FIELDS 1 f 3; \
+                 HSETEX h FIELDS 1 pxat 3; INCRBY a 50"
+            ))
+        };
+        assert_eq!(shifted(&at(50), -20), at(30));
+    }
+}

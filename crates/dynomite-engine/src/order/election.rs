@@ -1,0 +1,416 @@
+//! Who leads, and who follows whom. Everything is decided from the statuses of the other replicas.
+//!
+//! ```text
+//!   a majority hears no leader ─▶ the best of them stands ─▶ the others promise ─▶ it leads
+//!   no leader for a second     ─▶ the best of those that hear each other leads unelected
+//! ```
+//!
+//! A replica stands only if it would win, so a replica that was cut off disturbs no leader.
+
+use std::cmp::Reverse;
+
+use dynomite_protocol::order::{EntryId, OrderPosition, Term};
+
+use super::follower::Following;
+use super::identify;
+use super::log::Log;
+use super::message::{Stance, Status};
+use super::peer::Peer;
+use super::replica::{Duty, Replica};
+use super::timing::{ALONE, SILENT};
+use crate::limits::TICK;
+use crate::output::LinkId;
+use crate::protection::Protection;
+
+/// How this replica stands to a leader that it hears.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Relation {
+    /// It can follow.
+    Joinable,
+    /// It must follow, and the logs cannot be joined.
+    TooFar,
+    /// The logs cannot be joined, and nothing says which one counts.
+    Apart,
+    /// That leader will step down.
+    Superseded,
+}
+
+/// Orders replicas by how well they would lead.
+fn merit(stance: &Stance, position: &OrderPosition) -> impl Ord + use<> {
+    let state = (stance.fit, stance.leads.is_some(), stance.admitted);
+    (
+        position.elected,
+        state,
+        position.last,
+        Reverse(stance.preference),
+        stance.id,
+    )
+}
+
+impl Replica {
+    pub(super) fn count_election_ticks(&mut self) {
+        let count = |ticks: u32, goes_on: bool| if goes_on { ticks.saturating_add(1) } else { 0 };
+        self.standing = self
+            .standing
+            .map(|ticks| ticks + 1)
+            .filter(|ticks| *ticks < SILENT);
+        self.electable = count(self.electable, self.could_win());
+        self.leaderless = count(self.leaderless, matches!(self.duty, Duty::None));
+        self.without_majority = count(self.without_majority, !self.has_quorum());
+        self.successor = match self.successor {
+            (id, ticks @ 1..) => (id, ticks - 1),
+            _ => (0, 0),
+        };
+    }
+
+    /// Whether this replica is, or hears, a leader with a majority or with a chance of it.
+    pub(super) fn knows_majority(&self) -> bool {
+        let is_young = self
+            .reign()
+            .is_some_and(|it| it.term.is_elected() && it.age < SILENT);
+        let history = self.log.as_ref().map_or(0, |log| log.history);
+        let mut peers = self.peers.iter().filter_map(Peer::with_log);
+        is_young
+            || self.is_followed_by_majority()
+            || peers.any(|(stance, position)| {
+                let is_valid = stance.leads >= Some(self.promised) || position.history != history;
+                (stance.majority || stance.just_elected) && is_valid
+            })
+    }
+
+    /// Whether requests at `DC_QUORUM` can succeed through this replica.
+    pub(super) fn has_quorum(&self) -> bool {
+        let leader = self.leader().and_then(Peer::heard);
+        self.is_followed_by_majority() || leader.is_some_and(|it| it.stance.majority)
+    }
+
+    pub(super) fn review_roles(&mut self) {
+        if !std::mem::take(&mut self.review) {
+            return;
+        }
+        if self.lost && self.is_last_with_data() {
+            tracing::warn!("no other replica has data: the order begins again with this store");
+            self.begin(true);
+        }
+        if self.log.as_ref().is_none_or(|log| log.base == 0) {
+            return;
+        }
+        self.vote();
+        self.choose_leader();
+        if self.log.as_ref().is_some_and(Log::has_ended) {
+            return;
+        }
+        self.stand();
+        self.count_votes();
+        self.go_alone();
+        self.consider_resigning();
+        if self.wish.is_none() && self.needs_copy {
+            self.leave_order();
+        }
+    }
+
+    fn is_last_with_data(&self) -> bool {
+        let is_empty = |peer: &Peer| peer.heard().is_some_and(|it| it.position.is_none());
+        self.leaderless >= ALONE
+            && self
+                .peers
+                .iter()
+                .all(|it| is_empty(it) || self.is_given_up(it))
+    }
+
+    fn is_given_up(&self, peer: &Peer) -> bool {
+        let wait = self.wish.and_then(|wish| wish.wait);
+        peer.heard().is_none() && wait.is_some_and(|wait| TICK * peer.silent >= wait)
+    }
+
+    /// Whether a replica at `voter` may vote for a replica at `candidate`: the candidate then has
+    /// every entry that the voter has confirmed.
+    fn may_vote(&self, voter: &OrderPosition, candidate: &OrderPosition) -> bool {
+        let has_all = candidate.elected >= voter.elected || !self.protects_by(Protection::Replay);
+        has_all && (voter.history == 0 || voter.history == candidate.history)
+    }
+
+    fn vote(&mut self) {
+        let Some(own) = self.log.as_ref().map(Log::position) else {
+            return;
+        };
+        let peers = || self.peers.iter().filter_map(Peer::with_log);
+        let candidates = peers().filter(|(stance, at)| stance.stands && self.may_vote(&own, at));
+        let best = candidates.map(|(stance, _)| stance.promised).max();
+        // A replica with a higher promise cannot follow this leader: a new term brings it back.
+        let comparable = |at: &OrderPosition| at.history == own.history || at.committed == 0;
+        let promises = peers().filter(|(stance, at)| stance.active && comparable(at));
+        let highest = promises.map(|(stance, _)| stance.promised).max();
+        if let Some(term) = best.filter(|term| *term > self.promised) {
+            (self.promised, self.standing, self.electable) = (term, None, 0);
+        }
+        let (term, limit) = match &self.duty {
+            Duty::Leader(reign) => (reign.term, self.promised.max(highest.unwrap_or_default())),
+            Duty::Follower(following) => (following.term, self.promised),
+            Duty::None => return,
+        };
+        if term.is_elected() && term < limit && self.protects_by(Protection::Promise) {
+            self.stop_duty();
+        }
+    }
+
+    /// Whether a replica counts for the majority of this history.
+    pub(super) fn counts(&self, peer: &Peer) -> bool {
+        let history = self.log.as_ref().map(|log| log.history);
+        let known = peer.status.as_ref();
+        let is_admitted =
+            |it: &Status| it.stance.admitted && it.position.map(|at| at.history) == history;
+        peer.votes && known.is_some_and(is_admitted)
+    }
+
+    /// Whether the replicas for which `agrees` holds, with this one, know of every acknowledged
+    /// write and of every vote. They do if those that remember have a replica in common with every
+    /// majority. If too few remember, nobody can know more once all replicas are heard.
+    pub(super) fn are_enough(&self, agrees: impl Fn(&Peer) -> bool) -> bool {
+        let history = self.log.as_ref().map(|log| log.history);
+        let voters = || self.peers.iter().filter(|peer| peer.votes);
+        let remember = voters()
+            .filter(|peer| agrees(peer) && self.counts(peer))
+            .count();
+        let knows_nothing = |peer: &Peer| {
+            peer.heard()
+                .is_some_and(|it| it.position.map(|at| at.history) != history)
+        };
+        remember + usize::from(self.votes && self.admitted) + self.majority() > self.voters
+            || voters().all(|peer| agrees(peer) || knows_nothing(peer) || self.is_given_up(peer))
+            || !self.protects_by(Protection::Admission)
+    }
+
+    fn would_elect(&self, agrees: impl Fn(&Peer) -> bool) -> bool {
+        let votes = self
+            .peers
+            .iter()
+            .filter(|peer| peer.votes && agrees(peer))
+            .count();
+        // The first election has no earlier writes to find.
+        let is_first = self.log.as_ref().is_some_and(|log| log.history == 0);
+        votes + 1 >= self.majority() && (is_first || self.are_enough(agrees))
+    }
+
+    fn could_win(&self) -> bool {
+        let Some(own) = self.log.as_ref().map(Log::position) else {
+            return false;
+        };
+        let is_elected = self.reign().is_some_and(|reign| reign.term.is_elected());
+        let may_lead = self.votes && self.is_active() && !self.needs_copy && !self.is_stuck();
+        if !may_lead || is_elected || self.knows_majority() {
+            return false;
+        }
+        // A leader without a majority is replaced only by replicas that would have one.
+        let mut stances = self.peers.iter().filter_map(Peer::with_log);
+        let has_leader = stances.any(|(stance, at)| {
+            let is_valid = |term: Term| term.is_elected() && term >= self.promised;
+            stance.leads.is_some_and(is_valid) && at.history == own.history
+        });
+        self.would_elect(|peer| {
+            peer.with_log().is_some_and(|(stance, at)| {
+                let helps = stance.active && stance.admitted && stance.leads.is_none();
+                stance.orphaned && self.may_vote(at, &own) && (helps || !has_leader)
+            })
+        })
+    }
+
+    /// Whether no replica for which `competes` holds would lead better.
+    fn is_best(&self, competes: impl Fn(&Peer) -> bool) -> bool {
+        let Some(own) = self.log.as_ref().map(Log::position) else {
+            return false;
+        };
+        let heard = || {
+            self.peers
+                .iter()
+                .filter_map(Peer::with_log)
+                .map(|(stance, _)| stance)
+        };
+        let named = heard()
+            .map(|stance| stance.successor)
+            .chain([self.successor.0])
+            .max();
+        if let Some(successor) = named.filter(|id| *id != 0) {
+            return successor == self.id;
+        }
+        let own = merit(&self.stance(), &own);
+        let mut rivals = self
+            .peers
+            .iter()
+            .filter(|peer| competes(peer))
+            .filter_map(Peer::with_log);
+        rivals.all(|(stance, at)| !stance.active || merit(stance, at) < own)
+    }
+
+    fn stand(&mut self) {
+        let heard = || {
+            self.peers
+                .iter()
+                .filter_map(Peer::heard)
+                .map(|it| &it.stance)
+        };
+        let has_voted = heard().any(|stance| stance.stands && stance.promised == self.promised);
+        if self.standing.is_some() || has_voted || !self.could_win() {
+            return;
+        }
+        if self.is_best(|peer| peer.votes) || self.electable >= SILENT {
+            let highest = heard()
+                .map(|stance| stance.promised)
+                .fold(self.promised, Term::max);
+            self.promised = Term {
+                counter: highest.counter + 1,
+                leader: self.id,
+            };
+            (self.standing, self.electable) = (Some(0), 0);
+            if matches!(self.duty, Duty::Follower(_)) {
+                self.stop_duty();
+            }
+        }
+    }
+
+    fn count_votes(&mut self) {
+        let has_voted = |peer: &Peer| {
+            peer.with_log()
+                .is_some_and(|(it, _)| it.promised == self.promised)
+        };
+        if self.standing.is_none() || !self.is_active() || !self.would_elect(has_voted) {
+            return;
+        }
+        let Some(log) = &mut self.log else { return };
+        let mut founders = Vec::new();
+        if log.history == 0 {
+            log.history = identify(self.promised);
+            founders.extend(
+                self.peers
+                    .iter()
+                    .filter_map(Peer::heard)
+                    .map(|it| it.stance.id),
+            );
+        }
+        (self.standing, self.admitted) = (None, true);
+        self.lead(self.promised, founders);
+    }
+
+    fn go_alone(&mut self) {
+        if !matches!(self.duty, Duty::None)
+            || !self.is_active()
+            || self.needs_copy
+            || self.is_stuck()
+        {
+            return;
+        }
+        let patience = if self.is_best(|_| true) {
+            ALONE
+        } else {
+            ALONE + SILENT
+        };
+        if self.leaderless >= patience || self.peers.iter().all(Peer::is_away) {
+            let leader = self.unique();
+            self.lead(Term { counter: 0, leader }, Vec::new());
+        }
+    }
+
+    /// The last entry that the own log has in common with a leader's.
+    pub(super) fn common_with(&self, leader: &Status) -> Option<EntryId> {
+        let (log, term) = (self.log.as_ref()?, leader.stance.leads?);
+        let common = log.common_with(leader.first, &leader.terms, term)?;
+        // Every history begins at entry 0, each with other data.
+        let is_same = leader.position?.history == log.history || log.committed == 0;
+        (is_same && self.unrepairable != Some(term)).then_some(common)
+    }
+
+    fn relation(&self, log: &Log, leader: &Status, term: Term, at: &OrderPosition) -> Relation {
+        let own = log.position();
+        let is_related = at.history == own.history || own.history == 0;
+        let leads = self.reign().map(|reign| reign.term);
+        let outranks = if term.is_elected() {
+            term >= self.promised || !self.protects_by(Protection::Promise) && leads.is_none()
+        } else {
+            // An unelected leader with this position has all entries that this replica confirmed.
+            let rank = |at: &OrderPosition, term: Term| (at.elected, at.history != 0, term);
+            let is_better = |ours: Term| !ours.is_elected() && rank(at, term) > rank(&own, ours);
+            at.elected >= own.elected && leads.is_none_or(is_better)
+        };
+        let has_common = self.common_with(leader).is_some();
+        let majority = leader.stance.majority;
+        if has_common && outranks && (is_related || majority) {
+            Relation::Joinable
+        } else if at.history == own.history && !outranks || has_common && is_related {
+            Relation::Superseded
+        } else if majority
+            || at.history == own.history && own.history != 0 && log.unconfirmed() == 0
+        {
+            Relation::TooFar
+        } else {
+            Relation::Apart
+        }
+    }
+
+    fn choose_leader(&mut self) {
+        let Some(log) = &self.log else { return };
+        let followed = match &self.duty {
+            Duty::Follower(following) => {
+                Some((following.leader, following.term, following.is_welcome))
+            }
+            _ => None,
+        };
+        let (mut best, mut too_far, mut apart): (Option<(Term, EntryId, LinkId)>, _, _) =
+            (None, false, false);
+        for peer in &self.peers {
+            let Some(status) = peer.heard().filter(|_| peer.clock_shift().is_some()) else {
+                continue;
+            };
+            let (Some(term), Some(at)) = (status.stance.leads, &status.position) else {
+                continue;
+            };
+            // A status is older than the entries that followed it.
+            let relation = if followed == Some((peer.link, term, true)) {
+                Relation::Joinable
+            } else {
+                self.relation(log, status, term, at)
+            };
+            too_far |= relation == Relation::TooFar;
+            apart |= relation == Relation::Apart;
+            let rank = |(term, elected, _): (Term, EntryId, LinkId)| (term.counter, elected, term);
+            let found = (term, at.elected, peer.link);
+            if relation == Relation::Joinable && best.is_none_or(|best| rank(found) > rank(best)) {
+                best = Some(found);
+            }
+        }
+        let is_active = self.is_active();
+        let best = best.filter(|(term, ..)| is_active && (term.is_elected() || !too_far));
+        let needs_copy = too_far && best.is_none() && !self.is_followed_by_majority();
+        if needs_copy && !self.needs_copy {
+            tracing::warn!(
+                "the leader no longer has the entries that this store lacks: it needs a copy"
+            );
+        }
+        (self.needs_copy, self.apart) = (needs_copy, apart);
+        match best {
+            Some((term, _, link)) if followed.is_none_or(|it| (it.0, it.1) != (link, term)) => {
+                self.stop_duty();
+                if term.is_elected() {
+                    (self.promised, self.standing) = (self.promised.max(term), None);
+                }
+                self.duty = Duty::Follower(Following::new(link, term));
+            }
+            None if followed.is_some() || needs_copy => self.stop_duty(),
+            _ => {}
+        }
+    }
+
+    /// Neither leads nor follows from now on.
+    pub(super) fn stop_duty(&mut self) {
+        match std::mem::replace(&mut self.duty, Duty::None) {
+            Duty::None => return,
+            Duty::Leader(_) => {
+                tracing::info!("this replica leads no more");
+                self.level_at = Some(self.now.since_start);
+            }
+            Duty::Follower(_) => {}
+        }
+        self.leaderless = 0;
+        self.peers.iter_mut().for_each(|peer| peer.follower = None);
+        self.pending.forward_again();
+    }
+}

@@ -1,0 +1,123 @@
+//! Keeps the requests of one connection in order, although they take two ways.
+//!
+//! Writes go through the leader, and reads at `DC_ONE` go straight to a store. In a pipeline, a read
+//! behind a write follows it through the leader, and a write behind a read waits for its answer.
+
+use std::collections::VecDeque;
+
+use dynomite_protocol::consistency::Consistency;
+
+use crate::command::Access;
+use crate::engine::Engine;
+use crate::job::{JobId, JobPart};
+use crate::now::Now;
+use crate::output::SessionId;
+use crate::routing::JobPlan;
+use crate::verdict::Rule;
+
+/// The jobs of a connection.
+#[derive(Debug, Default)]
+pub(crate) struct Lane {
+    /// How many have no answer yet, and whether they go through leaders.
+    open: usize,
+    through_leader: bool,
+    /// Jobs that wait for those, each with the position of its answer.
+    waiting: VecDeque<(u64, JobPlan)>,
+    waiting_bytes: usize,
+}
+
+impl Lane {
+    /// Bytes of the requests that have not started.
+    pub(crate) fn waiting_bytes(&self) -> usize {
+        self.waiting_bytes
+    }
+}
+
+fn needs_quorum(part: &JobPart) -> bool {
+    !matches!(
+        part.question.rule,
+        Rule::Level(Consistency::DcOne) | Rule::Everyone
+    )
+}
+
+impl Engine {
+    /// Whether a job goes through leaders, and whether it may start now.
+    fn way_of(&self, id: SessionId, plan: &JobPlan) -> (bool, bool) {
+        let lane = self.sessions.get(id).map(|session| &session.lane);
+        let lane = lane.filter(|lane| lane.open > 0);
+        let follows = lane.is_some_and(|lane| lane.through_leader);
+        let through_leader = plan.parts.iter().any(|part| {
+            let needs_leader = follows || plan.access == Access::Write || needs_quorum(part);
+            needs_leader && part.home.is_some_and(|token| self.is_ordered(token))
+        });
+        // A peer's connection carries the requests of many clients.
+        let is_client = self
+            .sessions
+            .get(id)
+            .is_some_and(crate::session::Session::is_client);
+        (
+            through_leader,
+            lane.is_none() || follows == through_leader || !is_client,
+        )
+    }
+
+    pub(crate) fn start_in_lane(&mut self, now: Now, id: SessionId, sequence: u64, plan: JobPlan) {
+        let (through_leader, may_start) = self.way_of(id, &plan);
+        let lane = self.sessions.get_mut(id).map(|session| &mut session.lane);
+        if let Some(lane) = lane.filter(|lane| !may_start || !lane.waiting.is_empty()) {
+            lane.waiting_bytes += plan.bytes();
+            lane.waiting.push_back((sequence, plan));
+        } else {
+            self.start(now, id, sequence, plan, through_leader);
+        }
+    }
+
+    /// Starts the jobs that have waited for earlier answers.
+    pub(crate) fn start_waiting(&mut self, now: Now, id: SessionId) {
+        while let Some((_, plan)) = self.sessions.get(id).and_then(|it| it.lane.waiting.front()) {
+            let (through_leader, true) = self.way_of(id, plan) else {
+                return;
+            };
+            let lane = &mut self.sessions[id].lane;
+            if let Some((sequence, plan)) = lane.waiting.pop_front() {
+                lane.waiting_bytes -= plan.bytes();
+                self.start(now, id, sequence, plan, through_leader);
+            }
+        }
+    }
+
+    /// Starts the waiting jobs of a connection that has ended: a client may close it after a write.
+    pub(crate) fn start_abandoned(&mut self, now: Now, id: SessionId, lane: Lane) {
+        for (sequence, plan) in lane.waiting {
+            let (through_leader, _) = self.way_of(id, &plan);
+            self.start(now, id, sequence, plan, through_leader);
+        }
+    }
+
+    pub(crate) fn enter_lane(&mut self, id: SessionId, through_leader: bool) {
+        if let Some(session) = self.sessions.get_mut(id) {
+            session.lane.open += 1;
+            session.lane.through_leader = through_leader;
+        }
+    }
+
+    pub(crate) fn leave_lane(&mut self, id: SessionId) {
+        if let Some(session) = self.sessions.get_mut(id) {
+            session.lane.open -= 1;
+            if session.lane.open == 0 && !session.lane.waiting.is_empty() {
+                self.woken.push(id);
+            }
+        }
+    }
+
+    /// Sends a part to its token's leader. Returns false if the token has no order.
+    pub(crate) fn launch_in_order(&mut self, now: Now, job: JobId, index: usize) -> bool {
+        let part = self.jobs.get(job).and_then(|job| job.parts.get(index));
+        let way = part.and_then(|part| Some((part.home?, needs_quorum(part))));
+        let Some((token, quorum)) = way.filter(|(token, _)| self.is_ordered(*token)) else {
+            return false;
+        };
+        self.submit(now, token, job, index, quorum);
+        true
+    }
+}

@@ -1,0 +1,332 @@
+//! The last entries of a replica. The store holds the result of all earlier entries.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
+
+use bytes::Bytes;
+use dynomite_protocol::order::{EntryId, OrderPosition, Term};
+
+use super::message::answers_in;
+use super::timing::ORIGIN_KEPT;
+
+/// Bytes that an entry takes beside its contents.
+const OVERHEAD: u64 = 160;
+
+/// What the leader's store did for some requests.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct Entry {
+    pub(super) id: EntryId,
+    /// The last entry: after it, coordinators distribute their writes again.
+    pub(super) ends: bool,
+    /// Commands that repeat the change. Their expiry times are by the clock of the log's owner.
+    pub(super) effects: Bytes,
+    /// See [`answers_in`].
+    pub(super) answers: Bytes,
+}
+
+impl Entry {
+    pub(super) fn bytes(&self) -> usize {
+        self.effects.len() + self.answers.len()
+    }
+}
+
+#[derive(Debug)]
+struct Kept {
+    entry: Entry,
+    at: Duration,
+    /// Bytes of all entries so far, this one included.
+    total: u64,
+    /// This replica acknowledged a `DC_ONE` write in it before it was committed.
+    acknowledged: bool,
+}
+
+#[derive(Debug)]
+pub(super) struct Log {
+    pub(super) history: u64,
+    pub(super) base: u64,
+    pub(super) committed: u64,
+    /// The number before the first entry.
+    first: u64,
+    entries: VecDeque<Kept>,
+    /// The last entry of each term, from the term of `first` on.
+    terms: Vec<EntryId>,
+    /// The last elected entry up to `first`.
+    first_elected: EntryId,
+    first_total: u64,
+    /// The newest acknowledged entry that was dropped uncommitted, and how many were.
+    dropped_unconfirmed: (u64, u64),
+    /// The last request id of each coordinator in the whole log.
+    last_ids: BTreeMap<u64, u64>,
+    /// The same for the dropped entries, with the time of dropping.
+    dropped_ids: BTreeMap<u64, (u64, Duration)>,
+}
+
+impl Log {
+    /// The log of a store that has executed the entries up to `position`.
+    pub(super) fn at(position: &OrderPosition) -> Self {
+        Self {
+            history: position.history,
+            base: position.base,
+            committed: position.committed,
+            first: position.last,
+            entries: VecDeque::new(),
+            terms: vec![position.entry()],
+            first_elected: position.elected,
+            first_total: 0,
+            dropped_unconfirmed: (position.last, position.unconfirmed),
+            last_ids: BTreeMap::new(),
+            dropped_ids: BTreeMap::new(),
+        }
+    }
+
+    pub(super) fn first(&self) -> u64 {
+        self.first
+    }
+
+    pub(super) fn last(&self) -> u64 {
+        self.first + self.entries.len() as u64
+    }
+
+    pub(super) fn terms(&self) -> &[EntryId] {
+        &self.terms
+    }
+
+    /// How many kept entries have this number or a lower one.
+    fn index_after(&self, number: u64) -> usize {
+        let count = usize::try_from(number.saturating_sub(self.first)).unwrap_or(usize::MAX);
+        count.min(self.entries.len())
+    }
+
+    pub(super) fn after(&self, number: u64) -> impl DoubleEndedIterator<Item = &Entry> {
+        let kept = self.entries.range(self.index_after(number)..);
+        kept.map(|kept| &kept.entry)
+    }
+
+    pub(super) fn acknowledged_after(&self, number: u64) -> impl Iterator<Item = &Entry> {
+        let kept = self.entries.range(self.index_after(number)..);
+        kept.filter(|kept| kept.acknowledged)
+            .map(|kept| &kept.entry)
+    }
+
+    pub(super) fn bytes_after(&self, number: u64) -> u64 {
+        self.total_at(self.last()) - self.total_at(number)
+    }
+
+    fn total_at(&self, number: u64) -> u64 {
+        let index = self.index_after(number).checked_sub(1);
+        index.map_or(self.first_total, |index| self.entries[index].total)
+    }
+
+    fn term_at(&self, number: u64) -> Term {
+        let run = self.terms.iter().find(|run| run.number >= number);
+        run.map(|run| run.term).unwrap_or_default()
+    }
+
+    /// Whether the log has this entry and all later ones.
+    pub(super) fn reaches(&self, id: EntryId) -> bool {
+        (self.first..=self.last()).contains(&id.number) && self.term_at(id.number) == id.term
+    }
+
+    /// Whether the last entry ends the order.
+    pub(super) fn has_ended(&self) -> bool {
+        self.entries.back().is_some_and(|kept| kept.entry.ends)
+    }
+
+    fn elected_at(&self, number: u64) -> EntryId {
+        let mut elected = self.first_elected;
+        for run in &self.terms {
+            if run.term.is_elected() {
+                elected = EntryId {
+                    term: run.term,
+                    number: run.number.min(number),
+                };
+            }
+            if run.number >= number {
+                break;
+            }
+        }
+        elected
+    }
+
+    /// The position after an entry, without [`OrderPosition::unconfirmed`], which takes a search.
+    pub(super) fn position_at(&self, number: u64) -> OrderPosition {
+        OrderPosition {
+            history: self.history,
+            base: self.base,
+            term: self.term_at(number),
+            last: number,
+            elected: self.elected_at(number),
+            committed: self.committed.min(number),
+            unconfirmed: 0,
+            level: false,
+        }
+    }
+
+    pub(super) fn position(&self) -> OrderPosition {
+        self.position_at(self.last())
+    }
+
+    /// How many entries were acknowledged and are not committed.
+    pub(super) fn unconfirmed(&self) -> u64 {
+        let (newest, count) = self.dropped_unconfirmed;
+        let dropped = if newest > self.committed { count } else { 0 };
+        dropped + self.acknowledged_after(self.committed).count() as u64
+    }
+
+    pub(super) fn acknowledge(&mut self, number: u64) {
+        if let Some(index) = self.index_after(number).checked_sub(1) {
+            self.entries[index].acknowledged = true;
+        }
+    }
+
+    /// The last entry that this log shares with a leader's, if both still have all later entries.
+    /// The leader's log has grown since it was described, but only in the term `leads`.
+    pub(super) fn common_with(
+        &self,
+        first: u64,
+        terms: &[EntryId],
+        leads: Term,
+    ) -> Option<EntryId> {
+        let shared = self.terms.iter().rev().find_map(|own| {
+            if own.term == leads {
+                return Some(*own);
+            }
+            let theirs = terms.iter().find(|run| run.term == own.term)?;
+            Some(*own.min(theirs))
+        });
+        shared.filter(|id| id.number >= first.max(self.first))
+    }
+
+    pub(super) fn append(&mut self, now: Duration, entry: Entry) {
+        match self.terms.last_mut() {
+            Some(run) if run.term == entry.id.term => *run = entry.id,
+            _ => self.terms.push(entry.id),
+        }
+        note_ids(&entry, |origin, id| raise(&mut self.last_ids, origin, id));
+        self.entries.push_back(Kept {
+            total: self.total_at(self.last()) + entry.bytes() as u64 + OVERHEAD,
+            entry,
+            at: now,
+            acknowledged: false,
+        });
+    }
+
+    /// Removes the entries after `common`.
+    pub(super) fn truncate(&mut self, common: EntryId) {
+        self.entries.truncate(self.index_after(common.number));
+        self.terms.retain(|run| run.number < common.number);
+        self.terms.push(common);
+        self.committed = self.committed.min(common.number);
+        self.last_ids = self.ids_up_to(common.number);
+    }
+
+    /// The id of the last request of a coordinator that was executed; 0 if there was none.
+    pub(super) fn last_id(&self, origin: u64) -> u64 {
+        self.last_ids.get(&origin).copied().unwrap_or(0)
+    }
+
+    pub(super) fn ids_up_to(&self, number: u64) -> BTreeMap<u64, u64> {
+        let dropped = self.dropped_ids.iter();
+        let mut ids: BTreeMap<_, _> = dropped.map(|(origin, (id, _))| (*origin, *id)).collect();
+        for kept in self.entries.range(..self.index_after(number)) {
+            note_ids(&kept.entry, |origin, id| raise(&mut ids, origin, id));
+        }
+        ids
+    }
+
+    /// Takes in the request ids of entries that came in a copy.
+    pub(super) fn learn_ids(&mut self, now: Duration, ids: &[(u64, u64)]) {
+        for &(origin, id) in ids {
+            raise(&mut self.last_ids, origin, id);
+            let known = self.dropped_ids.entry(origin).or_default();
+            *known = (known.0.max(id), now);
+        }
+    }
+
+    /// Drops the oldest entries while `may_go(number, age, bytes of the log)` holds.
+    pub(super) fn trim(&mut self, now: Duration, may_go: impl Fn(u64, Duration, u64) -> bool) {
+        while let Some(kept) = self.entries.front() {
+            let number = self.first + 1;
+            let age = now.saturating_sub(kept.at);
+            if !may_go(number, age, self.bytes_after(self.first)) {
+                break;
+            }
+            if kept.acknowledged && number > self.committed {
+                let (newest, count) = self.dropped_unconfirmed;
+                let count = if newest > self.committed { count } else { 0 };
+                self.dropped_unconfirmed = (number, count + 1);
+            }
+            note_ids(&kept.entry, |origin, id| {
+                let known = self.dropped_ids.entry(origin).or_default();
+                *known = (known.0.max(id), now);
+            });
+            self.first_elected = self.elected_at(number);
+            self.first_total = kept.total;
+            self.first = number;
+            self.entries.pop_front();
+            self.terms.retain(|run| run.number >= number);
+        }
+    }
+
+    /// Forgets coordinators that have long been silent.
+    pub(super) fn forget_origins(&mut self, now: Duration) {
+        self.dropped_ids.retain(|origin, (id, at)| {
+            let is_old = now.saturating_sub(*at) >= ORIGIN_KEPT;
+            if is_old && self.last_ids.get(origin) == Some(id) {
+                self.last_ids.remove(origin);
+            }
+            !is_old
+        });
+    }
+}
+
+fn raise(ids: &mut BTreeMap<u64, u64>, origin: u64, id: u64) {
+    let last = ids.entry(origin).or_default();
+    *last = id.max(*last);
+}
+
+fn note_ids(entry: &Entry, mut note: impl FnMut(u64, u64)) {
+    answers_in(&entry.answers).for_each(|(origin, id, _)| note(origin, id));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn id(counter: u64, number: u64) -> EntryId {
+        let term = Term { counter, leader: 1 };
+        EntryId { term, number }
+    }
+
+    fn log(counters: &[u64]) -> Log {
+        let mut log = Log::at(&OrderPosition::default());
+        for (&counter, number) in counters.iter().zip(1..) {
+            let entry = Entry {
+                id: id(counter, number),
+                ..Entry::default()
+            };
+            log.append(Duration::ZERO, entry);
+        }
+        log
+    }
+
+    #[test]
+    fn two_logs_share_the_shorter_run_of_their_last_common_term() {
+        let (own, mut leader) = (log(&[1, 1, 1, 1]), log(&[1, 1, 2, 2, 2]));
+        let common = |leader: &Log| own.common_with(leader.first(), leader.terms(), id(2, 0).term);
+        assert_eq!(common(&leader), Some(id(1, 2)));
+        leader.trim(Duration::ZERO, |number, _, _| number <= 2);
+        assert_eq!(common(&leader), Some(id(1, 2)));
+        leader.trim(Duration::ZERO, |number, _, _| number <= 3);
+        assert_eq!(common(&leader), None);
+    }
+
+    #[test]
+    fn unelected_entries_do_not_raise_a_position() {
+        let mut own = log(&[1, 1, 0, 0]);
+        assert_eq!(own.position().elected, id(1, 2));
+        assert_eq!(own.position_at(1).elected, id(1, 1));
+        own.trim(Duration::ZERO, |number, _, _| number <= 3);
+        assert_eq!((own.position().elected, own.last()), (id(1, 2), 4));
+    }
+}

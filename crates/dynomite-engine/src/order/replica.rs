@@ -1,0 +1,638 @@
+//! One replica of a token under one order: its state, its inputs, and what it tells the others.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use dynomite_protocol::config::Endpoint;
+use dynomite_protocol::order::{OrderFacts, OrderPosition, OrderRole, OrderWish, Term};
+
+use super::follower::Following;
+use super::identify;
+use super::leader::Reign;
+use super::log::Log;
+use super::message::{OrderMessage, Stance, Status};
+use super::peer::Peer;
+use super::pending::{Pending, Waiter};
+use super::store::{OwnStore, Phase, StoreEvent};
+use super::timing::{
+    ALONE, CLOCK_TOLERANCE_MS, ENTRY_KEPT, LAGGING, LEVEL_LOG_BYTES, LOG_BYTES, SECOND, SILENT,
+    STORE_STUCK,
+};
+use crate::cut::CutId;
+use crate::now::{Now, millis};
+use crate::output::{LinkId, SessionId};
+use crate::protection::Protection;
+
+/// Terms that a status lists. A replica that has missed more elections is copied.
+const MAX_TERMS: usize = 64;
+
+#[derive(Debug)]
+pub(super) enum Duty {
+    None,
+    Follower(Following),
+    Leader(Box<Reign>),
+}
+
+/// What the engine does for the replica.
+#[derive(Debug)]
+pub(super) enum Action {
+    Send(LinkId, OrderMessage),
+    Reply(Waiter, OrderMessage),
+    /// The position, replication id, offset and keys of a cut; `None` if it has failed.
+    Cut(CutId, Option<(OrderPosition, String, u64, u64)>),
+    /// The order has ended at this position.
+    Ended(OrderPosition),
+}
+
+#[derive(Debug)]
+#[expect(
+    clippy::struct_excessive_bools,
+    reason = "independent facts, not states of one machine"
+)]
+pub(crate) struct Replica {
+    pub(super) id: u64,
+    pub(super) now: Now,
+    pub(super) wish: Option<OrderWish>,
+    pub(super) timeout: Duration,
+    /// Whether the run state lets writes reach the store.
+    pub(super) serves: bool,
+    pub(super) peers: Vec<Peer>,
+    /// Whether the own rack counts, and how many racks do.
+    pub(super) votes: bool,
+    pub(super) voters: usize,
+    pub(super) preference: u64,
+    pub(super) store: OwnStore,
+    pub(super) log: Option<Log>,
+    /// The log of an order that has just ended, for requests that are sent again.
+    pub(super) ended: Option<(Log, Duration)>,
+    /// The store's data became unknown while the node served.
+    pub(super) lost: bool,
+    overrun: bool,
+    /// The store may differ from the stores that have the same entries.
+    pub(super) deviates: bool,
+    pub(super) promised: Term,
+    pub(super) admitted: bool,
+    /// The position of an admitted replica before its data was replaced.
+    replaced: Option<OrderPosition>,
+    /// The entry at which the store was copied, until the request ids before it are known.
+    pub(super) copied_at: u64,
+    pub(super) duty: Duty,
+    /// The last entry that the store was sent, and the last that it has executed.
+    pub(super) fed: u64,
+    pub(super) applied: u64,
+    /// Ticks since it began to ask for votes.
+    pub(super) standing: Option<u32>,
+    /// Ticks for which it could have won an election, has had no leader, and no majority.
+    pub(super) electable: u32,
+    pub(super) leaderless: u32,
+    pub(super) without_majority: u32,
+    /// The replica that should lead next, and for how many more ticks that is said.
+    pub(super) successor: (u64, u32),
+    pub(super) needs_copy: bool,
+    pub(super) apart: bool,
+    /// The term of a leader for which the tail is too large.
+    pub(super) unrepairable: Option<Term>,
+    /// When the store last had all entries of the leader.
+    pub(super) level_at: Option<Duration>,
+    /// Ticks since the last entry of the order.
+    pub(super) ending: u32,
+    pub(super) pending: Pending,
+    pub(super) cuts: Vec<CutId>,
+    asked_cuts: Vec<CutId>,
+    pub(super) conflicts: u64,
+    /// Makes attempts and unelected terms unique.
+    serial: u64,
+    ticks: u32,
+    told: Stance,
+    /// Whether roles must be looked at again.
+    pub(super) review: bool,
+    pub(super) actions: VecDeque<Action>,
+    #[cfg(test)]
+    pub(super) without: Option<Protection>,
+}
+
+impl Replica {
+    pub(crate) fn new(incarnation: &str, store: Endpoint, timeout: Duration) -> Self {
+        let id = identify(incarnation);
+        Self {
+            id,
+            now: Now::default(),
+            wish: None,
+            timeout,
+            serves: false,
+            peers: Vec::new(),
+            votes: true,
+            voters: 1,
+            preference: 0,
+            store: OwnStore::new(store, id),
+            log: None,
+            ended: None,
+            lost: false,
+            overrun: false,
+            deviates: false,
+            promised: Term::default(),
+            admitted: false,
+            replaced: None,
+            copied_at: 0,
+            duty: Duty::None,
+            fed: 0,
+            applied: 0,
+            standing: None,
+            electable: 0,
+            leaderless: 0,
+            without_majority: 0,
+            successor: (0, 0),
+            needs_copy: false,
+            apart: false,
+            unrepairable: None,
+            level_at: None,
+            ending: 0,
+            pending: Pending::default(),
+            cuts: Vec::new(),
+            asked_cuts: Vec::new(),
+            conflicts: 0,
+            serial: 0,
+            ticks: 0,
+            told: Stance::default(),
+            review: false,
+            actions: VecDeque::new(),
+            #[cfg(test)]
+            without: None,
+        }
+    }
+
+    #[cfg_attr(
+        not(test),
+        allow(clippy::unused_self, reason = "tests look into the replica")
+    )]
+    pub(super) fn protects_by(&self, protection: Protection) -> bool {
+        #[cfg(test)]
+        return self.without != Some(protection);
+        #[cfg(not(test))]
+        {
+            let _ = protection;
+            true
+        }
+    }
+
+    pub(super) fn unique(&mut self) -> u64 {
+        self.serial += 1;
+        identify((self.id, self.serial))
+    }
+
+    pub(super) fn majority(&self) -> usize {
+        self.voters / 2 + 1
+    }
+
+    /// Whether the store belongs to the order, so that distributed writes must not reach it.
+    pub(crate) fn holds_store(&self) -> bool {
+        self.log.is_some() || self.lost || self.store.phase() != Phase::Detached
+    }
+
+    /// Whether it takes requests.
+    pub(super) fn is_available(&self) -> bool {
+        self.serves && !self.lost && !self.needs_copy
+    }
+
+    pub(super) fn is_stuck(&self) -> bool {
+        self.store.silent >= STORE_STUCK
+    }
+
+    /// Whether it can follow or lead.
+    pub(super) fn is_active(&self) -> bool {
+        let has_store = !matches!(self.store.phase(), Phase::Detached | Phase::Releasing);
+        let is_first = self.store.phase() == Phase::Attaching && self.log_is_new();
+        self.serves && self.log.is_some() && has_store && !is_first
+    }
+
+    fn log_is_new(&self) -> bool {
+        self.log.as_ref().is_some_and(|log| log.base == 0)
+    }
+
+    pub(super) fn is_fit(&self) -> bool {
+        !self.store.cannot_save && !self.is_stuck() && !self.deviates
+    }
+
+    fn is_level(&self) -> bool {
+        match &self.duty {
+            Duty::Leader(_) => true,
+            Duty::Follower(_) => {
+                let since = self
+                    .level_at
+                    .map(|at| self.now.since_start.saturating_sub(at));
+                since.is_some_and(|since| since <= LAGGING)
+            }
+            Duty::None => false,
+        }
+    }
+
+    /// Whether another rack has clearly newer data for reads.
+    pub(crate) fn lags(&self) -> bool {
+        match &self.duty {
+            Duty::Leader(_) => false,
+            Duty::Follower(_) => !self.is_level(),
+            Duty::None => {
+                let is_outside = self.log.is_none() || self.level_at.is_none();
+                let is_outside = is_outside && self.ended.is_none();
+                let has_leader = |peer: &Peer| peer.heard().is_some_and(|it| it.stance.majority);
+                self.lost || self.needs_copy || is_outside && self.peers.iter().any(has_leader)
+            }
+        }
+    }
+
+    /// Whether the process may end: no follower waits for entries, and the store has all of them.
+    pub(crate) fn is_at_rest(&self) -> bool {
+        let is_done = self
+            .log
+            .as_ref()
+            .is_none_or(|log| self.applied == log.last());
+        !matches!(self.duty, Duty::Leader(_)) && is_done || self.is_stuck()
+    }
+
+    /// The entries that the store has executed.
+    pub(crate) fn position(&self) -> Option<OrderPosition> {
+        let log = self.log.as_ref().filter(|_| !self.log_is_new())?;
+        Some(OrderPosition {
+            unconfirmed: log.unconfirmed(),
+            level: self.is_level(),
+            ..log.position_at(self.applied)
+        })
+    }
+
+    /// Begins the order with the store's data as it is. `may_differ` says that other replicas may
+    /// have other data although they have as many keys.
+    pub(super) fn begin(&mut self, may_differ: bool) {
+        let base = if may_differ { self.unique() } else { 0 };
+        tracing::info!("one order of writes begins");
+        self.start_at(&OrderPosition {
+            base,
+            ..OrderPosition::default()
+        });
+    }
+
+    /// The store is now a copy with the entries up to `position`.
+    pub(crate) fn adopt(&mut self, position: &OrderPosition) {
+        self.drop_log();
+        let covers =
+            |old: OrderPosition| old.history == position.history && old.elected <= position.elected;
+        let covered = self.replaced.is_some_and(covers);
+        self.start_at(position);
+        self.admitted = covered;
+        self.copied_at = position.last;
+        self.promised = self.promised.max(position.elected.term);
+    }
+
+    fn start_at(&mut self, position: &OrderPosition) {
+        self.log = Some(Log::at(position));
+        (self.fed, self.applied) = (position.last, position.last);
+        (self.ended, self.replaced, self.copied_at) = (None, None, 0);
+        (self.lost, self.deviates, self.admitted) = (false, false, false);
+        (
+            self.electable,
+            self.leaderless,
+            self.without_majority,
+            self.ending,
+        ) = (0, 0, 0, 0);
+        self.store.attach(position.last);
+        self.pending.search_again();
+        self.review = true;
+    }
+
+    /// Forgets the log: the store's data is unknown, or about to be replaced.
+    pub(super) fn drop_log(&mut self) -> Option<Log> {
+        let log = self.log.take()?;
+        if std::mem::take(&mut self.admitted) {
+            self.replaced = Some(log.position());
+        }
+        self.store.reset();
+        self.stop_duty();
+        (self.standing, self.level_at, self.unrepairable) = (None, None, None);
+        (self.needs_copy, self.apart) = (false, false);
+        for cut in self.cuts.drain(..).chain(self.asked_cuts.drain(..)) {
+            self.actions.push_back(Action::Cut(cut, None));
+        }
+        Some(log)
+    }
+
+    pub(super) fn set_serving(&mut self, serves: bool) {
+        if self.serves != serves {
+            self.serves = serves;
+            (self.leaderless, self.without_majority) = (0, 0);
+            self.review = true;
+        }
+        if !serves {
+            (self.lost, self.overrun) = (false, false);
+        }
+    }
+
+    /// Marks the store as one that must be copied to be exactly equal again.
+    fn deviate(&mut self, why: &str) {
+        let base = self.unique();
+        if let Some(log) = &mut self.log {
+            tracing::warn!(why, "the store may differ from its replicas");
+            (log.base, self.deviates, self.review) = (base, true, true);
+        }
+    }
+
+    pub(super) fn peer_of(&self, session: SessionId) -> Option<usize> {
+        self.peers
+            .iter()
+            .position(|peer| peer.session == Some(session))
+    }
+
+    /// A connection to or from a peer is new, or gone: messages may have been lost.
+    pub(super) fn start_over_with(&mut self, index: usize) {
+        let peer = &mut self.peers[index];
+        (peer.follower, peer.is_due, self.review) = (None, true, true);
+        if let Duty::Follower(following) = &mut self.duty
+            && following.leader == peer.link
+        {
+            following.start_over();
+        }
+    }
+
+    pub(super) fn take_message(&mut self, index: usize, message: OrderMessage) {
+        match message {
+            OrderMessage::Status(status) => {
+                if status.stance.overrun {
+                    self.give_up_forwarded(self.peers[index].link);
+                }
+                self.peers[index].take_status(self.now, self.id, *status);
+                self.note_leaders_status(index);
+                self.note_followers_status(index);
+                self.review = true;
+            }
+            OrderMessage::Join(join) => self.take_join(index, *join),
+            OrderMessage::Welcome(welcome) => self.take_welcome(index, *welcome),
+            OrderMessage::Append(attempt, committed, entries) => {
+                self.take_entries(index, attempt, committed, entries);
+            }
+            OrderMessage::Confirm(attempt, applied, echo) => {
+                self.take_confirmation(index, attempt, applied, echo);
+            }
+            OrderMessage::Forward(attempt, operations) => {
+                self.take_forwarded(index, attempt, operations);
+            }
+            _ => {}
+        }
+        // A vote must take effect before the next message of a former leader.
+        self.review_roles();
+    }
+
+    pub(super) fn tick(&mut self, now: Now) {
+        self.set_time(now);
+        self.ticks = self.ticks.wrapping_add(1);
+        let beats = self.wish.is_some() || self.log.is_some();
+        let is_beat = matches!(self.duty, Duty::Leader(_)) || self.ticks.is_multiple_of(2);
+        for peer in &mut self.peers {
+            peer.silent = peer.silent.saturating_add(1);
+            peer.is_due |= beats && is_beat;
+        }
+        self.store.tick();
+        self.count_election_ticks();
+        self.count_leader_ticks();
+        self.ending += u32::from(self.log.as_ref().is_some_and(Log::has_ended));
+        self.expire_pending();
+        self.ended
+            .take_if(|(_, at)| now.since_start.saturating_sub(*at) > self.timeout);
+        if let Some(log) = self
+            .log
+            .as_mut()
+            .filter(|_| self.ticks.is_multiple_of(60 * SECOND))
+        {
+            log.forget_origins(now.since_start);
+        }
+        self.review = true;
+    }
+
+    pub(super) fn set_time(&mut self, now: Now) {
+        let passed = millis(now.since_start.saturating_sub(self.now.since_start));
+        let has_jumped =
+            (self.now.unix_millis + passed).abs_diff(now.unix_millis) > CLOCK_TOLERANCE_MS;
+        self.now = now;
+        if has_jumped {
+            self.deviate("its clock has jumped, so its expiry times are wrong");
+        }
+    }
+
+    /// Does all that the last events have made possible.
+    pub(super) fn advance(&mut self) {
+        while let Some(event) = self.store.events.pop_front() {
+            self.take_store_event(event);
+        }
+        if let Some(applied) = self.store.applied() {
+            self.applied = applied;
+        }
+        self.review_roles();
+        self.steer_store();
+        self.join_leader();
+        self.confirm();
+        self.commit();
+        self.answer_pending();
+        self.forward_pending();
+        self.execute();
+        self.send_entries();
+        self.trim();
+        self.send_statuses();
+    }
+
+    fn take_store_event(&mut self, event: StoreEvent) {
+        match event {
+            StoreEvent::Attached { keys } => {
+                if self.log_is_new() {
+                    let base = keys.map_or_else(|| self.unique(), identify);
+                    self.log.iter_mut().for_each(|log| log.base = base);
+                }
+                self.review = true;
+            }
+            StoreEvent::Executed(effects, answers) => self.write_entry(effects, answers, false),
+            StoreEvent::Dumped(attempt, values) => self.finish_repair(attempt, values),
+            StoreEvent::Cut(id, position, history, offset, keys) => {
+                self.asked_cuts.retain(|asked| *asked != id);
+                self.actions
+                    .push_back(Action::Cut(id, Some((position, history, offset, keys))));
+            }
+            StoreEvent::Deviated(why) => self.deviate(why),
+            StoreEvent::Lost { why, overrun } => {
+                // A store that was never attached has lost nothing.
+                let had_data = self.log.is_some() && !self.log_is_new();
+                self.drop_log();
+                self.lost = had_data && self.serves;
+                self.overrun = overrun && self.lost;
+                if self.lost {
+                    tracing::warn!(why, "the store has left the order and needs a copy");
+                } else {
+                    tracing::debug!(why, "the store has left the order");
+                }
+            }
+            StoreEvent::Released => {}
+        }
+    }
+
+    /// Gives the store its role, and a following store its entries.
+    fn steer_store(&mut self) {
+        let position = (!self.cuts.is_empty()).then(|| self.position()).flatten();
+        let Some(log) = &self.log else { return };
+        let leads = matches!(&self.duty, Duty::Leader(reign) if reign.resigning.is_none());
+        let is_settled = matches!(self.store.phase(), Phase::Following | Phase::Leading);
+        if let Some(position) = position.filter(|_| is_settled && self.store.is_idle()) {
+            for cut in self.cuts.drain(..) {
+                self.store.cut(cut, position);
+                self.asked_cuts.push(cut);
+            }
+        }
+        let awaits_cut = !self.cuts.is_empty() || !self.asked_cuts.is_empty();
+        match self.store.phase() {
+            Phase::Following if awaits_cut => {}
+            Phase::Following if self.fed < log.last() => {
+                let effects = log.after(self.fed).map(|entry| entry.effects.clone());
+                self.fed = log.last();
+                self.store.feed(effects.collect(), self.fed);
+                self.applied = self.store.applied().unwrap_or(self.applied);
+            }
+            Phase::Following | Phase::Leading if log.has_ended() => self.finish_order(),
+            Phase::Following if leads && self.store.is_idle() => self.store.promote(self.now),
+            Phase::Leading if !leads => self.store.demote(self.now),
+            Phase::Demoting(_) => self.store.finish_demotion(self.now, log.last()),
+            _ => {}
+        }
+    }
+
+    /// Leaves the order once the last entry is executed, and has reached the others or cannot.
+    fn finish_order(&mut self) {
+        self.confirm();
+        self.commit();
+        let Some(log) = &self.log else { return };
+        let is_safe = log.committed == log.last() || self.without_majority > 0;
+        let is_done = is_safe && self.followers_have_all() || self.ending >= ALONE;
+        if self.applied < log.last() || !is_done {
+            return;
+        }
+        self.send_entries();
+        self.answer_pending();
+        self.leave_order();
+    }
+
+    pub(super) fn leave_order(&mut self) {
+        tracing::info!("one order of writes has ended");
+        let log = self.drop_log();
+        let position = log.as_ref().map(Log::position).unwrap_or_default();
+        self.actions.push_back(Action::Ended(position));
+        self.ended = log.map(|log| (log, self.now.since_start));
+        (self.lost, self.replaced) = (false, None);
+        self.store.release();
+    }
+
+    /// Drops entries that no replica needs, and the oldest ones of a full log.
+    fn trim(&mut self) {
+        let needed = self.lowest_followed().min(self.applied);
+        let Some(log) = &mut self.log else { return };
+        let committed = |peer: &Peer| Some(peer.status.as_ref()?.position?.committed);
+        let of_peers = self.peers.iter().map(|peer| committed(peer).unwrap_or(0));
+        let everywhere = of_peers.fold(log.committed, u64::min);
+        // The last entry stays, because it may be the end of the order.
+        let needed = needed.min(log.last().saturating_sub(u64::from(log.has_ended())));
+        log.trim(self.now.since_start, |number, age, bytes| {
+            let is_spare = number <= everywhere && (age >= ENTRY_KEPT || bytes > LEVEL_LOG_BYTES);
+            number <= needed && (is_spare || bytes > LOG_BYTES)
+        });
+    }
+
+    /// By how many milliseconds the own clock is ahead of most other replicas.
+    fn clock_ahead(&self) -> i64 {
+        let heard = || self.peers.iter().filter(|peer| peer.heard().is_some());
+        let shifts = || heard().filter_map(Peer::clock_shift);
+        let differing = shifts().filter(|shift| *shift != 0);
+        let most = differing.clone().count() * 2 > shifts().count();
+        differing
+            .min_by_key(|shift| shift.abs())
+            .filter(|_| most)
+            .unwrap_or(0)
+    }
+
+    pub(super) fn stance(&self) -> Stance {
+        let reign = self.reign();
+        Stance {
+            id: self.id,
+            away: !self.serves || self.lost,
+            active: self.is_active() && !self.needs_copy,
+            promised: self.promised,
+            stands: self.standing.is_some(),
+            admitted: self.admitted,
+            fit: self.is_fit(),
+            copied: self.store.is_copied,
+            orphaned: !self.knows_majority(),
+            overrun: self.overrun,
+            // The leader's clock interprets the absolute times that clients send.
+            preference: self.preference + if self.clock_ahead() == 0 { 0 } else { 1 << 16 },
+            leads: reign.map(|reign| reign.term),
+            majority: self.is_followed_by_majority(),
+            just_elected: reign.is_some_and(|reign| reign.term.is_elected() && reign.age < SILENT),
+            follows: match &self.duty {
+                Duty::Follower(following) => Some(following.term),
+                _ => None,
+            },
+            successor: self.successor.0,
+        }
+    }
+
+    pub(super) fn send_statuses(&mut self) {
+        let stance = self.stance();
+        let has_changed = std::mem::replace(&mut self.told, stance) != stance;
+        let stamp = millis(self.now.since_start);
+        let log = self.log.as_ref().filter(|_| !self.log_is_new());
+        let outline = log.filter(|_| stance.leads.is_some());
+        for peer in &mut self.peers {
+            if !(std::mem::take(&mut peer.is_due) || has_changed) || !peer.connected {
+                continue;
+            }
+            let terms = outline.map_or(&[][..], Log::terms);
+            let theirs = peer.status.as_ref();
+            let status = Status {
+                stance,
+                position: log.map(Log::position),
+                first: outline.map_or(0, Log::first),
+                terms: terms[terms.len().saturating_sub(MAX_TERMS)..].to_vec(),
+                joined: peer.follower.as_ref().map_or(0, |it| it.attempt),
+                admits: peer.follower.as_ref().is_some_and(|it| it.is_admitted),
+                stamp,
+                wall: self.now.unix_millis,
+                echo: theirs.map_or(0, |it| it.stamp),
+                echo_of: theirs.map_or(0, |it| it.stance.id),
+                echo_age: stamp.saturating_sub(peer.status_at),
+            };
+            let message = OrderMessage::Status(Box::new(status));
+            self.actions.push_back(Action::Send(peer.link, message));
+        }
+    }
+
+    /// The report; `rack` is the own rack.
+    pub(super) fn facts(&self, rack: &str) -> OrderFacts {
+        let leader = self.leader();
+        let (role, leader_rack) = match &self.duty {
+            Duty::Leader(_) => (OrderRole::Leader, rack),
+            Duty::Follower(_) => (
+                OrderRole::Follower,
+                leader.map_or("", |it| it.rack.as_str()),
+            ),
+            Duty::None if self.log.is_some() || self.lost => (OrderRole::Waiting, ""),
+            Duty::None => (OrderRole::Classical, ""),
+        };
+        let of_leader = leader
+            .and_then(Peer::heard)
+            .is_some_and(|it| it.stance.majority);
+        OrderFacts {
+            wanted: self.wish.is_some(),
+            obstacle: String::new(),
+            role,
+            leader: leader_rack.to_owned(),
+            majority: of_leader || self.is_followed_by_majority(),
+            admitted: self.admitted,
+            position: self.position(),
+            needs_copy: self.needs_copy || self.lost,
+            apart: self.apart,
+            clock_ahead_ms: self.clock_ahead(),
+            conflicts: self.conflicts,
+        }
+    }
+}

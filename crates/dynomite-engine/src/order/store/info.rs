@@ -1,0 +1,69 @@
+//! The store's answer to `INFO`.
+
+use bytes::Bytes;
+use dynomite_protocol::resp::write;
+
+use crate::order::message::string_of;
+
+pub(super) struct StoreInfo(String);
+
+impl StoreInfo {
+    pub(super) fn new(reply: &[u8]) -> Self {
+        Self(String::from_utf8_lossy(reply).into_owned())
+    }
+
+    pub(super) fn text(&self, name: &str) -> &str {
+        let mut lines = self.0.lines();
+        let value = lines.find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
+        value.unwrap_or_default().trim()
+    }
+
+    pub(super) fn number(&self, name: &str) -> u64 {
+        self.text(name).parse().unwrap_or(0)
+    }
+
+    /// A count of database 0: `keys` or `expires`.
+    pub(super) fn count(&self, name: &str) -> u64 {
+        let mut pairs = self.text("db0").split(',');
+        let count = pairs.find_map(|pair| pair.strip_prefix(name)?.strip_prefix('=')?.parse().ok());
+        count.unwrap_or(0)
+    }
+
+    pub(super) fn is_primary(&self) -> bool {
+        self.text("role") == "master"
+    }
+
+    pub(super) fn follows(&self, port: u16) -> bool {
+        !self.is_primary() && self.number("master_port") == u64::from(port)
+    }
+
+    /// Whether the store has deleted keys on its own, or may have: then two stores that took the
+    /// same writes differ.
+    pub(super) fn deletes_keys(&self) -> bool {
+        let evicts = self.number("maxmemory") > 0 && self.text("maxmemory_policy") != "noeviction";
+        self.count("expires") > 0 || evicts && self.count("keys") > 0
+    }
+}
+
+/// A follower's `INFO` for a client. Clients that see a replica refuse to write to the node.
+pub(crate) fn as_primary(reply: &Bytes) -> Bytes {
+    let text = string_of(reply);
+    let text = text.as_deref().map(String::from_utf8_lossy);
+    let Some(text) = text.filter(|text| text.contains("role:slave")) else {
+        return reply.clone();
+    };
+    let of_replica = [
+        "master_host",
+        "master_port",
+        "master_link",
+        "master_last",
+        "master_sync",
+        "slave_",
+        "replica_announced",
+    ];
+    let lines = text.split_inclusive('\n');
+    let kept: String = lines
+        .filter(|line| !of_replica.iter().any(|name| line.starts_with(name)))
+        .collect();
+    write::bulk_reply(kept.replace("role:slave", "role:master").as_bytes())
+}

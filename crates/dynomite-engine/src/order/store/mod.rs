@@ -1,0 +1,554 @@
+//! The local store under one order. It is always a replica of this engine, or a primary whose
+//! effects this engine reads, so nothing changes in it that the log does not have.
+//!
+//! ```text
+//!   Detached ─▶ Attaching ─▶ Following ─▶ Promoting ─▶ Leading
+//!      ▲            ▲            │                        │
+//!      │            └────────────┼──────── Demoting ◀─────┤
+//!      └──────── Releasing ◀─────┴────────────────────────┘
+//! ```
+//!
+//! Both changes of role happen under `CLIENT PAUSE WRITE`, which also stops expiry and eviction.
+
+mod feed;
+mod info;
+mod replies;
+mod stream;
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use bytes::{Bytes, BytesMut};
+use dynomite_protocol::config::Endpoint;
+use dynomite_protocol::order::OrderPosition;
+use dynomite_protocol::resp::{ReplyParser, Request};
+
+pub(crate) use info::as_primary;
+
+use self::feed::Feed;
+use self::replies::Expected;
+use self::stream::EffectStream;
+use super::message::Operation;
+use super::timing::{SECOND, STORE_BYTES};
+use crate::cut::CutId;
+use crate::now::Now;
+use crate::output::{Attempt, Conn, LinkId, Outgoing, Output, SessionId};
+
+/// How long a change of role may take. The pause ends by then even if this engine has died.
+const PAUSE: Duration = Duration::from_secs(5);
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Phase {
+    Detached,
+    Attaching,
+    Following,
+    Promoting,
+    Leading,
+    /// Reads the effects up to this offset, once it is known.
+    Demoting(Option<u64>),
+    Releasing,
+}
+
+#[derive(Debug)]
+pub(super) enum StoreEvent {
+    /// The store has become a replica. `keys` is its key count, unless it deletes keys on its own.
+    Attached { keys: Option<u64> },
+    /// Effects and answers of the leader's store.
+    Executed(Bytes, Bytes),
+    /// The commands that restore the keys of a repair; `None` if they are too large.
+    Dumped(u64, Option<Bytes>),
+    /// Replication id, offset and keys at this position.
+    Cut(CutId, OrderPosition, String, u64, u64),
+    /// The store may have changed outside the log.
+    Deviated(&'static str),
+    /// The store's data is unknown.
+    Lost { why: String, overrun: bool },
+    /// The store is a primary again, and nobody reads its effects.
+    Released,
+}
+
+/// One of the two connections to the store's socket.
+#[derive(Debug)]
+struct Wire {
+    link: LinkId,
+    attempt: Attempt,
+    /// `None` without a connection, `Some(false)` while it is made.
+    up: Option<bool>,
+    out: Outgoing,
+}
+
+impl Wire {
+    fn new(link: LinkId) -> Self {
+        Self {
+            link,
+            attempt: Attempt(0),
+            up: None,
+            out: Outgoing::default(),
+        }
+    }
+
+    fn connect(&mut self, endpoint: &Endpoint, outputs: &mut Vec<Output>) {
+        self.disconnect(outputs);
+        self.attempt = Attempt(self.attempt.0.wrapping_add(1));
+        self.up = Some(false);
+        outputs.push(Output::Connect {
+            link: self.link,
+            attempt: self.attempt,
+            endpoint: endpoint.clone(),
+        });
+    }
+
+    fn disconnect(&mut self, outputs: &mut Vec<Output>) {
+        self.out.clear();
+        if self.up.take().is_some() {
+            let (link, attempt) = (self.link, self.attempt);
+            outputs.push(Output::Disconnect { link, attempt });
+        }
+    }
+
+    fn flush(&mut self, outputs: &mut Vec<Output>) {
+        if self.up == Some(true) {
+            let to = Conn::Link(self.link, self.attempt);
+            let pieces = std::iter::from_fn(|| self.out.pop());
+            outputs.extend(pieces.map(|bytes| Output::Send { to, bytes }));
+            self.out.unsent = 0;
+        }
+    }
+}
+
+#[derive(Debug)]
+#[expect(
+    clippy::struct_excessive_bools,
+    reason = "independent facts, not states of one machine"
+)]
+pub(super) struct OwnStore {
+    endpoint: Endpoint,
+    /// Where the store connects to this engine.
+    pub(super) feed_at: Option<(String, u16)>,
+    phase: Phase,
+    commands: Wire,
+    effects: Wire,
+    inbox: BytesMut,
+    replies: ReplyParser,
+    expected: VecDeque<Expected>,
+    feed: Feed,
+    stream: EffectStream,
+    /// Ends a batch of requests in the replication stream.
+    marker: Request,
+    replication_id: String,
+    /// The last entry that the store has when it begins to follow.
+    attached_at: u64,
+    paused_at: Duration,
+    /// Bytes of the requests since the last marker, and whether their writes are for a quorum.
+    open: Option<(usize, Option<bool>)>,
+    /// Bytes of the requests of each batch that has no entry yet.
+    batches: VecDeque<usize>,
+    answers: BytesMut,
+    answered: VecDeque<Bytes>,
+    dumped: BytesMut,
+    /// The store's limit for a replica's unread effects; 0 for none.
+    buffer_limit: u64,
+    /// The setting to put back after a request that needed a higher limit.
+    usual_limit: Option<Bytes>,
+    limit_is_raised: bool,
+    /// The store's count of commands from its primary that failed.
+    failed_commands: Option<u64>,
+    ticks: u32,
+    /// Ticks for which the store has owed an answer.
+    pub(super) silent: u32,
+    /// It refuses writes because it cannot save.
+    pub(super) cannot_save: bool,
+    /// Whether another replica could take the writes that this store refuses.
+    pub(super) has_substitute: bool,
+    /// Whether answers are left out of entries, so that their requests go to the next leader.
+    declines: bool,
+    /// Other stores or a backup replicate it.
+    pub(super) is_copied: bool,
+    pub(super) events: VecDeque<StoreEvent>,
+    outputs: Vec<Output>,
+}
+
+impl OwnStore {
+    pub(super) fn new(endpoint: Endpoint, id: u64) -> Self {
+        Self {
+            endpoint,
+            feed_at: None,
+            phase: Phase::Detached,
+            commands: Wire::new(LinkId::COMMANDS),
+            effects: Wire::new(LinkId::EFFECTS),
+            inbox: BytesMut::new(),
+            replies: ReplyParser::default(),
+            expected: VecDeque::new(),
+            feed: Feed::default(),
+            stream: EffectStream::default(),
+            marker: Request::from_args(&["PUBLISH", &format!("dynomite:{id:x}"), "x"]),
+            replication_id: String::new(),
+            attached_at: 0,
+            paused_at: Duration::ZERO,
+            open: None,
+            batches: VecDeque::new(),
+            answers: BytesMut::new(),
+            answered: VecDeque::new(),
+            dumped: BytesMut::new(),
+            buffer_limit: 0,
+            usual_limit: None,
+            limit_is_raised: false,
+            failed_commands: None,
+            ticks: 0,
+            silent: 0,
+            cannot_save: false,
+            has_substitute: false,
+            declines: false,
+            is_copied: false,
+            events: VecDeque::new(),
+            outputs: Vec::new(),
+        }
+    }
+
+    pub(super) fn phase(&self) -> Phase {
+        self.phase
+    }
+
+    /// The last entry that the store has executed, while it follows.
+    pub(super) fn applied(&self) -> Option<u64> {
+        (self.phase == Phase::Following).then_some(self.feed.applied)
+    }
+
+    /// Whether the store has executed all that it was sent, and the log has all of its effects.
+    pub(super) fn is_idle(&self) -> bool {
+        self.feed.is_idle() && self.batches.is_empty() && self.open.is_none()
+    }
+
+    fn ask<A: AsRef<[u8]>>(&mut self, words: &[A], expected: Expected) {
+        self.commands.out.push(Request::from_args(words).raw());
+        self.expected.push_back(expected);
+    }
+
+    fn pause(&mut self, now: Now) {
+        self.paused_at = now.since_start;
+        let millis = PAUSE.as_millis().to_string();
+        self.ask(&["CLIENT", "PAUSE", &millis, "WRITE"], Expected::Success);
+    }
+
+    fn unpause(&mut self, now: Now) {
+        if now.since_start.saturating_sub(self.paused_at) >= PAUSE {
+            self.events
+                .push_back(StoreEvent::Deviated("its change of role took too long"));
+        }
+        self.ask(&["CLIENT", "UNPAUSE"], Expected::Success);
+    }
+
+    fn follow_engine(&mut self) {
+        let (host, port) = self.feed_at.clone().unwrap_or_default();
+        self.phase = Phase::Attaching;
+        self.ask(&["REPLICAOF", &host, &port.to_string()], Expected::Success);
+    }
+
+    /// Makes the store a replica of this engine. It has the entries up to `applied`.
+    pub(super) fn attach(&mut self, applied: u64) {
+        self.reset();
+        self.attached_at = applied;
+        self.commands.connect(&self.endpoint, &mut self.outputs);
+        // By default a replica with a full disk ends itself. Redis 6.2 has no such setting.
+        let setting = ["CONFIG", "SET", "replica-ignore-disk-write-errors", "yes"];
+        self.ask(&setting, Expected::Anything);
+        self.follow_engine();
+        self.ask(&["INFO"], Expected::Attached);
+    }
+
+    pub(super) fn promote(&mut self, now: Now) {
+        self.phase = Phase::Promoting;
+        self.declines = false;
+        self.pause(now);
+        self.ask(&["REPLICAOF", "NO", "ONE"], Expected::Success);
+        self.ask_for_limit();
+        self.ask(&["INFO"], Expected::Promoted);
+    }
+
+    pub(super) fn demote(&mut self, now: Now) {
+        self.end_batch();
+        self.put_limit_back();
+        self.phase = Phase::Demoting(None);
+        self.pause(now);
+        self.ask(&["INFO"], Expected::Paused);
+    }
+
+    /// Ends a demotion once the log, which ends at `last`, has all effects.
+    pub(super) fn finish_demotion(&mut self, now: Now, last: u64) {
+        let Phase::Demoting(Some(offset)) = self.phase else {
+            return;
+        };
+        if self.stream.offset >= offset && self.batches.is_empty() && self.events.is_empty() {
+            self.effects.disconnect(&mut self.outputs);
+            self.attached_at = last;
+            self.follow_engine();
+            self.unpause(now);
+            self.ask(&["INFO"], Expected::Attached);
+        }
+    }
+
+    /// Makes the store a primary for writes that coordinators distribute.
+    pub(super) fn release(&mut self) {
+        if self.commands.up.is_none() {
+            self.commands.connect(&self.endpoint, &mut self.outputs);
+        }
+        self.effects.disconnect(&mut self.outputs);
+        self.phase = Phase::Releasing;
+        self.ask(&["REPLICAOF", "NO", "ONE"], Expected::Released);
+    }
+
+    /// Whether the store still waits for the feed of an earlier engine.
+    pub(super) fn is_left_attached(&self) -> bool {
+        self.phase == Phase::Detached && self.feed.has_stray_caller()
+    }
+
+    /// Lets go of the store as it is.
+    pub(super) fn reset(&mut self) {
+        self.commands.disconnect(&mut self.outputs);
+        self.effects.disconnect(&mut self.outputs);
+        self.feed.stop(&mut self.outputs);
+        let fresh = Self::new(self.endpoint.clone(), 0);
+        let old = std::mem::replace(self, fresh);
+        (self.feed_at, self.marker, self.feed) = (old.feed_at, old.marker, old.feed);
+        (self.commands, self.effects) = (old.commands, old.effects);
+        (self.events, self.outputs) = (old.events, old.outputs);
+    }
+
+    fn lose(&mut self, why: String, overrun: bool) {
+        self.reset();
+        self.events.push_back(StoreEvent::Lost { why, overrun });
+    }
+
+    /// Whether the leader's store takes another request now.
+    pub(super) fn has_room(&self) -> bool {
+        let open = self.open.map_or(0, |(bytes, _)| bytes);
+        let used = self.batches.iter().sum::<usize>() + open;
+        self.phase == Phase::Leading && used < STORE_BYTES && !self.declines
+    }
+
+    pub(super) fn execute(&mut self, operation: &Operation) {
+        // An entry has the writes of one level only: after a partition, those at `DC_ONE` are
+        // repeated as a whole, and the others are sent again by their coordinators.
+        let level = operation.write.then_some(operation.quorum);
+        if level.is_some()
+            && self
+                .open
+                .is_some_and(|(_, open)| open == level.map(|it| !it))
+        {
+            self.end_batch();
+        }
+        self.send_request(&operation.payload, level);
+        let Operation {
+            origin, id, write, ..
+        } = *operation;
+        self.expected
+            .push_back(Expected::Answer { origin, id, write });
+    }
+
+    /// Executes an effect of another replica.
+    pub(super) fn repeat(&mut self, effect: &Request) {
+        self.send_request(effect.raw(), None);
+        self.expected.push_back(Expected::Anything);
+    }
+
+    fn send_request(&mut self, payload: &Bytes, level: Option<bool>) {
+        // The store would close the effects' connection rather than buffer a value above its limit.
+        let needed = 2 * (payload.len() + STORE_BYTES) as u64;
+        if self.buffer_limit > 0 && needed > self.buffer_limit {
+            self.limit_is_raised = true;
+            self.buffer_limit = needed;
+            let limit = format!("replica {needed} 0 0");
+            self.ask(
+                &["CONFIG", "SET", replies::BUFFER_LIMIT, &limit],
+                Expected::Anything,
+            );
+        }
+        let (bytes, open_level) = self.open.get_or_insert_default();
+        *bytes += payload.len();
+        *open_level = level.or(*open_level);
+        self.commands.out.push(payload);
+    }
+
+    fn ask_for_limit(&mut self) {
+        self.ask(&["CONFIG", "GET", replies::BUFFER_LIMIT], Expected::Limit);
+    }
+
+    fn put_limit_back(&mut self) {
+        if std::mem::take(&mut self.limit_is_raised)
+            && let Some(usual) = self.usual_limit.clone()
+        {
+            let words = [
+                &b"CONFIG"[..],
+                b"SET",
+                replies::BUFFER_LIMIT.as_bytes(),
+                &usual,
+            ];
+            self.ask(&words, Expected::Anything);
+            self.buffer_limit = replies::replica_limit(&usual);
+        }
+    }
+
+    pub(super) fn end_batch(&mut self) {
+        if let Some((bytes, _)) = self.open.take() {
+            self.batches.push_back(bytes);
+            self.commands.out.push(self.marker.raw());
+            self.expected.push_back(Expected::Marker);
+        }
+    }
+
+    /// Reads the present values of these keys; [`StoreEvent::Dumped`] names the ticket.
+    pub(super) fn dump(&mut self, ticket: u64, keys: impl Iterator<Item = Bytes>) {
+        for key in keys {
+            self.ask(&[&b"PEXPIRETIME"[..], &key], Expected::ExpiryTime);
+            self.ask(&[&b"PTTL"[..], &key], Expected::TimeToLive(None));
+            self.ask(&[&b"DUMP"[..], &key], Expected::Value(key.clone(), 0));
+        }
+        self.ask(&["PING"], Expected::Dumped(ticket));
+    }
+
+    /// Asks an idle store for its offset. It has exactly the entries up to `position`, apart from
+    /// keys that expire meanwhile; the next entry deletes those again.
+    pub(super) fn cut(&mut self, id: CutId, position: OrderPosition) {
+        self.ask(&["INFO"], Expected::Cut(id, Box::new(position)));
+    }
+
+    /// Sends a following store the effects of the entries up to `number`.
+    pub(super) fn feed(&mut self, mut effects: Vec<Bytes>, number: u64) {
+        effects.retain(|bytes| !bytes.is_empty());
+        if effects.is_empty() {
+            self.feed.skip_to(number);
+        } else {
+            self.feed.send(effects, number, &mut self.outputs);
+        }
+    }
+
+    pub(super) fn rewind_to(&mut self, number: u64) {
+        self.feed.rewind_to(number);
+    }
+
+    pub(super) fn tick(&mut self) {
+        let owes = !self.expected.is_empty() || !self.is_idle();
+        let waits = owes || matches!(self.phase, Phase::Attaching | Phase::Promoting);
+        self.silent = if waits {
+            self.silent.saturating_add(1)
+        } else {
+            0
+        };
+        self.ticks = self.ticks.wrapping_add(1);
+        if self.ticks.is_multiple_of(SECOND) && self.expected.is_empty() {
+            self.check();
+        }
+        if self.ticks.is_multiple_of(SECOND / 4) && self.stream.flows && self.effects.up.is_some() {
+            let offset = self.stream.offset.to_string();
+            self.effects
+                .out
+                .push(Request::from_args(&["REPLCONF", "ACK", &offset]).raw());
+        }
+        if self.ticks.is_multiple_of(SECOND) && self.phase == Phase::Following && self.is_idle() {
+            self.feed
+                .send(Vec::new(), self.feed.applied, &mut self.outputs);
+        }
+    }
+
+    /// Asks whether the store is still what this engine has made it.
+    fn check(&mut self) {
+        if matches!(
+            self.phase,
+            Phase::Attaching | Phase::Following | Phase::Leading
+        ) {
+            let leads = self.phase == Phase::Leading;
+            self.ask(&["PING"], Expected::Health);
+            self.ask(&["INFO"], Expected::Check { leads });
+            if leads && self.is_idle() {
+                self.put_limit_back();
+            }
+            if leads && !self.limit_is_raised {
+                self.ask_for_limit();
+            }
+        }
+    }
+
+    fn wire(&mut self, link: LinkId, attempt: Attempt) -> Option<&mut Wire> {
+        let wires = [&mut self.commands, &mut self.effects].into_iter();
+        wires
+            .filter(|wire| wire.up.is_some())
+            .find(|wire| (wire.link, wire.attempt) == (link, attempt))
+    }
+
+    pub(super) fn link_up(&mut self, link: LinkId, attempt: Attempt) -> bool {
+        self.wire(link, attempt)
+            .map(|wire| wire.up = Some(true))
+            .is_some()
+    }
+
+    pub(super) fn link_down(&mut self, link: LinkId, attempt: Attempt) {
+        if self.wire(link, attempt).is_none() {
+            return;
+        }
+        if link == LinkId::EFFECTS {
+            // A store that has died closes both connections. Only a living store answers.
+            self.effects.disconnect(&mut self.outputs);
+            self.ask(&["PING"], Expected::Overrun);
+        } else {
+            self.lose("the store has closed its connection".to_owned(), false);
+        }
+    }
+
+    pub(super) fn link_bytes(&mut self, now: Now, link: LinkId, attempt: Attempt, bytes: BytesMut) {
+        if self.wire(link, attempt).is_none() {
+            return;
+        }
+        self.silent = 0;
+        let read = if link == LinkId::EFFECTS {
+            self.read_effects(now, &bytes)
+        } else {
+            self.read_replies(now, bytes)
+        };
+        if let Err(why) = read {
+            return self.lose(why, false);
+        }
+        while !self.answered.is_empty()
+            && let Some(effects) = self.stream.marked.pop_front()
+        {
+            self.batches.pop_front();
+            let answers = self.answered.pop_front().unwrap_or_default();
+            self.events
+                .push_back(StoreEvent::Executed(effects, answers));
+        }
+        if self.is_idle()
+            && let Some(effects) = self.stream.take_unmarked()
+        {
+            self.events
+                .push_back(StoreEvent::Executed(effects, Bytes::new()));
+        }
+    }
+
+    fn read_effects(&mut self, now: Now, bytes: &[u8]) -> Result<(), String> {
+        self.stream.read(now, bytes, &self.marker)?;
+        if self.phase == Phase::Promoting && self.stream.flows {
+            self.phase = Phase::Leading;
+            self.unpause(now);
+        }
+        Ok(())
+    }
+
+    pub(super) fn feed_bytes(&mut self, caller: SessionId, bytes: &[u8]) {
+        self.silent = 0;
+        self.feed.read(caller, bytes, &mut self.outputs);
+        if self.phase == Phase::Attaching && self.feed.works {
+            self.phase = Phase::Following;
+        }
+    }
+
+    pub(super) fn feed_closed(&mut self, caller: SessionId) {
+        if self.feed.closed(caller) {
+            self.check();
+        }
+    }
+
+    pub(super) fn take_outputs(&mut self) -> Vec<Output> {
+        self.commands.flush(&mut self.outputs);
+        self.effects.flush(&mut self.outputs);
+        std::mem::take(&mut self.outputs)
+    }
+}

@@ -1,0 +1,249 @@
+//! The store's replies on the connection for commands, each by what was asked.
+
+use bytes::{Bytes, BytesMut};
+use dynomite_protocol::limits::MAX_REPLY;
+use dynomite_protocol::order::OrderPosition;
+use dynomite_protocol::resp::{Request, reply};
+
+use super::info::StoreInfo;
+use super::stream::{EffectStream, exact};
+use super::{OwnStore, Phase, StoreEvent};
+use crate::cut::CutId;
+use crate::now::Now;
+use crate::order::message::{put_answer, string_of};
+use crate::order::timing::REPAIR_BYTES;
+
+pub(super) const BUFFER_LIMIT: &str = "client-output-buffer-limit";
+
+#[derive(Debug)]
+pub(super) enum Expected {
+    Anything,
+    /// Any reply but an error.
+    Success,
+    /// The answer to a client's request.
+    Answer {
+        origin: u64,
+        id: u64,
+        write: bool,
+    },
+    /// The end of a batch.
+    Marker,
+    /// `INFO` after a change of role, or before it.
+    Attached,
+    Promoted,
+    Paused,
+    Released,
+    Health,
+    Check {
+        leads: bool,
+    },
+    Limit,
+    /// `PING` after the store has closed the connection for effects.
+    Overrun,
+    Cut(CutId, Box<OrderPosition>),
+    /// The three questions about a key of a repair. Each answer is passed to the next question.
+    ExpiryTime,
+    TimeToLive(Option<i64>),
+    Value(Bytes, i64),
+    Dumped(u64),
+}
+
+/// The hard limit for replicas in a value of [`BUFFER_LIMIT`]; 0 for none.
+pub(super) fn replica_limit(setting: &[u8]) -> u64 {
+    let text = String::from_utf8_lossy(setting);
+    let mut words = text
+        .split(' ')
+        .skip_while(|word| !matches!(*word, "slave" | "replica"));
+    words
+        .nth(1)
+        .and_then(|limit| limit.parse().ok())
+        .unwrap_or(0)
+}
+
+fn refusal(answer: &[u8]) -> String {
+    format!(
+        "the store refuses: {}",
+        String::from_utf8_lossy(answer).trim()
+    )
+}
+
+impl OwnStore {
+    pub(super) fn read_replies(&mut self, now: Now, bytes: BytesMut) -> Result<(), String> {
+        if self.inbox.is_empty() {
+            self.inbox = bytes;
+        } else {
+            self.inbox.extend_from_slice(&bytes);
+        }
+        loop {
+            let parsed = self.replies.parse(&mut self.inbox, MAX_REPLY);
+            let Some(answer) = parsed.map_err(|error| error.to_string())? else {
+                return Ok(());
+            };
+            let expected = self
+                .expected
+                .pop_front()
+                .ok_or("an answer without a request")?;
+            self.take_reply(now, expected, &answer)?;
+        }
+    }
+
+    fn take_reply(&mut self, now: Now, expected: Expected, answer: &Bytes) -> Result<(), String> {
+        match expected {
+            Expected::Success | Expected::Marker | Expected::Released
+                if reply::is_error(answer) =>
+            {
+                return Err(refusal(answer));
+            }
+            Expected::Answer { origin, id, write } => {
+                let is_refused = answer.starts_with(b"-MISCONF");
+                self.cannot_save |= is_refused;
+                self.declines |= is_refused && self.has_substitute;
+                if !self.declines || write && !is_refused {
+                    put_answer(&mut self.answers, origin, id, answer);
+                }
+            }
+            Expected::Marker => self
+                .answered
+                .push_back(exact(std::mem::take(&mut self.answers))),
+            Expected::Attached => self.attached(&StoreInfo::new(answer))?,
+            Expected::Promoted => self.promoted(&StoreInfo::new(answer))?,
+            Expected::Paused => {
+                let info = StoreInfo::new(answer);
+                self.verify(&info, true)?;
+                self.phase = Phase::Demoting(Some(info.number("master_repl_offset")));
+            }
+            Expected::Released => {
+                self.reset();
+                self.feed.hang_up_all(&mut self.outputs);
+                self.events.push_back(StoreEvent::Released);
+            }
+            Expected::Health => self.cannot_save = answer.starts_with(b"-MISCONF"),
+            // A store that runs a long script answers BUSY.
+            Expected::Check { .. } if reply::is_error(answer) => {}
+            Expected::Check { leads } => self.checked(&StoreInfo::new(answer), leads)?,
+            Expected::Limit if !self.limit_is_raised => {
+                let pair = reply::elements(answer).unwrap_or_default();
+                self.usual_limit = pair.get(1).and_then(string_of).map(|it| it.to_vec().into());
+                self.buffer_limit = self.usual_limit.as_deref().map_or(0, replica_limit);
+            }
+            Expected::Anything | Expected::Success | Expected::Limit => {}
+            Expected::Overrun => {
+                let why = "the store has closed its replication stream: a request or script wrote \
+                           more than its client-output-buffer-limit, or the engine was stalled";
+                self.lose(why.to_owned(), true);
+            }
+            Expected::Cut(id, position) => {
+                let info = StoreInfo::new(answer);
+                self.verify(&info, info.is_primary())?;
+                let (offset, keys) = (info.number("master_repl_offset"), info.count("keys"));
+                let history = self.replication_id.clone();
+                self.events
+                    .push_back(StoreEvent::Cut(id, *position, history, offset, keys));
+            }
+            Expected::ExpiryTime => {
+                if let Some(Expected::TimeToLive(exact)) = self.expected.front_mut() {
+                    *exact = reply::integer(answer);
+                }
+            }
+            Expected::TimeToLive(exact) => {
+                // Redis 6.2 has no PEXPIRETIME.
+                let left = reply::integer(answer).filter(|left| *left >= 0);
+                let estimate = left.map(|left| left.saturating_add_unsigned(now.unix_millis));
+                if let Some(Expected::Value(_, expiry)) = self.expected.front_mut() {
+                    *expiry = exact.or(estimate).unwrap_or(0).max(0);
+                }
+            }
+            Expected::Value(..) if reply::is_error(answer) => return Err(refusal(answer)),
+            Expected::Value(key, expiry) => self.note_value(&key, expiry, answer),
+            Expected::Dumped(ticket) => {
+                let values = std::mem::take(&mut self.dumped).freeze();
+                let values = (values.len() <= REPAIR_BYTES).then_some(values);
+                self.events.push_back(StoreEvent::Dumped(ticket, values));
+            }
+        }
+        Ok(())
+    }
+
+    fn note_value(&mut self, key: &[u8], expiry: i64, dump: &Bytes) {
+        if self.dumped.len() > REPAIR_BYTES {
+            return;
+        }
+        let expiry = expiry.to_string();
+        let command = match string_of(dump) {
+            Some(dump) => {
+                let words = [
+                    &b"RESTORE"[..],
+                    key,
+                    expiry.as_bytes(),
+                    &dump,
+                    b"REPLACE",
+                    b"ABSTTL",
+                ];
+                Request::from_args(&words)
+            }
+            None => Request::from_args(&[&b"DEL"[..], key]),
+        };
+        self.dumped.extend_from_slice(command.raw());
+    }
+
+    /// Fails if somebody else has given the store another role or other data, as a copy or a restore
+    /// does.
+    fn verify(&self, info: &StoreInfo, leads: bool) -> Result<(), String> {
+        let port = self.feed_at.as_ref().map_or(0, |(_, port)| *port);
+        let has_role = if leads {
+            info.is_primary()
+        } else {
+            info.follows(port)
+        };
+        let id = &self.replication_id;
+        let is_same = id.is_empty() || info.text("master_replid") == id;
+        (has_role && is_same)
+            .then_some(())
+            .ok_or_else(|| "the store was given other data".to_owned())
+    }
+
+    fn attached(&mut self, info: &StoreInfo) -> Result<(), String> {
+        self.verify(info, false)?;
+        info.text("master_replid")
+            .clone_into(&mut self.replication_id);
+        self.failed_commands = Some(info.number("unexpected_error_replies"));
+        let id = Bytes::from(self.replication_id.clone());
+        self.feed.expect(id, self.attached_at, &mut self.outputs);
+        let keys = (!info.deletes_keys()).then(|| info.count("keys"));
+        self.events.push_back(StoreEvent::Attached { keys });
+        Ok(())
+    }
+
+    fn promoted(&mut self, info: &StoreInfo) -> Result<(), String> {
+        let former = info.text("master_replid2");
+        if !info.is_primary() || !former.is_empty() && former != self.replication_id {
+            return Err("the store was given other data".to_owned());
+        }
+        self.feed.stop(&mut self.outputs);
+        info.text("master_replid")
+            .clone_into(&mut self.replication_id);
+        let next = info.number("second_repl_offset");
+        self.stream = EffectStream::default();
+        self.stream.offset = next.saturating_sub(1);
+        self.stream.has_relative_times = info.text("redis_version").starts_with("6.");
+        self.effects.connect(&self.endpoint, &mut self.outputs);
+        let psync = Request::from_args(&["PSYNC", &self.replication_id, &next.to_string()]);
+        self.effects.out.push(psync.raw());
+        Ok(())
+    }
+
+    fn checked(&mut self, info: &StoreInfo, leads: bool) -> Result<(), String> {
+        self.verify(info, leads)?;
+        self.is_copied = info.number("connected_slaves") > u64::from(leads);
+        let failed = info.number("unexpected_error_replies");
+        if self
+            .failed_commands
+            .replace(failed)
+            .is_some_and(|before| failed > before)
+        {
+            let why = "it could not execute an entry: the leader's store may be a newer release";
+            self.events.push_back(StoreEvent::Deviated(why));
+        }
+        Ok(())
+    }
+}

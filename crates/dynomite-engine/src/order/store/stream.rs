@@ -1,0 +1,106 @@
+//! Reads the replication stream of the leader's store, and cuts it at the leader's markers.
+
+use std::collections::VecDeque;
+
+use bytes::{Buf as _, Bytes, BytesMut};
+use dynomite_protocol::resp::{Request, RequestParser};
+
+use crate::now::Now;
+use crate::order::effects::{ANY_SIZE, is};
+use crate::rewrite::{self, StreamClock};
+
+/// Every entry begins and ends in database 0.
+pub(super) const SELECT_ZERO: &[u8] = b"*2\r\n$6\r\nSELECT\r\n$1\r\n0\r\n";
+
+#[derive(Debug, Default)]
+pub(super) struct EffectStream {
+    inbox: BytesMut,
+    parser: RequestParser,
+    /// Whether the store has answered `+CONTINUE`.
+    pub(super) flows: bool,
+    /// The store's replication offset after the last whole command.
+    pub(super) offset: u64,
+    /// Stores before Redis 7 write times to live, which would grow with a follower's lag.
+    pub(super) has_relative_times: bool,
+    open: BytesMut,
+    in_transaction: bool,
+    /// The `SELECT` of a script that has left database 0.
+    database: Option<Request>,
+    /// The effects before each marker that has arrived.
+    pub(super) marked: VecDeque<Bytes>,
+}
+
+impl EffectStream {
+    pub(super) fn read(&mut self, now: Now, bytes: &[u8], marker: &Request) -> Result<(), String> {
+        self.inbox.extend_from_slice(bytes);
+        while !self.flows {
+            let Some(end) = self.inbox.iter().position(|&byte| byte == b'\n') else {
+                return Ok(());
+            };
+            self.flows = self.inbox.starts_with(b"+CONTINUE");
+            if !self.flows && end > 0 {
+                let line = String::from_utf8_lossy(&self.inbox[..end]);
+                return Err(format!("the store answered PSYNC with {}", line.trim()));
+            }
+            self.inbox.advance(end + 1);
+        }
+        loop {
+            let before = self.inbox.len();
+            let parsed = self.parser.parse(&mut self.inbox, &ANY_SIZE);
+            self.offset += (before - self.inbox.len()) as u64;
+            match parsed.map_err(|error| format!("the store's stream is invalid: {error}"))? {
+                Some(command) => self.take(now, command, marker),
+                None if self.inbox.is_empty() => {
+                    self.inbox = BytesMut::new();
+                    return Ok(());
+                }
+                None => return Ok(()),
+            }
+        }
+    }
+
+    fn take(&mut self, now: Now, command: Request, marker: &Request) {
+        if is(&command, "publish") && command.arg(1) == marker.arg(1) {
+            let effects = self.seal();
+            self.marked.push_back(effects);
+        } else if is(&command, "select") {
+            let is_zero = command.arg(1) == b"0";
+            if !is_zero || self.database.is_some() {
+                self.open.extend_from_slice(command.raw());
+            }
+            self.database = (!is_zero).then_some(command);
+        } else if !is(&command, "ping") && !is(&command, "replconf") {
+            self.in_transaction =
+                is(&command, "multi") || self.in_transaction && !is(&command, "exec");
+            let absolute = self.has_relative_times.then(|| {
+                let name = String::from_utf8_lossy(command.arg(0)).to_ascii_lowercase();
+                rewrite::deterministic(&name, &command, now, &mut StreamClock::default())
+            });
+            self.open
+                .extend_from_slice(absolute.flatten().unwrap_or(command).raw());
+        }
+    }
+
+    /// Effects that no request of ours caused: expiry and eviction.
+    pub(super) fn take_unmarked(&mut self) -> Option<Bytes> {
+        let prefix = self
+            .database
+            .as_ref()
+            .map_or(0, |select| select.raw().len());
+        (self.open.len() != prefix && !self.in_transaction).then(|| self.seal())
+    }
+
+    fn seal(&mut self) -> Bytes {
+        let mut effects = std::mem::take(&mut self.open);
+        if let Some(select) = &self.database {
+            effects.extend_from_slice(SELECT_ZERO);
+            self.open.extend_from_slice(select.raw());
+        }
+        exact(effects)
+    }
+}
+
+/// The bytes without the spare capacity of their buffer: the log counts only the bytes.
+pub(super) fn exact(bytes: BytesMut) -> Bytes {
+    Vec::from(bytes).into_boxed_slice().into()
+}

@@ -1,0 +1,44 @@
+//! The waits and sizes of the order. No wait decides who is right, only who tries.
+//!
+//! Silence is counted in ticks, not in time: a process that was stopped sees one tick, and reads
+//! what has arrived before it gives anybody up.
+
+use std::time::Duration;
+
+/// Ticks of silence after which a replica is not heard any more.
+pub(super) const SILENT: u32 = 10;
+/// Ticks without leader or majority after which a replica goes on alone, at `DC_ONE`.
+pub(super) const ALONE: u32 = 20;
+/// Ticks in a second.
+pub(super) const SECOND: u32 = 20;
+/// Ticks of silence after which the local store counts as stuck.
+pub(super) const STORE_STUCK: u32 = 20;
+/// Ticks for which the preferred replica must have followed before it leads again.
+pub(super) const HAND_BACK: u32 = 30 * SECOND;
+
+/// A leader acknowledges `DC_ONE` writes at once only if a majority has heard it within this time.
+/// It is shorter than [`SILENT`], so a leader that was stalled waits instead of writing a tail.
+pub(super) const RECENTLY_HEARD: Duration = Duration::from_millis(350);
+/// A follower that has not been level for this long answers no reads.
+pub(super) const LAGGING: Duration = Duration::from_secs(1);
+/// How long entries stay that all replicas have: a request that is sent again finds its answer.
+pub(super) const ENTRY_KEPT: Duration = Duration::from_secs(1);
+/// How long the last request id of a coordinator is remembered.
+pub(super) const ORIGIN_KEPT: Duration = Duration::from_mins(10);
+/// Clocks that differ by less count as equal, so that replicas store the same expiry times.
+pub(super) const CLOCK_TOLERANCE_MS: u64 = 1000;
+
+/// Bytes of entries that are kept for a replica that is away.
+pub(super) const LOG_BYTES: u64 = 64 << 20;
+/// Bytes of entries that are kept although all replicas have them.
+pub(super) const LEVEL_LOG_BYTES: u64 = 4 << 20;
+/// Bytes that a follower may lag before the leader waits for it.
+pub(super) const WINDOW_BYTES: u64 = 16 << 20;
+/// Bytes of requests in the leader's store at a time, unless one request is larger.
+pub(super) const STORE_BYTES: usize = 4 << 20;
+/// Bytes of entries or requests in one message, unless one of them is larger.
+pub(super) const MESSAGE_BYTES: usize = 1 << 20;
+/// Keys of a tail that are repaired; a store with a longer tail is copied.
+pub(super) const REPAIR_KEYS: usize = 100_000;
+/// Bytes of the values of one repair; beyond, the store is copied.
+pub(super) const REPAIR_BYTES: usize = 128 << 20;

@@ -1,0 +1,274 @@
+//! Connects the replica to the engine's links and sessions.
+
+use bytes::BytesMut;
+use dynomite_protocol::order::OrderPosition;
+use dynomite_protocol::received::{Received, Source};
+
+use super::message::OrderMessage;
+use super::pending::Waiter;
+use super::replica::Action;
+use crate::cut::{Cut, CutId, CutRefused};
+use crate::engine::Engine;
+use crate::now::Now;
+use crate::output::{Attempt, Conn, LinkId, Output, SessionId};
+
+impl Engine {
+    /// Something has happened that the order must look at before the next output.
+    pub(crate) fn touch_order(&mut self, now: Now) {
+        self.replica.set_time(now);
+        self.order_is_due = true;
+    }
+
+    /// Runs when the driver asks for outputs, so that all requests of one turn share a batch.
+    pub(crate) fn advance_order(&mut self) {
+        let now = self.replica.now;
+        while std::mem::take(&mut self.order_is_due) || self.routes.is_due {
+            self.send_submitted(now);
+            let held_store = self.replica.holds_store();
+            self.replica.advance();
+            while let Some(action) = self.replica.actions.pop_front() {
+                self.act(now, action);
+            }
+            self.order_is_due |= self.replica.review || !self.replica.store.events.is_empty();
+            self.outputs.extend(self.replica.store.take_outputs());
+            self.announce_order_state();
+            if held_store != self.replica.holds_store() || self.held.len() > 0 {
+                self.release_held(now);
+            }
+            self.relieve(now);
+            self.close_when_handed_over(now);
+            self.settle(now);
+        }
+    }
+
+    fn act(&mut self, now: Now, action: Action) {
+        match action {
+            Action::Send(link, message) => self.send_to_link(now, link, &message),
+            Action::Reply(Waiter::Own, message) => self.take_reply(now, LinkId::STORE, message),
+            Action::Reply(Waiter::Peer(id), message) => {
+                if let Some(session) = self.sessions.get_mut(id).filter(|it| !it.closed) {
+                    message.write(&mut session.out);
+                    session.count_unread(&mut self.unread_bytes);
+                    self.list(Conn::Session(id));
+                }
+            }
+            Action::Cut(id, found) => {
+                let outcome = found.ok_or(CutRefused::Store).map(
+                    |(position, replication_id, offset, keys)| {
+                        let mut received = self.numbers.received(now.since_start);
+                        received.position = Some(position);
+                        Box::new(Cut {
+                            replication_id,
+                            offset,
+                            keys,
+                            received,
+                        })
+                    },
+                );
+                self.outputs.push_back(Output::Cut { id, outcome });
+            }
+            Action::Ended(position) => self.note_end(now, &position),
+        }
+    }
+
+    /// Puts the order's entries into the account of received writes, as a coordinator that is gone.
+    /// A replica that has left the order elsewhere then counts as behind.
+    fn note_end(&mut self, now: Now, position: &OrderPosition) {
+        let name = format!(
+            "order-{:x}",
+            super::identify((position.base, position.term))
+        );
+        let source = Source {
+            last: position.last,
+            ..Source::default()
+        };
+        self.numbers.restart_account(now.since_start, &name, source);
+        self.switch.has_distributed = true;
+    }
+
+    /// Takes the position of a copy, which has none if its donor had no order.
+    pub(crate) fn adopt_position(&mut self, now: Now, donor: &Received) {
+        self.touch_order(now);
+        if let Some(position) = &donor.position {
+            self.switch.has_distributed = false;
+            self.replica.adopt(position);
+        } else {
+            self.replica.drop_log();
+            self.switch.has_distributed |= donor.sources().values().any(|source| source.last > 0);
+        }
+    }
+
+    /// Whether the store can be given entries after a copy.
+    pub(crate) fn can_follow(&self) -> bool {
+        self.replica.store.feed_at.is_some()
+    }
+
+    /// Asks the replica for a cut.
+    pub(crate) fn cut_in_order(&mut self, now: Now, id: CutId) -> Result<CutId, CutRefused> {
+        if self.replica.position().is_none() {
+            return Err(CutRefused::Store);
+        }
+        if self.replica.cuts.len() >= crate::limits::MAX_CUTS {
+            return Err(CutRefused::Busy);
+        }
+        self.touch_order(now);
+        self.replica.cuts.push(id);
+        Ok(id)
+    }
+
+    pub(super) fn send_to_link(&mut self, now: Now, id: LinkId, message: &OrderMessage) {
+        let link = self
+            .link_mut(id)
+            .filter(|link| link.takes_requests() && link.order.is_some());
+        let Some(link) = link else { return };
+        link.tell_time(now.since_start);
+        let before = link.out.unsent;
+        message.write(&mut link.out);
+        link.counters.request_bytes += (link.out.unsent - before) as u64;
+        let attempt = link.attempt;
+        self.list(Conn::Link(id, attempt));
+    }
+
+    /// A link to a peer has become usable, or has ended.
+    pub(crate) fn note_order_link(&mut self, now: Now, id: LinkId) {
+        self.touch_order(now);
+        let connected = self
+            .link(id)
+            .is_some_and(|it| it.takes_requests() && it.order.is_some());
+        self.routes.note_broken(id);
+        self.say_hello(now, id);
+        if let Some(index) = self.replica.peers.iter().position(|peer| peer.link == id) {
+            self.replica.peers[index].connected = connected;
+            self.replica.start_over_with(index);
+        }
+    }
+
+    /// Whether this is a link to another replica of the own token, while there is an order.
+    pub(crate) fn is_replica_link(&self, id: LinkId) -> bool {
+        self.replica.wish.is_some() && self.replica.peers.iter().any(|peer| peer.link == id)
+    }
+
+    /// Any bytes show that a replica lives: its status may wait behind a large entry.
+    pub(crate) fn note_peer_bytes(&mut self, id: SessionId) {
+        if let Some(index) = self.replica.peer_of(id) {
+            self.replica.peers[index].silent = 0;
+        }
+    }
+
+    pub(crate) fn take_order_message(&mut self, now: Now, id: SessionId, message: OrderMessage) {
+        self.touch_order(now);
+        match message {
+            OrderMessage::Hello(hello) => {
+                self.take_hello(now, id, hello);
+                self.note_peer_bytes(id);
+                self.tell_order_state(id);
+            }
+            OrderMessage::Submit(operations) => {
+                // After a long stop of this process, their coordinator has given them up.
+                let sent = self.sessions.get(id).and_then(|it| it.peer()?.sent);
+                let age = now
+                    .since_start
+                    .saturating_sub(sent.unwrap_or(now.since_start));
+                if age < super::timing::ORIGIN_KEPT / 2 {
+                    for operation in operations {
+                        self.replica.submit(Waiter::Peer(id), operation);
+                    }
+                }
+            }
+            message => {
+                if let Some(index) = self.replica.peer_of(id) {
+                    self.replica.take_message(index, message);
+                }
+            }
+        }
+    }
+
+    pub(crate) fn review_routes(&mut self, now: Now) {
+        self.touch_order(now);
+        self.routes.is_due = true;
+    }
+
+    pub(crate) fn take_order_reply(&mut self, now: Now, from: LinkId, message: OrderMessage) {
+        self.touch_order(now);
+        self.take_reply(now, from, message);
+    }
+
+    /// Nothing more comes over this session.
+    pub(crate) fn end_order_session(&mut self, now: Now, id: SessionId) {
+        if self.switch.hellos.remove(&id).is_some() {
+            self.touch_order(now);
+            self.find_sessions_of_replicas();
+        } else if self
+            .sessions
+            .get(id)
+            .is_some_and(crate::session::Session::is_store)
+        {
+            self.touch_order(now);
+            self.replica.store.feed_closed(id);
+        }
+    }
+
+    /// Whether a session must outlast the clients of a draining engine.
+    pub(crate) fn is_needed_to_hand_over(&self, id: SessionId) -> bool {
+        let is_store = self
+            .sessions
+            .get(id)
+            .is_some_and(crate::session::Session::is_store);
+        self.replica.holds_store() && (is_store || self.switch.hellos.contains_key(&id))
+    }
+
+    fn close_when_handed_over(&mut self, now: Now) {
+        if !self.draining || self.client_jobs > 0 {
+            return;
+        }
+        if self.replica.serves {
+            self.review_switch(now);
+            self.order_is_due = true;
+        } else if self.replica.is_at_rest() {
+            for id in self.sessions.keys().collect::<Vec<_>>() {
+                self.stop_reading(id);
+                self.woken.push(id);
+            }
+        }
+    }
+
+    pub(crate) fn tick_order(&mut self, now: Now) {
+        self.order_is_due = true;
+        self.replica.tick(now);
+        self.review_switch(now);
+        self.watch_routes(now);
+    }
+
+    pub(crate) fn store_link_up(&mut self, now: Now, id: LinkId, attempt: Attempt) -> bool {
+        self.touch_order(now);
+        self.replica.store.link_up(id, attempt)
+    }
+
+    pub(crate) fn store_link_bytes(
+        &mut self,
+        now: Now,
+        id: LinkId,
+        attempt: Attempt,
+        bytes: BytesMut,
+    ) {
+        self.touch_order(now);
+        self.replica.store.link_bytes(now, id, attempt, bytes);
+    }
+
+    pub(crate) fn store_link_down(&mut self, now: Now, id: LinkId, attempt: Attempt) {
+        self.touch_order(now);
+        self.replica.store.link_down(id, attempt);
+    }
+
+    pub(crate) fn feed_bytes(&mut self, now: Now, id: SessionId, bytes: &[u8]) {
+        self.touch_order(now);
+        self.replica.store.feed_bytes(id, bytes);
+    }
+
+    /// A store that takes large requests is not stuck.
+    pub(crate) fn note_store_progress(&mut self, bytes: usize) {
+        if bytes >= 64 << 10 {
+            self.replica.store.silent = 0;
+        }
+    }
+}
