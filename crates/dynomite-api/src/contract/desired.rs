@@ -62,6 +62,9 @@ pub struct NodeDesired {
     /// list.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub quorum_racks: Vec<String>,
+    /// Whether the writes of a token go through one leader. The report repeats this field.
+    #[serde(default, skip_serializing_if = "super::DesiredOrder::is_classical")]
+    pub order: super::DesiredOrder,
     /// How the engine runs.
     pub engine: EngineSettings,
     /// How the store runs.

@@ -8,14 +8,14 @@ use std::fmt::Write as _;
 
 use sha2::{Digest, Sha256};
 
-use super::{ClusterRef, NodeDesired, RestoreOrder};
+use super::{ClusterRef, DesiredOrder, NodeDesired, RestoreOrder};
 
 impl NodeDesired {
     /// A digest of the document: two documents with the same digest ask for the same thing.
     ///
     /// Outside the digest are [`generation`](Self::generation), [`compare`](Self::compare),
-    /// [`quorum_racks`](Self::quorum_racks), [`ClusterRef::created`], [`RestoreOrder::direct`] and
-    /// [`RestoreOrder::remove_expiry`].
+    /// [`quorum_racks`](Self::quorum_racks), [`order`](Self::order), [`ClusterRef::created`],
+    /// [`RestoreOrder::direct`] and [`RestoreOrder::remove_expiry`].
     pub fn digest(&self) -> String {
         // A struct of strings, numbers and string maps always serialises.
         let bytes = serde_json::to_vec(&self.clone().digested()).unwrap_or_default();
@@ -35,6 +35,7 @@ impl NodeDesired {
             generation: 0,
             compare: None,
             quorum_racks: Vec::new(),
+            order: DesiredOrder::Classical,
 
             // Partly outside: these parts change only with the UID, or with the restore's attempt.
             cluster: ClusterRef {

@@ -13,6 +13,7 @@ mod report;
 mod rest_call;
 mod snapshot;
 mod store_release;
+mod write_order;
 
 pub use comparison::{
     Broken, COMPARE_BODY_MAX, COMPARE_KEYS_MAX, COMPARE_LEVEL_MAX, CompareAsk, CompareKeys,
@@ -26,6 +27,7 @@ pub use desired::{
     StoreKind, StoreSettings,
 };
 pub use dynomite_protocol::config::{ConfigError, check_directive};
+pub use dynomite_protocol::order::{OrderFacts, OrderPosition, OrderRole};
 pub use dynomite_protocol::received::{Received, Source};
 pub use paths::*;
 pub use report::{
@@ -42,3 +44,4 @@ pub use snapshot::{
     RestoreReport, RestoreState, SnapshotOrder, SnapshotReport, SnapshotSource, SnapshotState,
     StoreCredentials, TokenRange, WebIdentity,
 };
+pub use write_order::DesiredOrder;

@@ -12,6 +12,8 @@ pub const PORT_PLAIN: u16 = 8080;
 pub const PORT_SECURE: u16 = 8443;
 /// The loopback port at which the store finds its donor during a warm-up.
 pub const PORT_REPLICATION: u16 = 22122;
+/// The loopback port at which the engine feeds its store with the entries of its leader.
+pub const PORT_STORE_FEED: u16 = 22123;
 
 /// `PUT`: hands the node its [`NodeDesired`](super::NodeDesired).
 pub const PATH_DESIRED: &str = "/v1/desired";

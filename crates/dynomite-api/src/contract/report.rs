@@ -1,5 +1,6 @@
 //! The node report: the facts that a node sends to the operator.
 
+use dynomite_protocol::order::OrderFacts;
 use dynomite_protocol::received::Received;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -213,6 +214,9 @@ pub struct DesiredMark {
     /// does not know them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub quorum_racks: Option<Vec<String>>,
+    /// Its [`order`](super::NodeDesired::order); absent when the sidecar does not know the field.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub order: Option<super::DesiredOrder>,
 }
 
 impl DesiredMark {
@@ -225,6 +229,7 @@ impl DesiredMark {
             generation: desired.generation,
             digest: desired.digest(),
             quorum_racks: Some(desired.quorum_racks.clone()),
+            order: Some(desired.order),
         }
     }
 }
@@ -439,6 +444,9 @@ pub struct EngineFacts {
     /// list, such as Netflix's.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub quorum_racks: Option<Vec<String>>,
+    /// Its part in the order of its token; absent for an engine that cannot order writes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub order: Option<OrderFacts>,
     /// Whether it is connected to its store; absent when it does not say.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub store_connected: Option<bool>,

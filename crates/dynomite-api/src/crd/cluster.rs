@@ -199,6 +199,20 @@ pub struct ConsistencySpec {
     /// many must have confirmed before the client is answered.
     #[serde(default)]
     pub write: ConsistencyLevel,
+    /// One: the writes of a token go through one of its replicas, so locks, counters and queues
+    /// are right across racks. Classical: each node distributes its own writes, with the lowest
+    /// latency. Classical when absent. A change restarts nothing.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub order: Option<WriteOrder>,
+}
+
+/// How the writes of a token reach its replicas.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub enum WriteOrder {
+    /// One replica, the leader, orders the writes.
+    One,
+    /// Each node distributes its own writes.
+    Classical,
 }
 
 /// The Dynomite engine.

@@ -16,6 +16,8 @@ pub enum ConditionType {
     Available,
     /// The nodes of each token have received the same writes.
     ReplicasLevel,
+    /// The writes of each token go through one leader.
+    OneOrder,
     /// Every node has its token.
     TokensAssigned,
     /// Every remote datacenter with a `describe` URL answers there.
@@ -44,6 +46,7 @@ impl ConditionType {
             Self::Stalled => "Stalled",
             Self::Available => "Available",
             Self::ReplicasLevel => "ReplicasLevel",
+            Self::OneOrder => "OneOrder",
             Self::TokensAssigned => "TokensAssigned",
             Self::RemotesKnown => "RemotesKnown",
             Self::BackupHealthy => "BackupHealthy",

@@ -33,7 +33,7 @@ pub use backup_spec::{
 };
 pub use cluster::{
     CompareSpec, ConsistencySpec, DynomiteCluster, DynomiteClusterSpec, EngineSpec, HealthSpec,
-    PodSpec, RackSpec, RemoteDatacenter, StoreSpec, WarmUpSpec,
+    PodSpec, RackSpec, RemoteDatacenter, StoreSpec, WarmUpSpec, WriteOrder,
 };
 pub use condition::{
     CONDITION_COMPLETED, CONDITION_FAILED, CONDITION_FINISHED, CONDITION_VERIFIED, ConditionType,

@@ -34,7 +34,7 @@ spec:
       sourceCluster: {name: blue, namespace: blue, uid: blue}
       # One way to name a backup at a time: the tests put the others in its place.
       from: {id: blue}
-  consistency: {read: DC_ONE, write: DC_QUORUM}
+  consistency: {read: DC_ONE, write: DC_QUORUM, order: Classical}
   racks:
     - name: blue-a
       zone: blue-zone

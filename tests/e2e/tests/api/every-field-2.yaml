@@ -34,7 +34,7 @@ spec:
       sourceCluster: {name: green, namespace: green, uid: green}
       # One way to name a backup at a time: the tests put the others in its place.
       from: {id: green}
-  consistency: {read: DC_QUORUM, write: DC_SAFE_QUORUM}
+  consistency: {read: DC_QUORUM, write: DC_SAFE_QUORUM, order: One}
   racks:
     - name: green-a
       zone: green-zone

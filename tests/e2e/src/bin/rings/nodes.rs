@@ -169,6 +169,7 @@ fn report(node: &Node) -> serde_json::Value {
             generation: desired.generation,
             digest: desired.digest(),
             quorum_racks: Some(desired.quorum_racks.clone()),
+            order: Some(desired.order),
         }),
         "phase": if serves { "Serving" } else { "Held" },
         "since": "2026-01-01T00:00:00Z", "ready": serves,
