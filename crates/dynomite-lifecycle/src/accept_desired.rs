@@ -148,7 +148,8 @@ fn same_identity(held: &NodeDesired, given: &NodeDesired) -> Result<(), DesiredR
 mod tests {
     use dynomite_api::Token;
     use dynomite_api::contract::{
-        EngineSettings, HealthSettings, NodeIdentity, ReadWriteConsistency, StoreSettings,
+        DesiredOrder, EngineSettings, HealthSettings, NodeIdentity, ReadWriteConsistency,
+        StoreSettings,
     };
 
     use super::*;
@@ -187,6 +188,7 @@ mod tests {
             serve: true,
             consistency: ReadWriteConsistency::default(),
             quorum_racks: Vec::new(),
+            order: DesiredOrder::Classical,
             engine: EngineSettings::default(),
             store: StoreSettings::default(),
             health: HealthSettings::default(),

@@ -61,6 +61,8 @@ pub enum Order {
     CopyDonor,
     /// Make the store a primary.
     Detach,
+    /// Make the store a replica of its own engine, which feeds it the entries of the token's leader.
+    FollowFeed,
     /// Start saving the store's data to a separate file. [`Data`](crate::Event::Data) reports the
     /// progress.
     SavePrevious {
@@ -138,7 +140,9 @@ impl Order {
             | Self::KeepFiles
             | Self::Expose
             | Self::SavePrevious { .. } => Addressee::Files,
-            Self::CopyDonor | Self::Detach | Self::StoreSetting { .. } => Addressee::Store,
+            Self::CopyDonor | Self::Detach | Self::FollowFeed | Self::StoreSetting { .. } => {
+                Addressee::Store
+            }
             Self::EngineState(_)
             | Self::Consistency(_)
             | Self::Timeout(_)

@@ -124,7 +124,7 @@ pub struct ReplicaLink {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum EngineObservation {
     /// It answered.
-    Facts(EngineSight),
+    Facts(Box<EngineSight>),
     /// Nothing listens at the engine's REST port.
     Unreachable {
         /// Why, in words.

@@ -259,12 +259,12 @@ impl Lifecycle {
         let settled = self.orders.is_settled(Addressee::Engine);
         match observation {
             EngineObservation::Facts(sight) => match sight.ping.clone() {
-                PingAnswer::Slow => self.engine.saw_slow_port(now, sight, settled),
+                PingAnswer::Slow => self.engine.saw_slow_port(now, *sight, settled),
                 PingAnswer::Refused { why } => {
-                    self.engine.saw(now, sight, settled);
+                    self.engine.saw(now, *sight, settled);
                     self.engine.port_is_closed(why);
                 }
-                PingAnswer::Pong | PingAnswer::NotAsked => self.engine.saw(now, sight, settled),
+                PingAnswer::Pong | PingAnswer::NotAsked => self.engine.saw(now, *sight, settled),
             },
             EngineObservation::Slow => self.engine.was_slow(),
             EngineObservation::Unreachable { why } => self.engine.saw_unreachable(why),

@@ -117,7 +117,7 @@ impl Lifecycle {
             Order::Consistency(set) => self.settings.consistency = Some(*set),
             Order::Timeout(set) => self.timeout_taken(*set),
             Order::StoreSetting { name, value } => self.setting_taken(name, value),
-            Order::CopyDonor | Order::Detach => {
+            Order::CopyDonor | Order::Detach | Order::FollowFeed => {
                 self.warm_up_order_done(now, order);
                 self.load_order_done(now, order);
             }
@@ -159,7 +159,7 @@ impl Lifecycle {
             Order::StoreSetting { name, value } => {
                 self.setting_refused(name, value, SettingFault::AtStart, &why);
             }
-            Order::CopyDonor | Order::Detach | Order::ReadDonor => {
+            Order::CopyDonor | Order::Detach | Order::FollowFeed | Order::ReadDonor => {
                 self.warm_up_order_failed(now, order, &why);
             }
             Order::AskPeers

@@ -10,9 +10,10 @@ use std::sync::atomic::{AtomicU8, Ordering};
 
 use dynomite_api::Token;
 use dynomite_api::contract::{
-    ClusterRef, DIR_DATA, DIR_RUN, DIR_TLS, Donor, EngineFacts, EngineSettings, EngineState,
-    HealthSettings, NodeDesired, NodeIdentity, NodePhase, NodeReport, PORT_PEER, PORT_SECURE, Peer,
-    ProcessFacts, Proof, ProofKind, ReadWriteConsistency, StoreFacts, StoreSettings,
+    ClusterRef, DIR_DATA, DIR_RUN, DIR_TLS, DesiredOrder, Donor, EngineFacts, EngineSettings,
+    EngineState, HealthSettings, NodeDesired, NodeIdentity, NodePhase, NodeReport, PORT_PEER,
+    PORT_SECURE, Peer, ProcessFacts, Proof, ProofKind, ReadWriteConsistency, StoreFacts,
+    StoreSettings,
 };
 use jiff::Timestamp;
 
@@ -79,6 +80,7 @@ pub(crate) fn desired() -> NodeDesired {
         serve: true,
         consistency: ReadWriteConsistency::default(),
         quorum_racks: Vec::new(),
+        order: DesiredOrder::Classical,
         engine: EngineSettings {
             timeout_ms: 5000,
             ..EngineSettings::default()
@@ -140,6 +142,7 @@ pub(crate) fn report() -> NodeReport {
             peers_connected: None,
             received: None,
             quorum_racks: None,
+            order: None,
             store_connected: None,
             unreached: Vec::new(),
         }),

@@ -129,6 +129,11 @@ impl Site {
         SocketAddr::new(self.local, self.ports.replication)
     }
 
+    /// The address at which the engine feeds its store.
+    pub(crate) fn feed(&self) -> SocketAddr {
+        SocketAddr::new(self.local, contract::PORT_STORE_FEED)
+    }
+
     /// The engine's client port, as this node's own processes reach it.
     pub(crate) fn client(&self) -> SocketAddr {
         self.open_to_others(self.ports.client)

@@ -451,7 +451,7 @@ impl SimulatedNode {
                 store.role = StoreRole::Replica;
                 store.link = None;
             }
-            Order::Detach => match &mut self.store {
+            Order::Detach | Order::FollowFeed => match &mut self.store {
                 Some(store) => store.detach(),
                 None => return failed("no store"),
             },
@@ -529,7 +529,7 @@ impl SimulatedNode {
                 why: "answers PING with an error".to_owned(),
             }
         };
-        EngineObservation::Facts(EngineSight {
+        EngineObservation::Facts(Box::new(EngineSight {
             facts: EngineFacts {
                 state: engine.state,
                 incarnation: engine.incarnation.clone(),
@@ -537,6 +537,7 @@ impl SimulatedNode {
                 uptime_seconds: 1,
                 peers_connected: None,
                 quorum_racks: None,
+                order: None,
                 store_connected: None,
                 unreached: Vec::new(),
                 received: self.received(now).filter(|_| self.accounts),
@@ -544,7 +545,7 @@ impl SimulatedNode {
             ping,
             client_requests: engine.requests,
             in_flight: Some(0),
-        })
+        }))
     }
 
     /// Whether a read that reaches this engine is answered from this store.
@@ -644,6 +645,7 @@ impl SimulatedNode {
 fn mark_of(held: &NodeDesired) -> DesiredMark {
     DesiredMark {
         quorum_racks: None,
+        order: None,
         ..DesiredMark::of(held)
     }
 }

@@ -309,7 +309,7 @@ impl World {
                 }
                 Order::ReadDonor => self.read_donor(name, id),
                 Order::AskPeers => Event::Introduced(id, self.unaware_of(name)),
-                Order::Detach => {
+                Order::Detach | Order::FollowFeed => {
                     self.cut_exactly(name);
                     match self.nodes.get_mut(name) {
                         Some(node) => node.obey(id, order),

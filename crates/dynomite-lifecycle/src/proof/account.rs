@@ -266,6 +266,9 @@ fn same(old: &Account, new: &Account) -> bool {
 }
 
 fn same_writes(old: &Received, new: &Received) -> bool {
+    if old.position != new.position {
+        return false;
+    }
     let (old, new) = (old.sources(), new.sources());
     let mut pairs = old.iter().zip(new);
     old.len() == new.len()
@@ -273,4 +276,28 @@ fn same_writes(old: &Received, new: &Received) -> bool {
             let gone = old.closed_seconds.is_some() == new.closed_seconds.is_some();
             name == other && old.last == new.last && old.missing == new.missing && gone
         })
+}
+
+#[cfg(test)]
+mod tests {
+    use dynomite_api::contract::OrderPosition;
+
+    use super::*;
+
+    #[test]
+    fn another_position_in_the_order_is_another_account() {
+        let at = |last, level| {
+            let mut received = Received::default();
+            received.position = Some(OrderPosition {
+                last,
+                level,
+                ..OrderPosition::default()
+            });
+            received
+        };
+        assert!(same_writes(&at(7, true), &at(7, true)));
+        for other in [at(8, true), at(7, false), Received::default()] {
+            assert!(!same_writes(&at(7, true), &other), "{other:?}");
+        }
+    }
 }

@@ -13,6 +13,9 @@
 //! copy has exactly those writes. The engine began to capture writes before that point, so it has
 //! every later write. It drops the earlier ones by their numbers. So each write is applied once.
 //!
+//! With one order for the token, the donor also names its position in that order. The store then
+//! follows its own engine, which gets the later entries from the leader.
+//!
 //! The plain cut has no numbers. The stream continues until shortly after the engine began to hold
 //! writes. No write to this node is lost, but a write in flight may be applied twice.
 
@@ -222,7 +225,14 @@ impl Lifecycle {
             return Turn::Stay;
         };
         if sight.facts.role == StoreRole::Replica {
-            return self.ask(now, Order::Detach);
+            // A primary would expire keys by its own clock, outside the order of its token.
+            let is_ordered = cut.is_some_and(|cut| cut.received.position.is_some());
+            let order = if is_ordered {
+                Order::FollowFeed
+            } else {
+                Order::Detach
+            };
+            return self.ask(now, order);
         }
         if sight.empty && copy.donor_keys > 0 {
             let why = format!("the donor has {} keys, the copy none", copy.donor_keys);

@@ -1,6 +1,6 @@
 //! The cut that ends a warm-up, with and without numbered writes.
 
-use dynomite_api::contract::EngineState;
+use dynomite_api::contract::{EngineState, OrderPosition};
 use dynomite_lifecycle::{Event, ProcessName, reason};
 
 use crate::world::{World, desired};
@@ -222,4 +222,15 @@ fn an_engine_that_cannot_be_resumed_in_time_costs_the_proof() {
     world.engine_deaf = false;
     world.until_ready();
     assert!(copies(&world) > 1, "it is copied again");
+}
+
+#[test]
+fn a_copy_with_a_position_follows_its_engine_instead_of_detaching() {
+    for (position, expected) in [(None, (1, 0)), (Some(OrderPosition::default()), (0, 1))] {
+        let mut world = numbered();
+        world.ring.position = position;
+        world.until_ready();
+        let orders = (ordered(&world, "Detach"), ordered(&world, "FollowFeed"));
+        assert_eq!(orders, expected);
+    }
 }

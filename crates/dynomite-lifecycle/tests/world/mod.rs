@@ -18,9 +18,9 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use dynomite_api::Token;
 use dynomite_api::contract::{
-    ClusterRef, Donor, EngineSettings, EngineState, Grant, HealthSettings, Hold, HoldStore,
-    NodeDesired, NodeIdentity, NodePhase, Peer, ReadWriteConsistency, Received, StoreRole,
-    StoreSettings,
+    ClusterRef, DesiredOrder, Donor, EngineSettings, EngineState, Grant, HealthSettings, Hold,
+    HoldStore, NodeDesired, NodeIdentity, NodePhase, OrderPosition, Peer, ReadWriteConsistency,
+    Received, StoreRole, StoreSettings,
 };
 use dynomite_lifecycle::{
     Beginning, Event, Lifecycle, NodeEffect, Order, OrderId, Outline, ProcessName, Record, Word,
@@ -89,6 +89,8 @@ pub struct Ring {
     /// Donors that are no longer proven.
     pub unproven: Vec<String>,
     pub run: u64,
+    /// The donor's position in the order of its token.
+    pub position: Option<OrderPosition>,
     pub writes: bool,
     applied: Vec<u64>,
     base: usize,
@@ -235,6 +237,7 @@ pub fn desired() -> NodeDesired {
         serve: true,
         consistency: ReadWriteConsistency::default(),
         quorum_racks: Vec::new(),
+        order: DesiredOrder::Classical,
         engine: EngineSettings {
             timeout_ms: 5000,
             ..EngineSettings::default()
@@ -302,6 +305,7 @@ impl World {
             exposed_at: None,
             ring: Ring {
                 reachable: true,
+                position: None,
                 refuses: None,
                 accepted: None,
                 unproven: Vec::new(),

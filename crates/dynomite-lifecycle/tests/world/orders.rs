@@ -42,7 +42,7 @@ impl World {
                 store.role = StoreRole::Replica;
                 store.copied_at = None;
             }
-            Order::Detach => {
+            Order::Detach | Order::FollowFeed => {
                 let history = self.fresh_name("history-of");
                 let Some(store) = &mut self.store else {
                     return failed("no store");
@@ -224,7 +224,7 @@ impl World {
                 why: "answers PING with an error".to_owned(),
             }
         };
-        EngineObservation::Facts(EngineSight {
+        EngineObservation::Facts(Box::new(EngineSight {
             facts: EngineFacts {
                 state: engine.state,
                 incarnation: if self.foreign {
@@ -237,12 +237,13 @@ impl World {
                 peers_connected: None,
                 received: self.numbered.then(|| engine.received.clone()),
                 quorum_racks: None,
+                order: None,
                 store_connected: (!self.foreign).then(|| self.has_link()),
                 unreached: Vec::new(),
             },
             ping,
             client_requests: engine.requests,
             in_flight: None,
-        })
+        }))
     }
 }

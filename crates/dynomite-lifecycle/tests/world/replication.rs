@@ -176,6 +176,7 @@ impl World {
         for number in 1..=last {
             received.source_mut(COORDINATOR).arrived(number);
         }
+        received.position = self.ring.position;
         CutSight::Cut(Box::new(CutPoint {
             replication_id: self.donor_history(),
             offset: self.donor_offset(),

@@ -6,6 +6,7 @@ use dynomite_api::contract::{Broken, COMPARE_LEVEL_MAX, CompareKeys, Key, KeyVot
 use dynomite_lifecycle::{Comparison, Verdict, repairable, verdict};
 use tokio::time::Instant;
 
+use super::rewrite::rewrite;
 use super::{Assignment, CompareError, Comparer, Replicas, local_store};
 
 /// After a step the comparison pauses this many times as long as the step took. It thus uses a
@@ -244,7 +245,8 @@ impl Comparer {
         let own = replicas.own.ok_or(CompareError::NoReplica)?;
         let votes = replicas.votes(std::slice::from_ref(key)).await?;
         let votes = votes.into_iter().next().unwrap_or_default();
-        if !repairable(&votes, before) {
+        // A rewrite cannot undo a write, so it needs no unchanged votes.
+        if !replicas.are_ordered && !repairable(&votes, before) {
             return Err(CompareError::WrittenMeanwhile);
         }
         let Verdict::Differ { winner, losers } = verdict(&votes) else {
@@ -252,6 +254,10 @@ impl Comparer {
         };
         if !losers.contains(&own) {
             return Ok(false);
+        }
+        if replicas.are_ordered {
+            rewrite(self.site.client(), key).await?;
+            return Ok(true);
         }
         let taken = self.take_value(replicas, key, &votes[own], (winner, &votes[winner]));
         taken

@@ -67,6 +67,17 @@ impl LocalStore {
         Ok(command.query_async(&mut self.connection).await?)
     }
 
+    /// Makes a store that follows its engine a primary, so that it takes writes.
+    pub(super) async fn leave_feed(&mut self) -> Result<(), StoreError> {
+        let info: String = self.ask(&redis::cmd("INFO")).await?;
+        if Info::parse(&info).follows_feed() {
+            let mut detach = redis::cmd("REPLICAOF");
+            detach.arg("NO").arg("ONE");
+            self.ask::<Value>(&detach).await?;
+        }
+        Ok(())
+    }
+
     /// The next batch of keys after `cursor`.
     pub(super) async fn keys(&mut self, cursor: &str) -> Result<CompareKeys, StoreError> {
         let mut scan = redis::cmd("SCAN");

@@ -6,6 +6,7 @@ use dynomite_api::contract::{Broken, COMPARE_KEYS_MAX, CompareTally, Key, Merge}
 use dynomite_lifecycle::{Verdict, merge_source, verdict};
 
 use super::lead::meet;
+use super::local_store::away;
 use super::{Assignment, Comparer, Replicas};
 
 /// How often a merge starts over when requests fail.
@@ -16,7 +17,9 @@ impl Comparer {
     pub(super) async fn merge(&self, work: &Assignment, merge: Merge) -> Result<(), Broken> {
         // Fail at once if the local store cannot be compared, so that clients do not wait for the
         // other replicas.
-        drop(self.own().await?);
+        let mut lent = self.own().await?;
+        let detached = lent.own.leave_feed().await;
+        lent.back(detached).map_err(|why| away(&why))?;
         let mut attempt = 1;
         loop {
             let mut replicas = Replicas::new(self, work);

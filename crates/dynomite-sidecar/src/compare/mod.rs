@@ -10,12 +10,14 @@
 //!
 //! A node answers and repairs only while it holds the order for the round. It writes only to its
 //! own store, and only after it has checked the keys itself. An attacker who controls one node can
-//! therefore make the other nodes check keys, and nothing more.
+//! therefore make the other nodes check keys, and nothing more. With one order for the token,
+//! a node asks the token's leader to write the key again instead.
 
 mod lead;
 mod local_store;
 mod merge;
 mod replicas;
+mod rewrite;
 #[cfg(test)]
 mod tests;
 
@@ -25,7 +27,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use dynomite_api::contract::{
     Broken, COMPARE_KEYS_MAX, COMPARE_LEVEL_MAX, CompareAsk, CompareOrder, CompareQuestion,
-    CompareReport, CompareRound, CompareTally, Key, KeyVote, NodeDesired, NodeReport, ProofKind,
+    CompareReport, CompareRound, CompareTally, Key, KeyVote, NodeDesired, NodeReport, OrderRole,
+    ProofKind,
 };
 use jiff::Timestamp;
 use serde::Serialize;
@@ -81,6 +84,8 @@ struct Assignment {
     own: String,
     cluster_uid: String,
     token: dynomite_api::Token,
+    /// Whether the token has one order, so that repairs must go through the engine.
+    is_ordered: bool,
     settle: Duration,
 }
 
@@ -167,7 +172,10 @@ impl Comparer {
             return None;
         }
         let timeout = Duration::from_millis(u64::from(desired.engine.timeout_ms));
+        let facts = view.report.engine.as_ref().and_then(|it| it.order.as_ref());
+        let has_role = facts.is_some_and(|facts| facts.role != OrderRole::Classical);
         Some(Assignment {
+            is_ordered: has_role && order.merge.is_none(),
             order: order.clone(),
             own: desired.node.name.clone(),
             cluster_uid: desired.cluster.uid.clone(),

@@ -18,6 +18,8 @@ pub(super) struct Replicas<'a> {
     links: Vec<(String, Option<Link>)>,
     /// This node's index in `links`.
     pub(super) own: Option<usize>,
+    /// Whether their token has one order.
+    pub(super) are_ordered: bool,
 }
 
 impl<'a> Replicas<'a> {
@@ -38,6 +40,7 @@ impl<'a> Replicas<'a> {
             round: work.order.round,
             links: links.collect(),
             own: replicas.iter().position(|r| r.name == work.own),
+            are_ordered: work.is_ordered,
         }
     }
 

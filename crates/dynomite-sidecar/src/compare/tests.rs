@@ -4,7 +4,7 @@ use std::net::IpAddr;
 use std::path::Path;
 use std::time::Instant;
 
-use dynomite_api::contract::{CN_NODE, Donor, Merge, PORT_SECURE};
+use dynomite_api::contract::{CN_NODE, Donor, Merge, PORT_SECURE, PORT_STORE_FEED};
 use tempfile::TempDir;
 use tokio::sync::mpsc;
 
@@ -417,6 +417,13 @@ async fn a_merge_brings_the_leader_what_it_missed_and_changes_no_other_store() {
         for (at, value) in ["x", "y", "z"].into_iter().enumerate() {
             replicas.at(at, &["SET", "undecided", value]);
         }
+        // The first store was a follower. Its feed does not answer any more.
+        let host = fixture::own_loopback();
+        let _feed = std::net::TcpListener::bind((host, PORT_STORE_FEED)).expect("a free address");
+        replicas.at(
+            0,
+            &["REPLICAOF", &host.to_string(), &PORT_STORE_FEED.to_string()],
+        );
         let third = replicas.0[2].store.contents();
         for replica in &replicas.0 {
             replica.view.send_modify(|view| {

@@ -1,10 +1,11 @@
 //! The read-only part of Dynomite-manager's REST API, for scripts and Dyno clients.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 
 use dynomite_api::contract::{
     NodeDesired, NodePhase, NodeReport, PORT_SECURE, PREFIX_ADMIN, ProofKind,
 };
+use dynomite_protocol::order::{FEED_HEADER, ORDER_HEADER};
 use dynomite_protocol::seeds::{QUORUM_RACKS_HEADER, Seed};
 use hyper::StatusCode;
 use hyper::header::HeaderValue;
@@ -62,6 +63,8 @@ pub(super) struct RingFacts<'a> {
     pub(super) address: Option<IpAddr>,
     /// Where clients connect, on every node.
     pub(super) client_port: u16,
+    /// Where the engine is to feed its store.
+    pub(super) feed: SocketAddr,
 }
 
 /// One node in `cluster_describe`; the manager wrote every field as text.
@@ -140,6 +143,16 @@ fn seeds(ring: &RingFacts<'_>) -> Answer {
         && !racks.is_empty()
     {
         answer.headers_mut().insert(QUORUM_RACKS_HEADER, racks);
+    }
+    // The feed is named without the wish too: the engine needs it until the order has ended.
+    let wish = ring.desired.order.wish().map(|wish| wish.to_string());
+    for (name, text) in [
+        (FEED_HEADER, Some(ring.feed.to_string())),
+        (ORDER_HEADER, wish),
+    ] {
+        if let Some(value) = text.and_then(|text| HeaderValue::from_str(&text).ok()) {
+            answer.headers_mut().insert(name, value);
+        }
     }
     answer
 }

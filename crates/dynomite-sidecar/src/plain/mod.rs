@@ -224,6 +224,7 @@ impl PlainServer {
             seeds: seeds::seeds(&view.seeds, fresh, &self.resolver.known()),
             address: self.address,
             client_port: self.site.ports.client,
+            feed: self.site.feed(),
         };
         // Behind a dual-stack listener IPv4 comes as a mapped address.
         admin.answer(&ring, from.ip().to_canonical().is_loopback())

@@ -2,6 +2,7 @@
 
 use std::net::Ipv4Addr;
 
+use dynomite_api::contract::DesiredOrder;
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -273,4 +274,27 @@ async fn an_old_engine_gets_its_seeds_over_http_1_0() {
     assert!(answer.contains("200 OK\r\n"), "{answer}");
     let (_, body) = answer.split_once("\r\n\r\n").unwrap();
     assert!(body.starts_with("10.0.0.1:8101:"), "{body}");
+}
+
+#[tokio::test]
+async fn the_seeds_name_the_feed_and_the_wish_for_one_order() {
+    let node = node();
+    let one = |wait_seconds| DesiredOrder::One { wait_seconds };
+    for (order, wish) in [
+        (DesiredOrder::Classical, None),
+        (one(None), Some("one")),
+        (one(Some(300)), Some("one; wait=300")),
+    ] {
+        node.view
+            .send_modify(|view| Arc::make_mut(view.desired.as_mut().unwrap()).order = order);
+        let answer = node.server.admin(Admin::Seeds, HERE.parse().unwrap());
+        let header = |name: &str| {
+            answer
+                .headers()
+                .get(name)
+                .map(|value| value.to_str().unwrap())
+        };
+        assert_eq!(header("dynomite-order"), wish);
+        assert_eq!(header("dynomite-store-feed"), Some("127.0.0.1:22123"));
+    }
 }

@@ -398,6 +398,7 @@ impl Driver {
                 .is_ok(),
             Order::CopyDonor => self.order_store(id, StoreOrder::CopyDonor),
             Order::Detach => self.order_store(id, StoreOrder::Detach),
+            Order::FollowFeed => self.order_store(id, StoreOrder::FollowFeed),
             Order::StoreSetting { name, value } => {
                 self.order_store(id, StoreOrder::Setting { name, value })
             }

@@ -64,7 +64,7 @@ async fn look(site: &Site, pace: Pace) -> EngineObservation {
     match seen {
         Ok(Ok(mut sight)) => {
             sight.ping = ping;
-            EngineObservation::Facts(sight)
+            EngineObservation::Facts(Box::new(sight))
         }
         Ok(Err(error)) => EngineObservation::Unreachable {
             why: error.to_string(),
@@ -122,6 +122,9 @@ fn read_info(info: &Value, state: EngineState) -> EngineSight {
             quorum_racks: info
                 .get("quorum_racks")
                 .and_then(|racks| serde_json::from_value(racks.clone()).ok()),
+            order: info
+                .get("order")
+                .and_then(|order| serde_json::from_value(order.clone()).ok()),
             store_connected: info.get("store_connected").and_then(Value::as_bool),
             unreached: info
                 .get("unreached")
@@ -345,6 +348,7 @@ mod tests {
         let sight = read_info(&info, EngineState::Normal);
         assert_eq!(sight.client_requests, 876);
         assert_eq!(sight.in_flight, None);
+        assert_eq!(sight.facts.order, None);
         assert_eq!(sight.facts.uptime_seconds, 271);
         assert_eq!(sight.facts.incarnation, "");
     }
@@ -356,6 +360,7 @@ mod tests {
             "client_in_flight": 3, "peers_connected": 5,
             "received": { "i-2": { "last": 9 } },
             "quorum_racks": ["a", "b"], "store_connected": false,
+            "order": {"role": "Follower", "leader": "b", "needsCopy": true},
             "unreached": [{"datacenter": "dc2", "rack": "far", "token": 7, "why": "it is down"}],
             "dyn_o_mite": { "client_read_requests": 1 }
         });
@@ -369,6 +374,8 @@ mod tests {
         assert_eq!(sight.facts.quorum_racks.as_deref(), Some(&racks[..]));
         assert_eq!(sight.facts.store_connected, Some(false));
         assert_eq!(sight.facts.unreached[0].token.0, 7);
+        let order = sight.facts.order.expect("it can order writes");
+        assert_eq!((order.leader.as_str(), order.needs_copy), ("b", true));
         let silent = json!({ "received": null });
         let sight = read_info(&silent, EngineState::Standby);
         assert_eq!(sight.facts.received, None, "a foreign engine is near");

@@ -1,6 +1,7 @@
 //! The task that polls the store and sends it orders. Also reads the donor's store through the
 //! tunnel.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -25,6 +26,8 @@ pub(super) enum StoreOrder {
     CopyDonor,
     /// Be a primary.
     Detach,
+    /// Become a replica of the engine's feed, and keep the data.
+    FollowFeed,
     /// Set one setting.
     Setting { name: String, value: String },
 }
@@ -116,6 +119,7 @@ impl StoreTask {
         match order {
             StoreOrder::CopyDonor => TaskMessage::answer(id, self.copy_donor().await),
             StoreOrder::Detach => TaskMessage::answer(id, self.detach().await),
+            StoreOrder::FollowFeed => TaskMessage::answer(id, self.follow(self.site.feed()).await),
             StoreOrder::Setting { name, value } => match self.set(&name, &value).await {
                 Ok(Some((fault, why))) => TaskMessage::SettingRefused(id, fault, why),
                 outcome => TaskMessage::answer(id, outcome),
@@ -126,8 +130,11 @@ impl StoreTask {
     async fn copy_donor(&mut self) -> Result<redis::Value, StoreError> {
         // Do not resume a copy from another donor.
         self.detach().await?;
-        let tunnel = self.site.replication();
-        let (host, port) = (tunnel.ip().to_string(), tunnel.port().to_string());
+        self.follow(self.site.replication()).await
+    }
+
+    async fn follow(&mut self, primary: SocketAddr) -> Result<redis::Value, StoreError> {
+        let (host, port) = (primary.ip().to_string(), primary.port().to_string());
         self.command(replica_of(&host, &port)).await
     }
 

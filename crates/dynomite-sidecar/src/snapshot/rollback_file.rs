@@ -11,9 +11,11 @@ use tokio::fs;
 use tokio::io::AsyncWriteExt as _;
 
 use super::SnapshotService;
+use super::bgsave::ask;
 use super::failure::JobFailure;
 use super::psync::Snapshot;
 use super::staging::unwritable;
+use crate::store::info_reply::Info;
 
 /// Starts to save. [`SnapshotService::previous`] reports the progress.
 pub(super) fn begin(snapshots: &Arc<SnapshotService>, restore: String) {
@@ -62,6 +64,7 @@ async fn save(snapshots: &SnapshotService, restore: &str) -> Result<(u64, u64), 
         snapshots.site.store_socket(),
     );
     let sockets: [&Path; 2] = [&private, &public];
+    leave_dead_feed(&crate::store::sockets::current(&snapshots.site)).await?;
     let mut snapshot = Snapshot::ask(&sockets).await?;
     let mut file = fs::File::create(&part).await.map_err(unwritable)?;
     let mut verifier = Verifier::new(Timestamp::now());
@@ -84,6 +87,17 @@ async fn save(snapshots: &SnapshotService, restore: &str) -> Result<(u64, u64), 
         directory.sync_all().await.map_err(unwritable)?;
     }
     Ok((counts.total(), counts.expiring))
+}
+
+/// A replica gives no snapshot while its link is down, as after a restart of its engine. The restore
+/// is about to replace the data, so the store need not wait for its feed.
+async fn leave_dead_feed(socket: &Path) -> Result<(), JobFailure> {
+    let text = ask(socket, &["INFO"]).await?;
+    let info = Info::parse(&text);
+    if info.follows_feed() && info.text("master_link_status") != "up" {
+        ask(socket, &["REPLICAOF", "NO", "ONE"]).await?;
+    }
+    Ok(())
 }
 
 fn damaged(error: dynomite_snapshot::rdb::RdbError) -> JobFailure {

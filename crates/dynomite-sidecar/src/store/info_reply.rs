@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use dynomite_api::contract::{StoreFacts, StoreMake, StoreRole};
+use dynomite_api::contract::{PORT_STORE_FEED, StoreFacts, StoreMake, StoreRole};
 use dynomite_lifecycle::{DonorSight, ReplicaLink, StoreSight};
 use dynomite_protocol::store::Release;
 
@@ -82,6 +82,22 @@ impl<'a> Info<'a> {
         self.flag("aof_enabled") && failed && !self.flag("aof_rewrite_in_progress")
     }
 
+    /// Whether the store is a replica of its own engine, as a follower in the order of its token.
+    pub(crate) fn follows_feed(&self) -> bool {
+        self.text("role") != "master" && self.number("master_port") == u64::from(PORT_STORE_FEED)
+    }
+
+    /// A store that follows its engine counts as a primary: it copies no other node, and takes
+    /// every write that its engine passes on.
+    fn role(&self) -> Option<StoreRole> {
+        match self.text("role") {
+            "master" => Some(StoreRole::Primary),
+            "slave" | "replica" if self.follows_feed() => Some(StoreRole::Primary),
+            "slave" | "replica" => Some(StoreRole::Replica),
+            _ => None,
+        }
+    }
+
     /// The facts of the local store. `None` without a `run_id`, which ties facts to one run of a
     /// store.
     pub(crate) fn store(&self, complaint: Option<String>) -> Option<StoreSight> {
@@ -89,11 +105,7 @@ impl<'a> Info<'a> {
         if run_id.is_empty() {
             return None;
         }
-        let role = match self.text("role") {
-            "master" => StoreRole::Primary,
-            "slave" | "replica" => StoreRole::Replica,
-            _ => return None,
-        };
+        let role = self.role()?;
         let facts = StoreFacts {
             run_id: run_id.to_owned(),
             version: self.version().to_owned(),
@@ -117,7 +129,7 @@ impl<'a> Info<'a> {
             log_failed: self.log_failed(),
             replication_id: self.text("master_replid").to_owned(),
             link: (role == StoreRole::Replica).then(|| self.link()),
-            left: self.left(),
+            left: self.left().filter(|_| !self.follows_feed()),
         })
     }
 
@@ -186,7 +198,7 @@ impl<'a> Info<'a> {
             replication_id: replication_id.to_owned(),
             offset,
             keys: Self::keys(self.text("db0")),
-            primary: self.text("role") == "master",
+            primary: self.role() == Some(StoreRole::Primary),
             data_bytes: self.number("used_memory_dataset"),
             refuses,
             accepted: None,
@@ -304,6 +316,24 @@ mod tests {
         ] {
             assert_eq!(Info::parse(text).store(None), None, "{text:?}");
             assert_eq!(Info::parse(text).donor(None), None, "{text:?}");
+        }
+    }
+
+    #[test]
+    fn only_a_replica_of_the_feed_counts_as_a_primary() {
+        for (port, is_primary) in [(22123, true), (22122, false)] {
+            let role = format!("role:slave\r\nmaster_port:{port}\r\nsecond_repl_offset:9");
+            let text = PRIMARY.replace("role:master", &role);
+            let info = Info::parse(&text);
+            let own = info.store(None).expect("is an INFO");
+            let donor = info.donor(None).expect("is an INFO");
+            let seen = [
+                own.facts.role == StoreRole::Primary,
+                own.link.is_none(),
+                own.left.is_none(),
+                donor.primary,
+            ];
+            assert_eq!(seen, [is_primary; 4], "{port}");
         }
     }
 }
