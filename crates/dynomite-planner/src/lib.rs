@@ -22,6 +22,7 @@
 //! | may this pod go? | `safety` |
 //! | Kubernetes objects | `objects/` builds them, `provision/` applies and deletes them |
 //! | a node gets data | `warm_up/` (grants, donors), `recover/` (no replica has a proof) |
+//! | one leader for each token | `one_order` |
 //! | replicas differ | `repair/` |
 //! | a change of the spec | `resize/`, `roll/`, `trial/` (dry runs), `racks/` |
 //! | a node is lost | `replace/` |
@@ -42,6 +43,7 @@ mod names;
 mod notice;
 mod objects;
 mod observed;
+mod one_order;
 mod orphaned;
 mod ownership;
 mod plan;

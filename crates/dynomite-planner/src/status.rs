@@ -333,6 +333,10 @@ impl StatusInput<'_> {
         ];
         // A short silence of a replica does not change this condition.
         verdicts.extend((!self.calm.keeps_any()).then(|| self.level()));
+        let order = crate::one_order::condition(self.cluster, self.ring);
+        verdicts.extend(order.map(|(status, reason, message)| {
+            ConditionValue::new(ConditionType::OneOrder, Some(status), reason, message)
+        }));
         verdicts.extend(backups);
         verdicts.extend(self.remotes_known());
         verdicts
@@ -435,14 +439,10 @@ impl StatusInput<'_> {
         let of = ConditionType::ReplicasLevel;
         let levels = &self.ring.levels;
         if let Some((node, behind)) = levels.all_behind().next() {
-            let message = format!(
-                "node {node} has missed writes that node {} has",
-                behind.reference
-            );
-            return ConditionValue::new(of, Some(false), "NodeBehind", message);
+            return ConditionValue::new(of, Some(false), "NodeBehind", behind.describe(node));
         }
         if let Some((node, coordinator)) = levels.all_cut_off().next() {
-            let message = format!("node {node} does not hear node {coordinator}");
+            let message = levels.describe_cut_off(node, coordinator);
             return ConditionValue::new(of, Some(false), "NodeCutOff", message);
         }
         let differ = |node: &&Node<'_>| crate::repair::comparison::differing_keys(node) > 0;
@@ -471,9 +471,7 @@ impl StatusInput<'_> {
             return ConditionValue::new(of, None, "NodeUnknown", message);
         }
         if let Some((node, other)) = levels.in_doubt() {
-            let message = format!(
-                "node {node} may lack writes that node {other} has: their coordinator was heard just now, or may still run"
-            );
+            let message = levels.describe_doubt(node, other);
             return ConditionValue::new(of, None, "NodeInDoubt", message);
         }
         let message = format!(

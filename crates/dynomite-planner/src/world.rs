@@ -10,8 +10,8 @@ mod sidecars;
 use std::collections::BTreeMap;
 
 use dynomite_api::contract::{
-    Account, Call, CallOutcome, CompareReport, NodeDesired, ProofKind, Received, RestoreReport,
-    SnapshotReport, StoreFacts,
+    Account, Call, CallOutcome, CompareReport, NodeDesired, OrderFacts, ProofKind, Received,
+    RestoreReport, SnapshotReport, StoreFacts,
 };
 use dynomite_api::crd::DynomiteCluster;
 use jiff::{SignedDuration, Timestamp};
@@ -115,6 +115,8 @@ pub(crate) struct Life {
     pub(crate) received: Option<Received>,
     /// The racks that its engine counts while it has not taken those of the document.
     pub(crate) counts: Option<Vec<String>>,
+    /// Its engine's part in the order of its token.
+    pub(crate) order: OrderFacts,
 }
 
 pub(crate) fn defaults() -> Defaults {

@@ -209,7 +209,10 @@ fn next(cluster: &Cluster, ring: &Ring<'_>, present: &[String]) -> Option<Racks>
 
 /// Whether every node of a declared rack holds the data.
 fn is_whole(ring: &Ring<'_>, rack: &str) -> bool {
-    let level = |node: &Node<'_>| ring.levels.behind(&node.name).is_none() && !node.is_to_renew();
+    let level = |node: &Node<'_>| {
+        let is_behind = ring.levels.behind(&node.name).is_some();
+        !is_behind && !ring.levels.trails(&node.name) && !node.is_to_renew()
+    };
     ring.of_rack(rack).all(|node| node.ready() && level(node))
 }
 

@@ -2,6 +2,8 @@
 //!
 //! ```text
 //! a replica was proven after another had ended  -> it has what the other had, or replaced it
+//! all have positions in one order               -> the one with the highest position
+//! positions that cannot be compared             -> the one that took the last write
 //! all have accounts of their writes             -> the one that lacks no write, else the fewest
 //! one has none, as with Netflix's engine        -> the one that took the last write
 //! ```
@@ -12,7 +14,7 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use dynomite_api::contract::{Received, Source};
+use dynomite_api::contract::{OrderPosition, Received, Source};
 use dynomite_protocol::received::SOURCE_COMPARED;
 use jiff::{SignedDuration, Timestamp};
 
@@ -51,6 +53,11 @@ impl<'a> Volume<'a> {
         static NONE: BTreeMap<String, Source> = BTreeMap::new();
         self.received.map_or(&NONE, Received::sources)
     }
+
+    /// Its position in the order of its token.
+    fn position(&self) -> Option<OrderPosition> {
+        self.received?.position
+    }
 }
 
 /// The replica with the freshest data, and why.
@@ -75,7 +82,14 @@ pub(crate) enum Basis {
 pub(crate) fn freshest<'a>(volumes: &[Volume<'a>]) -> Option<Freshest<'a>> {
     let current = current(volumes);
     let by_name = |volume: &&&Volume<'a>| Reverse(volume.node);
-    if current.iter().all(|volume| volume.received.is_some()) {
+    if let Some(placed) = in_one_history(&current) {
+        return highest(&placed);
+    }
+    // The coordinators' numbers say nothing about the entries of an order.
+    let is_numbered = |volume: &&Volume<'_>| {
+        volume.received.is_some() && volume.position().is_none_or(|at| at.last == 0)
+    };
+    if current.iter().all(is_numbered) {
         let ranked = current.iter().map(|own| (lacks(own, &current), own));
         let best = ranked
             .min_by_key(|(missing, own)| (*missing, Reverse((own.until, own.keys, by_name(own)))));
@@ -103,6 +117,57 @@ pub(crate) fn freshest<'a>(volumes: &[Volume<'a>]) -> Option<Freshest<'a>> {
     })
 }
 
+/// A volume with its position in the order.
+type Placed<'v, 'a> = (&'v Volume<'a>, OrderPosition);
+
+/// The volumes with their positions, if all positions can be compared.
+fn in_one_history<'v, 'a>(volumes: &[&'v Volume<'a>]) -> Option<Vec<Placed<'v, 'a>>> {
+    let history = volumes.first()?.position()?.history;
+    let placed = volumes.iter().map(|volume| {
+        let at = volume.position()?;
+        (at.history == history && history != 0).then_some((*volume, at))
+    });
+    placed.collect()
+}
+
+/// The replica with the highest position.
+fn highest<'a>(placed: &[Placed<'_, 'a>]) -> Option<Freshest<'a>> {
+    let has_all = |own: &&Placed<'_, 'a>| placed.iter().all(|other| has_as_much(own, other));
+    let candidates = placed.iter().filter(has_all);
+    let (best, at) =
+        candidates.max_by_key(|(own, at)| (own.until, at.elected, at.last, Reverse(own.node)))?;
+    // Replicas with the same last term have the same unconfirmed entries.
+    let mut missing = BTreeMap::new();
+    for (_, other) in placed {
+        let most = missing.entry(other.term).or_insert(0);
+        *most = lacks_entries(at, other).max(*most);
+    }
+    Some(Freshest {
+        node: best.node,
+        basis: match missing.into_values().fold(0, u64::saturating_add) {
+            0 => Basis::AllWrites,
+            missing => Basis::FewestMissing(missing),
+        },
+    })
+}
+
+/// Whether `own` has every entry of an elected leader that `other` has noted.
+fn has_as_much((own, at): &Placed<'_, '_>, (other, other_at): &Placed<'_, '_>) -> bool {
+    // A replica that leads alone or in an outdated term calls itself level too.
+    let was_fed = at.level && at.term.is_elected() && at.term >= other_at.elected.term;
+    (at.elected, at.last) >= (other_at.elected, other_at.last)
+        || (was_fed && !own.complete && other.noted <= own.until)
+}
+
+/// How many acknowledged entries of `other` the freshest replica may lack.
+fn lacks_entries(freshest: &OrderPosition, other: &OrderPosition) -> u64 {
+    if other.term == freshest.term {
+        0
+    } else {
+        other.unconfirmed
+    }
+}
+
 /// The volumes that no other volume supersedes.
 fn current<'v, 'a>(volumes: &'v [Volume<'a>]) -> Vec<&'v Volume<'a>> {
     let is_replaced = |own: &Volume<'_>| volumes.iter().any(|other| replaces(other, own));
@@ -114,9 +179,11 @@ pub(crate) fn missing_from<'a>(own: &Volume<'a>, volumes: &[Volume<'a>]) -> Vec<
     let others = current(volumes)
         .into_iter()
         .filter(|other| other.node != own.node);
-    others
-        .map(|other| (other.node, lacks(own, &[other])))
-        .collect()
+    let missing = |other: &Volume<'a>| match in_one_history(&[own, other]).as_deref() {
+        Some([(_, at), (_, other_at)]) => lacks_entries(at, other_at),
+        _ => lacks(own, &[other]),
+    };
+    others.map(|other| (other.node, missing(other))).collect()
 }
 
 /// Whether the data of `other` was proven after `own` had ended. That data was copied from a
@@ -166,6 +233,7 @@ fn may_be_forgotten(own: &Volume<'_>, other: &Volume<'_>, source: &Source) -> bo
 
 #[cfg(test)]
 mod tests {
+    use dynomite_protocol::order::{EntryId, Term};
     use proptest::prelude::*;
 
     use super::*;
@@ -309,6 +377,47 @@ mod tests {
             assert_eq!(found(&volumes), (expected, Basis::LastWrite), "{volumes:?}");
         }
         assert_eq!(freshest(&[]), None);
+    }
+
+    /// A level replica with entries of an elected term, and `alone` more that it wrote without an
+    /// election. The last two entries are unconfirmed.
+    fn placed(history: u64, counter: u64, number: u64, alone: u64) -> Received {
+        let term = Term { counter, leader: 1 };
+        let mut received = Received::default();
+        received.position = Some(OrderPosition {
+            history,
+            term: if alone > 0 { Term::default() } else { term },
+            last: number + alone,
+            elected: EntryId { term, number },
+            unconfirmed: 2,
+            level: true,
+            ..OrderPosition::default()
+        });
+        received
+    }
+
+    #[test]
+    fn in_one_order_the_highest_position_is_the_freshest() {
+        let best = placed(1, 2, 50, 0);
+        for (other, complete, expected) in [
+            (placed(1, 2, 40, 0), true, ("a", Basis::AllWrites)),
+            // Killed later, it got the entries that its account lacks.
+            (placed(1, 2, 40, 0), false, ("b", Basis::AllWrites)),
+            // A deposed leader, and a replica that went on alone.
+            (placed(1, 1, 90, 0), false, ("a", Basis::FewestMissing(2))),
+            (placed(1, 2, 40, 60), false, ("a", Basis::FewestMissing(2))),
+            (placed(7, 1, 3, 0), true, ("b", Basis::LastWrite)),
+        ] {
+            let later = Volume {
+                complete,
+                ..volume("b", 102, Some(&other))
+            };
+            let volumes = [volume("a", 100, Some(&best)), later];
+            assert_eq!(found(&volumes), expected, "{other:?}");
+            if let Basis::FewestMissing(missing) = expected.1 {
+                assert_eq!(missing_from(&volumes[0], &volumes), [("b", missing)]);
+            }
+        }
     }
 
     /// When and how the replicas of a token end, and how many writes arrive meanwhile.

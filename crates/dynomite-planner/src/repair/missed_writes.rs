@@ -7,7 +7,7 @@
 //! ```
 //!
 //! Only proven nodes are compared. A missing fact never makes a node count as behind, because the
-//! remedy takes the node out of the ring.
+//! remedy takes the node out of the ring. A token with one order is judged by `positions` instead.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,6 +15,7 @@ use dynomite_api::Token;
 use dynomite_api::contract::{NodeReport, ProofKind, Received, Source};
 use k8s_openapi::api::core::v1::Pod;
 
+use crate::repair::positions::{self, Judged, Standing};
 use crate::ring::Node;
 
 /// How long a coordinator must have been silent before what it sent last counts
@@ -34,6 +35,8 @@ pub struct Levels {
     unsure: BTreeSet<(String, String)>,
     /// Nodes with an engine that does not number its writes.
     unnumbered: BTreeSet<String>,
+    /// The proven nodes of tokens with one order, and whether each is a poor donor.
+    ordered: BTreeMap<String, bool>,
 }
 
 /// A node that lacks writes which a replica has, for good.
@@ -46,6 +49,22 @@ pub struct Behind {
     pub lacks: u64,
     /// How many writes it has that its reference lacks; they are lost when it is renewed.
     pub drops: u64,
+    /// Whether it lacks no write, but began the order of its token with other data.
+    pub other_base: bool,
+}
+
+impl Behind {
+    /// How the node differs from its reference, in words.
+    pub(crate) fn describe(&self, node: &str) -> String {
+        let reference = &self.reference;
+        if self.other_base {
+            format!(
+                "node {node} began one order with its own data: no write is missing, and a copy of node {reference} makes the stores exactly equal"
+            )
+        } else {
+            format!("node {node} has missed writes that node {reference} has")
+        }
+    }
 }
 
 /// Writes of a token that no replica has all of: whichever is copied, some are lost.
@@ -64,7 +83,15 @@ impl Levels {
         let mut levels = Self::default();
         let coordinators = Coordinators::new(nodes);
         let mut tokens: BTreeMap<_, Vec<Replica<'_>>> = BTreeMap::new();
-        for node in nodes.iter().filter(|n| !n.terminating()) {
+        let mut classical: BTreeSet<Token> = nodes.iter().map(|node| node.token).collect();
+        classical.retain(|token| {
+            let judged = positions::judge(nodes.iter().filter(|node| node.token == *token));
+            judged.map(|judged| levels.adopt(&judged)).is_none()
+        });
+        for node in nodes
+            .iter()
+            .filter(|n| !n.terminating() && classical.contains(&n.token))
+        {
             let Ok(report) = node.report else { continue };
             // A node under renewal keeps its proof until it has left the endpoints, and must count
             // as behind until then.
@@ -88,10 +115,30 @@ impl Levels {
             let declared = nodes.iter().filter(|node| node.token == token).count();
             levels.compare(token, &replicas, declared, &coordinators);
         }
-        for token in nodes.iter().map(|node| node.token).collect::<BTreeSet<_>>() {
+        for token in classical {
             levels.find_superseded(nodes, token);
         }
         levels
+    }
+
+    /// Takes in the verdicts on a token with one order.
+    fn adopt(&mut self, judged: &[Judged<'_>]) {
+        for own in judged {
+            let name = || own.node.to_owned();
+            self.ordered.insert(name(), own.is_poor_donor);
+            match &own.standing {
+                Standing::Level => continue,
+                Standing::Behind(behind) => {
+                    self.behind.insert(name(), behind.clone());
+                    continue;
+                }
+                Standing::CutOff(leader) => drop(self.cut_off.insert(name(), leader.clone())),
+                Standing::Unsure => {}
+            }
+            let others = judged.iter().filter(|other| other.node != own.node);
+            self.unsure
+                .extend(others.map(|other| (name(), other.node.to_owned())));
+        }
     }
 
     /// Finds replicas that were cut off while other data was accepted for their token. Numbered
@@ -122,6 +169,7 @@ impl Levels {
                     reference: reference.clone(),
                     lacks: 0,
                     drops: 0,
+                    other_base: false,
                 };
                 self.behind.insert(name.clone(), behind);
             }
@@ -163,6 +211,40 @@ impl Levels {
     pub fn in_doubt(&self) -> Option<(&str, &str)> {
         let (node, other) = self.unsure.first()?;
         Some((node, other))
+    }
+
+    /// Whether a node is proven, and its token has one order.
+    pub(crate) fn is_ordered(&self, node: &str) -> bool {
+        self.ordered.contains_key(node)
+    }
+
+    /// Whether a node of a token with one order is not known to be in step with its leader.
+    pub(crate) fn trails(&self, node: &str) -> bool {
+        self.is_ordered(node) && self.unsure.iter().any(|(unsure, _)| unsure == node)
+    }
+
+    /// Whether a copy of this node may lack writes, or would have to be renewed again.
+    pub(crate) fn is_poor_donor(&self, node: &str) -> bool {
+        self.cut_off.contains_key(node) || self.ordered.get(node) == Some(&true)
+    }
+
+    /// A pair of [`all_cut_off`](Self::all_cut_off), in words.
+    pub(crate) fn describe_cut_off(&self, node: &str, other: &str) -> String {
+        if self.is_ordered(node) {
+            format!("node {node} is not in step with node {other}, which leads its token")
+        } else {
+            format!("node {node} does not hear node {other}")
+        }
+    }
+
+    /// The pair of [`in_doubt`](Self::in_doubt), in words.
+    pub(crate) fn describe_doubt(&self, node: &str, other: &str) -> String {
+        let why = if self.is_ordered(node) {
+            "they do not follow one leader"
+        } else {
+            "their coordinator was heard just now, or may still run"
+        };
+        format!("node {node} may lack writes that node {other} has: {why}")
     }
 
     /// A proven node with an engine that does not number its writes, if any.
@@ -223,6 +305,7 @@ impl Levels {
                     reference: replicas[reference].name.to_owned(),
                     lacks: most,
                     drops,
+                    other_base: false,
                 };
                 self.behind.insert(own.name.to_owned(), behind);
             }
@@ -425,304 +508,4 @@ pub(crate) fn may_run(pod: &Pod) -> bool {
 }
 
 #[cfg(test)]
-mod tests {
-    use dynomite_api::contract::Source;
-    use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
-    use proptest::prelude::*;
-
-    use super::*;
-    use crate::observed::Seen;
-    use crate::plan::Action;
-    use crate::ring::Ring;
-    use crate::world::World;
-
-    const NODES: [&str; 3] = ["ring-a-0", "ring-b-0", "ring-c-0"];
-
-    /// A source that has numbers up to `last` without the given ones, and whether it is closed.
-    fn source(last: u64, missing: &[(u64, u64)], closed: Option<u64>) -> Source {
-        Source {
-            last,
-            missing: missing.to_vec(),
-            closed_seconds: closed,
-        }
-    }
-
-    /// A settled ring of one token. Its nodes have these writes of one coordinator, which runs on
-    /// node `of` or is gone.
-    fn world(of: Option<&str>, sources: [Option<Source>; 3]) -> World {
-        let mut world = World::settled(3, 1);
-        let incarnation = of.map_or("gone".to_owned(), |node| {
-            format!("{}-engine", world.pod_uid(node))
-        });
-        for (node, source) in NODES.iter().zip(sources) {
-            let list = source.map(|source| (incarnation.clone(), source));
-            let life = world.lives.get_mut(*node).expect("it lives");
-            life.received = Some(list.into_iter().collect());
-        }
-        world.tick();
-        world
-    }
-
-    fn levels(world: &World) -> Levels {
-        let cluster = world.cluster();
-        Ring::new(&cluster, &world.observed).levels
-    }
-
-    fn behind(world: &World) -> Vec<(String, String)> {
-        let levels = levels(world);
-        let all = levels.all_behind();
-        all.map(|(node, behind)| (node.clone(), behind.reference.clone()))
-            .collect()
-    }
-
-    #[test]
-    fn who_is_behind_whom() {
-        let whole = || Some(source(9, &[], None));
-        let shut = |last, seconds| Some(source(last, &[], Some(seconds)));
-        let (a, b) = ("ring-a-0", "ring-b-0");
-        let nobody: &[&str] = &[];
-        for (what, of, sources, expected) in [
-            ("level", Some(a), [whole(), whole(), whole()], nobody),
-            (
-                "a gap of one that lives",
-                Some(a),
-                [whole(), Some(source(9, &[(4, 5)], None)), whole()],
-                &[b],
-            ),
-            (
-                "a gap that all have separates nobody",
-                Some(a),
-                [(); 3].map(|()| Some(source(9, &[(4, 5)], None))),
-                nobody,
-            ),
-            (
-                "what is on its way",
-                Some(a),
-                [whole(), Some(source(7, &[], None)), whole()],
-                nobody,
-            ),
-            (
-                "the rest of one that is gone",
-                None,
-                [shut(9, 8), shut(7, 8), shut(9, 8)],
-                &[b],
-            ),
-            (
-                "the rest of one that has just gone",
-                None,
-                [shut(9, 4), shut(7, 4), shut(9, 4)],
-                nobody,
-            ),
-            (
-                "the rest of one that another still hears",
-                None,
-                [whole(), shut(7, 8), shut(9, 8)],
-                &[b],
-            ),
-            (
-                "the rest of one that lives and is not heard",
-                Some(a),
-                [whole(), shut(7, 8), whole()],
-                nobody,
-            ),
-            (
-                "one that is gone and that the node never heard",
-                None,
-                [shut(9, 8), None, shut(9, 8)],
-                &[b],
-            ),
-            (
-                "one that the node has forgotten by now",
-                None,
-                [shut(9, 100_000), None, shut(9, 100_000)],
-                nobody,
-            ),
-        ] {
-            let found = behind(&world(of, sources));
-            let names: Vec<&str> = found.iter().map(|(node, _)| node.as_str()).collect();
-            assert_eq!(names, expected, "{what}");
-        }
-    }
-
-    #[test]
-    fn copied_write_numbers_do_not_make_another_node_behind() {
-        let shut = || Some(source(9, &[], Some(3598)));
-        // Proven for 3600 s: the coordinator had gone before, nobody knows how long.
-        let copied = world(None, [shut(), None, shut()]);
-        assert!(behind(&copied).is_empty());
-    }
-
-    #[test]
-    fn a_coordinator_that_may_live_is_not_gone() {
-        let shut = |last| Some(source(last, &[], Some(30)));
-        let mut world = world(None, [shut(9), shut(7), shut(9)]);
-        assert_eq!(behind(&world).len(), 1);
-        let seen = Seen::Unknown("it does not answer".to_owned());
-        world.observed.reports.insert(NODES[2].to_owned(), seen);
-        assert!(behind(&world).is_empty());
-    }
-
-    #[test]
-    fn a_pod_that_hangs_after_its_rack_was_removed_keeps_nobody_from_being_judged() {
-        let shut = |last| Some(source(last, &[], Some(30)));
-        let mut world = world(None, [shut(9), shut(7), shut(9)]);
-        world.edit(|spec| {
-            spec.racks.pop();
-            spec.consistency = dynomite_api::crd::ConsistencySpec::default();
-        });
-        world.observed.stateful_sets.remove("ring-c");
-        let unknown = Seen::Unknown("it does not answer".to_owned());
-        world.observed.reports.insert(NODES[2].to_owned(), unknown);
-        let now = Some(Time(world.now));
-        let pod = world.observed.pods.get_mut(NODES[2]).expect("it is there");
-        pod.metadata.deletion_timestamp = now;
-        let expected = [("ring-b-0".to_owned(), "ring-a-0".to_owned())];
-        assert_eq!(behind(&world), expected);
-    }
-
-    #[test]
-    fn a_node_that_does_not_hear_a_coordinator_is_told_of() {
-        let whole = || Some(source(9, &[], None));
-        let world = world(
-            Some("ring-a-0"),
-            [whole(), Some(source(7, &[], Some(8))), whole()],
-        );
-        assert_eq!(levels(&world).cut_off_from("ring-b-0"), Some("ring-a-0"));
-        assert_eq!(world.reasons(), ["NodeCutOff"]);
-        // The status reports it, and the ring stays settled: only the order of donors changes.
-        let mut actions = world.plan().actions.into_iter();
-        assert!(actions.all(|planned| matches!(planned.action, Action::Assign { .. })));
-    }
-
-    #[test]
-    fn without_a_complete_replica_the_largest_equal_group_is_the_reference() {
-        let gap = |at| Some(source(9, &[(at, at)], None));
-        let a = Some("ring-a-0");
-        for (sources, expected) in [
-            // b and c are equal, a differs.
-            ([gap(1), gap(5), gap(5)], vec![("ring-a-0", "ring-b-0")]),
-            // All differ: c lacks least.
-            (
-                [
-                    Some(source(9, &[(1, 3)], None)),
-                    Some(source(9, &[(5, 6)], None)),
-                    gap(8),
-                ],
-                vec![("ring-a-0", "ring-c-0"), ("ring-b-0", "ring-c-0")],
-            ),
-            // All differ alike: the first.
-            (
-                [gap(1), gap(2), gap(3)],
-                vec![("ring-b-0", "ring-a-0"), ("ring-c-0", "ring-a-0")],
-            ),
-        ] {
-            let found = behind(&world(a, sources));
-            let found: Vec<(&str, &str)> = found
-                .iter()
-                .map(|(x, y)| (x.as_str(), y.as_str()))
-                .collect();
-            assert_eq!(found, expected);
-        }
-    }
-
-    #[test]
-    fn writes_are_scattered_when_no_copy_would_bring_what_half_of_the_replicas_have() {
-        let gap = |at| Some(source(9, &[(at, at)], None));
-        let whole = || Some(source(9, &[], None));
-        for (sources, expected) in [
-            ([gap(1), gap(2), gap(3)], Some(("ring-a-0", 1))),
-            // The first is the measure, and only one has what it lacks.
-            ([gap(5), gap(5), gap(1)], None),
-            ([gap(1), gap(2), whole()], None),
-            ([gap(1), gap(1), gap(1)], None),
-        ] {
-            let world = world(Some("ring-a-0"), sources);
-            let levels = levels(&world);
-            let mut found = levels.scattered.values();
-            let found = found.next().map(|s| (s.reference.as_str(), s.lacks));
-            assert_eq!(found, expected);
-        }
-    }
-
-    #[test]
-    fn what_a_majority_has_counts_more_than_how_much_one_lacks() {
-        let mut world = World::settled(3, 1);
-        let of = |gaps: &[(&str, (u64, u64))]| {
-            let sources = ["side-c", "side-ab"].map(|incarnation| {
-                let found = gaps.iter().filter(|(of, _)| *of == incarnation);
-                let missing: Vec<(u64, u64)> = found.map(|(_, gap)| *gap).collect();
-                (incarnation.to_owned(), source(2000, &missing, None))
-            });
-            Some(sources.into_iter().collect::<Received>())
-        };
-        // Cut off, c went on alone with twice as many writes as the others took
-        // together; of theirs, each of these two lacks another one.
-        let received = [
-            of(&[("side-c", (1, 2000)), ("side-ab", (5, 5))]),
-            of(&[("side-c", (1, 2000)), ("side-ab", (7, 8))]),
-            of(&[("side-ab", (1, 1000))]),
-        ];
-        for (node, received) in NODES.iter().zip(received) {
-            world.lives.get_mut(*node).expect("it lives").received = received;
-        }
-        world.tick();
-        let found = behind(&world);
-        let names: Vec<(&str, &str)> = found
-            .iter()
-            .map(|(x, y)| (x.as_str(), y.as_str()))
-            .collect();
-        assert_eq!(names, [("ring-b-0", "ring-a-0"), ("ring-c-0", "ring-a-0")]);
-    }
-
-    #[test]
-    fn an_engine_that_does_not_number_is_not_judged() {
-        let mut world = world(
-            Some("ring-a-0"),
-            [
-                Some(source(9, &[], None)),
-                Some(source(9, &[(1, 9)], None)),
-                None,
-            ],
-        );
-        world.lives.get_mut("ring-a-0").expect("it lives").received = None;
-        world.tick();
-        assert!(behind(&world).is_empty());
-        assert_eq!(levels(&world).unnumbered(), Some("ring-a-0"));
-    }
-
-    fn sources() -> impl Strategy<Value = [Source; 3]> {
-        let one = (
-            1_u64..12,
-            prop::collection::btree_set(1_u64..12, 0..5),
-            prop::option::of(0_u64..20),
-        );
-        let one = one.prop_map(|(last, missing, closed)| {
-            let gaps: Vec<(u64, u64)> = missing
-                .into_iter()
-                .filter(|at| *at <= last)
-                .map(|at| (at, at))
-                .collect();
-            source(last, &gaps, closed)
-        });
-        [one.clone(), one.clone(), one]
-    }
-
-    proptest! {
-        #![proptest_config(ProptestConfig { cases: 48, ..ProptestConfig::default() })]
-
-        #[test]
-        fn somebody_is_never_behind_and_renewal_makes_all_level(sources in sources(), lives in any::<bool>()) {
-            let mut world = world(lives.then_some("ring-a-0"), sources.map(Some));
-            for _ in 0..8 {
-                let found = behind(&world);
-                prop_assert!(found.len() < 3, "{found:?}");
-                let Some((node, reference)) = found.first() else { break };
-                prop_assert!(found.iter().all(|(node, _)| node != reference));
-                let whole = world.lives[reference].received.clone();
-                world.lives.get_mut(node).expect("it lives").received = whole;
-                world.tick();
-            }
-            prop_assert!(behind(&world).is_empty(), "{:?}", behind(&world));
-        }
-    }
-}
+mod tests;

@@ -3,4 +3,5 @@
 pub(crate) mod compare_orders;
 pub(crate) mod comparison;
 pub(crate) mod missed_writes;
+mod positions;
 pub(crate) mod renew;

@@ -11,6 +11,7 @@
 
 use dynomite_api::contract::{Distrust, NodeReport};
 
+use crate::notice::{Notice, Weight};
 use crate::plan::{Action, EventKind};
 use crate::repair::comparison;
 use crate::repair::missed_writes::Behind;
@@ -25,19 +26,47 @@ pub(crate) fn renew(pass: &Pass<'_>) -> Step {
     let mut step = Step::default();
     for node in &pass.ring.nodes {
         if let Some(behind) = pass.ring.levels.behind(&node.name) {
-            step.wait(Wait::Behind {
-                node: node.name.clone(),
-                reference: behind.reference.clone(),
-                refusal: verdict(pass, node).err(),
-            });
-        } else if let Some(coordinator) = pass.ring.levels.cut_off_from(&node.name) {
-            step.wait(Wait::CutOff {
-                node: node.name.clone(),
-                coordinator: coordinator.to_owned(),
-            });
+            step.wait(wait_for_copy(node, behind, verdict(pass, node).err()));
+        } else if let Some(other) = pass.ring.levels.cut_off_from(&node.name) {
+            step.wait(wait_for_contact(pass, node, other));
         }
     }
     step
+}
+
+fn wait_for_copy(node: &Node<'_>, behind: &Behind, refusal: Option<LeaveRefusal>) -> Wait {
+    if !behind.other_base {
+        return Wait::Behind {
+            node: node.name.clone(),
+            reference: behind.reference.clone(),
+            refusal,
+        };
+    }
+    let when = refusal.map_or_else(String::new, |refusal| format!("; not yet: {refusal}"));
+    Wait::Notice(Notice {
+        reason: "NodeBehind",
+        message: behind.describe(&node.name) + &when,
+        // No finding and no alert: every ring with data passes through this when its order begins.
+        node: None,
+        weight: Weight::Waits,
+    })
+}
+
+fn wait_for_contact(pass: &Pass<'_>, node: &Node<'_>, other: &str) -> Wait {
+    let levels = &pass.ring.levels;
+    if !levels.is_ordered(&node.name) {
+        return Wait::CutOff {
+            node: node.name.clone(),
+            coordinator: other.to_owned(),
+        };
+    }
+    let what = levels.describe_cut_off(&node.name, other);
+    Wait::Notice(Notice {
+        reason: "NodeCutOff",
+        message: format!("{what}: if this lasts, check the network between the two"),
+        node: Some(node.name.clone()),
+        weight: Weight::Informs,
+    })
 }
 
 /// The order that ends a node's proof, if it is the node's turn. Nodes of leaving racks are not
@@ -51,7 +80,11 @@ pub(crate) fn distrust(pass: &Pass<'_>, node: &Node<'_>, report: &NodeReport) ->
     Some(Distrust {
         pod_uid: node.pod_uid().to_owned(),
         proof_since: report.proof.since?,
-        why: format!("node {} has writes that this node missed", behind.reference),
+        why: if behind.other_base {
+            behind.describe(&node.name)
+        } else {
+            format!("node {} has writes that this node missed", behind.reference)
+        },
     })
 }
 
@@ -113,6 +146,15 @@ pub(crate) fn tell(pass: &Pass<'_>, node: &Node<'_>, step: &mut Step) {
     let Some(behind) = behind.filter(|_| node.ready()) else {
         return;
     };
+    if behind.other_base {
+        let told = Action::Event {
+            kind: EventKind::Normal,
+            reason: "NodeRenewed",
+            message: behind.describe(&node.name),
+        };
+        step.act(told, "it began the order with other data");
+        return;
+    }
     let (name, reference) = (&node.name, &behind.reference);
     let why = match behind.lacks {
         0 => "was missing when its token began to serve other data".to_owned(),

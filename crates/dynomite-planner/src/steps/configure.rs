@@ -2,6 +2,7 @@
 
 use dynomite_api::contract::{NodeDesired, NodeIdentity, NodeReport, PORT_PEER, Peer};
 
+use crate::one_order;
 use crate::plan::Action;
 use crate::remotes;
 use crate::repair::renew;
@@ -22,7 +23,8 @@ pub(crate) fn configure(pass: &Pass<'_>) -> Step {
     let unreached = remotes::unreached(pass.cluster, pass.observed, pass.ring);
     let notices = unreached
         .into_iter()
-        .chain(pass.ring.counted.notice(pass.cluster, pass.ring));
+        .chain(pass.ring.counted.notice(pass.cluster, pass.ring))
+        .chain(one_order::notices(pass.ring));
     for notice in notices {
         step.wait(Wait::Notice(notice));
     }
@@ -54,7 +56,7 @@ pub(crate) fn configure(pass: &Pass<'_>) -> Step {
         let digest = desired.digest();
         let held = report.desired.as_ref().map(|held| held.digest.as_str());
         let holds = held == Some(&digest) || only_order_differs(pass, node, &desired, held);
-        if holds && holds_racks(report, &desired) {
+        if holds && holds_undigested(report, &desired) {
             continue;
         }
         if let Some(why) = pass.observed.documents_refused.get(&node.name) {
@@ -94,7 +96,7 @@ pub(crate) fn orders(pass: &Pass<'_>, step: &mut Step) {
         }
         let desired = desired(pass, node, report);
         let held = report.desired.as_ref().map(|held| held.digest.as_str());
-        let is_told = held == Some(&desired.digest()) || !holds_racks(report, &desired);
+        let is_told = held == Some(&desired.digest()) || !holds_undigested(report, &desired);
         if is_told || !only_order_differs(pass, node, &desired, held) {
             continue;
         }
@@ -107,12 +109,14 @@ pub(crate) fn orders(pass: &Pass<'_>, step: &mut Step) {
     }
 }
 
-/// Whether a node holds the wanted quorum racks, which the digest does not cover. True for a
-/// sidecar that does not know the field, to avoid endless resending.
-fn holds_racks(report: &NodeReport, desired: &NodeDesired) -> bool {
+/// Whether a node holds the wanted quorum racks and order, which the digest does not cover. A field
+/// that the sidecar does not know counts as held, to avoid endless resending.
+fn holds_undigested(report: &NodeReport, desired: &NodeDesired) -> bool {
     let held = report.desired.as_ref();
     let known = held.and_then(|held| held.quorum_racks.as_ref());
+    let order = held.and_then(|held| held.order);
     known.is_none_or(|racks| *racks == desired.quorum_racks)
+        && order.is_none_or(|order| order == desired.order)
 }
 
 /// Whether a node holds its desired document except for the snapshot order.
@@ -192,6 +196,7 @@ pub(crate) fn desired(pass: &Pass<'_>, node: &Node<'_>, report: &NodeReport) -> 
         serve: crate::warm_up::gate_is_open(pass),
         consistency: cluster.consistency,
         quorum_racks: pass.ring.counted.wanted.clone(),
+        order: one_order::desired(cluster, pass.ring),
         engine: cluster.engine.clone(),
         store: crate::resize::store_settings(cluster, pass.ring, node),
         health: cluster.health.clone(),
@@ -208,7 +213,7 @@ pub(crate) fn if_up_to_date<'n>(
     restore_terms(pass, node, report)?;
     let desired = desired(pass, node, report);
     let held = report.desired.as_ref()?;
-    let holds = held.digest == desired.digest() && holds_racks(report, &desired);
+    let holds = held.digest == desired.digest() && holds_undigested(report, &desired);
     holds.then_some((desired, address))
 }
 
@@ -238,7 +243,7 @@ pub(crate) fn is_told(pass: &Pass<'_>, node: &Node<'_>) -> bool {
     let desired = desired(pass, node, report);
     let held = report.desired.as_ref().map(|held| held.digest.as_str());
     let holds = held == Some(&desired.digest()) || only_order_differs(pass, node, &desired, held);
-    holds && holds_racks(report, &desired)
+    holds && holds_undigested(report, &desired)
 }
 
 /// All other nodes, sorted: declared nodes, nodes of leaving racks that have pods, and remote

@@ -17,9 +17,9 @@ const TURN_SECONDS: i64 = 600;
 ///
 /// The node may have to use this list while the operator is down. So unproven replicas stay in it:
 /// they refuse a copy until they are proven. A replica that missed writes does not know that, and
-/// is left out while another replica has them. A replica that is cut off from a coordinator comes
-/// after the other proven replicas. Among equals, the least busy donor comes first, then the next
-/// rack.
+/// is left out while another replica has them. A replica that is cut off, or differs from its
+/// leader, comes after the other proven replicas. Among equals, the least busy donor comes first,
+/// then the next rack.
 pub(crate) fn donors(ring: &Ring<'_>, node: &Node<'_>) -> Vec<Donor> {
     let mut giving: BTreeMap<&str, usize> = BTreeMap::new();
     let mut replicas: Vec<&Node<'_>> = ring.holders(node.token).collect();
@@ -122,9 +122,9 @@ fn ranked<'r, 'a>(
     let place = |name: &str| racks.iter().position(|rack| *rack == name).unwrap_or(0);
     let own = place(&node.rack.name);
     donors.sort_by_key(|other| {
-        let cut_off = ring.levels.cut_off_from(&other.name).is_some();
+        let is_poor = ring.levels.is_poor_donor(&other.name);
         let class = match &other.report {
-            Ok(_) if proven(other) => u8::from(cut_off),
+            Ok(_) if proven(other) => u8::from(is_poor),
             Ok(_) => 2,
             Err(_) => 3,
         };

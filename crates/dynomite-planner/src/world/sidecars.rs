@@ -244,7 +244,7 @@ fn says(name: &str, uid: &str, life: &Life, ready: bool) -> NodeReport {
         "awaiting": awaiting,
         "engine": {
             "state": state, "incarnation": format!("{uid}-engine"), "uptimeSeconds": 3600,
-            "received": life.received,
+            "received": life.received, "order": life.order,
             "quorumRacks": life.counts.as_ref().or(life.desired.as_ref().map(|d| &d.quorum_racks)),
         },
         "features": NodeReport::current_features(),

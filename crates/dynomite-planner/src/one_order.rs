@@ -1,0 +1,280 @@
+//! Decides whether the writes of each token are to go through one leader, and reports on that order.
+//!
+//! The operator only states the wish in the desired documents. The engines begin and end the order
+//! among themselves.
+
+use dynomite_api::contract::{DesiredOrder, OrderFacts, OrderRole};
+use dynomite_api::crd::{Afterwards, WriteOrder};
+
+use crate::cluster::Cluster;
+use crate::notice::{Notice, Weight};
+use crate::ring::{Node, Ring};
+
+/// The order of a ring without `spec.consistency.order`.
+const DEFAULT_ORDER: WriteOrder = WriteOrder::Classical;
+
+/// Why the nodes are not asked for one order.
+enum Unwanted<'a> {
+    Classical,
+    SingleRack,
+    /// The engine or the sidecar of this node does not know the order.
+    Unaware(&'a str),
+}
+
+fn unwanted<'r>(cluster: &Cluster, ring: &'r Ring<'_>) -> Option<Unwanted<'r>> {
+    if cluster.spec.consistency.order.unwrap_or(DEFAULT_ORDER) == WriteOrder::Classical {
+        return Some(Unwanted::Classical);
+    }
+    if cluster.racks.len() < 2 && ring.leaving.is_empty() {
+        return Some(Unwanted::SingleRack);
+    }
+    let mut nodes = ring.nodes.iter().chain(&ring.leaving);
+    let unaware = nodes.find(|node| is_unaware(node))?;
+    Some(Unwanted::Unaware(&unaware.name))
+}
+
+/// A silent node does not count as unaware: a new ring has the order in its first documents, and a
+/// restart does not end the order.
+fn is_unaware(node: &Node<'_>) -> bool {
+    node.report.as_ref().is_ok_and(|report| {
+        let (held, engine) = (report.desired.as_ref(), report.engine.as_ref());
+        held.is_some_and(|held| held.order.is_none())
+            || engine.is_some_and(|engine| engine.order.is_none())
+    })
+}
+
+/// The order for the desired documents.
+pub(crate) fn desired(cluster: &Cluster, ring: &Ring<'_>) -> DesiredOrder {
+    if unwanted(cluster, ring).is_some() {
+        return DesiredOrder::Classical;
+    }
+    let recovery = &cluster.spec.recovery;
+    DesiredOrder::One {
+        wait_seconds: (recovery.afterwards == Afterwards::Serve).then_some(recovery.wait_seconds),
+    }
+}
+
+/// The report of a node's engine on the order.
+pub(crate) fn facts<'n>(node: &'n Node<'_>) -> Option<&'n OrderFacts> {
+    node.report.as_ref().ok()?.engine.as_ref()?.order.as_ref()
+}
+
+/// Status, reason and message of the condition `OneOrder`. `None` keeps the condition while no
+/// engine of a ring that has served says anything about it.
+pub(crate) fn condition(
+    cluster: &Cluster,
+    ring: &Ring<'_>,
+) -> Option<(bool, &'static str, String)> {
+    let (reason, message) = match unwanted(cluster, ring) {
+        None => return progress(ring),
+        Some(Unwanted::Classical) => (
+            "Classical",
+            "each node distributes its own writes; set spec.consistency.order to One for locks, counters and queues across racks".to_owned(),
+        ),
+        Some(Unwanted::SingleRack) => (
+            "SingleRack",
+            "each token has one replica, which needs no leader to order its writes".to_owned(),
+        ),
+        Some(Unwanted::Unaware(node)) => (
+            "EngineUnaware",
+            format!("the engine or the sidecar of node {node} does not know one order: run this release's engine and sidecar on every node"),
+        ),
+    };
+    Some((false, reason, message))
+}
+
+/// The condition of a ring that is asked for one order. It names no leaders, because they change.
+fn progress(ring: &Ring<'_>) -> Option<(bool, &'static str, String)> {
+    let nodes = ring.nodes.iter().chain(&ring.leaving);
+    let serving: Vec<(&String, &OrderFacts)> = nodes
+        .filter(|node| node.proven())
+        .filter_map(|node| Some((&node.name, facts(node)?)))
+        .collect();
+    if let Some((node, facts)) = serving.iter().find(|(_, it)| !it.obstacle.is_empty()) {
+        let message = format!("node {node} cannot begin one order: {}", facts.obstacle);
+        return Some((false, "Obstacle", message));
+    }
+    if serving.is_empty() && ring.served_since.is_some() {
+        return None;
+    }
+    if serving.is_empty()
+        || serving
+            .iter()
+            .any(|(_, it)| it.role == OrderRole::Classical)
+    {
+        let message = "one order begins when every engine of the datacenter has been asked for it";
+        return Some((false, "Beginning", message.to_owned()));
+    }
+    let message = "the writes of each token go through one leader";
+    Some((true, "Ordered", message.to_owned()))
+}
+
+/// Tells of clocks that differ, and of writes that were given up after a partition.
+pub(crate) fn notices(ring: &Ring<'_>) -> Vec<Notice> {
+    let mut notices = Vec::new();
+    for node in ring.nodes.iter().chain(&ring.leaving) {
+        let Some(facts) = facts(node) else { continue };
+        let name = &node.name;
+        if facts.clock_ahead_ms != 0 {
+            // The measured difference varies, and each new message would be another Event.
+            let side = if facts.clock_ahead_ms > 0 {
+                "ahead of"
+            } else {
+                "behind"
+            };
+            notices.push(Notice {
+                reason: "ClockDiffers",
+                message: format!(
+                    "the clock of node {name} is more than a second {side} the clocks of its replicas, so copied keys expire at the wrong time: synchronise the clock of its machine"
+                ),
+                node: Some(name.clone()),
+                weight: Weight::Informs,
+            });
+        }
+        if facts.conflicts > 0 {
+            notices.push(Notice {
+                reason: "WritesConflicted",
+                message: format!(
+                    "both sides of a partition wrote {} keys of token {} at DC_ONE, and the values of node {name} stayed: write at DC_QUORUM if no acknowledged write may be given up",
+                    facts.conflicts, node.token
+                ),
+                // Nothing is wrong with the node.
+                node: None,
+                weight: Weight::Informs,
+            });
+        }
+    }
+    notices
+}
+
+#[cfg(test)]
+mod tests {
+    use dynomite_api::contract::NodeReport;
+    use dynomite_api::crd::{ClusterPhase, ConditionType};
+
+    use super::*;
+    use crate::observed::Seen;
+    use crate::world::{World, resource};
+
+    const ONE: DesiredOrder = DesiredOrder::One {
+        wait_seconds: Some(300),
+    };
+
+    fn asked(racks: usize) -> World {
+        let mut world = World::settled(racks, 1);
+        world.edit(|spec| spec.consistency.order = Some(WriteOrder::One));
+        world.settle();
+        world
+    }
+
+    fn held(world: &World) -> Vec<DesiredOrder> {
+        let documents = world.lives.values().flat_map(|life| &life.desired);
+        documents.map(|desired| desired.order).collect()
+    }
+
+    fn said(world: &World) -> (bool, &'static str, String) {
+        let cluster = world.cluster();
+        condition(&cluster, &Ring::new(&cluster, &world.observed)).expect("it is known")
+    }
+
+    fn change(world: &mut World, node: &str, change: impl FnOnce(&mut OrderFacts)) {
+        change(&mut world.lives.get_mut(node).expect("it lives").order);
+        world.tick();
+    }
+
+    #[test]
+    fn the_wish_follows_the_spec_and_replaces_no_pod() {
+        let mut world = World::settled(3, 1);
+        let pods = world.uids();
+        assert_eq!(held(&world), [DesiredOrder::Classical; 3]);
+        assert_eq!(said(&world).1, "Classical");
+        world.edit(|spec| spec.consistency.order = Some(WriteOrder::One));
+        world.settle();
+        assert_eq!(held(&world), [ONE; 3]);
+        world.edit(|spec| spec.recovery.afterwards = Afterwards::Ask);
+        world.settle();
+        assert_eq!(held(&world), [DesiredOrder::One { wait_seconds: None }; 3]);
+        assert_eq!(world.uids(), pods);
+    }
+
+    #[test]
+    fn a_new_ring_has_the_wish_in_its_first_documents() {
+        let mut world = World::new(resource(3, 1));
+        world.resource.spec.consistency.order = Some(WriteOrder::One);
+        for _ in 0..20 {
+            world.pass();
+            assert!(!held(&world).contains(&DesiredOrder::Classical));
+        }
+        assert_eq!(held(&world), [ONE; 3]);
+    }
+
+    #[test]
+    fn one_rack_needs_no_order() {
+        let world = asked(1);
+        assert_eq!(held(&world), [DesiredOrder::Classical]);
+        assert_eq!(said(&world).1, "SingleRack");
+    }
+
+    #[test]
+    fn an_unaware_node_withdraws_the_wish_from_the_other_nodes() {
+        let forgets: [fn(&mut NodeReport); 2] = [
+            |report| report.desired.as_mut().expect("a document").order = None,
+            |report| report.engine.as_mut().expect("it runs").order = None,
+        ];
+        for forget in forgets {
+            let mut world = asked(3);
+            let Some(Seen::Known(report)) = world.observed.reports.get_mut("ring-b-0") else {
+                panic!("it was heard");
+            };
+            forget(report);
+            let (_, reason, message) = said(&world);
+            assert_eq!(reason, "EngineUnaware");
+            assert!(message.contains("ring-b-0"), "{message}");
+            for planned in &world.plan().actions {
+                world.act(&planned.action);
+            }
+            let held = held(&world);
+            assert_eq!([held[0], held[2]], [DesiredOrder::Classical; 2]);
+        }
+    }
+
+    #[test]
+    fn the_condition_follows_the_engines_and_leaves_the_ring_ready() {
+        let mut world = asked(3);
+        assert_eq!(said(&world).1, "Beginning");
+        change(&mut world, "ring-b-0", |it| {
+            it.obstacle = "the store is too old".to_owned();
+        });
+        let plan = world.plan();
+        world.publish(&plan);
+        let status = world.resource.status.clone().expect("it was published");
+        assert_eq!(status.phase, Some(ClusterPhase::Ready));
+        let found = dynomite_api::crd::condition(&status.conditions, ConditionType::OneOrder);
+        let found = found.expect("it is set");
+        assert_eq!((&*found.status, &*found.reason), ("False", "Obstacle"));
+        assert!(found.message.ends_with("the store is too old"), "{found:?}");
+        for life in world.lives.values_mut() {
+            life.order.obstacle.clear();
+            life.order.role = OrderRole::Waiting;
+        }
+        world.tick();
+        let (status, reason, _) = said(&world);
+        assert_eq!((status, reason), (true, "Ordered"));
+    }
+
+    #[test]
+    fn clocks_and_conflicts_only_inform() {
+        let mut world = asked(3);
+        change(&mut world, "ring-a-0", |it| it.clock_ahead_ms = -120_000);
+        change(&mut world, "ring-c-0", |it| it.conflicts = 4);
+        assert_eq!(world.reasons(), ["ClockDiffers", "WritesConflicted"]);
+        let waits = world.waits();
+        assert!(waits[0].informs() && waits[1].informs());
+        assert!(
+            waits[0]
+                .message()
+                .contains("ring-a-0 is more than a second behind")
+        );
+        assert!(waits[1].message().contains("4 keys"));
+    }
+}
