@@ -10,11 +10,13 @@
 //! | [`prebuilt`] | prebuilt programs from conda-forge, pinned by digest |
 //! | [`image`] | container images as archives |
 //! | [`stores`] | releases of Redis and Valkey for tests |
+//! | [`checker`] | the checker of linearizability, for tests |
 //! | [`cluster`] | clusters: an existing one, kind, or the embedded one |
 //! | [`workspace`] | where checkout, build output and cache are |
 //!
 //! `tests/cluster/README.md` tells how the embedded cluster holds together.
 
+pub mod checker;
 pub mod cluster;
 pub mod image;
 pub mod prebuilt;

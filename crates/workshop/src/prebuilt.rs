@@ -119,6 +119,16 @@ pub const SEAWEEDFS: PackageSet = PackageSet {
     }],
 };
 
+/// The Go compiler, for a machine without one.
+pub const GO: PackageSet = PackageSet {
+    name: "go",
+    version: "1.26.3",
+    packages: &[Package {
+        file: "go-1.26.3-h1a1113d_0.conda",
+        digest: "79ca91d63d14f0eb151a6e3e199b880e277e8485083f7001321b6c3178f877da",
+    }],
+};
+
 /// Whether conda-forge's programs run on this kind of machine.
 pub fn run_here() -> bool {
     cfg!(all(target_os = "linux", target_arch = "x86_64"))
@@ -268,7 +278,9 @@ mod tests {
     fn other_packages_have_another_directory() {
         assert_ne!(ETCD.directory(), COREDNS.directory());
         assert!(ETCD.directory().ends_with("bin"));
-        for programs in [KUBERNETES, ETCD, COREDNS, HELM, HELM_3, VALKEY, SEAWEEDFS] {
+        for programs in [
+            KUBERNETES, ETCD, COREDNS, HELM, HELM_3, VALKEY, SEAWEEDFS, GO,
+        ] {
             for package in programs.packages {
                 assert!(package.file.contains(programs.version), "{}", package.file);
                 assert_eq!(package.digest.len(), 64, "{}", package.file);

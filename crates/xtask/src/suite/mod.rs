@@ -14,6 +14,7 @@ use std::thread;
 
 use anyhow::{Result, bail, ensure};
 use clap::ValueEnum as _;
+use workshop::checker::{self, CHECKER_VARIABLE};
 
 use crate::cluster::{self, ClusterOrigin, KubernetesRelease, RunningCluster};
 use crate::stage::{Stage, Stages, say};
@@ -73,6 +74,9 @@ pub(crate) struct Chaos {
     /// Selects the faults and their times; the same seed gives the same faults.
     #[arg(long, default_value_t = 1)]
     seed: u64,
+    /// Gives the ring `order: One`, and checks that clients of shared keys see a linearizable history.
+    #[arg(long)]
+    order: bool,
     /// Runs with this `dynomite` binary as the engine.
     #[arg(long, value_name = "PATH")]
     engine: Option<PathBuf>,
@@ -84,12 +88,15 @@ pub(crate) struct Chaos {
 const FIRST_RELEASE: &str = "d68b99e";
 /// The test that harms a ring at random.
 const CHAOS: &str = "ring_survives_chaos";
+/// The same with one order.
+const CHAOS_IN_ORDER: &str = "one_order_survives_chaos";
 
 /// Injects random faults into a ring under a recorded load, then checks the data.
 pub(crate) fn chaos(chaos: &Chaos) -> Result<()> {
+    let test = if chaos.order { CHAOS_IN_ORDER } else { CHAOS };
     run(&Arguments {
         parts: vec![Part::E2e],
-        filter: Some(CHAOS.to_owned()),
+        filter: Some(test.to_owned()),
         long: false,
         from: None,
         engine: chaos.engine.clone(),
@@ -220,13 +227,14 @@ static SECOND_PROCESSOR: Mutex<()> = Mutex::new(());
 
 /// The slowest end-to-end programs, slowest first. They start first, so that no cluster
 /// finishes long after the others.
-const LONGEST: [&str; 6] = [
+const LONGEST: [&str; 7] = [
     "snapshots",
     "changes",
     "recovery",
     "successors",
     "quorum",
     "faults",
+    "order",
 ];
 
 /// The end-to-end programs that assert how soon rings return. They run before the second cluster
@@ -359,6 +367,8 @@ impl<'a> Run<'a> {
         let long = self.arguments.long;
         let further_stores: Vec<PathBuf> = self.stores.iter().skip(1).cloned().collect();
         let stores = std::env::join_paths(&self.stores).unwrap_or_default();
+        let checker = checker::ensure(&mut self.stages);
+        let checker = self.note("checker", checker);
         let mut tally = std::mem::take(&mut self.tally);
         self.stage("unit tests", |stage| {
             let mut failures = Vec::new();
@@ -368,6 +378,9 @@ impl<'a> Run<'a> {
                     urgency,
                     |command| {
                         lengthen(command, long);
+                        if let Some(checker) = &checker {
+                            command.env(CHECKER_VARIABLE, checker);
+                        }
                         if !stores.is_empty() {
                             command.env("DYNOMITE_STORES", &stores);
                         }
@@ -620,6 +633,7 @@ fn environment(
         ("DYNOMITE_E2E_HELM", cluster::helm(stages)?.into()),
         ("DYNOMITE_E2E_HELM_3", helm_3.into()),
         ("DYNOMITE_E2E_PROMTOOL", promtool(stages)?.into()),
+        (CHECKER_VARIABLE, checker::ensure(stages)?.into()),
         ("DYNOMITE_E2E_OPERATOR_IMAGE", image::OURS.into()),
         (
             "DYNOMITE_E2E_OPERATOR_ARCHIVE",

@@ -1,0 +1,68 @@
+//! The checker of linearizability in `tests/checker`, built once for each version of its sources.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use anyhow::{Context, Result};
+
+use crate::image::sha256_digits;
+use crate::stage::{Stage, Stages};
+use crate::{prebuilt, process, workspace};
+
+/// Gives tests the path of the checker.
+pub const CHECKER_VARIABLE: &str = "DYNOMITE_CHECKER";
+
+/// Tests and builds the checker unless the cache has it, and returns its path.
+pub fn ensure(stages: &mut Stages) -> Result<PathBuf> {
+    let sources = workspace::root().join("tests/checker");
+    let program = workspace::cache().join(format!("checker-{}", &digest(&sources)?[..8]));
+    if !program.is_file() {
+        stages.run("build the checker", |stage| {
+            let _lock = workspace::lock("checker.lock", stage)?;
+            // Another process may have built the program while it held the lock.
+            if program.is_file() {
+                return Ok(());
+            }
+            build(&sources, &program, stage)
+        })?;
+    }
+    Ok(program)
+}
+
+fn digest(sources: &Path) -> Result<String> {
+    let mut files = Vec::new();
+    for entry in fs::read_dir(sources).with_context(|| format!("reading {}", sources.display()))? {
+        files.push(entry?.path());
+    }
+    files.sort();
+    let mut content = Vec::new();
+    for file in files.iter().filter(|file| file.is_file()) {
+        content.extend(fs::read(file)?);
+    }
+    Ok(sha256_digits(&content))
+}
+
+fn build(sources: &Path, program: &Path, stage: &Stage) -> Result<()> {
+    let compiler = match process::find("go") {
+        Some(compiler) => compiler,
+        None => prebuilt::GO
+            .fetch(stage)
+            .context("Go is needed to build tests/checker: install it from https://go.dev/dl")?
+            .join("go"),
+    };
+    let go = || {
+        let mut command = Command::new(&compiler);
+        command
+            .current_dir(sources)
+            .env("CGO_ENABLED", "0")
+            .env("GOFLAGS", "-buildvcs=false")
+            .env("GOWORK", "off");
+        command
+    };
+    process::run(go().args(["test", "-vet=off", "."]), stage)?;
+    // An interrupted build must leave nothing that looks whole.
+    let partial = program.with_extension("partial");
+    process::run(go().args(["build", "-o"]).arg(&partial), stage)?;
+    fs::rename(&partial, program).with_context(|| format!("naming {}", program.display()))
+}
