@@ -1,8 +1,8 @@
 //! Support code of the end-to-end tests. In reading order:
 //!
 //! - [`cluster`], [`namespace`], [`operator`]: the environment of a test
-//! - [`ring`], [`shared_ring`], [`wait`], [`endpoints`]: the ring under test, and
-//!   waiting for it
+//! - [`ring`], [`shared_ring`], [`wait`], [`endpoints`], [`order`]: the ring under test,
+//!   and waiting for it
 //! - [`client`], [`load`], [`stop_flag`], [`data`]: clients and their data
 //! - [`mutual_tls`], [`storage`]: a node's admin port, and an S3 server
 //! - [`harm`], [`small_disk`], [`power`], [`trouble`]: faults
@@ -19,6 +19,7 @@ pub mod load;
 pub mod mutual_tls;
 pub mod namespace;
 pub mod operator;
+pub mod order;
 pub mod power;
 pub mod ring;
 pub mod shared_ring;

@@ -4,6 +4,8 @@
 //! at a time: what two at once may lose is not promised, because two racks of
 //! three are a quorum. A backup is taken every minute meanwhile: each that says
 //! Completed must hold a state that existed, and one of them is restored at the end.
+//!
+//! With `--order` the ring has `order: One`, and further clients race for shared keys.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -13,9 +15,10 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
-use dynomite_e2e::chaos::{ChaosRandom, History, Judged, RackData, check, digest};
+use dynomite_e2e::chaos::{ChaosRandom, History, Judged, RaceHistory, RackData, check, digest};
 use dynomite_e2e::cluster::variable;
 use dynomite_e2e::harm::{self, CutOff, ENGINE, LAUNCHERS, NoApiServer, OneWay, STORE, Way};
+use dynomite_e2e::order::wait_ordered;
 use dynomite_e2e::power::{self, Unsynced};
 use dynomite_e2e::ring::said;
 use dynomite_e2e::small_disk::{self, SmallDisks};
@@ -119,6 +122,8 @@ struct World<'a> {
     cluster: &'a TestCluster,
     operator: &'a Operator,
     ring: &'a TestRing<'a>,
+    /// Whether the ring has `order: One`.
+    ordered: bool,
     random: ChaosRandom,
     /// How often a setting was changed: each change gives another value.
     changes: u64,
@@ -137,6 +142,15 @@ fn number(name: &str, otherwise: u64) -> Result<u64> {
 
 #[test]
 fn ring_survives_chaos() -> Result<()> {
+    survive(false)
+}
+
+#[test]
+fn one_order_survives_chaos_in_long_runs() -> Result<()> {
+    survive(true)
+}
+
+fn survive(ordered: bool) -> Result<()> {
     let minutes = number("DYNOMITE_CHAOS_MINUTES", 5)?;
     let seed = number("DYNOMITE_CHAOS_SEED", 1)?;
     println!("{minutes} minutes of harm, seed {seed}");
@@ -145,23 +159,38 @@ fn ring_survives_chaos() -> Result<()> {
     let namespace = Namespace::create(&cluster, NAMESPACE)?;
     // Two nodes in each zone, with disks that can be filled.
     let disks = SmallDisks::make(&cluster, CLASS, 2, DISK_MIB)?;
-    let ring = TestRing::manifest(&cluster, &namespace, &manifest()?)?;
+    let ring = TestRing::manifest(&cluster, &namespace, &manifest(ordered)?)?;
     let storage = ObjectStorage::start(&cluster, &namespace)?;
     ring.wait_ready()?;
     let mut world = World {
         cluster: &cluster,
         operator: &operator,
         ring: &ring,
+        ordered,
         random: ChaosRandom::new(seed),
         changes: 0,
         unsynced: Vec::new(),
         on_again: None,
     };
     let file = std::env::temp_dir().join(format!("dynomite-chaos-{}.jsonl", std::process::id()));
-    let load = start_load(&ring, &file, seed, minutes)?;
+    if ordered {
+        world.settled(SETTLED_WITHIN)?;
+    }
+    let targets = lasting_targets(&ring)?.join(",");
+    let load = start_load(&targets, &file, seed, minutes)?;
+    let race = ordered.then(|| start_clients(&["race"], &targets, seed, minutes));
+    let race = race.transpose()?;
     let harmed = world.harm_for(Duration::from_mins(minutes));
     load.end()?;
+    let recorded = race.map(Load::end);
     harmed?;
+    if let Some(printed) = recorded {
+        let mut history: RaceHistory = serde_json::from_slice(&printed?)?;
+        for unsynced in &world.unsynced {
+            history.allow_loss(*unsynced);
+        }
+        history.judge()?;
+    }
     world.allow_loss(&file)?;
     world.settled(SETTLED_WITHIN)?;
     world.judge(&file)?;
@@ -188,13 +217,14 @@ fn copies_take_over_to_the_write_without_repairs() -> Result<()> {
         cluster: &cluster,
         operator: &operator,
         ring: &ring,
+        ordered: false,
         random: ChaosRandom::new(1),
         changes: 0,
         unsynced: Vec::new(),
         on_again: None,
     };
     let file = std::env::temp_dir().join(format!("dynomite-copies-{}.jsonl", std::process::id()));
-    let load = start_load(&ring, &file, 1, 5)?;
+    let load = start_load(&lasting_targets(&ring)?.join(","), &file, 1, 5)?;
     for pod in ["ring-dc1-a-0", "ring-dc1-b-1", "ring-dc1-a-0"] {
         let uids = ring.pod_uids()?;
         world.strike(Harm::KillStore, pod, &uids)?;
@@ -221,8 +251,11 @@ fn example() -> Result<Value> {
 
 /// The three-zone example on small disks, with a backup every minute. The stores rewrite
 /// their files before these fill the disks.
-fn manifest() -> Result<String> {
+fn manifest(ordered: bool) -> Result<String> {
     let mut ring = example()?;
+    if ordered {
+        ring["spec"]["consistency"]["order"] = json!("One");
+    }
     ring["spec"]["storage"]["className"] = json!(CLASS);
     ring["spec"]["store"]["settings"] = json!({"auto-aof-rewrite-min-size": "4mb"});
     ring["spec"]["compare"] = json!({"intervalSeconds": 60});
@@ -262,24 +295,17 @@ fn lasting_targets(ring: &TestRing) -> Result<Vec<String>> {
     ["a", "b", "c"].into_iter().map(expose).collect()
 }
 
-fn start_load(ring: &TestRing, file: &Path, seed: u64, minutes: u64) -> Result<Load> {
-    let targets = lasting_targets(ring)?.join(",");
+fn start_load(targets: &str, file: &Path, seed: u64, minutes: u64) -> Result<Load> {
     let file = file.to_str().context("a path in UTF-8")?;
+    start_clients(&["write", "--history", file], targets, seed, minutes)
+}
+
+fn start_clients(command: &[&str], targets: &str, seed: u64, minutes: u64) -> Result<Load> {
     // It is ended from here; the bound is for the case that this process dies.
     let seconds = (minutes * 60 * 3 + 600).to_string();
     let seed = seed.to_string();
-    let args = [
-        "write",
-        "--targets",
-        &targets,
-        "--history",
-        file,
-        "--seed",
-        &seed,
-        "--seconds",
-        &seconds,
-    ];
-    Load::start_program("dynomite-history", &args)
+    let args = ["--targets", targets, "--seed", &seed, "--seconds", &seconds];
+    Load::start_program("dynomite-history", &[command, args.as_slice()].concat())
 }
 
 impl World<'_> {
@@ -522,6 +548,10 @@ impl World<'_> {
     /// Waits until the ring says that replicas differ, as they do after a cut under load: before
     /// that it only looks whole. A cut in which no write was missed leaves nothing to notice.
     fn missed_writes_are_noticed(&self) {
+        if self.ordered {
+            // The leader's log brings the missed writes, and `settled` asks the engines themselves.
+            return;
+        }
         let noticed = wait_for("missed writes to be noticed", DIFFERS_WITHIN, || {
             let level = self.ring.condition("ReplicasLevel")?;
             Ok(if level.0 == "False" {
@@ -537,6 +567,13 @@ impl World<'_> {
 
     /// Waits until the ring is Ready, all nodes are endpoints, and nothing is left to do.
     fn settled(&self, limit: Duration) -> Result<()> {
+        let begin = Instant::now();
+        if self.ordered {
+            // A second fault before a restarted replica is admitted would leave no majority, and
+            // quorum writes would wait for `spec.recovery.waitSeconds`.
+            wait_ordered(self.cluster, self.ring, limit)?;
+        }
+        let limit = limit.saturating_sub(begin.elapsed());
         wait_for("the ring to be whole", limit, || {
             // Read these first, so that the resource's status is the newer observation.
             let endpoints = self.ring.endpoints(&self.ring.name)?.len();

@@ -2,7 +2,8 @@
 //!
 //! It prints `started`. `write` ends with its standard input or after `--seconds`, and
 //! saves the history to a file. `read` prints each rack's data, and `backups` prints
-//! verdicts on the backups taken meanwhile, as JSON.
+//! verdicts on the backups taken meanwhile, as JSON. `race` ends like `write`, and prints its
+//! history.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -37,6 +38,15 @@ enum Command {
         /// Milliseconds between two operations of a writer.
         #[arg(long, default_value_t = 25)]
         pause: u64,
+        #[arg(long, default_value_t = 7200)]
+        seconds: u64,
+    },
+    /// Races for locks, numbers and values through all targets.
+    Race {
+        #[arg(long, value_delimiter = ',')]
+        targets: Vec<String>,
+        #[arg(long, default_value_t = 1)]
+        seed: u64,
         #[arg(long, default_value_t = 7200)]
         seconds: u64,
     },
@@ -80,6 +90,14 @@ fn main() -> Result<()> {
             let mut out = BufWriter::new(create(&history)?);
             written.save(&mut out)?;
             out.flush()?;
+        }
+        Command::Race {
+            targets,
+            seed,
+            seconds,
+        } => {
+            let history = chaos::race(&targets, seed, &until_input_ends(seconds))?;
+            println!("{}", serde_json::to_string(&history)?);
         }
         Command::Read { targets, history } => {
             let history = load(&history)?;

@@ -17,6 +17,7 @@ use serde::{Deserialize, Serialize};
 
 use super::check::check;
 use super::history::{History, OperationOutcome, RackData, Value, digest};
+use super::race;
 
 /// A write acknowledged this long before a snapshot began must be in it, because the
 /// node first asks its replicas. The margin covers clock skew and network delay.
@@ -141,13 +142,15 @@ async fn read(
         }
     }
     commands.finish(&mut out)?;
-    let state = apply(&out)?;
+    let mut state = apply(&out)?;
     let keys = usize::try_from(snapshot.counts().total())?;
     ensure!(
         state.len() == keys,
         "{} of {keys} keys were read",
         state.len()
     );
+    // The keys of a race are not in this history.
+    state.retain(|key, _| !key.starts_with(race::KEY_PREFIX));
     Ok(state)
 }
 

@@ -57,13 +57,13 @@ pub fn write(targets: &[String], seed: u64, rate: Rate, ended: &AtomicBool) -> H
 /// The start of the load by two clocks: wall time for other machines, monotonic time for
 /// durations.
 #[derive(Clone, Copy)]
-struct Begin {
+pub(super) struct Begin {
     since_1970: Duration,
     steady: Instant,
 }
 
 impl Begin {
-    fn now() -> Self {
+    pub(super) fn now() -> Self {
         Self {
             since_1970: SystemTime::now()
                 .duration_since(UNIX_EPOCH)
@@ -72,7 +72,7 @@ impl Begin {
         }
     }
 
-    fn since_1970(self, at: Instant) -> Duration {
+    pub(super) fn since_1970(self, at: Instant) -> Duration {
         self.since_1970 + at.duration_since(self.steady)
     }
 }

@@ -10,15 +10,19 @@
 //! happened: the check allows both. The check rejects: an acknowledged
 //! write that is gone, a write that happened twice, one that nobody made, and
 //! racks that differ.
+//!
+//! A ring with one order also gets a [`race()`] for shared keys, which must be linearizable.
 
 mod backup;
 mod check;
 mod history;
 mod load;
+mod race;
 mod random;
 
 pub use backup::{Judged, judge};
 pub use check::{HistoryVerdict, check};
 pub use history::{History, Operation, OperationEffect, OperationOutcome, RackData, Value, digest};
 pub use load::{Rate, read_state, write};
+pub use race::{RaceHistory, race};
 pub use random::ChaosRandom;

@@ -1,0 +1,309 @@
+//! Clients at all racks that race for locks, numbers and values at `DC_QUORUM`. The checker in
+//! `tests/checker` judges whether a single Redis could have given their answers.
+
+use std::collections::BTreeSet;
+use std::fmt::Write as _;
+use std::fs;
+use std::process::Command;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, Result, anyhow, bail, ensure};
+use redis::Connection;
+use serde::{Deserialize, Serialize};
+
+use super::load::Begin;
+use super::random::ChaosRandom;
+use crate::client::connect;
+use crate::cluster::{run, variable};
+use crate::power::Unsynced;
+use crate::wait_for;
+
+/// The prefix of all keys of a race.
+pub(super) const KEY_PREFIX: &str = "race:";
+const CLIENTS_PER_TARGET: usize = 2;
+/// All clients send a request for the same key at the start of each tick, so that they collide.
+const TICK_MS: u64 = 40;
+/// Keys change after this many ticks: the checker's memory grows with the square of a key's
+/// operations.
+const TICKS_PER_KEY: u64 = 200;
+const PAUSE_AFTER_ERROR: Duration = Duration::from_millis(200);
+/// The time limit for the last read of one key.
+const READ_WITHIN: Duration = Duration::from_mins(1);
+/// With fewer answers for a client, the verdict would say nothing about its rack.
+const LEAST_ANSWERS: usize = 50;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+enum Verb {
+    Get,
+    Set,
+    SetNx,
+    GetSet,
+    Incr,
+}
+
+/// One line of the checker's input. Times are microseconds since 1970.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct Attempt {
+    history: String,
+    client: usize,
+    key: String,
+    op: Verb,
+    arg: Option<String>,
+    call: u64,
+    /// Absent if the outcome is unknown.
+    #[serde(rename = "return")]
+    returned: Option<u64>,
+    result: Option<String>,
+}
+
+/// All operations of a race.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct RaceHistory {
+    clients: usize,
+    attempts: Vec<Attempt>,
+}
+
+/// Races until `ended` rises. Then each client reads the keys that it used, so that a lost write
+/// shows even after the race has left its key.
+pub fn race(targets: &[String], seed: u64, ended: &AtomicBool) -> Result<RaceHistory> {
+    let begin = Begin::now();
+    let clients = targets.len() * CLIENTS_PER_TARGET;
+    let mut attempts = Vec::new();
+    thread::scope(|scope| {
+        let mut threads = Vec::new();
+        for (number, target) in targets.iter().cycle().take(clients).enumerate() {
+            let racer = Racer {
+                target,
+                number,
+                seed,
+                begin,
+                connection: None,
+                attempts: Vec::new(),
+            };
+            threads.push(scope.spawn(move || racer.run(ended)));
+        }
+        for thread in threads {
+            attempts.extend(thread.join().map_err(|_| anyhow!("a client panicked"))??);
+        }
+        anyhow::Ok(())
+    })?;
+    Ok(RaceHistory { clients, attempts })
+}
+
+/// A client that stays with one rack.
+struct Racer<'a> {
+    target: &'a str,
+    number: usize,
+    seed: u64,
+    begin: Begin,
+    connection: Option<Connection>,
+    attempts: Vec<Attempt>,
+}
+
+impl Racer<'_> {
+    fn run(mut self, ended: &AtomicBool) -> Result<Vec<Attempt>> {
+        let mut random = ChaosRandom::new(self.seed.wrapping_add(self.number as u64));
+        let first = self.now() / 1000 / TICK_MS;
+        let mut written = BTreeSet::new();
+        while !ended.load(Ordering::Relaxed) {
+            let now = self.now();
+            let tick = now / 1000 / TICK_MS + 1;
+            thread::sleep(Duration::from_micros(tick * TICK_MS * 1000 - now));
+            let period = tick / TICKS_PER_KEY;
+            let (key, verbs): (String, &[Verb]) = match tick % 3 {
+                0 => (format!("{KEY_PREFIX}lock:{tick}"), &[Verb::SetNx]),
+                1 => (
+                    format!("{KEY_PREFIX}number:{period}"),
+                    &[Verb::Incr, Verb::Incr, Verb::Incr, Verb::Get],
+                ),
+                _ => (
+                    format!("{KEY_PREFIX}value:{period}"),
+                    &[Verb::Set, Verb::GetSet, Verb::Get],
+                ),
+            };
+            let verb = *random.pick(verbs);
+            // No two writes have the same value. It is a number, as the reader of backups expects.
+            let value = (tick - first) * 1000 + self.number as u64;
+            let arg = (!matches!(verb, Verb::Get | Verb::Incr)).then(|| value.to_string());
+            match self.attempt(&key, verb, arg) {
+                Ok(answer) if verb == Verb::SetNx && answer.as_deref() == Some("0") => {}
+                Ok(_) => written.extend([key]),
+                Err(_) => thread::sleep(PAUSE_AFTER_ERROR),
+            }
+        }
+        for key in written {
+            let what = format!("{key} to be read through {}", self.target);
+            wait_for(&what, READ_WITHIN, || {
+                self.attempt(&key, Verb::Get, None).map(Ok)
+            })?;
+        }
+        Ok(self.attempts)
+    }
+
+    fn now(&self) -> u64 {
+        let now = self.begin.since_1970(Instant::now());
+        u64::try_from(now.as_micros()).unwrap_or_default()
+    }
+
+    /// Sends one request and records it; records nothing without a connection.
+    fn attempt(&mut self, key: &str, op: Verb, arg: Option<String>) -> Result<Option<String>> {
+        let mut connection = match self.connection.take() {
+            Some(connection) => connection,
+            None => connect_at_quorum(self.target)?,
+        };
+        let call = self.now();
+        let answer = execute(&mut connection, key, op, arg.as_deref());
+        let returned = answer.is_ok().then(|| self.now());
+        self.attempts.push(Attempt {
+            history: format!("seed {}", self.seed),
+            client: self.number,
+            key: key.to_owned(),
+            op,
+            arg,
+            call,
+            returned,
+            result: answer.as_ref().ok().cloned().flatten(),
+        });
+        // After a timeout, the late answer would be taken for the next request's.
+        self.connection = answer.is_ok().then_some(connection);
+        answer
+    }
+}
+
+fn connect_at_quorum(target: &str) -> Result<Connection> {
+    let mut connection = connect(target)?;
+    redis::cmd("dyno_config:conn_consistency")
+        .arg("dc_quorum")
+        .query::<redis::Value>(&mut connection)?;
+    Ok(connection)
+}
+
+/// Returns the answer in the checker's form.
+fn execute(
+    connection: &mut Connection,
+    key: &str,
+    verb: Verb,
+    arg: Option<&str>,
+) -> Result<Option<String>> {
+    let mut command = redis::cmd(match verb {
+        Verb::Get => "GET",
+        Verb::Set | Verb::SetNx => "SET",
+        Verb::GetSet => "GETSET",
+        Verb::Incr => "INCR",
+    });
+    command.arg(key).arg(arg);
+    if verb == Verb::SetNx {
+        command.arg("NX");
+    }
+    let answer: Option<String> = command.query(connection)?;
+    Ok(match verb {
+        Verb::SetNx => Some(u8::from(answer.is_some()).to_string()),
+        _ => answer,
+    })
+}
+
+impl RaceHistory {
+    /// A power cut may undo writes that clients have seen. So the keys that were in use are judged
+    /// only up to the last sync.
+    pub fn allow_loss(&mut self, of: Unsynced) {
+        let (from, to) = (of.from * 1000, (of.to + 1) * 1000);
+        let is_late = |attempt: &Attempt| attempt.returned.is_some_and(|at| at >= from);
+        let in_use = self
+            .attempts
+            .iter()
+            .filter(|it| it.call <= to && is_late(it));
+        let in_use: BTreeSet<String> = in_use.map(|it| it.key.clone()).collect();
+        self.attempts
+            .retain(|it| it.call < from || !in_use.contains(&it.key));
+        for attempt in &mut self.attempts {
+            if is_late(attempt) && in_use.contains(&attempt.key) {
+                attempt.returned = None;
+            }
+        }
+    }
+
+    /// The longest time in which no client got an answer.
+    pub fn longest_stall(&self) -> Duration {
+        let answers = self.attempts.iter().filter_map(|it| it.returned);
+        let mut answers: Vec<u64> = answers.collect();
+        answers.sort_unstable();
+        let stalls = answers.windows(2).map(|pair| pair[1] - pair[0]);
+        Duration::from_micros(stalls.max().unwrap_or_default())
+    }
+
+    /// Fails unless every client was served and the history is linearizable.
+    pub fn judge(&self) -> Result<()> {
+        let answered = || self.attempts.iter().filter(|it| it.returned.is_some());
+        println!(
+            "the race: {} of {} operations were answered; the longest stall took {:?}",
+            answered().count(),
+            self.attempts.len(),
+            self.longest_stall()
+        );
+        for client in 0..self.clients {
+            let answers = answered().filter(|it| it.client == client).count();
+            ensure!(
+                answers >= LEAST_ANSWERS,
+                "client {client} got only {answers} answers"
+            );
+        }
+        let mut lines = String::new();
+        for attempt in &self.attempts {
+            writeln!(lines, "{}", serde_json::to_string(attempt)?)?;
+        }
+        let checker = Command::new(variable("DYNOMITE_CHECKER")?);
+        let verdict = run(checker, Some(&lines)).context("running the checker")?;
+        if verdict.success {
+            return Ok(());
+        }
+        let file = std::env::temp_dir().join(format!("dynomite-race-{}.jsonl", std::process::id()));
+        fs::write(&file, lines)?;
+        bail!(
+            "the history is left in {}:\n{}{}",
+            file.display(),
+            verdict.stdout,
+            verdict.stderr
+        )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// An `INCR` between two moments in milliseconds.
+    fn incr(key: &str, call: u64, returned: Option<u64>) -> Attempt {
+        Attempt {
+            history: String::new(),
+            client: 0,
+            key: key.to_owned(),
+            op: Verb::Incr,
+            arg: None,
+            call: call * 1000,
+            returned: returned.map(|at| at * 1000),
+            result: None,
+        }
+    }
+
+    #[test]
+    fn a_power_cut_excuses_only_the_keys_in_use() {
+        let idle = [incr("idle", 1, Some(2)), incr("idle", 30, Some(31))];
+        let used = [
+            incr("used", 1, Some(2)),
+            incr("used", 9, Some(11)),
+            incr("used", 12, Some(13)),
+            incr("used", 40, Some(41)),
+        ];
+        let mut history = RaceHistory {
+            clients: 1,
+            attempts: [&idle[..], &used[..]].concat(),
+        };
+        assert_eq!(history.longest_stall(), Duration::from_millis(18));
+        history.allow_loss(Unsynced { from: 10, to: 20 });
+        let kept = [incr("used", 1, Some(2)), incr("used", 9, None)];
+        assert_eq!(history.attempts, [idle, kept].concat());
+    }
+}

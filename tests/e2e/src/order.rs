@@ -1,0 +1,59 @@
+//! A ring with `order: One`: whether all replicas take part, and which of them leads.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result};
+use serde_json::Value;
+
+use crate::{TestCluster, TestRing, wait_for};
+
+/// Waits until the ring reports `OneOrder`, and every replica votes, is in sync and began with the
+/// same data as its leader. Only then may the next replica fail.
+pub fn wait_ordered(cluster: &TestCluster, ring: &TestRing<'_>, limit: Duration) -> Result<()> {
+    wait_for("all replicas to be in one order", limit, || {
+        let condition = ring.condition("OneOrder")?;
+        if condition.0 != "True" {
+            return Ok(Err(format!("OneOrder is {condition:?}")));
+        }
+        let mut bases = BTreeMap::new();
+        for (pod, token) in ring.tokens()? {
+            let facts = facts(cluster, ring, &pod)?;
+            let position = &facts["position"];
+            let base = bases.entry(token).or_insert(position["base"].as_u64());
+            let is_equal = *base == position["base"].as_u64() && position["level"] == true;
+            if !(is_equal && facts["admitted"] == true && facts["majority"] == true) {
+                return Ok(Err(format!("{pod} reports {facts}")));
+            }
+        }
+        Ok(Ok(()))
+    })
+    .with_context(|| ring.describe())
+}
+
+/// The engine's report on the order, as its sidecar passes it on.
+fn facts(cluster: &TestCluster, ring: &TestRing<'_>, pod: &str) -> Result<Value> {
+    let report = cluster.read(&format!(
+        "/api/v1/namespaces/{}/pods/{pod}:8080/proxy/REST/v1/admin/info",
+        ring.namespace()
+    ))?;
+    Ok(report["engine"]["order"].clone())
+}
+
+/// Waits until `count` stores are primaries, and returns their pods. In one order, only the
+/// leader's store is a primary.
+pub fn wait_primaries(ring: &TestRing<'_>, count: usize, limit: Duration) -> Result<Vec<String>> {
+    wait_for(&format!("{count} stores to be primaries"), limit, || {
+        let mut primaries = Vec::new();
+        for pod in ring.pod_uids()?.into_keys() {
+            if ring.redis_cli(&pod, &["ROLE"])?.starts_with("master") {
+                primaries.push(pod);
+            }
+        }
+        Ok(if primaries.len() == count {
+            Ok(primaries)
+        } else {
+            Err(format!("the primaries are {primaries:?}"))
+        })
+    })
+}

@@ -1,0 +1,193 @@
+//! One order for the writes of a token: switched on and off under load, and through failures of the leader.
+
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, ensure};
+use dynomite_e2e::chaos::RaceHistory;
+use dynomite_e2e::data::{fill, level};
+use dynomite_e2e::harm::{self, ENGINE};
+use dynomite_e2e::order::{wait_ordered, wait_primaries};
+use dynomite_e2e::storage::{BUCKET, ENDPOINT, SECRET};
+use dynomite_e2e::{Load, Namespace, ObjectStorage, Operator, TestCluster, TestRing, wait_for};
+use serde_json::{Value, json};
+
+/// The time limit for the ring to recover from a change or a fault.
+const SETTLED_WITHIN: Duration = Duration::from_mins(2);
+/// The time limit for an election, on a machine that is busy with two clusters.
+const ELECTED_WITHIN: Duration = Duration::from_secs(5);
+/// Keys of one kind that each filling writes.
+const KEYS: usize = 200;
+
+/// A ring with one node in each rack. Reads are local, so that they show each rack's data.
+fn manifest(racks: &[&str], write: &str, order: &str) -> Value {
+    let racks: Vec<Value> = racks.iter().map(|name| json!({ "name": name })).collect();
+    json!({
+        "apiVersion": "dynomite.io/v1alpha1", "kind": "DynomiteCluster",
+        "metadata": {"name": "ring"},
+        "spec": {
+            "datacenter": "dc1", "nodesPerRack": 1, "racks": racks,
+            "consistency": {"read": "DC_ONE", "write": write, "order": order},
+            // A comparison would repair a difference before the test could see it.
+            "compare": {"enabled": false},
+            "store": {"resources": {"requests": {"cpu": "20m", "memory": "32Mi"}}},
+            "storage": {"size": "1Gi"},
+        },
+    })
+}
+
+fn wait_whole(cluster: &TestCluster, ring: &TestRing, pods: usize) -> Result<()> {
+    wait_ordered(cluster, ring, SETTLED_WITHIN)?;
+    ring.wait_settled(pods, SETTLED_WITHIN)
+}
+
+fn leader(ring: &TestRing) -> Result<String> {
+    let mut primaries = wait_primaries(ring, 1, SETTLED_WITHIN)?;
+    primaries.pop().context("a token has a leader")
+}
+
+/// The time of a node's last change of state.
+fn since(ring: &TestRing, pod: &str) -> Result<Value> {
+    let ring = ring.get()?;
+    let racks = ring["status"]["racks"].as_array().into_iter().flatten();
+    let mut nodes = racks.map(|rack| &rack["nodes"][0]);
+    let node = nodes.find(|node| node["name"] == pod);
+    Ok(node.context("the status lists the node")?["since"].clone())
+}
+
+/// Writes new keys through all racks during `change`. No write may fail three times, or be lost.
+fn under_load(ring: &TestRing, prefix: &str, change: impl FnOnce() -> Result<()>) -> Result<()> {
+    let (targets, keys) = (ring.rack_targets()?.join(","), u64::MAX.to_string());
+    let args = ["hammer", "--targets", &targets, "--prefix", prefix];
+    let more = ["--writers", "3", "--retries", "2", "--keys", &keys];
+    let load = Load::start(&[args.as_slice(), more.as_slice()].concat())?;
+    change()?;
+    let tally = load.stop()?;
+    ensure!(
+        tally.acknowledged > 0 && (tally.failed, tally.lost) == (0, 0),
+        "{prefix}: {tally:?}"
+    );
+    Ok(())
+}
+
+#[test]
+fn a_ring_takes_up_one_order_survives_its_leaders_and_goes_back() -> Result<()> {
+    let cluster = TestCluster::from_env()?;
+    let _operator = Operator::ensure(&cluster)?;
+    let namespace = Namespace::create(&cluster, "e2e-order")?;
+    let classical = manifest(&["a", "b", "c"], "DC_QUORUM", "Classical");
+    let ring = TestRing::manifest(&cluster, &namespace, &classical.to_string())?;
+    ring.wait_ready()?;
+    fill(&cluster, &ring, "ring-a-0", "old", KEYS)?;
+
+    let uids = ring.pod_uids()?;
+    under_load(&ring, "on", || {
+        ring.patch(&json!({"spec": {"consistency": {"order": "One"}}}))?;
+        wait_whole(&cluster, &ring, 3)
+    })?;
+    assert_eq!(ring.pod_uids()?, uids, "the switch replaces no pod");
+
+    let targets = ring.rack_targets()?.join(",");
+    let race = Load::start_program("dynomite-history", &["race", "--targets", &targets])?;
+    let (pod, mut deleted) = (leader(&ring)?, uids);
+    deleted.retain(|name, _| *name == pod);
+    namespace.kubectl(&["delete", "pod", &pod])?;
+    ring.wait_replaced(&deleted, SETTLED_WITHIN)?;
+    wait_whole(&cluster, &ring, 3)?;
+    let (pod, uids) = (leader(&ring)?, ring.pod_uids()?);
+    let before = since(&ring, &pod)?;
+    harm::kill(&uids[&pod], ENGINE)?;
+    // Until the operator notices, the ring only looks whole.
+    wait_for("the engine's end to be noticed", SETTLED_WITHIN, || {
+        Ok(if since(&ring, &pod)? == before {
+            Err(format!("{pod} is unchanged since {before}"))
+        } else {
+            Ok(())
+        })
+    })?;
+    wait_whole(&cluster, &ring, 3)?;
+    let history: RaceHistory = serde_json::from_slice(&race.end()?)?;
+    history.judge()?;
+    let stall = history.longest_stall();
+    assert!(stall < ELECTED_WITHIN, "no rack answered for {stall:?}");
+    let data = level(&ring)?;
+
+    namespace.kubectl(&["delete", "pod", "ring-a-0", "ring-b-0", "ring-c-0"])?;
+    ring.wait_replaced(&uids, SETTLED_WITHIN)?;
+    wait_whole(&cluster, &ring, 3)?;
+    assert_eq!(level(&ring)?, data, "the ring returns with all its data");
+
+    under_load(&ring, "off", || {
+        ring.patch(&json!({"spec": {"consistency": {"order": "Classical"}}}))?;
+        wait_primaries(&ring, 3, SETTLED_WITHIN)?;
+        ring.wait_settled(3, SETTLED_WITHIN)
+    })?;
+    assert_ne!(ring.condition("OneOrder")?.0, "True");
+    assert!(level(&ring)?[0].keys > data[0].keys);
+    namespace.delete(Duration::from_mins(2))
+}
+
+#[test]
+fn a_new_ring_in_one_order_is_rolled_and_restored_in_long_runs() -> Result<()> {
+    let cluster = TestCluster::from_env()?;
+    let _operator = Operator::ensure(&cluster)?;
+    let namespace = Namespace::create(&cluster, "e2e-order-new")?;
+    ObjectStorage::start(&cluster, &namespace)?;
+    let mut ordered = manifest(&["a", "b"], "DC_ONE", "One");
+    ordered["spec"]["backup"] = json!({"stores": [{
+        "name": "main",
+        "s3": {"bucket": BUCKET, "endpoint": ENDPOINT, "pathStyle": true},
+        "credentialsSecret": SECRET,
+    }]});
+    let ring = TestRing::manifest(&cluster, &namespace, &ordered.to_string())?;
+    ring.wait_ready()?;
+    wait_whole(&cluster, &ring, 2)?;
+    fill(&cluster, &ring, "ring-a-0", "saved", KEYS)?;
+
+    let uids = ring.pod_uids()?;
+    under_load(&ring, "rolled", || {
+        ring.patch(&json!({"spec": {"dynomite": {"settings": {"mbuf_size": "16896"}}}}))?;
+        ring.wait_replaced(&uids, 2 * SETTLED_WITHIN)?;
+        wait_whole(&cluster, &ring, 2)
+    })?;
+    let saved = level(&ring)?;
+
+    complete(
+        &cluster,
+        &ring,
+        "DynomiteBackup",
+        &json!({"cluster": "ring"}),
+    )?;
+    fill(&cluster, &ring, "ring-b-0", "later", KEYS)?;
+    assert_ne!(level(&ring)?, saved);
+    let restore = json!({"cluster": "ring", "from": {"backup": "saved"}});
+    complete(&cluster, &ring, "DynomiteRestore", &restore)?;
+    wait_whole(&cluster, &ring, 2)?;
+    assert_eq!(level(&ring)?, saved);
+    under_load(&ring, "restored", || {
+        fill(&cluster, &ring, "ring-b-0", "restored", KEYS)
+    })?;
+    assert!(level(&ring)?[0].keys > saved[0].keys);
+    namespace.delete(Duration::from_mins(2))
+}
+
+/// Creates a backup or a restore with the name `saved`, and waits until it is completed.
+fn complete(cluster: &TestCluster, ring: &TestRing, kind: &str, spec: &Value) -> Result<()> {
+    let object = json!({
+        "apiVersion": "dynomite.io/v1alpha1", "kind": kind,
+        "metadata": {"name": "saved"}, "spec": spec,
+    });
+    let namespace = ring.namespace();
+    cluster.apply(namespace, &object.to_string())?;
+    let limit = format!("--timeout={}s", SETTLED_WITHIN.as_secs());
+    let finished = "--for=condition=Finished";
+    let wait = ["wait", finished, &limit, kind, "saved", "-n", namespace];
+    let waited = cluster.try_kubectl(&wait, None)?;
+    let object = cluster.json(&["get", kind, "saved", "-n", namespace])?;
+    let status = &object["status"];
+    ensure!(
+        status["phase"] == "Completed",
+        "{kind}: {status}\n{}",
+        waited.stderr
+    );
+    Ok(())
+}
