@@ -52,7 +52,7 @@ impl<'a> TestRing<'a> {
                 "datacenter": "dc1", "nodesPerRack": 1, "racks": racks,
                 "store": {
                     "image": variable("DYNOMITE_E2E_STORE_IMAGE")?,
-                    "resources": {"requests": {"cpu": "5m", "memory": "16Mi"}, "limits": {"memory": "64Mi"}},
+                    "resources": {"requests": {"cpu": "50m", "memory": "16Mi"}, "limits": {"memory": "64Mi"}},
                 },
                 "storage": {"medium": medium, "size": "64Mi"},
             },
