@@ -175,7 +175,7 @@ impl Replica {
         }
         let may_ack =
             self.may_act_alone() || matches!(&self.duty, Duty::Follower(it) if it.is_welcome);
-        let no_quorum = self.without_majority >= ALONE + SILENT;
+        let no_quorum = self.without_majority >= ALONE + SILENT && !self.has_quorum();
         let (is_available, is_ordered) = (self.is_available(), self.log.is_some());
         let overrun = self.stance().overrun;
         let has_ended = self.ended.is_some();
