@@ -451,8 +451,9 @@ impl Replica {
             }
             return;
         }
-        // A slow request stalls the next leader too: that one waits for it.
-        let had_time = TICK * reign.age.saturating_sub(self.store.silent) >= self.timeout;
+        // A slow request stalls the next leader too, so a new leader waits until it has timed out.
+        let worked = reign.age.saturating_sub(self.store.silent);
+        let had_time = TICK * worked.max(self.store.silent) >= self.timeout;
         let is_unfit = !self.is_fit() && (had_time || !self.is_stuck()) || !self.votes;
         let yields = successor.is_some_and(|(preference, is_calm, _)| {
             is_unfit || is_calm && !self.store.is_copied && preference < self.stance().preference

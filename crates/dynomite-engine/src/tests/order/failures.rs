@@ -9,6 +9,7 @@ use super::clients::{Operation, Reply};
 use super::ms;
 use super::world::{Plan, World};
 use crate::RunState;
+use crate::tests::world::TIMEOUT;
 
 fn count(_: usize, _: Option<&Operation>) -> String {
     "INCR n".to_owned()
@@ -51,6 +52,8 @@ fn fail_over(seed: u64, racks: usize, fault: fn(&mut World, usize)) -> Duration 
         seed,
         ..Plan::racks(racks)
     });
+    // A leader is more patient with its store until it has led for as long as a request may take.
+    world.run(TIMEOUT);
     let old = world.leader(0).unwrap();
     let clients = world.clients_at(world.all().filter(|node| *node != old));
     world.work(&clients, ms(50 + seed * 7), count);
@@ -107,6 +110,19 @@ fn a_leader_on_standby_hands_over_before_its_followers_miss_it() {
 #[test]
 fn a_leader_with_a_frozen_store_hands_over_without_errors() {
     expect_failover(ms(2000), World::freeze_store);
+}
+
+#[test]
+fn a_new_leader_with_a_frozen_store_hands_over_after_the_timeout() {
+    let mut world = World::new(Plan::racks(3));
+    let old = world.leader(0).unwrap();
+    world.freeze_store(old);
+    let client = world.client(old);
+    world.call(client, "SET k v");
+    world.expect(TIMEOUT + ms(500), "another replica leads", |world| {
+        world.leader(0).is_some_and(|leader| leader != old)
+    });
+    assert_eq!(world.ask(old, "INCR n"), Reply::of("1"));
 }
 
 #[test]
