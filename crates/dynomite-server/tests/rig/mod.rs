@@ -5,14 +5,16 @@ mod store;
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, ExitStatus, Stdio};
+use std::process::{Child, Command, ExitStatus};
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+use rustix::process::{Pid, Signal, kill_process};
+
 pub use store::{REPLICATION_ID, Store};
 
-const PATIENCE: Duration = Duration::from_secs(20);
+pub const PATIENCE: Duration = Duration::from_mins(1);
 
 /// Waits for a condition.
 pub fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
@@ -149,7 +151,8 @@ impl Node {
         let at = ports();
         let path = dir.join(format!("{name}.yml"));
         std::fs::write(&path, config(dir, name, rack, token, extra, &at)).unwrap();
-        command.arg(&path).stderr(Stdio::null());
+        let log = std::fs::File::create(dir.join(format!("{name}.log"))).unwrap();
+        command.arg(&path).stderr(log);
         if let Some(provider) = provider {
             command.env("DYNOMITE_FLORIDA_PORT", provider.port.to_string());
         }
@@ -221,14 +224,11 @@ impl Node {
     }
 
     pub fn terminate(&self) {
-        let id = self.child.id().to_string();
-        assert!(
-            Command::new("kill")
-                .args(["-TERM", &id])
-                .status()
-                .unwrap()
-                .success()
-        );
+        self.signal(Signal::TERM);
+    }
+
+    pub fn signal(&self, signal: Signal) {
+        kill_process(Pid::from_child(&self.child), signal).unwrap();
     }
 
     pub fn wait(&mut self) -> ExitStatus {
@@ -311,7 +311,8 @@ impl Client {
 /// A florida seeds provider.
 pub struct Provider {
     pub port: u16,
-    list: Arc<Mutex<String>>,
+    /// The headers and the body of the answer.
+    provided: Arc<Mutex<Option<String>>>,
 }
 
 impl Provider {
@@ -319,34 +320,36 @@ impl Provider {
     pub fn start() -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let port = listener.local_addr().unwrap().port();
-        let list: Arc<Mutex<String>> = Arc::new(Mutex::new("unset".to_owned()));
-        let shared = Arc::clone(&list);
+        let provided: Arc<Mutex<Option<String>>> = Arc::default();
+        let shared = Arc::clone(&provided);
         std::thread::spawn(move || {
             for stream in listener.incoming().flatten() {
-                answer(stream, &shared.lock().unwrap());
+                answer(stream, &shared);
             }
         });
-        Self { port, list }
+        Self { port, provided }
     }
 
     pub fn set(&self, seeds: &str) {
-        seeds.clone_into(&mut self.list.lock().unwrap());
+        self.set_with_headers(&[], seeds);
+    }
+
+    /// Each header is a line without its end.
+    pub fn set_with_headers(&self, headers: &[String], seeds: &str) {
+        let head: String = headers.iter().flat_map(|line| [line, "\r\n"]).collect();
+        *self.provided.lock().unwrap() = Some(format!("{head}\r\n{seeds}"));
     }
 }
 
-fn answer(mut stream: TcpStream, list: &str) {
+fn answer(mut stream: TcpStream, provided: &Mutex<Option<String>>) {
     let mut request = [0; 1024];
     if stream.read(&mut request).is_err() {
         return;
     }
-    let status = if list == "unset" {
-        "503 Service Unavailable"
-    } else {
-        "200 OK"
+    let answer = match &*provided.lock().unwrap() {
+        Some(rest) => format!("HTTP/1.0 200 OK\r\nContent-Type: text/plain\r\n{rest}"),
+        None => "HTTP/1.0 503 Service Unavailable\r\n\r\n".to_owned(),
     };
     // The client may have given up.
-    let _ = write!(
-        stream,
-        "HTTP/1.0 {status}\r\nContent-Type: text/plain\r\n\r\n{list}"
-    );
+    let _ = stream.write_all(answer.as_bytes());
 }

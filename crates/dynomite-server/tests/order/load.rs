@@ -1,0 +1,165 @@
+//! No acknowledged write is lost to large values, a full store, or a change of the mode.
+
+use std::sync::Barrier;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::thread;
+
+use crate::connection::{Connection, Reply};
+use crate::rig::eventually;
+use crate::ring::{Ring, Shape};
+use crate::server::REPLICA_BUFFER;
+
+/// Clients at all nodes each set a value at the same moment. Every store must get every value.
+fn set_at_once(ring: &Ring, clients: usize, bytes: usize) {
+    let racks = ring.racks();
+    let key = |client: usize| format!("{bytes}:{client}");
+    let value = |client: usize| format!("{client:08}").repeat(bytes / 8);
+    let start = Barrier::new(clients);
+    let connect = |client| (client, ring.client(racks[client % racks.len()]));
+    let connections: Vec<_> = (0..clients).map(connect).collect();
+    thread::scope(|scope| {
+        for (client, mut connection) in connections {
+            let (key, value, start) = (key(client), value(client), &start);
+            scope.spawn(move || {
+                start.wait();
+                assert_eq!(connection.ask(&["SET", &key, &value]), Reply::of("OK"));
+                let read = connection.ask(&["GET", &key]);
+                assert!(read == Reply::Text(value), "{key} is not read back");
+            });
+        }
+    });
+    ring.wait_until_level();
+    for rack in racks {
+        let mut store = ring.store(rack);
+        for client in 0..clients {
+            let key = key(client);
+            let stored = store.ask(&["GET", &key]);
+            assert!(stored == Reply::Text(value(client)), "{rack} lacks {key}");
+        }
+    }
+}
+
+#[test]
+fn many_clients_with_large_values_lose_nothing() {
+    let Some(ring) = Ring::start(Shape::TWO_AT_ONE) else {
+        return;
+    };
+    set_at_once(&ring, 400, 1 << 10);
+    set_at_once(&ring, 100, 1 << 20);
+}
+
+#[test]
+fn a_value_above_the_stores_buffer_for_replicas_reaches_every_rack() {
+    let Some(ring) = Ring::start(Shape::TWO_AT_ONE) else {
+        return;
+    };
+    set_at_once(&ring, 2, REPLICA_BUFFER * 3 / 2);
+}
+
+#[test]
+fn a_full_store_refuses_a_write_for_all_racks_or_for_none() {
+    for shape in [Shape::TWO_AT_ONE, Shape::THREE_AT_QUORUM] {
+        let Some(ring) = Ring::start(shape) else {
+            return;
+        };
+        let racks = ring.racks();
+        let limit = |full: &[usize], bytes| {
+            for rack in full {
+                let reply = ring
+                    .store(*rack)
+                    .ask(&["CONFIG", "SET", "maxmemory", bytes]);
+                assert_eq!(reply, Reply::of("OK"));
+            }
+        };
+        let mut count = 0;
+        // Increments through every node, and returns how many increments were refused.
+        let mut increment = || {
+            let mut refused = 0;
+            for rack in racks.repeat(5) {
+                match ring.client(rack).ask(&["INCR", "number"]) {
+                    Reply::Error(error) if error.starts_with("OOM") => refused += 1,
+                    reply => {
+                        count += 1;
+                        assert_eq!(reply, Reply::Number(count));
+                    }
+                }
+            }
+            ring.wait_until_level();
+            ring.wait_until_equal();
+            assert_eq!(
+                ring.store(0).ask(&["GET", "number"]).text(),
+                count.to_string()
+            );
+            refused
+        };
+        assert_eq!(increment(), 0);
+        for full in racks.chunks(1).chain([&racks[..]]) {
+            limit(full, "1");
+            let refused = increment();
+            if full == racks {
+                assert_eq!(refused, racks.len() * 5);
+            }
+            limit(full, "0");
+            assert_eq!(increment(), 0, "there is room again");
+        }
+    }
+}
+
+/// Ends the writers also when the test fails.
+struct StopOnDrop<'a>(&'a AtomicBool);
+
+impl Drop for StopOnDrop<'_> {
+    fn drop(&mut self) {
+        self.0.store(true, Ordering::Relaxed);
+    }
+}
+
+/// Increments a key that no other client writes, which is exact in a classical ring too.
+fn count_up(mut client: Connection, key: &str, count: &AtomicUsize, stop: &AtomicBool) {
+    while !stop.load(Ordering::Relaxed) {
+        for reply in client.pipeline(&[&["INCR", key][..]; 4]).unwrap() {
+            let next = count.fetch_add(1, Ordering::Relaxed) + 1;
+            assert_eq!(reply.text(), next.to_string(), "{key}");
+        }
+    }
+}
+
+#[test]
+fn the_order_is_turned_on_and_off_under_load() {
+    for shape in [Shape::TWO_AT_ONE, Shape::THREE_AT_QUORUM] {
+        let Some(ring) = Ring::start(shape.classical()) else {
+            return;
+        };
+        let writer = |rack| (rack, format!("count:{rack}"), AtomicUsize::new(0));
+        let writers: Vec<_> = ring.racks().into_iter().map(writer).collect();
+        let stop = AtomicBool::new(false);
+        thread::scope(|scope| {
+            let stop = StopOnDrop(&stop);
+            let mut threads = Vec::new();
+            for (rack, key, count) in &writers {
+                let (client, stop) = (ring.client(*rack), stop.0);
+                threads.push(scope.spawn(move || count_up(client, key, count, stop)));
+            }
+            let wait_for_writes = || {
+                for ((.., count), thread) in writers.iter().zip(&threads) {
+                    let enough = count.load(Ordering::Relaxed) + 100;
+                    eventually("the client goes on", || {
+                        assert!(!thread.is_finished(), "a client has failed");
+                        count.load(Ordering::Relaxed) >= enough
+                    });
+                }
+            };
+            wait_for_writes();
+            for ordered in [true, false, true] {
+                ring.set_order(ordered);
+                wait_for_writes();
+            }
+        });
+        ring.wait_until_level();
+        ring.wait_until_equal();
+        for (rack, key, count) in writers {
+            let stored = ring.store(rack).ask(&["GET", &key]);
+            assert_eq!(stored.text(), count.into_inner().to_string());
+        }
+    }
+}

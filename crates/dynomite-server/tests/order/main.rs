@@ -1,0 +1,22 @@
+//! One order for the writes of a token: the binary with real stores, on loopback.
+//!
+//! The stores are those that `DYNOMITE_STORES` names (paths with colons between), or else those of
+//! this machine. Most tests take the first store only.
+
+#[expect(
+    dead_code,
+    unused_imports,
+    reason = "these tests need real stores, so they use only a part of the rig"
+)]
+#[path = "../rig/mod.rs"]
+mod rig;
+
+mod connection;
+mod race;
+mod relay;
+mod ring;
+mod server;
+
+mod each_store;
+mod load;
+mod races;

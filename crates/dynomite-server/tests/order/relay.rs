@@ -1,0 +1,88 @@
+//! The network from one node to another node, so that a test can cut it.
+
+use std::io::{Read as _, Write as _};
+use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
+use std::sync::{Arc, Condvar, Mutex};
+use std::thread;
+
+use crate::rig::ports;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum State {
+    Open,
+    Cut,
+    Dropped,
+}
+
+type Shared = Arc<(Mutex<State>, Condvar)>;
+
+/// Forwards connections. A cut relay is silent, as a real network is: it closes nothing, and
+/// delivers the delayed bytes when it is mended.
+pub struct Relay {
+    pub address: SocketAddr,
+    shared: Shared,
+}
+
+impl Relay {
+    pub fn start(target: SocketAddr) -> Self {
+        let [_, address, _] = ports();
+        let listener = TcpListener::bind(address).unwrap();
+        let shared = Arc::new((Mutex::new(State::Open), Condvar::new()));
+        let own = Arc::clone(&shared);
+        thread::spawn(move || {
+            for near in listener.incoming().flatten() {
+                if !wait_until_open(&own) {
+                    return;
+                }
+                if let Ok(far) = TcpStream::connect(target) {
+                    forward(near.try_clone().unwrap(), far.try_clone().unwrap(), &own);
+                    forward(far, near, &own);
+                }
+            }
+        });
+        Self { address, shared }
+    }
+
+    pub fn cut(&self) {
+        self.set(State::Cut);
+    }
+
+    pub fn mend(&self) {
+        self.set(State::Open);
+    }
+
+    fn set(&self, state: State) {
+        *self.shared.0.lock().unwrap() = state;
+        self.shared.1.notify_all();
+    }
+}
+
+impl Drop for Relay {
+    fn drop(&mut self) {
+        self.set(State::Dropped);
+        // Wakes the thread that accepts.
+        let _ = TcpStream::connect(self.address);
+    }
+}
+
+/// Returns false if the relay was dropped.
+fn wait_until_open(shared: &Shared) -> bool {
+    let state = shared.0.lock().unwrap();
+    let state = shared.1.wait_while(state, |state| *state == State::Cut);
+    *state.unwrap() == State::Open
+}
+
+fn forward(mut from: TcpStream, mut to: TcpStream, shared: &Shared) {
+    let shared = Arc::clone(shared);
+    to.set_nodelay(true).unwrap();
+    thread::spawn(move || {
+        let mut chunk = vec![0; 64 * 1024];
+        loop {
+            let count = from.read(&mut chunk).unwrap_or(0);
+            if !wait_until_open(&shared) || count == 0 || to.write_all(&chunk[..count]).is_err() {
+                let _ = to.shutdown(Shutdown::Both);
+                return;
+            }
+        }
+    });
+}

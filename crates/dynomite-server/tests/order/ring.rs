@@ -1,0 +1,324 @@
+//! A ring of one token with a node in each rack, and the faults that tests inject.
+
+use std::cell::Cell;
+use std::net::TcpListener;
+use std::path::Path;
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use dynomite_protocol::order::{FEED_HEADER, ORDER_HEADER, OrderFacts, OrderRole, OrderWish};
+use dynomite_protocol::seeds::QUORUM_RACKS_HEADER;
+use rustix::process::Signal;
+
+use crate::connection::{Connection, Reply};
+use crate::relay::Relay;
+use crate::rig::{Dir, Node, PATIENCE, Provider, eventually, socket_dir};
+use crate::server::{Server, programs};
+
+const TOKEN: u32 = 1_383_429_731;
+
+/// Two rings at once starve a small machine, and a starved leader is replaced.
+static ONE_RING: Mutex<()> = Mutex::new(());
+
+/// What kind of ring a test wants.
+#[derive(Clone, Copy)]
+pub struct Shape {
+    racks: usize,
+    level: &'static str,
+    ordered: bool,
+    relayed: bool,
+}
+
+impl Shape {
+    pub const TWO_AT_ONE: Self = Self {
+        racks: 2,
+        level: "dc_one",
+        ordered: true,
+        relayed: false,
+    };
+    pub const THREE_AT_QUORUM: Self = Self {
+        racks: 3,
+        level: "dc_quorum",
+        ..Self::TWO_AT_ONE
+    };
+
+    pub fn classical(self) -> Self {
+        Self {
+            ordered: false,
+            ..self
+        }
+    }
+
+    /// Nodes reach each other through relays, so that the test can cut racks apart.
+    pub fn relayed(self) -> Self {
+        Self {
+            relayed: true,
+            ..self
+        }
+    }
+}
+
+struct Member {
+    node: Node,
+    store: Server,
+    provider: Provider,
+    feed_port: u16,
+    killed: Cell<bool>,
+}
+
+/// Racks are named by their index.
+pub struct Ring {
+    members: Vec<Member>,
+    /// From a rack, to a rack.
+    relays: Vec<(usize, usize, Relay)>,
+    dir: Dir,
+    _turn: MutexGuard<'static, ()>,
+}
+
+impl Ring {
+    /// Starts a ring with the first store; `None` on a machine without stores.
+    pub fn start(shape: Shape) -> Option<Self> {
+        Some(Self::start_with(programs().first()?, shape))
+    }
+
+    pub fn start_with(program: &Path, shape: Shape) -> Self {
+        let turn = ONE_RING.lock().unwrap_or_else(PoisonError::into_inner);
+        let dir = socket_dir("order");
+        let extra = "  dyn_seed_provider: florida_provider\n  gos_interval: 250\n";
+        let start = |rack| {
+            let name = name_of(rack);
+            let store = Server::start(program, &dir, &name);
+            let provider = Provider::start();
+            Member {
+                node: Node::start(&dir, &name, &name, TOKEN, extra, Some(&provider)),
+                store,
+                provider,
+                feed_port: free_port(),
+                killed: Cell::new(false),
+            }
+        };
+        let members: Vec<Member> = (0..shape.racks).map(start).collect();
+        let mut relays = Vec::new();
+        for from in (0..shape.racks).filter(|_| shape.relayed) {
+            for to in (0..shape.racks).filter(|to| *to != from) {
+                relays.push((from, to, Relay::start(members[to].node.peers)));
+            }
+        }
+        let ring = Self {
+            members,
+            relays,
+            dir,
+            _turn: turn,
+        };
+        for rack in ring.racks() {
+            let timeout = format!("/set_timeout/{}", PATIENCE.as_millis() / 2);
+            eventually("the admin port answers", || {
+                ring.node(rack).get(&timeout).is_some()
+            });
+        }
+        ring.set_level(shape.level);
+        ring.set_order(shape.ordered);
+        ring
+    }
+
+    /// The racks that were not killed.
+    pub fn racks(&self) -> Vec<usize> {
+        let all = 0..self.members.len();
+        all.filter(|rack| !self.members[*rack].killed.get())
+            .collect()
+    }
+
+    pub fn racks_without(&self, rack: usize) -> Vec<usize> {
+        let mut racks = self.racks();
+        racks.retain(|other| *other != rack);
+        racks
+    }
+
+    pub fn node(&self, rack: usize) -> &Node {
+        &self.members[rack].node
+    }
+
+    pub fn client(&self, rack: usize) -> Connection {
+        Connection::to_node(self.node(rack).clients).unwrap()
+    }
+
+    /// A connection to a rack's store that bypasses the engine.
+    pub fn store(&self, rack: usize) -> Connection {
+        self.members[rack].store.client()
+    }
+
+    /// Sets the consistency of reads and writes, for connections that are opened later.
+    pub fn set_level(&self, level: &str) {
+        for rack in self.racks() {
+            for kind in ["read", "write"] {
+                let path = format!("/set_consistency/{kind}/{level}");
+                self.node(rack).get(&path).unwrap();
+            }
+        }
+    }
+
+    /// Turns the order on or off, and waits until every node has followed.
+    pub fn set_order(&self, ordered: bool) {
+        let racks = self.racks();
+        let names: Vec<String> = (0..self.members.len()).map(name_of).collect();
+        for (rack, member) in self.members.iter().enumerate() {
+            let mut headers = vec![
+                format!("{QUORUM_RACKS_HEADER}: {}", names.join("|")),
+                format!("{FEED_HEADER}: 127.0.0.1:{}", member.feed_port),
+            ];
+            if ordered {
+                headers.push(format!("{ORDER_HEADER}: {}", OrderWish { wait: None }));
+            }
+            let peers = self.racks_without(rack).into_iter();
+            let seeds: Vec<String> = peers.map(|peer| self.seed(rack, peer)).collect();
+            member.provider.set_with_headers(&headers, &seeds.join("|"));
+        }
+        for rack in &racks {
+            eventually("the node has its peers", || {
+                let info = self.node(*rack).info();
+                let peers = info["peers"].as_array().into_iter().flatten();
+                peers.filter(|peer| peer["connected"] == true).count() == racks.len() - 1
+            });
+        }
+        if ordered {
+            self.leader();
+            return;
+        }
+        for rack in racks {
+            eventually("the node is classical, and its store is a primary", || {
+                self.facts(rack).role == OrderRole::Classical
+                    && self.store(rack).info("role") == "master"
+            });
+        }
+    }
+
+    fn seed(&self, from: usize, to: usize) -> String {
+        let relay = self.relays.iter().find(|it| (it.0, it.1) == (from, to));
+        match relay {
+            Some((.., relay)) => format!("{}:{}:dc1:{TOKEN}", relay.address, name_of(to)),
+            None => self.node(to).seed(),
+        }
+    }
+
+    pub fn facts(&self, rack: usize) -> OrderFacts {
+        serde_json::from_value(self.node(rack).info()["order"].take()).unwrap_or_default()
+    }
+
+    /// Waits until all racks follow one leader, and returns its rack.
+    pub fn leader(&self) -> usize {
+        self.leader_among(&self.racks())
+    }
+
+    /// Waits until one of these racks leads with a majority, and the other racks follow it.
+    pub fn leader_among(&self, racks: &[usize]) -> usize {
+        let mut found = None;
+        eventually("the racks have one leader with a majority", || {
+            let facts: Vec<OrderFacts> = racks.iter().map(|rack| self.facts(*rack)).collect();
+            let leads = facts.iter().position(|it| it.role == OrderRole::Leader);
+            found = leads.map(|at| racks[at]).filter(|leader| {
+                let follows = |it: &OrderFacts| it.leader == name_of(*leader);
+                facts
+                    .iter()
+                    .all(|it| follows(it) && it.majority && it.admitted)
+            });
+            found.is_some()
+        });
+        found.unwrap()
+    }
+
+    /// Waits until every rack has executed the same entries, without a copy of a store.
+    pub fn wait_until_level(&self) {
+        let racks = self.racks();
+        eventually("all racks have the same last entry", || {
+            let last = |rack: &usize| {
+                let facts = self.facts(*rack);
+                assert!(!facts.needs_copy, "rack {rack} needs a copy: {facts:?}");
+                let position = facts.position.filter(|it| it.level)?;
+                Some((position.history, position.entry()))
+            };
+            let all: Vec<_> = racks.iter().map(last).collect();
+            all.iter().all(|it| it.is_some() && *it == all[0])
+        });
+    }
+
+    /// Waits until all stores have the same data.
+    pub fn wait_until_equal(&self) {
+        let mut stores: Vec<_> = self.racks().iter().map(|it| self.store(*it)).collect();
+        eventually("all stores have the same digest", || {
+            let digest = |store: &mut Connection| store.ask(&["DEBUG", "DIGEST"]).text();
+            let digests: Vec<String> = stores.iter_mut().map(digest).collect();
+            digests.iter().all(|digest| *digest == digests[0])
+        });
+    }
+
+    /// Asks every store directly.
+    pub fn ask_stores(&self, words: &[&str]) -> Vec<Reply> {
+        let racks = self.racks().into_iter();
+        racks.map(|rack| self.store(rack).ask(words)).collect()
+    }
+
+    pub fn kill(&self, rack: usize) {
+        self.node(rack).signal(Signal::KILL);
+        self.members[rack].killed.set(true);
+    }
+
+    /// Cuts the network between two racks, in both directions.
+    pub fn cut(&self, one: usize, other: usize) {
+        assert!(!self.relays.is_empty(), "the ring has no relays");
+        for (from, to, relay) in &self.relays {
+            if [(one, other), (other, one)].contains(&(*from, *to)) {
+                relay.cut();
+            }
+        }
+    }
+
+    pub fn isolate(&self, rack: usize) {
+        for other in self.racks_without(rack) {
+            self.cut(rack, other);
+        }
+    }
+
+    pub fn mend(&self) {
+        for (.., relay) in &self.relays {
+            relay.mend();
+        }
+    }
+}
+
+impl Drop for Ring {
+    /// After a failure, prints what is needed to understand it.
+    fn drop(&mut self) {
+        const LINES: usize = 40;
+        if !std::thread::panicking() {
+            return;
+        }
+        for rack in self.racks() {
+            self.node(rack).signal(Signal::CONT);
+            println!("{}: {:?}", name_of(rack), self.facts(rack));
+        }
+        for name in (0..self.members.len()).map(name_of) {
+            for file in [format!("{name}.log"), format!("{name}-store.log")] {
+                let text = std::fs::read_to_string(self.dir.join(&file)).unwrap_or_default();
+                let lines: Vec<&str> = text.lines().collect();
+                let last = &lines[lines.len().saturating_sub(LINES)..];
+                println!("--- {file}\n{}", last.join("\n"));
+            }
+        }
+    }
+}
+
+fn name_of(rack: usize) -> String {
+    format!("r{rack}")
+}
+
+/// A free port below the range of outgoing connections, which could take it before the engine does.
+fn free_port() -> u16 {
+    static GIVEN: AtomicU32 = AtomicU32::new(0);
+    loop {
+        let next = std::process::id() % 100 * 100 + GIVEN.fetch_add(1, Ordering::Relaxed);
+        let port = u16::try_from(11_000 + next % 10_000).unwrap();
+        if TcpListener::bind(("127.0.0.1", port)).is_ok() {
+            return port;
+        }
+    }
+}

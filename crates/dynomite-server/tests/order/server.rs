@@ -1,0 +1,77 @@
+//! A real store in a process, with the settings that the sidecar gives it.
+
+use std::env;
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command};
+
+use crate::connection::Connection;
+use crate::rig::eventually;
+
+/// How many bytes a store buffers for a replica: the least that the sidecar ever sets.
+pub const REPLICA_BUFFER: usize = 16 << 20;
+
+/// The stores that `DYNOMITE_STORES` names, or else those of this machine.
+pub fn programs() -> Vec<PathBuf> {
+    if let Some(named) = env::var_os("DYNOMITE_STORES") {
+        return env::split_paths(&named).collect();
+    }
+    let path = env::var_os("PATH").unwrap_or_default();
+    let found = |name: &&str| {
+        let mut all = env::split_paths(&path).map(|directory| directory.join(name));
+        all.find(|server| server.is_file())
+    };
+    let servers: Vec<PathBuf> = ["redis-server", "valkey-server"]
+        .iter()
+        .filter_map(found)
+        .collect();
+    if servers.is_empty() {
+        println!("no store on this machine: set DYNOMITE_STORES");
+    }
+    servers
+}
+
+pub struct Server {
+    child: Child,
+    socket: PathBuf,
+}
+
+impl Server {
+    pub fn start(program: &Path, dir: &Path, name: &str) -> Self {
+        let socket = dir.join(format!("{name}.sock"));
+        let mut settings = format!(
+            "port 0\nunixsocket {}\ndir {}\ndbfilename {name}.rdb\nsave \"\"\n\
+             repl-backlog-size 4194304\nrepl-backlog-ttl 600\nrepl-diskless-sync yes\n\
+             repl-diskless-sync-delay 0\nreplica-read-only yes\n\
+             client-output-buffer-limit replica {REPLICA_BUFFER} 0 0\n",
+            socket.display(),
+            dir.display()
+        );
+        let version = Command::new(program).arg("--version").output().unwrap();
+        // Redis 6 always has `DEBUG`, and does not know this setting.
+        if !String::from_utf8_lossy(&version.stdout).contains(" v=6.") {
+            settings += "enable-debug-command yes\n";
+        }
+        let file = dir.join(format!("{name}.conf"));
+        fs::write(&file, settings).unwrap();
+        let log = File::create(dir.join(format!("{name}-store.log"))).unwrap();
+        let child = Command::new(program).arg(file).stdout(log).spawn().unwrap();
+        let server = Self { child, socket };
+        eventually("the store listens", || {
+            Connection::to_store(&server.socket).is_ok()
+        });
+        server
+    }
+
+    /// A connection that bypasses the engine.
+    pub fn client(&self) -> Connection {
+        Connection::to_store(&self.socket).unwrap()
+    }
+}
+
+impl Drop for Server {
+    fn drop(&mut self) {
+        let _ = self.child.kill();
+        let _ = self.child.wait();
+    }
+}
