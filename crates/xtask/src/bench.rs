@@ -1,6 +1,7 @@
 //! `cargo xtask bench`: measures side by side, and writes the results into the
 //! documentation.
 
+mod order;
 mod rings;
 mod snapshot;
 
@@ -30,6 +31,15 @@ pub(crate) enum Command {
         rings: rings::Arguments,
         #[command(flatten)]
         cluster: cluster::ClusterOptions,
+    },
+    /// One order against the classical mode: rates, processor time, latency, and a leader's failover.
+    Order {
+        /// Requests of one measurement without pipelining; four times as many with it.
+        #[arg(long, default_value_t = 30_000)]
+        requests: u32,
+        /// Number of rounds; medians are reported.
+        #[arg(long, default_value_t = 3)]
+        rounds: usize,
     },
     /// Snapshots and their loading against `redis-cli --rdb`, a plain upload, and a start from a file.
     Snapshot {
@@ -74,6 +84,7 @@ pub(crate) fn run(command: &Command) -> Result<()> {
             let page = workspace::root().join("docs/performance.md");
             replace_section(&page, "rings", &table)
         }
+        Command::Order { requests, rounds } => order::run(*requests, *rounds),
         Command::Snapshot {
             mebibytes,
             rounds,
@@ -107,6 +118,12 @@ fn operator(mebibytes: u64, rounds: usize, cluster: &cluster::ClusterOptions) ->
     let section =
         format!("{table}\n![Seconds of a warm-up and of a bare copy](images/warm-up.svg)\n");
     replace_section(&root.join("docs/performance.md"), "warm-up", &section)
+}
+
+/// How many programs wanted a processor in the last minute, on average.
+fn load() -> String {
+    let said = fs::read_to_string("/proc/loadavg").unwrap_or_default();
+    said.split_whitespace().next().unwrap_or("?").to_owned()
 }
 
 fn median<R>(rounds: &[R], of: impl Fn(&R) -> f64) -> f64 {

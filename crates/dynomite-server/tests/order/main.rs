@@ -19,4 +19,5 @@ mod server;
 
 mod each_store;
 mod load;
+mod measured;
 mod races;

@@ -9,7 +9,7 @@ use std::thread;
 use anyhow::{Context as _, Result, ensure};
 use serde::Deserialize;
 
-use super::{bars, median, replace_section, rows_of};
+use super::{bars, load, median, replace_section, rows_of};
 use crate::stage::{Stage, Stages};
 use crate::storage_services::{self, Service};
 use crate::{image, process, suite, workspace};
@@ -146,12 +146,6 @@ fn measure(
     let rounds: Vec<SnapshotRound> = serde_json::from_str(line)?;
     ensure!(!rounds.is_empty(), "nothing was measured");
     Ok(rounds)
-}
-
-/// How many programs wanted a processor in the last minute, on average.
-fn load() -> String {
-    let said = fs::read_to_string("/proc/loadavg").unwrap_or_default();
-    said.split_whitespace().next().unwrap_or("?").to_owned()
 }
 
 /// Describes the machine and its load, as context for the figures.

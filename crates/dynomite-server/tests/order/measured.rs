@@ -1,0 +1,150 @@
+//! The measurements of `cargo xtask bench order`. Without its parameters, only one failover runs.
+
+use std::process::{Child, Command, Stdio};
+use std::time::{Duration, Instant};
+
+use serde_json::{Value, json};
+
+use crate::connection::Reply;
+use crate::ring::{Ring, Shape};
+
+/// The variable with the parameters: `benchmark` (a path), `requests` and `rounds`.
+const WANTED: &str = "DYNOMITE_BENCH_ORDER";
+/// Connections to all nodes together.
+const CONNECTIONS: usize = 48;
+/// The unit of processor time in `/proc`.
+const TICKS_PER_SECOND: f64 = 100.0;
+
+#[test]
+fn a_client_counts_on_through_a_failover() {
+    let wanted = std::env::var(WANTED).ok();
+    let wanted: Option<Value> = wanted.map(|text| serde_json::from_str(&text).unwrap());
+    let rounds = wanted.as_ref().and_then(|it| it["rounds"].as_u64());
+    for _ in 0..rounds.unwrap_or(1) {
+        let Some(ring) = Ring::start(Shape::THREE_AT_QUORUM) else {
+            return;
+        };
+        let loads = wanted.as_ref().map(|wanted| loads(&ring, wanted));
+        let round = json!({"loads": loads, "failover": failover(&ring).as_secs_f64()});
+        println!("\nmeasured {round}");
+    }
+}
+
+/// Kills the leader, and returns how long the next write at another node takes.
+fn failover(ring: &Ring) -> Duration {
+    let leader = ring.leader();
+    let mut client = ring.client(ring.racks_without(leader)[0]);
+    assert_eq!(client.ask(&["INCR", "failover"]), Reply::Number(1));
+    let start = Instant::now();
+    ring.kill(leader);
+    assert_eq!(client.ask(&["INCR", "failover"]), Reply::Number(2));
+    start.elapsed()
+}
+
+/// Measures every load in both modes. Leaves the ring ordered, at `DC_QUORUM`.
+fn loads(ring: &Ring, wanted: &Value) -> Vec<Value> {
+    let program = wanted["benchmark"].as_str().unwrap();
+    let requests = u32::try_from(wanted["requests"].as_u64().unwrap()).unwrap();
+    let mut measured = Vec::new();
+    for level in ["DC_ONE", "DC_QUORUM"] {
+        ring.set_level(&level.to_lowercase());
+        for ordered in [false, true] {
+            ring.set_order(ordered);
+            for command in ["SET", "GET", "INCR"] {
+                for (pipeline, through_all) in [(1, false), (1, true), (16, false), (16, true)] {
+                    let (through, racks) = match (through_all, ordered) {
+                        (true, _) => ("all nodes", ring.racks()),
+                        (false, true) => ("one node", vec![ring.racks_without(ring.leader())[0]]),
+                        (false, false) => ("one node", vec![0]),
+                    };
+                    let load = Load {
+                        program,
+                        command,
+                        pipeline,
+                        requests: if pipeline == 1 {
+                            requests
+                        } else {
+                            requests * 4
+                        },
+                    };
+                    let mut figures = load.measure(ring, &racks);
+                    figures["name"] =
+                        json!(format!("`{command}`, `{level}`, P={pipeline}, {through}"));
+                    figures["ordered"] = json!(ordered);
+                    measured.push(figures);
+                }
+            }
+        }
+    }
+    measured
+}
+
+struct Load<'a> {
+    program: &'a str,
+    command: &'a str,
+    pipeline: u32,
+    /// To all nodes together.
+    requests: u32,
+}
+
+impl Load<'_> {
+    /// With several nodes, rate and latencies are those of the slowest node's client.
+    fn measure(&self, ring: &Ring, racks: &[usize]) -> Value {
+        let nodes = u32::try_from(racks.len()).unwrap();
+        let before = processor_seconds(ring);
+        let start = |rack: &usize| self.start(ring, *rack, nodes);
+        let clients: Vec<Child> = racks.iter().map(start).collect();
+        let lines: Vec<Vec<f64>> = clients.into_iter().map(figures_of).collect();
+        let used = processor_seconds(ring) - before;
+        // The columns are rate, mean, minimum, p50, p95, p99 and maximum.
+        let column = |at: usize| lines.iter().map(move |line| line[at]);
+        json!({
+            "rate": column(0).fold(f64::MAX, f64::min) * f64::from(nodes),
+            "processor": used * 1e6 / f64::from(self.requests),
+            "p50": column(3).fold(0.0, f64::max),
+            "p99": column(5).fold(0.0, f64::max),
+        })
+    }
+
+    fn start(&self, ring: &Ring, rack: usize, nodes: u32) -> Child {
+        let address = ring.node(rack).clients;
+        Command::new(self.program)
+            .args(["-h", &address.ip().to_string()])
+            .args(["-p", &address.port().to_string()])
+            .args(["-c", &(CONNECTIONS / nodes as usize).to_string()])
+            .args(["-n", &(self.requests / nodes).to_string()])
+            .args(["-P", &self.pipeline.to_string()])
+            .args(["-t", self.command, "-r", "100000", "-d", "100", "--csv"])
+            .stdout(Stdio::piped())
+            .spawn()
+            .unwrap()
+    }
+}
+
+/// The numbers in the last line of a `redis-benchmark --csv`.
+fn figures_of(client: Child) -> Vec<f64> {
+    let output = client.wait_with_output().unwrap();
+    let text = String::from_utf8_lossy(&output.stdout);
+    assert!(output.status.success(), "redis-benchmark failed: {text}");
+    let fields = text.lines().last().unwrap().split(',').skip(1);
+    fields
+        .map(|field| field.trim_matches('"').parse().unwrap())
+        .collect()
+}
+
+/// The processor time of all engines and stores since their start.
+fn processor_seconds(ring: &Ring) -> f64 {
+    let number = |text: &str| text.parse::<f64>().unwrap();
+    let of_rack = |rack| {
+        let pid = ring.node(rack).pid().as_raw_nonzero();
+        let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap();
+        let after_name = stat.rsplit_once(") ").unwrap().1.split(' ');
+        // User time and system time.
+        let ticks: f64 = after_name.skip(11).take(2).map(number).sum();
+        let mut store = ring.store(rack);
+        ticks / TICKS_PER_SECOND
+            + number(&store.info("used_cpu_user"))
+            + number(&store.info("used_cpu_sys"))
+    };
+    ring.racks().into_iter().map(of_rack).sum()
+}
