@@ -6,7 +6,9 @@ mod softening;
 use std::collections::BTreeMap;
 
 use dynomite_api::Token;
-use dynomite_api::contract::{NodeReport, PORT_CLIENT, Remedy, WarmUpProgress, WarmUpStage};
+use dynomite_api::contract::{
+    NodePhase, NodeReport, PORT_CLIENT, Remedy, WarmUpProgress, WarmUpStage,
+};
 use dynomite_api::crd::{
     ClusterPhase, ConditionType, DynomiteCluster, DynomiteClusterStatus, FindingStatus, NodeStatus,
     PlanStatus, RackStatus, RemedyStatus, TokenStatus, WarmUpStatus, set_condition,
@@ -333,6 +335,10 @@ impl StatusInput<'_> {
         ];
         // A short silence of a replica does not change this condition.
         verdicts.extend((!self.calm.keeps_any()).then(|| self.level()));
+        let order = crate::one_order::condition(self.cluster, self.ring);
+        verdicts.extend(order.map(|(status, reason, message)| {
+            ConditionValue::new(ConditionType::OneOrder, Some(status), reason, message)
+        }));
         verdicts.extend(backups);
         verdicts.extend(self.remotes_known());
         verdicts
@@ -435,14 +441,10 @@ impl StatusInput<'_> {
         let of = ConditionType::ReplicasLevel;
         let levels = &self.ring.levels;
         if let Some((node, behind)) = levels.all_behind().next() {
-            let message = format!(
-                "node {node} has missed writes that node {} has",
-                behind.reference
-            );
-            return ConditionValue::new(of, Some(false), "NodeBehind", message);
+            return ConditionValue::new(of, Some(false), "NodeBehind", behind.describe(node));
         }
         if let Some((node, coordinator)) = levels.all_cut_off().next() {
-            let message = format!("node {node} does not hear node {coordinator}");
+            let message = levels.describe_cut_off(node, coordinator);
             return ConditionValue::new(of, Some(false), "NodeCutOff", message);
         }
         let differ = |node: &&Node<'_>| crate::repair::comparison::differing_keys(node) > 0;
@@ -471,9 +473,7 @@ impl StatusInput<'_> {
             return ConditionValue::new(of, None, "NodeUnknown", message);
         }
         if let Some((node, other)) = levels.in_doubt() {
-            let message = format!(
-                "node {node} may lack writes that node {other} has: their coordinator was heard just now, or may still run"
-            );
+            let message = levels.describe_doubt(node, other);
             return ConditionValue::new(of, None, "NodeInDoubt", message);
         }
         let message = format!(
@@ -605,6 +605,11 @@ impl StatusInput<'_> {
             let known = self.observed.kubernetes_nodes.known()?;
             known.get(host)?.zone.clone()
         });
+        let (phase, since) = match node.awaits_donor_since() {
+            Some(since) => Some((NodePhase::Starting, Time(since))),
+            None => report.map(|report| (report.phase, Time(report.since))),
+        }
+        .unzip();
         NodeStatus {
             name: node.name.clone(),
             token: node.token,
@@ -612,8 +617,8 @@ impl StatusInput<'_> {
             addresses: self.addresses(node),
             kubernetes_node: host,
             zone,
-            phase: report.map(|report| report.phase),
-            since: report.map(|report| Time(report.since)),
+            phase,
+            since,
             ready: node.pod_ready(),
             message: self.calm.lacks(node),
             warm_up: report.and_then(|report| warm_up(report)),
