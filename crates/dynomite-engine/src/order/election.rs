@@ -406,6 +406,7 @@ impl Replica {
             Duty::Leader(_) => {
                 tracing::info!("this replica leads no more");
                 self.level_at = Some(self.now.since_start);
+                self.tail_term.leader = self.unique();
             }
             Duty::Follower(_) => {}
         }

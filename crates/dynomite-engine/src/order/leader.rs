@@ -1,6 +1,7 @@
 //! The leader: executes requests, sends their entries to its followers, and commits them.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
+use std::time::Duration;
 
 use bytes::Bytes;
 use dynomite_protocol::order::{EntryId, Term};
@@ -26,11 +27,10 @@ pub(super) struct Reign {
     start: u64,
     /// The engines that were there at the first election: they have no votes to forget.
     founders: Vec<u64>,
-    /// Requests that wait for the store, each with the follower that sent it.
-    pub(super) queue: VecDeque<(Option<LinkId>, Operation)>,
+    /// Requests that wait for the store, each with the follower that sent it and its arrival.
+    pub(super) queue: VecDeque<(Option<LinkId>, Duration, Operation)>,
     pub(super) repairs: VecDeque<Repair>,
-    /// The last request id of each coordinator that the store was sent.
-    taken: BTreeMap<u64, u64>,
+
     /// Ticks since a majority last heard it.
     unheard: u32,
     /// Ticks since it stopped executing requests, in order to hand over.
@@ -105,11 +105,10 @@ impl Replica {
 
     pub(super) fn lead(&mut self, term: Term, founders: Vec<u64>) {
         tracing::info!(term = term.counter, "this replica leads");
-        // An unelected leader that wins an election has requests in its store already.
-        let (taken, unheard) = match std::mem::replace(&mut self.duty, Duty::None) {
-            Duty::Leader(reign) => (reign.taken, reign.unheard),
-            _ if term.is_elected() => (BTreeMap::new(), 0),
-            _ => (BTreeMap::new(), ALONE),
+        let unheard = match std::mem::replace(&mut self.duty, Duty::None) {
+            Duty::Leader(reign) => reign.unheard,
+            _ if term.is_elected() => 0,
+            _ => ALONE,
         };
         self.peers.iter_mut().for_each(|peer| peer.follower = None);
         self.pending.forward_again();
@@ -120,7 +119,6 @@ impl Replica {
             founders,
             queue: VecDeque::new(),
             repairs: VecDeque::new(),
-            taken,
             unheard,
             resigning: None,
             racks_changed_at: 0,
@@ -137,11 +135,7 @@ impl Replica {
 
     /// Appends what the own store has done. After the reign that is a tail, in a term of its own.
     pub(super) fn write_entry(&mut self, effects: Bytes, answers: Bytes, ends: bool) {
-        let term = self.reign().map(|reign| reign.term);
-        let term = term.unwrap_or_else(|| Term {
-            counter: 0,
-            leader: self.unique(),
-        });
+        let term = self.reign().map_or(self.tail_term, |reign| reign.term);
         let Some(log) = self.log.as_mut().filter(|log| !log.has_ended()) else {
             return;
         };
@@ -219,9 +213,15 @@ impl Replica {
 
     pub(super) fn count_leader_ticks(&mut self) {
         let (is_heard, last) = (self.is_recently_heard(), self.last());
+        let given_up = self.now.since_start.saturating_sub(self.timeout);
         let Some(reign) = self.reign_mut() else {
             return;
         };
+        while reign
+            .queue
+            .pop_front_if(|(_, since, _)| *since < given_up)
+            .is_some()
+        {}
         reign.age = reign.age.saturating_add(1);
         reign.unheard = if is_heard {
             0
@@ -251,7 +251,7 @@ impl Replica {
         };
         let follows = peer.status.as_ref().and_then(|it| it.stance.follows);
         if follows != Some(reign.term) && peer.follower.take().is_some() {
-            reign.queue.retain(|(from, _)| *from != Some(peer.link));
+            reign.queue.retain(|(from, ..)| *from != Some(peer.link));
         }
     }
 
@@ -276,11 +276,12 @@ impl Replica {
         operations: Vec<Operation>,
     ) {
         let peer = &self.peers[index];
+        let now = self.now.since_start;
         let (link, follows) = (peer.link, peer.follower.as_ref().map(|it| it.attempt));
         if let Some(reign) = self.reign_mut().filter(|_| follows == Some(attempt)) {
             reign
                 .queue
-                .extend(operations.into_iter().map(|it| (Some(link), it)));
+                .extend(operations.into_iter().map(|it| (Some(link), now, it)));
         }
     }
 
@@ -304,6 +305,10 @@ impl Replica {
             return;
         };
         let has_room = log.bytes_after(self.lowest_followed()) < WINDOW_BYTES;
+        let awaits_commit = log.bytes_after(log.committed) >= WINDOW_BYTES;
+        // A new copy does not know which requests it has, until their coordinators have given up.
+        let knows_ids =
+            self.copied_at == 0 || self.now.since_start >= self.copied_when + self.timeout;
         if self.store.phase() != Phase::Leading || !self.cuts.is_empty() || !self.repair() {
             return;
         }
@@ -320,11 +325,12 @@ impl Replica {
         let (Duty::Leader(reign), Some(log)) = (&mut self.duty, &self.log) else {
             return;
         };
-        while has_room && may_act && self.store.has_room() {
-            let Some((_, operation)) = reign.queue.pop_front() else {
+        let may_go = |(.., operation): &mut (_, _, Operation)| !(operation.quorum && awaits_commit);
+        while has_room && may_act && knows_ids && self.store.has_room() {
+            let Some((.., operation)) = reign.queue.pop_front_if(may_go) else {
                 break;
             };
-            let taken = reign.taken.entry(operation.origin).or_default();
+            let taken = self.taken.entry(operation.origin).or_default();
             if operation.id > log.last_id(operation.origin).max(*taken) || !checks {
                 *taken = operation.id;
                 self.store.execute(&operation);
@@ -332,7 +338,7 @@ impl Replica {
         }
         self.store.end_batch();
         if self.store.is_idle() {
-            reign.taken.clear();
+            self.taken.clear();
         }
     }
 
@@ -458,7 +464,7 @@ impl Replica {
         let yields = successor.is_some_and(|(preference, is_calm, _)| {
             is_unfit || is_calm && !self.store.is_copied && preference < self.stance().preference
         });
-        if yields || !self.serves {
+        if yields || !self.serves || self.store.declines && self.store.phase() == Phase::Leading {
             self.reign_mut()
                 .into_iter()
                 .for_each(|reign| reign.resigning = Some(0));

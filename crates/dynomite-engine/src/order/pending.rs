@@ -275,9 +275,11 @@ impl Replica {
             }
         }
         match &mut self.duty {
-            Duty::Leader(reign) => reign
-                .queue
-                .extend(operations.into_iter().map(|it| (None, it))),
+            Duty::Leader(reign) => reign.queue.extend(
+                operations
+                    .into_iter()
+                    .map(|it| (None, self.now.since_start, it)),
+            ),
             Duty::Follower(following) => self.actions.extend(in_messages(operations).map(|some| {
                 Action::Send(
                     following.leader,

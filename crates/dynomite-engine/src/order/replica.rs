@@ -1,6 +1,6 @@
 //! One replica of a token under one order: its state, its inputs, and what it tells the others.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use dynomite_protocol::config::Endpoint;
@@ -76,7 +76,12 @@ pub(crate) struct Replica {
     replaced: Option<OrderPosition>,
     /// The entry at which the store was copied, until the request ids before it are known.
     pub(super) copied_at: u64,
+    pub(super) copied_when: Duration,
     pub(super) duty: Duty,
+    /// The unelected term of entries that the store finishes after a reign.
+    pub(super) tail_term: Term,
+    /// The last request id of each coordinator that is in the store and not yet in the log.
+    pub(super) taken: BTreeMap<u64, u64>,
     /// The last entry that the store was sent, and the last that it has executed.
     pub(super) fed: u64,
     pub(super) applied: u64,
@@ -134,7 +139,10 @@ impl Replica {
             admitted: false,
             replaced: None,
             copied_at: 0,
+            copied_when: Duration::ZERO,
             duty: Duty::None,
+            tail_term: Term::default(),
+            taken: BTreeMap::new(),
             fed: 0,
             applied: 0,
             standing: None,
@@ -278,7 +286,7 @@ impl Replica {
         let covered = self.replaced.is_some_and(covers);
         self.start_at(position);
         self.admitted = covered;
-        self.copied_at = position.last;
+        (self.copied_at, self.copied_when) = (position.last, self.now.since_start);
         self.promised = self.promised.max(position.elected.term);
     }
 
@@ -439,6 +447,7 @@ impl Replica {
     fn take_store_event(&mut self, event: StoreEvent) {
         match event {
             StoreEvent::Attached { keys } => {
+                self.taken.clear();
                 if self.log_is_new() {
                     let base = keys.map_or_else(|| self.unique(), identify);
                     self.log.iter_mut().for_each(|log| log.base = base);

@@ -161,7 +161,7 @@ pub(super) struct OwnStore {
     /// Whether another replica could take the writes that this store refuses.
     pub(super) has_substitute: bool,
     /// Whether answers are left out of entries, so that their requests go to the next leader.
-    declines: bool,
+    pub(super) declines: bool,
     /// Other stores or a backup replicate it.
     pub(super) is_copied: bool,
     pub(super) events: VecDeque<StoreEvent>,
