@@ -461,7 +461,11 @@ impl Replica {
                 self.actions
                     .push_back(Action::Cut(id, Some((position, history, offset, keys))));
             }
-            StoreEvent::Deviated(why) => self.deviate(why),
+            StoreEvent::CutFailed(id) => {
+self.asked_cuts.retain(|asked| *asked != id);
+self.actions.push_back(Action::Cut(id, None));
+}
+StoreEvent::Deviated(why) => self.deviate(why),
             StoreEvent::Lost { why, overrun } => {
                 // A store that was never attached has lost nothing.
                 let had_data = self.log.is_some() && !self.log_is_new();
@@ -640,7 +644,8 @@ impl Replica {
             position: self.position(),
             needs_copy: self.needs_copy || self.lost,
             apart: self.apart,
-            clock_ahead_ms: self.clock_ahead(),
+            // Without an order, clocks are not measured again.
+clock_ahead_ms: if self.log.is_some() { self.clock_ahead() } else { 0 },
             conflicts: self.conflicts,
         }
     }

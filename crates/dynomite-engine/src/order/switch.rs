@@ -80,7 +80,8 @@ impl Engine {
         } else if !self.topology_known {
             Some("the engine does not know its peers yet")
         } else {
-            let differ = (1..racks.len()).any(|rack| !tokens(rack).eq(tokens(0)));
+            // A rack that leaves loses its nodes one by one; that does not end the order.
+let differ = !self.replica.holds_store() && (1..racks.len()).any(|rack| !tokens(rack).eq(tokens(0)));
             differ.then_some("the racks have different tokens")
         }
     }

@@ -59,7 +59,8 @@ pub(super) enum StoreEvent {
     Dumped(u64, Option<Bytes>),
     /// Replication id, offset and keys at this position.
     Cut(CutId, OrderPosition, String, u64, u64),
-    /// The store may have changed outside the log.
+    CutFailed(CutId),
+/// The store may have changed outside the log.
     Deviated(&'static str),
     /// The store's data is unknown.
     Lost { why: String, overrun: bool },
@@ -252,6 +253,10 @@ impl OwnStore {
         // By default a replica with a full disk ends itself. Redis 6.2 has no such setting.
         let setting = ["CONFIG", "SET", "replica-ignore-disk-write-errors", "yes"];
         self.ask(&setting, Expected::Anything);
+// Whatever the store's settings say, only the leader evicts, and a follower answers reads.
+for name in ["replica-ignore-maxmemory", "replica-serve-stale-data"] {
+self.ask(&["CONFIG", "SET", name, "yes"], Expected::Anything);
+}
         self.follow_engine();
         self.ask(&["INFO"], Expected::Attached);
     }
