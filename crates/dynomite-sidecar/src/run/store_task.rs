@@ -119,7 +119,7 @@ impl StoreTask {
         match order {
             StoreOrder::CopyDonor => TaskMessage::answer(id, self.copy_donor().await),
             StoreOrder::Detach => TaskMessage::answer(id, self.detach().await),
-            StoreOrder::FollowFeed => TaskMessage::answer(id, self.follow(self.site.feed()).await),
+            StoreOrder::FollowFeed => TaskMessage::answer(id, self.follow_feed().await),
             StoreOrder::Setting { name, value } => match self.set(&name, &value).await {
                 Ok(Some((fault, why))) => TaskMessage::SettingRefused(id, fault, why),
                 outcome => TaskMessage::answer(id, outcome),
@@ -136,6 +136,18 @@ impl StoreTask {
     async fn follow(&mut self, primary: SocketAddr) -> Result<redis::Value, StoreError> {
         let (host, port) = (primary.ip().to_string(), primary.port().to_string());
         self.command(replica_of(&host, &port)).await
+    }
+
+    /// The copy gets a replication id of its own: under the donor's id, the donor could later resume
+    /// from this store's different stream. Both commands go in one write, so no key expires between.
+    async fn follow_feed(&mut self) -> Result<redis::Value, StoreError> {
+        let feed = self.site.feed();
+        let mut both = redis::pipe();
+        both.add_command(replica_of("NO", "ONE"));
+        both.add_command(replica_of(&feed.ip().to_string(), &feed.port().to_string()));
+        let send = async { both.query_async(&mut connect_own(&self.site).await?).await };
+        let reply = tokio::time::timeout(ORDER_LIMIT, send).await;
+        Ok(reply.map_err(|_| StoreError::Timeout)??)
     }
 
     async fn detach(&mut self) -> Result<redis::Value, StoreError> {
