@@ -19,6 +19,8 @@ enum Unwanted<'a> {
     SingleRack,
     /// The engine or the sidecar of this node does not know the order.
     Unaware(&'a str),
+    /// This node lacks distributed writes. As the first leader, it would overwrite them everywhere.
+    Behind(&'a str),
 }
 
 fn unwanted<'r>(cluster: &Cluster, ring: &'r Ring<'_>) -> Option<Unwanted<'r>> {
@@ -28,9 +30,16 @@ fn unwanted<'r>(cluster: &Cluster, ring: &'r Ring<'_>) -> Option<Unwanted<'r>> {
     if cluster.racks.len() < 2 && ring.leaving.is_empty() {
         return Some(Unwanted::SingleRack);
     }
-    let mut nodes = ring.nodes.iter().chain(&ring.leaving);
-    let unaware = nodes.find(|node| is_unaware(node))?;
-    Some(Unwanted::Unaware(&unaware.name))
+    let nodes = || ring.nodes.iter().chain(&ring.leaving);
+    if let Some(unaware) = nodes().find(|node| is_unaware(node)) {
+        return Some(Unwanted::Unaware(&unaware.name));
+    }
+    let has_begun = |node: &Node<'_>| facts(node).is_some_and(|it| it.role != OrderRole::Classical);
+    let levels = &ring.levels;
+    let lacking = levels.all_behind().map(|(node, _)| node);
+    let mut lacking = lacking.chain(levels.all_cut_off().map(|(node, _)| node));
+    let node = lacking.next().filter(|_| !nodes().any(has_begun))?;
+    Some(Unwanted::Behind(node))
 }
 
 /// A silent node does not count as unaware: a new ring has the order in its first documents, and a
@@ -74,6 +83,10 @@ pub(crate) fn condition(
         Some(Unwanted::SingleRack) => (
             "SingleRack",
             "each token has one replica, which needs no leader to order its writes".to_owned(),
+        ),
+        Some(Unwanted::Behind(node)) => (
+            "Beginning",
+            format!("one order begins when node {node} has the writes of its replicas"),
         ),
         Some(Unwanted::Unaware(node)) => (
             "EngineUnaware",
@@ -205,6 +218,19 @@ mod tests {
             world.pass();
             assert!(!held(&world).contains(&DesiredOrder::Classical));
         }
+        assert_eq!(held(&world), [ONE; 3]);
+    }
+
+    #[test]
+    fn the_order_does_not_begin_while_a_node_is_behind() {
+        let mut world = World::settled(3, 1);
+        world.misses_writes("ring-a-0");
+        world.edit(|spec| spec.consistency.order = Some(WriteOrder::One));
+        world.tick();
+        let cluster = world.cluster();
+        let wish = desired(&cluster, &Ring::new(&cluster, &world.observed));
+        assert_eq!(wish, DesiredOrder::Classical);
+        world.settle();
         assert_eq!(held(&world), [ONE; 3]);
     }
 

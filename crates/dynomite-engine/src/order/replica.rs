@@ -462,10 +462,10 @@ impl Replica {
                     .push_back(Action::Cut(id, Some((position, history, offset, keys))));
             }
             StoreEvent::CutFailed(id) => {
-self.asked_cuts.retain(|asked| *asked != id);
-self.actions.push_back(Action::Cut(id, None));
-}
-StoreEvent::Deviated(why) => self.deviate(why),
+                self.asked_cuts.retain(|asked| *asked != id);
+                self.actions.push_back(Action::Cut(id, None));
+            }
+            StoreEvent::Deviated(why) => self.deviate(why),
             StoreEvent::Lost { why, overrun } => {
                 // A store that was never attached has lost nothing.
                 let had_data = self.log.is_some() && !self.log_is_new();
@@ -645,7 +645,11 @@ StoreEvent::Deviated(why) => self.deviate(why),
             needs_copy: self.needs_copy || self.lost,
             apart: self.apart,
             // Without an order, clocks are not measured again.
-clock_ahead_ms: if self.log.is_some() { self.clock_ahead() } else { 0 },
+            clock_ahead_ms: if self.log.is_some() {
+                self.clock_ahead()
+            } else {
+                0
+            },
             conflicts: self.conflicts,
         }
     }

@@ -82,7 +82,7 @@ impl Engine {
         let owners = &self.topology.segment(self.topology.segment_of(token)).local;
         let (before, from) = owners.split_at(self.topology.local_rack());
         let owners = from.iter().chain(before).copied();
-owners.filter(move |owner| self.token_of(*owner) == Some(token))
+        owners.filter(move |owner| self.token_of(*owner) == Some(token))
     }
 
     fn order_state_of(&self, replica: LinkId) -> Option<OrderState> {
@@ -286,10 +286,12 @@ owners.filter(move |owner| self.token_of(*owner) == Some(token))
                     .iter()
                     .map(|it| it.operation.payload.len())
                     .sum::<usize>();
-                for request in returned { self.distribute(now, request.job, request.part); }
-// The other engines have not begun: agree again only when all are heard.
-self.switch.agreed = false;
-self.review_switch(now);
+                for request in returned {
+                    self.distribute(now, request.job, request.part);
+                }
+                // The other engines have not begun: agree again only when all are heard.
+                self.switch.agreed = false;
+                self.review_switch(now);
             }
             _ => {}
         }

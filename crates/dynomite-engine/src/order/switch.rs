@@ -81,7 +81,8 @@ impl Engine {
             Some("the engine does not know its peers yet")
         } else {
             // A rack that leaves loses its nodes one by one; that does not end the order.
-let differ = !self.replica.holds_store() && (1..racks.len()).any(|rack| !tokens(rack).eq(tokens(0)));
+            let differ = !self.replica.holds_store()
+                && (1..racks.len()).any(|rack| !tokens(rack).eq(tokens(0)));
             differ.then_some("the racks have different tokens")
         }
     }
@@ -197,6 +198,8 @@ let differ = !self.replica.holds_store() && (1..racks.len()).any(|rack| !tokens(
         {
             let may_differ = std::mem::take(&mut self.switch.has_distributed);
             self.replica.begin(may_differ);
+            // A store that has missed writes leads only if no other can.
+            self.replica.deviates = may_differ && self.numbers.missing() > 0;
         } else if self.replica.store.is_left_attached() {
             self.replica.store.release();
         }

@@ -52,7 +52,9 @@ pub(super) enum Phase {
 #[derive(Debug)]
 pub(super) enum StoreEvent {
     /// The store has become a replica. `keys` is its key count, unless it deletes keys on its own.
-    Attached { keys: Option<u64> },
+    Attached {
+        keys: Option<u64>,
+    },
     /// Effects and answers of the leader's store.
     Executed(Bytes, Bytes),
     /// The commands that restore the keys of a repair; `None` if they are too large.
@@ -60,10 +62,13 @@ pub(super) enum StoreEvent {
     /// Replication id, offset and keys at this position.
     Cut(CutId, OrderPosition, String, u64, u64),
     CutFailed(CutId),
-/// The store may have changed outside the log.
+    /// The store may have changed outside the log.
     Deviated(&'static str),
     /// The store's data is unknown.
-    Lost { why: String, overrun: bool },
+    Lost {
+        why: String,
+        overrun: bool,
+    },
     /// The store is a primary again, and nobody reads its effects.
     Released,
 }
@@ -253,10 +258,10 @@ impl OwnStore {
         // By default a replica with a full disk ends itself. Redis 6.2 has no such setting.
         let setting = ["CONFIG", "SET", "replica-ignore-disk-write-errors", "yes"];
         self.ask(&setting, Expected::Anything);
-// Whatever the store's settings say, only the leader evicts, and a follower answers reads.
-for name in ["replica-ignore-maxmemory", "replica-serve-stale-data"] {
-self.ask(&["CONFIG", "SET", name, "yes"], Expected::Anything);
-}
+        // Whatever the store's settings say, only the leader evicts, and a follower answers reads.
+        for name in ["replica-ignore-maxmemory", "replica-serve-stale-data"] {
+            self.ask(&["CONFIG", "SET", name, "yes"], Expected::Anything);
+        }
         self.follow_engine();
         self.ask(&["INFO"], Expected::Attached);
     }

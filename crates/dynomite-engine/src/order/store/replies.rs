@@ -90,12 +90,14 @@ impl OwnStore {
     fn take_reply(&mut self, now: Now, expected: Expected, answer: &Bytes) -> Result<(), String> {
         match expected {
             // A long script of a reader holds the store: the batch ends with a later marker.
-Expected::Marker if answer.starts_with(b"-BUSY") => {
-self.commands.out.push(self.marker.raw());
-self.expected.push_back(Expected::Marker);
-}
-Expected::Cut(id, _) if reply::is_error(answer) => self.events.push_back(StoreEvent::CutFailed(id)),
-Expected::Success | Expected::Marker | Expected::Released
+            Expected::Marker if answer.starts_with(b"-BUSY") => {
+                self.commands.out.push(self.marker.raw());
+                self.expected.push_back(Expected::Marker);
+            }
+            Expected::Cut(id, _) if reply::is_error(answer) => {
+                self.events.push_back(StoreEvent::CutFailed(id))
+            }
+            Expected::Success | Expected::Marker | Expected::Released
                 if reply::is_error(answer) =>
             {
                 return Err(refusal(answer));
