@@ -162,7 +162,7 @@ pub(crate) fn notices(ring: &Ring<'_>) -> Vec<Notice> {
 
 #[cfg(test)]
 mod tests {
-    use dynomite_api::contract::NodeReport;
+    use dynomite_api::contract::{NodeReport, Source};
     use dynomite_api::crd::{ClusterPhase, ConditionType};
 
     use super::*;
@@ -224,7 +224,14 @@ mod tests {
     #[test]
     fn the_order_does_not_begin_while_a_node_is_behind() {
         let mut world = World::settled(3, 1);
-        world.misses_writes("ring-a-0");
+        for (name, life) in &mut world.lives {
+            let source = Source {
+                last: 20,
+                missing: (name == "ring-a-0").then_some((4, 7)).into_iter().collect(),
+                closed_seconds: None,
+            };
+            life.received = Some([("of-a-client".to_owned(), source)].into_iter().collect());
+        }
         world.edit(|spec| spec.consistency.order = Some(WriteOrder::One));
         world.tick();
         let cluster = world.cluster();

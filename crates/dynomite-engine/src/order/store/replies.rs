@@ -95,7 +95,7 @@ impl OwnStore {
                 self.expected.push_back(Expected::Marker);
             }
             Expected::Cut(id, _) if reply::is_error(answer) => {
-                self.events.push_back(StoreEvent::CutFailed(id))
+                self.events.push_back(StoreEvent::CutFailed(id));
             }
             Expected::Success | Expected::Marker | Expected::Released
                 if reply::is_error(answer) =>
