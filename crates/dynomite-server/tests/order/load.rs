@@ -156,10 +156,10 @@ fn the_order_is_turned_on_and_off_under_load() {
             }
         });
         ring.wait_until_level();
-        ring.wait_until_equal();
-        for (rack, key, count) in writers {
-            let stored = ring.store(rack).ask(&["GET", &key]);
-            assert_eq!(stored.text(), count.into_inner().to_string());
+        for (_, key, count) in &writers {
+            let count = Reply::Text(count.load(Ordering::Relaxed).to_string());
+            let stored = ring.ask_stores(&["GET", key]);
+            assert_eq!(stored, vec![count; writers.len()], "{key}");
         }
     }
 }
