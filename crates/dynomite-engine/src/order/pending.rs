@@ -175,7 +175,7 @@ impl Replica {
         }
         let may_ack =
             self.may_act_alone() || matches!(&self.duty, Duty::Follower(it) if it.is_welcome);
-        let no_quorum = self.without_majority >= ALONE + SILENT;
+        let no_quorum = self.without_majority >= ALONE + SILENT && !self.has_quorum();
         let (is_available, is_ordered) = (self.is_available(), self.log.is_some());
         let overrun = self.stance().overrun;
         let has_ended = self.ended.is_some();
@@ -275,9 +275,11 @@ impl Replica {
             }
         }
         match &mut self.duty {
-            Duty::Leader(reign) => reign
-                .queue
-                .extend(operations.into_iter().map(|it| (None, it))),
+            Duty::Leader(reign) => reign.queue.extend(
+                operations
+                    .into_iter()
+                    .map(|it| (None, self.now.since_start, it)),
+            ),
             Duty::Follower(following) => self.actions.extend(in_messages(operations).map(|some| {
                 Action::Send(
                     following.leader,
