@@ -6,16 +6,19 @@
 use std::ops::Range;
 use std::time::Duration;
 
+use dynomite_protocol::consistency::Consistency;
+
 use super::checker::Checker;
-use super::load::{Load, check, judge};
+use super::load::{Load, check, judge, judge_dc_one};
 use super::ms;
 use super::world::{Plan, World};
-use crate::RunState;
 use crate::protection::Protection;
 use crate::tests::random::Random;
+use crate::{Engine, RunState};
 
-/// Faults in one run.
-const FAULTS: usize = 8;
+/// Seeds of a usual run. Later seeds have three times as many faults.
+const USUAL_SEEDS: u64 = 1000;
+const FAULTS: usize = 4;
 
 fn seeds() -> Range<u64> {
     if let Ok(text) = std::env::var("DYNOMITE_TEST_SEED") {
@@ -25,9 +28,9 @@ fn seeds() -> Range<u64> {
             None => number(&text)..number(&text) + 1,
         }
     } else if std::env::var_os("DYNOMITE_TEST_LONG").is_some() {
-        0..20_000
+        0..10 * USUAL_SEEDS
     } else {
-        0..1000
+        0..USUAL_SEEDS
     }
 }
 
@@ -38,10 +41,15 @@ struct Chaos {
 
 impl Chaos {
     fn new(seed: u64, without: Option<Protection>) -> Self {
+        Self::at(Consistency::DcQuorum, seed, without)
+    }
+
+    fn at(level: Consistency, seed: u64, without: Option<Protection>) -> Self {
         let mut random = Random(!seed);
         let racks = random.pick(&[2, 3, 3, 3, 3, 3, 3, 5]);
         let mut world = World::new(Plan {
             seed,
+            level,
             without,
             tokens: if racks < 5 && random.one_in(8) { 2 } else { 1 },
             delay: ms(random.pick(&[1, 4, 15, 40])),
@@ -71,15 +79,13 @@ impl Chaos {
         self.world.random.pick(&others.collect::<Vec<_>>())
     }
 
-    /// Kills a node, unless more than a minority of its token would then have lost its memory.
-    fn kill(&mut self, node: usize) {
-        let world = &mut self.world;
+    /// Whether a majority of its token still remembers if this node loses its memory.
+    fn may_forget(&self, node: usize) -> bool {
+        let world = &self.world;
         let remembers = |it: &usize| {
             *it != node && world.facts(*it).admitted && world.nodes[*it].sidecar.is_idle()
         };
-        if world.replicas(node).filter(remembers).count() > world.plan.racks / 2 {
-            world.kill(node);
-        }
+        world.replicas(node).filter(remembers).count() > world.plan.racks / 2
     }
 
     /// Ends a freeze, a standby or the absence of a node.
@@ -100,8 +106,9 @@ impl Chaos {
     fn strike(&mut self) {
         let node = self.victim();
         let other = self.other_replica(node);
+        let may_forget = self.may_forget(node);
         let world = &mut self.world;
-        match world.random.below(13) {
+        match world.random.below(16) {
             0 | 1 => world.isolate(node),
             2 => world.separate(node, other),
             3 => world.block(node, other),
@@ -124,12 +131,19 @@ impl Chaos {
             }
             6 => world.freeze(node),
             7 => world.freeze_store(node),
-            8 => self.kill(node),
+            8 if may_forget => world.kill(node),
             9 if world.nodes[node].sidecar.is_idle() && !world.nodes[node].is_frozen => {
                 world.set_state(node, RunState::Standby);
             }
             10 => self.restart_beside_a_stale_replica(node, other),
-            11 => self.return_during_an_election(node),
+            11 | 12 => self.return_during_an_election(node),
+            13 if may_forget && world.nodes[node].sidecar.is_idle() => {
+                world.break_connections(node, node);
+                // The node counts as one that remembers until its engine has seen the break.
+                self.heal();
+                self.pass(400, 500);
+            }
+            14 if may_forget && !world.nodes[node].is_frozen => self.terminate(node),
             _ => {
                 let delay = ms(world.random.pick(&[100, 300, 800]));
                 world.trace(format_args!("FAULT n{node} > n{other} takes {delay:?}"));
@@ -138,25 +152,42 @@ impl Chaos {
         }
     }
 
+    /// The engine gets `SIGTERM`, and a short time to hand over.
+    fn terminate(&mut self, node: usize) {
+        self.world.trace(format_args!("FAULT n{node} drains"));
+        self.world.with_engine(node, Engine::handle_drain);
+        self.pass(0, 200);
+        self.world.kill(node);
+    }
+
     /// One replica falls behind. Another replica restarts, and can reach only the stale replica.
     fn restart_beside_a_stale_replica(&mut self, node: usize, stale: usize) {
         self.world.isolate(stale);
         self.pass(100, 400);
         let restarts = self.other_replica(node);
-        self.kill(restarts);
+        if self.may_forget(restarts) {
+            self.world.kill(restarts);
+        }
         self.world.heal_network();
         self.world.isolate(node);
         self.revive(restarts);
         self.pass(1000, 2000);
     }
 
-    /// A node is away for about the time in which the others elect a new leader.
+    /// A node is away for about the time in which the others elect a new leader. When it returns,
+    /// it does not reach that leader.
     fn return_during_an_election(&mut self, node: usize) {
         self.world.isolate(node);
         self.pass(450, 900);
         self.world.heal_network();
         let other = self.other_replica(node);
-        self.world.separate(node, other);
+        let next = self.world.leader(node).filter(|it| *it != node);
+        if self.world.random.one_in(2) {
+            self.world.isolate(next.unwrap_or(other));
+            self.pass(600, 1200);
+        } else {
+            self.world.separate(node, next.unwrap_or(other));
+        }
     }
 
     fn heal(&mut self) {
@@ -166,9 +197,11 @@ impl Chaos {
         }
     }
 
-    fn run(&mut self) -> Result<(), String> {
+    /// Plays the faults, and heals the ring.
+    fn play(&mut self) {
         self.pass(50, 200);
-        for _ in 0..FAULTS {
+        let is_usual = self.world.plan.seed < USUAL_SEEDS;
+        for _ in 0..if is_usual { FAULTS } else { 3 * FAULTS } {
             self.strike();
             let longest = self.world.random.pick(&[30, 300, 900, 1800]);
             self.pass(0, longest);
@@ -178,6 +211,10 @@ impl Chaos {
             }
         }
         self.heal();
+    }
+
+    /// Every request gets a reply, and every replica follows a leader again.
+    fn recover(&mut self) -> Result<(), String> {
         let world = &mut self.world;
         let is_answered = |it: &World| it.operations.iter().all(|it| it.reply.is_some());
         check(world.reaches(ms(10_000), is_answered), || {
@@ -187,12 +224,33 @@ impl Chaos {
         check(world.reaches(ms(10_000), World::is_level), || {
             "the ring does not recover".to_owned()
         })?;
-        self.load.read_all(world)?;
+        self.load.read_all(world)
+    }
+
+    /// Judges the replies and the data.
+    fn judge(&mut self) -> Result<(), String> {
+        let world = &mut self.world;
         let is_equal = world.reaches(ms(2000), |it| it.difference().is_none());
-        judge(world)?;
+        match world.plan.level {
+            Consistency::DcOne => judge_dc_one(world)?,
+            _ => judge(world)?,
+        }
         check(is_equal, || "the stores differ".to_owned())?;
         check(world.complaints.is_empty(), || world.complaints.join("; "))
     }
+
+    fn run(&mut self) -> Result<(), String> {
+        self.play();
+        self.recover()?;
+        self.judge()
+    }
+}
+
+#[track_caller]
+fn expect_none(mut failures: Vec<String>) {
+    let count = failures.len();
+    failures.truncate(20);
+    assert!(count == 0, "{count} failures:\n{}", failures.join("\n\n"));
 }
 
 #[test]
@@ -214,13 +272,21 @@ fn random_faults_lose_no_acknowledged_write() {
         }
     }
     failures.extend(checker.iter_mut().flat_map(Checker::check));
-    let count = failures.len();
-    failures.truncate(20);
-    assert!(count == 0, "{count} failures:\n{}", failures.join("\n\n"));
+    expect_none(failures);
     assert!(
         acknowledged * 2 > sent || seeds().count() < 100,
         "{acknowledged} of {sent} requests succeed"
     );
+}
+
+#[test]
+fn random_faults_at_dc_one_end_in_equal_stores() {
+    let failure = |seed| {
+        let mut chaos = Chaos::at(Consistency::DcOne, seed, None);
+        let fault = chaos.run().err()?;
+        Some(format!("seed {seed}: {fault}\n{}", chaos.world.report()))
+    };
+    expect_none(seeds().step_by(8).filter_map(failure).collect());
 }
 
 #[test]
@@ -240,7 +306,11 @@ fn expect_needed(protection: Protection, mut checker: Option<Checker>) {
     let mut is_found = false;
     for seed in seeds() {
         let mut chaos = Chaos::new(seed, Some(protection));
-        let Err(fault) = chaos.run() else { continue };
+        chaos.play();
+        // A ring that only stands still has given no wrong answer.
+        let Ok(Err(fault)) = chaos.recover().map(|()| chaos.judge()) else {
+            continue;
+        };
         if Chaos::new(seed, None).run().is_err() {
             continue;
         }

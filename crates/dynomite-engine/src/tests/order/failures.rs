@@ -46,6 +46,29 @@ fn a_node_cut_off_for_a_minute_is_level_in_two_seconds_without_a_copy() {
     }
 }
 
+#[test]
+fn a_node_that_has_missed_more_than_the_log_gets_a_copy() {
+    let mut world = World::new(Plan::racks(3));
+    let away = victim(&world, false);
+    let other = (away + 1) % 3;
+    world.isolate(away);
+    let megabyte = "x".repeat(1_000_000);
+    for write in 0..70 {
+        let request = format!("SET large {write}{megabyte}");
+        assert_eq!(world.ask(other, &request), Reply::of("OK"));
+        world.operations.last_mut().unwrap().request.clear();
+    }
+    world.run(ms(2000));
+    world.heal_network();
+    let clients = [world.client(other)];
+    world.work(&clients, ms(200), count);
+    world.expect_no_errors(&clients);
+    world.settle(ms(5000));
+    assert_eq!(world.copies, 1);
+    assert!(world.ask(away, "GET large") == Reply::of(format!("69{megabyte}")));
+    assert!(world.expect_exact_count("n") > 10);
+}
+
 /// Clients at the other nodes count while the leader fails. Returns their longest wait.
 fn fail_over(seed: u64, racks: usize, fault: fn(&mut World, usize)) -> Duration {
     let mut world = World::new(Plan {

@@ -6,6 +6,7 @@
 //! | `c…` | `INCR`, `GET` | the checker, and [`judge_counter`] |
 //! | `list` | `RPUSH` | [`judge_list`] |
 //! | `pool` | `SADD`, `SPOP` | [`judge_pool`] |
+//! | `u…` | `SET`, once for each key | [`judge_unique`] |
 //! | `e…` | `SET … PX`, `PEXPIRE`, `INCR` | equal stores |
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -82,15 +83,18 @@ impl Load {
         }
         worker.next = world.now + world.random.millis(25 * world.nodes.len() as u64);
         let client = worker.client;
-        let request = self.request(world);
-        self.workers[index].last = Some(world.call(client, &request));
+        // Now and then a pipeline.
+        for _ in 0..if world.random.one_in(10) { 3 } else { 1 } {
+            let request = self.request(world);
+            self.workers[index].last = Some(world.call(client, &request));
+        }
     }
 
     fn request(&mut self, world: &mut World) -> String {
         let unique = world.operations.len();
         let register = world.random.pick(&["ra", "rb"]);
         let expiring = world.random.below(3);
-        match world.random.below(20) {
+        match world.random.below(22) {
             0..=3 => format!("INCR {}", self.written(world, "c")),
             4..=5 => format!("GET {}", self.read(world, "c")),
             6..=8 => format!("GET {}", self.read(world, register)),
@@ -102,6 +106,7 @@ impl Load {
             15..=16 => format!("SADD pool v{unique}"),
             17 => "SPOP pool".to_owned(),
             18 => format!("SET e{expiring} 1 NX PX {}", 1 + world.random.below(900)),
+            19 | 20 => format!("SET u{unique} 1"),
             _ if world.random.one_in(2) => format!("INCR e{expiring}"),
             _ => format!("PEXPIRE e{expiring} {}", 1 + world.random.below(900)),
         }
@@ -169,7 +174,23 @@ pub(super) fn judge(world: &World) -> Result<(), String> {
             _ => {}
         }
     }
+    judge_unique(world)
+}
+
+/// At `DC_ONE` a write may be lost in a conflict, or with a store that is replaced.
+pub(super) fn judge_dc_one(world: &World) -> Result<(), String> {
+    if world.copies == 0 {
+        judge_unique(world)?;
+    }
     Ok(())
+}
+
+/// Every key that was acknowledged, and written only once, is there.
+fn judge_unique(world: &World) -> Result<(), String> {
+    let has = |key: &str| (0..world.plan.tokens).any(|node| world.keys(node).contains_key(key));
+    let mut writes = world.sent("SET u");
+    let lost = writes.find(|it| it.is_acknowledged() && !has(it.word(1)));
+    check(lost.is_none(), || format!("write lost: {lost:?}"))
 }
 
 /// No number is given twice, no client sees the counter go back, and no request counts twice.
