@@ -53,6 +53,8 @@ pub(crate) struct Replica {
     pub(super) id: u64,
     pub(super) now: Now,
     pub(super) wish: Option<OrderWish>,
+    /// Whether another engine says that it does not want the order.
+    pub(super) is_opposed: bool,
     pub(super) timeout: Duration,
     /// Whether the run state lets writes reach the store.
     pub(super) serves: bool,
@@ -123,6 +125,7 @@ impl Replica {
             id,
             now: Now::default(),
             wish: None,
+            is_opposed: false,
             timeout,
             serves: false,
             peers: Vec::new(),

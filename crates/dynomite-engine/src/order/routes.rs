@@ -271,6 +271,13 @@ impl Engine {
                     self.finish_part(now, job, part, answer);
                 }
             }
+            // The replica has not yet heard all that this engine has. Other replicas may have begun,
+            // and they would never execute a distributed write. So the next tick sends these again.
+            OrderMessage::Returned(_)
+                if is_target && self.switch.agreed && now.since_start < route.since + PATIENCE =>
+            {
+                route.sent = 0;
+            }
             OrderMessage::Refused if is_target => {
                 route.refused.retain(|(who, _)| *who != from);
                 route.refused.push((from, now.since_start));

@@ -168,6 +168,7 @@ impl Engine {
     pub(crate) fn review_switch(&mut self, now: Now) {
         let wish = self.switch.wish.filter(|_| self.own_obstacle().is_none());
         self.replica.review |= std::mem::replace(&mut self.replica.wish, wish) != wish;
+        self.replica.is_opposed = self.switch.hellos.values().any(|(it, _)| !it.wants);
         self.replica.timeout = self.timeout();
         let is_leaving = self.draining && self.client_jobs == 0;
         let serves = matches!(self.state, RunState::Normal | RunState::Resuming);
