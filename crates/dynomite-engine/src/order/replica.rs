@@ -464,6 +464,10 @@ impl Replica {
                 self.actions
                     .push_back(Action::Cut(id, Some((position, history, offset, keys))));
             }
+            StoreEvent::CutFailed(id) => {
+                self.asked_cuts.retain(|asked| *asked != id);
+                self.actions.push_back(Action::Cut(id, None));
+            }
             StoreEvent::Deviated(why) => self.deviate(why),
             StoreEvent::Lost { why, overrun } => {
                 // A store that was never attached has lost nothing.
@@ -643,7 +647,12 @@ impl Replica {
             position: self.position(),
             needs_copy: self.needs_copy || self.lost,
             apart: self.apart,
-            clock_ahead_ms: self.clock_ahead(),
+            // Without an order, clocks are not measured again.
+            clock_ahead_ms: if self.log.is_some() {
+                self.clock_ahead()
+            } else {
+                0
+            },
             conflicts: self.conflicts,
         }
     }

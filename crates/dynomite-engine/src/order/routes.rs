@@ -81,7 +81,8 @@ impl Engine {
     fn replicas_of(&self, token: Token) -> impl Iterator<Item = LinkId> + '_ {
         let owners = &self.topology.segment(self.topology.segment_of(token)).local;
         let (before, from) = owners.split_at(self.topology.local_rack());
-        from.iter().chain(before).copied()
+        let owners = from.iter().chain(before).copied();
+        owners.filter(move |owner| self.token_of(*owner) == Some(token))
     }
 
     fn order_state_of(&self, replica: LinkId) -> Option<OrderState> {
@@ -295,6 +296,9 @@ impl Engine {
                 for request in returned {
                     self.distribute(now, request.job, request.part);
                 }
+                // The other engines have not begun: agree again only when all are heard.
+                self.switch.agreed = false;
+                self.review_switch(now);
             }
             _ => {}
         }
