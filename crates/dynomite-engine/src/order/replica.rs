@@ -380,6 +380,8 @@ impl Replica {
             }
             OrderMessage::Confirm(attempt, applied, echo) => {
                 self.take_confirmation(index, attempt, applied, echo);
+                // The follower's next message may say that it has left.
+                self.commit();
             }
             OrderMessage::Forward(attempt, operations) => {
                 self.take_forwarded(index, attempt, operations);
