@@ -9,15 +9,23 @@ use crate::server::programs;
 #[test]
 fn every_store_leads_follows_and_is_repaired() {
     for program in programs() {
-        let ring = Ring::start_with(&program, Shape::THREE_AT_QUORUM.relayed());
+        let mut ring = Ring::start_with(&program, Shape::THREE_AT_QUORUM.relayed());
         println!("store: {}", program.display());
         clients_see_a_primary_at_every_node(&ring);
         a_key_expires_in_all_racks(&ring);
+        random_effects_and_evictions_are_decided_once(&ring);
         a_leader_on_standby_hands_over(&ring);
         a_tail_is_repaired(&ring);
         a_key_expires_in_all_racks(&ring);
         for rack in ring.racks() {
             assert_eq!(ring.store(rack).info("sync_full"), "0", "copies of {rack}");
+        }
+        for donor_leads in [false, true] {
+            let leader = ring.leader();
+            let followers = ring.racks_without(leader);
+            let donor = if donor_leads { leader } else { followers[1] };
+            ring.replace(followers[0], &program);
+            a_newcomer_copies_and_follows(&ring, followers[0], donor);
         }
     }
 }
@@ -65,6 +73,93 @@ fn assert_expires_within(ring: &Ring, key: &str, seconds: i64) {
     assert!(moments.iter().all(|it| *it == moments[0]), "{moments:?}");
 }
 
+fn random_effects_and_evictions_are_decided_once(ring: &Ring) {
+    const SCRIPT: &str = "redis.call('RPUSH', KEYS[1], redis.call('TIME')[2]) \
+        return redis.call('EXPIRE', KEYS[1], 1000)";
+    let leader = ring.leader();
+    let follower = ring.racks_without(leader)[0];
+    write(
+        ring,
+        follower,
+        &[
+            &["EVAL", SCRIPT, "1", "times"],
+            &["INCRBYFLOAT", "float", "0.1"],
+            &["GETEX", "float", "EX", "1000"],
+            &["SADD", "members", "a", "b", "c", "d", "e"],
+            &["SPOP", "members", "2"],
+            &["SORT", "members", "ALPHA", "STORE", "in-order"],
+            &["XADD", "trimmed", "MAXLEN", "~", "1", "*", "field", "v"],
+        ],
+    );
+    let configure = |bytes: &str, policy| {
+        for (name, value) in [("maxmemory-policy", policy), ("maxmemory", bytes)] {
+            let replies = ring.ask_stores(&["CONFIG", "SET", name, value]);
+            assert_eq!(replies, vec![Reply::of("OK"); 3]);
+        }
+    };
+    // The backlog counts as used memory, so the limit leaves room for it.
+    let used: usize = ring.store(leader).info("used_memory").parse().unwrap();
+    configure(&(used + (6 << 20)).to_string(), "volatile-ttl");
+    let value = "v".repeat(256 << 10);
+    let keys: Vec<String> = (0..32).map(|key| format!("cached:{key}")).collect();
+    for key in &keys {
+        write(ring, follower, &[&["SET", key, &value, "EX", "500"]]);
+    }
+    assert_ne!(ring.store(leader).info("evicted_keys"), "0");
+    configure("0", "noeviction");
+    ring.wait_until_level();
+    ring.wait_until_equal();
+    for key in &keys {
+        write(ring, follower, &[&["DEL", key]]);
+    }
+}
+
+/// Sends requests through a node. None may fail.
+fn write(ring: &Ring, rack: usize, requests: &[&[&str]]) {
+    for reply in ring.client(rack).pipeline(requests).unwrap() {
+        assert!(!matches!(reply, Reply::Error(_)), "{reply:?}");
+    }
+}
+
+/// The steps of a sidecar's warm-up. Nobody writes during the copy, so the store needs no help to
+/// stop at the cut. The writes after the cut must come from the leader's log.
+fn a_newcomer_copies_and_follows(ring: &Ring, newcomer: usize, donor: usize) {
+    let (node, mut store) = (ring.node(newcomer), ring.store(newcomer));
+    let [donor_port, _] = ring.store_and_feed_ports(donor);
+    let [_, feed_port] = ring.store_and_feed_ports(newcomer);
+    let ok = Reply::of("OK");
+    assert_eq!(store.ask(&["REPLICAOF", "127.0.0.1", &donor_port]), ok);
+    eventually("the copy is loaded", || {
+        store.info("master_link_status") == "up"
+    });
+    node.get("/state/writes_only").unwrap();
+    let (status, cut) = ring.node(donor).try_get("/cut");
+    assert_eq!(status, 200, "{cut}");
+    let cut: serde_json::Value = serde_json::from_str(&cut).unwrap();
+    assert_eq!(cut["replicationId"], store.info("master_replid"));
+    let received = cut["received"].to_string();
+    let capture = |path| {
+        let (status, body) = node.post(path, &received);
+        assert_eq!(status, 200, "{path}: {body}");
+    };
+    capture("/capture/check");
+    eventually("the store has reached the cut", || {
+        store.info("master_repl_offset").parse().ok() >= cut["offset"].as_u64()
+    });
+    assert_eq!(store.ask(&["REPLICAOF", "127.0.0.1", &feed_port]), ok);
+
+    write(ring, donor, &[&["INCR", "after-the-cut"]]);
+    capture("/capture/commit");
+    node.get("/state/normal").unwrap();
+    ring.leader();
+    ring.set_level("dc_quorum");
+    write(ring, newcomer, &[&["INCR", "after-the-cut"]]);
+    ring.wait_until_level();
+    ring.wait_until_equal();
+    let base = |rack| ring.facts(rack).position.unwrap().base;
+    assert_eq!(base(newcomer), base(donor));
+}
+
 fn a_leader_on_standby_hands_over(ring: &Ring) {
     let leader = ring.leader();
     let others = ring.racks_without(leader);
@@ -82,11 +177,7 @@ fn a_leader_on_standby_hands_over(ring: &Ring) {
 fn a_tail_is_repaired(ring: &Ring) {
     let deposed = ring.leader();
     ring.set_level("dc_one");
-    let write = |rack, requests: &[&[&str]]| {
-        for reply in ring.client(rack).pipeline(requests).unwrap() {
-            assert!(!matches!(reply, Reply::Error(_)), "{reply:?}");
-        }
-    };
+    let write = |rack, requests: &[&[&str]]| write(ring, rack, requests);
     write(deposed, &[&["MSET", "kept", "old", "deleted", "old"]]);
     ring.wait_until_level();
 

@@ -65,6 +65,16 @@ fn races_are_fair_when_the_leader_is_killed() {
 }
 
 #[test]
+fn races_are_fair_when_the_leader_shuts_down() {
+    let Some(ring) = Ring::start(Shape::THREE_AT_QUORUM) else {
+        return;
+    };
+    let leader = ring.leader();
+    let shut_down = || ring.end(leader, Signal::TERM);
+    Race::new(&ring, "ended", &ring.racks(), 6).assert_fair(&[&shut_down], &[leader]);
+}
+
+#[test]
 fn races_are_fair_when_the_leader_is_stopped_and_continued() {
     let Some(ring) = Ring::start(Shape::THREE_AT_QUORUM) else {
         return;

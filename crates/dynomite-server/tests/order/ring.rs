@@ -66,6 +66,27 @@ struct Member {
     killed: Cell<bool>,
 }
 
+impl Member {
+    fn start(program: &Path, dir: &Path, rack: usize, state: &str) -> Self {
+        let name = name_of(rack);
+        let extra = format!(
+            "  dyn_seed_provider: florida_provider\n  gos_interval: 250\n  start_state: {state}\n"
+        );
+        let provider = Provider::start();
+        let store = Server::start(program, dir, &name, free_port());
+        let node = Node::start(dir, &name, &name, TOKEN, &extra, Some(&provider));
+        let timeout = format!("/set_timeout/{}", PATIENCE.as_millis() / 2);
+        eventually("the admin port answers", || node.get(&timeout).is_some());
+        Self {
+            node,
+            store,
+            provider,
+            feed_port: free_port(),
+            killed: Cell::new(false),
+        }
+    }
+}
+
 /// Racks are named by their index.
 pub struct Ring {
     members: Vec<Member>,
@@ -84,19 +105,7 @@ impl Ring {
     pub fn start_with(program: &Path, shape: Shape) -> Self {
         let turn = ONE_RING.lock().unwrap_or_else(PoisonError::into_inner);
         let dir = socket_dir("order");
-        let extra = "  dyn_seed_provider: florida_provider\n  gos_interval: 250\n";
-        let start = |rack| {
-            let name = name_of(rack);
-            let store = Server::start(program, &dir, &name);
-            let provider = Provider::start();
-            Member {
-                node: Node::start(&dir, &name, &name, TOKEN, extra, Some(&provider)),
-                store,
-                provider,
-                feed_port: free_port(),
-                killed: Cell::new(false),
-            }
-        };
+        let start = |rack| Member::start(program, &dir, rack, "normal");
         let members: Vec<Member> = (0..shape.racks).map(start).collect();
         let mut relays = Vec::new();
         for from in (0..shape.racks).filter(|_| shape.relayed) {
@@ -110,12 +119,6 @@ impl Ring {
             dir,
             _turn: turn,
         };
-        for rack in ring.racks() {
-            let timeout = format!("/set_timeout/{}", PATIENCE.as_millis() / 2);
-            eventually("the admin port answers", || {
-                ring.node(rack).get(&timeout).is_some()
-            });
-        }
         ring.set_level(shape.level);
         ring.set_order(shape.ordered);
         ring
@@ -159,6 +162,21 @@ impl Ring {
 
     /// Turns the order on or off, and waits until every node has followed.
     pub fn set_order(&self, ordered: bool) {
+        self.provide(ordered);
+        if ordered {
+            self.leader();
+            return;
+        }
+        for rack in self.racks() {
+            eventually("the node is classical, and its store is a primary", || {
+                self.facts(rack).role == OrderRole::Classical
+                    && self.store(rack).info("role") == "master"
+            });
+        }
+    }
+
+    /// Gives every node its seeds and headers, and waits until it is connected to its peers.
+    fn provide(&self, ordered: bool) {
         let racks = self.racks();
         let names: Vec<String> = (0..self.members.len()).map(name_of).collect();
         for (rack, member) in self.members.iter().enumerate() {
@@ -178,16 +196,6 @@ impl Ring {
                 let info = self.node(*rack).info();
                 let peers = info["peers"].as_array().into_iter().flatten();
                 peers.filter(|peer| peer["connected"] == true).count() == racks.len() - 1
-            });
-        }
-        if ordered {
-            self.leader();
-            return;
-        }
-        for rack in racks {
-            eventually("the node is classical, and its store is a primary", || {
-                self.facts(rack).role == OrderRole::Classical
-                    && self.store(rack).info("role") == "master"
             });
         }
     }
@@ -258,8 +266,30 @@ impl Ring {
     }
 
     pub fn kill(&self, rack: usize) {
-        self.node(rack).signal(Signal::KILL);
+        self.end(rack, Signal::KILL);
+    }
+
+    /// Ends a rack's engine with a signal.
+    pub fn end(&self, rack: usize, signal: Signal) {
+        self.node(rack).signal(signal);
         self.members[rack].killed.set(true);
+    }
+
+    /// Replaces a rack's engine and store of an ordered ring. The new node is empty and on standby.
+    pub fn replace(&mut self, rack: usize, program: &Path) {
+        drop(self.members.remove(rack));
+        let member = Member::start(program, &self.dir, rack, "standby");
+        for (.., relay) in self.relays.iter_mut().filter(|it| it.1 == rack) {
+            *relay = Relay::start(member.node.peers);
+        }
+        self.members.insert(rack, member);
+        self.provide(true);
+    }
+
+    /// The ports of a rack's store, and of the feed for that store.
+    pub fn store_and_feed_ports(&self, rack: usize) -> [String; 2] {
+        let member = &self.members[rack];
+        [member.store.port, member.feed_port].map(|port| port.to_string())
     }
 
     /// Cuts the network between two racks, in both directions.

@@ -34,13 +34,15 @@ pub fn programs() -> Vec<PathBuf> {
 pub struct Server {
     child: Child,
     socket: PathBuf,
+    /// On 127.0.0.1, for stores that copy this store.
+    pub port: u16,
 }
 
 impl Server {
-    pub fn start(program: &Path, dir: &Path, name: &str) -> Self {
+    pub fn start(program: &Path, dir: &Path, name: &str, port: u16) -> Self {
         let socket = dir.join(format!("{name}.sock"));
         let mut settings = format!(
-            "port 0\nunixsocket {}\ndir {}\ndbfilename {name}.rdb\nsave \"\"\n\
+            "bind 127.0.0.1\nport {port}\nunixsocket {}\ndir {}\ndbfilename {name}.rdb\nsave \"\"\n\
              repl-backlog-size 4194304\nrepl-backlog-ttl 600\nrepl-diskless-sync yes\n\
              repl-diskless-sync-delay 0\nreplica-read-only yes\n\
              client-output-buffer-limit replica {REPLICA_BUFFER} 0 0\n",
@@ -52,11 +54,17 @@ impl Server {
         if !String::from_utf8_lossy(&version.stdout).contains(" v=6.") {
             settings += "enable-debug-command yes\n";
         }
+        // A copy leaves this file, and the next store of the rack must begin empty.
+        let _ = fs::remove_file(dir.join(format!("{name}.rdb")));
         let file = dir.join(format!("{name}.conf"));
         fs::write(&file, settings).unwrap();
         let log = File::create(dir.join(format!("{name}-store.log"))).unwrap();
         let child = Command::new(program).arg(file).stdout(log).spawn().unwrap();
-        let server = Self { child, socket };
+        let server = Self {
+            child,
+            socket,
+            port,
+        };
         eventually("the store listens", || {
             Connection::to_store(&server.socket).is_ok()
         });
