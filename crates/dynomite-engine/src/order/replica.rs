@@ -53,6 +53,8 @@ pub(crate) struct Replica {
     pub(super) id: u64,
     pub(super) now: Now,
     pub(super) wish: Option<OrderWish>,
+    /// Whether another engine says that it does not want the order.
+    pub(super) is_opposed: bool,
     pub(super) timeout: Duration,
     /// Whether the run state lets writes reach the store.
     pub(super) serves: bool,
@@ -123,6 +125,7 @@ impl Replica {
             id,
             now: Now::default(),
             wish: None,
+            is_opposed: false,
             timeout,
             serves: false,
             peers: Vec::new(),
@@ -377,6 +380,8 @@ impl Replica {
             }
             OrderMessage::Confirm(attempt, applied, echo) => {
                 self.take_confirmation(index, attempt, applied, echo);
+                // The follower's next message may say that it has left.
+                self.commit();
             }
             OrderMessage::Forward(attempt, operations) => {
                 self.take_forwarded(index, attempt, operations);
