@@ -173,8 +173,9 @@ impl Replica {
             .filter(|peer| agrees(peer) && self.counts(peer))
             .count();
         let knows_nothing = |peer: &Peer| {
-            peer.heard()
-                .is_some_and(|it| it.position.map(|at| at.history) != history)
+            let theirs = peer.heard().map(|it| it.position.map(|at| at.history));
+            // To a replica from before the first election, every history may be the true one.
+            theirs.is_some_and(|it| it != history && (it.is_none() || history != Some(0)))
         };
         remember + usize::from(self.votes && self.admitted) + self.majority() > self.voters
             || voters().all(|peer| agrees(peer) || knows_nothing(peer) || self.is_given_up(peer))
@@ -182,14 +183,13 @@ impl Replica {
     }
 
     fn would_elect(&self, agrees: impl Fn(&Peer) -> bool) -> bool {
-        let votes = self
-            .peers
-            .iter()
-            .filter(|peer| peer.votes && agrees(peer))
-            .count();
-        // The first election has no earlier writes to find.
-        let is_first = self.log.as_ref().is_some_and(|log| log.history == 0);
-        votes + 1 >= self.majority() && (is_first || self.are_enough(agrees))
+        let voters = || self.peers.iter().filter(|peer| peer.votes && agrees(peer));
+        // There are no earlier writes to find if a majority remembers that it has confirmed none.
+        let has_begun = |peer: &&Peer| peer.heard().is_some_and(|it| it.stance.began);
+        let begun = voters().filter(has_begun).count() + usize::from(self.began);
+        let is_new = self.log.as_ref().is_some_and(|log| log.history == 0);
+        let is_first = is_new && begun >= self.majority();
+        voters().count() + 1 >= self.majority() && (is_first || self.are_enough(&agrees))
     }
 
     fn could_win(&self) -> bool {

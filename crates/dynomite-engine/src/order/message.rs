@@ -41,6 +41,8 @@ pub(super) struct Stance {
     pub(super) stands: bool,
     /// It remembers all its votes and confirmations, so it counts for a majority.
     pub(super) admitted: bool,
+    /// It began the order with its own data. A copy may have forgotten the first election.
+    pub(super) began: bool,
     /// Its store answers and accepts writes.
     pub(super) fit: bool,
     /// Its store is being copied; a promotion would interrupt that.
@@ -253,8 +255,8 @@ fields! {
     Entry { id ends effects answers }
     Operation { origin id quorum write payload }
     Stance {
-        id away active promised stands admitted fit copied orphaned overrun preference leads
-        majority just_elected follows successor
+        id away active promised stands admitted began fit copied orphaned overrun preference
+        leads majority just_elected follows successor
     }
     Status { stance position first terms joined admits stamp wall echo echo_of echo_age }
     Join { term attempt common has_tail keys acknowledged copied_at }

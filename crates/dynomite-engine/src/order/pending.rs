@@ -236,7 +236,8 @@ impl Replica {
             };
             // The order is about to begin if all engines want it, even if it has just ended.
             let waited = self.now.since_start.saturating_sub(oldest.since);
-            let is_off = self.wish.is_none() || has_ended && self.is_opposed || waited >= TICK * ALONE;
+            let is_off =
+                self.wish.is_none() || has_ended && self.is_opposed || waited >= TICK * ALONE;
             let word = if !is_available {
                 OrderMessage::Refused
             } else if !is_ordered && is_off {

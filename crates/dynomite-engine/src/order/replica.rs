@@ -74,6 +74,8 @@ pub(crate) struct Replica {
     pub(super) deviates: bool,
     pub(super) promised: Term,
     pub(super) admitted: bool,
+    /// See [`Stance::began`].
+    pub(super) began: bool,
     /// The position of an admitted replica before its data was replaced.
     replaced: Option<OrderPosition>,
     /// The entry at which the store was copied, until the request ids before it are known.
@@ -140,6 +142,7 @@ impl Replica {
             deviates: false,
             promised: Term::default(),
             admitted: false,
+            began: false,
             replaced: None,
             copied_at: 0,
             copied_when: Duration::ZERO,
@@ -279,6 +282,7 @@ impl Replica {
             base,
             ..OrderPosition::default()
         });
+        self.began = true;
     }
 
     /// The store is now a copy with the entries up to `position`.
@@ -288,7 +292,7 @@ impl Replica {
             |old: OrderPosition| old.history == position.history && old.elected <= position.elected;
         let covered = self.replaced.is_some_and(covers);
         self.start_at(position);
-        self.admitted = covered;
+        (self.admitted, self.began) = (covered, false);
         (self.copied_at, self.copied_when) = (position.last, self.now.since_start);
         self.promised = self.promised.max(position.elected.term);
     }
@@ -577,6 +581,7 @@ impl Replica {
             promised: self.promised,
             stands: self.standing.is_some(),
             admitted: self.admitted,
+            began: self.began,
             fit: self.is_fit(),
             copied: self.store.is_copied,
             orphaned: !self.knows_majority(),

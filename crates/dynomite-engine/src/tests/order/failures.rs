@@ -234,6 +234,24 @@ fn a_ring_of_two_racks_survives_the_restart_of_each_node() {
     }
 }
 
+#[test]
+fn a_copy_from_before_the_first_election_starts_no_second_history() {
+    let mut world = World::starting(Plan::racks(3));
+    world.isolate(2);
+    world.expect(ms(2000), "a leader is elected", |it| it.leader(0).is_some());
+    assert_eq!(world.ask(0, "INCR n"), Reply::of("1"));
+    world.kill(1);
+    world.heal_network();
+    world.isolate(0);
+    world.restart(1);
+    world.run(ms(6000));
+    assert_eq!(world.state(1), Some(RunState::Normal));
+    assert_eq!(world.ask(1, "INCR n"), no_quorum());
+    world.heal_network();
+    world.settle(ms(5000));
+    assert_eq!(world.ask(2, "INCR n"), Reply::of("2"));
+}
+
 /// Two of three nodes are killed, and one of them returns. Returns the ring, the node that was not
 /// killed, and the node that is still away.
 fn ring_without_a_majority_that_remembers(wait: Option<Duration>) -> (World, usize, usize) {

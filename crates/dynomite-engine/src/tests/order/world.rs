@@ -98,6 +98,17 @@ pub(super) struct World {
 impl World {
     /// A ring with empty stores that has begun to serve.
     pub(super) fn new(plan: Plan) -> Self {
+        let mut world = Self::starting(plan);
+        if world.plan.wish.is_some() {
+            world.expect(ms(5000), "the order begins", Self::is_level);
+        } else {
+            world.run(ms(500));
+        }
+        world
+    }
+
+    /// A ring with empty stores whose engines have not connected yet.
+    pub(super) fn starting(plan: Plan) -> Self {
         let mut random = Random(plan.seed);
         let seed = |node: usize| Seed {
             host: format!("n{node}"),
@@ -146,11 +157,6 @@ impl World {
                 let delay = world.random.millis(50);
                 world.after(delay, event(node));
             }
-        }
-        if world.plan.wish.is_some() {
-            world.expect(ms(5000), "the order begins", Self::is_level);
-        } else {
-            world.run(ms(500));
         }
         world
     }
