@@ -162,7 +162,8 @@ impl Replica {
                 .flat_map(|unit| &unit.commands)
                 .for_each(|it| self.store.repeat(it));
             self.store.end_batch();
-            if !self.store.is_idle() {
+            self.is_merging = !self.store.is_idle();
+            if self.is_merging {
                 return false;
             }
         }

@@ -109,6 +109,8 @@ pub(crate) struct Replica {
     pub(super) cuts: Vec<CutId>,
     asked_cuts: Vec<CutId>,
     pub(super) conflicts: u64,
+    /// The store's next entry repeats writes that another replica acknowledged at `DC_ONE`.
+    pub(super) is_merging: bool,
     /// Makes attempts and unelected terms unique.
     serial: u64,
     ticks: u32,
@@ -165,6 +167,7 @@ impl Replica {
             cuts: Vec::new(),
             asked_cuts: Vec::new(),
             conflicts: 0,
+            is_merging: false,
             serial: 0,
             ticks: 0,
             told: Stance::default(),
@@ -457,13 +460,21 @@ impl Replica {
         match event {
             StoreEvent::Attached { keys } => {
                 self.taken.clear();
+                self.is_merging = false;
                 if self.log_is_new() {
                     let base = keys.map_or_else(|| self.unique(), identify);
                     self.log.iter_mut().for_each(|log| log.base = base);
                 }
                 self.review = true;
             }
-            StoreEvent::Executed(effects, answers) => self.write_entry(effects, answers, false),
+            StoreEvent::Executed(effects, answers) => {
+                self.write_entry(effects, answers, false);
+                // The other replica gives these writes up. If they become a tail, repeat them again.
+                let is_merge = std::mem::take(&mut self.is_merging);
+                if let Some(log) = self.log.as_mut().filter(|_| is_merge) {
+                    log.acknowledge(log.last());
+                }
+            }
             StoreEvent::Dumped(attempt, values) => self.finish_repair(attempt, values),
             StoreEvent::Cut(id, position, history, offset, keys) => {
                 self.asked_cuts.retain(|asked| *asked != id);
