@@ -333,9 +333,12 @@ impl Replica {
         };
         let has_common = self.common_with(leader).is_some();
         let majority = leader.stance.majority;
+        // A leader from before the first election joins any log that still has all its entries.
+        let will_join =
+            at.history == 0 && own.history != 0 && leader.first == 0 && log.first() == 0;
         if has_common && outranks && (is_related || majority) {
             Relation::Joinable
-        } else if at.history == own.history && !outranks || has_common && is_related {
+        } else if at.history == own.history && !outranks || has_common && is_related || will_join {
             Relation::Superseded
         } else if majority
             || at.history == own.history && own.history != 0 && log.unconfirmed() == 0

@@ -252,6 +252,26 @@ fn a_copy_from_before_the_first_election_starts_no_second_history() {
     assert_eq!(world.ask(2, "INCR n"), Reply::of("2"));
 }
 
+#[test]
+fn a_node_that_missed_the_first_election_joins_and_nobody_is_apart() {
+    let mut world = World::starting(Plan {
+        level: Consistency::DcOne,
+        ..Plan::racks(3)
+    });
+    world.isolate(2);
+    world.run(ms(500));
+    assert_eq!(world.ask(0, "SET left 1"), Reply::of("OK"));
+    assert_eq!(world.ask(2, "SET right 2"), Reply::of("OK"));
+    world.heal_network();
+    let is_apart = |world: &World| world.all().any(|node| world.facts(node).apart);
+    for _ in 0..2000 {
+        world.run(ms(1));
+        assert!(!is_apart(&world), "{}", world.report());
+    }
+    world.settle(ms(500));
+    assert_eq!((world.keys(2).len(), world.copies), (2, 0));
+}
+
 /// Two of three nodes are killed, and one of them returns. Returns the ring, the node that was not
 /// killed, and the node that is still away.
 fn ring_without_a_majority_that_remembers(wait: Option<Duration>) -> (World, usize, usize) {
