@@ -388,7 +388,8 @@ impl Replica {
                 "the leader no longer has the entries that this store lacks: it needs a copy"
             );
         }
-        (self.needs_copy, self.apart) = (needs_copy, apart);
+        // Beside a majority, only the other side needs a copy.
+        (self.needs_copy, self.apart) = (needs_copy, apart && !self.has_quorum());
         match best {
             Some((term, _, link)) if followed.is_none_or(|it| (it.0, it.1) != (link, term)) => {
                 self.stop_duty();
