@@ -7,6 +7,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use dynomite_protocol::consistency::Consistency;
+use dynomite_protocol::order::{OrderRole, OrderWish};
 
 use super::checker::Checker;
 use super::load::{Load, check, judge, judge_dc_one};
@@ -47,7 +48,7 @@ impl Chaos {
     fn at(level: Consistency, seed: u64, without: Option<Protection>) -> Self {
         let mut random = Random(!seed);
         let racks = random.pick(&[2, 3, 3, 3, 3, 3, 3, 5]);
-        let mut world = World::new(Plan {
+        let plan = Plan {
             seed,
             level,
             without,
@@ -55,7 +56,15 @@ impl Chaos {
             delay: ms(random.pick(&[1, 4, 15, 40])),
             skew: Duration::from_mins(random.pick(&[0, 0, 0, 10])),
             ..Plan::racks(racks)
-        });
+        };
+        let mut world = if random.one_in(4) {
+            // One node misses the first election.
+            let mut world = World::starting(plan);
+            world.isolate(random.pick(&world.all().collect::<Vec<_>>()));
+            world
+        } else {
+            World::new(plan)
+        };
         let load = Load::new(&mut world);
         Self { world, load }
     }
@@ -287,6 +296,46 @@ fn random_faults_at_dc_one_end_in_equal_stores() {
         Some(format!("seed {seed}: {fault}\n{}", chaos.world.report()))
     };
     expect_none(seeds().step_by(8).filter_map(failure).collect());
+}
+
+/// Distributed writes promise no equal stores under faults, so only the roles are judged.
+#[test]
+fn the_order_begins_and_ends_under_random_faults() {
+    let failure = |seed| {
+        let mut chaos = Chaos::new(seed, None);
+        // A replica may miss an end and a new beginning.
+        chaos.world.copies_when_apart = true;
+        for _ in 0..FAULTS {
+            chaos.strike();
+            chaos.pass(0, 300);
+            let is_on = chaos.world.random.one_in(2);
+            chaos.world.plan.wish = is_on.then_some(OrderWish { wait: None });
+            chaos
+                .world
+                .trace(format_args!("the order is wanted: {is_on}"));
+            for node in chaos.world.all() {
+                chaos.world.tell_wish(node);
+                chaos.pass(0, 100);
+            }
+            chaos.pass(0, 1500);
+            if chaos.world.random.one_in(2) {
+                chaos.heal();
+            }
+        }
+        chaos.heal();
+        let world = &mut chaos.world;
+        let is_classical = |world: &World, node| {
+            world.facts(node).role == OrderRole::Classical
+                && world.state(node) == Some(RunState::Normal)
+                && world.nodes[node].store.is_primary()
+        };
+        let is_done = world.reaches(ms(10_000), |world| match world.plan.wish {
+            Some(_) => world.is_level(),
+            None => world.all().all(|node| is_classical(world, node)),
+        });
+        (!is_done).then(|| format!("seed {seed}: {}", world.report()))
+    };
+    expect_none(seeds().step_by(16).filter_map(failure).collect());
 }
 
 #[test]

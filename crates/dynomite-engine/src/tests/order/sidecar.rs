@@ -14,6 +14,9 @@ use super::store::Store;
 use super::world::World;
 use crate::{Cut, CutId, CutRefused, Engine, RunState};
 
+/// How often in a row a replica is seen `apart` before it is given a copy.
+const LOOKS_APART: u32 = 10;
+
 #[derive(Default)]
 enum Phase {
     #[default]
@@ -34,6 +37,7 @@ pub(super) struct Sidecar {
     donor: (usize, u64),
     /// The snapshot that the store is loading.
     copy: Option<Store>,
+    looks_apart: u32,
 }
 
 impl Sidecar {
@@ -65,7 +69,7 @@ impl World {
         let has_donor =
             self.can_give(donor, node) && self.nodes[donor].store_generation == generation;
         match phase {
-            Phase::Idle if self.facts(node).needs_copy => Phase::Seeking,
+            Phase::Idle if self.facts(node).needs_copy || self.must_yield(node) => Phase::Seeking,
             Phase::Idle => Phase::Idle,
             Phase::Seeking => self.begin_copy(node),
             Phase::Detached(cut) => {
@@ -89,6 +93,25 @@ impl World {
             Phase::Asked(..) => phase,
             Phase::Answered(cut) => self.end_copy(node, donor, cut),
         }
+    }
+
+    /// As the operator does: of two sides that stay apart, the side with fewer committed entries is
+    /// given a copy.
+    fn must_yield(&mut self, node: usize) -> bool {
+        let is_behind =
+            self.facts(node).apart && self.replicas(node).any(|it| self.outranks(it, node));
+        let looks = &mut self.nodes[node].sidecar.looks_apart;
+        *looks = if is_behind { *looks + 1 } else { 0 };
+        self.copies_when_apart && *looks > LOOKS_APART
+    }
+
+    fn outranks(&self, a: usize, b: usize) -> bool {
+        let rank = |node| {
+            self.facts(node)
+                .position
+                .map(|it| (it.committed, it.elected))
+        };
+        rank(a) > rank(b)
     }
 
     fn can_give(&self, donor: usize, node: usize) -> bool {
@@ -147,7 +170,12 @@ impl World {
         let check = self.with_engine(node, |engine, _| engine.check_capture(&cut.received));
         if check != Some(Ok(())) {
             self.trace(format_args!("n{node} cannot use the cut: {check:?}"));
-            return Phase::Capturing;
+            let gives_up = self.random.one_in(8);
+            return if gives_up {
+                Phase::Seeking
+            } else {
+                Phase::Capturing
+            };
         }
         let mut copy = self.nodes[node].sidecar.copy.take().expect("a snapshot");
         copy.catch_up(

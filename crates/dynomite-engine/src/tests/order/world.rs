@@ -87,6 +87,8 @@ pub(super) struct World {
     pub(super) operations: Vec<Operation>,
     /// Warm-ups that began.
     pub(super) copies: usize,
+    /// Whether a replica that stays `apart` is given a copy. Otherwise the ring must heal alone.
+    pub(super) copies_when_apart: bool,
     /// The complaints of all stores.
     pub(super) complaints: Vec<String>,
     /// From `DYNOMITE_TEST_TRACE`: 1 prints faults and roles, 2 also every message.
@@ -146,6 +148,7 @@ impl World {
             clients: Vec::new(),
             operations: Vec::new(),
             copies: 0,
+            copies_when_apart: false,
             complaints: Vec::new(),
             verbosity: verbosity.and_then(|it| it.parse().ok()).unwrap_or(0),
             queue: BTreeMap::new(),
