@@ -292,6 +292,8 @@ fn random_faults_lose_no_acknowledged_write() {
 fn random_faults_at_dc_one_end_in_equal_stores() {
     let failure = |seed| {
         let mut chaos = Chaos::at(Consistency::DcOne, seed, None);
+        // A copy of an unelected leader's tail has no entry in common with another leader's log.
+        chaos.world.copies_when_apart = true;
         let fault = chaos.run().err()?;
         Some(format!("seed {seed}: {fault}\n{}", chaos.world.report()))
     };
