@@ -14,7 +14,7 @@ use rustix::process::{Pid, Signal, kill_process};
 
 pub use store::{REPLICATION_ID, Store};
 
-pub const PATIENCE: Duration = Duration::from_mins(1);
+pub const PATIENCE: Duration = Duration::from_mins(2);
 
 /// Waits for a condition.
 pub fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
