@@ -173,8 +173,9 @@ impl Replica {
             .filter(|peer| agrees(peer) && self.counts(peer))
             .count();
         let knows_nothing = |peer: &Peer| {
-            peer.heard()
-                .is_some_and(|it| it.position.map(|at| at.history) != history)
+            let theirs = peer.heard().map(|it| it.position.map(|at| at.history));
+            // To a replica from before the first election, every history may be the true one.
+            theirs.is_some_and(|it| it != history && (it.is_none() || history != Some(0)))
         };
         remember + usize::from(self.votes && self.admitted) + self.majority() > self.voters
             || voters().all(|peer| agrees(peer) || knows_nothing(peer) || self.is_given_up(peer))
@@ -182,14 +183,13 @@ impl Replica {
     }
 
     fn would_elect(&self, agrees: impl Fn(&Peer) -> bool) -> bool {
-        let votes = self
-            .peers
-            .iter()
-            .filter(|peer| peer.votes && agrees(peer))
-            .count();
-        // The first election has no earlier writes to find.
-        let is_first = self.log.as_ref().is_some_and(|log| log.history == 0);
-        votes + 1 >= self.majority() && (is_first || self.are_enough(agrees))
+        let voters = || self.peers.iter().filter(|peer| peer.votes && agrees(peer));
+        // There are no earlier writes to find if a majority remembers that it has confirmed none.
+        let has_begun = |peer: &&Peer| peer.heard().is_some_and(|it| it.stance.began);
+        let begun = voters().filter(has_begun).count() + usize::from(self.began);
+        let is_new = self.log.as_ref().is_some_and(|log| log.history == 0);
+        let is_first = is_new && begun >= self.majority();
+        voters().count() + 1 >= self.majority() && (is_first || self.are_enough(&agrees))
     }
 
     fn could_win(&self) -> bool {
@@ -333,9 +333,12 @@ impl Replica {
         };
         let has_common = self.common_with(leader).is_some();
         let majority = leader.stance.majority;
+        // A leader from before the first election joins any log that still has all its entries.
+        let will_join =
+            at.history == 0 && own.history != 0 && leader.first == 0 && log.first() == 0;
         if has_common && outranks && (is_related || majority) {
             Relation::Joinable
-        } else if at.history == own.history && !outranks || has_common && is_related {
+        } else if at.history == own.history && !outranks || has_common && is_related || will_join {
             Relation::Superseded
         } else if majority
             || at.history == own.history && own.history != 0 && log.unconfirmed() == 0
@@ -385,7 +388,8 @@ impl Replica {
                 "the leader no longer has the entries that this store lacks: it needs a copy"
             );
         }
-        (self.needs_copy, self.apart) = (needs_copy, apart);
+        // Beside a majority, only the other side needs a copy.
+        (self.needs_copy, self.apart) = (needs_copy, apart && !self.has_quorum());
         match best {
             Some((term, _, link)) if followed.is_none_or(|it| (it.0, it.1) != (link, term)) => {
                 self.stop_duty();

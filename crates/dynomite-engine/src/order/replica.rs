@@ -74,6 +74,8 @@ pub(crate) struct Replica {
     pub(super) deviates: bool,
     pub(super) promised: Term,
     pub(super) admitted: bool,
+    /// See [`Stance::began`].
+    pub(super) began: bool,
     /// The position of an admitted replica before its data was replaced.
     replaced: Option<OrderPosition>,
     /// The entry at which the store was copied, until the request ids before it are known.
@@ -107,6 +109,8 @@ pub(crate) struct Replica {
     pub(super) cuts: Vec<CutId>,
     asked_cuts: Vec<CutId>,
     pub(super) conflicts: u64,
+    /// The store's next entry repeats writes that another replica acknowledged at `DC_ONE`.
+    pub(super) is_merging: bool,
     /// Makes attempts and unelected terms unique.
     serial: u64,
     ticks: u32,
@@ -140,6 +144,7 @@ impl Replica {
             deviates: false,
             promised: Term::default(),
             admitted: false,
+            began: false,
             replaced: None,
             copied_at: 0,
             copied_when: Duration::ZERO,
@@ -162,6 +167,7 @@ impl Replica {
             cuts: Vec::new(),
             asked_cuts: Vec::new(),
             conflicts: 0,
+            is_merging: false,
             serial: 0,
             ticks: 0,
             told: Stance::default(),
@@ -279,6 +285,7 @@ impl Replica {
             base,
             ..OrderPosition::default()
         });
+        self.began = true;
     }
 
     /// The store is now a copy with the entries up to `position`.
@@ -288,7 +295,7 @@ impl Replica {
             |old: OrderPosition| old.history == position.history && old.elected <= position.elected;
         let covered = self.replaced.is_some_and(covers);
         self.start_at(position);
-        self.admitted = covered;
+        (self.admitted, self.began) = (covered, false);
         (self.copied_at, self.copied_when) = (position.last, self.now.since_start);
         self.promised = self.promised.max(position.elected.term);
     }
@@ -453,13 +460,21 @@ impl Replica {
         match event {
             StoreEvent::Attached { keys } => {
                 self.taken.clear();
+                self.is_merging = false;
                 if self.log_is_new() {
                     let base = keys.map_or_else(|| self.unique(), identify);
                     self.log.iter_mut().for_each(|log| log.base = base);
                 }
                 self.review = true;
             }
-            StoreEvent::Executed(effects, answers) => self.write_entry(effects, answers, false),
+            StoreEvent::Executed(effects, answers) => {
+                self.write_entry(effects, answers, false);
+                // The other replica gives these writes up. If they become a tail, repeat them again.
+                let is_merge = std::mem::take(&mut self.is_merging);
+                if let Some(log) = self.log.as_mut().filter(|_| is_merge) {
+                    log.acknowledge(log.last());
+                }
+            }
             StoreEvent::Dumped(attempt, values) => self.finish_repair(attempt, values),
             StoreEvent::Cut(id, position, history, offset, keys) => {
                 self.asked_cuts.retain(|asked| *asked != id);
@@ -577,6 +592,7 @@ impl Replica {
             promised: self.promised,
             stands: self.standing.is_some(),
             admitted: self.admitted,
+            began: self.began,
             fit: self.is_fit(),
             copied: self.store.is_copied,
             orphaned: !self.knows_majority(),

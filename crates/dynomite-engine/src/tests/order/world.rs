@@ -87,6 +87,8 @@ pub(super) struct World {
     pub(super) operations: Vec<Operation>,
     /// Warm-ups that began.
     pub(super) copies: usize,
+    /// Whether a replica that stays `apart` is given a copy. Otherwise the ring must heal alone.
+    pub(super) copies_when_apart: bool,
     /// The complaints of all stores.
     pub(super) complaints: Vec<String>,
     /// From `DYNOMITE_TEST_TRACE`: 1 prints faults and roles, 2 also every message.
@@ -98,6 +100,17 @@ pub(super) struct World {
 impl World {
     /// A ring with empty stores that has begun to serve.
     pub(super) fn new(plan: Plan) -> Self {
+        let mut world = Self::starting(plan);
+        if world.plan.wish.is_some() {
+            world.expect(ms(5000), "the order begins", Self::is_level);
+        } else {
+            world.run(ms(500));
+        }
+        world
+    }
+
+    /// A ring with empty stores whose engines have not connected yet.
+    pub(super) fn starting(plan: Plan) -> Self {
         let mut random = Random(plan.seed);
         let seed = |node: usize| Seed {
             host: format!("n{node}"),
@@ -135,6 +148,7 @@ impl World {
             clients: Vec::new(),
             operations: Vec::new(),
             copies: 0,
+            copies_when_apart: false,
             complaints: Vec::new(),
             verbosity: verbosity.and_then(|it| it.parse().ok()).unwrap_or(0),
             queue: BTreeMap::new(),
@@ -146,11 +160,6 @@ impl World {
                 let delay = world.random.millis(50);
                 world.after(delay, event(node));
             }
-        }
-        if world.plan.wish.is_some() {
-            world.expect(ms(5000), "the order begins", Self::is_level);
-        } else {
-            world.run(ms(500));
         }
         world
     }
