@@ -667,6 +667,12 @@ spec:
                   How many replicas must agree before a client is answered. It can be changed while the ring
                   serves.
                 properties:
+                  order:
+                    description: How the writes of a token reach its replicas.
+                    enum:
+                    - One
+                    - Classical
+                    type: string
                   read:
                     default: DC_ONE
                     description: |-
