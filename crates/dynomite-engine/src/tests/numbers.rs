@@ -206,7 +206,7 @@ impl Peer {
         let peer = Self::connect(world);
         let (said, _) = peer.say(world, &message("n", "PING"));
         assert!(
-            said.starts_with("   $2014$ 0 14 0 1 1 *1 n *0\r\n"),
+            said.starts_with("   $2014$ 0 14 0 1 1 *2 o0 *0\r\n   $2014$ 0 14 0 1 1 *1 n *0\r\n"),
             "{said}"
         );
         let who = format!("i1000:{given}:c");
