@@ -7,7 +7,7 @@ use crate::drain::Drain;
 use crate::hold::HoldStep;
 use crate::record::ProofRecord;
 use crate::restore::Load;
-use crate::warm_up::attempt::WarmUp;
+use crate::warm_up::attempt_state::WarmUp;
 
 /// The node's state. A state without a [`ProofRecord`] cannot serve.
 #[derive(Clone, Debug)]

@@ -3,8 +3,8 @@
 use dynomite_api::contract::{BackupPlace, DIR_IDENTITY, Provider, WebIdentity};
 use dynomite_api::crd::BackupStore;
 
-use crate::cluster::Cluster;
 use crate::observed::{Observed, Seen};
+use crate::spec_validation::Cluster;
 
 /// Where pods see the volumes of local stores.
 pub const DIR_BACKUPS: &str = "/backups";

@@ -14,11 +14,11 @@ use dynomite_api::contract::{Call, CallAnswer, CallOutcome, Wish};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 
 use crate::backup;
-use crate::cluster::Cluster;
 use crate::observed::Observed;
 use crate::plan::{Action, EventKind};
 use crate::restore;
 use crate::ring::{Node, Ring};
+use crate::spec_validation::Cluster;
 use crate::step::Step;
 
 /// The reaction to a call.

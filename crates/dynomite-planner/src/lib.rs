@@ -15,9 +15,9 @@
 //!
 //! | part | files |
 //! |---|---|
-//! | input | `cluster` (validation), `settings`, `remotes`, `observed`, `api_replies` |
-//! | the ring | `names`, `tokens`, `ring`, `blocker`, `ownership` |
-//! | output | `plan`, `wait`, `notice`, `status` |
+//! | input | `spec_validation`, `settings`, `remotes`, `observed`, `api_replies` |
+//! | the ring | `names`, `tokens`, `ring`, `pod_blockers`, `ownership` |
+//! | output | `plan`, `wait_reasons`, `notice`, `status` |
 //! | a pass | `steps/` (the order, and the desired documents in `configure`), `step` |
 //! | may this pod go? | `safety` |
 //! | Kubernetes objects | `objects/` builds them, `provision/` applies and deletes them |
@@ -32,10 +32,8 @@
 
 mod api_replies;
 mod backup;
-mod blocker;
 mod bucket;
 mod calls;
-mod cluster;
 mod digest;
 mod errands;
 mod kubectl;
@@ -47,6 +45,7 @@ mod one_order;
 mod orphaned;
 mod ownership;
 mod plan;
+mod pod_blockers;
 mod provision;
 mod quantity;
 mod racks;
@@ -60,6 +59,7 @@ mod ring;
 mod roll;
 pub mod safety;
 mod settings;
+mod spec_validation;
 mod status;
 mod step;
 mod steps;
@@ -67,7 +67,7 @@ mod steps;
 mod tests;
 mod tokens;
 pub mod trial;
-mod wait;
+mod wait_reasons;
 mod warm_up;
 #[cfg(test)]
 mod world;
@@ -75,7 +75,6 @@ mod world;
 pub use api_replies::{CONTEST_LOST, Contest, EvictionRefused, LatestReplies, Trial, TrialVerdict};
 pub use backup::{Due, backups_need_stores, due};
 pub use bucket::DIR_BACKUPS;
-pub use cluster::{Cluster, DeclaredRack, Defaults, Violation, Violations};
 pub use digest::digest;
 pub use errands::ErrandState;
 pub use notice::{Notice, Weight};
@@ -97,9 +96,10 @@ pub use remotes::{
 pub use repair::missed_writes::{Behind, Levels};
 pub use ring::{Node, Ring};
 pub use settings::InvalidSetting;
+pub use spec_validation::{Cluster, DeclaredRack, Defaults, Violation, Violations};
 pub use status::grace_periods::GracePeriods;
 pub use status::{invalid_status, status};
 pub use step::told;
 pub use steps::{blocked_by_spec, plan};
 pub use tokens::{RECORD_KEY, Tokens};
-pub use wait::{Lost, Wait};
+pub use wait_reasons::{Lost, Wait};

@@ -1,6 +1,6 @@
 //! The names of a ring's objects and hosts. Existing rings depend on them.
 
-use crate::cluster::Cluster;
+use crate::spec_validation::Cluster;
 
 /// The name of the volume claim template.
 pub(crate) const CLAIM: &str = "data";

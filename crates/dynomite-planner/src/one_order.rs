@@ -6,9 +6,9 @@
 use dynomite_api::contract::{DesiredOrder, OrderFacts, OrderRole};
 use dynomite_api::crd::{Afterwards, WriteOrder};
 
-use crate::cluster::Cluster;
 use crate::notice::{Notice, Weight};
 use crate::ring::{Node, Ring};
+use crate::spec_validation::Cluster;
 
 /// The order of a ring without `spec.consistency.order`.
 const DEFAULT_ORDER: WriteOrder = WriteOrder::Classical;

@@ -3,9 +3,9 @@
 use dynomite_api::annotations::{FIELD_MANAGER, LABEL_INSTANCE, LABEL_MANAGED_BY};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
 
-use crate::cluster::Cluster;
 use crate::plan::ObjectKind;
-use crate::wait::Wait;
+use crate::spec_validation::Cluster;
+use crate::wait_reasons::Wait;
 
 /// Whether the operator may write an object that has one of this cluster's names.
 pub fn is_ours(cluster: &Cluster, kind: ObjectKind, metadata: &ObjectMeta) -> bool {

@@ -18,7 +18,7 @@ use serde::Serialize;
 
 use crate::digest;
 use crate::status::grace_periods::GracePeriods;
-use crate::wait::Wait;
+use crate::wait_reasons::Wait;
 
 /// The operator's actions and waits for one pass.
 #[derive(Clone, Debug, Default, PartialEq)]

@@ -15,11 +15,11 @@ use dynomite_api::crd::{
 };
 use serde_json::Value;
 
-use crate::cluster::Cluster;
 use crate::notice::{Notice, Weight};
 use crate::observed::Observed;
 use crate::ring::{Node, Ring};
-use crate::wait::Wait;
+use crate::spec_validation::Cluster;
+use crate::wait_reasons::Wait;
 
 /// How many nodes a remote datacenter may have: the same limit as for seeds.
 pub const REMOTE_NODES_MAX: usize = 512;

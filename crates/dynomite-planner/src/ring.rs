@@ -14,13 +14,13 @@ use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 
-use crate::blocker::{self, Blocker};
-use crate::cluster::{Cluster, DeclaredRack};
 use crate::observed::{Observed, Seen};
 use crate::ownership::is_ours;
 use crate::plan::ObjectKind;
+use crate::pod_blockers::{self, Blocker};
 use crate::racks::quorum::Counted;
 use crate::repair::missed_writes::{Levels, may_run};
+use crate::spec_validation::{Cluster, DeclaredRack};
 use crate::tokens::{self, Tokens};
 
 /// How long a node may find no donor before that counts as a failure. After an outage the replicas
@@ -149,10 +149,10 @@ impl<'a> Node<'a> {
         let claim = observed.claims.get(&Cluster::claim_name(&name));
         let report = report(observed, &name, pod);
         let blocker = pod
-            .and_then(|pod| blocker::of_pod(&rack, pod, claim, observed))
+            .and_then(|pod| pod_blockers::of_pod(&rack, pod, claim, observed))
             .or_else(|| {
                 pod.is_none()
-                    .then(|| blocker::of_set(&set_name, observed))?
+                    .then(|| pod_blockers::of_set(&set_name, observed))?
             });
         Self {
             host_is_down: report.is_err() && pod.is_some_and(|pod| host_is_down(pod, observed)),

@@ -6,8 +6,8 @@ use dynomite_api::annotations::ANNOTATION_PERSISTENCE;
 use dynomite_api::contract::{NodePhase, NodeReport, ProofKind};
 use k8s_openapi::api::core::v1::{Container, ContainerStatus, Pod};
 
-use crate::cluster::Cluster;
 use crate::ring::{Node, Ring};
+use crate::spec_validation::Cluster;
 
 /// Why a node may not leave.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -6,8 +6,8 @@ use dynomite_api::settings::{engine_value, store_lines};
 use serde::Serialize;
 use serde_json::Value;
 
-use crate::cluster::{Cluster, Defaults};
 use crate::digest;
+use crate::spec_validation::{Cluster, Defaults};
 
 /// Lines of a store's configuration that Redis and Valkey read only when they
 /// start. A line that is missing here is still not lost: the node reports it as

@@ -16,13 +16,13 @@ use dynomite_api::crd::{
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 
-use crate::cluster::{Cluster, DeclaredRack, Violations};
 use crate::observed::Observed;
 use crate::plan::{Action, Outcome, Plan, StepName, Waiting};
 use crate::racks::quorum::Headroom;
 use crate::remotes::Remote;
 use crate::ring::{Node, Ring};
-use crate::wait::Wait;
+use crate::spec_validation::{Cluster, DeclaredRack, Violations};
+use crate::wait_reasons::Wait;
 
 use softening::Calm;
 

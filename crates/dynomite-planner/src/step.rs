@@ -2,13 +2,13 @@
 
 use jiff::Timestamp;
 
-use crate::cluster::Cluster;
 use crate::digest;
 use crate::observed::Observed;
 use crate::plan::{Action, EventKind, Object, ObjectKind, Plan, Planned, StepName, Waiting};
 use crate::repair::comparison;
 use crate::ring::Ring;
-use crate::wait::Wait;
+use crate::spec_validation::Cluster;
+use crate::wait_reasons::Wait;
 
 /// The input of a step.
 pub(crate) struct Pass<'a> {

@@ -7,11 +7,11 @@ use dynomite_api::annotations::{ANNOTATION_SERVED_SINCE, ANNOTATION_TOKEN};
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 
-use crate::cluster::Cluster;
 use crate::names::CLAIM;
 use crate::observed::Observed;
 use crate::ring;
-use crate::wait::Wait;
+use crate::spec_validation::Cluster;
+use crate::wait_reasons::Wait;
 
 /// The key of the tokens in the token record: a JSON object from node name to token.
 pub const RECORD_KEY: &str = "tokens.json";

@@ -21,12 +21,12 @@ use serde_json::json;
 
 use crate::api_replies::TrialVerdict;
 use crate::backup::tests::storage;
-use crate::cluster::{Cluster, Defaults};
 use crate::observed::Observed;
 use crate::plan::{Outcome, Plan, Resources, StepName};
+use crate::spec_validation::{Cluster, Defaults};
 use crate::status::status;
 use crate::steps::plan;
-use crate::wait::Wait;
+use crate::wait_reasons::Wait;
 
 /// Where people read what a finding means and what they can do.
 const PAGE: &str = include_str!("../../../docs/operations.md");

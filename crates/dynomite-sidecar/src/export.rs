@@ -17,7 +17,7 @@ use dynomite_bucket::{Bucket, ENTRY_CA, entry_names};
 use dynomite_snapshot::commands::Commands;
 use dynomite_snapshot::envelope::EncryptionKey;
 use dynomite_snapshot::manifest::{Manifest, Snapshot};
-use dynomite_snapshot::transfer::SnapshotDecoder;
+use dynomite_snapshot::verified_transfer::SnapshotDecoder;
 use jiff::Timestamp;
 
 use crate::snapshot::APPEND_ONLY_ADVICE;
@@ -265,7 +265,7 @@ mod tests {
 
     use dynomite_snapshot::envelope::{SALT, Secret};
     use dynomite_snapshot::manifest::{Compression, Extent};
-    use dynomite_snapshot::transfer::{SnapshotEncoder, context};
+    use dynomite_snapshot::verified_transfer::{SnapshotEncoder, context};
     use serde_json::json;
 
     use super::*;

@@ -4,9 +4,10 @@
 //! | files, in reading order | contents |
 //! |---|---|
 //! | `rdb/` | reading and verifying an RDB stream |
-//! | `envelope`, `transfer`, `digest` | compression and encryption, to an object and back |
+//! | `envelope`, `verified_transfer`, `digest` | compression and encryption, to an object and back |
 //! | `manifest`, `layout` | the manifest of a backup, and the keys of its objects |
-//! | `catalog`, `catalog/retention` | the backups in a bucket, and which may be deleted |
+//! | `catalog`, `retention` | the backups in a bucket, and which may be deleted |
+//! | `errand` | the procedures that list, search and delete in a bucket |
 //! | `fit`, `token_ranges`, `filter` | whether a backup fits a ring, and re-sharding it |
 //! | `manager` | backup files of Dynomite-manager |
 //! | `commands` | a snapshot as Redis commands |
@@ -29,4 +30,4 @@ pub mod manifest;
 pub mod rdb;
 pub mod retention;
 pub mod token_ranges;
-pub mod transfer;
+pub mod verified_transfer;

@@ -13,7 +13,7 @@ use crate::proof::complains;
 use crate::reason;
 use crate::state::State;
 use crate::time::elapsed;
-use crate::warm_up::attempt::{WarmUp, WarmUpStep};
+use crate::warm_up::attempt_state::{WarmUp, WarmUpStep};
 
 /// This many exits in a row count as a crash loop.
 const CRASHING: u32 = 3;

@@ -1,15 +1,15 @@
 //! A warm-up copies a donor. This file chooses the donor, attaches, copies and follows.
 //!
-//! - `attempt`: the state of one attempt
-//! - `cut`: the end of the copy
+//! - `attempt_state`: the state of one attempt
+//! - `end_of_copy`: the exact cut
 //! - `donor_search`, `missed_writes`: finding a donor before data is given up
 //! - `donate`, `donor_memory`: this node as a donor
 
-pub(crate) mod attempt;
-mod cut;
+pub(crate) mod attempt_state;
 mod donate;
 pub(crate) mod donor_memory;
 mod donor_search;
+mod end_of_copy;
 mod missed_writes;
 
 use std::time::Duration;
@@ -23,7 +23,7 @@ use crate::lifecycle::Lifecycle;
 use crate::reason;
 use crate::state::{Progress, State};
 use crate::time::{after, elapsed};
-use crate::warm_up::attempt::{WarmUp, WarmUpStep};
+use crate::warm_up::attempt_state::{WarmUp, WarmUpStep};
 use crate::warm_up::donor_search::DonorSearch;
 use crate::warm_up::missed_writes::Renewal;
 

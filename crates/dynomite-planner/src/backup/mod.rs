@@ -40,12 +40,12 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use sha2::{Digest, Sha256};
 
 use crate::bucket::{NoPlace, named_or_first, place, place_with, url};
-use crate::cluster::Cluster;
 use crate::errands::{self, Carrier, ErrandProgress};
 use crate::objects::{Pairs, pairs};
 use crate::observed::Observed;
 use crate::quantity;
 use crate::ring::{Node, Ring};
+use crate::spec_validation::Cluster;
 use crate::step::Step;
 
 pub(crate) use catalog::{import, rebuild};

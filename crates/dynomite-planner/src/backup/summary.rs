@@ -9,8 +9,8 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use super::trigger::{due_of, last_handled};
 use super::verify::verified;
 use super::{Due, imported_directory, in_order, is_taken};
-use crate::cluster::Cluster;
 use crate::observed::{Observed, Seen};
+use crate::spec_validation::Cluster;
 
 /// How long a backup may make no progress before the condition reports it. Its schedule is blocked
 /// meanwhile.

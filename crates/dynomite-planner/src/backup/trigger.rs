@@ -10,11 +10,11 @@ use jiff::Timestamp;
 
 use super::{BackupView, Due, due, is_taken};
 use crate::calls::{self, Reply};
-use crate::cluster::Cluster;
 use crate::objects::{no_prune, pairs};
 use crate::observed::Observed;
 use crate::plan::{Action, EventKind};
 use crate::ring::Ring;
+use crate::spec_validation::Cluster;
 use crate::step::Step;
 
 /// The longest name that an annotation may give: a directory contains it.

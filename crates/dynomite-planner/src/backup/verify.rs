@@ -24,13 +24,13 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
 use super::limits::{MISCONFIGURED, SHORT, shortens_limit};
 use super::{BackupView, order_limit, status_of};
-use crate::blocker;
 use crate::bucket::{NoPlace, place};
-use crate::cluster::Cluster;
 use crate::errands::{Carrier, ErrandProgress, order, read_manifest};
 use crate::objects::{Images, scratch};
 use crate::observed::{Scratch, Seen};
 use crate::plan::{Action, AsSeen, EventKind};
+use crate::pod_blockers;
+use crate::spec_validation::Cluster;
 use crate::step::Step;
 
 /// How often a running verification is checked.
@@ -473,7 +473,8 @@ fn ready_scratch<'a>(
         }),
         (report, ..) => {
             let rack = view.cluster.racks.last();
-            let blocker = rack.and_then(|rack| blocker::of_pod(rack, pod, None, view.observed));
+            let blocker =
+                rack.and_then(|rack| pod_blockers::of_pod(rack, pod, None, view.observed));
             let (reason, message) = match (blocker, report) {
                 (Some(blocker), _) => (blocker.reason, blocker.message),
                 (None, Seen::Unknown(why)) => ("ScratchStarts", format!("its pod: {why}")),

@@ -7,7 +7,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 
 use super::disruption_budgets::LABEL_ORDINAL;
 use super::selector;
-use crate::cluster::Cluster;
+use crate::spec_validation::Cluster;
 
 const HOSTNAME: &str = "kubernetes.io/hostname";
 /// A machine with two replicas of a token takes the quorum with it when it dies.

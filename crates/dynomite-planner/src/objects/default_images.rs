@@ -4,9 +4,9 @@ use dynomite_api::annotations::ANNOTATION_IMAGES;
 use k8s_openapi::api::apps::v1::StatefulSet;
 use serde::{Deserialize, Serialize};
 
-use crate::cluster::Cluster;
 use crate::observed::Observed;
 use crate::ring::owned_by;
+use crate::spec_validation::Cluster;
 
 /// The images that come from the operator's installation and not from the spec.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -5,7 +5,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 
 use super::{owned, seal, selector};
-use crate::cluster::Cluster;
+use crate::spec_validation::Cluster;
 
 /// The label that Kubernetes gives the pods of a `StatefulSet`: their ordinal.
 pub(super) const LABEL_ORDINAL: &str = "apps.kubernetes.io/pod-index";

@@ -6,8 +6,8 @@ use k8s_openapi::api::core::v1::{Container, Pod, PodSpec, ResourceRequirements};
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 
 use super::{owned, pairs, pod, scratch};
-use crate::cluster::Cluster;
 use crate::digest;
+use crate::spec_validation::Cluster;
 
 /// The pod. Its name changes with its spec, so a result never counts for another image.
 pub(crate) fn image_check(cluster: &Cluster) -> Pod {

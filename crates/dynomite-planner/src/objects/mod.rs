@@ -34,8 +34,8 @@ pub(crate) use template_origin::changes_template;
 pub(crate) use token_record::token_record;
 pub(crate) use trial_pod::successor;
 
-use crate::cluster::Cluster;
 use crate::digest;
+use crate::spec_validation::Cluster;
 
 /// Labels or annotations.
 pub(crate) type Pairs = BTreeMap<String, String>;

@@ -25,10 +25,10 @@ use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use super::affinity::affinity;
 use super::{Images, Pairs, no_prune, selector};
 use crate::bucket::DIR_BACKUPS;
-use crate::cluster::{Cluster, DeclaredRack};
 use crate::digest;
 use crate::names::CLAIM;
 use crate::settings;
+use crate::spec_validation::{Cluster, DeclaredRack};
 
 /// The user and group of our image, and the default for all containers.
 const USER: i64 = 65_532;

@@ -18,9 +18,9 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta};
 
 use super::template_origin::{self, TemplateOrigin};
 use super::{Images, owned, pod, seal, selector};
-use crate::cluster::{Cluster, DeclaredRack};
 use crate::names::CLAIM;
 use crate::observed::Observed;
+use crate::spec_validation::{Cluster, DeclaredRack};
 
 /// Old revisions that are kept: enough to see what a roll came from.
 const REVISIONS: i32 = 3;

@@ -16,11 +16,11 @@ use k8s_openapi::api::core::v1::{PodTemplateSpec, ResourceRequirements, Tolerati
 use serde::{Deserialize, Serialize};
 
 use super::{Images, pod};
-use crate::cluster::{Cluster, DeclaredRack, Defaults};
 use crate::digest;
 use crate::observed::Observed;
 use crate::ring::owned_by;
 use crate::settings;
+use crate::spec_validation::{Cluster, DeclaredRack, Defaults};
 
 /// Digests of a template and of its inputs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -6,9 +6,9 @@ use k8s_openapi::api::core::v1::ConfigMap;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 
 use super::{labels, no_prune, pairs, seal};
-use crate::cluster::Cluster;
 use crate::observed::Observed;
 use crate::ring::Ring;
+use crate::spec_validation::Cluster;
 use crate::tokens::{self, LAST_SERVED_KEY, LastServed, RECORD_KEY};
 
 /// The record; it has no owner, so that it stays when the cluster goes.

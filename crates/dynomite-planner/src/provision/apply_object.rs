@@ -11,13 +11,13 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use serde::Serialize;
 
 use crate::api_replies::CONTEST_LOST;
-use crate::cluster::Cluster;
 use crate::names::CLAIM;
 use crate::ownership::obstacle;
 use crate::plan::{Action, EventKind, Object, ObjectKind};
 use crate::provision::drift::{self, FieldDifference};
+use crate::spec_validation::Cluster;
 use crate::step::{Pass, Step, tell_once};
-use crate::wait::Wait;
+use crate::wait_reasons::Wait;
 
 /// Applies an object unless what is there already says the same, or is not ours.
 pub(crate) fn ensure<T: Serialize>(

@@ -6,7 +6,7 @@ use crate::observed::{SecretFacts, Seen};
 use crate::ownership::obstacle;
 use crate::plan::{Action, Certificates, ObjectKind};
 use crate::step::{Pass, Step};
-use crate::wait::Wait;
+use crate::wait_reasons::Wait;
 
 /// Certificates are renewed when two thirds of their life are over.
 pub(crate) fn certificates(pass: &Pass<'_>, step: &mut Step) {

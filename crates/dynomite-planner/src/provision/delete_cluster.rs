@@ -2,13 +2,13 @@
 
 use dynomite_api::crd::Retention;
 
-use crate::cluster::Cluster;
 use crate::objects::selector;
 use crate::ownership::obstacle;
 use crate::plan::{Action, ObjectKind};
 use crate::ring::controller_uid;
+use crate::spec_validation::Cluster;
 use crate::step::{Pass, Step, delete_seen};
-use crate::wait::Wait;
+use crate::wait_reasons::Wait;
 
 /// Whether deleting the cluster deletes its volumes.
 pub(crate) fn clears_volumes(cluster: &Cluster) -> bool {
@@ -113,9 +113,9 @@ mod tests {
 
     #[test]
     fn a_spec_that_cannot_be_carried_out_holds_up_no_deletion() {
-        use crate::cluster::Cluster;
         use crate::observed::Observed;
         use crate::plan::Outcome;
+        use crate::spec_validation::Cluster;
         use crate::world::defaults;
 
         let mut world = World::settled(3, 2);

@@ -13,7 +13,6 @@ use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 
-use crate::cluster::{Cluster, DeclaredRack};
 use crate::objects;
 use crate::ownership::{obstacle, other_ring};
 use crate::plan::{Action, Object, ObjectKind};
@@ -22,9 +21,10 @@ use crate::provision::certificates::certificates;
 use crate::quantity;
 use crate::resize;
 use crate::ring::Node;
+use crate::spec_validation::{Cluster, DeclaredRack};
 use crate::step::{Pass, Step, delete_seen};
 use crate::tokens;
-use crate::wait::Wait;
+use crate::wait_reasons::Wait;
 
 /// Makes what is missing and repairs what differs.
 pub(crate) fn provision(pass: &Pass<'_>) -> Step {
@@ -95,7 +95,9 @@ pub(crate) fn provision(pass: &Pass<'_>) -> Step {
         let template = objects::Template::of(cluster, observed, rack);
         old = old.or_else(|| template.upgrade_awaits(cluster));
         let set = objects::stateful_set(cluster, observed, rack, template, pass.now);
-        if !lacks_memory && !crate::roll::next_pod::accepts_template(pass, rack, &set, &mut step) {
+        if !lacks_memory
+            && !crate::roll::successor_check::accepts_template(pass, rack, &set, &mut step)
+        {
             step.held_racks.push(rack.name.clone());
             continue;
         }

@@ -15,7 +15,7 @@ use crate::provision::drift;
 use crate::provision::volume_size;
 use crate::quantity;
 use crate::step::{Pass, Step};
-use crate::wait::Wait;
+use crate::wait_reasons::Wait;
 
 /// Marks each claim with its node's token and lets it grow to the declared size.
 pub(crate) fn assign_tokens(pass: &Pass<'_>) -> Step {

@@ -18,11 +18,11 @@ use std::collections::BTreeSet;
 
 use dynomite_api::contract::ReadWriteConsistency;
 
-use crate::cluster::Cluster;
 use crate::notice::{Notice, Weight};
 use crate::repair::missed_writes::may_run;
 use crate::ring::{Node, Ring};
 use crate::safety;
+use crate::spec_validation::Cluster;
 
 /// The names of racks, in alphabetical order.
 pub(crate) type Racks = Vec<String>;

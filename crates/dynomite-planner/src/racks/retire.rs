@@ -10,7 +10,7 @@ use crate::repair::renew::tell_dropped;
 use crate::ring::{Node, owned_by};
 use crate::safety;
 use crate::step::{Pass, Step, delete_seen};
-use crate::wait::Wait;
+use crate::wait_reasons::Wait;
 
 /// Deletes at most one rack in a pass. Its volumes stay, so that a removal by mistake can be
 /// undone.
@@ -147,7 +147,10 @@ mod tests {
         ] {
             let mut world = replace_all(from, to);
             for _ in 0..60 {
-                let stalled = world.waits().into_iter().find(crate::wait::Wait::stalls);
+                let stalled = world
+                    .waits()
+                    .into_iter()
+                    .find(crate::wait_reasons::Wait::stalls);
                 assert_eq!(stalled, None, "{from} racks replaced by {to:?}");
                 world.pass();
             }

@@ -25,16 +25,16 @@ use dynomite_api::crd::Afterwards;
 use jiff::{SignedDuration, Timestamp, Unit};
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 
-use crate::cluster::Cluster;
 use crate::kubectl;
 use crate::notice::{Notice, Weight};
 use crate::plan::{Action, EventKind};
 use crate::recover::freshest::{Basis, Freshest, Volume, freshest, missing_from};
 use crate::restore;
 use crate::ring::{Node, Ring};
+use crate::spec_validation::Cluster;
 use crate::step::{EventText, Pass, Step};
 use crate::tokens;
-use crate::wait::{Lost, Wait};
+use crate::wait_reasons::{Lost, Wait};
 use crate::warm_up::{accepted_by_person, may_get_proof};
 
 /// The wait for a missing replica if a majority has every acknowledged write.

@@ -10,7 +10,7 @@ use crate::repair::comparison;
 use crate::ring::Node;
 use crate::step::{Pass, Step};
 use crate::steps::configure;
-use crate::wait::Wait;
+use crate::wait_reasons::Wait;
 
 /// Hands out and withdraws orders, and reports the results.
 pub(crate) fn compare(pass: &Pass<'_>) -> Step {

@@ -24,10 +24,10 @@ use dynomite_api::contract::{CompareOrder, CompareReport, CompareRound, Donor};
 use dynomite_api::crd::BackupTokenPhase;
 use jiff::{SignedDuration, Timestamp};
 
-use crate::cluster::Cluster;
 use crate::digest;
 use crate::observed::Observed;
 use crate::ring::{Node, Ring};
+use crate::spec_validation::Cluster;
 
 /// How long the replicas of a token must run without a restart before they are compared.
 const CALM: SignedDuration = SignedDuration::from_secs(60);

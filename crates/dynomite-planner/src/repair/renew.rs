@@ -18,7 +18,7 @@ use crate::repair::missed_writes::Behind;
 use crate::ring::Node;
 use crate::safety::{self, LeaveRefusal};
 use crate::step::{Pass, Step};
-use crate::wait::Wait;
+use crate::wait_reasons::Wait;
 use crate::warm_up::donors;
 
 /// Waits for nodes that are behind or cut off.

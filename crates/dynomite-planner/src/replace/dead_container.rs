@@ -11,7 +11,7 @@ use crate::plan::{Action, EventKind, ObjectKind};
 use crate::ring::Node;
 use crate::safety;
 use crate::step::{Pass, Step, delete_seen};
-use crate::wait::Wait;
+use crate::wait_reasons::Wait;
 
 /// The kubelet's first pause before a restart, seconds. It doubles with each restart.
 const BACKOFF_FIRST: i64 = 10;

@@ -25,10 +25,10 @@ use crate::notice::{Notice, Weight};
 use crate::observed::KubernetesNode;
 use crate::plan::{Action, EventKind, ObjectKind};
 use crate::ring::Node;
-use crate::roll::next_pod;
+use crate::roll::successor_check;
 use crate::safety::{self, Cause, LeaveRefusal};
 use crate::step::{Pass, Step, delete_seen};
-use crate::wait::Wait;
+use crate::wait_reasons::Wait;
 
 /// How old a pod must be before an unlisted Kubernetes node counts as gone: the watches of pods and
 /// nodes may lag. Also how long a deleted pod may be overdue.
@@ -100,7 +100,8 @@ fn goes_for_another(node: &Node<'_>, cause: &Cause) -> bool {
 /// Whether the next pod can be created, and the disruption budgets allow the eviction.
 fn may_go(pass: &Pass<'_>, node: &Node<'_>, cause: &Cause, step: &mut Step) -> bool {
     let fresh = !matches!(cause, Cause::HostGone { .. });
-    next_pod::comes_with(pass, node, fresh, step) && next_pod::may_evict(pass, step, node)
+    successor_check::comes_with(pass, node, fresh, step)
+        && successor_check::may_evict(pass, step, node)
 }
 
 /// The reason of a temporary refusal. Its message offers no command that loses data.
@@ -262,7 +263,7 @@ fn pod_goes(pass: &Pass<'_>, node: &Node<'_>, cause: &Cause) -> Option<Action> {
         return None;
     }
     if goes_for_another(node, cause) {
-        return Some(next_pod::eviction(node));
+        return Some(successor_check::eviction(node));
     }
     delete_seen(ObjectKind::Pod, &pod.metadata, true)
 }

@@ -25,15 +25,15 @@ use k8s_openapi::api::core::v1::{Container, Pod, PodSpec, ResourceRequirements};
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 
-use crate::cluster::Cluster;
 use crate::objects::RESIZABLE;
 use crate::plan::{Action, ByContainer, EventKind, Resources};
 use crate::quantity;
 use crate::ring::{Node, Ring};
-use crate::roll::next_pod::{self, Successor};
+use crate::roll::successor_check::{self, Successor};
 use crate::safety;
+use crate::spec_validation::Cluster;
 use crate::step::{Pass, Step};
-use crate::wait::Wait;
+use crate::wait_reasons::Wait;
 
 /// The label in which the `StatefulSet` controller writes a pod's revision.
 pub(crate) const REVISION: &str = "controller-revision-hash";
@@ -91,7 +91,7 @@ pub(crate) fn resize(pass: &Pass<'_>) -> Step {
         }
         let has = Resources::of(node.pod.and_then(|pod| pod.spec.as_ref())).only(&resources);
         let changes = !holds_all(&resources, &has) || !names_all(&resources, &has);
-        if changes && !next_pod::comes(pass, node, &mut step) {
+        if changes && !successor_check::comes(pass, node, &mut step) {
             if step.actions.is_empty() {
                 refused.push(rack);
                 continue;
@@ -168,7 +168,7 @@ pub(crate) fn fit(pass: &Pass<'_>, node: &Node<'_>) -> Fit {
         return Fit::Replace("it is of an older revision".to_owned());
     }
     let has = Resources::of(pod.spec.as_ref()).only(&wanted);
-    let goal = match next_pod::last_result(pass, node) {
+    let goal = match successor_check::last_result(pass, node) {
         Successor::Comes(Some(admitted)) => admitted.only(&wanted),
         Successor::Comes(None) => namespace_defaults::added_to(&wanted, pod),
         // The step tries it, and waits with its reason.

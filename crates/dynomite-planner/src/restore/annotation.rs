@@ -10,9 +10,9 @@ use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
 use super::{is_open, phase};
-use crate::cluster::Cluster;
 use crate::observed::Observed;
 use crate::plan::{Action, EventKind};
+use crate::spec_validation::Cluster;
 use crate::step::Step;
 
 /// How many characters of the value go into a name, beside the cluster's name and a number.

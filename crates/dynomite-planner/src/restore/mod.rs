@@ -35,11 +35,11 @@ use dynomite_api::crd::{
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
-use crate::cluster::Cluster;
 use crate::errands::Carrier;
 use crate::observed::Observed;
 use crate::plan::Action;
 use crate::ring::{Node, Ring};
+use crate::spec_validation::Cluster;
 use crate::step::Step;
 use node_data::{Data, data, proof_now};
 use source::{NoSource, Source, source};

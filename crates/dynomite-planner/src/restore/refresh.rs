@@ -14,10 +14,10 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
 use super::{is_open, phase};
 use crate::backup::{Due, due};
-use crate::cluster::Cluster;
 use crate::observed::Observed;
 use crate::plan::{Action, ObjectKind};
 use crate::ring::Ring;
+use crate::spec_validation::Cluster;
 use crate::step::Step;
 
 /// The value of the label on restores of the refresh.

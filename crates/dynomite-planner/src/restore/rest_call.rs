@@ -5,9 +5,9 @@ use dynomite_api::crd::DynomiteRestore;
 
 use super::annotation::{Response, answer};
 use crate::calls::{self, Reply};
-use crate::cluster::Cluster;
 use crate::observed::Observed;
 use crate::plan::Action;
+use crate::spec_validation::Cluster;
 
 /// Handles a REST call for a restore. If the call's restore has ended already, it is not repeated.
 pub(crate) fn on_call(cluster: &Cluster, observed: &Observed, call: &Call, from: &str) -> Reply {

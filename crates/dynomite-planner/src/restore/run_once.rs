@@ -15,8 +15,8 @@ use dynomite_api::crd::{DynomiteRestore, DynomiteRestoreStatus, RestorePhase};
 use jiff::Timestamp;
 
 use super::{end, first_name, phase, uid};
-use crate::cluster::Cluster;
 use crate::observed::Observed;
+use crate::spec_validation::Cluster;
 use crate::tokens;
 
 /// The annotation: the UID of the object that began the restore, and its final phase.

@@ -9,13 +9,13 @@ use jiff::SignedDuration;
 use k8s_openapi::api::core::v1::{Pod, PodSpec};
 
 use crate::api_replies::CONTEST_LOST;
-use crate::cluster::Cluster;
 use crate::notice::{Notice, Weight};
 use crate::plan::{Action, EventKind};
 use crate::ring::{Node, owned_by};
+use crate::spec_validation::Cluster;
 use crate::step::{Pass, Step, tell_once};
-use crate::wait::Wait;
-use crate::{blocker, objects};
+use crate::wait_reasons::Wait;
+use crate::{objects, pod_blockers};
 
 /// How long the pod may take to find a machine and pull its images.
 const LIMIT: SignedDuration = SignedDuration::from_mins(2);
@@ -149,7 +149,7 @@ fn start(pass: &Pass<'_>, pod: Pod, step: &mut Step) -> CheckResult {
 }
 
 fn read(pass: &Pass<'_>, pod: &Pod, step: &mut Step) -> CheckResult {
-    if let Some(blocker) = blocker::container(pod) {
+    if let Some(blocker) = pod_blockers::container(pod) {
         return CheckResult::Refused(blocker.reason, blocker.message);
     }
     let ended = |name: &str| {

@@ -2,18 +2,18 @@
 
 pub(crate) mod image_check;
 pub(crate) mod image_name;
-pub(crate) mod next_pod;
+pub(crate) mod successor_check;
 
 use k8s_openapi::api::apps::v1::StatefulSet;
 
 use crate::plan::{Action, EventKind, ObjectKind};
 use crate::resize::{self, Fit, revision};
 use crate::ring::Node;
-use crate::roll::next_pod::{eviction, may_evict};
+use crate::roll::successor_check::{eviction, may_evict};
 use crate::safety::{self, LeaveRefusal};
 use crate::settings;
 use crate::step::{Pass, Step, delete_seen};
-use crate::wait::Wait;
+use crate::wait_reasons::Wait;
 
 /// Replaces at most one pod in a pass.
 ///
@@ -52,7 +52,7 @@ pub(crate) fn roll(pass: &Pass<'_>) -> Step {
         let may_leave = safety::may_roll(pass.cluster, pass.ring, node);
         // Do not ask a person to delete a pod if the next pod cannot be created.
         let decided = matches!(may_leave, Ok(()) | Err(LeaveRefusal::WouldLoseData));
-        if decided && !next_pod::comes(pass, node, &mut step) {
+        if decided && !successor_check::comes(pass, node, &mut step) {
             if step.actions.is_empty() {
                 refused.push(&node.rack.name);
                 continue;

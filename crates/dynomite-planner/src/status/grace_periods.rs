@@ -9,7 +9,7 @@ use jiff::{SignedDuration, Timestamp};
 
 use crate::observed::{Observed, Seen};
 use crate::plan::Plan;
-use crate::wait::Wait;
+use crate::wait_reasons::Wait;
 
 /// How long a node with a ready pod may be silent. The kubelet needs up to two minutes to deliver a
 /// new certificate, and Kubernetes notices a dead machine within one minute.

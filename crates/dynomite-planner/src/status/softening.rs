@@ -10,7 +10,7 @@ use crate::notice::{Notice, Weight};
 use crate::plan::Waiting;
 use crate::ring::{Node, Ring};
 use crate::status::grace_periods::GracePeriods;
-use crate::wait::Wait;
+use crate::wait_reasons::Wait;
 
 /// Findings about a copy that the node retries, usually with success.
 const PASSING: [&str; 4] = ["CutNotCovered", "CutRefused", "StreamBroken", "WarmUpFails"];

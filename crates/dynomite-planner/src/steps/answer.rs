@@ -4,7 +4,7 @@ mod typos;
 
 use crate::calls;
 use crate::step::{Pass, Step};
-use crate::wait::Wait;
+use crate::wait_reasons::Wait;
 
 /// Answers the calls that wait, and names each slip.
 pub(super) fn answer(pass: &Pass<'_>) -> Step {

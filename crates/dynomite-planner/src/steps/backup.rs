@@ -7,14 +7,14 @@ use dynomite_api::crd::{BackupPhase, DynomiteBackup, DynomiteBackupStatus, missi
 use jiff::{SignedDuration, Timestamp};
 
 use crate::backup::{self, BackupView, Busy};
-use crate::cluster::Cluster;
 use crate::objects::no_prune;
 use crate::observed::Observed;
 use crate::plan::{Action, AsSeen, EventKind};
 use crate::restore;
 use crate::ring::Ring;
+use crate::spec_validation::Cluster;
 use crate::step::{Pass, Step};
-use crate::wait::Wait;
+use crate::wait_reasons::Wait;
 
 /// How often a running backup is checked.
 const LOOK: SignedDuration = SignedDuration::from_secs(1);

@@ -4,10 +4,10 @@ use dynomite_api::crd::{BackupPhase, DynomiteBackup, DynomiteRestore, RestorePha
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
-use crate::cluster::Cluster;
 use crate::observed::Observed;
 use crate::plan::Action;
 use crate::ring::Ring;
+use crate::spec_validation::Cluster;
 use crate::step::Step;
 use crate::{backup, restore};
 

@@ -10,7 +10,7 @@ use crate::restore::{self, Terms};
 use crate::ring::Node;
 use crate::settings::InvalidSetting;
 use crate::step::{Pass, Step};
-use crate::wait::Wait;
+use crate::wait_reasons::Wait;
 use crate::warm_up::donors::{donors, turn};
 use crate::warm_up::grant;
 

@@ -17,7 +17,6 @@ mod restore;
 use dynomite_api::crd::RestorePhase;
 use jiff::Timestamp;
 
-use crate::cluster::Cluster;
 use crate::observed::Observed;
 use crate::plan::{Plan, Planned, StepName, Waiting};
 use crate::provision::{self, delete_cluster, volume_claims};
@@ -25,7 +24,8 @@ use crate::racks::retire;
 use crate::repair::{compare_orders, comparison, renew};
 use crate::replace::{self, dead_container};
 use crate::ring::Ring;
-use crate::wait::Wait;
+use crate::spec_validation::Cluster;
+use crate::wait_reasons::Wait;
 use crate::{resize, roll, warm_up};
 
 use crate::step::{Pass, Step};

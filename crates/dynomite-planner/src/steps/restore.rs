@@ -11,7 +11,7 @@ use crate::plan::{Action, AsSeen, EventKind};
 use crate::restore::{self, RestoreView};
 use crate::ring::Node;
 use crate::step::{Pass, Step};
-use crate::wait::Wait;
+use crate::wait_reasons::Wait;
 use crate::{recover, warm_up};
 
 /// How often a running restore is checked.

@@ -10,8 +10,8 @@ use dynomite_api::crd::{DynomiteClusterSpec, definition};
 use serde_json::{Value, json};
 
 use crate::api_replies::LatestReplies;
-use crate::cluster::Cluster;
 use crate::plan::{Action, Object, ObjectKind, Plan};
+use crate::spec_validation::Cluster;
 use crate::world::{World, resource};
 
 const EXAMPLES: [&str; 2] = [

@@ -18,7 +18,7 @@ use crate::recover;
 use crate::restore;
 use crate::ring::{Node, Ring};
 use crate::step::{Pass, Step};
-use crate::wait::Wait;
+use crate::wait_reasons::Wait;
 use crate::warm_up::donors::waits_for_turn;
 
 /// Opens the gate when it is time, and says what every node waits for.

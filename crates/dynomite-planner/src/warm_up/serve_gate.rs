@@ -15,7 +15,7 @@ use crate::objects;
 use crate::plan::{Action, EventKind, Object};
 use crate::ring::Node;
 use crate::step::{Pass, Step};
-use crate::wait::Wait;
+use crate::wait_reasons::Wait;
 
 /// How long complete racks wait for the others before the ring begins without them.
 const GATE_GRACE: SignedDuration = SignedDuration::from_secs(60);

@@ -4,7 +4,7 @@ use dynomite_api::contract::{Call, CallOutcome, Wish};
 
 use super::World;
 use crate::plan::Plan;
-use crate::wait::Wait;
+use crate::wait_reasons::Wait;
 
 impl World {
     /// Does what the operator proposes when no proven node of a token is left.

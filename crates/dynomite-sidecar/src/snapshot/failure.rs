@@ -74,9 +74,9 @@ impl From<dynomite_bucket::BucketError> for JobFailure {
     }
 }
 
-impl From<dynomite_snapshot::transfer::TransferError> for JobFailure {
-    fn from(error: dynomite_snapshot::transfer::TransferError) -> Self {
-        use dynomite_snapshot::transfer::TransferError as Of;
+impl From<dynomite_snapshot::verified_transfer::TransferError> for JobFailure {
+    fn from(error: dynomite_snapshot::verified_transfer::TransferError) -> Self {
+        use dynomite_snapshot::verified_transfer::TransferError as Of;
         let reason = match &error {
             Of::Rdb(_) => "NotWhole",
             Of::Envelope(_) => "Damaged",

@@ -28,7 +28,7 @@ use dynomite_snapshot::filter::Filter;
 use dynomite_snapshot::manifest::Snapshot;
 use dynomite_snapshot::rdb::{Counts, Summary, Verifier};
 use dynomite_snapshot::token_ranges::Ownership;
-use dynomite_snapshot::transfer::{self, SnapshotDecoder};
+use dynomite_snapshot::verified_transfer::{self, SnapshotDecoder};
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use tokio::fs::{self, File};
@@ -700,7 +700,7 @@ pub(super) fn unwritable(error: io::Error) -> JobFailure {
     JobFailure::retryable("DiskFull", message)
 }
 
-fn damaged(error: transfer::TransferError) -> JobFailure {
+fn damaged(error: verified_transfer::TransferError) -> JobFailure {
     JobFailure {
         retry: false,
         ..JobFailure::from(error)

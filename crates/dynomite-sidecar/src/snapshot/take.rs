@@ -17,7 +17,7 @@ use dynomite_snapshot::envelope::{EncryptionKey, SALT, Secret};
 use dynomite_snapshot::layout::{BackupId, BackupObject, Directory, Place};
 use dynomite_snapshot::manifest::{Cipher, Compression, Encryption, Extent, Snapshot, SourceNode};
 use dynomite_snapshot::rdb::Summary;
-use dynomite_snapshot::transfer::{self, SnapshotEncoder};
+use dynomite_snapshot::verified_transfer::{self, SnapshotEncoder};
 use jiff::Timestamp;
 use rustls::crypto::ring::default_provider;
 use tokio::sync::{oneshot, watch};
@@ -156,7 +156,7 @@ impl SnapshotJob {
             key: directory.key(object),
             directory,
             name: object.to_string(),
-            context: transfer::context(&cluster.uid, &self.order.backup, token),
+            context: verified_transfer::context(&cluster.uid, &self.order.backup, token),
         })
     }
 

@@ -11,7 +11,7 @@ use dynomite_snapshot::commands::Commands;
 use dynomite_snapshot::limits::MAX_MANIFEST;
 use dynomite_snapshot::manifest::{Manifest, Snapshot};
 use dynomite_snapshot::token_ranges::Ownership;
-use dynomite_snapshot::transfer::SnapshotDecoder;
+use dynomite_snapshot::verified_transfer::SnapshotDecoder;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 

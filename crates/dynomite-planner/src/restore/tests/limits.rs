@@ -4,7 +4,7 @@ use jiff::SignedDuration;
 
 use super::*;
 use crate::observed::Seen;
-use crate::wait::Wait;
+use crate::wait_reasons::Wait;
 
 /// Runs one pass per minute, each after `fault`, until the restore has ended.
 pub(super) fn run(world: &mut World, minutes: u32, fault: impl Fn(&mut World)) -> String {

@@ -5,11 +5,11 @@ use dynomite_api::annotations::{
     ANNOTATION_REPLACE, ANNOTATION_RESTORE, ANNOTATION_SKIP_CHECKS, ANNOTATION_UPDATE_IMAGES,
 };
 
-use crate::cluster::{Cluster, Violation};
 use crate::kubectl;
 use crate::notice::{Notice, Weight};
 use crate::quantity;
 use crate::ring::{Node, Ring};
+use crate::spec_validation::{Cluster, Violation};
 
 const CLUSTER: &str = "the DynomiteCluster";
 const POD: &str = "a node's pod";
@@ -138,7 +138,7 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
-    use crate::wait::Wait;
+    use crate::wait_reasons::Wait;
     use crate::world::World;
 
     fn said(world: &World, reason: &str) -> String {

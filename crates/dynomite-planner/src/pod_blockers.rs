@@ -2,8 +2,8 @@
 
 use k8s_openapi::api::core::v1::{ContainerStatus, PersistentVolumeClaim, Pod};
 
-use crate::cluster::DeclaredRack;
 use crate::observed::{Observed, Seen};
+use crate::spec_validation::DeclaredRack;
 use crate::trial;
 
 /// An external cause that keeps a pod from running.

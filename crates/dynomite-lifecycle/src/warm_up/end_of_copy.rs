@@ -32,7 +32,7 @@ use crate::record::ProofRecord;
 use crate::state::{Entry, State};
 use crate::time::{after, elapsed};
 use crate::warm_up::Turn;
-use crate::warm_up::attempt::{WarmUp, WarmUpStep, hold_limit};
+use crate::warm_up::attempt_state::{WarmUp, WarmUpStep, hold_limit};
 
 /// The wait between holding writes and the last read of the donor. A write that this node still
 /// refused has reached the donor by then.

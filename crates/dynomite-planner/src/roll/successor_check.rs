@@ -15,7 +15,6 @@ use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{Container, Pod};
 
 use crate::api_replies::{Trial, TrialVerdict};
-use crate::cluster::DeclaredRack;
 use crate::notice::{Notice, Weight};
 use crate::objects;
 use crate::plan::{Action, EventKind, Resources};
@@ -23,8 +22,9 @@ use crate::quantity;
 use crate::replace;
 use crate::ring::Node;
 use crate::roll::image_name;
+use crate::spec_validation::DeclaredRack;
 use crate::step::{Pass, Step, tell_once};
-use crate::wait::Wait;
+use crate::wait_reasons::Wait;
 
 /// How long a successful trial is valid. Other pods may take the room meanwhile.
 const FRESH: SignedDuration = SignedDuration::from_secs(60);
