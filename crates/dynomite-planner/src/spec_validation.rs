@@ -70,6 +70,8 @@ pub struct Cluster {
     pub refreshed: Option<RefreshStatus>,
     /// Since when the status says that the ring has served.
     pub served_since: Option<Timestamp>,
+    /// The racks that count for a quorum, from the status.
+    pub status_quorum_racks: Vec<String>,
     /// The tokens the status holds, by node name.
     pub status_tokens: BTreeMap<String, Token>,
     /// The last address of each node, from the status. An absent node keeps its place on the ring
@@ -238,6 +240,7 @@ impl Cluster {
                 .collect(),
             refreshed: status.and_then(|s| s.refresh.clone()),
             served_since,
+            status_quorum_racks: status.map(|s| s.quorum_racks.clone()).unwrap_or_default(),
             status_tokens: nodes().map(|n| (n.name.clone(), n.token)).collect(),
             status_addresses: nodes()
                 .filter_map(|n| Some((n.name.clone(), n.addresses.first()?.clone())))

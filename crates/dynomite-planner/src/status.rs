@@ -90,6 +90,7 @@ pub fn status(
         conditions,
         racks,
         tokens: view.tokens(),
+        quorum_racks: ring.counted.wanted.clone(),
         remote_datacenters: crate::remotes::statuses(cluster, observed),
         backup: crate::backup::cluster_status(cluster, observed, now),
         refresh: crate::restore::refresh_status(cluster, observed, now),

@@ -47,6 +47,11 @@ pub struct DynomiteClusterStatus {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["token"]))]
     pub tokens: Vec<TokenStatus>,
+    /// The racks that the nodes were last told to count for a quorum. Absent while an engine
+    /// counts every rack.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(extend("x-kubernetes-list-type" = "atomic"))]
+    pub quorum_racks: Vec<String>,
     /// The remote datacenters with a `describe` URL, according to their last answers.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"]))]

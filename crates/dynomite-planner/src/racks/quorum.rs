@@ -11,8 +11,8 @@
 //!
 //! Two majorities must always share a replica, although engines learn of a change at different
 //! times. This holds for two lists that differ by one rack. So the list changes by one rack, and
-//! only while every engine reports the present list. The operator stores nothing: it reads the list
-//! from the reports.
+//! only while every engine reports the present list. The operator reads the list from the reports.
+//! Only while no node that holds a list is heard does it go by the list in the status.
 
 use std::collections::BTreeSet;
 
@@ -97,6 +97,15 @@ impl Counted {
         }
         let is_new = in_use.iter().all(|list| list.is_empty());
         in_use.remove(&[][..]);
+        let recorded = &cluster.status_quorum_racks;
+        if ring.served_since.is_some() && is_new && unheard && !recorded.is_empty() {
+            // The silent nodes still use their list, so a new node must not get another list.
+            return Self {
+                in_use: vec![recorded.clone()],
+                wanted: recorded.clone(),
+                unaware: None,
+            };
+        }
         if ring.served_since.is_none() || is_new {
             let leaving = ring.leaving.iter().map(|node| &node.rack.name);
             let all = cluster.racks.iter().map(|rack| &rack.name).chain(leaving);
@@ -454,6 +463,22 @@ mod tests {
         assert!(ring.counted.wanted.is_empty());
         let token = ring.nodes[0].token;
         assert_eq!(ring.headroom(&cluster, token, None).required, 3);
+    }
+
+    #[test]
+    fn new_racks_get_the_old_list_while_no_old_node_is_heard() {
+        let mut world = World::settled(3, 1);
+        world.mute.extend(lists(&world).into_keys());
+        for racks in [["d", "f", "g"], ["e", "f", "g"], ["b", "c", "g"]] {
+            declare(&mut world, &racks);
+            for _ in 0..3 {
+                world.pass();
+                for (node, list) in lists(&world) {
+                    assert_eq!(list, ["a", "b", "c"], "{node}");
+                }
+            }
+        }
+        assert!(lists(&world).contains_key("ring-g-0"));
     }
 
     /// One thing that happens between two looks of the operator.
