@@ -346,7 +346,7 @@ impl Lifecycle {
             WarmUpStep::Follow { since, .. } => self.may_cut(now, copy, donor, since),
             WarmUpStep::First { until, held_at } => Turn::Advance(WarmUpStep::Second {
                 until,
-                read_at: after(held_at, cut::SETTLE),
+                read_at: after(held_at, end_of_copy::SETTLE),
             }),
             WarmUpStep::Second { until, .. } => Turn::Advance(WarmUpStep::Reach {
                 until,
