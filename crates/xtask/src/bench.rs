@@ -32,8 +32,12 @@ pub(crate) enum Command {
         #[command(flatten)]
         cluster: cluster::ClusterOptions,
     },
-    /// One order against the classical mode: rates, processor time, latency, and a leader's failover.
+    /// One order against the classical mode and an earlier release: rates, processor time, latency,
+    /// and a leader's failover.
     Order {
+        /// The commit of the earlier release.
+        #[arg(long, value_name = "COMMIT", default_value = suite::FIRST_RELEASE)]
+        from: String,
         /// Requests of one measurement without pipelining; four times as many with it.
         #[arg(long, default_value_t = 30_000)]
         requests: u32,
@@ -84,7 +88,11 @@ pub(crate) fn run(command: &Command) -> Result<()> {
             let page = workspace::root().join("docs/performance.md");
             replace_section(&page, "rings", &table)
         }
-        Command::Order { requests, rounds } => order::run(*requests, *rounds),
+        Command::Order {
+            from,
+            requests,
+            rounds,
+        } => order::run(from, *requests, *rounds),
         Command::Snapshot {
             mebibytes,
             rounds,

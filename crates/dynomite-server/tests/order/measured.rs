@@ -8,10 +8,12 @@ use serde_json::{Value, json};
 use crate::connection::Reply;
 use crate::ring::{Ring, Shape};
 
-/// The variable with the parameters: `benchmark` (a path), `requests` and `rounds`.
+/// The variable with the parameters: `benchmark` and `earlier` (programs), `requests` and `rounds`.
 const WANTED: &str = "DYNOMITE_BENCH_ORDER";
 /// Connections to all nodes together.
-const CONNECTIONS: usize = 48;
+const CONNECTIONS: u32 = 48;
+/// The time of a message between far racks, in one direction.
+const BETWEEN_RACKS: Duration = Duration::from_millis(1);
 /// The unit of processor time in `/proc`.
 const TICKS_PER_SECOND: f64 = 100.0;
 
@@ -21,10 +23,10 @@ fn a_client_counts_on_through_a_failover() {
     let wanted: Option<Value> = wanted.map(|text| serde_json::from_str(&text).unwrap());
     let rounds = wanted.as_ref().and_then(|it| it["rounds"].as_u64());
     for _ in 0..rounds.unwrap_or(1) {
+        let loads = wanted.as_ref().map(loads);
         let Some(ring) = Ring::start(Shape::THREE_AT_QUORUM) else {
             return;
         };
-        let loads = wanted.as_ref().map(|wanted| loads(&ring, wanted));
         let round = json!({"loads": loads, "failover": failover(&ring).as_secs_f64()});
         println!("\nmeasured {round}");
     }
@@ -41,36 +43,45 @@ fn failover(ring: &Ring) -> Duration {
     start.elapsed()
 }
 
-/// Measures every load in both modes. Leaves the ring ordered, at `DC_QUORUM`.
-fn loads(ring: &Ring, wanted: &Value) -> Vec<Value> {
-    let program = wanted["benchmark"].as_str().unwrap();
-    let requests = u32::try_from(wanted["requests"].as_u64().unwrap()).unwrap();
+/// Measures every load with the earlier engine, in the classical mode, and in one order.
+fn loads(wanted: &Value) -> Vec<Value> {
+    let earlier = wanted["earlier"].as_str().unwrap().to_owned().leak();
+    let ordered = Shape::THREE_AT_QUORUM;
+    let modes = [
+        ("earlier", ordered.classical().with_engine(earlier)),
+        ("classical", ordered.classical()),
+        ("ordered", ordered),
+    ];
     let mut measured = Vec::new();
     for level in ["DC_ONE", "DC_QUORUM"] {
-        ring.set_level(&level.to_lowercase());
-        for ordered in [false, true] {
-            ring.set_order(ordered);
-            for command in ["SET", "GET", "INCR"] {
-                for (pipeline, through_all) in [(1, false), (1, true), (16, false), (16, true)] {
-                    let (through, racks) = match (through_all, ordered) {
-                        (true, _) => ("all nodes", ring.racks()),
-                        (false, true) => ("one node", vec![ring.racks_without(ring.leader())[0]]),
-                        (false, false) => ("one node", vec![0]),
+        for is_far in [false, true] {
+            for (mode, shape) in modes {
+                let shape = if is_far {
+                    shape.delayed(BETWEEN_RACKS)
+                } else {
+                    shape
+                };
+                let ring = Ring::start(shape).unwrap();
+                ring.set_level(&level.to_lowercase());
+                let one = if mode == "ordered" {
+                    ring.racks_without(ring.leader())[0]
+                } else {
+                    0
+                };
+                for load in Load::all(wanted, is_far) {
+                    let (through, racks) = if load.through_all {
+                        ("all nodes", ring.racks())
+                    } else {
+                        ("one node", vec![one])
                     };
-                    let load = Load {
-                        program,
-                        command,
-                        pipeline,
-                        requests: if pipeline == 1 {
-                            requests
-                        } else {
-                            requests * 4
-                        },
-                    };
-                    let mut figures = load.measure(ring, &racks);
+                    let mut figures = load.measure(&ring, &racks);
+                    let Load {
+                        command, pipeline, ..
+                    } = load;
                     figures["name"] =
                         json!(format!("`{command}`, `{level}`, P={pipeline}, {through}"));
-                    figures["ordered"] = json!(ordered);
+                    figures["mode"] = json!(mode);
+                    figures["far"] = json!(is_far);
                     measured.push(figures);
                 }
             }
@@ -85,9 +96,35 @@ struct Load<'a> {
     pipeline: u32,
     /// To all nodes together.
     requests: u32,
+    connections: u32,
+    through_all: bool,
 }
 
-impl Load<'_> {
+impl<'a> Load<'a> {
+    /// Between far racks latency is measured, so few clients leave the processors idle.
+    fn all(wanted: &'a Value, is_far: bool) -> Vec<Self> {
+        let requests = u32::try_from(wanted["requests"].as_u64().unwrap()).unwrap();
+        let kinds: &[_] = if is_far {
+            &[(1, requests / 30, 3)]
+        } else {
+            &[(1, requests, CONNECTIONS), (16, requests * 4, CONNECTIONS)]
+        };
+        let mut all = Vec::new();
+        for command in ["SET", "GET", "INCR"] {
+            for &(pipeline, requests, connections) in kinds {
+                all.extend([false, true].map(|through_all| Self {
+                    program: wanted["benchmark"].as_str().unwrap(),
+                    command,
+                    pipeline,
+                    requests,
+                    connections,
+                    through_all,
+                }));
+            }
+        }
+        all
+    }
+
     /// With several nodes, rate and latencies are those of the slowest node's client.
     fn measure(&self, ring: &Ring, racks: &[usize]) -> Value {
         let nodes = u32::try_from(racks.len()).unwrap();
@@ -111,7 +148,7 @@ impl Load<'_> {
         Command::new(self.program)
             .args(["-h", &address.ip().to_string()])
             .args(["-p", &address.port().to_string()])
-            .args(["-c", &(CONNECTIONS / nodes as usize).to_string()])
+            .args(["-c", &(self.connections / nodes).to_string()])
             .args(["-n", &(self.requests / nodes).to_string()])
             .args(["-P", &self.pipeline.to_string()])
             .args(["-t", self.command, "-r", "100000", "-d", "100", "--csv"])

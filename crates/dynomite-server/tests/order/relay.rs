@@ -1,9 +1,11 @@
-//! The network from one node to another node, so that a test can cut it.
+//! The network from one node to another node, so that a test can cut or delay it.
 
 use std::io::{Read as _, Write as _};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
+use std::sync::mpsc::{SyncSender, sync_channel};
 use std::sync::{Arc, Condvar, Mutex};
 use std::thread;
+use std::time::{Duration, Instant};
 
 use crate::rig::ports;
 
@@ -24,7 +26,8 @@ pub struct Relay {
 }
 
 impl Relay {
-    pub fn start(target: SocketAddr) -> Self {
+    /// Bytes arrive `delay` late, in each direction.
+    pub fn start(target: SocketAddr, delay: Duration) -> Self {
         let [_, address, _] = ports();
         let listener = TcpListener::bind(address).unwrap();
         let shared = Arc::new((Mutex::new(State::Open), Condvar::new()));
@@ -35,8 +38,13 @@ impl Relay {
                     return;
                 }
                 if let Ok(far) = TcpStream::connect(target) {
-                    forward(near.try_clone().unwrap(), far.try_clone().unwrap(), &own);
-                    forward(far, near, &own);
+                    forward(
+                        near.try_clone().unwrap(),
+                        far.try_clone().unwrap(),
+                        delay,
+                        &own,
+                    );
+                    forward(far, near, delay, &own);
                 }
             }
         });
@@ -72,17 +80,37 @@ fn wait_until_open(shared: &Shared) -> bool {
     *state.unwrap() == State::Open
 }
 
-fn forward(mut from: TcpStream, mut to: TcpStream, shared: &Shared) {
+fn forward(mut from: TcpStream, to: TcpStream, delay: Duration, shared: &Shared) {
     let shared = Arc::clone(shared);
     to.set_nodelay(true).unwrap();
+    let delayed = write_late(to, delay);
     thread::spawn(move || {
         let mut chunk = vec![0; 64 * 1024];
         loop {
             let count = from.read(&mut chunk).unwrap_or(0);
-            if !wait_until_open(&shared) || count == 0 || to.write_all(&chunk[..count]).is_err() {
-                let _ = to.shutdown(Shutdown::Both);
+            let is_open = wait_until_open(&shared) && count > 0;
+            if !is_open
+                || delayed
+                    .send((Instant::now(), chunk[..count].to_vec()))
+                    .is_err()
+            {
                 return;
             }
         }
     });
+}
+
+/// Writes each chunk `delay` after its arrival, and closes the connection after the last chunk.
+fn write_late(mut to: TcpStream, delay: Duration) -> SyncSender<(Instant, Vec<u8>)> {
+    let (sender, chunks) = sync_channel::<(Instant, Vec<u8>)>(64);
+    thread::spawn(move || {
+        for (arrival, chunk) in chunks {
+            thread::sleep(delay.saturating_sub(arrival.elapsed()));
+            if to.write_all(&chunk).is_err() {
+                break;
+            }
+        }
+        let _ = to.shutdown(Shutdown::Both);
+    });
+    sender
 }

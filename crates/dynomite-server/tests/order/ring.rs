@@ -5,6 +5,7 @@ use std::net::TcpListener;
 use std::path::Path;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use dynomite_protocol::order::{FEED_HEADER, ORDER_HEADER, OrderFacts, OrderRole, OrderWish};
 use dynomite_protocol::seeds::QUORUM_RACKS_HEADER;
@@ -16,6 +17,7 @@ use crate::rig::{Dir, Node, PATIENCE, Provider, eventually, socket_dir};
 use crate::server::{Server, programs};
 
 const TOKEN: u32 = 1_383_429_731;
+const OWN_ENGINE: &str = env!("CARGO_BIN_EXE_dynomite");
 
 /// Two rings at once starve a small machine, and a starved leader is replaced.
 static ONE_RING: Mutex<()> = Mutex::new(());
@@ -26,7 +28,9 @@ pub struct Shape {
     racks: usize,
     level: &'static str,
     ordered: bool,
-    relayed: bool,
+    /// The delay of the relays between the racks, if there are relays.
+    relayed: Option<Duration>,
+    engine: &'static str,
 }
 
 impl Shape {
@@ -34,7 +38,8 @@ impl Shape {
         racks: 2,
         level: "dc_one",
         ordered: true,
-        relayed: false,
+        relayed: None,
+        engine: OWN_ENGINE,
     };
     pub const THREE_AT_QUORUM: Self = Self {
         racks: 3,
@@ -51,10 +56,19 @@ impl Shape {
 
     /// Nodes reach each other through relays, so that the test can cut racks apart.
     pub fn relayed(self) -> Self {
+        self.delayed(Duration::ZERO)
+    }
+
+    /// Each message between racks takes this long.
+    pub fn delayed(self, delay: Duration) -> Self {
         Self {
-            relayed: true,
+            relayed: Some(delay),
             ..self
         }
+    }
+
+    pub fn with_engine(self, engine: &'static str) -> Self {
+        Self { engine, ..self }
     }
 }
 
@@ -67,14 +81,14 @@ struct Member {
 }
 
 impl Member {
-    fn start(program: &Path, dir: &Path, rack: usize, state: &str) -> Self {
+    fn start(engine: &str, program: &Path, dir: &Path, rack: usize, state: &str) -> Self {
         let name = name_of(rack);
         let extra = format!(
             "  dyn_seed_provider: florida_provider\n  gos_interval: 250\n  start_state: {state}\n"
         );
         let provider = Provider::start();
         let store = Server::start(program, dir, &name, free_port());
-        let node = Node::start(dir, &name, &name, TOKEN, &extra, Some(&provider));
+        let node = Node::start_program(engine, dir, &name, TOKEN, &extra, &provider);
         let timeout = format!("/set_timeout/{}", PATIENCE.as_millis() / 2);
         eventually("the admin port answers", || node.get(&timeout).is_some());
         Self {
@@ -105,12 +119,13 @@ impl Ring {
     pub fn start_with(program: &Path, shape: Shape) -> Self {
         let turn = ONE_RING.lock().unwrap_or_else(PoisonError::into_inner);
         let dir = socket_dir("order");
-        let start = |rack| Member::start(program, &dir, rack, "normal");
+        let start = |rack| Member::start(shape.engine, program, &dir, rack, "normal");
         let members: Vec<Member> = (0..shape.racks).map(start).collect();
         let mut relays = Vec::new();
-        for from in (0..shape.racks).filter(|_| shape.relayed) {
+        for from in 0..shape.racks {
             for to in (0..shape.racks).filter(|to| *to != from) {
-                relays.push((from, to, Relay::start(members[to].node.peers)));
+                let start = |delay| (from, to, Relay::start(members[to].node.peers, delay));
+                relays.extend(shape.relayed.map(start));
             }
         }
         let ring = Self {
@@ -278,9 +293,9 @@ impl Ring {
     /// Replaces a rack's engine and store of an ordered ring. The new node is empty and on standby.
     pub fn replace(&mut self, rack: usize, program: &Path) {
         drop(self.members.remove(rack));
-        let member = Member::start(program, &self.dir, rack, "standby");
+        let member = Member::start(OWN_ENGINE, program, &self.dir, rack, "standby");
         for (.., relay) in self.relays.iter_mut().filter(|it| it.1 == rack) {
-            *relay = Relay::start(member.node.peers);
+            *relay = Relay::start(member.node.peers, Duration::ZERO);
         }
         self.members.insert(rack, member);
         self.provide(true);

@@ -128,6 +128,21 @@ impl Node {
         Self::spawn(command, dir, name, rack, token, extra, provider)
     }
 
+    /// Starts a node with another `dynomite` program.
+    #[allow(dead_code, reason = "only the measurements use it")]
+    pub fn start_program(
+        program: &str,
+        dir: &Path,
+        rack: &str,
+        token: u32,
+        extra: &str,
+        provider: &Provider,
+    ) -> Self {
+        let mut command = Command::new(program);
+        command.arg("-c");
+        Self::spawn(command, dir, rack, rack, token, extra, Some(provider))
+    }
+
     /// Starts a node with a limit of open files, given as arguments of `ulimit`.
     pub fn start_with_files(dir: &Path, name: &str, rack: &str, token: u32, files: &str) -> Self {
         let mut command = Command::new("sh");

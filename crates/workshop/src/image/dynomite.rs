@@ -60,6 +60,12 @@ pub fn earlier_checkout(commit: &str) -> PathBuf {
 
 /// Builds the image of an earlier commit in the same way.
 pub fn build_earlier(commit: &str, stage: &Stage) -> Result<()> {
+    let tree = quick(&check_out(commit, stage)?, "earlier", stage)?;
+    pack("dynomite-earlier", EARLIER, tree, stage).map(drop)
+}
+
+/// Unpacks an earlier commit, and returns its folder.
+pub fn check_out(commit: &str, stage: &Stage) -> Result<PathBuf> {
     let checkout = earlier_checkout(commit);
     if !checkout.is_dir() {
         let archive = checkout.with_extension("tar");
@@ -83,8 +89,7 @@ pub fn build_earlier(commit: &str, stage: &Stage) -> Result<()> {
         unpacked.with_context(|| format!("reading {commit}, which a shallow clone lacks"))?;
         fs::remove_file(&archive)?;
     }
-    let tree = quick(&checkout, "earlier", stage)?;
-    pack("dynomite-earlier", EARLIER, tree, stage).map(drop)
+    Ok(checkout)
 }
 
 /// The image's files, built from a checkout without optimisation.

@@ -19,7 +19,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::stage::{Stage, Stages};
 use crate::{prebuilt, workspace};
-pub use dynomite::{build_earlier, earlier_checkout};
+pub use dynomite::{build_earlier, check_out, earlier_checkout};
 use oci::ImageSpec;
 pub use oci::sha256_digits;
 pub use seaweedfs::program as seaweedfs;

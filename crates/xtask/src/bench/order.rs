@@ -1,4 +1,4 @@
-//! One order against the classical mode: the release binary and real stores, on loopback.
+//! One order against the classical mode and an earlier release: release binaries and real stores, on loopback.
 
 use std::fmt::Write as _;
 use std::fs;
@@ -23,11 +23,16 @@ const TEST: [&str; 7] = [
     "measured::",
 ];
 
+const MODES: [&str; 3] = ["earlier", "classical", "ordered"];
+
 /// One run of `redis-benchmark`.
 #[derive(Deserialize)]
 struct LoadFigures {
     name: String,
-    ordered: bool,
+    /// One of [`MODES`].
+    mode: String,
+    /// Whether messages between racks were delayed.
+    far: bool,
     /// Requests per second.
     rate: f64,
     /// Microseconds of a processor per request.
@@ -46,11 +51,15 @@ struct OrderRound {
 }
 
 /// Measures, prints, and writes the page.
-pub(super) fn run(requests: u32, rounds: usize) -> Result<()> {
+pub(super) fn run(from: &str, requests: u32, rounds: usize) -> Result<()> {
     let mut stages = Stages::new();
     let stores = image::stores(&mut stages)?;
     let store = stores.first().context("no store can be had here")?;
+    let earlier = stages.run("build the earlier engine", |stage| {
+        build_earlier(from, stage)
+    })?;
     let wanted = serde_json::json!({
+        "earlier": earlier,
         "benchmark": benchmark_beside(store)?,
         "requests": requests,
         "rounds": rounds,
@@ -64,11 +73,29 @@ pub(super) fn run(requests: u32, rounds: usize) -> Result<()> {
         "{processors} processors for engines, stores and clients; programs that ran or waited in \
          the last minute: {}.\n{}",
         load(),
-        table(&rounds)
+        table(from, &rounds)
     );
     println!("\n{section}");
     let page = workspace::root().join("docs/performance.md");
     replace_section(&page, "order", &section)
+}
+
+/// Builds the engine of an earlier commit, and returns its path.
+fn build_earlier(commit: &str, stage: &Stage) -> Result<PathBuf> {
+    let checkout = image::check_out(commit, stage)?;
+    let engine = checkout.with_extension("dynomite");
+    if !engine.is_file() {
+        let mut build = process::cargo();
+        build
+            .current_dir(&checkout)
+            .env("CARGO_TARGET_DIR", workspace::target());
+        process::run(
+            build.args(["build", "--release", "-p", "dynomite-server"]),
+            stage,
+        )?;
+        fs::copy(workspace::target().join("release/dynomite"), &engine)?;
+    }
+    Ok(engine)
 }
 
 /// Writes a script that runs the `redis-benchmark` of the store's image. `store` is the script that
@@ -100,36 +127,42 @@ fn measure(store: &Path, wanted: &serde_json::Value, stage: &Stage) -> Result<Ve
     Ok(rounds)
 }
 
-fn table(rounds: &[OrderRound]) -> String {
-    let mut text = format!(
-        "Medians of {} rounds; each cell is classical / ordered.\n\n\
-         | | requests per second | ratio | µs of a processor per request | p50, ms | p99, ms |\n\
-         |---|---|---|---|---|---|\n",
+fn table(from: &str, rounds: &[OrderRound]) -> String {
+    let mut rates = format!(
+        "Medians of {} rounds. Each cell is `{from}` / classical / one order.\n\n\
+         | | thousand requests per second | one order to `{from}` | µs of a processor per request |\n\
+         |---|---|---|---|\n",
         rounds.len()
     );
-    let all = || rounds.iter().flat_map(|round| &round.loads);
-    for LoadFigures { name, .. } in rounds[0].loads.iter().filter(|it| it.ordered) {
-        let both = |figure: fn(&LoadFigures) -> f64| {
-            [false, true].map(|ordered| {
-                let runs = all().filter(|it| it.name == *name && it.ordered == ordered);
+    let mut latencies =
+        "| with 1 ms between racks | p50, ms | p99, ms |\n|---|---|---|\n".to_owned();
+    for load in rounds[0].loads.iter().filter(|it| it.mode == MODES[0]) {
+        let medians = |figure: fn(&LoadFigures) -> f64| {
+            MODES.map(|mode| {
+                let all = rounds.iter().flat_map(|round| &round.loads);
+                let runs = all
+                    .filter(|it| (&it.name, it.far) == (&load.name, load.far) && it.mode == mode);
                 median(&runs.collect::<Vec<_>>(), |run| figure(run))
             })
         };
-        let cell = |figure, digits: usize| {
-            let [classical, ordered] = both(figure);
-            format!("{classical:.digits$} / {ordered:.digits$}")
-        };
-        let [classical, ordered] = both(|it| it.rate);
+        let cell = |figure| medians(figure).map(|it| format!("{it:.1}")).join(" / ");
+        let [earlier, _, ordered] = medians(|it| it.rate);
+        let (name, ratio) = (&load.name, ordered / earlier);
         // Writing to memory does not fail.
-        let _ = writeln!(
-            text,
-            "| {name} | {classical:.0} / {ordered:.0} | {:.2} | {} | {} | {} |",
-            ordered / classical,
-            cell(|it| it.processor, 1),
-            cell(|it| it.p50, 2),
-            cell(|it| it.p99, 2),
-        );
+        let _ = if load.far {
+            writeln!(
+                latencies,
+                "| {name} | {} | {} |",
+                cell(|it| it.p50),
+                cell(|it| it.p99)
+            )
+        } else {
+            let (rate, processor) = (cell(|it| it.rate / 1000.0), cell(|it| it.processor));
+            writeln!(rates, "| {name} | {rate} | {ratio:.2} | {processor} |")
+        };
     }
     let failover = median(rounds, |round| round.failover);
-    format!("{text}\nA write waits {failover:.2} s when its leader is killed; goal 1 s.\n")
+    format!(
+        "{rates}\n{latencies}\nA write waits {failover:.2} s when its leader is killed; goal 1 s.\n"
+    )
 }
