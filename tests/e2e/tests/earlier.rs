@@ -10,6 +10,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use dynomite_e2e::cluster::variable;
 use dynomite_e2e::data::{self, DataDigest};
+use dynomite_e2e::order::{wait_ordered, wait_primaries};
 use dynomite_e2e::storage::{BUCKET, ENDPOINT, SECRET};
 use dynomite_e2e::{
     Load, Namespace, ObjectStorage, Operator, TestCluster, TestRing, harm, recording, wait_for,
@@ -156,6 +157,8 @@ fn a_ring_of_an_earlier_release_goes_on() -> Result<()> {
     let approved = json!({"metadata": {"annotations": {"dynomite.io/update-images": image}}});
     world.ring.patch(&approved)?;
     world.renewed(&pods)?;
+    wait_ordered(&cluster, &world.ring, RENEWED_WITHIN)?;
+    world.ring.wait_settled(PODS, DONE_WITHIN)?;
     no_write_is_lost(load)?;
     world.backup("third")?;
     world.restore("first-by-new-pods", first)?;
@@ -167,7 +170,25 @@ fn a_ring_of_an_earlier_release_goes_on() -> Result<()> {
     cluster.apply(&namespace.name, &manifest()?)?;
     world.renewed(&pods)?;
     ensure!(world.held()? == first, "the volumes have something else");
-    namespace.delete(DONE_WITHIN)
+
+    println!("back to the earlier release");
+    wait_ordered(&cluster, &world.ring, DONE_WITHIN)?;
+    world.ring.wait_settled(PODS, DONE_WITHIN)?;
+    let pods = world.ring.pod_uids()?;
+    let load = Load::hammer(&world.ring.rack_targets()?.join(","), "back")?;
+    world
+        .ring
+        .patch(&json!({"spec": {"consistency": {"order": "Classical"}}}))?;
+    wait_primaries(&world.ring, PODS, DONE_WITHIN)?;
+    Operator::earlier(&cluster)?;
+    let image = variable("DYNOMITE_E2E_EARLIER_IMAGE")?;
+    let approved = json!({"metadata": {"annotations": {"dynomite.io/update-images": image}}});
+    world.ring.patch(&approved)?;
+    world.renewed(&pods)?;
+    no_write_is_lost(load)?;
+    ensure!(world.held()?.keys > first.keys, "the writes are gone");
+    namespace.delete(DONE_WITHIN)?;
+    Operator::ensure(&cluster).map(drop)
 }
 
 fn no_write_is_lost(load: Load) -> Result<()> {
