@@ -10,9 +10,6 @@ use crate::notice::{Notice, Weight};
 use crate::ring::{Node, Ring};
 use crate::spec_validation::Cluster;
 
-/// The order of a ring without `spec.consistency.order`.
-const DEFAULT_ORDER: WriteOrder = WriteOrder::Classical;
-
 /// Why the nodes are not asked for one order.
 enum Unwanted<'a> {
     Classical,
@@ -24,7 +21,7 @@ enum Unwanted<'a> {
 }
 
 fn unwanted<'r>(cluster: &Cluster, ring: &'r Ring<'_>) -> Option<Unwanted<'r>> {
-    if cluster.spec.consistency.order.unwrap_or(DEFAULT_ORDER) == WriteOrder::Classical {
+    if cluster.spec.consistency.order == Some(WriteOrder::Classical) {
         return Some(Unwanted::Classical);
     }
     if cluster.racks.len() < 2 && ring.leaving.is_empty() {
@@ -199,6 +196,9 @@ mod tests {
     fn the_wish_follows_the_spec_and_replaces_no_pod() {
         let mut world = World::settled(3, 1);
         let pods = world.uids();
+        assert_eq!(held(&world), [ONE; 3]);
+        world.edit(|spec| spec.consistency.order = Some(WriteOrder::Classical));
+        world.settle();
         assert_eq!(held(&world), [DesiredOrder::Classical; 3]);
         assert_eq!(said(&world).1, "Classical");
         world.edit(|spec| spec.consistency.order = Some(WriteOrder::One));
@@ -213,7 +213,6 @@ mod tests {
     #[test]
     fn a_new_ring_has_the_wish_in_its_first_documents() {
         let mut world = World::new(resource(3, 1));
-        world.resource.spec.consistency.order = Some(WriteOrder::One);
         for _ in 0..20 {
             world.pass();
             assert!(!held(&world).contains(&DesiredOrder::Classical));
@@ -224,6 +223,8 @@ mod tests {
     #[test]
     fn the_order_does_not_begin_while_a_node_is_behind() {
         let mut world = World::settled(3, 1);
+        world.edit(|spec| spec.consistency.order = Some(WriteOrder::Classical));
+        world.settle();
         for (name, life) in &mut world.lives {
             let source = Source {
                 last: 20,

@@ -1,4 +1,4 @@
-//! A ring with `order: One`: whether all replicas take part, and which of them leads.
+//! A ring in one order: whether all replicas take part, and which of them leads.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -5,7 +5,8 @@
 //! three are a quorum. A backup is taken every minute meanwhile: each that says
 //! Completed must hold a state that existed, and one of them is restored at the end.
 //!
-//! With `--order` the ring has `order: One`, and further clients race for shared keys.
+//! In one order, further clients race for shared keys, and their history must be linearizable.
+//! `--classical` harms a ring without the order.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -122,7 +123,7 @@ struct World<'a> {
     cluster: &'a TestCluster,
     operator: &'a Operator,
     ring: &'a TestRing<'a>,
-    /// Whether the ring has `order: One`.
+    /// Whether the ring has one order.
     ordered: bool,
     random: ChaosRandom,
     /// How often a setting was changed: each change gives another value.
@@ -142,15 +143,15 @@ fn number(name: &str, otherwise: u64) -> Result<u64> {
 
 #[test]
 fn ring_survives_chaos() -> Result<()> {
-    survive(false)
+    survive(None)
 }
 
 #[test]
-fn one_order_survives_chaos_in_long_runs() -> Result<()> {
-    survive(true)
+fn classical_mode_survives_chaos_in_long_runs() -> Result<()> {
+    survive(Some("Classical"))
 }
 
-fn survive(ordered: bool) -> Result<()> {
+fn survive(order: Option<&str>) -> Result<()> {
     let minutes = number("DYNOMITE_CHAOS_MINUTES", 5)?;
     let seed = number("DYNOMITE_CHAOS_SEED", 1)?;
     println!("{minutes} minutes of harm, seed {seed}");
@@ -159,9 +160,11 @@ fn survive(ordered: bool) -> Result<()> {
     let namespace = Namespace::create(&cluster, NAMESPACE)?;
     // Two nodes in each zone, with disks that can be filled.
     let disks = SmallDisks::make(&cluster, CLASS, 2, DISK_MIB)?;
-    let ring = TestRing::manifest(&cluster, &namespace, &manifest(ordered)?)?;
+    let ring = TestRing::manifest(&cluster, &namespace, &manifest(order)?)?;
     let storage = ObjectStorage::start(&cluster, &namespace)?;
     ring.wait_ready()?;
+    // Netflix's engine knows no order.
+    let ordered = order.is_none() && ring.condition("OneOrder")?.1 != "EngineUnaware";
     let mut world = World {
         cluster: &cluster,
         operator: &operator,
@@ -202,7 +205,7 @@ fn survive(ordered: bool) -> Result<()> {
     Ok(())
 }
 
-/// Comparisons are off here: they would repair a missing or doubled write before the
+/// The cut of a classical ring. Comparisons are off: they would repair a missing or doubled write before the
 /// test could see it.
 #[test]
 fn copies_take_over_to_the_write_without_repairs() -> Result<()> {
@@ -211,6 +214,7 @@ fn copies_take_over_to_the_write_without_repairs() -> Result<()> {
     let namespace = Namespace::create(&cluster, "e2e-copies")?;
     let mut manifest = example()?;
     manifest["spec"]["compare"] = json!({"enabled": false});
+    manifest["spec"]["consistency"]["order"] = json!("Classical");
     let ring = TestRing::manifest(&cluster, &namespace, &manifest.to_string())?;
     ring.wait_ready()?;
     let mut world = World {
@@ -251,10 +255,10 @@ fn example() -> Result<Value> {
 
 /// The three-zone example on small disks, with a backup every minute. The stores rewrite
 /// their files before these fill the disks.
-fn manifest(ordered: bool) -> Result<String> {
+fn manifest(order: Option<&str>) -> Result<String> {
     let mut ring = example()?;
-    if ordered {
-        ring["spec"]["consistency"]["order"] = json!("One");
+    if let Some(order) = order {
+        ring["spec"]["consistency"]["order"] = json!(order);
     }
     ring["spec"]["storage"]["className"] = json!(CLASS);
     ring["spec"]["store"]["settings"] = json!({"auto-aof-rewrite-min-size": "4mb"});

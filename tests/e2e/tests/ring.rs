@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use dynomite_api::Token;
+use dynomite_e2e::order::{wait_ordered, wait_primaries};
 use dynomite_e2e::{Load, Namespace, Operator, TestCluster, TestRing, wait_for};
 use serde_json::json;
 
@@ -30,14 +31,17 @@ fn three_zones_serve_what_one_rack_has_written() -> Result<()> {
     check_data(&ring)
 }
 
-/// Data that only one store has, as after a race of two writers, is reported, and
-/// repaired if allowed.
+/// Data that only one store has, as after a race of two writers in a classical ring, is reported,
+/// and repaired if allowed.
 fn check_differences(cluster: &TestCluster, ring: &TestRing) -> Result<()> {
     let uids = ring.pod_uids()?;
     let compare = |repair: bool| {
         let spec = json!({"enabled": true, "intervalSeconds": 10, "repair": repair});
         ring.patch(&json!({"spec": {"compare": spec}}))
     };
+    let was_ordered = ring.condition("OneOrder")?.1 != "EngineUnaware";
+    ring.patch(&json!({"spec": {"consistency": {"order": "Classical"}}}))?;
+    wait_primaries(ring, uids.len(), Duration::from_mins(1))?;
     compare(false)?;
     let racks = ["dc1-a", "dc1-b", "dc1-c"];
     for (rack, value) in racks.iter().zip(["first", "most", "most"]) {
@@ -92,7 +96,11 @@ fn check_differences(cluster: &TestCluster, ring: &TestRing) -> Result<()> {
     ];
     let events = cluster.kubectl(&told)?;
     ensure!(events.contains("2 of "), "no Event tells of it: {events}");
-    ring.patch(&json!({"spec": {"compare": null}}))?;
+    ring.patch(&json!({"spec": {"compare": null, "consistency": {"order": null}}}))?;
+    if was_ordered {
+        wait_ordered(cluster, ring, limit)?;
+    }
+    ring.wait_settled(uids.len(), limit)?;
     ensure!(ring.pod_uids()? == uids, "a pod was replaced");
     Ok(())
 }

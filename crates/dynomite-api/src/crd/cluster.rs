@@ -201,7 +201,7 @@ pub struct ConsistencySpec {
     pub write: ConsistencyLevel,
     /// One: the writes of a token go through one of its replicas, so locks, counters and queues
     /// are right across racks. Classical: each node distributes its own writes, with the lowest
-    /// latency. Classical when absent. A change restarts nothing.
+    /// latency. One when absent. A change restarts nothing.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub order: Option<WriteOrder>,
 }

@@ -74,9 +74,9 @@ pub(crate) struct Chaos {
     /// Selects the faults and their times; the same seed gives the same faults.
     #[arg(long, default_value_t = 1)]
     seed: u64,
-    /// Gives the ring `order: One`, and checks that clients of shared keys see a linearizable history.
+    /// Gives the ring `order: Classical`. Clients then share no keys.
     #[arg(long)]
-    order: bool,
+    classical: bool,
     /// Runs with this `dynomite` binary as the engine.
     #[arg(long, value_name = "PATH")]
     engine: Option<PathBuf>,
@@ -85,15 +85,19 @@ pub(crate) struct Chaos {
 }
 
 /// The earliest commit from which rings, volumes and backups must stay usable.
-const FIRST_RELEASE: &str = "d68b99e";
+pub(crate) const FIRST_RELEASE: &str = "d68b99e";
 /// The test that harms a ring at random.
 const CHAOS: &str = "ring_survives_chaos";
-/// The same with one order.
-const CHAOS_IN_ORDER: &str = "one_order_survives_chaos";
+/// The same without one order.
+const CLASSICAL_CHAOS: &str = "classical_mode_survives_chaos";
 
 /// Injects random faults into a ring under a recorded load, then checks the data.
 pub(crate) fn chaos(chaos: &Chaos) -> Result<()> {
-    let test = if chaos.order { CHAOS_IN_ORDER } else { CHAOS };
+    let test = if chaos.classical {
+        CLASSICAL_CHAOS
+    } else {
+        CHAOS
+    };
     run(&Arguments {
         parts: vec![Part::E2e],
         filter: Some(test.to_owned()),
