@@ -51,13 +51,23 @@ fn is_unaware(node: &Node<'_>) -> bool {
 
 /// The order for the desired documents.
 pub(crate) fn desired(cluster: &Cluster, ring: &Ring<'_>) -> DesiredOrder {
-    if unwanted(cluster, ring).is_some() {
+    if !is_wanted(cluster, ring) {
         return DesiredOrder::Classical;
     }
     let recovery = &cluster.spec.recovery;
     DesiredOrder::One {
         wait_seconds: (recovery.afterwards == Afterwards::Serve).then_some(recovery.wait_seconds),
     }
+}
+
+/// Whether the nodes are asked for one order.
+pub(crate) fn is_wanted(cluster: &Cluster, ring: &Ring<'_>) -> bool {
+    unwanted(cluster, ring).is_none()
+}
+
+/// Whether a node's store executes the writes of its token.
+pub(crate) fn leads(node: &Node<'_>) -> bool {
+    facts(node).is_some_and(|it| it.role == OrderRole::Leader)
 }
 
 /// The report of a node's engine on the order.

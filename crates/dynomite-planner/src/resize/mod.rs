@@ -331,10 +331,18 @@ pub(crate) fn store_settings(cluster: &Cluster, ring: &Ring<'_>, node: &Node<'_>
         settings.max_memory_bytes = keeps;
         return settings;
     }
-    let share = node
-        .pod
-        .and_then(memory_limit)
-        .map(|limit| cluster.share_of(limit));
+    let mut limit = node.pod.and_then(memory_limit);
+    if crate::one_order::is_wanted(cluster, ring) {
+        // A follower takes all that its leader has, whatever its own `maxmemory` says.
+        let running = ring
+            .replicas(node.token)
+            .filter(|it| it.address().is_some());
+        limit = running
+            .filter_map(|it| memory_limit(it.pod?))
+            .chain(limit)
+            .min();
+    }
+    let share = limit.map(|limit| cluster.share_of(limit));
     settings.max_memory_bytes = match (share, settings.max_memory_bytes) {
         (None, declared) => declared,
         (Some(real), 0) => real,
@@ -559,6 +567,12 @@ mod tests {
             world.pass();
         }
         assert_eq!(max_memory(&world, "ring-a-0"), GIB / 100 * 65);
+        assert_eq!(has(&world, "ring-b-0"), Some(2 * GIB));
+        assert_eq!(
+            max_memory(&world, "ring-b-0"),
+            GIB / 100 * 65,
+            "as a leader it would overfill ring-a-0"
+        );
         let pod = world.observed.pods.get_mut("ring-a-0");
         pod.expect("it is there")
             .status
