@@ -306,6 +306,12 @@ impl StatusInput<'_> {
         let required = write.required(self.ring.counted.racks(self.cluster));
         self.ring.tokens.by_ordinal.iter().find_map(|token| {
             let replicas = self.ring.replicas(*token);
+            let leaders: Vec<_> = self.ring.replicas(*token).filter(|it| crate::one_order::leads(it)).collect();
+            if let Some(leader) = leaders.first() {
+                return leaders.iter().all(|it| it.refuses_writes()).then(|| format!(
+                    "token {token}: the store of its leader {} refuses writes: what it needs, memory \
+                     or room on its volume, stands in status.racks[].nodes[].findings", leader.name));
+            }
             let (refusing, others): (Vec<_>, Vec<_>) =
                 replicas.partition(|node| node.refuses_writes());
             let taking = others.iter().filter(|node| node.may_serve()).count();

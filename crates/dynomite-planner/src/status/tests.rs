@@ -163,6 +163,27 @@ fn a_token_that_takes_no_writes_is_not_available() {
 }
 
 #[test]
+fn in_one_order_only_the_leaders_store_can_refuse_writes() {
+    for (full, expected) in [
+        (&["ring-a-0"][..], pair("False", "WritesRefused")),
+        (&["ring-b-0", "ring-c-0"], pair("True", "EveryTokenServed")),
+    ] {
+        let mut world = World::settled(3, 1);
+        world.edit(|spec| spec.consistency.write = ConsistencyLevel::DcQuorum);
+        let leader = world.lives.get_mut("ring-a-0").expect("it lives");
+        leader.order.role = dynomite_api::contract::OrderRole::Leader;
+        world.tick();
+        for node in full {
+            refuses(&mut world, node, FINDING_STORE_FULL);
+        }
+        assert_eq!(
+            says(&published(&mut world), ConditionType::Available),
+            expected
+        );
+    }
+}
+
+#[test]
 fn conditions_are_unknown_while_nodes_are_silent() {
     let mut world = World::settled(3, 1);
     world.mute = vec!["ring-a-0".to_owned(), "ring-b-0".to_owned()];
