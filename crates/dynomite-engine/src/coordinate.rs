@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use dynomite_protocol::consistency::Consistency;
 use dynomite_protocol::dnode::Kind;
-use dynomite_protocol::resp::reply;
+use dynomite_protocol::resp::{Request, reply};
 use dynomite_protocol::token::Token;
 use smallvec::SmallVec;
 
@@ -17,6 +17,7 @@ use crate::now::Now;
 use crate::numbers::WriteNumber;
 use crate::output::{Conn, LinkId, SessionId};
 use crate::pxat_fallback::without_pxat;
+use crate::rewrite;
 use crate::routing::{JobPlan, RequestPlan};
 use crate::run_state::{Admission, RunState};
 use crate::session::Session;
@@ -399,7 +400,13 @@ impl Engine {
     /// Sends one copy to each other datacenter, to the owner in one rack. That node distributes it.
     fn send_abroad(&mut self, now: Now, parts: &[JobPart], segments: &SmallVec<[usize; 1]>) {
         for (part, &segment) in parts.iter().zip(segments) {
-            for place in 0..self.topology.segment(segment).remote.len() {
+            let places = 0..self.topology.segment(segment).remote.len();
+            let has_relative_times =
+                self.switch.agreed && self.settings.deterministic_writes && !places.is_empty();
+            let absolute = has_relative_times
+                .then(|| rewrite::with_absolute_times(&part.payload, &self.peer_limits, now));
+            let absolute = absolute.flatten().filter(|request| self.may_send(request));
+            for place in places {
                 let racks = self.topology.segment(segment).remote[place].clone();
                 let usable = |id: &LinkId, trusted: bool| {
                     self.link(*id).is_some_and(|link| {
@@ -422,7 +429,7 @@ impl Engine {
                     purpose: Purpose::Copy,
                     access: Access::Write,
                     kind: Kind::Forward,
-                    payload: &part.payload,
+                    payload: absolute.as_ref().map_or(&part.payload, Request::raw),
                     tag: None,
                 };
                 self.transmit(now, racks[rack], message);

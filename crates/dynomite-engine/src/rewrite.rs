@@ -4,7 +4,9 @@
 //! Times to live become moments of expiry by the coordinator's wall clock, and a stream entry gets
 //! its id here. `SPOP`, and scripts that read time or randomness, cannot be helped this way.
 
-use dynomite_protocol::resp::Request;
+use bytes::BytesMut;
+use dynomite_protocol::limits::Limits;
+use dynomite_protocol::resp::{Request, RequestParser};
 
 use crate::now::Now;
 
@@ -46,6 +48,18 @@ pub(crate) fn deterministic(
         "xadd" => add_to_stream(request, now, streams),
         _ => None,
     }
+}
+
+/// A request in wire form with its time to live as a moment; `None` if it has no time to live.
+pub(crate) fn with_absolute_times(payload: &[u8], limits: &Limits, now: Now) -> Option<Request> {
+    let parsed = RequestParser::default().parse(&mut BytesMut::from(payload), limits);
+    absolute_times(&parsed.ok()??, now)
+}
+
+/// The same for a parsed request.
+pub(crate) fn absolute_times(request: &Request, now: Now) -> Option<Request> {
+    let name = String::from_utf8_lossy(request.arg(0)).to_ascii_lowercase();
+    deterministic(&name, request, now, &mut StreamClock::default())
 }
 
 /// The moment `amount` units from now, in milliseconds.

@@ -261,8 +261,10 @@ impl Engine {
         if !self.topology_known {
             return Err(error_text::reply(error_text::STATE));
         }
-        // With one order, the leader's store decides. Other datacenters have their own leaders.
-        let is_decided = self.switch.agreed && self.topology.datacenters().len() == 1;
+        // With one order, the leader's store decides. But a stream entry must have the same id in
+        // every datacenter, and each has its own leaders.
+        let is_decided = self.switch.agreed
+            && (self.topology.datacenters().len() == 1 || command.name != "xadd");
         let rewritten = if self.settings.deterministic_writes && !is_decided {
             rewrite::deterministic(command.name, request, now, &mut self.stream_clock)
         } else {

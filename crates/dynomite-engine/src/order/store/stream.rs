@@ -7,7 +7,7 @@ use dynomite_protocol::resp::{Request, RequestParser};
 
 use crate::now::Now;
 use crate::order::effects::{ANY_SIZE, is};
-use crate::rewrite::{self, StreamClock};
+use crate::rewrite;
 
 /// Every entry begins and ends in database 0.
 pub(super) const SELECT_ZERO: &[u8] = b"*2\r\n$6\r\nSELECT\r\n$1\r\n0\r\n";
@@ -72,10 +72,9 @@ impl EffectStream {
         } else if !is(&command, "ping") && !is(&command, "replconf") {
             self.in_transaction =
                 is(&command, "multi") || self.in_transaction && !is(&command, "exec");
-            let absolute = self.has_relative_times.then(|| {
-                let name = String::from_utf8_lossy(command.arg(0)).to_ascii_lowercase();
-                rewrite::deterministic(&name, &command, now, &mut StreamClock::default())
-            });
+            let absolute = self
+                .has_relative_times
+                .then(|| rewrite::absolute_times(&command, now));
             self.open
                 .extend_from_slice(absolute.flatten().unwrap_or(command).raw());
         }

@@ -209,6 +209,30 @@ fn keys_expire_on_time_with_clocks_ten_minutes_apart() {
 }
 
 #[test]
+fn the_leaders_clock_decides_beside_another_datacenter() {
+    let mut world = World::starting(Plan {
+        skew: Duration::from_mins(10),
+        abroad: true,
+        ..Plan::racks(4)
+    });
+    world.run(ms(3000));
+    for node in 0..3 {
+        let take = format!("SET lock{node} v NX PX 5000");
+        assert_eq!(world.ask(node, &take), Reply::of("OK"));
+        assert_eq!(world.ask((node + 1) % 3, &take), Reply::Nil);
+        assert_eq!(
+            world.ask(node, &format!("SET far{node} v PX 9000000")),
+            Reply::of("OK")
+        );
+    }
+    world.run(ms(5500));
+    for node in 0..3 {
+        assert_eq!(world.ask(node, &format!("GET lock{node}")), Reply::Nil);
+        assert!(world.keys(3).contains_key(&format!("far{node}")));
+    }
+}
+
+#[test]
 fn switching_the_order_on_and_off_under_load_loses_nothing() {
     for (seed, level) in (1..=8).zip([Consistency::DcOne, Consistency::DcQuorum].repeat(4)) {
         let mut world = World::new(Plan {

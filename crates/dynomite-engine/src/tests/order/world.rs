@@ -32,6 +32,8 @@ pub(super) struct Plan {
     pub(super) delay: Duration,
     /// By how much the clock of each rack is ahead of the rack before it.
     pub(super) skew: Duration,
+    /// Whether the last rack is in another datacenter.
+    pub(super) abroad: bool,
     pub(super) without: Option<Protection>,
 }
 
@@ -46,6 +48,7 @@ impl Plan {
             wish: Some(OrderWish { wait: None }),
             delay: ms(2),
             skew: Duration::ZERO,
+            abroad: false,
             without: None,
         }
     }
@@ -116,7 +119,10 @@ impl World {
             host: format!("n{node}"),
             port: 8101,
             rack: format!("r{}", node / plan.tokens),
-            datacenter: "dc1".to_owned(),
+            datacenter: format!(
+                "dc{}",
+                1 + usize::from(plan.abroad && node / plan.tokens + 1 == plan.racks)
+            ),
             token: token(node % plan.tokens, plan.tokens),
         };
         let seeds: Vec<Seed> = (0..plan.racks * plan.tokens).map(seed).collect();
