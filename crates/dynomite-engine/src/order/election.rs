@@ -304,7 +304,11 @@ impl Replica {
         } else {
             ALONE + SILENT
         };
-        if self.leaderless >= patience || self.peers.iter().all(Peer::is_away) {
+        // Of two racks no other can be elected, so the leader's silence counts as waiting.
+        let is_silent = |peer: &Peer| peer.silent >= ALONE - 2;
+        let is_left =
+            self.voters == 2 && self.leaderless >= SILENT - 2 && self.peers.iter().all(is_silent);
+        if self.leaderless >= patience || is_left || self.peers.iter().all(Peer::is_away) {
             let leader = self.unique();
             self.lead(Term { counter: 0, leader }, Vec::new());
         }
