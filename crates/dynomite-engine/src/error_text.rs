@@ -13,6 +13,9 @@ pub const NO_QUORUM: &[u8] = b"-ERR Dynomite: Failed to achieve Quorum\r\n";
 /// A request was sent to its leader, and its answer did not come back.
 pub const UNKNOWN_OUTCOME: &[u8] =
     b"-ERR Dynomite: No answer in time; the request may or may not have been executed\r\n";
+/// The leader's store has executed a request, and its answer does not fit into an entry.
+pub const ANSWER_TOO_LARGE: &[u8] =
+    b"-ERR Dynomite: The request was executed, but the answers in flight exceed 256 MiB: ask for less at a time\r\n";
 /// There is no connection to the peer.
 pub const PEER_NOT_CONNECTED: &[u8] = b"-ERR Peer: Peer Node is not connected\r\n";
 /// The connection to the peer broke, or it did not answer in time.

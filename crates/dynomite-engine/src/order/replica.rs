@@ -485,6 +485,12 @@ impl Replica {
                 self.asked_cuts.retain(|asked| *asked != id);
                 self.actions.push_back(Action::Cut(id, None));
             }
+            StoreEvent::NotRepeated(why) => {
+                self.conflicts += 1;
+                if self.conflicts.is_power_of_two() {
+                    tracing::warn!(why, "a write from the other side of a partition is lost");
+                }
+            }
             StoreEvent::Deviated(why) => self.deviate(why),
             StoreEvent::Lost { why, overrun } => {
                 // A store that was never attached has lost nothing.
@@ -525,7 +531,7 @@ impl Replica {
             }
             Phase::Following | Phase::Leading if log.has_ended() => self.finish_order(),
             Phase::Following if leads && self.store.is_idle() => self.store.promote(self.now),
-            Phase::Leading if !leads => self.store.demote(self.now),
+            Phase::Leading if !leads => self.store.demote(),
             Phase::Demoting(_) => self.store.finish_demotion(self.now, log.last()),
             _ => {}
         }

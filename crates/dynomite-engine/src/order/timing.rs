@@ -36,6 +36,11 @@ pub(super) const LEVEL_LOG_BYTES: u64 = 4 << 20;
 pub(super) const WINDOW_BYTES: u64 = 16 << 20;
 /// Bytes of requests in the leader's store at a time, unless one request is larger.
 pub(super) const STORE_BYTES: usize = 4 << 20;
+/// Requests in the leader's store at a time: after a rest, and at most.
+pub(super) const FIRST_STORE_REQUESTS: usize = 32;
+pub(super) const STORE_REQUESTS: usize = 512;
+/// Bytes of the answers in one entry. A larger entry would not fit into a message.
+pub(super) const ANSWER_BYTES: usize = 256 << 20;
 /// Bytes of entries or requests in one message, unless one of them is larger.
 pub(super) const MESSAGE_BYTES: usize = 1 << 20;
 /// Keys of a tail that are repaired; a store with a longer tail is copied.

@@ -14,6 +14,7 @@ mod feed;
 mod info;
 mod replies;
 mod stream;
+mod window;
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -28,6 +29,7 @@ pub(crate) use info::as_primary;
 use self::feed::Feed;
 use self::replies::Expected;
 use self::stream::EffectStream;
+use self::window::RequestWindow;
 use super::message::Operation;
 use super::timing::{SECOND, STORE_BYTES};
 use crate::cut::CutId;
@@ -62,6 +64,8 @@ pub(super) enum StoreEvent {
     /// Replication id, offset and keys at this position.
     Cut(CutId, OrderPosition, String, u64, u64),
     CutFailed(CutId),
+    /// The store has refused a write from the other side of a partition, with this error.
+    NotRepeated(String),
     /// The store may have changed outside the log.
     Deviated(&'static str),
     /// The store's data is unknown.
@@ -149,6 +153,7 @@ pub(super) struct OwnStore {
     open: Option<(usize, Option<bool>)>,
     /// Bytes of the requests of each batch that has no entry yet.
     batches: VecDeque<usize>,
+    window: RequestWindow,
     answers: BytesMut,
     answered: VecDeque<Bytes>,
     dumped: BytesMut,
@@ -193,6 +198,7 @@ impl OwnStore {
             paused_at: Duration::ZERO,
             open: None,
             batches: VecDeque::new(),
+            window: RequestWindow::default(),
             answers: BytesMut::new(),
             answered: VecDeque::new(),
             dumped: BytesMut::new(),
@@ -275,12 +281,12 @@ impl OwnStore {
         self.ask(&["INFO"], Expected::Promoted);
     }
 
-    pub(super) fn demote(&mut self, now: Now) {
+    pub(super) fn demote(&mut self) {
         self.end_batch();
         self.put_limit_back();
         self.phase = Phase::Demoting(None);
-        self.pause(now);
-        self.ask(&["INFO"], Expected::Paused);
+        // A stuck store would begin its pause long after the pause's time has begun to count.
+        self.ask(&["PING"], Expected::Awake);
     }
 
     /// Ends a demotion once the log, which ends at `last`, has all effects.
@@ -333,7 +339,10 @@ impl OwnStore {
     pub(super) fn has_room(&self) -> bool {
         let open = self.open.map_or(0, |(bytes, _)| bytes);
         let used = self.batches.iter().sum::<usize>() + open;
-        self.phase == Phase::Leading && used < STORE_BYTES && !self.declines
+        self.phase == Phase::Leading
+            && used < STORE_BYTES
+            && self.window.has_room()
+            && !self.declines
     }
 
     pub(super) fn execute(&mut self, operation: &Operation) {
@@ -348,6 +357,7 @@ impl OwnStore {
             self.end_batch();
         }
         self.send_request(&operation.payload, level);
+        self.window.note_request();
         let Operation {
             origin, id, write, ..
         } = *operation;
@@ -358,7 +368,7 @@ impl OwnStore {
     /// Executes an effect of another replica.
     pub(super) fn repeat(&mut self, effect: &Request) {
         self.send_request(effect.raw(), None);
-        self.expected.push_back(Expected::Anything);
+        self.expected.push_back(Expected::Repeated);
     }
 
     fn send_request(&mut self, payload: &Bytes, level: Option<bool>) {
@@ -437,6 +447,7 @@ impl OwnStore {
     }
 
     pub(super) fn tick(&mut self) {
+        self.window.tick();
         let owes = !self.expected.is_empty() || !self.is_idle();
         let waits = owes || matches!(self.phase, Phase::Attaching | Phase::Promoting);
         self.silent = if waits {
@@ -515,7 +526,9 @@ impl OwnStore {
             self.read_replies(now, bytes)
         };
         if let Err(why) = read {
-            return self.lose(why, false);
+            // An answer above the limit would cost the next leader its store too.
+            let overrun = matches!(self.expected.front(), Some(Expected::Answer { .. }));
+            return self.lose(why, overrun);
         }
         while !self.answered.is_empty()
             && let Some(effects) = self.stream.marked.pop_front()

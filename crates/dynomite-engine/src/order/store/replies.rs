@@ -9,9 +9,11 @@ use super::info::StoreInfo;
 use super::stream::{EffectStream, exact};
 use super::{OwnStore, Phase, StoreEvent};
 use crate::cut::CutId;
+use crate::error_text;
+use crate::limits::LARGE_ANSWER;
 use crate::now::Now;
 use crate::order::message::{put_answer, string_of};
-use crate::order::timing::REPAIR_BYTES;
+use crate::order::timing::{ANSWER_BYTES, REPAIR_BYTES};
 
 pub(super) const BUFFER_LIMIT: &str = "client-output-buffer-limit";
 
@@ -26,6 +28,10 @@ pub(super) enum Expected {
         id: u64,
         write: bool,
     },
+    /// The reply to a write from the other side of a partition.
+    Repeated,
+    /// `PING` before a demotion.
+    Awake,
     /// The end of a batch.
     Marker,
     /// `INFO` after a change of role, or before it.
@@ -94,6 +100,16 @@ impl OwnStore {
                 self.commands.out.push(self.marker.raw());
                 self.expected.push_back(Expected::Marker);
             }
+            Expected::Awake if self.phase != Phase::Demoting(None) => {}
+            Expected::Awake if answer.starts_with(b"-BUSY") => self.ask(&["PING"], Expected::Awake),
+            Expected::Awake => {
+                self.pause(now);
+                self.ask(&["INFO"], Expected::Paused);
+            }
+            Expected::Repeated if reply::is_error(answer) => {
+                self.events
+                    .push_back(StoreEvent::NotRepeated(refusal(answer)));
+            }
             Expected::Cut(id, _) if reply::is_error(answer) => {
                 self.events.push_back(StoreEvent::CutFailed(id));
             }
@@ -102,14 +118,7 @@ impl OwnStore {
             {
                 return Err(refusal(answer));
             }
-            Expected::Answer { origin, id, write } => {
-                let is_refused = answer.starts_with(b"-MISCONF");
-                self.cannot_save |= is_refused;
-                self.declines |= is_refused && self.has_substitute;
-                if !self.declines || write && !is_refused {
-                    put_answer(&mut self.answers, origin, id, answer);
-                }
-            }
+            Expected::Answer { origin, id, write } => self.take_answer(origin, id, write, answer),
             Expected::Marker => self
                 .answered
                 .push_back(exact(std::mem::take(&mut self.answers))),
@@ -134,7 +143,7 @@ impl OwnStore {
                 self.usual_limit = pair.get(1).and_then(string_of).map(|it| it.to_vec().into());
                 self.buffer_limit = self.usual_limit.as_deref().map_or(0, replica_limit);
             }
-            Expected::Anything | Expected::Success | Expected::Limit => {}
+            Expected::Anything | Expected::Repeated | Expected::Success | Expected::Limit => {}
             Expected::Overrun => {
                 let why = "the store has closed its replication stream: a request or script wrote \
                            more than its client-output-buffer-limit, or the engine was stalled";
@@ -170,6 +179,23 @@ impl OwnStore {
             }
         }
         Ok(())
+    }
+
+    fn take_answer(&mut self, origin: u64, id: u64, write: bool, answer: &[u8]) {
+        self.window.note_answer(answer.len());
+        let is_refused = answer.starts_with(b"-MISCONF");
+        self.cannot_save |= is_refused;
+        self.declines |= is_refused && self.has_substitute;
+        if !self.declines || write && !is_refused {
+            let fits =
+                answer.len() <= LARGE_ANSWER || self.answers.len() + answer.len() <= ANSWER_BYTES;
+            let answer = if fits {
+                answer
+            } else {
+                error_text::ANSWER_TOO_LARGE
+            };
+            put_answer(&mut self.answers, origin, id, answer);
+        }
     }
 
     fn note_value(&mut self, key: &[u8], expiry: i64, dump: &Bytes) {

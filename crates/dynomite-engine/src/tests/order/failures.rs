@@ -32,7 +32,10 @@ fn a_node_cut_off_for_a_minute_is_level_in_two_seconds_without_a_copy() {
         let clients = world.clients_at(world.all().filter(|node| *node != away));
         world.isolate(away);
         for write in 0..60_000 {
-            world.call(clients[write % 2], &format!("SET k{} {write}", write % 500));
+            world.call(
+                clients[write % 2],
+                &format!("SET k{} {write:0512}", write % 500),
+            );
             if write % 10 == 9 {
                 world.run(ms(10));
             }
@@ -42,7 +45,10 @@ fn a_node_cut_off_for_a_minute_is_level_in_two_seconds_without_a_copy() {
         world.heal_network();
         world.settle(ms(2000));
         assert_eq!((world.keys(away).len(), world.copies), (500, 0));
-        assert_eq!(world.ask(away, "GET k499"), Reply::of("59999"));
+        assert_eq!(
+            world.ask(away, "GET k499"),
+            Reply::of(format!("{:0512}", 59_999))
+        );
     }
 }
 
@@ -133,6 +139,36 @@ fn a_leader_on_standby_hands_over_before_its_followers_miss_it() {
 #[test]
 fn a_leader_with_a_frozen_store_hands_over_without_errors() {
     expect_failover(ms(2000), World::freeze_store);
+}
+
+#[test]
+fn a_store_that_was_frozen_for_long_needs_no_copy() {
+    let mut world = World::new(Plan::racks(3));
+    world.run(TIMEOUT);
+    let old = world.leader(0).unwrap();
+    world.freeze_store(old);
+    world.run(ms(10_000));
+    assert_eq!(world.ask((old + 1) % 3, "INCR n"), Reply::of("1"));
+    world.thaw(old);
+    world.settle(ms(2000));
+    let base = |node| world.facts(node).position.unwrap().base;
+    assert_eq!((base(old), world.copies), (base((old + 1) % 3), 0));
+}
+
+#[test]
+fn the_second_of_two_racks_goes_on_within_a_second() {
+    for fault in [World::kill, World::freeze, World::isolate] {
+        let mut world = World::new(Plan {
+            level: Consistency::DcOne,
+            ..Plan::racks(2)
+        });
+        let old = world.leader(0).unwrap();
+        world.run(ms(500));
+        fault(&mut world, old);
+        let since = world.now;
+        assert_eq!(world.ask(1 - old, "INCR n"), Reply::of("1"));
+        assert!(world.now < since + ms(1000), "{}", world.report());
+    }
 }
 
 #[test]
