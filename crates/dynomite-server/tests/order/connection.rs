@@ -75,6 +75,11 @@ impl Connection {
 
     /// Sends all requests, then reads all replies.
     pub fn pipeline(&mut self, requests: &[&[&str]]) -> io::Result<Vec<Reply>> {
+        self.send(requests)?;
+        requests.iter().map(|_| self.reply()).collect()
+    }
+
+    pub fn send(&mut self, requests: &[&[&str]]) -> io::Result<()> {
         let mut bytes = Vec::new();
         for words in requests {
             write!(bytes, "*{}\r\n", words.len())?;
@@ -82,8 +87,7 @@ impl Connection {
                 write!(bytes, "${}\r\n{word}\r\n", word.len())?;
             }
         }
-        self.0.get_mut().write_all(&bytes)?;
-        requests.iter().map(|_| self.reply()).collect()
+        self.0.get_mut().write_all(&bytes)
     }
 
     /// A field of `INFO`; empty if there is no such field.
@@ -95,7 +99,7 @@ impl Connection {
         value.unwrap_or_default().to_owned()
     }
 
-    fn reply(&mut self) -> io::Result<Reply> {
+    pub fn reply(&mut self) -> io::Result<Reply> {
         let mut line = String::new();
         self.0.read_line(&mut line)?;
         let line = line.strip_suffix("\r\n");

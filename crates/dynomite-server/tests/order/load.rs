@@ -4,6 +4,8 @@ use std::sync::Barrier;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread;
 
+use rustix::process::Signal;
+
 use crate::connection::{Connection, Reply};
 use crate::rig::eventually;
 use crate::ring::{Ring, Shape};
@@ -44,7 +46,7 @@ fn many_clients_with_large_values_lose_nothing() {
     let Some(ring) = Ring::start(Shape::TWO_AT_ONE) else {
         return;
     };
-    set_at_once(&ring, 400, 1 << 10);
+    set_at_once(&ring, 1000, 1 << 10);
     set_at_once(&ring, 100, 1 << 20);
 }
 
@@ -54,6 +56,60 @@ fn a_value_above_the_stores_buffer_for_replicas_reaches_every_rack() {
         return;
     };
     set_at_once(&ring, 2, REPLICA_BUFFER * 3 / 2);
+    set_at_once(&ring, 1, 64_000_000);
+}
+
+#[test]
+fn many_reads_of_a_large_value_need_no_copy_and_bounded_memory() {
+    const CLIENTS: usize = 600;
+    let Some(ring) = Ring::start(Shape::THREE_AT_QUORUM) else {
+        return;
+    };
+    let value = Reply::Text("x".repeat(1 << 20));
+    let leader = ring.leader();
+    assert_eq!(
+        ring.client(leader).ask(&["SET", "large", &value.text()]),
+        Reply::of("OK")
+    );
+    let mut clients: Vec<Connection> = (0..CLIENTS).map(|it| ring.client(it % 3)).collect();
+    // The leader finds all requests at once.
+    ring.node(leader).signal(Signal::STOP);
+    for client in &mut clients {
+        client.send(&[&["GET", "large"]]).unwrap();
+    }
+    ring.node(leader).signal(Signal::CONT);
+    thread::scope(|scope| {
+        for mut client in clients {
+            let value = &value;
+            scope.spawn(move || assert!(client.reply().unwrap() == *value, "a wrong answer"));
+        }
+    });
+    ring.wait_until_level();
+    let peak = ring.peak_mebibytes();
+    println!("peak: {peak} MiB");
+    assert!(peak < CLIENTS / 2, "an engine had {peak} MiB");
+}
+
+#[test]
+fn writes_of_a_partition_that_a_full_leader_refuses_are_counted() {
+    let Some(ring) = Ring::start(Shape::TWO_AT_ONE.relayed()) else {
+        return;
+    };
+    let leader = ring.leader();
+    ring.isolate(leader);
+    for key in ["one", "two"] {
+        assert_eq!(
+            ring.client(1 - leader).ask(&["SET", key, "v"]),
+            Reply::of("OK")
+        );
+    }
+    let full = ring.store(leader).ask(&["CONFIG", "SET", "maxmemory", "1"]);
+    assert_eq!(full, Reply::of("OK"));
+    ring.mend();
+    ring.wait_until_level();
+    ring.wait_until_equal();
+    assert_eq!(ring.store(leader).ask(&["DBSIZE"]), Reply::Number(0));
+    assert_eq!(ring.facts(leader).conflicts, 2);
 }
 
 #[test]

@@ -11,6 +11,7 @@
 #[path = "../rig/mod.rs"]
 mod rig;
 
+mod clock;
 mod connection;
 mod race;
 mod relay;

@@ -110,6 +110,45 @@ fn races_are_fair_when_racks_are_cut_apart() {
 }
 
 #[test]
+fn races_are_fair_and_locks_last_with_clocks_ten_minutes_apart() {
+    let Some(ring) = Ring::start(Shape::THREE_AT_QUORUM.skewed(600)) else {
+        return;
+    };
+    let clock = |rack| {
+        ring.store(rack).ask(&["TIME"]).texts()[0]
+            .parse::<i64>()
+            .unwrap()
+    };
+    assert!(-clock(0) + clock(2) >= 1200, "the clocks do not differ");
+    let locks: Vec<String> = ring
+        .racks()
+        .iter()
+        .map(|rack| format!("lock:{rack}"))
+        .collect();
+    let take = |rack, lock: &str| {
+        ring.client(rack)
+            .ask(&["SET", lock, "v", "NX", "EX", "300"])
+    };
+    for (rack, lock) in locks.iter().enumerate() {
+        assert_eq!(take(rack, lock), Reply::of("OK"));
+    }
+    let leader = ring.leader();
+    let kill = || ring.kill(leader);
+    Race::new(&ring, "skewed", &ring.racks(), 8).assert_fair(&[&kill], &[leader]);
+    for (rack, lock) in ring
+        .racks()
+        .into_iter()
+        .cycle()
+        .zip(locks.iter().cycle())
+        .take(6)
+    {
+        assert_eq!(take(rack, lock), Reply::Nil, "{lock} at {rack}");
+        let left: u32 = ring.store(rack).ask(&["TTL", lock]).text().parse().unwrap();
+        assert!((150..=301).contains(&left), "{lock} at {rack}: {left} s");
+    }
+}
+
+#[test]
 fn ten_thousand_races_of_plain_sets_leave_no_difference() {
     const KEYS: usize = 10_000;
     const BATCH: usize = 50;

@@ -11,6 +11,7 @@ use dynomite_protocol::order::{FEED_HEADER, ORDER_HEADER, OrderFacts, OrderRole,
 use dynomite_protocol::seeds::QUORUM_RACKS_HEADER;
 use rustix::process::Signal;
 
+use crate::clock;
 use crate::connection::{Connection, Reply};
 use crate::relay::Relay;
 use crate::rig::{Dir, Node, PATIENCE, Provider, eventually, socket_dir};
@@ -31,6 +32,8 @@ pub struct Shape {
     /// The delay of the relays between the racks, if there are relays.
     relayed: Option<Duration>,
     engine: &'static str,
+    /// Seconds by which each rack's clock is ahead of the rack before it.
+    skew: usize,
 }
 
 impl Shape {
@@ -40,6 +43,7 @@ impl Shape {
         ordered: true,
         relayed: None,
         engine: OWN_ENGINE,
+        skew: 0,
     };
     pub const THREE_AT_QUORUM: Self = Self {
         racks: 3,
@@ -63,6 +67,13 @@ impl Shape {
     pub fn delayed(self, delay: Duration) -> Self {
         Self {
             relayed: Some(delay),
+            ..self
+        }
+    }
+
+    pub fn skewed(self, seconds: usize) -> Self {
+        Self {
+            skew: seconds,
             ..self
         }
     }
@@ -119,7 +130,11 @@ impl Ring {
     pub fn start_with(program: &Path, shape: Shape) -> Self {
         let turn = ONE_RING.lock().unwrap_or_else(PoisonError::into_inner);
         let dir = socket_dir("order");
-        let start = |rack| Member::start(shape.engine, program, &dir, rack, "normal");
+        let start = |rack| {
+            let [engine, store] =
+                clock::ahead([Path::new(shape.engine), program], rack * shape.skew, &dir);
+            Member::start(engine.to_str().unwrap(), &store, &dir, rack, "normal")
+        };
         let members: Vec<Member> = (0..shape.racks).map(start).collect();
         let mut relays = Vec::new();
         for from in 0..shape.racks {
@@ -272,6 +287,22 @@ impl Ring {
             let digests: Vec<String> = stores.iter_mut().map(digest).collect();
             digests.iter().all(|digest| *digest == digests[0])
         });
+    }
+
+    /// The most memory that any engine has had, in MiB.
+    pub fn peak_mebibytes(&self) -> usize {
+        let peak = |rack| {
+            let pid = self.node(rack).pid().as_raw_nonzero();
+            let status = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap();
+            let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));
+            line.unwrap()
+                .trim_end_matches("kB")
+                .trim()
+                .parse::<usize>()
+                .unwrap()
+                / 1024
+        };
+        self.racks().into_iter().map(peak).max().unwrap()
     }
 
     /// Asks every store directly.
