@@ -127,7 +127,8 @@ impl Replica {
     /// every entry that the voter has confirmed.
     fn may_vote(&self, voter: &OrderPosition, candidate: &OrderPosition) -> bool {
         let has_all = candidate.elected >= voter.elected || !self.protects_by(Protection::Replay);
-        has_all && (voter.history == 0 || voter.history == candidate.history)
+        // First elections may follow each other, each with its own history. Only one commits.
+        has_all && (voter.committed == 0 || voter.history == candidate.history)
     }
 
     fn vote(&mut self) {
@@ -172,10 +173,11 @@ impl Replica {
         let remember = voters()
             .filter(|peer| agrees(peer) && self.counts(peer))
             .count();
+        let has_committed = self.log.as_ref().is_some_and(|log| log.committed > 0);
         let knows_nothing = |peer: &Peer| {
             let theirs = peer.heard().map(|it| it.position.map(|at| at.history));
-            // To a replica from before the first election, every history may be the true one.
-            theirs.is_some_and(|it| it != history && (it.is_none() || history != Some(0)))
+            // Until the own history has committed, every other history may be the true one.
+            theirs.is_some_and(|it| it != history && (it.is_none() || has_committed))
         };
         remember + usize::from(self.votes && self.admitted) + self.majority() > self.voters
             || voters().all(|peer| agrees(peer) || knows_nothing(peer) || self.is_given_up(peer))
@@ -325,7 +327,9 @@ impl Replica {
 
     fn relation(&self, log: &Log, leader: &Status, term: Term, at: &OrderPosition) -> Relation {
         let own = log.position();
-        let is_related = at.history == own.history || own.history == 0;
+        let is_related = at.history == own.history
+            || own.history == 0
+            || own.committed == 0 && term.is_elected() && at.elected > own.elected;
         let leads = self.reign().map(|reign| reign.term);
         let outranks = if term.is_elected() {
             term >= self.promised || !self.protects_by(Protection::Promise) && leads.is_none()

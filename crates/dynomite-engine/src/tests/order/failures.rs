@@ -289,6 +289,40 @@ fn a_copy_from_before_the_first_election_starts_no_second_history() {
 }
 
 #[test]
+fn a_first_leader_that_nobody_followed_overrules_no_acknowledged_write() {
+    let mut world = World::starting(Plan {
+        delay: ms(20),
+        ..Plan::racks(3)
+    });
+    world.isolate(0);
+    let has_history =
+        |world: &World, node| world.facts(node).position.is_some_and(|it| it.history != 0);
+    world.expect(ms(2000), "a leader is elected", |it| {
+        has_history(it, 1) || has_history(it, 2)
+    });
+    let stale = if has_history(&world, 1) { 1 } else { 2 };
+    let survivor = 3 - stale;
+    world.heal_network();
+    world.isolate(stale);
+    world.expect(ms(5000), "another leader is elected", |it| {
+        it.leader(0).is_some()
+    });
+    assert_eq!(world.ask(survivor, "INCR n"), Reply::of("1"));
+    world.kill(0);
+    world.heal_network();
+    world.isolate(survivor);
+    world.restart(0);
+    world.run(ms(3000));
+    assert_eq!(
+        (world.state(0), world.keys(0).len()),
+        (Some(RunState::Normal), 0)
+    );
+    world.heal_network();
+    world.settle(ms(8000));
+    assert_eq!(world.ask(0, "INCR n"), Reply::of("2"));
+}
+
+#[test]
 fn a_node_that_missed_the_first_election_joins_and_nobody_is_apart() {
     let mut world = World::starting(Plan {
         level: Consistency::DcOne,
