@@ -2573,6 +2573,14 @@ spec:
                   - step
                   type: object
                 type: array
+              quorumRacks:
+                description: |-
+                  The racks that the nodes were last told to count for a quorum. Absent while an engine
+                  counts every rack.
+                items:
+                  type: string
+                type: array
+                x-kubernetes-list-type: atomic
               racks:
                 description: The racks and their nodes.
                 items:
