@@ -7,6 +7,7 @@ use dynomite_api::contract::{DesiredOrder, OrderFacts, OrderRole};
 use dynomite_api::crd::{Afterwards, WriteOrder};
 
 use crate::notice::{Notice, Weight};
+use crate::repair::missed_writes::may_run;
 use crate::ring::{Node, Ring};
 use crate::spec_validation::Cluster;
 
@@ -18,6 +19,8 @@ enum Unwanted<'a> {
     Unaware(&'a str),
     /// This node lacks distributed writes. As the first leader, it would overwrite them everywhere.
     Behind(&'a str),
+    /// This node may still be in an earlier order, and would win the first election with old data.
+    MayRemember(&'a str),
 }
 
 fn unwanted<'r>(cluster: &Cluster, ring: &'r Ring<'_>) -> Option<Unwanted<'r>> {
@@ -32,6 +35,16 @@ fn unwanted<'r>(cluster: &Cluster, ring: &'r Ring<'_>) -> Option<Unwanted<'r>> {
         return Some(Unwanted::Unaware(&unaware.name));
     }
     let has_begun = |node: &Node<'_>| facts(node).is_some_and(|it| it.role != OrderRole::Classical);
+    let is_classical = |node: &Node<'_>| {
+        let held = node.report.as_ref().ok().and_then(|it| it.desired.as_ref());
+        node.proven() && held.is_some_and(|held| held.order == Some(DesiredOrder::Classical))
+    };
+    let is_unheard = |node: &Node<'_>| node.report.is_err() && node.pod.is_some_and(may_run);
+    if nodes().any(is_classical)
+        && let Some(node) = nodes().find(|node| is_unheard(node) || has_begun(node))
+    {
+        return Some(Unwanted::MayRemember(&node.name));
+    }
     let levels = &ring.levels;
     let lacking = levels.all_behind().map(|(node, _)| node);
     let mut lacking = lacking.chain(levels.all_cut_off().map(|(node, _)| node));
@@ -94,6 +107,10 @@ pub(crate) fn condition(
         Some(Unwanted::Behind(node)) => (
             "Beginning",
             format!("one order begins when node {node} has the writes of its replicas"),
+        ),
+        Some(Unwanted::MayRemember(node)) => (
+            "Beginning",
+            format!("one order begins when node {node} reports that it has no earlier order"),
         ),
         Some(Unwanted::Unaware(node)) => (
             "EngineUnaware",
@@ -248,6 +265,26 @@ mod tests {
         let cluster = world.cluster();
         let wish = desired(&cluster, &Ring::new(&cluster, &world.observed));
         assert_eq!(wish, DesiredOrder::Classical);
+        world.settle();
+        assert_eq!(held(&world), [ONE; 3]);
+    }
+
+    #[test]
+    fn no_order_begins_beside_a_node_that_missed_the_end_of_the_last_order() {
+        let mut world = World::settled(3, 1);
+        change(&mut world, "ring-c-0", |it| it.role = OrderRole::Leader);
+        world.mute.push("ring-c-0".to_owned());
+        world.tick();
+        for order in [WriteOrder::Classical, WriteOrder::One] {
+            world.edit(|spec| spec.consistency.order = Some(order));
+            (0..5).for_each(|_| drop(world.pass()));
+            assert_eq!(held(&world)[..2], [DesiredOrder::Classical; 2]);
+        }
+        world.mute.clear();
+        (0..5).for_each(|_| drop(world.pass()));
+        assert_eq!(held(&world), [DesiredOrder::Classical; 3]);
+        assert!(said(&world).2.contains("ring-c-0"), "{:?}", said(&world));
+        change(&mut world, "ring-c-0", |it| it.role = OrderRole::Classical);
         world.settle();
         assert_eq!(held(&world), [ONE; 3]);
     }

@@ -145,7 +145,8 @@ pub(super) fn judge<'n, 'a: 'n>(
         .iter()
         .filter(|it| it.facts.role == OrderRole::Leader);
     let best = leaders.max_by_key(|it| {
-        let entries = (it.position.committed, it.position.last);
+        // A leader may not know yet that its entries have committed.
+        let entries = (it.position.elected, it.position.committed, it.position.last);
         (
             it.facts.majority,
             it.report.proof.accepted,
