@@ -31,6 +31,9 @@ pub(crate) struct Switch {
     pub(crate) agreed: bool,
     /// Distributed writes have reached the store, or left this engine, since the last order began.
     pub(crate) has_distributed: bool,
+    /// The store was copied from a classical node while the order was wanted. The node may have been
+    /// in that order before, and have forgotten it.
+    pub(super) is_late_copy: bool,
     /// What connected engines have said, each with a number that grows.
     pub(super) hellos: BTreeMap<SessionId, (Hello, u64)>,
     heard: u64,
@@ -199,6 +202,7 @@ impl Engine {
         {
             let may_differ = std::mem::take(&mut self.switch.has_distributed);
             self.replica.begin(may_differ);
+            self.replica.began = !std::mem::take(&mut self.switch.is_late_copy);
             // A store that has missed writes leads only if no other can.
             self.replica.deviates = may_differ && self.numbers.missing() > 0;
         } else if self.replica.store.is_left_attached() {

@@ -94,6 +94,7 @@ impl Engine {
             self.replica.adopt(position);
         } else {
             self.replica.drop_log();
+            self.switch.is_late_copy = self.replica.wish.is_some();
             self.switch.has_distributed |= donor.sources().values().any(|source| source.last > 0);
         }
     }

@@ -526,9 +526,7 @@ impl OwnStore {
             self.read_replies(now, bytes)
         };
         if let Err(why) = read {
-            // An answer above the limit would cost the next leader its store too.
-            let overrun = matches!(self.expected.front(), Some(Expected::Answer { .. }));
-            return self.lose(why, overrun);
+            return self.lose(why, false);
         }
         while !self.answered.is_empty()
             && let Some(effects) = self.stream.marked.pop_front()

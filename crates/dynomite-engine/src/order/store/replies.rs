@@ -81,9 +81,14 @@ impl OwnStore {
             self.inbox.extend_from_slice(&bytes);
         }
         loop {
-            let parsed = self.replies.parse(&mut self.inbox, MAX_REPLY);
-            let Some(answer) = parsed.map_err(|error| error.to_string())? else {
-                return Ok(());
+            let answer = match self.replies.parse(&mut self.inbox, MAX_REPLY) {
+                Ok(Some(answer)) => answer,
+                Ok(None) => return Ok(()),
+                Err(error) => {
+                    // An answer above the limit would cost the next leader its store too.
+                    self.lose(error.to_string(), true);
+                    return Ok(());
+                }
             };
             let expected = self
                 .expected
