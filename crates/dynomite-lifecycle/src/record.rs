@@ -1,5 +1,8 @@
 //! The node record on disk. It tells a restarted sidecar which processes run and whether the data
 //! is proven.
+//!
+//! Format 2 adds `account`, with the position in one order, and `accepted` to format 1. The file holds
+//! no number, because each release reads both formats. `dynomite-sim/tests/recorded/` has samples.
 
 use std::collections::BTreeMap;
 

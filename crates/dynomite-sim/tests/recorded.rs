@@ -138,6 +138,19 @@ fn reports_and_node_records_show_the_same_proof() {
     }
 }
 
+/// The sample is from a ring in one order, of the release that brought this format.
+#[test]
+fn a_node_record_of_format_2_has_its_account_and_position() {
+    let record: Record = read("record-format-2.json");
+    let account = record.account.expect("an account");
+    assert_eq!((account.keys, account.complete), (735, false));
+    let received = account.received.expect("numbered writes");
+    assert_eq!(received.sources().len(), 14);
+    let position = received.position.expect("a position");
+    assert_eq!((position.term.counter, position.committed), (7, 15_053));
+    assert_eq!(position.history, 18_017_420_600_858_482_511);
+}
+
 #[test]
 fn the_answers_of_the_plain_port_name_the_nodes() {
     let seeds = seeds::parse_list(&text("plain-seeds.txt")).expect("seeds");
