@@ -34,9 +34,11 @@ impl Engine {
                 _ => Some(write::error_reply(NOT_EXECUTED)),
             };
         }
-        // `MULTI` itself is refused later, like any unsupported command.
-        client.transaction_refused = command.name == "multi";
-        let concerns_data = !matches!(command.class, Class::Own | Class::Refused(_) | Class::Store);
+        let concerns_data = match command.class {
+            Class::Own | Class::Refused(_) | Class::Store => false,
+            Class::Transaction => command.name == "watch",
+            _ => true,
+        };
         (client.database_refused && concerns_data).then(|| write::error_reply(OTHER_DATABASE))
     }
 }

@@ -35,7 +35,7 @@ pub(crate) struct Pressure {
 impl Link {
     /// Whether the backlog has reached the busy limit divided by `share`.
     fn is_busy(&self, share: usize) -> bool {
-        self.out.unsent >= BUSY_BYTES / share || self.in_flight.len() >= BUSY_REQUESTS / share
+        self.backlog() >= BUSY_BYTES / share || self.in_flight.len() >= BUSY_REQUESTS / share
     }
 
     /// Whether the link makes progress. Clients never wait for a stalled link.

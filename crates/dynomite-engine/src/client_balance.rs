@@ -39,7 +39,8 @@ impl Session {
     pub(crate) fn leave_if_answered(&mut self) {
         let is_quiet = self.in_flight() == 0 && self.inbox.is_empty();
         if let Some(client) = self.client_mut() {
-            self.closing |= is_quiet && client.leaves && !client.overlaps;
+            self.closing |=
+                is_quiet && client.leaves && !client.overlaps && !client.needs_connection();
         }
     }
 }
@@ -104,6 +105,7 @@ impl Engine {
             // level.
             let silent = now.saturating_sub(client.heard) >= SHARE_IDLE;
             client.consistency.is_none()
+                && !client.needs_connection()
                 && client.share_rounds >= SPARED_ROUNDS
                 && (silent || !client.overlaps)
         };

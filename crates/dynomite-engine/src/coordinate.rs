@@ -10,7 +10,7 @@ use smallvec::SmallVec;
 use crate::command::Access;
 use crate::engine::Engine;
 use crate::error_text;
-use crate::job::{Job, JobId, JobPart, Leg, Numbering};
+use crate::job::{Job, JobId, JobPart, Leg, Merge, Numbering};
 use crate::limits::{MAX_IN_FLIGHT, MAX_IN_FLIGHT_BYTES};
 use crate::link::{InFlight, Link, Purpose};
 use crate::now::Now;
@@ -20,6 +20,7 @@ use crate::pxat_fallback::without_pxat;
 use crate::routing::{JobPlan, RequestPlan};
 use crate::run_state::{Admission, RunState};
 use crate::session::Session;
+use crate::transaction::is_block;
 use crate::verdict::{Rule, Verdict, Vote};
 
 /// One message to be sent.
@@ -68,8 +69,8 @@ impl Engine {
                     self.numbers.passed(tag);
                 }
             }
-            self.answer(session, sequence, error_text::reply(error_text::OVERLOADED));
-            return;
+            let answer = error_text::reply(error_text::OVERLOADED);
+            return self.conclude(now, session, sequence, merge, answer);
         }
         self.send_abroad(now, &parts, &copies);
         let count = parts.len();
@@ -111,6 +112,10 @@ impl Engine {
 
     /// Sends a part to the racks, without a leader.
     pub(crate) fn distribute(&mut self, now: Now, job: JobId, index: usize) {
+        let part = self.jobs.get(job).and_then(|job| job.parts.get(index));
+        if part.is_some_and(|part| !self.may_distribute(part)) {
+            return self.finish_part(now, job, index, error_text::reply(error_text::NO_DECIDER));
+        }
         let Some(part) = self
             .jobs
             .get_mut(job)
@@ -376,6 +381,9 @@ impl Engine {
         self.next_message += 1;
         self.note_load(now, target);
         self.list(Conn::Link(target, attempt));
+        if target == LinkId::STORE && is_block(payload) {
+            self.flush_store_pipe();
+        }
         if trusted {
             Vote::Pending
         } else {
@@ -480,7 +488,16 @@ impl Engine {
                 Access::Write => self.counters.client_non_quorum_w_responses += 1,
             }
         }
-        self.answer(job.session, job.sequence, answer);
+        self.conclude(now, job.session, job.sequence, job.merge, answer);
+    }
+
+    /// Passes the result of a job on to its session.
+    fn conclude(&mut self, now: Now, id: SessionId, sequence: u64, merge: Merge, answer: Bytes) {
+        let answer = match merge {
+            Merge::Transaction(layout) => self.finish_transaction(now, id, *layout, &answer),
+            _ => answer,
+        };
+        self.answer(id, sequence, answer);
     }
 
     /// Fails the requests that have timed out.

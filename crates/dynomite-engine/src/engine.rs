@@ -158,6 +158,9 @@ pub struct Engine {
     pub(crate) job_bytes: usize,
     pub(crate) client_jobs: usize,
     pub(crate) partial_bytes: usize,
+    /// See [`MAX_KEPT_BYTES`](crate::limits::MAX_KEPT_BYTES).
+    pub(crate) kept_bytes: usize,
+    pub(crate) watches_ever: u64,
     /// Bytes of answers that clients and connected peers have not read.
     pub(crate) unread_bytes: usize,
     pub(crate) state: RunState,
@@ -234,6 +237,8 @@ impl Engine {
             job_bytes: 0,
             client_jobs: 0,
             partial_bytes: 0,
+            kept_bytes: 0,
+            watches_ever: 0,
             unread_bytes: 0,
             state: settings.start_state,
             held: HeldWrites::default(),
@@ -338,8 +343,11 @@ impl Engine {
             } else if !session.is_store() {
                 self.counters.dnode_client_eof += 1;
             }
-            self.end_source(now, id);
-            self.stop_reading(id);
+            session.has_ended = true;
+            if session.parked.is_none() {
+                self.end_source(now, id);
+                self.stop_reading(id);
+            }
             self.woken.push(id);
         }
         self.settle(now);
@@ -358,6 +366,7 @@ impl Engine {
     pub fn handle_session_closed(&mut self, now: Now, id: SessionId) {
         self.end_source(now, id);
         self.stop_reading(id);
+        self.end_transaction(now, id);
         if let Some(mut session) = self.sessions.remove(id) {
             session.forget_answers();
             session.count_unread(&mut self.unread_bytes);

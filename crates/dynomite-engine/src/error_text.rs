@@ -26,19 +26,21 @@ pub const NO_SCRIPT: &[u8] = b"-NOSCRIPT No matching script. Please use EVAL.\r\
 /// A script too long to cache: its digest would be useless.
 pub const LONG_SCRIPT: &[u8] =
     b"-ERR Dynomite: Scripts above 256 KiB are not loaded: send them by EVAL\r\n";
-/// The keys of one command live on several nodes; the code is that of Redis Cluster, so that
-/// clients understand it.
-pub const CROSS_SLOT: &[u8] =
-    b"-CROSSSLOT Dynomite: Keys of this command are on several nodes; give them a common hash tag\r\n";
 /// A cursor of a scan that began before nodes were added or removed.
 pub const OLD_CURSOR: &[u8] =
     b"-ERR Dynomite: The nodes of the ring have changed since this scan began: begin again with cursor 0\r\n";
 /// A pattern of `SORT` names keys that may be on other nodes.
 pub const SORT_SPANS: &[u8] =
     b"-ERR Dynomite: BY and GET of SORT name keys that may be on other nodes: read them with MGET\r\n";
-/// The same as [`CROSS_SLOT`] in a ring that has no hash tags.
-pub const CROSS_SLOT_WITHOUT_TAGS: &[u8] =
-    b"-CROSSSLOT Dynomite: Keys of this command are on several nodes, and this ring has no hash tags to keep them together: a ring gets them when it is made, by hash_tag in dynomite.settings\r\n";
+/// The order ended, or an engine was replaced, while a request was on its way.
+pub const NO_DECIDER: &[u8] =
+    b"-ERR Dynomite: Not executed: this request needs one order of writes (spec.consistency.order), and the ring has none now\r\n";
+/// `INFO keyspace` cannot ask every token.
+pub const NO_COUNTS: &[u8] =
+    b"-ERR Dynomite: The keys of the ring cannot be counted: a node is away, or runs Netflix's engine\r\n";
+/// The answer to `SELECT` with another number than 0, without the framing of an error.
+pub const ONE_DATABASE: &str = "ERR DB index is out of range: a ring has one database, number 0; \
+    set the client's database to 0";
 /// The node has reached one of its limits.
 pub const OVERLOADED: &[u8] = b"-ERR Dynomite: Too many requests in flight\r\n";
 /// A peer connected to the client port.

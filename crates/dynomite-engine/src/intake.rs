@@ -35,9 +35,12 @@ impl Engine {
             let Some(session) = self.sessions.get_mut(id) else {
                 return;
             };
-            if session.closing {
-                return;
+            if session.parked.is_some() {
+                self.advance_parked(now, id);
             }
+            let Some(session) = self.sessions.get(id).filter(|session| !session.closing) else {
+                return;
+            };
             if session.paused {
                 if !session.has_room() || self.must_wait(id) {
                     return;
@@ -53,7 +56,7 @@ impl Engine {
                 self.pause(id);
                 return;
             }
-            let Some(session) = self.sessions.get_mut(id) else {
+            let Some(session) = self.sessions.get_mut(id).filter(|it| it.parked.is_none()) else {
                 return;
             };
             let before = session.inbox.len();
@@ -65,6 +68,7 @@ impl Engine {
             let next = next_request(session, limits);
             self.partial_bytes -= before - session.inbox.len();
             match next {
+                Next::Nothing if session.has_ended => return self.stop_reading(id),
                 Next::Nothing => {
                     if session.inbox.is_empty() {
                         // An idle connection holds no buffer.
@@ -92,6 +96,7 @@ impl Engine {
                     } else {
                         format!("ERR Protocol error: {error}")
                     };
+                    self.fail_transaction(id);
                     self.answer(id, sequence, write::error_reply(&text));
                     self.has_arrived(id);
                     if !is_skipped {
@@ -258,7 +263,8 @@ impl Engine {
         let sends = session.answer(sequence, answer);
         session.leave_if_answered();
         session.count_unread(&mut self.unread_bytes);
-        if session.paused || session.closing || session.unread() > MAX_OUTPUT_BYTES {
+        let waits = session.paused || session.closing || session.parked.is_some();
+        if waits || session.unread() > MAX_OUTPUT_BYTES {
             self.woken.push(id);
         }
         if sends {

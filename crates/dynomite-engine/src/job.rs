@@ -11,7 +11,9 @@ use crate::command::Access;
 use crate::error_text;
 use crate::numbers::WriteNumber;
 use crate::output::{LinkId, SessionId};
+use crate::ring_info::{self, Counts};
 use crate::scan::Continuation;
+use crate::transaction::Layout;
 use crate::verdict::{Question, Verdict, Vote, verdict};
 
 slotmap::new_key_type! {
@@ -42,6 +44,8 @@ pub(crate) struct JobPart {
     pub(crate) is_submitted: bool,
     /// Whether a store that lags must not answer it.
     pub(crate) reads_keys: bool,
+    /// Whether only the leader, or the only replica, may execute it.
+    pub(crate) needs_decider: bool,
 }
 
 /// Which number a write has.
@@ -68,6 +72,7 @@ impl JobPart {
             home: None,
             is_submitted: false,
             reads_keys: false,
+            needs_decider: false,
         }
     }
 
@@ -93,8 +98,10 @@ pub(crate) enum Merge {
     Sum,
     /// All are `+OK`.
     AllOk,
-    /// The store's `INFO`, as a primary would give it.
-    Info,
+    /// The store's `INFO`, as a primary would give it, and the key counts of all tokens.
+    Info(Counts),
+    /// The answers to the commands of a transaction.
+    Transaction(Box<Layout>),
 }
 
 /// A request in flight.
@@ -121,7 +128,8 @@ impl Job {
         let answers: Option<Vec<Bytes>> =
             self.parts.iter().map(|part| part.answer.clone()).collect();
         let answers = answers?;
-        if let Some(error) = answers.iter().find(|answer| reply::is_error(answer)) {
+        let error = answers.iter().find(|answer| reply::is_error(answer));
+        if let Some(error) = error.filter(|_| !matches!(self.merge, Merge::Info(_))) {
             return Some(error.clone());
         }
         Some(merged(&self.merge, &answers))
@@ -131,10 +139,14 @@ impl Job {
 fn merged(merge: &Merge, answers: &[Bytes]) -> Bytes {
     let unusable = || error_text::reply(b"-ERR unknown: unknown\r\n");
     match merge {
-        Merge::Only | Merge::AllOk => answers.first().cloned().unwrap_or_else(unusable),
-        Merge::Info => answers
-            .first()
-            .map_or_else(unusable, crate::order::as_primary),
+        Merge::Only | Merge::AllOk | Merge::Transaction(_) => {
+            answers.first().cloned().unwrap_or_else(unusable)
+        }
+        Merge::Info(counts) => answers
+            .split_first()
+            .map_or_else(unusable, |(own, tokens)| {
+                ring_info::merged(*counts, own, tokens)
+            }),
         Merge::Sum => {
             let sum: Option<i64> = answers.iter().map(|answer| reply::integer(answer)).sum();
             sum.map_or_else(unusable, write::integer_reply)

@@ -3,16 +3,18 @@
 //! | files, in reading order | contents |
 //! |---|---|
 //! | `engine`, `output`, `now` | settings, state, and the interface to the driver |
-//! | `session`, `intake` | incoming connections, and parsing their requests |
+//! | `session`, `intake`, `parked` | incoming connections, parsing their requests, and making them wait |
 //! | `command/` | each command's keys and routing class; the refused commands |
 //! | `local_commands`, `after_refusal` | commands that the engine answers itself |
-//! | `routing`, `whole_ring`, `scan`, `scripts` | which nodes get a request |
+//! | `routing`, `whole_ring`, `ring_info`, `scan` | which nodes get a request |
+//! | `scripts`, `script_guard` | scripts by their digest, and the keys that they may touch |
+//! | `decider`, `transaction/` | requests that one store must decide; `MULTI` and `WATCH` |
 //! | `rewrite`, `pxat_fallback` | making writes deterministic, also for old stores |
 //! | `job`, `coordinate` | sending a request's parts and collecting the replies |
 //! | `order/` | one order for a token's writes: leader, log, election, repair |
 //! | `verdict`, `quorum_racks`, `stale_replicas` | which reply wins, and which racks count |
 //! | `resp3`, `error_text` | the form of answers |
-//! | `link`, `link_events`, `membership` | connections to the store and to peers |
+//! | `link`, `link_events`, `wire`, `membership` | connections to the store and to peers |
 //! | `backpressure`, `client_balance`, `limits` | protection against overload |
 //! | `run_state`, `held_writes`, `cut` | the engine's part in a warm-up |
 //! | `numbers`, `overtaken`, `protection` | detecting missed and late writes |
@@ -47,6 +49,7 @@ mod command;
 mod coordinate;
 mod counters;
 mod cut;
+mod decider;
 mod engine;
 pub mod error_text;
 mod held_writes;
@@ -62,19 +65,24 @@ mod numbers;
 mod order;
 mod output;
 mod overtaken;
+mod parked;
 mod protection;
 mod pxat_fallback;
 mod quorum_racks;
 mod resp3;
 mod rewrite;
+mod ring_info;
 mod routing;
 mod run_state;
 mod scan;
+mod script_guard;
 mod scripts;
 mod session;
 mod stale_replicas;
+mod transaction;
 mod verdict;
 mod whole_ring;
+mod wire;
 
 pub use admin::{LinkReport, Report, UnknownPeer};
 pub use counters::{Counters, Histogram, StoreRequests};

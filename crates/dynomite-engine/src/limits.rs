@@ -112,3 +112,15 @@ pub const MAX_SCRIPT_BYTES: usize = 256 * 1024;
 /// Bytes by which a forwarded request may grow: a script replaces its digest, absolute times
 /// replace relative times.
 pub const MAX_GROWTH: usize = MAX_SCRIPT_BYTES + 1024;
+
+/// Bytes of requests that the engine keeps for its clients, such as queued transactions.
+pub const MAX_KEPT_BYTES: usize = 256 * 1024 * 1024;
+
+/// Bytes that count for each kept item, in addition to its content.
+pub const BOOKKEEPING_BYTES: usize = 160;
+
+/// Watches at one store, each with a connection; beyond, the `EXEC` of the oldest watch fails.
+pub const MAX_WATCHES: u32 = 1024;
+
+/// Connections to the store that stay open for later watches.
+pub const IDLE_WATCH_CONNECTIONS: usize = 32;

@@ -24,7 +24,8 @@ use crate::limits::{
 use crate::now::millis;
 use crate::numbers::WriteNumber;
 use crate::order::OrderMessage;
-use crate::output::{Attempt, Outgoing};
+use crate::output::{Attempt, LinkId, Outgoing};
+use crate::transaction::StorePipe;
 
 /// Why a message was sent on a link.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -90,6 +91,8 @@ pub(crate) struct Link {
     backoff: Duration,
     pub(crate) in_flight: VecDeque<InFlight>,
     pub(crate) out: Outgoing,
+    /// Unpacks transactions; only the link to the store has it.
+    pub(crate) pipe: Option<Box<StorePipe>>,
     inbox: BytesMut,
     replies: ReplyParser,
     headers: HeaderParser,
@@ -141,6 +144,8 @@ pub(crate) enum Speaks {
 pub(crate) enum Heard {
     /// An answer.
     Answer(Answer),
+    /// The store has queued a command of a transaction.
+    Queued,
     /// The peer announces that it counts writes.
     Greeting,
     /// Its replica has become available or unavailable.
@@ -158,7 +163,9 @@ pub(crate) struct Answer {
 
 impl Link {
     pub(crate) fn new(endpoint: Endpoint, peer: Option<Seed>, same_dc: bool) -> Self {
+        let pipe = || Box::new(StorePipe::new(endpoint.clone(), LinkId::FIRST_WATCH));
         Self {
+            pipe: peer.is_none().then(pipe),
             peer,
             endpoint,
             same_dc,
@@ -218,8 +225,13 @@ impl Link {
         self.takes_requests() && self.serving && !self.suspect
     }
 
+    /// Bytes of requests that have not left.
+    pub(crate) fn backlog(&self) -> usize {
+        self.out.unsent + self.pipe.as_ref().map_or(0, |pipe| pipe.waiting_bytes())
+    }
+
     pub(crate) fn is_congested(&self) -> bool {
-        self.in_flight.len() >= MAX_LINK_IN_FLIGHT || self.out.unsent >= MAX_LINK_UNSENT_BYTES
+        self.in_flight.len() >= MAX_LINK_IN_FLIGHT || self.backlog() >= MAX_LINK_UNSENT_BYTES
     }
 
     pub(crate) fn connecting(&mut self) -> Attempt {
@@ -262,6 +274,9 @@ impl Link {
             retry_at: now + wait,
         };
         self.out.clear();
+        if let Some(pipe) = &mut self.pipe {
+            pipe.reset();
+        }
         self.inbox = BytesMut::new();
         self.replies = ReplyParser::default();
         self.headers = HeaderParser::default();
@@ -289,7 +304,10 @@ impl Link {
             };
             self.write_header(message.id, kind, tag, payload.len());
         }
-        self.out.push(payload);
+        match &mut self.pipe {
+            Some(pipe) => pipe.push(payload, &mut self.out),
+            None => self.out.push(payload),
+        }
         self.counters.requests += 1;
         self.counters.request_bytes += payload.len() as u64;
         self.in_flight.push_back(message);
@@ -439,7 +457,12 @@ impl Link {
         if is_order {
             return Ok(Some(Heard::Order(OrderMessage::read(&reply)?)));
         }
-        Ok(Some(Heard::Answer(Answer { id, reply })))
+        let reply = match &mut self.pipe {
+            Some(pipe) => pipe.take(reply, &mut self.out),
+            None => Some(reply),
+        };
+        let answer = reply.map(|reply| Heard::Answer(Answer { id, reply }));
+        Ok(Some(answer.unwrap_or(Heard::Queued)))
     }
 }
 

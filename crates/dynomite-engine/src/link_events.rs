@@ -16,6 +16,7 @@ use crate::now::Now;
 use crate::output::{Attempt, Conn, LinkId, Output};
 use crate::protection::Protection;
 use crate::verdict::Vote;
+use crate::wire::WireEvent;
 
 /// The health probe. A peer answers it like any read of its own store, so the answer also shows its
 /// run state. Netflix's engine understands it.
@@ -28,6 +29,9 @@ impl Engine {
     pub fn handle_link_up(&mut self, now: Now, id: LinkId, attempt: Attempt) -> bool {
         if id.belongs_to_order() {
             return self.store_link_up(now, id, attempt);
+        }
+        if id.is_wire() {
+            return self.handle_wire(now, id, attempt, WireEvent::Up);
         }
         let fresh = self
             .link_mut(id)
@@ -53,6 +57,10 @@ impl Engine {
         if id.belongs_to_order() {
             return self.store_link_bytes(now, id, attempt, bytes);
         }
+        if id.is_wire() {
+            self.handle_wire(now, id, attempt, WireEvent::Bytes(bytes));
+            return;
+        }
         let Some(link) = self
             .link_mut(id)
             .filter(|link| link.attempt == attempt && link.is_up())
@@ -69,7 +77,7 @@ impl Engine {
                 }
                 Ok(Some(Heard::OrderState)) => self.review_routes(now),
                 Ok(Some(Heard::Order(Some(message)))) => self.take_order_reply(now, id, message),
-                Ok(Some(Heard::Order(None))) => {}
+                Ok(Some(Heard::Order(None) | Heard::Queued)) => {}
                 Ok(Some(Heard::Answer(answer))) => {
                     if !self.take_answer(now, id, answer) {
                         self.drop_link(now, id, "an answer without a request");
@@ -82,6 +90,9 @@ impl Engine {
                 }
             }
         }
+        if id == LinkId::STORE {
+            self.flush_store_pipe();
+        }
         self.relieve(now);
         self.settle(now);
     }
@@ -90,6 +101,10 @@ impl Engine {
     pub fn handle_link_down(&mut self, now: Now, id: LinkId, attempt: Attempt) {
         if id.belongs_to_order() {
             return self.store_link_down(now, id, attempt);
+        }
+        if id.is_wire() {
+            self.handle_wire(now, id, attempt, WireEvent::Down);
+            return;
         }
         let current = self.link(id).is_some_and(|link| {
             link.attempt == attempt && !matches!(link.state, LinkState::Down { .. })
@@ -346,6 +361,7 @@ impl Engine {
             link.keep_trying();
         }
         let lost = link.down(now.since_start);
+        self.flush_store_pipe();
         self.note_order_link(now, id);
         self.fail(now, id, lost);
     }

@@ -8,7 +8,9 @@ use dynomite_protocol::resp::{Request, write};
 
 use crate::command::{self, Access, Class, Command, Keys, Scanned, Split};
 use crate::engine::Engine;
+use crate::error_text;
 use crate::limits::MAX_CLIENT_NAME;
+use crate::now::Now;
 use crate::output::SessionId;
 use crate::routing::RequestPlan;
 use crate::session::{ClientState, Role};
@@ -70,6 +72,7 @@ fn unknown_subcommand(command: &Command, request: &Request) -> RequestPlan {
 impl Engine {
     pub(crate) fn answer_own(
         &mut self,
+        now: Now,
         id: SessionId,
         command: &'static Command,
         request: &Request,
@@ -81,6 +84,7 @@ impl Engine {
             "acl" => RequestPlan::Answer(write::bulk_reply(b"default")),
             "module" => RequestPlan::Answer(Bytes::from_static(b"*0\r\n")),
             "reset" => {
+                self.end_transaction(now, id);
                 if let Some(client) = self.client_mut(id) {
                     client.name.clear();
                     client.transaction_refused = false;
@@ -109,13 +113,10 @@ impl Engine {
         if number == 0 {
             return ok();
         }
-        error(
-            "ERR DB index is out of range: a ring has one database, number 0; set the client's \
-             database to 0",
-        )
+        error(error_text::ONE_DATABASE)
     }
 
-    fn client_mut(&mut self, id: SessionId) -> Option<&mut ClientState> {
+    pub(crate) fn client_mut(&mut self, id: SessionId) -> Option<&mut ClientState> {
         self.sessions.get_mut(id)?.client_mut()
     }
 

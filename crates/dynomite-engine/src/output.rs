@@ -6,6 +6,7 @@ use bytes::{Bytes, BytesMut};
 use dynomite_protocol::config::Endpoint;
 
 use crate::cut::{Cut, CutId, CutRefused};
+use crate::limits::MAX_WATCHES;
 
 slotmap::new_key_type! {
     /// One accepted connection: a client, or a peer that connected to us.
@@ -23,6 +24,15 @@ impl LinkId {
     pub const COMMANDS: Self = Self(u32::MAX);
     /// A third link to the local store, over which a leader reads what it did.
     pub const EFFECTS: Self = Self(u32::MAX - 1);
+
+    /// The first links for watches: of the link [`STORE`](Self::STORE), and of the order.
+    pub(crate) const FIRST_WATCH: Self = Self(Self::FIRST_ORDER_WATCH.0 - MAX_WATCHES);
+    pub(crate) const FIRST_ORDER_WATCH: Self = Self(Self::EFFECTS.0 - MAX_WATCHES);
+
+    /// Whether it is a further link to the local store that the order does not manage.
+    pub(crate) fn is_wire(self) -> bool {
+        (Self::FIRST_WATCH..Self::EFFECTS).contains(&self)
+    }
 
     pub(crate) fn belongs_to_order(self) -> bool {
         self >= Self::EFFECTS

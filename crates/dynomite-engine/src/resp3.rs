@@ -36,6 +36,8 @@ pub(crate) enum Shape {
     Stream,
     /// A verbatim string.
     Text,
+    /// The answer is written in the client's protocol.
+    Finished,
 }
 
 fn has(request: &Request, word: &[u8]) -> bool {
@@ -57,6 +59,7 @@ pub(crate) fn shape_of(request: &Request) -> Shape {
     let subcommand = request.arg(1).to_ascii_lowercase();
     match name.as_slice() {
         b"hgetall" | b"hello" | b"config" => Shape::Map,
+        b"exec" => Shape::Finished,
         b"lcs" => if_word(b"idx", Shape::Map),
         b"geopos" => Shape::Positions,
         b"geosearch"
@@ -69,7 +72,7 @@ pub(crate) fn shape_of(request: &Request) -> Shape {
         b"info" => Shape::Text,
         b"client" if subcommand == b"list" || subcommand == b"info" => Shape::Text,
         b"command" if request.arg(1).eq_ignore_ascii_case(b"docs") => Shape::Map,
-        b"xread" => Shape::MapOfPairs,
+        b"xread" | b"xreadgroup" => Shape::MapOfPairs,
         b"smembers" | b"sinter" | b"sunion" | b"sdiff" => Shape::Set,
         b"spop" if request.len() > 2 => Shape::Set,
         b"zscore" | b"zincrby" => Shape::Double,
@@ -89,6 +92,9 @@ pub(crate) fn shape_of(request: &Request) -> Shape {
 /// Converts an answer to RESP3. If it has another shape than expected (an error, a null), only its
 /// nulls are rewritten.
 pub(crate) fn convert(answer: &Bytes, shape: Shape) -> Bytes {
+    if shape == Shape::Finished {
+        return answer.clone();
+    }
     let mut out = BytesMut::with_capacity(answer.len() + 16);
     if shaped(&mut out, answer, shape).is_none() {
         out.clear();
@@ -225,7 +231,7 @@ fn shaped(out: &mut BytesMut, answer: &Bytes, shape: Shape) -> Option<()> {
                 }
             }
         }
-        Shape::Plain | Shape::Double | Shape::Text => return None,
+        Shape::Plain | Shape::Double | Shape::Text | Shape::Finished => return None,
     }
     Some(())
 }

@@ -18,7 +18,9 @@ use crate::output::{LinkId, SessionId};
 use crate::overtaken::Arrival;
 use crate::protection::Protection;
 use crate::rewrite;
+use crate::script_guard::guarded;
 use crate::session::{Role, Session};
+use crate::transaction;
 use crate::verdict::{Question, Rule};
 
 /// The routing decision for a request.
@@ -85,6 +87,14 @@ fn command_of(request: &Request) -> Result<&'static Command, Bytes> {
     }
 }
 
+/// The command of a request from a coordinator of this datacenter.
+fn command_of_peer(request: &Request) -> Result<&'static Command, Bytes> {
+    if transaction::is_block(request.raw()) {
+        return Ok(transaction::command_of_block(request));
+    }
+    command_of(request)
+}
+
 fn wrong_arity(command: &Command) -> Bytes {
     write::error_reply(&format!(
         "ERR wrong number of arguments for '{}' command",
@@ -141,23 +151,29 @@ impl Engine {
         }
         let command = match command_of(request) {
             Ok(command) => command,
-            Err(answer) => return RequestPlan::Answer(answer),
+            Err(answer) => {
+                self.fail_transaction(id);
+                return RequestPlan::Answer(answer);
+            }
         };
-        if let Some(answer) = self.answer_after_refusal(id, command) {
-            return RequestPlan::Answer(answer);
+        if self.client_mut(id).is_some_and(|client| client.has_mode()) {
+            if let Some(answer) = self.answer_after_refusal(id, command) {
+                self.fail_transaction(id);
+                return RequestPlan::Answer(answer);
+            }
+            if let Some(plan) = self.plan_in_transaction(now, id, command, request) {
+                return plan;
+            }
         }
         match command.access {
             Access::Read => self.counters.client_read_requests += 1,
             Access::Write => self.counters.client_write_requests += 1,
         }
         match command.class {
-            Class::Own => return self.answer_own(id, command, request),
-            Class::Store if command.name == "info" && self.replica.holds_store() => {
-                let merge = Merge::Info;
-                return RequestPlan::Ask(JobPlan {
-                    merge,
-                    ..store_only(command, request)
-                });
+            Class::Own => return self.answer_own(now, id, command, request),
+            Class::Transaction => return self.plan_transaction_command(now, id, command, request),
+            Class::Store if command.name == "info" => {
+                return RequestPlan::Ask(self.plan_info(command, request));
             }
             Class::Store => return RequestPlan::Ask(store_only(command, request)),
             Class::WholeRing(gather) => {
@@ -166,19 +182,24 @@ impl Engine {
             Class::Scan(scanned) => return self.plan_scan(command, scanned, request).into(),
             _ => {}
         }
+        let reach = self.reach_of(id, command.access);
+        self.plan_by_keys(now, command, request, reach).into()
+    }
+
+    /// The reach of a client's request.
+    pub(crate) fn reach_of(&self, id: SessionId, access: Access) -> Reach {
         let own_level = match self.sessions.get(id).map(|session| &session.role) {
             Some(Role::Client(client)) => client.consistency,
             _ => None,
         };
-        let ring_level = match command.access {
+        let ring_level = match access {
             Access::Read => self.read_level,
             Access::Write => self.write_level,
         };
-        let reach = Reach {
+        Reach {
             level: own_level.unwrap_or(ring_level),
             abroad: true,
-        };
-        self.plan_by_keys(now, command, request, reach).into()
+        }
     }
 
     /// Plans a request that another datacenter forwarded, for all racks of this datacenter.
@@ -205,7 +226,7 @@ impl Engine {
         sent: Duration,
     ) -> RequestPlan {
         let Some(tag) = tag else {
-            let planned = command_of(request);
+            let planned = command_of_peer(request);
             return planned
                 .and_then(|command| self.plan_own_store(command, request))
                 .into();
@@ -214,7 +235,7 @@ impl Engine {
             self.counters.late_writes += 1;
             return RequestPlan::Answer(error_text::reply(error_text::PAST));
         }
-        let command = match command_of(request) {
+        let command = match command_of_peer(request) {
             Ok(command) => command,
             Err(answer) => {
                 self.numbers.passed(tag);
@@ -262,7 +283,10 @@ impl Engine {
             return Err(error_text::reply(error_text::STATE));
         }
         // With one order, the leader's store decides. Other datacenters have their own leaders.
-        let is_decided = self.switch.agreed && self.topology.datacenters().len() == 1;
+        // An only replica numbers stream entries too: it does so for transactions and scripts.
+        let is_only = || command.name == "xadd" && self.topology.racks().len() == 1;
+        let is_decided =
+            (self.switch.agreed || is_only()) && self.topology.datacenters().len() == 1;
         let rewritten = if self.settings.deterministic_writes && !is_decided {
             rewrite::deterministic(command.name, request, now, &mut self.stream_clock)
         } else {
@@ -280,6 +304,7 @@ impl Engine {
             Class::Everywhere => self.plan_everywhere(command, request),
             Class::Store
             | Class::Own
+            | Class::Transaction
             | Class::WholeRing(_)
             | Class::Scan(_)
             | Class::Refused(_) => Err(unknown(request)),
@@ -307,21 +332,39 @@ impl Engine {
         if keys == Keys::Pairs && request.len().is_multiple_of(2) {
             return Err(wrong_arity(command));
         }
-        let segment = self.common_segment(request, &found)?.ok_or_else(|| {
-            error_text::reply(match self.settings.placement.hash_tag {
-                Some(_) => error_text::CROSS_SLOT,
-                None => error_text::CROSS_SLOT_WITHOUT_TAGS,
-            })
-        })?;
-        let is_spread = self
-            .topology
-            .racks()
-            .iter()
-            .any(|rack| rack.nodes.len() > 1);
-        if is_spread && command.name.starts_with("sort") && command::sorts_by_other_keys(request) {
+        let segment = self.common_segment(request, &found)?;
+        let segment = segment.ok_or_else(|| self.cross_slot("this command"))?;
+        self.check_sort(command, request)?;
+        let mut plan = self.plan_one(command, request, segment, reach);
+        if command.needs_decider {
+            self.check_decider(command.name, segment)?;
+            plan.parts[0].needs_decider = true;
+        }
+        Ok(plan)
+    }
+
+    /// The error for keys of several nodes. It has the code of Redis Cluster, which clients know.
+    pub(crate) fn cross_slot(&self, what: &str) -> Bytes {
+        let advice = match self.settings.placement.hash_tag {
+            Some(tag) => {
+                let (open, close) = (char::from(tag.open), char::from(tag.close));
+                format!("; give them a common hash tag, as in {open}tag{close}:key")
+            }
+            None => ", and this ring has no hash tags to keep them together: a ring gets them \
+                     when it is made, by hash_tag in dynomite.settings"
+                .to_owned(),
+        };
+        write::error_reply(&format!(
+            "CROSSSLOT Dynomite: Keys of {what} are on several nodes{advice}"
+        ))
+    }
+
+    pub(crate) fn check_sort(&self, command: &Command, request: &Request) -> Result<(), Bytes> {
+        let is_sort = command.name.starts_with("sort");
+        if is_sort && self.is_spread() && command::sorts_by_other_keys(request) {
             return Err(error_text::reply(error_text::SORT_SPANS));
         }
-        Ok(self.plan_one(command, request, segment, reach))
+        Ok(())
     }
 
     fn plan_script(
@@ -330,27 +373,50 @@ impl Engine {
         request: &Request,
         reach: Reach,
     ) -> Planned {
-        let error = |text: &str| write::error_reply(&format!("ERR {text}"));
-        if request.number(2) == Some(0) {
-            return Err(error(
-                "Dynomite: A script needs at least one key, to know where to run",
-            ));
-        }
-        let found = command::keys_of(Keys::Counted(2), request)
-            .ok_or_else(|| error("Number of keys can't be greater than number of args"))?;
-        let segment = self
-            .common_segment(request, &found)?
-            .ok_or_else(|| error_text::reply(error_text::SCRIPT_SPANS))?;
-        if !is_digest(command) {
-            self.scripts.learn(request.arg(1), false);
-            return Ok(self.plan_one(command, request, segment, reach));
-        }
-        match self.scripts.spelled_out(request) {
-            Some(request) => Ok(self.plan_one(command, &request, segment, reach)),
+        let has_keys = request.number(2) != Some(0);
+        let segment = if has_keys {
+            let found = command::keys_of(Keys::Counted(2), request).ok_or_else(|| {
+                write::error_reply("ERR Number of keys can't be greater than number of args")
+            })?;
+            self.common_segment(request, &found)?
+                .ok_or_else(|| error_text::reply(error_text::SCRIPT_SPANS))?
+        } else {
+            let name = format!("{} with 0 keys", command.name);
+            self.check_decider(&name, self.own_segment())?;
+            self.own_segment()
+        };
+        let changed = if reach.abroad {
+            self.script_to_send(command, request)?
+        } else if is_digest(command) {
             // A forwarded write is never sent again, and some store may know the script.
-            None if !reach.abroad => Ok(self.plan_one(command, request, segment, reach)),
-            None => Err(error_text::reply(error_text::NO_SCRIPT)),
+            self.scripts.spelled_out(request)
+        } else {
+            self.scripts.learn(request.arg(1), false);
+            None
+        };
+        let mut plan = self.plan_one(command, changed.as_ref().unwrap_or(request), segment, reach);
+        plan.parts[0].needs_decider = !has_keys;
+        Ok(plan)
+    }
+
+    /// A client's script in the form that stores get; `None` if it has that form.
+    pub(crate) fn script_to_send(
+        &mut self,
+        command: &Command,
+        request: &Request,
+    ) -> Result<Option<Request>, Bytes> {
+        let spelled_out = if is_digest(command) {
+            let known = self.scripts.spelled_out(request);
+            Some(known.ok_or_else(|| error_text::reply(error_text::NO_SCRIPT))?)
+        } else {
+            self.scripts.learn(request.arg(1), false);
+            None
+        };
+        if !self.is_spread() {
+            return Ok(spelled_out);
         }
+        let request = spelled_out.as_ref().unwrap_or(request);
+        Ok(Some(guarded(request, self.settings.placement.hash_tag)))
     }
 
     /// The segment that holds all these keys, if one does.
@@ -486,7 +552,7 @@ impl Engine {
     fn plan_own_store(&mut self, command: &'static Command, request: &Request) -> Planned {
         match command.class {
             Class::Refused(reason) => Err(write::error_reply(&reason.text(command.name))),
-            Class::Own => Err(unknown(request)),
+            Class::Own | Class::Transaction => Err(unknown(request)),
             Class::Everywhere => {
                 // A script too long for our cache still goes to the store.
                 let _ = self.scripts.heed(request);
@@ -535,7 +601,7 @@ pub(crate) fn store_question(command: &Command) -> Question {
 }
 
 /// A job for the local store only.
-fn store_only(command: &Command, request: &Request) -> JobPlan {
+pub(crate) fn store_only(command: &Command, request: &Request) -> JobPlan {
     let targets = smallvec![LinkId::STORE];
     let mut part = JobPart::new(request.raw().clone(), store_question(command), targets);
     part.reads_keys = matches!(

@@ -12,7 +12,9 @@ use crate::limits::{FIRST_WINDOW, LARGE_ANSWER, MAX_SESSION_IN_FLIGHT, PAUSE_OUT
 use crate::numbers::SourceId;
 use crate::order::Lane;
 use crate::output::Outgoing;
+use crate::parked::Parked;
 use crate::resp3::{self, Shape};
+use crate::transaction::{Queued, Watch};
 
 /// A client or a peer, with its state.
 #[derive(Debug)]
@@ -39,6 +41,9 @@ pub(crate) struct ClientState {
     pub(crate) consistency: Option<Consistency>,
     /// Its `MULTI` was refused, and neither `EXEC` nor `DISCARD` has come.
     pub(crate) transaction_refused: bool,
+    /// Its commands since `MULTI`.
+    pub(crate) queued: Option<Box<Queued>>,
+    pub(crate) watch: Option<Watch>,
     /// Its last `SELECT` was refused.
     pub(crate) database_refused: bool,
     /// It asked for RESP3.
@@ -51,6 +56,18 @@ pub(crate) struct ClientState {
     pub(crate) leaves: bool,
     /// How often the node has shared its clients since this client connected.
     pub(crate) share_rounds: u8,
+}
+
+impl ClientState {
+    /// Whether earlier commands change the meaning of the next command.
+    pub(crate) fn has_mode(&self) -> bool {
+        self.transaction_refused || self.database_refused || self.queued.is_some()
+    }
+
+    /// Whether the client would lose something with its connection.
+    pub(crate) fn needs_connection(&self) -> bool {
+        self.transaction_refused || self.queued.is_some() || self.watch.is_some()
+    }
 }
 
 /// The half-read message of a peer.
@@ -92,6 +109,10 @@ struct Slot {
 
 /// One accepted connection.
 #[derive(Debug)]
+#[expect(
+    clippy::struct_excessive_bools,
+    reason = "independent facts, not states of one machine"
+)]
 pub(crate) struct Session {
     pub(crate) role: Role,
     pub(crate) inbox: BytesMut,
@@ -108,6 +129,9 @@ pub(crate) struct Session {
     /// The part of [`unread`](Self::unread) that is included in the total of all sessions.
     counted: usize,
     pub(crate) paused: bool,
+    pub(crate) parked: Option<Box<Parked>>,
+    /// The client sends nothing more, but its input has requests that wait behind a parked request.
+    pub(crate) has_ended: bool,
     /// Nothing more is taken from this session; it closes when the last answer has left.
     pub(crate) closing: bool,
     /// The driver has been told to close it.
@@ -128,6 +152,8 @@ impl Session {
             waiting: 0,
             counted: 0,
             paused: false,
+            parked: None,
+            has_ended: false,
             closing: false,
             closed: false,
         }
@@ -303,7 +329,8 @@ impl Session {
     }
 
     fn backlog(&self) -> usize {
-        self.out.unsent + self.lane.waiting_bytes()
+        let unparsed = self.parked.as_ref().map_or(0, |_| self.inbox.len());
+        self.out.unsent + self.lane.waiting_bytes() + unparsed
     }
 
     /// Whether so many requests or unsent bytes are pending that reading must pause.

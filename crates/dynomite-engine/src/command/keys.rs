@@ -77,15 +77,29 @@ pub(super) fn is_set_with_expiry(request: &Request) -> bool {
     request.len() == 5 && words.iter().any(|word| is(request, 3, word))
 }
 
-/// Whether an `XREAD` would wait for entries.
+/// The position of an option of `XREAD` or `XREADGROUP`. Groups, consumers and streams may have the
+/// names of options.
+pub fn stream_option(request: &Request, word: &[u8]) -> Option<usize> {
+    let mut at = 1;
+    while at < request.len() {
+        if is(request, at, word) {
+            return Some(at);
+        }
+        if is(request, at, b"streams") {
+            return None;
+        }
+        at += if is(request, at, b"group") { 3 } else { 1 };
+    }
+    None
+}
+
+/// Whether an `XREAD` or `XREADGROUP` would wait for entries.
 pub(super) fn waits(request: &Request) -> bool {
-    // The words after STREAMS are names, and one may be "block".
-    let mut options = (1..request.len()).take_while(|&at| !is(request, at, b"streams"));
-    options.any(|at| is(request, at, b"block"))
+    stream_option(request, b"block").is_some()
 }
 
 fn streams(request: &Request) -> Option<SmallVec<[usize; 4]>> {
-    let start = 1 + (1..request.len()).find(|&at| is(request, at, b"streams"))?;
+    let start = 1 + stream_option(request, b"streams")?;
     let rest = request.len() - start;
     (rest > 0 && rest.is_multiple_of(2)).then(|| (start..start + rest / 2).collect())
 }

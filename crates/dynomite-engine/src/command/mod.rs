@@ -13,6 +13,7 @@ use dynomite_protocol::resp::Request;
 pub use keys::{all_keys_of, keys_of, sorts_by_other_keys};
 pub use netflix::understands as netflix_understands;
 pub use refused::Refusal;
+pub(crate) use table::row;
 
 /// Whether a command changes data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -122,6 +123,8 @@ pub enum Class {
     Everywhere,
     /// Answered by the engine itself.
     Own,
+    /// Begins, ends or guards a transaction.
+    Transaction,
     /// Refused with a reason.
     Refused(Refusal),
 }
@@ -139,6 +142,8 @@ pub struct Command {
     pub class: Class,
     /// How the answers of two nodes are compared.
     pub compare: Compare,
+    /// Whether one store must decide it for all racks.
+    pub needs_decider: bool,
     /// The subcommands that may reach a store, in lower case; empty if there is no restriction.
     pub subcommands: &'static [&'static str],
 }

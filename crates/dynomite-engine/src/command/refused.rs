@@ -4,7 +4,7 @@
 
 use dynomite_protocol::resp::Request;
 
-use self::Refusal::{Blocking, Dangerous, Databases, NotBuilt, OneNode, PubSub, Transaction};
+use self::Refusal::{Blocking, Dangerous, Databases, NotBuilt, OneNode, PubSub};
 use super::table::row;
 use super::{Access, Class, Command, Keys, keys};
 
@@ -14,8 +14,6 @@ pub(super) const COMMANDS: &[Command] = &[
     no("flushdb", Dangerous), no("migrate", Dangerous), no("psync", Dangerous),
     no("replconf", Dangerous), no("replicaof", Dangerous), no("restore-asking", Dangerous),
     no("shutdown", Dangerous), no("slaveof", Dangerous), no("sync", Dangerous),
-    no("discard", Transaction), no("exec", Transaction), no("multi", Transaction),
-    no("unwatch", Transaction), no("watch", Transaction),
     no("psubscribe", PubSub), no("publish", PubSub), no("pubsub", PubSub),
     no("punsubscribe", PubSub), no("spublish", PubSub), no("ssubscribe", PubSub),
     no("subscribe", PubSub), no("sunsubscribe", PubSub), no("unsubscribe", PubSub),
@@ -28,7 +26,6 @@ pub(super) const COMMANDS: &[Command] = &[
     no("fcall_ro", NotBuilt), no("latency", NotBuilt), no("lastsave", NotBuilt),
     no("role", NotBuilt), no("slowlog", NotBuilt), no("wait", NotBuilt), no("waitaof", NotBuilt),
     no("readonly", NotBuilt), no("readwrite", NotBuilt), no("asking", NotBuilt),
-    no("xreadgroup", NotBuilt), no("xclaim", NotBuilt), no("xautoclaim", NotBuilt),
 ];
 
 const fn no(name: &'static str, reason: Refusal) -> Command {
@@ -65,8 +62,6 @@ fn subcommand(command: &Command, word: &[u8]) -> String {
 pub enum Refusal {
     /// It would wipe, stop or re-wire one store behind the back of its replicas.
     Dangerous,
-    /// A transaction cannot span keys on several nodes.
-    Transaction,
     /// Messages are not replicated between nodes.
     PubSub,
     /// One blocked client would hold up every other on the same link.
@@ -87,7 +82,6 @@ impl Refusal {
             Self::Dangerous => {
                 "is refused: it would change one store behind the back of its replicas"
             }
-            Self::Transaction => "is not supported: a transaction cannot span the nodes of a ring",
             Self::PubSub => "is not supported: messages do not travel between the nodes of a ring",
             Self::Blocking => "is not supported: use the variant that does not block",
             Self::OneNode => "is not supported: it would concern one node of the ring only",

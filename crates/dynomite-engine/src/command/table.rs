@@ -1,21 +1,30 @@
 //! The supported commands. The refused commands are in `refused.rs`.
 
 use super::Access::{Read, Write};
-use super::Class::{Everywhere, Keyed, Own, Scan, Script, Store, WholeRing};
+use super::Class::{Everywhere, Keyed, Own, Scan, Script, Store, Transaction, WholeRing};
 use super::Keys::{
     All, Counted, CountedWithDestination, First, FirstAndStore, FirstTwo, FromSecond, Pairs,
     Second, Streams,
 };
 use super::{Access, Class, Command, Compare, Gather, Scanned, Split};
 
-pub(super) const fn row(name: &'static str, arity: i16, access: Access, class: Class) -> Command {
+pub(crate) const fn row(name: &'static str, arity: i16, access: Access, class: Class) -> Command {
     Command {
         name,
         arity,
         access,
         class,
         compare: Compare::Bytes,
+        needs_decider: false,
         subcommands: &[],
+    }
+}
+
+/// A command whose result depends on a store's clock, or that earlier engines do not pass on.
+const fn decided(name: &'static str, arity: i16, access: Access, class: Class) -> Command {
+    Command {
+        needs_decider: true,
+        ..row(name, arity, access, class)
     }
 }
 
@@ -91,6 +100,13 @@ pub(super) const COMMANDS: &[Command] = &[
     varying(row("hrandfield", -2, Read, Keyed(First))), row("hscan", -3, Read, Scan(Scanned::Key)),
     row("hset", -4, Write, Keyed(First)), row("hsetnx", 4, Write, Keyed(First)),
     row("hstrlen", 3, Read, Keyed(First)), set("hvals", 2, Keyed(First)),
+    // Fields that expire; a store without them answers that it does not know the command
+    decided("hexpire", -6, Write, Keyed(First)), decided("hexpireat", -6, Write, Keyed(First)),
+    decided("hpexpire", -6, Write, Keyed(First)), decided("hpexpireat", -6, Write, Keyed(First)),
+    decided("hpersist", -5, Write, Keyed(First)), decided("hgetdel", -5, Write, Keyed(First)),
+    decided("hgetex", -5, Write, Keyed(First)), decided("hsetex", -6, Write, Keyed(First)),
+    decided("httl", -5, Read, Keyed(First)), decided("hpttl", -5, Read, Keyed(First)),
+    decided("hexpiretime", -5, Read, Keyed(First)), decided("hpexpiretime", -5, Read, Keyed(First)),
     // Lists
     row("lindex", 3, Read, Keyed(First)), row("linsert", 5, Write, Keyed(First)),
     row("llen", 2, Read, Keyed(First)), row("lmove", 5, Write, Keyed(FirstTwo)),
@@ -145,6 +161,12 @@ pub(super) const COMMANDS: &[Command] = &[
     only(&["create", "createconsumer", "delconsumer", "destroy", "setid"],
         row("xgroup", -2, Write, Keyed(Second))),
     only(&["consumers", "groups", "stream"], row("xinfo", -2, Read, Keyed(Second))),
+    decided("xreadgroup", -7, Write, Keyed(Streams)), decided("xclaim", -6, Write, Keyed(First)),
+    decided("xautoclaim", -6, Write, Keyed(First)),
+    // Transactions
+    row("multi", 1, Read, Transaction), row("exec", 1, Read, Transaction),
+    row("discard", 1, Read, Transaction), row("watch", -2, Read, Transaction),
+    row("unwatch", 1, Read, Transaction),
     // JSON module, as Netflix's engine passes it on
     row("json.set", -4, Write, Keyed(First)), row("json.get", -2, Read, Keyed(First)),
     row("json.del", -2, Write, Keyed(First)), row("json.type", -2, Read, Keyed(First)),

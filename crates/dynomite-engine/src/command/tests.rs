@@ -43,6 +43,7 @@ fn keys_are_where_redis_has_them() {
         ("georadius k 1 2 3 km STOREDIST d", vec![1, 7]),
         ("object ENCODING k", vec![2]),
         ("xread COUNT 2 STREAMS a b 0 0", vec![4, 5]),
+        ("xreadgroup GROUP streams block STREAMS a >", vec![5]),
     ] {
         assert_eq!(keys(words), Some(expected), "{words}");
     }

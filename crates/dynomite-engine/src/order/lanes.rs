@@ -43,18 +43,19 @@ fn needs_quorum(part: &JobPart) -> bool {
 impl Engine {
     /// Whether a job goes through leaders, and whether it may start now.
     fn way_of(&self, id: SessionId, plan: &JobPlan) -> (bool, bool) {
-        let lane = self.sessions.get(id).map(|session| &session.lane);
+        let session = self.sessions.get(id);
+        let is_watching = session.and_then(|it| it.client()?.watch).is_some();
+        let lane = session.map(|session| &session.lane);
         let lane = lane.filter(|lane| lane.open > 0);
         let follows = lane.is_some_and(|lane| lane.through_leader);
         let through_leader = plan.parts.iter().any(|part| {
             let needs_leader = follows || plan.access == Access::Write || needs_quorum(part);
+            // A follower may still have the value from before a `WATCH`.
+            let needs_leader = needs_leader || part.needs_decider || is_watching;
             needs_leader && part.home.is_some_and(|token| self.is_ordered(token))
         });
         // A peer's connection carries the requests of many clients.
-        let is_client = self
-            .sessions
-            .get(id)
-            .is_some_and(crate::session::Session::is_client);
+        let is_client = session.is_some_and(crate::session::Session::is_client);
         (
             through_leader,
             lane.is_none() || follows == through_leader || !is_client,

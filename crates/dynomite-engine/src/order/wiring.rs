@@ -11,6 +11,7 @@ use crate::cut::{Cut, CutId, CutRefused};
 use crate::engine::Engine;
 use crate::now::Now;
 use crate::output::{Attempt, Conn, LinkId, Output, SessionId};
+use crate::wire::WireEvent;
 
 impl Engine {
     /// Something has happened that the order must look at before the next output.
@@ -258,6 +259,17 @@ impl Engine {
     pub(crate) fn store_link_down(&mut self, now: Now, id: LinkId, attempt: Attempt) {
         self.touch_order(now);
         self.replica.store.link_down(id, attempt);
+    }
+
+    pub(crate) fn order_watch_event(
+        &mut self,
+        now: Now,
+        id: LinkId,
+        attempt: Attempt,
+        event: WireEvent,
+    ) -> bool {
+        self.touch_order(now);
+        self.replica.store.watch_event(id, attempt, event)
     }
 
     pub(crate) fn feed_bytes(&mut self, now: Now, id: SessionId, bytes: &[u8]) {

@@ -5,6 +5,7 @@ mod chaos;
 mod client_balance;
 mod cut;
 mod datacenters;
+mod decider;
 mod failover;
 mod large_answers;
 mod numbers;

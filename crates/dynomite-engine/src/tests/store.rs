@@ -144,7 +144,10 @@ impl Store {
             b"hscan" => self.page(request.number(2).unwrap()),
             b"script" => write::status_reply("OK"),
             // A script here is the name of a command for its first key.
-            b"eval" => self.execute(&Request::from_args(&[request.arg(1), request.arg(3)])),
+            b"eval" => {
+                let name = request.arg(1).rsplit(|&byte| byte == b' ').next().unwrap();
+                self.execute(&Request::from_args(&[name, request.arg(3)]))
+            }
             b"evalsha" if self.knows_scripts => {
                 self.execute(&Request::from_args(&[&b"INCR"[..], request.arg(3)]))
             }

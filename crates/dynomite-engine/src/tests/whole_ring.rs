@@ -6,11 +6,11 @@ use super::world::{World, ring};
 
 #[test]
 fn what_follows_a_refused_multi_is_not_executed() {
-    let mut world = ring(1, 1);
+    let mut world = ring(2, 1);
     let client = world.connect(0);
     for (words, answer) in [
         ("SET a 1", "+OK"),
-        ("MULTI", "-ERR Dynomite: MULTI is not supported"),
+        ("MULTI", "-ERR Dynomite: MULTI needs one order"),
         ("SET a 2", "-ERR Dynomite: not executed, because the MULTI"),
         ("GET a", "-ERR Dynomite: not executed"),
         ("EXEC", "-EXECABORT"),

@@ -32,7 +32,9 @@ use super::message::Operation;
 use super::timing::{SECOND, STORE_BYTES};
 use crate::cut::CutId;
 use crate::now::Now;
-use crate::output::{Attempt, Conn, LinkId, Outgoing, Output, SessionId};
+use crate::output::{Attempt, LinkId, Output, SessionId};
+use crate::transaction::StorePipe;
+use crate::wire::{Wire, WireEvent};
 
 /// How long a change of role may take. The pause ends by then even if this engine has died.
 const PAUSE: Duration = Duration::from_secs(5);
@@ -73,55 +75,6 @@ pub(super) enum StoreEvent {
     Released,
 }
 
-/// One of the two connections to the store's socket.
-#[derive(Debug)]
-struct Wire {
-    link: LinkId,
-    attempt: Attempt,
-    /// `None` without a connection, `Some(false)` while it is made.
-    up: Option<bool>,
-    out: Outgoing,
-}
-
-impl Wire {
-    fn new(link: LinkId) -> Self {
-        Self {
-            link,
-            attempt: Attempt(0),
-            up: None,
-            out: Outgoing::default(),
-        }
-    }
-
-    fn connect(&mut self, endpoint: &Endpoint, outputs: &mut Vec<Output>) {
-        self.disconnect(outputs);
-        self.attempt = Attempt(self.attempt.0.wrapping_add(1));
-        self.up = Some(false);
-        outputs.push(Output::Connect {
-            link: self.link,
-            attempt: self.attempt,
-            endpoint: endpoint.clone(),
-        });
-    }
-
-    fn disconnect(&mut self, outputs: &mut Vec<Output>) {
-        self.out.clear();
-        if self.up.take().is_some() {
-            let (link, attempt) = (self.link, self.attempt);
-            outputs.push(Output::Disconnect { link, attempt });
-        }
-    }
-
-    fn flush(&mut self, outputs: &mut Vec<Output>) {
-        if self.up == Some(true) {
-            let to = Conn::Link(self.link, self.attempt);
-            let pieces = std::iter::from_fn(|| self.out.pop());
-            outputs.extend(pieces.map(|bytes| Output::Send { to, bytes }));
-            self.out.unsent = 0;
-        }
-    }
-}
-
 #[derive(Debug)]
 #[expect(
     clippy::struct_excessive_bools,
@@ -133,6 +86,8 @@ pub(super) struct OwnStore {
     pub(super) feed_at: Option<(String, u16)>,
     phase: Phase,
     commands: Wire,
+    /// All requests on `commands` go through it.
+    pipe: StorePipe,
     effects: Wire,
     inbox: BytesMut,
     replies: ReplyParser,
@@ -177,6 +132,7 @@ pub(super) struct OwnStore {
 impl OwnStore {
     pub(super) fn new(endpoint: Endpoint, id: u64) -> Self {
         Self {
+            pipe: StorePipe::new(endpoint.clone(), LinkId::FIRST_ORDER_WATCH),
             endpoint,
             feed_at: None,
             phase: Phase::Detached,
@@ -226,7 +182,8 @@ impl OwnStore {
     }
 
     fn ask<A: AsRef<[u8]>>(&mut self, words: &[A], expected: Expected) {
-        self.commands.out.push(Request::from_args(words).raw());
+        self.pipe
+            .push(Request::from_args(words).raw(), &mut self.commands.out);
         self.expected.push_back(expected);
     }
 
@@ -320,7 +277,8 @@ impl OwnStore {
         let fresh = Self::new(self.endpoint.clone(), 0);
         let old = std::mem::replace(self, fresh);
         (self.feed_at, self.marker, self.feed) = (old.feed_at, old.marker, old.feed);
-        (self.commands, self.effects) = (old.commands, old.effects);
+        (self.commands, self.effects, self.pipe) = (old.commands, old.effects, old.pipe);
+        self.pipe.reset();
         (self.events, self.outputs) = (old.events, old.outputs);
     }
 
@@ -376,7 +334,7 @@ impl OwnStore {
         let (bytes, open_level) = self.open.get_or_insert_default();
         *bytes += payload.len();
         *open_level = level.or(*open_level);
-        self.commands.out.push(payload);
+        self.pipe.push(payload, &mut self.commands.out);
     }
 
     fn ask_for_limit(&mut self) {
@@ -401,7 +359,7 @@ impl OwnStore {
     pub(super) fn end_batch(&mut self) {
         if let Some((bytes, _)) = self.open.take() {
             self.batches.push_back(bytes);
-            self.commands.out.push(self.marker.raw());
+            self.pipe.push(self.marker.raw(), &mut self.commands.out);
             self.expected.push_back(Expected::Marker);
         }
     }
@@ -479,10 +437,13 @@ impl OwnStore {
     }
 
     fn wire(&mut self, link: LinkId, attempt: Attempt) -> Option<&mut Wire> {
-        let wires = [&mut self.commands, &mut self.effects].into_iter();
-        wires
-            .filter(|wire| wire.up.is_some())
-            .find(|wire| (wire.link, wire.attempt) == (link, attempt))
+        let mut wires = [&mut self.commands, &mut self.effects].into_iter();
+        wires.find(|wire| wire.is(link, attempt))
+    }
+
+    pub(super) fn watch_event(&mut self, link: LinkId, attempt: Attempt, event: WireEvent) -> bool {
+        self.pipe
+            .handle(link, attempt, event, &mut self.commands.out)
     }
 
     pub(super) fn link_up(&mut self, link: LinkId, attempt: Attempt) -> bool {
@@ -559,6 +520,7 @@ impl OwnStore {
     pub(super) fn take_outputs(&mut self) -> Vec<Output> {
         self.commands.flush(&mut self.outputs);
         self.effects.flush(&mut self.outputs);
+        self.outputs.append(self.pipe.outputs());
         std::mem::take(&mut self.outputs)
     }
 }

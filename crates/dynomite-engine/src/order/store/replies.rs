@@ -79,6 +79,9 @@ impl OwnStore {
             let Some(answer) = parsed.map_err(|error| error.to_string())? else {
                 return Ok(());
             };
+            let Some(answer) = self.pipe.take(answer, &mut self.commands.out) else {
+                continue;
+            };
             let expected = self
                 .expected
                 .pop_front()
@@ -91,7 +94,7 @@ impl OwnStore {
         match expected {
             // A long script of a reader holds the store: the batch ends with a later marker.
             Expected::Marker if answer.starts_with(b"-BUSY") => {
-                self.commands.out.push(self.marker.raw());
+                self.pipe.push(self.marker.raw(), &mut self.commands.out);
                 self.expected.push_back(Expected::Marker);
             }
             Expected::Cut(id, _) if reply::is_error(answer) => {

@@ -1,0 +1,94 @@
+//! Requests that one store must decide: transactions, blocking commands, consumer groups.
+//!
+//! That store is the leader's, or the only replica of a ring with one rack. Elsewhere two stores
+//! would come to different results, so the request is refused.
+
+use bytes::Bytes;
+use dynomite_protocol::resp::write;
+use smallvec::{SmallVec, smallvec};
+
+use crate::command::Command;
+use crate::engine::Engine;
+use crate::error_text;
+use crate::job::{JobPart, Merge};
+use crate::link::{Link, Speaks};
+use crate::output::{LinkId, SessionId};
+use crate::routing::JobPlan;
+
+/// Whether the engine at the other end was last seen to be Netflix's, or an earlier release.
+fn is_earlier(link: &Link) -> bool {
+    link.peer.is_some() && link.speaks != Speaks::Unknown && link.order.is_none()
+}
+
+impl Engine {
+    /// The segment of this node, for requests without keys.
+    pub(crate) fn own_segment(&self) -> usize {
+        self.topology.segment_of(self.settings.token)
+    }
+
+    /// Whether some keys are on other nodes than others.
+    pub(crate) fn is_spread(&self) -> bool {
+        self.topology.segments() > 1
+    }
+
+    /// Fails with the client's error unless one store decides the writes of this segment.
+    pub(crate) fn check_decider(&self, name: &str, segment: usize) -> Result<(), Bytes> {
+        if !self.topology_known {
+            return Err(error_text::reply(error_text::STATE));
+        }
+        let segment = self.topology.segment(segment);
+        let mut owners = segment.local.iter().filter_map(|id| self.link(*id));
+        let why = if self.topology.datacenters().len() > 1 {
+            "is not supported in a ring of several datacenters: spec.consistency.order holds in \
+             one datacenter only"
+                .to_owned()
+        } else if self.is_ordered(segment.home) {
+            return Ok(());
+        } else if segment.local.len() > 1 {
+            let facts = self.order_facts();
+            let why = "needs one order of writes between the racks";
+            match (facts.wanted, facts.obstacle.as_str()) {
+                (false, _) => format!("{why}: set spec.consistency.order to One"),
+                (true, "") => format!("{why} (spec.consistency.order), which has not begun"),
+                (true, obstacle) => format!("{why} (spec.consistency.order), but {obstacle}"),
+            }
+        } else if let Some(link) = owners.find(|link| is_earlier(link)) {
+            format!(
+                "is not understood by the engine at {}: upgrade that engine",
+                link.endpoint
+            )
+        } else {
+            return Ok(());
+        };
+        let (name, detail) = name.split_at(name.find(' ').unwrap_or(name.len()));
+        let name = name.to_ascii_uppercase();
+        Err(write::error_reply(&format!(
+            "ERR Dynomite: {name}{detail} {why}"
+        )))
+    }
+
+    /// A client's request for the store that decides this segment.
+    pub(crate) fn plan_decided(
+        &self,
+        id: SessionId,
+        command: &Command,
+        payload: Bytes,
+        segment: usize,
+        merge: Merge,
+    ) -> JobPlan {
+        let mut part = self.part(command, payload, segment, self.reach_of(id, command.access));
+        part.needs_decider = true;
+        JobPlan {
+            access: command.access,
+            parts: smallvec![part],
+            merge,
+            copies: SmallVec::new(),
+        }
+    }
+
+    /// Whether a part may be sent without a leader. The order may have ended since its plan.
+    pub(crate) fn may_distribute(&self, part: &JobPart) -> bool {
+        let understands = |target: LinkId| !self.link(target).is_some_and(is_earlier);
+        !part.needs_decider || matches!(part.targets[..], [only] if understands(only))
+    }
+}

@@ -1,0 +1,137 @@
+//! `INFO` for clients: the contacted node's store, with the key counts of the whole ring.
+//!
+//! Clients use `INFO` as a health check. So it is answered while a token has no replica in service,
+//! but without key counts.
+
+use bytes::Bytes;
+use dynomite_protocol::resp::{Request, reply, write};
+
+use crate::command::{Command, Gather};
+use crate::engine::Engine;
+use crate::error_text;
+use crate::job::{JobPart, Merge};
+use crate::order::as_primary;
+use crate::routing::{JobPlan, store_only};
+
+const HEADING: &str = "# Keyspace\r\n";
+
+/// Where the key counts of an answer come from.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Counts {
+    /// The own store has all keys, or the client asks for no counts.
+    Own,
+    /// The further parts; without them the counts are left out.
+    Ring,
+    /// The same, but the client asks for nothing else: without counts it gets an error.
+    RingOnly,
+}
+
+impl Engine {
+    pub(crate) fn plan_info(&mut self, command: &'static Command, request: &Request) -> JobPlan {
+        let is = |word: &[u8], name: &str| word.eq_ignore_ascii_case(name.as_bytes());
+        let with_counts = ["keyspace", "default", "all", "everything"];
+        let has_counts = request.len() == 1
+            || request
+                .args_from(1)
+                .any(|word| with_counts.iter().any(|name| is(word, name)));
+        let counts = if !has_counts || !self.is_spread() {
+            Counts::Own
+        } else if request.len() == 2 && is(request.arg(1), "keyspace") {
+            Counts::RingOnly
+        } else {
+            Counts::Ring
+        };
+        let mut plan = store_only(command, request);
+        plan.merge = Merge::Info(counts);
+        if counts == Counts::Own {
+            return plan;
+        }
+        let question = Request::from_args(&["INFO", "keyspace"]);
+        let ring = self.plan_whole_ring(command, Gather::Sum, &question).ok();
+        let is_served = |part: &JobPart| part.targets.iter().any(|id| self.is_trusted(*id));
+        if let Some(ring) = ring.filter(|ring| ring.parts.iter().all(is_served)) {
+            // Without a home, all parts take the same way as the first.
+            let parts = ring.parts.into_iter();
+            plan.parts
+                .extend(parts.map(|part| JobPart { home: None, ..part }));
+        }
+        plan
+    }
+}
+
+/// The answer from the own store's `INFO`, and the `INFO keyspace` of each token.
+pub(crate) fn merged(counts: Counts, own: &Bytes, tokens: &[Bytes]) -> Bytes {
+    let own = as_primary(own);
+    if counts == Counts::Own || reply::is_error(&own) {
+        return own;
+    }
+    let error = tokens.iter().find(|answer| reply::is_error(answer));
+    match (error, tokens.is_empty(), counts) {
+        (None, false, _) => with_counts(&own, Some(&sum(tokens))),
+        (Some(error), _, Counts::RingOnly) => error.clone(),
+        (None, _, Counts::RingOnly) => error_text::reply(error_text::NO_COUNTS),
+        _ => with_counts(&own, None),
+    }
+}
+
+/// An answer to `INFO` with another line of key counts, or without that section.
+pub(crate) fn with_counts(info: &Bytes, line: Option<&str>) -> Bytes {
+    let whole = String::from_utf8_lossy(info);
+    let text = whole.split_once("\r\n").map(|(_, text)| text);
+    let text = text.and_then(|text| text.strip_suffix("\r\n"));
+    let Some((before, rest)) = text.and_then(|text| text.split_once(HEADING)) else {
+        return info.clone();
+    };
+    let lines = rest.split_inclusive('\n');
+    let after: String = lines.skip_while(|line| line.starts_with("db")).collect();
+    let section = line.map_or_else(String::new, |line| format!("{HEADING}{line}"));
+    write::bulk_reply(format!("{before}{section}{after}").as_bytes())
+}
+
+/// The line for database 0; empty without keys, as in Redis.
+fn sum(tokens: &[Bytes]) -> String {
+    let (mut keys, mut expires, mut time_to_live) = (0, 0, 0);
+    for answer in tokens {
+        let text = String::from_utf8_lossy(answer);
+        let line = text.lines().find_map(|line| line.strip_prefix("db0:"));
+        let field = |name: &str| -> u128 {
+            let mut fields = line.unwrap_or_default().split(',');
+            let value = fields.find_map(|field| field.strip_prefix(name)?.parse::<u64>().ok());
+            value.unwrap_or(0).into()
+        };
+        keys += field("keys=");
+        expires += field("expires=");
+        time_to_live += field("expires=") * field("avg_ttl=");
+    }
+    if keys == 0 {
+        return String::new();
+    }
+    let average = time_to_live / expires.max(1);
+    format!("db0:keys={keys},expires={expires},avg_ttl={average}\r\n")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn info(counts: &str) -> Bytes {
+        write::bulk_reply(format!("# Server\r\na:1\r\n\r\n{counts}").as_bytes())
+    }
+
+    #[test]
+    fn key_counts_are_those_of_all_tokens_or_are_left_out() {
+        let one = info("# Keyspace\r\ndb0:keys=3,expires=1,avg_ttl=40\r\n");
+        let other = info("# Keyspace\r\ndb0:keys=4,expires=3,avg_ttl=80,subexpiry=0\r\n");
+        let all = [one.clone(), other, info("# Keyspace\r\n")];
+        assert_eq!(
+            merged(Counts::Ring, &one, &all),
+            info("# Keyspace\r\ndb0:keys=7,expires=4,avg_ttl=70\r\n")
+        );
+        let error = error_text::reply(error_text::STATE);
+        let some = [one.clone(), error.clone()];
+        assert_eq!(merged(Counts::Ring, &one, &some), info(""));
+        assert_eq!(merged(Counts::Ring, &one, &[]), info(""));
+        assert_eq!(merged(Counts::RingOnly, &one, &some), error);
+        assert_eq!(merged(Counts::RingOnly, &one, &[]), error_text::NO_COUNTS);
+    }
+}

@@ -1,0 +1,447 @@
+//! Transactions for the keys of one node.
+//!
+//! ```text
+//!   client ── MULTI, commands ──▶ coordinator: queues them, and answers QUEUED
+//!          ── EXEC ─────────────▶ one block ──▶ the store that decides: MULTI ... EXEC
+//! ```
+//!
+//! | files | contents |
+//! |---|---|
+//! | `mod` | the coordinator: a client's queue and watch |
+//! | `block` | a transaction or a watch as one request between engines |
+//! | `pipe`, `watches` | executing blocks over a connection that all clients share |
+
+mod block;
+mod pipe;
+mod watches;
+
+use bytes::{Bytes, BytesMut};
+use dynomite_protocol::resp::{Request, reply, write};
+use dynomite_protocol::token::Token;
+
+pub(crate) use block::{command_of_block, is_block};
+pub(crate) use pipe::StorePipe;
+
+use self::block::{Block, Verb};
+use crate::command::{self, Access, Class, Command, Keys};
+use crate::engine::Engine;
+use crate::error_text;
+use crate::job::Merge;
+use crate::limits::{BOOKKEEPING_BYTES, MAX_KEPT_BYTES};
+use crate::now::Now;
+use crate::output::SessionId;
+use crate::parked::Parked;
+use crate::resp3::{self, Shape};
+use crate::ring_info;
+use crate::routing::RequestPlan;
+
+const ABORTED: &str = "EXECABORT Transaction discarded because of previous errors.";
+const WATCH_REFUSED: &str =
+    "EXECABORT Transaction discarded because the WATCH before it was refused.";
+
+/// Where the answer to a queued command comes from.
+#[derive(Debug, Clone, PartialEq, Eq)]
+enum Source {
+    Store,
+    /// The store, but its key counts are not those of the ring.
+    StoreWithoutCounts,
+    /// The coordinator, once the store has executed the transaction.
+    Engine(&'static Command, Request),
+}
+
+/// How the store's answer to a block becomes the answer to `EXEC`.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct Layout {
+    answers: Vec<(Source, Shape)>,
+    resp3: bool,
+}
+
+impl Layout {
+    /// Whether the engine executes some commands, which later requests must not overtake.
+    fn has_own_commands(&self) -> bool {
+        let mut sources = self.answers.iter();
+        sources.any(|(source, _)| matches!(source, Source::Engine(..)))
+    }
+}
+
+/// The commands since a client's `MULTI`.
+#[derive(Debug, Default)]
+pub(crate) struct Queued {
+    /// The requests for the store, one after the other.
+    requests: BytesMut,
+    layout: Layout,
+    /// The tokens of their keys.
+    tokens: Vec<Token>,
+    writes: bool,
+    /// Its share of [`MAX_KEPT_BYTES`].
+    bytes: usize,
+    has_failed: bool,
+}
+
+/// A client's `WATCH` commands since its last `EXEC`, `DISCARD` or `UNWATCH`.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Watch {
+    /// A refused `WATCH` protects nothing, so the next transaction must not run.
+    Refused,
+    Sent {
+        number: u64,
+        /// The store compares this count with the commands that it has executed.
+        count: u64,
+        token: Token,
+    },
+}
+
+fn status(text: &'static str) -> RequestPlan {
+    RequestPlan::Answer(write::status_reply(text))
+}
+
+fn error(text: &str) -> RequestPlan {
+    RequestPlan::Answer(write::error_reply(text))
+}
+
+fn not_in_transaction(command: &Command) -> Bytes {
+    let name = command.name.to_ascii_uppercase();
+    write::error_reply(&format!(
+        "ERR Dynomite: {name} is not supported inside MULTI: send it outside the transaction"
+    ))
+}
+
+impl Engine {
+    /// `MULTI`, `EXEC`, `DISCARD`, `WATCH` and `UNWATCH` outside a transaction.
+    pub(crate) fn plan_transaction_command(
+        &mut self,
+        now: Now,
+        id: SessionId,
+        command: &Command,
+        request: &Request,
+    ) -> RequestPlan {
+        match command.name {
+            "multi" => {
+                let checked = self.check_decider("multi", self.own_segment());
+                if let Some(client) = self.client_mut(id) {
+                    client.transaction_refused = checked.is_err();
+                    client.queued = checked.is_ok().then(Box::default);
+                }
+                checked.map_or_else(RequestPlan::Answer, |()| status("OK"))
+            }
+            "watch" => self.watch_keys(id, request).unwrap_or_else(|answer| {
+                self.unwatch(now, id);
+                if let Some(client) = self.client_mut(id) {
+                    client.watch = Some(Watch::Refused);
+                }
+                RequestPlan::Answer(answer)
+            }),
+            "unwatch" => {
+                self.unwatch(now, id);
+                status("OK")
+            }
+            "exec" => error("ERR EXEC without MULTI"),
+            _ => error("ERR DISCARD without MULTI"),
+        }
+    }
+
+    /// A command after `MULTI`; `None` if it takes effect at once.
+    pub(crate) fn plan_in_transaction(
+        &mut self,
+        now: Now,
+        id: SessionId,
+        command: &'static Command,
+        request: &Request,
+    ) -> Option<RequestPlan> {
+        self.client_mut(id)?.queued.as_ref()?;
+        Some(match command.name {
+            "quit" | "reset" => return None,
+            "multi" => error("ERR MULTI calls can not be nested"),
+            "watch" => error("ERR WATCH inside MULTI is not allowed"),
+            "discard" => {
+                self.end_transaction(now, id);
+                status("OK")
+            }
+            "exec" => {
+                let plan = self.exec(id);
+                self.end_transaction(now, id);
+                plan.unwrap_or_else(RequestPlan::Answer)
+            }
+            _ => match self.queue(id, command, request) {
+                Ok(()) => status("QUEUED"),
+                Err(answer) => {
+                    self.fail_transaction(id);
+                    RequestPlan::Answer(answer)
+                }
+            },
+        })
+    }
+
+    /// A request of the client was refused. If it belongs to a transaction, `EXEC` executes nothing.
+    pub(crate) fn fail_transaction(&mut self, id: SessionId) {
+        if self.take_queued(id).is_some() {
+            let failed = Queued {
+                has_failed: true,
+                ..Queued::default()
+            };
+            if let Some(client) = self.client_mut(id) {
+                client.queued = Some(Box::new(failed));
+            }
+        }
+    }
+
+    /// Forgets a client's queue and watch.
+    pub(crate) fn end_transaction(&mut self, now: Now, id: SessionId) {
+        self.take_queued(id);
+        self.unwatch(now, id);
+    }
+
+    fn take_queued(&mut self, id: SessionId) -> Option<Box<Queued>> {
+        let queued = self.client_mut(id)?.queued.take()?;
+        self.kept_bytes -= queued.bytes;
+        Some(queued)
+    }
+
+    /// The segment of all these tokens; the own segment if there are no tokens.
+    fn segment_of_all(&self, mut tokens: impl Iterator<Item = Token>) -> Result<usize, Bytes> {
+        let first = tokens.next().unwrap_or(self.settings.token);
+        let segment = self.topology.segment_of(first);
+        if tokens.all(|token| self.topology.segment_of(token) == segment) {
+            return Ok(segment);
+        }
+        Err(self.cross_slot("this transaction"))
+    }
+
+    fn tokens_of(&self, request: &Request, keys: &[usize]) -> Result<Vec<Token>, Bytes> {
+        let token = |at: &usize| match request.arg(*at) {
+            [] => Err(error_text::reply(error_text::EMPTY_KEY)),
+            key => Ok(self.settings.placement.token(key)),
+        };
+        keys.iter().map(token).collect()
+    }
+
+    fn watch_name(&self, number: u64) -> Bytes {
+        format!("{}:{number}", self.settings.incarnation).into()
+    }
+
+    fn watch_keys(&mut self, id: SessionId, request: &Request) -> Result<RequestPlan, Bytes> {
+        let keys = command::keys_of(Keys::All, request).unwrap_or_default();
+        let tokens = self.tokens_of(request, &keys)?;
+        let (number, count, token) = match self.client_mut(id).and_then(|client| client.watch) {
+            Some(Watch::Sent {
+                number,
+                count,
+                token,
+            }) => (number, count + 1, token),
+            Some(Watch::Refused) => {
+                return Err(write::error_reply(
+                    "ERR Dynomite: the WATCH before this one was refused: send UNWATCH first",
+                ));
+            }
+            None => {
+                self.watches_ever += 1;
+                (self.watches_ever, 1, tokens[0])
+            }
+        };
+        let segment = self.segment_of_all(tokens.into_iter().chain([token]))?;
+        self.check_decider("watch", segment)?;
+        if let Some(client) = self.client_mut(id) {
+            client.watch = Some(Watch::Sent {
+                number,
+                count,
+                token,
+            });
+        }
+        let block = Block {
+            verb: Verb::Watch,
+            watch: self.watch_name(number),
+            count,
+            requests: request.raw().clone(),
+        };
+        let plan = self.plan_decided(id, &block::READS, block.write(), segment, Merge::Only);
+        Ok(RequestPlan::Ask(plan))
+    }
+
+    /// Frees a watch at its store. No client waits for that: the name is never used again.
+    fn unwatch(&mut self, now: Now, id: SessionId) {
+        let watch = self.client_mut(id).and_then(|client| client.watch.take());
+        let Some(Watch::Sent { number, token, .. }) = watch else {
+            return;
+        };
+        let block = Block {
+            verb: Verb::Unwatch,
+            watch: self.watch_name(number),
+            count: 0,
+            requests: Bytes::new(),
+        };
+        let segment = self.topology.segment_of(token);
+        let plan = self.plan_decided(id, &block::READS, block.write(), segment, Merge::Only);
+        self.start_in_lane(now, SessionId::default(), 0, plan);
+    }
+
+    /// Who answers a command in a transaction, and the form in which the store gets it.
+    fn prepare(
+        &mut self,
+        command: &'static Command,
+        request: &Request,
+    ) -> Result<(Source, Option<Request>), Bytes> {
+        let source = match command.class {
+            Class::Refused(reason) => return Err(write::error_reply(&reason.text(command.name))),
+            Class::Script => return Ok((Source::Store, self.script_to_send(command, request)?)),
+            Class::Own if command.name == "select" && request.arg(1) != b"0" => {
+                return Err(write::error_reply(error_text::ONE_DATABASE));
+            }
+            Class::Own if command.name == "hello" => return Err(not_in_transaction(command)),
+            Class::Own | Class::Transaction => {
+                // A copy, because a slice would keep the whole receive buffer alive.
+                let args: Vec<&[u8]> = request.args_from(0).collect();
+                Source::Engine(command, Request::from_args(&args))
+            }
+            Class::Store if command.name == "info" && self.is_spread() => {
+                Source::StoreWithoutCounts
+            }
+            Class::Keyed(_) | Class::Split(_) | Class::Store => Source::Store,
+            Class::WholeRing(_) if !self.is_spread() => Source::Store,
+            Class::WholeRing(_) | Class::Scan(_) | Class::Everywhere => {
+                return Err(not_in_transaction(command));
+            }
+        };
+        self.check_sort(command, request)?;
+        Ok((source, None))
+    }
+
+    fn queue(
+        &mut self,
+        id: SessionId,
+        command: &'static Command,
+        request: &Request,
+    ) -> Result<(), Bytes> {
+        let (source, changed) = self.prepare(command, request)?;
+        let keys = match (command::all_keys_of(command, request), command.class) {
+            (None, Class::Keyed(_)) => return Err(write::error_reply("ERR syntax error")),
+            (keys, _) => keys.unwrap_or_default(),
+        };
+        let tokens = self.tokens_of(request, &keys)?;
+        let raw = changed.as_ref().unwrap_or(request).raw();
+        let Some(client) = self.sessions.get(id).and_then(|it| it.client()) else {
+            return Ok(());
+        };
+        let Some(queued) = client.queued.as_ref().filter(|queued| !queued.has_failed) else {
+            return Ok(());
+        };
+        let known = queued.tokens.first().copied().or(watched(client.watch));
+        self.segment_of_all(tokens.iter().copied().chain(known))?;
+        let limit = self.settings.max_request_bytes;
+        if queued.requests.len() + raw.len() > limit {
+            return Err(write::error_reply(&format!(
+                "ERR Dynomite: the transaction is larger than max_request_bytes ({limit}): raise \
+                 it in dynomite.settings, or send less"
+            )));
+        }
+        let bytes = raw.len() + BOOKKEEPING_BYTES;
+        if self.kept_bytes + bytes > MAX_KEPT_BYTES {
+            return Err(error_text::reply(error_text::OVERLOADED));
+        }
+        if let Some(queued) = self.client_mut(id).and_then(|it| it.queued.as_mut()) {
+            if !matches!(source, Source::Engine(..)) {
+                queued.requests.extend_from_slice(raw);
+                queued.writes |= command.access == Access::Write;
+            }
+            let shape = resp3::shape_of(request);
+            queued.layout.answers.push((source, shape));
+            queued.tokens.extend(tokens);
+            queued.bytes += bytes;
+            self.kept_bytes += bytes;
+        }
+        Ok(())
+    }
+
+    fn exec(&mut self, id: SessionId) -> Result<RequestPlan, Bytes> {
+        let queued = self.take_queued(id).filter(|queued| !queued.has_failed);
+        let mut queued = queued.ok_or_else(|| write::error_reply(ABORTED))?;
+        let client = self.client_mut(id);
+        let (watch, resp3) = client.map_or((None, false), |it| (it.watch, it.resp3));
+        queued.layout.resp3 = resp3;
+        let (name, count) = match watch {
+            Some(Watch::Refused) => return Err(write::error_reply(WATCH_REFUSED)),
+            Some(Watch::Sent { number, count, .. }) => (self.watch_name(number), count),
+            None => (Bytes::new(), 0),
+        };
+        // The ring may have changed since the commands were queued.
+        let segment = self.segment_of_all(queued.tokens.iter().copied().chain(watched(watch)))?;
+        self.check_decider("exec", segment)?;
+        if let Some(client) = self.client_mut(id) {
+            client.watch = None;
+        }
+        let block = Block {
+            verb: Verb::Exec,
+            watch: name,
+            count,
+            requests: queued.requests.freeze(),
+        };
+        let command = if queued.writes {
+            self.counters.client_write_requests += 1;
+            &block::WRITES
+        } else {
+            self.counters.client_read_requests += 1;
+            &block::READS
+        };
+        if queued.layout.has_own_commands() {
+            self.park(id, Parked::Answers);
+        }
+        let merge = Merge::Transaction(Box::new(queued.layout));
+        let plan = self.plan_decided(id, command, block.write(), segment, merge);
+        Ok(RequestPlan::Ask(plan))
+    }
+
+    /// The answer to `EXEC`. Executes the commands that no store gets, if the store has succeeded.
+    pub(crate) fn finish_transaction(
+        &mut self,
+        now: Now,
+        id: SessionId,
+        layout: Layout,
+        answer: &Bytes,
+    ) -> Bytes {
+        let in_protocol = |answer: &Bytes, shape| {
+            if layout.resp3 {
+                resp3::convert(answer, shape)
+            } else {
+                answer.clone()
+            }
+        };
+        let Some(elements) = reply::elements(answer) else {
+            return in_protocol(answer, Shape::Plain);
+        };
+        let mut elements = elements.into_iter();
+        let mut next = || elements.next().unwrap_or_else(|| write::error_reply("ERR"));
+        let mut out = BytesMut::with_capacity(answer.len());
+        write::array(&mut out, layout.answers.len());
+        for (source, shape) in layout.answers {
+            let element = match source {
+                Source::Store => next(),
+                Source::StoreWithoutCounts => ring_info::with_counts(&next(), None),
+                Source::Engine(command, request) => self.answer_queued(now, id, command, &request),
+            };
+            out.extend_from_slice(&in_protocol(&element, shape));
+        }
+        out.freeze()
+    }
+
+    fn answer_queued(
+        &mut self,
+        now: Now,
+        id: SessionId,
+        command: &'static Command,
+        request: &Request,
+    ) -> Bytes {
+        if command.name == "unwatch" {
+            return write::status_reply("OK");
+        }
+        match self.answer_own(now, id, command, request) {
+            RequestPlan::Answer(answer) => answer,
+            _ => not_in_transaction(command),
+        }
+    }
+}
+
+fn watched(watch: Option<Watch>) -> Option<Token> {
+    match watch? {
+        Watch::Sent { token, .. } => Some(token),
+        Watch::Refused => None,
+    }
+}

@@ -1,0 +1,350 @@
+//! Unpacks blocks on a shared connection to the store. Each request still has one answer, in order.
+//!
+//! A store keeps one watch for each connection, so a watch has a connection of its own. Its `WATCH`
+//! and `EXEC` take a *detour* there, while the shared connection is idle:
+//!
+//! ```text
+//!   shared connection   request 1 ── answer 1                      PING, request 3 ── answers 2, 3
+//!   watch's connection                        MULTI ... EXEC ── answer 2
+//! ```
+//!
+//! So the store executes all requests in the order in which they were pushed. The answer of a detour
+//! replaces the answer to the `PING`.
+
+use std::collections::VecDeque;
+
+use bytes::Bytes;
+use dynomite_protocol::config::Endpoint;
+use dynomite_protocol::resp::{reply, write};
+
+use super::block::{Block, Verb, is_block};
+use super::watches::Watches;
+use crate::output::{Attempt, LinkId, Outgoing, Output};
+use crate::wire::WireEvent;
+
+pub(super) const MULTI: Bytes = Bytes::from_static(b"*1\r\n$5\r\nMULTI\r\n");
+pub(super) const EXEC: Bytes = Bytes::from_static(b"*1\r\n$4\r\nEXEC\r\n");
+const PING: Bytes = Bytes::from_static(b"*1\r\n$4\r\nPING\r\n");
+const INVALID: &str = "ERR Dynomite: the transaction has a command that the owner of its keys \
+    refuses: give all engines the same release";
+
+/// Answers on the shared connection that are not passed on as they are.
+#[derive(Debug)]
+struct Exception {
+    /// The numbers of the first and the last answer.
+    first: u64,
+    last: u64,
+    /// The answer in their place; `None` for the answers of a transaction.
+    substitute: Option<Bytes>,
+    error: Option<Bytes>,
+}
+
+#[derive(Debug)]
+enum Detour {
+    /// The block, with its number of requests, waits for the earlier answers.
+    Due(Block, u64),
+    Begun,
+}
+
+#[derive(Debug)]
+pub(crate) struct StorePipe {
+    /// Requests and answers on the shared connection.
+    sent: u64,
+    received: u64,
+    exceptions: VecDeque<Exception>,
+    detour: Option<Detour>,
+    /// Requests behind the detour.
+    waiting: VecDeque<Bytes>,
+    waiting_bytes: usize,
+    watches: Watches,
+}
+
+/// The answer to a transaction. `EXECABORT` gives no reason, so the first error stands for it.
+pub(super) fn outcome(last: Bytes, first_error: Option<Bytes>) -> Bytes {
+    first_error
+        .filter(|_| last.starts_with(b"-EXECABORT"))
+        .unwrap_or(last)
+}
+
+impl StorePipe {
+    /// The connections of its watches have the ids from `first_link` on.
+    pub(crate) fn new(endpoint: Endpoint, first_link: LinkId) -> Self {
+        Self {
+            sent: 0,
+            received: 0,
+            exceptions: VecDeque::new(),
+            detour: None,
+            waiting: VecDeque::new(),
+            waiting_bytes: 0,
+            watches: Watches::new(endpoint, first_link),
+        }
+    }
+
+    /// The shared connection has ended. All watches end with it.
+    pub(crate) fn reset(&mut self) {
+        (self.sent, self.received, self.waiting_bytes) = (0, 0, 0);
+        self.detour = None;
+        self.exceptions.clear();
+        self.waiting.clear();
+        self.watches.close_all();
+    }
+
+    pub(crate) fn waiting_bytes(&self) -> usize {
+        self.waiting_bytes
+    }
+
+    /// The outputs for the connections of watches.
+    pub(crate) fn outputs(&mut self) -> &mut Vec<Output> {
+        &mut self.watches.outputs
+    }
+
+    pub(crate) fn push(&mut self, payload: &Bytes, out: &mut Outgoing) {
+        if self.detour.is_some() {
+            self.waiting_bytes += payload.len();
+            self.waiting.push_back(payload.clone());
+        } else if is_block(payload) {
+            self.push_block(payload, out);
+        } else {
+            self.sent += 1;
+            out.push(payload);
+        }
+    }
+
+    fn push_block(&mut self, payload: &Bytes, out: &mut Outgoing) {
+        let Some((block, requests)) = Block::read(payload) else {
+            return self.substitute(write::error_reply(INVALID), out);
+        };
+        if block.verb == Verb::Exec && block.watch.is_empty() {
+            for bytes in [&MULTI, &block.requests, &EXEC] {
+                out.push(bytes);
+            }
+            self.expect(requests + 2, None);
+        } else if block.verb == Verb::Unwatch {
+            self.watches.end(&block.watch);
+            self.substitute(write::status_reply("OK"), out);
+        } else {
+            self.detour = Some(Detour::Due(block, requests));
+            self.begin_detour(out);
+        }
+    }
+
+    fn expect(&mut self, answers: u64, substitute: Option<Bytes>) {
+        self.exceptions.push_back(Exception {
+            first: self.sent + 1,
+            last: self.sent + answers,
+            substitute,
+            error: None,
+        });
+        self.sent += answers;
+    }
+
+    /// Gives a request this answer, at its place among the others.
+    fn substitute(&mut self, answer: Bytes, out: &mut Outgoing) {
+        out.push(&PING);
+        self.expect(1, Some(answer));
+    }
+
+    fn begin_detour(&mut self, out: &mut Outgoing) {
+        let is_idle = self.received == self.sent;
+        let is_due = |detour: &mut Detour| is_idle && matches!(detour, Detour::Due(..));
+        let Some(Detour::Due(block, requests)) = self.detour.take_if(is_due) else {
+            return;
+        };
+        match self.watches.begin(&block, requests) {
+            Some(answer) => self.substitute(answer, out),
+            None => self.detour = Some(Detour::Begun),
+        }
+    }
+
+    fn push_waiting(&mut self, out: &mut Outgoing) {
+        while self.detour.is_none()
+            && let Some(payload) = self.waiting.pop_front()
+        {
+            self.waiting_bytes -= payload.len();
+            self.push(&payload, out);
+        }
+    }
+
+    /// Takes an answer of the shared connection. Returns the answer to the oldest request, if that
+    /// is complete now.
+    pub(crate) fn take(&mut self, answer: Bytes, out: &mut Outgoing) -> Option<Bytes> {
+        self.received += 1;
+        if self.detour.is_some() {
+            self.begin_detour(out);
+            self.push_waiting(out);
+        }
+        let front = self.exceptions.front_mut();
+        let Some(exception) = front.filter(|it| it.first <= self.received) else {
+            return Some(answer);
+        };
+        if self.received < exception.last {
+            if reply::is_error(&answer) {
+                exception.error.get_or_insert(answer);
+            }
+            return None;
+        }
+        let Exception {
+            substitute, error, ..
+        } = self.exceptions.pop_front()?;
+        Some(substitute.unwrap_or_else(|| outcome(answer, error)))
+    }
+
+    /// An event on the connection of a watch. Returns whether that connection is still wanted.
+    pub(crate) fn handle(
+        &mut self,
+        link: LinkId,
+        attempt: Attempt,
+        event: WireEvent,
+        out: &mut Outgoing,
+    ) -> bool {
+        let is_wanted = self.watches.handle(link, attempt, event);
+        if let Some(answer) = self.watches.finished.take() {
+            self.detour = None;
+            self.substitute(answer, out);
+            self.push_waiting(out);
+        }
+        is_wanted
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use dynomite_protocol::resp::Request;
+
+    use super::super::block::of;
+    use super::*;
+    use crate::limits::MAX_WATCHES;
+
+    const LINK: LinkId = LinkId::FIRST_WATCH;
+
+    struct Rig(StorePipe, Outgoing);
+
+    /// The names of the commands in these bytes.
+    fn names(bytes: &[u8]) -> String {
+        let text = String::from_utf8_lossy(bytes);
+        let is_name = |line: &&str| line.bytes().all(|byte| byte.is_ascii_uppercase());
+        text.lines().filter(is_name).collect::<Vec<_>>().join(" ")
+    }
+
+    impl Rig {
+        fn new() -> Self {
+            let pipe = StorePipe::new(Endpoint::Unix("/store".to_owned()), LINK);
+            Self(pipe, Outgoing::default())
+        }
+
+        fn push(&mut self, verb: Verb, watch: &str, count: u64, requests: &[&str]) {
+            let block = of(verb, watch, count, requests);
+            self.0.push(&block.write(), &mut self.1);
+        }
+
+        fn get(&mut self) {
+            self.0
+                .push(Request::from_args(&["GET", "k"]).raw(), &mut self.1);
+        }
+
+        fn shared(&mut self) -> String {
+            let bytes: Vec<u8> = std::iter::from_fn(|| self.1.pop()).flatten().collect();
+            names(&bytes)
+        }
+
+        fn aside(&mut self) -> String {
+            let sent = self.0.outputs().drain(..).flat_map(|output| match output {
+                Output::Send { bytes, .. } => bytes,
+                _ => Bytes::new(),
+            });
+            names(&sent.collect::<Vec<u8>>())
+        }
+
+        fn answer(&mut self, answers: &str) -> String {
+            let take = |it: &str| self.0.take(format!("{it}\r\n").into(), &mut self.1);
+            let passed: Vec<u8> = answers.split(' ').filter_map(take).flatten().collect();
+            String::from_utf8(passed).unwrap().replace("\r\n", ";")
+        }
+
+        fn event(&mut self, event: WireEvent) {
+            assert!(self.0.handle(LINK, Attempt(1), event, &mut self.1));
+        }
+
+        fn watching() -> Self {
+            let mut rig = Self::new();
+            rig.push(Verb::Watch, "w", 1, &["WATCH k"]);
+            rig.event(WireEvent::Up);
+            assert_eq!(rig.aside(), "WATCH");
+            rig.event(WireEvent::Bytes("+OK\r\n".into()));
+            assert_eq!((&*rig.shared(), &*rig.answer("+PONG")), ("PING", "+OK;"));
+            rig
+        }
+    }
+
+    #[test]
+    fn a_transaction_has_one_answer_between_those_of_other_requests() {
+        let mut rig = Rig::new();
+        rig.get();
+        rig.push(Verb::Exec, "", 0, &["INCR k"]);
+        rig.push(Verb::Exec, "", 0, &["INCR k", "DECR k"]);
+        rig.get();
+        assert_eq!(rig.shared(), "GET MULTI INCR EXEC MULTI INCR DECR EXEC GET");
+        assert_eq!(
+            rig.answer(":1 +OK +QUEUED *0 +OK -OOM -LATER -EXECABORT :2"),
+            ":1;*0;-OOM;:2;"
+        );
+    }
+
+    #[test]
+    fn a_detour_begins_after_earlier_requests_and_ends_before_later_requests() {
+        let mut rig = Rig::watching();
+        rig.get();
+        rig.push(Verb::Exec, "w", 1, &["INCR k"]);
+        rig.get();
+        assert_eq!((&*rig.shared(), &*rig.aside()), ("GET", ""));
+        assert_eq!(rig.answer(":1"), ":1;");
+        assert_eq!((&*rig.shared(), &*rig.aside()), ("", "MULTI INCR EXEC"));
+        rig.event(WireEvent::Bytes("+OK\r\n+QUEUED\r\n*1\r\n:2\r\n".into()));
+        assert_eq!(rig.shared(), "PING GET");
+        assert_eq!(rig.answer("+PONG :2"), "*1;:2;:2;");
+    }
+
+    #[test]
+    fn a_transaction_fails_without_its_whole_watch() {
+        type Harm = fn(&mut Rig);
+        let harms: [(u64, Harm); 4] = [
+            (2, |_| {}),
+            (1, |rig| rig.event(WireEvent::Down)),
+            (1, |rig| rig.0.reset()),
+            (1, |rig| {
+                for other in 0..MAX_WATCHES {
+                    rig.push(Verb::Watch, &other.to_string(), 1, &["WATCH k"]);
+                    let (link, attempt) = match rig.0.outputs().pop() {
+                        Some(Output::Connect { link, attempt, .. }) => (link, attempt),
+                        _ => (LINK, Attempt(1)),
+                    };
+                    for event in [WireEvent::Up, WireEvent::Bytes("+OK\r\n".into())] {
+                        rig.0.handle(link, attempt, event, &mut rig.1);
+                    }
+                    assert_eq!(rig.answer("+PONG"), "+OK;");
+                }
+            }),
+        ];
+        for (count, harm) in harms {
+            let mut rig = Rig::watching();
+            harm(&mut rig);
+            rig.shared();
+            rig.push(Verb::Exec, "w", count, &["INCR k"]);
+            assert!(!rig.aside().contains("INCR"));
+            assert_eq!((&*rig.shared(), &*rig.answer("+PONG")), ("PING", "*-1;"));
+        }
+    }
+
+    #[test]
+    fn a_connection_that_breaks_during_exec_leaves_the_outcome_unknown() {
+        let mut rig = Rig::watching();
+        rig.push(Verb::Exec, "w", 1, &["INCR k"]);
+        rig.get();
+        rig.event(WireEvent::Down);
+        let answers = rig.answer("+PONG :1");
+        assert!(
+            answers.ends_with("may not have been executed;:1;"),
+            "{answers}"
+        );
+    }
+}

@@ -1,0 +1,65 @@
+//! The same requests through a ring and to a store on its own: same answers, same types.
+
+use crate::grid::{BOTH_KINDS, Grid};
+use crate::server::programs;
+
+/// Each line is a pipeline. `@` begins a key.
+const TRANSACTIONS: &[&str] = &[
+    "SET @a 1; MULTI; SET @a 2; DISCARD; GET @a",
+    "MULTI; INCRBY @paid 1; EXEC; MULTI; INCRBY @paid 1; EXEC; MULTI; INCRBY @paid 1; EXEC",
+    "MULTI; EXEC; EXEC; DISCARD; UNWATCH",
+    "MULTI; PING; ECHO e; SELECT 0; CLIENT SETNAME me; UNWATCH; GET @a; PING p; EXEC; CLIENT GETNAME",
+    "MULTI; SET @a x; INCR @a; APPEND @a y; EXEC; GET @a",
+    "MULTI; SET @a 3; GET; SET @b 3; EXEC; MGET @a @b",
+    "MULTI; HSET @h f v; HGETALL @h; ZADD @z 1.5 m; ZSCORE @z m; GET @none; SMEMBERS @s; EXEC",
+    "MULTI; MSET @a 1 @b 2; DEL @a @b @c; EXPIRE @h 100; TTL @h; EVAL return~KEYS[1] 1 @a; EXEC",
+    "WATCH @a @b; GET @a; WATCH @c; MULTI; SET @a 4; EXEC; GET @a",
+    "WATCH @a; SET @a 5; MULTI; SET @a 6; EXEC; GET @a",
+    "WATCH @a; WATCH @b; SET @b 5; DEL @b; MULTI; SET @a 6; EXEC; MULTI; SET @a 7; EXEC",
+    "WATCH @a; SET @a 8 NX; MULTI; SET @a 9; EXEC",
+    "WATCH @a; SET @a 10; UNWATCH; MULTI; INCR @a; EXEC",
+    "WATCH @a; SET @a 12; MULTI; DISCARD; MULTI; INCR @a; EXEC",
+    "WATCH @a; EVAL return~redis.call('INCR',ARGV[1]) 1 @b @a; MULTI; PING; EXEC",
+];
+
+const GROUPS: &[&str] = &[
+    "XADD @x 1-1 f a; XADD @x 2-1 f b; XGROUP CREATE @x block 0",
+    "XREADGROUP GROUP block streams COUNT 1 STREAMS @x >; XPENDING @x block",
+    "XCLAIM @x block other 0 1-1; XAUTOCLAIM @x block third 0 0 JUSTID",
+    "XREADGROUP GROUP block third STREAMS @x 0; XACK @x block 1-1",
+    "XREADGROUP GROUP block c STREAMS @x >; XREADGROUP GROUP block c STREAMS @x >",
+    "XREADGROUP GROUP nosuch c STREAMS @x >; XINFO GROUPS @x",
+];
+
+const OTHERS: &[&str] = &[
+    "GEOADD @g 13.4 52.5 m; GEOPOS @g m none; XADD @y 1-1 f v; XINFO STREAM @y",
+    "SET @l1 abc; RENAME @l1 @l2; GET @l2",
+    "EVAL return~{1,ARGV[1]} 0 x; EVAL return~redis.pcall('INCR',KEYS[1])['err']~and~1 1 @l2",
+    "EVAL return~{redis.call('PING'),redis.sha1hex(''),redis.status_reply('x')} 1 @l2",
+];
+
+/// Commands that some stores lack. Their error names the arguments in several ways.
+const NEWER: &[&str] = &["LCS @l2 @l2 IDX", "HEXPIRE @h 100 FIELDS 1 f"];
+
+#[test]
+fn a_ring_answers_as_its_store_does() {
+    for (program, shape) in programs()
+        .iter()
+        .flat_map(|it| BOTH_KINDS.map(|shape| (it, shape)))
+    {
+        let grid = Grid::start(program, shape);
+        let (_store, mut bare) = grid.bare_store(program, "bare");
+        // Both protocols, at the node that executes and at another node.
+        for (round, (node, protocol)) in [(0, 2), (1, 2), (0, 3), (1, 3)].iter().enumerate() {
+            let mut client = grid.client(*node);
+            for client in [&mut client, &mut bare] {
+                client.ask(&format!("HELLO {protocol} AUTH default secret"));
+            }
+            for line in [TRANSACTIONS, GROUPS, OTHERS, NEWER].concat() {
+                let requests = line.replace('@', &format!("{{t}}{round}"));
+                client.expect(&requests, &bare.ask(&requests));
+            }
+        }
+        grid.wait_until_equal();
+    }
+}

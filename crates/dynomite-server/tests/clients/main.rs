@@ -1,0 +1,26 @@
+//! What applications send, through the binary to real stores, compared with a store on its own.
+//!
+//! The stores are those that `DYNOMITE_STORES` names, or else those of this machine. Comparisons
+//! take every store, and the other tests take the first.
+
+#[expect(
+    dead_code,
+    unused_imports,
+    reason = "these tests need real stores, so they use only a part of the rig"
+)]
+#[path = "../rig/mod.rs"]
+mod rig;
+
+#[expect(dead_code, reason = "only stores are asked with this client")]
+#[path = "../order/connection.rs"]
+mod connection;
+#[expect(dead_code, reason = "no store is copied here")]
+#[path = "../order/server.rs"]
+mod server;
+
+mod client;
+mod grid;
+
+mod compared;
+mod small_inputs;
+mod transactions;

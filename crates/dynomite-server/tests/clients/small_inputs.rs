@@ -1,0 +1,116 @@
+//! Small inputs that a proxy easily gets wrong, each with the right answer.
+
+use std::collections::BTreeSet;
+
+use crate::client::strings;
+use crate::grid::Grid;
+use crate::server::programs;
+
+#[test]
+fn keys_of_several_nodes_are_counted_together_and_never_mixed() {
+    for grid in Grid::each(&[(1, 2)]) {
+        let mut client = grid.client(0);
+        client.expect("MSET a 1 b 2 c 3 d 4 e 5 f 6; DBSIZE", "+OK; :6");
+        assert_ne!(grid.store(0).ask(&["DBSIZE"]).text(), "6");
+        assert_eq!(strings(&client.ask("KEYS *")).len(), 6);
+        for request in ["INFO", "INFO keyspace"] {
+            let info = client.ask(request);
+            assert!(info.contains("\r\ndb0:keys=6,expires=0,"), "{info}");
+        }
+        for tag in grid.tags() {
+            let requests = format!("SET {tag}:a 1; RENAME {tag}:a {tag}:b; GET {tag}:b");
+            client.expect(&requests, "+OK; +OK; \"1\"");
+        }
+        client.expect_error("SORT ids BY w_* GET name_*", "BY and GET of SORT");
+        client.expect_error("SELECT 1", "a ring has one database");
+        client.expect_error("SET a 2", "not executed");
+        client.expect("SELECT 0; GET a", "+OK; \"1\"");
+        client.send_bytes(b"SET a \"b\"\r\nGET a\r\n");
+        assert_eq!(client.answers(2), "+OK; \"b\"");
+        client.expect("ACL WHOAMI; MODULE LIST", "\"default\"; *[]");
+        client.expect_error("MONITOR", "one node of the ring only");
+        client.expect_error("CONFIG RESETSTAT", "one node of the ring only");
+        client.ask("HELLO 3");
+        client.expect("AUTH default secret; CLIENT GETNAME", "+OK; _");
+        for request in ["INFO", "CLIENT LIST"] {
+            assert!(client.ask(request).starts_with("=\"txt:"), "{request}");
+        }
+    }
+}
+
+#[test]
+fn a_script_touches_only_keys_that_are_certain_to_be_on_its_node() {
+    for program in programs() {
+        let grid = Grid::start(&program, (1, 2));
+        let mut client = grid.client(0);
+        for call in [
+            "redis.call('GET','x1')",
+            "redis.call('SET','x1',1)",
+            "redis.pcall('SET','x1',1)",
+            "server.call('MSET',KEYS[1],1,'x1',1)",
+            "redis.call('SET','{}k1',1)",
+        ] {
+            client.expect_error(&format!("EVAL return~{call} 1 k1"), "undeclared key");
+        }
+        client.expect_error("EVAL return~redis.call('GET','k1') 0", "undeclared key");
+        client.expect("DBSIZE", ":0");
+        let script = "return~redis.call('MSET',KEYS[1],1,'{k1}:other',2)";
+        client.expect(&format!("EVAL {script} 1 k1"), "+OK");
+        let digest = strings(&client.ask("SCRIPT LOAD return~redis.call('GET',ARGV[1])")).remove(0);
+        client.expect(&format!("EVALSHA {digest} 1 k1 {{k1}}:other"), "\"2\"");
+        client.expect_error(&format!("EVALSHA {digest} 1 k1 x1"), "undeclared key");
+        if !grid.store(0).info("redis_version").starts_with('6') {
+            let script = "#!lua~flags=no-writes\nreturn~redis.call('GET',KEYS[1])";
+            client.expect(&format!("EVAL {script} 1 k1"), "\"1\"");
+        }
+    }
+}
+
+#[test]
+fn scans_and_random_members_are_right_at_a_safe_quorum() {
+    for grid in Grid::each(&[(3, 1)]) {
+        let mut clients: Vec<_> = grid.all().map(|node| grid.client(node)).collect();
+        let members: Vec<String> = (0..600).map(|number| format!("m{number}")).collect();
+        let pairs: Vec<String> = members.iter().map(|it| format!("{it} {it}")).collect();
+        clients[0].expect(&format!("SADD s {}", members.join(" ")), ":600");
+        clients[0].expect(&format!("HSET h {}", pairs.join(" ")), ":600");
+        grid.wait_until_equal();
+        for scan in ["SSCAN s", "HSCAN h"] {
+            let (mut cursor, mut found, mut pages) = ("0".to_owned(), BTreeSet::new(), 0);
+            while pages == 0 || cursor != "0" {
+                let request = format!("{scan} {cursor} COUNT 100");
+                let mut page = strings(&clients[pages % 3].ask(&request));
+                (cursor, pages) = (page.remove(0), pages + 1);
+                found.extend(page);
+            }
+            assert_eq!((found.len(), pages > 1), (600, true), "{scan}");
+        }
+        for round in 0..30 {
+            let client = &mut clients[round % 3];
+            let member = strings(&client.ask("SPOP s")).remove(0);
+            client.expect(&format!("SISMEMBER s {member}"), ":0");
+        }
+        clients[0].expect("SCARD s", ":570");
+    }
+}
+
+#[test]
+fn large_values_are_all_stored_or_refused_by_the_name_of_the_limit() {
+    for grid in Grid::each(&[(2, 1)]) {
+        let value = "v".repeat(1 << 20);
+        let mut clients: Vec<_> = (0..100).map(|node| grid.client(node)).collect();
+        std::thread::scope(|scope| {
+            for (key, client) in clients.iter_mut().enumerate() {
+                let request = format!("SET k{key} {value}; STRLEN k{key}");
+                scope.spawn(move || assert_eq!(client.ask(&request), "+OK; :1048576"));
+            }
+        });
+        let client = &mut clients[0];
+        client.send_bytes(format!("*3\r\n$3\r\nSET\r\n$1\r\nk\r\n${}\r\n", 70 << 20).as_bytes());
+        (0..70).for_each(|_| client.send_bytes(value.as_bytes()));
+        client.send_bytes(b"\r\n");
+        let answer = client.answer();
+        assert!(answer.contains("max_request_bytes"), "{answer}");
+        client.expect("EXISTS k", ":0");
+    }
+}
