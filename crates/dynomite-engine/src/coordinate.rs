@@ -62,6 +62,10 @@ impl Engine {
             merge,
             copies,
         } = plan;
+        // A client that has left must not take an element.
+        if matches!(merge, Merge::Attempt(ticket) if !self.blocked.has(ticket)) {
+            return;
+        }
         if self.jobs.len() >= MAX_IN_FLIGHT || self.job_bytes + bytes > MAX_IN_FLIGHT_BYTES {
             self.counters.client_dropped_requests += 1;
             for part in &parts {
@@ -495,6 +499,7 @@ impl Engine {
     fn conclude(&mut self, now: Now, id: SessionId, sequence: u64, merge: Merge, answer: Bytes) {
         let answer = match merge {
             Merge::Transaction(layout) => self.finish_transaction(now, id, *layout, &answer),
+            Merge::Attempt(ticket) => return self.take_attempt(ticket, answer),
             _ => answer,
         };
         self.answer(id, sequence, answer);

@@ -14,6 +14,7 @@ use dynomite_protocol::topology::{Member, Topology};
 use slotmap::SlotMap;
 
 use crate::backpressure::Pressure;
+use crate::blocking::{BlockedClients, Lines};
 use crate::counters::{Counters, Histogram, StoreRequests};
 use crate::cut::Cuts;
 use crate::job::{Job, JobId};
@@ -161,6 +162,8 @@ pub struct Engine {
     /// See [`MAX_KEPT_BYTES`](crate::limits::MAX_KEPT_BYTES).
     pub(crate) kept_bytes: usize,
     pub(crate) watches_ever: u64,
+    pub(crate) blocked: BlockedClients,
+    pub(crate) lines: Lines,
     /// Bytes of answers that clients and connected peers have not read.
     pub(crate) unread_bytes: usize,
     pub(crate) state: RunState,
@@ -239,6 +242,8 @@ impl Engine {
             partial_bytes: 0,
             kept_bytes: 0,
             watches_ever: 0,
+            blocked: BlockedClients::default(),
+            lines: Lines::new(settings.store.clone()),
             unread_bytes: 0,
             state: settings.start_state,
             held: HeldWrites::default(),
@@ -356,6 +361,7 @@ impl Engine {
     /// Records that a coordinator sends nothing more over this connection.
     fn end_source(&mut self, now: Now, id: SessionId) {
         self.end_order_session(now, id);
+        self.forget_notices(id);
         let peer = self.sessions.get(id).and_then(Session::peer);
         if let Some(PeerSpeaks::Source(source)) = peer.map(|peer| peer.speaks) {
             self.numbers.session_ended(now.since_start, source, id);
@@ -366,6 +372,7 @@ impl Engine {
     pub fn handle_session_closed(&mut self, now: Now, id: SessionId) {
         self.end_source(now, id);
         self.stop_reading(id);
+        self.abandon_parked(now, id);
         self.end_transaction(now, id);
         if let Some(mut session) = self.sessions.remove(id) {
             session.forget_answers();

@@ -8,6 +8,7 @@ use dynomite_protocol::resp::{ProtocolError, Request, write};
 
 use crate::engine::Engine;
 use crate::limits::MAX_OUTPUT_BYTES;
+use crate::notice::Notice;
 use crate::now::{Now, millis};
 use crate::numbers;
 use crate::order::OrderMessage;
@@ -83,6 +84,11 @@ impl Engine {
                     self.take(now, id, &request, header.as_ref());
                 }
                 Next::Word(tag) => self.take_word(now, id, tag),
+                Next::Order(Some(OrderMessage::Notice(number, strings))) => {
+                    if let Some(notice) = Notice::read(number, &strings) {
+                        self.take_notice(now, Some(id), notice);
+                    }
+                }
                 Next::Order(Some(message)) => self.take_order_message(now, id, message),
                 Next::Order(None) => {}
                 Next::Malformed(error) => {

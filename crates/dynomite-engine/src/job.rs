@@ -102,6 +102,8 @@ pub(crate) enum Merge {
     Info(Counts),
     /// The answers to the commands of a transaction.
     Transaction(Box<Layout>),
+    /// One part, for the blocked client with this ticket.
+    Attempt(u64),
 }
 
 /// A request in flight.
@@ -139,7 +141,7 @@ impl Job {
 fn merged(merge: &Merge, answers: &[Bytes]) -> Bytes {
     let unusable = || error_text::reply(b"-ERR unknown: unknown\r\n");
     match merge {
-        Merge::Only | Merge::AllOk | Merge::Transaction(_) => {
+        Merge::Only | Merge::AllOk | Merge::Transaction(_) | Merge::Attempt(_) => {
             answers.first().cloned().unwrap_or_else(unusable)
         }
         Merge::Info(counts) => answers

@@ -9,6 +9,7 @@
 //! | `routing`, `whole_ring`, `ring_info`, `scan` | which nodes get a request |
 //! | `scripts`, `script_guard` | scripts by their digest, and the keys that they may touch |
 //! | `decider`, `transaction/` | requests that one store must decide; `MULTI` and `WATCH` |
+//! | `blocking/`, `notice` | clients that wait for data, and the messages between their engines |
 //! | `rewrite`, `pxat_fallback` | making writes deterministic, also for old stores |
 //! | `job`, `coordinate` | sending a request's parts and collecting the replies |
 //! | `order/` | one order for a token's writes: leader, log, election, repair |
@@ -44,6 +45,7 @@
 mod admin;
 mod after_refusal;
 mod backpressure;
+mod blocking;
 mod client_balance;
 mod command;
 mod coordinate;
@@ -60,6 +62,7 @@ mod link;
 mod link_events;
 mod local_commands;
 mod membership;
+mod notice;
 mod now;
 mod numbers;
 mod order;

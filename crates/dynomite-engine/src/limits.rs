@@ -124,3 +124,15 @@ pub const MAX_WATCHES: u32 = 1024;
 
 /// Connections to the store that stay open for later watches.
 pub const IDLE_WATCH_CONNECTIONS: usize = 32;
+
+/// How often a blocked client's command is tried although no keeper has woken it.
+pub const BLOCKED_RETRY: Duration = Duration::from_secs(5);
+
+/// Bytes of the keys for which clients stand in line at one keeper; beyond, they only retry.
+pub const MAX_LINES_BYTES: usize = 16 * 1024 * 1024;
+
+/// Keys that a store tracks for its keeper: more than [`MAX_LINES_BYTES`] has room for.
+pub const TRACKED_KEYS: usize = MAX_LINES_BYTES / BOOKKEEPING_BYTES + 10_000;
+
+/// Silence of a coordinator after which a keeper passes over its clients.
+pub const SILENT_COORDINATOR: Duration = Duration::from_secs(2);

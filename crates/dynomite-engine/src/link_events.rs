@@ -12,7 +12,9 @@ use crate::engine::Engine;
 use crate::error_text;
 use crate::limits::{PROBE_INTERVAL, SILENCE_MIN, SUSPECT_AFTER_MAX, SUSPECT_AFTER_MIN};
 use crate::link::{Answer, Heard, InFlight, Link, LinkState, Purpose};
+use crate::notice::Notice;
 use crate::now::Now;
+use crate::order::OrderMessage;
 use crate::output::{Attempt, Conn, LinkId, Output};
 use crate::protection::Protection;
 use crate::verdict::Vote;
@@ -76,6 +78,11 @@ impl Engine {
                     self.note_order_link(now, id);
                 }
                 Ok(Some(Heard::OrderState)) => self.review_routes(now),
+                Ok(Some(Heard::Order(Some(OrderMessage::Notice(number, strings))))) => {
+                    if let Some(notice) = Notice::read(number, &strings) {
+                        self.take_notice_back(now, id, notice);
+                    }
+                }
                 Ok(Some(Heard::Order(Some(message)))) => self.take_order_reply(now, id, message),
                 Ok(Some(Heard::Order(None) | Heard::Queued)) => {}
                 Ok(Some(Heard::Answer(answer))) => {
@@ -132,6 +139,7 @@ impl Engine {
         self.expire(now);
         self.release_held(now);
         self.tick_order(now);
+        self.tick_blocked(now);
         self.settle(now);
     }
 

@@ -339,7 +339,8 @@ fn describe(out: &mut BytesMut, command: &Command) {
         Class::Keyed(Keys::First | Keys::FirstAndStore | Keys::CountedWithDestination)
         | Class::Scan(Scanned::Key) => (1, 1, 1),
         Class::Keyed(Keys::Second) => (2, 2, 1),
-        Class::Keyed(Keys::FirstTwo) => (1, 2, 1),
+        Class::Keyed(Keys::FirstTwo) | Class::Blocking(Keys::FirstTwo) => (1, 2, 1),
+        Class::Blocking(Keys::AllButLast) => (1, -2, 1),
         Class::Keyed(Keys::All) | Class::Split(Split::Array | Split::Sum) => (1, -1, 1),
         Class::Keyed(Keys::Pairs) | Class::Split(Split::Pairs) => (1, -1, 2),
         Class::Keyed(Keys::FromSecond) => (2, -1, 1),

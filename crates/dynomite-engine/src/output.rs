@@ -28,10 +28,12 @@ impl LinkId {
     /// The first links for watches: of the link [`STORE`](Self::STORE), and of the order.
     pub(crate) const FIRST_WATCH: Self = Self(Self::FIRST_ORDER_WATCH.0 - MAX_WATCHES);
     pub(crate) const FIRST_ORDER_WATCH: Self = Self(Self::EFFECTS.0 - MAX_WATCHES);
+    /// The link on which the store reports changes of keys for which clients wait.
+    pub(crate) const SENSOR: Self = Self(Self::FIRST_WATCH.0 - 1);
 
     /// Whether it is a further link to the local store that the order does not manage.
     pub(crate) fn is_wire(self) -> bool {
-        (Self::FIRST_WATCH..Self::EFFECTS).contains(&self)
+        (Self::SENSOR..Self::EFFECTS).contains(&self)
     }
 
     pub(crate) fn belongs_to_order(self) -> bool {

@@ -18,8 +18,8 @@ pub(crate) enum Shape {
     Double,
     /// A list of doubles.
     Doubles,
-    /// Two elements, the second a double.
-    SecondDouble,
+    /// A list whose last element is a double.
+    LastDouble,
     /// A flat list of members and scores: pairs with a double.
     ScoredPairs,
     /// A flat list of names and values: pairs.
@@ -78,12 +78,13 @@ pub(crate) fn shape_of(request: &Request) -> Shape {
         b"zscore" | b"zincrby" => Shape::Double,
         b"zadd" => if_word(b"incr", Shape::Double),
         b"zmscore" => Shape::Doubles,
-        b"zrank" | b"zrevrank" => if_word(b"withscore", Shape::SecondDouble),
-        b"zpopmin" | b"zpopmax" if request.len() == 2 => Shape::SecondDouble,
+        b"zrank" | b"zrevrank" => if_word(b"withscore", Shape::LastDouble),
+        b"zpopmin" | b"zpopmax" if request.len() == 2 => Shape::LastDouble,
         b"zpopmin" | b"zpopmax" => Shape::ScoredPairs,
         b"zrange" | b"zrevrange" | b"zrangebyscore" | b"zrevrangebyscore" | b"zinter"
         | b"zunion" | b"zdiff" | b"zrandmember" => if_word(b"withscores", Shape::ScoredPairs),
-        b"zmpop" => Shape::KeyAndScoredPairs,
+        b"bzpopmin" | b"bzpopmax" => Shape::LastDouble,
+        b"zmpop" | b"bzmpop" => Shape::KeyAndScoredPairs,
         b"hrandfield" => if_word(b"withvalues", Shape::Pairs),
         _ => Shape::Plain,
     }
@@ -92,7 +93,7 @@ pub(crate) fn shape_of(request: &Request) -> Shape {
 /// Converts an answer to RESP3. If it has another shape than expected (an error, a null), only its
 /// nulls are rewritten.
 pub(crate) fn convert(answer: &Bytes, shape: Shape) -> Bytes {
-    if shape == Shape::Finished {
+    if shape == Shape::Finished || answer.is_empty() {
         return answer.clone();
     }
     let mut out = BytesMut::with_capacity(answer.len() + 16);
@@ -176,11 +177,13 @@ fn shaped(out: &mut BytesMut, answer: &Bytes, shape: Shape) -> Option<()> {
                 double(out, element)?;
             }
         }
-        Shape::SecondDouble => {
+        Shape::LastDouble => {
             write::array(out, elements.len());
-            if let [first, second] = &elements[..] {
-                plain(out, first);
-                double(out, second)?;
+            if let Some((last, others)) = elements.split_last() {
+                for other in others {
+                    plain(out, other);
+                }
+                double(out, last)?;
             }
         }
         Shape::ScoredPairs => pairs(out, &elements, true)?,
@@ -194,7 +197,7 @@ fn shaped(out: &mut BytesMut, answer: &Bytes, shape: Shape) -> Option<()> {
             let members = reply::elements(members)?;
             write::array(out, members.len());
             for member in &members {
-                shaped(out, member, Shape::SecondDouble)?;
+                shaped(out, member, Shape::LastDouble)?;
             }
         }
         Shape::Positions => {

@@ -8,7 +8,7 @@ use dynomite_protocol::dnode::MAGIC as PEER_MAGIC;
 use dynomite_protocol::resp::{Request, write};
 use smallvec::{SmallVec, smallvec};
 
-use crate::command::{self, Access, Class, Command, Compare, Keys, Split};
+use crate::command::{self, Access, Class, Command, Compare, Keys, Refusal, Split};
 use crate::engine::Engine;
 use crate::error_text;
 use crate::job::{JobPart, Merge, Numbering};
@@ -92,7 +92,16 @@ fn command_of_peer(request: &Request) -> Result<&'static Command, Bytes> {
     if transaction::is_block(request.raw()) {
         return Ok(transaction::command_of_block(request));
     }
-    command_of(request)
+    command_to_pass_on(request)
+}
+
+/// The command of a request that reaches a store as it is.
+fn command_to_pass_on(request: &Request) -> Result<&'static Command, Bytes> {
+    let command = command_of(request)?;
+    if command.blocks(request) {
+        return Err(write::error_reply(&Refusal::Blocking.text(command.name)));
+    }
+    Ok(command)
 }
 
 fn wrong_arity(command: &Command) -> Bytes {
@@ -180,6 +189,10 @@ impl Engine {
                 return self.plan_whole_ring(command, gather, request).into();
             }
             Class::Scan(scanned) => return self.plan_scan(command, scanned, request).into(),
+            _ if command.blocks(request) => {
+                let plan = self.plan_blocking(now, id, command, request);
+                return plan.unwrap_or_else(RequestPlan::Answer);
+            }
             _ => {}
         }
         let reach = self.reach_of(id, command.access);
@@ -208,7 +221,7 @@ impl Engine {
             level: Consistency::DcOne,
             abroad: false,
         };
-        let planned = command_of(request).and_then(|command| match command.class {
+        let planned = command_to_pass_on(request).and_then(|command| match command.class {
             Class::Store | Class::Own | Class::WholeRing(_) | Class::Scan(_) => {
                 self.plan_own_store(command, request)
             }
@@ -305,6 +318,7 @@ impl Engine {
             Class::Store
             | Class::Own
             | Class::Transaction
+            | Class::Blocking(_)
             | Class::WholeRing(_)
             | Class::Scan(_)
             | Class::Refused(_) => Err(unknown(request)),
@@ -420,7 +434,11 @@ impl Engine {
     }
 
     /// The segment that holds all these keys, if one does.
-    fn common_segment(&self, request: &Request, keys: &[usize]) -> Result<Option<usize>, Bytes> {
+    pub(crate) fn common_segment(
+        &self,
+        request: &Request,
+        keys: &[usize],
+    ) -> Result<Option<usize>, Bytes> {
         let mut common = None;
         for &at in keys {
             let segment = self.segment_of(request.arg(at))?;

@@ -81,6 +81,8 @@ pub(crate) struct PeerState {
     /// The earliest send time of the next messages, by our clock; `None` if the peer does not
     /// report it.
     pub(crate) sent: Option<Duration>,
+    /// When it last sent something.
+    pub(crate) heard: Duration,
 }
 
 /// Whether the engine at the other end numbers its writes.
@@ -187,12 +189,14 @@ impl Session {
         }
     }
 
-    /// Records that a client sent bytes.
+    /// Records that a client or peer sent bytes.
     pub(crate) fn note_arrival(&mut self, now: Duration) {
         let waits = self.in_flight() > 0;
         if let Some(client) = self.client_mut() {
             client.heard = now;
             client.overlaps |= waits;
+        } else if let Some(peer) = self.peer_mut() {
+            peer.heard = now;
         }
     }
 
@@ -225,6 +229,11 @@ impl Session {
             shape: None,
             answer: None,
         });
+        self.newest()
+    }
+
+    /// The sequence number of the last request.
+    pub(crate) fn newest(&self) -> u64 {
         self.first + self.slots.len() as u64 - 1
     }
 
@@ -333,13 +342,19 @@ impl Session {
         self.out.unsent + self.lane.waiting_bytes() + unparsed
     }
 
+    /// The requests that count against the window. A parked request must not pause reading.
+    fn counted_requests(&self) -> usize {
+        let parked = usize::from(self.parked.is_some());
+        self.slots.len().saturating_sub(parked)
+    }
+
     /// Whether so many requests or unsent bytes are pending that reading must pause.
     pub(crate) fn is_full(&self) -> bool {
-        self.slots.len() >= self.window() || self.backlog() >= PAUSE_OUTPUT_BYTES
+        self.counted_requests() >= self.window() || self.backlog() >= PAUSE_OUTPUT_BYTES
     }
 
     /// Whether reading may resume.
     pub(crate) fn has_room(&self) -> bool {
-        self.slots.len() <= self.window() / 2 && self.backlog() < PAUSE_OUTPUT_BYTES / 2
+        self.counted_requests() <= self.window() / 2 && self.backlog() < PAUSE_OUTPUT_BYTES / 2
     }
 }

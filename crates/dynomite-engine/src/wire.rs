@@ -80,6 +80,8 @@ impl Engine {
     ) -> bool {
         let is_wanted = if id >= LinkId::FIRST_ORDER_WATCH {
             self.order_watch_event(now, id, attempt, event)
+        } else if id == LinkId::SENSOR {
+            self.handle_sensor(now, attempt, event)
         } else {
             self.link_mut(LinkId::STORE).is_some_and(|link| {
                 let pipe = link.pipe.as_mut();

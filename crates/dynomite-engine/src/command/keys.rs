@@ -14,6 +14,7 @@ pub fn keys_of(keys: Keys, request: &Request) -> Option<SmallVec<[usize; 4]>> {
         Keys::Second => SmallVec::from_slice(&[2]),
         Keys::FirstTwo => SmallVec::from_slice(&[1, 2]),
         Keys::All => (1..count).collect(),
+        Keys::AllButLast => (1..count - 1).collect(),
         Keys::Pairs => (1..count).step_by(2).collect(),
         Keys::FromSecond => (2..count).collect(),
         Keys::Counted(at) => counted(request, at)?,
@@ -32,7 +33,7 @@ pub fn keys_of(keys: Keys, request: &Request) -> Option<SmallVec<[usize; 4]>> {
 /// Like [`keys_of`], for any class of command that has keys.
 pub fn all_keys_of(command: &Command, request: &Request) -> Option<SmallVec<[usize; 4]>> {
     match command.class {
-        Class::Keyed(keys) => keys_of(keys, request),
+        Class::Keyed(keys) | Class::Blocking(keys) => keys_of(keys, request),
         Class::Split(Split::Pairs) => keys_of(Keys::Pairs, request),
         Class::Split(_) => keys_of(Keys::All, request),
         Class::Script => keys_of(Keys::Counted(2), request),
@@ -91,11 +92,6 @@ pub fn stream_option(request: &Request, word: &[u8]) -> Option<usize> {
         at += if is(request, at, b"group") { 3 } else { 1 };
     }
     None
-}
-
-/// Whether an `XREAD` or `XREADGROUP` would wait for entries.
-pub(super) fn waits(request: &Request) -> bool {
-    stream_option(request, b"block").is_some()
 }
 
 fn streams(request: &Request) -> Option<SmallVec<[usize; 4]>> {

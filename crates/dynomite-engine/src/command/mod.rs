@@ -10,7 +10,7 @@ use std::sync::LazyLock;
 
 use dynomite_protocol::resp::Request;
 
-pub use keys::{all_keys_of, keys_of, sorts_by_other_keys};
+pub use keys::{all_keys_of, keys_of, sorts_by_other_keys, stream_option};
 pub use netflix::understands as netflix_understands;
 pub use refused::Refusal;
 pub(crate) use table::row;
@@ -35,6 +35,8 @@ pub enum Keys {
     FirstTwo,
     /// Every argument from 1 on.
     All,
+    /// Every argument from 1 on, except the last.
+    AllButLast,
     /// Every second argument from 1 on.
     Pairs,
     /// Every argument from 2 on.
@@ -109,6 +111,8 @@ pub enum Effect {
 pub enum Class {
     /// Sent to the one node that has all its keys.
     Keyed(Keys),
+    /// Keyed, but waits for data: no store gets it, except in a transaction.
+    Blocking(Keys),
     /// Split by node: its keys may be anywhere.
     Split(Split),
     /// A script: keyed, with its own error text.
@@ -156,6 +160,15 @@ impl Command {
             count >= wanted
         } else {
             count == wanted
+        }
+    }
+
+    /// Whether a store would hold back the answer until it has data.
+    pub fn blocks(&self, request: &Request) -> bool {
+        match self.class {
+            Class::Blocking(_) => true,
+            Class::Keyed(Keys::Streams) => stream_option(request, b"block").is_some(),
+            _ => false,
         }
     }
 

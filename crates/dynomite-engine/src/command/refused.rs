@@ -4,9 +4,9 @@
 
 use dynomite_protocol::resp::Request;
 
-use self::Refusal::{Blocking, Dangerous, Databases, NotBuilt, OneNode, PubSub};
+use self::Refusal::{Dangerous, Databases, NotBuilt, OneNode, PubSub};
 use super::table::row;
-use super::{Access, Class, Command, Keys, keys};
+use super::{Access, Class, Command};
 
 #[rustfmt::skip]
 pub(super) const COMMANDS: &[Command] = &[
@@ -17,9 +17,6 @@ pub(super) const COMMANDS: &[Command] = &[
     no("psubscribe", PubSub), no("publish", PubSub), no("pubsub", PubSub),
     no("punsubscribe", PubSub), no("spublish", PubSub), no("ssubscribe", PubSub),
     no("subscribe", PubSub), no("sunsubscribe", PubSub), no("unsubscribe", PubSub),
-    no("blmove", Blocking), no("blmpop", Blocking), no("blpop", Blocking), no("brpop", Blocking),
-    no("brpoplpush", Blocking), no("bzmpop", Blocking), no("bzpopmax", Blocking),
-    no("bzpopmin", Blocking),
     no("bgrewriteaof", OneNode), no("bgsave", OneNode), no("monitor", OneNode), no("save", OneNode),
     no("move", Databases), no("swapdb", Databases),
     no("cluster", NotBuilt), no("function", NotBuilt), no("fcall", NotBuilt),
@@ -34,11 +31,8 @@ const fn no(name: &'static str, reason: Refusal) -> Command {
 
 impl Command {
     /// Why a request must not reach a store, from a client or a peer. All requests share one
-    /// connection to the store: none may block it or change its mode (`SCRIPT DEBUG` does both).
+    /// connection to the store: none may change its mode, as `SCRIPT DEBUG` does.
     pub fn objection(&self, request: &Request) -> Option<String> {
-        if self.class == Class::Keyed(Keys::Streams) && keys::waits(request) {
-            return Some(Refusal::Blocking.text("XREAD BLOCK"));
-        }
         let word = request.arg(1);
         let is_word = |known: &&str| word.eq_ignore_ascii_case(known.as_bytes());
         let allowed = self.subcommands.is_empty() || self.subcommands.iter().any(is_word);
@@ -83,7 +77,7 @@ impl Refusal {
                 "is refused: it would change one store behind the back of its replicas"
             }
             Self::PubSub => "is not supported: messages do not travel between the nodes of a ring",
-            Self::Blocking => "is not supported: use the variant that does not block",
+            Self::Blocking => "is not taken from a peer: it would block the store's connection",
             Self::OneNode => "is not supported: it would concern one node of the ring only",
             Self::Databases => "is not supported: a ring has one database, number 0",
             Self::NotBuilt => "is not supported",

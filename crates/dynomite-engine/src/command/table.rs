@@ -1,10 +1,10 @@
 //! The supported commands. The refused commands are in `refused.rs`.
 
 use super::Access::{Read, Write};
-use super::Class::{Everywhere, Keyed, Own, Scan, Script, Store, Transaction, WholeRing};
+use super::Class::{Blocking, Everywhere, Keyed, Own, Scan, Script, Store, Transaction, WholeRing};
 use super::Keys::{
-    All, Counted, CountedWithDestination, First, FirstAndStore, FirstTwo, FromSecond, Pairs,
-    Second, Streams,
+    All, AllButLast, Counted, CountedWithDestination, First, FirstAndStore, FirstTwo, FromSecond,
+    Pairs, Second, Streams,
 };
 use super::{Access, Class, Command, Compare, Gather, Scanned, Split};
 
@@ -163,6 +163,11 @@ pub(super) const COMMANDS: &[Command] = &[
     only(&["consumers", "groups", "stream"], row("xinfo", -2, Read, Keyed(Second))),
     decided("xreadgroup", -7, Write, Keyed(Streams)), decided("xclaim", -6, Write, Keyed(First)),
     decided("xautoclaim", -6, Write, Keyed(First)),
+    // Blocking
+    row("blpop", -3, Write, Blocking(AllButLast)), row("brpop", -3, Write, Blocking(AllButLast)),
+    row("bzpopmin", -3, Write, Blocking(AllButLast)), row("bzpopmax", -3, Write, Blocking(AllButLast)),
+    row("blmove", 6, Write, Blocking(FirstTwo)), row("brpoplpush", 4, Write, Blocking(FirstTwo)),
+    row("blmpop", -5, Write, Blocking(Counted(2))), row("bzmpop", -5, Write, Blocking(Counted(2))),
     // Transactions
     row("multi", 1, Read, Transaction), row("exec", 1, Read, Transaction),
     row("discard", 1, Read, Transaction), row("watch", -2, Read, Transaction),

@@ -148,6 +148,8 @@ pub(crate) enum OrderMessage {
     Confirm(u64, u64, u64),
     /// Follower to leader: attempt, requests.
     Forward(u64, Vec<Operation>),
+    /// Between any two engines: a [`Notice`](crate::notice::Notice).
+    Notice(u64, Vec<Bytes>),
 }
 
 /// A message under construction. Large strings are not copied.
@@ -309,6 +311,11 @@ impl OrderMessage {
                 kind(b'c', to);
                 (*attempt, (*applied, *echo)).put(to);
             }
+            Self::Notice(number, strings) => {
+                kind(b'n', to);
+                number.put(to);
+                strings.put(to);
+            }
             Self::Forward(attempt, operations) => {
                 kind(b'f', to);
                 attempt.put(to);
@@ -350,6 +357,7 @@ impl OrderMessage {
             b'e' => Field::take(from).map(|(a, (b, c))| Self::Append(a, b, c)),
             b'c' => Field::take(from).map(|(a, (b, c))| Self::Confirm(a, b, c)),
             b'f' => Field::take(from).map(|(a, b)| Self::Forward(a, b)),
+            b'n' => Field::take(from).map(|(a, b)| Self::Notice(a, b)),
             _ => return Ok(None),
         };
         message.map(Some).ok_or(invalid)

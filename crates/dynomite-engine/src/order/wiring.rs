@@ -117,7 +117,7 @@ impl Engine {
         Ok(id)
     }
 
-    pub(super) fn send_to_link(&mut self, now: Now, id: LinkId, message: &OrderMessage) {
+    pub(crate) fn send_to_link(&mut self, now: Now, id: LinkId, message: &OrderMessage) {
         let link = self
             .link_mut(id)
             .filter(|link| link.takes_requests() && link.order.is_some());

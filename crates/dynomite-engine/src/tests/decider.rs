@@ -6,7 +6,9 @@ use super::world::{World, ring};
 use crate::LinkId;
 use crate::limits::SHARE_INTERVAL;
 
-const REQUESTS: [&str; 6] = [
+const REQUESTS: [&str; 8] = [
+    "BLPOP k 0",
+    "XREAD BLOCK 0 STREAMS k $",
     "MULTI",
     "WATCH k",
     "EVAL x 0",

@@ -1,6 +1,7 @@
 //! Rings of several engines in memory, with stores that know a few commands.
 
 mod backpressure;
+mod blocking;
 mod chaos;
 mod client_balance;
 mod cut;

@@ -295,7 +295,8 @@ impl Engine {
             Class::Store if command.name == "info" && self.is_spread() => {
                 Source::StoreWithoutCounts
             }
-            Class::Keyed(_) | Class::Split(_) | Class::Store => Source::Store,
+            // In a transaction, a store does not block.
+            Class::Keyed(_) | Class::Blocking(_) | Class::Split(_) | Class::Store => Source::Store,
             Class::WholeRing(_) if !self.is_spread() => Source::Store,
             Class::WholeRing(_) | Class::Scan(_) | Class::Everywhere => {
                 return Err(not_in_transaction(command));
@@ -313,7 +314,9 @@ impl Engine {
     ) -> Result<(), Bytes> {
         let (source, changed) = self.prepare(command, request)?;
         let keys = match (command::all_keys_of(command, request), command.class) {
-            (None, Class::Keyed(_)) => return Err(write::error_reply("ERR syntax error")),
+            (None, Class::Keyed(_) | Class::Blocking(_)) => {
+                return Err(write::error_reply("ERR syntax error"));
+            }
             (keys, _) => keys.unwrap_or_default(),
         };
         let tokens = self.tokens_of(request, &keys)?;

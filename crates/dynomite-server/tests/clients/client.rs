@@ -1,7 +1,7 @@
 //! A client that shows answers with their exact types, in RESP2 and RESP3.
 
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
-use std::net::{SocketAddr, TcpStream};
+use std::net::{Shutdown, SocketAddr, TcpStream};
 
 use dynomite_protocol::resp::Request;
 
@@ -69,6 +69,12 @@ impl Client {
             }
             _ => line.to_owned(),
         }
+    }
+
+    /// Ends the connection, and waits until the server has noticed that.
+    pub fn leave(mut self) {
+        self.0.get_ref().shutdown(Shutdown::Write).unwrap();
+        assert_eq!(self.answer(), "closed");
     }
 
     /// Asserts the answers to requests.

@@ -31,6 +31,18 @@ const GROUPS: &[&str] = &[
     "XREADGROUP GROUP nosuch c STREAMS @x >; XINFO GROUPS @x",
 ];
 
+const BLOCKING: &[&str] = &[
+    "RPUSH @q a b c d e; BLPOP @none @q 0; BRPOP @q 1.5; LLEN @q",
+    "BLMOVE @q @r LEFT RIGHT 0; BRPOPLPUSH @q @r 0; LRANGE @r 0 -1",
+    "ZADD @o 1.5 a 2 b 3 c; BZPOPMIN @none @o 0; BZPOPMAX @o 0",
+    "BLPOP @none 0.01; PING; BRPOPLPUSH @none @r 0.01",
+    "BLPOP @q x; BLPOP @q -1; BLPOP @q; BLPOP @h 0; BZPOPMIN @q 0; BLMOVE @q @r UP DOWN 0",
+    "MULTI; BLPOP @none 0; BLMOVE @none @r LEFT LEFT 0; XREAD BLOCK 0 STREAMS @x $; BLPOP @r 0; EXEC",
+    "XREAD COUNT 1 BLOCK 0 STREAMS @x @none 0 $; XREAD BLOCK 10 STREAMS @x $",
+    "XREAD BLOCK x STREAMS @x 0; XREAD BLOCK 0 STREAMS @h $",
+    "XADD @x 3-1 f c; XREADGROUP GROUP block c BLOCK 0 STREAMS @x >",
+];
+
 const OTHERS: &[&str] = &[
     "GEOADD @g 13.4 52.5 m; GEOPOS @g m none; XADD @y 1-1 f v; XINFO STREAM @y",
     "SET @l1 abc; RENAME @l1 @l2; GET @l2",
@@ -38,8 +50,13 @@ const OTHERS: &[&str] = &[
     "EVAL return~{redis.call('PING'),redis.sha1hex(''),redis.status_reply('x')} 1 @l2",
 ];
 
-/// Commands that some stores lack. Their error names the arguments in several ways.
-const NEWER: &[&str] = &["LCS @l2 @l2 IDX", "HEXPIRE @h 100 FIELDS 1 f"];
+/// Commands that some stores lack.
+const NEWER: &[&str] = &[
+    "LCS @l2 @l2 IDX",
+    "HEXPIRE @h 100 FIELDS 1 f",
+    "BLMPOP 0 2 @none @q LEFT COUNT 2",
+    "BZMPOP 0 1 @o MIN",
+];
 
 #[test]
 fn a_ring_answers_as_its_store_does() {
@@ -55,9 +72,18 @@ fn a_ring_answers_as_its_store_does() {
             for client in [&mut client, &mut bare] {
                 client.ask(&format!("HELLO {protocol} AUTH default secret"));
             }
-            for line in [TRANSACTIONS, GROUPS, OTHERS, NEWER].concat() {
+            for line in [TRANSACTIONS, GROUPS, BLOCKING, OTHERS].concat() {
                 let requests = line.replace('@', &format!("{{t}}{round}"));
                 client.expect(&requests, &bare.ask(&requests));
+            }
+            for line in NEWER {
+                let request = line.replace('@', &format!("{{t}}{round}"));
+                match bare.ask(&request) {
+                    lacks if lacks.contains("unknown command") => {
+                        client.expect_error(&request, "unknown command");
+                    }
+                    answer => client.expect(&request, &answer),
+                }
             }
         }
         grid.wait_until_equal();

@@ -21,6 +21,7 @@ mod server;
 mod client;
 mod grid;
 
+mod blocking;
 mod compared;
 mod small_inputs;
 mod transactions;

@@ -1,0 +1,200 @@
+//! A connection on which the local store says when a key changes (`CLIENT TRACKING`).
+//!
+//! The store reports the first change after each question about a key, whatever made the change: a
+//! client, a script, or the leader's entry. So the engine looks at no write itself.
+
+use std::collections::VecDeque;
+
+use bytes::{Buf as _, Bytes, BytesMut};
+use dynomite_protocol::config::Endpoint;
+use dynomite_protocol::resp::Request;
+
+use super::attempt::{LIST, SORTED_SET};
+use super::lines::LineId;
+use crate::limits::TRACKED_KEYS;
+use crate::output::{Attempt, LinkId, Output};
+use crate::wire::{Wire, WireEvent};
+
+/// What the store has said.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Sensed {
+    /// So many clients of this line may find something.
+    Ready(LineId, usize),
+    Changed(Bytes),
+    AllChanged,
+}
+
+#[derive(Debug)]
+enum Asked {
+    Anything,
+    /// Any answer but an error.
+    Success,
+    Line(LineId),
+}
+
+/// As much of a RESP3 value as the sensor needs.
+#[derive(Debug, PartialEq, Eq)]
+enum Value {
+    Text(Bytes),
+    Number(usize),
+    Error(Bytes),
+    List(Vec<Value>),
+    Push(Vec<Value>),
+    Other,
+}
+
+/// Takes a value from the front of `rest`; `None` if it is not complete.
+fn value(rest: &mut &[u8]) -> Option<Value> {
+    let end = rest.iter().position(|&byte| byte == b'\n')?;
+    let (line, after) = rest.split_at(end + 1);
+    let (kind, text) = (line[0], line[1..].trim_ascii_end());
+    let number = String::from_utf8_lossy(text).parse::<usize>().ok();
+    *rest = after;
+    let mut values = |count: usize| (0..count).map(|_| value(rest)).collect::<Option<Vec<_>>>();
+    Some(match (kind, number) {
+        (b':', Some(number)) => Value::Number(number),
+        (b'-', _) => Value::Error(Bytes::copy_from_slice(text)),
+        (b'*' | b'~', Some(count)) => Value::List(values(count)?),
+        (b'%', Some(count)) => Value::List(values(count.saturating_mul(2))?),
+        (b'>', Some(count)) => Value::Push(values(count)?),
+        (b'$' | b'=', Some(length)) => {
+            let (text, after) = rest.split_at_checked(length.saturating_add(2))?;
+            *rest = after;
+            Value::Text(Bytes::copy_from_slice(&text[..length]))
+        }
+        _ => Value::Other,
+    })
+}
+
+#[derive(Debug)]
+pub(super) struct Sensor {
+    endpoint: Endpoint,
+    wire: Wire,
+    inbox: BytesMut,
+    asked: VecDeque<Asked>,
+    pub(super) outputs: Vec<Output>,
+}
+
+impl Sensor {
+    pub(super) fn new(endpoint: Endpoint) -> Self {
+        Self {
+            endpoint,
+            wire: Wire::new(LinkId::SENSOR),
+            inbox: BytesMut::new(),
+            asked: VecDeque::new(),
+            outputs: Vec::new(),
+        }
+    }
+
+    pub(super) fn is_open(&self) -> bool {
+        self.wire.up.is_some()
+    }
+
+    pub(super) fn open(&mut self) {
+        self.wire.connect(&self.endpoint, &mut self.outputs);
+        self.send(&["HELLO", "3"], Asked::Success);
+        self.send(&["CLIENT", "TRACKING", "ON"], Asked::Success);
+        // A key that never changes would stay in the store's table, of a million keys by default.
+        let limit = TRACKED_KEYS.to_string();
+        let setting = ["CONFIG", "SET", "tracking-table-max-keys", &limit];
+        self.send(&setting, Asked::Anything);
+    }
+
+    fn close(&mut self) {
+        self.wire.disconnect(&mut self.outputs);
+        self.inbox = BytesMut::new();
+        self.asked.clear();
+    }
+
+    fn send<A: AsRef<[u8]>>(&mut self, words: &[A], asked: Asked) {
+        self.wire.out.push(Request::from_args(words).raw());
+        self.asked.push_back(asked);
+    }
+
+    pub(super) fn ask(&mut self, line: LineId) {
+        // A stream does not say how much is unread: one client tries, and the next after a success.
+        let command: &[u8] = match &line.kind[..] {
+            LIST => b"LLEN",
+            SORTED_SET => b"ZCARD",
+            _ => b"EXISTS",
+        };
+        self.send(&[command, &line.key.clone()], Asked::Line(line));
+    }
+
+    pub(super) fn flush(&mut self) {
+        self.wire.flush(&mut self.outputs);
+    }
+
+    /// Returns `None` for an event of an earlier connection.
+    pub(super) fn handle(&mut self, attempt: Attempt, event: WireEvent) -> Option<Vec<Sensed>> {
+        if !self.wire.is(LinkId::SENSOR, attempt) {
+            return None;
+        }
+        let mut sensed = Vec::new();
+        match event {
+            WireEvent::Up => self.wire.up = Some(true),
+            WireEvent::Down => self.close(),
+            WireEvent::Bytes(bytes) => self.inbox.extend_from_slice(&bytes),
+        }
+        loop {
+            let mut rest = &self.inbox[..];
+            let Some(value) = value(&mut rest) else {
+                return Some(sensed);
+            };
+            self.inbox.advance(self.inbox.len() - rest.len());
+            self.take(value, &mut sensed);
+        }
+    }
+
+    fn take(&mut self, value: Value, sensed: &mut Vec<Sensed>) {
+        if let Value::Push(mut parts) = value {
+            match parts.pop() {
+                Some(Value::List(keys)) => sensed.extend(keys.into_iter().map(|key| match key {
+                    Value::Text(key) => Sensed::Changed(key),
+                    _ => Sensed::AllChanged,
+                })),
+                _ => sensed.push(Sensed::AllChanged),
+            }
+            return;
+        }
+        match (self.asked.pop_front(), value) {
+            (Some(Asked::Line(line)), Value::Number(count)) => {
+                sensed.push(Sensed::Ready(line, count));
+            }
+            (Some(Asked::Line(line)), Value::Error(text)) if text.starts_with(b"WRONGTYPE") => {
+                sensed.push(Sensed::Ready(line, 0));
+            }
+            // A store that loads or is busy tracks nothing. The next tick begins again.
+            (Some(Asked::Success), Value::Error(_)) | (Some(Asked::Line(_)) | None, _) => {
+                self.close();
+            }
+            (Some(Asked::Success | Asked::Anything), _) => {}
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn answers_and_changes_are_read_byte_by_byte() {
+        let mut sensor = Sensor::new(Endpoint::Unix("/store".to_owned()));
+        let line = LineId {
+            key: "k\n".into(),
+            kind: LIST.into(),
+        };
+        sensor.open();
+        sensor.ask(line.clone());
+        let said = "%2\r\n$1\r\na\r\n:3\r\n$1\r\nb\r\n*0\r\n+OK\r\n-ERR no\r\n\
+            >2\r\n$10\r\ninvalidate\r\n*1\r\n$2\r\nk\n\r\n:4\r\n>2\r\n$10\r\ninvalidate\r\n_\r\n";
+        let take = |byte: u8| sensor.handle(Attempt(1), WireEvent::Bytes([byte][..].into()));
+        let sensed: Vec<Sensed> = said.bytes().filter_map(take).flatten().collect();
+        let changed = Sensed::Changed(line.key.clone());
+        assert_eq!(
+            sensed,
+            [changed, Sensed::Ready(line, 4), Sensed::AllChanged]
+        );
+        assert!(sensor.is_open());
+    }
+}

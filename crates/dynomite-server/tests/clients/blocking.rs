@@ -1,0 +1,170 @@
+//! Blocked clients at several nodes. Their timeout is shorter than the engine's own retry, so only a
+//! keeper can serve them in time.
+
+use std::collections::BTreeSet;
+use std::sync::Mutex;
+
+use rustix::process::Signal;
+
+use crate::client::{Client, strings};
+use crate::grid::{BOTH_KINDS, Grid};
+use crate::rig::eventually;
+use crate::server::programs;
+
+/// How often the stores have executed a command.
+fn calls(grid: &Grid, command: &str) -> usize {
+    let of = |node| {
+        let stats = grid.store(node).ask(&["INFO", "commandstats"]).text();
+        let rest = stats.split_once(&format!("cmdstat_{command}:calls="))?.1;
+        rest.split(',').next()?.parse::<usize>().ok()
+    };
+    grid.all().filter_map(of).sum()
+}
+
+/// A client that has sent a blocking command and stands in line: its keeper has asked `question`.
+fn blocked(grid: &Grid, node: usize, request: &str, question: &str) -> Client {
+    let before = calls(grid, question);
+    let mut client = grid.client(node);
+    client.send(request);
+    eventually("the client stands in line", || {
+        calls(grid, question) > before
+    });
+    client
+}
+
+#[test]
+fn every_kind_of_wait_ends_with_a_write_through_another_node() {
+    const SCRIPT: &str = "EVAL return~redis.call('RPUSH',ARGV[1],'v') 1 @other @l";
+    for (program, shape) in programs()
+        .iter()
+        .flat_map(|it| BOTH_KINDS.map(|shape| (it, shape)))
+    {
+        let grid = Grid::start(program, shape);
+        grid.client(0)
+            .expect("XGROUP CREATE {t}g g $ MKSTREAM", "+OK");
+        let entry = |key| format!("*[*[\"@{key}\" *[*[\"5-1\" *[\"f\" \"v\"]]]]]");
+        for (node, (request, question, write, answer)) in [
+            ("BLPOP @none @l 4", "llen", "RPUSH @l v", "*[\"@l\" \"v\"]"),
+            ("BRPOP @l 4", "llen", SCRIPT, "*[\"@l\" \"v\"]"),
+            (
+                "BLMOVE @l @m LEFT LEFT 4",
+                "llen",
+                "MULTI; RPUSH @l v; EXEC",
+                "\"v\"",
+            ),
+            ("BLPOP @l 4", "llen", "RENAME @m @l", "*[\"@l\" \"v\"]"),
+            (
+                "BZPOPMIN @z 4",
+                "zcard",
+                "ZADD @z 2 m",
+                "*[\"@z\" \"m\" \"2\"]",
+            ),
+            (
+                "XREAD BLOCK 4000 STREAMS @x $",
+                "exists",
+                "XADD @x 5-1 f v",
+                &entry("x"),
+            ),
+            (
+                "XREADGROUP GROUP g c BLOCK 4000 STREAMS @g >",
+                "exists",
+                "XADD @g 5-1 f v",
+                &entry("g"),
+            ),
+        ]
+        .into_iter()
+        .enumerate()
+        {
+            let [request, write, answer] =
+                [request, write, answer].map(|it| it.replace('@', "{t}"));
+            let mut client = blocked(&grid, node, &request, question);
+            grid.client(node + 1).ask(&write);
+            assert_eq!(client.answer(), answer, "{request}");
+        }
+        grid.wait_until_equal();
+    }
+}
+
+#[test]
+fn the_oldest_client_of_any_node_is_served_first_unless_it_has_left() {
+    for grid in Grid::each(&BOTH_KINDS) {
+        let wait = |node| blocked(&grid, node, "BLPOP q 0", "llen");
+        let mut clients: Vec<Client> = [1, 0, 2, 1, 0].into_iter().map(wait).collect();
+        clients.remove(2).leave();
+        let mut writer = grid.client(0);
+        for (job, client) in clients.iter_mut().enumerate() {
+            writer.expect(&format!("RPUSH q {job}"), ":1");
+            assert_eq!(client.answer(), format!("*[\"q\" \"{job}\"]"));
+        }
+        writer.expect("RPUSH q stays; LLEN q", ":1; :1");
+    }
+}
+
+#[test]
+fn every_reader_gets_an_entry_and_each_consumer_of_a_group_gets_another() {
+    for grid in Grid::each(&BOTH_KINDS) {
+        let mut writer = grid.client(0);
+        writer.expect("XGROUP CREATE x g $ MKSTREAM", "+OK");
+        let three = |request| [0, 1, 2].map(|node| blocked(&grid, node, request, "exists"));
+        let readers = three("XREAD COUNT 1 BLOCK 4000 STREAMS x 0");
+        let consumers = three("XREADGROUP GROUP g c COUNT 1 BLOCK 4000 STREAMS x >");
+        writer.ask("MULTI; XADD x 1-1 f v; XADD x 2-1 f v; XADD x 3-1 f v; EXEC");
+        let id = |mut client: Client| strings(&client.answer()).remove(1);
+        assert_eq!(readers.map(id), ["1-1"; 3]);
+        let mut ids = consumers.map(id);
+        ids.sort();
+        assert_eq!(ids, ["1-1", "2-1", "3-1"]);
+        grid.wait_until_equal();
+        for node in grid.all() {
+            let pending = grid.client(node).ask("XPENDING x g");
+            assert!(pending.starts_with("*[:3 \"1-1\" \"3-1\""), "{pending}");
+        }
+    }
+}
+
+#[test]
+fn workers_empty_the_queue_of_a_full_store() {
+    for grid in Grid::each(&[(1, 1)]) {
+        let mut client = grid.client(0);
+        client.expect("RPUSH q job", ":1");
+        grid.store(0).ask(&["CONFIG", "SET", "maxmemory", "1"]);
+        client.expect("MULTI; RPUSH q more", "+OK; +QUEUED");
+        client.expect_error("EXEC", "OOM");
+        client.expect("BLPOP q 0", "*[\"q\" \"job\"]");
+    }
+}
+
+#[test]
+fn each_job_is_done_once_although_the_leader_and_keeper_dies() {
+    const JOBS: usize = 300;
+    for grid in Grid::each(&[(3, 1)]) {
+        let leader = grid.leader();
+        let done = Mutex::new(Vec::new());
+        std::thread::scope(|scope| {
+            for worker in 0..6 {
+                let (mut client, done) = (grid.client(leader + 1 + worker % 2), &done);
+                scope.spawn(move || {
+                    loop {
+                        let answer = client.ask("BRPOP q 0");
+                        assert!(answer.starts_with("*[\"q\""), "{answer}");
+                        let Ok(job) = strings(&answer)[1].parse::<usize>() else {
+                            return;
+                        };
+                        done.lock().unwrap().push(job);
+                    }
+                });
+            }
+            let mut writer = grid.client(leader + 1);
+            for job in 0..JOBS {
+                assert!(writer.ask(&format!("LPUSH q {job}")).starts_with(':'));
+                if job == JOBS / 2 {
+                    grid.node(leader).signal(Signal::KILL);
+                }
+            }
+            writer.ask("LPUSH q end end end end end end");
+        });
+        let done = done.into_inner().unwrap();
+        assert_eq!(done.len(), JOBS);
+        assert_eq!(BTreeSet::from_iter(done), (0..JOBS).collect());
+    }
+}
