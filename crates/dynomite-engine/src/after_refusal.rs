@@ -35,7 +35,7 @@ impl Engine {
             };
         }
         let concerns_data = match command.class {
-            Class::Own | Class::Refused(_) | Class::Store => false,
+            Class::Own | Class::PubSub | Class::Refused(_) | Class::Store => false,
             Class::Transaction => command.name == "watch",
             _ => true,
         };

@@ -43,6 +43,7 @@ impl Engine {
                 self.answer(id, sequence, answer);
                 self.stop_reading(id);
             }
+            RequestPlan::Parked => {}
             RequestPlan::Ask(plan) => self.start_in_lane(now, id, sequence, plan),
         }
     }

@@ -27,6 +27,7 @@ use crate::numbers::Numbers;
 use crate::order::{Replica, Routes, Switch};
 use crate::output::{Conn, LinkId, Output, SessionId};
 use crate::overtaken::Newest;
+use crate::pubsub::Topics;
 use crate::quorum_racks::Voters;
 use crate::rewrite::StreamClock;
 use crate::run_state::{HeldWrites, RunState};
@@ -164,6 +165,7 @@ pub struct Engine {
     pub(crate) watches_ever: u64,
     pub(crate) blocked: BlockedClients,
     pub(crate) lines: Lines,
+    pub(crate) topics: Topics,
     /// Bytes of answers that clients and connected peers have not read.
     pub(crate) unread_bytes: usize,
     pub(crate) state: RunState,
@@ -242,6 +244,7 @@ impl Engine {
             partial_bytes: 0,
             kept_bytes: 0,
             watches_ever: 0,
+            topics: Topics::new(settings.store.clone()),
             blocked: BlockedClients::default(),
             lines: Lines::new(settings.store.clone()),
             unread_bytes: 0,
@@ -374,6 +377,7 @@ impl Engine {
         self.stop_reading(id);
         self.abandon_parked(now, id);
         self.end_transaction(now, id);
+        self.end_subscriptions(now, id);
         if let Some(mut session) = self.sessions.remove(id) {
             session.forget_answers();
             session.count_unread(&mut self.unread_bytes);
@@ -521,7 +525,7 @@ impl Engine {
     }
 
     /// Closes a session that does not read its answers.
-    fn give_up_reader(&mut self, id: SessionId, limit: usize) {
+    pub(crate) fn give_up_reader(&mut self, id: SessionId, limit: usize) {
         if let Some(session) = self.sessions.get(id) {
             tracing::warn!(
                 who = session.name(),

@@ -43,6 +43,9 @@ pub const ONE_DATABASE: &str = "ERR DB index is out of range: a ring has one dat
     set the client's database to 0";
 /// The node has reached one of its limits.
 pub const OVERLOADED: &[u8] = b"-ERR Dynomite: Too many requests in flight\r\n";
+/// The clients of this node have reached the limit of subscriptions.
+pub const TOO_MANY_SUBSCRIPTIONS: &[u8] =
+    b"-ERR Dynomite: Too many subscriptions at this node: use patterns, or more nodes\r\n";
 /// A peer connected to the client port.
 pub const CLIENTS_ONLY: &[u8] =
     b"-ERR Dynomite: This port is for clients; peers connect to that of dyn_listen, 8101 by default\r\n";

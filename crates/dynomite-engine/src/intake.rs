@@ -86,7 +86,7 @@ impl Engine {
                 Next::Word(tag) => self.take_word(now, id, tag),
                 Next::Order(Some(OrderMessage::Notice(number, strings))) => {
                     if let Some(notice) = Notice::read(number, &strings) {
-                        self.take_notice(now, Some(id), notice);
+                        self.take_notice(Some(id), notice);
                     }
                 }
                 Next::Order(Some(message)) => self.take_order_message(now, id, message),

@@ -9,7 +9,7 @@
 //! | `routing`, `whole_ring`, `ring_info`, `scan` | which nodes get a request |
 //! | `scripts`, `script_guard` | scripts by their digest, and the keys that they may touch |
 //! | `decider`, `transaction/` | requests that one store must decide; `MULTI` and `WATCH` |
-//! | `blocking/`, `notice` | clients that wait for data, and the messages between their engines |
+//! | `blocking/`, `pubsub/`, `notice` | clients that wait for data, subscribers, and the messages between their engines |
 //! | `rewrite`, `pxat_fallback` | making writes deterministic, also for old stores |
 //! | `job`, `coordinate` | sending a request's parts and collecting the replies |
 //! | `order/` | one order for a token's writes: leader, log, election, repair |
@@ -70,6 +70,7 @@ mod output;
 mod overtaken;
 mod parked;
 mod protection;
+mod pubsub;
 mod pxat_fallback;
 mod quorum_racks;
 mod resp3;

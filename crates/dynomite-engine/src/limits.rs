@@ -136,3 +136,15 @@ pub const TRACKED_KEYS: usize = MAX_LINES_BYTES / BOOKKEEPING_BYTES + 10_000;
 
 /// Silence of a coordinator after which a keeper passes over its clients.
 pub const SILENT_COORDINATOR: Duration = Duration::from_secs(2);
+
+/// Bytes of the subscriptions of one node's clients; beyond, new subscriptions are refused.
+pub const MAX_TOPIC_BYTES: usize = 32 * 1024 * 1024;
+
+/// Unread bytes at which a subscriber is disconnected, as by default in Redis.
+pub const MAX_SUBSCRIBER_BYTES: usize = 32 * 1024 * 1024;
+
+/// Unread bytes of a peer at which it gets no more messages, and disconnects their subscribers.
+pub const MAX_PEER_MESSAGE_BYTES: usize = 64 * 1024 * 1024;
+
+/// How long a subscription waits for silent nodes before it is confirmed.
+pub const SUBSCRIBE_PATIENCE: Duration = Duration::from_secs(1);

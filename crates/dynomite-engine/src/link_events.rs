@@ -76,11 +76,12 @@ impl Engine {
                 Ok(Some(Heard::Greeting)) => {
                     self.introduce(id);
                     self.note_order_link(now, id);
+                    self.announce_topics(now, id);
                 }
                 Ok(Some(Heard::OrderState)) => self.review_routes(now),
                 Ok(Some(Heard::Order(Some(OrderMessage::Notice(number, strings))))) => {
                     if let Some(notice) = Notice::read(number, &strings) {
-                        self.take_notice_back(now, id, notice);
+                        self.take_notice_back(id, notice);
                     }
                 }
                 Ok(Some(Heard::Order(Some(message)))) => self.take_order_reply(now, id, message),
@@ -140,6 +141,7 @@ impl Engine {
         self.release_held(now);
         self.tick_order(now);
         self.tick_blocked(now);
+        self.tick_topics(now);
         self.settle(now);
     }
 

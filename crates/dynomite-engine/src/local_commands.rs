@@ -85,6 +85,7 @@ impl Engine {
             "module" => RequestPlan::Answer(Bytes::from_static(b"*0\r\n")),
             "reset" => {
                 self.end_transaction(now, id);
+                self.end_subscriptions(now, id);
                 if let Some(client) = self.client_mut(id) {
                     client.name.clear();
                     client.transaction_refused = false;

@@ -9,6 +9,8 @@ use crate::engine::Engine;
 use crate::now::Now;
 use crate::order::OrderMessage;
 use crate::output::{Conn, LinkId, SessionId};
+use crate::pubsub::{Publication, Topic, TopicKind};
+use crate::session::Session;
 
 /// The engine that has sent a notice: a peer by its session, or `None` for this engine.
 pub(crate) type Asker = Option<SessionId>;
@@ -24,12 +26,29 @@ pub(crate) enum Notice {
     Leave(u64),
     /// Back to the coordinator: a key of this ticket may have something to take.
     Wake(u64),
+    /// So many clients of the sender subscribe to a topic.
+    Listen(Topic, u64),
+    /// Asks for `Synced` with this number, once the earlier `Listen` notices have taken effect.
+    Sync(u64),
+    Synced(u64),
+    /// Back to a node that listens: a message, or the word that messages of a topic were dropped.
+    Message(Publication),
+    Dropped(Topic),
 }
 
 impl Notice {
     /// A number, and strings of which the first is the name.
     fn into_message(self) -> OrderMessage {
+        let strings_of = |topic: Topic| vec![topic.kind.word(""), topic.name];
         let (name, number, rest) = match self {
+            Self::Listen(topic, count) => ("listen", count, strings_of(topic)),
+            Self::Sync(number) => ("sync", number, Vec::new()),
+            Self::Synced(number) => ("synced", number, Vec::new()),
+            Self::Message(it) => {
+                let strings = [strings_of(it.topic), vec![it.channel, it.payload]];
+                ("message", 0, strings.concat())
+            }
+            Self::Dropped(topic) => ("dropped", 0, strings_of(topic)),
             Self::Join { ticket, kind, keys } => ("join", ticket, [vec![kind], keys].concat()),
             Self::Leave(ticket) => ("leave", ticket, Vec::new()),
             Self::Wake(ticket) => ("wake", ticket, Vec::new()),
@@ -41,7 +60,23 @@ impl Notice {
     /// `None` for a notice of a later release.
     pub(crate) fn read(number: u64, strings: &[Bytes]) -> Option<Self> {
         let (name, rest) = strings.split_first()?;
+        let topic = || {
+            let (prefix, name) = (rest.first()?, rest.get(1)?.clone());
+            let kind = TopicKind::ALL
+                .into_iter()
+                .find(|it| it.word("") == prefix)?;
+            Some(Topic { kind, name })
+        };
         Some(match (&name[..], rest) {
+            (b"listen", _) => Self::Listen(topic()?, number),
+            (b"sync", _) => Self::Sync(number),
+            (b"synced", _) => Self::Synced(number),
+            (b"message", [_, _, channel, payload, ..]) => Self::Message(Publication {
+                topic: topic()?,
+                channel: channel.clone(),
+                payload: payload.clone(),
+            }),
+            (b"dropped", _) => Self::Dropped(topic()?),
             (b"join", [kind, keys @ ..]) => Self::Join {
                 ticket: number,
                 kind: kind.clone(),
@@ -58,16 +93,16 @@ impl Engine {
     /// Sends a notice to a node; [`LinkId::STORE`] is this node.
     pub(crate) fn notify(&mut self, now: Now, node: LinkId, notice: Notice) {
         if node == LinkId::STORE {
-            self.take_notice(now, None, notice);
+            self.take_notice(None, notice);
         } else {
             self.send_to_link(now, node, &notice.into_message());
         }
     }
 
     /// Sends a notice back to an engine that has sent one.
-    pub(crate) fn notify_back(&mut self, now: Now, asker: Asker, notice: Notice) {
+    pub(crate) fn notify_back(&mut self, asker: Asker, notice: Notice) {
         let Some(id) = asker else {
-            return self.take_notice_back(now, LinkId::STORE, notice);
+            return self.take_notice_back(LinkId::STORE, notice);
         };
         if let Some(session) = self.sessions.get_mut(id).filter(|it| !it.closed) {
             notice.into_message().write(&mut session.out);
@@ -76,24 +111,36 @@ impl Engine {
         }
     }
 
-    pub(crate) fn take_notice(&mut self, _now: Now, asker: Asker, notice: Notice) {
-        match notice {
-            Notice::Join { ticket, kind, keys } => self.lines.join((asker, ticket), &kind, &keys),
-            Notice::Leave(ticket) => self.lines.leave((asker, ticket)),
-            Notice::Wake(_) => {}
+    pub(crate) fn take_notice(&mut self, asker: Asker, notice: Notice) {
+        match (notice, asker) {
+            (Notice::Join { ticket, kind, keys }, _) => {
+                self.lines.join((asker, ticket), &kind, &keys);
+            }
+            (Notice::Leave(ticket), _) => self.lines.leave((asker, ticket)),
+            (Notice::Listen(topic, count), Some(peer)) => self.take_listen(peer, &topic, count),
+            (Notice::Sync(number), _) => self.take_sync(asker, number),
+            _ => {}
         }
         self.flush_lines();
+        self.flush_listener();
     }
 
-    #[expect(clippy::needless_pass_by_value, reason = "like `take_notice`")]
-    pub(crate) fn take_notice_back(&mut self, _now: Now, _node: LinkId, notice: Notice) {
-        if let Notice::Wake(ticket) = notice {
-            self.wake(ticket);
+    pub(crate) fn take_notice_back(&mut self, node: LinkId, notice: Notice) {
+        match notice {
+            Notice::Wake(ticket) => self.wake(ticket),
+            Notice::Synced(number) => self.take_synced(node, number),
+            Notice::Message(publication) => self.deliver_to_clients(&publication),
+            Notice::Dropped(topic) => self.drop_subscribers(&topic),
+            _ => {}
         }
     }
 
-    /// A peer's session has ended.
+    /// Forgets what a peer has said over a session that has ended.
     pub(crate) fn forget_notices(&mut self, id: SessionId) {
+        if self.sessions.get(id).and_then(Session::peer).is_none() {
+            return;
+        }
+        self.forget_listening_peer(id);
         self.lines.leave_all(Some(id));
         self.flush_lines();
     }

@@ -30,10 +30,12 @@ impl LinkId {
     pub(crate) const FIRST_ORDER_WATCH: Self = Self(Self::EFFECTS.0 - MAX_WATCHES);
     /// The link on which the store reports changes of keys for which clients wait.
     pub(crate) const SENSOR: Self = Self(Self::FIRST_WATCH.0 - 1);
+    /// The link on which the store sends the messages of scripts, and keyspace events.
+    pub(crate) const LISTENER: Self = Self(Self::SENSOR.0 - 1);
 
     /// Whether it is a further link to the local store that the order does not manage.
     pub(crate) fn is_wire(self) -> bool {
-        (Self::SENSOR..Self::EFFECTS).contains(&self)
+        (Self::LISTENER..Self::EFFECTS).contains(&self)
     }
 
     pub(crate) fn belongs_to_order(self) -> bool {

@@ -3,10 +3,14 @@
 //! The engine still reads from a parked client, to notice when that client leaves.
 
 use bytes::Bytes;
+use dynomite_protocol::resp::Request;
 
 use crate::engine::Engine;
+use crate::error_text;
+use crate::limits::{BOOKKEEPING_BYTES, MAX_KEPT_BYTES};
 use crate::now::Now;
 use crate::output::SessionId;
+use crate::routing::RequestPlan;
 
 /// What a parked client waits for.
 #[derive(Debug)]
@@ -15,6 +19,10 @@ pub(crate) enum Parked {
     Answers,
     /// The end of the blocking command with this ticket.
     Blocked(u64),
+    /// The confirmation of the subscription with this number.
+    Subscribing(u64),
+    /// The answers to the requests before this request, which begins only then.
+    Turn(Request),
 }
 
 impl Engine {
@@ -25,7 +33,30 @@ impl Engine {
     }
 
     pub(crate) fn unpark(&mut self, id: SessionId) -> Option<Parked> {
-        Some(*self.sessions.get_mut(id)?.parked.take()?)
+        let parked = *self.sessions.get_mut(id)?.parked.take()?;
+        if let Parked::Turn(request) = &parked {
+            self.kept_bytes -= request.raw().len();
+        }
+        Some(parked)
+    }
+
+    /// Makes the newest request wait for the answers to earlier requests; `None` if there are none.
+    pub(crate) fn wait_for_turn(
+        &mut self,
+        id: SessionId,
+        request: &Request,
+    ) -> Option<RequestPlan> {
+        self.sessions.get(id).filter(|it| it.in_flight() > 1)?;
+        let bytes = request.raw().len();
+        // `EXEC` is short. It must not be refused here, because its transaction would stay open.
+        if bytes > BOOKKEEPING_BYTES && self.kept_bytes + bytes > MAX_KEPT_BYTES {
+            return Some(RequestPlan::Answer(error_text::reply(
+                error_text::OVERLOADED,
+            )));
+        }
+        self.kept_bytes += bytes;
+        self.park(id, Parked::Turn(request.clone()));
+        Some(RequestPlan::Parked)
     }
 
     /// Takes the next step for a client that may be parked.
@@ -38,14 +69,26 @@ impl Engine {
             Some(&Parked::Blocked(ticket)) => {
                 self.advance_blocked(now, ticket, session.closing || session.has_ended);
             }
+            Some(&Parked::Subscribing(number)) if session.in_flight() == 1 => {
+                self.advance_subscribing(number);
+            }
+            Some(Parked::Turn(_)) if session.in_flight() == 1 => {
+                let sequence = session.newest();
+                if let Some(Parked::Turn(request)) = self.unpark(id) {
+                    let plan = self.plan_for_client(now, id, &request);
+                    self.follow(now, id, sequence, plan);
+                }
+            }
             _ => {}
         }
     }
 
     /// The connection of a client is gone.
     pub(crate) fn abandon_parked(&mut self, now: Now, id: SessionId) {
-        if let Some(Parked::Blocked(ticket)) = self.unpark(id) {
-            self.unblock(now, ticket, Bytes::new());
+        match self.unpark(id) {
+            Some(Parked::Blocked(ticket)) => self.unblock(now, ticket, Bytes::new()),
+            Some(Parked::Subscribing(number)) => self.abandon_subscribing(number),
+            _ => {}
         }
     }
 }

@@ -60,6 +60,7 @@ pub(crate) fn shape_of(request: &Request) -> Shape {
     match name.as_slice() {
         b"hgetall" | b"hello" | b"config" => Shape::Map,
         b"exec" => Shape::Finished,
+        name if name.ends_with(b"subscribe") => Shape::Finished,
         b"lcs" => if_word(b"idx", Shape::Map),
         b"geopos" => Shape::Positions,
         b"geosearch"

@@ -35,6 +35,8 @@ pub(crate) enum RequestPlan {
     AnswerAndClose(Bytes),
     /// Ask stores or peers.
     Ask(JobPlan),
+    /// The client is parked, and gets its answer later.
+    Parked,
 }
 
 /// The parts to send, and how to merge their answers.
@@ -170,9 +172,19 @@ impl Engine {
                 self.fail_transaction(id);
                 return RequestPlan::Answer(answer);
             }
+            if let Some(answer) = self.answer_subscriber(id, command, request) {
+                return RequestPlan::Answer(answer);
+            }
             if let Some(plan) = self.plan_in_transaction(now, id, command, request) {
                 return plan;
             }
+        }
+        // A message often announces the writes before it.
+        if command.class == Class::PubSub
+            && command.name.ends_with("publish")
+            && let Some(plan) = self.wait_for_turn(id, request)
+        {
+            return plan;
         }
         match command.access {
             Access::Read => self.counters.client_read_requests += 1,
@@ -180,6 +192,7 @@ impl Engine {
         }
         match command.class {
             Class::Own => return self.answer_own(now, id, command, request),
+            Class::PubSub => return self.plan_pubsub(now, id, command, request),
             Class::Transaction => return self.plan_transaction_command(now, id, command, request),
             Class::Store if command.name == "info" => {
                 return RequestPlan::Ask(self.plan_info(command, request));
@@ -318,6 +331,7 @@ impl Engine {
             Class::Store
             | Class::Own
             | Class::Transaction
+            | Class::PubSub
             | Class::Blocking(_)
             | Class::WholeRing(_)
             | Class::Scan(_)
@@ -570,7 +584,7 @@ impl Engine {
     fn plan_own_store(&mut self, command: &'static Command, request: &Request) -> Planned {
         match command.class {
             Class::Refused(reason) => Err(write::error_reply(&reason.text(command.name))),
-            Class::Own | Class::Transaction => Err(unknown(request)),
+            Class::Own | Class::Transaction | Class::PubSub => Err(unknown(request)),
             Class::Everywhere => {
                 // A script too long for our cache still goes to the store.
                 let _ = self.scripts.heed(request);

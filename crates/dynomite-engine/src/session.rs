@@ -1,6 +1,6 @@
 //! One accepted connection: answers leave in the order in which the requests came.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
@@ -13,6 +13,7 @@ use crate::numbers::SourceId;
 use crate::order::Lane;
 use crate::output::Outgoing;
 use crate::parked::Parked;
+use crate::pubsub::Topic;
 use crate::resp3::{self, Shape};
 use crate::transaction::{Queued, Watch};
 
@@ -44,6 +45,9 @@ pub(crate) struct ClientState {
     /// Its commands since `MULTI`.
     pub(crate) queued: Option<Box<Queued>>,
     pub(crate) watch: Option<Watch>,
+    pub(crate) subscriptions: BTreeSet<Topic>,
+    /// How many of them are from `SSUBSCRIBE`.
+    pub(crate) shard_subscriptions: usize,
     /// Its last `SELECT` was refused.
     pub(crate) database_refused: bool,
     /// It asked for RESP3.
@@ -61,12 +65,18 @@ pub(crate) struct ClientState {
 impl ClientState {
     /// Whether earlier commands change the meaning of the next command.
     pub(crate) fn has_mode(&self) -> bool {
-        self.transaction_refused || self.database_refused || self.queued.is_some()
+        self.transaction_refused
+            || self.database_refused
+            || self.queued.is_some()
+            || !self.subscriptions.is_empty()
     }
 
     /// Whether the client would lose something with its connection.
     pub(crate) fn needs_connection(&self) -> bool {
-        self.transaction_refused || self.queued.is_some() || self.watch.is_some()
+        self.transaction_refused
+            || self.queued.is_some()
+            || self.watch.is_some()
+            || !self.subscriptions.is_empty()
     }
 }
 

@@ -82,6 +82,8 @@ impl Engine {
             self.order_watch_event(now, id, attempt, event)
         } else if id == LinkId::SENSOR {
             self.handle_sensor(now, attempt, event)
+        } else if id == LinkId::LISTENER {
+            self.handle_listener(attempt, event)
         } else {
             self.link_mut(LinkId::STORE).is_some_and(|link| {
                 let pipe = link.pipe.as_mut();

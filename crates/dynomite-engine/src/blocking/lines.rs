@@ -183,7 +183,7 @@ impl Engine {
                 peer.is_none_or(|it| now.since_start.saturating_sub(it.heard) < SILENT_COORDINATOR)
             };
             for (asker, ticket) in self.lines.take(sensed, heard) {
-                self.notify_back(now, asker, Notice::Wake(ticket));
+                self.notify_back(asker, Notice::Wake(ticket));
             }
         }
         self.flush_lines();

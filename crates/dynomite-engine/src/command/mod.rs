@@ -129,6 +129,8 @@ pub enum Class {
     Own,
     /// Begins, ends or guards a transaction.
     Transaction,
+    /// Publish and subscribe, between the engines.
+    PubSub,
     /// Refused with a reason.
     Refused(Refusal),
 }

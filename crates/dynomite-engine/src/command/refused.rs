@@ -4,7 +4,7 @@
 
 use dynomite_protocol::resp::Request;
 
-use self::Refusal::{Dangerous, Databases, NotBuilt, OneNode, PubSub};
+use self::Refusal::{Dangerous, Databases, NotBuilt, OneNode};
 use super::table::row;
 use super::{Access, Class, Command};
 
@@ -14,9 +14,6 @@ pub(super) const COMMANDS: &[Command] = &[
     no("flushdb", Dangerous), no("migrate", Dangerous), no("psync", Dangerous),
     no("replconf", Dangerous), no("replicaof", Dangerous), no("restore-asking", Dangerous),
     no("shutdown", Dangerous), no("slaveof", Dangerous), no("sync", Dangerous),
-    no("psubscribe", PubSub), no("publish", PubSub), no("pubsub", PubSub),
-    no("punsubscribe", PubSub), no("spublish", PubSub), no("ssubscribe", PubSub),
-    no("subscribe", PubSub), no("sunsubscribe", PubSub), no("unsubscribe", PubSub),
     no("bgrewriteaof", OneNode), no("bgsave", OneNode), no("monitor", OneNode), no("save", OneNode),
     no("move", Databases), no("swapdb", Databases),
     no("cluster", NotBuilt), no("function", NotBuilt), no("fcall", NotBuilt),
@@ -56,8 +53,6 @@ fn subcommand(command: &Command, word: &[u8]) -> String {
 pub enum Refusal {
     /// It would wipe, stop or re-wire one store behind the back of its replicas.
     Dangerous,
-    /// Messages are not replicated between nodes.
-    PubSub,
     /// One blocked client would hold up every other on the same link.
     Blocking,
     /// It would act on, or show, one node where a client means the ring.
@@ -76,7 +71,6 @@ impl Refusal {
             Self::Dangerous => {
                 "is refused: it would change one store behind the back of its replicas"
             }
-            Self::PubSub => "is not supported: messages do not travel between the nodes of a ring",
             Self::Blocking => "is not taken from a peer: it would block the store's connection",
             Self::OneNode => "is not supported: it would concern one node of the ring only",
             Self::Databases => "is not supported: a ring has one database, number 0",

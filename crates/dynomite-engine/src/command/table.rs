@@ -1,7 +1,9 @@
 //! The supported commands. The refused commands are in `refused.rs`.
 
 use super::Access::{Read, Write};
-use super::Class::{Blocking, Everywhere, Keyed, Own, Scan, Script, Store, Transaction, WholeRing};
+use super::Class::{
+    Blocking, Everywhere, Keyed, Own, PubSub, Scan, Script, Store, Transaction, WholeRing,
+};
 use super::Keys::{
     All, AllButLast, Counted, CountedWithDestination, First, FirstAndStore, FirstTwo, FromSecond,
     Pairs, Second, Streams,
@@ -168,6 +170,12 @@ pub(super) const COMMANDS: &[Command] = &[
     row("bzpopmin", -3, Write, Blocking(AllButLast)), row("bzpopmax", -3, Write, Blocking(AllButLast)),
     row("blmove", 6, Write, Blocking(FirstTwo)), row("brpoplpush", 4, Write, Blocking(FirstTwo)),
     row("blmpop", -5, Write, Blocking(Counted(2))), row("bzmpop", -5, Write, Blocking(Counted(2))),
+    // Publish and subscribe
+    row("subscribe", -2, Read, PubSub), row("unsubscribe", -1, Read, PubSub),
+    row("psubscribe", -2, Read, PubSub), row("punsubscribe", -1, Read, PubSub),
+    row("ssubscribe", -2, Read, PubSub), row("sunsubscribe", -1, Read, PubSub),
+    row("publish", 3, Read, PubSub), row("spublish", 3, Read, PubSub),
+    only(&["channels", "numpat", "numsub", "shardchannels", "shardnumsub"], row("pubsub", -2, Read, PubSub)),
     // Transactions
     row("multi", 1, Read, Transaction), row("exec", 1, Read, Transaction),
     row("discard", 1, Read, Transaction), row("watch", -2, Read, Transaction),

@@ -365,7 +365,7 @@ impl OrderMessage {
 }
 
 /// The content of a whole RESP string; `None` for any other reply.
-pub(super) fn string_of(reply: &Bytes) -> Option<Bytes> {
+pub(crate) fn string_of(reply: &Bytes) -> Option<Bytes> {
     let start = reply.iter().position(|&byte| byte == b'\n')? + 1;
     let is_string = reply.first() == Some(&b'$') && start + 2 <= reply.len();
     is_string.then(|| reply.slice(start..reply.len() - 2))

@@ -7,6 +7,7 @@ use dynomite_protocol::received::{Received, Source};
 use super::message::OrderMessage;
 use super::pending::Waiter;
 use super::replica::Action;
+use super::store::Phase;
 use crate::cut::{Cut, CutId, CutRefused};
 use crate::engine::Engine;
 use crate::now::Now;
@@ -147,6 +148,20 @@ impl Engine {
     /// Whether this is a link to another replica of the own token, while there is an order.
     pub(crate) fn is_replica_link(&self, id: LinkId) -> bool {
         self.replica.wish.is_some() && self.replica.peers.iter().any(|peer| peer.link == id)
+    }
+
+    /// Whether the own store executes requests as the leader's.
+    pub(crate) fn store_leads(&self) -> bool {
+        matches!(
+            self.replica.store.phase(),
+            Phase::Leading | Phase::Demoting(_)
+        )
+    }
+
+    /// Whether the engine of this session has said that it is in the own rack.
+    pub(crate) fn is_of_own_rack(&self, id: SessionId) -> bool {
+        let hello = self.switch.hellos.get(&id);
+        hello.is_some_and(|(hello, _)| hello.rack == self.settings.rack)
     }
 
     /// Any bytes show that a replica lives: its status may wait behind a large entry.

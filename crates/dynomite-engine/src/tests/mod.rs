@@ -11,6 +11,7 @@ mod failover;
 mod large_answers;
 mod numbers;
 mod order;
+mod pubsub;
 mod pxat_fallback;
 mod quorum;
 mod random;

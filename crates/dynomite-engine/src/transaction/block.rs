@@ -115,7 +115,8 @@ fn may_contain(verb: Verb, request: &Request) -> bool {
     };
     match (verb, command.class) {
         (Verb::Watch, _) => command.name == "watch",
-        (Verb::Unwatch, _) | (_, Class::Own | Class::Transaction | Class::Refused(_)) => false,
+        (Verb::Unwatch, _)
+        | (_, Class::Own | Class::Transaction | Class::PubSub | Class::Refused(_)) => false,
         (Verb::Exec, _) => command.objection(request).is_none(),
     }
 }

@@ -57,7 +57,7 @@ pub(crate) struct Layout {
 }
 
 impl Layout {
-    /// Whether the engine executes some commands, which later requests must not overtake.
+    /// Whether the engine executes some commands, which must keep their place among the client's requests.
     fn has_own_commands(&self) -> bool {
         let mut sources = self.answers.iter();
         sources.any(|(source, _)| matches!(source, Source::Engine(..)))
@@ -148,7 +148,13 @@ impl Engine {
         command: &'static Command,
         request: &Request,
     ) -> Option<RequestPlan> {
-        self.client_mut(id)?.queued.as_ref()?;
+        let queued = self.client_mut(id)?.queued.as_ref()?;
+        if command.name == "exec"
+            && queued.layout.has_own_commands()
+            && let Some(plan) = self.wait_for_turn(id, request)
+        {
+            return Some(plan);
+        }
         Some(match command.name {
             "quit" | "reset" => return None,
             "multi" => error("ERR MULTI calls can not be nested"),
@@ -286,8 +292,10 @@ impl Engine {
             Class::Own if command.name == "select" && request.arg(1) != b"0" => {
                 return Err(write::error_reply(error_text::ONE_DATABASE));
             }
-            Class::Own if command.name == "hello" => return Err(not_in_transaction(command)),
-            Class::Own | Class::Transaction => {
+            _ if command.name == "hello" || command.name.ends_with("subscribe") => {
+                return Err(not_in_transaction(command));
+            }
+            Class::Own | Class::Transaction | Class::PubSub => {
                 // A copy, because a slice would keep the whole receive buffer alive.
                 let args: Vec<&[u8]> = request.args_from(0).collect();
                 Source::Engine(command, Request::from_args(&args))
@@ -432,10 +440,12 @@ impl Engine {
         command: &'static Command,
         request: &Request,
     ) -> Bytes {
-        if command.name == "unwatch" {
-            return write::status_reply("OK");
-        }
-        match self.answer_own(now, id, command, request) {
+        let plan = match command.class {
+            Class::Transaction => status("OK"),
+            Class::PubSub => self.plan_pubsub(now, id, command, request),
+            _ => self.answer_own(now, id, command, request),
+        };
+        match plan {
             RequestPlan::Answer(answer) => answer,
             _ => not_in_transaction(command),
         }

@@ -43,6 +43,12 @@ const BLOCKING: &[&str] = &[
     "XADD @x 3-1 f c; XREADGROUP GROUP block c BLOCK 0 STREAMS @x >",
 ];
 
+const MESSAGES: &[&str] = &[
+    "UNSUBSCRIBE; PUNSUBSCRIBE; PUBLISH @c m; MULTI; SET @a 1; PUBLISH @c m; EXEC",
+    "GET @a; SUBSCRIBE @c; SUBSCRIBE @c; PSUBSCRIBE @*; PING; PING p; UNSUBSCRIBE @d; UNSUBSCRIBE",
+    "PUNSUBSCRIBE @*; GET @a",
+];
+
 const OTHERS: &[&str] = &[
     "GEOADD @g 13.4 52.5 m; GEOPOS @g m none; XADD @y 1-1 f v; XINFO STREAM @y",
     "SET @l1 abc; RENAME @l1 @l2; GET @l2",
@@ -72,7 +78,7 @@ fn a_ring_answers_as_its_store_does() {
             for client in [&mut client, &mut bare] {
                 client.ask(&format!("HELLO {protocol} AUTH default secret"));
             }
-            for line in [TRANSACTIONS, GROUPS, BLOCKING, OTHERS].concat() {
+            for line in [TRANSACTIONS, GROUPS, BLOCKING, MESSAGES, OTHERS].concat() {
                 let requests = line.replace('@', &format!("{{t}}{round}"));
                 client.expect(&requests, &bare.ask(&requests));
             }

@@ -23,5 +23,6 @@ mod grid;
 
 mod blocking;
 mod compared;
+mod pubsub;
 mod small_inputs;
 mod transactions;

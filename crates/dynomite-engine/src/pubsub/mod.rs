@@ -1,0 +1,343 @@
+//! Publish and subscribe within a datacenter.
+//!
+//! Every engine knows the topics that have subscribers, and at which nodes. So a message goes straight
+//! from the publisher's node to those nodes, and needs no leader.
+//!
+//! ```text
+//!   subscriber's node ── listen, sync ──▶ every node ── SUBSCRIBE ──▶ its store
+//!                     ◀─ synced ────────             (then the client gets its confirmation)
+//!                     ◀─ message ─────── a client's PUBLISH, or the store's: a script, a keyspace event
+//! ```
+//!
+//! | files | contents |
+//! |---|---|
+//! | `mod` | who listens to a topic, and the way of a message |
+//! | `commands` | the commands of clients |
+//! | `listener`, `glob` | messages from the own store; patterns |
+
+mod commands;
+mod glob;
+mod listener;
+
+use std::collections::BTreeMap;
+
+use bytes::{Bytes, BytesMut};
+use dynomite_protocol::config::Endpoint;
+use dynomite_protocol::resp::write;
+
+use self::commands::Subscribing;
+use self::listener::Listener;
+use crate::engine::Engine;
+use crate::limits::{MAX_PEER_MESSAGE_BYTES, MAX_SUBSCRIBER_BYTES};
+use crate::notice::{Asker, Notice};
+use crate::now::Now;
+use crate::output::{Attempt, Conn, LinkId, SessionId};
+use crate::run_state::RunState;
+use crate::session::Session;
+use crate::wire::WireEvent;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum TopicKind {
+    Channel,
+    Pattern,
+    /// A channel of `SSUBSCRIBE`. It differs from others only in its name space.
+    Shard,
+}
+
+impl TopicKind {
+    pub(crate) const ALL: [Self; 3] = [Self::Channel, Self::Pattern, Self::Shard];
+
+    /// A word of the protocol for this kind, such as `pmessage` for `message`.
+    pub(crate) fn word(self, plain: &str) -> Bytes {
+        let prefix = match self {
+            Self::Channel => "",
+            Self::Pattern => "p",
+            Self::Shard => "s",
+        };
+        format!("{prefix}{plain}").into()
+    }
+}
+
+/// The subject of a subscription.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Topic {
+    pub(crate) kind: TopicKind,
+    pub(crate) name: Bytes,
+}
+
+impl Topic {
+    /// Copies the name: a slice would keep the whole receive buffer alive.
+    fn new(kind: TopicKind, name: &[u8]) -> Self {
+        let name = Bytes::copy_from_slice(name);
+        Self { kind, name }
+    }
+}
+
+/// A message for the subscribers of one topic.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Publication {
+    pub(crate) topic: Topic,
+    pub(crate) channel: Bytes,
+    pub(crate) payload: Bytes,
+}
+
+/// The subscribers of a topic.
+#[derive(Debug, Default)]
+struct Audience {
+    /// Clients of this node, and whether each has had its confirmation.
+    own: BTreeMap<SessionId, bool>,
+    /// The sessions of peers, each with the number of its clients.
+    peers: BTreeMap<SessionId, u64>,
+}
+
+impl Audience {
+    fn size(&self) -> u64 {
+        let sizes = self.peers.values();
+        sizes.fold(self.own.len() as u64, |sum, size| sum.saturating_add(*size))
+    }
+}
+
+#[derive(Debug)]
+pub(crate) struct Topics {
+    audiences: BTreeMap<Topic, Audience>,
+    /// The subscriptions of this node's clients; see [`MAX_TOPIC_BYTES`](crate::limits::MAX_TOPIC_BYTES).
+    bytes: usize,
+    /// Commands that wait for their confirmation, by the number of their sync.
+    subscribing: BTreeMap<u64, Subscribing>,
+    last_sync: u64,
+    listener: Listener,
+}
+
+impl Topics {
+    pub(crate) fn new(store: Endpoint) -> Self {
+        Self {
+            audiences: BTreeMap::new(),
+            bytes: 0,
+            subscribing: BTreeMap::new(),
+            last_sync: 0,
+            listener: Listener::new(store),
+        }
+    }
+
+    /// Changes an audience. The store has a subscription for each audience that is not empty.
+    fn change(&mut self, topic: &Topic, change: impl FnOnce(&mut Audience)) {
+        let known = self.audiences.remove_entry(topic);
+        let was_known = known.is_some();
+        let new = || (Topic::new(topic.kind, &topic.name), Audience::default());
+        let (topic, mut audience) = known.unwrap_or_else(new);
+        change(&mut audience);
+        let has_members = !audience.own.is_empty() || !audience.peers.is_empty();
+        match (was_known, has_members) {
+            (false, true) => self.listener.send("subscribe", &topic),
+            (true, false) => self.listener.send("unsubscribe", &topic),
+            _ => {}
+        }
+        if has_members {
+            self.audiences.insert(topic, audience);
+        }
+    }
+
+    fn of_kind(&self, kind: TopicKind) -> impl Iterator<Item = (&Topic, &Audience)> {
+        let from = self.audiences.range(Topic::new(kind, b"")..);
+        from.take_while(move |(topic, _)| topic.kind == kind)
+    }
+
+    fn connect_if_needed(&mut self) {
+        if !self.listener.is_open() && !self.audiences.is_empty() {
+            self.listener.open(self.audiences.keys());
+        }
+    }
+}
+
+/// The head of a message that no request has asked for: an array, or a push in RESP3.
+fn push_head(out: &mut BytesMut, length: usize, resp3: bool) {
+    let start = out.len();
+    write::array(out, length);
+    if resp3 {
+        out[start] = b'>';
+    }
+}
+
+impl Engine {
+    /// The peers that take notices now.
+    fn listening_peers(&self) -> Vec<LinkId> {
+        let takes = |id: &LinkId| {
+            let link = self.link(*id);
+            link.is_some_and(|link| link.takes_requests() && link.order.is_some())
+        };
+        self.link_ids().filter(takes).collect()
+    }
+
+    /// Tells peers how many clients of this node subscribe to a topic.
+    fn announce(&mut self, now: Now, peers: &[LinkId], topic: &Topic) {
+        let audience = self.topics.audiences.get(topic);
+        let count = audience.map_or(0, |audience| audience.own.len() as u64);
+        for peer in peers {
+            self.notify(now, *peer, Notice::Listen(topic.clone(), count));
+        }
+    }
+
+    /// Tells a peer all topics of this node, over a new connection.
+    pub(crate) fn announce_topics(&mut self, now: Now, peer: LinkId) {
+        let audiences = self.topics.audiences.iter();
+        let own = audiences.filter(|(_, audience)| !audience.own.is_empty());
+        for topic in own.map(|(topic, _)| topic.clone()).collect::<Vec<_>>() {
+            self.announce(now, &[peer], &topic);
+        }
+    }
+
+    pub(crate) fn take_listen(&mut self, peer: SessionId, topic: &Topic, count: u64) {
+        self.topics.change(topic, |audience| {
+            audience.peers.remove(&peer);
+            audience.peers.extend((count > 0).then_some((peer, count)));
+        });
+    }
+
+    pub(crate) fn take_sync(&mut self, asker: Asker, number: u64) {
+        self.topics.connect_if_needed();
+        self.topics.listener.sync(asker, number);
+    }
+
+    pub(crate) fn forget_listening_peer(&mut self, peer: SessionId) {
+        let audiences = self.topics.audiences.iter();
+        let its = audiences.filter(|(_, audience)| audience.peers.contains_key(&peer));
+        for topic in its.map(|(topic, _)| topic.clone()).collect::<Vec<_>>() {
+            self.take_listen(peer, &topic, 0);
+        }
+    }
+
+    pub(crate) fn flush_listener(&mut self) {
+        self.topics.listener.flush();
+        self.outputs.extend(self.topics.listener.outputs.drain(..));
+        while let Some((asker, number)) = self.topics.listener.pop_synced() {
+            self.notify_back(asker, Notice::Synced(number));
+        }
+    }
+
+    pub(crate) fn tick_topics(&mut self, now: Now) {
+        self.topics.connect_if_needed();
+        self.flush_listener();
+        self.expire_subscribing(now);
+    }
+
+    /// Sends a client's message. Returns the number of its receivers.
+    fn publish(&mut self, topic: Topic, payload: &Bytes) -> u64 {
+        let channel = topic.name.clone();
+        let patterns = self.topics.of_kind(TopicKind::Pattern);
+        let patterns = patterns.map(|(pattern, _)| pattern).filter(|pattern| {
+            topic.kind == TopicKind::Channel && glob::matches(&pattern.name, &channel)
+        });
+        let patterns: Vec<Topic> = patterns.cloned().collect();
+        let mut receivers = 0_u64;
+        for topic in std::iter::once(topic).chain(patterns) {
+            let size = self.topics.audiences.get(&topic).map_or(0, Audience::size);
+            receivers = receivers.saturating_add(size);
+            let publication = Publication {
+                topic,
+                channel: channel.clone(),
+                payload: payload.clone(),
+            };
+            self.spread(&publication, false);
+        }
+        receivers
+    }
+
+    /// Sends a message to the subscribers at this node, and to the nodes that have subscribers.
+    fn spread(&mut self, publication: &Publication, own_rack_only: bool) {
+        let topic = &publication.topic;
+        let Some(audience) = self.topics.audiences.get(topic) else {
+            return;
+        };
+        let peers = audience.peers.keys().copied();
+        let peers = peers.filter(|peer| !own_rack_only || self.is_of_own_rack(*peer));
+        for peer in peers.collect::<Vec<_>>() {
+            let unread = self.sessions.get(peer).map_or(0, Session::unread);
+            let notice = if unread > MAX_PEER_MESSAGE_BYTES {
+                self.take_listen(peer, topic, 0);
+                Notice::Dropped(topic.clone())
+            } else {
+                Notice::Message(publication.clone())
+            };
+            self.notify_back(Some(peer), notice);
+        }
+        self.deliver_to_clients(publication);
+    }
+
+    fn confirmed_subscribers(&self, topic: &Topic) -> Vec<SessionId> {
+        let audience = self.topics.audiences.get(topic);
+        let own = audience.into_iter().flat_map(|audience| &audience.own);
+        own.filter_map(|(id, confirmed)| confirmed.then_some(*id))
+            .collect()
+    }
+
+    pub(crate) fn deliver_to_clients(&mut self, publication: &Publication) {
+        let Publication {
+            topic,
+            channel,
+            payload,
+        } = publication;
+        let word = topic.kind.word("message");
+        let pattern = (topic.kind == TopicKind::Pattern).then_some(&topic.name);
+        let strings: Vec<&Bytes> = [Some(&word), pattern, Some(channel), Some(payload)]
+            .into_iter()
+            .flatten()
+            .collect();
+        for id in self.confirmed_subscribers(topic) {
+            let Some(session) = self.sessions.get_mut(id).filter(|it| !it.closing) else {
+                continue;
+            };
+            if session.unread() > MAX_SUBSCRIBER_BYTES {
+                self.give_up_reader(id, MAX_SUBSCRIBER_BYTES);
+                continue;
+            }
+            // A message does not wait for answers: the client may be blocked.
+            let resp3 = session.client().is_some_and(|client| client.resp3);
+            let out = &mut session.out;
+            out.write(|out| push_head(out, strings.len(), resp3));
+            for string in &strings {
+                out.write(|out| write::bulk_head(out, string.len()));
+                out.push(string);
+                out.write(|out| out.extend_from_slice(b"\r\n"));
+            }
+            session.count_unread(&mut self.unread_bytes);
+            self.list(Conn::Session(id));
+        }
+    }
+
+    /// A peer has dropped messages. A closed connection is how a subscriber learns of a gap.
+    pub(crate) fn drop_subscribers(&mut self, topic: &Topic) {
+        let audience = self.topics.audiences.get(topic);
+        let own = audience
+            .into_iter()
+            .flat_map(|audience| audience.own.keys());
+        for id in own.copied().collect::<Vec<_>>() {
+            tracing::warn!(
+                topic = %String::from_utf8_lossy(&topic.name),
+                "closing a subscriber's connection: a peer publishes faster than this node reads"
+            );
+            self.abort(id);
+        }
+    }
+
+    /// Returns whether the connection of the event is still wanted.
+    pub(crate) fn handle_listener(&mut self, attempt: Attempt, event: WireEvent) -> bool {
+        let Some(heard) = self.topics.listener.handle(attempt, event) else {
+            return false;
+        };
+        // Each replica of a token has the same messages. With an order the leader passes them on,
+        // and without an order each replica serves its own rack.
+        let leads = self.store_leads();
+        let serves_rack = self.state == RunState::Normal
+            && !self.replica.holds_store()
+            && !self.is_ordered(self.settings.token);
+        for publication in heard.iter().filter(|_| leads || serves_rack) {
+            let is_marker =
+                publication.channel.starts_with(b"dynomite:") && publication.payload == "x";
+            if !is_marker {
+                self.spread(publication, !leads);
+            }
+        }
+        self.flush_listener();
+        true
+    }
+}

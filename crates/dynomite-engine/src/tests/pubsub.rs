@@ -1,0 +1,100 @@
+//! Messages between engines. They need no store and no order.
+
+use dynomite_protocol::resp::Request;
+
+use super::world::{World, ring};
+use crate::limits::{MAX_SUBSCRIBER_BYTES, MAX_TOPIC_BYTES, PEER_RETRY_MAX, SUBSCRIBE_PATIENCE};
+
+const CONFIRMED: &str = "*3\r\n$9\r\nsubscribe\r\n$1\r\nc\r\n:1\r\n";
+const MESSAGE: &str = "*3\r\n$7\r\nmessage\r\n$1\r\nc\r\n$1\r\nm\r\n";
+
+fn subscriber(world: &mut World, node: usize) -> usize {
+    let client = world.connect(node);
+    assert_eq!(world.ask(client, "SUBSCRIBE c"), CONFIRMED);
+    client
+}
+
+#[test]
+fn a_message_reaches_each_subscriber_of_its_datacenter_once() {
+    let mut world = World::new(&[("dc1", 2), ("dc2", 1)], 2);
+    let clients = [0, 0, 1, 3, 4].map(|node| subscriber(&mut world, node));
+    for node in 0..4 {
+        assert_eq!(world.once(node, "PUBLISH c m"), ":4\r\n");
+        let received = clients.map(|client| world.received(client));
+        assert_eq!(received, [MESSAGE, MESSAGE, MESSAGE, MESSAGE, ""]);
+    }
+    world.hang_up(clients[0]);
+    world.ask(clients[2], "RESET");
+    world.kill(3);
+    assert_eq!(world.once(2, "PUBLISH c m"), ":1\r\n");
+}
+
+#[test]
+fn a_restarted_node_learns_the_topics_again() {
+    let mut world = ring(2, 1);
+    let client = subscriber(&mut world, 0);
+    world.kill(1);
+    world.start(1);
+    world.pass(PEER_RETRY_MAX);
+    assert_eq!(world.once(1, "PUBLISH c m"), ":1\r\n");
+    assert_eq!(world.received(client), MESSAGE);
+}
+
+#[test]
+fn a_subscription_waits_for_a_silent_node_but_not_for_long() {
+    let mut world = ring(2, 1);
+    world.nodes[1].frozen = true;
+    let client = world.connect(0);
+    assert_eq!(world.ask(client, "SUBSCRIBE c"), "");
+    world.once(0, "PUBLISH c early");
+    world.pass(SUBSCRIBE_PATIENCE);
+    assert_eq!(world.received(client), CONFIRMED);
+}
+
+#[test]
+fn a_message_waits_for_the_write_before_it() {
+    let mut world = ring(1, 2);
+    let client = subscriber(&mut world, 0);
+    let publisher = world.connect(0);
+    world.nodes[1].frozen = true;
+    world.ask(publisher, "MSET a 1 b 2 c 3 d 4 e 5 f 6");
+    world.ask(publisher, "PUBLISH c m");
+    assert_eq!(world.received(client), "");
+    world.nodes[1].frozen = false;
+    world.run();
+    assert_eq!(world.received(publisher), "+OK\r\n:1\r\n");
+    assert_eq!(world.received(client), MESSAGE);
+    assert_eq!(world.nodes[0].engine.kept_bytes, 0);
+}
+
+#[test]
+fn a_subscriber_that_does_not_read_is_disconnected() {
+    let mut world = ring(1, 1);
+    let client = subscriber(&mut world, 0);
+    world.stop_reading(client);
+    let publisher = world.connect(0);
+    let request = Request::from_args(&["PUBLISH", "c", &"m".repeat(1 << 19)]);
+    for _ in 0..=MAX_SUBSCRIBER_BYTES >> 19 {
+        assert!(!world.is_closed(client));
+        world.send(publisher, request.raw());
+        world.run();
+    }
+    assert!(world.is_closed(client));
+    assert_eq!(world.nodes[0].engine.unread_bytes, 0);
+}
+
+#[test]
+fn subscriptions_are_bounded_and_end_with_their_client() {
+    let mut world = ring(1, 1);
+    world.stop_store(0);
+    let client = world.connect(0);
+    let mut subscribe = |client, number: usize| {
+        let name = format!("{number}{}", "c".repeat(1 << 19));
+        world.ask(client, &format!("SUBSCRIBE {name}"))
+    };
+    let refused = (0..99).find(|number| subscribe(client, *number).starts_with("-ERR Dynomite"));
+    assert_eq!(refused, Some((MAX_TOPIC_BYTES >> 19) - 1));
+    world.hang_up(client);
+    assert_eq!(world.once(0, "PUBSUB CHANNELS"), "*0\r\n");
+    subscriber(&mut world, 0);
+}

@@ -1,0 +1,102 @@
+//! Messages of clients, transactions, scripts and stores, to subscribers at every node.
+
+use crate::client::Client;
+use crate::grid::Grid;
+use crate::rig::eventually;
+
+/// Asserts that each subscriber gets exactly these messages before a further message.
+#[track_caller]
+fn expect_only(grid: &Grid, subscribers: &mut [Client], messages: &[&str]) {
+    for subscriber in &mut *subscribers {
+        assert_eq!(subscriber.answers(messages.len()), messages.join("; "));
+    }
+    // A follower that repeats a message does so when it executes the entry.
+    grid.wait_until_equal();
+    for node in grid.all() {
+        grid.client(node).ask("PUBLISH c end");
+        for subscriber in &mut *subscribers {
+            assert_eq!(subscriber.answer(), "*[\"message\" \"c\" \"end\"]");
+        }
+    }
+}
+
+#[test]
+fn messages_of_every_origin_reach_every_node_once() {
+    for grid in Grid::each(&[(1, 2), (2, 2)]) {
+        let tags = grid.tags();
+        let subscribe = |node| {
+            let mut client = grid.client(node);
+            client.ask("SUBSCRIBE c; PSUBSCRIBE [d_]?*");
+            client
+        };
+        let mut all: Vec<Client> = grid.all().map(subscribe).collect();
+        let count = all.len();
+        let message = "*[\"message\" \"c\" \"m\"]";
+        let mut client = grid.client(1);
+        client.expect("PUBSUB NUMSUB c x", &format!("*[\"c\" :{count} \"x\" :0]"));
+        client.expect("PUBSUB NUMPAT; PUBSUB CHANNELS", ":1; *[\"c\"]");
+        client.expect("PUBLISH c m; PUBLISH dd m", &format!(":{count}; :{count}"));
+        expect_only(
+            &grid,
+            &mut all,
+            &[message, "*[\"pmessage\" \"[d_]?*\" \"dd\" \"m\"]"],
+        );
+        for key in &tags {
+            let block = format!("MULTI; SET {key} 1; PUBLISH c m; EXEC");
+            client.expect(&block, &format!("+OK; +QUEUED; +QUEUED; *[+OK :{count}]"));
+            let failed = client.ask(&format!("WATCH {key}; INCR {key}; {block}"));
+            assert!(failed.ends_with("*-1"), "{failed}");
+            expect_only(&grid, &mut all, &[message]);
+            let script = "redis.call('INCR',KEYS[1])~return~redis.call('PUBLISH','c','m')";
+            client.expect(&format!("EVAL {script} 1 {key}"), ":1");
+            expect_only(&grid, &mut all, &[message]);
+        }
+        for node in grid.all() {
+            let setting = ["CONFIG", "SET", "notify-keyspace-events", "Ex"];
+            assert_eq!(grid.store(node).ask(&setting).text(), "OK");
+        }
+        for key in &tags {
+            client.expect(&format!("SET {key} v PX 20"), "+OK");
+            let event = format!("*[\"pmessage\" \"[d_]?*\" \"__keyevent@0__:expired\" \"{key}\"]");
+            expect_only(&grid, &mut all, &[&event]);
+        }
+        all[0].expect_error("GET k", "only (P|S)SUBSCRIBE");
+        drop(all);
+        eventually("no node and no store has a topic", || {
+            let at_store = |node| grid.store(node).ask(&["PUBSUB", "NUMPAT"]).text();
+            client.ask("PUBLISH c m") == ":0" && grid.all().all(|node| at_store(node) == "0")
+        });
+    }
+}
+
+#[test]
+fn a_subscriber_in_resp3_gets_messages_in_order_while_it_is_blocked() {
+    for grid in Grid::each(&[(1, 2)]) {
+        let (mut subscriber, mut publisher) = (grid.client(0), grid.client(1));
+        subscriber.ask("HELLO 3");
+        subscriber.expect(
+            "SUBSCRIBE c; SSUBSCRIBE c; GET k",
+            ">[\"subscribe\" \"c\" :1]; >[\"ssubscribe\" \"c\" :1]; _",
+        );
+        subscriber.send("BLPOP q 0");
+        let requests = (0..200).map(|number| match number % 3 {
+            0 => format!("SET k{number} v; PUBLISH c {number}"),
+            1 => format!("MULTI; SET k{number} v; PUBLISH c {number}; EXEC"),
+            _ => format!("SPUBLISH c {number}"),
+        });
+        publisher.ask(&requests.collect::<Vec<_>>().join("; "));
+        for number in 0..200 {
+            let word = if number % 3 == 2 {
+                "smessage"
+            } else {
+                "message"
+            };
+            assert_eq!(
+                subscriber.answer(),
+                format!(">[\"{word}\" \"c\" \"{number}\"]")
+            );
+        }
+        publisher.expect("RPUSH q v", ":1");
+        assert_eq!(subscriber.answer(), "*[\"q\" \"v\"]");
+    }
+}
