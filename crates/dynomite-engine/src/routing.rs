@@ -308,11 +308,15 @@ impl Engine {
         if !self.topology_known {
             return Err(error_text::reply(error_text::STATE));
         }
-        // With one order, the leader's store decides. Other datacenters have their own leaders.
-        // An only replica numbers stream entries too: it does so for transactions and scripts.
-        let is_only = || command.name == "xadd" && self.topology.racks().len() == 1;
-        let is_decided =
-            (self.switch.agreed || is_only()) && self.topology.datacenters().len() == 1;
+        // With one order, the leader's store decides. But a stream entry must have the same id in
+        // every datacenter, and each has its own leaders. An only replica gives ids too, as it does
+        // in transactions and scripts.
+        let is_decided = if command.name == "xadd" {
+            let has_decider = self.switch.agreed || self.topology.racks().len() == 1;
+            has_decider && self.topology.datacenters().len() == 1
+        } else {
+            self.switch.agreed
+        };
         let rewritten = if self.settings.deterministic_writes && !is_decided {
             rewrite::deterministic(command.name, request, now, &mut self.stream_clock)
         } else {

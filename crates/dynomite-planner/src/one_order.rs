@@ -6,12 +6,9 @@
 use dynomite_api::contract::{DesiredOrder, OrderFacts, OrderRole};
 use dynomite_api::crd::{Afterwards, WriteOrder};
 
-use crate::cluster::Cluster;
 use crate::notice::{Notice, Weight};
 use crate::ring::{Node, Ring};
-
-/// The order of a ring without `spec.consistency.order`.
-const DEFAULT_ORDER: WriteOrder = WriteOrder::Classical;
+use crate::spec_validation::Cluster;
 
 /// Why the nodes are not asked for one order.
 enum Unwanted<'a> {
@@ -24,7 +21,7 @@ enum Unwanted<'a> {
 }
 
 fn unwanted<'r>(cluster: &Cluster, ring: &'r Ring<'_>) -> Option<Unwanted<'r>> {
-    if cluster.spec.consistency.order.unwrap_or(DEFAULT_ORDER) == WriteOrder::Classical {
+    if cluster.spec.consistency.order == Some(WriteOrder::Classical) {
         return Some(Unwanted::Classical);
     }
     if cluster.racks.len() < 2 && ring.leaving.is_empty() {
@@ -54,13 +51,23 @@ fn is_unaware(node: &Node<'_>) -> bool {
 
 /// The order for the desired documents.
 pub(crate) fn desired(cluster: &Cluster, ring: &Ring<'_>) -> DesiredOrder {
-    if unwanted(cluster, ring).is_some() {
+    if !is_wanted(cluster, ring) {
         return DesiredOrder::Classical;
     }
     let recovery = &cluster.spec.recovery;
     DesiredOrder::One {
         wait_seconds: (recovery.afterwards == Afterwards::Serve).then_some(recovery.wait_seconds),
     }
+}
+
+/// Whether the nodes are asked for one order.
+pub(crate) fn is_wanted(cluster: &Cluster, ring: &Ring<'_>) -> bool {
+    unwanted(cluster, ring).is_none()
+}
+
+/// Whether a node's store executes the writes of its token.
+pub(crate) fn leads(node: &Node<'_>) -> bool {
+    facts(node).is_some_and(|it| it.role == OrderRole::Leader)
 }
 
 /// The report of a node's engine on the order.
@@ -199,6 +206,9 @@ mod tests {
     fn the_wish_follows_the_spec_and_replaces_no_pod() {
         let mut world = World::settled(3, 1);
         let pods = world.uids();
+        assert_eq!(held(&world), [ONE; 3]);
+        world.edit(|spec| spec.consistency.order = Some(WriteOrder::Classical));
+        world.settle();
         assert_eq!(held(&world), [DesiredOrder::Classical; 3]);
         assert_eq!(said(&world).1, "Classical");
         world.edit(|spec| spec.consistency.order = Some(WriteOrder::One));
@@ -213,7 +223,6 @@ mod tests {
     #[test]
     fn a_new_ring_has_the_wish_in_its_first_documents() {
         let mut world = World::new(resource(3, 1));
-        world.resource.spec.consistency.order = Some(WriteOrder::One);
         for _ in 0..20 {
             world.pass();
             assert!(!held(&world).contains(&DesiredOrder::Classical));
@@ -224,6 +233,8 @@ mod tests {
     #[test]
     fn the_order_does_not_begin_while_a_node_is_behind() {
         let mut world = World::settled(3, 1);
+        world.edit(|spec| spec.consistency.order = Some(WriteOrder::Classical));
+        world.settle();
         for (name, life) in &mut world.lives {
             let source = Source {
                 last: 20,

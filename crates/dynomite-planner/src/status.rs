@@ -16,13 +16,13 @@ use dynomite_api::crd::{
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 
-use crate::cluster::{Cluster, DeclaredRack, Violations};
 use crate::observed::Observed;
 use crate::plan::{Action, Outcome, Plan, StepName, Waiting};
 use crate::racks::quorum::Headroom;
 use crate::remotes::Remote;
 use crate::ring::{Node, Ring};
-use crate::wait::Wait;
+use crate::spec_validation::{Cluster, DeclaredRack, Violations};
+use crate::wait_reasons::Wait;
 
 use softening::Calm;
 
@@ -90,6 +90,7 @@ pub fn status(
         conditions,
         racks,
         tokens: view.tokens(),
+        quorum_racks: ring.counted.wanted.clone(),
         remote_datacenters: crate::remotes::statuses(cluster, observed),
         backup: crate::backup::cluster_status(cluster, observed, now),
         refresh: crate::restore::refresh_status(cluster, observed, now),
@@ -305,6 +306,12 @@ impl StatusInput<'_> {
         let required = write.required(self.ring.counted.racks(self.cluster));
         self.ring.tokens.by_ordinal.iter().find_map(|token| {
             let replicas = self.ring.replicas(*token);
+            let leaders: Vec<_> = self.ring.replicas(*token).filter(|it| crate::one_order::leads(it)).collect();
+            if let Some(leader) = leaders.first() {
+                return leaders.iter().all(|it| it.refuses_writes()).then(|| format!(
+                    "token {token}: the store of its leader {} refuses writes: what it needs, memory \
+                     or room on its volume, stands in status.racks[].nodes[].findings", leader.name));
+            }
             let (refusing, others): (Vec<_>, Vec<_>) =
                 replicas.partition(|node| node.refuses_writes());
             let taking = others.iter().filter(|node| node.may_serve()).count();

@@ -25,15 +25,15 @@ use k8s_openapi::api::core::v1::{Container, Pod, PodSpec, ResourceRequirements};
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 
-use crate::cluster::Cluster;
 use crate::objects::RESIZABLE;
 use crate::plan::{Action, ByContainer, EventKind, Resources};
 use crate::quantity;
 use crate::ring::{Node, Ring};
-use crate::roll::next_pod::{self, Successor};
+use crate::roll::successor_check::{self, Successor};
 use crate::safety;
+use crate::spec_validation::Cluster;
 use crate::step::{Pass, Step};
-use crate::wait::Wait;
+use crate::wait_reasons::Wait;
 
 /// The label in which the `StatefulSet` controller writes a pod's revision.
 pub(crate) const REVISION: &str = "controller-revision-hash";
@@ -91,7 +91,7 @@ pub(crate) fn resize(pass: &Pass<'_>) -> Step {
         }
         let has = Resources::of(node.pod.and_then(|pod| pod.spec.as_ref())).only(&resources);
         let changes = !holds_all(&resources, &has) || !names_all(&resources, &has);
-        if changes && !next_pod::comes(pass, node, &mut step) {
+        if changes && !successor_check::comes(pass, node, &mut step) {
             if step.actions.is_empty() {
                 refused.push(rack);
                 continue;
@@ -168,7 +168,7 @@ pub(crate) fn fit(pass: &Pass<'_>, node: &Node<'_>) -> Fit {
         return Fit::Replace("it is of an older revision".to_owned());
     }
     let has = Resources::of(pod.spec.as_ref()).only(&wanted);
-    let goal = match next_pod::last_result(pass, node) {
+    let goal = match successor_check::last_result(pass, node) {
         Successor::Comes(Some(admitted)) => admitted.only(&wanted),
         Successor::Comes(None) => namespace_defaults::added_to(&wanted, pod),
         // The step tries it, and waits with its reason.
@@ -331,10 +331,18 @@ pub(crate) fn store_settings(cluster: &Cluster, ring: &Ring<'_>, node: &Node<'_>
         settings.max_memory_bytes = keeps;
         return settings;
     }
-    let share = node
-        .pod
-        .and_then(memory_limit)
-        .map(|limit| cluster.share_of(limit));
+    let mut limit = node.pod.and_then(memory_limit);
+    if crate::one_order::is_wanted(cluster, ring) {
+        // A follower takes all that its leader has, whatever its own `maxmemory` says.
+        let running = ring
+            .replicas(node.token)
+            .filter(|it| it.address().is_some());
+        limit = running
+            .filter_map(|it| memory_limit(it.pod?))
+            .chain(limit)
+            .min();
+    }
+    let share = limit.map(|limit| cluster.share_of(limit));
     settings.max_memory_bytes = match (share, settings.max_memory_bytes) {
         (None, declared) => declared,
         (Some(real), 0) => real,
@@ -559,6 +567,12 @@ mod tests {
             world.pass();
         }
         assert_eq!(max_memory(&world, "ring-a-0"), GIB / 100 * 65);
+        assert_eq!(has(&world, "ring-b-0"), Some(2 * GIB));
+        assert_eq!(
+            max_memory(&world, "ring-b-0"),
+            GIB / 100 * 65,
+            "as a leader it would overfill ring-a-0"
+        );
         let pod = world.observed.pods.get_mut("ring-a-0");
         pod.expect("it is there")
             .status
