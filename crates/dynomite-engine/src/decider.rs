@@ -26,9 +26,10 @@ impl Engine {
         self.topology.segment_of(self.settings.token)
     }
 
-    /// Whether some keys are on other nodes than others.
+    /// Whether a rack of this datacenter has its keys on several nodes.
     pub(crate) fn is_spread(&self) -> bool {
-        self.topology.segments() > 1
+        let mut racks = self.topology.racks().iter();
+        racks.any(|rack| rack.nodes.len() > 1)
     }
 
     /// Fails with the client's error unless one store decides the writes of this segment.

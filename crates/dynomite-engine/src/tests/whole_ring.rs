@@ -133,5 +133,9 @@ fn a_sort_by_keys_of_other_nodes_is_refused() {
         let answer = world.once(0, words);
         assert!(!answer.contains("BY and GET"), "{answer}");
     }
-    assert!(!ring(2, 1).once(0, "SORT ids BY w_*").contains("BY and GET"));
+    let mut seeds: Vec<_> = world.nodes.iter().map(|node| node.seed.clone()).collect();
+    seeds[1].rack = "with-another-token".to_owned();
+    for mut world in [ring(2, 1), World::with_seeds(&seeds, |_| {})] {
+        assert!(!world.once(0, "SORT ids BY w_*").contains("BY and GET"));
+    }
 }

@@ -123,6 +123,25 @@ fn every_reader_gets_an_entry_and_each_consumer_of_a_group_gets_another() {
 }
 
 #[test]
+fn a_keeper_that_follows_wakes_its_clients() {
+    for grid in Grid::each(&[(3, 1)]) {
+        grid.node(0).get("/state/standby").unwrap();
+        eventually("another node leads", || grid.leader() != 0);
+        grid.node(0).get("/state/normal").unwrap();
+        let mut client = grid.client(2);
+        eventually("the first rack is the keeper", || {
+            client.expect("BLPOP q 0.05", "*-1");
+            let stats = grid.store(0).ask(&["INFO", "commandstats"]).text();
+            stats.contains("cmdstat_llen")
+        });
+        let mut client = blocked(&grid, 2, "BZPOPMIN z 4", "zcard");
+        grid.client(1).expect("ZADD z 1 m", ":1");
+        assert_eq!(client.answer(), "*[\"z\" \"m\" \"1\"]");
+        assert_eq!(grid.store(0).info("role"), "slave");
+    }
+}
+
+#[test]
 fn workers_empty_the_queue_of_a_full_store() {
     for grid in Grid::each(&[(1, 1)]) {
         let mut client = grid.client(0);
