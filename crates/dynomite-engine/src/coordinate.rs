@@ -44,7 +44,7 @@ impl Engine {
                 self.answer(id, sequence, answer);
                 self.stop_reading(id);
             }
-            RequestPlan::Parked => {}
+            RequestPlan::Later => {}
             RequestPlan::Ask(plan) => self.start_in_lane(now, id, sequence, plan),
         }
     }

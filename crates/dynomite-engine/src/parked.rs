@@ -19,8 +19,6 @@ pub(crate) enum Parked {
     Answers,
     /// The end of the blocking command with this ticket.
     Blocked(u64),
-    /// The confirmation of the subscription with this number.
-    Subscribing(u64),
     /// The answers to the requests before this request, which begins only then.
     Turn(Request),
 }
@@ -56,7 +54,7 @@ impl Engine {
         }
         self.kept_bytes += bytes;
         self.park(id, Parked::Turn(request.clone()));
-        Some(RequestPlan::Parked)
+        Some(RequestPlan::Later)
     }
 
     /// Takes the next step for a client that may be parked.
@@ -68,9 +66,6 @@ impl Engine {
             Some(Parked::Answers) if session.in_flight() == 0 => drop(self.unpark(id)),
             Some(&Parked::Blocked(ticket)) => {
                 self.advance_blocked(now, ticket, session.closing || session.has_ended);
-            }
-            Some(&Parked::Subscribing(number)) if session.in_flight() == 1 => {
-                self.advance_subscribing(number);
             }
             Some(Parked::Turn(_)) if session.in_flight() == 1 => {
                 let sequence = session.newest();
@@ -85,10 +80,8 @@ impl Engine {
 
     /// The connection of a client is gone.
     pub(crate) fn abandon_parked(&mut self, now: Now, id: SessionId) {
-        match self.unpark(id) {
-            Some(Parked::Blocked(ticket)) => self.unblock(now, ticket, Bytes::new()),
-            Some(Parked::Subscribing(number)) => self.abandon_subscribing(number),
-            _ => {}
+        if let Some(Parked::Blocked(ticket)) = self.unpark(id) {
+            self.unblock(now, ticket, Bytes::new());
         }
     }
 }

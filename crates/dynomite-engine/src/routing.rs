@@ -35,8 +35,8 @@ pub(crate) enum RequestPlan {
     AnswerAndClose(Bytes),
     /// Ask stores or peers.
     Ask(JobPlan),
-    /// The client is parked, and gets its answer later.
-    Parked,
+    /// The engine has kept the request, and answers it later.
+    Later,
 }
 
 /// The parts to send, and how to merge their answers.

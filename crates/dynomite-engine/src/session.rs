@@ -132,6 +132,8 @@ pub(crate) struct Session {
     pub(crate) out: Outgoing,
     pub(crate) lane: Lane,
     slots: VecDeque<Slot>,
+    /// Messages for a subscriber, each with the sequence number of the answer that follows it.
+    messages: VecDeque<(u64, Bytes)>,
     /// Sequence number of the first slot.
     first: u64,
     /// How many requests of a client may be open.
@@ -159,6 +161,7 @@ impl Session {
             out: Outgoing::default(),
             lane: Lane::default(),
             slots: VecDeque::new(),
+            messages: VecDeque::new(),
             first: 0,
             window: FIRST_WINDOW,
             waiting: 0,
@@ -305,9 +308,26 @@ impl Session {
                     .write(|out| dnode::write_header(out, &header, answer.len()));
             }
             self.out.push(&answer);
+            while let Some((_, message)) = self.messages.pop_front_if(|it| it.0 <= self.first) {
+                self.waiting -= message.len();
+                self.out.push(&message);
+            }
             sends = true;
         }
         sends
+    }
+
+    /// Sends a subscriber a message, behind the answers to its requests. It does not wait for a
+    /// parked request, which may block for ever.
+    pub(crate) fn push_message(&mut self, message: &Bytes) {
+        let earlier = self.counted_requests() as u64;
+        if earlier == 0 && self.messages.is_empty() {
+            self.out.push(message);
+        } else {
+            self.waiting += message.len();
+            self.messages
+                .push_back((self.first + earlier, message.clone()));
+        }
     }
 
     /// Bytes of answers that the other side has not read.
@@ -325,6 +345,7 @@ impl Session {
     /// Drops all answers, including those still to come.
     pub(crate) fn forget_answers(&mut self) {
         self.slots.clear();
+        self.messages.clear();
         self.waiting = 0;
         self.out.clear();
     }

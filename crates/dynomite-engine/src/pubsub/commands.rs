@@ -13,15 +13,15 @@ use crate::limits::{BOOKKEEPING_BYTES, MAX_TOPIC_BYTES, SUBSCRIBE_PATIENCE};
 use crate::notice::Notice;
 use crate::now::Now;
 use crate::output::{LinkId, SessionId};
-use crate::parked::Parked;
 use crate::routing::RequestPlan;
 
 /// A command that is confirmed when all nodes know its topics. So the client gets every message that
-/// is published after the confirmation, at any node.
+/// is published after the confirmation, at any node. Many clients do not wait for it, so the
+/// subscription takes effect at once, and its first messages wait behind the confirmation.
 #[derive(Debug)]
 pub(super) struct Subscribing {
     session: SessionId,
-    topics: Vec<Topic>,
+    sequence: u64,
     answer: Bytes,
     awaited: Vec<LinkId>,
     deadline: Duration,
@@ -126,7 +126,7 @@ impl Engine {
             return RequestPlan::Answer(error_text::reply(error_text::TOO_MANY_SUBSCRIPTIONS));
         }
         let (kind, mut nodes) = (kind_of(command), self.listening_peers());
-        let (mut topics, mut answer) = (Vec::new(), BytesMut::new());
+        let mut answer = BytesMut::new();
         for name in request.args_from(1) {
             let topic = Topic::new(kind, name);
             if let Some(client) = self.client_mut(id)
@@ -135,66 +135,53 @@ impl Engine {
                 client.shard_subscriptions += usize::from(kind == TopicKind::Shard);
                 self.topics.bytes += bytes_of(name);
                 self.topics.change(&topic, |audience| {
-                    audience.own.insert(id, false);
+                    audience.own.insert(id);
                 });
                 self.announce(now, &nodes, &topic);
-                topics.push(topic);
             }
             self.confirm(&mut answer, id, command, Some(name));
         }
         nodes.retain(|node| self.link(*node).is_some_and(|link| !link.suspect));
         nodes.push(LinkId::STORE);
+        self.topics.bytes += answer.len();
         self.topics.last_sync += 1;
         let number = self.topics.last_sync;
         let subscribing = Subscribing {
             session: id,
-            topics,
+            sequence: self.sessions[id].newest(),
             answer: answer.freeze(),
             awaited: nodes.clone(),
             deadline: now.since_start + SUBSCRIBE_PATIENCE,
         };
         self.topics.subscribing.insert(number, subscribing);
-        self.park(id, Parked::Subscribing(number));
         for node in nodes {
             self.notify(now, node, Notice::Sync(number));
         }
-        RequestPlan::Parked
+        RequestPlan::Later
     }
 
     pub(crate) fn take_synced(&mut self, node: LinkId, number: u64) {
         if let Some(subscribing) = self.topics.subscribing.get_mut(&number) {
             subscribing.awaited.retain(|awaited| *awaited != node);
-            self.woken.push(subscribing.session);
+            if subscribing.awaited.is_empty() {
+                self.finish_subscribing(number);
+            }
         }
     }
 
     pub(super) fn expire_subscribing(&mut self, now: Now) {
-        let all = self.topics.subscribing.values_mut();
-        for subscribing in all.take_while(|it| it.deadline <= now.since_start) {
-            subscribing.awaited.clear();
-            self.woken.push(subscribing.session);
-        }
-    }
-
-    /// Confirms a command if all nodes know it. The client's earlier requests must have their answers.
-    pub(crate) fn advance_subscribing(&mut self, number: u64) {
-        let subscribing = self.topics.subscribing.get(&number);
-        if subscribing.is_some_and(|it| it.awaited.is_empty())
-            && let Some(done) = self.topics.subscribing.remove(&number)
+        while let Some((&number, oldest)) = self.topics.subscribing.first_key_value()
+            && oldest.deadline <= now.since_start
         {
-            for topic in &done.topics {
-                self.topics.change(topic, |audience| {
-                    audience.own.insert(done.session, true);
-                });
-            }
-            let sequence = self.sessions[done.session].newest();
-            self.answer(done.session, sequence, done.answer);
-            self.unpark(done.session);
+            self.finish_subscribing(number);
         }
     }
 
-    pub(crate) fn abandon_subscribing(&mut self, number: u64) {
-        self.topics.subscribing.remove(&number);
+    fn finish_subscribing(&mut self, number: u64) {
+        if let Some(done) = self.topics.subscribing.remove(&number) {
+            self.topics.bytes -= done.answer.len();
+            self.answer(done.session, done.sequence, done.answer);
+        }
     }
 
     fn end_subscription(&mut self, now: Now, id: SessionId, peers: &[LinkId], topic: &Topic) {

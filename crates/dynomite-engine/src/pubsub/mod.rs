@@ -19,7 +19,7 @@ mod commands;
 mod glob;
 mod listener;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::{Bytes, BytesMut};
 use dynomite_protocol::config::Endpoint;
@@ -81,11 +81,27 @@ pub(crate) struct Publication {
     pub(crate) payload: Bytes,
 }
 
+impl Publication {
+    /// The message as a subscriber gets it.
+    fn frame(&self, resp3: bool) -> Bytes {
+        let is_pattern = self.topic.kind == TopicKind::Pattern;
+        let mut out = BytesMut::with_capacity(self.payload.len() + self.channel.len() + 64);
+        push_head(&mut out, 3 + usize::from(is_pattern), resp3);
+        write::bulk(&mut out, &self.topic.kind.word("message"));
+        if is_pattern {
+            write::bulk(&mut out, &self.topic.name);
+        }
+        write::bulk(&mut out, &self.channel);
+        write::bulk(&mut out, &self.payload);
+        out.freeze()
+    }
+}
+
 /// The subscribers of a topic.
 #[derive(Debug, Default)]
 struct Audience {
-    /// Clients of this node, and whether each has had its confirmation.
-    own: BTreeMap<SessionId, bool>,
+    /// Clients of this node.
+    own: BTreeSet<SessionId>,
     /// The sessions of peers, each with the number of its clients.
     peers: BTreeMap<SessionId, u64>,
 }
@@ -263,26 +279,15 @@ impl Engine {
         self.deliver_to_clients(publication);
     }
 
-    fn confirmed_subscribers(&self, topic: &Topic) -> Vec<SessionId> {
+    fn own_subscribers(&self, topic: &Topic) -> Vec<SessionId> {
         let audience = self.topics.audiences.get(topic);
-        let own = audience.into_iter().flat_map(|audience| &audience.own);
-        own.filter_map(|(id, confirmed)| confirmed.then_some(*id))
-            .collect()
+        audience.map_or_else(Vec::new, |audience| audience.own.iter().copied().collect())
     }
 
     pub(crate) fn deliver_to_clients(&mut self, publication: &Publication) {
-        let Publication {
-            topic,
-            channel,
-            payload,
-        } = publication;
-        let word = topic.kind.word("message");
-        let pattern = (topic.kind == TopicKind::Pattern).then_some(&topic.name);
-        let strings: Vec<&Bytes> = [Some(&word), pattern, Some(channel), Some(payload)]
-            .into_iter()
-            .flatten()
-            .collect();
-        for id in self.confirmed_subscribers(topic) {
+        // All subscribers with the same protocol share one copy.
+        let mut frames = [None, None];
+        for id in self.own_subscribers(&publication.topic) {
             let Some(session) = self.sessions.get_mut(id).filter(|it| !it.closing) else {
                 continue;
             };
@@ -290,15 +295,9 @@ impl Engine {
                 self.give_up_reader(id, MAX_SUBSCRIBER_BYTES);
                 continue;
             }
-            // A message does not wait for answers: the client may be blocked.
             let resp3 = session.client().is_some_and(|client| client.resp3);
-            let out = &mut session.out;
-            out.write(|out| push_head(out, strings.len(), resp3));
-            for string in &strings {
-                out.write(|out| write::bulk_head(out, string.len()));
-                out.push(string);
-                out.write(|out| out.extend_from_slice(b"\r\n"));
-            }
+            let frame = frames[usize::from(resp3)].get_or_insert_with(|| publication.frame(resp3));
+            session.push_message(frame);
             session.count_unread(&mut self.unread_bytes);
             self.list(Conn::Session(id));
         }
@@ -306,11 +305,7 @@ impl Engine {
 
     /// A peer has dropped messages. A closed connection is how a subscriber learns of a gap.
     pub(crate) fn drop_subscribers(&mut self, topic: &Topic) {
-        let audience = self.topics.audiences.get(topic);
-        let own = audience
-            .into_iter()
-            .flat_map(|audience| audience.own.keys());
-        for id in own.copied().collect::<Vec<_>>() {
+        for id in self.own_subscribers(topic) {
             tracing::warn!(
                 topic = %String::from_utf8_lossy(&topic.name),
                 "closing a subscriber's connection: a peer publishes faster than this node reads"

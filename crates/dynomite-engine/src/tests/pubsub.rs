@@ -46,9 +46,27 @@ fn a_subscription_waits_for_a_silent_node_but_not_for_long() {
     world.nodes[1].frozen = true;
     let client = world.connect(0);
     assert_eq!(world.ask(client, "SUBSCRIBE c"), "");
-    world.once(0, "PUBLISH c early");
     world.pass(SUBSCRIBE_PATIENCE);
     assert_eq!(world.received(client), CONFIRMED);
+}
+
+#[test]
+fn a_client_that_does_not_wait_for_its_confirmations_gets_early_messages_behind_them() {
+    let mut world = ring(3, 1);
+    world.nodes[2].frozen = true;
+    let client = world.connect(0);
+    world.ask(client, "SUBSCRIBE b");
+    world.ask(client, "SUBSCRIBE c");
+    assert_eq!(world.once(1, "PUBLISH c m"), ":1\r\n");
+    assert_eq!(world.ask(client, "UNSUBSCRIBE c"), "");
+    world.nodes[2].frozen = false;
+    world.run();
+    assert_eq!(
+        world.received(client).replace("\r\n", " "),
+        "*3 $9 subscribe $1 b :1 *3 $9 subscribe $1 c :2 *3 $7 message $1 c $1 m \
+         *3 $11 unsubscribe $1 c :1 "
+    );
+    assert_eq!(world.nodes[0].engine.unread_bytes, 0);
 }
 
 #[test]
