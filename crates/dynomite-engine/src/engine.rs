@@ -14,6 +14,7 @@ use dynomite_protocol::topology::{Member, Topology};
 use slotmap::SlotMap;
 
 use crate::backpressure::Pressure;
+use crate::blocking::{BlockedClients, Lines};
 use crate::counters::{Counters, Histogram, StoreRequests};
 use crate::cut::Cuts;
 use crate::job::{Job, JobId};
@@ -26,6 +27,7 @@ use crate::numbers::Numbers;
 use crate::order::{Replica, Routes, Switch};
 use crate::output::{Conn, LinkId, Output, SessionId};
 use crate::overtaken::Newest;
+use crate::pubsub::Topics;
 use crate::quorum_racks::Voters;
 use crate::rewrite::StreamClock;
 use crate::run_state::{HeldWrites, RunState};
@@ -158,6 +160,12 @@ pub struct Engine {
     pub(crate) job_bytes: usize,
     pub(crate) client_jobs: usize,
     pub(crate) partial_bytes: usize,
+    /// See [`MAX_KEPT_BYTES`](crate::limits::MAX_KEPT_BYTES).
+    pub(crate) kept_bytes: usize,
+    pub(crate) watches_ever: u64,
+    pub(crate) blocked: BlockedClients,
+    pub(crate) lines: Lines,
+    pub(crate) topics: Topics,
     /// Bytes of answers that clients and connected peers have not read.
     pub(crate) unread_bytes: usize,
     pub(crate) state: RunState,
@@ -234,6 +242,11 @@ impl Engine {
             job_bytes: 0,
             client_jobs: 0,
             partial_bytes: 0,
+            kept_bytes: 0,
+            watches_ever: 0,
+            topics: Topics::new(settings.store.clone()),
+            blocked: BlockedClients::default(),
+            lines: Lines::new(settings.store.clone()),
             unread_bytes: 0,
             state: settings.start_state,
             held: HeldWrites::default(),
@@ -338,8 +351,11 @@ impl Engine {
             } else if !session.is_store() {
                 self.counters.dnode_client_eof += 1;
             }
-            self.end_source(now, id);
-            self.stop_reading(id);
+            session.has_ended = true;
+            if session.parked.is_none() {
+                self.end_source(now, id);
+                self.stop_reading(id);
+            }
             self.woken.push(id);
         }
         self.settle(now);
@@ -348,6 +364,7 @@ impl Engine {
     /// Records that a coordinator sends nothing more over this connection.
     fn end_source(&mut self, now: Now, id: SessionId) {
         self.end_order_session(now, id);
+        self.forget_notices(id);
         let peer = self.sessions.get(id).and_then(Session::peer);
         if let Some(PeerSpeaks::Source(source)) = peer.map(|peer| peer.speaks) {
             self.numbers.session_ended(now.since_start, source, id);
@@ -358,6 +375,9 @@ impl Engine {
     pub fn handle_session_closed(&mut self, now: Now, id: SessionId) {
         self.end_source(now, id);
         self.stop_reading(id);
+        self.abandon_parked(now, id);
+        self.end_transaction(now, id);
+        self.end_subscriptions(now, id);
         if let Some(mut session) = self.sessions.remove(id) {
             session.forget_answers();
             session.count_unread(&mut self.unread_bytes);
@@ -505,7 +525,7 @@ impl Engine {
     }
 
     /// Closes a session that does not read its answers.
-    fn give_up_reader(&mut self, id: SessionId, limit: usize) {
+    pub(crate) fn give_up_reader(&mut self, id: SessionId, limit: usize) {
         if let Some(session) = self.sessions.get(id) {
             tracing::warn!(
                 who = session.name(),

@@ -8,6 +8,7 @@ use dynomite_protocol::resp::{ProtocolError, Request, write};
 
 use crate::engine::Engine;
 use crate::limits::MAX_OUTPUT_BYTES;
+use crate::notice::Notice;
 use crate::now::{Now, millis};
 use crate::numbers;
 use crate::order::OrderMessage;
@@ -35,9 +36,12 @@ impl Engine {
             let Some(session) = self.sessions.get_mut(id) else {
                 return;
             };
-            if session.closing {
-                return;
+            if session.parked.is_some() {
+                self.advance_parked(now, id);
             }
+            let Some(session) = self.sessions.get(id).filter(|session| !session.closing) else {
+                return;
+            };
             if session.paused {
                 if !session.has_room() || self.must_wait(id) {
                     return;
@@ -53,7 +57,7 @@ impl Engine {
                 self.pause(id);
                 return;
             }
-            let Some(session) = self.sessions.get_mut(id) else {
+            let Some(session) = self.sessions.get_mut(id).filter(|it| it.parked.is_none()) else {
                 return;
             };
             let before = session.inbox.len();
@@ -65,6 +69,7 @@ impl Engine {
             let next = next_request(session, limits);
             self.partial_bytes -= before - session.inbox.len();
             match next {
+                Next::Nothing if session.has_ended => return self.stop_reading(id),
                 Next::Nothing => {
                     if session.inbox.is_empty() {
                         // An idle connection holds no buffer.
@@ -79,6 +84,11 @@ impl Engine {
                     self.take(now, id, &request, header.as_ref());
                 }
                 Next::Word(tag) => self.take_word(now, id, tag),
+                Next::Order(Some(OrderMessage::Notice(number, strings))) => {
+                    if let Some(notice) = Notice::read(number, &strings) {
+                        self.take_notice(Some(id), notice);
+                    }
+                }
                 Next::Order(Some(message)) => self.take_order_message(now, id, message),
                 Next::Order(None) => {}
                 Next::Malformed(error) => {
@@ -92,6 +102,7 @@ impl Engine {
                     } else {
                         format!("ERR Protocol error: {error}")
                     };
+                    self.fail_transaction(id);
                     self.answer(id, sequence, write::error_reply(&text));
                     self.has_arrived(id);
                     if !is_skipped {
@@ -258,7 +269,8 @@ impl Engine {
         let sends = session.answer(sequence, answer);
         session.leave_if_answered();
         session.count_unread(&mut self.unread_bytes);
-        if session.paused || session.closing || session.unread() > MAX_OUTPUT_BYTES {
+        let waits = session.paused || session.closing || session.parked.is_some();
+        if waits || session.unread() > MAX_OUTPUT_BYTES {
             self.woken.push(id);
         }
         if sends {

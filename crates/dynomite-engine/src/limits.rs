@@ -112,3 +112,39 @@ pub const MAX_SCRIPT_BYTES: usize = 256 * 1024;
 /// Bytes by which a forwarded request may grow: a script replaces its digest, absolute times
 /// replace relative times.
 pub const MAX_GROWTH: usize = MAX_SCRIPT_BYTES + 1024;
+
+/// Bytes of requests that the engine keeps for its clients, such as queued transactions.
+pub const MAX_KEPT_BYTES: usize = 256 * 1024 * 1024;
+
+/// Bytes that count for each kept item, in addition to its content.
+pub const BOOKKEEPING_BYTES: usize = 160;
+
+/// Watches at one store, each with a connection; beyond, the `EXEC` of the oldest watch fails.
+pub const MAX_WATCHES: u32 = 1024;
+
+/// Connections to the store that stay open for later watches.
+pub const IDLE_WATCH_CONNECTIONS: usize = 32;
+
+/// How often a blocked client's command is tried although no keeper has woken it.
+pub const BLOCKED_RETRY: Duration = Duration::from_secs(5);
+
+/// Bytes of the keys for which clients stand in line at one keeper; beyond, they only retry.
+pub const MAX_LINES_BYTES: usize = 16 * 1024 * 1024;
+
+/// Keys that a store tracks for its keeper: more than [`MAX_LINES_BYTES`] has room for.
+pub const TRACKED_KEYS: usize = MAX_LINES_BYTES / BOOKKEEPING_BYTES + 10_000;
+
+/// Silence of a coordinator after which a keeper passes over its clients.
+pub const SILENT_COORDINATOR: Duration = Duration::from_secs(2);
+
+/// Bytes of the subscriptions of one node's clients; beyond, new subscriptions are refused.
+pub const MAX_TOPIC_BYTES: usize = 32 * 1024 * 1024;
+
+/// Unread bytes at which a subscriber is disconnected, as by default in Redis.
+pub const MAX_SUBSCRIBER_BYTES: usize = 32 * 1024 * 1024;
+
+/// Unread bytes of a peer at which it gets no more messages, and disconnects their subscribers.
+pub const MAX_PEER_MESSAGE_BYTES: usize = 64 * 1024 * 1024;
+
+/// How long a subscription waits for silent nodes before it is confirmed.
+pub const SUBSCRIBE_PATIENCE: Duration = Duration::from_secs(1);

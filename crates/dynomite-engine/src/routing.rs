@@ -8,7 +8,7 @@ use dynomite_protocol::dnode::MAGIC as PEER_MAGIC;
 use dynomite_protocol::resp::{Request, write};
 use smallvec::{SmallVec, smallvec};
 
-use crate::command::{self, Access, Class, Command, Compare, Keys, Split};
+use crate::command::{self, Access, Class, Command, Compare, Keys, Refusal, Split};
 use crate::engine::Engine;
 use crate::error_text;
 use crate::job::{JobPart, Merge, Numbering};
@@ -18,7 +18,9 @@ use crate::output::{LinkId, SessionId};
 use crate::overtaken::Arrival;
 use crate::protection::Protection;
 use crate::rewrite;
+use crate::script_guard::guarded;
 use crate::session::{Role, Session};
+use crate::transaction;
 use crate::verdict::{Question, Rule};
 
 /// The routing decision for a request.
@@ -33,6 +35,8 @@ pub(crate) enum RequestPlan {
     AnswerAndClose(Bytes),
     /// Ask stores or peers.
     Ask(JobPlan),
+    /// The engine has kept the request, and answers it later.
+    Later,
 }
 
 /// The parts to send, and how to merge their answers.
@@ -83,6 +87,23 @@ fn command_of(request: &Request) -> Result<&'static Command, Bytes> {
         Some(why) => Err(write::error_reply(&why)),
         None => Ok(command),
     }
+}
+
+/// The command of a request from a coordinator of this datacenter.
+fn command_of_peer(request: &Request) -> Result<&'static Command, Bytes> {
+    if transaction::is_block(request.raw()) {
+        return Ok(transaction::command_of_block(request));
+    }
+    command_to_pass_on(request)
+}
+
+/// The command of a request that reaches a store as it is.
+fn command_to_pass_on(request: &Request) -> Result<&'static Command, Bytes> {
+    let command = command_of(request)?;
+    if command.blocks(request) {
+        return Err(write::error_reply(&Refusal::Blocking.text(command.name)));
+    }
+    Ok(command)
 }
 
 fn wrong_arity(command: &Command) -> Bytes {
@@ -141,44 +162,70 @@ impl Engine {
         }
         let command = match command_of(request) {
             Ok(command) => command,
-            Err(answer) => return RequestPlan::Answer(answer),
+            Err(answer) => {
+                self.fail_transaction(id);
+                return RequestPlan::Answer(answer);
+            }
         };
-        if let Some(answer) = self.answer_after_refusal(id, command) {
-            return RequestPlan::Answer(answer);
+        if self.client_mut(id).is_some_and(|client| client.has_mode()) {
+            if let Some(answer) = self.answer_after_refusal(id, command) {
+                self.fail_transaction(id);
+                return RequestPlan::Answer(answer);
+            }
+            if let Some(answer) = self.answer_subscriber(id, command, request) {
+                return RequestPlan::Answer(answer);
+            }
+            if let Some(plan) = self.plan_in_transaction(now, id, command, request) {
+                return plan;
+            }
+        }
+        // A message often announces the writes before it.
+        if command.class == Class::PubSub
+            && command.name.ends_with("publish")
+            && let Some(plan) = self.wait_for_turn(id, request)
+        {
+            return plan;
         }
         match command.access {
             Access::Read => self.counters.client_read_requests += 1,
             Access::Write => self.counters.client_write_requests += 1,
         }
         match command.class {
-            Class::Own => return self.answer_own(id, command, request),
-            Class::Store if command.name == "info" && self.replica.holds_store() => {
-                let merge = Merge::Info;
-                return RequestPlan::Ask(JobPlan {
-                    merge,
-                    ..store_only(command, request)
-                });
+            Class::Own => return self.answer_own(now, id, command, request),
+            Class::PubSub => return self.plan_pubsub(now, id, command, request),
+            Class::Transaction => return self.plan_transaction_command(now, id, command, request),
+            Class::Store if command.name == "info" => {
+                return RequestPlan::Ask(self.plan_info(command, request));
             }
             Class::Store => return RequestPlan::Ask(store_only(command, request)),
             Class::WholeRing(gather) => {
                 return self.plan_whole_ring(command, gather, request).into();
             }
             Class::Scan(scanned) => return self.plan_scan(command, scanned, request).into(),
+            _ if command.blocks(request) => {
+                let plan = self.plan_blocking(now, id, command, request);
+                return plan.unwrap_or_else(RequestPlan::Answer);
+            }
             _ => {}
         }
+        let reach = self.reach_of(id, command.access);
+        self.plan_by_keys(now, command, request, reach).into()
+    }
+
+    /// The reach of a client's request.
+    pub(crate) fn reach_of(&self, id: SessionId, access: Access) -> Reach {
         let own_level = match self.sessions.get(id).map(|session| &session.role) {
             Some(Role::Client(client)) => client.consistency,
             _ => None,
         };
-        let ring_level = match command.access {
+        let ring_level = match access {
             Access::Read => self.read_level,
             Access::Write => self.write_level,
         };
-        let reach = Reach {
+        Reach {
             level: own_level.unwrap_or(ring_level),
             abroad: true,
-        };
-        self.plan_by_keys(now, command, request, reach).into()
+        }
     }
 
     /// Plans a request that another datacenter forwarded, for all racks of this datacenter.
@@ -187,7 +234,7 @@ impl Engine {
             level: Consistency::DcOne,
             abroad: false,
         };
-        let planned = command_of(request).and_then(|command| match command.class {
+        let planned = command_to_pass_on(request).and_then(|command| match command.class {
             Class::Store | Class::Own | Class::WholeRing(_) | Class::Scan(_) => {
                 self.plan_own_store(command, request)
             }
@@ -205,7 +252,7 @@ impl Engine {
         sent: Duration,
     ) -> RequestPlan {
         let Some(tag) = tag else {
-            let planned = command_of(request);
+            let planned = command_of_peer(request);
             return planned
                 .and_then(|command| self.plan_own_store(command, request))
                 .into();
@@ -214,7 +261,7 @@ impl Engine {
             self.counters.late_writes += 1;
             return RequestPlan::Answer(error_text::reply(error_text::PAST));
         }
-        let command = match command_of(request) {
+        let command = match command_of_peer(request) {
             Ok(command) => command,
             Err(answer) => {
                 self.numbers.passed(tag);
@@ -262,9 +309,14 @@ impl Engine {
             return Err(error_text::reply(error_text::STATE));
         }
         // With one order, the leader's store decides. But a stream entry must have the same id in
-        // every datacenter, and each has its own leaders.
-        let is_decided = self.switch.agreed
-            && (self.topology.datacenters().len() == 1 || command.name != "xadd");
+        // every datacenter, and each has its own leaders. An only replica gives ids too, as it does
+        // in transactions and scripts.
+        let is_decided = if command.name == "xadd" {
+            let has_decider = self.switch.agreed || self.topology.racks().len() == 1;
+            has_decider && self.topology.datacenters().len() == 1
+        } else {
+            self.switch.agreed
+        };
         let rewritten = if self.settings.deterministic_writes && !is_decided {
             rewrite::deterministic(command.name, request, now, &mut self.stream_clock)
         } else {
@@ -282,6 +334,9 @@ impl Engine {
             Class::Everywhere => self.plan_everywhere(command, request),
             Class::Store
             | Class::Own
+            | Class::Transaction
+            | Class::PubSub
+            | Class::Blocking(_)
             | Class::WholeRing(_)
             | Class::Scan(_)
             | Class::Refused(_) => Err(unknown(request)),
@@ -309,21 +364,39 @@ impl Engine {
         if keys == Keys::Pairs && request.len().is_multiple_of(2) {
             return Err(wrong_arity(command));
         }
-        let segment = self.common_segment(request, &found)?.ok_or_else(|| {
-            error_text::reply(match self.settings.placement.hash_tag {
-                Some(_) => error_text::CROSS_SLOT,
-                None => error_text::CROSS_SLOT_WITHOUT_TAGS,
-            })
-        })?;
-        let is_spread = self
-            .topology
-            .racks()
-            .iter()
-            .any(|rack| rack.nodes.len() > 1);
-        if is_spread && command.name.starts_with("sort") && command::sorts_by_other_keys(request) {
+        let segment = self.common_segment(request, &found)?;
+        let segment = segment.ok_or_else(|| self.cross_slot("this command"))?;
+        self.check_sort(command, request)?;
+        let mut plan = self.plan_one(command, request, segment, reach);
+        if command.needs_decider {
+            self.check_decider(command.name, segment)?;
+            plan.parts[0].needs_decider = true;
+        }
+        Ok(plan)
+    }
+
+    /// The error for keys of several nodes. It has the code of Redis Cluster, which clients know.
+    pub(crate) fn cross_slot(&self, what: &str) -> Bytes {
+        let advice = match self.settings.placement.hash_tag {
+            Some(tag) => {
+                let (open, close) = (char::from(tag.open), char::from(tag.close));
+                format!("; give them a common hash tag, as in {open}tag{close}:key")
+            }
+            None => ", and this ring has no hash tags to keep them together: a ring gets them \
+                     when it is made, by hash_tag in dynomite.settings"
+                .to_owned(),
+        };
+        write::error_reply(&format!(
+            "CROSSSLOT Dynomite: Keys of {what} are on several nodes{advice}"
+        ))
+    }
+
+    pub(crate) fn check_sort(&self, command: &Command, request: &Request) -> Result<(), Bytes> {
+        let is_sort = command.name.starts_with("sort");
+        if is_sort && self.is_spread() && command::sorts_by_other_keys(request) {
             return Err(error_text::reply(error_text::SORT_SPANS));
         }
-        Ok(self.plan_one(command, request, segment, reach))
+        Ok(())
     }
 
     fn plan_script(
@@ -332,31 +405,58 @@ impl Engine {
         request: &Request,
         reach: Reach,
     ) -> Planned {
-        let error = |text: &str| write::error_reply(&format!("ERR {text}"));
-        if request.number(2) == Some(0) {
-            return Err(error(
-                "Dynomite: A script needs at least one key, to know where to run",
-            ));
-        }
-        let found = command::keys_of(Keys::Counted(2), request)
-            .ok_or_else(|| error("Number of keys can't be greater than number of args"))?;
-        let segment = self
-            .common_segment(request, &found)?
-            .ok_or_else(|| error_text::reply(error_text::SCRIPT_SPANS))?;
-        if !is_digest(command) {
-            self.scripts.learn(request.arg(1), false);
-            return Ok(self.plan_one(command, request, segment, reach));
-        }
-        match self.scripts.spelled_out(request) {
-            Some(request) => Ok(self.plan_one(command, &request, segment, reach)),
+        let has_keys = request.number(2) != Some(0);
+        let segment = if has_keys {
+            let found = command::keys_of(Keys::Counted(2), request).ok_or_else(|| {
+                write::error_reply("ERR Number of keys can't be greater than number of args")
+            })?;
+            self.common_segment(request, &found)?
+                .ok_or_else(|| error_text::reply(error_text::SCRIPT_SPANS))?
+        } else {
+            let name = format!("{} with 0 keys", command.name);
+            self.check_decider(&name, self.own_segment())?;
+            self.own_segment()
+        };
+        let changed = if reach.abroad {
+            self.script_to_send(command, request)?
+        } else if is_digest(command) {
             // A forwarded write is never sent again, and some store may know the script.
-            None if !reach.abroad => Ok(self.plan_one(command, request, segment, reach)),
-            None => Err(error_text::reply(error_text::NO_SCRIPT)),
+            self.scripts.spelled_out(request)
+        } else {
+            self.scripts.learn(request.arg(1), false);
+            None
+        };
+        let mut plan = self.plan_one(command, changed.as_ref().unwrap_or(request), segment, reach);
+        plan.parts[0].needs_decider = !has_keys;
+        Ok(plan)
+    }
+
+    /// A client's script in the form that stores get; `None` if it has that form.
+    pub(crate) fn script_to_send(
+        &mut self,
+        command: &Command,
+        request: &Request,
+    ) -> Result<Option<Request>, Bytes> {
+        let spelled_out = if is_digest(command) {
+            let known = self.scripts.spelled_out(request);
+            Some(known.ok_or_else(|| error_text::reply(error_text::NO_SCRIPT))?)
+        } else {
+            self.scripts.learn(request.arg(1), false);
+            None
+        };
+        if !self.is_spread() {
+            return Ok(spelled_out);
         }
+        let request = spelled_out.as_ref().unwrap_or(request);
+        Ok(Some(guarded(request, self.settings.placement.hash_tag)))
     }
 
     /// The segment that holds all these keys, if one does.
-    fn common_segment(&self, request: &Request, keys: &[usize]) -> Result<Option<usize>, Bytes> {
+    pub(crate) fn common_segment(
+        &self,
+        request: &Request,
+        keys: &[usize],
+    ) -> Result<Option<usize>, Bytes> {
         let mut common = None;
         for &at in keys {
             let segment = self.segment_of(request.arg(at))?;
@@ -488,7 +588,7 @@ impl Engine {
     fn plan_own_store(&mut self, command: &'static Command, request: &Request) -> Planned {
         match command.class {
             Class::Refused(reason) => Err(write::error_reply(&reason.text(command.name))),
-            Class::Own => Err(unknown(request)),
+            Class::Own | Class::Transaction | Class::PubSub => Err(unknown(request)),
             Class::Everywhere => {
                 // A script too long for our cache still goes to the store.
                 let _ = self.scripts.heed(request);
@@ -537,7 +637,7 @@ pub(crate) fn store_question(command: &Command) -> Question {
 }
 
 /// A job for the local store only.
-fn store_only(command: &Command, request: &Request) -> JobPlan {
+pub(crate) fn store_only(command: &Command, request: &Request) -> JobPlan {
     let targets = smallvec![LinkId::STORE];
     let mut part = JobPart::new(request.raw().clone(), store_question(command), targets);
     part.reads_keys = matches!(

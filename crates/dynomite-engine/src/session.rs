@@ -1,6 +1,6 @@
 //! One accepted connection: answers leave in the order in which the requests came.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
@@ -12,7 +12,10 @@ use crate::limits::{FIRST_WINDOW, LARGE_ANSWER, MAX_SESSION_IN_FLIGHT, PAUSE_OUT
 use crate::numbers::SourceId;
 use crate::order::Lane;
 use crate::output::Outgoing;
+use crate::parked::Parked;
+use crate::pubsub::Topic;
 use crate::resp3::{self, Shape};
+use crate::transaction::{Queued, Watch};
 
 /// A client or a peer, with its state.
 #[derive(Debug)]
@@ -39,6 +42,12 @@ pub(crate) struct ClientState {
     pub(crate) consistency: Option<Consistency>,
     /// Its `MULTI` was refused, and neither `EXEC` nor `DISCARD` has come.
     pub(crate) transaction_refused: bool,
+    /// Its commands since `MULTI`.
+    pub(crate) queued: Option<Box<Queued>>,
+    pub(crate) watch: Option<Watch>,
+    pub(crate) subscriptions: BTreeSet<Topic>,
+    /// How many of them are from `SSUBSCRIBE`.
+    pub(crate) shard_subscriptions: usize,
     /// Its last `SELECT` was refused.
     pub(crate) database_refused: bool,
     /// It asked for RESP3.
@@ -53,6 +62,24 @@ pub(crate) struct ClientState {
     pub(crate) share_rounds: u8,
 }
 
+impl ClientState {
+    /// Whether earlier commands change the meaning of the next command.
+    pub(crate) fn has_mode(&self) -> bool {
+        self.transaction_refused
+            || self.database_refused
+            || self.queued.is_some()
+            || !self.subscriptions.is_empty()
+    }
+
+    /// Whether the client would lose something with its connection.
+    pub(crate) fn needs_connection(&self) -> bool {
+        self.transaction_refused
+            || self.queued.is_some()
+            || self.watch.is_some()
+            || !self.subscriptions.is_empty()
+    }
+}
+
 /// The half-read message of a peer.
 #[derive(Debug, Default)]
 pub(crate) struct PeerState {
@@ -64,6 +91,8 @@ pub(crate) struct PeerState {
     /// The earliest send time of the next messages, by our clock; `None` if the peer does not
     /// report it.
     pub(crate) sent: Option<Duration>,
+    /// When it last sent something.
+    pub(crate) heard: Duration,
 }
 
 /// Whether the engine at the other end numbers its writes.
@@ -92,6 +121,10 @@ struct Slot {
 
 /// One accepted connection.
 #[derive(Debug)]
+#[expect(
+    clippy::struct_excessive_bools,
+    reason = "independent facts, not states of one machine"
+)]
 pub(crate) struct Session {
     pub(crate) role: Role,
     pub(crate) inbox: BytesMut,
@@ -99,6 +132,8 @@ pub(crate) struct Session {
     pub(crate) out: Outgoing,
     pub(crate) lane: Lane,
     slots: VecDeque<Slot>,
+    /// Messages for a subscriber, each with the sequence number of the answer that follows it.
+    messages: VecDeque<(u64, Bytes)>,
     /// Sequence number of the first slot.
     first: u64,
     /// How many requests of a client may be open.
@@ -108,6 +143,9 @@ pub(crate) struct Session {
     /// The part of [`unread`](Self::unread) that is included in the total of all sessions.
     counted: usize,
     pub(crate) paused: bool,
+    pub(crate) parked: Option<Box<Parked>>,
+    /// The client sends nothing more, but its input has requests that wait behind a parked request.
+    pub(crate) has_ended: bool,
     /// Nothing more is taken from this session; it closes when the last answer has left.
     pub(crate) closing: bool,
     /// The driver has been told to close it.
@@ -123,11 +161,14 @@ impl Session {
             out: Outgoing::default(),
             lane: Lane::default(),
             slots: VecDeque::new(),
+            messages: VecDeque::new(),
             first: 0,
             window: FIRST_WINDOW,
             waiting: 0,
             counted: 0,
             paused: false,
+            parked: None,
+            has_ended: false,
             closing: false,
             closed: false,
         }
@@ -161,12 +202,14 @@ impl Session {
         }
     }
 
-    /// Records that a client sent bytes.
+    /// Records that a client or peer sent bytes.
     pub(crate) fn note_arrival(&mut self, now: Duration) {
         let waits = self.in_flight() > 0;
         if let Some(client) = self.client_mut() {
             client.heard = now;
             client.overlaps |= waits;
+        } else if let Some(peer) = self.peer_mut() {
+            peer.heard = now;
         }
     }
 
@@ -199,6 +242,11 @@ impl Session {
             shape: None,
             answer: None,
         });
+        self.newest()
+    }
+
+    /// The sequence number of the last request.
+    pub(crate) fn newest(&self) -> u64 {
         self.first + self.slots.len() as u64 - 1
     }
 
@@ -260,9 +308,26 @@ impl Session {
                     .write(|out| dnode::write_header(out, &header, answer.len()));
             }
             self.out.push(&answer);
+            while let Some((_, message)) = self.messages.pop_front_if(|it| it.0 <= self.first) {
+                self.waiting -= message.len();
+                self.out.push(&message);
+            }
             sends = true;
         }
         sends
+    }
+
+    /// Sends a subscriber a message, behind the answers to its requests. It does not wait for a
+    /// parked request, which may block for ever.
+    pub(crate) fn push_message(&mut self, message: &Bytes) {
+        let earlier = self.counted_requests() as u64;
+        if earlier == 0 && self.messages.is_empty() {
+            self.out.push(message);
+        } else {
+            self.waiting += message.len();
+            self.messages
+                .push_back((self.first + earlier, message.clone()));
+        }
     }
 
     /// Bytes of answers that the other side has not read.
@@ -280,6 +345,7 @@ impl Session {
     /// Drops all answers, including those still to come.
     pub(crate) fn forget_answers(&mut self) {
         self.slots.clear();
+        self.messages.clear();
         self.waiting = 0;
         self.out.clear();
     }
@@ -303,16 +369,23 @@ impl Session {
     }
 
     fn backlog(&self) -> usize {
-        self.out.unsent + self.lane.waiting_bytes()
+        let unparsed = self.parked.as_ref().map_or(0, |_| self.inbox.len());
+        self.out.unsent + self.lane.waiting_bytes() + unparsed
+    }
+
+    /// The requests that count against the window. A parked request must not pause reading.
+    fn counted_requests(&self) -> usize {
+        let parked = usize::from(self.parked.is_some());
+        self.slots.len().saturating_sub(parked)
     }
 
     /// Whether so many requests or unsent bytes are pending that reading must pause.
     pub(crate) fn is_full(&self) -> bool {
-        self.slots.len() >= self.window() || self.backlog() >= PAUSE_OUTPUT_BYTES
+        self.counted_requests() >= self.window() || self.backlog() >= PAUSE_OUTPUT_BYTES
     }
 
     /// Whether reading may resume.
     pub(crate) fn has_room(&self) -> bool {
-        self.slots.len() <= self.window() / 2 && self.backlog() < PAUSE_OUTPUT_BYTES / 2
+        self.counted_requests() <= self.window() / 2 && self.backlog() < PAUSE_OUTPUT_BYTES / 2
     }
 }

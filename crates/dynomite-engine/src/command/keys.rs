@@ -14,6 +14,7 @@ pub fn keys_of(keys: Keys, request: &Request) -> Option<SmallVec<[usize; 4]>> {
         Keys::Second => SmallVec::from_slice(&[2]),
         Keys::FirstTwo => SmallVec::from_slice(&[1, 2]),
         Keys::All => (1..count).collect(),
+        Keys::AllButLast => (1..count - 1).collect(),
         Keys::Pairs => (1..count).step_by(2).collect(),
         Keys::FromSecond => (2..count).collect(),
         Keys::Counted(at) => counted(request, at)?,
@@ -32,7 +33,7 @@ pub fn keys_of(keys: Keys, request: &Request) -> Option<SmallVec<[usize; 4]>> {
 /// Like [`keys_of`], for any class of command that has keys.
 pub fn all_keys_of(command: &Command, request: &Request) -> Option<SmallVec<[usize; 4]>> {
     match command.class {
-        Class::Keyed(keys) => keys_of(keys, request),
+        Class::Keyed(keys) | Class::Blocking(keys) => keys_of(keys, request),
         Class::Split(Split::Pairs) => keys_of(Keys::Pairs, request),
         Class::Split(_) => keys_of(Keys::All, request),
         Class::Script => keys_of(Keys::Counted(2), request),
@@ -77,15 +78,24 @@ pub(super) fn is_set_with_expiry(request: &Request) -> bool {
     request.len() == 5 && words.iter().any(|word| is(request, 3, word))
 }
 
-/// Whether an `XREAD` would wait for entries.
-pub(super) fn waits(request: &Request) -> bool {
-    // The words after STREAMS are names, and one may be "block".
-    let mut options = (1..request.len()).take_while(|&at| !is(request, at, b"streams"));
-    options.any(|at| is(request, at, b"block"))
+/// The position of an option of `XREAD` or `XREADGROUP`. Groups, consumers and streams may have the
+/// names of options.
+pub fn stream_option(request: &Request, word: &[u8]) -> Option<usize> {
+    let mut at = 1;
+    while at < request.len() {
+        if is(request, at, word) {
+            return Some(at);
+        }
+        if is(request, at, b"streams") {
+            return None;
+        }
+        at += if is(request, at, b"group") { 3 } else { 1 };
+    }
+    None
 }
 
 fn streams(request: &Request) -> Option<SmallVec<[usize; 4]>> {
-    let start = 1 + (1..request.len()).find(|&at| is(request, at, b"streams"))?;
+    let start = 1 + stream_option(request, b"streams")?;
     let rest = request.len() - start;
     (rest > 0 && rest.is_multiple_of(2)).then(|| (start..start + rest / 2).collect())
 }

@@ -10,9 +10,10 @@ use std::sync::LazyLock;
 
 use dynomite_protocol::resp::Request;
 
-pub use keys::{all_keys_of, keys_of, sorts_by_other_keys};
+pub use keys::{all_keys_of, keys_of, sorts_by_other_keys, stream_option};
 pub use netflix::understands as netflix_understands;
 pub use refused::Refusal;
+pub(crate) use table::row;
 
 /// Whether a command changes data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -34,6 +35,8 @@ pub enum Keys {
     FirstTwo,
     /// Every argument from 1 on.
     All,
+    /// Every argument from 1 on, except the last.
+    AllButLast,
     /// Every second argument from 1 on.
     Pairs,
     /// Every argument from 2 on.
@@ -108,6 +111,8 @@ pub enum Effect {
 pub enum Class {
     /// Sent to the one node that has all its keys.
     Keyed(Keys),
+    /// Keyed, but waits for data: no store gets it, except in a transaction.
+    Blocking(Keys),
     /// Split by node: its keys may be anywhere.
     Split(Split),
     /// A script: keyed, with its own error text.
@@ -122,6 +127,10 @@ pub enum Class {
     Everywhere,
     /// Answered by the engine itself.
     Own,
+    /// Begins, ends or guards a transaction.
+    Transaction,
+    /// Publish and subscribe, between the engines.
+    PubSub,
     /// Refused with a reason.
     Refused(Refusal),
 }
@@ -139,6 +148,8 @@ pub struct Command {
     pub class: Class,
     /// How the answers of two nodes are compared.
     pub compare: Compare,
+    /// Whether one store must decide it for all racks.
+    pub needs_decider: bool,
     /// The subcommands that may reach a store, in lower case; empty if there is no restriction.
     pub subcommands: &'static [&'static str],
 }
@@ -151,6 +162,15 @@ impl Command {
             count >= wanted
         } else {
             count == wanted
+        }
+    }
+
+    /// Whether a store would hold back the answer until it has data.
+    pub fn blocks(&self, request: &Request) -> bool {
+        match self.class {
+            Class::Blocking(_) => true,
+            Class::Keyed(Keys::Streams) => stream_option(request, b"block").is_some(),
+            _ => false,
         }
     }
 

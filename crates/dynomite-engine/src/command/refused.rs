@@ -4,9 +4,9 @@
 
 use dynomite_protocol::resp::Request;
 
-use self::Refusal::{Blocking, Dangerous, Databases, NotBuilt, OneNode, PubSub, Transaction};
+use self::Refusal::{Dangerous, Databases, NotBuilt, OneNode};
 use super::table::row;
-use super::{Access, Class, Command, Keys, keys};
+use super::{Access, Class, Command};
 
 #[rustfmt::skip]
 pub(super) const COMMANDS: &[Command] = &[
@@ -14,21 +14,12 @@ pub(super) const COMMANDS: &[Command] = &[
     no("flushdb", Dangerous), no("migrate", Dangerous), no("psync", Dangerous),
     no("replconf", Dangerous), no("replicaof", Dangerous), no("restore-asking", Dangerous),
     no("shutdown", Dangerous), no("slaveof", Dangerous), no("sync", Dangerous),
-    no("discard", Transaction), no("exec", Transaction), no("multi", Transaction),
-    no("unwatch", Transaction), no("watch", Transaction),
-    no("psubscribe", PubSub), no("publish", PubSub), no("pubsub", PubSub),
-    no("punsubscribe", PubSub), no("spublish", PubSub), no("ssubscribe", PubSub),
-    no("subscribe", PubSub), no("sunsubscribe", PubSub), no("unsubscribe", PubSub),
-    no("blmove", Blocking), no("blmpop", Blocking), no("blpop", Blocking), no("brpop", Blocking),
-    no("brpoplpush", Blocking), no("bzmpop", Blocking), no("bzpopmax", Blocking),
-    no("bzpopmin", Blocking),
     no("bgrewriteaof", OneNode), no("bgsave", OneNode), no("monitor", OneNode), no("save", OneNode),
     no("move", Databases), no("swapdb", Databases),
     no("cluster", NotBuilt), no("function", NotBuilt), no("fcall", NotBuilt),
     no("fcall_ro", NotBuilt), no("latency", NotBuilt), no("lastsave", NotBuilt),
     no("role", NotBuilt), no("slowlog", NotBuilt), no("wait", NotBuilt), no("waitaof", NotBuilt),
     no("readonly", NotBuilt), no("readwrite", NotBuilt), no("asking", NotBuilt),
-    no("xreadgroup", NotBuilt), no("xclaim", NotBuilt), no("xautoclaim", NotBuilt),
 ];
 
 const fn no(name: &'static str, reason: Refusal) -> Command {
@@ -37,11 +28,8 @@ const fn no(name: &'static str, reason: Refusal) -> Command {
 
 impl Command {
     /// Why a request must not reach a store, from a client or a peer. All requests share one
-    /// connection to the store: none may block it or change its mode (`SCRIPT DEBUG` does both).
+    /// connection to the store: none may change its mode, as `SCRIPT DEBUG` does.
     pub fn objection(&self, request: &Request) -> Option<String> {
-        if self.class == Class::Keyed(Keys::Streams) && keys::waits(request) {
-            return Some(Refusal::Blocking.text("XREAD BLOCK"));
-        }
         let word = request.arg(1);
         let is_word = |known: &&str| word.eq_ignore_ascii_case(known.as_bytes());
         let allowed = self.subcommands.is_empty() || self.subcommands.iter().any(is_word);
@@ -65,10 +53,6 @@ fn subcommand(command: &Command, word: &[u8]) -> String {
 pub enum Refusal {
     /// It would wipe, stop or re-wire one store behind the back of its replicas.
     Dangerous,
-    /// A transaction cannot span keys on several nodes.
-    Transaction,
-    /// Messages are not replicated between nodes.
-    PubSub,
     /// One blocked client would hold up every other on the same link.
     Blocking,
     /// It would act on, or show, one node where a client means the ring.
@@ -87,9 +71,7 @@ impl Refusal {
             Self::Dangerous => {
                 "is refused: it would change one store behind the back of its replicas"
             }
-            Self::Transaction => "is not supported: a transaction cannot span the nodes of a ring",
-            Self::PubSub => "is not supported: messages do not travel between the nodes of a ring",
-            Self::Blocking => "is not supported: use the variant that does not block",
+            Self::Blocking => "is not taken from a peer: it would block the store's connection",
             Self::OneNode => "is not supported: it would concern one node of the ring only",
             Self::Databases => "is not supported: a ring has one database, number 0",
             Self::NotBuilt => "is not supported",

@@ -7,10 +7,12 @@ use dynomite_protocol::received::{Received, Source};
 use super::message::OrderMessage;
 use super::pending::Waiter;
 use super::replica::Action;
+use super::store::Phase;
 use crate::cut::{Cut, CutId, CutRefused};
 use crate::engine::Engine;
 use crate::now::Now;
 use crate::output::{Attempt, Conn, LinkId, Output, SessionId};
+use crate::wire::WireEvent;
 
 impl Engine {
     /// Something has happened that the order must look at before the next output.
@@ -117,7 +119,7 @@ impl Engine {
         Ok(id)
     }
 
-    pub(super) fn send_to_link(&mut self, now: Now, id: LinkId, message: &OrderMessage) {
+    pub(crate) fn send_to_link(&mut self, now: Now, id: LinkId, message: &OrderMessage) {
         let link = self
             .link_mut(id)
             .filter(|link| link.takes_requests() && link.order.is_some());
@@ -147,6 +149,20 @@ impl Engine {
     /// Whether this is a link to another replica of the own token, while there is an order.
     pub(crate) fn is_replica_link(&self, id: LinkId) -> bool {
         self.replica.wish.is_some() && self.replica.peers.iter().any(|peer| peer.link == id)
+    }
+
+    /// Whether the own store executes requests as the leader's.
+    pub(crate) fn store_leads(&self) -> bool {
+        matches!(
+            self.replica.store.phase(),
+            Phase::Leading | Phase::Demoting(_)
+        )
+    }
+
+    /// Whether the engine of this session has said that it is in the own rack.
+    pub(crate) fn is_of_own_rack(&self, id: SessionId) -> bool {
+        let hello = self.switch.hellos.get(&id);
+        hello.is_some_and(|(hello, _)| hello.rack == self.settings.rack)
     }
 
     /// Any bytes show that a replica lives: its status may wait behind a large entry.
@@ -259,6 +275,17 @@ impl Engine {
     pub(crate) fn store_link_down(&mut self, now: Now, id: LinkId, attempt: Attempt) {
         self.touch_order(now);
         self.replica.store.link_down(id, attempt);
+    }
+
+    pub(crate) fn order_watch_event(
+        &mut self,
+        now: Now,
+        id: LinkId,
+        attempt: Attempt,
+        event: WireEvent,
+    ) -> bool {
+        self.touch_order(now);
+        self.replica.store.watch_event(id, attempt, event)
     }
 
     pub(crate) fn feed_bytes(&mut self, now: Now, id: SessionId, bytes: &[u8]) {

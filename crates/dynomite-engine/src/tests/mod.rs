@@ -1,14 +1,17 @@
 //! Rings of several engines in memory, with stores that know a few commands.
 
 mod backpressure;
+mod blocking;
 mod chaos;
 mod client_balance;
 mod cut;
 mod datacenters;
+mod decider;
 mod failover;
 mod large_answers;
 mod numbers;
 mod order;
+mod pubsub;
 mod pxat_fallback;
 mod quorum;
 mod random;

@@ -6,11 +6,11 @@ use super::world::{World, ring};
 
 #[test]
 fn what_follows_a_refused_multi_is_not_executed() {
-    let mut world = ring(1, 1);
+    let mut world = ring(2, 1);
     let client = world.connect(0);
     for (words, answer) in [
         ("SET a 1", "+OK"),
-        ("MULTI", "-ERR Dynomite: MULTI is not supported"),
+        ("MULTI", "-ERR Dynomite: MULTI needs one order"),
         ("SET a 2", "-ERR Dynomite: not executed, because the MULTI"),
         ("GET a", "-ERR Dynomite: not executed"),
         ("EXEC", "-EXECABORT"),
@@ -133,5 +133,9 @@ fn a_sort_by_keys_of_other_nodes_is_refused() {
         let answer = world.once(0, words);
         assert!(!answer.contains("BY and GET"), "{answer}");
     }
-    assert!(!ring(2, 1).once(0, "SORT ids BY w_*").contains("BY and GET"));
+    let mut seeds: Vec<_> = world.nodes.iter().map(|node| node.seed.clone()).collect();
+    seeds[1].rack = "with-another-token".to_owned();
+    for mut world in [ring(2, 1), World::with_seeds(&seeds, |_| {})] {
+        assert!(!world.once(0, "SORT ids BY w_*").contains("BY and GET"));
+    }
 }

@@ -90,6 +90,9 @@ impl OwnStore {
                     return Ok(());
                 }
             };
+            let Some(answer) = self.pipe.take(answer, &mut self.commands.out) else {
+                continue;
+            };
             let expected = self
                 .expected
                 .pop_front()
@@ -102,7 +105,7 @@ impl OwnStore {
         match expected {
             // A long script of a reader holds the store: the batch ends with a later marker.
             Expected::Marker if answer.starts_with(b"-BUSY") => {
-                self.commands.out.push(self.marker.raw());
+                self.pipe.push(self.marker.raw(), &mut self.commands.out);
                 self.expected.push_back(Expected::Marker);
             }
             Expected::Awake if self.phase != Phase::Demoting(None) => {}
