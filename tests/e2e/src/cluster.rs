@@ -56,8 +56,41 @@ impl TestCluster {
         run(self.command(args), stdin).with_context(|| format!("kubectl {}", args.join(" ")))
     }
 
+    /// Deletes pods and waits until they are gone. kubectl's own wait goes by name, and may wait for
+    /// ever for the successor of a pod.
+    fn delete_pods(&self, args: &[&str]) -> Result<String> {
+        const UIDS: &str =
+            r#"-o=jsonpath={range .items[*]}pod/{.metadata.name} {.metadata.uid}{"\n"}{end}"#;
+        let namespace = args.windows(2).find(|pair| pair[0] == "-n");
+        let list = [&["get", "pods", UIDS], namespace.unwrap_or_default()].concat();
+        let before = self.kubectl(&list)?;
+        let deleted = self.kubectl(&[args, &["--wait=false", "-o=name"]].concat())?;
+        let is_deleted = |pod: &&str| {
+            deleted
+                .lines()
+                .any(|name| pod.split(' ').next() == Some(name))
+        };
+        crate::wait_for(
+            "deleted pods to be gone",
+            std::time::Duration::from_mins(3),
+            || {
+                let now = self.kubectl(&list)?;
+                let left = before
+                    .lines()
+                    .filter(is_deleted)
+                    .find(|pod| now.contains(pod));
+                Ok(left.map_or(Ok(()), |pod| Err(pod.to_owned())))
+            },
+        )?;
+        Ok(deleted)
+    }
+
     /// Runs kubectl, which must succeed, and gives back its standard output.
     pub fn kubectl(&self, args: &[&str]) -> Result<String> {
+        if args.windows(2).any(|pair| pair == ["delete", "pod"]) && !args.contains(&"--wait=false")
+        {
+            return self.delete_pods(args);
+        }
         let output = self.try_kubectl(args, None)?;
         ensure!(
             output.success,
