@@ -194,6 +194,13 @@ mod tests {
                 "a",
                 Some(1500),
             ),
+            (
+                "XREAD BLOCK\0x 9 STREAMS\0 a 0",
+                "XREAD STREAMS\0 a 0",
+                "r7",
+                "a",
+                Some(9),
+            ),
             ("BZMPOP 0 2 a b MIN", "ZMPOP 2 a b MIN", "z", "ab", None),
             (
                 "XREAD BLOCK 9 STREAMS block 0",

@@ -48,8 +48,11 @@ fn counted(request: &Request, at: usize) -> Option<SmallVec<[usize; 4]>> {
     (count > 0 && end <= request.len()).then(|| (at + 1..end).collect())
 }
 
+/// Compares an option as a store does: only up to the first NUL.
 fn is(request: &Request, at: usize, word: &[u8]) -> bool {
-    request.arg(at).eq_ignore_ascii_case(word)
+    let split = request.arg(at).split_at_checked(word.len());
+    split
+        .is_some_and(|(head, rest)| head.eq_ignore_ascii_case(word) && matches!(rest, [] | [0, ..]))
 }
 
 fn first_and_store(request: &Request) -> Option<SmallVec<[usize; 4]>> {
