@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use dynomite_protocol::limits::MAX_ARGS;
 use dynomite_protocol::resp::{Request, reply, write};
 
 use crate::command::{self, Command, stream_option};
@@ -130,6 +131,12 @@ impl Wanted {
                 without_block(request)?
             }
         };
+        // A peer closes the connection of a request with too many arguments.
+        if attempt.len() > MAX_ARGS {
+            return Err(error(
+                "Dynomite: too many keys for a blocking command: send fewer",
+            ));
+        }
         let kind = match (command.name, stream_option(request, b"group")) {
             ("xreadgroup", Some(at)) => [GROUP, request.arg(at + 1)].concat(),
             ("xread" | "xreadgroup", _) => [READER, unique.as_bytes()].concat(),
@@ -225,6 +232,12 @@ mod tests {
         }
         let twice = wanted("XREAD BLOCK 1 BLOCK 0 STREAMS a 0");
         assert_eq!(twice.unwrap_err(), "-ERR syntax error\r\n");
+    }
+
+    #[test]
+    fn an_attempt_has_no_more_arguments_than_a_peer_takes() {
+        let refused = wanted(&format!("BLPOP {}0", "k ".repeat(MAX_ARGS - 2)));
+        assert!(refused.is_err_and(|error| error.starts_with(b"-ERR Dynomite: too many keys")));
     }
 
     #[test]
