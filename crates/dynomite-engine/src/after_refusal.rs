@@ -8,6 +8,7 @@ use dynomite_protocol::resp::write;
 
 use crate::command::{Class, Command};
 use crate::engine::Engine;
+use crate::now::Now;
 use crate::output::SessionId;
 
 const NOT_EXECUTED: &str = "ERR Dynomite: not executed, because the MULTI before it was refused: \
@@ -20,6 +21,7 @@ impl Engine {
     /// The reply to a command that an earlier refusal blocks; `None` if the command may run.
     pub(crate) fn answer_after_refusal(
         &mut self,
+        now: Now,
         id: SessionId,
         command: &Command,
     ) -> Option<Bytes> {
@@ -27,6 +29,9 @@ impl Engine {
         if client.transaction_refused {
             let ends = matches!(command.name, "exec" | "discard");
             client.transaction_refused = !ends;
+            if ends {
+                self.end_transaction(now, id);
+            }
             return match command.name {
                 "exec" => Some(write::error_reply(ABORTED)),
                 "discard" => Some(write::status_reply("OK")),

@@ -168,7 +168,7 @@ impl Engine {
             }
         };
         if self.client_mut(id).is_some_and(|client| client.has_mode()) {
-            if let Some(answer) = self.answer_after_refusal(id, command) {
+            if let Some(answer) = self.answer_after_refusal(now, id, command) {
                 self.fail_transaction(id);
                 return RequestPlan::Answer(answer);
             }

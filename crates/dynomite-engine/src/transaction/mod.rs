@@ -82,13 +82,28 @@ pub(crate) struct Queued {
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Watch {
     /// A refused `WATCH` protects nothing, so the next transaction must not run.
-    Refused,
+    Refused {
+        /// Whether a new `WATCH` starts afresh. Pooled clients send no `UNWATCH` after a refusal.
+        /// False if the client may still rely on an earlier watch, or has not waited for the refusal.
+        is_replaceable: bool,
+    },
     Sent {
         number: u64,
         /// The store compares this count with the commands that it has executed.
         count: u64,
         token: Token,
     },
+}
+
+impl Watch {
+    fn is_replaceable(self) -> bool {
+        matches!(
+            self,
+            Self::Refused {
+                is_replaceable: true
+            }
+        )
+    }
 }
 
 fn status(text: &'static str) -> RequestPlan {
@@ -125,9 +140,12 @@ impl Engine {
                 checked.map_or_else(RequestPlan::Answer, |()| status("OK"))
             }
             "watch" => self.watch_keys(id, request).unwrap_or_else(|answer| {
+                let waits = self.sessions.get(id).is_some_and(|it| it.inbox.is_empty());
+                let earlier = self.client_mut(id).and_then(|client| client.watch);
+                let is_replaceable = waits && earlier.is_none_or(Watch::is_replaceable);
                 self.unwatch(now, id);
                 if let Some(client) = self.client_mut(id) {
-                    client.watch = Some(Watch::Refused);
+                    client.watch = Some(Watch::Refused { is_replaceable });
                 }
                 RequestPlan::Answer(answer)
             }),
@@ -228,18 +246,19 @@ impl Engine {
     fn watch_keys(&mut self, id: SessionId, request: &Request) -> Result<RequestPlan, Bytes> {
         let keys = command::keys_of(Keys::All, request).unwrap_or_default();
         let tokens = self.tokens_of(request, &keys)?;
+        let is_answered = self.sessions.get(id).is_some_and(|it| it.in_flight() == 1);
         let (number, count, token) = match self.client_mut(id).and_then(|client| client.watch) {
             Some(Watch::Sent {
                 number,
                 count,
                 token,
             }) => (number, count + 1, token),
-            Some(Watch::Refused) => {
+            Some(refused) if !(refused.is_replaceable() && is_answered) => {
                 return Err(write::error_reply(
                     "ERR Dynomite: the WATCH before this one was refused: send UNWATCH first",
                 ));
             }
-            None => {
+            _ => {
                 self.watches_ever += 1;
                 (self.watches_ever, 1, tokens[0])
             }
@@ -369,7 +388,7 @@ impl Engine {
         let (watch, resp3) = client.map_or((None, false), |it| (it.watch, it.resp3));
         queued.layout.resp3 = resp3;
         let (name, count) = match watch {
-            Some(Watch::Refused) => return Err(write::error_reply(WATCH_REFUSED)),
+            Some(Watch::Refused { .. }) => return Err(write::error_reply(WATCH_REFUSED)),
             Some(Watch::Sent { number, count, .. }) => (self.watch_name(number), count),
             None => (Bytes::new(), 0),
         };
@@ -455,6 +474,6 @@ impl Engine {
 fn watched(watch: Option<Watch>) -> Option<Token> {
     match watch? {
         Watch::Sent { token, .. } => Some(token),
-        Watch::Refused => None,
+        Watch::Refused { .. } => None,
     }
 }

@@ -36,6 +36,14 @@ fn keys_of_several_nodes_are_refused_and_nothing_is_executed() {
         client.expect(&format!("MULTI; INCR {here}"), "+OK; +QUEUED");
         client.expect_error("EXEC", "the WATCH before it was refused");
         client.expect("DBSIZE", ":0");
+
+        let (refused, watch) = (format!("WATCH {here} {there}"), format!("WATCH {here}"));
+        client.expect_error(&refused, crosses);
+        client.expect(&format!("{watch}; MULTI; EXEC"), "+OK; +OK; *[]");
+        client.expect_error(&format!("{refused}; {watch}"), "send UNWATCH first");
+        client.expect(&format!("UNWATCH; {watch}"), "+OK; +OK");
+        client.expect_error(&refused, crosses);
+        client.expect_error(&watch, "send UNWATCH first");
     }
 }
 
