@@ -296,7 +296,8 @@ impl Engine {
         };
         let segment = self.topology.segment_of(token);
         let plan = self.plan_decided(id, &block::READS, block.write(), segment, Merge::Only);
-        self.start_in_lane(now, SessionId::default(), 0, plan);
+        // In the client's lane it cannot overtake its `WATCH`. No slot has this sequence number.
+        self.start_in_lane(now, id, u64::MAX, plan);
     }
 
     /// Who answers a command in a transaction, and the form in which the store gets it.

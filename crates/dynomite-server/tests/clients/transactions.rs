@@ -70,6 +70,10 @@ fn a_watch_notices_other_nodes_and_expiry_and_frees_its_connection() {
             grid.all().map(|node| count(node).unwrap()).sum()
         };
         let before = connections();
+        for _ in 0..80 {
+            one.expect("GET x; WATCH k; UNWATCH", "$-1; +OK; +OK");
+        }
+        eventually("no watch stays", || connections() < before + 5);
         let mut clients: Vec<_> = (0..80).map(|node| grid.client(node)).collect();
         for client in &mut clients {
             client.expect("WATCH k", "+OK");
