@@ -27,7 +27,7 @@ use crate::command::{self, Access, Class, Command, Keys};
 use crate::engine::Engine;
 use crate::error_text;
 use crate::job::Merge;
-use crate::limits::{BOOKKEEPING_BYTES, MAX_KEPT_BYTES};
+use crate::limits::{BOOKKEEPING_BYTES, MAX_KEPT_BYTES, MAX_OUTPUT_BYTES};
 use crate::now::Now;
 use crate::output::SessionId;
 use crate::parked::Parked;
@@ -38,6 +38,7 @@ use crate::routing::RequestPlan;
 const ABORTED: &str = "EXECABORT Transaction discarded because of previous errors.";
 const WATCH_REFUSED: &str =
     "EXECABORT Transaction discarded because the WATCH before it was refused.";
+const TOO_LARGE: &str = "ERR Dynomite: not executed, because the answer to EXEC is too large";
 
 /// Where the answer to a queued command comes from.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -446,6 +447,7 @@ impl Engine {
             let element = match source {
                 Source::Store => next(),
                 Source::StoreWithoutCounts => ring_info::with_counts(&next(), None),
+                Source::Engine(..) if out.len() > MAX_OUTPUT_BYTES => write::error_reply(TOO_LARGE),
                 Source::Engine(command, request) => self.answer_queued(now, id, command, &request),
             };
             out.extend_from_slice(&in_protocol(&element, shape));
