@@ -53,6 +53,18 @@ fn a_script_touches_only_keys_that_are_certain_to_be_on_its_node() {
             client.expect_error(&format!("EVAL return~{call} 1 k1"), "undeclared key");
         }
         client.expect_error("EVAL return~redis.call('GET','k1') 0", "undeclared key");
+        client.expect(
+            "EVAL return~type(redis.pcall('GET','x1').err) 1 k1",
+            "\"string\"",
+        );
+        for call in ["call('dbsize')", "call('KEYS','*')", "pcall('FlushAll')"] {
+            client.expect_error(
+                &format!("EVAL return~redis.{call} 0"),
+                "one node of the ring only",
+            );
+        }
+        client.expect("EVAL return~redis.call('PING') 0", "+PONG");
+        client.expect_error("EVAL \n\nreturn~1+{} 0", "user_script:3:");
         client.expect("DBSIZE", ":0");
         let script = "return~redis.call('MSET',KEYS[1],1,'{k1}:other',2)";
         client.expect(&format!("EVAL {script} 1 k1"), "+OK");
