@@ -407,6 +407,7 @@ impl Engine {
                         return self.note_store_progress(count);
                     }
                     session.out.sent(count);
+                    session.notice_bytes = session.notice_bytes.min(session.out.unsent);
                     session.count_unread(&mut self.unread_bytes);
                     if session.paused {
                         self.woken.push(id);

@@ -105,7 +105,9 @@ impl Engine {
             return self.take_notice_back(LinkId::STORE, notice);
         };
         if let Some(session) = self.sessions.get_mut(id).filter(|it| !it.closed) {
+            let before = session.out.unsent;
             notice.into_message().write(&mut session.out);
+            session.notice_bytes += session.out.unsent - before;
             session.count_unread(&mut self.unread_bytes);
             self.list(Conn::Session(id));
         }

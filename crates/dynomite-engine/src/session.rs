@@ -140,6 +140,9 @@ pub(crate) struct Session {
     window: usize,
     /// Bytes of answers that wait for an earlier answer.
     waiting: usize,
+    /// At most this many unsent bytes are notices. No request of the peer has caused them, so they
+    /// must not pause reading its entries and heartbeats.
+    pub(crate) notice_bytes: usize,
     /// The part of [`unread`](Self::unread) that is included in the total of all sessions.
     counted: usize,
     pub(crate) paused: bool,
@@ -165,6 +168,7 @@ impl Session {
             first: 0,
             window: FIRST_WINDOW,
             waiting: 0,
+            notice_bytes: 0,
             counted: 0,
             paused: false,
             parked: None,
@@ -370,7 +374,7 @@ impl Session {
 
     fn backlog(&self) -> usize {
         let unparsed = self.parked.as_ref().map_or(0, |_| self.inbox.len());
-        self.out.unsent + self.lane.waiting_bytes() + unparsed
+        self.out.unsent.saturating_sub(self.notice_bytes) + self.lane.waiting_bytes() + unparsed
     }
 
     /// The requests that count against the window. A parked request must not pause reading.

@@ -116,3 +116,17 @@ fn subscriptions_are_bounded_and_end_with_their_client() {
     assert_eq!(world.once(0, "PUBSUB CHANNELS"), "*0\r\n");
     subscriber(&mut world, 0);
 }
+
+#[test]
+fn unsent_messages_do_not_pause_reading_from_a_peer() {
+    let mut world = ring(2, 1);
+    subscriber(&mut world, 0);
+    let publisher = world.connect(1);
+    let (_, id) = world.session_of(publisher).unwrap();
+    let request = Request::from_args(&["PUBLISH", "c", &"m".repeat(1 << 19)]);
+    let now = world.now();
+    let engine = &mut world.nodes[1].engine;
+    engine.handle_session_bytes(now, id, request.raw().repeat(5)[..].into());
+    let peer = engine.sessions.values().find(|it| it.unread() > 2 << 20);
+    assert!(peer.is_some_and(|peer| !peer.is_full() && peer.has_room()));
+}
