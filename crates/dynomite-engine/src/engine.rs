@@ -373,6 +373,13 @@ impl Engine {
 
     /// A client or peer disconnected. Its requests continue, and their answers are dropped.
     pub fn handle_session_closed(&mut self, now: Now, id: SessionId) {
+        if !self.keep_for_parked(id) {
+            self.remove_session(now, id);
+        }
+        self.settle(now);
+    }
+
+    fn remove_session(&mut self, now: Now, id: SessionId) {
         self.end_source(now, id);
         self.stop_reading(id);
         self.abandon_parked(now, id);
@@ -395,7 +402,6 @@ impl Engine {
                 }
             }
         }
-        self.settle(now);
     }
 
     /// The operating system accepted bytes of an [`Output::Send`].
@@ -563,6 +569,8 @@ impl Engine {
             let too_much = session.is_client() && session.unread() > MAX_OUTPUT_BYTES;
             if too_much && session.in_flight() > 0 {
                 self.give_up_reader(id, MAX_OUTPUT_BYTES);
+            } else if session.closing && session.is_gone {
+                self.remove_session(now, id);
             } else if session.closing && session.in_flight() == 0 && !session.closed {
                 session.closed = true;
                 self.outputs.push_back(Output::Close(id));

@@ -267,6 +267,9 @@ impl Engine {
             return;
         };
         let sends = session.answer(sequence, answer);
+        if session.is_gone {
+            session.out.clear();
+        }
         session.leave_if_answered();
         session.count_unread(&mut self.unread_bytes);
         let waits = session.paused || session.closing || session.parked.is_some();

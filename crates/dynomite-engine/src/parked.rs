@@ -78,7 +78,27 @@ impl Engine {
         }
     }
 
-    /// The connection of a client is gone.
+    /// Keeps the session of a disconnected client until its input is used up: a client may close its
+    /// connection after a write. Returns false if no request waits, or if the client is blocked.
+    pub(crate) fn keep_for_parked(&mut self, id: SessionId) -> bool {
+        let Some(session) = self.sessions.get_mut(id).filter(|it| !it.closing) else {
+            return false;
+        };
+        let has_requests = match session.parked.as_deref() {
+            Some(Parked::Turn(_)) => true,
+            Some(Parked::Answers) => !session.inbox.is_empty(),
+            Some(Parked::Blocked(_)) | None => session.is_gone,
+        };
+        if has_requests {
+            (session.has_ended, session.is_gone) = (true, true);
+            session.out.clear();
+            session.count_unread(&mut self.unread_bytes);
+            self.woken.push(id);
+        }
+        has_requests
+    }
+
+    /// The session of a client ends.
     pub(crate) fn abandon_parked(&mut self, now: Now, id: SessionId) {
         if let Some(Parked::Blocked(ticket)) = self.unpark(id) {
             self.unblock(now, ticket, Bytes::new());

@@ -288,7 +288,11 @@ impl Engine {
         // All subscribers with the same protocol share one copy.
         let mut frames = [None, None];
         for id in self.own_subscribers(&publication.topic) {
-            let Some(session) = self.sessions.get_mut(id).filter(|it| !it.closing) else {
+            let Some(session) = self
+                .sessions
+                .get_mut(id)
+                .filter(|it| !it.closing && !it.is_gone)
+            else {
                 continue;
             };
             if session.unread() > MAX_SUBSCRIBER_BYTES {

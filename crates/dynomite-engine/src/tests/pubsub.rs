@@ -130,3 +130,27 @@ fn unsent_messages_do_not_pause_reading_from_a_peer() {
     let peer = engine.sessions.values().find(|it| it.unread() > 2 << 20);
     assert!(peer.is_some_and(|peer| !peer.is_full() && peer.has_room()));
 }
+
+#[test]
+fn requests_behind_a_waiting_message_run_after_their_client_has_left() {
+    let mut world = ring(1, 2);
+    let client = subscriber(&mut world, 0);
+    let publisher = world.connect(0);
+    let (_, id) = world.session_of(publisher).unwrap();
+    world.nodes[1].frozen = true;
+    world.ask(publisher, "MSET a 1 b 2 c 3 d 4 e 5 f 6");
+    world.ask(publisher, "PUBLISH c m");
+    world.ask(publisher, "SET last 1");
+    let now = world.now();
+    world.nodes[0].engine.handle_session_closed(now, id);
+    world.hang_up(publisher);
+    world.nodes[1].frozen = false;
+    world.run();
+    assert_eq!(world.received(client), MESSAGE);
+    assert_eq!(world.holders("last").len(), 1);
+    let engine = &world.nodes[0].engine;
+    assert_eq!(
+        (engine.clients, engine.kept_bytes, engine.unread_bytes),
+        (1, 0, 0)
+    );
+}
