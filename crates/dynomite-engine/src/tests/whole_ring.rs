@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::world::{World, ring};
+use crate::limits::{SUSPECT_AFTER_MAX, TICK};
 
 #[test]
 fn what_follows_a_refused_multi_is_not_executed() {
@@ -138,4 +139,16 @@ fn a_sort_by_keys_of_other_nodes_is_refused() {
     for mut world in [ring(2, 1), World::with_seeds(&seeds, |_| {})] {
         assert!(!world.once(0, "SORT ids BY w_*").contains("BY and GET"));
     }
+}
+
+#[test]
+fn info_does_not_wait_for_a_silent_node() {
+    let mut world = ring(1, 2);
+    let client = world.connect(0);
+    world.nodes[1].frozen = true;
+    assert_eq!(world.ask(client, "INFO"), "");
+    world.pass(SUSPECT_AFTER_MAX + TICK);
+    // The simulated store has no `INFO`, so its own answer is an error.
+    assert_eq!(world.received(client), "-ERR unknown command\r\n");
+    assert_eq!(world.nodes[0].engine.counters.peer_timedout_requests, 0);
 }
