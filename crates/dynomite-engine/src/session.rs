@@ -140,12 +140,17 @@ pub(crate) struct Session {
     window: usize,
     /// Bytes of answers that wait for an earlier answer.
     waiting: usize,
+    /// At most this many unsent bytes are notices. No request of the peer has caused them, so they
+    /// must not pause reading its entries and heartbeats.
+    pub(crate) notice_bytes: usize,
     /// The part of [`unread`](Self::unread) that is included in the total of all sessions.
     counted: usize,
     pub(crate) paused: bool,
     pub(crate) parked: Option<Box<Parked>>,
     /// The client sends nothing more, but its input has requests that wait behind a parked request.
     pub(crate) has_ended: bool,
+    /// The client's connection is gone too. Those requests still run, and their answers are dropped.
+    pub(crate) is_gone: bool,
     /// Nothing more is taken from this session; it closes when the last answer has left.
     pub(crate) closing: bool,
     /// The driver has been told to close it.
@@ -165,10 +170,12 @@ impl Session {
             first: 0,
             window: FIRST_WINDOW,
             waiting: 0,
+            notice_bytes: 0,
             counted: 0,
             paused: false,
             parked: None,
             has_ended: false,
+            is_gone: false,
             closing: false,
             closed: false,
         }
@@ -370,7 +377,7 @@ impl Session {
 
     fn backlog(&self) -> usize {
         let unparsed = self.parked.as_ref().map_or(0, |_| self.inbox.len());
-        self.out.unsent + self.lane.waiting_bytes() + unparsed
+        self.out.unsent.saturating_sub(self.notice_bytes) + self.lane.waiting_bytes() + unparsed
     }
 
     /// The requests that count against the window. A parked request must not pause reading.
