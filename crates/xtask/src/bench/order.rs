@@ -85,15 +85,17 @@ fn build_earlier(commit: &str, stage: &Stage) -> Result<PathBuf> {
     let checkout = image::check_out(commit, stage)?;
     let engine = checkout.with_extension("dynomite");
     if !engine.is_file() {
+        // In a shared folder, Cargo would take the crates of one commit for those of the other.
+        let target = checkout.join("target");
         let mut build = process::cargo();
         build
             .current_dir(&checkout)
-            .env("CARGO_TARGET_DIR", workspace::target());
+            .env("CARGO_TARGET_DIR", &target);
         process::run(
             build.args(["build", "--release", "-p", "dynomite-server"]),
             stage,
         )?;
-        fs::copy(workspace::target().join("release/dynomite"), &engine)?;
+        fs::copy(target.join("release/dynomite"), &engine)?;
     }
     Ok(engine)
 }
