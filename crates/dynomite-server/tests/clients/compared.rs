@@ -44,7 +44,7 @@ const BLOCKING: &[&str] = &[
 ];
 
 const MESSAGES: &[&str] = &[
-    "UNSUBSCRIBE; PUNSUBSCRIBE; PUBLISH @c m; MULTI; SET @a 1; PUBLISH @c m; EXEC",
+    "PUBLISH @c m; MULTI; SET @a 1; PUBLISH @c m; EXEC",
     "GET @a; SUBSCRIBE @c; SUBSCRIBE @c; PSUBSCRIBE @*; PING; PING p; UNSUBSCRIBE @d; UNSUBSCRIBE",
     "PUNSUBSCRIBE @*; GET @a",
 ];
@@ -62,6 +62,7 @@ const NEWER: &[&str] = &[
     "HEXPIRE @h 100 FIELDS 1 f",
     "BLMPOP 0 2 @none @q LEFT COUNT 2",
     "BZMPOP 0 1 @o MIN",
+    "UNSUBSCRIBE; PUNSUBSCRIBE",
 ];
 
 #[test]
@@ -88,6 +89,8 @@ fn a_ring_answers_as_its_store_does() {
                     lacks if lacks.contains("unknown command") => {
                         client.expect_error(&request, "unknown command");
                     }
+                    // Only Valkey 8.0 before 8.0.2 refuses to unsubscribe without a subscription.
+                    odd if odd.starts_with("-NOSUB") => {}
                     answer => client.expect(&request, &answer),
                 }
             }
