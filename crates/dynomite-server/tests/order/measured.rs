@@ -185,3 +185,26 @@ fn processor_seconds(ring: &Ring) -> f64 {
     };
     ring.racks().into_iter().map(of_rack).sum()
 }
+
+#[test]
+fn a_request_at_a_follower_takes_one_round_trip_between_racks() {
+    const HOP: Duration = Duration::from_millis(100);
+    let Some(ring) = Ring::start(Shape::THREE_AT_QUORUM.delayed(HOP)) else {
+        return;
+    };
+    let follower = ring.racks_without(ring.leader())[0];
+    std::thread::scope(|scope| {
+        for mut client in [0; 3].map(|_| ring.client(follower)) {
+            scope.spawn(move || {
+                let mut times = [Duration::ZERO; 9].map(|_| {
+                    let start = Instant::now();
+                    assert_eq!(client.ask(&["SET", "key", "value"]), Reply::of("OK"));
+                    start.elapsed()
+                });
+                times.sort();
+                assert!(times[4] < 3 * HOP + HOP / 2, "{times:?}");
+            });
+            std::thread::sleep(HOP / 3);
+        }
+    });
+}
