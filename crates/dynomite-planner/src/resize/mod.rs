@@ -567,12 +567,6 @@ mod tests {
             world.pass();
         }
         assert_eq!(max_memory(&world, "ring-a-0"), GIB / 100 * 65);
-        assert_eq!(has(&world, "ring-b-0"), Some(2 * GIB));
-        assert_eq!(
-            max_memory(&world, "ring-b-0"),
-            GIB / 100 * 65,
-            "as a leader it would overfill ring-a-0"
-        );
         let pod = world.observed.pods.get_mut("ring-a-0");
         pod.expect("it is there")
             .status
@@ -581,6 +575,21 @@ mod tests {
         world.settle();
         assert_eq!(max_memory(&world, "ring-a-0"), 2 * GIB / 100 * 65);
         assert_eq!(max_memory(&world, "ring-b-0"), 2 * GIB / 100 * 65);
+    }
+
+    #[test]
+    fn no_store_grows_beyond_its_smallest_replica() {
+        let mut world = grown();
+        let pod = world.observed.pods.get_mut("ring-c-0");
+        let enforced = json!([{"name": "store", "image": "", "imageID": "", "ready": true,
+            "restartCount": 0, "resources": {"limits": {"memory": "1Gi"}}}]);
+        let status = pod.expect("it is there").status.get_or_insert_default();
+        status.container_statuses = serde_json::from_value(enforced).expect("statuses");
+        for _ in 0..20 {
+            world.pass();
+        }
+        assert_eq!(has(&world, "ring-a-0"), Some(2 * GIB));
+        assert_eq!(max_memory(&world, "ring-a-0"), GIB / 100 * 65);
     }
 
     #[test]
