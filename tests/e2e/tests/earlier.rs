@@ -127,7 +127,7 @@ fn a_ring_of_an_earlier_release_goes_on() -> Result<()> {
 
     println!("the new operator, and pods of the earlier release");
     let pods = world.ring.pod_uids()?;
-    let load = Load::hammer(&targets, "upgraded")?;
+    let load = Load::new_keys(&targets, "upgraded", 2)?;
     Operator::ensure(&cluster)?;
     world
         .ring
@@ -152,7 +152,7 @@ fn a_ring_of_an_earlier_release_goes_on() -> Result<()> {
 
     println!("the pods are renewed");
     let pods = world.ring.pod_uids()?;
-    let load = Load::hammer(&targets, "renewed")?;
+    let load = Load::new_keys(&targets, "renewed", 2)?;
     let image = variable("DYNOMITE_E2E_OPERATOR_IMAGE")?;
     let approved = json!({"metadata": {"annotations": {"dynomite.io/update-images": image}}});
     world.ring.patch(&approved)?;
@@ -175,7 +175,7 @@ fn a_ring_of_an_earlier_release_goes_on() -> Result<()> {
     wait_ordered(&cluster, &world.ring, DONE_WITHIN)?;
     world.ring.wait_settled(PODS, DONE_WITHIN)?;
     let pods = world.ring.pod_uids()?;
-    let load = Load::hammer(&world.ring.rack_targets()?.join(","), "back")?;
+    let load = Load::new_keys(&world.ring.rack_targets()?.join(","), "back", 2)?;
     world
         .ring
         .patch(&json!({"spec": {"consistency": {"order": "Classical"}}}))?;
