@@ -90,6 +90,31 @@ fn many_reads_of_a_large_value_need_no_copy_and_bounded_memory() {
     assert!(peak < CLIENTS / 2, "an engine had {peak} MiB");
 }
 
+/// The simulation judges the time; here it depends on the machine, and is only printed.
+#[test]
+fn a_follower_gets_a_minute_of_missed_writes_without_a_copy() {
+    let Some(ring) = Ring::start(Shape::THREE_AT_QUORUM.relayed()) else {
+        return;
+    };
+    let leader = ring.leader();
+    let away = ring.racks_without(leader)[0];
+    ring.isolate(away);
+    let (mut client, value) = (ring.client(leader), "x".repeat(512));
+    let keys: Vec<String> = (0..60_000).map(|key| format!("key:{key}")).collect();
+    for batch in keys.chunks(200) {
+        let sets: Vec<_> = batch.iter().map(|key| ["SET", key, &value]).collect();
+        let sets: Vec<&[&str]> = sets.iter().map(|set| &set[..]).collect();
+        assert_eq!(client.pipeline(&sets).unwrap(), vec![Reply::of("OK"); 200]);
+    }
+    assert_eq!(ring.store(away).ask(&["DBSIZE"]), Reply::Number(0));
+    let start = std::time::Instant::now();
+    ring.mend();
+    ring.wait_until_level();
+    println!("level after {:?}", start.elapsed());
+    assert_eq!(ring.store(away).ask(&["DBSIZE"]), Reply::Number(60_000));
+    ring.wait_until_equal();
+}
+
 #[test]
 fn writes_of_a_partition_that_a_full_leader_refuses_are_counted() {
     let Some(ring) = Ring::start(Shape::TWO_AT_ONE.relayed()) else {

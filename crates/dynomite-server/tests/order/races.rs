@@ -10,7 +10,11 @@ use crate::ring::{Ring, Shape};
 
 #[test]
 fn races_are_fair_while_nothing_fails() {
-    for shape in [Shape::TWO_AT_ONE, Shape::THREE_AT_QUORUM] {
+    for shape in [
+        Shape::TWO_AT_ONE,
+        Shape::THREE_AT_ONE,
+        Shape::THREE_AT_QUORUM,
+    ] {
         let Some(ring) = Ring::start(shape) else {
             return;
         };

@@ -51,6 +51,11 @@ impl Shape {
         ..Self::TWO_AT_ONE
     };
 
+    pub const THREE_AT_ONE: Self = Self {
+        racks: 3,
+        ..Self::TWO_AT_ONE
+    };
+
     pub fn classical(self) -> Self {
         Self {
             ordered: false,
