@@ -137,6 +137,7 @@ enum Kind {
 /// The engine settings that people may give: the other keys of Netflix's engine, and our own. An
 /// unknown key stops an engine at its start.
 const ENGINE_FREE: &[(&str, Kind)] = &[
+    ("allow_flush", Kind::Switch),
     ("auto_eject_hosts", Kind::Switch),
     ("backlog", Kind::Number),
     ("client_connections", Kind::Number),

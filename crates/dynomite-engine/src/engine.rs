@@ -36,6 +36,7 @@ use crate::session::{ClientState, PeerSpeaks, PeerState, Role, Session};
 
 /// The settings of an engine at start.
 #[derive(Debug, Clone, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "independent settings")]
 pub struct Settings {
     /// Own datacenter.
     pub datacenter: String,
@@ -70,6 +71,8 @@ pub struct Settings {
     pub max_clients: usize,
     /// Whether clients leave for another node of the rack that has clearly fewer.
     pub share_clients: bool,
+    /// Whether clients may send `FLUSHDB` and `FLUSHALL`.
+    pub allow_flush: bool,
     /// Peers known at start; `None` if a provider must name them first. Until then, requests with
     /// keys are refused: a node that believes it is the whole ring would acknowledge writes that no
     /// other rack gets.
@@ -110,6 +113,7 @@ impl Settings {
             max_request_bytes: config.max_request_bytes,
             max_clients: config.max_client_connections,
             share_clients: config.share_clients,
+            allow_flush: config.allow_flush,
             seeds: (!must_ask).then(|| config.seeds.clone()),
             ring: None,
             incarnation,

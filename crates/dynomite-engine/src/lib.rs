@@ -6,7 +6,7 @@
 //! | `session`, `intake`, `parked` | incoming connections, parsing their requests, and making them wait |
 //! | `command/` | each command's keys and routing class; the refused commands |
 //! | `local_commands`, `after_refusal` | commands that the engine answers itself |
-//! | `routing`, `whole_ring`, `ring_info`, `scan` | which nodes get a request |
+//! | `routing`, `whole_ring`, `every_token`, `ring_info`, `scan` | which nodes get a request |
 //! | `scripts`, `script_guard` | scripts by their digest, and the keys that they may touch |
 //! | `decider`, `transaction/` | requests that one store must decide; `MULTI` and `WATCH` |
 //! | `blocking/`, `pubsub/`, `notice` | clients that wait for data, subscribers, and the messages between their engines |
@@ -15,7 +15,7 @@
 //! | `order/` | one order for a token's writes: leader, log, election, repair |
 //! | `verdict`, `quorum_racks`, `stale_replicas` | which reply wins, and which racks count |
 //! | `resp3`, `error_text` | the form of answers |
-//! | `link`, `link_events`, `wire`, `membership` | connections to the store and to peers |
+//! | `link`, `link_events`, `wire`, `membership`, `abilities` | connections to the store and to peers |
 //! | `backpressure`, `client_balance`, `limits` | protection against overload |
 //! | `run_state`, `held_writes`, `cut` | the engine's part in a warm-up |
 //! | `numbers`, `overtaken`, `protection` | detecting missed and late writes |
@@ -42,6 +42,7 @@
 //! * Time, wall clock included, is an argument; nothing here sleeps, reads a clock or uses
 //!   randomness.
 
+mod abilities;
 mod admin;
 mod after_refusal;
 mod backpressure;
@@ -54,6 +55,7 @@ mod cut;
 mod decider;
 mod engine;
 pub mod error_text;
+mod every_token;
 mod held_writes;
 mod intake;
 mod job;

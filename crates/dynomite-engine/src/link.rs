@@ -126,6 +126,8 @@ pub(crate) struct Link {
     pub(crate) order: Option<OrderState>,
     /// The same over the present connection, until its greeting is complete.
     offered_order: Option<OrderState>,
+    /// The bits of the abilities that the peer has named over the present connection.
+    pub(crate) abilities: u64,
     pub(crate) counters: LinkCounters,
 }
 
@@ -195,6 +197,7 @@ impl Link {
             missing: None,
             order: None,
             offered_order: None,
+            abilities: 0,
             counters: LinkCounters::default(),
         }
     }
@@ -249,6 +252,7 @@ impl Link {
         self.clients = None;
         self.missing = None;
         self.offered_order = None;
+        self.abilities = 0;
         self.clock = None;
         self.timed = Duration::ZERO;
         self.last_received = now;

@@ -34,6 +34,8 @@ pub(crate) enum Notice {
     /// Back to a node that listens: a message, or the word that messages of a topic were dropped.
     Message(Publication),
     Dropped(Topic),
+    /// Back to a peer that has greeted: the bits of this engine's abilities.
+    Able(u64),
 }
 
 impl Notice {
@@ -50,6 +52,7 @@ impl Notice {
             }
             Self::Dropped(topic) => ("dropped", 0, strings_of(topic)),
             Self::Join { ticket, kind, keys } => ("join", ticket, [vec![kind], keys].concat()),
+            Self::Able(bits) => ("able", bits, Vec::new()),
             Self::Leave(ticket) => ("leave", ticket, Vec::new()),
             Self::Wake(ticket) => ("wake", ticket, Vec::new()),
         };
@@ -82,6 +85,7 @@ impl Notice {
                 kind: kind.clone(),
                 keys: keys.to_vec(),
             },
+            (b"able", _) => Self::Able(number),
             (b"leave", _) => Self::Leave(number),
             (b"wake", _) => Self::Wake(number),
             _ => return None,
@@ -130,6 +134,11 @@ impl Engine {
     pub(crate) fn take_notice_back(&mut self, node: LinkId, notice: Notice) {
         match notice {
             Notice::Wake(ticket) => self.wake(ticket),
+            Notice::Able(bits) => {
+                if let Some(link) = self.link_mut(node) {
+                    link.abilities = bits;
+                }
+            }
             Notice::Synced(number) => self.take_synced(node, number),
             Notice::Message(publication) => self.deliver_to_clients(&publication),
             Notice::Dropped(topic) => self.drop_subscribers(&topic),

@@ -201,6 +201,7 @@ impl Engine {
             Class::WholeRing(gather) => {
                 return self.plan_whole_ring(command, gather, request).into();
             }
+            Class::Flush => return self.plan_flush(id, command, request).into(),
             Class::Scan(scanned) => return self.plan_scan(command, scanned, request).into(),
             _ if command.blocks(request) => {
                 let plan = self.plan_blocking(now, id, command, request);
@@ -338,6 +339,7 @@ impl Engine {
             | Class::PubSub
             | Class::Blocking(_)
             | Class::WholeRing(_)
+            | Class::Flush
             | Class::Scan(_)
             | Class::Refused(_) => Err(unknown(request)),
         }?;
@@ -589,6 +591,9 @@ impl Engine {
         match command.class {
             Class::Refused(reason) => Err(write::error_reply(&reason.text(command.name))),
             Class::Own | Class::Transaction | Class::PubSub => Err(unknown(request)),
+            Class::Flush => self
+                .check_flush(command)
+                .map(|()| store_only(command, request)),
             Class::Everywhere => {
                 // A script too long for our cache still goes to the store.
                 let _ = self.scripts.heed(request);

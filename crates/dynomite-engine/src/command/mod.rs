@@ -119,6 +119,8 @@ pub enum Class {
     Script,
     /// Sent to every node of one rack.
     WholeRing(Gather),
+    /// Empties the deciding store of every token.
+    Flush,
     /// Answered page by page, with a cursor.
     Scan(Scanned),
     /// Sent only to the store of the contacted node.

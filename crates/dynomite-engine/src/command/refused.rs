@@ -10,8 +10,7 @@ use super::{Access, Class, Command};
 
 #[rustfmt::skip]
 pub(super) const COMMANDS: &[Command] = &[
-    no("debug", Dangerous), no("failover", Dangerous), no("flushall", Dangerous),
-    no("flushdb", Dangerous), no("migrate", Dangerous), no("psync", Dangerous),
+    no("debug", Dangerous), no("failover", Dangerous), no("migrate", Dangerous), no("psync", Dangerous),
     no("replconf", Dangerous), no("replicaof", Dangerous), no("restore-asking", Dangerous),
     no("shutdown", Dangerous), no("slaveof", Dangerous), no("sync", Dangerous),
     no("bgrewriteaof", OneNode), no("bgsave", OneNode), no("monitor", OneNode), no("save", OneNode),

@@ -2,7 +2,7 @@
 
 use super::Access::{Read, Write};
 use super::Class::{
-    Blocking, Everywhere, Keyed, Own, PubSub, Scan, Script, Store, Transaction, WholeRing,
+    Blocking, Everywhere, Flush, Keyed, Own, PubSub, Scan, Script, Store, Transaction, WholeRing,
 };
 use super::Keys::{
     All, AllButLast, Counted, CountedWithDestination, First, FirstAndStore, FirstTwo, FromSecond,
@@ -193,6 +193,7 @@ pub(super) const COMMANDS: &[Command] = &[
     // The whole ring
     row("dbsize", 1, Read, WholeRing(Gather::Sum)), row("keys", 2, Read, WholeRing(Gather::Lists)),
     row("randomkey", 1, Read, WholeRing(Gather::Any)), row("scan", -2, Read, Scan(Scanned::Ring)),
+    row("flushall", -1, Write, Flush), row("flushdb", -1, Write, Flush),
     // The contacted node only
     row("info", -1, Read, Store), row("ping", -1, Read, Store), row("time", 1, Read, Store),
     varying(only(&["usage"], row("memory", -2, Read, Keyed(Second)))),

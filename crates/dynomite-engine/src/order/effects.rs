@@ -1,5 +1,7 @@
 //! The commands in an entry: their keys, and their expiry times.
 
+use std::collections::BTreeSet;
+
 use bytes::{Bytes, BytesMut};
 use dynomite_protocol::limits::Limits;
 use dynomite_protocol::resp::{Request, RequestParser};
@@ -27,7 +29,24 @@ impl Unit {
             out.extend_from_slice(command.raw());
         }
     }
+
+    pub(super) fn write_flushes(&self, out: &mut BytesMut) {
+        for command in self.commands.iter().filter(|it| is_any(it, FLUSHES)) {
+            out.extend_from_slice(command.raw());
+        }
+    }
+
+    /// Whether it has a `damaged` key. If so, all its keys become damaged.
+    pub(super) fn spreads(&self, damaged: &mut BTreeSet<Bytes>) -> bool {
+        let spreads = self.keys.iter().any(|key| damaged.contains(key));
+        if spreads {
+            damaged.extend(self.keys.iter().cloned());
+        }
+        spreads
+    }
 }
+
+const FLUSHES: &[&str] = &["flushall", "flushdb"];
 
 pub(super) fn is(command: &Request, name: &str) -> bool {
     command.arg(0).eq_ignore_ascii_case(name.as_bytes())
@@ -49,7 +68,7 @@ pub(super) fn units(effects: &[u8]) -> impl Iterator<Item = Unit> + use<> {
         for command in commands.by_ref() {
             let is_last =
                 is(&command, "exec") || unit.commands.is_empty() && !is(&command, "multi");
-            unit.unbounded |= is_any(&command, &["flushall", "flushdb", "swapdb"]);
+            unit.unbounded |= is_any(&command, FLUSHES) || is(&command, "swapdb");
             let keys = key_places(&command).into_iter();
             unit.keys
                 .extend(keys.map(|at| Bytes::copy_from_slice(command.arg(at))));
@@ -66,7 +85,7 @@ fn key_places(effect: &Request) -> Vec<usize> {
     let keyless = [
         "multi", "exec", "select", "publish", "spublish", "script", "function",
     ];
-    if effect.len() < 2 || is_any(effect, &keyless) {
+    if effect.len() < 2 || is_any(effect, &keyless) || is_any(effect, FLUSHES) {
         return Vec::new();
     }
     if is(effect, "msetex") {
@@ -136,7 +155,8 @@ mod tests {
 
     #[test]
     fn a_transaction_is_one_unit_with_all_its_keys() {
-        let all = effects("SET a 1; MULTI; RENAME b c; HPEXPIREAT d 5 FIELDS 1 f; EXEC; FLUSHALL");
+        let all =
+            effects("SET a 1; MULTI; RENAME b c; HPEXPIREAT d 5 FIELDS 1 f; EXEC; FLUSHALL SYNC");
         let found: Vec<_> = units(&all)
             .map(|unit| (unit.keys.concat(), unit.unbounded))
             .collect();

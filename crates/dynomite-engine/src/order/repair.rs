@@ -51,15 +51,9 @@ fn keys_of<'a>(entries: impl Iterator<Item = &'a Entry>) -> Option<BTreeSet<Byte
 fn spread(
     damaged: &mut BTreeSet<Bytes>,
     units: impl Iterator<Item = Unit>,
-    mut intact: impl FnMut(Unit),
+    intact: impl FnMut(Unit),
 ) {
-    for unit in units {
-        if unit.keys.iter().any(|key| damaged.contains(key)) {
-            damaged.extend(unit.keys);
-        } else {
-            intact(unit);
-        }
-    }
+    units.filter(|unit| !unit.spreads(damaged)).for_each(intact);
 }
 
 impl Replica {
@@ -266,7 +260,14 @@ impl Replica {
         }
         let mut commands = BytesMut::new();
         let taken = self.log.iter().flat_map(|log| log.after(common.number));
-        spread(&mut damaged, units(taken), |unit| unit.write(&mut commands));
+        for unit in units(taken) {
+            // The values of damaged keys come below. A flush also concerns all other keys.
+            if unit.spreads(&mut damaged) {
+                unit.write_flushes(&mut commands);
+            } else {
+                unit.write(&mut commands);
+            }
+        }
         if repairs {
             commands.extend_from_slice(&effects::shifted(&welcome.values, shift));
         }

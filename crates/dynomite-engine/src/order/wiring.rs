@@ -179,6 +179,7 @@ impl Engine {
                 self.take_hello(now, id, hello);
                 self.note_peer_bytes(id);
                 self.tell_order_state(id);
+                self.tell_abilities(id);
             }
             OrderMessage::Submit(operations) => {
                 // After a long stop of this process, their coordinator has given them up.

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use super::world::{World, ring};
+use super::world::{World, ring, token};
+use crate::engine::Settings;
 use crate::limits::{SUSPECT_AFTER_MAX, TICK};
 
 #[test]
@@ -151,4 +152,39 @@ fn info_does_not_wait_for_a_silent_node() {
     // The simulated store has no `INFO`, so its own answer is an error.
     assert_eq!(world.received(client), "-ERR unknown command\r\n");
     assert_eq!(world.nodes[0].engine.counters.peer_timedout_requests, 0);
+}
+
+#[test]
+fn a_flush_reaches_every_token_or_no_store() {
+    let allowing = |racks, nodes, allows: &dyn Fn(&Settings) -> bool| {
+        let world = ring(racks, nodes);
+        let seeds: Vec<_> = world.nodes.iter().map(|node| node.seed.clone()).collect();
+        World::with_seeds(&seeds, |settings| settings.allow_flush = allows(settings))
+    };
+    let flushed = |world: &World| {
+        let asked = world.nodes.iter().flat_map(|node| &node.store.log);
+        asked.filter(|line| *line == "FLUSHDB").count()
+    };
+    let mut without_node = allowing(1, 2, &|_| true);
+    without_node.kill(1);
+    without_node.pass(TICK);
+    for (mut world, why) in [
+        (
+            ring(1, 2),
+            "allow_flush to \"true\" in spec.dynomite.settings",
+        ),
+        (allowing(2, 1, &|_| true), "spec.consistency.order"),
+        (
+            allowing(1, 2, &|it| it.token == token(0, 2)),
+            "until it has allow_flush too",
+        ),
+        (without_node, "no replica in service"),
+    ] {
+        let answer = world.once(0, "FLUSHDB");
+        assert!(answer.contains(why), "{answer}");
+        assert_eq!(flushed(&world), 0, "{why}");
+    }
+    let mut world = allowing(1, 3, &|_| true);
+    world.once(0, "FLUSHDB");
+    assert_eq!(flushed(&world), 3);
 }

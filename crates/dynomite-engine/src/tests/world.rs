@@ -538,6 +538,7 @@ pub(super) fn settings(own: &Seed, seeds: &[Seed]) -> Settings {
         max_request_bytes: 1024 * 1024,
         max_clients: 100,
         share_clients: true,
+        allow_flush: false,
         seeds: Some(seeds.to_vec()),
         ring: None,
         incarnation: own.host.replace('.', "-"),

@@ -153,7 +153,7 @@ mod tests {
 
     #[test]
     fn a_block_has_no_command_that_changes_the_connection() {
-        for words in ["EXEC", "SELECT 1", "RESET", "FLUSHALL", "SCRIPT DEBUG yes"] {
+        for words in ["EXEC", "SELECT 1", "RESET", "SHUTDOWN", "SCRIPT DEBUG yes"] {
             let block = of(Verb::Exec, "", 0, &["GET a", words]);
             assert_eq!(Block::read(&block.write()), None, "{words}");
         }

@@ -327,6 +327,13 @@ impl Engine {
             // In a transaction, a store does not block.
             Class::Keyed(_) | Class::Blocking(_) | Class::Split(_) | Class::Store => Source::Store,
             Class::WholeRing(_) if !self.is_spread() => Source::Store,
+            Class::Flush => {
+                self.check_flush(command)?;
+                if self.is_spread() {
+                    return Err(not_in_transaction(command));
+                }
+                Source::Store
+            }
             Class::WholeRing(_) | Class::Scan(_) | Class::Everywhere => {
                 return Err(not_in_transaction(command));
             }

@@ -52,6 +52,7 @@ pub enum StartState {
 
 /// A checked `dynomite.yml`.
 #[derive(Debug, Clone, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "independent settings")]
 pub struct Config {
     /// The root key; `/info` shows the pool's counters under this name.
     pub pool_name: String,
@@ -97,6 +98,8 @@ pub struct Config {
     pub max_client_connections: usize,
     /// Own key: whether nodes of a rack share their clients.
     pub share_clients: bool,
+    /// Own key: whether clients may send `FLUSHDB` and `FLUSHALL`.
+    pub allow_flush: bool,
     /// Warnings for the log, about directives that have no effect.
     pub remarks: Vec<String>,
 }

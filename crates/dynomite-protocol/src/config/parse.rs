@@ -112,6 +112,7 @@ impl Draft {
                 max_request_bytes: DEFAULT_MAX_REQUEST,
                 max_client_connections: 10_000,
                 share_clients: true,
+                allow_flush: false,
                 remarks: Vec::new(),
             },
         }
@@ -149,6 +150,7 @@ impl Draft {
                 let bytes = entry.number(64 * 1024, 512 * 1024 * 1024)?;
                 config.max_request_bytes = usize::try_from(bytes).unwrap_or(DEFAULT_MAX_REQUEST);
             }
+            "allow_flush" => config.allow_flush = entry.flag()?,
             "share_clients" => config.share_clients = entry.flag()?,
             "max_client_connections" => {
                 let count = entry.number(1, 1_000_000)?;

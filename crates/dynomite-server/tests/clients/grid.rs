@@ -47,7 +47,7 @@ impl Grid {
         let level = if racks > 2 { "safe_quorum" } else { "one" };
         let extra = format!(
             "  dyn_seed_provider: florida_provider\n  gos_interval: 250\n  hash_tag: \"{{}}\"\n  \
-             read_consistency: dc_{level}\n  write_consistency: dc_{level}\n"
+             read_consistency: dc_{level}\n  write_consistency: dc_{level}\n  allow_flush: true\n"
         );
         let start = |index: usize| {
             let (name, rack) = (format!("n{index}"), format!("r{}", index / per_rack));

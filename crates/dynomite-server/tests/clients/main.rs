@@ -23,6 +23,7 @@ mod grid;
 
 mod blocking;
 mod compared;
+mod flush;
 mod pubsub;
 mod small_inputs;
 mod transactions;

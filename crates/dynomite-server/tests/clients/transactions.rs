@@ -19,7 +19,8 @@ fn keys_of_several_nodes_are_refused_and_nothing_is_executed() {
         for (refused, why) in [
             (format!("INCR {there}"), crosses),
             ("NOSUCH".to_owned(), "unknown command"),
-            ("FLUSHALL".to_owned(), "is refused"),
+            ("SHUTDOWN".to_owned(), "is refused"),
+            ("FLUSHALL".to_owned(), "not supported inside MULTI"),
             ("DBSIZE".to_owned(), "not supported inside MULTI"),
             ("SELECT 1".to_owned(), "one database"),
             (format!("EVALSHA {} 1 {here}", "0".repeat(40)), "NOSCRIPT"),

@@ -138,6 +138,7 @@ impl World {
                 write_consistency: plan.level,
                 max_clients: 10_000,
                 share_clients: false,
+                allow_flush: true,
                 ..settings(seed, &seeds)
             },
             started: Duration::ZERO,

@@ -1,0 +1,50 @@
+//! What the engines of a datacenter tell each other that they can do.
+//!
+//! Engines differ during an upgrade, and while a new setting reaches one pod after the other. A
+//! command for all nodes must be refused before the first node executes it.
+
+use bytes::Bytes;
+use dynomite_protocol::resp::write;
+
+use crate::engine::Engine;
+use crate::link::Link;
+use crate::notice::Notice;
+use crate::output::SessionId;
+
+/// Each value is a bit in [`Notice::Able`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Ability {
+    Flush = 1,
+}
+
+impl Link {
+    pub(crate) fn is_able(&self, ability: Ability) -> bool {
+        self.abilities & ability as u64 != 0
+    }
+}
+
+impl Engine {
+    /// Answers a peer's greeting. Earlier releases ignore the notice.
+    pub(crate) fn tell_abilities(&mut self, peer: SessionId) {
+        let flush = self.settings.allow_flush.then_some(Ability::Flush);
+        let bits = flush.into_iter().fold(0, |bits, it| bits | it as u64);
+        self.notify_back(Some(peer), Notice::Able(bits));
+    }
+
+    /// Fails with the client's error if a connected engine of this datacenter lacks the ability.
+    pub(crate) fn check_ability(&self, name: &str, ability: Ability) -> Result<(), Bytes> {
+        let lacks =
+            |link: &&Link| link.is_counted() && link.takes_requests() && !link.is_able(ability);
+        let Some(link) = self.links.iter().flatten().find(lacks) else {
+            return Ok(());
+        };
+        let advice = match ability {
+            Ability::Flush => "upgrade that engine, or wait until it has allow_flush too",
+        };
+        Err(write::error_reply(&format!(
+            "ERR Dynomite: {} is not taken by the engine at {}: {advice}",
+            name.to_ascii_uppercase(),
+            link.endpoint
+        )))
+    }
+}

@@ -1,0 +1,74 @@
+//! Writes without keys that the deciding store of every token executes: `FLUSHDB` and `FLUSHALL`.
+//!
+//! Each token orders and numbers its part like any other write. The parts are not atomic together,
+//! so the command is refused beforehand if a part is known to fail.
+
+use bytes::Bytes;
+use dynomite_protocol::resp::{Request, write};
+use smallvec::SmallVec;
+
+use crate::abilities::Ability;
+use crate::command::Command;
+use crate::engine::Engine;
+use crate::job::{JobPart, Merge};
+use crate::output::SessionId;
+use crate::routing::{JobPlan, Planned};
+
+impl Engine {
+    /// Fails with the client's error unless this engine's settings allow the command.
+    pub(crate) fn check_flush(&self, command: &Command) -> Result<(), Bytes> {
+        if self.settings.allow_flush {
+            return Ok(());
+        }
+        Err(write::error_reply(&format!(
+            "ERR Dynomite: {} is refused: it deletes all keys of the ring; to allow it, set \
+             allow_flush to \"true\" in spec.dynomite.settings",
+            command.name.to_ascii_uppercase()
+        )))
+    }
+
+    pub(crate) fn plan_flush(
+        &mut self,
+        id: SessionId,
+        command: &Command,
+        request: &Request,
+    ) -> Planned {
+        self.check_flush(command)?;
+        self.plan_every_token(id, command, request.raw(), Ability::Flush)
+    }
+
+    pub(crate) fn plan_every_token(
+        &mut self,
+        id: SessionId,
+        command: &Command,
+        payload: &Bytes,
+        ability: Ability,
+    ) -> Planned {
+        let reach = self.reach_of(id, command.access);
+        let mut parts: SmallVec<[JobPart; 1]> = SmallVec::new();
+        for segment in 0..self.topology.segments() {
+            self.check_decider(command.name, segment)?;
+            let mut part = self.part(command, payload.clone(), segment, reach);
+            part.needs_decider = true;
+            if parts.iter().all(|earlier| earlier.home != part.home) {
+                parts.push(part);
+            }
+        }
+        let is_served = |part: &JobPart| part.targets.iter().any(|id| self.is_trusted(*id));
+        if !parts.iter().all(is_served) {
+            return Err(write::error_reply(&format!(
+                "ERR Dynomite: {} was not executed, because a token has no replica in service: \
+                 try again later",
+                command.name.to_ascii_uppercase()
+            )));
+        }
+        self.check_ability(command.name, ability)?;
+        self.counters.fragments += parts.len() as u64;
+        Ok(JobPlan {
+            access: command.access,
+            parts,
+            merge: Merge::AllOk,
+            copies: SmallVec::new(),
+        })
+    }
+}

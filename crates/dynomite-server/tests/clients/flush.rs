@@ -1,0 +1,36 @@
+//! `FLUSHDB` and `FLUSHALL` empty every store of a ring, or no store.
+
+use crate::grid::Grid;
+use crate::rig::eventually;
+use crate::server::programs;
+
+#[test]
+fn a_flush_empties_the_ring_at_its_place_among_the_writes() {
+    for grid in Grid::each(&[(1, 2), (2, 2)]) {
+        let program = &programs()[0];
+        let (_store, mut bare) = grid.bare_store(program, "bare");
+        for node in grid.all() {
+            let mut client = grid.client(node);
+            for flush in ["FLUSHDB", "FLUSHALL ASYNC", "FLUSHDB sync", "FLUSHALL no"] {
+                let requests = format!("MSET a 1 b 2 c 3 d 4; {flush}; SET e 5; EXISTS a b c d e");
+                client.expect(&requests, &bare.ask(&requests));
+            }
+        }
+        grid.client(0).expect("FLUSHDB", "+OK");
+        eventually("every store is empty", || {
+            grid.all()
+                .all(|node| grid.store(node).ask(&["DBSIZE"]).text() == "0")
+        });
+    }
+}
+
+#[test]
+fn a_transaction_may_flush_a_ring_of_one_token() {
+    for grid in Grid::each(&[(2, 1)]) {
+        grid.client(1).expect(
+            "SET a 1; MULTI; FLUSHDB; SET b 2; EXEC; KEYS *",
+            "+OK; +OK; +QUEUED; +QUEUED; *[+OK +OK]; *[\"b\"]",
+        );
+        grid.wait_until_equal();
+    }
+}
