@@ -15,6 +15,7 @@ use crate::output::SessionId;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Ability {
     Flush = 1,
+    Tracking = 2,
 }
 
 impl Link {
@@ -27,7 +28,8 @@ impl Engine {
     /// Answers a peer's greeting. Earlier releases ignore the notice.
     pub(crate) fn tell_abilities(&mut self, peer: SessionId) {
         let flush = self.settings.allow_flush.then_some(Ability::Flush);
-        let bits = flush.into_iter().fold(0, |bits, it| bits | it as u64);
+        let abilities = [Ability::Tracking].into_iter().chain(flush);
+        let bits = abilities.fold(0, |bits, it| bits | it as u64);
         self.notify_back(Some(peer), Notice::Able(bits));
     }
 
@@ -40,6 +42,7 @@ impl Engine {
         };
         let advice = match ability {
             Ability::Flush => "upgrade that engine, or wait until it has allow_flush too",
+            Ability::Tracking => "upgrade that engine",
         };
         Err(write::error_reply(&format!(
             "ERR Dynomite: {} is not taken by the engine at {}: {advice}",

@@ -18,7 +18,6 @@ use crate::numbers::WriteNumber;
 use crate::output::{Conn, LinkId, SessionId};
 use crate::pxat_fallback::without_pxat;
 use crate::rewrite;
-use crate::ring_info::Counts;
 use crate::routing::{JobPlan, RequestPlan};
 use crate::run_state::{Admission, RunState};
 use crate::session::Session;
@@ -236,9 +235,6 @@ impl Engine {
 
     /// Evaluates the votes of a part until it has an answer or must wait.
     fn settle_part(&mut self, now: Now, job: JobId, index: usize) {
-        // Clients send `INFO` when they connect, so it must not wait for a silent node's key counts.
-        let is_info = |job: &Job| matches!(job.merge, Merge::Info(Counts::Ring));
-        let is_optional = index > 0 && self.jobs.get(job).is_some_and(is_info);
         loop {
             let Some(part) = self
                 .jobs
@@ -251,10 +247,6 @@ impl Engine {
                 return;
             }
             match part.verdict() {
-                Verdict::Wait if is_optional && !part.votes.contains(&Vote::Pending) => {
-                    let answer = error_text::reply(error_text::NO_COUNTS);
-                    return self.finish_part(now, job, index, answer);
-                }
                 Verdict::Wait => return,
                 Verdict::Done(answer) => {
                     part.answer = Some(answer);

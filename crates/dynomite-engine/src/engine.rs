@@ -24,7 +24,7 @@ use crate::limits::{
 use crate::link::Link;
 use crate::now::Now;
 use crate::numbers::Numbers;
-use crate::order::{Replica, Routes, Switch};
+use crate::order::{Replica, Routes, Switch, identify};
 use crate::output::{Conn, LinkId, Output, SessionId};
 use crate::overtaken::Newest;
 use crate::pubsub::Topics;
@@ -33,6 +33,7 @@ use crate::rewrite::StreamClock;
 use crate::run_state::{HeldWrites, RunState};
 use crate::scripts::Scripts;
 use crate::session::{ClientState, PeerSpeaks, PeerState, Role, Session};
+use crate::tracking::{Reporter, Tracker};
 
 /// The settings of an engine at start.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -159,6 +160,9 @@ pub struct Engine {
     pub(crate) sessions: SlotMap<SessionId, Session>,
     pub(crate) clients: usize,
     pub(crate) clients_ever: u64,
+    /// Differs between engines, so that a `REDIRECT` to a client of another node names no client
+    /// here. Numbers stay below 2^53, which JavaScript can count.
+    first_client_number: u64,
     pub(crate) jobs: SlotMap<JobId, Job>,
     pub(crate) jobs_by_age: VecDeque<(Duration, JobId)>,
     pub(crate) job_bytes: usize,
@@ -170,6 +174,8 @@ pub struct Engine {
     pub(crate) blocked: BlockedClients,
     pub(crate) lines: Lines,
     pub(crate) topics: Topics,
+    pub(crate) tracker: Tracker,
+    pub(crate) reporter: Reporter,
     /// Bytes of answers that clients and connected peers have not read.
     pub(crate) unread_bytes: usize,
     pub(crate) state: RunState,
@@ -241,6 +247,7 @@ impl Engine {
             sessions: SlotMap::with_key(),
             clients: 0,
             clients_ever: 0,
+            first_client_number: (identify(&settings.incarnation) % (1 << 20)) << 32,
             jobs: SlotMap::with_key(),
             jobs_by_age: VecDeque::new(),
             job_bytes: 0,
@@ -249,6 +256,8 @@ impl Engine {
             kept_bytes: 0,
             watches_ever: 0,
             topics: Topics::new(settings.store.clone()),
+            tracker: Tracker::default(),
+            reporter: Reporter::new(settings.store.clone()),
             blocked: BlockedClients::default(),
             lines: Lines::new(settings.store.clone()),
             unread_bytes: 0,
@@ -310,7 +319,7 @@ impl Engine {
                 self.clients_ever += 1;
                 Role::Client(ClientState {
                     address,
-                    number: self.clients_ever,
+                    number: self.first_client_number + self.clients_ever,
                     ..ClientState::default()
                 })
             }
@@ -389,6 +398,7 @@ impl Engine {
         self.abandon_parked(now, id);
         self.end_transaction(now, id);
         self.end_subscriptions(now, id);
+        self.end_tracking(id);
         if let Some(mut session) = self.sessions.remove(id) {
             session.forget_answers();
             session.count_unread(&mut self.unread_bytes);

@@ -13,6 +13,7 @@ use crate::numbers::WriteNumber;
 use crate::output::{LinkId, SessionId};
 use crate::ring_info::{self, Counts};
 use crate::scan::Continuation;
+use crate::store_facts::StoreFacts;
 use crate::transaction::Layout;
 use crate::verdict::{Question, Verdict, Vote, verdict};
 
@@ -46,6 +47,8 @@ pub(crate) struct JobPart {
     pub(crate) reads_keys: bool,
     /// Whether only the leader, or the only replica, may execute it.
     pub(crate) needs_decider: bool,
+    /// The error in place of its answer as soon as all nodes that were asked are silent.
+    pub(crate) if_silent: Option<&'static [u8]>,
 }
 
 /// Which number a write has.
@@ -73,11 +76,17 @@ impl JobPart {
             is_submitted: false,
             reads_keys: false,
             needs_decider: false,
+            if_silent: None,
         }
     }
 
     pub(crate) fn verdict(&self) -> Verdict {
-        verdict(&self.question, &self.votes)
+        match (verdict(&self.question, &self.votes), self.if_silent) {
+            (Verdict::Wait, Some(error)) if !self.votes.contains(&Vote::Pending) => {
+                Verdict::Done(error_text::reply(error))
+            }
+            (verdict, _) => verdict,
+        }
     }
 }
 
@@ -100,6 +109,8 @@ pub(crate) enum Merge {
     AllOk,
     /// The store's `INFO`, as a primary would give it, and the key counts of all tokens.
     Info(Counts),
+    /// The own store's settings, or its description of commands.
+    Facts(Box<StoreFacts>),
     /// The answers to the commands of a transaction.
     Transaction(Box<Layout>),
     /// One part, for the blocked client with this ticket.
@@ -131,7 +142,9 @@ impl Job {
             self.parts.iter().map(|part| part.answer.clone()).collect();
         let answers = answers?;
         let error = answers.iter().find(|answer| reply::is_error(answer));
-        if let Some(error) = error.filter(|_| !matches!(self.merge, Merge::Info(_))) {
+        if let Some(error) =
+            error.filter(|_| !matches!(self.merge, Merge::Info(_) | Merge::Facts(_)))
+        {
             return Some(error.clone());
         }
         Some(merged(&self.merge, &answers))
@@ -149,6 +162,7 @@ fn merged(merge: &Merge, answers: &[Bytes]) -> Bytes {
             .map_or_else(unusable, |(own, tokens)| {
                 ring_info::merged(*counts, own, tokens)
             }),
+        Merge::Facts(facts) => answers.first().map_or_else(unusable, |it| facts.answer(it)),
         Merge::Sum => {
             let sum: Option<i64> = answers.iter().map(|answer| reply::integer(answer)).sum();
             sum.map_or_else(unusable, write::integer_reply)

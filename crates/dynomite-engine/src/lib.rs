@@ -5,11 +5,12 @@
 //! | `engine`, `output`, `now` | settings, state, and the interface to the driver |
 //! | `session`, `intake`, `parked` | incoming connections, parsing their requests, and making them wait |
 //! | `command/` | each command's keys and routing class; the refused commands |
-//! | `local_commands`, `after_refusal` | commands that the engine answers itself |
+//! | `local_commands`, `after_refusal`, `store_facts` | commands that the engine answers itself, or with its store |
 //! | `routing`, `whole_ring`, `every_token`, `ring_info`, `scan` | which nodes get a request |
 //! | `scripts`, `script_guard` | scripts by their digest, and the keys that they may touch |
 //! | `decider`, `transaction/` | requests that one store must decide; `MULTI` and `WATCH` |
 //! | `blocking/`, `pubsub/`, `notice` | clients that wait for data, subscribers, and the messages between their engines |
+//! | `tracking/`, `store_value` | invalidations for clients that cache |
 //! | `rewrite`, `pxat_fallback` | making writes deterministic, also for old stores |
 //! | `job`, `coordinate` | sending a request's parts and collecting the replies |
 //! | `order/` | one order for a token's writes: leader, log, election, repair |
@@ -85,6 +86,9 @@ mod script_guard;
 mod scripts;
 mod session;
 mod stale_replicas;
+mod store_facts;
+mod store_value;
+mod tracking;
 mod transaction;
 mod verdict;
 mod whole_ring;

@@ -148,3 +148,15 @@ pub const MAX_PEER_MESSAGE_BYTES: usize = 64 * 1024 * 1024;
 
 /// How long a subscription waits for silent nodes before it is confirmed.
 pub const SUBSCRIBE_PATIENCE: Duration = Duration::from_secs(1);
+
+/// Bytes of the keys that tracking clients have read at one node; beyond, keys are invalidated.
+pub const MAX_TRACKED_BYTES: usize = 32 * 1024 * 1024;
+
+/// Bytes of the prefixes of one tracking client.
+pub const MAX_PREFIX_BYTES: usize = 16 * 1024;
+
+/// Bytes of one list of changed keys from a store; a longer list invalidates all keys.
+pub const MAX_REPORT_BYTES: usize = 1024 * 1024;
+
+/// How long clients may cache while a node answers reads, but does not report its changes.
+pub const UNREPORTED_CACHE: Duration = Duration::from_secs(1);

@@ -77,6 +77,7 @@ impl Engine {
                     self.introduce(id);
                     self.note_order_link(now, id);
                     self.announce_topics(now, id);
+                    self.announce_tracking(now, id);
                 }
                 Ok(Some(Heard::OrderState)) => self.review_routes(now),
                 Ok(Some(Heard::Order(Some(OrderMessage::Notice(number, strings))))) => {
@@ -142,6 +143,7 @@ impl Engine {
         self.tick_order(now);
         self.tick_blocked(now);
         self.tick_topics(now);
+        self.tick_tracking(now);
         self.settle(now);
     }
 
@@ -373,6 +375,9 @@ impl Engine {
         let lost = link.down(now.since_start);
         self.flush_store_pipe();
         self.note_order_link(now, id);
+        if id != LinkId::STORE {
+            self.take_reporting(id, false);
+        }
         self.fail(now, id, lost);
     }
 

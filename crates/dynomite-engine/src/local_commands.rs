@@ -13,12 +13,12 @@ use crate::limits::MAX_CLIENT_NAME;
 use crate::now::Now;
 use crate::output::SessionId;
 use crate::routing::RequestPlan;
-use crate::session::{ClientState, Role};
+use crate::session::{ClientState, Replies, Role};
 
 /// The Redis version shown to clients that ask: its commands are the ones passed on.
 const REDIS_VERSION: &[u8] = b"7.0.0";
 
-/// Settings of a Redis that clients ask for; a ring has no others to show.
+/// Settings that clients ask for, for when the store cannot be asked.
 const CONFIG: &[(&str, &str)] = &[
     ("save", ""),
     ("appendonly", "no"),
@@ -86,6 +86,8 @@ impl Engine {
             "reset" => {
                 self.end_transaction(now, id);
                 self.end_subscriptions(now, id);
+                self.end_tracking(id);
+                self.set_replies(id, b"on");
                 if let Some(client) = self.client_mut(id) {
                     client.name.clear();
                     client.transaction_refused = false;
@@ -96,7 +98,7 @@ impl Engine {
                 RequestPlan::Answer(Bytes::from_static(b"+RESET\r\n"))
             }
             "hello" => self.hello(id, request),
-            "client" => self.client_command(id, command, request),
+            "client" => self.client_command(now, id, command, request),
             "command" => describe_commands(command, request),
             "config" => config(command, request),
             "dyno_config:conn_consistency" => self.connection_consistency(id, request),
@@ -200,8 +202,22 @@ impl Engine {
         Ok(())
     }
 
+    fn set_replies(&mut self, id: SessionId, word: &[u8]) -> RequestPlan {
+        let replies = match word.to_ascii_lowercase().as_slice() {
+            b"on" => Replies::On,
+            b"off" => Replies::Off,
+            b"skip" => Replies::SkipNext,
+            _ => return error("ERR syntax error"),
+        };
+        if let Some(session) = self.sessions.get_mut(id) {
+            session.set_replies(replies);
+        }
+        ok()
+    }
+
     fn client_command(
         &mut self,
+        now: Now,
         id: SessionId,
         command: &'static Command,
         request: &Request,
@@ -237,7 +253,22 @@ impl Engine {
                     .collect();
                 RequestPlan::Answer(write::bulk_reply(lines.as_bytes()))
             }
-            (b"setinfo", 4) | (b"no-evict" | b"no-touch", 3) => ok(),
+            (b"reply", 3) => self.set_replies(id, request.arg(2)),
+            (b"tracking", 3..) => {
+                let plan = self.switch_tracking(now, id, request);
+                plan.unwrap_or_else(RequestPlan::Answer)
+            }
+            (b"caching", 3) => RequestPlan::Answer(self.set_caching(id, request)),
+            (b"getredir", 2) => RequestPlan::Answer(write::integer_reply(self.redirection(id))),
+            (b"trackinginfo", 2) => RequestPlan::Answer(self.describe_tracking(id)),
+            (b"setinfo", 4) => ok(),
+            // These have no effect: no store sees the client, and a ring announces no maintenance.
+            (b"no-evict" | b"no-touch", 3) | (b"maint_notifications", 3..) => {
+                match request.arg(2).to_ascii_lowercase().as_slice() {
+                    b"on" | b"off" => ok(),
+                    _ => error("ERR syntax error"),
+                }
+            }
             _ => unknown_subcommand(command, request),
         }
     }
@@ -259,7 +290,9 @@ fn config(command: &Command, request: &Request) -> RequestPlan {
         let word: String = word.chars().take(64).collect();
         let why = match word.as_str() {
             "RESETSTAT" => command::Refusal::OneNode,
-            _ => command::Refusal::Dangerous,
+            "SET" | "REWRITE" => command::Refusal::StoreSettings,
+            "GET" => return error("ERR wrong number of arguments for 'config|get' command"),
+            _ => return unknown_subcommand(command, request),
         };
         return error(&why.text(&format!("{} {word}", command.name)));
     }

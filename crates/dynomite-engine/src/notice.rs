@@ -36,6 +36,11 @@ pub(crate) enum Notice {
     Dropped(Topic),
     /// Back to a peer that has greeted: the bits of this engine's abilities.
     Able(u64),
+    /// Whether the sender wants to be told of all keys that change in the receiver's store.
+    Track(bool),
+    /// Back to that node: whether it is told now, and changed keys. No keys means all keys.
+    Reporting(bool),
+    Changed(Vec<Bytes>),
 }
 
 impl Notice {
@@ -52,6 +57,9 @@ impl Notice {
             }
             Self::Dropped(topic) => ("dropped", 0, strings_of(topic)),
             Self::Join { ticket, kind, keys } => ("join", ticket, [vec![kind], keys].concat()),
+            Self::Track(wants) => ("track", wants.into(), Vec::new()),
+            Self::Reporting(reports) => ("reporting", reports.into(), Vec::new()),
+            Self::Changed(keys) => ("changed", 0, keys),
             Self::Able(bits) => ("able", bits, Vec::new()),
             Self::Leave(ticket) => ("leave", ticket, Vec::new()),
             Self::Wake(ticket) => ("wake", ticket, Vec::new()),
@@ -85,6 +93,9 @@ impl Notice {
                 kind: kind.clone(),
                 keys: keys.to_vec(),
             },
+            (b"track", _) => Self::Track(number != 0),
+            (b"reporting", _) => Self::Reporting(number != 0),
+            (b"changed", keys) => Self::Changed(keys.to_vec()),
             (b"able", _) => Self::Able(number),
             (b"leave", _) => Self::Leave(number),
             (b"wake", _) => Self::Wake(number),
@@ -124,6 +135,7 @@ impl Engine {
             }
             (Notice::Leave(ticket), _) => self.lines.leave((asker, ticket)),
             (Notice::Listen(topic, count), Some(peer)) => self.take_listen(peer, &topic, count),
+            (Notice::Track(wants), _) => self.take_track(asker, wants),
             (Notice::Sync(number), _) => self.take_sync(asker, number),
             _ => {}
         }
@@ -134,6 +146,8 @@ impl Engine {
     pub(crate) fn take_notice_back(&mut self, node: LinkId, notice: Notice) {
         match notice {
             Notice::Wake(ticket) => self.wake(ticket),
+            Notice::Reporting(reports) => self.take_reporting(node, reports),
+            Notice::Changed(keys) => self.take_changed(&keys),
             Notice::Able(bits) => {
                 if let Some(link) = self.link_mut(node) {
                     link.abilities = bits;
@@ -152,6 +166,7 @@ impl Engine {
             return;
         }
         self.forget_listening_peer(id);
+        self.take_track(Some(id), false);
         self.lines.leave_all(Some(id));
         self.flush_lines();
     }

@@ -51,9 +51,13 @@ impl Engine {
         let is_served = |part: &JobPart| part.targets.iter().any(|id| self.is_trusted(*id));
         if let Some(ring) = ring.filter(|ring| ring.parts.iter().all(is_served)) {
             // Without a home, all parts take the same way as the first.
-            let parts = ring.parts.into_iter();
+            // Clients send `INFO` when they connect, so it does not wait for a silent node's counts.
             plan.parts
-                .extend(parts.map(|part| JobPart { home: None, ..part }));
+                .extend(ring.parts.into_iter().map(|part| JobPart {
+                    home: None,
+                    if_silent: (counts == Counts::Ring).then_some(error_text::NO_COUNTS),
+                    ..part
+                }));
         }
         plan
     }

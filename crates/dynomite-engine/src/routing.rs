@@ -20,6 +20,7 @@ use crate::protection::Protection;
 use crate::rewrite;
 use crate::script_guard::guarded;
 use crate::session::{Role, Session};
+use crate::store_facts;
 use crate::transaction;
 use crate::verdict::{Question, Rule};
 
@@ -178,6 +179,7 @@ impl Engine {
             if let Some(plan) = self.plan_in_transaction(now, id, command, request) {
                 return plan;
             }
+            self.track_request(id, command, request);
         }
         // A message often announces the writes before it.
         if command.class == Class::PubSub
@@ -191,7 +193,14 @@ impl Engine {
             Access::Write => self.counters.client_write_requests += 1,
         }
         match command.class {
-            Class::Own => return self.answer_own(now, id, command, request),
+            Class::Own => {
+                return match self.answer_own(now, id, command, request) {
+                    RequestPlan::Answer(own) if store_facts::is_for_store(command, request) => {
+                        RequestPlan::Ask(store_facts::plan(command, request, own))
+                    }
+                    plan => plan,
+                };
+            }
             Class::PubSub => return self.plan_pubsub(now, id, command, request),
             Class::Transaction => return self.plan_transaction_command(now, id, command, request),
             Class::Store if command.name == "info" => {

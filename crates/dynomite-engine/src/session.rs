@@ -15,6 +15,7 @@ use crate::output::Outgoing;
 use crate::parked::Parked;
 use crate::pubsub::Topic;
 use crate::resp3::{self, Shape};
+use crate::tracking::Tracking;
 use crate::transaction::{Queued, Watch};
 
 /// A client or a peer, with its state.
@@ -26,6 +27,15 @@ pub(crate) enum Role {
     Peer(PeerState),
     /// The local store, as a replica of this engine.
     Store,
+}
+
+/// Which requests of a client get an answer (`CLIENT REPLY`).
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum Replies {
+    #[default]
+    On,
+    Off,
+    SkipNext,
 }
 
 /// The state of a client's connection.
@@ -48,6 +58,8 @@ pub(crate) struct ClientState {
     pub(crate) subscriptions: BTreeSet<Topic>,
     /// How many of them are from `SSUBSCRIBE`.
     pub(crate) shard_subscriptions: usize,
+    pub(crate) tracking: Option<Box<Tracking>>,
+    pub(crate) replies: Replies,
     /// Its last `SELECT` was refused.
     pub(crate) database_refused: bool,
     /// It asked for RESP3.
@@ -67,6 +79,7 @@ impl ClientState {
     pub(crate) fn has_mode(&self) -> bool {
         self.transaction_refused
             || self.database_refused
+            || self.tracking.is_some()
             || self.queued.is_some()
             || !self.subscriptions.is_empty()
     }
@@ -76,6 +89,8 @@ impl ClientState {
         self.transaction_refused
             || self.queued.is_some()
             || self.watch.is_some()
+            || self.tracking.is_some()
+            || self.replies != Replies::On
             || !self.subscriptions.is_empty()
     }
 }
@@ -117,6 +132,8 @@ struct Slot {
     /// The answer's RESP3 type, for RESP3 clients.
     shape: Option<Shape>,
     answer: Option<Bytes>,
+    /// The client wants no answer.
+    is_muted: bool,
 }
 
 /// One accepted connection.
@@ -244,12 +261,32 @@ impl Session {
 
     /// Reserves a slot for an answer and returns its sequence number.
     pub(crate) fn open_slot(&mut self, header: Option<&Header>) -> u64 {
+        let mut is_muted = false;
+        if let Some(client) = self.client_mut() {
+            is_muted = client.replies != Replies::On;
+            if client.replies == Replies::SkipNext {
+                client.replies = Replies::On;
+            }
+        }
         self.slots.push_back(Slot {
+            is_muted,
             message: header.map(|header| (header.id, header.same_dc)),
             shape: None,
             answer: None,
         });
         self.newest()
+    }
+
+    /// Carries out the newest request, a `CLIENT REPLY`. It is answered only if it turns replies on.
+    pub(crate) fn set_replies(&mut self, replies: Replies) {
+        if let Some(slot) = self.slots.back_mut() {
+            slot.is_muted = replies != Replies::On;
+        }
+        if let Some(client) = self.client_mut()
+            && (client.replies, replies) != (Replies::Off, Replies::SkipNext)
+        {
+            client.replies = replies;
+        }
     }
 
     /// The sequence number of the last request.
@@ -314,7 +351,9 @@ impl Session {
                 self.out
                     .write(|out| dnode::write_header(out, &header, answer.len()));
             }
-            self.out.push(&answer);
+            if !slot.is_muted {
+                self.out.push(&answer);
+            }
             while let Some((_, message)) = self.messages.pop_front_if(|it| it.0 <= self.first) {
                 self.waiting -= message.len();
                 self.out.push(&message);
@@ -327,7 +366,17 @@ impl Session {
     /// Sends a subscriber a message, behind the answers to its requests. It does not wait for a
     /// parked request, which may block for ever.
     pub(crate) fn push_message(&mut self, message: &Bytes) {
-        let earlier = self.counted_requests() as u64;
+        self.push_behind(self.counted_requests() as u64, message);
+    }
+
+    /// Sends an invalidation behind all answers that the client may cache.
+    pub(crate) fn push_invalidation(&mut self, message: &Bytes) {
+        let blocked = matches!(self.parked.as_deref(), Some(Parked::Blocked(_)));
+        let earlier = self.slots.len().saturating_sub(blocked.into());
+        self.push_behind(earlier as u64, message);
+    }
+
+    fn push_behind(&mut self, earlier: u64, message: &Bytes) {
         if earlier == 0 && self.messages.is_empty() {
             self.out.push(message);
         } else {

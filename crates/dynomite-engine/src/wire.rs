@@ -84,6 +84,8 @@ impl Engine {
             self.handle_sensor(now, attempt, event)
         } else if id == LinkId::LISTENER {
             self.handle_listener(attempt, event)
+        } else if id == LinkId::REPORTER {
+            self.handle_reporter(attempt, event)
         } else {
             self.link_mut(LinkId::STORE).is_some_and(|link| {
                 let pipe = link.pipe.as_mut();

@@ -13,6 +13,7 @@ use super::attempt::{LIST, SORTED_SET};
 use super::lines::LineId;
 use crate::limits::TRACKED_KEYS;
 use crate::output::{Attempt, LinkId, Output};
+use crate::store_value::{Value, value};
 use crate::wire::{Wire, WireEvent};
 
 /// What the store has said.
@@ -30,40 +31,6 @@ enum Asked {
     /// Any answer but an error.
     Success,
     Line(LineId),
-}
-
-/// As much of a RESP3 value as the sensor needs.
-#[derive(Debug, PartialEq, Eq)]
-enum Value {
-    Text(Bytes),
-    Number(usize),
-    Error(Bytes),
-    List(Vec<Value>),
-    Push(Vec<Value>),
-    Other,
-}
-
-/// Takes a value from the front of `rest`; `None` if it is not complete.
-fn value(rest: &mut &[u8]) -> Option<Value> {
-    let end = rest.iter().position(|&byte| byte == b'\n')?;
-    let (line, after) = rest.split_at(end + 1);
-    let (kind, text) = (line[0], line[1..].trim_ascii_end());
-    let number = String::from_utf8_lossy(text).parse::<usize>().ok();
-    *rest = after;
-    let mut values = |count: usize| (0..count).map(|_| value(rest)).collect::<Option<Vec<_>>>();
-    Some(match (kind, number) {
-        (b':', Some(number)) => Value::Number(number),
-        (b'-', _) => Value::Error(Bytes::copy_from_slice(text)),
-        (b'*' | b'~', Some(count)) => Value::List(values(count)?),
-        (b'%', Some(count)) => Value::List(values(count.saturating_mul(2))?),
-        (b'>', Some(count)) => Value::Push(values(count)?),
-        (b'$' | b'=', Some(length)) => {
-            let (text, after) = rest.split_at_checked(length.saturating_add(2))?;
-            *rest = after;
-            Value::Text(Bytes::copy_from_slice(&text[..length]))
-        }
-        _ => Value::Other,
-    })
 }
 
 #[derive(Debug)]

@@ -16,8 +16,8 @@ pub(super) const COMMANDS: &[Command] = &[
     no("bgrewriteaof", OneNode), no("bgsave", OneNode), no("monitor", OneNode), no("save", OneNode),
     no("move", Databases), no("swapdb", Databases),
     no("cluster", NotBuilt), no("function", NotBuilt), no("fcall", NotBuilt),
-    no("fcall_ro", NotBuilt), no("latency", NotBuilt), no("lastsave", NotBuilt),
-    no("role", NotBuilt), no("slowlog", NotBuilt), no("wait", NotBuilt), no("waitaof", NotBuilt),
+    no("fcall_ro", NotBuilt),
+    no("role", NotBuilt), no("wait", NotBuilt), no("waitaof", NotBuilt),
     no("readonly", NotBuilt), no("readwrite", NotBuilt), no("asking", NotBuilt),
 ];
 
@@ -56,6 +56,8 @@ pub enum Refusal {
     Blocking,
     /// It would act on, or show, one node where a client means the ring.
     OneNode,
+    /// The resource of the ring decides the settings of all stores.
+    StoreSettings,
     /// A ring has one database.
     Databases,
     /// Not implemented yet.
@@ -72,6 +74,9 @@ impl Refusal {
             }
             Self::Blocking => "is not taken from a peer: it would block the store's connection",
             Self::OneNode => "is not supported: it would concern one node of the ring only",
+            Self::StoreSettings => {
+                "is refused: it would change one store of the ring only; use spec.store.settings"
+            }
             Self::Databases => "is not supported: a ring has one database, number 0",
             Self::NotBuilt => "is not supported",
         };

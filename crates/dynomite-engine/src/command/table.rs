@@ -196,6 +196,10 @@ pub(super) const COMMANDS: &[Command] = &[
     row("flushall", -1, Write, Flush), row("flushdb", -1, Write, Flush),
     // The contacted node only
     row("info", -1, Read, Store), row("ping", -1, Read, Store), row("time", 1, Read, Store),
+    row("lastsave", 1, Read, Store), row("lolwut", -1, Read, Store),
+    only(&["get", "help", "len", "reset"], row("slowlog", -2, Read, Store)),
+    only(&["doctor", "graph", "help", "histogram", "history", "latest", "reset"],
+        row("latency", -2, Read, Store)),
     varying(only(&["usage"], row("memory", -2, Read, Keyed(Second)))),
     // Answered by the engine
     only(&["whoami"], row("acl", -2, Read, Own)), only(&["list"], row("module", -2, Read, Own)),

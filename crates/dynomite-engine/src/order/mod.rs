@@ -54,7 +54,7 @@ pub(crate) use switch::Switch;
 use std::hash::{DefaultHasher, Hash, Hasher as _};
 
 /// A number that differs for different inputs, and is never 0.
-fn identify(what: impl Hash) -> u64 {
+pub(crate) fn identify(what: impl Hash) -> u64 {
     let mut hasher = DefaultHasher::new();
     what.hash(&mut hasher);
     hasher.finish().max(1)

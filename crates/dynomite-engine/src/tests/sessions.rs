@@ -205,7 +205,7 @@ fn handshake_commands_of_clients_are_answered() {
         ("CLIENT SETNAME me", "+OK\r\n"),
         ("CLIENT GETNAME", "$2\r\nme\r\n"),
         ("CLIENT SETINFO LIB-NAME x", "+OK\r\n"),
-        ("CLIENT ID", ":1\r\n"),
+        ("CLIENT ID", ":"),
         ("HELLO", "*14\r\n$6\r\nserver\r\n$5\r\nredis\r\n"),
         ("HELLO 2 SETNAME you", "*14\r\n"),
         ("HELLO 3", "%7\r\n$6\r\nserver"),
@@ -383,9 +383,7 @@ fn nobody_keeps_or_changes_the_connection_to_a_store() {
         "WAIT 1 0",
         "WAITAOF 1 1 0",
         "DEBUG SLEEP 9",
-        "CLIENT REPLY OFF",
         "CLIENT PAUSE 9000",
-        "CLIENT TRACKING ON",
         "CLIENT KILL TYPE normal",
         "FUNCTION LOAD x",
         "MULTI",
@@ -403,7 +401,13 @@ fn nobody_keeps_or_changes_the_connection_to_a_store() {
         let (answer, _) = peer_says(&mut world, &message);
         assert!(answer.contains("\r\n-ERR"), "{words:?}: {answer}");
     }
-    for words in ["CLIENT NO-EVICT on", "HELLO 3", "RESET", "QUIT"] {
+    for words in [
+        "CLIENT NO-EVICT on",
+        "CLIENT REPLY OFF",
+        "HELLO 3",
+        "RESET",
+        "QUIT",
+    ] {
         world.once(0, words);
     }
     let asked = world.nodes.iter().flat_map(|node| &node.store.log);

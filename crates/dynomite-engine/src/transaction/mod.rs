@@ -34,6 +34,7 @@ use crate::parked::Parked;
 use crate::resp3::{self, Shape};
 use crate::ring_info;
 use crate::routing::RequestPlan;
+use crate::tracking::read_keys;
 
 const ABORTED: &str = "EXECABORT Transaction discarded because of previous errors.";
 const WATCH_REFUSED: &str =
@@ -73,6 +74,8 @@ pub(crate) struct Queued {
     layout: Layout,
     /// The tokens of their keys.
     tokens: Vec<Token>,
+    /// The keys that a tracking client reads.
+    read_keys: Vec<Bytes>,
     writes: bool,
     /// Its share of [`MAX_KEPT_BYTES`].
     bytes: usize,
@@ -120,6 +123,15 @@ fn not_in_transaction(command: &Command) -> Bytes {
     write::error_reply(&format!(
         "ERR Dynomite: {name} is not supported inside MULTI: send it outside the transaction"
     ))
+}
+
+/// Whether a command changes what the connection sends, which must not happen within the answer to `EXEC`.
+fn changes_answers(command: &Command, request: &Request) -> bool {
+    let is = |word: &[u8]| request.arg(1).eq_ignore_ascii_case(word);
+    match command.name {
+        "client" => is(b"reply") || is(b"tracking"),
+        name => name == "hello" || name.ends_with("subscribe"),
+    }
 }
 
 impl Engine {
@@ -313,7 +325,7 @@ impl Engine {
             Class::Own if command.name == "select" && request.arg(1) != b"0" => {
                 return Err(write::error_reply(error_text::ONE_DATABASE));
             }
-            _ if command.name == "hello" || command.name.ends_with("subscribe") => {
+            _ if changes_answers(command, request) => {
                 return Err(not_in_transaction(command));
             }
             Class::Own | Class::Transaction | Class::PubSub => {
@@ -363,6 +375,10 @@ impl Engine {
         let Some(queued) = client.queued.as_ref().filter(|queued| !queued.has_failed) else {
             return Ok(());
         };
+        let read_keys = client
+            .tracking
+            .as_ref()
+            .map(|_| read_keys(command, request));
         let known = queued.tokens.first().copied().or(watched(client.watch));
         self.segment_of_all(tokens.iter().copied().chain(known))?;
         let limit = self.settings.max_request_bytes;
@@ -384,6 +400,7 @@ impl Engine {
             let shape = resp3::shape_of(request);
             queued.layout.answers.push((source, shape));
             queued.tokens.extend(tokens);
+            queued.read_keys.extend(read_keys.into_iter().flatten());
             queued.bytes += bytes;
             self.kept_bytes += bytes;
         }
@@ -407,6 +424,7 @@ impl Engine {
         if let Some(client) = self.client_mut(id) {
             client.watch = None;
         }
+        self.track_keys(id, queued.read_keys);
         let block = Block {
             verb: Verb::Exec,
             watch: name,

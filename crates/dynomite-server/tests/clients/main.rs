@@ -23,7 +23,9 @@ mod grid;
 
 mod blocking;
 mod compared;
+mod connecting;
 mod flush;
 mod pubsub;
 mod small_inputs;
+mod tracking;
 mod transactions;
