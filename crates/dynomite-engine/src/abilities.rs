@@ -16,6 +16,7 @@ use crate::output::SessionId;
 pub(crate) enum Ability {
     Flush = 1,
     Tracking = 2,
+    Functions = 4,
 }
 
 impl Link {
@@ -28,7 +29,9 @@ impl Engine {
     /// Answers a peer's greeting. Earlier releases ignore the notice.
     pub(crate) fn tell_abilities(&mut self, peer: SessionId) {
         let flush = self.settings.allow_flush.then_some(Ability::Flush);
-        let abilities = [Ability::Tracking].into_iter().chain(flush);
+        let abilities = [Ability::Tracking, Ability::Functions]
+            .into_iter()
+            .chain(flush);
         let bits = abilities.fold(0, |bits, it| bits | it as u64);
         self.notify_back(Some(peer), Notice::Able(bits));
     }
@@ -42,7 +45,7 @@ impl Engine {
         };
         let advice = match ability {
             Ability::Flush => "upgrade that engine, or wait until it has allow_flush too",
-            Ability::Tracking => "upgrade that engine",
+            Ability::Tracking | Ability::Functions => "upgrade that engine",
         };
         Err(write::error_reply(&format!(
             "ERR Dynomite: {} is not taken by the engine at {}: {advice}",

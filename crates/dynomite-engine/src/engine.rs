@@ -15,6 +15,7 @@ use slotmap::SlotMap;
 
 use crate::backpressure::Pressure;
 use crate::blocking::{BlockedClients, Lines};
+use crate::command::LearnedCommands;
 use crate::counters::{Counters, Histogram, StoreRequests};
 use crate::cut::Cuts;
 use crate::job::{Job, JobId};
@@ -188,6 +189,7 @@ pub struct Engine {
     /// Stores that lack more writes than a serving replica.
     pub(crate) stale: Vec<LinkId>,
     pub(crate) store_lacks_pxat: bool,
+    pub(crate) learned: LearnedCommands,
     pub(crate) newest: Newest,
     pub(crate) cuts: Cuts,
     pub(crate) switch: Switch,
@@ -268,6 +270,7 @@ impl Engine {
             is_behind: false,
             stale: Vec::new(),
             store_lacks_pxat: false,
+            learned: LearnedCommands::default(),
             newest: Newest::default(),
             cuts: Cuts::default(),
             switch: Switch::default(),

@@ -1,4 +1,4 @@
-//! Writes without keys that the deciding store of every token executes: `FLUSHDB` and `FLUSHALL`.
+//! Writes without keys that the deciding store of every token executes: flushes, and changes of functions.
 //!
 //! Each token orders and numbers its part like any other write. The parts are not atomic together,
 //! so the command is refused beforehand if a part is known to fail.

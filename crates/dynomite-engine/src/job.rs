@@ -9,6 +9,7 @@ use smallvec::SmallVec;
 
 use crate::command::Access;
 use crate::error_text;
+use crate::functions::without_guards;
 use crate::numbers::WriteNumber;
 use crate::output::{LinkId, SessionId};
 use crate::ring_info::{self, Counts};
@@ -105,12 +106,14 @@ pub(crate) enum Merge {
     Page(Continuation),
     /// The sum of all.
     Sum,
-    /// All are `+OK`.
+    /// All give the same answer, such as `+OK`.
     AllOk,
     /// The store's `INFO`, as a primary would give it, and the key counts of all tokens.
     Info(Counts),
     /// The own store's settings, or its description of commands.
     Facts(Box<StoreFacts>),
+    /// An answer that may show libraries of functions.
+    Libraries,
     /// The answers to the commands of a transaction.
     Transaction(Box<Layout>),
     /// One part, for the blocked client with this ticket.
@@ -163,6 +166,7 @@ fn merged(merge: &Merge, answers: &[Bytes]) -> Bytes {
                 ring_info::merged(*counts, own, tokens)
             }),
         Merge::Facts(facts) => answers.first().map_or_else(unusable, |it| facts.answer(it)),
+        Merge::Libraries => answers.first().map_or_else(unusable, without_guards),
         Merge::Sum => {
             let sum: Option<i64> = answers.iter().map(|answer| reply::integer(answer)).sum();
             sum.map_or_else(unusable, write::integer_reply)

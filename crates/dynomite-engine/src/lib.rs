@@ -4,10 +4,10 @@
 //! |---|---|
 //! | `engine`, `output`, `now` | settings, state, and the interface to the driver |
 //! | `session`, `intake`, `parked` | incoming connections, parsing their requests, and making them wait |
-//! | `command/` | each command's keys and routing class; the refused commands |
+//! | `command/`, `store_greeting` | each command's keys and routing class; the refused commands; the store's further commands |
 //! | `local_commands`, `after_refusal`, `store_facts` | commands that the engine answers itself, or with its store |
 //! | `routing`, `whole_ring`, `every_token`, `ring_info`, `scan` | which nodes get a request |
-//! | `scripts`, `script_guard` | scripts by their digest, and the keys that they may touch |
+//! | `scripts`, `functions/`, `script_guard` | scripts by their digest, libraries, and the keys that they may touch |
 //! | `decider`, `transaction/` | requests that one store must decide; `MULTI` and `WATCH` |
 //! | `blocking/`, `pubsub/`, `notice` | clients that wait for data, subscribers, and the messages between their engines |
 //! | `tracking/`, `store_value` | invalidations for clients that cache |
@@ -57,6 +57,7 @@ mod decider;
 mod engine;
 pub mod error_text;
 mod every_token;
+mod functions;
 mod held_writes;
 mod intake;
 mod job;
@@ -87,6 +88,7 @@ mod scripts;
 mod session;
 mod stale_replicas;
 mod store_facts;
+mod store_greeting;
 mod store_value;
 mod tracking;
 mod transaction;
@@ -101,8 +103,8 @@ pub use engine::{Engine, Refused, SessionKind, Settings};
 pub use link::LinkCounters;
 pub use now::Now;
 pub use output::{Attempt, Conn, LinkId, Output, SessionId};
-pub use pxat_fallback::STORE_GREETING;
 pub use run_state::RunState;
+pub use store_greeting::STORE_GREETING;
 
 #[cfg(test)]
 mod tests;

@@ -160,3 +160,6 @@ pub const MAX_REPORT_BYTES: usize = 1024 * 1024;
 
 /// How long clients may cache while a node answers reads, but does not report its changes.
 pub const UNREPORTED_CACHE: Duration = Duration::from_secs(1);
+
+/// Commands that the engine learns from its store.
+pub const MAX_LEARNED_COMMANDS: usize = 2048;

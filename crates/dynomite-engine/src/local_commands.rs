@@ -81,6 +81,10 @@ impl Engine {
             "echo" => RequestPlan::Answer(write::bulk_reply(request.arg(1))),
             "quit" => RequestPlan::AnswerAndClose(Bytes::from_static(b"+OK\r\n")),
             "select" => self.select(id, request),
+            "acl" | "module" if request.len() > 2 => error(&format!(
+                "ERR wrong number of arguments for '{}' command",
+                command.name
+            )),
             "acl" => RequestPlan::Answer(write::bulk_reply(b"default")),
             "module" => RequestPlan::Answer(Bytes::from_static(b"*0\r\n")),
             "reset" => {
@@ -261,7 +265,7 @@ impl Engine {
             (b"caching", 3) => RequestPlan::Answer(self.set_caching(id, request)),
             (b"getredir", 2) => RequestPlan::Answer(write::integer_reply(self.redirection(id))),
             (b"trackinginfo", 2) => RequestPlan::Answer(self.describe_tracking(id)),
-            (b"setinfo", 4) => ok(),
+            (b"setinfo", 4) => set_info(request),
             // These have no effect: no store sees the client, and a ring announces no maintenance.
             (b"no-evict" | b"no-touch", 3) | (b"maint_notifications", 3..) => {
                 match request.arg(2).to_ascii_lowercase().as_slice() {
@@ -271,6 +275,18 @@ impl Engine {
             }
             _ => unknown_subcommand(command, request),
         }
+    }
+}
+
+/// Checks the name or version of a client's library, which the engine does not keep.
+fn set_info(request: &Request) -> RequestPlan {
+    let name = request.arg(2).to_ascii_lowercase();
+    if name != b"lib-name" && name != b"lib-ver" {
+        error("ERR Unrecognized option of CLIENT SETINFO")
+    } else if request.arg(3).iter().all(u8::is_ascii_graphic) {
+        ok()
+    } else {
+        error("ERR The value cannot contain spaces, newlines or special characters.")
     }
 }
 

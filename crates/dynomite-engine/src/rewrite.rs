@@ -29,6 +29,11 @@ impl StreamClock {
     }
 }
 
+/// The commands that [`deterministic`] may change.
+const REWRITTEN: &[&str] = &[
+    "expire", "pexpire", "setex", "psetex", "set", "getex", "restore", "xadd",
+];
+
 /// The deterministic form of a write, or `None` when it already has it. A time that the store
 /// would refuse is left to it: its error is the same in every rack.
 pub(crate) fn deterministic(
@@ -50,10 +55,23 @@ pub(crate) fn deterministic(
     }
 }
 
+/// Parses a request in wire form, if it has one of these names. Other requests are not copied.
+pub(crate) fn parse_if_named(payload: &[u8], names: &[&str], limits: &Limits) -> Option<Request> {
+    let mut lines = payload.split(|&byte| byte == b'\n');
+    let (count, name) = (lines.next()?, lines.nth(1)?.trim_ascii_end());
+    let is = |wanted: &&str| name.eq_ignore_ascii_case(wanted.as_bytes());
+    // The most frequent write has no option to rewrite.
+    let is_plain_set = count == b"*3\r" && is(&"set");
+    if is_plain_set || !names.iter().any(is) {
+        return None;
+    }
+    let parsed = RequestParser::default().parse(&mut BytesMut::from(payload), limits);
+    parsed.ok()?
+}
+
 /// A request in wire form with its time to live as a moment; `None` if it has no time to live.
 pub(crate) fn with_absolute_times(payload: &[u8], limits: &Limits, now: Now) -> Option<Request> {
-    let parsed = RequestParser::default().parse(&mut BytesMut::from(payload), limits);
-    absolute_times(&parsed.ok()??, now)
+    absolute_times(&parse_if_named(payload, REWRITTEN, limits)?, now)
 }
 
 /// The same for a parsed request.

@@ -76,37 +76,6 @@ impl From<Planned> for RequestPlan {
     }
 }
 
-/// The command of a request, or the error reply.
-fn command_of(request: &Request) -> Result<&'static Command, Bytes> {
-    let Some(command) = command::lookup(request.arg(0)) else {
-        return Err(unknown(request));
-    };
-    if !command.accepts(request.len()) {
-        return Err(wrong_arity(command));
-    }
-    match command.objection(request) {
-        Some(why) => Err(write::error_reply(&why)),
-        None => Ok(command),
-    }
-}
-
-/// The command of a request from a coordinator of this datacenter.
-fn command_of_peer(request: &Request) -> Result<&'static Command, Bytes> {
-    if transaction::is_block(request.raw()) {
-        return Ok(transaction::command_of_block(request));
-    }
-    command_to_pass_on(request)
-}
-
-/// The command of a request that reaches a store as it is.
-fn command_to_pass_on(request: &Request) -> Result<&'static Command, Bytes> {
-    let command = command_of(request)?;
-    if command.blocks(request) {
-        return Err(write::error_reply(&Refusal::Blocking.text(command.name)));
-    }
-    Ok(command)
-}
-
 fn wrong_arity(command: &Command) -> Bytes {
     write::error_reply(&format!(
         "ERR wrong number of arguments for '{}' command",
@@ -142,6 +111,37 @@ fn unknown(request: &Request) -> Bytes {
 }
 
 impl Engine {
+    /// The command of a request, or the error reply.
+    fn command_of(&self, request: &Request) -> Result<&'static Command, Bytes> {
+        let Some(command) = self.learned.find(request.arg(0)) else {
+            return Err(unknown(request));
+        };
+        if !command.accepts(request.len()) {
+            return Err(wrong_arity(command));
+        }
+        match command.objection(request) {
+            Some(why) => Err(write::error_reply(&why)),
+            None => Ok(command.for_request(request)),
+        }
+    }
+
+    /// The command of a request from a coordinator of this datacenter.
+    fn command_of_peer(&self, request: &Request) -> Result<&'static Command, Bytes> {
+        if transaction::is_block(request.raw()) {
+            return Ok(transaction::command_of_block(request));
+        }
+        self.command_to_pass_on(request)
+    }
+
+    /// The command of a request that reaches a store as it is.
+    fn command_to_pass_on(&self, request: &Request) -> Result<&'static Command, Bytes> {
+        let command = self.command_of(request)?;
+        if command.blocks(request) {
+            return Err(write::error_reply(&Refusal::Blocking.text(command.name)));
+        }
+        Ok(command)
+    }
+
     pub(crate) fn plan_for_client(
         &mut self,
         now: Now,
@@ -161,7 +161,7 @@ impl Engine {
             );
             return RequestPlan::AnswerAndClose(error_text::reply(error_text::CLIENTS_ONLY));
         }
-        let command = match command_of(request) {
+        let command = match self.command_of(request) {
             Ok(command) => command,
             Err(answer) => {
                 self.fail_transaction(id);
@@ -211,6 +211,7 @@ impl Engine {
                 return self.plan_whole_ring(command, gather, request).into();
             }
             Class::Flush => return self.plan_flush(id, command, request).into(),
+            Class::Function => return self.plan_function(id, command, request).into(),
             Class::Scan(scanned) => return self.plan_scan(command, scanned, request).into(),
             _ if command.blocks(request) => {
                 let plan = self.plan_blocking(now, id, command, request);
@@ -244,12 +245,14 @@ impl Engine {
             level: Consistency::DcOne,
             abroad: false,
         };
-        let planned = command_to_pass_on(request).and_then(|command| match command.class {
-            Class::Store | Class::Own | Class::WholeRing(_) | Class::Scan(_) => {
-                self.plan_own_store(command, request)
-            }
-            _ => self.plan_by_keys(now, command, request, reach),
-        });
+        let planned = self
+            .command_to_pass_on(request)
+            .and_then(|command| match command.class {
+                Class::Store | Class::Own | Class::WholeRing(_) | Class::Scan(_) => {
+                    self.plan_own_store(command, request)
+                }
+                _ => self.plan_by_keys(now, command, request, reach),
+            });
         planned.into()
     }
 
@@ -262,7 +265,7 @@ impl Engine {
         sent: Duration,
     ) -> RequestPlan {
         let Some(tag) = tag else {
-            let planned = command_of_peer(request);
+            let planned = self.command_of_peer(request);
             return planned
                 .and_then(|command| self.plan_own_store(command, request))
                 .into();
@@ -271,7 +274,7 @@ impl Engine {
             self.counters.late_writes += 1;
             return RequestPlan::Answer(error_text::reply(error_text::PAST));
         }
-        let command = match command_of_peer(request) {
+        let command = match self.command_of_peer(request) {
             Ok(command) => command,
             Err(answer) => {
                 self.numbers.passed(tag);
@@ -349,6 +352,7 @@ impl Engine {
             | Class::Blocking(_)
             | Class::WholeRing(_)
             | Class::Flush
+            | Class::Function
             | Class::Scan(_)
             | Class::Refused(_) => Err(unknown(request)),
         }?;
@@ -428,6 +432,9 @@ impl Engine {
             self.check_decider(&name, self.own_segment())?;
             self.own_segment()
         };
+        if command.needs_decider {
+            self.check_decider(command.name, segment)?;
+        }
         let changed = if reach.abroad {
             self.script_to_send(command, request)?
         } else if is_digest(command) {
@@ -438,7 +445,7 @@ impl Engine {
             None
         };
         let mut plan = self.plan_one(command, changed.as_ref().unwrap_or(request), segment, reach);
-        plan.parts[0].needs_decider = !has_keys;
+        plan.parts[0].needs_decider = !has_keys || command.needs_decider;
         Ok(plan)
     }
 
@@ -448,6 +455,10 @@ impl Engine {
         command: &Command,
         request: &Request,
     ) -> Result<Option<Request>, Bytes> {
+        // A function has its guard since it was loaded.
+        if command.name.starts_with("fcall") {
+            return Ok(None);
+        }
         let spelled_out = if is_digest(command) {
             let known = self.scripts.spelled_out(request);
             Some(known.ok_or_else(|| error_text::reply(error_text::NO_SCRIPT))?)
@@ -575,9 +586,16 @@ impl Engine {
     /// forward `EVALSHA`. A script is not data: a node that misses it misses no write.
     fn plan_everywhere(&mut self, command: &'static Command, request: &Request) -> Planned {
         if request.arg(1).eq_ignore_ascii_case(b"exists") {
+            if request.len() == 2 {
+                return Err(wrong_arity(command));
+            }
             return Err(self.scripts.exist(request));
         }
         self.scripts.heed(request)?;
+        Ok(self.plan_every_node(command, request))
+    }
+
+    pub(crate) fn plan_every_node(&self, command: &Command, request: &Request) -> JobPlan {
         let targets: SmallVec<[LinkId; 3]> = self.topology.nodes().collect();
         let own = targets.iter().position(|&target| target == LinkId::STORE);
         let question = Question {
@@ -588,12 +606,12 @@ impl Engine {
             voters: targets.len(),
             needed: targets.len(),
         };
-        Ok(JobPlan {
+        JobPlan {
             access: command.access,
             parts: smallvec![JobPart::new(request.raw().clone(), question, targets)],
             merge: Merge::Only,
             copies: SmallVec::new(),
-        })
+        }
     }
 
     fn plan_own_store(&mut self, command: &'static Command, request: &Request) -> Planned {
@@ -602,6 +620,9 @@ impl Engine {
             Class::Own | Class::Transaction | Class::PubSub => Err(unknown(request)),
             Class::Flush => self
                 .check_flush(command)
+                .map(|()| store_only(command, request)),
+            Class::Function => self
+                .check_decider(command.name, self.own_segment())
                 .map(|()| store_only(command, request)),
             Class::Everywhere => {
                 // A script too long for our cache still goes to the store.

@@ -1,4 +1,4 @@
-//! Keeps a script away from keys that may be on other nodes.
+//! Keeps a script or a function away from keys that may be on other nodes.
 //!
 //! A store executes whatever a script calls. A key of another node would be read as missing, or
 //! written where no client finds it. So the script gets a first statement that checks each call.
@@ -7,9 +7,11 @@ use dynomite_protocol::hash::HashTag;
 use dynomite_protocol::resp::Request;
 
 /// One line, so that Lua's own errors keep their line numbers. A store reports a failed `redis.call`
-/// at the guard's line. `HASHED` is the part of key `k` that places it.
-const GUARD: &str = "local redis,server do local R,own=_G.redis,{} \
-    local function hashed(k) HASHED end \
+/// at the guard's line.
+const SCRIPT: &str = "local redis,server do local R=_G.redis CHECKS end ";
+
+/// Replaces `redis`. `HASHED` is the part of key `k` that places it.
+const CHECKS: &str = "local own={} local function hashed(k) HASHED end \
     for _,k in ipairs(KEYS) do own[hashed(k)]=true end \
     local function checked(call,fail) return function(...) KEYLESS \
     for _,k in ipairs(R.pcall('COMMAND','GETKEYS',...)) do if not own[hashed(k)] then \
@@ -17,7 +19,23 @@ const GUARD: &str = "local redis,server do local R,own=_G.redis,{} \
     ', which may be on another node: pass it in KEYS, or give it the hash tag of a key in KEYS') \
     end end return call(...) end end \
     redis=setmetatable({call=checked(R.call,function(m) error(m,0) end),\
-    pcall=checked(R.pcall,function(m) return {err='ERR '..m} end)},{__index=R}) server=redis end ";
+    pcall=checked(R.pcall,function(m) return {err='ERR '..m} end)},{__index=R}) server=redis";
+
+/// Wraps each function that a library registers, because only a call has keys. While a library loads,
+/// the global `redis` has few fields, and Lua's own functions are missing.
+const LIBRARY: &str = "local function dynomite_api() return redis end local redis,server do \
+    local L=dynomite_api() local function wrap(f) return function(KEYS,ARGV) \
+    local R=dynomite_api() CHECKS return f(KEYS,ARGV) end end \
+    redis={log=L.log,LOG_DEBUG=L.LOG_DEBUG,LOG_VERBOSE=L.LOG_VERBOSE,LOG_NOTICE=L.LOG_NOTICE,\
+    LOG_WARNING=L.LOG_WARNING,REDIS_VERSION=L.REDIS_VERSION,REDIS_VERSION_NUM=L.REDIS_VERSION_NUM,\
+    register_function=function(...) local a,b,c=... \
+    if b and not c then return L.register_function(a,wrap(b)) end \
+    if a and a.callback then a.callback=wrap(a.callback) end \
+    return L.register_function(...) end} server=redis end ";
+
+/// These comments enclose the guard of a library. Later releases must still find the guards in old data.
+const BEGIN: &[u8] = b"--[[dynomite guard]]";
+const END: &[u8] = b"--[[end of dynomite guard]]";
 
 /// A script without keys would take the keys of one node for those of the ring.
 const KEYLESS: &str = "local c=tostring((...)):lower() \
@@ -25,8 +43,8 @@ const KEYLESS: &str = "local c=tostring((...)):lower() \
     return fail('Dynomite: '..c:upper()..' in a script reaches one node of the ring only: \
     send it outside the script') end";
 
-fn guard(tag: Option<HashTag>, has_keys: bool) -> String {
-    let hashed = tag.filter(|_| has_keys).map_or_else(
+fn filled(template: &str, tag: Option<HashTag>, keyless: &str) -> String {
+    let hashed = tag.map_or_else(
         || "return k".to_owned(),
         |HashTag { open, close }| {
             format!(
@@ -35,8 +53,44 @@ fn guard(tag: Option<HashTag>, has_keys: bool) -> String {
             )
         },
     );
-    let keyless = if has_keys { "" } else { KEYLESS };
-    GUARD.replace("HASHED", &hashed).replace("KEYLESS", keyless)
+    let checks = CHECKS.replace("HASHED", &hashed);
+    template.replace("CHECKS", &checks.replace("KEYLESS", keyless))
+}
+
+fn guard(tag: Option<HashTag>, has_keys: bool) -> String {
+    if has_keys {
+        filled(SCRIPT, tag, "")
+    } else {
+        filled(SCRIPT, None, KEYLESS)
+    }
+}
+
+/// The first line of a library in Lua, and the rest.
+fn split_library(text: &[u8]) -> Option<(&[u8], &[u8])> {
+    let is_lua = text.get(..5)?.eq_ignore_ascii_case(b"#!lua");
+    let end = text.iter().position(|&byte| is_lua && byte == b'\n')?;
+    Some(text.split_at(end + 1))
+}
+
+/// A library whose functions are checked as [`guarded`] scripts are.
+pub(crate) fn guarded_library(text: &[u8], tag: Option<HashTag>) -> Vec<u8> {
+    let text = unguarded_library(text);
+    let Some((first_line, code)) = split_library(&text) else {
+        return text;
+    };
+    let guard = filled(LIBRARY, tag, &format!("if #KEYS==0 then {KEYLESS} end"));
+    [first_line, BEGIN, guard.as_bytes(), END, code].concat()
+}
+
+/// A library as its client sent it.
+pub(crate) fn unguarded_library(text: &[u8]) -> Vec<u8> {
+    let without_guard = || {
+        let (first_line, code) = split_library(text)?;
+        let code = code.strip_prefix(BEGIN)?;
+        let end = code.windows(END.len()).position(|it| it == END)?;
+        Some([first_line, &code[end + END.len()..]].concat())
+    };
+    without_guard().unwrap_or_else(|| text.to_vec())
 }
 
 /// An `EVAL` whose script may touch only its declared keys, and keys with the same hash tags.

@@ -16,6 +16,10 @@ pub fn keys_of(keys: Keys, request: &Request) -> Option<SmallVec<[usize; 4]>> {
         Keys::All => (1..count).collect(),
         Keys::AllButLast => (1..count - 1).collect(),
         Keys::Pairs => (1..count).step_by(2).collect(),
+        Keys::CountedPairs => {
+            let pairs = counted(request, 1)?.len();
+            (2..2 + 2 * pairs).step_by(2).collect()
+        }
         Keys::FromSecond => (2..count).collect(),
         Keys::Counted(at) => counted(request, at)?,
         Keys::CountedWithDestination => {

@@ -1,6 +1,7 @@
 //! Describes each command: where it is routed, where its keys are, how its replies are merged.
 
 mod keys;
+mod learned;
 mod netflix;
 mod refused;
 mod table;
@@ -11,6 +12,7 @@ use std::sync::LazyLock;
 use dynomite_protocol::resp::Request;
 
 pub use keys::{all_keys_of, keys_of, sorts_by_other_keys, stream_option};
+pub(crate) use learned::{LearnedCommands, name_of};
 pub use netflix::understands as netflix_understands;
 pub use refused::Refusal;
 pub(crate) use table::row;
@@ -39,6 +41,8 @@ pub enum Keys {
     AllButLast,
     /// Every second argument from 1 on.
     Pairs,
+    /// A count at 1, followed by that many pairs of key and value.
+    CountedPairs,
     /// Every argument from 2 on.
     FromSecond,
     /// A count at this position, followed by that many keys.
@@ -121,6 +125,8 @@ pub enum Class {
     WholeRing(Gather),
     /// Empties the deciding store of every token.
     Flush,
+    /// Reads the libraries of one token, or changes those of every token.
+    Function,
     /// Answered page by page, with a cursor.
     Scan(Scanned),
     /// Sent only to the store of the contacted node.
@@ -165,6 +171,15 @@ impl Command {
         } else {
             count == wanted
         }
+    }
+
+    /// The command for this request: some subcommands of `FUNCTION` are writes.
+    pub fn for_request(&'static self, request: &Request) -> &'static Self {
+        let is = |word: &&str| request.arg(1).eq_ignore_ascii_case(word.as_bytes());
+        if self.class == Class::Function && table::FUNCTION_WRITES.subcommands.iter().any(is) {
+            return &table::FUNCTION_WRITES;
+        }
+        self
     }
 
     /// Whether a store would hold back the answer until it has data.

@@ -15,8 +15,7 @@ pub(super) const COMMANDS: &[Command] = &[
     no("shutdown", Dangerous), no("slaveof", Dangerous), no("sync", Dangerous),
     no("bgrewriteaof", OneNode), no("bgsave", OneNode), no("monitor", OneNode), no("save", OneNode),
     no("move", Databases), no("swapdb", Databases),
-    no("cluster", NotBuilt), no("function", NotBuilt), no("fcall", NotBuilt),
-    no("fcall_ro", NotBuilt),
+    no("cluster", NotBuilt), no("pfdebug", Dangerous), no("pfselftest", OneNode),
     no("role", NotBuilt), no("wait", NotBuilt), no("waitaof", NotBuilt),
     no("readonly", NotBuilt), no("readwrite", NotBuilt), no("asking", NotBuilt),
 ];

@@ -2,11 +2,12 @@
 
 use super::Access::{Read, Write};
 use super::Class::{
-    Blocking, Everywhere, Flush, Keyed, Own, PubSub, Scan, Script, Store, Transaction, WholeRing,
+    Blocking, Everywhere, Flush, Function, Keyed, Own, PubSub, Scan, Script, Store, Transaction,
+    WholeRing,
 };
 use super::Keys::{
-    All, AllButLast, Counted, CountedWithDestination, First, FirstAndStore, FirstTwo, FromSecond,
-    Pairs, Second, Streams,
+    All, AllButLast, Counted, CountedPairs, CountedWithDestination, First, FirstAndStore, FirstTwo,
+    FromSecond, Pairs, Second, Streams,
 };
 use super::{Access, Class, Command, Compare, Gather, Scanned, Split};
 
@@ -62,6 +63,11 @@ const fn varying(command: Command) -> Command {
     }
 }
 
+pub(super) static FUNCTION_WRITES: Command = only(
+    &["delete", "flush", "load", "restore"],
+    row("function", -2, Write, Function),
+);
+
 #[rustfmt::skip]
 pub(super) const COMMANDS: &[Command] = &[
     // Strings
@@ -79,7 +85,7 @@ pub(super) const COMMANDS: &[Command] = &[
     row("set", -3, Write, Keyed(First)), row("setbit", 4, Write, Keyed(First)),
     row("setex", 4, Write, Keyed(First)), row("setnx", 3, Write, Keyed(First)),
     row("setrange", 4, Write, Keyed(First)), row("strlen", 2, Read, Keyed(First)),
-    row("substr", 4, Read, Keyed(First)),
+    row("substr", 4, Read, Keyed(First)), decided("msetex", -4, Write, Keyed(CountedPairs)),
     // Keys
     row("copy", -3, Write, Keyed(FirstTwo)), row("del", -2, Write, Class::Split(Split::Sum)),
     row("dump", 2, Read, Keyed(First)), row("exists", -2, Read, Class::Split(Split::Sum)),
@@ -190,6 +196,9 @@ pub(super) const COMMANDS: &[Command] = &[
     row("eval", -3, Write, Script), row("evalsha", -3, Write, Script),
     row("eval_ro", -3, Read, Script), row("evalsha_ro", -3, Read, Script),
     only(&["load", "exists", "flush", "kill"], row("script", -2, Read, Everywhere)),
+    decided("fcall", -3, Write, Script), decided("fcall_ro", -3, Read, Script),
+    only(&["delete", "dump", "flush", "help", "kill", "list", "load", "restore", "stats"],
+        row("function", -2, Read, Function)),
     // The whole ring
     row("dbsize", 1, Read, WholeRing(Gather::Sum)), row("keys", 2, Read, WholeRing(Gather::Lists)),
     row("randomkey", 1, Read, WholeRing(Gather::Any)), row("scan", -2, Read, Scan(Scanned::Ring)),

@@ -36,6 +36,7 @@ fn keys_are_where_redis_has_them() {
         ("smove a b m", vec![1, 2]),
         ("sunionstore d a b", vec![1, 2, 3]),
         ("msetnx a 1 b 2", vec![1, 3]),
+        ("msetex 2 a 1 b 2 EX 5", vec![2, 4]),
         ("bitop AND d a b", vec![2, 3, 4]),
         ("zunionstore d 2 a b WEIGHTS 1 2", vec![1, 3, 4]),
         ("zinter 2 a b", vec![2, 3]),

@@ -14,6 +14,9 @@ pub(super) const ANY_SIZE: Limits = Limits {
     max_args: u32::MAX as usize,
 };
 
+/// A repair treats the libraries of functions as the value of this key.
+pub(super) const LIBRARIES: &[u8] = b"\0dynomite:libraries";
+
 /// Commands that happen together: one command, or all from `MULTI` to `EXEC`.
 #[derive(Debug, Default)]
 pub(super) struct Unit {
@@ -72,6 +75,9 @@ pub(super) fn units(effects: &[u8]) -> impl Iterator<Item = Unit> + use<> {
             let keys = key_places(&command).into_iter();
             unit.keys
                 .extend(keys.map(|at| Bytes::copy_from_slice(command.arg(at))));
+            if is(&command, "function") {
+                unit.keys.push(Bytes::from_static(LIBRARIES));
+            }
             unit.commands.push(command);
             if is_last {
                 return Some(unit);
@@ -87,15 +93,6 @@ fn key_places(effect: &Request) -> Vec<usize> {
     ];
     if effect.len() < 2 || is_any(effect, &keyless) || is_any(effect, FLUSHES) {
         return Vec::new();
-    }
-    if is(effect, "msetex") {
-        let count = effect
-            .number(1)
-            .and_then(|count| usize::try_from(count).ok());
-        return (2..effect.len())
-            .step_by(2)
-            .take(count.unwrap_or(0))
-            .collect();
     }
     let known = command::lookup(effect.arg(0));
     let places = known.and_then(|known| command::all_keys_of(known, effect));

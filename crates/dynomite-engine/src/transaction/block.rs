@@ -111,7 +111,8 @@ impl Block {
 
 fn may_contain(verb: Verb, request: &Request) -> bool {
     let Some(command) = command::lookup(request.arg(0)) else {
-        return false;
+        // The coordinator has learned it from its store. A store that lacks it executes nothing.
+        return verb == Verb::Exec;
     };
     match (verb, command.class) {
         (Verb::Watch, _) => command.name == "watch",

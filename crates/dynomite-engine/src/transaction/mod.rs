@@ -338,7 +338,7 @@ impl Engine {
             }
             // In a transaction, a store does not block.
             Class::Keyed(_) | Class::Blocking(_) | Class::Split(_) | Class::Store => Source::Store,
-            Class::WholeRing(_) if !self.is_spread() => Source::Store,
+            Class::WholeRing(_) | Class::Function if !self.is_spread() => Source::Store,
             Class::Flush => {
                 self.check_flush(command)?;
                 if self.is_spread() {
@@ -346,7 +346,7 @@ impl Engine {
                 }
                 Source::Store
             }
-            Class::WholeRing(_) | Class::Scan(_) | Class::Everywhere => {
+            Class::WholeRing(_) | Class::Function | Class::Scan(_) | Class::Everywhere => {
                 return Err(not_in_transaction(command));
             }
         };

@@ -89,6 +89,13 @@ impl StorePipe {
         self.watches.close_all();
     }
 
+    /// Closes the connections of all watches, at a store that no longer decides.
+    pub(crate) fn end_watches(&mut self) {
+        if self.detour.is_none() {
+            self.watches.close_all();
+        }
+    }
+
     pub(crate) fn waiting_bytes(&self) -> usize {
         self.waiting_bytes
     }

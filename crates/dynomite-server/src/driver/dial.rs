@@ -11,8 +11,8 @@ use dynomite_protocol::resp::ReplyParser;
 use crate::event::DriverEvent;
 use crate::socket::{Socket, would_block};
 
-/// The longest answer to the greeting that is kept, bytes.
-const ANSWER_MAX: usize = 64 << 10;
+/// The longest answer to the greeting that is kept, bytes. A store describes its commands in about 200 KiB.
+const ANSWER_MAX: usize = 4 << 20;
 
 pub(super) async fn dial(
     link: LinkId,

@@ -26,6 +26,22 @@ impl Client {
         self.0.get_mut().write_all(bytes).unwrap();
     }
 
+    pub fn send_words(&mut self, words: &[&[u8]]) {
+        self.send_bytes(Request::from_args(words).raw());
+    }
+
+    /// The answer to a request, which must be a string.
+    pub fn ask_for_bytes(&mut self, request: &str) -> Vec<u8> {
+        self.send(request);
+        let mut line = String::new();
+        self.0.read_line(&mut line).unwrap();
+        let length: usize = line[1..].trim_end().parse().expect(&line);
+        let mut bytes = vec![0; length + 2];
+        self.0.read_exact(&mut bytes).unwrap();
+        bytes.truncate(length);
+        bytes
+    }
+
     /// Sends requests in one write. `; ` is between requests, and `~` is a blank within a word.
     pub fn send(&mut self, requests: &str) {
         let mut bytes = Vec::new();

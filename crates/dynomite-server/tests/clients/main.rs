@@ -25,6 +25,7 @@ mod blocking;
 mod compared;
 mod connecting;
 mod flush;
+mod functions;
 mod pubsub;
 mod small_inputs;
 mod tracking;

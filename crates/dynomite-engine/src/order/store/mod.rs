@@ -30,6 +30,7 @@ use self::feed::Feed;
 use self::replies::Expected;
 use self::stream::EffectStream;
 use self::window::RequestWindow;
+use super::effects::LIBRARIES;
 use super::message::Operation;
 use super::timing::{SECOND, STORE_BYTES};
 use crate::cut::CutId;
@@ -108,6 +109,10 @@ pub(super) struct OwnStore {
     open: Option<(usize, Option<bool>)>,
     /// Bytes of the requests of each batch that has no entry yet.
     batches: VecDeque<usize>,
+    /// What a store that runs a long script has refused, and the next tick repeats: markers, and the
+    /// `PING` before a demotion.
+    refused_markers: usize,
+    was_busy: bool,
     window: RequestWindow,
     answers: BytesMut,
     answered: VecDeque<Bytes>,
@@ -154,6 +159,8 @@ impl OwnStore {
             paused_at: Duration::ZERO,
             open: None,
             batches: VecDeque::new(),
+            refused_markers: 0,
+            was_busy: false,
             window: RequestWindow::default(),
             answers: BytesMut::new(),
             answered: VecDeque::new(),
@@ -253,6 +260,7 @@ impl OwnStore {
         };
         if self.stream.offset >= offset && self.batches.is_empty() && self.events.is_empty() {
             self.effects.disconnect(&mut self.outputs);
+            self.pipe.end_watches();
             self.attached_at = last;
             self.follow_engine();
             self.unpause(now);
@@ -369,14 +377,27 @@ impl OwnStore {
     pub(super) fn end_batch(&mut self) {
         if let Some((bytes, _)) = self.open.take() {
             self.batches.push_back(bytes);
-            self.pipe.push(self.marker.raw(), &mut self.commands.out);
-            self.expected.push_back(Expected::Marker);
+            self.send_marker();
+        }
+    }
+
+    fn send_marker(&mut self) {
+        self.pipe.push(self.marker.raw(), &mut self.commands.out);
+        self.expected.push_back(Expected::Marker);
+    }
+
+    fn repeat_markers(&mut self) {
+        for _ in 0..std::mem::take(&mut self.refused_markers) {
+            self.send_marker();
         }
     }
 
     /// Reads the present values of these keys; [`StoreEvent::Dumped`] names the ticket.
     pub(super) fn dump(&mut self, ticket: u64, keys: impl Iterator<Item = Bytes>) {
         for key in keys {
+            if key == LIBRARIES {
+                self.ask(&["FUNCTION", "DUMP"], Expected::Libraries);
+            }
             self.ask(&[&b"PEXPIRETIME"[..], &key], Expected::ExpiryTime);
             self.ask(&[&b"PTTL"[..], &key], Expected::TimeToLive(None));
             self.ask(&[&b"DUMP"[..], &key], Expected::Value(key.clone(), 0));
@@ -406,6 +427,10 @@ impl OwnStore {
 
     pub(super) fn tick(&mut self) {
         self.window.tick();
+        self.repeat_markers();
+        if std::mem::take(&mut self.was_busy) {
+            self.ask(&["PING"], Expected::Awake);
+        }
         let owes = !self.expected.is_empty() || !self.is_idle();
         let waits = owes || matches!(self.phase, Phase::Attaching | Phase::Promoting);
         self.silent = if waits {

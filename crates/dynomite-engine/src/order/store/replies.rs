@@ -51,6 +51,7 @@ pub(super) enum Expected {
     ExpiryTime,
     TimeToLive(Option<i64>),
     Value(Bytes, i64),
+    Libraries,
     Dumped(u64),
 }
 
@@ -104,13 +105,12 @@ impl OwnStore {
     fn take_reply(&mut self, now: Now, expected: Expected, answer: &Bytes) -> Result<(), String> {
         match expected {
             // A long script of a reader holds the store: the batch ends with a later marker.
-            Expected::Marker if answer.starts_with(b"-BUSY") => {
-                self.pipe.push(self.marker.raw(), &mut self.commands.out);
-                self.expected.push_back(Expected::Marker);
-            }
+            Expected::Marker if answer.starts_with(b"-BUSY") => self.refused_markers += 1,
             Expected::Awake if self.phase != Phase::Demoting(None) => {}
-            Expected::Awake if answer.starts_with(b"-BUSY") => self.ask(&["PING"], Expected::Awake),
+            Expected::Awake if answer.starts_with(b"-BUSY") => self.was_busy = true,
             Expected::Awake => {
+                // The pause would hold them up.
+                self.repeat_markers();
                 self.pause(now);
                 self.ask(&["INFO"], Expected::Paused);
             }
@@ -180,6 +180,7 @@ impl OwnStore {
             }
             Expected::Value(..) if reply::is_error(answer) => return Err(refusal(answer)),
             Expected::Value(key, expiry) => self.note_value(&key, expiry, answer),
+            Expected::Libraries => self.note_libraries(answer),
             Expected::Dumped(ticket) => {
                 let values = std::mem::take(&mut self.dumped).freeze();
                 let values = (values.len() <= REPAIR_BYTES).then_some(values);
@@ -226,6 +227,15 @@ impl OwnStore {
             None => Request::from_args(&[&b"DEL"[..], key]),
         };
         self.dumped.extend_from_slice(command.raw());
+    }
+
+    /// A store without functions answers with an error.
+    fn note_libraries(&mut self, dump: &Bytes) {
+        if let Some(dump) = string_of(dump) {
+            let words = [&b"FUNCTION"[..], b"RESTORE", &dump, b"FLUSH"];
+            self.dumped
+                .extend_from_slice(Request::from_args(&words).raw());
+        }
     }
 
     /// Fails if somebody else has given the store another role or other data, as a copy or a restore

@@ -1,0 +1,106 @@
+//! Commands that the local store has and the table lacks: those of later releases, and of modules.
+
+use std::collections::HashMap;
+
+use bytes::Bytes;
+use dynomite_protocol::resp::reply;
+
+use super::{Access, Class, Command, Keys, MAX_NAME, Refusal, lookup, row};
+use crate::limits::MAX_LEARNED_COMMANDS;
+use crate::order::string_of;
+
+/// Flags of commands that could disturb the shared connection, or whose keys have no fixed place.
+const UNSUITABLE: &[&str] = &["admin", "blocking", "movablekeys", "noscript", "pubsub"];
+
+#[derive(Debug, Default)]
+pub(crate) struct LearnedCommands(HashMap<Vec<u8>, &'static Command>);
+
+/// The name of an element of the answer to `COMMAND`, in lower case.
+pub(crate) fn name_of(description: &Bytes) -> Option<String> {
+    let name = string_of(reply::elements(description)?.first()?)?;
+    String::from_utf8(name.to_ascii_lowercase()).ok()
+}
+
+/// The command for a description, without its name.
+fn described(description: &Bytes) -> Option<Command> {
+    let [_, arity, flags, first, last, step, ..] = &reply::elements(description)?[..] else {
+        return None;
+    };
+    let flags = reply::elements(flags)?;
+    let has = |flag: &&str| flags.contains(&format!("+{flag}\r\n").into());
+    let places = [first, last, step].map(|it| reply::integer(it).unwrap_or(0));
+    let access = if has(&"readonly") {
+        Access::Read
+    } else {
+        Access::Write
+    };
+    let class = match (places, access) {
+        _ if UNSUITABLE.iter().any(has) => Class::Refused(Refusal::NotBuilt),
+        ([1, 1, _], _) => Class::Keyed(Keys::First),
+        // A repair takes the first argument of an unknown write for its only key.
+        ([1, 2, 1], Access::Read) => Class::Keyed(Keys::FirstTwo),
+        ([1, -1, 1], Access::Read) => Class::Keyed(Keys::All),
+        _ => Class::Refused(Refusal::NotBuilt),
+    };
+    let arity = i16::try_from(reply::integer(arity)?).ok()?;
+    Some(Command {
+        // Nothing says whether two stores would come to the same result.
+        needs_decider: true,
+        ..row("", arity, access, class)
+    })
+}
+
+impl LearnedCommands {
+    /// Takes the elements of a store's answer to `COMMAND`.
+    pub(crate) fn learn(&mut self, descriptions: &[Bytes]) {
+        for description in descriptions {
+            let is_new =
+                |name: &String| name.len() <= MAX_NAME && self.find(name.as_bytes()).is_none();
+            if let Some(name) = name_of(description).filter(is_new)
+                && let Some(command) = described(description)
+                && self.0.len() < MAX_LEARNED_COMMANDS
+            {
+                // Requests refer to commands for any time. The leak is bounded, and once per name.
+                let name: &'static str = name.leak();
+                let command = Box::leak(Box::new(Command { name, ..command }));
+                self.0.insert(name.into(), command);
+            }
+        }
+    }
+
+    /// The command of this name, from the table or from the store.
+    pub(crate) fn find(&self, name: &[u8]) -> Option<&'static Command> {
+        lookup(name).or_else(|| {
+            let name = (name.len() <= MAX_NAME).then(|| name.to_ascii_lowercase())?;
+            self.0.get(&name).copied()
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_commands_with_plain_keys_are_passed_on() {
+        let refused = Class::Refused(Refusal::NotBuilt);
+        for (name, flag, [first, last], class) in [
+            ("NEW.SET", "write", [1, 1], Class::Keyed(Keys::First)),
+            ("newmget", "readonly", [1, -1], Class::Keyed(Keys::All)),
+            ("newmerge", "write", [1, -1], refused),
+            ("newpop", "blocking", [1, 1], refused),
+            ("newdebug", "admin", [1, 1], refused),
+            ("newmode", "readonly", [0, 0], refused),
+            ("save", "write", [1, 1], Class::Refused(Refusal::OneNode)),
+        ] {
+            let description = format!(
+                "*6\r\n${}\r\n{name}\r\n:-2\r\n*1\r\n+{flag}\r\n:{first}\r\n:{last}\r\n:1\r\n",
+                name.len()
+            );
+            let mut learned = LearnedCommands::default();
+            learned.learn(&[description.into(), Bytes::from_static(b"$-1\r\n")]);
+            let found = learned.find(name.as_bytes()).map(|it| it.class);
+            assert_eq!(found, Some(class), "{name}");
+        }
+    }
+}
