@@ -1,11 +1,13 @@
 //! Redis clients that nobody here wrote, at the Service of a ring.
 
 use std::fmt::Write as _;
-use std::path::PathBuf;
-use std::process::Command;
+use std::io::{BufRead as _, BufReader};
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
 
 use anyhow::{Context as _, Result, ensure};
 use dynomite_e2e::cluster::{run, variable};
+use dynomite_e2e::harm::{self, ENGINE};
 use dynomite_e2e::{Load, Namespace, Operator, TestCluster, TestRing};
 
 /// A pod that stays, with Redis' own programs in it.
@@ -59,7 +61,9 @@ fn clients_of_others_work_through_the_service() -> Result<()> {
     redis_cli_pipe(&cluster, &namespace.name, &service)?;
     redis_benchmark(&service, &client)?;
     redis_rs(&ring)?;
-    redis_py(&ring)
+    let python = python_with_redis_py()?;
+    redis_py(&ring, &python)?;
+    readme_example_leaves_a_stopped_node(&ring, &python)
 }
 
 fn redis_cli(service: &str, client: &dyn Fn(&[&str]) -> Result<String>) -> Result<()> {
@@ -182,7 +186,7 @@ fn redis_rs(ring: &TestRing) -> Result<()> {
 }
 
 /// The most used client of Python, from its registry.
-fn redis_py(ring: &TestRing) -> Result<()> {
+fn python_with_redis_py() -> Result<PathBuf> {
     let place: PathBuf = std::env::temp_dir().join("dynomite-e2e-python");
     let python = place.join("bin/python");
     if !place.join("ready").exists() {
@@ -197,6 +201,10 @@ fn redis_py(ring: &TestRing) -> Result<()> {
         ensure!(installed.success, "pip install redis: {}", installed.stderr);
         std::fs::write(place.join("ready"), "")?;
     }
+    Ok(python)
+}
+
+fn redis_py(ring: &TestRing, python: &Path) -> Result<()> {
     let host = format!("{}.{}.svc.cluster.local", ring.name, ring.namespace());
     let program = format!(
         r"
@@ -227,7 +235,7 @@ print('well')
     let mut command = Command::new(variable("DYNOMITE_E2E_XTASK")?);
     command
         .args(["cluster", "exec", "--"])
-        .arg(&python)
+        .arg(python)
         .args(["-c", &program]);
     let output = run(command, None)?;
     ensure!(
@@ -235,6 +243,55 @@ print('well')
         "redis-py: {}{}",
         output.stdout,
         output.stderr
+    );
+    Ok(())
+}
+
+/// A stopped node closes no connection, and redis-py 5 has no timeout by default.
+fn readme_example_leaves_a_stopped_node(ring: &TestRing, python: &Path) -> Result<()> {
+    const README_HOST: &str = "ring.default.svc";
+    const AFTERWARDS: &str = r#"
+import signal, sys
+print(ring.info("server")["run_id"], flush=True)
+sys.stdin.read()
+signal.alarm(45)
+assert ring.set("greeting", "again") and ring.get("greeting") == b"again"
+"#;
+    let readme = Path::new(&variable("DYNOMITE_E2E_ROOT")?).join("README.md");
+    let readme = std::fs::read_to_string(readme)?;
+    let mut blocks = readme.split("```").filter(|it| it.contains(README_HOST));
+    let example = blocks
+        .find_map(|block| block.strip_prefix("python"))
+        .context("README.md has a Python example")?;
+    let host = format!("{}.{}.svc.cluster.local", ring.name, ring.namespace());
+    let mut client = Command::new(variable("DYNOMITE_E2E_XTASK")?)
+        .args(["cluster", "exec", "--"])
+        .arg(python)
+        .args(["-c", &(example.replace(README_HOST, &host) + AFTERWARDS)])
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .spawn()?;
+    let mut run_id = String::new();
+    BufReader::new(client.stdout.take().context("Python has an output")?).read_line(&mut run_id)?;
+    ensure!(!run_id.is_empty(), "README's example failed");
+    let is_contacted = |pod: &str| {
+        let info = ring.redis_cli(pod, &["INFO", "server"]);
+        info.is_ok_and(|info| info.contains(run_id.trim()))
+    };
+    let uids = ring.pod_uids()?;
+    let contacted = uids.iter().find(|(pod, _)| is_contacted(pod));
+    let (_, uid) = contacted.context("no store has the client's run_id")?;
+
+    let engine = harm::processes(uid, ENGINE)?;
+    harm::signal_all([uid].into_iter(), "STOP")?;
+    // `wait` closes the client's input, so the client goes on.
+    let ended = client.wait();
+    let engine_afterwards = harm::processes(uid, ENGINE);
+    harm::signal_all([uid].into_iter(), "CONT")?;
+    ensure!(ended?.success(), "README's example hung or failed");
+    ensure!(
+        engine_afterwards? == engine,
+        "the engine's end freed the client, not a timeout"
     );
     Ok(())
 }
