@@ -1,0 +1,373 @@
+//! The applications of `tests/applications`, at the Service of a ring whose leaders are killed
+//! meanwhile. The long run writes the table of frameworks in `docs/clients.md`.
+
+use std::fmt::Write as _;
+use std::fs::{self, File};
+use std::io::Write as _;
+use std::os::unix::process::CommandExt as _;
+use std::path::PathBuf;
+use std::process::{Child, Command, Stdio};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, Result, anyhow, ensure};
+use dynomite_e2e::cluster::{run, variable};
+use dynomite_e2e::harm::{self, ENGINE, STORE};
+use dynomite_e2e::order::{wait_ordered, wait_primaries};
+use dynomite_e2e::{Namespace, Operator, TestCluster, TestRing, wait_for};
+use rustix::process::{Pid, Signal, kill_process_group};
+use serde_json::{Value, json};
+
+/// The time limit for a ring to be in one order.
+const SETTLED_WITHIN: Duration = Duration::from_mins(2);
+/// The time limit for each half of an application's work.
+const WORKED_WITHIN: Duration = Duration::from_mins(5);
+/// How long the applications work on their second half before the leaders are killed.
+const HEAD_START: Duration = Duration::from_millis(500);
+
+const PAGE: &str = "docs/clients.md";
+const TABLE_BEGIN: &str = "<!-- frameworks: begin -->\n";
+const TABLE_END: &str = "<!-- frameworks: end -->\n";
+
+/// An application, and the claims of the table that it proves.
+struct Application {
+    folder: &'static str,
+    framework: &'static str,
+    /// What it needs with one node in each rack.
+    one_node: &'static str,
+    /// What it needs with several nodes in each rack; `None` if it cannot work there.
+    several_nodes: Option<&'static str>,
+    in_ci: bool,
+}
+
+const AS_IT_IS: &str = "as it is";
+
+const APPLICATIONS: &[Application] = &[
+    Application {
+        folder: "asynq",
+        framework: "asynq",
+        one_node: AS_IT_IS,
+        several_nodes: Some(AS_IT_IS),
+        in_ci: false,
+    },
+    Application {
+        folder: "bullmq",
+        framework: "BullMQ",
+        one_node: AS_IT_IS,
+        several_nodes: Some("`prefix: \"{bull}\"`"),
+        in_ci: true,
+    },
+    Application {
+        folder: "celery",
+        framework: "Celery",
+        one_node: AS_IT_IS,
+        several_nodes: Some("`global_keyprefix: \"{celery}\"` for broker and results"),
+        in_ci: true,
+    },
+    Application {
+        folder: "django",
+        framework: "Django: both caches, sessions",
+        one_node: "`allow_flush`",
+        several_nodes: Some(
+            "the same; `set_many` and `delete_pattern` need a hash tag in `KEY_PREFIX`",
+        ),
+        in_ci: true,
+    },
+    Application {
+        folder: "flask-limiter",
+        framework: "Flask-Limiter",
+        one_node: AS_IT_IS,
+        several_nodes: Some(AS_IT_IS),
+        in_ci: true,
+    },
+    Application {
+        folder: "laravel",
+        framework: "Laravel: cache, queue",
+        one_node: "`allow_flush`; the cache in database 0",
+        several_nodes: Some("the same; queue `{default}`; `putMany` needs a hash tag in `prefix`"),
+        in_ci: false,
+    },
+    Application {
+        folder: "redisson",
+        framework: "Redisson: locks",
+        one_node: AS_IT_IS,
+        several_nodes: Some(AS_IT_IS),
+        in_ci: false,
+    },
+    Application {
+        folder: "rq",
+        framework: "RQ",
+        one_node: AS_IT_IS,
+        several_nodes: None,
+        in_ci: false,
+    },
+    Application {
+        folder: "sidekiq",
+        framework: "Sidekiq",
+        one_node: AS_IT_IS,
+        several_nodes: Some("`namespace: \"{sidekiq}\"`"),
+        in_ci: false,
+    },
+    Application {
+        folder: "socket.io",
+        framework: "socket.io: Redis adapter",
+        one_node: AS_IT_IS,
+        several_nodes: Some(AS_IT_IS),
+        in_ci: true,
+    },
+    Application {
+        folder: "spring",
+        framework: "Spring Session and Cache",
+        one_node: AS_IT_IS,
+        several_nodes: Some("`spring.session.data.redis.namespace={session}`"),
+        in_ci: false,
+    },
+];
+
+impl Application {
+    fn row(&self, versions: &str) -> String {
+        format!(
+            "| [{}](../tests/applications/{}) | {versions} | {} | {} | {} |\n",
+            self.framework,
+            self.folder,
+            self.one_node,
+            self.several_nodes.unwrap_or("does not work"),
+            if self.in_ci { "yes" } else { "long runs" },
+        )
+    }
+}
+
+#[test]
+fn applications_work_while_leaders_are_killed() -> Result<()> {
+    let chosen: Vec<_> = APPLICATIONS.iter().filter(|it| it.in_ci).collect();
+    let rows = try_applications("e2e-applications", 2, &chosen)?;
+    let page = fs::read_to_string(in_checkout(PAGE)?)?;
+    for row in rows {
+        ensure!(
+            page.contains(&row),
+            "{PAGE} lacks this row; run `cargo xtask test e2e --filter all_applications`:\n{row}"
+        );
+    }
+    Ok(())
+}
+
+#[test]
+fn all_applications_work_and_make_the_table_in_long_runs() -> Result<()> {
+    let mut chosen: Vec<_> = APPLICATIONS.iter().collect();
+    let rows = try_applications("e2e-applications-one", 1, &chosen);
+    chosen.retain(|it| it.several_nodes.is_some());
+    // One run reports the failures of both rings.
+    let several = try_applications("e2e-applications-two", 2, &chosen);
+    let rows = rows?;
+    several?;
+
+    let path = in_checkout(PAGE)?;
+    let page = fs::read_to_string(&path)?;
+    let (before, rest) = page.split_once(TABLE_BEGIN).context(TABLE_BEGIN)?;
+    let (_, after) = rest.split_once(TABLE_END).context(TABLE_END)?;
+    let head = "| framework | versions | one node in each rack | several nodes in each rack | in CI |\n\
+                |---|---|---|---|---|\n";
+    let table = [before, TABLE_BEGIN, head, &rows.concat(), TABLE_END, after];
+    Ok(fs::write(path, table.concat())?)
+}
+
+fn in_checkout(path: &str) -> Result<PathBuf> {
+    Ok(PathBuf::from(variable("DYNOMITE_E2E_ROOT")?).join(path))
+}
+
+fn manifest(nodes_per_rack: usize) -> Value {
+    json!({
+        "apiVersion": "dynomite.io/v1alpha1", "kind": "DynomiteCluster",
+        "metadata": {"name": "ring"},
+        "spec": {
+            "datacenter": "dc1", "nodesPerRack": nodes_per_rack,
+            "racks": [{"name": "a"}, {"name": "b"}, {"name": "c"}],
+            "consistency": {"read": "DC_QUORUM", "write": "DC_QUORUM"},
+            "dynomite": {"settings": {"hash_tag": "{}", "allow_flush": "true"}},
+            "store": {"resources": {"requests": {"cpu": "20m", "memory": "32Mi"}}},
+            "storage": {"medium": "None"},
+        },
+    })
+}
+
+/// Runs applications side by side on a new ring, and returns their rows of the table.
+fn try_applications(name: &str, nodes: usize, chosen: &[&Application]) -> Result<Vec<String>> {
+    let begin = Instant::now();
+    let reached = |step: &str| println!("{name}: {step} after {} s", begin.elapsed().as_secs());
+    let cluster = TestCluster::from_env()?;
+    let _operator = Operator::ensure(&cluster)?;
+    let namespace = Namespace::create(&cluster, name)?;
+    let ring = TestRing::manifest(&cluster, &namespace, &manifest(nodes).to_string())?;
+    install_all(chosen)?;
+    reached("installed");
+    ring.wait_ready()?;
+    wait_ordered(&cluster, &ring, SETTLED_WITHIN)?;
+    ring.wait_settled(3 * nodes, SETTLED_WITHIN)?;
+    reached("ring ready");
+
+    let start = |it: &&Application| Running::start(it.folder, &ring, nodes);
+    let mut running: Vec<Running> = chosen.iter().map(start).collect::<Result<_>>()?;
+    for application in &mut running {
+        application.wait_for_line("halfway");
+    }
+    reached("halfway");
+    // An application's keys may all be on one token, so every token loses its leader.
+    let leaders = wait_primaries(&ring, nodes, SETTLED_WITHIN)?;
+    let uids = ring.pod_uids()?;
+    running.iter_mut().for_each(Running::resume);
+    thread::sleep(HEAD_START);
+    for leader in &leaders {
+        harm::kill(&uids[leader], &[ENGINE, STORE].concat())?;
+    }
+    for application in &mut running {
+        if application.line("finished").is_some() {
+            application.fail(anyhow!("it finished before the leaders were killed"));
+        }
+    }
+    for application in &mut running {
+        application.wait_for_line("finished");
+    }
+    reached("finished");
+
+    // A cache's `clear()` empties the whole ring, so the applications end one after the other.
+    let (mut rows, mut failures) = (Vec::new(), String::new());
+    for (application, running) in chosen.iter().zip(running) {
+        match running.finish() {
+            Ok(versions) => rows.push(application.row(&versions)),
+            Err(error) => writeln!(failures, "{name}: {}: {error:#}", application.folder)?,
+        }
+    }
+    reached("ended");
+    println!("{failures}");
+    ensure!(failures.is_empty(), "{failures}");
+    Ok(rows)
+}
+
+fn install_all(chosen: &[&Application]) -> Result<()> {
+    thread::scope(|scope| {
+        let start = |it: &&Application| {
+            let folder = it.folder;
+            scope.spawn(move || install(folder))
+        };
+        let installing: Vec<_> = chosen.iter().map(start).collect();
+        installing
+            .into_iter()
+            .try_for_each(|it| it.join().map_err(|_| anyhow!("an installation panicked"))?)
+    })
+}
+
+fn install(folder: &str) -> Result<()> {
+    let mut command = Command::new(in_checkout("tests/applications/app")?);
+    command.args(["install", folder]);
+    let output = run(command, None)?;
+    ensure!(
+        output.success,
+        "installing {folder}: {}{}",
+        output.stdout,
+        output.stderr
+    );
+    Ok(())
+}
+
+/// An application's processes, which end when this is dropped. The first failure is kept for
+/// [`Running::finish`], so that the other applications go on.
+struct Running {
+    folder: &'static str,
+    child: Child,
+    log: PathBuf,
+    failure: Option<anyhow::Error>,
+}
+
+impl Running {
+    fn start(folder: &'static str, ring: &TestRing, nodes: usize) -> Result<Self> {
+        let logs = PathBuf::from(env!("CARGO_TARGET_TMPDIR"));
+        fs::create_dir_all(&logs)?;
+        let log = logs.join(format!("{}-{folder}.log", ring.namespace()));
+        let output = File::create(&log)?;
+        let host = format!("{}.{}.svc.cluster.local", ring.name, ring.namespace());
+        let child = Command::new(variable("DYNOMITE_E2E_XTASK")?)
+            .args(["cluster", "exec", "--"])
+            .arg(in_checkout("tests/applications/app")?)
+            .args(["run", folder, &host, "8102", &nodes.to_string()])
+            .stdin(Stdio::piped())
+            .stdout(output.try_clone()?)
+            .stderr(output)
+            .process_group(0)
+            .spawn()?;
+        Ok(Self {
+            folder,
+            child,
+            log,
+            failure: None,
+        })
+    }
+
+    fn output(&self) -> String {
+        String::from_utf8_lossy(&fs::read(&self.log).unwrap_or_default()).into_owned()
+    }
+
+    /// The rest of the first line that begins with this word.
+    fn line(&self, word: &str) -> Option<String> {
+        let output = self.output();
+        let rest = output.lines().find_map(|line| line.strip_prefix(word))?;
+        Some(rest.trim().to_owned())
+    }
+
+    fn fail(&mut self, error: anyhow::Error) {
+        self.failure.get_or_insert(error);
+    }
+
+    /// Waits until the application has printed this word, or has ended.
+    fn wait_for_line(&mut self, word: &str) {
+        let waited = wait_for(&format!("the line `{word}`"), WORKED_WITHIN, || {
+            let is_over = self.failure.is_some() || self.child.try_wait()?.is_some();
+            Ok(match self.line(word) {
+                Some(_) => Ok(true),
+                None if is_over => Ok(false),
+                None => Err("the application still runs".to_owned()),
+            })
+        });
+        match waited {
+            Ok(true) => {}
+            Ok(false) => self.fail(anyhow!("it ended before the line `{word}`")),
+            Err(error) => self.fail(error),
+        }
+    }
+
+    fn resume(&mut self) {
+        if self.failure.is_none()
+            && let Some(input) = &mut self.child.stdin
+            && let Err(error) = input.write_all(b"\n")
+        {
+            self.fail(error.into());
+        }
+    }
+
+    /// Lets the application end, and returns its versions.
+    fn finish(mut self) -> Result<String> {
+        self.resume();
+        let ended = match self.failure.take() {
+            Some(error) => Err(error),
+            None => wait_for("the application to end", WORKED_WITHIN, || {
+                Ok(self.child.try_wait()?.ok_or("it still runs".to_owned()))
+            }),
+        };
+        let output = self.output();
+        let lines: Vec<&str> = output.lines().collect();
+        let tail = lines[lines.len().saturating_sub(20)..].join("\n");
+        let tail = format!("{} ends with:\n{tail}", self.log.display());
+        let status = ended.map_err(|error| anyhow!("{error:#}; {tail}"))?;
+        ensure!(status.success(), "{status}; {tail}");
+        let result = self.line("result").context("it printed no result")?;
+        println!("{}: {result}", self.folder);
+        self.line("versions").context("it printed no versions")
+    }
+}
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        // The group has no processes left if the application has ended well.
+        let _ = kill_process_group(Pid::from_child(&self.child), Signal::KILL);
+        let _ = self.child.wait();
+    }
+}
