@@ -80,7 +80,7 @@ impl Engine {
             self.pressure.peer_is_busy = peer_is_busy;
             // Woken sessions are processed last to first.
             let waiting = std::mem::take(&mut self.pressure.waiting);
-            self.woken.extend(waiting.into_iter().rev());
+            self.woken.extend(waiting);
         }
     }
 
@@ -130,7 +130,7 @@ impl Engine {
         self.pressure.arriving = None;
         while let Some(next) = self.pressure.queue.pop_front() {
             if self.sessions.contains_key(next) {
-                self.woken.push(next);
+                self.woken.push_back(next);
                 if self.partial_bytes >= PARTIAL_BYTES_OF_ALL {
                     self.pressure.arriving = Some(next);
                     return;

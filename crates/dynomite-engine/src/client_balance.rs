@@ -93,7 +93,7 @@ impl Engine {
             });
             if is_silent == Some(true) {
                 self.stop_reading(id);
-                self.woken.push(id);
+                self.woken.push_back(id);
             }
         }
     }

@@ -221,7 +221,11 @@ impl Engine {
             payload: &payload,
             tag,
         };
-        let outcome = self.send(now, target, message);
+        let outcome = if part.is_urgent && target == LinkId::STORE {
+            self.ask_urgently(leg, &payload)
+        } else {
+            self.send(now, target, message)
+        };
         let taken = !matches!(outcome, Vote::Gone(_));
         if let Some(part) = self
             .jobs
@@ -298,6 +302,9 @@ impl Engine {
     pub(crate) fn send(&mut self, now: Now, target: LinkId, message: Message<'_>) -> Vote {
         if target != LinkId::STORE {
             return self.transmit(now, target, message);
+        }
+        if let Some(error) = self.busy_error().filter(|_| message.access == Access::Read) {
+            return Vote::Gone(error);
         }
         let vote = match self.state.admission(message.access) {
             Admission::Refuse => self.refused(target, message.access, error_text::STATE),
@@ -507,6 +514,7 @@ impl Engine {
     fn conclude(&mut self, now: Now, id: SessionId, sequence: u64, merge: Merge, answer: Bytes) {
         let answer = match merge {
             Merge::Transaction(layout) => self.finish_transaction(now, id, *layout, &answer),
+            Merge::Info(_) => self.with_client_counts(answer),
             Merge::Attempt(ticket) => return self.take_attempt(ticket, answer),
             _ => answer,
         };

@@ -15,6 +15,7 @@ use slotmap::SlotMap;
 
 use crate::backpressure::Pressure;
 use crate::blocking::{BlockedClients, Lines};
+use crate::busy_store::BusyStore;
 use crate::command::LearnedCommands;
 use crate::counters::{Counters, Histogram, StoreRequests};
 use crate::cut::Cuts;
@@ -163,7 +164,7 @@ pub struct Engine {
     pub(crate) clients_ever: u64,
     /// Differs between engines, so that a `REDIRECT` to a client of another node names no client
     /// here. Numbers stay below 2^53, which JavaScript can count.
-    first_client_number: u64,
+    pub(crate) first_client_number: u64,
     pub(crate) jobs: SlotMap<JobId, Job>,
     pub(crate) jobs_by_age: VecDeque<(Duration, JobId)>,
     pub(crate) job_bytes: usize,
@@ -175,6 +176,7 @@ pub struct Engine {
     pub(crate) blocked: BlockedClients,
     pub(crate) lines: Lines,
     pub(crate) topics: Topics,
+    pub(crate) busy: BusyStore,
     pub(crate) tracker: Tracker,
     pub(crate) reporter: Reporter,
     /// Bytes of answers that clients and connected peers have not read.
@@ -206,8 +208,9 @@ pub struct Engine {
     pub(crate) next_message: u64,
     pub(crate) outputs: VecDeque<Output>,
     pub(crate) listed: Vec<Conn>,
-    /// Sessions to look at again before the current event ends.
-    pub(crate) woken: Vec<SessionId>,
+    /// Sessions to look at again before the current event ends. First in, first out, so that blocked
+    /// clients keep their order.
+    pub(crate) woken: VecDeque<SessionId>,
     pub(crate) stream_clock: StreamClock,
     pub(crate) scripts: Scripts,
     pub(crate) counters: Counters,
@@ -258,6 +261,7 @@ impl Engine {
             kept_bytes: 0,
             watches_ever: 0,
             topics: Topics::new(settings.store.clone()),
+            busy: BusyStore::new(settings.store.clone()),
             tracker: Tracker::default(),
             reporter: Reporter::new(settings.store.clone()),
             blocked: BlockedClients::default(),
@@ -289,7 +293,7 @@ impl Engine {
             next_message: 1,
             outputs: VecDeque::new(),
             listed: Vec::new(),
-            woken: Vec::new(),
+            woken: VecDeque::new(),
             stream_clock: StreamClock::default(),
             scripts: Scripts::default(),
             counters: Counters::default(),
@@ -352,7 +356,7 @@ impl Engine {
             session.inbox.extend_from_slice(&bytes);
         }
         self.note_peer_bytes(id);
-        self.woken.push(id);
+        self.woken.push_back(id);
         self.settle(now);
         if self.partial_bytes > MAX_PARTIAL_BYTES {
             self.abort(id);
@@ -372,7 +376,7 @@ impl Engine {
                 self.end_source(now, id);
                 self.stop_reading(id);
             }
-            self.woken.push(id);
+            self.woken.push_back(id);
         }
         self.settle(now);
     }
@@ -433,7 +437,7 @@ impl Engine {
                     session.notice_bytes = session.notice_bytes.min(session.out.unsent);
                     session.count_unread(&mut self.unread_bytes);
                     if session.paused {
-                        self.woken.push(id);
+                        self.woken.push_back(id);
                         self.settle(now);
                     }
                 }
@@ -461,7 +465,7 @@ impl Engine {
         let ids: Vec<SessionId> = ids.collect();
         for id in ids {
             self.stop_reading(id);
-            self.woken.push(id);
+            self.woken.push_back(id);
         }
         self.settle(now);
     }
@@ -575,7 +579,7 @@ impl Engine {
 
     /// Processes every woken session: takes more requests, pauses or resumes reading, or closes it.
     pub(crate) fn settle(&mut self, now: Now) {
-        while let Some(id) = self.woken.pop() {
+        while let Some(id) = self.woken.pop_front() {
             self.start_waiting(now, id);
             self.take_requests(now, id);
             let Some(session) = self.sessions.get_mut(id) else {

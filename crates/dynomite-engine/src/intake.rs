@@ -274,7 +274,7 @@ impl Engine {
         session.count_unread(&mut self.unread_bytes);
         let waits = session.paused || session.closing || session.parked.is_some();
         if waits || session.unread() > MAX_OUTPUT_BYTES {
-            self.woken.push(id);
+            self.woken.push_back(id);
         }
         if sends {
             self.list(Conn::Session(id));

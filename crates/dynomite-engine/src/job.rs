@@ -33,6 +33,7 @@ pub(crate) struct Leg {
 
 /// The part of a request for one node, or for the replicas of one segment.
 #[derive(Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(crate) struct JobPart {
     pub(crate) payload: Bytes,
     pub(crate) question: Question,
@@ -48,6 +49,8 @@ pub(crate) struct JobPart {
     pub(crate) reads_keys: bool,
     /// Whether only the leader, or the only replica, may execute it.
     pub(crate) needs_decider: bool,
+    /// Whether it overtakes a script that the store runs.
+    pub(crate) is_urgent: bool,
     /// The error in place of its answer as soon as all nodes that were asked are silent.
     pub(crate) if_silent: Option<&'static [u8]>,
 }
@@ -77,6 +80,7 @@ impl JobPart {
             is_submitted: false,
             reads_keys: false,
             needs_decider: false,
+            is_urgent: false,
             if_silent: None,
         }
     }

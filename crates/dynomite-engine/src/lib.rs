@@ -6,7 +6,7 @@
 //! | `session`, `intake`, `parked` | incoming connections, parsing their requests, and making them wait |
 //! | `command/`, `store_greeting` | each command's keys and routing class; the refused commands; the store's further commands |
 //! | `local_commands`, `after_refusal`, `store_facts` | commands that the engine answers itself, or with its store |
-//! | `routing`, `whole_ring`, `every_token`, `ring_info`, `scan` | which nodes get a request |
+//! | `routing`, `whole_ring`, `every_token`, `ring_info`, `client_counts`, `scan` | which nodes get a request |
 //! | `scripts`, `functions/`, `script_guard` | scripts by their digest, libraries, and the keys that they may touch |
 //! | `decider`, `transaction/` | requests that one store must decide; `MULTI` and `WATCH` |
 //! | `blocking/`, `pubsub/`, `notice` | clients that wait for data, subscribers, and the messages between their engines |
@@ -16,7 +16,7 @@
 //! | `order/` | one order for a token's writes: leader, log, election, repair |
 //! | `verdict`, `quorum_racks`, `stale_replicas` | which reply wins, and which racks count |
 //! | `resp3`, `error_text` | the form of answers |
-//! | `link`, `link_events`, `wire`, `membership`, `abilities` | connections to the store and to peers |
+//! | `link`, `link_events`, `wire`, `busy_store`, `membership`, `abilities` | connections to the store and to peers |
 //! | `backpressure`, `client_balance`, `limits` | protection against overload |
 //! | `run_state`, `held_writes`, `cut` | the engine's part in a warm-up |
 //! | `numbers`, `overtaken`, `protection` | detecting missed and late writes |
@@ -48,7 +48,9 @@ mod admin;
 mod after_refusal;
 mod backpressure;
 mod blocking;
+mod busy_store;
 mod client_balance;
+mod client_counts;
 mod command;
 mod coordinate;
 mod counters;

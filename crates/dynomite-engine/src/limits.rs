@@ -163,3 +163,9 @@ pub const UNREPORTED_CACHE: Duration = Duration::from_secs(1);
 
 /// Commands that the engine learns from its store.
 pub const MAX_LEARNED_COMMANDS: usize = 2048;
+
+/// Silence of the store after which it is asked whether it runs a long script.
+pub const ASK_IF_BUSY_AFTER: Duration = Duration::from_millis(100);
+
+/// Unanswered requests that overtake a script, such as `SCRIPT KILL`.
+pub const MAX_URGENT_REQUESTS: usize = 64;

@@ -144,6 +144,7 @@ impl Engine {
         self.tick_blocked(now);
         self.tick_topics(now);
         self.tick_tracking(now);
+        self.tick_busy_store(now);
         self.settle(now);
     }
 

@@ -206,6 +206,31 @@ impl Engine {
         Ok(())
     }
 
+    pub(crate) fn client_with_number(&self, number: u64) -> Option<SessionId> {
+        let mut sessions = self.sessions.iter();
+        let found = sessions.find(|(_, it)| it.client().is_some_and(|it| it.number == number));
+        found.map(|(id, _)| id)
+    }
+
+    fn unblock_client(&mut self, request: &Request) -> RequestPlan {
+        let with_error = match request.arg(3).to_ascii_lowercase().as_slice() {
+            b"" | b"timeout" => false,
+            b"error" => true,
+            _ => return error("ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR"),
+        };
+        let Some(number) = request.number(2).map(i64::cast_unsigned) else {
+            return error("ERR value is not an integer or out of range");
+        };
+        if number >> 32 != 0 && number >> 32 != self.first_client_number >> 32 {
+            return error(
+                "ERR Dynomite: That client is at another node of the ring: ask that node",
+            );
+        }
+        let client = self.client_with_number(number);
+        let has_waited = client.is_some_and(|client| self.end_wait(client, with_error));
+        RequestPlan::Answer(write::integer_reply(has_waited.into()))
+    }
+
     fn set_replies(&mut self, id: SessionId, word: &[u8]) -> RequestPlan {
         let replies = match word.to_ascii_lowercase().as_slice() {
             b"on" => Replies::On,
@@ -257,6 +282,7 @@ impl Engine {
                     .collect();
                 RequestPlan::Answer(write::bulk_reply(lines.as_bytes()))
             }
+            (b"unblock", 3 | 4) => self.unblock_client(request),
             (b"reply", 3) => self.set_replies(id, request.arg(2)),
             (b"tracking", 3..) => {
                 let plan = self.switch_tracking(now, id, request);
@@ -304,13 +330,16 @@ fn config(command: &Command, request: &Request) -> RequestPlan {
     if !get {
         let word = String::from_utf8_lossy(request.arg(1)).to_ascii_uppercase();
         let word: String = word.chars().take(64).collect();
-        let why = match word.as_str() {
-            "RESETSTAT" => command::Refusal::OneNode,
-            "SET" | "REWRITE" => command::Refusal::StoreSettings,
-            "GET" => return error("ERR wrong number of arguments for 'config|get' command"),
-            _ => return unknown_subcommand(command, request),
+        return match word.as_str() {
+            "RESETSTAT" => error(
+                "ERR Dynomite: CONFIG RESETSTAT needs the node's store: send it outside a transaction, or later",
+            ),
+            "SET" | "REWRITE" => {
+                error(&command::Refusal::StoreSettings.text(&format!("config {word}")))
+            }
+            "GET" => error("ERR wrong number of arguments for 'config|get' command"),
+            _ => unknown_subcommand(command, request),
         };
-        return error(&why.text(&format!("{} {word}", command.name)));
     }
     let wanted: Vec<Vec<u8>> = request
         .args_from(2)

@@ -34,10 +34,12 @@ impl LinkId {
     pub(crate) const LISTENER: Self = Self(Self::SENSOR.0 - 1);
     /// The link on which the store reports all changes of keys, for tracking clients.
     pub(crate) const REPORTER: Self = Self(Self::LISTENER.0 - 1);
+    /// The link to a store that runs a long script.
+    pub(crate) const URGENT: Self = Self(Self::REPORTER.0 - 1);
 
     /// Whether it is a further link to the local store that the order does not manage.
     pub(crate) fn is_wire(self) -> bool {
-        (Self::REPORTER..Self::EFFECTS).contains(&self)
+        (Self::URGENT..Self::EFFECTS).contains(&self)
     }
 
     pub(crate) fn belongs_to_order(self) -> bool {

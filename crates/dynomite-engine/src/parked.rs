@@ -93,7 +93,7 @@ impl Engine {
             (session.has_ended, session.is_gone) = (true, true);
             session.out.clear();
             session.count_unread(&mut self.unread_bytes);
-            self.woken.push(id);
+            self.woken.push_back(id);
         }
         has_requests
     }

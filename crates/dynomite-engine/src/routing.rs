@@ -116,12 +116,13 @@ impl Engine {
         let Some(command) = self.learned.find(request.arg(0)) else {
             return Err(unknown(request));
         };
+        let command = command.for_request(request);
         if !command.accepts(request.len()) {
             return Err(wrong_arity(command));
         }
         match command.objection(request) {
             Some(why) => Err(write::error_reply(&why)),
-            None => Ok(command.for_request(request)),
+            None => Ok(command),
         }
     }
 
@@ -374,8 +375,8 @@ impl Engine {
         request: &Request,
         reach: Reach,
     ) -> Planned {
-        let found = command::keys_of(keys, request)
-            .ok_or_else(|| write::error_reply("ERR syntax error"))?;
+        let found =
+            command::keys_of(keys, request).ok_or_else(|| command::key_error(command, request))?;
         if keys == Keys::Pairs && request.len().is_multiple_of(2) {
             return Err(wrong_arity(command));
         }
@@ -422,9 +423,8 @@ impl Engine {
     ) -> Planned {
         let has_keys = request.number(2) != Some(0);
         let segment = if has_keys {
-            let found = command::keys_of(Keys::Counted(2), request).ok_or_else(|| {
-                write::error_reply("ERR Number of keys can't be greater than number of args")
-            })?;
+            let found = command::keys_of(Keys::Counted(2), request)
+                .ok_or_else(|| command::key_error(command, request))?;
             self.common_segment(request, &found)?
                 .ok_or_else(|| error_text::reply(error_text::SCRIPT_SPANS))?
         } else {
@@ -606,9 +606,11 @@ impl Engine {
             voters: targets.len(),
             needed: targets.len(),
         };
+        let mut part = JobPart::new(request.raw().clone(), question, targets);
+        part.is_urgent = self.is_urgent(command, request);
         JobPlan {
             access: command.access,
-            parts: smallvec![JobPart::new(request.raw().clone(), question, targets)],
+            parts: smallvec![part],
             merge: Merge::Only,
             copies: SmallVec::new(),
         }
@@ -621,6 +623,11 @@ impl Engine {
             Class::Flush => self
                 .check_flush(command)
                 .map(|()| store_only(command, request)),
+            _ if self.is_urgent(command, request) => {
+                let mut plan = store_only(command, request);
+                plan.parts[0].is_urgent = true;
+                Ok(plan)
+            }
             Class::Function => self
                 .check_decider(command.name, self.own_segment())
                 .map(|()| store_only(command, request)),

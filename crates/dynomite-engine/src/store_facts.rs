@@ -34,8 +34,8 @@ pub(crate) struct StoreFacts {
 pub(crate) fn is_for_store(command: &Command, request: &Request) -> bool {
     let is = |word: &str| request.arg(1).eq_ignore_ascii_case(word.as_bytes());
     match command.name {
-        "config" => is("get") && request.len() > 2,
-        "command" => is("docs") || is("getkeysandflags") || is("list") && request.len() > 2,
+        "config" => is("get") && request.len() > 2 || is("resetstat") || is("help"),
+        "command" => is("docs") || is("help") || request.len() > 2,
         _ => false,
     }
 }
@@ -44,7 +44,7 @@ pub(crate) fn plan(command: &Command, request: &Request, without_store: Bytes) -
     let mut plan = store_only(command, request);
     plan.parts[0].if_silent = Some(error_text::STORE_REFUSED);
     plan.merge = Merge::Facts(Box::new(StoreFacts {
-        are_settings: command.name == "config",
+        are_settings: request.arg(1).eq_ignore_ascii_case(b"get"),
         without_store,
     }));
     plan
@@ -52,9 +52,13 @@ pub(crate) fn plan(command: &Command, request: &Request, without_store: Bytes) -
 
 impl StoreFacts {
     pub(crate) fn answer(&self, of_store: &Bytes) -> Bytes {
-        if reply::is_error(of_store) {
+        // Stores before Redis 7 lack some of these subcommands, or their forms.
+        let is_unknown = of_store
+            .get(..23)
+            .is_some_and(|it| it.eq_ignore_ascii_case(b"-ERR unknown subcommand"));
+        if is_unknown || error_text::is_refusal(of_store) {
             self.without_store.clone()
-        } else if self.are_settings {
+        } else if self.are_settings && !reply::is_error(of_store) {
             public_settings(of_store)
         } else {
             of_store.clone()

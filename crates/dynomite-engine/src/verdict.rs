@@ -244,7 +244,14 @@ fn everyone(question: &Question, votes: &[Vote]) -> Verdict {
     if votes.iter().any(Vote::is_open) {
         return Verdict::Wait;
     }
-    let reply = first_bad(votes).or_else(|| first_good(votes));
+    // Only one node runs the script that a client kills.
+    let error = votes.iter().find_map(|vote| match vote {
+        Vote::Bad(reply) if !reply.starts_with(b"-NOTBUSY") => Some(reply.clone()),
+        _ => None,
+    });
+    let reply = error
+        .or_else(|| first_good(votes))
+        .or_else(|| first_bad(votes));
     Verdict::Done(reply.unwrap_or_else(|| gone(question, votes)))
 }
 

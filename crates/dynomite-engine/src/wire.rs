@@ -86,6 +86,8 @@ impl Engine {
             self.handle_listener(attempt, event)
         } else if id == LinkId::REPORTER {
             self.handle_reporter(attempt, event)
+        } else if id == LinkId::URGENT {
+            self.handle_busy_store(now, attempt, event)
         } else {
             self.link_mut(LinkId::STORE).is_some_and(|link| {
                 let pipe = link.pipe.as_mut();

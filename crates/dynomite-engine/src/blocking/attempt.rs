@@ -102,7 +102,8 @@ impl Wanted {
         request: &Request,
         unique: &str,
     ) -> Result<Self, Bytes> {
-        let places = command::all_keys_of(command, request).ok_or_else(|| error("syntax error"))?;
+        let places = command::all_keys_of(command, request)
+            .ok_or_else(|| command::key_error(command, request))?;
         let key = |at: &usize| Bytes::copy_from_slice(request.arg(*at));
         let mut keys: Vec<Bytes> = places.iter().map(key).collect();
         let args: Vec<&[u8]> = request.args_from(0).collect();
@@ -157,6 +158,13 @@ impl Wanted {
     pub(super) fn payload(&self) -> Bytes {
         let next = self.last_ids.as_ref().unwrap_or(&self.attempt);
         next.raw().clone()
+    }
+
+    /// Whether a client that waits goes on waiting after this answer. As in Redis, a key that gets
+    /// another type ends no wait. With several keys, it would hide the other keys from every attempt.
+    pub(super) fn outlasts(&self, answer: &[u8]) -> bool {
+        let ends = matches!(self.command.name, "blmove" | "brpoplpush" | "xreadgroup");
+        answer.starts_with(b"-WRONGTYPE") && self.keys.len() == 1 && !ends
     }
 
     pub(super) fn take(&mut self, answer: Bytes) -> Progress {

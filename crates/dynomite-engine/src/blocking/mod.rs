@@ -42,6 +42,7 @@ use crate::parked::Parked;
 use crate::routing::RequestPlan;
 
 const TIMED_OUT: Bytes = Bytes::from_static(b"*-1\r\n");
+const UNBLOCKED: Bytes = Bytes::from_static(b"-UNBLOCKED client unblocked via CLIENT UNBLOCK\r\n");
 
 /// A keeper, and the connection to it: a new connection has no lines.
 type Keeper = (LinkId, Attempt);
@@ -62,12 +63,20 @@ struct Blocked {
     /// Its share of [`MAX_KEPT_BYTES`].
     bytes: usize,
     deadline: Duration,
+    at_deadline: Bytes,
     /// When it is looked at without being woken.
     alarm: Duration,
     step: Step,
     /// A key may have changed since the last attempt began.
     is_woken: bool,
     keeper: Option<Keeper>,
+}
+
+impl Blocked {
+    /// Whether an attempt has found nothing.
+    fn has_waited(&self) -> bool {
+        !self.alarm.is_zero()
+    }
 }
 
 /// The blocked clients of this node.
@@ -81,6 +90,10 @@ pub(crate) struct BlockedClients {
 }
 
 impl BlockedClients {
+    pub(crate) fn count(&self) -> usize {
+        self.by_ticket.values().filter(|it| it.has_waited()).count()
+    }
+
     pub(crate) fn has(&self, ticket: u64) -> bool {
         self.by_ticket.contains_key(&ticket)
     }
@@ -117,6 +130,7 @@ impl Engine {
             wanted,
             bytes,
             deadline: now.since_start.saturating_add(timeout),
+            at_deadline: TIMED_OUT,
             alarm: Duration::ZERO,
             step: Step::Trying,
             is_woken: false,
@@ -131,14 +145,31 @@ impl Engine {
     pub(crate) fn take_attempt(&mut self, ticket: u64, answer: Bytes) {
         if let Some(blocked) = self.blocked.by_ticket.get_mut(&ticket) {
             blocked.step = Step::Answered(answer);
-            self.woken.push(blocked.session);
+            self.woken.push_back(blocked.session);
         }
+    }
+
+    /// `CLIENT UNBLOCK`. An attempt that is on its way may still give the client an element.
+    pub(crate) fn end_wait(&mut self, client: SessionId, with_error: bool) -> bool {
+        let parked = self
+            .sessions
+            .get(client)
+            .and_then(|it| it.parked.as_deref());
+        let Some(&Parked::Blocked(ticket)) = parked else {
+            return false;
+        };
+        if let Some(blocked) = self.blocked.by_ticket.get_mut(&ticket) {
+            blocked.deadline = Duration::ZERO;
+            blocked.at_deadline = if with_error { UNBLOCKED } else { TIMED_OUT };
+        }
+        self.woken.push_back(client);
+        true
     }
 
     pub(crate) fn wake(&mut self, ticket: u64) {
         if let Some(blocked) = self.blocked.by_ticket.get_mut(&ticket) {
             blocked.is_woken = true;
-            self.woken.push(blocked.session);
+            self.woken.push_back(blocked.session);
         }
     }
 
@@ -152,9 +183,13 @@ impl Engine {
             Step::Trying => return blocked.step = Step::Trying,
             Step::Waiting => {}
             Step::Answered(answer) => match blocked.wanted.take(answer) {
-                Progress::Done(answer) => return self.unblock(now, ticket, answer),
+                Progress::Done(answer)
+                    if !(blocked.has_waited() && blocked.wanted.outlasts(&answer)) =>
+                {
+                    return self.unblock(now, ticket, answer);
+                }
                 Progress::Prepared => return self.try_again(now, ticket),
-                Progress::Empty => {
+                Progress::Empty | Progress::Done(_) => {
                     self.blocked.alarms.remove(&(blocked.alarm, ticket));
                     blocked.alarm = blocked.deadline.min(retry_at);
                     self.blocked.alarms.insert((blocked.alarm, ticket));
@@ -166,7 +201,8 @@ impl Engine {
             self.stop_reading(id);
             self.unblock(now, ticket, Bytes::new());
         } else if now.since_start >= blocked.deadline {
-            self.unblock(now, ticket, TIMED_OUT);
+            let answer = blocked.at_deadline.clone();
+            self.unblock(now, ticket, answer);
         } else if blocked.is_woken {
             self.try_again(now, ticket);
         } else {

@@ -1,6 +1,7 @@
 //! Finds the keys in a request.
 
-use dynomite_protocol::resp::Request;
+use bytes::Bytes;
+use dynomite_protocol::resp::{Request, write};
 use smallvec::SmallVec;
 
 use super::{Class, Command, Keys, Scanned, Split};
@@ -44,6 +45,38 @@ pub fn all_keys_of(command: &Command, request: &Request) -> Option<SmallVec<[usi
         Class::Scan(Scanned::Key) => keys_of(Keys::First, request),
         _ => None,
     }
+}
+
+/// A store's error for a request whose keys cannot be found.
+pub fn key_error(command: &Command, request: &Request) -> Bytes {
+    let name = command.name;
+    let count = match command.class {
+        Class::Keyed(Keys::Counted(at)) | Class::Blocking(Keys::Counted(at)) => request.number(at),
+        Class::Keyed(Keys::CountedWithDestination) | Class::Script => request.number(2),
+        Class::Keyed(Keys::Streams)
+            if stream_option(request, b"streams").is_some_and(|at| at + 1 < request.len()) =>
+        {
+            let id = if name == "xread" { '$' } else { '>' };
+            return write::error_reply(&format!(
+                "ERR Unbalanced '{name}' list of streams: for each stream key an ID or '{id}' \
+                 must be specified."
+            ));
+        }
+        _ => return write::error_reply("ERR syntax error"),
+    };
+    let is_script = command.class == Class::Script;
+    let text = match count {
+        Some(1..) if is_script || name == "sintercard" => {
+            "Number of keys can't be greater than number of args"
+        }
+        Some(1..) => "syntax error",
+        _ if name.ends_with("mpop") || name == "sintercard" => "numkeys should be greater than 0",
+        None if name.starts_with("fcall") => "Bad number of keys provided",
+        None => "value is not an integer or out of range",
+        Some(_) if is_script => "Number of keys can't be negative",
+        Some(_) => &format!("at least 1 input key is needed for '{name}' command"),
+    };
+    write::error_reply(&format!("ERR {text}"))
 }
 
 fn counted(request: &Request, at: usize) -> Option<SmallVec<[usize; 4]>> {

@@ -11,7 +11,7 @@ use std::sync::LazyLock;
 
 use dynomite_protocol::resp::Request;
 
-pub use keys::{all_keys_of, keys_of, sorts_by_other_keys, stream_option};
+pub use keys::{all_keys_of, key_error, keys_of, sorts_by_other_keys, stream_option};
 pub(crate) use learned::{LearnedCommands, name_of};
 pub use netflix::understands as netflix_understands;
 pub use refused::Refusal;
@@ -173,9 +173,13 @@ impl Command {
         }
     }
 
-    /// The command for this request: some subcommands of `FUNCTION` are writes.
+    /// The command for this request: some subcommands of `FUNCTION` are writes, and any store
+    /// answers `HELP`.
     pub fn for_request(&'static self, request: &Request) -> &'static Self {
         let is = |word: &&str| request.arg(1).eq_ignore_ascii_case(word.as_bytes());
+        if !self.subcommands.is_empty() && is(&"help") {
+            return &table::HELP;
+        }
         if self.class == Class::Function && table::FUNCTION_WRITES.subcommands.iter().any(is) {
             return &table::FUNCTION_WRITES;
         }

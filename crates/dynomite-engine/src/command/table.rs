@@ -63,6 +63,8 @@ const fn varying(command: Command) -> Command {
     }
 }
 
+pub(super) static HELP: Command = row("help", -2, Read, Store);
+
 pub(super) static FUNCTION_WRITES: Command = only(
     &["delete", "flush", "load", "restore"],
     row("function", -2, Write, Function),
@@ -197,7 +199,7 @@ pub(super) const COMMANDS: &[Command] = &[
     row("eval_ro", -3, Read, Script), row("evalsha_ro", -3, Read, Script),
     only(&["load", "exists", "flush", "kill"], row("script", -2, Read, Everywhere)),
     decided("fcall", -3, Write, Script), decided("fcall_ro", -3, Read, Script),
-    only(&["delete", "dump", "flush", "help", "kill", "list", "load", "restore", "stats"],
+    only(&["delete", "dump", "flush", "kill", "list", "load", "restore", "stats"],
         row("function", -2, Read, Function)),
     // The whole ring
     row("dbsize", 1, Read, WholeRing(Gather::Sum)), row("keys", 2, Read, WholeRing(Gather::Lists)),
@@ -206,8 +208,8 @@ pub(super) const COMMANDS: &[Command] = &[
     // The contacted node only
     row("info", -1, Read, Store), row("ping", -1, Read, Store), row("time", 1, Read, Store),
     row("lastsave", 1, Read, Store), row("lolwut", -1, Read, Store),
-    only(&["get", "help", "len", "reset"], row("slowlog", -2, Read, Store)),
-    only(&["doctor", "graph", "help", "histogram", "history", "latest", "reset"],
+    only(&["get", "len", "reset"], row("slowlog", -2, Read, Store)),
+    only(&["doctor", "graph", "histogram", "history", "latest", "reset"],
         row("latency", -2, Read, Store)),
     varying(only(&["usage"], row("memory", -2, Read, Keyed(Second)))),
     // Answered by the engine

@@ -68,7 +68,9 @@ impl Engine {
         } else {
             Merge::Only
         };
-        Ok(self.plan_decided(id, command, request.raw().clone(), segment, merge))
+        let mut plan = self.plan_decided(id, command, request.raw().clone(), segment, merge);
+        plan.parts[0].is_urgent = self.is_urgent(command, request);
+        Ok(plan)
     }
 
     /// A change of libraries in the form that stores get.

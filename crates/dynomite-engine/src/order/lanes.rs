@@ -106,7 +106,7 @@ impl Engine {
         if let Some(session) = self.sessions.get_mut(id) {
             session.lane.open -= 1;
             if session.lane.open == 0 && !session.lane.waiting.is_empty() {
-                self.woken.push(id);
+                self.woken.push_back(id);
             }
         }
     }

@@ -245,7 +245,7 @@ impl Engine {
         } else if self.replica.is_at_rest() {
             for id in self.sessions.keys().collect::<Vec<_>>() {
                 self.stop_reading(id);
-                self.woken.push(id);
+                self.woken.push_back(id);
             }
         }
     }

@@ -158,6 +158,10 @@ impl Topics {
         from.take_while(move |(topic, _)| topic.kind == kind)
     }
 
+    pub(crate) fn count(&self, kind: TopicKind) -> usize {
+        self.of_kind(kind).count()
+    }
+
     fn connect_if_needed(&mut self) {
         if !self.listener.is_open() && !self.audiences.is_empty() {
             self.listener.open(self.audiences.keys());

@@ -144,7 +144,7 @@ fn an_unsupported_request_gets_an_error_and_the_connection_stays() {
         ),
         ("GET ", "-ERR Dynomite: Empty keys are not supported\r\n"),
         ("HELLO 4", "-NOPROTO unsupported protocol version\r\n"),
-        ("ZUNIONSTORE d x a", "-ERR syntax error\r\n"),
+        ("ZUNIONSTORE d 2 a", "-ERR syntax error\r\n"),
     ] {
         assert_eq!(world.ask(client, words), error, "{words}");
     }
@@ -171,7 +171,7 @@ fn an_unsupported_request_gets_an_error_and_the_connection_stays() {
         "SCRIPT DEBUG SYNC",
         "SCRIPT NOSUCH",
         "MEMORY PURGE",
-        "OBJECT HELP a",
+        "OBJECT NOSUCH a",
     ] {
         let answer = world.ask(client, words);
         assert!(answer.starts_with("-ERR Dynomite: "), "{words}: {answer}");
@@ -370,11 +370,11 @@ fn nobody_keeps_or_changes_the_connection_to_a_store() {
     for words in [
         "SCRIPT DEBUG SYNC",
         "script debug yes",
-        "SCRIPT HELP",
+        "SCRIPT NOSUCH",
         "MEMORY DOCTOR",
-        "OBJECT HELP k",
-        "XGROUP HELP k",
-        "XINFO HELP k",
+        "OBJECT NOSUCH k",
+        "XGROUP NOSUCH k",
+        "XINFO NOSUCH k",
         "XREAD BLOCK 0 STREAMS k $",
         "XREAD COUNT 1 block 0 STREAMS k $",
         "XREADGROUP GROUP a b BLOCK 0 STREAMS k >",

@@ -62,6 +62,7 @@ impl Store {
         let key = request.arg(1).to_vec();
         let name = request.arg(0).to_ascii_lowercase();
         match name.as_slice() {
+            b"config" | b"command" => write::error_reply("ERR Unknown subcommand"),
             b"ping" => write::status_reply("PONG"),
             b"get" => self
                 .data

@@ -79,10 +79,7 @@ impl Engine {
                     at += 1;
                     let number = request.number(at).and_then(|it| u64::try_from(it).ok());
                     let number = number.ok_or("ERR value is not an integer or out of range")?;
-                    let mut sessions = self.sessions.iter();
-                    let target =
-                        sessions.find(|(_, it)| it.client().is_some_and(|it| it.number == number));
-                    redirect = Some((target.ok_or(NO_TARGET)?.0, number));
+                    redirect = Some((self.client_with_number(number).ok_or(NO_TARGET)?, number));
                 }
                 _ => return Err(SYNTAX),
             }

@@ -79,6 +79,10 @@ pub(crate) struct Tracker {
 }
 
 impl Tracker {
+    pub(crate) fn count(&self) -> usize {
+        self.clients.len()
+    }
+
     fn forget(&mut self, read: &(Bytes, SessionId)) {
         if self.reads.remove(read) {
             self.bytes -= read.0.len() + BOOKKEEPING_BYTES;

@@ -110,7 +110,7 @@ impl Block {
 }
 
 fn may_contain(verb: Verb, request: &Request) -> bool {
-    let Some(command) = command::lookup(request.arg(0)) else {
+    let Some(command) = command::lookup(request.arg(0)).map(|it| it.for_request(request)) else {
         // The coordinator has learned it from its store. A store that lacks it executes nothing.
         return verb == Verb::Exec;
     };

@@ -363,7 +363,7 @@ impl Engine {
         let (source, changed) = self.prepare(command, request)?;
         let keys = match (command::all_keys_of(command, request), command.class) {
             (None, Class::Keyed(_) | Class::Blocking(_)) => {
-                return Err(write::error_reply("ERR syntax error"));
+                return Err(command::key_error(command, request));
             }
             (keys, _) => keys.unwrap_or_default(),
         };

@@ -187,3 +187,28 @@ fn each_job_is_done_once_although_the_leader_and_keeper_dies() {
         assert_eq!(BTreeSet::from_iter(done), (0..JOBS).collect());
     }
 }
+
+#[test]
+fn clients_that_are_woken_together_keep_their_order_and_are_counted() {
+    for grid in Grid::each(&[(1, 1)]) {
+        let mut other = grid.client(0);
+        let mut clients: Vec<_> = (0..5).map(|_| grid.client(0)).collect();
+        let last = clients[4].ask("CLIENT ID").split_off(1);
+        for (earlier, client) in clients.iter_mut().enumerate() {
+            client.send("BLPOP q 0");
+            let line = format!("blocked_clients:{}\r\n", earlier + 1);
+            eventually("INFO counts the client", || {
+                other.ask("INFO clients").contains(&line)
+            });
+        }
+        other.expect("RPUSH q 0 1 2 3", ":4");
+        for (place, client) in clients[..4].iter_mut().enumerate() {
+            assert_eq!(client.answer(), format!("*[\"q\" \"{place}\"]"));
+        }
+        other.expect(
+            &format!("SET q text; CLIENT UNBLOCK {last} ERROR"),
+            "+OK; :1",
+        );
+        assert!(clients[4].answer().starts_with("-UNBLOCKED"));
+    }
+}

@@ -51,6 +51,7 @@ const MESSAGES: &[&str] = &[
 
 const OTHERS: &[&str] = &[
     "GEOADD @g 13.4 52.5 m; GEOPOS @g m none; XADD @y 1-1 f v; XINFO STREAM @y",
+    "EVAL x -1; EVAL x y; EVAL x 2 @a; ZUNIONSTORE @d x @a; ZUNIONSTORE @d 2 @a",
     "SET @l1 abc; RENAME @l1 @l2; GET @l2",
     "EVAL return~{1,ARGV[1]} 0 x; EVAL return~redis.pcall('INCR',KEYS[1])['err']~and~1 1 @l2",
     "EVAL return~{redis.call('PING'),redis.sha1hex(''),redis.status_reply('x')} 1 @l2",

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use crate::client::strings;
 use crate::grid::Grid;
+use crate::rig::eventually;
 use crate::server::programs;
 
 #[test]
@@ -29,7 +30,7 @@ fn keys_of_several_nodes_are_counted_together_and_never_mixed() {
         assert_eq!(client.answers(2), "+OK; \"b\"");
         client.expect("ACL WHOAMI; MODULE LIST", "\"default\"; *[]");
         client.expect_error("MONITOR", "one node of the ring only");
-        client.expect_error("CONFIG RESETSTAT", "one node of the ring only");
+        client.expect("CONFIG RESETSTAT", "+OK");
         client.ask("HELLO 3");
         client.expect("AUTH default secret; CLIENT GETNAME", "+OK; _");
         for request in ["INFO", "CLIENT LIST"] {
@@ -99,6 +100,8 @@ fn scans_and_random_members_are_right_at_a_safe_quorum() {
         }
         for round in 0..30 {
             let client = &mut clients[round % 3];
+            let level = ["DC_QUORUM", "DC_SAFE_QUORUM"][round % 2];
+            client.expect(&format!("dyno_config:conn_consistency {level}"), "+OK");
             let member = strings(&client.ask("SPOP s")).remove(0);
             client.expect(&format!("SISMEMBER s {member}"), ":0");
         }
@@ -117,6 +120,10 @@ fn large_values_are_all_stored_or_refused_by_the_name_of_the_limit() {
                 scope.spawn(move || assert_eq!(client.ask(&request), "+OK; :1048576"));
             }
         });
+        grid.wait_until_equal();
+        for (key, client) in clients.iter_mut().rev().enumerate() {
+            client.expect(&format!("STRLEN k{key}"), ":1048576");
+        }
         let client = &mut clients[0];
         client.send_bytes(format!("*3\r\n$3\r\nSET\r\n$1\r\nk\r\n${}\r\n", 70 << 20).as_bytes());
         (0..70).for_each(|_| client.send_bytes(value.as_bytes()));
@@ -124,5 +131,24 @@ fn large_values_are_all_stored_or_refused_by_the_name_of_the_limit() {
         let answer = client.answer();
         assert!(answer.contains("max_request_bytes"), "{answer}");
         client.expect("EXISTS k", ":0");
+    }
+}
+
+#[test]
+fn an_endless_script_is_killed_through_any_node() {
+    for grid in Grid::each(&[(1, 2)]) {
+        grid.store(0)
+            .ask(&["CONFIG", "SET", "lua-time-limit", "10"]);
+        let (mut runner, mut other) = (grid.client(0), grid.client(0));
+        for node in grid.all() {
+            runner.send("EVAL while~true~do~end 0");
+            eventually("the store is busy", || {
+                other.ask("PING").starts_with("-BUSY")
+            });
+            grid.client(node).expect("SCRIPT KILL", "+OK");
+            assert!(runner.answer().contains("killed"));
+            other.expect("PING", "+PONG");
+        }
+        other.expect_error("SCRIPT KILL", "NOTBUSY");
     }
 }

@@ -191,7 +191,14 @@ fn a_tail_is_repaired(ring: &Ring) {
             &["DEL", "deleted"],
         ],
     );
+    // Redis 6.2 has no functions.
+    let load = |rack, name: &str| {
+        let code = format!("#!lua name={name}\nredis.register_function('{name}',function() end)");
+        ring.client(rack).ask(&["FUNCTION", "LOAD", &code]) == Reply::of(name)
+    };
+    let has_functions = load(deposed, "minority");
     let leader = ring.leader_among(&ring.racks_without(deposed));
+    load(leader, "majority");
     write(
         leader,
         &[
@@ -214,6 +221,8 @@ fn a_tail_is_repaired(ring: &Ring) {
     assert_eq!(values.texts(), ["old+new", "alone", ""]);
     assert_expires_within(ring, "kept", 1000);
     assert_expires_within(ring, "minority", 1000);
-    assert_eq!(ring.facts(leader).conflicts, 2);
+    let libraries = ring.ask_stores(&["FUNCTION", "LIST"]);
+    assert_eq!(libraries[deposed], libraries[leader]);
+    assert_eq!(ring.facts(leader).conflicts, 2 + u64::from(has_functions));
     ring.set_level("dc_quorum");
 }

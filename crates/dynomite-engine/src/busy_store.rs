@@ -1,0 +1,182 @@
+//! Reaches a store that runs a long script.
+//!
+//! The script holds up the connection that all clients share. The store answers only other connections:
+//! with `BUSY`, or by killing the script. So a silent store is asked over a second connection.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use bytes::{Bytes, BytesMut};
+use dynomite_protocol::config::Endpoint;
+use dynomite_protocol::limits::MAX_REPLY;
+use dynomite_protocol::resp::{ReplyParser, Request};
+
+use crate::command::Command;
+use crate::engine::Engine;
+use crate::error_text;
+use crate::job::Leg;
+use crate::limits::{ASK_IF_BUSY_AFTER, MAX_URGENT_REQUESTS};
+use crate::link::Purpose;
+use crate::now::Now;
+use crate::output::{Attempt, LinkId, Output};
+use crate::verdict::Vote;
+use crate::wire::{Wire, WireEvent};
+
+const PING: Bytes = Bytes::from_static(b"*1\r\n$4\r\nPING\r\n");
+
+#[derive(Debug)]
+enum Asked {
+    /// A `PING`, while the shared connection has been silent since this time.
+    Probe(Duration),
+    Request(Leg),
+}
+
+#[derive(Debug)]
+pub(crate) struct BusyStore {
+    endpoint: Endpoint,
+    wire: Wire,
+    inbox: BytesMut,
+    replies: ReplyParser,
+    asked: VecDeque<Asked>,
+    /// The store's error, and the silence to which it belongs.
+    error: Option<(Bytes, Duration)>,
+    outputs: Vec<Output>,
+}
+
+impl BusyStore {
+    pub(crate) fn new(endpoint: Endpoint) -> Self {
+        Self {
+            endpoint,
+            wire: Wire::new(LinkId::URGENT),
+            inbox: BytesMut::new(),
+            replies: ReplyParser::default(),
+            asked: VecDeque::new(),
+            error: None,
+            outputs: Vec::new(),
+        }
+    }
+
+    fn close(&mut self) {
+        self.wire.disconnect(&mut self.outputs);
+        (self.inbox, self.replies) = Default::default();
+    }
+}
+
+impl Engine {
+    /// Since when the store has owed an answer on the shared connection without sending anything.
+    fn store_silent_since(&self) -> Option<Duration> {
+        let link = self.link(LinkId::STORE)?;
+        Some(link.in_flight.front()?.sent.max(link.last_received))
+    }
+
+    /// The store's `BUSY`, while its script runs.
+    pub(crate) fn busy_error(&self) -> Option<Bytes> {
+        let (error, since) = self.busy.error.as_ref()?;
+        (self.store_silent_since() == Some(*since)).then(|| error.clone())
+    }
+
+    /// Whether a request must overtake a running script.
+    pub(crate) fn is_urgent(&self, command: &Command, request: &Request) -> bool {
+        let is = |word: &[u8]| request.arg(1).eq_ignore_ascii_case(word);
+        matches!(command.name, "script" | "function")
+            && (is(b"kill") || is(b"stats") && self.busy_error().is_some())
+    }
+
+    pub(crate) fn ask_urgently(&mut self, leg: Leg, payload: &Bytes) -> Vote {
+        if self.busy.asked.len() >= MAX_URGENT_REQUESTS {
+            return Vote::Gone(error_text::reply(error_text::OVERLOADED));
+        }
+        self.ask_busy_store(Asked::Request(leg), payload);
+        Vote::Pending
+    }
+
+    fn ask_busy_store(&mut self, asked: Asked, payload: &Bytes) {
+        let busy = &mut self.busy;
+        if busy.wire.up.is_none() {
+            busy.wire.connect(&busy.endpoint, &mut busy.outputs);
+        }
+        busy.wire.out.push(payload);
+        busy.asked.push_back(asked);
+        self.flush_busy_store();
+    }
+
+    fn flush_busy_store(&mut self) {
+        self.busy.wire.flush(&mut self.busy.outputs);
+        self.outputs.extend(self.busy.outputs.drain(..));
+    }
+
+    pub(crate) fn tick_busy_store(&mut self, now: Now) {
+        if !self.busy.asked.is_empty() {
+            return;
+        }
+        let is_long = |since: &Duration| now.since_start >= *since + ASK_IF_BUSY_AFTER;
+        if let Some(since) = self.store_silent_since().filter(is_long) {
+            self.ask_busy_store(Asked::Probe(since), &PING);
+        } else {
+            self.busy.close();
+            self.flush_busy_store();
+        }
+    }
+
+    /// Returns whether the connection of the event is still wanted.
+    pub(crate) fn handle_busy_store(
+        &mut self,
+        now: Now,
+        attempt: Attempt,
+        event: WireEvent,
+    ) -> bool {
+        if !self.busy.wire.is(LinkId::URGENT, attempt) {
+            return false;
+        }
+        match event {
+            WireEvent::Up => self.busy.wire.up = Some(true),
+            WireEvent::Down => self.busy.close(),
+            WireEvent::Bytes(bytes) => self.busy.inbox.extend_from_slice(&bytes),
+        }
+        loop {
+            match self.busy.replies.parse(&mut self.busy.inbox, MAX_REPLY) {
+                Ok(Some(answer)) => {
+                    let asked = self.busy.asked.pop_front();
+                    asked
+                        .into_iter()
+                        .for_each(|it| self.take_urgent_answer(now, &it, &answer));
+                }
+                Ok(None) => break,
+                Err(_) => self.busy.close(),
+            }
+        }
+        if self.busy.wire.up.is_none() {
+            for asked in std::mem::take(&mut self.busy.asked) {
+                self.take_urgent_answer(now, &asked, &error_text::reply(error_text::STORE_REFUSED));
+            }
+        }
+        self.flush_busy_store();
+        true
+    }
+
+    fn take_urgent_answer(&mut self, now: Now, asked: &Asked, answer: &Bytes) {
+        match *asked {
+            Asked::Request(leg) => self.vote(now, leg, Vote::from_reply(answer.clone())),
+            Asked::Probe(since) => {
+                self.busy.error = answer
+                    .starts_with(b"-BUSY ")
+                    .then(|| (answer.clone(), since));
+                self.refuse_waiting_reads(now);
+            }
+        }
+    }
+
+    /// Gives reads behind the script the store's error. Writes wait: the store will still execute them.
+    fn refuse_waiting_reads(&mut self, now: Now) {
+        let (Some(error), Some(link)) = (self.busy_error(), self.link(LinkId::STORE)) else {
+            return;
+        };
+        // The oldest request may be the script itself.
+        let reads = link.in_flight.iter().skip(1).filter(|it| !it.write);
+        for purpose in reads.map(|it| it.purpose).collect::<Vec<_>>() {
+            if let Purpose::Leg(leg) = purpose {
+                self.vote(now, leg, Vote::Gone(error.clone()));
+            }
+        }
+    }
+}
