@@ -24,7 +24,8 @@ impl Engine {
         self.lacks.0 = missing;
         // Engines of an earlier release report nothing: for a while they are presumed better.
         let since = now.since_start.saturating_sub(self.lacks.1);
-        self.is_behind = missing > 0 && since < BEHIND_MAX;
+        let has_replicas = self.topology.racks().len() > 1;
+        self.is_behind = has_replicas && missing > 0 && since < BEHIND_MAX;
         if let Some(store) = self.link_mut(LinkId::STORE) {
             store.missing = Some(missing);
         }

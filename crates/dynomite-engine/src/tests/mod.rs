@@ -21,5 +21,6 @@ mod scripts;
 mod sessions;
 mod store;
 mod topology;
+mod tracking;
 mod whole_ring;
 mod world;

@@ -188,3 +188,14 @@ fn a_flush_reaches_every_token_or_no_store() {
     world.once(0, "FLUSHDB");
     assert_eq!(flushed(&world), 3);
 }
+
+#[test]
+fn an_only_replica_that_was_full_can_be_flushed() {
+    let seeds = [ring(1, 1).nodes[0].seed.clone()];
+    let mut world = World::with_seeds(&seeds, |settings| settings.allow_flush = true);
+    world.nodes[0].store.refuses_with = Some("OOM no room");
+    assert_eq!(world.once(0, "SET a 1"), "-OOM no room\r\n");
+    world.pass(2 * TICK);
+    world.once(0, "FLUSHALL");
+    assert_eq!(world.nodes[0].store.log.last().unwrap(), "FLUSHALL");
+}
