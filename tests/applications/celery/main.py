@@ -7,7 +7,8 @@ from kombu.exceptions import OperationalError
 
 import contract
 
-TIMEOUTS = {"socket_connect_timeout": 2, "socket_timeout": 10}
+# A waiting worker has no socket timeout. Only the health check notices a silent node.
+TIMEOUTS = {"socket_connect_timeout": 2, "socket_timeout": 10, "health_check_interval": 5}
 PREFIX = {"global_keyprefix": "{celery}"} if contract.NEEDS_TAGS else {}
 
 app = Celery("main", broker=contract.URL, backend=contract.URL)

@@ -17,6 +17,7 @@ import org.springframework.cache.Cache;
 import org.springframework.cache.CacheManager;
 import org.springframework.cache.annotation.Cacheable;
 import org.springframework.cache.annotation.EnableCaching;
+import org.springframework.data.redis.connection.lettuce.LettuceConnectionFactory;
 import org.springframework.session.Session;
 import org.springframework.web.bind.annotation.GetMapping;
 import org.springframework.web.bind.annotation.RestController;
@@ -26,6 +27,11 @@ import org.springframework.web.bind.annotation.RestController;
 @EnableCaching
 @RestController
 public class Main {
+    /** Lettuce keeps a connection that times out. With this, Spring sends a PING first, and replaces it. */
+    Main(LettuceConnectionFactory connections) {
+        connections.setValidateConnection(true);
+    }
+
     /** Returns the number that the session's previous request brought. */
     @GetMapping("/visit")
     public String visit(HttpSession session, int number) {
