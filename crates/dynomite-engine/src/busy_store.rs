@@ -136,10 +136,9 @@ impl Engine {
         loop {
             match self.busy.replies.parse(&mut self.busy.inbox, MAX_REPLY) {
                 Ok(Some(answer)) => {
-                    let asked = self.busy.asked.pop_front();
-                    asked
-                        .into_iter()
-                        .for_each(|it| self.take_urgent_answer(now, &it, &answer));
+                    if let Some(asked) = self.busy.asked.pop_front() {
+                        self.take_urgent_answer(now, &asked, &answer);
+                    }
                 }
                 Ok(None) => break,
                 Err(_) => self.busy.close(),

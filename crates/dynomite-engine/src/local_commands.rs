@@ -376,7 +376,7 @@ fn describe_commands(command: &Command, request: &Request) -> RequestPlan {
     let word = request.arg(1).to_ascii_lowercase();
     match word.as_slice() {
         b"count" if request.len() == 2 => {
-            write::integer(&mut out, i64::try_from(usable().count()).unwrap_or(0))
+            write::integer(&mut out, i64::try_from(usable().count()).unwrap_or(0));
         }
         b"docs" => write::array(&mut out, 0),
         b"list" => {

@@ -30,6 +30,27 @@ fn every_store_leads_follows_and_is_repaired() {
     }
 }
 
+#[test]
+fn a_repair_keeps_a_flush_that_came_together_with_a_damaged_key() {
+    const SCRIPT: &str = "redis.call('FLUSHDB') redis.call('SET', KEYS[1], 'majority')";
+    let Some(ring) = Ring::start(Shape::THREE_AT_QUORUM.relayed()) else {
+        return;
+    };
+    let deposed = ring.leader();
+    ring.set_level("dc_one");
+    write(&ring, deposed, &[&["SET", "flushed", "old"]]);
+    ring.wait_until_level();
+    ring.isolate(deposed);
+    write(&ring, deposed, &[&["SET", "both", "minority"]]);
+    let leader = ring.leader_among(&ring.racks_without(deposed));
+    write(&ring, leader, &[&["EVAL", SCRIPT, "1", "both"]]);
+    ring.mend();
+    ring.leader();
+    ring.wait_until_level();
+    ring.wait_until_equal();
+    assert_eq!(ring.store(deposed).ask(&["KEYS", "*"]).texts(), ["both"]);
+}
+
 fn clients_see_a_primary_at_every_node(ring: &Ring) {
     let leader = ring.leader();
     for rack in ring.racks_without(leader) {
