@@ -2,6 +2,7 @@
 //!
 //! - `demo`: from nothing to a ring that serves
 //! - `suite`: `cargo xtask test` and `chaos`
+//! - `redis_suite`: Redis' own tests against rings
 //! - `storage_services`: third-party object storage for tests
 //! - `tidy`: checks of the repository's own rules
 //! - `crds`, `manifests`: generated files
@@ -13,6 +14,7 @@ mod bench;
 mod crds;
 mod demo;
 mod manifests;
+mod redis_suite;
 mod storage_services;
 mod suite;
 mod tidy;
@@ -44,6 +46,8 @@ enum Command {
     Tidy,
     /// Runs every check and test suite that this machine can.
     Test(suite::Arguments),
+    /// Runs Redis' own tests against a bare server and against rings, and compares.
+    RedisSuite(redis_suite::RedisSuiteArguments),
     /// Measures, side by side with what it is compared to, and writes docs/performance.md.
     #[command(subcommand)]
     Bench(bench::Command),
@@ -72,6 +76,7 @@ fn run(command: Command) -> anyhow::Result<()> {
         Command::Manifests => manifests::run(),
         Command::Tidy => tidy::run(),
         Command::Test(arguments) => suite::run(&arguments),
+        Command::RedisSuite(arguments) => redis_suite::run(&arguments),
         Command::Bench(command) => bench::run(&command),
         Command::Chaos(arguments) => suite::chaos(&arguments),
         Command::Demo(arguments) => demo::run(&arguments),

@@ -10,7 +10,7 @@ use anyhow::{Context, Result, bail};
 use super::elf;
 use super::tree::Tree;
 use crate::stage::Stage;
-use crate::{process, workspace};
+use crate::{process, tools, workspace};
 
 /// How deep a chain of library packages may be before we call it a mistake.
 const MAX_DEPTH: usize = 12;
@@ -124,6 +124,53 @@ impl Unpacked {
     }
 }
 
+/// Unpacks the source of the newest `package`, with Debian's patches, below `scratch`, which is
+/// emptied first. apt gets its own lists there, so the machine's configuration stays as it is.
+pub fn source(package: &str, scratch: &Path, stage: &Stage) -> Result<()> {
+    let unpacker = tools::need("dpkg-source", "dpkg-dev", "unpacks source packages");
+    tools::ensure(&[unpacker], stage)?;
+    let locate = || process::read(Command::new("apt-cache").args(["madison", package]));
+    let mut entry = source_entry(&locate()?);
+    if entry.is_none() {
+        stage.note("the package lists are missing or old: apt-get update");
+        process::run(Command::new("apt-get").arg("update"), stage)?;
+        entry = source_entry(&locate()?);
+    }
+    let entry = entry.with_context(|| format!("no repository of this machine has {package}"))?;
+    if scratch.exists() {
+        fs::remove_dir_all(scratch)?;
+    }
+    let own = scratch.join("apt");
+    fs::create_dir_all(own.join("lists/partial"))?;
+    fs::create_dir_all(own.join("parts"))?;
+    fs::write(own.join("sources.list"), entry)?;
+    let options = [
+        ("Dir::Etc::SourceList", "sources.list"),
+        ("Dir::Etc::SourceParts", "parts"),
+        ("Dir::State::Lists", "lists"),
+        ("Dir::Cache", ""),
+    ]
+    .map(|(name, path)| format!("--option={name}={}", own.join(path).display()));
+    for action in [&["update"][..], &["source", package]] {
+        let mut apt = Command::new("apt-get");
+        process::run(apt.current_dir(scratch).args(&options).args(action), stage)?;
+    }
+    Ok(())
+}
+
+/// The `deb-src` line for the first line like `redis | 5:7.0 | http://… bookworm/main amd64 Packages`.
+fn source_entry(listing: &str) -> Option<String> {
+    let mut origin = listing
+        .lines()
+        .next()?
+        .split('|')
+        .nth(2)?
+        .split_whitespace();
+    let address = origin.next()?;
+    let (release, component) = origin.next()?.rsplit_once('/')?;
+    Some(format!("deb-src {address} {release} {component}\n"))
+}
+
 /// Downloads `packages` into the cache and gives the file of each.
 fn download(packages: &BTreeSet<String>, stage: &Stage) -> Result<Vec<(String, PathBuf)>> {
     let cache = workspace::cache().join("packages");
@@ -200,6 +247,15 @@ mod tests {
             ["libatomic1", "libsystemd0", "libssl3"]
         );
         assert!(library_packages("").is_empty());
+    }
+
+    #[test]
+    fn the_source_comes_from_the_repository_of_the_newest_package() {
+        let listing = "redis | 5:7-2 | http://host/s stable-security/main amd64 Packages\n\
+                       redis | 5:7-1 | http://host/d stable/main amd64 Packages\n";
+        let entry = "deb-src http://host/s stable-security main\n";
+        assert_eq!(source_entry(listing).as_deref(), Some(entry));
+        assert_eq!(source_entry(""), None);
     }
 
     #[test]

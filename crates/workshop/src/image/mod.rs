@@ -19,6 +19,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::stage::{Stage, Stages};
 use crate::{prebuilt, workspace};
+pub use debian::source as debian_source;
 pub use dynomite::{build_earlier, check_out, earlier_checkout};
 use oci::ImageSpec;
 pub use oci::sha256_digits;

@@ -1,0 +1,136 @@
+//! Of the tests that the bare server passes, which does a ring pass?
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
+
+use super::outcomes::{Loss, UnitOutcomes};
+
+/// The characters of a refusal that name its kind.
+const KIND_LENGTH: usize = 70;
+
+pub(super) struct Comparison {
+    /// How many tests the bare server passes.
+    expected: usize,
+    /// How many tests the bare server fails.
+    not_counted: usize,
+    /// The units in which the bare server hangs, so that their later tests are not counted.
+    incomplete: Vec<String>,
+    /// Each kind of failure with one line for each test, the largest kind first.
+    lost: Vec<(String, Vec<String>)>,
+}
+
+impl Comparison {
+    pub(super) fn new(units: &[String], bare: &[UnitOutcomes], ring: &[UnitOutcomes]) -> Self {
+        let mut lost: BTreeMap<String, Vec<String>> = BTreeMap::new();
+        let mut incomplete = Vec::new();
+        for (unit, (bare, ring)) in units.iter().zip(bare.iter().zip(ring)) {
+            if !bare.is_complete() {
+                incomplete.push(unit.clone());
+            }
+            for test in bare.passed() {
+                if let Some((loss, message)) = ring.loss(test) {
+                    let line = format!("{unit}: {}: {}", test.0, message.trim());
+                    lost.entry(kind(unit, &loss)).or_default().push(line);
+                }
+            }
+        }
+        let mut lost: Vec<_> = lost.into_iter().collect();
+        lost.sort_by_key(|(_, tests)| Reverse(tests.len()));
+        let expected = bare.iter().map(|unit| unit.passed().count()).sum();
+        Self {
+            expected,
+            not_counted: bare.iter().map(UnitOutcomes::begun).sum::<usize>() - expected,
+            incomplete,
+            lost,
+        }
+    }
+
+    fn passed(&self) -> usize {
+        self.expected - self.lost.iter().map(|it| it.1.len()).sum::<usize>()
+    }
+
+    pub(super) fn reaches(&self, percent: usize) -> bool {
+        self.incomplete.is_empty()
+            && self.expected > 0
+            && self.passed() * 100 >= self.expected * percent
+    }
+
+    /// The share in words. It is rounded down, so that a miss never looks like the goal.
+    pub(super) fn share(&self) -> String {
+        let (passed, expected) = (self.passed(), self.expected);
+        let tenths = passed * 1000 / expected.max(1);
+        let mut text = format!(
+            "{passed} of {expected} tests, {}.{} % (the bare server fails {} more)",
+            tenths / 10,
+            tenths % 10,
+            self.not_counted
+        );
+        for unit in &self.incomplete {
+            let _ = write!(text, "; not valid, the bare server did not finish {unit}");
+        }
+        text
+    }
+
+    /// One line for each kind of failure.
+    pub(super) fn kinds(&self) -> String {
+        let mut text = String::new();
+        for (kind, tests) in &self.lost {
+            let _ = writeln!(text, "{:5}  {kind}", tests.len());
+        }
+        text
+    }
+
+    /// Every failure with its message, below its kind.
+    pub(super) fn failures(&self) -> String {
+        let mut text = String::new();
+        for (kind, tests) in &self.lost {
+            let _ = writeln!(text, "# {}: {kind}\n{}\n", tests.len(), tests.join("\n"));
+        }
+        text
+    }
+}
+
+fn kind(unit: &str, loss: &Loss) -> String {
+    match loss {
+        Loss::Refused(error) => {
+            // Keys, arguments and digests would make each failure a kind of its own.
+            let general = error.split(['"', ',']).next().unwrap_or(error);
+            let general: String = general.chars().take(KIND_LENGTH).collect();
+            format!("refused: {}", general.trim())
+        }
+        Loss::TimeLimit => format!("time limit in {unit}"),
+        Loss::OtherAnswer => format!("another answer in {unit}"),
+        Loss::NotRun => format!("not run in {unit}"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn passing(tests: &[&str]) -> [UnitOutcomes; 1] {
+        let lines = tests
+            .iter()
+            .map(|it| format!("@@\tbegin\t{it}\n@@\tpass\t{it}\n"));
+        [UnitOutcomes::parse(
+            &(lines.collect::<Vec<_>>().concat() + "@@\tend\n"),
+        )]
+    }
+
+    #[test]
+    fn a_test_counts_only_if_both_servers_pass_it() {
+        let units = ["u".to_owned()];
+        let comparison = Comparison::new(&units, &passing(&["a", "b"]), &passing(&["a", "c"]));
+        assert!(comparison.reaches(50) && !comparison.reaches(51));
+        assert_eq!(comparison.kinds(), "    1  not run in u\n");
+    }
+
+    #[test]
+    fn no_goal_is_reached_without_a_complete_run_of_the_bare_server() {
+        let units = ["u".to_owned()];
+        assert!(!Comparison::new(&units, &passing(&[]), &passing(&[])).reaches(1));
+        let hung = [UnitOutcomes::parse("@@\tbegin\ta\n@@\tpass\ta\n")];
+        assert!(!Comparison::new(&units, &hung, &passing(&["a"])).reaches(1));
+    }
+}

@@ -1,0 +1,175 @@
+//! A bare store, or a ring of one rack, as processes on loopback.
+
+use std::fs::{self, File};
+use std::io::{Read as _, Write as _};
+use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::ops::Range;
+use std::path::Path;
+use std::process::{Child, Command, Stdio};
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, ensure};
+
+use super::Setup;
+
+const START_LIMIT: Duration = Duration::from_secs(30);
+
+/// Below the ports of outgoing connections, and below those that the suite takes for itself.
+const PORTS: Range<u16> = 12_000..20_000;
+
+/// A process that is killed when this value is dropped.
+pub(super) struct Running(Child);
+
+impl Running {
+    pub(super) fn start(command: &mut Command, log: &Path) -> Result<Self> {
+        let log = File::create(log)?;
+        command.stdin(Stdio::null());
+        let child = command.stdout(log.try_clone()?).stderr(log).spawn();
+        let program = command.get_program().display();
+        Ok(Self(child.with_context(|| format!("starting {program}"))?))
+    }
+
+    pub(super) fn has_ended(&mut self) -> Result<bool> {
+        Ok(self.0.try_wait()?.is_some())
+    }
+}
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
+}
+
+pub(super) struct Servers {
+    /// Where the suite connects.
+    pub(super) entry: SocketAddr,
+    /// The stores of a ring; empty for a bare store.
+    pub(super) stores_behind: Vec<SocketAddr>,
+    _processes: Vec<Running>,
+}
+
+struct NodeAddresses {
+    store: SocketAddr,
+    clients: SocketAddr,
+    peers: SocketAddr,
+    admin: SocketAddr,
+}
+
+impl Servers {
+    /// Starts a ring of `nodes`, or a bare store for 0, and waits until it serves.
+    pub(super) fn start(setup: &Setup, nodes: u8, directory: &Path) -> Result<Self> {
+        let mut processes = Vec::new();
+        if nodes == 0 {
+            let entry = free_address()?;
+            processes.push(start_store(setup, entry, directory)?);
+            wait_until_it_serves(entry, &mut processes, directory)?;
+            return Ok(Self {
+                entry,
+                stores_behind: Vec::new(),
+                _processes: processes,
+            });
+        }
+        let mut ring = Vec::new();
+        for _ in 0..nodes {
+            let store = free_address()?;
+            processes.push(start_store(setup, store, directory)?);
+            wait_until_it_serves(store, &mut processes, directory)?;
+            ring.push(NodeAddresses {
+                store,
+                clients: free_address()?,
+                peers: free_address()?,
+                admin: free_address()?,
+            });
+        }
+        for node in 0..ring.len() {
+            let file = directory.join(format!("node-{node}.yml"));
+            fs::write(&file, engine_settings(&ring, node))?;
+            let mut command = Command::new(&setup.engine);
+            command.arg("-c").arg(&file);
+            processes.push(Running::start(&mut command, &file.with_extension("log"))?);
+        }
+        for node in &ring {
+            wait_until_it_serves(node.clients, &mut processes, directory)?;
+        }
+        Ok(Self {
+            entry: ring[0].clients,
+            stores_behind: ring.iter().map(|node| node.store).collect(),
+            _processes: processes,
+        })
+    }
+}
+
+/// Some tests expect the server on 127.0.0.1, so the servers differ by port.
+fn free_address() -> Result<SocketAddr> {
+    static GIVEN: AtomicUsize = AtomicUsize::new(0);
+    let first = std::process::id() as usize * 1000;
+    let next = |_| {
+        PORTS
+            .into_iter()
+            .nth((first + GIVEN.fetch_add(1, Ordering::Relaxed)) % PORTS.len())
+    };
+    let mut addresses = PORTS
+        .filter_map(next)
+        .map(|port| SocketAddr::from(([127, 0, 0, 1], port)));
+    let free = addresses.find(|address| TcpListener::bind(address).is_ok());
+    free.with_context(|| format!("no port of {PORTS:?} is free"))
+}
+
+fn start_store(setup: &Setup, address: SocketAddr, directory: &Path) -> Result<Running> {
+    let port = address.port().to_string();
+    let mut command = Command::new(&setup.store);
+    // Redis' own CI starts its external server with these settings.
+    command
+        .current_dir(directory)
+        .args(["--bind", "127.0.0.1", "--port", &port, "--save", ""])
+        .args(["--enable-protected-configs", "yes"])
+        .args(["--enable-debug-command", "yes"]);
+    Running::start(&mut command, &directory.join(format!("store-{port}.log")))
+}
+
+fn engine_settings(ring: &[NodeAddresses], node: usize) -> String {
+    let token = |node: usize| u32::MAX as usize / ring.len() * node;
+    let seed = |peer: usize| format!("'{}:r:dc:{}'", ring[peer].peers, token(peer));
+    let seeds: Vec<String> = (0..ring.len()).filter(|it| *it != node).map(seed).collect();
+    let NodeAddresses {
+        store,
+        clients,
+        peers,
+        admin,
+    } = ring[node];
+    format!(
+        "dyn_o_mite:\n  datacenter: dc\n  rack: r\n  tokens: '{}'\n  listen: {clients}\n  \
+         dyn_listen: {peers}\n  stats_listen: {admin}\n  servers: ['{store}:1']\n  \
+         dyn_seeds: [{}]\n  data_store: 0\n  timeout: 5000\n  hash_tag: '{{}}'\n  \
+         allow_flush: true\n",
+        token(node),
+        seeds.join(", ")
+    )
+}
+
+/// `DBSIZE` succeeds only when a node reaches every store of its ring.
+fn wait_until_it_serves(server: SocketAddr, processes: &mut [Running], logs: &Path) -> Result<()> {
+    let is_empty = || -> std::io::Result<bool> {
+        let mut stream = TcpStream::connect(server)?;
+        stream.set_read_timeout(Some(START_LIMIT))?;
+        stream.write_all(b"*1\r\n$6\r\nDBSIZE\r\n")?;
+        let mut answer = [0; 4];
+        stream.read_exact(&mut answer)?;
+        Ok(&answer == b":0\r\n")
+    };
+    let begun = Instant::now();
+    while !is_empty().unwrap_or(false) {
+        let all_run = processes
+            .iter_mut()
+            .all(|it| matches!(it.has_ended(), Ok(false)));
+        ensure!(
+            all_run && begun.elapsed() < START_LIMIT,
+            "the server at {server} does not serve: see the logs in {}",
+            logs.display()
+        );
+        std::thread::sleep(Duration::from_millis(10));
+    }
+    Ok(())
+}

@@ -1,0 +1,60 @@
+//! One unit of the suite against new servers, so that no unit inherits the damage of another.
+
+use std::fs::{self, File};
+use std::path::PathBuf;
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+use anyhow::Result;
+
+use super::outcomes::UnitOutcomes;
+use super::servers::{Running, Servers};
+use super::{Pass, Setup};
+
+/// Ends a unit that hangs where the driver's own, shorter limits do not reach.
+const SILENCE_LIMIT: Duration = Duration::from_mins(6);
+
+const LOG: &str = "suite.log";
+
+fn directory(pass: &Pass, unit: &str) -> PathBuf {
+    pass.logs.join(unit.replace('/', "-"))
+}
+
+/// Runs a unit and leaves its log.
+pub(super) fn run(setup: &Setup, pass: &Pass, unit: &str) -> Result<()> {
+    let directory = directory(pass, unit);
+    if directory.exists() {
+        fs::remove_dir_all(&directory)?;
+    }
+    fs::create_dir_all(&directory)?;
+    let servers = Servers::start(setup, pass.nodes, &directory)?;
+    let stores = servers.stores_behind.iter();
+    let stores: Vec<String> = stores
+        .map(|it| format!("{} {}", it.ip(), it.port()))
+        .collect();
+    let mut command = Command::new("tclsh");
+    command
+        .current_dir(&setup.source)
+        .arg(setup.output.join("driver.tcl"))
+        .args([unit, &stores.join(" ")])
+        .args(["--host", &servers.entry.ip().to_string()])
+        .args(["--port", &servers.entry.port().to_string()])
+        .args(["--singledb", "--durable", "--tags", &pass.tags]);
+    let mut driver = Running::start(&mut command, &directory.join(LOG))?;
+    let log = File::open(directory.join(LOG))?;
+    let (mut length, mut grown) = (0, Instant::now());
+    while !driver.has_ended()? && grown.elapsed() < SILENCE_LIMIT {
+        std::thread::sleep(Duration::from_millis(50));
+        let now = log.metadata()?.len();
+        if now > length {
+            (length, grown) = (now, Instant::now());
+        }
+    }
+    Ok(())
+}
+
+/// The outcomes of the unit's last run. Without a log, no test has passed.
+pub(super) fn outcomes(pass: &Pass, unit: &str) -> UnitOutcomes {
+    let log = fs::read(directory(pass, unit).join(LOG)).unwrap_or_default();
+    UnitOutcomes::parse(&String::from_utf8_lossy(&log))
+}
