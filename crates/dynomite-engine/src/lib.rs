@@ -15,7 +15,7 @@
 //! | `job`, `coordinate` | sending a request's parts and collecting the replies |
 //! | `order/` | one order for a token's writes: leader, log, election, repair |
 //! | `verdict`, `quorum_racks`, `stale_replicas` | which reply wins, and which racks count |
-//! | `resp3`, `error_text` | the form of answers |
+//! | `resp3/`, `error_text` | the form of answers |
 //! | `link`, `link_events`, `wire`, `busy_store`, `membership`, `abilities` | connections to the store and to peers |
 //! | `backpressure`, `client_balance`, `limits` | protection against overload |
 //! | `run_state`, `held_writes`, `cut` | the engine's part in a warm-up |

@@ -1,0 +1,122 @@
+//! The RESP3 form of each command's answer.
+
+use dynomite_protocol::resp::Request;
+
+use super::Shape;
+use super::form::Form::{
+    self, Double, EndsWith, List, ListOrEmptySet, Map, MapOfPairs, Pairs, Plain, Record, Set, Text,
+    Tuple,
+};
+
+static MAP: Form = Map(&Plain);
+static SET: Form = Set(&Plain);
+
+static POSITIONS: Form = List(&List(&Double));
+static PLACES: Form = List(&EndsWith(&List(&Double)));
+static KEY_AND_SCORED_MEMBERS: Form = EndsWith(&List(&EndsWith(&Double)));
+
+/// A stream has groups, and a group has consumers.
+static STREAM: Form = Record(&[("groups", &STREAM_PARTS), ("consumers", &STREAM_PARTS)]);
+static STREAM_PARTS: Form = List(&STREAM);
+
+static FUNCTION: Form = Record(&[("flags", &SET)]);
+static LIBRARIES: Form = List(&Record(&[("functions", &List(&FUNCTION))]));
+static FUNCTION_STATS: Form = Record(&[("running_script", &MAP), ("engines", &Map(&MAP))]);
+static HISTOGRAMS: Form = Map(&Record(&[("histogram_usec", &MAP)]));
+
+/// Name, arity, flags, first key, last key, step, categories, tips, keys, subcommands.
+#[rustfmt::skip]
+static COMMAND: Form = Tuple(&[
+    &Plain, &Plain, &SET, &Plain, &Plain, &Plain, &SET, &SET, &Set(&KEY_SPEC), &ListOrEmptySet(&COMMAND),
+]);
+static COMMANDS: Form = List(&COMMAND);
+static KEY_SPEC: Form = Record(&[
+    ("flags", &SET),
+    ("begin_search", &KEY_SEARCH),
+    ("find_keys", &KEY_SEARCH),
+]);
+static KEY_SEARCH: Form = Record(&[("spec", &MAP)]);
+static KEYS_AND_FLAGS: Form = List(&EndsWith(&SET));
+
+static DOCS: Form = Map(&Record(&[
+    ("doc_flags", &SET),
+    ("history", &SET),
+    ("arguments", &ARGUMENTS),
+    ("subcommands", &DOCS),
+]));
+static ARGUMENTS: Form = List(&Record(&[("flags", &SET), ("arguments", &ARGUMENTS)]));
+
+/// The RESP3 type of the answer to a request.
+pub(crate) fn shape_of(request: &Request) -> Shape {
+    let name = request.arg(0).to_ascii_lowercase();
+    if name == b"exec" || name.ends_with(b"subscribe") {
+        return Shape::Finished;
+    }
+    form_of(&name, request).map_or(Shape::Plain, Shape::Typed)
+}
+
+fn form_of(name: &[u8], request: &Request) -> Option<&'static Form> {
+    let has_from = |first: usize, word: &[u8]| {
+        let mut options = request.args_from(first.min(request.len()));
+        options.any(|arg| arg.eq_ignore_ascii_case(word))
+    };
+    let has = |word: &[u8]| has_from(2, word);
+    // A key may have the name of an option.
+    let has_after_keys = |word: &[u8]| {
+        let keys = request.number(1).and_then(|it| usize::try_from(it).ok());
+        keys.is_some_and(|keys| has_from(keys.saturating_add(2), word))
+    };
+    Some(match name {
+        b"hgetall" | b"hello" => &MAP,
+        b"lcs" if has(b"idx") => &MAP,
+        b"hrandfield" if has(b"withvalues") => &Pairs(&Plain),
+        b"smembers" | b"sinter" | b"sunion" | b"sdiff" => &SET,
+        b"spop" if request.len() > 2 => &SET,
+        b"zscore" | b"zincrby" | b"zadd" => &Double,
+        b"zmscore" => &List(&Double),
+        b"zpopmin" | b"zpopmax" if request.len() > 2 => &Pairs(&Double),
+        b"zpopmin" | b"zpopmax" | b"bzpopmin" | b"bzpopmax" | b"zrank" | b"zrevrank" => {
+            &EndsWith(&Double)
+        }
+        b"zmpop" | b"bzmpop" => &KEY_AND_SCORED_MEMBERS,
+        b"zinter" | b"zunion" | b"zdiff" if has_after_keys(b"withscores") => &Pairs(&Double),
+        b"zrange" | b"zrevrange" | b"zrangebyscore" | b"zrevrangebyscore" | b"zrandmember"
+            if has(b"withscores") =>
+        {
+            &Pairs(&Double)
+        }
+        b"geopos" => &POSITIONS,
+        b"geosearch"
+        | b"georadius"
+        | b"georadius_ro"
+        | b"georadiusbymember"
+        | b"georadiusbymember_ro"
+            if has(b"withcoord") =>
+        {
+            &PLACES
+        }
+        b"xread" | b"xreadgroup" => &MapOfPairs,
+        b"info" | b"lolwut" => &Text,
+        b"command" if request.len() == 1 => &COMMANDS,
+        b"client" | b"command" | b"config" | b"function" | b"latency" | b"xinfo" => {
+            return form_of_subcommand(name, &request.arg(1).to_ascii_lowercase());
+        }
+        _ => return None,
+    })
+}
+
+fn form_of_subcommand(name: &[u8], subcommand: &[u8]) -> Option<&'static Form> {
+    Some(match (name, subcommand) {
+        (b"client", b"list" | b"info") | (b"latency", b"doctor" | b"graph") => &Text,
+        (b"command", b"info") => &COMMANDS,
+        (b"command", b"docs") => &DOCS,
+        (b"command", b"getkeysandflags") => &KEYS_AND_FLAGS,
+        (b"config", b"get") => &MAP,
+        (b"function", b"list") => &LIBRARIES,
+        (b"function", b"stats") => &FUNCTION_STATS,
+        (b"latency", b"histogram") => &HISTOGRAMS,
+        (b"xinfo", b"stream") => &STREAM,
+        (b"xinfo", b"groups" | b"consumers") => &STREAM_PARTS,
+        _ => return None,
+    })
+}

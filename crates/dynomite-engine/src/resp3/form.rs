@@ -1,0 +1,173 @@
+//! The RESP3 types of an answer and of its parts.
+
+use std::fmt;
+
+use bytes::{Bytes, BytesMut};
+use dynomite_protocol::resp::{reply, write};
+
+/// How a RESP2 value becomes a RESP3 value.
+pub(crate) enum Form {
+    /// Unchanged, except for nulls.
+    Plain,
+    /// A number in a string becomes a double.
+    Double,
+    /// A string becomes a verbatim string.
+    Text,
+    /// A list with elements of one form.
+    List(&'static Form),
+    /// A list becomes a set.
+    Set(&'static Form),
+    /// A list becomes a set if it is empty, as the subcommands in `COMMAND INFO` do.
+    ListOrEmptySet(&'static Form),
+    /// A list with a form for each position; further elements are plain.
+    Tuple(&'static [&'static Form]),
+    /// A list whose last element has this form.
+    EndsWith(&'static Form),
+    /// A flat list of names and values becomes a list of pairs, with values of one form.
+    Pairs(&'static Form),
+    /// A flat list of names and values becomes a map, with values of one form.
+    Map(&'static Form),
+    /// The same with a form for some names; other values are plain.
+    Record(&'static [(&'static str, &'static Form)]),
+    /// A list of pairs becomes a map.
+    MapOfPairs,
+}
+
+/// Forms may contain themselves, so neither a comparison nor a description goes into them.
+impl PartialEq for Form {
+    fn eq(&self, other: &Self) -> bool {
+        std::ptr::eq(self, other)
+    }
+}
+
+impl Eq for Form {}
+
+impl fmt::Debug for Form {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        std::mem::discriminant(self).fmt(out)
+    }
+}
+
+impl Form {
+    pub(super) fn write(&self, out: &mut BytesMut, value: &Bytes) {
+        let start = out.len();
+        if self.write_if_it_fits(out, value).is_none() {
+            out.truncate(start);
+            write_plain(out, value);
+        }
+    }
+
+    fn write_if_it_fits(&self, out: &mut BytesMut, value: &Bytes) -> Option<()> {
+        let elements = || reply::elements(value);
+        let even = || elements().filter(|elements| elements.len().is_multiple_of(2));
+        match self {
+            Self::Plain => return None,
+            Self::Double => {
+                let digits = string(value)?;
+                out.extend_from_slice(b",");
+                out.extend_from_slice(digits);
+                out.extend_from_slice(b"\r\n");
+            }
+            Self::Text => {
+                let start = out.len();
+                write::bulk(out, &[b"txt:", string(value)?].concat());
+                out[start] = b'=';
+            }
+            Self::List(form) => sequence(out, b'*', &elements()?, |_| form),
+            Self::Set(form) => sequence(out, b'~', &elements()?, |_| form),
+            Self::ListOrEmptySet(form) => {
+                let elements = elements()?;
+                let kind = if elements.is_empty() { b'~' } else { b'*' };
+                sequence(out, kind, &elements, |_| form);
+            }
+            Self::Tuple(forms) => {
+                let form_at = |at| forms.get(at).copied().unwrap_or(&Self::Plain);
+                sequence(out, b'*', &elements()?, form_at);
+            }
+            Self::EndsWith(form) => {
+                let elements = elements()?;
+                let last = elements.len().checked_sub(1)?;
+                let form_at = |at| if at == last { *form } else { &Self::Plain };
+                sequence(out, b'*', &elements, form_at);
+            }
+            Self::Pairs(form) => {
+                let elements = even()?;
+                write::array(out, elements.len() / 2);
+                for pair in elements.chunks_exact(2) {
+                    write::array(out, 2);
+                    write_plain(out, &pair[0]);
+                    form.write(out, &pair[1]);
+                }
+            }
+            Self::Map(form) => map(out, &even()?, |_| form),
+            Self::Record(fields) => map(out, &even()?, |name| {
+                let name = string(name).unwrap_or_default();
+                let field = fields.iter().find(|field| field.0.as_bytes() == name);
+                field.map_or(&Self::Plain, |field| field.1)
+            }),
+            Self::MapOfPairs => {
+                let pairs = elements()?;
+                head(out, b'%', pairs.len());
+                for pair in &pairs {
+                    let pair = reply::elements(pair).filter(|pair| pair.len() == 2)?;
+                    write_plain(out, &pair[0]);
+                    write_plain(out, &pair[1]);
+                }
+            }
+        }
+        Some(())
+    }
+}
+
+/// The content of a bulk string; `None` for a null and for other types.
+fn string(value: &[u8]) -> Option<&[u8]> {
+    let rest = value.strip_prefix(b"$")?;
+    let start = 1 + rest.iter().position(|&byte| byte == b'\n')?;
+    rest.get(start..)?.strip_suffix(b"\r\n")
+}
+
+/// Whether a value may contain a null. A string can look like one.
+pub(super) fn has_null(answer: &[u8]) -> bool {
+    answer
+        .windows(5)
+        .any(|window| window == b"$-1\r\n" || window == b"*-1\r\n")
+}
+
+fn write_plain(out: &mut BytesMut, value: &Bytes) {
+    if !has_null(value) {
+        return out.extend_from_slice(value);
+    }
+    for piece in reply::pieces(value) {
+        match piece {
+            b"$-1\r\n" | b"*-1\r\n" => out.extend_from_slice(b"_\r\n"),
+            _ => out.extend_from_slice(piece),
+        }
+    }
+}
+
+/// Writes an aggregate's head under another type.
+fn head(out: &mut BytesMut, kind: u8, length: usize) {
+    let start = out.len();
+    write::array(out, length);
+    out[start] = kind;
+}
+
+fn sequence(
+    out: &mut BytesMut,
+    kind: u8,
+    elements: &[Bytes],
+    form_at: impl Fn(usize) -> &'static Form,
+) {
+    head(out, kind, elements.len());
+    for (at, element) in elements.iter().enumerate() {
+        form_at(at).write(out, element);
+    }
+}
+
+fn map(out: &mut BytesMut, elements: &[Bytes], form_of: impl Fn(&Bytes) -> &'static Form) {
+    head(out, b'%', elements.len() / 2);
+    for pair in elements.chunks_exact(2) {
+        write_plain(out, &pair[0]);
+        form_of(&pair[0]).write(out, &pair[1]);
+    }
+}

@@ -1,0 +1,129 @@
+//! Answers in RESP2, each with its form in RESP3.
+
+use dynomite_protocol::resp::Request;
+
+use super::*;
+
+fn converted(words: &str, answer: &'static str) -> String {
+    let words: Vec<&str> = words.split(' ').collect();
+    let shape = shape_of(&Request::from_args(&words));
+    let answer = Bytes::from_static(answer.as_bytes());
+    String::from_utf8(convert(&answer, shape).to_vec()).unwrap()
+}
+
+#[test]
+fn answers_get_the_types_redis_gives_them() {
+    for (words, resp2, resp3) in [
+        ("GET k", "$1\r\nv\r\n", "$1\r\nv\r\n"),
+        ("GET k", "$-1\r\n", "_\r\n"),
+        ("GET k", "-ERR x\r\n", "-ERR x\r\n"),
+        (
+            "MGET a b",
+            "*2\r\n$-1\r\n$1\r\nv\r\n",
+            "*2\r\n_\r\n$1\r\nv\r\n",
+        ),
+        ("LPOP k 2", "*-1\r\n", "_\r\n"),
+        (
+            "EVAL x 1 k",
+            "*2\r\n*1\r\n*2\r\n$-1\r\n$3\r\n$-1\r\n:1\r\n",
+            "*2\r\n*1\r\n*2\r\n_\r\n$3\r\n$-1\r\n:1\r\n",
+        ),
+        (
+            "HGETALL k",
+            "*2\r\n$1\r\nf\r\n$1\r\nv\r\n",
+            "%1\r\n$1\r\nf\r\n$1\r\nv\r\n",
+        ),
+        ("hgetall k", "*0\r\n", "%0\r\n"),
+        ("HGETALL k", "-WRONGTYPE x\r\n", "-WRONGTYPE x\r\n"),
+        ("SMEMBERS k", "*1\r\n$1\r\na\r\n", "~1\r\n$1\r\na\r\n"),
+        ("SPOP k", "$1\r\na\r\n", "$1\r\na\r\n"),
+        ("SPOP k 1", "*1\r\n$1\r\na\r\n", "~1\r\n$1\r\na\r\n"),
+        ("ZSCORE k m", "$3\r\n1.5\r\n", ",1.5\r\n"),
+        ("ZSCORE k m", "$-1\r\n", "_\r\n"),
+        ("ZADD k INCR 1 m", "$1\r\n2\r\n", ",2\r\n"),
+        ("ZADD k 1 m", ":1\r\n", ":1\r\n"),
+        (
+            "ZMSCORE k a b",
+            "*2\r\n$1\r\n1\r\n$-1\r\n",
+            "*2\r\n,1\r\n_\r\n",
+        ),
+        ("ZRANGE k 0 -1", "*1\r\n$1\r\na\r\n", "*1\r\n$1\r\na\r\n"),
+        (
+            "ZRANGE k 0 -1 WITHSCORES",
+            "*2\r\n$1\r\na\r\n$1\r\n1\r\n",
+            "*1\r\n*2\r\n$1\r\na\r\n,1\r\n",
+        ),
+        (
+            "ZPOPMIN k",
+            "*2\r\n$1\r\na\r\n$1\r\n1\r\n",
+            "*2\r\n$1\r\na\r\n,1\r\n",
+        ),
+        ("ZPOPMIN k", "*0\r\n", "*0\r\n"),
+        (
+            "ZPOPMIN k 1",
+            "*2\r\n$1\r\na\r\n$1\r\n1\r\n",
+            "*1\r\n*2\r\n$1\r\na\r\n,1\r\n",
+        ),
+        (
+            "ZMPOP 1 k MIN",
+            "*2\r\n$1\r\nk\r\n*1\r\n*2\r\n$1\r\na\r\n$1\r\n1\r\n",
+            "*2\r\n$1\r\nk\r\n*1\r\n*2\r\n$1\r\na\r\n,1\r\n",
+        ),
+        ("ZMPOP 1 k MIN", "*-1\r\n", "_\r\n"),
+        (
+            "HRANDFIELD k 1 WITHVALUES",
+            "*2\r\n$1\r\nf\r\n$1\r\nv\r\n",
+            "*1\r\n*2\r\n$1\r\nf\r\n$1\r\nv\r\n",
+        ),
+        (
+            "GEOPOS k a b",
+            "*2\r\n*2\r\n$3\r\n1.5\r\n$1\r\n2\r\n*-1\r\n",
+            "*2\r\n*2\r\n,1.5\r\n,2\r\n_\r\n",
+        ),
+        (
+            "GEOSEARCH k FROMMEMBER a BYRADIUS 1 m WITHCOORD",
+            "*1\r\n*2\r\n$1\r\na\r\n*2\r\n$1\r\n1\r\n$1\r\n2\r\n",
+            "*1\r\n*2\r\n$1\r\na\r\n*2\r\n,1\r\n,2\r\n",
+        ),
+        (
+            "LCS a b IDX",
+            "*4\r\n$7\r\nmatches\r\n*0\r\n$3\r\nlen\r\n:0\r\n",
+            "%2\r\n$7\r\nmatches\r\n*0\r\n$3\r\nlen\r\n:0\r\n",
+        ),
+        ("LCS a b", "$1\r\nx\r\n", "$1\r\nx\r\n"),
+        (
+            "XINFO STREAM s",
+            "*4\r\n$6\r\nlength\r\n:1\r\n$6\r\ngroups\r\n:0\r\n",
+            "%2\r\n$6\r\nlength\r\n:1\r\n$6\r\ngroups\r\n:0\r\n",
+        ),
+        (
+            "XINFO STREAM s FULL",
+            "*2\r\n$6\r\ngroups\r\n*1\r\n*2\r\n$9\r\nconsumers\r\n*1\r\n*2\r\n$4\r\nname\r\n$1\r\nc\r\n",
+            "%1\r\n$6\r\ngroups\r\n*1\r\n%1\r\n$9\r\nconsumers\r\n*1\r\n%1\r\n$4\r\nname\r\n$1\r\nc\r\n",
+        ),
+        (
+            "XINFO GROUPS s",
+            "*1\r\n*2\r\n$4\r\nname\r\n$1\r\ng\r\n",
+            "*1\r\n%1\r\n$4\r\nname\r\n$1\r\ng\r\n",
+        ),
+        (
+            "ZDIFF 2 k withscores",
+            "*2\r\n$1\r\na\r\n$1\r\nb\r\n",
+            "*2\r\n$1\r\na\r\n$1\r\nb\r\n",
+        ),
+        (
+            "FUNCTION LIST",
+            "*1\r\n*2\r\n$9\r\nfunctions\r\n*1\r\n*2\r\n$5\r\nflags\r\n*0\r\n",
+            "*1\r\n%1\r\n$9\r\nfunctions\r\n*1\r\n%1\r\n$5\r\nflags\r\n~0\r\n",
+        ),
+        ("CONFIG GET x", "*1\r\n:1\r\n", "*1\r\n:1\r\n"),
+        ("INFO", "$5\r\na:1\r\n\r\n", "=9\r\ntxt:a:1\r\n\r\n"),
+        (
+            "XREAD STREAMS s 0",
+            "*1\r\n*2\r\n$1\r\ns\r\n*0\r\n",
+            "%1\r\n$1\r\ns\r\n*0\r\n",
+        ),
+    ] {
+        assert_eq!(converted(words, resp2), resp3, "{words}");
+    }
+}
