@@ -14,7 +14,6 @@ mod rig;
 #[expect(dead_code, reason = "only stores are asked with this client")]
 #[path = "../order/connection.rs"]
 mod connection;
-#[expect(dead_code, reason = "no store is copied here")]
 #[path = "../order/server.rs"]
 mod server;
 
@@ -24,6 +23,7 @@ mod grid;
 mod blocking;
 mod compared;
 mod connecting;
+mod differential;
 mod flush;
 mod functions;
 mod pubsub;

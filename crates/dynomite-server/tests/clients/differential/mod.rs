@@ -1,0 +1,93 @@
+//! Every command of the table with random arguments, through a ring and to a store on its own.
+//!
+//! `DYNOMITE_TEST_LONG=1` runs more rounds, and each kind of ring with each store.
+//!
+//! - `commands`: the syntax of each command, and how alike its answers must be
+//! - `syntax`, `words`: random requests from a syntax
+//! - `answer`: answers with their exact types
+//! - `pair`: sends one case to both servers, and compares answers and data
+
+mod answer;
+mod commands;
+mod pair;
+mod syntax;
+mod words;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use self::commands::{GROUPS, LENIENT, NOT_COMPARED, name_of};
+use self::pair::Pair;
+use self::syntax::Generator;
+use crate::client::strings;
+use crate::grid::{BOTH_KINDS, Grid};
+use crate::server::programs;
+
+/// The cases for each syntax, protocol and ring. Every third case is damaged.
+const ROUNDS: usize = 3;
+const LONG_ROUNDS: usize = 30;
+
+#[test]
+fn every_command_of_the_table_has_a_syntax_or_a_reason() {
+    for grid in Grid::each(&[(1, 1)]) {
+        let syntaxes = GROUPS.iter().flat_map(|group| group.syntaxes);
+        let mut known: BTreeSet<&str> = syntaxes.map(|syntax| name_of(syntax)).collect();
+        known.extend(NOT_COMPARED.iter().flat_map(|(names, _)| names.split(' ')));
+        let mut table = table(&grid);
+        table.retain(|name| !known.contains(name.as_str()));
+        assert!(
+            table.is_empty(),
+            "add {table:?} to differential/commands.rs"
+        );
+    }
+}
+
+/// The commands that the ring does not refuse.
+fn table(grid: &Grid) -> Vec<String> {
+    let names = strings(&grid.client(0).ask("COMMAND LIST"));
+    assert!(names.len() > 200, "{names:?}");
+    names
+}
+
+#[test]
+fn random_requests_get_the_answers_of_a_bare_store() {
+    let is_long = std::env::var_os("DYNOMITE_TEST_LONG").is_some();
+    let rounds = if is_long { LONG_ROUNDS } else { ROUNDS };
+    // The shortest example for each command.
+    let mut differences: BTreeMap<&str, String> = BTreeMap::new();
+    let mut seed = 0;
+    for (index, program) in programs().iter().enumerate() {
+        // Stores differ in their answers, and rings in their paths. An election takes seconds.
+        let kinds = if is_long || index == 0 { 2 } else { 1 };
+        for &shape in &BOTH_KINDS[..kinds] {
+            seed += 1;
+            let grid = Grid::start(program, shape);
+            let (bare, _) = grid.bare_store(program, "bare");
+            let table = table(&grid);
+            let mut generator = Generator::new(seed, grid.tags());
+            for protocol in [2, 3] {
+                let mut pair = Pair::new(&grid, shape, &bare, protocol);
+                for (group, syntax) in commands::all() {
+                    let name = name_of(syntax);
+                    for round in (0..rounds).filter(|_| table.iter().any(|it| it == name)) {
+                        let is_damaged = round % 3 == 2 && !LENIENT.contains(&name);
+                        let case = generator.case(syntax, is_damaged);
+                        let Err(why) = pair.compare(group, &case) else {
+                            continue;
+                        };
+                        let place = format!("RESP{protocol}, {shape:?}, {}", program.display());
+                        let example = format!("{case}\n{why}\n  with {place}");
+                        if differences
+                            .get(name)
+                            .is_none_or(|it| it.len() > example.len())
+                        {
+                            differences.insert(name, example);
+                        }
+                    }
+                }
+            }
+            grid.wait_until_equal();
+        }
+    }
+    let examples: Vec<String> = differences.into_values().collect();
+    assert!(examples.is_empty(), "\n{}", examples.join("\n"));
+}

@@ -1,0 +1,176 @@
+//! A ring and a bare store that get the same cases.
+
+use std::net::SocketAddr;
+
+use super::answer::{Answer, Wire};
+use super::commands::{Group, Likeness};
+use super::syntax::Case;
+use super::words::GARBAGE;
+use crate::connection::Connection;
+use crate::grid::Grid;
+use crate::server::Server;
+
+/// What a ring refuses by design, and a damaged request may ask for.
+const REFUSALS: &[&str] = &[
+    "Empty keys are not supported",
+    "CROSSSLOT",
+    "Keys in the script cannot span multiple nodes",
+    "undeclared key",
+    // Redis before 7.2 takes an empty or negative cursor.
+    "invalid cursor",
+];
+
+/// One of the two servers.
+struct Side {
+    address: SocketAddr,
+    wire: Wire,
+    /// The stores that execute the writes.
+    stores: Vec<Connection>,
+}
+
+pub(super) struct Pair<'a> {
+    grid: &'a Grid,
+    ring: Side,
+    bare: Side,
+    protocol: u8,
+}
+
+impl<'a> Pair<'a> {
+    /// Each protocol contacts another node of the ring.
+    pub(super) fn new(
+        grid: &'a Grid,
+        (racks, _): (usize, usize),
+        bare: &Server,
+        protocol: u8,
+    ) -> Self {
+        let side = |address, stores| Side {
+            address,
+            wire: Wire::open(address, protocol),
+            stores,
+        };
+        let first = if racks > 1 { grid.leader() } else { 0 };
+        let executing = grid.all().filter(|node| racks == 1 || *node == first);
+        let stores = executing.map(|node| grid.store(node)).collect();
+        Self {
+            grid,
+            ring: side(grid.node(first + usize::from(protocol) - 2).clients, stores),
+            bare: side(([127, 0, 0, 1], bare.port).into(), vec![bare.client()]),
+            protocol,
+        }
+    }
+
+    /// Runs a case on both servers, and describes the difference.
+    pub(super) fn compare(&mut self, group: &Group, case: &Case) -> Result<(), String> {
+        let result = self.compare_answers(group, case);
+        for side in [&mut self.ring, &mut self.bare] {
+            side.delete(&case.keys);
+        }
+        result
+    }
+
+    fn compare_answers(&mut self, group: &Group, case: &Case) -> Result<(), String> {
+        let ring = self.ring.run(group, case, self.protocol);
+        let is_refused = |answer: &Answer| REFUSALS.iter().any(|it| says(answer, it));
+        if case.is_damaged && ring.iter().any(is_refused) {
+            return Ok(());
+        }
+        let bare = self.bare.run(group, case, self.protocol);
+        // The engine serves some commands and subcommands that an old store lacks.
+        let is_unknown = |it: &Answer| says(it, "unknown command") || says(it, "nknown subcommand");
+        let mut subcommands = case.requests.iter().filter_map(|request| request.get(1));
+        let is_garbage = subcommands.any(|word| GARBAGE.contains(&word.as_str()));
+        let lacks = |it: &Answer| says(it, "unknown command") || is_unknown(it) && !is_garbage;
+        if group.own_connection && bare.iter().any(lacks) {
+            return Ok(());
+        }
+        // Where the store refuses to queue a command, a ring gives that error to `EXEC`.
+        let is_aborted = !group.own_connection && bare.iter().any(|it| says(it, "EXECABORT"));
+        let skipped = if is_aborted { bare.len() - 1 } else { 0 };
+        // The engine has its own words for a request that it cannot route.
+        let is_unsupported = |it: &Answer| is_unknown(it) || says(it, "wrong number of arguments");
+        let own_wording = case.is_damaged
+            || group.own_connection
+            || is_aborted
+            || bare.iter().any(is_unsupported);
+        let alike = |answers: &[Answer]| -> Vec<Answer> {
+            let each = |answer: &Answer| essence(answer.clone(), group.likeness, own_wording);
+            answers.iter().skip(skipped).map(each).collect()
+        };
+        if alike(&ring) != alike(&bare) {
+            return Err(format!("  ring {ring:?}\n  bare {bare:?}"));
+        }
+        if group.same_data && !self.has_same_data(&case.keys) {
+            return Err(format!("  both answer {ring:?}, but their data differs"));
+        }
+        Ok(())
+    }
+
+    fn has_same_data(&mut self, keys: &[String]) -> bool {
+        if keys.is_empty() || self.ring.digests(keys) == self.bare.digests(keys) {
+            return true;
+        }
+        // A digest includes an expired key until a read removes it. And the leader may have changed.
+        for side in [&mut self.ring, &mut self.bare] {
+            side.wire.ask(&[[&["exists".to_owned()], keys].concat()]);
+        }
+        self.grid.wait_until_equal();
+        self.ring.digests(keys) == self.bare.digests(keys)
+    }
+}
+
+fn says(answer: &Answer, words: &str) -> bool {
+    answer.error().is_some_and(|text| text.contains(words))
+}
+
+/// The part of an answer that must be equal.
+fn essence(answer: Answer, likeness: Likeness, own_wording: bool) -> Answer {
+    let answer = if own_wording || likeness == Likeness::OwnWording {
+        answer.without_wording()
+    } else {
+        answer
+    };
+    match likeness {
+        _ if answer.error().is_some() => answer,
+        Likeness::Equal | Likeness::OwnWording => answer,
+        Likeness::AnyOrder => answer.sorted(),
+        Likeness::Shape => answer.shape(),
+        Likeness::Outline => answer.outline(),
+    }
+}
+
+impl Side {
+    /// Fills the keys of a case, and returns the answers to its requests.
+    fn run(&mut self, group: &Group, case: &Case, protocol: u8) -> Vec<Answer> {
+        if group.own_connection {
+            self.wire.ask(&case.setup);
+            return Wire::open(self.address, protocol).ask_and_quit(&case.requests);
+        }
+        let mut requests = case.requests.clone();
+        // `EXEC` nests the answer, and only the outermost elements are sorted.
+        if case.is_queued && group.likeness != Likeness::AnyOrder {
+            requests.insert(0, vec!["multi".to_owned()]);
+            requests.push(vec!["exec".to_owned()]);
+        }
+        let mut answers = self.wire.ask(&[&case.setup[..], &requests].concat());
+        answers.split_off(case.setup.len())
+    }
+
+    fn digests(&mut self, keys: &[String]) -> Vec<String> {
+        let mut question = vec!["debug", "digest-value"];
+        question.extend(keys.iter().map(String::as_str));
+        let mut digests = vec![String::new(); keys.len()];
+        for store in &mut self.stores {
+            // The digest of a missing key is all zeros, so the key's own store has the highest.
+            for (digest, found) in digests.iter_mut().zip(store.ask(&question).texts()) {
+                *digest = found.max(std::mem::take(digest));
+            }
+        }
+        digests
+    }
+
+    fn delete(&mut self, keys: &[String]) {
+        if !keys.is_empty() {
+            self.wire.ask(&[[&["del".to_owned()], keys].concat()]);
+        }
+    }
+}

@@ -1,0 +1,79 @@
+//! The words and keys of random requests.
+
+/// For each type, the syntax that fills `KEY`. Small sets of numbers have the same order in every store.
+#[rustfmt::skip]
+pub(super) const CONTENTS: &[(&str, &str)] = &[
+    ("missing", ""),
+    ("string", "set KEY $value [; pexpireat KEY $moment_ms]"),
+    ("number", "set KEY $integer"),
+    ("list", "rpush KEY {$member} {$member} {$member}"),
+    ("set", "sadd KEY {$member} {$member}"),
+    ("hash", "hset KEY {$member $value} {$member $integer}"),
+    ("zset", "zadd KEY {$score $member} {$score $member}"),
+    ("hll", "pfadd KEY {$member}"),
+    ("geo", "geoadd KEY $longitude $latitude 1 $longitude $latitude 2 {$longitude $latitude $member}"),
+    ("stream", "xadd KEY 1-1 f $value; xadd KEY 2-1 f $value g $value; xadd KEY 3-1 f v; \
+        xgroup create KEY g 0; xreadgroup group g c count 2 streams KEY > [; xdel KEY 2-1]"),
+];
+
+/// The types whose content has no time in it.
+pub(super) const TIMELESS_TYPES: &[&str] = &["missing", "string", "list", "set", "hash", "zset"];
+
+/// Wrong words. A number of 0 or above could be a timeout that blocks, or an expiry that races.
+pub(super) const GARBAGE: &[&str] = &["", "x", "-1", "nan", "a b\r\n", "1e", "store", "withscores"];
+
+#[rustfmt::skip]
+pub(super) const POOLS: &[(&str, &[&str])] = &[
+    ("value", &["", "v", "10", "-2.5", "some text", "$-1\r\n", "*-1\r\n", "\0\u{ff}", "nx"]),
+    ("member", &["1", "2", "3", "4", "5"]),
+    ("integer", &["0", "1", "7", "-3", "9223372036854775807"]),
+    ("index", &["0", "0", "1", "2", "-1", "-1", "-2", "100"]),
+    ("count", &["0", "1", "1", "2", "3", "100"]),
+    ("signed", &["0", "1", "2", "100", "-1", "-3"]),
+    ("score", &["0", "1", "1.5", "-2", "0.1", "1e30", "inf", "-inf"]),
+    ("low", &["-inf", "0", "(0", "-2", "1"]),
+    ("high", &["+inf", "1.5", "(1.5", "100"]),
+    ("first", &["-", "[1", "(2"]),
+    ("last", &["+", "[4", "(3"]),
+    ("ttl", &["1000000", "2000000", "1000000", "0", "-5", "9223372036854775807"]),
+    ("moment", &["4102444800", "4202444800", "1"]),
+    ("moment_ms", &["4102444800000", "4202444800000"]),
+    ("pattern", &["*", "[1-3]", "1*", "?", "none"]),
+    ("key_pattern", &["*", "*list*", "*[01]", "none"]),
+    ("bit", &["0", "1"]),
+    ("bits", &["u8", "i5", "i64", "u1"]),
+    ("offset", &["0", "3", "17", "100"]),
+    ("longitude", &["13.361389", "15.087269", "14", "-0.5"]),
+    ("latitude", &["38.115556", "37.502669", "38"]),
+    ("radius", &["1", "200", "5000"]),
+    ("unit", &["km", "km", "m", "MI", "ft"]),
+    ("id", &["0", "1-1", "2-1", "2", "3-1", "9-9"]),
+    ("newest", &["$"]),
+    ("group", &["g", "g", "g", "streams"]),
+    ("consumer", &["c", "c", "block"]),
+    ("side", &["left", "RIGHT"]),
+    ("timeout", &["0.01"]),
+    ("channel", &["news", "news", "other", "a b"]),
+    ("name", &["me", "", "a b"]),
+    // What `DUMP` gives for the number 10.
+    ("dump", &["\0\u{c0}\n\t\0\u{be}m\u{6}\u{89}Z(\0\n"]),
+    ("reading_script", &[
+        "return 1", "return nil", "return {1,'a',{false,2.5},KEYS[1],ARGV[1]}", "return true",
+        "return redis.call('type',KEYS[1])", "return redis.pcall('get',KEYS[1])",
+        "return redis.call('hgetall',KEYS[1])", "return redis.status_reply('fine')",
+        "return redis.error_reply('MY error')", "return (",
+    ]),
+    ("writing_script", &[
+        "return redis.call('append',KEYS[1],'x')", "return {redis.pcall('lpop',KEYS[1]),1}",
+        "redis.call('del',KEYS[1]) error('late')",
+    ]),
+    ("known_script", &["return 1"]),
+    ("digest", &[
+        "e0e1f9fabfc9d4800c877a703b823ac0578ff8db", "E0E1F9FABFC9D4800C877A703B823AC0578FF8DB",
+        "0000000000000000000000000000000000000000",
+    ]),
+    ("library", &[
+        "#!lua name=l\nredis.register_function{function_name='f',flags={'no-writes'},\
+        callback=function(k,a) return {redis.call('type',k[1]),a[1],false} end}",
+    ]),
+];
