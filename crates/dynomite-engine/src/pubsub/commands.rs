@@ -57,6 +57,11 @@ impl Engine {
         if client.resp3 || client.subscriptions.is_empty() || is_allowed {
             return None;
         }
+        if command.name == "ping" && request.len() > 2 {
+            return Some(write::error_reply(
+                "ERR wrong number of arguments for 'ping' command",
+            ));
+        }
         if command.name == "ping" {
             return Some(Request::from_args(&[b"pong", request.arg(1)]).raw().clone());
         }

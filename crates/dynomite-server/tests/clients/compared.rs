@@ -45,7 +45,7 @@ const BLOCKING: &[&str] = &[
 
 const MESSAGES: &[&str] = &[
     "PUBLISH @c m; MULTI; SET @a 1; PUBLISH @c m; EXEC",
-    "GET @a; SUBSCRIBE @c; SUBSCRIBE @c; PSUBSCRIBE @*; PING; PING p; UNSUBSCRIBE @d; UNSUBSCRIBE",
+    "GET @a; SUBSCRIBE @c; SUBSCRIBE @c; PSUBSCRIBE @*; PING; PING p; PING p q; UNSUBSCRIBE @d; UNSUBSCRIBE",
     "PUNSUBSCRIBE @*; GET @a",
 ];
 
