@@ -31,6 +31,8 @@ pub(crate) struct Refused {
 pub(crate) struct AppliedSettings {
     /// The settings in the configuration files, once the files exist.
     pub(crate) rendered: Option<(StoreSettings, EngineSettings)>,
+    /// The settings that a starting engine may have read before the files were written again.
+    pub(crate) superseded: Option<EngineSettings>,
     /// Whether rendering was requested for the current desired document.
     pub(crate) render_asked: bool,
     /// Why rendering failed. The earlier files stay.
@@ -70,7 +72,11 @@ impl Lifecycle {
         if let Some(why) = &self.settings.invalid {
             self.note(true, reason::SETTINGS_INVALID, why.clone());
         } else if let Some(desired) = &self.desired {
-            self.settings.rendered = Some((self.startable(&desired.store), desired.engine.clone()));
+            let written = (self.startable(&desired.store), desired.engine.clone());
+            let before = self.settings.rendered.replace(written);
+            if self.engine_process.is_starting() && self.settings.superseded.is_none() {
+                self.settings.superseded = before.map(|(_, engine)| engine);
+            }
         }
     }
 

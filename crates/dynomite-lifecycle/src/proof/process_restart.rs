@@ -78,6 +78,7 @@ impl Lifecycle {
     }
 
     pub(crate) fn engine_started(&mut self) {
+        let superseded = self.settings.superseded.take();
         let Some(incarnation) = self.engine_process.incarnation() else {
             return;
         };
@@ -94,13 +95,14 @@ impl Lifecycle {
             .as_ref()
             .map(|(_, settings)| Started {
                 incarnation,
-                settings: settings.clone(),
+                settings: superseded.unwrap_or_else(|| settings.clone()),
             });
         self.save();
     }
 
     pub(crate) fn engine_ended(&mut self, now: Timestamp) {
         self.engine.forget();
+        self.settings.superseded = None;
         self.settings.consistency = None;
         match &self.state {
             State::Opening { proof, .. } | State::Open { proof } if !self.has_replicas() => {

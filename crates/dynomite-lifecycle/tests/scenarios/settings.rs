@@ -1,6 +1,6 @@
 //! Changes of settings, and settings that the store rejects.
 
-use dynomite_lifecycle::{Event, ProcessName, reason};
+use dynomite_lifecycle::{Event, NodeEffect, ProcessEvent, ProcessName, reason};
 
 use crate::ordered;
 use crate::world::{World, desired};
@@ -82,6 +82,34 @@ fn an_engine_that_reads_its_timeout_when_it_starts_waits_for_a_restart() {
     world.kill(ProcessName::Engine);
     world.until_ready();
     assert!(world.life.restart_required().is_empty());
+}
+
+#[test]
+fn an_engine_that_starts_while_its_settings_change_may_have_the_old_ones() {
+    let mut world = World::new(desired());
+    world.until_ready();
+    let of_engine = |event| Event::Process(ProcessName::Engine, event);
+    let how = "signal 9".to_owned();
+    let exited = of_engine(ProcessEvent::Exited { how });
+    let effects = world.life.handle(world.now(), exited);
+    assert!(effects.contains(&NodeEffect::Start(ProcessName::Engine)));
+    let mut changed = world.life.desired().expect("a document").clone();
+    changed.generation += 1;
+    let tag = ("hash_tag".to_owned(), "{}".to_owned());
+    changed.engine.settings.extend([tag]);
+    let started = ProcessEvent::Started {
+        pid: 9,
+        incarnation: "next".to_owned(),
+        starts: 2,
+    };
+    for event in [
+        Event::Desired(Box::new(changed)),
+        Event::Rendered(Ok(())),
+        of_engine(started),
+    ] {
+        world.life.handle(world.now(), event);
+    }
+    assert_eq!(world.life.restart_required(), ["dynomite.hash_tag"]);
 }
 
 #[test]
