@@ -180,9 +180,14 @@ impl Program {
 }
 
 /// Runs the examples in documentation, which only cargo can.
-pub(crate) fn run_documentation(tally: &mut Tally, stage: &Stage) -> Result<Option<String>> {
+pub(super) fn run_documentation(
+    urgency: Urgency,
+    tally: &mut Tally,
+    stage: &Stage,
+) -> Result<Option<String>> {
     let output = process::capture(
-        process::cargo()
+        urgency
+            .command(process::cargo())
             .args(["test", "--workspace", "--doc"])
             .args(FEATURES),
         stage,

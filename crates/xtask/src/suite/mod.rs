@@ -182,16 +182,21 @@ enum Urgency {
     /// tests have time limits too, so they keep half of their share (`nice` 3): with a
     /// tenth, they may time out beside the image's build.
     Yields,
+    /// Work without a time limit takes only the processor time that the clusters leave.
+    Idle,
 }
 
 impl Urgency {
     /// Wraps the command in `nice` if it must yield and `nice` is installed.
     fn command(self, command: Command) -> Command {
-        if self == Self::Alone || process::find("nice").is_none() {
-            return command;
-        }
+        let niceness = match self {
+            Self::Alone => return command,
+            _ if process::find("nice").is_none() => return command,
+            Self::Yields => "3",
+            Self::Idle => "19",
+        };
         let mut nice = Command::new("nice");
-        nice.args(["-n", "3"]).arg(command.get_program());
+        nice.args(["-n", niceness]).arg(command.get_program());
         nice.args(command.get_args());
         if let Some(directory) = command.get_current_dir() {
             nice.current_dir(directory);
@@ -225,9 +230,18 @@ const SERVICES: &[&str] = &["-p", "dynomite-bucket", "--test", "services"];
 const SIDECAR: &str = "dynomite-sidecar dynomite-sidecar";
 const WITH_EACH_STORE: [&str; 3] = ["snapshot::tests::", "--skip=::large::", "--skip=::matrix::"];
 
-/// Held while the tests without a cluster run. The second cluster waits for it: a cluster takes about
-/// one processor, and two clusters starve those tests until they time out.
+/// Held while tests with time limits run without a cluster. The second cluster waits for it: a cluster
+/// takes about one processor, and two clusters starve those tests until they time out.
 static SECOND_PROCESSOR: Mutex<()> = Mutex::new(());
+
+/// The packages whose tests read no clock, so that they may take any time.
+const WITHOUT_TIME_LIMITS: [&str; 5] = [
+    "dynomite-api ",
+    "dynomite-lifecycle ",
+    "dynomite-planner ",
+    "dynomite-protocol ",
+    "dynomite-sim ",
+];
 
 /// The slowest end-to-end programs, slowest first. They start first, so that no cluster
 /// finishes long after the others.
@@ -316,7 +330,8 @@ impl<'a> Run<'a> {
         }
         let on_cluster = self.wants(Part::Api) || self.wants(Part::E2e);
         if !on_cluster || self.arguments.long {
-            self.without_cluster(&programs, Urgency::Alone);
+            self.with_time_limits(&programs, Urgency::Alone);
+            self.without_time_limits(&programs, Urgency::Alone);
             if on_cluster {
                 self.on_cluster(&programs);
             }
@@ -325,10 +340,12 @@ impl<'a> Run<'a> {
         let (arguments, stores) = (self.arguments, self.stores.clone());
         let beside = thread::scope(|scope| {
             let other = scope.spawn(|| {
-                let _taken = SECOND_PROCESSOR.lock();
+                let taken = SECOND_PROCESSOR.lock();
                 let mut run = Run::new(arguments);
                 run.stores = stores;
-                run.without_cluster(&programs, Urgency::Yields);
+                run.with_time_limits(&programs, Urgency::Yields);
+                drop(taken);
+                run.without_time_limits(&programs, Urgency::Idle);
                 run
             });
             self.on_cluster(&programs);
@@ -337,13 +354,20 @@ impl<'a> Run<'a> {
         self.absorb(beside, "what needs no cluster");
     }
 
-    /// The parts that need no cluster.
-    fn without_cluster(&mut self, programs: &[Program], urgency: Urgency) {
+    /// The parts that need no cluster, and that fail if they get too little processor time.
+    fn with_time_limits(&mut self, programs: &[Program], urgency: Urgency) {
         if self.wants(Part::Unit) {
             self.unit(programs, urgency);
         }
         if self.wants_services() {
             self.services(programs, urgency);
+        }
+    }
+
+    /// The other parts that need no cluster.
+    fn without_time_limits(&mut self, programs: &[Program], urgency: Urgency) {
+        if self.wants(Part::Unit) {
+            self.pure(programs, urgency);
         }
         if self.wants(Part::Lint) {
             self.lint(urgency);
@@ -377,7 +401,7 @@ impl<'a> Run<'a> {
         self.stage("unit tests", |stage| {
             let mut failures = Vec::new();
             let alone = of_level(programs, Level::Unit).filter(|it| !needs_services(it));
-            for program in alone {
+            for program in alone.filter(|it| !is_pure(it)) {
                 failures.extend(program.run(
                     urgency,
                     |command| {
@@ -403,7 +427,23 @@ impl<'a> Run<'a> {
                     failures.extend(failure.map(|said| format!("{}: {said}", store.display())));
                 }
             }
-            failures.extend(binaries::run_documentation(&mut tally, stage)?);
+            ensure!(failures.is_empty(), "{}", failures.join("\n"));
+            Ok(())
+        });
+        self.tally = tally;
+    }
+
+    /// Runs the tests of the packages without a clock, and the examples in documentation.
+    fn pure(&mut self, programs: &[Program], urgency: Urgency) {
+        let long = self.arguments.long;
+        let mut tally = std::mem::take(&mut self.tally);
+        self.stage("tests without a clock", |stage| {
+            let mut failures = Vec::new();
+            for program in of_level(programs, Level::Unit).filter(|it| is_pure(it)) {
+                let prepare = |command: &mut Command| lengthen(command, long);
+                failures.extend(program.run(urgency, prepare, &mut tally, stage)?);
+            }
+            failures.extend(binaries::run_documentation(urgency, &mut tally, stage)?);
             ensure!(failures.is_empty(), "{}", failures.join("\n"));
             Ok(())
         });
@@ -603,6 +643,11 @@ impl<'a> Run<'a> {
 /// Whether a program needs the third-party services.
 fn needs_services(program: &Program) -> bool {
     program.name.ends_with(" services")
+}
+
+fn is_pure(program: &Program) -> bool {
+    let mut packages = WITHOUT_TIME_LIMITS.iter();
+    packages.any(|package| program.name.starts_with(package))
 }
 
 fn of_level(programs: &[Program], level: Level) -> impl Iterator<Item = &Program> {
