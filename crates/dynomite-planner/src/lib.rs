@@ -16,7 +16,7 @@
 //! | part | files |
 //! |---|---|
 //! | input | `spec_validation`, `settings`, `remotes`, `observed`, `api_replies` |
-//! | the ring | `names`, `tokens`, `ring`, `pod_blockers`, `ownership` |
+//! | the ring | `names`, `tokens`, `hash_tag`, `ring`, `pod_blockers`, `ownership` |
 //! | output | `plan`, `wait_reasons`, `notice`, `status` |
 //! | a pass | `steps/` (the order, and the desired documents in `configure`), `step` |
 //! | may this pod go? | `safety` |
@@ -36,6 +36,7 @@ mod bucket;
 mod calls;
 mod digest;
 mod errands;
+mod hash_tag;
 mod kubectl;
 mod names;
 mod notice;

@@ -332,7 +332,8 @@ mod tests {
             assert_eq!(world.uids(), pods);
             for life in world.lives.values() {
                 let desired = life.desired.as_ref().expect("a document");
-                assert!(desired.store.settings.is_empty() && desired.engine.settings.is_empty());
+                assert!(desired.store.settings.is_empty());
+                assert!(desired.engine.settings.keys().eq(["hash_tag"]));
             }
         }
     }

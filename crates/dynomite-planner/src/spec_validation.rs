@@ -74,6 +74,8 @@ pub struct Cluster {
     pub status_quorum_racks: Vec<String>,
     /// The tokens the status holds, by node name.
     pub status_tokens: BTreeMap<String, Token>,
+    /// The hash tag in the status.
+    pub status_hash_tag: Option<String>,
     /// The last address of each node, from the status. An absent node keeps its place on the ring
     /// with it.
     pub status_addresses: BTreeMap<String, String>,
@@ -242,6 +244,7 @@ impl Cluster {
             served_since,
             status_quorum_racks: status.map(|s| s.quorum_racks.clone()).unwrap_or_default(),
             status_tokens: nodes().map(|n| (n.name.clone(), n.token)).collect(),
+            status_hash_tag: status.and_then(|s| s.hash_tag.clone()),
             status_addresses: nodes()
                 .filter_map(|n| Some((n.name.clone(), n.addresses.first()?.clone())))
                 .collect(),
@@ -279,6 +282,12 @@ impl Cluster {
     /// Whether `spec.paused` is set.
     pub fn paused(&self) -> bool {
         self.spec.paused
+    }
+
+    /// Whether the ring's first data comes from a backup.
+    pub(crate) fn begins_with_backup(&self) -> bool {
+        let bootstrap = self.spec.bootstrap.as_ref();
+        bootstrap.is_some_and(|bootstrap| bootstrap.restore_from.is_some())
     }
 
     /// How much of a store's memory limit the data may fill, bytes.

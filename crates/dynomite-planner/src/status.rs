@@ -90,6 +90,7 @@ pub fn status(
         conditions,
         racks,
         tokens: view.tokens(),
+        hash_tag: ring.tokens.hash_tag.clone(),
         quorum_racks: ring.counted.wanted.clone(),
         remote_datacenters: crate::remotes::statuses(cluster, observed),
         backup: crate::backup::cluster_status(cluster, observed, now),

@@ -7,6 +7,7 @@ use dynomite_api::annotations::{ANNOTATION_SERVED_SINCE, ANNOTATION_TOKEN};
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 
+use crate::hash_tag;
 use crate::names::CLAIM;
 use crate::observed::Observed;
 use crate::ring;
@@ -42,6 +43,8 @@ pub struct Tokens {
     pub by_ordinal: Vec<Token>,
     /// Every token that is or was assigned, those of removed racks too.
     pub record: TokenRecord,
+    /// The two characters around the part of a key that is hashed, if the ring has them.
+    pub hash_tag: Option<String>,
     /// Why tokens must not be handed out as they are.
     pub problem: Option<Wait>,
 }
@@ -68,10 +71,12 @@ pub(crate) fn by_formula(nodes: u32) -> Vec<Token> {
 /// over the formula and must agree with the spec. The status is asked last, for
 /// backups of resources leave it out.
 pub fn resolve(cluster: &Cluster, observed: &Observed) -> Tokens {
+    let (hash_tag, problem) = hash_tag::resolve(cluster, observed);
     let mut tokens = Tokens {
         by_ordinal: cluster.tokens.clone(),
         record: TokenRecord::new(),
-        problem: None,
+        hash_tag,
+        problem,
     };
     if !ignores_old_record(cluster, observed) {
         match recorded(cluster, observed) {
@@ -119,8 +124,6 @@ pub fn served_since(cluster: &Cluster, observed: &Observed) -> Option<Timestamp>
 /// and the ring starts from a backup or keeps its data in memory. This ends with its first
 /// `StatefulSet`, so the record must be rewritten before.
 pub(crate) fn ignores_old_record(cluster: &Cluster, observed: &Observed) -> bool {
-    let bootstrap = cluster.spec.bootstrap.as_ref();
-    let from_backup = bootstrap.is_some_and(|bootstrap| bootstrap.restore_from.is_some());
     // Objects of another owner are collected; objects without an owner are adopted.
     let stays = |meta: &ObjectMeta| {
         let owner = ring::controller_uid(meta);
@@ -130,7 +133,7 @@ pub(crate) fn ignores_old_record(cluster: &Cluster, observed: &Observed) -> bool
     let sets = observed.stateful_sets.values().map(|set| &set.metadata);
     let pods = observed.pods.values().map(|pod| &pod.metadata);
     let claims = observed.claims.values().map(|claim| &claim.metadata);
-    (from_backup || !cluster.has_volumes())
+    (cluster.begins_with_backup() || !cluster.has_volumes())
         && cluster.served_since.is_none()
         && !sets.chain(pods).chain(claims).any(stays)
 }

@@ -68,6 +68,13 @@ pub enum Wait {
         /// The expected token.
         wanted: String,
     },
+    /// The spec places keys otherwise than the ring's data is placed.
+    PlacementMismatch {
+        /// `hash` or `hash_tag`.
+        setting: &'static str,
+        /// Its recorded value, if it had one.
+        recorded: Option<String>,
+    },
     /// A node could not be asked.
     ReportUnknown {
         /// The node.
@@ -292,6 +299,7 @@ impl Wait {
             Self::CertificatesUnknown { .. } => "CertificatesUnknown",
             Self::TokenRecordUnreadable { .. } => "TokenRecordUnreadable",
             Self::TokenMismatch { .. } => "TokenMismatch",
+            Self::PlacementMismatch { .. } => "PlacementMismatch",
             Self::ReportUnknown { .. } => "NodeUnknown",
             Self::NewerDocument { .. } => "NewerDocument",
             Self::DocumentRefused { .. } => "DocumentRefused",
@@ -358,6 +366,15 @@ impl Wait {
             } => format!(
                 "node {node} has token {recorded}, but it should be {wanted}: a node keeps its token for life; declare the racks and tokens as they were"
             ),
+            Self::PlacementMismatch { setting, recorded } => {
+                let remedy = recorded.as_ref().map_or_else(
+                    || format!("without {setting}"),
+                    |value| format!("with {setting}: {value:?}"),
+                );
+                format!(
+                    "the ring's keys were placed with another {setting}, and would not be found: create the cluster again on its volumes, {remedy} in dynomite.settings"
+                )
+            }
             Self::ReportUnknown { node, why } => {
                 format!("node {node} does not answer the operator: {why}")
             }
@@ -522,6 +539,7 @@ impl Wait {
                 }
                 | Self::TokenRecordUnreadable { .. }
                 | Self::TokenMismatch { .. }
+                | Self::PlacementMismatch { .. }
                 | Self::NoProvenReplica(_)
                 | Self::Silent { .. }
                 | Self::MayNotLeave {

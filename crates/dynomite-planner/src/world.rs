@@ -115,6 +115,8 @@ pub(crate) struct Life {
     pub(crate) received: Option<Received>,
     /// The racks that its engine counts while it has not taken those of the document.
     pub(crate) counts: Option<Vec<String>>,
+    /// The settings that its engine has started with.
+    pub(crate) started_with: Option<dynomite_api::contract::SettingsByName>,
     /// Its engine's part in the order of its token.
     pub(crate) order: OrderFacts,
 }

@@ -447,7 +447,10 @@ impl World {
                 .fail(format!("{name} was told to serve and is told not to"));
         }
         let said = self.oracle.settings.get(&given.cluster_generation);
-        if said != Some(&given.engine.settings) {
+        // Every simulated ring begins empty.
+        let tag = ("hash_tag".to_owned(), "{}".to_owned());
+        let said = said.map(|said| said.clone().into_iter().chain([tag]).collect());
+        if said.as_ref() != Some(&given.engine.settings) {
             let what = format!(
                 "{name} gets settings that generation {} does not have",
                 new.0

@@ -59,6 +59,8 @@ pub struct Filtered {
 /// Copies one source after the other into one RDB.
 pub struct Filter {
     placement: Placement,
+    /// Whether the ring of the sources may have had no hash tag.
+    untagged: bool,
     target: Ownership,
     now: Timestamp,
     source: Option<Ownership>,
@@ -95,6 +97,7 @@ impl Filter {
     ) -> Self {
         Self {
             placement,
+            untagged: false,
             target,
             now,
             source,
@@ -113,6 +116,11 @@ impl Filter {
     /// share keys, and a store refuses a file that has a key twice.
     pub fn mark_keys(&mut self) {
         self.marks.get_or_insert_default();
+    }
+
+    /// Also keeps the keys that a source owned if its ring had no hash tag.
+    pub fn sources_are_untagged(&mut self) {
+        self.untagged = true;
     }
 
     /// From now on keys are copied without their expiry. Fields of hashes keep theirs.
@@ -181,7 +189,7 @@ impl Filter {
                         return Err(FilterError::KeyTooLong { at: key.begin });
                     }
                     let source = self.source.as_ref();
-                    let wanted = judge(self.placement, &self.target, source, key);
+                    let wanted = judge(self.placement, &self.target, source, self.untagged, key);
                     self.route = Route::Dropped;
                     if self.remove_expiry && cut_expiry(&mut self.held) {
                         let key = RdbKey {
@@ -300,12 +308,16 @@ fn judge(
     placement: Placement,
     target: &Ownership,
     source: Option<&Ownership>,
+    untagged: bool,
     key: &RdbKey,
 ) -> KeyFate {
     let token = placement.token(&key.name);
+    let owned = |source: &Ownership| {
+        source.owns(token) || untagged && source.owns(placement.hash.token(&key.name))
+    };
     match (target.owns(token), source) {
         (false, _) => KeyFate::No,
-        (true, Some(source)) if !source.owns(token) => KeyFate::Stray,
+        (true, Some(source)) if !owned(source) => KeyFate::Stray,
         (true, _) => KeyFate::Yes,
     }
 }

@@ -30,6 +30,8 @@ pub struct TargetRing {
     pub tokens: Vec<Token>,
     /// How it places keys.
     pub placement: Placement,
+    /// Whether it places the keys of a backup without a hash tag again, by its own tag.
+    pub takes_untagged: bool,
     /// The newest format that its stores read; `None` if no store is running.
     pub reads: Option<Version>,
     /// The releases of its stores, for messages.
@@ -63,6 +65,8 @@ pub struct LoadPlan {
     pub nodes: Vec<PlannedLoad>,
     /// Keys outside of database 0. They are loaded, but no client of Dynomite can ask for them.
     pub unreachable: u64,
+    /// Whether the keys may have been placed without the hash tag that the ring has.
+    pub adds_hash_tag: bool,
 }
 
 /// The data that the nodes of one token load.
@@ -241,8 +245,16 @@ struct Material<'a> {
 /// Plans the restore of a backup onto a ring, or returns all obstacles.
 pub fn fits(manifest: &Manifest, wish: &TargetRing) -> Result<LoadPlan, Vec<Misfit>> {
     let mut misfits = Vec::new();
+    let untagged = Placement {
+        hash_tag: None,
+        ..wish.placement
+    };
+    let mut adds_hash_tag = false;
     match manifest.ring.placement() {
         Ok(placement) if placement == wish.placement => {}
+        // The only token of a ring owns every key, however keys are hashed.
+        Ok(_) if manifest.ring.tokens.len() == 1 && wish.tokens.len() == 1 => {}
+        Ok(placement) if placement == untagged && wish.takes_untagged => adds_hash_tag = true,
         Ok(placement) => misfits.push(Misfit::Placement {
             data: describe(placement),
             ring: describe(wish.placement),
@@ -259,7 +271,7 @@ pub fn fits(manifest: &Manifest, wish: &TargetRing) -> Result<LoadPlan, Vec<Misf
         let owned = Ownership::new(&manifest.ring.tokens, snapshot.token);
         Material::of(snapshot, owned)
     });
-    plan(&materials.collect::<Vec<_>>(), wish, misfits)
+    plan(materials.collect(), wish, adds_hash_tag, misfits)
 }
 
 fn describe(placement: Placement) -> String {
@@ -301,7 +313,10 @@ pub fn fits_files(files: &[File], wish: &TargetRing) -> Result<LoadPlan, Vec<Mis
         rdb: file.rdb,
         unreachable: file.unreachable,
     });
-    plan(&materials.collect::<Vec<_>>(), wish, misfits)
+    // Files do not say whether their ring had a hash tag.
+    let adds_hash_tag =
+        tokens.len() > 1 && wish.takes_untagged && wish.placement.hash_tag.is_some();
+    plan(materials.collect(), wish, adds_hash_tag, misfits)
 }
 
 impl<'a> Material<'a> {
@@ -335,10 +350,17 @@ impl<'a> Material<'a> {
 }
 
 fn plan(
-    materials: &[Material<'_>],
+    mut materials: Vec<Material<'_>>,
     wish: &TargetRing,
+    adds_hash_tag: bool,
     mut misfits: Vec<Misfit>,
 ) -> Result<LoadPlan, Vec<Misfit>> {
+    if adds_hash_tag {
+        // Any object may have keys for any token.
+        for material in &mut materials {
+            (material.owned, material.token) = (None, None);
+        }
+    }
     let tokens: BTreeSet<Token> = wish.tokens.iter().copied().collect();
     if materials.is_empty() {
         misfits.push(Misfit::Empty("data"));
@@ -353,7 +375,7 @@ fn plan(
         .iter()
         .filter(|token| wish.only.is_empty() || wish.only.contains(token));
     let nodes: Vec<PlannedLoad> = wanted
-        .map(|token| load(materials, wish, *token, same, &mut misfits))
+        .map(|token| load(&materials, wish, *token, same, &mut misfits))
         .collect();
     for node in &nodes {
         room(
@@ -378,6 +400,7 @@ fn plan(
     Ok(LoadPlan {
         nodes,
         unreachable: unreachable.fold(0, u64::saturating_add),
+        adds_hash_tag,
     })
 }
 

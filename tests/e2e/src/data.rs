@@ -211,6 +211,7 @@ fn commands(seed: &str, keys: usize) -> String {
         line(format!("SET {seed}:plain:{i} value-{i}"));
     }
     for i in 0..20 {
+        line(format!("SET {seed}:{{tag{i}}} tagged-{i}"));
         line(format!("SET {seed}:number:{i} {}", i * 1_000_003));
         line(format!("SET {seed}:ends:{i} v{i} PXAT {}", FAR + i));
         line(format!(

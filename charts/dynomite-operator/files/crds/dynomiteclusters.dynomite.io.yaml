@@ -677,7 +677,8 @@ spec:
                     default: DC_ONE
                     description: |-
                       For reads: `DC_ONE` asks the replica in the client's rack, `DC_QUORUM` a
-                      majority of the racks, `DC_SAFE_QUORUM` a majority that agrees.
+                      majority of the racks. `DC_SAFE_QUORUM` is the same, except in a classical ring: there the
+                      majority must agree.
                     enum:
                     - DC_ONE
                     - DC_QUORUM
@@ -811,7 +812,7 @@ spec:
                         maxLength: 1024
                         type: string
                       hash_tag:
-                        description: Two characters around the part of a key that is hashed, such as "{}". It cannot be changed.
+                        description: 'Two characters around the part of a key that is hashed, such as "{}". Absent: the tag of the ring''s data, or "{}" for a ring that begins empty. It cannot be changed.'
                         maxLength: 1024
                         type: string
                       listen:
@@ -2532,6 +2533,9 @@ spec:
                 x-kubernetes-list-type: map
               endpoint:
                 description: Where clients inside Kubernetes connect, `host:port`.
+                type: string
+              hashTag:
+                description: The two characters around the part of a key that is hashed. Absent if whole keys are hashed.
                 type: string
               nodes:
                 default: ''

@@ -292,6 +292,9 @@ pub struct RestorePart {
     /// The part of the ring that the object held; absent for data without a ring.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub owned: Option<TokenRange>,
+    /// Whether the object's ring may have hashed whole keys, although this ring has a hash tag.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub untagged: bool,
 }
 
 /// The keys that one token owns in a ring with the given tokens.

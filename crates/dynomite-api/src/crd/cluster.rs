@@ -192,7 +192,8 @@ pub struct RemoteDatacenter {
 #[serde(rename_all = "camelCase")]
 pub struct ConsistencySpec {
     /// For reads: `DC_ONE` asks the replica in the client's rack, `DC_QUORUM` a
-    /// majority of the racks, `DC_SAFE_QUORUM` a majority that agrees.
+    /// majority of the racks. `DC_SAFE_QUORUM` is the same, except in a classical ring: there the
+    /// majority must agree.
     #[serde(default)]
     pub read: ConsistencyLevel,
     /// For writes. All replicas are written at every level; the level is how

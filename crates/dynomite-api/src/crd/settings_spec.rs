@@ -137,7 +137,7 @@ fn shape_engine_settings(settings: &mut JSONSchemaProps) {
         ("hash", "The hash function of keys. Absent: murmur."),
         (
             "hash_tag",
-            "Two characters around the part of a key that is hashed, such as \"{}\".",
+            "Two characters around the part of a key that is hashed, such as \"{}\". Absent: the tag of the ring's data, or \"{}\" for a ring that begins empty.",
         ),
     ] {
         let key = JSONSchemaProps {

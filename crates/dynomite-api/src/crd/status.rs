@@ -47,6 +47,9 @@ pub struct DynomiteClusterStatus {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["token"]))]
     pub tokens: Vec<TokenStatus>,
+    /// The two characters around the part of a key that is hashed. Absent if whole keys are hashed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub hash_tag: Option<String>,
     /// The racks that the nodes were last told to count for a quorum. Absent while an engine
     /// counts every rack.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

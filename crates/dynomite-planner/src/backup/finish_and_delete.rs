@@ -104,7 +104,6 @@ fn manifest(view: &BackupView<'_>, status: &DynomiteBackupStatus) -> Result<Mani
     let begins = snapshots.iter().map(|snapshot| snapshot.started_at);
     let started = status.started_at.as_ref().map(|at| at.0);
     let first = begins.chain(started).min();
-    let setting = |name: &str| cluster.engine.settings.get(name).cloned();
     let tokens: Vec<_> = snapshots.iter().map(|snapshot| snapshot.token).collect();
     Ok(Manifest {
         format_version: FORMAT_VERSION,
@@ -123,8 +122,8 @@ fn manifest(view: &BackupView<'_>, status: &DynomiteBackupStatus) -> Result<Mani
             racks: cluster.racks.iter().map(|rack| rack.name.clone()).collect(),
             nodes_per_rack: u32::try_from(tokens.len()).unwrap_or(u32::MAX),
             tokens,
-            hash: setting("hash").unwrap_or_else(|| "murmur".to_owned()),
-            hash_tag: setting("hash_tag"),
+            hash: crate::hash_tag::hash(cluster).to_owned(),
+            hash_tag: view.ring.tokens.hash_tag.clone(),
         },
         snapshots,
     })

@@ -396,6 +396,7 @@ fn load(
                 tokens: tokens.map(|token| dynomite_api::Token(token.0)).collect(),
                 own: dynomite_api::Token(snapshot.token.0),
             }),
+            untagged: false,
         }),
         bytes_per_second: order_limit(view.cluster),
     }

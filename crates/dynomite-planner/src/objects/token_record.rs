@@ -6,6 +6,7 @@ use k8s_openapi::api::core::v1::ConfigMap;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 
 use super::{labels, no_prune, pairs, seal};
+use crate::hash_tag::{self, PLACEMENT_KEY};
 use crate::observed::Observed;
 use crate::ring::Ring;
 use crate::spec_validation::Cluster;
@@ -17,10 +18,12 @@ pub(crate) fn token_record(
     observed: &Observed,
     ring: &Ring<'_>,
     served_since: Option<Timestamp>,
+    tag: Option<&str>,
 ) -> ConfigMap {
     // A map from strings to numbers always serialises.
     let text = serde_json::to_string_pretty(&ring.tokens.record).unwrap_or_default();
-    let mut data = pairs([(RECORD_KEY, &text)]);
+    let placement = hash_tag::record_text(cluster, tag);
+    let mut data = pairs([(RECORD_KEY, &text), (PLACEMENT_KEY, &placement)]);
     let last = if ring.serves() {
         let nodes = ring.nodes.iter().chain(&ring.leaving);
         Some(LastServed {

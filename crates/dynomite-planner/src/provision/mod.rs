@@ -52,7 +52,8 @@ pub(crate) fn provision(pass: &Pass<'_>) -> Step {
     finalizer(pass, &mut step);
     certificates(pass, &mut step);
     let (cluster, observed) = (pass.cluster, pass.observed);
-    let record = objects::token_record(cluster, observed, pass.ring, pass.ring.served_since);
+    let tag = pass.ring.tokens.hash_tag.as_deref();
+    let record = objects::token_record(cluster, observed, pass.ring, pass.ring.served_since, tag);
     let seen = observed.config_maps.get(&cluster.token_record());
     let before = step.actions.len();
     ensure(

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use dynomite_api::annotations::{ANNOTATION_SIZE, ANNOTATION_TOKEN};
+use dynomite_api::annotations::{ANNOTATION_HASH_TAG, ANNOTATION_SIZE, ANNOTATION_TOKEN};
 use k8s_openapi::api::core::v1::{
     PersistentVolumeClaim, PersistentVolumeClaimSpec, VolumeResourceRequirements,
 };
@@ -26,7 +26,7 @@ pub(crate) fn assign_tokens(pass: &Pass<'_>) -> Step {
             continue;
         }
         let size = volume_size::wanted(seen, &pass.cluster.storage.size);
-        let wanted = marked(size, node.token.to_string(), seen);
+        let wanted = marked(pass, size, node.token.to_string(), seen);
         if !drift::holds(&wanted, seen) {
             step.apply(
                 Object::PersistentVolumeClaim(wanted),
@@ -62,7 +62,7 @@ fn protect_spare_claims(pass: &Pass<'_>, step: &mut Step) {
         if let Some((token, size)) = token.zip(volume_size::asks(seen))
             && !in_use.any(|claim| claim.metadata.name.as_ref() == Some(name))
         {
-            let wanted = marked(size.clone(), token.clone(), seen);
+            let wanted = marked(pass, size.clone(), token.clone(), seen);
             step.apply(
                 Object::PersistentVolumeClaim(wanted),
                 "it is not protected from pruning",
@@ -72,9 +72,17 @@ fn protect_spare_claims(pass: &Pass<'_>, step: &mut Step) {
 }
 
 /// The wanted claim. It carries the UID, so that the apply cannot recreate a deleted claim.
-fn marked(size: Quantity, token: String, seen: &PersistentVolumeClaim) -> PersistentVolumeClaim {
+fn marked(
+    pass: &Pass<'_>,
+    size: Quantity,
+    token: String,
+    seen: &PersistentVolumeClaim,
+) -> PersistentVolumeClaim {
     let mut annotations = no_prune::annotations_for(&seen.metadata);
     annotations.insert(ANNOTATION_TOKEN.to_owned(), token);
+    if let Some(tag) = &pass.ring.tokens.hash_tag {
+        annotations.insert(ANNOTATION_HASH_TAG.to_owned(), tag.clone());
+    }
     if let Some(told) = volume_size::note(seen, &size) {
         annotations.insert(ANNOTATION_SIZE.to_owned(), told.clone());
     }

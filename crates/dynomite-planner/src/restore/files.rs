@@ -74,6 +74,7 @@ pub(super) fn source(
             entry: None,
             context: String::new(),
             owned: token.map(|token| range(FitToken(token.0), &tokens)),
+            untagged: plan.adds_hash_tag,
         }
     };
     let loads = plan.nodes.iter().map(|load| {

@@ -24,6 +24,7 @@ mod roll_back;
 mod run_once;
 mod source;
 mod stage_and_load;
+mod take_hash_tag;
 mod token_state;
 
 use dynomite_api::Token;
@@ -109,9 +110,8 @@ pub(crate) fn is_new(restore: &DynomiteRestore) -> bool {
 
 /// The name of the restore for `spec.bootstrap`, if the ring has that field.
 fn first_name(cluster: &Cluster) -> Option<String> {
-    let bootstrap = cluster.spec.bootstrap.as_ref()?;
-    bootstrap.restore_from.as_ref()?;
-    Some(format!("{}-bootstrap", cluster.id.name))
+    let name = || format!("{}-bootstrap", cluster.id.name);
+    cluster.begins_with_backup().then(name)
 }
 
 /// The restore to create for `spec.bootstrap`. The ring owns it. After a failure it stays until a
@@ -338,6 +338,11 @@ fn found(
             } else {
                 set_phase(status, RestorePhase::Checking, reason, &why, view.now);
             }
+            None
+        }
+        Err(NoSource::TakesHashTag(message)) => {
+            let reason = "TakingHashTag";
+            set_phase(status, RestorePhase::Checking, reason, &message, view.now);
             None
         }
         Err(NoSource::Never(reason, message)) => {

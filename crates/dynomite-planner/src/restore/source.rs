@@ -17,9 +17,11 @@ use dynomite_snapshot::rdb::Version;
 use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
 
+use super::take_hash_tag::take_hash_tag;
 use super::{RestoreView, files, outcome};
 use crate::bucket::{NoPlace, place, rings_prefix};
 use crate::errands::{ErrandProgress, carriers, order, read_manifest};
+use crate::hash_tag;
 use crate::quantity;
 use crate::ring::Node;
 use crate::step::Step;
@@ -89,6 +91,8 @@ impl Source {
 pub(crate) enum NoSource {
     /// The search goes on. The text is its last error, or empty.
     Pending(String),
+    /// The ring is changing to the backup's hash tag, with this message.
+    TakesHashTag(String),
     /// The search has failed, with this reason and message.
     Never(String, String),
 }
@@ -130,6 +134,7 @@ pub(crate) fn source(
         None => search(view, restore, &place, step)?,
     };
     skipped.truncate(SKIPPED);
+    take_hash_tag(view, manifest.ring.hash_tag.as_deref(), step)?;
     let wish = wish(view, restore)?;
     let plan = fits(&manifest, &wish).map_err(|misfits| does_not_fit(&misfits))?;
     let context = format!("{}/{}", manifest.ring.uid, manifest.backup.id);
@@ -141,6 +146,7 @@ pub(crate) fn source(
             entry: entry.and_then(|entry| serde_json::to_value(entry).ok()),
             context: context.clone(),
             owned: entry.map(|entry| range(entry.token, &manifest.ring.tokens)),
+            untagged: plan.adds_hash_tag,
         }
     };
     let loads = plan.nodes.iter();
@@ -313,7 +319,6 @@ pub(super) fn wish(
     restore: &DynomiteRestore,
 ) -> Result<TargetRing, NoSource> {
     let cluster = view.cluster;
-    let setting = |name: &str| cluster.engine.settings.get(name).cloned();
     let shape = RingShape {
         cluster: String::new(),
         namespace: String::new(),
@@ -322,8 +327,8 @@ pub(super) fn wish(
         racks: Vec::new(),
         nodes_per_rack: 0,
         tokens: Vec::new(),
-        hash: setting("hash").unwrap_or_else(|| "murmur".to_owned()),
-        hash_tag: setting("hash_tag"),
+        hash: hash_tag::hash(cluster).to_owned(),
+        hash_tag: view.ring.tokens.hash_tag.clone(),
     };
     let placement = shape
         .placement()
@@ -364,6 +369,8 @@ pub(super) fn wish(
     Ok(TargetRing {
         tokens: tokens.iter().map(|token| FitToken(token.0)).collect(),
         placement,
+        // Sidecars of rings with a declared tag may be too old to place keys again.
+        takes_untagged: hash_tag::declared(cluster).is_none(),
         reads,
         stores: stores().map(StoreFacts::release).collect(),
         only: only.iter().map(|token| FitToken(token.0)).collect(),

@@ -19,6 +19,7 @@ mod annotation;
 mod commit_point;
 mod every_step;
 mod files;
+mod hash_tag;
 mod limits;
 mod lost;
 mod node_data;
@@ -251,7 +252,8 @@ fn manifest(world: &World) -> String {
                    "startedAt": "2026-01-01T00:05:00Z", "finishedAt": "2026-01-01T00:05:40Z",
                    "operatorVersion": "1"},
         "ring": {"cluster": "ring", "namespace": "data", "uid": "cluster-uid", "datacenter": "dc1",
-                 "racks": ["a"], "nodesPerRack": tokens.len(), "tokens": tokens, "hash": "murmur"},
+                 "racks": ["a"], "nodesPerRack": tokens.len(), "tokens": tokens, "hash": "murmur",
+                 "hashTag": "{}"},
         "snapshots": tokens.iter().map(entry).collect::<Vec<_>>(),
     });
     manifest.to_string()
@@ -489,7 +491,7 @@ fn a_node_that_cannot_be_asked_keeps_the_ring_from_being_held_for_long() {
 
 #[test]
 fn a_backup_that_does_not_fit_is_refused_with_all_reasons() {
-    let mut world = asked(3, 1);
+    let mut world = asked(3, 2);
     let text = world.storage.objects[&format!("{DIRECTORY}manifest.json")].clone();
     let text = text
         .replace("REDIS0009", "REDIS0012")

@@ -197,7 +197,7 @@ pub(crate) fn desired(pass: &Pass<'_>, node: &Node<'_>, report: &NodeReport) -> 
         consistency: cluster.consistency,
         quorum_racks: pass.ring.counted.wanted.clone(),
         order: one_order::desired(cluster, pass.ring),
-        engine: cluster.engine.clone(),
+        engine: crate::hash_tag::engine_settings(cluster, pass.ring),
         store: crate::resize::store_settings(cluster, pass.ring, node),
         health: cluster.health.clone(),
     }
@@ -328,7 +328,7 @@ mod tests {
         assert_eq!(world.uids(), before);
         for life in world.lives.values() {
             let held = &life.desired.as_ref().expect("it has one").engine.settings;
-            assert!(held.is_empty(), "{held:?}");
+            assert!(held.keys().eq(["hash_tag"]), "{held:?}");
         }
         // Another engine may take a value that ours does not, but sidecars write no
         // key that nobody knows.

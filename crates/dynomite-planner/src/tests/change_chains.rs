@@ -141,6 +141,9 @@ proptest! {
         world.settle();
         let mut fresh = World::new(resource(3, 1));
         fresh.resource.spec = world.resource.spec.clone();
+        // A ring that begins with other datacenters would get no hash tag.
+        let hash_tag = Some("{}".to_owned());
+        fresh.resource.status.get_or_insert_default().hash_tag = hash_tag;
         fresh.settle();
         let (ended, fresh) = (declared(&world), declared(&fresh));
         let names = |all: &BTreeMap<String, Value>| all.keys().cloned().collect::<Vec<_>>();

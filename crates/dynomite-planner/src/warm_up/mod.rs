@@ -105,9 +105,7 @@ fn permission(pass: &Pass<'_>, node: &Node<'_>) -> Option<Grant> {
         .observed
         .config_maps
         .contains_key(&pass.cluster.token_record());
-    // The first data comes from a backup.
-    let from_backup = pass.cluster.spec.bootstrap.as_ref();
-    if from_backup.is_some_and(|bootstrap| bootstrap.restore_from.is_some()) {
+    if pass.cluster.begins_with_backup() {
         return None;
     }
     let never_served = pass.ring.served_since.is_none() && record_is_there && !pass.ring.serves();

@@ -42,7 +42,8 @@ pub(crate) fn gate(pass: &Pass<'_>, step: &mut Step) {
         step.wait(Wait::ServeGate { missing });
         return;
     }
-    let record = objects::token_record(pass.cluster, pass.observed, ring, Some(pass.now));
+    let tag = ring.tokens.hash_tag.as_deref();
+    let record = objects::token_record(pass.cluster, pass.observed, ring, Some(pass.now), tag);
     step.apply(
         Object::ConfigMap(record),
         "the nodes are ready: from now on the ring counts as holding data",

@@ -172,6 +172,14 @@ impl World {
                 keys: life.keys,
                 ..self.stores.clone()
             });
+            if let Some(wanted) = life.desired.as_ref().map(|d| &d.engine.settings) {
+                let started = life.started_with.get_or_insert_with(|| wanted.clone());
+                said.engine_process.running = true;
+                if started.get("hash_tag") != wanted.get("hash_tag") {
+                    said.store_process.running = true;
+                    said.restart_required = vec!["dynomite.hash_tag".to_owned()];
+                }
+            }
             if life.proof.is_none() {
                 said.at = self.now;
             }

@@ -559,6 +559,9 @@ impl Keep {
             .clone()
             .unwrap_or_else(|| Ownership::new(&[], Token(0)));
         let mut filter = Filter::new(self.placement, target, source, now);
+        if part.ordered.untagged {
+            filter.sources_are_untagged();
+        }
         if self.remove_expiry {
             filter.remove_expiry();
         }

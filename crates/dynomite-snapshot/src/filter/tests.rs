@@ -144,6 +144,38 @@ fn keys_follow_their_hash_tag() {
 }
 
 #[test]
+fn a_ring_with_a_hash_tag_gets_every_key_of_a_ring_without_one() {
+    let (open, close) = (b'{', b'}');
+    let tagged = Placement {
+        hash_tag: Some(HashTag { open, close }),
+        ..Placement::default()
+    };
+    let tokens = ring(7);
+    let ranges = tokens.iter().map(|token| Ownership::new(&tokens, *token));
+    let key = b"binary:\x00\xff\r\n{tag}";
+    let moves = |range: Ownership| {
+        range.owns(tagged.token(key)) != range.owns(Placement::default().token(key))
+    };
+    assert!(ranges.clone().any(moves), "the tag moves no key");
+    let mut found = BTreeMap::new();
+    for source in ranges.clone() {
+        let object = copy(&[(REDIS_7, None)], source.clone(), 5000);
+        for target in ranges.clone() {
+            let mut filter = Filter::new(tagged, target.clone(), Some(source.clone()), now());
+            filter.sources_are_untagged();
+            let mut out = Vec::new();
+            filter.push(&object, &mut out).expect("in order");
+            filter.finish(&mut out).expect("whole");
+            for (key, entry) in entries(&out) {
+                assert!(target.owns(tagged.token(&key.1)));
+                assert_eq!(found.insert(key, entry), None);
+            }
+        }
+    }
+    assert_eq!(found, entries(REDIS_7));
+}
+
+#[test]
 fn what_the_source_says_about_its_replication_is_left_out() {
     let source =
         b"REDIS0010\xfa\x07repl-id\x01a\xfa\x04some\x01b\xfe\x00\xfb\x28\x14\x00\x01k\x01v\xff\

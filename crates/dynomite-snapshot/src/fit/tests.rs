@@ -8,6 +8,7 @@ fn wish(tokens: &[u32]) -> TargetRing {
     TargetRing {
         tokens: tokens.iter().copied().map(Token).collect(),
         placement: Placement::default(),
+        takes_untagged: true,
         reads: Some(Version::Redis(10)),
         stores: [Release::new(None, "7.0.15")].into(),
         only: BTreeSet::new(),
@@ -99,6 +100,36 @@ fn all_obstacles_are_reported_at_once() {
     };
     wish.placement.hash_tag = Some(tag);
     assert_eq!(fits(&manifest, &wish).expect_err("less").len(), 5);
+}
+
+#[test]
+fn a_ring_with_a_hash_tag_reads_every_object_of_a_backup_without_one() {
+    let tagged = |tokens: &[u32]| {
+        let mut wish = wish(tokens);
+        let (open, close) = (b'{', b'}');
+        wish.placement.hash_tag = Some(HashTag { open, close });
+        wish
+    };
+    let (backup, mut ring) = (manifest(&[0, HALF]), tagged(&[0, HALF]));
+    let plan = fits(&backup, &ring).expect("it fits");
+    assert!(plan.adds_hash_tag);
+    for load in &plan.nodes {
+        assert!(load.parts.len() == 2 && load.keep.is_some());
+    }
+    let file = |token| File {
+        object: format!("{token}"),
+        token: Some(Token(token)),
+        bytes: 100,
+        rdb: Version::Redis(10),
+        memory_bytes: None,
+        unreachable: 0,
+    };
+    let plan = fits_files(&[file(0), file(HALF)], &ring).expect("files fit too");
+    assert!(plan.adds_hash_tag && plan.nodes.iter().all(|load| load.parts.len() == 2));
+    ring.takes_untagged = false;
+    assert!(fits(&backup, &ring).is_err());
+    let plan = fits(&manifest(&[7]), &tagged(&[7])).expect("one token has all keys");
+    assert!(!plan.adds_hash_tag && plan.nodes[0].keep.is_none());
 }
 
 #[test]

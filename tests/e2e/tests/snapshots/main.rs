@@ -519,6 +519,8 @@ fn a_lost_ring_comes_back_under_another_name_and_size_and_under_its_own() -> Res
     let again = fixture.ring("again", &json!({"nodesPerRack": 3, "bootstrap": bootstrap}))?;
     let after = whole(&again)?;
     ensure!(before == after, "{before:?} was there, {after:?} came back");
+    let tag = again.get()?["status"]["hashTag"].clone();
+    ensure!(tag == "{}", "the backup's hash tag has become {tag}");
     if long() {
         refreshed(fixture, &again, &source, before)?;
     }

@@ -451,6 +451,7 @@ pub(super) fn part(entry: &Snapshot) -> RestorePart {
         entry: Some(serde_json::to_value(entry).expect("serialises")),
         context: format!("cluster/{BACKUP}"),
         owned: None,
+        untagged: false,
     }
 }
 

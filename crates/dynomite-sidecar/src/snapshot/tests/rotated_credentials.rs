@@ -67,6 +67,7 @@ impl Downloader {
             entry: None,
             context: String::new(),
             owned: None,
+            untagged: false,
         };
         let order = RestoreOrder {
             pod_uid: "uid".to_owned(),

@@ -375,6 +375,7 @@ async fn a_file_without_a_manifest_is_inspected_and_staged() {
         entry: None,
         context: String::new(),
         owned: owned.map(|(tokens, own)| range(tokens, own)),
+        untagged: false,
     };
     let place = bench.server.place();
     let order = |attempt, parts, keep: Option<(&[u32], u32)>| RestoreOrder {

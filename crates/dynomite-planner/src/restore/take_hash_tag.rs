@@ -1,0 +1,55 @@
+//! A ring that begins with a backup takes the backup's hash tag.
+//!
+//! Only a node can read the manifest, so the pods exist before the tag is known. Engines read the
+//! tag at their start: `roll` replaces their pods, which have no data yet.
+
+use super::RestoreView;
+use super::source::NoSource;
+use crate::plan::Object;
+use crate::ring::Node;
+use crate::step::Step;
+use crate::{hash_tag, objects};
+
+/// The name under which a node reports that its engine runs with another tag.
+const NEEDS_RESTART: &str = "dynomite.hash_tag";
+
+/// Records the tag, and waits until no engine can run with another tag.
+pub(super) fn take_hash_tag(
+    view: &RestoreView<'_>,
+    tag: Option<&str>,
+    step: &mut Step,
+) -> Result<(), NoSource> {
+    let (cluster, ring) = (view.cluster, view.ring);
+    let is_open = cluster.begins_with_backup() && ring.served_since.is_none();
+    if !is_open || hash_tag::declared(cluster).is_some() {
+        return Ok(());
+    }
+    if ring.tokens.hash_tag.as_deref() != tag {
+        let record = objects::token_record(cluster, view.observed, ring, None, tag);
+        step.apply(Object::ConfigMap(record), "it takes the backup's hash tag");
+        let message = "the ring takes the hash tag of the backup";
+        return Err(NoSource::TakesHashTag(message.to_owned()));
+    }
+    let lags = |node: &&Node<'_>| match node.report {
+        Ok(report) if report.restart_required.iter().any(|it| it == NEEDS_RESTART) => true,
+        // Without a tag in the backup, the first documents were right.
+        _ if tag.is_none() => false,
+        Ok(report) => !(view.is_told)(node) || !report.engine_process.running,
+        Err(_) => may_hold_a_document(node),
+    };
+    match ring.nodes.iter().find(lags) {
+        Some(node) => Err(NoSource::TakesHashTag(format!(
+            "waits until node {} runs with the hash tag of the backup",
+            node.name
+        ))),
+        None => Ok(()),
+    }
+}
+
+/// Whether a silent node may start with an earlier document, from its pod or its volume.
+fn may_hold_a_document(node: &Node<'_>) -> bool {
+    let volume = node
+        .claim
+        .and_then(|c| c.spec.as_ref()?.volume_name.as_ref());
+    node.address().is_some() || volume.is_some()
+}
