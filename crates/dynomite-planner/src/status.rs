@@ -1,6 +1,7 @@
 //! Builds the status of a cluster from the observed state, the plan and its outcome.
 
 pub(crate) mod grace_periods;
+mod refused_writes;
 mod softening;
 
 use std::collections::BTreeMap;
@@ -306,25 +307,9 @@ impl StatusInput<'_> {
         let write = self.cluster.consistency.write;
         let required = write.required(self.ring.counted.racks(self.cluster));
         self.ring.tokens.by_ordinal.iter().find_map(|token| {
-            let replicas = self.ring.replicas(*token);
-            let leaders: Vec<_> = self.ring.replicas(*token).filter(|it| crate::one_order::leads(it)).collect();
-            if let Some(leader) = leaders.first() {
-                return leaders.iter().all(|it| it.refuses_writes()).then(|| format!(
-                    "token {token}: the store of its leader {} refuses writes: what it needs, memory \
-                     or room on its volume, stands in status.racks[].nodes[].findings", leader.name));
-            }
-            let (refusing, others): (Vec<_>, Vec<_>) =
-                replicas.partition(|node| node.refuses_writes());
-            let taking = others.iter().filter(|node| node.may_serve()).count();
-            if refusing.is_empty() || taking >= required {
-                return None;
-            }
-            let names: Vec<&str> = refusing.iter().map(|node| node.name.as_str()).collect();
-            Some(format!(
-                "token {token}: {taking} replicas take writes, the consistency needs {required}. The stores of {} refuse them: \
-                 what each needs, memory or room on its volume, stands in status.racks[].nodes[].findings",
-                names.join(", ")
-            ))
+            let replicas: Vec<_> = self.ring.replicas(*token).collect();
+            let why = refused_writes::why(&replicas, required)?;
+            Some(format!("token {token}: {why}"))
         })
     }
 
