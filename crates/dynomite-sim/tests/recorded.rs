@@ -82,6 +82,23 @@ fn the_token_record_alone_shows_that_the_ring_has_served() {
     assert_eq!(ring.tokens.record["ring-dc1-c-0"], TOKEN);
     let since = ring.served_since.expect("it has served");
     assert_eq!(since.to_string(), "2026-12-25T22:32:22.203014527Z");
+    assert_eq!(ring.tokens.hash_tag, None);
+}
+
+/// Format 2 adds `placement.json`. The sample is of a later ring, `ring0`.
+#[test]
+fn the_token_record_of_format_2_has_the_hash_tag() {
+    let mut resource: DynomiteCluster = read("cluster.json");
+    (resource.metadata.name, resource.status) = (Some("ring0".to_owned()), None);
+    let cluster = cluster(&resource);
+    let record = read("token-record-format-2.json");
+    let observed = Observed {
+        config_maps: BTreeMap::from([(cluster.token_record(), record)]),
+        ..Observed::default()
+    };
+    let tokens = Ring::new(&cluster, &observed).tokens;
+    assert_eq!((tokens.problem, tokens.by_ordinal), (None, vec![TOKEN]));
+    assert_eq!(tokens.hash_tag.as_deref(), Some("{}"));
 }
 
 #[test]
