@@ -289,6 +289,13 @@ impl Session {
         }
     }
 
+    /// Sends the answer to the newest request in spite of `CLIENT REPLY`.
+    pub(crate) fn unmute_newest(&mut self) {
+        if let Some(slot) = self.slots.back_mut() {
+            slot.is_muted = false;
+        }
+    }
+
     /// The sequence number of the last request.
     pub(crate) fn newest(&self) -> u64 {
         self.first + self.slots.len() as u64 - 1

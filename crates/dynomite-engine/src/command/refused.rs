@@ -42,6 +42,9 @@ const SHOWN: usize = 32;
 fn subcommand(command: &Command, word: &[u8]) -> String {
     let name = command.name.to_ascii_uppercase();
     let word = String::from_utf8_lossy(&word[..word.len().min(SHOWN)]).to_ascii_uppercase();
+    if command.class == Class::Function {
+        return format!("ERR unknown subcommand '{word}'. Try FUNCTION HELP.");
+    }
     let known = command.subcommands.join(", ").to_ascii_uppercase();
     format!("ERR Dynomite: {name} {word} is not supported: of {name} a ring knows {known}")
 }

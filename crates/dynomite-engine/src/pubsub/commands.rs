@@ -79,6 +79,12 @@ impl Engine {
         command: &Command,
         request: &Request,
     ) -> RequestPlan {
+        // Confirmations are messages, not replies.
+        if let Some(session) = self.sessions.get_mut(id)
+            && command.name.ends_with("subscribe")
+        {
+            session.unmute_newest();
+        }
         let kind = kind_of(command);
         let answer = match command.name {
             "unsubscribe" | "punsubscribe" | "sunsubscribe" => {

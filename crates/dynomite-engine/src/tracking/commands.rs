@@ -16,6 +16,8 @@ const NO_TARGET: &str = "ERR The client ID you want redirect to does not exist a
     ring: use RESP3 without REDIRECT, or connect both clients to one node";
 const OTHER_MODE: &str = "ERR You can't switch BCAST mode on/off or OPTIN/OPTOUT mode before \
     disabling tracking for this client, and then re-enabling it with a different mode.";
+const TOO_MANY_PREFIXES: &str =
+    "ERR Dynomite: Too many prefixes for one client: use fewer, shorter prefixes";
 
 fn ok() -> Bytes {
     write::status_reply("OK")
@@ -33,26 +35,29 @@ fn mode_of(bcast: bool, optin: bool, optout: bool) -> Result<TrackingMode, &'sta
 }
 
 /// Adds the prefixes that are new. As in Redis, no key may match two prefixes of one client.
-fn add_prefixes(known: &mut Vec<Bytes>, more: Vec<Bytes>) -> Result<(), &'static str> {
+fn add_prefixes(known: &mut Vec<Bytes>, more: Vec<Bytes>) -> Result<(), String> {
+    let earlier = known.len();
+    let shown = |prefix: &[u8]| prefix[..prefix.len().min(64)].escape_ascii().to_string();
     for prefix in more {
         if known.contains(&prefix) {
             continue;
         }
-        if known
-            .iter()
-            .any(|it| it.starts_with(&prefix) || prefix.starts_with(it))
-        {
-            return Err(
-                "ERR Prefix overlaps with another prefix. Prefixes for a single client \
-                        must not overlap.",
-            );
+        let overlaps = |it: &Bytes| it.starts_with(&prefix) || prefix.starts_with(it);
+        if let Some(at) = known.iter().position(overlaps) {
+            let (new, old) = (shown(&prefix), shown(&known[at]));
+            let which = if at < earlier {
+                format!("'{new}' overlaps with an existing prefix '{old}'")
+            } else {
+                format!("'{old}' overlaps with another provided prefix '{new}'")
+            };
+            return Err(format!(
+                "ERR Prefix {which}. Prefixes for a single client must not overlap."
+            ));
         }
         known.push(prefix);
         let bytes = known.iter().map(|it| it.len() + BOOKKEEPING_BYTES);
         if bytes.sum::<usize>() > MAX_PREFIX_BYTES {
-            return Err(
-                "ERR Dynomite: Too many prefixes for one client: use fewer, shorter prefixes",
-            );
+            return Err(TOO_MANY_PREFIXES.to_owned());
         }
     }
     Ok(())
@@ -100,11 +105,11 @@ impl Engine {
         })
     }
 
-    fn tracking_after(&self, id: SessionId, request: &Request) -> Result<Tracking, &'static str> {
+    fn tracking_after(&self, id: SessionId, request: &Request) -> Result<Tracking, String> {
         let mut wanted = self.tracking_options(request)?;
         let earlier = self.tracking_of(id);
         if earlier.is_some_and(|earlier| earlier.mode != wanted.mode) {
-            return Err(OTHER_MODE);
+            return Err(OTHER_MODE.to_owned());
         }
         let known = earlier.map(|it| it.prefixes.clone()).unwrap_or_default();
         let more = std::mem::replace(&mut wanted.prefixes, known);
@@ -127,7 +132,7 @@ impl Engine {
         }
         let tracking = self
             .tracking_after(id, request)
-            .map_err(write::error_reply)?;
+            .map_err(|why| write::error_reply(&why))?;
         self.check_ability("client tracking", Ability::Tracking)?;
         Ok(self.begin_tracking(now, id, tracking))
     }

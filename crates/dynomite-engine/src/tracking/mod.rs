@@ -122,6 +122,11 @@ impl Engine {
         self.sessions.get(id)?.client()?.tracking.as_deref()
     }
 
+    fn tracks_reads(&self, id: SessionId) -> bool {
+        self.tracking_of(id)
+            .is_some_and(|it| it.mode != TrackingMode::Broadcast)
+    }
+
     fn nodes_of_datacenter(&self) -> impl Iterator<Item = LinkId> + '_ {
         let is_local =
             |id: &LinkId| *id == LinkId::STORE || self.link(*id).is_some_and(Link::is_counted);
@@ -200,8 +205,7 @@ impl Engine {
     }
 
     pub(crate) fn track_keys(&mut self, id: SessionId, keys: Vec<Bytes>) {
-        let by_key = |it: &Tracking| it.mode != TrackingMode::Broadcast;
-        if !self.tracking_of(id).is_some_and(by_key) {
+        if !self.tracks_reads(id) {
             return;
         }
         for key in keys {
@@ -215,7 +219,7 @@ impl Engine {
                 let next = reads.range(&read..).nth(1).or(reads.first());
                 let Some(evicted) = next.cloned() else { break };
                 self.tracker.forget(&evicted);
-                self.invalidate(evicted.1, &[evicted.0]);
+                self.invalidate_read(evicted);
             }
         }
     }
@@ -261,7 +265,7 @@ impl Engine {
                 {
                     self.tracker.forget(&read);
                 }
-                self.invalidate(read.1, &[read.0]);
+                self.invalidate_read(read);
             }
         }
         for id in self.tracker.by_prefix.clone() {
@@ -273,6 +277,13 @@ impl Engine {
                     self.invalidate(id, &matching);
                 }
             }
+        }
+    }
+
+    /// The client may have changed to broadcast mode since its read.
+    fn invalidate_read(&mut self, (key, id): (Bytes, SessionId)) {
+        if self.tracks_reads(id) {
+            self.invalidate(id, &[key]);
         }
     }
 

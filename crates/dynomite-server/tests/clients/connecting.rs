@@ -18,6 +18,7 @@ fn a_node_answers_questions_as_its_store_does_but_keeps_secrets() {
             "CLIENT GETREDIR; CLIENT TRACKINGINFO; CLIENT CACHING yes; CLIENT TRACKING maybe",
             "CLIENT TRACKING ON PREFIX a; CLIENT TRACKING ON BCAST OPTIN; CLIENT REPLY maybe",
             "CLIENT TRACKING ON OPTIN NOLOOP; CLIENT CACHING yes; CLIENT GETREDIR; CLIENT CACHING no",
+            "CLIENT TRACKING OFF; CLIENT TRACKING ON BCAST PREFIX ab PREFIX a",
             "CLIENT TRACKING OFF; CLIENT TRACKING ON BCAST PREFIX a; CLIENT TRACKINGINFO; RESET",
         ] {
             client.expect(requests, &bare.ask(requests));
@@ -32,6 +33,8 @@ fn a_node_answers_questions_as_its_store_does_but_keeps_secrets() {
         client.send("CLIENT REPLY SKIP; INCR n; INCR n; CLIENT REPLY OFF; INCR n; NOSUCH");
         client.send("CLIENT REPLY SKIP; INCR n; INCR n; CLIENT REPLY ON; GET n");
         assert_eq!(client.answers(3), ":2; +OK; \"5\"");
+        client.send("CLIENT REPLY OFF; SUBSCRIBE c; RESET");
+        assert_eq!(client.answers(2), "*[\"subscribe\" \"c\" :1]; +RESET");
 
         for name in ["masterauth", "requirepass"] {
             let set = grid.store(0).ask(&["CONFIG", "SET", name, "hidden"]);

@@ -60,7 +60,10 @@ fn options_choose_the_keys_and_a_gap_in_the_reports_invalidates_all() {
         optin.ask(&format!("CLIENT CACHING yes; GET {cached}; GET {other}"));
         let mut optout = tracking(&grid, 0, "ON OPTOUT");
         optout.ask(&format!("CLIENT CACHING no; GET {other}; GET {cached}"));
-        let mut by_prefix = tracking(&grid, 0, &format!("ON BCAST PREFIX {cached}"));
+        let mut by_prefix = tracking(&grid, 0, "ON");
+        by_prefix.ask(&format!(
+            "GET {other}; CLIENT TRACKING OFF; CLIENT TRACKING ON BCAST PREFIX {cached}"
+        ));
         let (mut listener, mut redirected) = (grid.client(0), grid.client(0));
         let number = listener.ask("CLIENT ID").split_off(1);
         listener.ask("SUBSCRIBE __redis__:invalidate");
