@@ -92,6 +92,8 @@ pub const RECORDING: &str = "RecordingProof";
 pub const COPYING: &str = "CopyingDonor";
 /// The node is ready except for the operator's `serve`.
 pub const AWAITING_SERVE: &str = "AwaitingServe";
+/// The engine has started with another hash tag than the ring's.
+pub const OTHER_HASH_TAG: &str = "OtherHashTag";
 /// The operator holds the node out of service.
 pub const HELD: &str = "Held";
 /// A person has stopped a process of this pod by a REST call.

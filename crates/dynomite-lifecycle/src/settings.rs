@@ -267,6 +267,14 @@ impl Lifecycle {
         })
     }
 
+    /// Whether the engine has started before the ring took the hash tag of a backup.
+    pub(crate) fn has_other_hash_tag(&self) -> bool {
+        let both = self.record.engine.as_ref().zip(self.wanted());
+        both.is_some_and(|(started, (_, wanted))| {
+            started.settings.settings.get("hash_tag") != wanted.settings.get("hash_tag")
+        })
+    }
+
     /// The settings that take effect only when a process starts again.
     pub fn restart_required(&self) -> Vec<String> {
         let Some((store, engine)) = self.wanted() else {

@@ -5,10 +5,12 @@
 
 use dynomite_api::annotations::ANNOTATION_HASH_TAG;
 use dynomite_api::contract::EngineSettings;
+use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use serde::{Deserialize, Serialize};
 
 use crate::observed::Observed;
 use crate::ring::Ring;
+use crate::settings::runs_our_engine;
 use crate::spec_validation::Cluster;
 use crate::tokens;
 use crate::wait_reasons::Wait;
@@ -73,13 +75,21 @@ pub(crate) fn resolve(cluster: &Cluster, observed: &Observed) -> (Option<String>
         Ok(Some(placement)) => (placement.hash_tag, Some(placement.hash)),
         Ok(None) => match marked(cluster, observed) {
             Some(tag) => (Some(tag), None),
-            None if begins_empty(cluster, observed) => (Some(DEFAULT_TAG.to_owned()), None),
+            // Netflix's engine dies on a write to a key with an empty tag.
+            None if begins_empty(cluster, observed) && runs_our_engine(&cluster.spec, &cluster.defaults) => (Some(DEFAULT_TAG.to_owned()), None),
             None => return (declared, None),
         },
         Err(wait) => return (marked(cluster, observed).or(declared), Some(wait)),
     };
     let has_placed_keys =
         || cluster.tokens.len() > 1 && tokens::served_since(cluster, observed).is_some();
+    let mut claims = observed.claims.iter();
+    let foreign = claims.find(|(_, claim)| on_claim(claim).is_some_and(|on| Some(on) != tag.as_ref()));
+    if let Some((claim, _)) = foreign.filter(|_| has_placed_keys()) {
+        let name = cluster.token_record();
+        let why = format!("PersistentVolumeClaim {claim} has another {ANNOTATION_HASH_TAG}");
+        return (tag, Some(Wait::TokenRecordUnreadable { name, why }));
+    }
     let difference = match recorded_hash.filter(|recorded| recorded != hash(cluster)) {
         Some(recorded) => Some(("hash", Some(recorded))),
         None => (declared.is_some() && declared != tag).then(|| (SETTING, tag.clone())),
@@ -107,17 +117,22 @@ fn read_record(cluster: &Cluster, observed: &Observed) -> Result<Option<Recorded
     Err(Wait::TokenRecordUnreadable { name, why })
 }
 
-/// The tag in the status or on a claim, for a ring that has lost its record.
+/// The tag on a claim or in the status, for a ring that has lost its record.
 fn marked(cluster: &Cluster, observed: &Observed) -> Option<String> {
-    let mut claims = observed.claims.values();
-    let on_claim = claims.find_map(|c| c.metadata.annotations.as_ref()?.get(ANNOTATION_HASH_TAG));
-    cluster.status_hash_tag.as_ref().or(on_claim).cloned()
+    let claimed = observed.claims.values().find_map(on_claim);
+    claimed.or(cluster.status_hash_tag.as_ref()).cloned()
+}
+
+/// The tag on a claim.
+pub(crate) fn on_claim(claim: &PersistentVolumeClaim) -> Option<&String> {
+    claim.metadata.annotations.as_ref()?.get(ANNOTATION_HASH_TAG)
 }
 
 /// Whether no data can exist yet, here or in a datacenter that this ring joins.
 fn begins_empty(cluster: &Cluster, observed: &Observed) -> bool {
     !observed.config_maps.contains_key(&cluster.token_record())
         && observed.claims.is_empty()
+        && observed.foreign_claims.is_empty()
         && observed.pods.is_empty()
         && cluster.status_tokens.is_empty()
         && cluster.served_since.is_none()
@@ -205,6 +220,24 @@ mod tests {
         let remote = json!([{"name": "far", "seeds": ["far.example:8101:a:far:1"]}]);
         joining.spec.remote_datacenters = serde_json::from_value(remote).expect("a datacenter");
         assert_eq!(resolved(&World::new(joining)), None);
+    }
+
+    #[test]
+    fn a_ring_of_another_engine_gets_no_tag() {
+        let mut other = resource(3, 2);
+        other.spec.dynomite.image = Some("netflix:1".to_owned());
+        assert_eq!(resolved(&World::new(other)), None);
+    }
+
+    #[test]
+    fn volumes_with_another_tag_than_the_record_start_nothing() {
+        let mut untagged = of_format_1();
+        untagged.settle();
+        let mut next = again(&untagged, 2, json!({}));
+        next.observed.claims = World::settled(3, 2).observed.claims;
+        assert_eq!(next.reasons(), ["TokenRecordUnreadable"]);
+        next.observed.config_maps.clear();
+        assert_eq!(resolved(&next).as_deref(), Some("{}"));
     }
 
     #[test]

@@ -159,7 +159,7 @@ fn store_fault(name: &str, value: &str, persistence: Persistence) -> Option<Stri
 }
 
 /// Whether the spec and the defaults select our engine.
-fn runs_our_engine(spec: &DynomiteClusterSpec, defaults: &Defaults) -> bool {
+pub(crate) fn runs_our_engine(spec: &DynomiteClusterSpec, defaults: &Defaults) -> bool {
     spec.dynomite.image.is_none() && defaults.engine_image == defaults.sidecar_image
 }
 

@@ -102,6 +102,10 @@ impl Lifecycle {
             let message = "the data is proven; waiting for the order to serve".to_owned();
             return Err((reason::AWAITING_SERVE, message));
         }
+        if self.has_other_hash_tag() {
+            let message = "the engine would look for keys on other nodes, until its pod is replaced";
+            return Err((reason::OTHER_HASH_TAG, message.to_owned()));
+        }
         if self.spent_bootstrap().is_some() {
             let message = "the end of the bootstrap is being written to disk".to_owned();
             return Err((reason::RECORDING, message));

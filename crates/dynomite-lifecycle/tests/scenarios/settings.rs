@@ -85,6 +85,18 @@ fn an_engine_that_reads_its_timeout_when_it_starts_waits_for_a_restart() {
 }
 
 #[test]
+fn an_engine_with_another_hash_tag_gets_no_clients() {
+    let mut world = World::new(desired());
+    world.until_ready();
+    let tag = ("hash_tag".to_owned(), "{}".to_owned());
+    world.desire(|desired| desired.engine.settings.extend([tag]));
+    world.steps(20);
+    assert!(!world.life.is_ready());
+    world.kill(ProcessName::Engine);
+    world.until_ready();
+}
+
+#[test]
 fn an_engine_that_starts_while_its_settings_change_may_have_the_old_ones() {
     let mut world = World::new(desired());
     world.until_ready();

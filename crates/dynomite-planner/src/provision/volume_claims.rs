@@ -9,6 +9,7 @@ use k8s_openapi::api::core::v1::{
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 
+use crate::hash_tag;
 use crate::objects::no_prune;
 use crate::plan::Object;
 use crate::provision::drift;
@@ -27,7 +28,7 @@ pub(crate) fn assign_tokens(pass: &Pass<'_>) -> Step {
         }
         let size = volume_size::wanted(seen, &pass.cluster.storage.size);
         let wanted = marked(pass, size, node.token.to_string(), seen);
-        if !drift::holds(&wanted, seen) {
+        if !drift::holds(&wanted, seen) || hash_tag::on_claim(seen) != hash_tag::on_claim(&wanted) {
             step.apply(
                 Object::PersistentVolumeClaim(wanted),
                 "it lacks an annotation such as its node's token, or is smaller than declared",

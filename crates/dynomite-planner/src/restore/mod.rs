@@ -323,32 +323,38 @@ fn found(
         }
         // After a restart of the operator the last error stays in the status.
         Err(NoSource::Pending(why)) if why.is_empty() && status.waiting_since.is_some() => None,
-        Err(NoSource::Pending(why)) => {
-            let (reason, limit) = ("StoreUnavailable", limits::for_ring(view, limits::MISSING));
-            if why.is_empty() {
-                let message = "the store of backups is being asked";
-                set_phase(status, RestorePhase::Checking, reason, message, view.now);
-            } else if limits::has_passed(&mut status.waiting_since, limit, view.now) {
-                let message = format!(
-                    "gave up after {} min: {why}. Nothing was changed. Correct this, then delete \
-                     this DynomiteRestore and ask for the restore again",
-                    limit.as_mins()
-                );
-                end(status, RestorePhase::Failed, reason, &message, view.now);
-            } else {
-                set_phase(status, RestorePhase::Checking, reason, &why, view.now);
-            }
+        Err(NoSource::Pending(why)) if why.is_empty() => {
+            let (reason, message) = ("StoreUnavailable", "the store of backups is being asked");
+            set_phase(status, RestorePhase::Checking, reason, message, view.now);
             None
         }
-        Err(NoSource::TakesHashTag(message)) => {
-            let reason = "TakingHashTag";
-            set_phase(status, RestorePhase::Checking, reason, &message, view.now);
+        Err(NoSource::Pending(why)) => {
+            wait_or_fail(view, status, "StoreUnavailable", &why);
+            None
+        }
+        Err(NoSource::TakesHashTag(why)) => {
+            wait_or_fail(view, status, "TakingHashTag", &why);
             None
         }
         Err(NoSource::Never(reason, message)) => {
             end(status, RestorePhase::Failed, &reason, &message, view.now);
             None
         }
+    }
+}
+
+/// Says what the check waits for, and ends the restore if that has lasted too long.
+fn wait_or_fail(view: &RestoreView<'_>, status: &mut DynomiteRestoreStatus, reason: &str, why: &str) {
+    let limit = limits::for_ring(view, limits::MISSING);
+    if limits::has_passed(&mut status.waiting_since, limit, view.now) {
+        let message = format!(
+            "gave up after {} min: {why}. Nothing was changed. Correct this, then delete this \
+             DynomiteRestore and ask for the restore again",
+            limit.as_mins()
+        );
+        end(status, RestorePhase::Failed, reason, &message, view.now);
+    } else {
+        set_phase(status, RestorePhase::Checking, reason, why, view.now);
     }
 }
 

@@ -13,7 +13,7 @@ use crate::{hash_tag, objects};
 /// The name under which a node reports that its engine runs with another tag.
 const NEEDS_RESTART: &str = "dynomite.hash_tag";
 
-/// Records the tag, and waits until no engine can run with another tag.
+/// Records the tag, and waits until the engines run with it.
 pub(super) fn take_hash_tag(
     view: &RestoreView<'_>,
     tag: Option<&str>,
@@ -30,26 +30,18 @@ pub(super) fn take_hash_tag(
         let message = "the ring takes the hash tag of the backup";
         return Err(NoSource::TakesHashTag(message.to_owned()));
     }
-    let lags = |node: &&Node<'_>| match node.report {
-        Ok(report) if report.restart_required.iter().any(|it| it == NEEDS_RESTART) => true,
-        // Without a tag in the backup, the first documents were right.
-        _ if tag.is_none() => false,
-        Ok(report) => !(view.is_told)(node) || !report.engine_process.running,
-        Err(_) => may_hold_a_document(node),
+    // A silent node is not waited for: it gets no clients while its engine has another tag.
+    let lags = |node: &&Node<'_>| {
+        node.report.as_ref().is_ok_and(|report| {
+            let restarts = report.restart_required.iter().any(|it| it == NEEDS_RESTART);
+            restarts || tag.is_some() && !(view.is_told)(node)
+        })
     };
     match ring.nodes.iter().find(lags) {
         Some(node) => Err(NoSource::TakesHashTag(format!(
-            "waits until node {} runs with the hash tag of the backup",
+            "node {} does not run with the hash tag of the backup yet",
             node.name
         ))),
         None => Ok(()),
     }
-}
-
-/// Whether a silent node may start with an earlier document, from its pod or its volume.
-fn may_hold_a_document(node: &Node<'_>) -> bool {
-    let volume = node
-        .claim
-        .and_then(|c| c.spec.as_ref()?.volume_name.as_ref());
-    node.address().is_some() || volume.is_some()
 }

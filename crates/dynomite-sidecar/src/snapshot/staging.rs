@@ -437,7 +437,13 @@ impl Staging {
             };
             counts.extend(&summary.counts());
             outside += elsewhere(&summary.databases);
-            check_placement(part, before, keep.as_ref().and_then(Keep::so_far))?;
+            if !part.ordered.untagged {
+                check_placement(part, before, keep.as_ref().and_then(Keep::so_far))?;
+            }
+        }
+        // The file of another token gives only a few keys, so such files are judged together.
+        if let Some(part) = ready.parts.last().filter(|part| part.ordered.untagged) {
+            check_placement(part, Some((0, 0)), keep.as_ref().and_then(Keep::so_far))?;
         }
         if let Some(marks) = marks
             && marks.any_twice().await.map_err(unwritable)?
@@ -518,10 +524,10 @@ fn check_placement(
         return Ok(());
     }
     let message = format!(
-        "{strays} keys of {}, against {kept}, do not belong to its token: the old ring had another \
+        "{strays} keys of {}, against {kept}, belong to another token: the old ring had another \
          hash or hash_tag (set them in spec.dynomite.settings of a new ring), or other tokens \
          (name them in from.manager.tokens)",
-        part.ordered.key
+        if part.ordered.untagged { "the files" } else { &part.ordered.key }
     );
     Err(JobFailure::permanent("PlacedOtherwise", message))
 }

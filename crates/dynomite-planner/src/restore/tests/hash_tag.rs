@@ -35,19 +35,21 @@ fn a_ring_that_begins_with_a_backup_serves_only_with_its_tag() {
 }
 
 #[test]
-fn a_silent_node_that_may_have_the_old_tag_is_waited_for() {
+fn a_node_that_never_takes_the_tag_is_named_and_ends_the_restore() {
     let mut world = beginning_with(Some("{}"));
-    world.mute.push("ring-c-1".to_owned());
-    for _ in 0..40 {
-        world.pass();
-    }
-    let status = world.observed.restores["ring-bootstrap"].status.clone();
-    let status = status.expect("a status");
+    world.deaf.push("ring-c-1".to_owned());
+    let status_after = |world: &mut World, passes| {
+        for _ in 0..passes {
+            world.pass();
+        }
+        let status = world.observed.restores["ring-bootstrap"].status.clone();
+        status.expect("a status")
+    };
+    let status = status_after(&mut world, 40);
     assert_eq!(status.reason, "TakingHashTag");
     assert!(status.message.contains("ring-c-1"), "{}", status.message);
-    world.mute.clear();
-    world.settle();
-    assert_eq!(data(&world), only("new"));
+    world.now += jiff::SignedDuration::from_hours(24);
+    assert_eq!(status_after(&mut world, 3).phase, Some(RestorePhase::Failed));
 }
 
 #[test]
