@@ -76,7 +76,11 @@ pub(crate) fn resolve(cluster: &Cluster, observed: &Observed) -> (Option<String>
         Ok(None) => match marked(cluster, observed) {
             Some(tag) => (Some(tag), None),
             // Netflix's engine dies on a write to a key with an empty tag.
-            None if begins_empty(cluster, observed) && runs_our_engine(&cluster.spec, &cluster.defaults) => (Some(DEFAULT_TAG.to_owned()), None),
+            None if begins_empty(cluster, observed)
+                && runs_our_engine(&cluster.spec, &cluster.defaults) =>
+            {
+                (Some(DEFAULT_TAG.to_owned()), None)
+            }
             None => return (declared, None),
         },
         Err(wait) => return (marked(cluster, observed).or(declared), Some(wait)),
@@ -84,7 +88,8 @@ pub(crate) fn resolve(cluster: &Cluster, observed: &Observed) -> (Option<String>
     let has_placed_keys =
         || cluster.tokens.len() > 1 && tokens::served_since(cluster, observed).is_some();
     let mut claims = observed.claims.iter();
-    let foreign = claims.find(|(_, claim)| on_claim(claim).is_some_and(|on| Some(on) != tag.as_ref()));
+    let foreign =
+        claims.find(|(_, claim)| on_claim(claim).is_some_and(|on| Some(on) != tag.as_ref()));
     if let Some((claim, _)) = foreign.filter(|_| has_placed_keys()) {
         let name = cluster.token_record();
         let why = format!("PersistentVolumeClaim {claim} has another {ANNOTATION_HASH_TAG}");
@@ -125,7 +130,11 @@ fn marked(cluster: &Cluster, observed: &Observed) -> Option<String> {
 
 /// The tag on a claim.
 pub(crate) fn on_claim(claim: &PersistentVolumeClaim) -> Option<&String> {
-    claim.metadata.annotations.as_ref()?.get(ANNOTATION_HASH_TAG)
+    claim
+        .metadata
+        .annotations
+        .as_ref()?
+        .get(ANNOTATION_HASH_TAG)
 }
 
 /// Whether no data can exist yet, here or in a datacenter that this ring joins.

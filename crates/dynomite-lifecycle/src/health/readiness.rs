@@ -103,7 +103,8 @@ impl Lifecycle {
             return Err((reason::AWAITING_SERVE, message));
         }
         if self.has_other_hash_tag() {
-            let message = "the engine would look for keys on other nodes, until its pod is replaced";
+            let message =
+                "the engine would look for keys on other nodes, until its pod is replaced";
             return Err((reason::OTHER_HASH_TAG, message.to_owned()));
         }
         if self.spent_bootstrap().is_some() {

@@ -1,10 +1,26 @@
 //! Grants: a node serves without a donor only with a permission for its pod.
 
 use dynomite_api::contract::{Awaiting, NodePhase, ProofKind};
-use dynomite_lifecycle::{ProcessName, reason};
+use dynomite_lifecycle::{Beginning, Lifecycle, ProcessName, Record, reason};
 
 use crate::kind;
 use crate::world::{World, accept_local, bootstrap, desired, one_rack};
+
+#[test]
+fn a_node_without_a_document_says_in_plain_words_what_it_waits_for() {
+    let life = Lifecycle::new(Beginning {
+        pod_uid: "pod-1".to_owned(),
+        desired: None,
+        record: Record::default(),
+        exposed: false,
+    });
+    let outline = life.outline(jiff::Timestamp::UNIX_EPOCH);
+    assert_eq!(outline.reason, reason::AWAITING_DESIRED);
+    assert_eq!(
+        outline.message,
+        "it waits for its configuration from the operator"
+    );
+}
 
 #[test]
 fn a_new_ring_begins_with_a_grant_and_waits_for_the_order_to_serve() {

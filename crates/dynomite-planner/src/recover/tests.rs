@@ -163,6 +163,35 @@ fn a_store_that_has_lost_what_it_served_is_named_and_does_not_serve() {
 }
 
 #[test]
+fn the_question_names_the_true_moment_and_the_backup_that_exists() {
+    let mut world = off([(600, 5), (660, 6), (900, 9)]);
+    let until = world.lives["ring-b-0"].served_until.expect("it has served");
+    let stores = serde_json::json!({"stores": [{"name": "main", "s3": {"bucket": "backups"}}]});
+    world.edit(|spec| {
+        (spec.recovery.wait_seconds, spec.recovery.afterwards) = (90, Afterwards::Ask);
+        spec.backup = serde_json::from_value(stores).expect("stores");
+    });
+    let backup = serde_json::json!({
+        "apiVersion": "dynomite.io/v1alpha1", "kind": "DynomiteBackup",
+        "metadata": {"name": "monday", "namespace": "data", "uid": "backup-uid"},
+        "spec": {"cluster": "ring"},
+        "status": {"phase": "Completed", "store": "main", "clusterUid": "cluster-uid",
+                   "finishedAt": "2026-01-01T00:05:40Z"},
+    });
+    let backup = serde_json::from_value(backup).expect("a backup");
+    world.observed.backups.insert("monday".to_owned(), backup);
+    world.blocked.push("ring-c-0".to_owned());
+    events(&mut world, 24);
+    let message = stalled(&world);
+    for words in [
+        &format!("ring-b-0 served last, until {until}"),
+        "completed backup, monday",
+    ] {
+        assert!(message.contains(words), "{words}: {message}");
+    }
+}
+
+#[test]
 fn a_missing_node_is_waited_for_as_long_as_the_spec_says() {
     for (afterwards, broken) in [
         (Afterwards::Serve, None),

@@ -344,7 +344,12 @@ fn found(
 }
 
 /// Says what the check waits for, and ends the restore if that has lasted too long.
-fn wait_or_fail(view: &RestoreView<'_>, status: &mut DynomiteRestoreStatus, reason: &str, why: &str) {
+fn wait_or_fail(
+    view: &RestoreView<'_>,
+    status: &mut DynomiteRestoreStatus,
+    reason: &str,
+    why: &str,
+) {
     let limit = limits::for_ring(view, limits::MISSING);
     if limits::has_passed(&mut status.waiting_since, limit, view.now) {
         let message = format!(

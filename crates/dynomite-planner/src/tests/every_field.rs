@@ -75,7 +75,6 @@ const TABLE: &[(&str, Comes)] = &[
     ("backup.stores[].name", ToPods),
     ("backup.stores[].local.claimName", ToPods),
     ("backup.stores[].s3.identity.audience", ToPods),
-    ("backup", Later),
     // It is about how a ring begins.
     ("bootstrap", Later),
     ("refresh", Later),
@@ -85,7 +84,27 @@ const TABLE: &[(&str, Comes)] = &[
     ("paused", Later),
 ];
 
+/// The fields of `backup` that the next backup reads. They are named one by one, so that a new
+/// field that pods need cannot pass unnoticed.
+const BACKUP_LATER: &str = "
+    bandwidthLimit compression parallelism preferredRack source suspend verify.interval
+    encryption.keyId encryption.keySecret retention.age retention.count
+    schedules[].cron schedules[].name schedules[].startingDeadlineSeconds schedules[].store
+    schedules[].suspend schedules[].timeZone
+    stores[].credentialsSecret stores[].prefix stores[].proxy.credentialsSecret stores[].proxy.url
+    stores[].azure.account stores[].azure.container stores[].azure.endpoint
+    stores[].google.bucket stores[].google.endpoint stores[].local.path
+    stores[].s3.bucket stores[].s3.endpoint stores[].s3.pathStyle stores[].s3.region
+    stores[].s3.identity.roleArn stores[].s3.identity.stsEndpoint";
+
 fn classified(path: &str) -> Comes {
+    let of_backup = path.strip_prefix("backup.");
+    if BACKUP_LATER
+        .split_whitespace()
+        .any(|it| Some(it) == of_backup)
+    {
+        return Later;
+    }
     let found = TABLE.iter().find(|(begin, _)| path.starts_with(begin));
     found
         .unwrap_or_else(|| panic!("{path} is new: say here what comes of its change"))

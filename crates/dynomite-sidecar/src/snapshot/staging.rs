@@ -527,7 +527,11 @@ fn check_placement(
         "{strays} keys of {}, against {kept}, belong to another token: the old ring had another \
          hash or hash_tag (set them in spec.dynomite.settings of a new ring), or other tokens \
          (name them in from.manager.tokens)",
-        if part.ordered.untagged { "the files" } else { &part.ordered.key }
+        if part.ordered.untagged {
+            "the files"
+        } else {
+            &part.ordered.key
+        }
     );
     Err(JobFailure::permanent("PlacedOtherwise", message))
 }

@@ -49,7 +49,10 @@ fn a_node_that_never_takes_the_tag_is_named_and_ends_the_restore() {
     assert_eq!(status.reason, "TakingHashTag");
     assert!(status.message.contains("ring-c-1"), "{}", status.message);
     world.now += jiff::SignedDuration::from_hours(24);
-    assert_eq!(status_after(&mut world, 3).phase, Some(RestorePhase::Failed));
+    assert_eq!(
+        status_after(&mut world, 3).phase,
+        Some(RestorePhase::Failed)
+    );
 }
 
 #[test]
