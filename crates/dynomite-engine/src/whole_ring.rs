@@ -9,6 +9,7 @@ use crate::command::{Command, Gather};
 use crate::engine::Engine;
 use crate::error_text;
 use crate::job::{JobPart, Merge};
+use crate::order::identify;
 use crate::output::LinkId;
 use crate::routing::{JobPlan, Planned, Reach, not_for_netflix, store_question};
 
@@ -54,7 +55,10 @@ impl Engine {
             _ if parts.len() == 1 => Merge::Only,
             Gather::Lists => Merge::Lists,
             Gather::Sum => Merge::Sum,
-            Gather::Any => Merge::Any(usize::try_from(self.next_message).unwrap_or_default()),
+            // The counter itself rises by the number of parts, and would always choose the same part.
+            Gather::Any => {
+                Merge::Any(usize::try_from(identify(self.next_message) >> 32).unwrap_or_default())
+            }
         };
         Ok(JobPlan {
             access: command.access,

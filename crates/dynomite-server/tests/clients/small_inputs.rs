@@ -14,6 +14,8 @@ fn keys_of_several_nodes_are_counted_together_and_never_mixed() {
         client.expect("MSET a 1 b 2 c 3 d 4 e 5 f 6; DBSIZE", "+OK; :6");
         assert_ne!(grid.store(0).ask(&["DBSIZE"]).text(), "6");
         assert_eq!(strings(&client.ask("KEYS *")).len(), 6);
+        let random: BTreeSet<String> = (0..400).map(|_| client.ask("RANDOMKEY")).collect();
+        assert_eq!(random.len(), 6);
         for request in ["INFO", "INFO keyspace"] {
             let info = client.ask(request);
             assert!(info.contains("\r\ndb0:keys=6,expires=0,"), "{info}");
