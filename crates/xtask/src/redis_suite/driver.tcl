@@ -12,7 +12,9 @@ namespace eval driver {
     variable test_limit_ms 300000
     # One dictionary for each running test. A test may contain tests.
     variable running {}
+    # Arrays by the number of a client.
     variable in_transaction
+    variable protocol
 }
 
 set argv [lrange $argv 2 end]
@@ -52,6 +54,7 @@ proc send_data_packet {fd status data {elapsed 0}} {
     if {$status eq "testing"} {
         set deadline [expr {[clock milliseconds] + $driver::test_limit_ms}]
         lappend driver::running [dict create name $data deadline $deadline clients $::redis::id]
+        driver::remember protocol [driver::protocol_of [driver::main_client]]
         driver::report begin $data
     } elseif {$status in {ok err} && $is_test} {
         driver::finish $status $data
@@ -78,19 +81,54 @@ proc driver::finish {status details} {
 
 # A failed test has not cleaned up. Without this, the next tests would fail for its reason.
 proc driver::recover {} {
-    variable stores
-    variable in_transaction
-    set main [expr {[llength $::servers] ? [regsub {\D+} [srv 0 client] {}] : 0}]
+    restore_stores
     foreach id [array names ::redis::fd] {
-        if {$id == $main || ([fact clients] ne {} && $id > [fact clients])} {
-            # The client connects again when it is used.
-            catch {close $::redis::fd($id)}
-            set ::redis::fd($id) {}
-            unset -nocomplain in_transaction($id)
+        if {[fact clients] ne {} && $id > [fact clients]} {
+            disconnect $id
+        } else {
+            catch {discard_unread $::redis::fd($id)}
         }
     }
-    set ::redis::readraw($main) 0
-    set ::redis::deferred($main) 0
+    if {[main_client] ne {}} {catch {restore_main_client [main_client]}}
+}
+
+# The number of the client that tests call `r`.
+proc driver::main_client {} {
+    if {[llength $::servers]} {regsub {\D+} [srv 0 client] {}}
+}
+
+# The client connects again when it is used.
+proc driver::disconnect {id} {
+    catch {close $::redis::fd($id)}
+    set ::redis::fd($id) {}
+    unset -nocomplain ::driver::in_transaction($id) ::driver::protocol($id)
+}
+
+proc driver::discard_unread {fd} {
+    set blocking [fconfigure $fd -blocking]
+    fconfigure $fd -blocking 0
+    read $fd
+    fconfigure $fd -blocking $blocking
+}
+
+# Later tests may rely on the connection's state, so it stays unless it is stuck in a mode.
+proc driver::restore_main_client {id} {
+    set ::redis::readraw($id) 0
+    set ::redis::deferred($id) 0
+    set probe {::redis::unwatched_dispatch $id exists no-such-key}
+    if {[fact fault] eq "time limit" || [catch $probe answer] || $answer ne "0"} {disconnect $id}
+    if {[fact protocol] ne {}} {
+        ::redis::unwatched_dispatch $id hello [fact protocol]
+        set ::driver::protocol($id) [fact protocol]
+    }
+}
+
+proc driver::protocol_of {id} {
+    expr {[info exists ::driver::protocol($id)] ? $::driver::protocol($id) : 2}
+}
+
+proc driver::restore_stores {} {
+    variable stores
     foreach {host port} [expr {$stores eq {} ? [list $::host $::port] : $stores}] {
         catch {ask $host $port script kill}
         catch {ask $host $port function kill}
@@ -142,6 +180,9 @@ proc ::redis::__dispatch__raw__ {id method argv} {
         set ::driver::in_transaction($id) 1
     } elseif {$command in {exec discard reset}} {
         unset -nocomplain ::driver::in_transaction($id)
+        if {$command eq "reset"} {set ::driver::protocol($id) 2}
+    } elseif {$command eq "hello" && [lindex $argv 0] in {2 3}} {
+        set ::driver::protocol($id) [lindex $argv 0]
     } elseif {$command eq "config" && [string equal -nocase [lindex $argv 0] set]} {
         # A queued or deferred answer cannot come from another connection: the ring refuses those.
         set is_direct [expr {!$::redis::deferred($id) && ![info exists ::driver::in_transaction($id)]}]

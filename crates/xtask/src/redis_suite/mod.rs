@@ -87,7 +87,15 @@ struct Pass {
 /// Runs the suite, prints each ring's share and failures, and fails if a share is too low.
 pub fn run(arguments: &RedisSuiteArguments) -> Result<()> {
     let mut stages = Stages::new();
-    let setup = prepare(&mut stages)?;
+    let output = workspace::target().join("redis-suite");
+    fs::create_dir_all(&output)?;
+    let lock = fs::File::create(output.join("lock"))?;
+    ensure!(
+        lock.try_lock().is_ok(),
+        "another run of the suite uses {}: wait for its end",
+        output.display()
+    );
+    let setup = prepare(output, &mut stages)?;
     let units = units(&setup.source, &arguments.units)?;
     let mut comparisons = Vec::new();
     let is_wanted = |goal: &&Goal| arguments.nodes.is_none_or(|nodes| nodes == goal.nodes);
@@ -127,12 +135,11 @@ pub fn run(arguments: &RedisSuiteArguments) -> Result<()> {
     Ok(())
 }
 
-fn prepare(stages: &mut Stages) -> Result<Setup> {
+fn prepare(output: PathBuf, stages: &mut Stages) -> Result<Setup> {
     let store = image::stores(stages)?
         .into_iter()
         .find(|program| program.ends_with("redis-server"))
         .context("the suite needs the Redis of Debian's packages: run it on Debian")?;
-    let output = workspace::target().join("redis-suite");
     let source = stages.run("source package", |stage| {
         tools::ensure(&[tools::need("tclsh", "tcl", "runs the suite")], stage)?;
         fetch_source(&store, &output, stage)

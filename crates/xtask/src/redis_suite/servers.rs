@@ -106,14 +106,13 @@ fn free_address() -> Result<SocketAddr> {
     static GIVEN: AtomicUsize = AtomicUsize::new(0);
     let first = std::process::id() as usize * 1000;
     let next = |_| {
-        PORTS
-            .into_iter()
-            .nth((first + GIVEN.fetch_add(1, Ordering::Relaxed)) % PORTS.len())
+        let offset = (first + GIVEN.fetch_add(1, Ordering::Relaxed)) % PORTS.len();
+        let port = PORTS.start + u16::try_from(offset).ok()?;
+        Some(SocketAddr::from(([127, 0, 0, 1], port)))
     };
-    let mut addresses = PORTS
+    let free = PORTS
         .filter_map(next)
-        .map(|port| SocketAddr::from(([127, 0, 0, 1], port)));
-    let free = addresses.find(|address| TcpListener::bind(address).is_ok());
+        .find(|it| TcpListener::bind(it).is_ok());
     free.with_context(|| format!("no port of {PORTS:?} is free"))
 }
 
