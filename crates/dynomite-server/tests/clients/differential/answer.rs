@@ -1,7 +1,7 @@
 //! Answers in RESP2 and RESP3 with their exact types, and a connection that reads them.
 
 use std::fmt;
-use std::io::{BufRead as _, BufReader, Read as _, Write as _};
+use std::io::{BufRead as _, BufReader, ErrorKind, Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
 
 use dynomite_protocol::resp::Request;
@@ -98,7 +98,7 @@ impl Wire {
         self.send(requests);
         let answers = requests.iter().map(|_| self.read());
         let answers: Option<_> = answers.collect();
-        answers.unwrap_or_else(|| panic!("closed or silent after {requests:?}"))
+        answers.unwrap_or_else(|| panic!("closed after {requests:?}"))
     }
 
     /// Every answer until `QUIT`, for requests that get several answers or no answer.
@@ -109,7 +109,9 @@ impl Wire {
 
     fn read(&mut self) -> Option<Answer> {
         let mut line = Vec::new();
-        self.0.read_until(b'\n', &mut line).ok()?;
+        let result = self.0.read_until(b'\n', &mut line);
+        let is_silent = result.is_err_and(|error| error.kind() == ErrorKind::WouldBlock);
+        assert!(!is_silent, "the server neither answers nor closes");
         let line = line.strip_suffix(b"\r\n")?.escape_ascii().to_string();
         let (kind, rest) = line.split_at(1);
         Some(match (kind, rest.parse::<usize>()) {

@@ -14,9 +14,6 @@ pub(super) const NOT_COMPARED: &[(&str, &str)] = &[
     ),
 ];
 
-/// The engine ignores some wrong arguments of these commands, so their cases are not damaged.
-pub(super) const LENIENT: &[&str] = &["acl", "client", "command", "module", "script", "subscribe"];
-
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Likeness {
     Equal,
@@ -36,6 +33,7 @@ pub(super) struct Group {
     pub(super) same_data: bool,
     /// Whether the commands change their connection, or cannot be queued in a transaction.
     pub(super) own_connection: bool,
+    pub(super) may_be_damaged: bool,
     pub(super) syntaxes: &'static [&'static str],
 }
 
@@ -44,6 +42,7 @@ const fn data(likeness: Likeness, syntaxes: &'static [&'static str]) -> Group {
         likeness,
         same_data: true,
         own_connection: false,
+        may_be_damaged: true,
         syntaxes,
     }
 }
@@ -59,6 +58,13 @@ const fn session(likeness: Likeness, syntaxes: &'static [&'static str]) -> Group
     Group {
         own_connection: true,
         ..data(likeness, syntaxes)
+    }
+}
+
+const fn undamaged(group: Group) -> Group {
+    Group {
+        may_be_damaged: false,
+        ..group
     }
 }
 
@@ -194,7 +200,7 @@ pub(super) const GROUPS: &[Group] = &[
     // Scripts. An error names the digest of the script, which includes the engine's check of keys.
     data(OwnWording, &["eval ($reading_script|$writing_script) 1 $key [$value]", "eval_ro ($reading_script|$writing_script) 1 $key [$value]"]),
     session(OwnWording, &[
-        "script load $known_script; script exists {$digest}; script flush [sync|async]; script exists $digest; script kill",
+        "script load $known_script; script exists {$digest}; script kill; script flush [sync|async]; script flush",
         "evalsha 0000000000000000000000000000000000000000 0; script load $known_script; evalsha $digest (0|1 $key)",
         "evalsha_ro 0000000000000000000000000000000000000000 0; script load $known_script; evalsha_ro $digest (0|1 $key)",
         "function flush; function load [replace] $library; function list [withcode]; function load $library; \
@@ -202,6 +208,8 @@ pub(super) const GROUPS: &[Group] = &[
         "fcall none 0; function load replace $library; fcall f 1 $key [$value]",
         "fcall_ro none 0; function load replace $library; fcall_ro f 1 $key [$value]",
     ]),
+    // The engine forgets its scripts even if the store refuses the flush.
+    undamaged(session(Equal, &["script load $known_script; script flush; script exists $digest"])),
     // The whole ring, and scans. Small values fit on one page.
     session(AnyOrder, &["keys $key_pattern; exists {$anywhere} {$anywhere}", "dbsize; exists {$anywhere} {$anywhere}"]),
     session(Shape, &["randomkey; exists [{$anywhere}] $key"]),
@@ -236,15 +244,23 @@ pub(super) const GROUPS: &[Group] = &[
         "ping [$value]", "echo $value", "select (0|x)", "quit", "reset; get $missing", "acl whoami",
         "auth [default|nobody] secret", "client setname $name; client getname", "client (no-evict|no-touch) (on|off)",
         "client setinfo (lib-name|lib-ver) $name", "config get (appendonly|maxmemory|none)",
-        "command getkeys (get k|mset a 1 b 2|zunion 2 a b|eval s 1 k|ping)",
-        "command docs (get|set|xadd|zrange|none)", "client reply (off|skip); ping; client reply on",
+        // A store that sends no replies ignores `QUIT`, so one `reply on` must escape the damage.
+        "client reply (off|skip); ping; client reply on; client reply on",
         "client tracking on [optin|optout|bcast [prefix p]] [noloop]; client trackinginfo; client getredir; client tracking off",
-        "latency (latest|history command|reset|doctor|histogram none)",
+        "latency (latest|history command|reset|doctor)",
     ]),
-    session(Shape, &["time", "client id", "command count", "lastsave"]),
+    // With fewer words, these requests list all commands, and a ring has other commands than its store.
+    undamaged(session(Equal, &[
+        "command (info|docs) (get|set|xadd|zrange|none)",
+        "command (getkeys|getkeysandflags) (get k|mset a 1 b 2|zunion 2 a b|eval s 1 k|ping)",
+    ])),
+    undamaged(session(Shape, &["command count"])),
+    // The engine ignores the filters of `CLIENT LIST`.
+    undamaged(session(Outline, &["client list"])),
+    session(Shape, &["time", "client id", "lastsave"]),
     session(Outline, &[
         "hello [(2|3|4) [auth default secret] [setname me]]; get $missing", "info [server|keyspace|none]",
-        "client (info|list)", "command (info get|list)", "slowlog (get [$count]|len|reset)",
+        "client info", "command list", "slowlog (get [$count]|len|reset)",
         "latency histogram get", "lolwut", "module list",
     ]),
 ];

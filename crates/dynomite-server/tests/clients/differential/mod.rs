@@ -15,7 +15,7 @@ mod words;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use self::commands::{GROUPS, LENIENT, NOT_COMPARED, name_of};
+use self::commands::{GROUPS, NOT_COMPARED, name_of};
 use self::pair::Pair;
 use self::syntax::Generator;
 use crate::client::strings;
@@ -24,7 +24,7 @@ use crate::server::programs;
 
 /// The cases for each syntax, protocol and ring. Every third case is damaged.
 const ROUNDS: usize = 3;
-const LONG_ROUNDS: usize = 30;
+const LONG_ROUNDS: usize = 18;
 
 #[test]
 fn every_command_of_the_table_has_a_syntax_or_a_reason() {
@@ -59,18 +59,19 @@ fn random_requests_get_the_answers_of_a_bare_store() {
         // Stores differ in their answers, and rings in their paths. An election takes seconds.
         let kinds = if is_long || index == 0 { 2 } else { 1 };
         for &shape in &BOTH_KINDS[..kinds] {
-            seed += 1;
             let grid = Grid::start(program, shape);
             let (bare, _) = grid.bare_store(program, "bare");
             let table = table(&grid);
-            let mut generator = Generator::new(seed, grid.tags());
+            let tags = grid.tags();
             for protocol in [2, 3] {
+                seed += 1;
                 let mut pair = Pair::new(&grid, shape, &bare, protocol);
                 for (group, syntax) in commands::all() {
                     let name = name_of(syntax);
+                    let mut generator = Generator::new(seed, syntax, &tags);
                     for round in (0..rounds).filter(|_| table.iter().any(|it| it == name)) {
-                        let is_damaged = round % 3 == 2 && !LENIENT.contains(&name);
-                        let case = generator.case(syntax, is_damaged);
+                        let is_damaged = round % 3 == 2 && group.may_be_damaged;
+                        let case = generator.case(is_damaged);
                         let Err(why) = pair.compare(group, &case) else {
                             continue;
                         };

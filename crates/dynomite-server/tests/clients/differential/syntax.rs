@@ -45,6 +45,7 @@ impl fmt::Display for Case {
 
 pub(super) struct Generator {
     state: u64,
+    syntax: &'static str,
     /// A hash tag for each node of a rack.
     tags: Vec<String>,
     /// The tag of the current case.
@@ -54,10 +55,13 @@ pub(super) struct Generator {
 }
 
 impl Generator {
-    pub(super) fn new(seed: u64, tags: Vec<String>) -> Self {
+    /// Each syntax has random numbers of its own, so that a new syntax changes no other case.
+    pub(super) fn new(seed: u64, syntax: &'static str, tags: &[String]) -> Self {
+        let mix = |state: u64, byte| state.wrapping_mul(31).wrapping_add(u64::from(byte));
         Self {
-            state: seed,
-            tags,
+            state: syntax.bytes().fold(seed, mix),
+            syntax,
+            tags: tags.to_vec(),
             tag: String::new(),
             keys: Vec::new(),
         }
@@ -75,9 +79,9 @@ impl Generator {
         choices[self.below(choices.len())].clone()
     }
 
-    pub(super) fn case(&mut self, syntax: &str, is_damaged: bool) -> Case {
+    pub(super) fn case(&mut self, is_damaged: bool) -> Case {
         self.tag = self.pick(&self.tags.clone());
-        let mut requests = self.requests(syntax);
+        let mut requests = self.requests(self.syntax);
         let (mut setup, mut keys) = (Vec::new(), Vec::new());
         for (key, content) in std::mem::take(&mut self.keys) {
             for mut request in self.requests(content) {
@@ -104,7 +108,7 @@ impl Generator {
             requests,
             keys,
             is_damaged,
-            is_queued: !is_damaged && !syntax.contains("$anywhere") && self.below(4) == 0,
+            is_queued: !is_damaged && !self.syntax.contains("$anywhere") && self.below(4) == 0,
         }
     }
 
