@@ -11,14 +11,17 @@
 #[path = "../rig/mod.rs"]
 mod rig;
 
+mod candidate;
 mod clock;
 mod connection;
 mod race;
 mod relay;
 mod ring;
 mod server;
+mod usage;
 
 mod each_store;
 mod load;
 mod measured;
 mod races;
+mod side_by_side;

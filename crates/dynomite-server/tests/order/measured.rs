@@ -1,5 +1,6 @@
 //! The measurements of `cargo xtask bench order`. Without its parameters, only one failover runs.
 
+use std::net::SocketAddr;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
@@ -7,15 +8,14 @@ use serde_json::{Value, json};
 
 use crate::connection::Reply;
 use crate::ring::{Ring, Shape};
+use crate::usage;
 
 /// The variable with the parameters: `benchmark` and `earlier` (programs), `requests` and `rounds`.
 const WANTED: &str = "DYNOMITE_BENCH_ORDER";
 /// Connections to all nodes together.
-const CONNECTIONS: u32 = 48;
+pub const CONNECTIONS: u32 = 48;
 /// The time of a message between far racks, in one direction.
 const BETWEEN_RACKS: Duration = Duration::from_millis(1);
-/// The unit of processor time in `/proc`.
-const TICKS_PER_SECOND: f64 = 100.0;
 
 #[test]
 fn a_client_counts_on_through_a_failover() {
@@ -68,14 +68,14 @@ fn loads(wanted: &Value) -> Vec<Value> {
                 } else {
                     0
                 };
-                for load in Load::all(wanted, is_far) {
+                for load in BenchmarkLoad::all(wanted, is_far) {
                     let (through, racks) = if load.through_all {
                         ("all nodes", ring.racks())
                     } else {
                         ("one node", vec![one])
                     };
                     let mut figures = load.measure(&ring, &racks);
-                    let Load {
+                    let BenchmarkLoad {
                         command, pipeline, ..
                     } = load;
                     figures["name"] =
@@ -90,17 +90,21 @@ fn loads(wanted: &Value) -> Vec<Value> {
     measured
 }
 
-struct Load<'a> {
-    program: &'a str,
-    command: &'a str,
-    pipeline: u32,
+/// One run of `redis-benchmark`.
+pub struct BenchmarkLoad<'a> {
+    pub program: &'a str,
+    pub command: &'a str,
+    pub pipeline: u32,
     /// To all nodes together.
-    requests: u32,
-    connections: u32,
-    through_all: bool,
+    pub requests: u32,
+    pub connections: u32,
+    pub keys: u32,
+    /// The size of a value.
+    pub bytes: usize,
+    pub through_all: bool,
 }
 
-impl<'a> Load<'a> {
+impl<'a> BenchmarkLoad<'a> {
     /// Between far racks latency is measured, so few clients leave the processors idle.
     fn all(wanted: &'a Value, is_far: bool) -> Vec<Self> {
         let requests = u32::try_from(wanted["requests"].as_u64().unwrap()).unwrap();
@@ -118,6 +122,8 @@ impl<'a> Load<'a> {
                     pipeline,
                     requests,
                     connections,
+                    keys: 100_000,
+                    bytes: 100,
                     through_all,
                 }));
             }
@@ -129,7 +135,7 @@ impl<'a> Load<'a> {
     fn measure(&self, ring: &Ring, racks: &[usize]) -> Value {
         let nodes = u32::try_from(racks.len()).unwrap();
         let before = processor_seconds(ring);
-        let start = |rack: &usize| self.start(ring, *rack, nodes);
+        let start = |rack: &usize| self.start(ring.node(*rack).clients, nodes);
         let clients: Vec<Child> = racks.iter().map(start).collect();
         let lines: Vec<Vec<f64>> = clients.into_iter().map(figures_of).collect();
         let used = processor_seconds(ring) - before;
@@ -143,15 +149,17 @@ impl<'a> Load<'a> {
         })
     }
 
-    fn start(&self, ring: &Ring, rack: usize, nodes: u32) -> Child {
-        let address = ring.node(rack).clients;
+    /// Starts one node's share of the load.
+    pub fn start(&self, address: SocketAddr, nodes: u32) -> Child {
         Command::new(self.program)
             .args(["-h", &address.ip().to_string()])
             .args(["-p", &address.port().to_string()])
             .args(["-c", &(self.connections / nodes).to_string()])
             .args(["-n", &(self.requests / nodes).to_string()])
             .args(["-P", &self.pipeline.to_string()])
-            .args(["-t", self.command, "-r", "100000", "-d", "100", "--csv"])
+            .args(["-r", &self.keys.to_string()])
+            .args(["-d", &self.bytes.to_string()])
+            .args(["-t", self.command, "--csv"])
             .stdout(Stdio::piped())
             .spawn()
             .unwrap()
@@ -159,7 +167,7 @@ impl<'a> Load<'a> {
 }
 
 /// The numbers in the last line of a `redis-benchmark --csv`.
-fn figures_of(client: Child) -> Vec<f64> {
+pub fn figures_of(client: Child) -> Vec<f64> {
     let output = client.wait_with_output().unwrap();
     let text = String::from_utf8_lossy(&output.stdout);
     assert!(output.status.success(), "redis-benchmark failed: {text}");
@@ -173,13 +181,8 @@ fn figures_of(client: Child) -> Vec<f64> {
 fn processor_seconds(ring: &Ring) -> f64 {
     let number = |text: &str| text.parse::<f64>().unwrap();
     let of_rack = |rack| {
-        let pid = ring.node(rack).pid().as_raw_nonzero();
-        let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap();
-        let after_name = stat.rsplit_once(") ").unwrap().1.split(' ');
-        // User time and system time.
-        let ticks: f64 = after_name.skip(11).take(2).map(number).sum();
         let mut store = ring.store(rack);
-        ticks / TICKS_PER_SECOND
+        usage::processor_seconds(ring.node(rack).pid())
             + number(&store.info("used_cpu_user"))
             + number(&store.info("used_cpu_sys"))
     };

@@ -16,8 +16,9 @@ use crate::connection::{Connection, Reply};
 use crate::relay::Relay;
 use crate::rig::{Dir, Node, PATIENCE, Provider, eventually, socket_dir};
 use crate::server::{Server, programs};
+use crate::usage;
 
-const TOKEN: u32 = 1_383_429_731;
+pub const TOKEN: u32 = 1_383_429_731;
 const OWN_ENGINE: &str = env!("CARGO_BIN_EXE_dynomite");
 
 /// Two rings at once starve a small machine, and a starved leader is replaced.
@@ -53,6 +54,11 @@ impl Shape {
 
     pub const THREE_AT_ONE: Self = Self {
         racks: 3,
+        ..Self::TWO_AT_ONE
+    };
+
+    pub const ONE_NODE: Self = Self {
+        racks: 1,
         ..Self::TWO_AT_ONE
     };
 
@@ -296,17 +302,7 @@ impl Ring {
 
     /// The most memory that any engine has had, in MiB.
     pub fn peak_mebibytes(&self) -> usize {
-        let peak = |rack| {
-            let pid = self.node(rack).pid().as_raw_nonzero();
-            let status = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap();
-            let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));
-            line.unwrap()
-                .trim_end_matches("kB")
-                .trim()
-                .parse::<usize>()
-                .unwrap()
-                / 1024
-        };
+        let peak = |rack| usage::kibibytes(self.node(rack).pid(), "VmHWM") / 1024;
         self.racks().into_iter().map(peak).max().unwrap()
     }
 
@@ -393,7 +389,7 @@ fn name_of(rack: usize) -> String {
 }
 
 /// A free port below the range of outgoing connections, which could take it before the engine does.
-fn free_port() -> u16 {
+pub fn free_port() -> u16 {
     static GIVEN: AtomicU32 = AtomicU32::new(0);
     loop {
         let next = std::process::id() % 100 * 100 + GIVEN.fetch_add(1, Ordering::Relaxed);

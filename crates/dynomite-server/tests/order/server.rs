@@ -33,7 +33,7 @@ pub fn programs() -> Vec<PathBuf> {
 
 pub struct Server {
     child: Child,
-    socket: PathBuf,
+    pub socket: PathBuf,
     /// On 127.0.0.1, for stores that copy this store.
     pub port: u16,
 }
