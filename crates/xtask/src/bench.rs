@@ -1,6 +1,7 @@
 //! `cargo xtask bench`: measures side by side, and writes the results into the
 //! documentation.
 
+mod engine;
 mod order;
 mod rings;
 mod snapshot;
@@ -18,6 +19,9 @@ use crate::{cluster, suite, workspace};
 /// The benchmarks.
 #[derive(Subcommand)]
 pub(crate) enum Command {
+    /// The engine against nutcracker, a bare store, and Netflix's engine if `DYNOMITE_C` names it:
+    /// processor time, throughput, and memory with idle clients.
+    Engine(engine::EngineBenchOptions),
     /// Warm-ups against a bare `REPLICAOF`, how soon a dead node leaves the endpoints, and what many
     /// rings cost.
     Operator {
@@ -72,6 +76,7 @@ struct WarmUpRound {
 /// Measures, prints, and writes the page.
 pub(crate) fn run(command: &Command) -> Result<()> {
     match command {
+        Command::Engine(options) => engine::run(options),
         Command::Operator {
             mebibytes,
             rounds,
@@ -116,11 +121,14 @@ fn operator(mebibytes: u64, rounds: usize, cluster: &cluster::ClusterOptions) ->
     ensure!(!rounds.is_empty(), "nothing was measured");
     let table = table(mebibytes, &rounds);
     println!("\n{table}");
-    let picture = bars(&[
-        ("bare REPLICAOF", median(&rounds, |round| round.bare)),
-        ("the node's own copy", median(&rounds, |round| round.copied)),
-        ("dead to serving again", median(&rounds, |round| round.back)),
-    ]);
+    let picture = bars(
+        "s",
+        &[
+            ("bare REPLICAOF", median(&rounds, |round| round.bare)),
+            ("the node's own copy", median(&rounds, |round| round.copied)),
+            ("dead to serving again", median(&rounds, |round| round.back)),
+        ],
+    );
     let root = workspace::root();
     fs::write(root.join("docs/images/warm-up.svg"), picture)?;
     let section =
@@ -183,22 +191,22 @@ fn rows_of(rounds: usize, rows: &[(String, String, String)]) -> String {
     text
 }
 
-/// Horizontal bars of seconds.
-fn bars(values: &[(&str, f64)]) -> String {
+/// Horizontal bars of values in one unit.
+fn bars(unit: &str, values: &[(&str, f64)]) -> String {
     const WIDTH: f64 = 640.0;
     const LABELS: f64 = 190.0;
     const ROW: f64 = 34.0;
     let longest = values.iter().map(|(_, value)| *value).fold(0.1, f64::max);
     let mut text = String::new();
     let mut y = 10.0;
-    for (name, seconds) in values {
-        let length = seconds / longest * (WIDTH - LABELS - 70.0);
+    for (name, value) in values {
+        let length = value / longest * (WIDTH - LABELS - 70.0);
         // Writing to memory does not fail.
         let _ = writeln!(
             text,
             "<text x=\"{}\" y=\"{}\" text-anchor=\"end\">{name}</text>\
              <rect x=\"{LABELS}\" y=\"{y}\" width=\"{length:.0}\" height=\"20\" rx=\"3\" fill=\"#3b7dd8\"/>\
-             <text x=\"{:.0}\" y=\"{}\">{seconds:.1} s</text>",
+             <text x=\"{:.0}\" y=\"{}\">{value:.1} {unit}</text>",
             LABELS - 10.0,
             y + 15.0,
             LABELS + length + 8.0,

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, ensure};
 use serde::Deserialize;
+use serde::de::DeserializeOwned;
 
 use super::{load, median, replace_section};
 use crate::stage::{Stage, Stages};
@@ -67,7 +68,9 @@ pub(super) fn run(from: &str, requests: u32, rounds: usize) -> Result<()> {
     stages.run("build", |stage| {
         process::run(process::cargo().args(TEST).arg("--no-run"), stage)
     })?;
-    let rounds = stages.run("measure", |stage| measure(store, &wanted, stage))?;
+    let rounds: Vec<OrderRound> = stages.run("measure", |stage| {
+        measure(&TEST, store, ("DYNOMITE_BENCH_ORDER", &wanted), stage)
+    })?;
     let processors = std::thread::available_parallelism().map_or(1, usize::from);
     let section = format!(
         "{processors} processors for engines, stores and clients; programs that ran or waited in \
@@ -102,7 +105,7 @@ fn build_earlier(commit: &str, stage: &Stage) -> Result<PathBuf> {
 
 /// Writes a script that runs the `redis-benchmark` of the store's image. `store` is the script that
 /// runs the server with that image's libraries.
-fn benchmark_beside(store: &Path) -> Result<PathBuf> {
+pub(super) fn benchmark_beside(store: &Path) -> Result<PathBuf> {
     const SERVER: &str = "/redis-server'";
     let text = fs::read_to_string(store).with_context(|| store.display().to_string())?;
     ensure!(text.contains(SERVER), "{} is not Redis", store.display());
@@ -112,19 +115,25 @@ fn benchmark_beside(store: &Path) -> Result<PathBuf> {
     Ok(script)
 }
 
-fn measure(store: &Path, wanted: &serde_json::Value, stage: &Stage) -> Result<Vec<OrderRound>> {
+/// Runs a test with its parameters in a variable, and returns the rounds that the test prints.
+pub(super) fn measure<R: DeserializeOwned>(
+    test: &[&str],
+    store: &Path,
+    (variable, wanted): (&str, &serde_json::Value),
+    stage: &Stage,
+) -> Result<Vec<R>> {
     let printed = process::run(
         process::cargo()
-            .args(TEST)
+            .args(test)
             .args(["--", "--nocapture"])
             .env("DYNOMITE_STORES", store)
-            .env("DYNOMITE_BENCH_ORDER", wanted.to_string()),
+            .env(variable, wanted.to_string()),
         stage,
     )?;
     let lines = printed
         .lines()
         .filter_map(|line| line.strip_prefix("measured "));
-    let rounds: Vec<OrderRound> = lines.map(serde_json::from_str).collect::<Result<_, _>>()?;
+    let rounds: Vec<R> = lines.map(serde_json::from_str).collect::<Result<_, _>>()?;
     ensure!(!rounds.is_empty(), "nothing was measured: {printed}");
     Ok(rounds)
 }

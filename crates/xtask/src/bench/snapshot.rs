@@ -82,17 +82,20 @@ pub(super) fn run(mebibytes: u64, rounds: usize, program: Option<&Path>) -> Resu
     );
     println!("\n{table}");
     let of = |of: fn(&SnapshotRound) -> f64| median(&rounds, of);
-    let picture = bars(&[
-        ("redis-cli --rdb", of(|r| r.dump)),
-        ("plain upload", of(|r| r.upload)),
-        ("snapshot", of(|r| r.backup.seconds)),
-        ("compressed, encrypted", of(|r| r.sealed.seconds)),
-        ("start from a disk", of(|r| r.cold)),
-        ("start from memory", of(|r| r.warm)),
-        ("restore: staged", of(|r| r.staged.seconds)),
-        ("restore: loaded", of(|r| r.loaded.seconds)),
-        ("restore: direct", of(|r| r.direct.seconds)),
-    ]);
+    let picture = bars(
+        "s",
+        &[
+            ("redis-cli --rdb", of(|r| r.dump)),
+            ("plain upload", of(|r| r.upload)),
+            ("snapshot", of(|r| r.backup.seconds)),
+            ("compressed, encrypted", of(|r| r.sealed.seconds)),
+            ("start from a disk", of(|r| r.cold)),
+            ("start from memory", of(|r| r.warm)),
+            ("restore: staged", of(|r| r.staged.seconds)),
+            ("restore: loaded", of(|r| r.loaded.seconds)),
+            ("restore: direct", of(|r| r.direct.seconds)),
+        ],
+    );
     let root = workspace::root();
     fs::write(root.join("docs/images/snapshot.svg"), picture)?;
     let section =
