@@ -1,5 +1,6 @@
 //! Commands that the engine answers without a store: `HELLO`, `CLIENT`, `COMMAND` and the like.
 
+use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
 use bytes::{Bytes, BytesMut};
@@ -13,7 +14,7 @@ use crate::limits::MAX_CLIENT_NAME;
 use crate::now::Now;
 use crate::output::SessionId;
 use crate::routing::RequestPlan;
-use crate::session::{ClientState, Replies, Role};
+use crate::session::{ClientState, Replies};
 
 /// The Redis version shown to clients that ask: its commands are the ones passed on.
 const REDIS_VERSION: &[u8] = b"7.0.0";
@@ -212,6 +213,28 @@ impl Engine {
         found.map(|(id, _)| id)
     }
 
+    fn list_clients(&self, request: &Request) -> RequestPlan {
+        let filter = request.arg(2).to_ascii_lowercase();
+        let kind = request.arg(3).to_ascii_lowercase();
+        let numbers: Option<BTreeSet<i64>> =
+            (3..request.len()).map(|at| request.number(at)).collect();
+        let is_wanted: &dyn Fn(&ClientState) -> bool =
+            match (request.len(), &filter[..], &kind[..], &numbers) {
+                (2, ..) => &|_| true,
+                (4, b"type", b"normal", _) => &|it| it.subscriptions.is_empty(),
+                (4, b"type", b"pubsub", _) => &|it| !it.subscriptions.is_empty(),
+                (4, b"type", b"master" | b"primary" | b"replica" | b"slave", _) => &|_| false,
+                (4.., b"id", _, Some(numbers)) => &|it| numbers.contains(&it.number.cast_signed()),
+                _ => return error("ERR syntax error"),
+            };
+        let clients = self.sessions.values().filter_map(|it| it.client());
+        let lines: String = clients
+            .filter(|it| is_wanted(it))
+            .map(client_line)
+            .collect();
+        RequestPlan::Answer(write::bulk_reply(lines.as_bytes()))
+    }
+
     fn unblock_client(&mut self, request: &Request) -> RequestPlan {
         let with_error = match request.arg(3).to_ascii_lowercase().as_slice() {
             b"" | b"timeout" => false,
@@ -271,17 +294,7 @@ impl Engine {
                 let line = self.client_mut(id).map(|client| client_line(client));
                 RequestPlan::Answer(write::bulk_reply(line.unwrap_or_default().as_bytes()))
             }
-            (b"list", _) => {
-                let lines: String = self
-                    .sessions
-                    .values()
-                    .filter_map(|session| match &session.role {
-                        Role::Client(client) => Some(client_line(client)),
-                        Role::Peer(_) | Role::Store => None,
-                    })
-                    .collect();
-                RequestPlan::Answer(write::bulk_reply(lines.as_bytes()))
-            }
+            (b"list", _) => self.list_clients(request),
             (b"unblock", 3 | 4) => self.unblock_client(request),
             (b"reply", 3) => self.set_replies(id, request.arg(2)),
             (b"tracking", 3..) => {
@@ -368,7 +381,7 @@ fn usable() -> impl Iterator<Item = &'static Command> {
 
 fn describe_commands(command: &Command, request: &Request) -> RequestPlan {
     let mut out = BytesMut::new();
-    if request.len() == 1 {
+    if request.len() == 1 || request.len() == 2 && request.arg(1).eq_ignore_ascii_case(b"info") {
         write::array(&mut out, usable().count());
         usable().for_each(|command| describe(&mut out, command));
         return RequestPlan::Answer(out.freeze());

@@ -15,6 +15,7 @@ fn a_node_answers_questions_as_its_store_does_but_keeps_secrets() {
             "SET k v; MEMORY USAGE k; MEMORY USAGE none; ACL WHOAMI",
             "SLOWLOG RESET; SLOWLOG GET 0; LATENCY LATEST; LATENCY RESET",
             "XGROUP HELP; OBJECT HELP; COMMAND GETKEYS SORT a STORE b; CLIENT UNBLOCK 999",
+            "CLIENT LIST x; CLIENT LIST ID 999; CLIENT LIST TYPE pubsub",
             "CLIENT GETREDIR; CLIENT TRACKINGINFO; CLIENT CACHING yes; CLIENT TRACKING maybe",
             "CLIENT TRACKING ON PREFIX a; CLIENT TRACKING ON BCAST OPTIN; CLIENT REPLY maybe",
             "CLIENT TRACKING ON OPTIN NOLOOP; CLIENT CACHING yes; CLIENT GETREDIR; CLIENT CACHING no",
@@ -30,6 +31,7 @@ fn a_node_answers_questions_as_its_store_does_but_keeps_secrets() {
             "CLIENT NO-EVICT on; CLIENT NO-TOUCH off; CLIENT MAINT_NOTIFICATIONS ON moving-endpoint-type none",
             "+OK; +OK; +OK",
         );
+        assert_eq!(client.ask("COMMAND INFO"), client.ask("COMMAND"));
         client.send("CLIENT REPLY SKIP; INCR n; INCR n; CLIENT REPLY OFF; INCR n; NOSUCH");
         client.send("CLIENT REPLY SKIP; INCR n; INCR n; CLIENT REPLY ON; GET n");
         assert_eq!(client.answers(3), ":2; +OK; \"5\"");
