@@ -176,7 +176,7 @@ fn the_question_names_the_true_moment_and_the_backup_that_exists() {
         "metadata": {"name": "monday", "namespace": "data", "uid": "backup-uid"},
         "spec": {"cluster": "ring"},
         "status": {"phase": "Completed", "store": "main", "clusterUid": "cluster-uid",
-                   "finishedAt": "2026-01-01T00:05:40Z"},
+                   "completedAt": "2026-01-01T00:05:40Z"},
     });
     let backup = serde_json::from_value(backup).expect("a backup");
     world.observed.backups.insert("monday".to_owned(), backup);
