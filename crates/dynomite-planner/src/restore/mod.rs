@@ -292,7 +292,7 @@ pub(crate) fn advance(
         RestorePhase::Holding => hold(view, restore, &mut status),
         RestorePhase::Loading if gives_up => {
             let why = "a person has given it up";
-            stage_and_load::give_up(&mut status, "Aborted", why, view.now);
+            roll_back::begin(&mut status, "Aborted", why, view.now);
         }
         RestorePhase::Loading => stage_and_load::load(view, restore, &mut status),
         RestorePhase::Leveling => leveling::level(view, restore, &mut status),

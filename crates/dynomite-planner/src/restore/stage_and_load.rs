@@ -1,4 +1,4 @@
-//! Staging and loading, token by token: choosing the node, following its reports, and giving up.
+//! Staging and loading, token by token: choosing the node, following its reports, and committing.
 
 use dynomite_api::contract::{NodeReport, RestoreReport, RestoreState};
 use dynomite_api::crd::{DynomiteRestore, DynomiteRestoreStatus, RestorePhase, RestoreTokenStatus};
@@ -9,8 +9,8 @@ use super::limits::{self, progress};
 use super::node_data::{Data, data, record_as_old};
 use super::token_state::{Stateful, TokenState};
 use super::{
-    HOLD_PATIENCE, RestoreView, active_nodes, chosen, concerns, count, end, in_words, set_phase,
-    uid,
+    HOLD_PATIENCE, RestoreView, active_nodes, chosen, concerns, count, end, in_words, roll_back,
+    set_phase, uid,
 };
 use crate::ring::Node;
 
@@ -362,7 +362,7 @@ pub(super) fn load(
         let outcome = follow(view, &id, &mut token, failures);
         status.tokens[index] = token;
         if let Err(why) = outcome {
-            return give_up(status, "NotLoaded", &why, view.now);
+            return roll_back::begin(status, "NotLoaded", &why, view.now);
         }
     }
     count(status);
@@ -403,83 +403,10 @@ pub(super) fn load(
     };
     let since = status.loaded_at.get_or_insert(Time(view.now)).0;
     if view.now.duration_since(since) > HOLD_PATIENCE {
-        return late(view, status, (reason, &missing), &active_nodes);
+        return roll_back::begin_or_wait(view, status, (reason, &missing), &active_nodes);
     }
     let message = format!("waits for {missing}");
     set_phase(status, RestorePhase::Loading, reason, &message, view.now);
-}
-
-/// All tokens are loaded, and the wait for the commit has timed out. The ring rolls back, unless a
-/// token would have no data afterwards.
-fn late(
-    view: &RestoreView<'_>,
-    status: &mut DynomiteRestoreStatus,
-    (reason, missing): (&str, &str),
-    active_nodes: &[(&str, String)],
-) {
-    let lost = status.tokens.iter();
-    let lost = lost.filter(|token| !has_way_back(view, status, token));
-    let lost: Vec<String> = lost.map(|token| token.token.to_string()).collect();
-    // When every node answers, waiting cannot bring the old data back.
-    let limit = limits::for_ring(view, limits::NODES);
-    if lost.is_empty()
-        || active_nodes.is_empty() && limits::has_passed(&mut status.loaded_at, limit, view.now)
-    {
-        let why = format!("all had loaded, and the ring waited in vain for {missing}");
-        return give_up(status, reason, &why, view.now);
-    }
-    let message = format!("waits for {missing}");
-    if active_nodes.is_empty() {
-        let message = format!(
-            "{message}, for at most {} min; set spec.abort to end the restore now",
-            limit.as_mins()
-        );
-        return set_phase(status, RestorePhase::Loading, reason, &message, view.now);
-    }
-    let pods: Vec<&str> = active_nodes.iter().map(|(name, _)| *name).collect();
-    let message = format!(
-        "{message}. No reachable node has the old data of token {}, so the ring does not roll \
-         back. Bring these nodes back, or let the new data take its place without them: \
-         kubectl delete pod {} --namespace {}",
-        lost.join(", "),
-        pods.join(" "),
-        view.cluster.id.namespace
-    );
-    set_phase(
-        status,
-        RestorePhase::Loading,
-        "NoWayBack",
-        &message,
-        view.now,
-    );
-}
-
-/// Whether the old data of a token is available: on a node that answers, or saved by the node that has
-/// loaded.
-fn has_way_back(
-    view: &RestoreView<'_>,
-    status: &DynomiteRestoreStatus,
-    token: &RestoreTokenStatus,
-) -> bool {
-    let kept = |node: &Node<'_>| {
-        let answers = node.report.is_ok() && !node.terminating();
-        answers && node.may_be_proven() && data(status, node) == Data::Old
-    };
-    view.ring.holders(token.token).any(kept)
-        || super::node_orders::reverts(view.ring, status, token)
-}
-
-/// Begins the roll-back.
-pub(super) fn give_up(status: &mut DynomiteRestoreStatus, reason: &str, why: &str, now: Timestamp) {
-    for token in &mut status.tokens {
-        // A new attempt keeps reports of the load apart from reports of the roll-back.
-        token.attempt += 1;
-        token.not_before = None;
-        token.enter(TokenState::Waiting);
-    }
-    status.loaded_at = None;
-    count(status);
-    set_phase(status, RestorePhase::RollingBack, reason, why, now);
 }
 
 pub(super) fn chosen_is(token: &RestoreTokenStatus, node: &Node<'_>) -> bool {
