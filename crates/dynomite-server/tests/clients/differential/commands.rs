@@ -27,6 +27,7 @@ pub(super) enum Likeness {
     Outline,
 }
 
+#[derive(Clone, Copy)]
 pub(super) struct Group {
     pub(super) likeness: Likeness,
     /// Whether both servers have the same data afterwards.
