@@ -113,7 +113,7 @@ impl Wire {
         let is_silent = result.is_err_and(|error| error.kind() == ErrorKind::WouldBlock);
         assert!(!is_silent, "the server neither answers nor closes");
         let line = line.strip_suffix(b"\r\n")?.escape_ascii().to_string();
-        let (kind, rest) = line.split_at(1);
+        let (kind, rest) = line.split_at(line.len().min(1));
         Some(match (kind, rest.parse::<usize>()) {
             ("$" | "=", Ok(length)) => {
                 let mut bytes = vec![0; length + 2];

@@ -204,11 +204,13 @@ pub(super) const GROUPS: &[Group] = &[
         "script load $known_script; script exists {$digest}; script kill; script flush [sync|async]; script flush",
         "evalsha 0000000000000000000000000000000000000000 0; script load $known_script; evalsha $digest (0|1 $key)",
         "evalsha_ro 0000000000000000000000000000000000000000 0; script load $known_script; evalsha_ro $digest (0|1 $key)",
-        "function flush; function load [replace] $library; function list [withcode]; function load $library; \
+        "function flush; function load [replace] $library; function load $library; \
          function stats; function delete (l|none); function kill",
         "fcall none 0; function load replace $library; fcall f 1 $key [$value]",
         "fcall_ro none 0; function load replace $library; fcall_ro f 1 $key [$value]",
     ]),
+    // A store repeats a wrong option of `FUNCTION LIST` with its line ends, which is not valid RESP.
+    undamaged(session(OwnWording, &["function flush; function load $library; function list [withcode]"])),
     // The engine forgets its scripts even if the store refuses the flush.
     undamaged(session(Equal, &["script load $known_script; script flush; script exists $digest"])),
     // The whole ring, and scans. Small values fit on one page.
