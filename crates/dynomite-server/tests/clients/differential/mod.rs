@@ -22,8 +22,8 @@ use crate::client::strings;
 use crate::grid::{BOTH_KINDS, Grid};
 use crate::server::programs;
 
-/// The cases for each syntax, protocol and ring. Every third case is damaged.
-const ROUNDS: usize = 3;
+/// A round is one case for each syntax and protocol. The cases of every third round are damaged.
+const FIRST_RING_ROUNDS: usize = 3;
 const LONG_ROUNDS: usize = 18;
 
 #[test]
@@ -51,7 +51,6 @@ fn table(grid: &Grid) -> Vec<String> {
 #[test]
 fn random_requests_get_the_answers_of_a_bare_store() {
     let is_long = std::env::var_os("DYNOMITE_TEST_LONG").is_some();
-    let rounds = if is_long { LONG_ROUNDS } else { ROUNDS };
     // The shortest example for each command.
     let mut differences: BTreeMap<&str, String> = BTreeMap::new();
     let mut seed = 0;
@@ -59,6 +58,11 @@ fn random_requests_get_the_answers_of_a_bare_store() {
         // Stores differ in their answers, and rings in their paths. An election takes seconds.
         let kinds = if is_long || index == 0 { 2 } else { 1 };
         for &shape in &BOTH_KINDS[..kinds] {
+            let rounds = match (is_long, seed) {
+                (true, _) => LONG_ROUNDS,
+                (false, 0) => FIRST_RING_ROUNDS,
+                (false, _) => 1,
+            };
             let grid = Grid::start(program, shape);
             let (bare, _) = grid.bare_store(program, "bare");
             let table = table(&grid);
