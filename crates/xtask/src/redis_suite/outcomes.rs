@@ -63,9 +63,9 @@ impl UnitOutcomes {
         unit
     }
 
-    /// Whether the driver reached the end of the unit.
+    /// Whether the driver reached the end of the unit, and left out no block.
     pub(super) fn is_complete(&self) -> bool {
-        self.complete
+        self.complete && self.aborts.is_empty()
     }
 
     pub(super) fn begun(&self) -> usize {
@@ -103,5 +103,7 @@ mod tests {
         assert_eq!(loss("hangs", 0), Some(Loss::TimeLimit));
         assert_eq!(loss("later", 0), Some(Loss::NotRun));
         assert!(!unit.is_complete());
+        assert!(UnitOutcomes::parse("@@\tend\n").is_complete());
+        assert!(!UnitOutcomes::parse("@@\tabort\twhy\n@@\tend\n").is_complete());
     }
 }
