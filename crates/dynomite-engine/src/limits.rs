@@ -109,9 +109,9 @@ pub const MAX_SCRIPTS_BYTES: usize = 8 * 1024 * 1024;
 /// Bytes of one cached script; a longer script cannot be called by its digest.
 pub const MAX_SCRIPT_BYTES: usize = 256 * 1024;
 
-/// Bytes by which a forwarded request may grow: a script replaces its digest, absolute times
-/// replace relative times.
-pub const MAX_GROWTH: usize = MAX_SCRIPT_BYTES + 1024;
+/// Bytes by which a forwarded request may grow: a script replaces its digest and gets its guard,
+/// absolute times replace relative times.
+pub const MAX_GROWTH: usize = MAX_SCRIPT_BYTES + 4096;
 
 /// Bytes of requests that the engine keeps for its clients, such as queued transactions.
 pub const MAX_KEPT_BYTES: usize = 256 * 1024 * 1024;

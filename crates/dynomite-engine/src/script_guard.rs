@@ -13,7 +13,9 @@ const SCRIPT: &str = "local redis,server do local R=_G.redis CHECKS end ";
 /// Replaces `redis`. `HASHED` is the part of key `k` that places it.
 const CHECKS: &str = "local own={} local function hashed(k) HASHED end \
     for _,k in ipairs(KEYS) do own[hashed(k)]=true end \
-    local function checked(call,fail) return function(...) KEYLESS \
+    local function objection(...) OBJECTION end \
+    local function checked(call,fail) return function(...) \
+    local why=objection(...) if why then return fail(why) end \
     for _,k in ipairs(R.pcall('COMMAND','GETKEYS',...)) do if not own[hashed(k)] then \
     return fail('Dynomite: Script attempted to access the undeclared key '..string.format('%q',k:sub(1,64))..\
     ', which may be on another node: pass it in KEYS, or give it the hash tag of a key in KEYS') \
@@ -37,13 +39,31 @@ const LIBRARY: &str = "local function dynomite_api() return redis end local redi
 const BEGIN: &[u8] = b"--[[dynomite guard]]";
 const END: &[u8] = b"--[[end of dynomite guard]]";
 
-/// A script without keys would take the keys of one node for those of the ring.
-const KEYLESS: &str = "local c=tostring((...)):lower() \
-    if (' keys scan dbsize randomkey flushdb flushall swapdb '):find(' '..c..' ',1,true) then \
-    return fail('Dynomite: '..c:upper()..' in a script reaches one node of the ring only: \
-    send it outside the script') end";
+/// The error for a call that reaches keys without naming them, or leaves database 0.
+///
+/// A pattern is `bound` if its literal start has the whole hash tag of a declared key. All its matches
+/// are then on this node. `SORT` has only the wildcard `*`, and the last `MATCH` of a `SCAN` counts.
+const OBJECTION: &str = "local c=tostring((...)):upper() \
+    if not (' KEYS SCAN DBSIZE RANDOMKEY FLUSHDB FLUSHALL SWAPDB SORT SORT_RO SELECT MOVE COPY ')\
+    :find(' '..c..' ',1,true) then return end \
+    local a={...} for i=1,#a do a[i]=tostring(a[i]) end \
+    local function bound(p,wild) p=p:match('^[^'..wild..']*') local h=hashed(p) return h~=p and own[h] end \
+    if c=='SORT' or c=='SORT_RO' then for i=3,#a-1 do local w=a[i]:upper() \
+    if (w=='BY' or w=='GET') and a[i+1]:find('*',1,true) and not bound(a[i+1],'*') then \
+    return 'Dynomite: BY and GET of SORT name keys that may be on other nodes: \
+    begin each pattern with the hash tag of a key in KEYS' end end \
+    elseif c=='SELECT' or c=='MOVE' or c=='COPY' then \
+    local leaves=c=='MOVE' or c=='SELECT' and a[2]~='0' \
+    for i=4,#a-1 do leaves=leaves or a[i]:upper()=='DB' and a[i+1]~='0' end \
+    return leaves and 'DB index is out of range: a ring has one database, number 0; \
+    remove '..c..' from the script' \
+    else local p=c=='KEYS' and a[2] \
+    if c=='SCAN' then for i=3,#a-1,2 do if a[i]:upper()=='MATCH' then p=a[i+1] end end end \
+    if not (p and bound(p,'*?[\\\\')) then \
+    return 'Dynomite: '..c..' in a script reaches one node of the ring only: send it outside the script'..\
+    (p and ', or begin its pattern with the hash tag of a key in KEYS' or '') end end";
 
-fn filled(template: &str, tag: Option<HashTag>, keyless: &str) -> String {
+fn filled(template: &str, tag: Option<HashTag>) -> String {
     let hashed = tag.map_or_else(
         || "return k".to_owned(),
         |HashTag { open, close }| {
@@ -54,15 +74,7 @@ fn filled(template: &str, tag: Option<HashTag>, keyless: &str) -> String {
         },
     );
     let checks = CHECKS.replace("HASHED", &hashed);
-    template.replace("CHECKS", &checks.replace("KEYLESS", keyless))
-}
-
-fn guard(tag: Option<HashTag>, has_keys: bool) -> String {
-    if has_keys {
-        filled(SCRIPT, tag, "")
-    } else {
-        filled(SCRIPT, None, KEYLESS)
-    }
+    template.replace("CHECKS", &checks.replace("OBJECTION", OBJECTION))
 }
 
 /// The first line of a library in Lua, and the rest.
@@ -78,7 +90,7 @@ pub(crate) fn guarded_library(text: &[u8], tag: Option<HashTag>) -> Vec<u8> {
     let Some((first_line, code)) = split_library(&text) else {
         return text;
     };
-    let guard = filled(LIBRARY, tag, &format!("if #KEYS==0 then {KEYLESS} end"));
+    let guard = filled(LIBRARY, tag);
     [first_line, BEGIN, guard.as_bytes(), END, code].concat()
 }
 
@@ -102,7 +114,7 @@ pub(crate) fn guarded(request: &Request, tag: Option<HashTag>) -> Request {
         Some(end) if script.starts_with(b"#!") => end + 1,
         _ => 0,
     };
-    let guard = guard(tag, request.number(2) != Some(0));
+    let guard = filled(SCRIPT, tag);
     let text = [&script[..start], guard.as_bytes(), &script[start..]].concat();
     let mut args: Vec<&[u8]> = request.args_from(0).collect();
     args[1] = &text;
@@ -117,8 +129,8 @@ mod tests {
     #[test]
     fn the_guard_is_one_line_and_fits_the_room_that_peers_leave() {
         let (open, close) = (b'{', b'}');
-        for has_keys in [false, true] {
-            let guard = guard(Some(HashTag { open, close }), has_keys);
+        for template in [SCRIPT, LIBRARY] {
+            let guard = filled(template, Some(HashTag { open, close }));
             assert!(!guard.contains('\n'));
             assert!(guard.len() + 64 < MAX_GROWTH - MAX_SCRIPT_BYTES);
         }

@@ -27,6 +27,7 @@ mod differential;
 mod flush;
 mod functions;
 mod pubsub;
+mod script_guard;
 mod small_inputs;
 mod tracking;
 mod transactions;

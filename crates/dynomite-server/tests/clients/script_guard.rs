@@ -1,0 +1,95 @@
+//! Scripts and functions must not take one node for the ring, or leave database 0.
+
+use crate::client::Client;
+use crate::grid::Grid;
+use crate::server::programs;
+
+const SCRIPT: &str = "EVAL return~redis.call(unpack(ARGV))";
+const LIBRARY: &str = "#!lua~name=lib\n\
+    redis.register_function('run',function(keys,args)~return~redis.call(unpack(args))~end)";
+
+/// Checks a script and a function that execute their arguments, with the declared key `{t}:list`.
+fn with_each_caller(check: impl Fn(&mut Client, &str)) {
+    for program in programs() {
+        let grid = Grid::start(&program, (1, 2));
+        let mut client = grid.client(0);
+        client.expect("RPUSH {t}:list 1 2; MSET {t}:w1 9 {t}:w2 8", ":2; +OK");
+        check(&mut client, &format!("{SCRIPT} 1 {{t}}:list"));
+        if client.ask(&format!("FUNCTION LOAD {LIBRARY}")) == "\"lib\"" {
+            check(&mut client, "FCALL run 1 {t}:list");
+        }
+        client.expect("DBSIZE", ":3");
+    }
+}
+
+#[test]
+fn a_script_with_keys_does_not_take_its_node_for_the_ring() {
+    with_each_caller(|client, caller| {
+        for call in [
+            "FLUSHALL",
+            "flushdb ASYNC",
+            "SWAPDB 0 1",
+            "DBSIZE",
+            "RANDOMKEY",
+            "KEYS *",
+            "KEYS {other}*",
+            "KEYS {t*",
+            "KEYS *{t}*",
+            "KEYS ?{t}*",
+            "KEYS [{t}]*",
+            "KEYS {}{t}*",
+            "SCAN 0",
+            "SCAN 0 TYPE {t}*",
+            "SCAN 0 MATCH {t}* MATCH *",
+        ] {
+            client.expect_error(&format!("{caller} {call}"), "one node of the ring only");
+        }
+        for (call, answer) in [
+            ("KEYS {t}:l*", "*[\"{t}:list\"]"),
+            ("KEYS other:{t}*", "*[]"),
+            ("scan 0 COUNT 99 match {t}:l*", "*[\"0\" *[\"{t}:list\"]]"),
+        ] {
+            client.expect(&format!("{caller} {call}"), answer);
+        }
+    });
+}
+
+#[test]
+fn a_script_sorts_only_by_keys_with_a_declared_tag() {
+    with_each_caller(|client, caller| {
+        for call in [
+            "SORT {t}:list BY w*",
+            "SORT {t}:list BY {t}:w* get *{t}",
+            "SORT_RO {t}:list GET # GET {other}:w*",
+        ] {
+            client.expect_error(&format!("{caller} {call}"), "may be on other nodes");
+        }
+        for (options, answer) in [
+            ("BY {t}:w* GET {t}:w*", "*[\"8\" \"9\"]"),
+            ("BY nosort GET #", "*[\"1\" \"2\"]"),
+        ] {
+            client.expect(&format!("{caller} SORT {{t}}:list {options}"), answer);
+        }
+    });
+}
+
+#[test]
+fn a_script_stays_in_database_0() {
+    with_each_caller(|client, caller| {
+        for call in [
+            "SELECT 1",
+            "MOVE {t}:w1 1",
+            "COPY {t}:w1 {t}:w2 REPLACE db 1",
+        ] {
+            client.expect_error(&format!("{caller} {call}"), "a ring has one database");
+        }
+        for (call, answer) in [
+            ("SELECT 0", "+OK"),
+            ("COPY {t}:w1 {t}:w2", ":0"),
+            ("COPY {t}:w1 {t}:w2 DB 0", ":0"),
+        ] {
+            client.expect(&format!("{caller} {call}"), answer);
+        }
+        client.expect("EVAL return~redis.call('SELECT',0) 0", "+OK");
+    });
+}
