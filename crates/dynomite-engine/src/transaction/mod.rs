@@ -23,6 +23,7 @@ pub(crate) use block::{command_of_block, is_block};
 pub(crate) use pipe::StorePipe;
 
 use self::block::{Block, Verb};
+use crate::abilities::Ability;
 use crate::command::{self, Access, Class, Command, Keys};
 use crate::engine::Engine;
 use crate::error_text;
@@ -338,12 +339,17 @@ impl Engine {
             }
             // In a transaction, a store does not block.
             Class::Keyed(_) | Class::Blocking(_) | Class::Split(_) | Class::Store => Source::Store,
+            Class::Function if command.access == Access::Write && !self.is_spread() => {
+                self.check_ability(command.name, Ability::Functions)?;
+                Source::Store
+            }
             Class::WholeRing(_) | Class::Function if !self.is_spread() => Source::Store,
             Class::Flush => {
                 self.check_flush(command)?;
                 if self.is_spread() {
                     return Err(not_in_transaction(command));
                 }
+                self.check_ability(command.name, Ability::Flush)?;
                 Source::Store
             }
             Class::WholeRing(_) | Class::Function | Class::Scan(_) | Class::Everywhere => {

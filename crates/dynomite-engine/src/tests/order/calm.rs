@@ -276,3 +276,21 @@ fn switching_the_order_on_and_off_under_load_loses_nothing() {
         assert_eq!((world.copies, world.complaints), (0, Vec::new()));
     }
 }
+
+#[test]
+fn a_transaction_refuses_a_command_that_another_engine_does_not_take() {
+    let mut world = World::new(Plan::racks(3));
+    world.with_engine(0, |engine, _| {
+        for link in engine.links.iter_mut().flatten() {
+            link.abilities = 0;
+        }
+    });
+    let client = world.client(0);
+    for request in ["FLUSHALL", "FUNCTION FLUSH"] {
+        let bare = world.ask(0, request);
+        assert!(matches!(&bare, Reply::Error(text) if text.contains("is not taken")));
+        let multi = world.pipeline(client, &["MULTI", request, "DISCARD"]).start;
+        world.await_replies(&[client]);
+        assert_eq!(world.operations[multi + 1].reply, Some(bare));
+    }
+}
