@@ -13,7 +13,7 @@ use std::collections::BTreeSet;
 
 use bytes::{Bytes, BytesMut};
 
-use super::effects::{self, Unit};
+use super::effects::{self, LIBRARIES, Unit};
 use super::leader::FollowerState;
 use super::log::{Entry, Log};
 use super::message::{Join, OrderMessage, Welcome};
@@ -284,7 +284,8 @@ fn merge(log: &Log, join: &Join, acknowledged: &Bytes) -> (Vec<Unit>, u64) {
     let mut written = BTreeSet::new();
     for unit in units(log.after(join.common.number)) {
         if unit.unbounded {
-            written.extend(join.keys.iter().cloned());
+            // A flush keeps the functions.
+            written.extend(join.keys.iter().filter(|key| *key != LIBRARIES).cloned());
         }
         written.extend(unit.keys.into_iter().filter(|key| of_tail.contains(key)));
     }
@@ -296,4 +297,46 @@ fn merge(log: &Log, join: &Join, acknowledged: &Bytes) -> (Vec<Unit>, u64) {
         .flat_map(|unit| unit.keys)
         .collect();
     (repeated, keys.intersection(&written).count() as u64)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use dynomite_protocol::order::{EntryId, OrderPosition, Term};
+    use dynomite_protocol::resp::Request;
+
+    use super::*;
+
+    #[test]
+    fn a_flush_conflicts_with_keys_but_not_with_libraries() {
+        let effect = |words: &[&str]| Request::from_args(words).raw().clone();
+        let load = effect(&["FUNCTION", "LOAD", "code"]);
+        let acknowledged = Bytes::from([load.clone(), effect(&["SET", "a", "1"])].concat());
+        let join = Join {
+            term: Term::default(),
+            attempt: 1,
+            common: EntryId::default(),
+            has_tail: true,
+            keys: effects::units(&acknowledged)
+                .flat_map(|unit| unit.keys)
+                .collect(),
+            acknowledged: Bytes::new(),
+            copied_at: 0,
+        };
+        let mut log = Log::at(&OrderPosition::default());
+        let mut merge_after = |words: &[&str]| {
+            let mut entry = Entry::default();
+            (entry.id.number, entry.effects) = (log.last() + 1, effect(words));
+            log.append(Duration::ZERO, entry);
+            let (repeated, conflicts) = merge(&log, &join, &acknowledged);
+            let mut commands = BytesMut::new();
+            for unit in repeated {
+                unit.write(&mut commands);
+            }
+            (commands.freeze(), conflicts)
+        };
+        assert_eq!(merge_after(&["FLUSHALL"]), (load, 1));
+        assert_eq!(merge_after(&["FUNCTION", "FLUSH"]), (Bytes::new(), 2));
+    }
 }
