@@ -174,13 +174,18 @@ impl Engine {
         }
     }
 
+    /// The silence after which a peer's link is given up.
+    pub(crate) fn silence_max(&self) -> Duration {
+        (self.timeout() * 2).max(SILENCE_MIN)
+    }
+
     /// Checks for overdue answers. Silence first makes a link suspect: reads go elsewhere, and
     /// writes do not wait for it. Much later the link is reconnected, because after a network
     /// partition the old connection may take minutes to fail.
     fn watch(&mut self, now: Now, id: LinkId) {
         let timeout = self.timeout();
         let suspect_after = (timeout / 4).clamp(SUSPECT_AFTER_MIN, SUSPECT_AFTER_MAX);
-        let silence_max = (timeout * 2).max(SILENCE_MIN);
+        let silence_max = self.silence_max();
         let Some(link) = self.link_mut(id).filter(|link| link.is_up()) else {
             return;
         };

@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use dynomite_protocol::resp::{Request, write};
 
-use super::{Audience, Topic, TopicKind, glob, push_head};
+use super::{Topic, TopicKind, glob, push_head};
 use crate::command::Command;
 use crate::engine::Engine;
 use crate::error_text;
@@ -91,10 +91,10 @@ impl Engine {
                 self.unsubscribe(now, id, command, request)
             }
             _ if !self.topology_known => error_text::reply(error_text::STATE),
-            "pubsub" => self.describe_topics(request),
+            "pubsub" => self.describe_topics(now, request),
             "publish" | "spublish" => {
                 let payload = request.raw().slice_ref(request.arg(2));
-                let receivers = self.publish(Topic::new(kind, request.arg(1)), &payload);
+                let receivers = self.publish(now, Topic::new(kind, request.arg(1)), &payload);
                 write::integer_reply(i64::try_from(receivers).unwrap_or(i64::MAX))
             }
             _ => return self.subscribe(now, id, command, request),
@@ -250,17 +250,21 @@ impl Engine {
     }
 
     /// `PUBSUB`, for the whole datacenter.
-    fn describe_topics(&self, request: &Request) -> Bytes {
+    fn describe_topics(&self, now: Now, request: &Request) -> Bytes {
         let word = request.arg(1).to_ascii_lowercase();
         let (kind, question) = match word.strip_prefix(b"shard") {
             Some(question) => (TopicKind::Shard, question),
             None => (TopicKind::Channel, &word[..]),
         };
+        let topics = |kind| {
+            let topics = self.topics.of_kind(kind).map(|(topic, _)| topic);
+            topics.filter(|topic| self.count_subscribers(now, topic) > 0)
+        };
         let mut out = BytesMut::new();
         match (question, request.len()) {
-            (b"numpat", 2) => count(&mut out, self.topics.of_kind(TopicKind::Pattern).count()),
+            (b"numpat", 2) => count(&mut out, topics(TopicKind::Pattern).count()),
             (b"channels", 2 | 3) => {
-                let names = self.topics.of_kind(kind).map(|(topic, _)| &topic.name);
+                let names = topics(kind).map(|topic| &topic.name);
                 let is_wanted =
                     |name: &&Bytes| request.len() == 2 || glob::matches(request.arg(2), name);
                 let names: Vec<&Bytes> = names.filter(is_wanted).collect();
@@ -272,9 +276,9 @@ impl Engine {
             (b"numsub", length) => {
                 write::array(&mut out, 2 * (length - 2));
                 for name in request.args_from(2) {
-                    let audience = self.topics.audiences.get(&Topic::new(kind, name));
+                    let subscribers = self.count_subscribers(now, &Topic::new(kind, name));
                     write::bulk(&mut out, name);
-                    count(&mut out, audience.map_or(0, Audience::size));
+                    count(&mut out, subscribers);
                 }
             }
             _ => return write::error_reply("ERR wrong number of arguments for 'pubsub' command"),

@@ -106,13 +106,6 @@ struct Audience {
     peers: BTreeMap<SessionId, u64>,
 }
 
-impl Audience {
-    fn size(&self) -> u64 {
-        let sizes = self.peers.values();
-        sizes.fold(self.own.len() as u64, |sum, size| sum.saturating_add(*size))
-    }
-}
-
 #[derive(Debug)]
 pub(crate) struct Topics {
     audiences: BTreeMap<Topic, Audience>,
@@ -240,8 +233,26 @@ impl Engine {
         self.expire_subscribing(now);
     }
 
+    /// Counts the subscribers of a topic, without the subscribers of silent peers.
+    ///
+    /// A peer that hangs closes no connection, but its probes stop. It still gets messages, in case
+    /// it comes back.
+    fn count_subscribers(&self, now: Now, topic: &Topic) -> u64 {
+        let Some(audience) = self.topics.audiences.get(topic) else {
+            return 0;
+        };
+        let is_heard = |session: &Session| {
+            let heard = session.peer().map(|peer| peer.heard).unwrap_or_default();
+            session.paused || now.since_start.saturating_sub(heard) < self.silence_max()
+        };
+        let peers = audience.peers.iter();
+        let heard = peers.filter(|(id, _)| self.sessions.get(**id).is_some_and(is_heard));
+        let own = audience.own.len() as u64;
+        heard.fold(own, |sum, (_, count)| sum.saturating_add(*count))
+    }
+
     /// Sends a client's message. Returns the number of its receivers.
-    fn publish(&mut self, topic: Topic, payload: &Bytes) -> u64 {
+    fn publish(&mut self, now: Now, topic: Topic, payload: &Bytes) -> u64 {
         let channel = topic.name.clone();
         let patterns = self.topics.of_kind(TopicKind::Pattern);
         let patterns = patterns.map(|(pattern, _)| pattern).filter(|pattern| {
@@ -250,8 +261,7 @@ impl Engine {
         let patterns: Vec<Topic> = patterns.cloned().collect();
         let mut receivers = 0_u64;
         for topic in std::iter::once(topic).chain(patterns) {
-            let size = self.topics.audiences.get(&topic).map_or(0, Audience::size);
-            receivers = receivers.saturating_add(size);
+            receivers = receivers.saturating_add(self.count_subscribers(now, &topic));
             let publication = Publication {
                 topic,
                 channel: channel.clone(),

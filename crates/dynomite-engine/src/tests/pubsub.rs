@@ -2,7 +2,7 @@
 
 use dynomite_protocol::resp::Request;
 
-use super::world::{World, ring};
+use super::world::{TIMEOUT, World, ring};
 use crate::limits::{MAX_SUBSCRIBER_BYTES, MAX_TOPIC_BYTES, PEER_RETRY_MAX, SUBSCRIBE_PATIENCE};
 
 const CONFIRMED: &str = "*3\r\n$9\r\nsubscribe\r\n$1\r\nc\r\n:1\r\n";
@@ -38,6 +38,25 @@ fn a_restarted_node_learns_the_topics_again() {
     world.pass(PEER_RETRY_MAX);
     assert_eq!(world.once(1, "PUBLISH c m"), ":1\r\n");
     assert_eq!(world.received(client), MESSAGE);
+}
+
+#[test]
+fn subscribers_of_a_silent_node_do_not_count_until_it_is_back() {
+    let mut world = ring(2, 1);
+    let client = subscriber(&mut world, 1);
+    let counts = |world: &mut World| {
+        let requests = ["PUBSUB NUMSUB c", "PUBSUB CHANNELS", "PUBLISH c m"];
+        requests.map(|it| world.once(0, it).replace("\r\n", " "))
+    };
+    world.pass(5 * TIMEOUT);
+    assert_eq!(counts(&mut world), ["*2 $1 c :1 ", "*1 $1 c ", ":1 "]);
+    world.nodes[1].frozen = true;
+    world.pass(2 * TIMEOUT);
+    assert_eq!(counts(&mut world), ["*2 $1 c :0 ", "*0 ", ":0 "]);
+    world.nodes[1].frozen = false;
+    world.pass(PEER_RETRY_MAX);
+    assert_eq!(counts(&mut world), ["*2 $1 c :1 ", "*1 $1 c ", ":1 "]);
+    assert_eq!(world.received(client), MESSAGE.repeat(3));
 }
 
 #[test]
