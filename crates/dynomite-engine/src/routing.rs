@@ -382,7 +382,7 @@ impl Engine {
         }
         let segment = self.common_segment(request, &found)?;
         let segment = segment.ok_or_else(|| self.cross_slot("this command"))?;
-        self.check_sort(command, request)?;
+        self.check_options(command, request)?;
         let mut plan = self.plan_one(command, request, segment, reach);
         if command.needs_decider {
             self.check_decider(command.name, segment)?;
@@ -407,10 +407,14 @@ impl Engine {
         ))
     }
 
-    pub(crate) fn check_sort(&self, command: &Command, request: &Request) -> Result<(), Bytes> {
+    /// Refuses options that reach keys where the ring does not look for them.
+    pub(crate) fn check_options(&self, command: &Command, request: &Request) -> Result<(), Bytes> {
         let is_sort = command.name.starts_with("sort");
         if is_sort && self.is_spread() && command::sorts_by_other_keys(request) {
             return Err(error_text::reply(error_text::SORT_SPANS));
+        }
+        if command.name == "copy" && command::copies_to_other_database(request) {
+            return Err(write::error_reply(error_text::ONE_DATABASE));
         }
         Ok(())
     }

@@ -11,7 +11,9 @@ use std::sync::LazyLock;
 
 use dynomite_protocol::resp::Request;
 
-pub use keys::{all_keys_of, key_error, keys_of, sorts_by_other_keys, stream_option};
+pub use keys::{
+    all_keys_of, copies_to_other_database, key_error, keys_of, sorts_by_other_keys, stream_option,
+};
 pub(crate) use learned::{LearnedCommands, name_of};
 pub use netflix::understands as netflix_understands;
 pub use refused::Refusal;

@@ -356,7 +356,7 @@ impl Engine {
                 return Err(not_in_transaction(command));
             }
         };
-        self.check_sort(command, request)?;
+        self.check_options(command, request)?;
         Ok((source, None))
     }
 
