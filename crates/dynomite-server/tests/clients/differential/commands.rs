@@ -249,7 +249,6 @@ pub(super) const GROUPS: &[Group] = &[
         "client setinfo (lib-name|lib-ver) $name", "config get (appendonly|maxmemory|none)",
         // A store that sends no replies ignores `QUIT`, so one `reply on` must escape the damage.
         "client reply (off|skip); ping; client reply on; client reply on",
-        "client tracking on [optin|optout|bcast [prefix p]] [noloop]; client trackinginfo; client getredir; client tracking off",
         "latency (latest|history command|reset|doctor)",
     ]),
     // With fewer words, these requests list all commands, and a ring has other commands than its store.
@@ -258,6 +257,10 @@ pub(super) const GROUPS: &[Group] = &[
         "command (getkeys|getkeysandflags) (get k|mset a 1 b 2|zunion 2 a b|eval s 1 k|ping)",
     ])),
     undamaged(session(Shape, &["command count"])),
+    // The engine ignores words after `CLIENT TRACKING OFF`.
+    undamaged(session(Equal, &[
+        "client tracking on [optin|optout|bcast [prefix p]] [noloop]; client trackinginfo; client getredir; client tracking off",
+    ])),
     // The engine ignores the filters of `CLIENT LIST`.
     undamaged(session(Outline, &["client list"])),
     session(Shape, &["time", "client id", "lastsave"]),

@@ -20,7 +20,17 @@ pub(super) const CONTENTS: &[(&str, &str)] = &[
 pub(super) const TIMELESS_TYPES: &[&str] = &["missing", "string", "list", "set", "hash", "zset"];
 
 /// Wrong words. A number of 0 or above could be a timeout that blocks, or an expiry that races.
-pub(super) const GARBAGE: &[&str] = &["", "x", "-1", "nan", "a b\r\n", "1e", "store", "withscores"];
+/// The word `store` is missing, because the engine refuses a destination with that name.
+pub(super) const GARBAGE: &[&str] = &[
+    "",
+    "x",
+    "-1",
+    "nan",
+    "a b\r\n",
+    "1e",
+    "store2",
+    "withscores",
+];
 
 #[rustfmt::skip]
 pub(super) const POOLS: &[(&str, &[&str])] = &[
