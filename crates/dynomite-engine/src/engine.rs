@@ -19,6 +19,7 @@ use crate::busy_store::BusyStore;
 use crate::command::LearnedCommands;
 use crate::counters::{Counters, Histogram, StoreRequests};
 use crate::cut::Cuts;
+use crate::fence::Fence;
 use crate::job::{Job, JobId};
 use crate::limits::{
     MAX_ALL_OUTPUT_BYTES, MAX_GROWTH, MAX_OUTPUT_BYTES, MAX_PARTIAL_BYTES, MAX_PEER_SESSIONS,
@@ -248,7 +249,10 @@ impl Engine {
             topology,
             topology_known: false,
             quorum_racks: Vec::new(),
-            links: vec![Some(Link::new(settings.store.clone(), None, true))],
+            links: vec![Some(Link::to_store(
+                settings.store.clone(),
+                Fence::new(&settings.incarnation),
+            ))],
             sessions: SlotMap::with_key(),
             clients: 0,
             clients_ever: 0,

@@ -16,7 +16,7 @@
 //! | `order/` | one order for a token's writes: leader, log, election, repair |
 //! | `verdict`, `quorum_racks`, `stale_replicas` | which reply wins, and which racks count |
 //! | `resp3/`, `error_text` | the form of answers |
-//! | `link`, `link_events`, `wire`, `busy_store`, `membership`, `abilities` | connections to the store and to peers |
+//! | `link`, `link_events`, `wire`, `fence`, `busy_store`, `membership`, `abilities` | connections to the store and to peers |
 //! | `backpressure`, `client_balance`, `limits` | protection against overload |
 //! | `run_state`, `held_writes`, `cut` | the engine's part in a warm-up |
 //! | `numbers`, `overtaken`, `protection` | detecting missed and late writes |
@@ -59,6 +59,7 @@ mod decider;
 mod engine;
 pub mod error_text;
 mod every_token;
+mod fence;
 mod functions;
 mod held_writes;
 mod intake;

@@ -17,6 +17,7 @@ use dynomite_protocol::resp::ReplyParser;
 use dynomite_protocol::seeds::Seed;
 
 use crate::cut::CutId;
+use crate::fence::Fence;
 use crate::job::Leg;
 use crate::limits::{
     MAX_LINK_IN_FLIGHT, MAX_LINK_UNSENT_BYTES, PEER_RETRY_MAX, PEER_RETRY_MIN, STORE_RETRY, TICK,
@@ -91,7 +92,7 @@ pub(crate) struct Link {
     backoff: Duration,
     pub(crate) in_flight: VecDeque<InFlight>,
     pub(crate) out: Outgoing,
-    /// Unpacks transactions; only the link to the store has it.
+    /// Unpacks transactions and reads answers; only the link to the store has it.
     pub(crate) pipe: Option<Box<StorePipe>>,
     inbox: BytesMut,
     replies: ReplyParser,
@@ -165,9 +166,8 @@ pub(crate) struct Answer {
 
 impl Link {
     pub(crate) fn new(endpoint: Endpoint, peer: Option<Seed>, same_dc: bool) -> Self {
-        let pipe = || Box::new(StorePipe::new(endpoint.clone(), LinkId::FIRST_WATCH));
         Self {
-            pipe: peer.is_none().then(pipe),
+            pipe: None,
             peer,
             endpoint,
             same_dc,
@@ -199,6 +199,14 @@ impl Link {
             offered_order: None,
             abilities: 0,
             counters: LinkCounters::default(),
+        }
+    }
+
+    pub(crate) fn to_store(endpoint: Endpoint, fence: Fence) -> Self {
+        let pipe = StorePipe::new(endpoint.clone(), LinkId::FIRST_WATCH, fence);
+        Self {
+            pipe: Some(Box::new(pipe)),
+            ..Self::new(endpoint, None, true)
         }
     }
 
@@ -442,11 +450,11 @@ impl Link {
             }
             id = self.header.as_ref().map(|header| header.id);
         }
-        let reply = self
-            .replies
-            .parse(&mut self.inbox, MAX_REPLY)
-            .map_err(|error| error.to_string())?;
-        let Some(reply) = reply else {
+        let reply = match &mut self.pipe {
+            Some(pipe) => pipe.read(&mut self.inbox),
+            None => self.replies.parse(&mut self.inbox, MAX_REPLY),
+        };
+        let Some(reply) = reply.map_err(|error| error.to_string())? else {
             return Ok(None);
         };
         let is_order = self

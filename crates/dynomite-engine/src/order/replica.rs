@@ -19,6 +19,7 @@ use super::timing::{
     STORE_STUCK,
 };
 use crate::cut::CutId;
+use crate::fence::Fence;
 use crate::now::{Now, millis};
 use crate::output::{LinkId, SessionId};
 use crate::protection::Protection;
@@ -136,7 +137,7 @@ impl Replica {
             votes: true,
             voters: 1,
             preference: 0,
-            store: OwnStore::new(store, id),
+            store: OwnStore::new(store, id, Fence::new(incarnation)),
             log: None,
             ended: None,
             lost: false,

@@ -6,6 +6,8 @@ use bytes::{Bytes, BytesMut};
 use dynomite_protocol::limits::Limits;
 use dynomite_protocol::resp::{Request, RequestParser, write};
 
+use crate::fence::FENCE_PREFIX;
+
 /// The data of one store, and everything it was asked.
 #[derive(Debug, Default)]
 pub(super) struct Store {
@@ -52,6 +54,9 @@ fn nil() -> Bytes {
 impl Store {
     fn execute(&mut self, request: &Request) -> Bytes {
         let words: Vec<_> = request.args_from(0).map(String::from_utf8_lossy).collect();
+        if words[0].starts_with(FENCE_PREFIX) {
+            return write::error_reply(&format!("ERR unknown command '{}'", words[0]));
+        }
         self.log.push(words.join(" "));
         if let Some(text) = self.refuses_with {
             return write::error_reply(text);

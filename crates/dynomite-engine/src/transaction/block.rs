@@ -12,6 +12,7 @@ use dynomite_protocol::limits::Limits;
 use dynomite_protocol::resp::{Request, RequestParser, write};
 
 use crate::command::{self, Access, Class, Command};
+use crate::fence::needs_fence;
 
 const NAME: &str = "dyno_block";
 const HEAD: &[u8] = b"*5\r\n$10\r\ndyno_block\r\n";
@@ -54,6 +55,13 @@ pub(super) struct Block {
     pub(super) requests: Bytes,
 }
 
+/// The requests of a block, as far as they concern the reader of their answers.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) struct Content {
+    pub(super) requests: u64,
+    pub(super) needs_fence: bool,
+}
+
 pub(crate) fn is_block(payload: &[u8]) -> bool {
     payload.starts_with(HEAD)
 }
@@ -83,13 +91,13 @@ impl Block {
         out.freeze()
     }
 
-    /// A block, and the number of its requests. `None` if it could disturb a store's connection.
-    pub(super) fn read(payload: &Bytes) -> Option<(Self, u64)> {
+    /// A block, and its content. `None` if it could disturb a store's connection.
+    pub(super) fn read(payload: &Bytes) -> Option<(Self, Content)> {
         let parse = |bytes: &mut BytesMut| RequestParser::default().parse(bytes, &ANY_SIZE).ok()?;
         let whole = parse(&mut BytesMut::from(&payload[..]))?;
         let mut verbs = [Verb::Exec, Verb::Watch, Verb::Unwatch].into_iter();
         let verb = verbs.find(|verb| verb.word() == whole.arg(1))?;
-        let (mut rest, mut requests) = (BytesMut::from(whole.arg(4)), 0);
+        let (mut rest, mut content) = (BytesMut::from(whole.arg(4)), Content::default());
         while !rest.is_empty() {
             let before = rest.len();
             let request = parse(&mut rest)?;
@@ -97,7 +105,8 @@ impl Block {
             if request.raw().len() != before - rest.len() || !may_contain(verb, &request) {
                 return None;
             }
-            requests += 1;
+            content.requests += 1;
+            content.needs_fence |= needs_fence(request.raw());
         }
         let block = Self {
             verb,
@@ -105,7 +114,7 @@ impl Block {
             count: u64::try_from(whole.number(3)?).ok()?,
             requests: whole.raw().slice_ref(whole.arg(4)),
         };
-        (verb != Verb::Watch || requests == 1).then_some((block, requests))
+        (verb != Verb::Watch || content.requests == 1).then_some((block, content))
     }
 }
 
@@ -148,7 +157,8 @@ mod tests {
             (of(Verb::Watch, "w:1", 1, &["WATCH a b"]), 1),
         ] {
             assert!(is_block(&block.write()));
-            assert_eq!(Block::read(&block.write()), Some((block, requests)));
+            let (read, content) = Block::read(&block.write()).unwrap();
+            assert_eq!((read, content.requests), (block, requests));
         }
     }
 

@@ -13,12 +13,13 @@
 
 use std::collections::VecDeque;
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use dynomite_protocol::config::Endpoint;
-use dynomite_protocol::resp::{reply, write};
+use dynomite_protocol::resp::{ProtocolError, reply, write};
 
-use super::block::{Block, Verb, is_block};
+use super::block::{Block, Content, Verb, is_block};
 use super::watches::Watches;
+use crate::fence::{AnswerReader, Fence, needs_fence};
 use crate::output::{Attempt, LinkId, Outgoing, Output};
 use crate::wire::WireEvent;
 
@@ -41,8 +42,8 @@ struct Exception {
 
 #[derive(Debug)]
 enum Detour {
-    /// The block, with its number of requests, waits for the earlier answers.
-    Due(Block, u64),
+    /// The block waits for the earlier answers.
+    Due(Block, Content),
     Begun,
 }
 
@@ -52,9 +53,12 @@ pub(crate) struct StorePipe {
     sent: u64,
     received: u64,
     exceptions: VecDeque<Exception>,
+    /// The numbers of the answers that end at a fence. A fence has no number.
+    fenced: VecDeque<u64>,
+    reader: AnswerReader,
     detour: Option<Detour>,
-    /// Requests behind the detour.
-    waiting: VecDeque<Bytes>,
+    /// Requests behind the detour, and whether each needs a fence.
+    waiting: VecDeque<(Bytes, bool)>,
     waiting_bytes: usize,
     watches: Watches,
 }
@@ -68,15 +72,17 @@ pub(super) fn outcome(last: Bytes, first_error: Option<Bytes>) -> Bytes {
 
 impl StorePipe {
     /// The connections of its watches have the ids from `first_link` on.
-    pub(crate) fn new(endpoint: Endpoint, first_link: LinkId) -> Self {
+    pub(crate) fn new(endpoint: Endpoint, first_link: LinkId, fence: Fence) -> Self {
         Self {
             sent: 0,
             received: 0,
             exceptions: VecDeque::new(),
+            fenced: VecDeque::new(),
+            reader: AnswerReader::default(),
             detour: None,
             waiting: VecDeque::new(),
             waiting_bytes: 0,
-            watches: Watches::new(endpoint, first_link),
+            watches: Watches::new(endpoint, first_link, fence),
         }
     }
 
@@ -85,6 +91,8 @@ impl StorePipe {
         (self.sent, self.received, self.waiting_bytes) = (0, 0, 0);
         self.detour = None;
         self.exceptions.clear();
+        self.fenced.clear();
+        self.reader = AnswerReader::default();
         self.waiting.clear();
         self.watches.close_all();
     }
@@ -105,32 +113,55 @@ impl StorePipe {
         &mut self.watches.outputs
     }
 
+    pub(crate) fn fence(&self) -> &Fence {
+        &self.watches.fence
+    }
+
     pub(crate) fn push(&mut self, payload: &Bytes, out: &mut Outgoing) {
+        self.push_request(payload, needs_fence(payload), out);
+    }
+
+    pub(crate) fn push_unfenced(&mut self, payload: &Bytes, out: &mut Outgoing) {
+        self.push_request(payload, false, out);
+    }
+
+    fn push_request(&mut self, payload: &Bytes, is_fenced: bool, out: &mut Outgoing) {
         if self.detour.is_some() {
             self.waiting_bytes += payload.len();
-            self.waiting.push_back(payload.clone());
+            self.waiting.push_back((payload.clone(), is_fenced));
         } else if is_block(payload) {
             self.push_block(payload, out);
         } else {
             self.sent += 1;
             out.push(payload);
+            if is_fenced {
+                self.push_fence(out);
+            }
         }
     }
 
+    fn push_fence(&mut self, out: &mut Outgoing) {
+        out.push(&self.fence().request);
+        self.fenced.push_back(self.sent);
+    }
+
     fn push_block(&mut self, payload: &Bytes, out: &mut Outgoing) {
-        let Some((block, requests)) = Block::read(payload) else {
+        let Some((block, content)) = Block::read(payload) else {
             return self.substitute(write::error_reply(INVALID), out);
         };
         if block.verb == Verb::Exec && block.watch.is_empty() {
             for bytes in [&MULTI, &block.requests, &EXEC] {
                 out.push(bytes);
             }
-            self.expect(requests + 2, None);
+            self.expect(content.requests + 2, None);
+            if content.needs_fence {
+                self.push_fence(out);
+            }
         } else if block.verb == Verb::Unwatch {
             self.watches.end(&block.watch);
             self.substitute(write::status_reply("OK"), out);
         } else {
-            self.detour = Some(Detour::Due(block, requests));
+            self.detour = Some(Detour::Due(block, content));
             self.begin_detour(out);
         }
     }
@@ -154,10 +185,10 @@ impl StorePipe {
     fn begin_detour(&mut self, out: &mut Outgoing) {
         let is_idle = self.received == self.sent;
         let is_due = |detour: &mut Detour| is_idle && matches!(detour, Detour::Due(..));
-        let Some(Detour::Due(block, requests)) = self.detour.take_if(is_due) else {
+        let Some(Detour::Due(block, content)) = self.detour.take_if(is_due) else {
             return;
         };
-        match self.watches.begin(&block, requests) {
+        match self.watches.begin(&block, content) {
             Some(answer) => self.substitute(answer, out),
             None => self.detour = Some(Detour::Begun),
         }
@@ -165,11 +196,23 @@ impl StorePipe {
 
     fn push_waiting(&mut self, out: &mut Outgoing) {
         while self.detour.is_none()
-            && let Some(payload) = self.waiting.pop_front()
+            && let Some((payload, is_fenced)) = self.waiting.pop_front()
         {
             self.waiting_bytes -= payload.len();
-            self.push(&payload, out);
+            self.push_request(&payload, is_fenced, out);
         }
+    }
+
+    /// The next answer of the shared connection. It must go to [`take`](Self::take) before the next call.
+    pub(crate) fn read(&mut self, inbox: &mut BytesMut) -> Result<Option<Bytes>, ProtocolError> {
+        let is_fenced = self.fenced.front() == Some(&(self.received + 1));
+        let answer = self
+            .reader
+            .read(inbox, is_fenced.then_some(&self.watches.fence))?;
+        if is_fenced && answer.is_some() {
+            self.fenced.pop_front();
+        }
+        Ok(answer)
     }
 
     /// Takes an answer of the shared connection. Returns the answer to the oldest request, if that
@@ -235,7 +278,7 @@ mod tests {
 
     impl Rig {
         fn new() -> Self {
-            let pipe = StorePipe::new(Endpoint::Unix("/store".to_owned()), LINK);
+            let pipe = StorePipe::new(Endpoint::Unix("/store".to_owned()), LINK, Fence::new("run"));
             Self(pipe, Outgoing::default())
         }
 

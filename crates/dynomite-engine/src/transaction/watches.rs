@@ -8,12 +8,12 @@ use std::collections::BTreeMap;
 
 use bytes::{Bytes, BytesMut};
 use dynomite_protocol::config::Endpoint;
-use dynomite_protocol::limits::MAX_REPLY;
-use dynomite_protocol::resp::{ReplyParser, reply, write};
+use dynomite_protocol::resp::{reply, write};
 
-use super::block::{Block, Verb};
+use super::block::{Block, Content, Verb};
 use super::pipe::{EXEC, MULTI, outcome};
 use crate::error_text;
+use crate::fence::{AnswerReader, Fence};
 use crate::limits::{IDLE_WATCH_CONNECTIONS, MAX_WATCHES};
 use crate::output::{Attempt, LinkId, Output};
 use crate::wire::{Wire, WireEvent};
@@ -27,7 +27,7 @@ const NO_CONNECTION: &str = "ERR Dynomite: WATCH needs a further connection to t
 struct Connection {
     wire: Wire,
     inbox: BytesMut,
-    replies: ReplyParser,
+    replies: AnswerReader,
     /// Answers that the store owes.
     owed: u64,
     /// The name of its watch, and how many `WATCH` commands that has had.
@@ -41,6 +41,8 @@ struct Connection {
 struct Running {
     place: usize,
     verb: Verb,
+    /// Whether a fence follows the last answer.
+    is_fenced: bool,
     error: Option<Bytes>,
 }
 
@@ -48,6 +50,7 @@ struct Running {
 pub(super) struct Watches {
     endpoint: Endpoint,
     first_link: LinkId,
+    pub(super) fence: Fence,
     connections: Vec<Connection>,
     by_name: BTreeMap<Bytes, usize>,
     /// Open connections without a watch.
@@ -60,10 +63,11 @@ pub(super) struct Watches {
 }
 
 impl Watches {
-    pub(super) fn new(endpoint: Endpoint, first_link: LinkId) -> Self {
+    pub(super) fn new(endpoint: Endpoint, first_link: LinkId, fence: Fence) -> Self {
         Self {
             endpoint,
             first_link,
+            fence,
             connections: Vec::new(),
             by_name: BTreeMap::new(),
             idle: Vec::new(),
@@ -136,7 +140,7 @@ impl Watches {
             self.connections.push(Connection {
                 wire: Wire::new(link),
                 inbox: BytesMut::new(),
-                replies: ReplyParser::default(),
+                replies: AnswerReader::default(),
                 owed: 0,
                 watch: None,
                 used: 0,
@@ -161,13 +165,21 @@ impl Watches {
     }
 
     /// Starts a `WATCH` or an `EXEC`. Returns its answer if the store has nothing to do.
-    pub(super) fn begin(&mut self, block: &Block, requests: u64) -> Option<Bytes> {
+    pub(super) fn begin(&mut self, block: &Block, content: Content) -> Option<Bytes> {
         let verb = block.verb;
         let place = if verb == Verb::Exec {
             let Some(place) = self.whole_watch(&block.watch, block.count) else {
                 return Some(KEY_HAS_CHANGED);
             };
-            self.send(place, &[&MULTI, &block.requests, &EXEC], requests + 2);
+            self.send(
+                place,
+                &[&MULTI, &block.requests, &EXEC],
+                content.requests + 2,
+            );
+            if content.needs_fence {
+                let fence = self.fence.request.clone();
+                self.send(place, &[&fence], 0);
+            }
             place
         } else {
             let place = match self.whole_watch(&block.watch, block.count.saturating_sub(1)) {
@@ -181,8 +193,12 @@ impl Watches {
             self.send(place, &[&block.requests], 1);
             place
         };
-        let error = None;
-        self.running = Some(Running { place, verb, error });
+        self.running = Some(Running {
+            place,
+            verb,
+            is_fenced: content.needs_fence,
+            error: None,
+        });
         None
     }
 
@@ -220,7 +236,10 @@ impl Watches {
     fn read(&mut self, place: usize) {
         loop {
             let connection = &mut self.connections[place];
-            let answer = match connection.replies.parse(&mut connection.inbox, MAX_REPLY) {
+            let running = self.running.as_ref().filter(|it| it.place == place);
+            let is_fenced = connection.owed == 1 && running.is_some_and(|it| it.is_fenced);
+            let fence = is_fenced.then_some(&self.fence);
+            let answer = match connection.replies.read(&mut connection.inbox, fence) {
                 Ok(Some(answer)) if connection.owed > 0 => answer,
                 Ok(None) if connection.inbox.is_empty() => {
                     connection.inbox = BytesMut::new();

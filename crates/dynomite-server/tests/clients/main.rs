@@ -26,6 +26,7 @@ mod connecting;
 mod differential;
 mod flush;
 mod functions;
+mod line_ends;
 mod pubsub;
 mod script_guard;
 mod small_inputs;

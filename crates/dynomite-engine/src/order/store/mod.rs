@@ -22,7 +22,7 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use dynomite_protocol::config::Endpoint;
 use dynomite_protocol::order::OrderPosition;
-use dynomite_protocol::resp::{ReplyParser, Request};
+use dynomite_protocol::resp::Request;
 
 pub(crate) use info::as_primary;
 
@@ -34,6 +34,7 @@ use super::effects::LIBRARIES;
 use super::message::Operation;
 use super::timing::{SECOND, STORE_BYTES};
 use crate::cut::CutId;
+use crate::fence::Fence;
 use crate::now::Now;
 use crate::output::{Attempt, LinkId, Output, SessionId};
 use crate::transaction::StorePipe;
@@ -95,7 +96,6 @@ pub(super) struct OwnStore {
     pipe: StorePipe,
     effects: Wire,
     inbox: BytesMut,
-    replies: ReplyParser,
     expected: VecDeque<Expected>,
     feed: Feed,
     stream: EffectStream,
@@ -140,16 +140,15 @@ pub(super) struct OwnStore {
 }
 
 impl OwnStore {
-    pub(super) fn new(endpoint: Endpoint, id: u64) -> Self {
+    pub(super) fn new(endpoint: Endpoint, id: u64, fence: Fence) -> Self {
         Self {
-            pipe: StorePipe::new(endpoint.clone(), LinkId::FIRST_ORDER_WATCH),
+            pipe: StorePipe::new(endpoint.clone(), LinkId::FIRST_ORDER_WATCH, fence),
             endpoint,
             feed_at: None,
             phase: Phase::Detached,
             commands: Wire::new(LinkId::COMMANDS),
             effects: Wire::new(LinkId::EFFECTS),
             inbox: BytesMut::new(),
-            replies: ReplyParser::default(),
             expected: VecDeque::new(),
             feed: Feed::default(),
             stream: EffectStream::default(),
@@ -288,7 +287,7 @@ impl OwnStore {
         self.commands.disconnect(&mut self.outputs);
         self.effects.disconnect(&mut self.outputs);
         self.feed.stop(&mut self.outputs);
-        let fresh = Self::new(self.endpoint.clone(), 0);
+        let fresh = Self::new(self.endpoint.clone(), 0, self.pipe.fence().clone());
         let old = std::mem::replace(self, fresh);
         (self.feed_at, self.marker, self.feed) = (old.feed_at, old.marker, old.feed);
         (self.commands, self.effects, self.pipe) = (old.commands, old.effects, old.pipe);
@@ -322,7 +321,8 @@ impl OwnStore {
         {
             self.end_batch();
         }
-        self.send_request(&operation.payload, level);
+        self.add_to_batch(&operation.payload, level);
+        self.pipe.push(&operation.payload, &mut self.commands.out);
         self.window.note_request();
         let Operation {
             origin, id, write, ..
@@ -333,11 +333,14 @@ impl OwnStore {
 
     /// Executes an effect of another replica.
     pub(super) fn repeat(&mut self, effect: &Request) {
-        self.send_request(effect.raw(), None);
+        self.add_to_batch(effect.raw(), None);
+        // The effect may stand between `MULTI` and `EXEC`, where a fence would abort the transaction.
+        self.pipe
+            .push_unfenced(effect.raw(), &mut self.commands.out);
         self.expected.push_back(Expected::Repeated);
     }
 
-    fn send_request(&mut self, payload: &Bytes, level: Option<bool>) {
+    fn add_to_batch(&mut self, payload: &Bytes, level: Option<bool>) {
         // The store would close the effects' connection rather than buffer a value above its limit.
         let needed = 2 * (payload.len() + STORE_BYTES) as u64;
         if self.buffer_limit > 0 && needed > self.buffer_limit {
@@ -352,7 +355,6 @@ impl OwnStore {
         let (bytes, open_level) = self.open.get_or_insert_default();
         *bytes += payload.len();
         *open_level = level.or(*open_level);
-        self.pipe.push(payload, &mut self.commands.out);
     }
 
     fn ask_for_limit(&mut self) {

@@ -1,7 +1,6 @@
 //! The store's replies on the connection for commands, each by what was asked.
 
 use bytes::{Bytes, BytesMut};
-use dynomite_protocol::limits::MAX_REPLY;
 use dynomite_protocol::order::OrderPosition;
 use dynomite_protocol::resp::{Request, reply};
 
@@ -82,7 +81,7 @@ impl OwnStore {
             self.inbox.extend_from_slice(&bytes);
         }
         loop {
-            let answer = match self.replies.parse(&mut self.inbox, MAX_REPLY) {
+            let answer = match self.pipe.read(&mut self.inbox) {
                 Ok(Some(answer)) => answer,
                 Ok(None) => return Ok(()),
                 Err(error) => {

@@ -209,7 +209,8 @@ pub(super) const GROUPS: &[Group] = &[
         "fcall none 0; function load replace $library; fcall f 1 $key [$value]",
         "fcall_ro none 0; function load replace $library; fcall_ro f 1 $key [$value]",
     ]),
-    // A store repeats a wrong option of `FUNCTION LIST` with its line ends, which is not valid RESP.
+    // The bare store repeats a wrong option of `FUNCTION LIST` with its line ends, which is not valid
+    // RESP. `line_ends.rs` tests the ring with such options.
     undamaged(session(OwnWording, &["function flush; function load $library; function list [withcode]"])),
     // The engine forgets its scripts even if the store refuses the flush.
     undamaged(session(Equal, &["script load $known_script; script flush; script exists $digest"])),
