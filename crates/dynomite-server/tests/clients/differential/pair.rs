@@ -83,6 +83,10 @@ impl<'a> Pair<'a> {
         if group.own_connection && bare.iter().any(lacks) {
             return Ok(());
         }
+        // Valkey 8.0.1 alone refuses to unsubscribe a client that has no subscription.
+        if bare.iter().any(|it| says(it, "NOSUB")) {
+            return Ok(());
+        }
         // Where the store refuses to queue a command, a ring gives that error to `EXEC`.
         let is_aborted = !group.own_connection && bare.iter().any(|it| says(it, "EXECABORT"));
         let skipped = if is_aborted { bare.len() - 1 } else { 0 };
