@@ -242,7 +242,14 @@ impl NoApiServer {
 
 impl Drop for NoApiServer {
     fn drop(&mut self) {
-        if let Err(error) = cluster(&["apiserver", "start"]) {
+        // Real controllers lose their lease and start again. Ours have no lease, and their watches
+        // would back off for more than a minute.
+        let started = cluster(&["apiserver", "start"])
+            .and_then(|_| cluster(&["component", "kube-controller-manager", "stop"]))
+            .and_then(|_| cluster(&["component", "kube-controller-manager", "start"]))
+            .and_then(|_| cluster(&["component", "kube-scheduler", "stop"]))
+            .and_then(|_| cluster(&["component", "kube-scheduler", "start"]));
+        if let Err(error) = started {
             eprintln!("the API server could not be started again: {error:#}");
         }
     }
