@@ -251,9 +251,10 @@ mod tests {
 
     #[test]
     fn a_ring_keeps_its_tag_or_its_lack_of_one_whatever_is_lost() {
-        for (old, tag) in [(World::settled(3, 2), Some("{}")), (of_format_1(), None)] {
+        let (tagged, untagged) = (World::settled(3, 2), of_format_1());
+        for (old, tag) in [(&tagged, Some("{}")), (&untagged, None)] {
             for lost in ["nothing", "the record", "the claims"] {
-                let mut next = again(&old, 2, json!({}));
+                let mut next = again(old, 2, json!({}));
                 match lost {
                     "the record" => next.observed.config_maps.clear(),
                     "the claims" => next.observed.claims.clear(),
