@@ -5,6 +5,7 @@
 //! |---|---|
 //! | `token`, `hash/`, `topology` | from a key to its token and its owners |
 //! | `seeds`, `consistency`, `config/` | `dynomite.yml` and its values |
+//! | `access` | `access.json`: users and keys |
 //! | `resp/` | requests and replies of Redis |
 //! | `dnode` | the peer protocol |
 //! | `received` | which numbered writes a node has, and which it lacks |
@@ -17,6 +18,8 @@
 //! size that a peer merely declared: buffers grow with the bytes that arrived, and every parser
 //! takes its [`limits`] as an argument.
 
+#[cfg(feature = "serde")]
+pub mod access;
 pub mod config;
 pub mod consistency;
 pub mod dnode;

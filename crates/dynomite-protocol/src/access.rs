@@ -1,0 +1,107 @@
+//! `access.json`: who may use an engine, and its keys. The engine reads the file again when it
+//! changes, so unlike `dynomite.yml` it needs no restart.
+
+use serde::{Deserialize, Serialize};
+
+/// The file's name. By default the engine looks for it beside `dynomite.yml`.
+pub const ACCESS_FILE: &str = "access.json";
+
+/// The content of `access.json`. The default is an engine that is open to all.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default, deny_unknown_fields)]
+pub struct AccessFile {
+    /// Names this version of the file; the engine reports it once the file is in force.
+    pub id: String,
+    /// The users, as in an `aclfile` of Redis. Without a line for `default`, that user needs no
+    /// password and may do everything.
+    pub users: Hidden,
+    /// Whether a client that has not authenticated is the default user although that user has
+    /// passwords. It lets applications learn a first password one by one.
+    pub allow_anonymous: bool,
+    /// TLS on the port for clients.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub clients: Option<ClientTls>,
+    /// TLS between engines.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub peers: Option<PeerTls>,
+    /// The path of a Unix socket for the node's own programs. Its clients need neither TLS nor a
+    /// password. Loopback cannot serve for that: a service mesh delivers strangers from there.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub local_socket: Option<String>,
+}
+
+/// TLS on the port for clients.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub struct ClientTls {
+    /// The engine's certificate and its chain, PEM.
+    pub certificate: String,
+    /// The certificate's key, PEM.
+    pub key: Hidden,
+    /// Whether clients without TLS are refused.
+    #[serde(default)]
+    pub required: bool,
+    /// The CAs of clients' certificates, PEM; empty if the engine asks for none. A client with
+    /// such a certificate is the user that its common name names.
+    #[serde(default)]
+    pub trusted: String,
+    /// Whether clients without a certificate are refused.
+    #[serde(default)]
+    pub certificate_required: bool,
+}
+
+/// Mutual TLS between engines.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub struct PeerTls {
+    /// The engine's certificate and its chain, PEM.
+    pub certificate: String,
+    /// The certificate's key, PEM.
+    pub key: Hidden,
+    /// The CAs of peers' certificates, PEM.
+    pub trusted: String,
+    /// The common name that a peer's certificate must have. Host names are not compared, because
+    /// peers are dialled by address.
+    pub common_name: String,
+    /// Whether peers without TLS are refused.
+    #[serde(default)]
+    pub required: bool,
+}
+
+/// What an engine reports under `access` in `/info`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct AccessFacts {
+    /// The id of the file in force; empty without a file.
+    pub id: String,
+    /// Why a newer file was refused.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub refused: Option<String>,
+    /// The peers, as `host:port`, that this engine is connected to without TLS; sorted.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub clear_peers: Vec<String>,
+}
+
+/// A password or a key: text that `Debug` does not print.
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct Hidden(String);
+
+impl Hidden {
+    /// The text itself.
+    pub fn reveal(&self) -> &str {
+        &self.0
+    }
+}
+
+impl<T: Into<String>> From<T> for Hidden {
+    fn from(text: T) -> Self {
+        Self(text.into())
+    }
+}
+
+impl std::fmt::Debug for Hidden {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("(hidden)")
+    }
+}
