@@ -474,6 +474,13 @@ impl Engine {
         self.settle(now);
     }
 
+    /// Takes no more requests from one session; it closes when its answers have left.
+    pub fn finish_session(&mut self, now: Now, id: SessionId) {
+        self.stop_reading(id);
+        self.woken.push_back(id);
+        self.settle(now);
+    }
+
     /// Whether all sessions have closed.
     pub fn is_drained(&self) -> bool {
         self.sessions.is_empty()

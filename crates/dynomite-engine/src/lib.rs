@@ -95,6 +95,7 @@ mod store_greeting;
 mod store_value;
 mod tracking;
 mod transaction;
+mod users;
 mod verdict;
 mod whole_ring;
 mod wire;

@@ -6,6 +6,7 @@
 //! | `token`, `hash/`, `topology` | from a key to its token and its owners |
 //! | `seeds`, `consistency`, `config/` | `dynomite.yml` and its values |
 //! | `access` | `access.json`: users and keys |
+//! | `acl/` | users and their rules, as in an `aclfile` of Redis |
 //! | `resp/` | requests and replies of Redis |
 //! | `dnode` | the peer protocol |
 //! | `received` | which numbered writes a node has, and which it lacks |
@@ -20,6 +21,7 @@
 
 #[cfg(feature = "serde")]
 pub mod access;
+pub mod acl;
 pub mod config;
 pub mod consistency;
 pub mod dnode;

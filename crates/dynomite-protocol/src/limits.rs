@@ -43,6 +43,15 @@ pub const MAX_SEEDS: usize = 4096;
 /// Bytes of a configuration file.
 pub const MAX_CONFIG_FILE: usize = 4 * 1024 * 1024;
 
+/// Bytes of an `aclfile`: as much as a Secret of Kubernetes holds.
+pub const MAX_ACL_FILE: usize = 1024 * 1024;
+
+/// Users in an `aclfile`.
+pub const MAX_USERS: usize = 1024;
+
+/// Words in the line of one user.
+pub const MAX_USER_WORDS: usize = 1024;
+
 /// The size limits of a request parser.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Limits {

@@ -1,0 +1,275 @@
+//! A set of rights: commands, keys and channels.
+
+use std::fmt;
+
+use super::{AclCommand, AclMistake, CATEGORIES, find_category, has_space};
+
+/// What a command does with a key, or what a pattern allows.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum KeyUse {
+    /// Shows only facts about the value, such as its type or length.
+    Touch,
+    /// Shows or copies the value.
+    Read,
+    /// Changes the value.
+    Write,
+    /// Both.
+    ReadWrite,
+}
+
+impl KeyUse {
+    /// Whether this right is enough for that use.
+    pub fn covers(self, wanted: Self) -> bool {
+        self == wanted || self == Self::ReadWrite || wanted == Self::Touch
+    }
+}
+
+/// A rule such as `~app:*` or `%R~shared:*`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct KeyPattern {
+    /// As for `KEYS`.
+    pub pattern: String,
+    /// What it allows.
+    pub right: KeyUse,
+}
+
+/// What a rule with `+` or `-` names.
+#[derive(Debug, Clone, PartialEq, Eq)]
+enum Named {
+    /// By its place in [`CATEGORIES`].
+    Category(usize),
+    /// A subcommand, or a command with all its subcommands.
+    Command(&'static str),
+    /// A command without subcommands, with this first argument: `+select|0`.
+    FirstArgument(&'static str, String),
+}
+
+impl Named {
+    fn parse(name: &str, allows: bool) -> Option<Self> {
+        if let Some(category) = name.strip_prefix('@') {
+            return find_category(category).map(Self::Category);
+        }
+        if let Some(command) = AclCommand::named(name.as_bytes()) {
+            return Some(Self::Command(command.name));
+        }
+        let (name, argument) = name.split_once('|')?;
+        let command = AclCommand::named(name.as_bytes())?;
+        let is_argument = !argument.is_empty() && !argument.contains('|');
+        (allows && is_argument && !command.has_subcommands)
+            .then(|| Self::FirstArgument(command.name, argument.to_owned()))
+    }
+
+    fn includes(&self, command: &AclCommand, first_argument: &[u8]) -> bool {
+        match self {
+            Self::Category(category) => command.is_in(*category),
+            Self::Command(name) => is_or_is_below(command.name, name),
+            Self::FirstArgument(name, argument) => {
+                command.name == *name && first_argument.eq_ignore_ascii_case(argument.as_bytes())
+            }
+        }
+    }
+
+    fn replaces(&self, earlier: &Self) -> bool {
+        match (self, earlier) {
+            (Self::Command(name), Self::Command(earlier) | Self::FirstArgument(earlier, _)) => {
+                is_or_is_below(earlier, name)
+            }
+            _ => self == earlier,
+        }
+    }
+}
+
+fn is_or_is_below(name: &str, command: &str) -> bool {
+    let rest = name.strip_prefix(command);
+    rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('|'))
+}
+
+/// The rights outside of parentheses, or within one pair of them.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Selector {
+    /// Whether the rules begin with `+@all`.
+    begins_with_all: bool,
+    /// Each with whether it allows. The last rule that includes a command decides.
+    commands: Vec<(bool, Named)>,
+    keys: Vec<KeyPattern>,
+    channels: Vec<String>,
+}
+
+fn all_keys() -> KeyPattern {
+    KeyPattern {
+        pattern: "*".to_owned(),
+        right: KeyUse::ReadWrite,
+    }
+}
+
+impl Selector {
+    pub(super) fn everything() -> Self {
+        Self {
+            begins_with_all: true,
+            commands: Vec::new(),
+            keys: vec![all_keys()],
+            channels: vec!["*".to_owned()],
+        }
+    }
+
+    /// Whether it allows a command, whatever its keys and channels.
+    pub fn allows(&self, command: &AclCommand, first_argument: &[u8]) -> bool {
+        let mut rules = self.commands.iter().rev();
+        let last = rules.find(|(_, named)| named.includes(command, first_argument));
+        last.map_or(self.begins_with_all, |(allows, _)| *allows)
+    }
+
+    /// Whether it allows a command that [`AclCommand`] does not know, and that is in these
+    /// categories. Only `+@all` can allow such a command.
+    pub fn allows_unknown(&self, categories: &[usize]) -> bool {
+        let denies = |(allows, named): &(bool, Named)| {
+            !allows && matches!(named, Named::Category(it) if categories.contains(it))
+        };
+        self.begins_with_all && !self.commands.iter().any(denies)
+    }
+
+    /// Whether no rule takes away from `+@all`.
+    pub fn has_all_commands(&self) -> bool {
+        self.begins_with_all && self.commands.iter().all(|(allows, _)| *allows)
+    }
+
+    /// Whether it may read and write every key.
+    pub fn has_all_keys(&self) -> bool {
+        matches!(&self.keys[..], [only] if only.pattern == "*" && only.right == KeyUse::ReadWrite)
+    }
+
+    /// Whether it may use every channel.
+    pub fn has_all_channels(&self) -> bool {
+        self.channels == ["*"]
+    }
+
+    /// Its key patterns.
+    pub fn keys(&self) -> &[KeyPattern] {
+        &self.keys
+    }
+
+    /// Its channel patterns.
+    pub fn channels(&self) -> &[String] {
+        &self.channels
+    }
+
+    /// Its rules for commands, as `ACL GETUSER` shows them.
+    pub fn command_rules(&self) -> String {
+        let sign = |allows| if allows { '+' } else { '-' };
+        let mut rules = vec![format!("{}@all", sign(self.begins_with_all))];
+        for (allows, named) in &self.commands {
+            let sign = sign(*allows);
+            rules.push(match named {
+                Named::Category(category) => format!("{sign}@{}", CATEGORIES[*category]),
+                Named::Command(name) => format!("{sign}{name}"),
+                Named::FirstArgument(name, argument) => format!("{sign}{name}|{argument}"),
+            });
+        }
+        rules.join(" ")
+    }
+
+    /// Its rules for keys, as `ACL GETUSER` shows them.
+    pub fn key_rules(&self) -> String {
+        let rules = self.keys.iter().map(|key| match key.right {
+            KeyUse::Read => format!("%R~{}", key.pattern),
+            KeyUse::Write => format!("%W~{}", key.pattern),
+            _ => format!("~{}", key.pattern),
+        });
+        rules.collect::<Vec<_>>().join(" ")
+    }
+
+    /// Its rules for channels, as `ACL GETUSER` shows them.
+    pub fn channel_rules(&self) -> String {
+        let rules = self.channels.iter().map(|pattern| format!("&{pattern}"));
+        rules.collect::<Vec<_>>().join(" ")
+    }
+
+    pub(super) fn apply(&mut self, rule: &str) -> Result<(), AclMistake> {
+        if has_space(rule) {
+            return Err(AclMistake::Syntax);
+        }
+        let lower = rule.to_ascii_lowercase();
+        match (lower.as_str(), rule.split_at_checked(1)) {
+            ("allkeys" | "~*", _) => self.keys = vec![all_keys()],
+            ("resetkeys", _) => self.keys.clear(),
+            ("allchannels" | "&*", _) => self.channels = vec!["*".to_owned()],
+            ("resetchannels", _) => self.channels.clear(),
+            (word @ ("allcommands" | "+@all" | "nocommands" | "-@all"), _) => {
+                self.begins_with_all = matches!(word, "allcommands" | "+@all");
+                self.commands.clear();
+            }
+            (_, Some(("~", pattern))) => self.add_keys(pattern, KeyUse::ReadWrite)?,
+            (_, Some(("%", rest))) => {
+                let (letters, pattern) = rest.split_once('~').ok_or(AclMistake::Syntax)?;
+                self.add_keys(pattern, right_of(letters).ok_or(AclMistake::Syntax)?)?;
+            }
+            (_, Some(("&", pattern))) => self.add_channels(pattern)?,
+            (_, Some((sign @ ("+" | "-"), _))) => {
+                let allows = sign == "+";
+                let named = Named::parse(&lower[1..], allows).ok_or(AclMistake::UnknownName)?;
+                self.commands
+                    .retain(|(_, earlier)| !named.replaces(earlier));
+                self.commands.push((allows, named));
+            }
+            _ => return Err(AclMistake::Syntax),
+        }
+        Ok(())
+    }
+
+    fn add_keys(&mut self, pattern: &str, right: KeyUse) -> Result<(), AclMistake> {
+        if self.has_all_keys() {
+            return Err(AclMistake::KeysAfterAll);
+        }
+        match self.keys.iter_mut().find(|key| key.pattern == pattern) {
+            Some(key) if key.right == right => {}
+            Some(key) => key.right = KeyUse::ReadWrite,
+            None => self.keys.push(KeyPattern {
+                pattern: pattern.to_owned(),
+                right,
+            }),
+        }
+        if self.keys.contains(&all_keys()) {
+            self.keys = vec![all_keys()];
+        }
+        Ok(())
+    }
+
+    fn add_channels(&mut self, pattern: &str) -> Result<(), AclMistake> {
+        if self.has_all_channels() {
+            return Err(AclMistake::ChannelsAfterAll);
+        }
+        if !self.channels.iter().any(|known| known == pattern) {
+            self.channels.push(pattern.to_owned());
+        }
+        Ok(())
+    }
+}
+
+/// The right for the letters between `%` and `~`.
+fn right_of(letters: &str) -> Option<KeyUse> {
+    if !letters.chars().all(|letter| "rRwW".contains(letter)) {
+        return None;
+    }
+    match (letters.contains(['r', 'R']), letters.contains(['w', 'W'])) {
+        (true, true) => Some(KeyUse::ReadWrite),
+        (true, false) => Some(KeyUse::Read),
+        (false, true) => Some(KeyUse::Write),
+        (false, false) => None,
+    }
+}
+
+impl fmt::Display for Selector {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let reset = if self.has_all_channels() {
+            ""
+        } else {
+            "resetchannels"
+        };
+        for rules in [&self.key_rules(), reset, &self.channel_rules()] {
+            if !rules.is_empty() {
+                write!(f, "{rules} ")?;
+            }
+        }
+        f.write_str(&self.command_rules())
+    }
+}
