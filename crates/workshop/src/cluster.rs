@@ -1,5 +1,6 @@
 //! A Kubernetes to run on: an existing one that the user names, kind, or the embedded one.
 
+mod capture;
 mod cgroups;
 mod control;
 mod control_plane;
@@ -9,6 +10,7 @@ mod kind;
 mod kubernetes_node;
 mod locations;
 mod pki;
+mod policies;
 mod prerequisites;
 mod programs;
 mod startup;
@@ -26,7 +28,7 @@ use clap::{Args, Subcommand, ValueEnum};
 
 use crate::stage::Stages;
 use control::Request;
-pub use control::{ComponentAction, NodeAction};
+pub use control::{ComponentAction, NodeAction, PolicyEnforcement};
 use locations::{Layout, NODES, Node};
 pub use programs::KubernetesRelease;
 
@@ -170,6 +172,18 @@ enum Action {
         #[arg(value_enum)]
         action: ComponentAction,
     },
+    /// Records the packets of the embedded cluster's pods until standard input closes. Prints
+    /// `capturing` when it has begun, and `captured N dropped M` at the end.
+    Capture {
+        /// The pcap file to write.
+        file: PathBuf,
+    },
+    /// Makes the embedded cluster enforce network policies, or ignore them again.
+    Policies {
+        /// The new state.
+        #[arg(value_enum)]
+        enforcement: PolicyEnforcement,
+    },
     /// Runs inside the embedded cluster's namespaces.
     #[command(hide = true)]
     Inner,
@@ -251,6 +265,8 @@ pub fn run(command: ClusterCommand) -> Result<()> {
         Action::Apiserver { action } => {
             find(&options)?.component(control_plane::API_SERVER, action)
         }
+        Action::Capture { file } => capture::run(&find(&options)?, &file),
+        Action::Policies { enforcement } => find(&options)?.policies(enforcement),
         Action::Inner => startup::run(&Layout::new(options.name())?, options.release()),
         Action::Volumes => volumes::run(&Layout::new(options.name())?),
     }
@@ -382,6 +398,15 @@ impl RunningCluster {
     pub fn component(&self, component: &str, action: ComponentAction) -> Result<()> {
         let request = Request::Component(component.to_owned(), action);
         control::ask(&self.layout()?, &request).map(drop)
+    }
+
+    /// Switches the enforcement of network policies, and returns when it is in effect.
+    pub fn policies(&self, enforcement: PolicyEnforcement) -> Result<()> {
+        let layout = self.layout()?;
+        if enforcement == PolicyEnforcement::On {
+            policies::prepare(&mut Stages::new())?;
+        }
+        control::ask(&layout, &Request::Policies(enforcement)).map(drop)
     }
 
     fn layout(&self) -> Result<Layout> {

@@ -1,14 +1,9 @@
-# Who asked what, without bodies: enough to count a program's requests.
+# What the operator and other workloads ask, without bodies: enough to count requests and used rights.
 apiVersion: audit.k8s.io/v1
 kind: Policy
 omitStages: [RequestReceived]
 rules:
   - level: None
-    nonResourceURLs: ["/readyz*", "/livez*", "/healthz*"]
-  # Every node renews its lease every few seconds.
-  - level: None
-    userGroups: ["system:nodes"]
-    resources:
-      - group: coordination.k8s.io
-        resources: [leases]
+    userGroups: ["system:serviceaccounts:kube-system"]
   - level: Metadata
+    userGroups: ["system:serviceaccounts"]

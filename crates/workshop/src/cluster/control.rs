@@ -38,6 +38,15 @@ pub enum ComponentAction {
     Start,
 }
 
+/// Whether the nodes enforce network policies.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub enum PolicyEnforcement {
+    /// A new connection passes only if the policies allow it.
+    On,
+    /// Policies have no effect, as in a new cluster.
+    Off,
+}
+
 /// A request on the control socket.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Request {
@@ -47,6 +56,8 @@ pub(super) enum Request {
     Node(String, NodeAction),
     /// Do something to a component.
     Component(String, ComponentAction),
+    /// Switch the enforcement of network policies.
+    Policies(PolicyEnforcement),
 }
 
 impl Request {
@@ -55,6 +66,7 @@ impl Request {
             Self::Status => "status\n".to_owned(),
             Self::Node(name, action) => format!("node {name} {}\n", word(action)),
             Self::Component(name, action) => format!("component {name} {}\n", word(action)),
+            Self::Policies(enforcement) => format!("policies {}\n", word(enforcement)),
         }
     }
 
@@ -64,6 +76,7 @@ impl Request {
             ["status"] => Ok(Self::Status),
             ["node", name, action] => Ok(Self::Node(name.to_owned(), value(action)?)),
             ["component", name, action] => Ok(Self::Component(name.to_owned(), value(action)?)),
+            ["policies", enforcement] => Ok(Self::Policies(value(enforcement)?)),
             _ => bail!("unknown request: {line:?}"),
         }
     }
@@ -138,6 +151,7 @@ fn obey(request: &Request, running: &Running) -> Result<String> {
         Request::Component(name, ComponentAction::Start) => {
             running.host.supervisor.start_again(name)?;
         }
+        Request::Policies(enforcement) => running.policies(*enforcement)?,
     }
     Ok(String::new())
 }
@@ -152,6 +166,7 @@ mod tests {
             Request::Status,
             Request::Node("node2".to_owned(), NodeAction::Cut),
             Request::Component("etcd".to_owned(), ComponentAction::Start),
+            Request::Policies(PolicyEnforcement::On),
         ] {
             assert_eq!(Request::parse(&request.to_line()).unwrap(), request);
         }

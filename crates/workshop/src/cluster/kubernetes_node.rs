@@ -139,7 +139,8 @@ impl Host {
         disconnect(node)
     }
 
-    fn component(
+    /// A program in the network and the control group of a node.
+    pub(super) fn component(
         &self,
         node: Node,
         name: &str,

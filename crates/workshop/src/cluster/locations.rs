@@ -79,6 +79,11 @@ impl Node {
         format!("198.19.{}.0/24", self.index)
     }
 
+    /// Its address in the range of its pods. Pods see it as the source of masqueraded packets.
+    pub(super) fn gateway(self) -> Ipv4Addr {
+        Ipv4Addr::new(198, 19, self.index, 1)
+    }
+
     /// The end of its cable at the bridge.
     pub(super) fn cable(self) -> String {
         format!("ve{}", self.index)

@@ -56,6 +56,16 @@ pub(super) fn ensure_installed(stages: &mut Stages) -> Result<()> {
     })
 }
 
+/// Installs a program that only one command needs, if it is missing.
+pub(super) fn ensure_program(program: NeededProgram, stages: &mut Stages) -> Result<()> {
+    if NeededProgram::missing(&[program]).is_empty() {
+        return Ok(());
+    }
+    stages.run("install Debian packages", |stage| {
+        tools::ensure(&[program], stage)
+    })
+}
+
 /// The directory with all network plugins that the nodes use.
 pub(super) fn plugin_directory() -> Option<PathBuf> {
     let has_all = |directory: &PathBuf| {

@@ -28,6 +28,8 @@ struct Module {
     versioned: Option<&'static str>,
     /// Makes linker flags of that version.
     link: fn(&str) -> String,
+    /// A program that has little to do compiles faster without optimisation.
+    optimised: bool,
     /// Symbolic links to the program. The name selects the component.
     names: &'static [&'static str],
     /// Shown to the user during the build.
@@ -39,6 +41,7 @@ const KUBERNETES: Module = Module {
     package: ".",
     versioned: Some("k8s.io/kubernetes"),
     link: kubernetes_version,
+    optimised: true,
     names: &[
         "kube-apiserver",
         "kube-controller-manager",
@@ -55,6 +58,7 @@ const ETCD: Module = Module {
     package: ".",
     versioned: None,
     link: no_version,
+    optimised: true,
     names: &[],
     purpose: "the API server's store, about a minute",
 };
@@ -64,6 +68,7 @@ const COREDNS: Module = Module {
     package: ".",
     versioned: None,
     link: no_version,
+    optimised: true,
     names: &[],
     purpose: "the cluster's name server, about a minute",
 };
@@ -73,8 +78,19 @@ const HELM: Module = Module {
     package: "helm.sh/helm/v4/cmd/helm",
     versioned: Some("helm.sh/helm/v4"),
     link: helm_version,
+    optimised: true,
     names: &[],
     purpose: "the client that installs charts, about two minutes",
+};
+
+const POLICIES: Module = Module {
+    name: "policies",
+    package: ".",
+    versioned: None,
+    link: no_version,
+    optimised: false,
+    names: &[],
+    purpose: "the enforcer of network policies, about a minute",
 };
 
 fn no_version(_version: &str) -> String {
@@ -219,6 +235,16 @@ pub(super) fn helm(stages: &mut Stages) -> Result<PathBuf> {
     Ok(programs.join("helm"))
 }
 
+/// Builds the enforcer of network policies, unless the cache has it.
+pub(super) fn build_enforcer(stages: &mut Stages) -> Result<()> {
+    ensure_built(&POLICIES, stages).map(drop)
+}
+
+/// The path of the program that [`build_enforcer`] builds.
+pub(super) fn enforcer() -> Result<PathBuf> {
+    Ok(destination(&POLICIES, &flags(&POLICIES)?)?.join(POLICIES.name))
+}
+
 fn sources(module: &Module) -> PathBuf {
     workspace::root().join("tests/cluster/go").join(module.name)
 }
@@ -230,13 +256,6 @@ fn ensure_built(module: &Module, stages: &mut Stages) -> Result<PathBuf> {
     if directory.is_dir() {
         return Ok(directory);
     }
-    ensure!(
-        process::find("go").is_some(),
-        "Go is needed to build {}: {}; install the version that {} names from https://go.dev/dl",
-        module.name,
-        module.purpose,
-        sources(module).join("go.mod").display()
-    );
     stages.run(&format!("building {}", module.name), |stage| {
         stage.note(module.purpose);
         let _lock = workspace::lock("lock", stage)?;
@@ -251,13 +270,14 @@ fn ensure_built(module: &Module, stages: &mut Stages) -> Result<PathBuf> {
 
 /// Builds beside the destination first, so that an interrupted build leaves nothing that looks whole.
 fn build(module: &Module, flags: &[String], directory: &Path, stage: &Stage) -> Result<()> {
+    let compiler = compiler(module, stage)?;
     let partial = directory.with_extension("partial");
     if partial.exists() {
         fs::remove_dir_all(&partial)?;
     }
     fs::create_dir_all(&partial)?;
-    let total = count_packages(module)?;
-    let mut go = go(module);
+    let total = count_packages(&compiler, module)?;
+    let mut go = go(&compiler, module);
     go.arg("build")
         .arg("-v")
         .args(flags)
@@ -294,8 +314,8 @@ fn build(module: &Module, flags: &[String], directory: &Path, stage: &Stage) -> 
 }
 
 /// How many packages the program is made of: the length of the progress bar.
-fn count_packages(module: &Module) -> Result<u64> {
-    let output = go(module)
+fn count_packages(compiler: &Path, module: &Module) -> Result<u64> {
+    let output = go(compiler, module)
         .args(["list", "-deps", module.package])
         .stderr(Stdio::inherit())
         .output()
@@ -308,10 +328,25 @@ fn count_packages(module: &Module) -> Result<u64> {
     Ok(String::from_utf8_lossy(&output.stdout).lines().count() as u64)
 }
 
+/// The installed Go, else a downloaded Go.
+fn compiler(module: &Module, stage: &Stage) -> Result<PathBuf> {
+    if let Some(installed) = process::find("go") {
+        return Ok(installed);
+    }
+    let programs = prebuilt::GO.fetch(stage).with_context(|| {
+        format!(
+            "Go is needed to build {}: install the version that {} names from https://go.dev/dl",
+            module.name,
+            sources(module).join("go.mod").display()
+        )
+    })?;
+    Ok(programs.join("go"))
+}
+
 /// A `go` command in the module's folder, with the variables pinned that affect the
 /// result.
-fn go(module: &Module) -> Command {
-    let mut command = Command::new("go");
+fn go(compiler: &Path, module: &Module) -> Command {
+    let mut command = Command::new(compiler);
     command
         .current_dir(sources(module))
         .env("CGO_ENABLED", "0")
@@ -325,10 +360,14 @@ fn flags(module: &Module) -> Result<Vec<String>> {
         Some(dependency) => required_version(module, dependency)?,
         None => String::new(),
     };
-    Ok(vec![
+    let mut flags = vec![
         "-trimpath".to_owned(),
         format!("-ldflags=-s -w{}", (module.link)(&version)),
-    ])
+    ];
+    if !module.optimised {
+        flags.push("-gcflags=all=-N -l -dwarf=false".to_owned());
+    }
+    Ok(flags)
 }
 
 /// The version of a dependency that the module's `go.mod` asks for.

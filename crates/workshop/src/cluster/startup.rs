@@ -8,6 +8,7 @@ use std::net::{Ipv4Addr, SocketAddrV4, TcpListener, TcpStream};
 use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -17,12 +18,12 @@ use rustix::mount::{MountFlags, MountPropagationFlags, mount, mount_change};
 use rustix::process::WaitOptions;
 
 use super::cgroups::{CLUSTER_WEIGHT, CONTROL_PLANE_WEIGHT, Hierarchies};
-use super::control::{self, NodeAction};
+use super::control::{self, NodeAction, PolicyEnforcement};
 use super::kubernetes_node::{self, Host};
 use super::locations::{API_PORT, DNS_SERVICE, Layout, NODES, Node, fill};
 use super::programs::{KubernetesRelease, Programs};
 use super::supervisor::Supervisor;
-use super::{control_plane, system_images};
+use super::{control_plane, policies, system_images};
 
 const ADDONS: &str = include_str!("../../../../tests/cluster/config/addons.yaml");
 
@@ -38,6 +39,7 @@ pub(super) struct Running {
     /// Runs nodes and components.
     pub(super) host: Host,
     nodes: Mutex<BTreeMap<&'static str, Power>>,
+    enforces_policies: AtomicBool,
 }
 
 /// The state of a node.
@@ -146,6 +148,7 @@ fn start(layout: &Layout, release: KubernetesRelease) -> Result<()> {
     let running = Running {
         host,
         nodes: Mutex::new(NODES.map(|node| (node.name, Power::On)).into()),
+        enforces_policies: AtomicBool::new(false),
     };
     control::serve(&listener, &running);
     Ok(())
@@ -167,6 +170,34 @@ impl Running {
             })
             .collect();
         format!("{}\n{}\n", lines.join("\n"), self.host.supervisor.report())
+    }
+
+    /// Switches the enforcement of network policies. A node that is off follows when it starts.
+    pub(super) fn policies(&self, enforcement: PolicyEnforcement) -> Result<()> {
+        let nodes = self.nodes.lock().unwrap_or_else(PoisonError::into_inner);
+        let on = enforcement == PolicyEnforcement::On;
+        ensure!(
+            !on || nodes.values().all(|power| *power != Power::Cut),
+            "an enforcer needs the API server to start: join all nodes first"
+        );
+        self.enforces_policies.store(on, Ordering::Relaxed);
+        let mut powered = NODES
+            .into_iter()
+            .filter(|node| nodes.get(node.name) != Some(&Power::Off));
+        if !on {
+            return powered.try_for_each(|node| policies::stop(&self.host, node));
+        }
+        for node in powered.clone() {
+            policies::start(&self.host, node)?;
+        }
+        for node in powered {
+            // A queue without a reader drops packets, also those that the policies allow.
+            wait_until("the enforcer of policies", &self.host, || {
+                Ok(policies::is_ready(node))
+            })?;
+            policies::enforce(node)?;
+        }
+        Ok(())
     }
 
     /// Applies an action to a node. Repeating an action is not an error.
@@ -195,6 +226,10 @@ impl Running {
             }
             (NodeAction::Start, Power::Off) => {
                 self.host.power_on(node, &[])?;
+                if self.enforces_policies.load(Ordering::Relaxed) {
+                    policies::enforce(node)?;
+                    policies::start(&self.host, node)?;
+                }
                 self.host.join(node)?;
                 Power::On
             }

@@ -1,0 +1,182 @@
+//! Records the pods' packets in one pcap file.
+//!
+//! Every packet of a pod crosses its node's network namespace, and a pod's loopback does not.
+//! So one tcpdump runs on each node, and their outputs are merged.
+
+use std::fs::File;
+use std::io::{self, BufRead, BufReader, BufWriter, Read, Write};
+use std::path::Path;
+use std::process::{Child, ChildStderr, Stdio};
+use std::sync::mpsc::{self, Sender};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::thread;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use rustix::process::{Pid, Signal, kill_process};
+
+use super::RunningCluster;
+use super::locations::{NODES, Node, PODS};
+use super::prerequisites;
+use crate::process;
+use crate::stage::Stages;
+use crate::tools::need;
+
+/// The kernel's buffer on each node, in KiB. It holds packets while tcpdump waits for a processor.
+const BUFFER_KIB: &str = "131072";
+/// The length of a pcap file's header.
+const FILE_HEADER: usize = 24;
+/// The length of the header before each packet.
+const PACKET_HEADER: usize = 16;
+/// tcpdump discards buffered packets when it ends. So each node sends this text to its own
+/// loopback last, and tcpdump is stopped only after the text has arrived.
+const END_MARK: &str = "end of the capture";
+/// The port of the end mark. Nothing listens there.
+const END_PORT: u16 = 9;
+/// How long the end mark may take to arrive.
+const END_WITHIN: Duration = Duration::from_mins(1);
+
+/// The file that all nodes' packets go to.
+struct MergedFile {
+    writer: BufWriter<File>,
+    /// Every tcpdump writes the same header, and the file needs it once.
+    has_header: bool,
+}
+
+/// Captures into `path` until standard input closes. Fails if a packet was dropped.
+pub(super) fn run(cluster: &RunningCluster, path: &Path) -> Result<()> {
+    let tcpdump = need("tcpdump", "tcpdump", "captures the pods' packets");
+    prerequisites::ensure_program(tcpdump, &mut Stages::new())?;
+    let file = File::create(path).with_context(|| format!("creating {}", path.display()))?;
+    let file = Arc::new(Mutex::new(MergedFile {
+        writer: BufWriter::new(file),
+        has_header: false,
+    }));
+    let (ended, ends) = mpsc::channel();
+    let mut recorders = Vec::new();
+    for node in NODES {
+        recorders.push(Recorder::start(cluster, node, &file, ended.clone())?);
+    }
+    println!("capturing");
+    io::copy(&mut io::stdin(), &mut io::sink())?;
+
+    let send = format!("printf '{END_MARK}' >/dev/udp/127.0.0.1/{END_PORT}");
+    for node in NODES {
+        process::read(cluster.in_node(node.name, "bash")?.args(["-c", &send]))?;
+    }
+    let mut packets = 0;
+    for _ in NODES {
+        packets += ends.recv_timeout(END_WITHIN).context(
+            "the capture is incomplete: a node was switched off, or its buffer is full",
+        )??;
+    }
+    file.lock()
+        .unwrap_or_else(PoisonError::into_inner)
+        .writer
+        .flush()?;
+    let stopped = recorders.iter_mut().map(Recorder::stop);
+    let dropped: u64 = stopped.sum::<Result<_>>()?;
+    println!("captured {packets} dropped {dropped}");
+    ensure!(
+        dropped == 0,
+        "the capture is incomplete: repeat it with less traffic"
+    );
+    Ok(())
+}
+
+/// The tcpdump of one node.
+struct Recorder {
+    child: Child,
+    messages: BufReader<ChildStderr>,
+}
+
+impl Recorder {
+    /// Returns when tcpdump listens. Sends the number of packets to `ended` at the end mark.
+    fn start(
+        cluster: &RunningCluster,
+        node: Node,
+        file: &Arc<Mutex<MergedFile>>,
+        ended: Sender<Result<u64>>,
+    ) -> Result<Self> {
+        // A packet between two pods is recorded once, on the sender's node.
+        let filter = format!(
+            "(inbound and src net {own}) \
+             or (outbound and dst net {own} and (src host {gateway} or not src net {PODS})) \
+             or (dst host 127.0.0.1 and udp dst port {END_PORT})",
+            own = node.pods(),
+            gateway = node.gateway(),
+        );
+        let tcpdump = process::find("tcpdump").context("tcpdump is not installed")?;
+        let mut child = cluster
+            .in_node(node.name, tcpdump)?
+            .args(["--interface=any", "--packet-buffered", "-w", "-"])
+            .args(["--buffer-size", BUFFER_KIB, &filter])
+            .stdin(Stdio::null())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped())
+            .spawn()
+            .context("starting tcpdump")?;
+        let mut packets = BufReader::new(child.stdout.take().context("tcpdump's output")?);
+        let messages = BufReader::new(child.stderr.take().context("tcpdump's messages")?);
+        let mut recorder = Self { child, messages };
+        let mut said = String::new();
+        while !said.contains("listening on") {
+            let read = recorder.messages.read_line(&mut said)?;
+            ensure!(read > 0, "tcpdump ended on {}: {}", node.name, said.trim());
+        }
+        let file = Arc::clone(file);
+        thread::spawn(move || {
+            let copied = copy_packets(&mut packets, &file)
+                .with_context(|| format!("copying the packets of {}", node.name));
+            let _ = ended.send(copied);
+            // tcpdump prints its counts only if it can still write.
+            let _ = io::copy(&mut packets, &mut io::sink());
+        });
+        Ok(recorder)
+    }
+
+    /// Ends tcpdump, and returns how many packets the kernel dropped.
+    fn stop(&mut self) -> Result<u64> {
+        kill_process(Pid::from_child(&self.child), Signal::TERM)?;
+        let mut said = String::new();
+        self.messages.read_to_string(&mut said)?;
+        said.lines()
+            .find(|line| line.ends_with("dropped by kernel"))
+            .and_then(|line| line.split(' ').next()?.parse().ok())
+            .with_context(|| format!("tcpdump did not count dropped packets: {said}"))
+    }
+}
+
+impl Drop for Recorder {
+    fn drop(&mut self) {
+        let _ = self.child.kill();
+        let _ = self.child.wait();
+    }
+}
+
+/// Appends the packets before the end mark to `file`, and returns their number.
+fn copy_packets(from: &mut impl Read, file: &Mutex<MergedFile>) -> Result<u64> {
+    let lock = || file.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut header = [0; FILE_HEADER];
+    from.read_exact(&mut header)?;
+    {
+        let mut file = lock();
+        if !std::mem::replace(&mut file.has_header, true) {
+            file.writer.write_all(&header)?;
+        }
+    }
+    let mut record = Vec::new();
+    let mut packets = 0;
+    loop {
+        record.resize(PACKET_HEADER, 0);
+        from.read_exact(&mut record)?;
+        let length = u32::from_ne_bytes(record[8..12].try_into()?);
+        record.resize(PACKET_HEADER + usize::try_from(length)?, 0);
+        from.read_exact(&mut record[PACKET_HEADER..])?;
+        if record.ends_with(END_MARK.as_bytes()) {
+            return Ok(packets);
+        }
+        lock().writer.write_all(&record)?;
+        packets += 1;
+    }
+}
