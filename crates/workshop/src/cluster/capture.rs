@@ -37,8 +37,8 @@ const END_PORT: u16 = 9;
 const END_WITHIN: Duration = Duration::from_mins(1);
 
 /// The file that all nodes' packets go to.
-struct MergedFile {
-    writer: BufWriter<File>,
+struct MergedFile<W = BufWriter<File>> {
+    writer: W,
     /// Every tcpdump writes the same header, and the file needs it once.
     has_header: bool,
 }
@@ -155,7 +155,7 @@ impl Drop for Recorder {
 }
 
 /// Appends the packets before the end mark to `file`, and returns their number.
-fn copy_packets(from: &mut impl Read, file: &Mutex<MergedFile>) -> Result<u64> {
+fn copy_packets(from: &mut impl Read, file: &Mutex<MergedFile<impl Write>>) -> Result<u64> {
     let lock = || file.lock().unwrap_or_else(PoisonError::into_inner);
     let mut header = [0; FILE_HEADER];
     from.read_exact(&mut header)?;
@@ -178,5 +178,33 @@ fn copy_packets(from: &mut impl Read, file: &Mutex<MergedFile>) -> Result<u64> {
         }
         lock().writer.write_all(&record)?;
         packets += 1;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn pcap(packets: &[&str]) -> Vec<u8> {
+        let mut bytes = vec![7; FILE_HEADER];
+        for packet in packets {
+            let length = u32::try_from(packet.len()).unwrap().to_ne_bytes();
+            bytes.extend([[0; 4], [0; 4], length, length].concat());
+            bytes.extend(packet.as_bytes());
+        }
+        bytes
+    }
+
+    #[test]
+    fn captures_merge_under_one_header_and_need_their_end_mark() {
+        let file = Mutex::new(MergedFile {
+            writer: Vec::new(),
+            has_header: false,
+        });
+        let copy = |packets: &[&str]| copy_packets(&mut pcap(packets).as_slice(), &file);
+        assert_eq!(copy(&["a", "bb", END_MARK, "late"]).unwrap(), 2);
+        assert_eq!(copy(&["ccc", END_MARK]).unwrap(), 1);
+        assert_eq!(file.lock().unwrap().writer, pcap(&["a", "bb", "ccc"]));
+        assert!(copy(&["cut off"]).is_err());
     }
 }

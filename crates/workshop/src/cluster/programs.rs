@@ -270,14 +270,14 @@ fn ensure_built(module: &Module, stages: &mut Stages) -> Result<PathBuf> {
 
 /// Builds beside the destination first, so that an interrupted build leaves nothing that looks whole.
 fn build(module: &Module, flags: &[String], directory: &Path, stage: &Stage) -> Result<()> {
-    let compiler = compiler(module, stage)?;
+    let toolchain = compiler(module, stage)?;
     let partial = directory.with_extension("partial");
     if partial.exists() {
         fs::remove_dir_all(&partial)?;
     }
     fs::create_dir_all(&partial)?;
-    let total = count_packages(&compiler, module)?;
-    let mut go = go(&compiler, module);
+    let total = count_packages(&toolchain, module)?;
+    let mut go = go(&toolchain, module);
     go.arg("build")
         .arg("-v")
         .args(flags)
