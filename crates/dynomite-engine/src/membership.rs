@@ -10,7 +10,7 @@ use dynomite_protocol::topology::{Member, Topology};
 use crate::engine::Engine;
 use crate::link::{Link, LinkState};
 use crate::now::Now;
-use crate::output::{LinkId, Output};
+use crate::output::{Attempt, LinkId, Output};
 use crate::quorum_racks::Voters;
 
 /// A node's datacenter, rack and token, which outlast its address.
@@ -90,6 +90,18 @@ impl Engine {
             let former = std::mem::replace(&mut self.quorum_racks, racks);
             self.note_new_racks(former);
         }
+    }
+
+    /// Whether the store and every peer of the datacenter have answered or have failed once. Until
+    /// then a new engine would refuse requests that it can answer a moment later, so the driver
+    /// lets clients wait.
+    pub fn has_met_its_peers(&self) -> bool {
+        let is_known = |link: &Link| {
+            let has_failed = link.attempt != Attempt(0)
+                && (link.attempt != Attempt(1) || matches!(link.state, LinkState::Down { .. }));
+            !link.same_dc || link.takes_requests() || has_failed
+        };
+        self.topology_known && self.links.iter().flatten().all(is_known)
     }
 
     fn own_member(&self) -> Member<LinkId> {

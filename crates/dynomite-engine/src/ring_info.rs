@@ -1,17 +1,21 @@
 //! `INFO` for clients: the contacted node's store, with the key counts of the whole ring.
 //!
 //! Clients use `INFO` as a health check. So it is answered while a token has no replica in service,
-//! but without key counts.
+//! but without key counts; and by another replica while the own store is away.
 
 use bytes::Bytes;
+use dynomite_protocol::consistency::Consistency;
 use dynomite_protocol::resp::{Request, reply, write};
 
 use crate::command::{Command, Gather};
 use crate::engine::Engine;
 use crate::error_text;
 use crate::job::{JobPart, Merge};
+use crate::link::Link;
 use crate::order::as_primary;
-use crate::routing::{JobPlan, store_only};
+use crate::output::LinkId;
+use crate::routing::{JobPlan, Reach, store_only};
+use crate::run_state::RunState;
 
 const HEADING: &str = "# Keyspace\r\n";
 
@@ -42,6 +46,17 @@ impl Engine {
             Counts::Ring
         };
         let mut plan = store_only(command, request);
+        if self.asks_replica_for_info() {
+            let reach = Reach {
+                level: Consistency::DcOne,
+                abroad: false,
+            };
+            plan.parts[0] = JobPart {
+                home: None,
+                reads_keys: false,
+                ..self.part(command, request.raw().clone(), self.own_segment(), reach)
+            };
+        }
         plan.merge = Merge::Info(counts);
         if counts == Counts::Own {
             return plan;
@@ -60,6 +75,13 @@ impl Engine {
                 }));
         }
         plan
+    }
+
+    /// Some clients give up for good if `INFO` fails when they connect.
+    fn asks_replica_for_info(&self) -> bool {
+        let has_store = self.link(LinkId::STORE).is_some_and(Link::is_up);
+        let can_answer = has_store && self.state == RunState::Normal;
+        !can_answer && self.topology_known && !self.settings.netflix_peers
     }
 }
 

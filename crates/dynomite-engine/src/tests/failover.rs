@@ -2,7 +2,10 @@
 
 use std::time::Duration;
 
+use dynomite_protocol::consistency::Consistency;
+
 use super::world::{TIMEOUT, World, ring};
+use crate::RunState;
 use crate::limits::{BEHIND_MAX, SUSPECT_AFTER_MAX, TICK};
 
 const PASSING: Duration = Duration::from_millis(200);
@@ -281,4 +284,41 @@ fn a_write_that_all_stores_lack_leaves_reads_in_their_rack() {
             .read_failover_requests,
         0
     );
+}
+
+#[test]
+fn another_replica_answers_info_while_the_own_store_is_away() {
+    // The simulated store has no `INFO`, so a store's answer is an error too.
+    const OF_A_STORE: &str = "-ERR unknown command\r\n";
+    let mut world = ring(2, 2);
+    world.stop_store(0);
+    assert_eq!(world.once(0, "INFO"), OF_A_STORE);
+    world.set_state(1, RunState::Standby);
+    assert_eq!(world.once(1, "INFO server"), OF_A_STORE);
+    world.stop_store(2);
+    assert_eq!(
+        world.once(0, "INFO"),
+        "-ERR Storage: Datastore refused connection\r\n"
+    );
+}
+
+#[test]
+fn a_restarted_engine_has_met_its_ring_once_it_can_answer_without_its_store() {
+    let mut world = ring(3, 1);
+    world.set_consistency(Consistency::DcQuorum);
+    written(&mut world);
+    world.stop_store(0);
+    world.kill(0);
+    world.start(0);
+    assert!(!world.nodes[0].engine.has_met_its_peers());
+    world.pass(2 * TICK);
+    assert!(world.nodes[0].engine.has_met_its_peers());
+    all_readable(&mut world, 0);
+
+    world.kill(0);
+    world.kill(1);
+    world.start(0);
+    world.pass(2 * TICK);
+    let engine = &world.nodes[0].engine;
+    assert!(engine.has_met_its_peers(), "it waits for a dead peer");
 }
