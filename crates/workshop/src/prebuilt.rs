@@ -129,6 +129,36 @@ pub const GO: PackageSet = PackageSet {
     }],
 };
 
+/// Signs releases and verifies them.
+pub const COSIGN: PackageSet = PackageSet {
+    name: "cosign",
+    version: "3.0.4",
+    packages: &[Package {
+        file: "cosign-3.0.4-ha1ccbab_0.conda",
+        digest: "047e710de2ebe65c847d811f9f9d8cc39fec1ecca160ef2d38522bd5e825793b",
+    }],
+};
+
+/// Finds mistakes in GitHub's workflows.
+pub const ACTIONLINT: PackageSet = PackageSet {
+    name: "actionlint",
+    version: "1.7.12",
+    packages: &[Package {
+        file: "actionlint-1.7.12-h8bc977c_0.conda",
+        digest: "1fff5ee0d83045ef90104ca83f52b4c44feb4ab2036fc7903fe9733f50721209",
+    }],
+};
+
+/// Finds insecure settings in GitHub's workflows.
+pub const ZIZMOR: PackageSet = PackageSet {
+    name: "zizmor",
+    version: "1.23.1",
+    packages: &[Package {
+        file: "zizmor-1.23.1-hb17b654_0.conda",
+        digest: "80188255dbd17fba8b2f2d84dd0f5fc67c3e4c62ea40618fb561f409488b8355",
+    }],
+};
+
 /// Whether conda-forge's programs run on this kind of machine.
 pub fn run_here() -> bool {
     cfg!(all(target_os = "linux", target_arch = "x86_64"))
@@ -279,7 +309,8 @@ mod tests {
         assert_ne!(ETCD.directory(), COREDNS.directory());
         assert!(ETCD.directory().ends_with("bin"));
         for programs in [
-            KUBERNETES, ETCD, COREDNS, HELM, HELM_3, VALKEY, SEAWEEDFS, GO,
+            KUBERNETES, ETCD, COREDNS, HELM, HELM_3, VALKEY, SEAWEEDFS, GO, COSIGN, ACTIONLINT,
+            ZIZMOR,
         ] {
             for package in programs.packages {
                 assert!(package.file.contains(programs.version), "{}", package.file);

@@ -1,7 +1,6 @@
 //! Our image: the three static binaries, built so that neither checkout nor machine shows in them.
 
 use std::collections::BTreeMap;
-use std::ffi::OsString;
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
@@ -9,14 +8,15 @@ use std::process::Command;
 
 use anyhow::{Context, Result};
 
-use super::oci::{ImageSpec, sha256};
+use super::oci::{self, ImageSpec, sha256};
+use super::static_build::BuildDirectories;
 use super::tree::{LayerEntry, Tree};
 use super::{EARLIER, ImageRecord, OTHER_ENGINE, OURS, elf, store, unchanged};
 use crate::stage::Stage;
 use crate::{process, workspace};
 
 /// Package and binary of each program in the image.
-const BINARIES: [(&str, &str); 3] = [
+pub const BINARIES: [(&str, &str); 3] = [
     ("dynomite-operator", "dynomite-operator"),
     ("dynomite-sidecar", "dynomite-sidecar"),
     ("dynomite-server", "dynomite"),
@@ -25,25 +25,58 @@ const BINARIES: [(&str, &str); 3] = [
 /// The user of all our processes; no name service knows it, which restricted pods need.
 const USER: u32 = 65_532;
 
-/// Where Debian and Ubuntu keep the roots that object stores are checked against.
-const CERTIFICATES: &str = "/etc/ssl/certs/ca-certificates.crt";
+/// Where Debian and Ubuntu keep the public authorities. The machine's own bundle is not copied,
+/// because it also has the authorities that its administrator added.
+pub const PUBLIC_AUTHORITIES: &str = "/usr/share/ca-certificates/mozilla";
 
 /// Builds the binaries and packs them, if they changed.
 pub fn build(stage: &Stage) -> Result<ImageRecord> {
+    let directories = BuildDirectories::of_checkout();
+    process::run(&mut directories.cargo_build(&BINARIES, &[])?, stage)?;
+    let tree = with_programs(&directories, &BINARIES)?;
+    pack("dynomite-operator", OURS, tree, stage)
+}
+
+/// Writes the image of a release to the archive `out`, and returns the image's digest.
+pub fn write_release(
+    directories: &BuildDirectories,
+    binaries: &[(&str, &str)],
+    commit: &str,
+    out: &Path,
+) -> Result<String> {
+    let reference = concat!("localhost/dynomite-operator:", env!("CARGO_PKG_VERSION"));
+    let tree = with_programs(directories, binaries)?;
+    let mut spec = spec("dynomite-operator", reference, tree);
+    let revision = "org.opencontainers.image.revision".to_owned();
+    spec.labels.insert(revision, commit.to_owned());
+    Ok(oci::write(&spec, out)?.digest)
+}
+
+fn with_programs(directories: &BuildDirectories, binaries: &[(&str, &str)]) -> Result<Tree> {
     let mut tree = base();
-    for (name, path) in binaries(stage)? {
+    for (_, name) in binaries {
+        let path = directories.binary(name);
         elf::ensure_static(&path)?;
         tree.add_copy(&format!("usr/local/bin/{name}"), &path)?;
     }
     add_certificates(&mut tree)?;
-    pack("dynomite-operator", OURS, tree, stage)
+    Ok(tree)
 }
 
 fn add_certificates(tree: &mut Tree) -> Result<()> {
-    let certificates = Path::new(CERTIFICATES);
-    if certificates.is_file() {
-        tree.add_copy(CERTIFICATES, certificates)?;
+    let Ok(entries) = fs::read_dir(PUBLIC_AUTHORITIES) else {
+        return Ok(());
+    };
+    let mut files = entries
+        .map(|entry| Ok(entry?.path()))
+        .collect::<Result<Vec<_>>>()?;
+    files.sort();
+    let mut bundle = String::new();
+    for file in files {
+        bundle += fs::read_to_string(file)?.trim_end();
+        bundle.push('\n');
     }
+    tree.add_text("etc/ssl/certs/ca-certificates.crt", &bundle);
     Ok(())
 }
 
@@ -188,75 +221,4 @@ fn base() -> Tree {
     tree.add_text("etc/nsswitch.conf", "hosts: files dns\n");
     tree.add("tmp", LayerEntry::Directory { mode: 0o1777 });
     tree
-}
-
-/// Builds the three programs and gives name and path of each.
-fn binaries(stage: &Stage) -> Result<Vec<(&'static str, PathBuf)>> {
-    let triple = format!("{}-unknown-linux-gnu", std::env::consts::ARCH);
-    let mut command = process::cargo();
-    command
-        .args(["build", "--release", "--locked", "--target", &triple])
-        .env("CARGO_ENCODED_RUSTFLAGS", rust_flags()?)
-        .env("CFLAGS", c_flags()?);
-    for (package, _) in BINARIES {
-        command.args(["--package", package]);
-    }
-    process::run(&mut command, stage)?;
-    let directory = workspace::target().join(&triple).join("release");
-    Ok(BINARIES
-        .map(|(_, name)| (name, directory.join(name)))
-        .to_vec())
-}
-
-/// Static linking, little to load, and every directory of this machine renamed in panics and debug data.
-fn rust_flags() -> Result<OsString> {
-    let mut flags: Vec<OsString> = [
-        "-Ctarget-feature=+crt-static",
-        // The profile's own `strip` is lost for packages with settings of their own.
-        "-Cstrip=symbols",
-        // A position-independent program reads its relocations at start and keeps them
-        // in memory. Packed, they are 40 times smaller.
-        "-Clink-arg=-Wl,-z,pack-relative-relocs",
-    ]
-    .map(OsString::from)
-    .into();
-    for (from, to) in directories()? {
-        let mut flag = OsString::from("--remap-path-prefix=");
-        flag.push(from);
-        flag.push(format!("={to}"));
-        flags.push(flag);
-    }
-    // Cargo separates encoded flags by this character, so that paths may hold spaces.
-    Ok(flags.join(&OsString::from("\u{1f}")))
-}
-
-/// The same for the C code that some dependencies bring.
-fn c_flags() -> Result<OsString> {
-    let flags = directories()?.into_iter().map(|(from, to)| {
-        let mut flag = OsString::from("-ffile-prefix-map=");
-        flag.push(from);
-        flag.push(format!("={to}"));
-        flag
-    });
-    Ok(flags.collect::<Vec<_>>().join(&OsString::from(" ")))
-}
-
-/// Directories that differ between machines, with their replacements; the last match
-/// counts.
-fn directories() -> Result<Vec<(PathBuf, &'static str)>> {
-    let compiler = std::env::var_os("RUSTC").unwrap_or_else(|| "rustc".into());
-    let sysroot = process::read(Command::new(compiler).args(["--print", "sysroot"]))?;
-    let cargo_home = std::env::var_os("CARGO_HOME").map_or_else(
-        || {
-            let home = std::env::var_os("HOME").unwrap_or_default();
-            PathBuf::from(home).join(".cargo")
-        },
-        PathBuf::from,
-    );
-    Ok(vec![
-        (PathBuf::from(sysroot.trim()), "/rust"),
-        (cargo_home, "/cargo"),
-        (workspace::root(), "/source"),
-        (workspace::target(), "/target"),
-    ])
 }

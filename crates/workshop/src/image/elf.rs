@@ -1,4 +1,4 @@
-//! The loader and libraries that a dynamic binary needs.
+//! What a binary says of itself: its loader, its libraries, and the crates it was built from.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -31,6 +31,27 @@ pub fn interpreter(content: &[u8]) -> Result<Option<String>> {
                 .context("the loader's name lies outside the file")?;
             let name = String::from_utf8_lossy(name);
             return Ok(Some(name.trim_end_matches('\0').to_owned()));
+        }
+    }
+    Ok(None)
+}
+
+/// The JSON document that cargo-auditable put into a binary, if there is one.
+pub fn dependency_list(content: &[u8]) -> Result<Option<String>> {
+    let (table, size) = (number(content, 40, 8)?, number(content, 58, 2)?);
+    let section = |index: usize| {
+        let header = table + index * size;
+        let start = number(content, header + 24, 8)?;
+        let length = number(content, header + 32, 8)?;
+        let bytes = content.get(start..start + length);
+        bytes.context("a section lies outside the file")
+    };
+    let names = section(number(content, 62, 2)?)?;
+    for index in 0..number(content, 60, 2)? {
+        let name = names.get(number(content, table + index * size, 4)?..);
+        if name.is_some_and(|name| name.starts_with(b".dep-v0\0")) {
+            let unpacked = flate2::read::ZlibDecoder::new(section(index)?);
+            return Ok(Some(std::io::read_to_string(unpacked)?));
         }
     }
     Ok(None)
@@ -100,6 +121,13 @@ mod tests {
         assert!(Path::new(&loader).exists(), "{loader}");
         let error = ensure_static(Path::new("/proc/self/exe")).unwrap_err();
         assert!(error.to_string().contains("dynamic"), "{error}");
+    }
+
+    #[test]
+    fn an_ordinary_build_has_no_dependency_list() {
+        let content = fs::read("/proc/self/exe").unwrap();
+        assert_eq!(dependency_list(&content).unwrap(), None);
+        dependency_list(&content[..100]).unwrap_err();
     }
 
     #[test]

@@ -6,6 +6,7 @@ mod elf;
 pub(crate) mod oci;
 mod redis;
 mod seaweedfs;
+mod static_build;
 pub(crate) mod tree;
 pub(crate) mod unpacked;
 mod valkey;
@@ -20,10 +21,14 @@ use serde::{Deserialize, Serialize};
 use crate::stage::{Stage, Stages};
 use crate::{prebuilt, workspace};
 pub use debian::source as debian_source;
-pub use dynomite::{build_earlier, check_out, earlier_checkout};
+pub use dynomite::{
+    BINARIES, PUBLIC_AUTHORITIES, build_earlier, check_out, earlier_checkout, write_release,
+};
+pub use elf::dependency_list;
 use oci::ImageSpec;
-pub use oci::sha256_digits;
+pub use oci::{architecture, sha256_digits};
 pub use seaweedfs::program as seaweedfs;
+pub use static_build::{BuildDirectories, rustc};
 
 /// Our image: operator, sidecar and engine, as the tests and the demo name it.
 pub const OURS: &str = "localhost/dynomite-operator:dev";

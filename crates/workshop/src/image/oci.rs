@@ -99,16 +99,20 @@ pub fn write(spec: &ImageSpec, out: &Path) -> Result<Written> {
     Ok(Written { digest, compressed })
 }
 
-/// The image configuration: `os` and `architecture` are required, containerd drops images without.
-fn config(spec: &ImageSpec, diff_id: &str) -> Value {
-    let architecture = match std::env::consts::ARCH {
+/// This machine's kind of processor, as images name it.
+pub fn architecture() -> &'static str {
+    match std::env::consts::ARCH {
         "x86_64" => "amd64",
         "aarch64" => "arm64",
         other => other,
-    };
+    }
+}
+
+/// The image configuration: `os` and `architecture` are required, containerd drops images without.
+fn config(spec: &ImageSpec, diff_id: &str) -> Value {
     json!({
         "created": "1970-01-01T00:00:00Z",
-        "architecture": architecture,
+        "architecture": architecture(),
         "os": "linux",
         "config": {
             "User": spec.user,

@@ -1,0 +1,97 @@
+//! Compiles static, optimised binaries in which no directory of this machine shows.
+
+use std::ffi::OsString;
+use std::path::PathBuf;
+use std::process::Command;
+
+use anyhow::Result;
+
+use crate::{process, workspace};
+
+/// The directories that differ between two builds of the same commit.
+pub struct BuildDirectories {
+    /// The root of the cargo workspace.
+    pub source: PathBuf,
+    /// Cargo's output.
+    pub target: PathBuf,
+    /// Has the sources of the dependencies.
+    pub cargo_home: PathBuf,
+}
+
+impl BuildDirectories {
+    /// The directories of an ordinary build in this checkout.
+    pub fn of_checkout() -> Self {
+        let home = PathBuf::from(std::env::var_os("HOME").unwrap_or_default());
+        Self {
+            source: workspace::root(),
+            target: workspace::target(),
+            cargo_home: std::env::var_os("CARGO_HOME").map_or(home.join(".cargo"), PathBuf::from),
+        }
+    }
+
+    /// The command that builds `binaries`, each given as package and name.
+    pub fn cargo_build(&self, binaries: &[(&str, &str)], more_flags: &[String]) -> Result<Command> {
+        let renamed = self.renamed()?;
+        let renaming = |option: &'static str| {
+            renamed.iter().map(move |(from, to)| {
+                let mut flag = OsString::from(option);
+                flag.push(from);
+                flag.push(format!("={to}"));
+                flag
+            })
+        };
+        let mut rust_flags: Vec<_> = RUST_FLAGS.map(OsString::from).into();
+        rust_flags.extend(renaming("--remap-path-prefix="));
+        rust_flags.extend(more_flags.iter().map(OsString::from));
+        // Some dependencies bring C code.
+        let c_flags: Vec<_> = renaming("-ffile-prefix-map=").collect();
+        let mut command = process::cargo();
+        command
+            .current_dir(&self.source)
+            .args(["build", "--release", "--locked", "--target", &triple()])
+            .env("CARGO_TARGET_DIR", &self.target)
+            .env("CARGO_HOME", &self.cargo_home)
+            // Cargo separates encoded flags by this character, so that paths may hold spaces.
+            .env("CARGO_ENCODED_RUSTFLAGS", rust_flags.join(&OsString::from("\u{1f}")))
+            .env("CFLAGS", c_flags.join(&OsString::from(" ")));
+        for (package, _) in binaries {
+            command.args(["--package", package]);
+        }
+        Ok(command)
+    }
+
+    /// Where the build puts the binary `name`.
+    pub fn binary(&self, name: &str) -> PathBuf {
+        self.target.join(triple()).join("release").join(name)
+    }
+
+    /// Each directory with its name in panics and debug data; the last match counts.
+    fn renamed(&self) -> Result<[(PathBuf, &'static str); 4]> {
+        Ok([
+            (PathBuf::from(rustc(&["--print", "sysroot"])?), "/rust"),
+            (self.cargo_home.clone(), "/cargo"),
+            (self.source.clone(), "/source"),
+            (self.target.clone(), "/target"),
+        ])
+    }
+}
+
+const RUST_FLAGS: [&str; 3] = [
+    "-Ctarget-feature=+crt-static",
+    // The profile's own `strip` is lost for packages with settings of their own.
+    "-Cstrip=symbols",
+    // A position-independent program reads its relocations at start and keeps them
+    // in memory. Packed, they are 40 times smaller.
+    "-Clink-arg=-Wl,-z,pack-relative-relocs",
+];
+
+fn triple() -> String {
+    format!("{}-unknown-linux-gnu", std::env::consts::ARCH)
+}
+
+/// What the compiler prints for `arguments`.
+pub fn rustc(arguments: &[&str]) -> Result<String> {
+    let compiler = std::env::var_os("RUSTC").unwrap_or_else(|| "rustc".into());
+    let printed = process::read(Command::new(compiler).args(arguments))?;
+    Ok(printed.trim().to_owned())
+}
