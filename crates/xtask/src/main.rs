@@ -6,6 +6,7 @@
 //! - `storage_services`: third-party object storage for tests
 //! - `tidy`: checks of the repository's own rules
 //! - `crds`, `manifests`: generated files
+//! - `release`: the files of a release, and their signature
 //! - `bench`: measurements
 //!
 //! Clusters and images come from the `workshop` crate.
@@ -15,6 +16,7 @@ mod crds;
 mod demo;
 mod manifests;
 mod redis_suite;
+mod release;
 mod storage_services;
 mod suite;
 mod tidy;
@@ -38,6 +40,8 @@ enum Command {
     Cluster(cluster::ClusterCommand),
     /// Builds the container images, without Docker.
     Images(image::Arguments),
+    /// Builds, signs, verifies and pushes a release: see docs/releases.md.
+    Release(release::ReleaseArguments),
     /// Writes the custom resource definitions from their Rust types.
     Crds,
     /// Writes the plain manifests from the chart.
@@ -72,6 +76,7 @@ fn run(command: Command) -> anyhow::Result<()> {
     match command {
         Command::Cluster(command) => cluster::run(command),
         Command::Images(arguments) => image::run(&arguments),
+        Command::Release(arguments) => release::run(&arguments),
         Command::Crds => crds::run(),
         Command::Manifests => manifests::run(),
         Command::Tidy => tidy::run(),

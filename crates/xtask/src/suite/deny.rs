@@ -14,21 +14,23 @@ const VERSION: &str = "0.20.2";
 
 /// Checks what can be checked without the online database of advisories.
 pub(crate) fn check(stage: &Stage) -> Result<()> {
-    let program = ensure(stage)?;
+    run(
+        &["--offline", "check", "bans", "licenses", "sources"],
+        stage,
+    )
+}
+
+/// Downloads the database of advisories, and fails if a dependency is in it.
+pub(crate) fn check_advisories(stage: &Stage) -> Result<()> {
+    run(&["check", "advisories"], stage)
+}
+
+fn run(arguments: &[&str], stage: &Stage) -> Result<()> {
+    let mut deny = Command::new(ensure(stage)?);
     // cargo-deny reads the dependencies of all platforms, but a build fetches only those
     // of this platform.
     process::run(process::cargo().args(["fetch", "--locked"]), stage)?;
-    process::run(
-        Command::new(program).current_dir(workspace::root()).args([
-            "--offline",
-            "check",
-            "bans",
-            "licenses",
-            "sources",
-        ]),
-        stage,
-    )
-    .map(drop)
+    process::run(deny.current_dir(workspace::root()).args(arguments), stage).map(drop)
 }
 
 /// Whether the program is here or can be fetched.

@@ -2,9 +2,11 @@
 
 mod binaries;
 mod chart;
+mod checkov;
 mod deny;
 mod failure_report;
 mod tally;
+mod workflows;
 
 use std::collections::VecDeque;
 use std::path::PathBuf;
@@ -18,9 +20,10 @@ use workshop::checker::{self, CHECKER_VARIABLE};
 
 use crate::cluster::{self, ClusterOrigin, KubernetesRelease, RunningCluster};
 use crate::stage::{Stage, Stages, say};
-use crate::{demo, image, process, storage_services, tidy, workspace};
+use crate::{demo, image, process, release, storage_services, tidy, workspace};
 use binaries::{Level, Program};
 pub(crate) use binaries::{build_program, build_release_test as release_test};
+pub(crate) use deny::check_advisories;
 use tally::Tally;
 
 /// Parts of the test run.
@@ -34,6 +37,10 @@ pub(crate) enum Part {
     Services,
     /// The charts, rendered.
     Chart,
+    /// checkov on the chart and the manifests; runs only if named, or with `--long`.
+    Hardening,
+    /// The workflows, and a release of a tiny program; runs only if named, or with `--long`.
+    Release,
     /// The definitions at a real API server.
     Api,
     /// Rings on a real cluster.
@@ -286,6 +293,11 @@ impl<'a> Run<'a> {
         arguments.parts.contains(&Part::Services) || arguments.long && self.wants(Part::Unit)
     }
 
+    /// For parts that must first install large tools.
+    fn wants_rarely(&self, part: Part) -> bool {
+        self.arguments.parts.contains(&part) || self.arguments.long && self.wants(part)
+    }
+
     /// Runs one stage and records its failure for the summary.
     fn stage<T>(&mut self, name: &str, work: impl FnOnce(&Stage) -> Result<T>) -> Option<T> {
         let result = self.stages.run(name, work);
@@ -374,6 +386,15 @@ impl<'a> Run<'a> {
         }
         if self.wants(Part::Chart) {
             self.charts();
+        }
+        if self.wants_rarely(Part::Hardening) {
+            let checked = checkov::check(&mut self.stages);
+            self.note("checkov", checked);
+        }
+        if self.wants_rarely(Part::Release) {
+            self.stage("workflows", workflows::check);
+            let rehearsed = release::rehearse(&mut self.stages);
+            self.note("release of a tiny program", rehearsed);
         }
     }
 

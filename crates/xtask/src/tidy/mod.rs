@@ -9,6 +9,7 @@ mod links;
 mod rust_source;
 mod size;
 mod type_names;
+mod unsafe_code;
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -36,6 +37,7 @@ pub(crate) fn check(stages: &mut Stages) -> Result<()> {
         stages.run("tidy: dependencies", |_| report(&dependencies::check()?)),
         stages.run("tidy: banned calls", |_| report(&banned::check(&sources))),
         stages.run("tidy: type names", |_| report(&type_names::check(&sources))),
+        stages.run("tidy: unsafe code", |_| report(&unsafe_code::check(&root)?)),
         stages.run("tidy: links", |_| {
             report(&links::check(&root, &files(&root, "md")?))
         }),

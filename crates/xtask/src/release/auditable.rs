@@ -1,0 +1,77 @@
+//! cargo-auditable puts a list of crates into each binary, where scanners of images find it.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use anyhow::{Context, Result};
+use serde::Deserialize;
+
+use crate::stage::Stage;
+use crate::{image, process, workspace};
+
+const PROGRAM: &str = "cargo-auditable";
+/// [`wrap`] depends on how this version calls itself.
+const VERSION: &str = "0.7.7";
+
+/// A crate in a binary's list.
+#[derive(Deserialize)]
+pub(super) struct ListedCrate {
+    pub(super) name: String,
+    pub(super) version: String,
+    /// `crates.io`, or `local` for our own.
+    pub(super) source: String,
+    /// `build` for a crate that only runs while compiling.
+    pub(super) kind: Option<String>,
+    /// Positions in the same list.
+    #[serde(default)]
+    pub(super) dependencies: Vec<usize>,
+    /// Whether this is the binary's own package.
+    #[serde(default)]
+    pub(super) root: bool,
+}
+
+/// The program, compiled into the cache on first use.
+pub(super) fn install(stage: &Stage) -> Result<PathBuf> {
+    let root = workspace::cache().join(format!("tools/{PROGRAM}-{VERSION}"));
+    let program = root.join("bin").join(PROGRAM);
+    if !program.is_file() {
+        let mut cargo = process::cargo();
+        // The program runs once for each binary: optimising it would never pay back.
+        cargo
+            .args(["install", "--locked", "--debug", "--root"])
+            .arg(&root);
+        process::run(cargo.arg(format!("{PROGRAM}@{VERSION}")), stage)?;
+    }
+    Ok(program)
+}
+
+/// Makes `cargo` do what `cargo auditable` does, with a copy of `program` below `place`.
+///
+/// `cargo auditable` names itself to cargo by its full path, and cargo hashes that path into every
+/// symbol. Two users would get different binaries. A name on the search path is the same for all.
+pub(super) fn wrap(cargo: &mut Command, program: &Path, place: &Path) -> Result<()> {
+    let directory = place.join("bin");
+    fs::create_dir_all(&directory)?;
+    fs::copy(program, directory.join(PROGRAM))?;
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    let path = std::iter::once(directory).chain(std::env::split_paths(&path));
+    cargo
+        .env("PATH", std::env::join_paths(path)?)
+        .env("RUSTC_WORKSPACE_WRAPPER", PROGRAM)
+        .env(
+            "CARGO_AUDITABLE_ORIG_ARGS",
+            r#"{"offline":false,"locked":true,"frozen":false,"config":[]}"#,
+        );
+    Ok(())
+}
+
+/// The list inside a binary.
+pub(super) fn read(binary: &[u8]) -> Result<Vec<ListedCrate>> {
+    #[derive(Deserialize)]
+    struct List {
+        packages: Vec<ListedCrate>,
+    }
+    let text = image::dependency_list(binary)?.context("the binary has no list of crates")?;
+    Ok(serde_json::from_str::<List>(&text)?.packages)
+}

@@ -1,0 +1,40 @@
+//! The list of a release's files, as `sha256sum` writes it. One signature on it covers them all.
+
+use std::fs;
+use std::path::Path;
+
+use anyhow::{Context, Result, ensure};
+
+use crate::image::sha256_digits;
+
+/// The list's name.
+pub(super) const FILE: &str = "SHA256SUMS";
+
+/// Lists `files`, which are in `directory`.
+pub(super) fn write(directory: &Path, files: &[String]) -> Result<()> {
+    let mut lines = Vec::new();
+    for name in files {
+        lines.push(format!("{}  {name}\n", digest(directory, name)?));
+    }
+    Ok(fs::write(directory.join(FILE), lines.concat())?)
+}
+
+/// Fails unless every listed file is there and unchanged.
+pub(super) fn verify(directory: &Path) -> Result<()> {
+    for line in fs::read_to_string(directory.join(FILE))?.lines() {
+        let (listed, name) = line
+            .split_once("  ")
+            .with_context(|| format!("{FILE} is damaged"))?;
+        ensure!(
+            digest(directory, name)? == listed,
+            "{name} is not the file that was signed: do not use it"
+        );
+    }
+    Ok(())
+}
+
+fn digest(directory: &Path, name: &str) -> Result<String> {
+    let path = directory.join(name);
+    let content = fs::read(&path).with_context(|| format!("reading {}", path.display()))?;
+    Ok(sha256_digits(&content))
+}

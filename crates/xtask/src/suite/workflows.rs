@@ -1,0 +1,47 @@
+//! GitHub's workflows, checked without GitHub.
+
+use std::fs;
+use std::process::Command;
+
+use anyhow::Result;
+use workshop::prebuilt::{ACTIONLINT, ZIZMOR};
+
+use crate::stage::Stage;
+use crate::{process, workspace};
+
+const DIRECTORY: &str = ".github/workflows";
+
+/// Fails on wrong syntax or inputs, and on wide permissions, unpinned actions or injectable text.
+pub(crate) fn check(stage: &Stage) -> Result<()> {
+    let files = fs::read_dir(workspace::root().join(DIRECTORY))?
+        .map(|entry| Ok(entry?.path()))
+        .collect::<Result<Vec<_>>>()?;
+    let mut actionlint = Command::new(ACTIONLINT.fetch(stage)?.join("actionlint"));
+    process::run(actionlint.args(&files), stage)?;
+    let mut zizmor = Command::new(ZIZMOR.fetch(stage)?.join("zizmor"));
+    process::run(zizmor.arg("--offline").args(&files), stage).map(drop)
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser as _;
+
+    use super::*;
+
+    /// A workflow runs only on a tag, when a renamed option would stop a release.
+    #[test]
+    fn the_workflows_call_commands_that_exist() {
+        let mut calls = 0;
+        for entry in fs::read_dir(workspace::root().join(DIRECTORY)).unwrap() {
+            let text = fs::read_to_string(entry.unwrap().path()).unwrap();
+            for (_, call) in text.lines().filter_map(|it| it.split_once("run: cargo ")) {
+                if call.starts_with("xtask ") {
+                    let parsed = crate::Arguments::try_parse_from(call.split_whitespace());
+                    assert_eq!(parsed.err().map(|error| error.to_string()), None, "{call}");
+                    calls += 1;
+                }
+            }
+        }
+        assert!(calls > 0);
+    }
+}
