@@ -13,10 +13,12 @@ use super::{NAME, VERSION, assemble, checksums, empty_directory};
 use crate::stage::{Stage, Stages};
 use crate::{cluster, image, process, workspace};
 
-/// The program has a path of its own and a dependency's panics in it, as the real ones have.
-const REPRODUCIBLE: &str = r#"fn main() {
+/// Like the real programs, it contains its own path, a dependency's panics, and the identifier of
+/// a type, which depends on cargo's hash of the package.
+const REPRODUCIBLE: &str = r#"struct Own;
+fn main() {
     let version = semver::Version::parse(env!("CARGO_PKG_VERSION")).unwrap();
-    println!("{version} {}", file!());
+    println!("{version} {} {:?}", file!(), std::any::TypeId::of::<Own>());
 }"#;
 const LEAKS_ITS_DIRECTORY: &str =
     r#"fn main() { println!("{} {}", env!("CARGO_PKG_VERSION"), env!("CARGO_MANIFEST_DIR")); }"#;
