@@ -32,6 +32,8 @@
 //!      │◀──────────────── Numbers, data h<datacenter> ──│
 //! ```
 
+use std::ops::Range;
+
 use bytes::{Buf, BufMut, BytesMut};
 
 use crate::limits::{MAX_INCARNATION, MAX_PEER_DATA, MAX_PEER_GARBAGE, MAX_PEER_HEADER, MAX_RING};
@@ -227,6 +229,36 @@ pub struct Header {
     pub tag: Tag,
 }
 
+/// A header with its `data` as bytes, for code that passes messages on without reading their tags.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RawHeader {
+    /// As in [`Header`].
+    pub id: u64,
+    /// The message type.
+    pub kind: Kind,
+    /// Whether the payload is encrypted.
+    pub encrypted: bool,
+    /// Whether sender and receiver are in one datacenter.
+    pub same_dc: bool,
+    /// The `data` field.
+    pub data: Vec<u8>,
+    /// The length of the payload. It is reliable only in encrypted messages.
+    pub payload: u64,
+}
+
+impl RawHeader {
+    /// Appends the header.
+    pub fn write(&self, out: &mut BytesMut) {
+        let mut line = HeaderLine::begin(self.id, self.kind, self.encrypted, self.same_dc);
+        line.number(self.data.len() as u64);
+        line.put(b" ");
+        line.move_to(out);
+        out.put_slice(&self.data);
+        line.end(self.payload);
+        line.move_to(out);
+    }
+}
+
 /// Bytes that are not the peer protocol; the connection cannot be used any longer.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum PeerProtocolError {
@@ -245,6 +277,33 @@ struct HeaderLine {
 }
 
 impl HeaderLine {
+    /// The header up to the length of its `data`.
+    fn begin(id: u64, kind: Kind, encrypted: bool, same_dc: bool) -> Self {
+        let mut line = Self {
+            bytes: [0; LONGEST_LINE],
+            len: 0,
+        };
+        line.put(b"   $2014$ ");
+        line.number(id);
+        line.put(b" ");
+        line.number(u64::from(kind.number()));
+        line.put(if encrypted { b" 1" } else { b" 0" });
+        line.put(if same_dc { b" 1 1 *" } else { b" 1 0 *" });
+        line
+    }
+
+    /// The header after its `data`.
+    fn end(&mut self, payload: u64) {
+        self.put(b" *");
+        self.number(payload);
+        self.put(b"\r\n");
+    }
+
+    fn move_to(&mut self, out: &mut BytesMut) {
+        out.put_slice(&self.bytes[..self.len]);
+        self.len = 0;
+    }
+
     fn put(&mut self, bytes: &[u8]) {
         let end = self.len + bytes.len();
         self.bytes[self.len..end].copy_from_slice(bytes);
@@ -311,24 +370,10 @@ impl HeaderLine {
 
 /// Appends a header for a payload of `payload` bytes in clear text.
 pub fn write_header(out: &mut BytesMut, header: &Header, payload: usize) {
-    let mut line = HeaderLine {
-        bytes: [0; LONGEST_LINE],
-        len: 0,
-    };
-    line.put(b"   $2014$ ");
-    line.number(header.id);
-    line.put(b" ");
-    line.number(u64::from(header.kind.number()));
-    line.put(if header.same_dc {
-        b" 0 1 1 *"
-    } else {
-        b" 0 1 0 *"
-    });
+    let mut line = HeaderLine::begin(header.id, header.kind, false, header.same_dc);
     line.tag(&header.tag);
-    line.put(b" *");
-    line.number(payload as u64);
-    line.put(b"\r\n");
-    out.put_slice(&line.bytes[..line.len]);
+    line.end(payload as u64);
+    line.move_to(out);
 }
 
 /// Finds headers in a stream; whatever stands before the magic is skipped.
@@ -341,6 +386,40 @@ impl HeaderParser {
     /// Takes the next header from the front of `buffer`; the payload, if its kind has one, begins
     /// the buffer then. `None` when the header has not fully arrived.
     pub fn parse(&mut self, buffer: &mut BytesMut) -> Result<Option<Header>, PeerProtocolError> {
+        self.next(buffer, |fields, data| Header {
+            id: fields.id,
+            kind: fields.kind,
+            encrypted: fields.encrypted,
+            same_dc: fields.same_dc,
+            // An encrypted message may have a key there.
+            tag: if fields.encrypted {
+                Tag::None
+            } else {
+                Tag::read(data)
+            },
+        })
+    }
+
+    /// As [`parse`](Self::parse), but keeps the `data` and the length of the payload.
+    pub fn parse_raw(
+        &mut self,
+        buffer: &mut BytesMut,
+    ) -> Result<Option<RawHeader>, PeerProtocolError> {
+        self.next(buffer, |fields, data| RawHeader {
+            id: fields.id,
+            kind: fields.kind,
+            encrypted: fields.encrypted,
+            same_dc: fields.same_dc,
+            data: data.to_vec(),
+            payload: fields.payload,
+        })
+    }
+
+    fn next<T>(
+        &mut self,
+        buffer: &mut BytesMut,
+        read: impl FnOnce(&Fields, &[u8]) -> T,
+    ) -> Result<Option<T>, PeerProtocolError> {
         loop {
             let Some(at) = find(buffer, MAGIC) else {
                 // The buffer may end with the first bytes of the magic.
@@ -352,8 +431,9 @@ impl HeaderParser {
                 self.skip(buffer, at)?;
             }
             match header(buffer) {
-                Scan::Found(header, length) => {
-                    buffer.advance(length);
+                Scan::Found(fields) => {
+                    let header = read(&fields, &buffer[fields.data.clone()]);
+                    buffer.advance(fields.length);
                     self.garbage = 0;
                     return Ok(Some(header));
                 }
@@ -379,8 +459,20 @@ fn find(bytes: &[u8], wanted: &[u8]) -> Option<usize> {
         .position(|window| window == wanted)
 }
 
+/// A header at the front of a buffer.
+struct Fields {
+    id: u64,
+    kind: Kind,
+    encrypted: bool,
+    same_dc: bool,
+    data: Range<usize>,
+    payload: u64,
+    /// Bytes of the header.
+    length: usize,
+}
+
 enum Scan {
-    Found(Header, usize),
+    Found(Fields),
     Incomplete,
     Malformed,
 }
@@ -388,7 +480,7 @@ enum Scan {
 /// Reads a header that begins with the magic.
 fn header(bytes: &[u8]) -> Scan {
     match fields(bytes) {
-        Ok((header, length)) => Scan::Found(header, length),
+        Ok(fields) => Scan::Found(fields),
         Err(Stop::End) if bytes.len() < MAX_PEER_HEADER + MAX_PEER_DATA => Scan::Incomplete,
         Err(_) => Scan::Malformed,
     }
@@ -399,7 +491,7 @@ enum Stop {
     Wrong,
 }
 
-fn fields(bytes: &[u8]) -> Result<(Header, usize), Stop> {
+fn fields(bytes: &[u8]) -> Result<Fields, Stop> {
     let mut cursor = Cursor {
         bytes,
         at: MAGIC.len(),
@@ -425,22 +517,18 @@ fn fields(bytes: &[u8]) -> Result<(Header, usize), Stop> {
     cursor.at = data.end;
     cursor.expect(b' ')?;
     cursor.expect(b'*')?;
-    cursor.number()?;
+    let payload = cursor.number()?;
     cursor.expect(b'\r')?;
     cursor.expect(b'\n')?;
-    let encrypted = flags & 1 == 1;
-    let header = Header {
+    Ok(Fields {
         id,
         kind: Kind::from_number(u8::try_from(kind).map_err(|_| Stop::Wrong)?),
-        encrypted,
+        encrypted: flags & 1 == 1,
         same_dc: same_dc != 0,
-        // An encrypted message has a key there.
-        tag: bytes
-            .get(data)
-            .filter(|_| !encrypted)
-            .map_or(Tag::None, Tag::read),
-    };
-    Ok((header, cursor.at))
+        data,
+        payload,
+        length: cursor.at,
+    })
 }
 
 struct Cursor<'a> {
@@ -652,6 +740,18 @@ mod tests {
     }
 
     proptest! {
+        #[test]
+        fn a_raw_header_is_read_again_with_any_data(
+            id: u64, encrypted: bool, same_dc: bool, payload: u64,
+            data in prop::collection::vec(any::<u8>(), 0..=MAX_PEER_DATA))
+        {
+            let header = RawHeader { id, kind: Kind::Forward, encrypted, same_dc, data, payload };
+            let mut out = BytesMut::new();
+            header.write(&mut out);
+            prop_assert_eq!(HeaderParser::default().parse_raw(&mut out), Ok(Some(header)));
+            prop_assert!(out.is_empty());
+        }
+
         #[test]
         fn a_tag_is_read_again_wherever_the_stream_is_cut(tag in tag(), same_dc: bool) {
             let kind = if matches!(tag, Tag::Number(_)) { Kind::Request } else { Kind::Numbers };
