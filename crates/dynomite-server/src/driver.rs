@@ -1,220 +1,212 @@
 //! The event loop: feeds socket events to the engine and carries out its outputs.
 //!
 //! ```text
-//!   listeners ─┐                                      ┌─▶ write to sockets
-//!   readers ───┼─▶ events ─▶ Engine::handle_* ─▶ poll ┼─▶ connect, disconnect, close
-//!   admin ─────┤   (bounded)                          └─▶ pause, resume reading
-//!   seeds, tick┘
+//!   listeners ──┐                              ┌─▶ write to sockets
+//!   sockets ────┼─▶ Engine::handle_* ─▶ poll ──┼─▶ connect, disconnect, close
+//!   background ─┤                              └─▶ pause, resume reading
+//!   tick ───────┘
 //! ```
 //!
-//! Everything runs on one thread. Events are handled in batches, so that all bytes ready for one
-//! connection leave in one write.
+//! One thread serves all requests. A turn reads each ready socket once and then writes, so that all
+//! bytes ready for one connection leave in one write.
 
 mod connection;
+mod connections;
 mod dial;
+mod doors;
+mod links;
+mod listeners;
 
-use std::collections::{HashMap, HashSet};
-use std::hash::{BuildHasher as _, RandomState};
-use std::rc::Rc;
+use std::collections::HashMap;
+use std::io;
+use std::time::{Duration, Instant};
 
+use bytes::BytesMut;
 use dynomite_engine::limits::TICK;
-use dynomite_engine::{
-    Attempt, Conn, CutId, Engine, LinkId, Output, RunState, SessionId, SessionKind, Settings,
-};
-use dynomite_protocol::config::{Config, Endpoint, SeedProvider};
-use dynomite_protocol::dnode::is_ring;
-use dynomite_protocol::limits::MAX_RING;
-use tokio::signal::unix::{SignalKind, signal};
-use tokio::sync::mpsc::{self, Receiver, Sender};
+use dynomite_engine::{Conn, CutId, Engine, LinkId, Output, SessionId};
+use dynomite_protocol::config::{Config, SeedProvider};
+use mio::{Events, Poll, Token, Waker};
+use tokio::runtime::Handle;
+use tokio::sync::mpsc::Receiver;
 use tokio::sync::oneshot;
 use tokio::task::AbortHandle;
-use tokio::time::{MissedTickBehavior, interval, timeout};
 
+use crate::access::{Access, AccessSource};
 use crate::admin::{self, AdminAnswer, Reply};
 use crate::clock::Clock;
-use crate::event::DriverEvent;
-use crate::limits::{CONNECT_TIMEOUT, DRAIN, EVENTS_PER_TURN, MAX_EVENTS};
-use crate::listen;
-use crate::open_files;
-use crate::seeds_provider;
-use crate::socket::Socket;
-use connection::Connection;
+use crate::event::{ClearLinkTo, DriverEvent, EventSender};
+use crate::handshake::Port;
+use crate::limits::{ACCEPTS_PER_TURN, DRAIN, EVENTS_PER_TURN, MAX_EVENTS, MEET_PEERS, READ_BYTES};
+use crate::listen::Listener;
+use crate::settings::settings;
+use crate::{background, listen, seeds_provider};
+use connection::{Connection, Party};
+use connections::{ConnectionKey, Connections};
+use doors::{Doors, PEER_NEEDS_TLS};
+use links::Links;
+use listeners::{CALLERS, Listeners};
+
+/// The token by which the background thread wakes the loop; it follows those of the listeners.
+const BACKGROUND: Token = Token(CALLERS.len());
 
 /// Serves until SIGTERM or SIGINT, then until open requests are answered.
-pub(crate) async fn run(config: &Config) -> anyhow::Result<()> {
-    let (events, incoming) = mpsc::channel(MAX_EVENTS);
-    let mut listeners = Vec::new();
-    let peer: fn(String) -> SessionKind = |_| SessionKind::Peer;
-    for (endpoint, kind) in [
-        (&config.dyn_listen, peer),
-        (&config.listen, SessionKind::Client),
-    ] {
-        let listener = listen::bind(endpoint, config.backlog).await?;
-        listeners
-            .push(tokio::task::spawn_local(listener.serve(kind, events.clone())).abort_handle());
-    }
-    let stats = listen::bind(&config.stats_listen, config.backlog).await?;
-    tokio::task::spawn_local(admin::serve(stats, events.clone()));
+pub(crate) fn run(config: &Config, access: Access, source: AccessSource) -> anyhow::Result<()> {
+    let poll = Poll::new()?;
+    let (events, incoming) = EventSender::new(Waker::new(poll.registry(), BACKGROUND)?);
+    let background = background::start()?;
+    background::watch_signals(&background, &events)?;
+    let clock = Clock::new();
+    let mut driver = Driver {
+        engine: Engine::new(settings(config, clock)?),
+        clock,
+        pool_name: config.pool_name.clone(),
+        background: background.clone(),
+        events: events.clone(),
+        incoming,
+        listeners: Listeners::new(poll.registry().try_clone()?),
+        waiting_clients: None,
+        connections: Connections::new(poll.registry().try_clone()?),
+        doors: Doors::new(config.backlog),
+        links: Links::new(config),
+        cuts: HashMap::new(),
+        scratch: vec![0; READ_BYTES],
+        stop_by: None,
+    };
+    let peers = listen::bind(&config.dyn_listen, config.backlog)?;
+    driver.listeners.open(Party::At(Port::Peers), peers)?;
+    driver.waiting_clients = Some(listen::bind(&config.listen, config.backlog)?);
+    let stats = listen::bind(&config.stats_listen, config.backlog)?;
+    // Nobody is accepted before the loop runs.
+    driver.apply_access(access)?;
+    background.spawn(admin::serve(stats, events.clone()));
+    background.spawn(source.watch(events.clone()));
     if config.seed_provider == SeedProvider::Florida {
         let provider = seeds_provider::Florida::from_env();
-        let interval = config.gos_interval;
-        tokio::task::spawn_local(seeds_provider::poll(provider, interval, events.clone()));
+        background.spawn(seeds_provider::poll(provider, config.gos_interval, events));
     }
-    let clock = Clock::new();
-    let mut settings = Settings::from_config(config, incarnation(clock));
-    if let Some(address) = advertised_address() {
-        settings.host = address;
-    }
-    if let Some(state) = start_state()? {
-        settings.start_state = state;
-    }
-    settings.ring = ring()?;
-    settings.max_clients = open_files::make_room_for(settings.max_clients);
     tracing::info!(
         listen = %config.listen, peers = %config.dyn_listen, admin = %config.stats_listen,
         store = %config.server, datacenter = %config.datacenter, rack = %config.rack,
         token = %config.token, "dynomite {}", env!("CARGO_PKG_VERSION")
     );
-    let mut driver = Driver {
-        engine: Engine::new(settings),
-        clock,
-        pool_name: config.pool_name.clone(),
-        events,
-        connections: HashMap::new(),
-        touched: HashSet::new(),
-        connecting: HashMap::new(),
-        cuts: HashMap::new(),
-    };
-    driver.serve(incoming, listeners).await
-}
-
-/// The address to show for this node, by the variables of Netflix's engine.
-fn advertised_address() -> Option<String> {
-    let names = ["EC2_PUBLIC_IPV4", "EC2_LOCAL_IPV4"];
-    names
-        .iter()
-        .filter_map(|name| std::env::var(name).ok())
-        .find(|value| !value.is_empty())
-}
-
-/// The start state. It comes from a variable because the same file must work for Netflix's engine,
-/// which rejects unknown keys.
-fn start_state() -> anyhow::Result<Option<RunState>> {
-    match std::env::var("DYNOMITE_START_STATE").as_deref() {
-        Ok("standby") => Ok(Some(RunState::Standby)),
-        Ok("normal") => Ok(Some(RunState::Normal)),
-        Ok(other) => anyhow::bail!("DYNOMITE_START_STATE is normal or standby, not `{other}`"),
-        Err(_) => Ok(None),
-    }
-}
-
-/// The name of the ring; a variable for the same reason as the start state.
-fn ring() -> anyhow::Result<Option<String>> {
-    let given = std::env::var("DYNOMITE_RING").ok();
-    let given = given.filter(|name| !name.is_empty());
-    if let Some(name) = given.as_ref().filter(|name| !is_ring(name)) {
-        anyhow::bail!(
-            "DYNOMITE_RING is a name without blanks of at most {MAX_RING} bytes, not `{name}`"
-        );
-    }
-    Ok(given)
-}
-
-/// A random id for this run of the process.
-fn incarnation(clock: Clock) -> String {
-    let random = RandomState::new().hash_one((std::process::id(), clock.now().unix_millis));
-    format!("{random:016x}")
-}
-
-/// Ignores the signals that control the log of Netflix's engine; by default they would end or stop
-/// the process. 21 and 22 are SIGTTIN and SIGTTOU.
-fn ignore_signals() -> anyhow::Result<()> {
-    let user = [
-        SignalKind::hangup(),
-        SignalKind::user_defined1(),
-        SignalKind::user_defined2(),
-    ];
-    let terminal = [21, 22].map(SignalKind::from_raw);
-    for kind in user.into_iter().chain(terminal) {
-        let mut stream = signal(kind)?;
-        tokio::task::spawn_local(async move {
-            while stream.recv().await.is_some() {
-                tracing::info!("signal {} is ignored", kind.as_raw_value());
-            }
-        });
-    }
-    Ok(())
+    Ok(driver.serve(poll)?)
 }
 
 struct Driver {
     engine: Engine,
     clock: Clock,
     pool_name: String,
-    events: Sender<DriverEvent>,
-    connections: HashMap<Conn, Connection>,
-    /// Connections with something new to write.
-    touched: HashSet<Conn>,
-    connecting: HashMap<LinkId, AbortHandle>,
+    background: Handle,
+    events: EventSender,
+    incoming: Receiver<DriverEvent>,
+    listeners: Listeners,
+    /// The port for clients, until the engine has met its peers.
+    waiting_clients: Option<Listener>,
+    connections: Connections,
+    doors: Doors,
+    links: Links,
     /// Admin requests that wait for a cut.
     cuts: HashMap<CutId, oneshot::Sender<AdminAnswer>>,
+    /// Every read goes through this buffer.
+    scratch: Vec<u8>,
+    /// After SIGTERM: when open requests are given up.
+    stop_by: Option<Instant>,
 }
 
 impl Driver {
-    async fn serve(
-        &mut self,
-        mut incoming: Receiver<DriverEvent>,
-        listeners: Vec<AbortHandle>,
-    ) -> anyhow::Result<()> {
-        let mut tick = interval(TICK);
-        tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut terminate = signal(SignalKind::terminate())?;
-        let mut interrupt = signal(SignalKind::interrupt())?;
-        ignore_signals()?;
+    fn serve(&mut self, mut poll: Poll) -> io::Result<()> {
+        let mut ready = Events::with_capacity(EVENTS_PER_TURN);
+        let mut next_tick = Instant::now();
         loop {
-            tokio::select! {
-                Some(event) = incoming.recv() => self.handle(event),
-                _ = tick.tick() => self.engine.handle_tick(self.clock.now()),
-                _ = terminate.recv() => break,
-                _ = interrupt.recv() => break,
+            let now = Instant::now();
+            if now >= next_tick {
+                next_tick = now + TICK;
+                self.tick(now);
             }
-            self.turn(&mut incoming);
-        }
-        tracing::info!("stopping: open requests are finished first");
-        listeners.iter().for_each(AbortHandle::abort);
-        self.engine.handle_drain(self.clock.now());
-        self.turn(&mut incoming);
-        let drained = timeout(DRAIN, async {
-            while !self.engine.is_drained() {
-                tokio::select! {
-                    Some(event) = incoming.recv() => self.handle(event),
-                    _ = tick.tick() => self.engine.handle_tick(self.clock.now()),
+            self.carry_out();
+            self.let_clients_in()?;
+            match self.stop_by {
+                Some(_) if self.engine.is_drained() => return Ok(()),
+                Some(end) if now >= end => {
+                    tracing::warn!("stopped with requests still open");
+                    return Ok(());
                 }
-                self.turn(&mut incoming);
+                _ => {}
             }
-        });
-        if drained.await.is_err() {
-            tracing::warn!("stopped with requests still open");
+            let has_work = self.connections.queued_to_read() > 0 || self.listeners.have_callers();
+            let wait = if has_work {
+                Duration::ZERO
+            } else {
+                next_tick - now
+            };
+            match poll.poll(&mut ready, Some(wait)) {
+                Err(error) if error.kind() != io::ErrorKind::Interrupted => return Err(error),
+                _ => self.take_in(&ready),
+            }
         }
-        Ok(())
     }
 
-    /// Handles a batch of queued events, then carries out the engine's outputs.
-    fn turn(&mut self, incoming: &mut Receiver<DriverEvent>) {
-        for _ in 0..EVENTS_PER_TURN {
-            let Ok(event) = incoming.try_recv() else {
-                break;
-            };
-            self.handle(event);
+    /// A new engine would refuse requests that it can answer a moment later. Until then, the system
+    /// holds the connections of clients.
+    fn let_clients_in(&mut self) -> io::Result<()> {
+        let due = self.waiting_clients.take_if(|_| {
+            self.engine.has_met_its_peers() || self.clock.now().since_start >= MEET_PEERS
+        });
+        match due {
+            Some(listener) => self.listeners.open(Party::At(Port::Clients), listener),
+            None => Ok(()),
         }
+    }
+
+    fn tick(&mut self, now: Instant) {
+        self.engine.handle_tick(self.clock.now());
+        self.listeners.retry();
+        self.connections.end_lingering(now);
+        self.end_silent_sessions(now);
+        self.try_tls(now);
+    }
+
+    /// Hands everything that has arrived to the engine.
+    fn take_in(&mut self, ready: &Events) {
+        for event in ready {
+            if event.token() == BACKGROUND {
+                // Every event that is sent meanwhile wakes the loop again.
+                for _ in 0..MAX_EVENTS {
+                    let Ok(event) = self.incoming.try_recv() else {
+                        break;
+                    };
+                    self.handle(event);
+                }
+            } else if !self.listeners.note(event.token()) {
+                self.connections.note(event);
+            }
+        }
+        for callers in CALLERS {
+            for _ in 0..ACCEPTS_PER_TURN {
+                let Some((socket, address)) = self.listeners.accept(callers) else {
+                    break;
+                };
+                self.admit(socket, address, callers);
+            }
+        }
+        for _ in 0..self.connections.queued_to_read().min(EVENTS_PER_TURN) {
+            if let Some(key) = self.connections.next_to_read() {
+                self.read(key);
+            }
+        }
+    }
+
+    /// Carries out the engine's outputs. Writing may cause more of them.
+    fn carry_out(&mut self) {
         loop {
             while let Some(output) = self.engine.poll_output() {
                 self.perform(output);
             }
-            if self.touched.is_empty() {
+            if !self.connections.has_writes() {
                 return;
             }
-            for to in std::mem::take(&mut self.touched) {
-                self.flush(to);
+            while let Some(key) = self.connections.next_to_write() {
+                self.write(key);
             }
         }
     }
@@ -222,37 +214,23 @@ impl Driver {
     fn handle(&mut self, event: DriverEvent) {
         let now = self.clock.now();
         match event {
-            DriverEvent::Accepted(socket, kind) => match self.engine.handle_accept(kind) {
-                Ok(id) => self.add_session(id, Rc::new(socket)),
-                Err(error) => {
-                    tracing::debug!(%error, "a connection is refused");
-                    socket.say("-ERR max number of clients reached\r\n");
-                }
-            },
-            DriverEvent::SessionBytes(id, bytes) => {
-                self.engine.handle_session_bytes(now, id, bytes);
-            }
-            DriverEvent::SessionEof(id) => self.engine.handle_session_eof(now, id),
-            DriverEvent::SessionClosed(id) => self.forget_session(id),
+            DriverEvent::Handshake(id, port, end) => self.end_handshake(id, port, end),
             DriverEvent::StoreUp(attempt, socket, answer) => {
                 self.engine.handle_store_greeting(&answer);
-                self.add_link(LinkId::STORE, attempt, socket);
+                self.add_clear_link(LinkId::STORE, attempt, socket, ClearLinkTo::Store);
             }
-            DriverEvent::LinkUp(id, attempt, socket) => self.add_link(id, attempt, socket),
-            DriverEvent::LinkBytes(id, attempt, bytes) => {
-                self.engine.handle_link_bytes(now, id, attempt, bytes);
+            DriverEvent::ClearLinkUp(id, attempt, socket, to) => {
+                self.add_clear_link(id, attempt, socket, to);
             }
-            DriverEvent::LinkDown(id, attempt, why) => {
-                if let Some(why) = why {
-                    self.engine.note_link_trouble(id, &why);
-                }
-                self.connections.remove(&Conn::Link(id, attempt));
-                self.engine.handle_link_down(now, id, attempt);
+            DriverEvent::SecuredLinkUp(id, attempt, secured) => {
+                let link = Connection::secured(secured, Party::Dialled, Conn::Link(id, attempt));
+                self.add_link(id, attempt, link);
             }
-            DriverEvent::Writable(to) => {
-                if let Some(connection) = self.connections.get_mut(&to) {
-                    connection.waiting = false;
-                    self.touched.insert(to);
+            DriverEvent::LinkFailed(id, attempt, why) => self.fail_link(id, attempt, why),
+            DriverEvent::TlsTried(id, attempt, works) => self.note_tls_tried(id, attempt, works),
+            DriverEvent::Feed(listener) => {
+                if let Err(error) = self.listeners.open(Party::Store, listener) {
+                    tracing::warn!(%error, "cannot listen for the store's feed");
                 }
             }
             DriverEvent::Seeds(known) => {
@@ -261,12 +239,24 @@ impl Driver {
                 self.engine.set_order(now, known.order, known.feed);
                 self.engine.handle_seeds(now, known.seeds);
             }
+            DriverEvent::Access(access) => self.change_access(access),
             DriverEvent::Admin(asked, reply) => {
-                match admin::answer(&mut self.engine, now, &self.pool_name, &asked) {
+                let access = self.access_report();
+                match admin::answer(&mut self.engine, now, &self.pool_name, &access, &asked) {
                     // The admin client may have disconnected.
                     Reply::Now(answer) => drop(reply.send(answer)),
                     Reply::WhenCut(id) => drop(self.cuts.insert(id, reply)),
                 }
+            }
+            DriverEvent::Stop if self.stop_by.is_some() => {}
+            DriverEvent::Stop => {
+                tracing::info!("stopping: open requests are finished first");
+                self.stop_by = Some(Instant::now() + DRAIN);
+                for callers in CALLERS.into_iter().filter(|it| *it != Party::Store) {
+                    self.listeners.close(callers);
+                }
+                self.waiting_clients = None;
+                self.engine.handle_drain(now);
             }
         }
     }
@@ -274,23 +264,21 @@ impl Driver {
     fn perform(&mut self, output: Output) {
         match output {
             Output::Send { to, bytes } => {
-                if let Some(connection) = self.connections.get_mut(&to) {
+                if let Some((key, connection)) = self.connection(to) {
                     connection.push(bytes);
-                    self.touched.insert(to);
+                    self.connections.queue_write(key);
                 }
             }
-            Output::PauseRead(id) => self.gate(id, false),
-            Output::ResumeRead(id) => self.gate(id, true),
-            Output::Close(id) => {
-                let to = Conn::Session(id);
-                if let Some(connection) = self.connections.get_mut(&to) {
-                    connection.closing = true;
-                    self.touched.insert(to);
-                } else {
-                    self.forget_session(id);
+            Output::PauseRead(id) => self.pause(id, true),
+            Output::ResumeRead(id) => self.pause(id, false),
+            Output::Close(id) => match self.connection(Conn::Session(id)) {
+                Some((key, connection)) => {
+                    connection.is_closing = true;
+                    self.connections.queue_write(key);
                 }
-            }
-            Output::Abort(id) => self.forget_session(id),
+                None => self.end(Conn::Session(id)),
+            },
+            Output::Abort(id) => self.end(Conn::Session(id)),
             Output::Connect {
                 link,
                 attempt,
@@ -306,93 +294,150 @@ impl Driver {
                     let _ = reply.send(answer);
                 }
             }
-            Output::Disconnect { link, attempt } => {
-                if let Some(handle) = self.connecting.remove(&link) {
-                    handle.abort();
-                }
-                self.connections.remove(&Conn::Link(link, attempt));
-            }
+            Output::Disconnect { link, attempt } => self.forget(Conn::Link(link, attempt)),
         }
     }
 
-    fn add_session(&mut self, id: SessionId, socket: Rc<Socket>) {
-        let connection = Connection::session(id, socket, self.events.clone());
-        self.connections.insert(Conn::Session(id), connection);
-    }
-
-    fn add_link(&mut self, id: LinkId, attempt: Attempt, socket: Rc<Socket>) {
-        self.connecting.remove(&id);
-        if self.engine.handle_link_up(self.clock.now(), id, attempt) {
-            let connection = Connection::link(id, attempt, socket, self.events.clone());
-            self.connections.insert(Conn::Link(id, attempt), connection);
-        }
-    }
-
-    fn forget_session(&mut self, id: SessionId) {
-        self.connections.remove(&Conn::Session(id));
-        self.engine.handle_session_closed(self.clock.now(), id);
-    }
-
-    fn gate(&mut self, id: SessionId, open: bool) {
-        if let Some(connection) = self.connections.get(&Conn::Session(id)) {
-            connection.gate.set(open);
-        }
-    }
-
-    /// Resolves the name at every attempt, so that a changed address is found, and a name that does
-    /// not exist yet does not block the start.
-    fn connect(&mut self, link: LinkId, attempt: Attempt, endpoint: Endpoint) {
+    /// Runs a task on the background thread; its result comes back as an event.
+    fn in_background(
+        &self,
+        task: impl Future<Output = DriverEvent> + Send + 'static,
+    ) -> AbortHandle {
         let events = self.events.clone();
-        let task = async move {
-            let event = match timeout(CONNECT_TIMEOUT, dial::dial(link, attempt, &endpoint)).await {
-                Ok(Ok(connected)) => connected,
-                Ok(Err(error)) => {
-                    tracing::debug!(%endpoint, %error, "cannot connect");
-                    DriverEvent::LinkDown(link, attempt, Some(error.to_string()))
-                }
-                Err(_) => {
-                    tracing::debug!(%endpoint, "connecting took too long");
-                    let why = format!("no answer within {} s", CONNECT_TIMEOUT.as_secs());
-                    DriverEvent::LinkDown(link, attempt, Some(why))
-                }
-            };
-            // The driver may have ended.
-            let _ = events.send(event).await;
-        };
-        let handle = tokio::task::spawn_local(task).abort_handle();
-        self.connecting.insert(link, handle);
+        let task = async move { events.send(task.await).await };
+        self.background.spawn(task).abort_handle()
     }
 
-    fn flush(&mut self, to: Conn) {
-        let Some(connection) = self.connections.get_mut(&to) else {
+    fn connection(&mut self, owner: Conn) -> Option<(ConnectionKey, &mut Connection)> {
+        let key = self.connections.find(owner)?;
+        Some((key, self.connections.get_mut(key)?))
+    }
+
+    /// Adds a connection to the loop, or reports its end to the engine.
+    fn add(&mut self, connection: Connection) -> Option<ConnectionKey> {
+        let owner = connection.owner?;
+        let added = self.connections.add(connection).inspect_err(|error| {
+            tracing::warn!(%error, "cannot watch a new connection");
+            self.end(owner);
+        });
+        added.ok()
+    }
+
+    fn pause(&mut self, id: SessionId, is_paused: bool) {
+        if let Some((key, connection)) = self.connection(Conn::Session(id)) {
+            connection.is_paused = is_paused;
+            self.connections.queue_read(key);
+        }
+    }
+
+    fn read(&mut self, key: ConnectionKey) {
+        let Some(connection) = self.connections.get_mut(key).filter(|it| it.wants_read()) else {
             return;
         };
-        let written = connection.write(to, &self.events);
-        let done = connection.closing && connection.is_empty();
-        match written {
-            Ok(0) => {}
-            Ok(count) => self.engine.handle_sent(self.clock.now(), to, count),
-            Err(error) => {
-                tracing::debug!(%error, "a connection broke");
-                self.broken(to);
-                return;
-            }
+        let read = connection.read(&mut self.scratch);
+        let Some(owner) = connection.owner else {
+            // It lingers: its bytes are dropped.
+            return match read {
+                Ok(arrival) if !arrival.is_last => self.connections.queue_read(key),
+                _ => self.connections.remove(key),
+            };
+        };
+        let arrival = match read {
+            Ok(arrival) => arrival,
+            Err(error) => return self.broken(owner, &error),
+        };
+        let is_first =
+            !arrival.bytes.is_empty() && !std::mem::replace(&mut connection.has_spoken, true);
+        let party = connection.party;
+        // TLS answers some records by itself.
+        if connection.tls().is_some_and(|tls| tls.wants_write()) {
+            self.connections.queue_write(key);
         }
-        if done {
-            if let Some(connection) = self.connections.remove(&to) {
-                connection.linger();
+        self.connections.queue_read(key);
+        let bytes = if is_first {
+            self.take_first_bytes(key, owner, party, arrival.bytes)
+        } else {
+            Some(arrival.bytes)
+        };
+        // The clock is read after the bytes: a lease must hold when a request has arrived.
+        let now = self.clock.now();
+        match (owner, bytes.filter(|bytes| !bytes.is_empty())) {
+            (Conn::Session(id), Some(bytes)) => self.engine.handle_session_bytes(now, id, bytes),
+            (Conn::Link(id, attempt), Some(bytes)) => {
+                self.engine.handle_link_bytes(now, id, attempt, bytes);
             }
-            self.broken(to);
+            (_, None) => {}
+        }
+        match owner {
+            _ if !arrival.is_last => {}
+            Conn::Session(id) => self.engine.handle_session_eof(now, id),
+            Conn::Link(..) => self.end(owner),
         }
     }
 
-    fn broken(&mut self, to: Conn) {
-        match to {
-            Conn::Session(id) => self.forget_session(id),
-            Conn::Link(id, attempt) => {
-                self.connections.remove(&to);
-                self.engine.handle_link_down(self.clock.now(), id, attempt);
+    /// Returns the first bytes of a connection without TLS, if they are for the engine.
+    fn take_first_bytes(
+        &mut self,
+        key: ConnectionKey,
+        owner: Conn,
+        party: Party,
+        bytes: BytesMut,
+    ) -> Option<BytesMut> {
+        match (owner, party) {
+            (Conn::Session(id), Party::At(port)) => self.sort_by_first_bytes(key, id, port, bytes),
+            (Conn::Link(id, attempt), Party::Dialled) if bytes == PEER_NEEDS_TLS => {
+                self.note_peer_needs_tls(id, attempt);
+                None
             }
+            _ => Some(bytes),
+        }
+    }
+
+    fn write(&mut self, key: ConnectionKey) {
+        let Some(owner) = self.connections.get_mut(key).and_then(|it| it.owner) else {
+            return;
+        };
+        match self.connections.write(key) {
+            Ok(0) => {}
+            Ok(count) => self.engine.handle_sent(self.clock.now(), owner, count),
+            Err(error) => return self.broken(owner, &error),
+        }
+        let connection = self.connections.get_mut(key);
+        if connection.is_some_and(|it| it.is_closing && !it.has_unwritten()) {
+            self.connections.linger(key);
+            self.end(owner);
+        }
+    }
+
+    fn broken(&mut self, owner: Conn, error: &io::Error) {
+        let is_garbled = error.kind() == io::ErrorKind::InvalidData;
+        match self.connection(owner).map(|(_, connection)| connection) {
+            Some(connection) if is_garbled && connection.party != Party::At(Port::Clients) => {
+                let peer = connection.socket.remote();
+                tracing::warn!(peer, %error, "cannot decrypt a peer's bytes: closing the connection");
+            }
+            _ => tracing::debug!(%error, "a connection broke"),
+        }
+        self.end(owner);
+    }
+
+    /// Closes a connection at once, and tells the engine.
+    fn end(&mut self, owner: Conn) {
+        self.forget(owner);
+        let now = self.clock.now();
+        match owner {
+            Conn::Session(id) => self.engine.handle_session_closed(now, id),
+            Conn::Link(id, attempt) => self.engine.handle_link_down(now, id, attempt),
+        }
+    }
+
+    fn forget(&mut self, owner: Conn) {
+        if let Some(key) = self.connections.find(owner) {
+            self.connections.remove(key);
+        }
+        match owner {
+            Conn::Session(id) => self.doors.abandon_handshake(id),
+            Conn::Link(id, attempt) => self.links.forget(id, attempt),
         }
     }
 }

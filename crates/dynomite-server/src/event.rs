@@ -1,36 +1,91 @@
-//! The events of the driver's loop.
+//! The events that the background thread sends to the driver's loop.
 
-use std::rc::Rc;
+use std::sync::Arc;
 
-use bytes::{Bytes, BytesMut};
-use dynomite_engine::{Attempt, Conn, LinkId, SessionId, SessionKind};
-use tokio::sync::oneshot;
+use bytes::Bytes;
+use dynomite_engine::{Attempt, LinkId, SessionId};
+use dynomite_protocol::config::Endpoint;
+use tokio::sync::{mpsc, oneshot};
 
+use crate::access::Access;
 use crate::admin::{AdminAnswer, AdminRequest};
+use crate::handshake::{HandshakeError, Port, Secured};
+use crate::limits::MAX_EVENTS;
+use crate::listen::Listener;
 use crate::seeds_provider::ProvidedRing;
 use crate::socket::Socket;
 
 pub(crate) enum DriverEvent {
-    /// A listener accepted a connection.
-    Accepted(Socket, SessionKind),
-    /// A session sent something.
-    SessionBytes(SessionId, BytesMut),
-    /// A session sends nothing more.
-    SessionEof(SessionId),
-    /// A session is gone.
-    SessionClosed(SessionId),
+    /// The handshake of a session has ended.
+    Handshake(SessionId, Port, HandshakeEnd),
     /// The store is connected, and has answered the greeting.
-    StoreUp(Attempt, Rc<Socket>, Bytes),
-    /// A peer is connected.
-    LinkUp(LinkId, Attempt, Rc<Socket>),
-    /// Bytes arrived over a link.
-    LinkBytes(LinkId, Attempt, BytesMut),
-    /// A link ended, or could not be made, and why if that is known.
-    LinkDown(LinkId, Attempt, Option<String>),
-    /// A connection takes bytes again.
-    Writable(Conn),
+    StoreUp(Attempt, Socket, Bytes),
+    /// A link is connected without TLS.
+    ClearLinkUp(LinkId, Attempt, Socket, ClearLinkTo),
+    /// A peer is connected with TLS.
+    SecuredLinkUp(LinkId, Attempt, Secured),
+    /// A link could not be made, and why.
+    LinkFailed(LinkId, Attempt, LinkFailure),
+    /// Whether the peer of a clear link speaks TLS by now.
+    TlsTried(LinkId, Attempt, bool),
+    /// The store is to be fed at this listener.
+    Feed(Listener),
     /// The seeds provider answered.
     Seeds(ProvidedRing),
+    /// The access file has changed.
+    Access(anyhow::Result<Box<Access>>),
     /// A request to the admin port.
     Admin(AdminRequest, oneshot::Sender<AdminAnswer>),
+    /// SIGTERM or SIGINT.
+    Stop,
+}
+
+pub(crate) enum HandshakeEnd {
+    Secured(Secured),
+    /// A peer asked for TLS, and this engine has no keys for peers.
+    Declined,
+    Failed {
+        from: String,
+        why: String,
+    },
+}
+
+pub(crate) enum ClearLinkTo {
+    Store,
+    Peer {
+        endpoint: Endpoint,
+        /// Why TLS was not possible, if it was tried.
+        why: Option<HandshakeError>,
+    },
+}
+
+pub(crate) enum LinkFailure {
+    /// The other side is down or silent.
+    Unreachable(String),
+    /// One side requires TLS, and TLS is not possible.
+    NoTls(String),
+}
+
+/// Sends events and wakes the loop.
+#[derive(Clone)]
+pub(crate) struct EventSender {
+    queue: mpsc::Sender<DriverEvent>,
+    waker: Arc<mio::Waker>,
+}
+
+impl EventSender {
+    pub(crate) fn new(waker: mio::Waker) -> (Self, mpsc::Receiver<DriverEvent>) {
+        let (queue, receiver) = mpsc::channel(MAX_EVENTS);
+        let waker = Arc::new(waker);
+        (Self { queue, waker }, receiver)
+    }
+
+    /// The event is dropped if the driver has ended: the process ends then too.
+    pub(crate) async fn send(&self, event: DriverEvent) {
+        if self.queue.send(event).await.is_ok()
+            && let Err(error) = self.waker.wake()
+        {
+            tracing::warn!(%error, "cannot wake the event loop");
+        }
+    }
 }

@@ -11,7 +11,11 @@ pub(crate) struct Flags {
     /// Configuration file
     #[arg(short = 'c', long, default_value = "/usr/local/etc/dynomite.yml")]
     pub(crate) conf_file: PathBuf,
-    /// Check the configuration file and exit
+    /// File with users and TLS keys, read again when it changes [default: access.json beside the
+    /// configuration file, if it exists]
+    #[arg(long)]
+    pub(crate) access_file: Option<PathBuf>,
+    /// Check the configuration file and the access file, and exit
     #[arg(short = 't', long)]
     pub(crate) test_conf: bool,
     /// Print the names of all statistics and what they count, and exit

@@ -2,11 +2,14 @@
 
 use std::time::Duration;
 
-/// Events that wait for the loop; beyond, readers and listeners wait.
+/// Events that wait for the loop; beyond, the tasks of the background thread wait.
 pub(crate) const MAX_EVENTS: usize = 1024;
 
-/// Events handled before the outputs are sent. A higher value makes writes larger but later.
+/// Sockets read before the outputs are sent. A higher value makes writes larger but later.
 pub(crate) const EVENTS_PER_TURN: usize = 128;
+
+/// Connections that one listener accepts before the open ones are served again.
+pub(crate) const ACCEPTS_PER_TURN: usize = 64;
 
 /// Bytes read from a socket at once.
 pub(crate) const READ_BYTES: usize = 64 * 1024;
@@ -14,8 +17,33 @@ pub(crate) const READ_BYTES: usize = 64 * 1024;
 /// Pieces handed to the system in one write.
 pub(crate) const PIECES_PER_WRITE: usize = 64;
 
-/// How long connecting to a peer or the store may take, name lookup included.
+/// How long connecting to a peer or the store may take, name lookup included. The TLS
+/// handshake with a peer may take as long again.
 pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// How long after the start clients wait for the engine to meet its store and its peers.
+pub(crate) const MEET_PEERS: Duration = Duration::from_secs(2);
+
+/// How long an incoming TLS handshake may take, waiting for its turn included.
+pub(crate) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Handshakes at a time at each port; beyond, they wait for their turn.
+pub(crate) const MAX_HANDSHAKES: usize = 512;
+
+/// First wait before TLS is tried again beside a clear link.
+pub(crate) const TLS_RETRY_MIN: Duration = Duration::from_millis(500);
+
+/// Longest wait before TLS is tried again beside a clear link.
+pub(crate) const TLS_RETRY_MAX: Duration = Duration::from_secs(30);
+
+/// Shortest interval between warnings about refused connections at one port.
+pub(crate) const COMPLAINT_INTERVAL: Duration = Duration::from_secs(10);
+
+/// How often the access file is read.
+pub(crate) const ACCESS_INTERVAL: Duration = Duration::from_millis(250);
+
+/// Bytes of the access file.
+pub(crate) const MAX_ACCESS_FILE: usize = 4 * 1024 * 1024;
 
 /// How long a closed connection waits for the client to close its side.
 pub(crate) const LINGER: Duration = Duration::from_secs(1);
@@ -23,7 +51,7 @@ pub(crate) const LINGER: Duration = Duration::from_secs(1);
 /// How long open requests may take after SIGTERM.
 pub(crate) const DRAIN: Duration = Duration::from_secs(5);
 
-/// Wait after a listener could not accept, which happens when file descriptors run out.
+/// Wait after the admin port could not accept, which happens when file descriptors run out.
 pub(crate) const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
 /// Idle time before TCP keep-alive probes begin.

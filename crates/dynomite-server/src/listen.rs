@@ -1,55 +1,62 @@
-//! Listeners: for clients, for peers, for the admin port.
+//! Listeners: for clients, for peers, for the node's own programs, for the admin port.
 
-use std::net::{Ipv6Addr, SocketAddr};
+use std::fs::Permissions;
+use std::io;
+use std::net::{Ipv6Addr, SocketAddr, ToSocketAddrs as _};
+use std::os::fd::{AsRawFd, RawFd};
+use std::os::unix::fs::{FileTypeExt as _, PermissionsExt as _};
 
 use anyhow::Context as _;
-use dynomite_engine::SessionKind;
 use dynomite_protocol::config::Endpoint;
-use tokio::net::{TcpListener, TcpSocket, UnixListener, lookup_host};
-use tokio::sync::mpsc::Sender;
+use socket2::{Domain, SockAddr, Type};
 
-use crate::event::DriverEvent;
-use crate::limits::ACCEPT_PAUSE;
 use crate::socket::Socket;
 
-/// A bound listener.
-pub(crate) enum Listener {
-    Tcp(TcpListener),
-    Unix(UnixListener),
-}
+/// Owner and group may connect to the local socket.
+const LOCAL_SOCKET_MODE: u32 = 0o660;
+
+/// A bound listener that never blocks.
+#[derive(Debug)]
+pub(crate) struct Listener(socket2::Socket);
 
 /// Binds an endpoint. A stale Unix socket is replaced.
-pub(crate) async fn bind(endpoint: &Endpoint, backlog: u32) -> anyhow::Result<Listener> {
+pub(crate) fn bind(endpoint: &Endpoint, backlog: u32) -> anyhow::Result<Listener> {
     let context = || format!("cannot listen at {endpoint}");
-    match endpoint {
+    let socket = match endpoint {
         Endpoint::Tcp(host, port) => {
-            let mut addresses = lookup_host((host.as_str(), *port))
-                .await
-                .with_context(context)?;
-            let address = addresses.next().with_context(context)?;
+            let addresses = (host.as_str(), *port).to_socket_addrs();
+            let address = addresses.with_context(context)?.next();
             let pod_addresses = std::env::var("POD_IPS").unwrap_or_default();
-            let listener = bind_tcp(address, &pod_addresses, backlog).with_context(context)?;
-            Ok(Listener::Tcp(listener))
+            bind_tcp(address.with_context(context)?, &pod_addresses)
         }
-        Endpoint::Unix(path) => {
-            let stale = std::os::unix::net::UnixStream::connect(path).is_err();
-            if stale && std::path::Path::new(path).exists() {
-                std::fs::remove_file(path).with_context(context)?;
-            }
-            Ok(Listener::Unix(
-                UnixListener::bind(path).with_context(context)?,
-            ))
-        }
+        Endpoint::Unix(path) => bind_unix(path),
+    };
+    let listener = socket.and_then(|socket| Listener::new(socket, backlog));
+    listener.with_context(context)
+}
+
+/// Binds the socket whose clients are trusted. It has its mode before anybody can connect.
+pub(crate) fn bind_local(path: &str, backlog: u32) -> anyhow::Result<Listener> {
+    let listener = bind_unix(path).and_then(|socket| {
+        std::fs::set_permissions(path, Permissions::from_mode(LOCAL_SOCKET_MODE))?;
+        Listener::new(socket, backlog)
+    });
+    listener.with_context(|| format!("localSocket: cannot listen at {path}"))
+}
+
+fn bind_unix(path: &str) -> io::Result<socket2::Socket> {
+    let is_socket = std::fs::metadata(path).is_ok_and(|file| file.file_type().is_socket());
+    if is_socket && std::os::unix::net::UnixStream::connect(path).is_err() {
+        std::fs::remove_file(path)?;
     }
+    let socket = socket2::Socket::new(Domain::UNIX, Type::STREAM, None)?;
+    socket.bind(&SockAddr::unix(path)?)?;
+    Ok(socket)
 }
 
 /// In a pod that has an IPv6 address, `0.0.0.0` means both families. The configuration cannot say
 /// so, because Netflix's engine reads the same file.
-fn bind_tcp(
-    mut address: SocketAddr,
-    pod_addresses: &str,
-    backlog: u32,
-) -> std::io::Result<TcpListener> {
+fn bind_tcp(mut address: SocketAddr, pod_addresses: &str) -> io::Result<socket2::Socket> {
     let has_ipv6 = pod_addresses
         .split(',')
         .any(|text| text.parse::<Ipv6Addr>().is_ok());
@@ -57,81 +64,70 @@ fn bind_tcp(
     if both_families {
         address.set_ip(Ipv6Addr::UNSPECIFIED.into());
     }
-    let socket = if address.is_ipv4() {
-        TcpSocket::new_v4()?
-    } else {
-        TcpSocket::new_v6()?
-    };
+    let socket = socket2::Socket::new(Domain::for_address(address), Type::STREAM, None)?;
     if both_families {
-        socket2::SockRef::from(&socket).set_only_v6(false)?;
+        socket.set_only_v6(false)?;
     }
-    socket.set_reuseaddr(true)?;
-    socket.bind(address)?;
-    socket.listen(backlog)
+    socket.set_reuse_address(true)?;
+    socket.bind(&address.into())?;
+    Ok(socket)
 }
 
 impl Listener {
-    async fn accept(&self) -> std::io::Result<(Socket, String)> {
-        match self {
-            Self::Tcp(listener) => {
-                let (stream, address) = listener.accept().await?;
-                let address = SocketAddr::new(address.ip().to_canonical(), address.port());
-                Ok((Socket::tcp(stream)?, address.to_string()))
-            }
-            Self::Unix(listener) => {
-                let (stream, _) = listener.accept().await?;
-                Ok((Socket::Unix(stream), "unix".to_owned()))
-            }
-        }
+    fn new(socket: socket2::Socket, backlog: u32) -> io::Result<Self> {
+        socket.set_nonblocking(true)?;
+        socket.listen(i32::try_from(backlog).unwrap_or(i32::MAX))?;
+        Ok(Self(socket))
     }
 
-    /// Accepts until the driver ends. Errors are temporary or concern one connection.
-    pub(crate) async fn serve(self, kind: fn(String) -> SessionKind, events: Sender<DriverEvent>) {
-        loop {
-            match self.accept().await {
-                Ok((socket, address)) => {
-                    let kind = kind(address);
-                    if events
-                        .send(DriverEvent::Accepted(socket, kind))
-                        .await
-                        .is_err()
-                    {
-                        return;
-                    }
-                }
-                Err(error) => {
-                    tracing::warn!(%error, "cannot accept a connection");
-                    tokio::time::sleep(ACCEPT_PAUSE).await;
-                }
-            }
-        }
+    /// The next connection, and the address that it comes from.
+    pub(crate) fn accept(&self) -> io::Result<(Socket, String)> {
+        let (socket, address) = self.0.accept()?;
+        socket.set_nonblocking(true)?;
+        let Some(address) = address.as_socket() else {
+            return Ok((Socket::unix(socket), "unix".to_owned()));
+        };
+        let address = SocketAddr::new(address.ip().to_canonical(), address.port());
+        Ok((Socket::tcp(socket)?, address.to_string()))
+    }
+
+    /// `None` for a Unix socket.
+    pub(crate) fn into_tcp(self) -> Option<std::net::TcpListener> {
+        self.0.local_addr().ok()?.as_socket()?;
+        Some(self.0.into())
+    }
+}
+
+impl AsRawFd for Listener {
+    fn as_raw_fd(&self) -> RawFd {
+        self.0.as_raw_fd()
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use tokio::net::TcpStream;
+    use std::net::TcpStream;
 
     use super::*;
 
     const DUAL_STACK: &str = "192.0.2.7,2001:db8::7";
 
-    #[tokio::test]
-    async fn a_dual_stack_pod_accepts_clients_of_both_families() -> anyhow::Result<()> {
+    #[test]
+    fn a_dual_stack_pod_accepts_clients_of_both_families() -> anyhow::Result<()> {
         for (address, pod) in [("0.0.0.0:0", "192.0.2.7"), ("127.0.0.1:0", DUAL_STACK)] {
-            assert!(bind_tcp(address.parse()?, pod, 8)?.local_addr()?.is_ipv4());
+            assert!(bind_tcp(address.parse()?, pod)?.local_addr()?.is_ipv4());
         }
         if std::net::TcpListener::bind("[::1]:0").is_err() {
             println!("this machine has no IPv6");
             return Ok(());
         }
-        let listener = bind_tcp("0.0.0.0:0".parse()?, DUAL_STACK, 8)?;
-        assert!(listener.local_addr()?.is_ipv6());
-        let port = listener.local_addr()?.port();
-        let listener = Listener::Tcp(listener);
+        let listener = Listener::new(bind_tcp("0.0.0.0:0".parse()?, DUAL_STACK)?, 8)?;
+        listener.0.set_nonblocking(false)?;
+        let address = listener.0.local_addr()?.as_socket_ipv6();
+        let port = address.context("an IPv6 address")?.port();
         for host in ["127.0.0.1", "::1"] {
-            let client = TcpStream::connect((host, port)).await?;
-            assert_eq!(listener.accept().await?.1, client.local_addr()?.to_string());
+            let client = TcpStream::connect((host, port))?;
+            assert_eq!(listener.accept()?.1, client.local_addr()?.to_string());
         }
         Ok(())
     }

@@ -2,23 +2,29 @@
 //!
 //! | files, in reading order | contents |
 //! |---|---|
-//! | `flags`, `logging`, `open_files` | the start of the process |
-//! | `driver`, `event`, `clock` | the event loop around the engine |
+//! | `flags`, `logging`, `settings`, `open_files` | the start of the process |
+//! | `driver`, `clock` | the event loop around the engine |
+//! | `background`, `event` | the thread for all that may wait |
 //! | `listen`, `socket`, `driver/` | accepting, dialling, reading and writing |
+//! | `access/`, `handshake` | the access file, and TLS with clients and peers |
 //! | `seeds_provider` | polling for the list of peers |
 //! | `admin/` | the admin port: routes, `/info` and metrics |
 //! | `limits` | limits and timeouts |
 
+mod access;
 mod admin;
+mod background;
 mod clock;
 mod driver;
 mod event;
 mod flags;
+mod handshake;
 mod limits;
 mod listen;
 mod logging;
 mod open_files;
 mod seeds_provider;
+mod settings;
 mod socket;
 
 use std::process::ExitCode;
@@ -27,6 +33,7 @@ use anyhow::Context as _;
 use clap::Parser as _;
 use dynomite_protocol::config::Config;
 
+use crate::access::AccessSource;
 use crate::flags::Flags;
 
 fn main() -> ExitCode {
@@ -59,6 +66,10 @@ fn test_config(flags: &Flags) -> ExitCode {
     let path = flags.conf_file.display();
     match read_config(flags) {
         Ok(_) => {
+            if let Err(error) = AccessSource::new(flags).first() {
+                eprintln!("dynomite: {error:#}");
+                return ExitCode::FAILURE;
+            }
             eprintln!("dynomite: configuration file '{path}' syntax is valid");
             ExitCode::SUCCESS
         }
@@ -76,6 +87,8 @@ fn run(flags: &Flags) -> anyhow::Result<()> {
         "-d (daemonize) is not built: let systemd or the container run dynomite in the foreground"
     );
     let config = read_config(flags)?;
+    let mut source = AccessSource::new(flags);
+    let access = source.first()?;
     logging::init(flags)?;
     for remark in &config.remarks {
         tracing::warn!("{remark}");
@@ -84,11 +97,7 @@ fn run(flags: &Flags) -> anyhow::Result<()> {
         std::fs::write(path, format!("{}\n", std::process::id()))
             .with_context(|| format!("cannot write pid file '{}'", path.display()))?;
     }
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()?;
-    let local = tokio::task::LocalSet::new();
-    let ended = local.block_on(&runtime, driver::run(&config));
+    let ended = driver::run(&config, access, source);
     if let Some(path) = &flags.pid_file {
         // The process ends whether or not the file can be removed.
         let _ = std::fs::remove_file(path);

@@ -4,17 +4,15 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use anyhow::{Context as _, bail};
-use dynomite_engine::SessionKind;
 use dynomite_protocol::config::Endpoint;
 use dynomite_protocol::limits::MAX_SEEDS_LIST;
 use dynomite_protocol::order::{FEED_HEADER, ORDER_HEADER, OrderWish};
 use dynomite_protocol::seeds::{QUORUM_RACKS_HEADER, Seed, parse_list};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
-use tokio::sync::mpsc::Sender;
 use tokio::time::timeout;
 
-use crate::event::DriverEvent;
+use crate::event::{DriverEvent, EventSender};
 use crate::limits::{EMPTY_SEEDS, MAX_HTTP_HEAD, SEEDS_INTERVAL_MIN, SEEDS_TIMEOUT};
 use crate::listen;
 
@@ -143,20 +141,17 @@ fn quorum_racks(answer: &[u8]) -> Vec<String> {
 }
 
 /// Listens for the store. Returns the address, or `None` if that fails.
-async fn listen_for_store(
-    feed: (String, u16),
-    events: &Sender<DriverEvent>,
-) -> Option<(String, u16)> {
-    let listener = listen::bind(&Endpoint::Tcp(feed.0.clone(), feed.1), 8).await;
+async fn listen_for_store(feed: (String, u16), events: &EventSender) -> Option<(String, u16)> {
+    let listener = listen::bind(&Endpoint::Tcp(feed.0.clone(), feed.1), 8);
     let listener = listener
         .inspect_err(|error| tracing::warn!("the store's feed: {error:#}"))
         .ok()?;
-    tokio::task::spawn_local(listener.serve(|_| SessionKind::Store, events.clone()));
+    events.send(DriverEvent::Feed(listener)).await;
     Some(feed)
 }
 
 /// Polls the provider, and tells the driver when the answer changes.
-pub(crate) async fn poll(provider: Florida, every: Duration, events: Sender<DriverEvent>) {
+pub(crate) async fn poll(provider: Florida, every: Duration, events: EventSender) {
     let mut last: Option<ProvidedRing> = None;
     let mut empty = 0;
     let mut complained = false;
@@ -174,9 +169,7 @@ pub(crate) async fn poll(provider: Florida, every: Duration, events: Sender<Driv
                 let believed = !known.seeds.is_empty() || empty >= EMPTY_SEEDS;
                 if believed && last.as_ref() != Some(&known) {
                     last = Some(known.clone());
-                    if events.send(DriverEvent::Seeds(known)).await.is_err() {
-                        return;
-                    }
+                    events.send(DriverEvent::Seeds(known)).await;
                 }
             }
             Err(error) => {

@@ -1,123 +1,162 @@
-//! One type for TCP and Unix sockets.
+//! One type for TCP and Unix sockets, and a form of it for async code.
 
-use std::cell::RefCell;
-use std::io::{self, IoSlice};
+use std::io::{self, IoSlice, Read, Write};
 use std::net::Shutdown;
+use std::os::fd::{AsRawFd, RawFd};
 
-use bytes::BytesMut;
 use dynomite_protocol::config::Endpoint;
 use socket2::{SockRef, TcpKeepalive};
+use tokio::io::Interest;
 use tokio::net::{TcpStream, UnixStream};
 
-use crate::limits::{KEEP_ALIVE, READ_BYTES};
+use crate::limits::KEEP_ALIVE;
 
+/// A connected socket that never blocks.
 #[derive(Debug)]
-pub(crate) enum Socket {
-    Tcp(TcpStream),
-    Unix(UnixStream),
-}
-
-thread_local! {
-    // Bytes are read here and then copied into a buffer of their own size: thousands of idle
-    // connections hold no read buffers.
-    static SCRATCH: RefCell<Vec<u8>> = RefCell::new(vec![0; READ_BYTES]);
-}
+pub(crate) struct Socket(socket2::Socket);
 
 impl Socket {
     pub(crate) async fn connect(endpoint: &Endpoint) -> io::Result<Self> {
         match endpoint {
             Endpoint::Tcp(host, port) => {
                 let stream = TcpStream::connect((host.as_str(), *port)).await?;
-                Self::tcp(stream)
+                Self::tcp(stream.into_std()?.into())
             }
-            Endpoint::Unix(path) => Ok(Self::Unix(UnixStream::connect(path).await?)),
+            Endpoint::Unix(path) => {
+                let stream = UnixStream::connect(path).await?;
+                Ok(Self::unix(stream.into_std()?.into()))
+            }
         }
     }
 
-    pub(crate) fn tcp(stream: TcpStream) -> io::Result<Self> {
-        stream.set_nodelay(true)?;
+    pub(crate) fn tcp(socket: socket2::Socket) -> io::Result<Self> {
+        socket.set_tcp_nodelay(true)?;
         let keep_alive = TcpKeepalive::new()
             .with_time(KEEP_ALIVE)
             .with_interval(KEEP_ALIVE);
-        SockRef::from(&stream).set_tcp_keepalive(&keep_alive)?;
-        Ok(Self::Tcp(stream))
+        socket.set_tcp_keepalive(&keep_alive)?;
+        Ok(Self(socket))
     }
 
-    pub(crate) async fn writable(&self) -> io::Result<()> {
-        match self {
-            Self::Tcp(stream) => stream.writable().await,
-            Self::Unix(stream) => stream.writable().await,
-        }
+    pub(crate) fn unix(socket: socket2::Socket) -> Self {
+        Self(socket)
     }
 
-    pub(crate) fn try_write(&self, pieces: &[IoSlice<'_>]) -> io::Result<usize> {
-        match self {
-            Self::Tcp(stream) => stream.try_write_vectored(pieces),
-            Self::Unix(stream) => stream.try_write_vectored(pieces),
-        }
+    /// The address of the other side, for the log.
+    pub(crate) fn remote(&self) -> String {
+        let address = self.0.peer_addr().ok().and_then(|it| it.as_socket());
+        address.map_or_else(
+            || "unknown".to_owned(),
+            |it| it.ip().to_canonical().to_string(),
+        )
     }
 
     /// Sends a last message, if the socket accepts it at once.
-    pub(crate) fn say(&self, text: &str) {
-        if let Err(error) = self.try_write(&[IoSlice::new(text.as_bytes())]) {
+    pub(crate) fn say(&self, text: &[u8]) {
+        if let Err(error) = self.0.send(text) {
             tracing::trace!(%error, "cannot send the last message of a connection");
-        }
-    }
-
-    async fn readable(&self) -> io::Result<()> {
-        match self {
-            Self::Tcp(stream) => stream.readable().await,
-            Self::Unix(stream) => stream.readable().await,
-        }
-    }
-
-    fn try_read(&self, buffer: &mut [u8]) -> io::Result<usize> {
-        match self {
-            Self::Tcp(stream) => stream.try_read(buffer),
-            Self::Unix(stream) => stream.try_read(buffer),
-        }
-    }
-
-    /// The next bytes; empty at the end of the stream.
-    pub(crate) async fn read(&self) -> io::Result<BytesMut> {
-        loop {
-            self.readable().await?;
-            let read = SCRATCH.with_borrow_mut(|scratch| {
-                let count = self.try_read(scratch)?;
-                Ok(BytesMut::from(&scratch[..count]))
-            });
-            match read {
-                Err(error) if would_block(&error) => {}
-                other => return other,
-            }
         }
     }
 
     /// Corks the socket, so that the last answer and the close arrive together. Otherwise a client
     /// could send its next request between the two.
     pub(crate) fn hold_back(&self) {
-        if let Self::Tcp(stream) = self
-            && let Err(error) = SockRef::from(stream).set_tcp_cork(true)
-        {
+        if let Err(error) = self.0.set_tcp_cork(true) {
             tracing::trace!(%error, "cannot cork a closing connection");
         }
     }
 
     /// Tells the other side that nothing more comes.
     pub(crate) fn shutdown_write(&self) {
-        let ended = match self {
-            Self::Tcp(stream) => SockRef::from(stream).shutdown(Shutdown::Write),
-            Self::Unix(stream) => SockRef::from(stream).shutdown(Shutdown::Write),
-        };
-        if let Err(error) = ended {
+        if let Err(error) = self.0.shutdown(Shutdown::Write) {
             tracing::trace!(%error, "cannot shut down a connection");
         }
     }
 }
 
+impl AsRawFd for Socket {
+    fn as_raw_fd(&self) -> RawFd {
+        self.0.as_raw_fd()
+    }
+}
+
+impl Read for &Socket {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        (&self.0).read(buffer)
+    }
+}
+
+impl Write for &Socket {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.0.send(bytes)
+    }
+
+    fn write_vectored(&mut self, pieces: &[IoSlice<'_>]) -> io::Result<usize> {
+        match pieces {
+            [only] => self.0.send(only),
+            _ => self.0.send_vectored(pieces),
+        }
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+/// A socket while the background thread greets the other side. Tokio's stream only reports
+/// readiness here, so it serves for a Unix socket too.
+pub(crate) struct AsyncSocket(TcpStream);
+
+impl AsyncSocket {
+    pub(crate) fn new(socket: Socket) -> io::Result<Self> {
+        TcpStream::from_std(socket.0.into()).map(Self)
+    }
+
+    pub(crate) fn shutdown_write(&self) -> io::Result<()> {
+        SockRef::from(&self.0).shutdown(Shutdown::Write)
+    }
+
+    pub(crate) fn into_socket(self) -> io::Result<Socket> {
+        Ok(Socket(self.0.into_std()?.into()))
+    }
+
+    /// Calls `read` when there are bytes. The end of the stream is an error.
+    pub(crate) async fn read_by(
+        &self,
+        mut read: impl FnMut(&socket2::Socket) -> io::Result<usize>,
+    ) -> io::Result<usize> {
+        let read = || read(&SockRef::from(&self.0));
+        match self.0.async_io(Interest::READABLE, read).await? {
+            0 => Err(io::Error::new(
+                io::ErrorKind::UnexpectedEof,
+                "the other side closed the connection",
+            )),
+            count => Ok(count),
+        }
+    }
+
+    pub(crate) async fn read(&self, buffer: &mut [u8]) -> io::Result<usize> {
+        self.read_by(|mut socket| socket.read(buffer)).await
+    }
+
+    /// Calls `write` when there is room.
+    pub(crate) async fn write_by(
+        &self,
+        mut write: impl FnMut(&socket2::Socket) -> io::Result<usize>,
+    ) -> io::Result<usize> {
+        let write = || write(&SockRef::from(&self.0));
+        self.0.async_io(Interest::WRITABLE, write).await
+    }
+
+    pub(crate) async fn write_all(&self, mut bytes: &[u8]) -> io::Result<()> {
+        while !bytes.is_empty() {
+            let count = self.write_by(|mut socket| socket.write(bytes)).await?;
+            bytes = &bytes[count..];
+        }
+        Ok(())
+    }
+}
+
 pub(crate) fn would_block(error: &io::Error) -> bool {
-    matches!(
-        error.kind(),
-        io::ErrorKind::WouldBlock | io::ErrorKind::Interrupted
-    )
+    error.kind() == io::ErrorKind::WouldBlock
 }

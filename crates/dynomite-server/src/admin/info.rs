@@ -3,6 +3,7 @@
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use dynomite_engine::{LinkId, LinkReport, Now, Report};
+use dynomite_protocol::access::AccessFacts;
 use dynomite_protocol::received::Received;
 use serde_json::{Map, Value, json};
 
@@ -39,6 +40,7 @@ held_writes_expired           held writes that were refused in the end
 received                      by coordinator: the last number of its writes, and those that are missing here
 quorum_racks                  the racks that count for a quorum; all when the list is empty
 order                         one order of writes: this replica's role, leader and position
+access                        the access file in force, why a newer one is refused, and the peers without TLS
 unreached                     nodes of other datacenters that get nothing, and why
 missing_writes                numbered writes that did not reach this node
 late_writes                   numbered writes refused because they came too late: given up, or overtaken by a later one
@@ -102,6 +104,7 @@ fn sum<'a>(links: impl Iterator<Item = &'a LinkReport>) -> Sum {
 pub(super) fn render(
     report: &Report<'_>,
     received: Option<&Received>,
+    access: &AccessFacts,
     now: Now,
     pool: &str,
 ) -> String {
@@ -137,6 +140,7 @@ pub(super) fn render(
     put("topology_known", json!(report.topology_known));
     put("quorum_racks", json!(report.quorum_racks));
     put("order", json!(report.order));
+    put("access", json!(access));
     put("client_in_flight", json!(report.client_in_flight));
     put("in_flight", json!(report.in_flight));
     put("in_flight_bytes", json!(report.in_flight_bytes));

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use dynomite_engine::{LinkReport, Now, Report};
 
+use crate::access::AccessReport;
 use crate::admin::info::resident_kilobytes;
 
 /// Each state's name in the sidecar's metrics, and in the engine.
@@ -134,6 +135,49 @@ impl Page {
         );
     }
 
+    fn access(&mut self, access: &AccessReport) {
+        let mut open = Vec::new();
+        for (with, counts) in [
+            ("clients", &access.clients),
+            ("incoming_peers", &access.incoming_peers),
+            ("outgoing_peers", &access.outgoing_peers),
+        ] {
+            for (transport, count) in [("tls", counts.tls), ("clear", counts.clear)] {
+                let labels = format!("{{with=\"{with}\",transport=\"{transport}\"}}");
+                open.push((labels, count));
+            }
+        }
+        self.family("connections", "gauge", "Open connections.", &open);
+        let label = |with: &str| format!("{{with=\"{with}\"}}");
+        let both = |clients, peers| [(label("clients"), clients), (label("peers"), peers)];
+        let refusals = access.refusals;
+        self.family(
+            "tls_handshakes_failed_total",
+            "counter",
+            "TLS handshakes that failed or took too long.",
+            &both(refusals.client_handshakes, refusals.peer_handshakes),
+        );
+        self.family(
+            "clear_connections_refused_total",
+            "counter",
+            "Connections refused because TLS is required.",
+            &both(refusals.clear_clients, refusals.clear_peers),
+        );
+        let expiries = access.expiries.iter();
+        let expiries = expiries.filter_map(|(with, time)| Some((label(with), (*time)?)));
+        self.family(
+            "certificate_expiry_timestamp_seconds",
+            "gauge",
+            "When this engine's certificate expires.",
+            &expiries.collect::<Vec<_>>(),
+        );
+        self.gauge(
+            "access_file_refused",
+            "Whether the newest access file is refused.",
+            u8::from(access.facts.refused.is_some()),
+        );
+    }
+
     /// A node that moved briefly has two links; their values are summed.
     fn links(&mut self, report: &Report<'_>) {
         type LinkValue = fn(&LinkReport) -> u64;
@@ -194,7 +238,7 @@ fn labels(link: &LinkReport) -> String {
 }
 
 /// The text of `/metrics`.
-pub(super) fn render(report: &Report<'_>, now: Now) -> String {
+pub(super) fn render(report: &Report<'_>, access: &AccessReport, now: Now) -> String {
     let mut page = Page(String::new());
     let uptime = now.since_start.as_secs();
     page.gauge("uptime_seconds", "Time since the engine started.", uptime);
@@ -211,5 +255,6 @@ pub(super) fn render(report: &Report<'_>, now: Now) -> String {
     page.clients(report);
     page.writes(report);
     page.links(report);
+    page.access(access);
     page.0
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 use dynomite_engine::{CutId, Engine, Now, RunState};
 use hyper::StatusCode;
 
+use crate::access::AccessReport;
 use crate::admin::{cut, info, metrics};
 
 /// A request to the admin port.
@@ -86,7 +87,13 @@ fn ok() -> AdminAnswer {
 }
 
 /// Answers one request.
-pub(crate) fn answer(engine: &mut Engine, now: Now, pool: &str, asked: &AdminRequest) -> Reply {
+pub(crate) fn answer(
+    engine: &mut Engine,
+    now: Now,
+    pool: &str,
+    access: &AccessReport,
+    asked: &AdminRequest,
+) -> Reply {
     let words: Vec<&str> = asked
         .path
         .split('/')
@@ -105,22 +112,34 @@ pub(crate) fn answer(engine: &mut Engine, now: Now, pool: &str, asked: &AdminReq
             ..AdminAnswer::plain("POST the `received` of a cut\n".to_owned())
         }),
         (_, Some(_)) => Reply::Now(ok()),
-        (words, None) => Reply::Now(get(engine, now, pool, words)),
+        (words, None) => Reply::Now(get(engine, now, pool, access, words)),
     }
 }
 
-fn get(engine: &mut Engine, now: Now, pool: &str, words: &[&str]) -> AdminAnswer {
+fn get(
+    engine: &mut Engine,
+    now: Now,
+    pool: &str,
+    access: &AccessReport,
+    words: &[&str],
+) -> AdminAnswer {
     match words {
         ["info"] => {
             let received = engine.received(now).ok();
-            AdminAnswer::text(info::render(&engine.report(), received.as_ref(), now, pool))
+            AdminAnswer::text(info::render(
+                &engine.report(),
+                received.as_ref(),
+                &access.facts,
+                now,
+                pool,
+            ))
         }
         ["help"] => AdminAnswer::text(HELP),
         ["cluster_describe"] => AdminAnswer::text(info::describe(&engine.report())),
         ["peers"] => AdminAnswer::text(info::peers(&engine.report())),
         ["metrics"] => AdminAnswer {
             status: StatusCode::OK,
-            body: metrics::render(&engine.report(), now),
+            body: metrics::render(&engine.report(), access, now),
             content_type: "text/plain; version=0.0.4; charset=utf-8",
         },
         ["get_consistency"] => {

@@ -8,18 +8,18 @@ use hyper::header::CONTENT_TYPE;
 use hyper::service::service_fn;
 use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::{TokioIo, TokioTimer};
-use tokio::sync::mpsc::Sender;
+use tokio::net::TcpListener;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
 use crate::admin::routes::{AdminAnswer, AdminRequest};
-use crate::event::DriverEvent;
+use crate::event::{DriverEvent, EventSender};
 use crate::limits::{ACCEPT_PAUSE, ADMIN_TIMEOUT, MAX_ADMIN_BODY};
 use crate::listen::Listener;
 
 /// Serves one request per connection, as Netflix's engine does.
-pub(crate) async fn serve(listener: Listener, events: Sender<DriverEvent>) {
-    let Listener::Tcp(listener) = listener else {
+pub(crate) async fn serve(listener: Listener, events: EventSender) {
+    let Some(Ok(listener)) = listener.into_tcp().map(TcpListener::from_std) else {
         return;
     };
     loop {
@@ -32,7 +32,7 @@ pub(crate) async fn serve(listener: Listener, events: Sender<DriverEvent>) {
             }
         };
         let events = events.clone();
-        tokio::task::spawn_local(async move {
+        tokio::spawn(async move {
             let service = service_fn(move |request| respond(request, events.clone()));
             let connection = hyper::server::conn::http1::Builder::new()
                 .keep_alive(false)
@@ -50,7 +50,7 @@ pub(crate) async fn serve(listener: Listener, events: Sender<DriverEvent>) {
 
 async fn respond(
     request: Request<Incoming>,
-    events: Sender<DriverEvent>,
+    events: EventSender,
 ) -> Result<Response<Full<Bytes>>, Infallible> {
     // Netflix's engine answers OK to unknown requests; scripts rely on that.
     let mut answer = AdminAnswer::text("OK\r\n");
@@ -72,14 +72,12 @@ async fn respond(
         };
         let (reply, wanted) = oneshot::channel();
         let asked = AdminRequest { path, posted };
-        let sent = events.send(DriverEvent::Admin(asked, reply)).await.is_ok();
-        match wanted.await {
-            Ok(found) if sent => answer = found,
-            _ => {
-                let stopping = "stopping\n".to_owned();
-                return Ok(respond_with(StatusCode::SERVICE_UNAVAILABLE, stopping));
-            }
-        }
+        events.send(DriverEvent::Admin(asked, reply)).await;
+        let Ok(found) = wanted.await else {
+            let stopping = "stopping\n".to_owned();
+            return Ok(respond_with(StatusCode::SERVICE_UNAVAILABLE, stopping));
+        };
+        answer = found;
     }
     let mut response = respond_with(answer.status, answer.body);
     if let Ok(kind) = answer.content_type.parse() {

@@ -1,49 +1,110 @@
-//! Opens a link. A store is asked what it supports before it gets a request.
+//! Opens a link. A store is asked what it supports before it gets a request; a peer is asked
+//! whether it speaks TLS.
 
-use std::io::{self, IoSlice};
-use std::rc::Rc;
+use std::io;
 
 use bytes::{Bytes, BytesMut};
 use dynomite_engine::{Attempt, LinkId, STORE_GREETING};
 use dynomite_protocol::config::Endpoint;
 use dynomite_protocol::resp::ReplyParser;
+use tokio::time::timeout;
 
-use crate::event::DriverEvent;
-use crate::socket::{Socket, would_block};
+use crate::access::PeerKeys;
+use crate::event::{ClearLinkTo, DriverEvent, LinkFailure};
+use crate::handshake::{self, HandshakeError, PeerOffers, Secured};
+use crate::limits::{CONNECT_TIMEOUT, READ_BYTES};
+use crate::socket::{AsyncSocket, Socket};
 
 /// The longest answer to the greeting that is kept, bytes. A store describes its commands in about 200 KiB.
 const ANSWER_MAX: usize = 4 << 20;
 
-pub(super) async fn dial(
-    link: LinkId,
-    attempt: Attempt,
-    endpoint: &Endpoint,
-) -> io::Result<DriverEvent> {
-    let socket = Rc::new(Socket::connect(endpoint).await?);
-    if link != LinkId::STORE {
-        return Ok(DriverEvent::LinkUp(link, attempt, socket));
-    }
-    let answer = greet(&socket).await?;
-    Ok(DriverEvent::StoreUp(attempt, socket, answer))
+/// Resolves the name at every attempt, so that a changed address is found, and a name that does
+/// not exist yet does not block the start.
+pub(super) async fn store(link: LinkId, attempt: Attempt, endpoint: Endpoint) -> DriverEvent {
+    let dialled = in_time(async {
+        let socket = Socket::connect(&endpoint).await?;
+        if link != LinkId::STORE {
+            let to = ClearLinkTo::Store;
+            return Ok(DriverEvent::ClearLinkUp(link, attempt, socket, to));
+        }
+        let socket = AsyncSocket::new(socket)?;
+        let answer = greet(&socket).await?;
+        Ok(DriverEvent::StoreUp(attempt, socket.into_socket()?, answer))
+    });
+    dialled.await.unwrap_or_else(|error| {
+        DriverEvent::LinkFailed(link, attempt, unreachable(&endpoint, &error))
+    })
 }
 
-async fn greet(store: &Socket) -> io::Result<Bytes> {
-    let mut unsent = STORE_GREETING;
-    while !unsent.is_empty() {
-        store.writable().await?;
-        match store.try_write(&[IoSlice::new(unsent)]) {
-            Ok(count) => unsent = &unsent[count..],
-            Err(error) if would_block(&error) => {}
-            Err(error) => return Err(error),
+/// Connects with TLS if there are `keys` and the peer can. Only the peer's own answer leads to a
+/// clear link, never its silence.
+pub(super) async fn peer(
+    link: LinkId,
+    attempt: Attempt,
+    endpoint: Endpoint,
+    keys: Option<PeerKeys>,
+) -> DriverEvent {
+    let failed = |failure| DriverEvent::LinkFailed(link, attempt, failure);
+    let mut why = None;
+    if let Some(keys) = keys {
+        match secure(&endpoint, &keys).await {
+            Ok(secured) => return DriverEvent::SecuredLinkUp(link, attempt, secured),
+            Err((HandshakeError::Broken(error), _)) => {
+                return failed(unreachable(&endpoint, &error));
+            }
+            Err((error, offers)) if keys.required || offers == PeerOffers::Tls => {
+                let why = format!("TLS with the peer at {endpoint} is required, but {error}");
+                return failed(LinkFailure::NoTls(why));
+            }
+            Err((error, _)) => why = Some(error),
         }
     }
-    let (mut parser, mut inbox) = (ReplyParser::default(), BytesMut::new());
-    loop {
-        let bytes = store.read().await?;
-        if bytes.is_empty() {
-            return Err(io::ErrorKind::UnexpectedEof.into());
+    match in_time(Socket::connect(&endpoint)).await {
+        Ok(socket) => {
+            let to = ClearLinkTo::Peer { endpoint, why };
+            DriverEvent::ClearLinkUp(link, attempt, socket, to)
         }
-        inbox.extend_from_slice(&bytes);
+        Err(error) => failed(unreachable(&endpoint, &error)),
+    }
+}
+
+/// A connection with TLS, or why there is none and what the peer offers.
+pub(super) async fn secure(
+    endpoint: &Endpoint,
+    keys: &PeerKeys,
+) -> Result<Secured, (HandshakeError, PeerOffers)> {
+    let asked = in_time(async {
+        let socket = AsyncSocket::new(Socket::connect(endpoint).await?)?;
+        io::Result::Ok((handshake::ask(&socket).await?, socket))
+    });
+    let (offers, socket) = match asked.await {
+        Ok((PeerOffers::Clear, _)) => return Err((HandshakeError::NotOffered, PeerOffers::Clear)),
+        Ok(offered) => offered,
+        Err(error) => return Err((error.into(), PeerOffers::Clear)),
+    };
+    let secured = in_time(handshake::connect(socket, keys)).await;
+    secured.map_err(|error| (error, offers))
+}
+
+async fn in_time<T, E: From<io::Error>>(step: impl Future<Output = Result<T, E>>) -> Result<T, E> {
+    timeout(CONNECT_TIMEOUT, step).await.unwrap_or_else(|_| {
+        let why = format!("no answer within {} s", CONNECT_TIMEOUT.as_secs());
+        Err(io::Error::new(io::ErrorKind::TimedOut, why).into())
+    })
+}
+
+fn unreachable(endpoint: &Endpoint, error: &io::Error) -> LinkFailure {
+    tracing::debug!(%endpoint, %error, "cannot connect");
+    LinkFailure::Unreachable(error.to_string())
+}
+
+async fn greet(store: &AsyncSocket) -> io::Result<Bytes> {
+    store.write_all(STORE_GREETING).await?;
+    let (mut parser, mut inbox) = (ReplyParser::default(), BytesMut::new());
+    let mut chunk = vec![0; READ_BYTES];
+    loop {
+        let count = store.read(&mut chunk).await?;
+        inbox.extend_from_slice(&chunk[..count]);
         if let Some(answer) = parser
             .parse(&mut inbox, ANSWER_MAX)
             .map_err(io::Error::other)?

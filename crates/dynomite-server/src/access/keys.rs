@@ -1,0 +1,209 @@
+//! Certificates and keys of the access file, made ready for handshakes.
+
+use std::sync::Arc;
+
+use anyhow::{Context as _, anyhow, ensure};
+use dynomite_protocol::access::{ClientTls, Hidden, PeerTls};
+use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::client::{Resumption, verify_server_cert_signed_by_trust_anchor};
+use rustls::crypto::{CryptoProvider, WebPkiSupportedAlgorithms, ring};
+use rustls::pki_types::pem::PemObject as _;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
+use rustls::server::danger::ClientCertVerifier;
+use rustls::server::{NoServerSessionStorage, ParsedCertificate, WebPkiClientVerifier};
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
+use rustls::version::TLS13;
+use rustls::{
+    CipherSuite, ClientConfig, DigitallySignedStruct, RootCertStore, ServerConfig, SignatureScheme,
+    SupportedProtocolVersion,
+};
+
+/// TLS on the port for clients.
+#[derive(Clone)]
+pub(crate) struct ClientKeys {
+    pub(crate) accepting: Arc<ServerConfig>,
+    pub(crate) required: bool,
+    pub(crate) certificate_required: bool,
+    /// Seconds since 1970.
+    pub(crate) expires: i64,
+}
+
+/// Mutual TLS between engines.
+#[derive(Clone)]
+pub(crate) struct PeerKeys {
+    pub(crate) accepting: Arc<ServerConfig>,
+    pub(crate) dialling: Arc<ClientConfig>,
+    pub(crate) common_name: Arc<str>,
+    pub(crate) required: bool,
+    /// Seconds since 1970.
+    pub(crate) expires: i64,
+}
+
+impl ClientKeys {
+    pub(super) fn new(file: &ClientTls) -> anyhow::Result<Self> {
+        let (own, expires) = own_certificate("clients", &file.certificate, &file.key)?;
+        let verifier = if file.trusted.trim().is_empty() {
+            ensure!(
+                !file.certificate_required,
+                "clients.certificateRequired needs the CAs of those certificates in clients.trusted"
+            );
+            WebPkiClientVerifier::no_client_auth()
+        } else {
+            let trusted = authorities("clients", &file.trusted)?;
+            let builder = WebPkiClientVerifier::builder_with_provider(trusted, provider());
+            if file.certificate_required {
+                builder.build()?
+            } else {
+                builder.allow_unauthenticated().build()?
+            }
+        };
+        Ok(Self {
+            accepting: accepting(rustls::ALL_VERSIONS, verifier, own)?,
+            // A client in clear has no certificate.
+            required: file.required || file.certificate_required,
+            certificate_required: file.certificate_required,
+            expires,
+        })
+    }
+}
+
+impl PeerKeys {
+    pub(super) fn new(file: &PeerTls) -> anyhow::Result<Self> {
+        ensure!(!file.common_name.is_empty(), "peers.commonName is empty");
+        let (own, expires) = own_certificate("peers", &file.certificate, &file.key)?;
+        let trusted = authorities("peers", &file.trusted)?;
+        let any_host = AnyHost {
+            trusted: Arc::clone(&trusted),
+            algorithms: provider().signature_verification_algorithms,
+        };
+        let mut dialling = ClientConfig::builder_with_provider(provider())
+            .with_protocol_versions(&[&TLS13])?
+            .dangerous()
+            .with_custom_certificate_verifier(Arc::new(any_host))
+            .with_client_cert_resolver(own.clone());
+        dialling.resumption = Resumption::disabled();
+        dialling.enable_sni = false;
+        let verifier = WebPkiClientVerifier::builder_with_provider(trusted, provider()).build()?;
+        Ok(Self {
+            accepting: accepting(&[&TLS13], verifier, own)?,
+            dialling: Arc::new(dialling),
+            common_name: file.common_name.as_str().into(),
+            required: file.required,
+            expires,
+        })
+    }
+}
+
+/// The common name of a certificate's subject.
+pub(crate) fn common_name(certificate: &CertificateDer<'_>) -> Option<String> {
+    let (_, parsed) = x509_parser::parse_x509_certificate(certificate).ok()?;
+    let name = parsed.subject().iter_common_name().next()?;
+    name.as_str().ok().map(str::to_owned)
+}
+
+/// AES-128 comes first because it takes the least CPU time.
+fn provider() -> Arc<CryptoProvider> {
+    let mut provider = ring::default_provider();
+    let suites = &mut provider.cipher_suites;
+    suites.sort_by_key(|suite| suite.suite() != CipherSuite::TLS13_AES_128_GCM_SHA256);
+    Arc::new(provider)
+}
+
+/// Sessions are never resumed, so every connection proves a certificate that is valid now.
+fn accepting(
+    versions: &[&'static SupportedProtocolVersion],
+    verifier: Arc<dyn ClientCertVerifier>,
+    own: Arc<SingleCertAndKey>,
+) -> anyhow::Result<Arc<ServerConfig>> {
+    let mut config = ServerConfig::builder_with_provider(provider())
+        .with_protocol_versions(versions)?
+        .with_client_cert_verifier(verifier)
+        .with_cert_resolver(own);
+    config.session_storage = Arc::new(NoServerSessionStorage {});
+    config.send_tls13_tickets = 0;
+    config.ignore_client_order = true;
+    Ok(Arc::new(config))
+}
+
+/// The errors of the PEM parser are dropped here and below: they quote lines, perhaps of a key.
+fn certificates(pem: &str) -> Option<Vec<CertificateDer<'static>>> {
+    let all: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem.as_bytes()).collect();
+    all.ok().filter(|all| !all.is_empty())
+}
+
+/// The engine's chain with its key, and when the certificate expires.
+fn own_certificate(
+    section: &str,
+    chain: &str,
+    key: &Hidden,
+) -> anyhow::Result<(Arc<SingleCertAndKey>, i64)> {
+    let invalid = || format!("{section}.certificate is not a certificate in PEM");
+    let chain = certificates(chain).with_context(invalid)?;
+    let parsed = x509_parser::parse_x509_certificate(&chain[0]).ok();
+    let (_, parsed) = parsed.with_context(invalid)?;
+    let expires = parsed.validity().not_after.timestamp();
+    let key = PrivateKeyDer::from_pem_slice(key.reveal().as_bytes())
+        .map_err(|_| anyhow!("{section}.key is not an unencrypted private key in PEM"))?;
+    let own = CertifiedKey::from_der(chain, key, &provider()).map_err(|error| match error {
+        rustls::Error::InconsistentKeys(_) => {
+            anyhow!("{section}.key does not belong to {section}.certificate")
+        }
+        other => anyhow!("{section}.certificate and {section}.key cannot be used: {other}"),
+    })?;
+    Ok((Arc::new(own.into()), expires))
+}
+
+fn authorities(section: &str, pem: &str) -> anyhow::Result<Arc<RootCertStore>> {
+    let invalid = || format!("{section}.trusted is not a list of certificates in PEM");
+    let mut store = RootCertStore::empty();
+    for certificate in certificates(pem).with_context(invalid)? {
+        store.add(certificate).with_context(invalid)?;
+    }
+    Ok(Arc::new(store))
+}
+
+/// Checks a peer's chain and dates, but no host name: peers are dialled by address. The handshake
+/// compares the common name instead.
+#[derive(Debug)]
+struct AnyHost {
+    trusted: Arc<RootCertStore>,
+    algorithms: WebPkiSupportedAlgorithms,
+}
+
+impl ServerCertVerifier for AnyHost {
+    fn verify_server_cert(
+        &self,
+        own: &CertificateDer<'_>,
+        chain: &[CertificateDer<'_>],
+        _host: &ServerName<'_>,
+        _ocsp: &[u8],
+        now: UnixTime,
+    ) -> Result<ServerCertVerified, rustls::Error> {
+        let own = ParsedCertificate::try_from(own)?;
+        let algorithms = self.algorithms.all;
+        verify_server_cert_signed_by_trust_anchor(&own, &self.trusted, chain, now, algorithms)?;
+        Ok(ServerCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        rustls::crypto::verify_tls12_signature(message, certificate, signed, &self.algorithms)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        rustls::crypto::verify_tls13_signature(message, certificate, signed, &self.algorithms)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.algorithms.supported_schemes()
+    }
+}

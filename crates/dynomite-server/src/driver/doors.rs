@@ -1,0 +1,383 @@
+//! Who is let in: new sessions, their first bytes, and changes of the access file.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Instant;
+
+use anyhow::ensure;
+use bytes::BytesMut;
+use dynomite_engine::{Conn, SessionId, SessionKind};
+use dynomite_protocol::access::AccessFacts;
+use slotmap::SecondaryMap;
+use tokio::sync::Semaphore;
+use tokio::task::AbortHandle;
+
+use super::Driver;
+use super::connection::{Connection, Party};
+use super::connections::ConnectionKey;
+use crate::access::{Access, AccessReport, DoorRules, Refusals};
+use crate::event::{DriverEvent, HandshakeEnd};
+use crate::handshake::{self, NO_TLS_ALERT, Offer, Port, QUESTION, TLS_BEGINS};
+use crate::limits::{COMPLAINT_INTERVAL, HANDSHAKE_TIMEOUT, MAX_HANDSHAKES};
+use crate::listen;
+use crate::socket::Socket;
+
+const CLIENT_NEEDS_TLS: &[u8] = b"-ERR this ring requires TLS: connect to the same port with TLS, \
+    for example by a rediss:// address or with redis-cli --tls\r\n";
+
+/// Engines that do not know this line skip it as garbage.
+pub(super) const PEER_NEEDS_TLS: &[u8] = b"!TLS is required\r\n";
+
+pub(super) struct Doors {
+    pub(super) rules: DoorRules,
+    /// Why the newest access file is not in force.
+    refused: Option<String>,
+    pub(super) refusals: Refusals,
+    backlog: u32,
+    /// Sessions whose sockets are with the background thread.
+    handshakes: SecondaryMap<SessionId, AbortHandle>,
+    /// Apart, so that clients cannot keep peers out.
+    client_turns: Arc<Semaphore>,
+    peer_turns: Arc<Semaphore>,
+    /// Connections that must begin TLS, and by when.
+    expected: VecDeque<(Instant, ConnectionKey)>,
+    /// When a refused client, and a refused peer, was last logged as a warning.
+    complained: [Option<Instant>; 2],
+}
+
+impl Doors {
+    pub(super) fn new(backlog: u32) -> Self {
+        Self {
+            rules: DoorRules::default(),
+            refused: None,
+            refusals: Refusals::default(),
+            backlog,
+            handshakes: SecondaryMap::new(),
+            client_turns: Arc::new(Semaphore::new(MAX_HANDSHAKES)),
+            peer_turns: Arc::new(Semaphore::new(MAX_HANDSHAKES)),
+            expected: VecDeque::new(),
+            complained: [None; 2],
+        }
+    }
+
+    pub(super) fn requires_tls(&self, port: Port) -> bool {
+        match port {
+            Port::Clients => self.rules.clients.as_ref().is_some_and(|it| it.required),
+            Port::Peers => self.rules.peers.as_ref().is_some_and(|it| it.required),
+        }
+    }
+
+    /// Whether the rules allow an open session. A certificate counts as it did at the handshake.
+    fn allow(&self, connection: &Connection) -> bool {
+        match (connection.party, connection.tls()) {
+            (Party::Local, _) => self.rules.local_socket.is_some(),
+            (Party::At(port), None) => !self.requires_tls(port),
+            (Party::At(Port::Clients), Some(tls)) => {
+                let keys = self.rules.clients.as_ref();
+                let needs_certificate = keys.is_some_and(|keys| keys.certificate_required);
+                !needs_certificate || tls.peer_certificates().is_some()
+            }
+            _ => true,
+        }
+    }
+
+    pub(super) fn abandon_handshake(&mut self, id: SessionId) {
+        if let Some(handshake) = self.handshakes.remove(id) {
+            handshake.abort();
+        }
+    }
+
+    /// Logs a refusal. Anybody can cause one, so most are logged only for debugging.
+    fn complain(&mut self, port: Port, from: &str, why: &str) {
+        let now = Instant::now();
+        let last = &mut self.complained[port as usize];
+        let who = match port {
+            Port::Clients => "client",
+            Port::Peers => "peer",
+        };
+        if last.is_none_or(|last| now >= last + COMPLAINT_INTERVAL) {
+            *last = Some(now);
+            tracing::warn!(from, why, "a {who} is refused");
+        } else {
+            tracing::debug!(from, why, "a {who} is refused");
+        }
+    }
+
+    fn count_failed_handshake(&mut self, port: Port, from: &str, why: &str) {
+        match port {
+            Port::Clients => self.refusals.client_handshakes += 1,
+            Port::Peers => self.refusals.peer_handshakes += 1,
+        }
+        self.complain(port, from, &format!("the TLS handshake failed: {why}"));
+    }
+}
+
+impl Drop for Doors {
+    fn drop(&mut self) {
+        remove_socket_file(self.rules.local_socket.as_deref());
+    }
+}
+
+fn remove_socket_file(path: Option<&str>) {
+    if let Some(Err(error)) = path.map(std::fs::remove_file) {
+        tracing::debug!(%error, "cannot remove the local socket");
+    }
+}
+
+impl Driver {
+    /// A connection is a session from the start, so the limits of sessions bound handshakes too.
+    pub(super) fn admit(&mut self, socket: Socket, address: String, party: Party) {
+        let kind = match party {
+            Party::At(Port::Clients) | Party::Local => SessionKind::Client(address),
+            Party::At(Port::Peers) | Party::Dialled => SessionKind::Peer,
+            Party::Store => SessionKind::Store,
+        };
+        let id = match self.engine.handle_accept(kind) {
+            Ok(id) => id,
+            Err(error) => {
+                tracing::debug!(%error, "a connection is refused");
+                // A dialling engine would take any answer for "no TLS here".
+                if party != Party::At(Port::Peers) {
+                    socket.say(b"-ERR max number of clients reached\r\n");
+                }
+                return;
+            }
+        };
+        if party == Party::Local {
+            self.engine.trust_session(id);
+        }
+        let added = self.add(Connection::clear(socket, party, Conn::Session(id)));
+        if let (Some(key), Party::At(port)) = (added, party)
+            && self.doors.requires_tls(port)
+        {
+            let end = Instant::now() + HANDSHAKE_TIMEOUT;
+            self.doors.expected.push_back((end, key));
+        }
+    }
+
+    /// Looks at the first bytes of a session. Returns them if they are for the engine.
+    pub(super) fn sort_by_first_bytes(
+        &mut self,
+        key: ConnectionKey,
+        id: SessionId,
+        port: Port,
+        bytes: BytesMut,
+    ) -> Option<BytesMut> {
+        let rules = &self.doors.rules;
+        let offer = match (port, bytes[0]) {
+            (Port::Clients, TLS_BEGINS) => {
+                let keys = rules.clients.as_ref();
+                keys.map(|keys| Offer::ToClient(Arc::clone(&keys.accepting)))
+            }
+            (Port::Peers, TLS_BEGINS) if rules.peers.is_none() => None,
+            (Port::Peers, first) if first == TLS_BEGINS || first == QUESTION[0] => {
+                Some(Offer::ToPeer(rules.peers.clone()))
+            }
+            _ if self.doors.requires_tls(port) => {
+                self.refuse_clear(key, id, port);
+                return None;
+            }
+            _ => return Some(bytes),
+        };
+        if let Some(offer) = offer {
+            self.begin_handshake(key, id, port, bytes, offer);
+        } else {
+            let from = self.turn_away(key, id, NO_TLS_ALERT);
+            let why = "this engine has no certificate for that port";
+            self.doors.count_failed_handshake(port, &from, why);
+        }
+        None
+    }
+
+    fn refuse_clear(&mut self, key: ConnectionKey, id: SessionId, port: Port) {
+        let refusals = &mut self.doors.refusals;
+        let (count, answer) = match port {
+            Port::Clients => (&mut refusals.clear_clients, CLIENT_NEEDS_TLS),
+            Port::Peers => (&mut refusals.clear_peers, PEER_NEEDS_TLS),
+        };
+        *count += 1;
+        let from = self.turn_away(key, id, answer);
+        let why = "TLS is required, and it connects without";
+        self.doors.complain(port, &from, why);
+    }
+
+    /// Ends a session with a last word. Returns its address.
+    fn turn_away(&mut self, key: ConnectionKey, id: SessionId, answer: &[u8]) -> String {
+        let from = self.connections.get_mut(key).map(|connection| {
+            let from = connection.socket.remote();
+            connection.socket.say(answer);
+            from
+        });
+        self.connections.linger(key);
+        self.end(Conn::Session(id));
+        from.unwrap_or_default()
+    }
+
+    fn begin_handshake(
+        &mut self,
+        key: ConnectionKey,
+        id: SessionId,
+        port: Port,
+        first: BytesMut,
+        offer: Offer,
+    ) {
+        let Some(socket) = self.connections.take(key) else {
+            return self.end(Conn::Session(id));
+        };
+        let turns = Arc::clone(match port {
+            Port::Clients => &self.doors.client_turns,
+            Port::Peers => &self.doors.peer_turns,
+        });
+        let handshake = self.in_background(async move {
+            let end = handshake::accept(socket, &first, offer, &turns).await;
+            DriverEvent::Handshake(id, port, end)
+        });
+        self.doors.handshakes.insert(id, handshake);
+    }
+
+    pub(super) fn end_handshake(&mut self, id: SessionId, port: Port, end: HandshakeEnd) {
+        if self.doors.handshakes.remove(id).is_none() {
+            return;
+        }
+        let owner = Conn::Session(id);
+        let secured = match end {
+            HandshakeEnd::Secured(secured) => secured,
+            HandshakeEnd::Declined => return self.dismiss(id),
+            HandshakeEnd::Failed { from, why } => {
+                self.doors.count_failed_handshake(port, &from, &why);
+                return self.end(owner);
+            }
+        };
+        let user = handshake::name_of(&secured.tls);
+        let connection = Connection::secured(secured, Party::At(port), owner);
+        // The rules may have changed during the handshake.
+        if !self.doors.allow(&connection) {
+            return self.end(owner);
+        }
+        self.add(connection);
+        match (port, user) {
+            (Port::Clients, Some(user)) => {
+                let now = self.clock.now();
+                self.engine.authenticate_by_certificate(now, id, &user);
+            }
+            (Port::Clients, None) => {}
+            // That peer may just have got its keys.
+            (Port::Peers, _) => self.links.try_tls_soon(),
+        }
+    }
+
+    /// Ends a session that did nothing wrong, so that it does not count as an error.
+    fn dismiss(&mut self, id: SessionId) {
+        self.engine.handle_session_eof(self.clock.now(), id);
+    }
+
+    /// Ends the sessions that have not begun the required handshake in time.
+    pub(super) fn end_silent_sessions(&mut self, now: Instant) {
+        while let Some((_, key)) = self.doors.expected.pop_front_if(|(end, _)| *end <= now) {
+            if let Some(connection) = self.connections.get_mut(key)
+                && let Some(owner) = connection.owner
+                && !self.doors.allow(connection)
+            {
+                self.end(owner);
+            }
+        }
+    }
+
+    pub(super) fn change_access(&mut self, access: anyhow::Result<Box<Access>>) {
+        let applied = access.and_then(|access| {
+            self.check_expiry(&access.doors)?;
+            self.apply_access(*access)
+        });
+        self.doors.refused = applied.err().map(|error| format!("{error:#}"));
+        let id = &self.doors.rules.id;
+        if let Some(why) = &self.doors.refused {
+            tracing::warn!(why, in_force = id, "the access file is refused");
+        } else {
+            tracing::info!(id, "the access file is in force");
+        }
+    }
+
+    /// An expired certificate replaces no other. It may stay, or passwords could not be changed.
+    fn check_expiry(&self, new: &DoorRules) -> anyhow::Result<()> {
+        let in_force = self.doors.rules.expiries();
+        for ((section, new), (_, old)) in new.expiries().into_iter().zip(in_force) {
+            ensure!(
+                new == old || !self.has_passed(new),
+                "{section}.certificate has expired"
+            );
+        }
+        Ok(())
+    }
+
+    fn has_passed(&self, unix_seconds: Option<i64>) -> bool {
+        let now = i64::try_from(self.clock.now().unix_millis / 1000).unwrap_or(i64::MAX);
+        unix_seconds.is_some_and(|time| time < now)
+    }
+
+    /// Puts a file in force, or changes nothing.
+    pub(super) fn apply_access(&mut self, access: Access) -> anyhow::Result<()> {
+        let old_socket = self.doors.rules.local_socket.as_deref();
+        if access.doors.local_socket.as_deref() != old_socket {
+            match &access.doors.local_socket {
+                Some(path) => {
+                    let listener = listen::bind_local(path, self.doors.backlog)?;
+                    self.listeners.open(Party::Local, listener)?;
+                }
+                None => self.listeners.close(Party::Local),
+            }
+            remove_socket_file(old_socket);
+        }
+        self.doors.rules = access.doors;
+        for (section, expires) in self.doors.rules.expiries() {
+            if self.has_passed(expires) {
+                tracing::warn!("{section}.certificate of the access file has expired");
+            }
+        }
+        let now = self.clock.now();
+        self.engine
+            .set_users(now, access.users, access.allow_anonymous);
+        for (owner, connection) in self.connections.owned() {
+            if let Conn::Session(id) = owner
+                && !self.doors.allow(connection)
+            {
+                match self.connections.find(owner) {
+                    // It may be about to begin TLS.
+                    Some(key) if !connection.has_spoken && connection.party != Party::Local => {
+                        let end = Instant::now() + HANDSHAKE_TIMEOUT;
+                        self.doors.expected.push_back((end, key));
+                    }
+                    _ => self.engine.finish_session(now, id),
+                }
+            }
+        }
+        self.review_clear_links();
+        Ok(())
+    }
+
+    pub(super) fn access_report(&self) -> AccessReport {
+        let mut report = AccessReport {
+            facts: AccessFacts {
+                id: self.doors.rules.id.clone(),
+                refused: self.doors.refused.clone(),
+                clear_peers: self.links.clear_peers(),
+            },
+            expiries: self.doors.rules.expiries(),
+            refusals: self.doors.refusals,
+            ..AccessReport::default()
+        };
+        for (_, connection) in self.connections.owned() {
+            let open = match connection.party {
+                Party::At(Port::Clients) => &mut report.clients,
+                Party::At(Port::Peers) => &mut report.incoming_peers,
+                Party::Dialled => &mut report.outgoing_peers,
+                Party::Local | Party::Store => continue,
+            };
+            if connection.tls().is_some() {
+                open.tls += 1;
+            } else {
+                open.clear += 1;
+            }
+        }
+        report
+    }
+}

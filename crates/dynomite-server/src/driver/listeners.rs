@@ -1,0 +1,105 @@
+//! The listeners of the loop.
+
+use std::io;
+use std::os::fd::AsRawFd as _;
+
+use mio::unix::SourceFd;
+use mio::{Interest, Registry, Token};
+
+use super::connection::Party;
+use crate::handshake::Port;
+use crate::listen::Listener;
+use crate::socket::{Socket, would_block};
+
+/// Who connects to each listener. The position is the listener's token.
+pub(super) const CALLERS: [Party; 4] = [
+    Party::At(Port::Clients),
+    Party::At(Port::Peers),
+    Party::Local,
+    Party::Store,
+];
+
+struct Open {
+    listener: Listener,
+    state: Backlog,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Backlog {
+    Empty,
+    Waiting,
+    /// Accepting failed, as it does when file descriptors run out. The next tick tries again.
+    Stuck,
+}
+
+pub(super) struct Listeners {
+    registry: Registry,
+    open: [Option<Open>; CALLERS.len()],
+}
+
+impl Listeners {
+    pub(super) fn new(registry: Registry) -> Self {
+        Self {
+            registry,
+            open: Default::default(),
+        }
+    }
+
+    /// Replaces the listener for `callers`.
+    pub(super) fn open(&mut self, callers: Party, listener: Listener) -> io::Result<()> {
+        let source = &mut SourceFd(&listener.as_raw_fd());
+        let at = position(callers);
+        self.registry
+            .register(source, Token(at), Interest::READABLE)?;
+        let state = Backlog::Waiting;
+        self.open[at] = Some(Open { listener, state });
+        Ok(())
+    }
+
+    pub(super) fn close(&mut self, callers: Party) {
+        self.open[position(callers)] = None;
+    }
+
+    /// Takes note of new connections. Returns false if the token is not a listener's.
+    pub(super) fn note(&mut self, token: Token) -> bool {
+        if let Some(Some(open)) = self.open.get_mut(token.0)
+            && open.state == Backlog::Empty
+        {
+            open.state = Backlog::Waiting;
+        }
+        token.0 < CALLERS.len()
+    }
+
+    pub(super) fn retry(&mut self) {
+        for open in self.open.iter_mut().flatten() {
+            if open.state == Backlog::Stuck {
+                open.state = Backlog::Waiting;
+            }
+        }
+    }
+
+    pub(super) fn have_callers(&self) -> bool {
+        let mut open = self.open.iter().flatten();
+        open.any(|open| open.state == Backlog::Waiting)
+    }
+
+    /// The next connection of `callers`, and its address.
+    pub(super) fn accept(&mut self, callers: Party) -> Option<(Socket, String)> {
+        let open = self.open[position(callers)].as_mut();
+        let open = open.filter(|open| open.state == Backlog::Waiting)?;
+        match open.listener.accept() {
+            Ok(accepted) => return Some(accepted),
+            Err(error) if would_block(&error) => open.state = Backlog::Empty,
+            Err(error) => {
+                tracing::warn!(%error, "cannot accept a connection");
+                open.state = Backlog::Stuck;
+            }
+        }
+        None
+    }
+}
+
+fn position(callers: Party) -> usize {
+    let found = CALLERS.iter().position(|party| *party == callers);
+    found.expect("only these parties connect to us")
+}

@@ -1,0 +1,62 @@
+//! The engine's settings: the configuration file, and the variables of the environment.
+
+use std::hash::{BuildHasher as _, RandomState};
+
+use dynomite_engine::{RunState, Settings};
+use dynomite_protocol::config::Config;
+use dynomite_protocol::dnode::is_ring;
+use dynomite_protocol::limits::MAX_RING;
+
+use crate::clock::Clock;
+use crate::open_files;
+
+pub(crate) fn settings(config: &Config, clock: Clock) -> anyhow::Result<Settings> {
+    let mut settings = Settings::from_config(config, incarnation(clock));
+    if let Some(address) = advertised_address() {
+        settings.host = address;
+    }
+    if let Some(state) = start_state()? {
+        settings.start_state = state;
+    }
+    settings.ring = ring()?;
+    settings.max_clients = open_files::make_room_for(settings.max_clients);
+    Ok(settings)
+}
+
+/// The address to show for this node, by the variables of Netflix's engine.
+fn advertised_address() -> Option<String> {
+    let names = ["EC2_PUBLIC_IPV4", "EC2_LOCAL_IPV4"];
+    names
+        .iter()
+        .filter_map(|name| std::env::var(name).ok())
+        .find(|value| !value.is_empty())
+}
+
+/// The start state. It comes from a variable because the same file must work for Netflix's engine,
+/// which rejects unknown keys.
+fn start_state() -> anyhow::Result<Option<RunState>> {
+    match std::env::var("DYNOMITE_START_STATE").as_deref() {
+        Ok("standby") => Ok(Some(RunState::Standby)),
+        Ok("normal") => Ok(Some(RunState::Normal)),
+        Ok(other) => anyhow::bail!("DYNOMITE_START_STATE is normal or standby, not `{other}`"),
+        Err(_) => Ok(None),
+    }
+}
+
+/// The name of the ring; a variable for the same reason as the start state.
+fn ring() -> anyhow::Result<Option<String>> {
+    let given = std::env::var("DYNOMITE_RING").ok();
+    let given = given.filter(|name| !name.is_empty());
+    if let Some(name) = given.as_ref().filter(|name| !is_ring(name)) {
+        anyhow::bail!(
+            "DYNOMITE_RING is a name without blanks of at most {MAX_RING} bytes, not `{name}`"
+        );
+    }
+    Ok(given)
+}
+
+/// A random id for this run of the process.
+fn incarnation(clock: Clock) -> String {
+    let random = RandomState::new().hash_one((std::process::id(), clock.now().unix_millis));
+    format!("{random:016x}")
+}

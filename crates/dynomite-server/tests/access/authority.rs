@@ -1,0 +1,76 @@
+//! Certificates and keys, made for each test.
+
+use dynomite_protocol::access::{ClientTls, PeerTls};
+use rcgen::{
+    BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair, date_time_ymd,
+};
+
+/// The host name in every certificate.
+pub const HOST: &str = "ring.test";
+
+/// The common name that engines expect of their peers.
+pub const PEER: &str = "peer of the ring";
+
+pub struct Authority(CertifiedIssuer<'static, KeyPair>);
+
+/// A certificate and its key, PEM.
+#[derive(Clone)]
+pub struct Identity {
+    pub certificate: String,
+    pub key: String,
+}
+
+impl Authority {
+    pub fn new(name: &str) -> Self {
+        let mut params = CertificateParams::default();
+        params.distinguished_name.push(DnType::CommonName, name);
+        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        Self(CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap())
+    }
+
+    pub fn pem(&self) -> String {
+        self.0.pem()
+    }
+
+    pub fn issue(&self, common_name: &str) -> Identity {
+        self.issue_until(common_name, 2100)
+    }
+
+    pub fn issue_expired(&self, common_name: &str) -> Identity {
+        self.issue_until(common_name, 2001)
+    }
+
+    fn issue_until(&self, common_name: &str, year: i32) -> Identity {
+        let mut params = CertificateParams::new([HOST.to_owned()]).unwrap();
+        let subject = &mut params.distinguished_name;
+        subject.push(DnType::CommonName, common_name);
+        params.not_after = date_time_ymd(year, 1, 1);
+        let key = KeyPair::generate().unwrap();
+        Identity {
+            certificate: params.signed_by(&key, &self.0).unwrap().pem(),
+            key: key.serialize_pem(),
+        }
+    }
+}
+
+impl Identity {
+    pub fn for_clients(self, required: bool) -> ClientTls {
+        ClientTls {
+            certificate: self.certificate,
+            key: self.key.into(),
+            required,
+            trusted: String::new(),
+            certificate_required: false,
+        }
+    }
+
+    pub fn for_peers(self, trusted: &[&Authority], required: bool) -> PeerTls {
+        PeerTls {
+            certificate: self.certificate,
+            key: self.key.into(),
+            trusted: trusted.iter().map(|authority| authority.pem()).collect(),
+            common_name: PEER.to_owned(),
+            required,
+        }
+    }
+}

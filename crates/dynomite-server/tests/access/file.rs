@@ -1,0 +1,169 @@
+//! Reading the file: at the start, with `-t`, and when it changes.
+
+use std::os::unix::fs::PermissionsExt as _;
+use std::process::Command;
+
+use dynomite_protocol::access::{ACCESS_FILE, AccessFacts, AccessFile, ClientTls};
+
+use crate::authority::{Authority, Identity, PEER};
+use crate::client::Caller;
+use crate::member::{Member, TOKEN, write_file};
+use crate::rig::{config, eventually, ports, socket_dir};
+
+const SECRET: &str = "canary-secret";
+
+fn with_password(password: &str) -> AccessFile {
+    AccessFile {
+        users: format!("user default on >{password} ~* &* +@all").into(),
+        ..AccessFile::default()
+    }
+}
+
+/// Files with one mistake each, and the words that name the mistake.
+fn invalid_files() -> Vec<(String, &'static str)> {
+    let ca = Authority::new("ca");
+    let good = ca.issue("ring").for_clients(false);
+    let json = |file: AccessFile| serde_json::to_string(&file).unwrap();
+    let clients = |clients: ClientTls| {
+        json(AccessFile {
+            clients: Some(clients),
+            ..with_password(SECRET)
+        })
+    };
+    let mixed = Identity {
+        key: ca.issue("other").key,
+        ..ca.issue("ring")
+    };
+    vec![
+        ("{".to_owned(), "line 1"),
+        (r#"{"user": ""}"#.to_owned(), "unknown field `user`"),
+        (format!(r#"{{"allowAnonymous": "{SECRET}"}}"#), "wrong type"),
+        (json(with_password(&format!("a {SECRET}"))), "users: line 1"),
+        (
+            clients(mixed.for_clients(false)),
+            "clients.key does not belong",
+        ),
+        (
+            clients(ClientTls {
+                key: format!("-----BEGIN {SECRET}").into(),
+                ..good.clone()
+            }),
+            "clients.key is not",
+        ),
+        (
+            clients(ClientTls {
+                certificate: SECRET.to_owned(),
+                ..good.clone()
+            }),
+            "clients.certificate is not",
+        ),
+        (
+            clients(ClientTls {
+                certificate_required: true,
+                ..good
+            }),
+            "clients.trusted",
+        ),
+        (
+            json(AccessFile {
+                peers: Some(ca.issue(PEER).for_peers(&[], false)),
+                ..AccessFile::default()
+            }),
+            "peers.trusted",
+        ),
+    ]
+}
+
+#[test]
+fn an_invalid_file_fails_the_check_and_the_start_and_is_not_quoted() {
+    let dir = socket_dir("invalid-access");
+    let path = dir.join("node.yml");
+    std::fs::write(&path, config(&dir, "node", "r1", TOKEN, "", &ports())).unwrap();
+    let run = |flags: &[&str]| {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_dynomite"));
+        let output = command.arg("-c").arg(&path).args(flags).output().unwrap();
+        let said = String::from_utf8_lossy(&output.stderr).into_owned();
+        (output.status.success(), said)
+    };
+    assert!(run(&["-t"]).0);
+    let missing = dir.join("missing.json");
+    let (passes, said) = run(&["--access-file", missing.to_str().unwrap()]);
+    assert!(!passes && said.contains("does not exist"), "{said}");
+    for (text, words) in invalid_files() {
+        write_file(&dir, &text);
+        for flags in [&["-t"][..], &[]] {
+            let (passes, said) = run(flags);
+            assert!(!passes && said.contains(words), "{words}: {said}");
+            assert!(!said.contains(SECRET), "{said}");
+        }
+    }
+}
+
+#[test]
+fn a_refused_or_vanished_file_changes_nothing() {
+    let member = Member::alone(None);
+    assert_eq!(member.facts(), AccessFacts::default());
+    let caller = || Caller::clear(member.node.clients);
+    assert_eq!(caller().ask(&["PING"]), "+PONG");
+    member.put(&with_password("first"));
+    let id = member.facts().id;
+    let mut known = caller();
+    assert_eq!(known.ask(&["AUTH", "first"]), "+OK");
+
+    let mut is_refused = |words: &str| {
+        let says = || member.facts().refused.is_some_and(|it| it.contains(words));
+        eventually(words, says);
+        assert_eq!(member.facts().id, id);
+        assert_eq!(member.metric("access_file_refused"), Some(1));
+        assert_eq!(known.ask(&["PING"]), "+PONG");
+        assert!(caller().ask(&["GET", "k"]).starts_with("-NOAUTH"));
+        assert!(caller().ask(&["AUTH", SECRET]).starts_with("-WRONGPASS"));
+    };
+    let expired = AccessFile {
+        clients: Some(Authority::new("ca").issue_expired("ring").for_clients(true)),
+        ..with_password(SECRET)
+    };
+    let nowhere = AccessFile {
+        local_socket: Some(member.dir.join("no/such.sock").display().to_string()),
+        ..with_password(SECRET)
+    };
+    for (file, words) in [(expired, "has expired"), (nowhere, "localSocket")] {
+        write_file(&member.dir, &serde_json::to_string(&file).unwrap());
+        is_refused(words);
+    }
+    write_file(&member.dir, "{");
+    is_refused("line 1");
+    std::fs::remove_file(member.dir.join(ACCESS_FILE)).unwrap();
+    is_refused("does not exist");
+
+    member.put(&with_password("second"));
+    assert_eq!(member.facts().refused, None);
+    assert_eq!(caller().ask(&["AUTH", "second"]), "+OK");
+    assert!(!member.log().contains(SECRET));
+}
+
+#[test]
+fn the_local_socket_needs_neither_password_nor_tls_and_follows_the_file() {
+    let closed = AccessFile {
+        clients: Some(Authority::new("ca").issue("ring").for_clients(true)),
+        ..with_password(SECRET)
+    };
+    let member = Member::alone(Some(&closed));
+    let path = member.dir.join("local.sock");
+    let with_socket = AccessFile {
+        local_socket: Some(path.display().to_string()),
+        ..closed.clone()
+    };
+    member.put(&with_socket);
+    let mode = std::fs::metadata(&path).unwrap().permissions().mode();
+    assert_eq!(mode & 0o777, 0o660);
+    let mut local = Caller::local(&path);
+    assert_eq!(local.ask(&["SET", "k", "v"]), "+OK");
+    member.put(&with_socket);
+    assert_eq!(local.ask(&["GET", "k"]), "v");
+    assert_eq!(Caller::local(&path).ask(&["GET", "k"]), "v");
+
+    member.put(&closed);
+    assert!(local.is_closed());
+    assert!(!path.exists());
+}
