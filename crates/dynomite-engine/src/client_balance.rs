@@ -48,7 +48,7 @@ impl Session {
 impl Engine {
     /// Reports clients and missing writes when a peer of the datacenter probes this node.
     pub(crate) fn report_to_peer(&mut self, id: SessionId, request: &Request) {
-        let count = self.clients as u64;
+        let count = self.outside_clients() as u64;
         let Some(session) = self.sessions.get_mut(id) else {
             return;
         };
@@ -75,7 +75,7 @@ impl Engine {
         let links = self.links.iter().flatten().filter(in_rack);
         let fewest = links.filter_map(|link| link.clients).min();
         let serves = self.state == RunState::Normal && self.settings.share_clients;
-        let own = self.clients as u64;
+        let own = self.outside_clients() as u64;
         let count = fewest.filter(|_| serves).map_or(0, |few| leaving(own, few));
         let leaving = self.choose_leaving(now.since_start, count);
         for (id, client) in &mut self.sessions {
@@ -105,6 +105,7 @@ impl Engine {
             // level.
             let silent = now.saturating_sub(client.heard) >= SHARE_IDLE;
             client.consistency.is_none()
+                && !client.login.is_trusted
                 && !client.needs_connection()
                 && client.share_rounds >= SPARED_ROUNDS
                 && (silent || !client.overlaps)

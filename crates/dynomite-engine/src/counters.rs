@@ -29,6 +29,12 @@ pub struct Counters {
     pub held_writes_expired: u64,
     pub late_writes: u64,
     pub seeds_applied: u64,
+    /// Answers with `WRONGPASS`.
+    pub refused_logins: u64,
+    /// Answers with `NOAUTH`.
+    pub refused_anonymous: u64,
+    /// Answers with `NOPERM`, without those within scripts.
+    pub refused_permissions: u64,
 }
 
 /// Requests to the local store by kind, under the names of Netflix's `/info`.

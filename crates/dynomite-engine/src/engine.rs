@@ -37,6 +37,7 @@ use crate::run_state::{HeldWrites, RunState};
 use crate::scripts::Scripts;
 use crate::session::{ClientState, PeerSpeaks, PeerState, Role, Session};
 use crate::tracking::{Reporter, Tracker};
+use crate::users::Users;
 
 /// The settings of an engine at start.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -161,7 +162,9 @@ pub struct Engine {
     /// By [`LinkId`]; `None` where a peer was removed.
     pub(crate) links: Vec<Option<Link>>,
     pub(crate) sessions: SlotMap<SessionId, Session>,
+    pub(crate) users: Users,
     pub(crate) clients: usize,
+    pub(crate) trusted_clients: usize,
     pub(crate) clients_ever: u64,
     /// Differs between engines, so that a `REDIRECT` to a client of another node names no client
     /// here. Numbers stay below 2^53, which JavaScript can count.
@@ -254,7 +257,9 @@ impl Engine {
                 Fence::new(&settings.incarnation),
             ))],
             sessions: SlotMap::with_key(),
+            users: Users::default(),
             clients: 0,
+            trusted_clients: 0,
             clients_ever: 0,
             first_client_number: (identify(&settings.incarnation) % (1 << 20)) << 32,
             jobs: SlotMap::with_key(),
@@ -323,7 +328,7 @@ impl Engine {
         }
         let role = match kind {
             SessionKind::Client(address) => {
-                if self.clients >= self.settings.max_clients {
+                if self.outside_clients() >= self.settings.max_clients {
                     return Err(Refused);
                 }
                 self.clients += 1;
@@ -331,6 +336,7 @@ impl Engine {
                 Role::Client(ClientState {
                     address,
                     number: self.first_client_number + self.clients_ever,
+                    rights: self.users.anonymous_rights(),
                     ..ClientState::default()
                 })
             }
@@ -413,8 +419,9 @@ impl Engine {
         if let Some(mut session) = self.sessions.remove(id) {
             session.forget_answers();
             session.count_unread(&mut self.unread_bytes);
-            if session.is_client() {
+            if let Some(client) = session.client() {
                 self.clients -= 1;
+                self.trusted_clients -= usize::from(client.login.is_trusted);
             }
             let speaks = session.peer().map(|peer| peer.speaks);
             self.plain_sessions -= usize::from(speaks == Some(PeerSpeaks::Plain));
@@ -480,6 +487,9 @@ impl Engine {
         self.woken.push_back(id);
         self.settle(now);
     }
+
+    /// Connects to a peer again, at a moment when that loses nothing.
+    pub fn renew_link(&mut self, _now: Now, _id: LinkId) {}
 
     /// Whether all sessions have closed.
     pub fn is_drained(&self) -> bool {

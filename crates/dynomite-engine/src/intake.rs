@@ -7,13 +7,14 @@ use dynomite_protocol::limits::MAX_REPLY;
 use dynomite_protocol::resp::{ProtocolError, Request, write};
 
 use crate::engine::Engine;
-use crate::limits::MAX_OUTPUT_BYTES;
+use crate::limits::{BEFORE_LOGIN, MAX_OUTPUT_BYTES};
 use crate::notice::Notice;
 use crate::now::{Now, millis};
 use crate::numbers;
 use crate::order::OrderMessage;
 use crate::output::{Conn, Output, SessionId};
 use crate::session::{PeerSpeaks, Role, Session};
+use crate::users::within_login_limits;
 
 /// The next item in a session's input.
 enum Next {
@@ -284,7 +285,13 @@ impl Engine {
 
 fn next_request(session: &mut Session, limits: &dynomite_protocol::limits::Limits) -> Next {
     let Role::Peer(peer) = &mut session.role else {
-        return match session.parser.parse(&mut session.inbox, limits) {
+        let parsed = if session.lacks_login() {
+            let parsed = session.parser.parse(&mut session.inbox, &BEFORE_LOGIN);
+            within_login_limits(parsed, session.inbox.len())
+        } else {
+            session.parser.parse(&mut session.inbox, limits)
+        };
+        return match parsed {
             Ok(Some(request)) => Next::Request(request, None),
             Ok(None) => Next::Nothing,
             Err(error) => Next::Malformed(error),

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `engine`, `output`, `now` | settings, state, and the interface to the driver |
 //! | `session`, `intake`, `parked` | incoming connections, parsing their requests, and making them wait |
+//! | `users/` | who a client is, and what it may do |
 //! | `command/`, `store_greeting` | each command's keys and routing class; the refused commands; the store's further commands |
 //! | `local_commands`, `after_refusal`, `store_facts` | commands that the engine answers itself, or with its store |
 //! | `routing`, `whole_ring`, `every_token`, `ring_info`, `client_counts`, `scan` | which nodes get a request |

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use dynomite_protocol::limits::Limits;
+
 /// Requests of one connection that wait for their answer; beyond, reading pauses.
 pub const MAX_SESSION_IN_FLIGHT: usize = 2048;
 
@@ -169,3 +171,21 @@ pub const ASK_IF_BUSY_AFTER: Duration = Duration::from_millis(100);
 
 /// Unanswered requests that overtake a script, such as `SCRIPT KILL`.
 pub const MAX_URGENT_REQUESTS: usize = 64;
+
+/// The largest request of a client that has not authenticated, as in Redis.
+pub const BEFORE_LOGIN: Limits = Limits {
+    max_bytes: 16 * 1024,
+    max_args: 10,
+};
+
+/// Unread bytes at which reading pauses for a client that has not authenticated.
+pub const PAUSE_BEFORE_LOGIN_BYTES: usize = 16 * 1024;
+
+/// How long a client may stay without authenticating, where it must.
+pub const LOGIN_PATIENCE: Duration = Duration::from_secs(60);
+
+/// The same while the node has no room for another client.
+pub const LOGIN_PATIENCE_WHEN_FULL: Duration = Duration::from_secs(2);
+
+/// How often the engine looks for clients that have not authenticated.
+pub const LOGIN_CHECK: Duration = Duration::from_secs(1);

@@ -145,6 +145,7 @@ impl Engine {
         self.tick_topics(now);
         self.tick_tracking(now);
         self.tick_busy_store(now);
+        self.tick_logins(now);
         self.settle(now);
     }
 

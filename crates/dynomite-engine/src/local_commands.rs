@@ -15,6 +15,7 @@ use crate::now::Now;
 use crate::output::SessionId;
 use crate::routing::RequestPlan;
 use crate::session::{ClientState, Replies};
+use crate::users::Rights;
 
 /// The Redis version shown to clients that ask: its commands are the ones passed on.
 const REDIS_VERSION: &[u8] = b"7.0.0";
@@ -28,37 +29,16 @@ const CONFIG: &[(&str, &str)] = &[
     ("timeout", "0"),
 ];
 
+const HELLO_WITHOUT_LOGIN: &str = "NOAUTH HELLO must be called with the client already \
+    authenticated, otherwise the HELLO <proto> AUTH <user> <pass> option can be used to authenticate \
+    the client and select the RESP protocol version at the same time";
+
 fn ok() -> RequestPlan {
     RequestPlan::Answer(Bytes::from_static(b"+OK\r\n"))
 }
 
 fn error(text: &str) -> RequestPlan {
     RequestPlan::Answer(write::error_reply(text))
-}
-
-fn no_password() -> RequestPlan {
-    error(
-        "ERR AUTH <password> called without any password configured for the default user. Are \
-         you sure your configuration is correct?",
-    )
-}
-
-fn wrong_password() -> RequestPlan {
-    error("WRONGPASS invalid username-password pair or user is disabled.")
-}
-
-/// The only user. As in Redis, it accepts any password.
-fn is_default_user(name: &[u8]) -> bool {
-    name == b"default"
-}
-
-fn auth(request: &Request) -> RequestPlan {
-    match request.len() {
-        2 => no_password(),
-        3 if is_default_user(request.arg(1)) => ok(),
-        3 => wrong_password(),
-        _ => error("ERR syntax error"),
-    }
 }
 
 fn unknown_subcommand(command: &Command, request: &Request) -> RequestPlan {
@@ -82,17 +62,18 @@ impl Engine {
             "echo" => RequestPlan::Answer(write::bulk_reply(request.arg(1))),
             "quit" => RequestPlan::AnswerAndClose(Bytes::from_static(b"+OK\r\n")),
             "select" => self.select(id, request),
-            "acl" | "module" if request.len() > 2 => error(&format!(
+            "module" if request.len() > 2 => error(&format!(
                 "ERR wrong number of arguments for '{}' command",
                 command.name
             )),
-            "acl" => RequestPlan::Answer(write::bulk_reply(b"default")),
+            "acl" => RequestPlan::Answer(self.answer_acl(id, request)),
             "module" => RequestPlan::Answer(Bytes::from_static(b"*0\r\n")),
             "reset" => {
                 self.end_transaction(now, id);
                 self.end_subscriptions(now, id);
                 self.end_tracking(id);
                 self.set_replies(id, b"on");
+                self.reset_login(id);
                 if let Some(client) = self.client_mut(id) {
                     client.name.clear();
                     client.transaction_refused = false;
@@ -107,7 +88,7 @@ impl Engine {
             "command" => describe_commands(command, request),
             "config" => config(command, request),
             "dyno_config:conn_consistency" => self.connection_consistency(id, request),
-            _ => auth(request),
+            _ => RequestPlan::Answer(self.answer_auth(id, request)),
         }
     }
 
@@ -146,24 +127,8 @@ impl Engine {
             (_, Some(version @ (2 | 3))) => Some(version),
             _ => return error("NOPROTO unsupported protocol version"),
         };
-        let mut at = 2;
-        while at < request.len() {
-            let word = request.arg(at).to_ascii_lowercase();
-            match word.as_slice() {
-                b"auth" if at + 2 < request.len() => {
-                    if !is_default_user(request.arg(at + 1)) {
-                        return wrong_password();
-                    }
-                    at += 3;
-                }
-                b"setname" if at + 1 < request.len() => {
-                    if let Err(answer) = self.set_name(id, request.arg(at + 1)) {
-                        return RequestPlan::Answer(answer);
-                    }
-                    at += 2;
-                }
-                _ => return error("ERR syntax error in HELLO"),
-            }
+        if let Err(answer) = self.take_hello_options(id, request) {
+            return RequestPlan::Answer(answer);
         }
         let (number, resp3) = match self.client_mut(id) {
             Some(client) => {
@@ -192,6 +157,25 @@ impl Engine {
         write::bulk(&mut out, b"modules");
         write::array(&mut out, 0);
         RequestPlan::Answer(out.freeze())
+    }
+
+    fn take_hello_options(&mut self, id: SessionId, request: &Request) -> Result<(), Bytes> {
+        let (mut at, mut login, mut name) = (2, None, None);
+        while at < request.len() {
+            match request.arg(at).to_ascii_lowercase().as_slice() {
+                b"auth" if at + 2 < request.len() => (login, at) = (Some(at + 1), at + 3),
+                b"setname" if at + 1 < request.len() => (name, at) = (Some(at + 1), at + 2),
+                _ => return Err(write::error_reply("ERR syntax error in HELLO")),
+            }
+        }
+        if let Some(at) = login {
+            self.log_in(id, request.arg(at), request.arg(at + 1))?;
+        }
+        if matches!(self.rights_of(id), Rights::None) {
+            self.counters.refused_anonymous += 1;
+            return Err(write::error_reply(HELLO_WITHOUT_LOGIN));
+        }
+        name.map_or(Ok(()), |at| self.set_name(id, request.arg(at)))
     }
 
     fn set_name(&mut self, id: SessionId, name: &[u8]) -> Result<(), Bytes> {

@@ -49,7 +49,7 @@ impl Engine {
         if self.asks_replica_for_info() {
             let reach = Reach {
                 level: Consistency::DcOne,
-                abroad: false,
+                client: None,
             };
             plan.parts[0] = JobPart {
                 home: None,

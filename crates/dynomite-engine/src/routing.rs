@@ -60,8 +60,8 @@ impl JobPlan {
 #[derive(Clone, Copy)]
 pub(crate) struct Reach {
     pub(crate) level: Consistency,
-    /// Whether other datacenters get the write too.
-    pub(crate) abroad: bool,
+    /// The client that has sent it. Only a client's write goes to other datacenters too.
+    pub(crate) client: Option<SessionId>,
 }
 
 /// A job, or an immediate answer.
@@ -76,7 +76,7 @@ impl From<Planned> for RequestPlan {
     }
 }
 
-fn wrong_arity(command: &Command) -> Bytes {
+pub(crate) fn wrong_arity(command: &Command) -> Bytes {
     write::error_reply(&format!(
         "ERR wrong number of arguments for '{}' command",
         command.name
@@ -95,7 +95,7 @@ const SHOWN_ARGS: usize = 4;
 /// Bytes of each repeated argument.
 const SHOWN_CHARS: usize = 64;
 
-fn shown(bytes: &[u8]) -> String {
+pub(crate) fn shown(bytes: &[u8]) -> String {
     String::from_utf8_lossy(&bytes[..bytes.len().min(SHOWN_CHARS)]).into_owned()
 }
 
@@ -170,6 +170,9 @@ impl Engine {
             }
         };
         if self.client_mut(id).is_some_and(|client| client.has_mode()) {
+            if let Some(answer) = self.answer_forbidden(now, id, command, request) {
+                return RequestPlan::Answer(answer);
+            }
             if let Some(answer) = self.answer_after_refusal(now, id, command) {
                 self.fail_transaction(id);
                 return RequestPlan::Answer(answer);
@@ -236,7 +239,7 @@ impl Engine {
         };
         Reach {
             level: own_level.unwrap_or(ring_level),
-            abroad: true,
+            client: Some(id),
         }
     }
 
@@ -244,7 +247,7 @@ impl Engine {
     pub(crate) fn plan_for_forward(&mut self, now: Now, request: &Request) -> RequestPlan {
         let reach = Reach {
             level: Consistency::DcOne,
-            abroad: false,
+            client: None,
         };
         let planned = self
             .command_to_pass_on(request)
@@ -410,7 +413,7 @@ impl Engine {
     /// Refuses options that reach keys where the ring does not look for them.
     pub(crate) fn check_options(&self, command: &Command, request: &Request) -> Result<(), Bytes> {
         let is_sort = command.name.starts_with("sort");
-        if is_sort && self.is_spread() && command::sorts_by_other_keys(request) {
+        if is_sort && self.is_spread() && command::sort_pattern(request).is_some() {
             return Err(error_text::reply(error_text::SORT_SPANS));
         }
         if command.name == "copy" && command::copies_to_other_database(request) {
@@ -439,8 +442,8 @@ impl Engine {
         if command.needs_decider {
             self.check_decider(command.name, segment)?;
         }
-        let changed = if reach.abroad {
-            self.script_to_send(command, request)?
+        let changed = if let Some(id) = reach.client {
+            self.script_to_send(id, command, request)?
         } else if is_digest(command) {
             // A forwarded write is never sent again, and some store may know the script.
             self.scripts.spelled_out(request)
@@ -456,6 +459,7 @@ impl Engine {
     /// A client's script in the form that stores get; `None` if it has that form.
     pub(crate) fn script_to_send(
         &mut self,
+        id: SessionId,
         command: &Command,
         request: &Request,
     ) -> Result<Option<Request>, Bytes> {
@@ -470,10 +474,12 @@ impl Engine {
             self.scripts.learn(request.arg(1), false);
             None
         };
+        let sandboxed = self.sandboxed(id, spelled_out.as_ref().unwrap_or(request))?;
+        let changed = sandboxed.or(spelled_out);
         if !self.is_spread() {
-            return Ok(spelled_out);
+            return Ok(changed);
         }
-        let request = spelled_out.as_ref().unwrap_or(request);
+        let request = changed.as_ref().unwrap_or(request);
         Ok(Some(guarded(request, self.settings.placement.hash_tag)))
     }
 
@@ -663,7 +669,7 @@ fn is_http(request: &Request) -> bool {
 }
 
 fn copies(command: &Command, reach: Reach, segments: &[usize]) -> SmallVec<[usize; 1]> {
-    if reach.abroad && command.access == Access::Write {
+    if reach.client.is_some() && command.access == Access::Write {
         SmallVec::from_slice(segments)
     } else {
         SmallVec::new()

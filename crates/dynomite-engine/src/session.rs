@@ -8,7 +8,9 @@ use dynomite_protocol::consistency::Consistency;
 use dynomite_protocol::dnode::{self, Header, HeaderParser, Kind, Tag};
 use dynomite_protocol::resp::{ReplyParser, Request, RequestParser};
 
-use crate::limits::{FIRST_WINDOW, LARGE_ANSWER, MAX_SESSION_IN_FLIGHT, PAUSE_OUTPUT_BYTES};
+use crate::limits::{
+    FIRST_WINDOW, LARGE_ANSWER, MAX_SESSION_IN_FLIGHT, PAUSE_BEFORE_LOGIN_BYTES, PAUSE_OUTPUT_BYTES,
+};
 use crate::numbers::SourceId;
 use crate::order::Lane;
 use crate::output::Outgoing;
@@ -17,6 +19,7 @@ use crate::pubsub::Topic;
 use crate::resp3::{self, Shape};
 use crate::tracking::Tracking;
 use crate::transaction::{Queued, Watch};
+use crate::users::{Login, Rights};
 
 /// A client or a peer, with its state.
 #[derive(Debug)]
@@ -48,6 +51,9 @@ pub(crate) struct ClientState {
     pub(crate) name: Vec<u8>,
     pub(crate) number: u64,
     pub(crate) address: String,
+    pub(crate) login: Login,
+    /// Derived from `login` and the users.
+    pub(crate) rights: Rights,
     /// The consistency level that the client chose, if any.
     pub(crate) consistency: Option<Consistency>,
     /// Its `MULTI` was refused, and neither `EXEC` nor `DISCARD` has come.
@@ -75,9 +81,10 @@ pub(crate) struct ClientState {
 }
 
 impl ClientState {
-    /// Whether earlier commands change the meaning of the next command.
+    /// Whether its user or earlier commands change the meaning of the next command.
     pub(crate) fn has_mode(&self) -> bool {
-        self.transaction_refused
+        !matches!(self.rights, Rights::All)
+            || self.transaction_refused
             || self.database_refused
             || self.tracking.is_some()
             || self.queued.is_some()
@@ -239,6 +246,12 @@ impl Session {
 
     pub(crate) fn is_client(&self) -> bool {
         matches!(self.role, Role::Client(_))
+    }
+
+    /// Whether it is a client that must authenticate first.
+    pub(crate) fn lacks_login(&self) -> bool {
+        self.client()
+            .is_some_and(|it| matches!(it.rights, Rights::None))
     }
 
     pub(crate) fn is_store(&self) -> bool {
@@ -436,6 +449,14 @@ impl Session {
         self.out.unsent.saturating_sub(self.notice_bytes) + self.lane.waiting_bytes() + unparsed
     }
 
+    fn backlog_limit(&self) -> usize {
+        if self.lacks_login() {
+            PAUSE_BEFORE_LOGIN_BYTES
+        } else {
+            PAUSE_OUTPUT_BYTES
+        }
+    }
+
     /// The requests that count against the window. A parked request must not pause reading.
     fn counted_requests(&self) -> usize {
         let parked = usize::from(self.parked.is_some());
@@ -444,11 +465,11 @@ impl Session {
 
     /// Whether so many requests or unsent bytes are pending that reading must pause.
     pub(crate) fn is_full(&self) -> bool {
-        self.counted_requests() >= self.window() || self.backlog() >= PAUSE_OUTPUT_BYTES
+        self.counted_requests() >= self.window() || self.backlog() >= self.backlog_limit()
     }
 
     /// Whether reading may resume.
     pub(crate) fn has_room(&self) -> bool {
-        self.counted_requests() <= self.window() / 2 && self.backlog() < PAUSE_OUTPUT_BYTES / 2
+        self.counted_requests() <= self.window() / 2 && self.backlog() < self.backlog_limit() / 2
     }
 }

@@ -35,7 +35,7 @@ impl Engine {
         let are_alike = (0..racks.len()).all(|rack| tokens(rack).eq(tokens(own_rack)));
         let reach = Reach {
             level: Consistency::DcOne,
-            abroad: false,
+            client: None,
         };
         let payload = request.raw();
         let parts: SmallVec<[JobPart; 1]> = own

@@ -58,6 +58,8 @@ enum Step {
 struct Blocked {
     session: SessionId,
     sequence: u64,
+    /// As the client sent it.
+    request: (&'static Command, Request),
     wanted: Wanted,
     token: Token,
     /// Its share of [`MAX_KEPT_BYTES`].
@@ -115,7 +117,7 @@ impl Engine {
         let segment = self.common_segment(request, &keys)?;
         let segment = segment.ok_or_else(|| self.cross_slot("this command"))?;
         self.check_decider(command.name, segment)?;
-        let bytes = 3 * request.raw().len() + (keys.len() + 4) * BOOKKEEPING_BYTES;
+        let bytes = 4 * request.raw().len() + (keys.len() + 4) * BOOKKEEPING_BYTES;
         if self.kept_bytes + bytes > MAX_KEPT_BYTES {
             return Err(error_text::reply(error_text::OVERLOADED));
         }
@@ -127,6 +129,11 @@ impl Engine {
             session: id,
             sequence: self.sessions[id].newest(),
             token: self.settings.placement.token(&wanted.keys[0]),
+            // A copy, because a slice would keep the whole receive buffer alive.
+            request: (
+                command,
+                Request::from_args(&request.args_from(0).collect::<Vec<_>>()),
+            ),
             wanted,
             bytes,
             deadline: now.since_start.saturating_add(timeout),
@@ -140,6 +147,14 @@ impl Engine {
         self.blocked.by_ticket.insert(ticket, blocked);
         self.park(id, Parked::Blocked(ticket));
         Ok(RequestPlan::Ask(plan))
+    }
+
+    /// The request that blocks a client.
+    pub(crate) fn blocked_request(&self, id: SessionId) -> Option<&(&'static Command, Request)> {
+        match self.sessions.get(id)?.parked.as_deref()? {
+            Parked::Blocked(ticket) => Some(&self.blocked.by_ticket.get(ticket)?.request),
+            _ => None,
+        }
     }
 
     pub(crate) fn take_attempt(&mut self, ticket: u64, answer: Bytes) {

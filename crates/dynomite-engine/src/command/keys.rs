@@ -86,7 +86,7 @@ fn counted(request: &Request, at: usize) -> Option<SmallVec<[usize; 4]>> {
 }
 
 /// Compares an option as a store does: only up to the first NUL.
-fn is(request: &Request, at: usize, word: &[u8]) -> bool {
+pub fn is(request: &Request, at: usize, word: &[u8]) -> bool {
     let split = request.arg(at).split_at_checked(word.len());
     split
         .is_some_and(|(head, rest)| head.eq_ignore_ascii_case(word) && matches!(rest, [] | [0, ..]))
@@ -105,10 +105,13 @@ fn first_and_store(request: &Request) -> Option<SmallVec<[usize; 4]>> {
     Some(found)
 }
 
-/// Whether a `SORT` reads keys that it names by a pattern.
-pub fn sorts_by_other_keys(request: &Request) -> bool {
-    (2..request.len().saturating_sub(1)).any(|at| {
-        (is(request, at, b"by") || is(request, at, b"get")) && request.arg(at + 1).contains(&b'*')
+/// The option by which a `SORT` reads keys that it names by a pattern.
+pub fn sort_pattern(request: &Request) -> Option<&'static str> {
+    let mut places = (2..request.len()).filter(|at| request.arg(at + 1).contains(&b'*'));
+    places.find_map(|at| {
+        ["BY", "GET"]
+            .into_iter()
+            .find(|it| is(request, at, it.as_bytes()))
     })
 }
 

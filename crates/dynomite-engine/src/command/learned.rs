@@ -13,7 +13,10 @@ use crate::order::string_of;
 const UNSUITABLE: &[&str] = &["admin", "blocking", "movablekeys", "noscript", "pubsub"];
 
 #[derive(Debug, Default)]
-pub(crate) struct LearnedCommands(HashMap<Vec<u8>, &'static Command>);
+pub(crate) struct LearnedCommands {
+    by_name: HashMap<Vec<u8>, &'static Command>,
+    pub(crate) is_before_redis_7: bool,
+}
 
 /// The name of an element of the answer to `COMMAND`, in lower case.
 pub(crate) fn name_of(description: &Bytes) -> Option<String> {
@@ -53,17 +56,19 @@ fn described(description: &Bytes) -> Option<Command> {
 impl LearnedCommands {
     /// Takes the elements of a store's answer to `COMMAND`.
     pub(crate) fn learn(&mut self, descriptions: &[Bytes]) {
+        let has = |name: &str| descriptions.iter().filter_map(name_of).any(|it| it == name);
+        self.is_before_redis_7 = has("eval") && !has("eval_ro");
         for description in descriptions {
             let is_new =
                 |name: &String| name.len() <= MAX_NAME && self.find(name.as_bytes()).is_none();
             if let Some(name) = name_of(description).filter(is_new)
                 && let Some(command) = described(description)
-                && self.0.len() < MAX_LEARNED_COMMANDS
+                && self.by_name.len() < MAX_LEARNED_COMMANDS
             {
                 // Requests refer to commands for any time. The leak is bounded, and once per name.
                 let name: &'static str = name.leak();
                 let command = Box::leak(Box::new(Command { name, ..command }));
-                self.0.insert(name.into(), command);
+                self.by_name.insert(name.into(), command);
             }
         }
     }
@@ -72,7 +77,7 @@ impl LearnedCommands {
     pub(crate) fn find(&self, name: &[u8]) -> Option<&'static Command> {
         lookup(name).or_else(|| {
             let name = (name.len() <= MAX_NAME).then(|| name.to_ascii_lowercase())?;
-            self.0.get(&name).copied()
+            self.by_name.get(&name).copied()
         })
     }
 }

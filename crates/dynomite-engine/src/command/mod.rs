@@ -12,7 +12,7 @@ use std::sync::LazyLock;
 use dynomite_protocol::resp::Request;
 
 pub use keys::{
-    all_keys_of, copies_to_other_database, key_error, keys_of, sorts_by_other_keys, stream_option,
+    all_keys_of, copies_to_other_database, is, key_error, keys_of, sort_pattern, stream_option,
 };
 pub(crate) use learned::{LearnedCommands, name_of};
 pub use netflix::understands as netflix_understands;

@@ -45,6 +45,12 @@ fn subcommand(command: &Command, word: &[u8]) -> String {
     if command.class == Class::Function {
         return format!("ERR unknown subcommand '{word}'. Try FUNCTION HELP.");
     }
+    if name == "ACL" && ["SETUSER", "DELUSER", "LOAD", "SAVE"].contains(&word.as_str()) {
+        return format!(
+            "ERR Dynomite: ACL {word} is refused: it would change one node of the ring only; use \
+             spec.access"
+        );
+    }
     let known = command.subcommands.join(", ").to_ascii_uppercase();
     format!("ERR Dynomite: {name} {word} is not supported: of {name} a ring knows {known}")
 }

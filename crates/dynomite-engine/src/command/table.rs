@@ -213,7 +213,8 @@ pub(super) const COMMANDS: &[Command] = &[
         row("latency", -2, Read, Store)),
     varying(only(&["usage"], row("memory", -2, Read, Keyed(Second)))),
     // Answered by the engine
-    only(&["whoami"], row("acl", -2, Read, Own)), only(&["list"], row("module", -2, Read, Own)),
+    only(&["cat", "dryrun", "getuser", "list", "users", "whoami"], row("acl", -2, Read, Own)),
+    only(&["list"], row("module", -2, Read, Own)),
     row("auth", -2, Read, Own), row("client", -2, Read, Own), row("command", -1, Read, Own),
     row("config", -2, Read, Own), row("dyno_config:conn_consistency", 2, Read, Own),
     row("echo", 2, Read, Own), row("hello", -1, Read, Own), row("quit", -1, Read, Own),

@@ -1,7 +1,7 @@
 //! The patterns of Redis: `*`, `?`, `[a-c]`, `[^a]`, and `\` before a literal character.
 
 /// Matches the first element of a pattern, which is not `*`. Returns the rest of the pattern.
-fn step(pattern: &[u8], byte: u8) -> Option<&[u8]> {
+pub(crate) fn step(pattern: &[u8], byte: u8) -> Option<&[u8]> {
     match pattern {
         [] => None,
         [b'?', rest @ ..] => Some(rest),
@@ -27,7 +27,7 @@ fn class(mut pattern: &[u8], byte: u8) -> (bool, &[u8]) {
     }
 }
 
-pub(super) fn matches(mut pattern: &[u8], mut text: &[u8]) -> bool {
+pub(crate) fn matches(mut pattern: &[u8], mut text: &[u8]) -> bool {
     // Only the last `*` ever takes more, so the time is at most the product of the lengths.
     let mut star: Option<(&[u8], &[u8])> = None;
     while let [byte, later @ ..] = text {

@@ -16,7 +16,7 @@
 //! | `listener`, `glob` | messages from the own store; patterns |
 
 mod commands;
-mod glob;
+pub(crate) mod glob;
 mod listener;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -19,6 +19,8 @@ static KEY_AND_SCORED_MEMBERS: Form = EndsWith(&List(&EndsWith(&Double)));
 static STREAM: Form = Record(&[("groups", &STREAM_PARTS), ("consumers", &STREAM_PARTS)]);
 static STREAM_PARTS: Form = List(&STREAM);
 
+static USER: Form = Record(&[("flags", &SET), ("selectors", &List(&MAP))]);
+
 static FUNCTION: Form = Record(&[("flags", &SET)]);
 static LIBRARIES: Form = List(&Record(&[("functions", &List(&FUNCTION))]));
 static FUNCTION_STATS: Form = Record(&[("running_script", &MAP), ("engines", &Map(&MAP))]);
@@ -98,7 +100,7 @@ fn form_of(name: &[u8], request: &Request) -> Option<&'static Form> {
         b"xread" | b"xreadgroup" => &MapOfPairs,
         b"info" | b"lolwut" => &Text,
         b"command" if request.len() == 1 => &COMMANDS,
-        b"client" | b"command" | b"config" | b"function" | b"latency" | b"xinfo" => {
+        b"acl" | b"client" | b"command" | b"config" | b"function" | b"latency" | b"xinfo" => {
             return form_of_subcommand(name, &request.arg(1).to_ascii_lowercase());
         }
         _ => return None,
@@ -108,6 +110,7 @@ fn form_of(name: &[u8], request: &Request) -> Option<&'static Form> {
 fn form_of_subcommand(name: &[u8], subcommand: &[u8]) -> Option<&'static Form> {
     Some(match (name, subcommand) {
         (b"client", b"list" | b"info") | (b"latency", b"doctor" | b"graph") => &Text,
+        (b"acl", b"getuser") => &USER,
         (b"command", b"info") => &COMMANDS,
         (b"command", b"docs") => &DOCS,
         (b"command", b"getkeysandflags") => &KEYS_AND_FLAGS,

@@ -22,5 +22,6 @@ mod sessions;
 mod store;
 mod topology;
 mod tracking;
+mod users;
 mod whole_ring;
 mod world;

@@ -159,7 +159,7 @@ fn an_unsupported_request_gets_an_error_and_the_connection_stays() {
         "MODULE LOAD x",
         "SAVE",
         "BGSAVE",
-        "ACL LIST",
+        "ACL LOG",
         "BLPOP a 0",
         "EVAL x 0",
         "XREAD BLOCK 0 STREAMS a 0",

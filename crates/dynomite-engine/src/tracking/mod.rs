@@ -272,6 +272,7 @@ impl Engine {
             let prefixes = self.tracking_of(id).map(|it| it.prefixes.clone());
             for prefix in prefixes.unwrap_or_default() {
                 let matching = keys.iter().filter(|key| key.starts_with(&prefix));
+                let matching = matching.filter(|key| self.may_see_key(id, key));
                 let matching: Vec<Bytes> = matching.cloned().collect();
                 if !matching.is_empty() {
                     self.invalidate(id, &matching);

@@ -22,7 +22,7 @@ pub(super) static READS: Command = command::row(NAME, 5, Access::Read, Class::St
 pub(super) static WRITES: Command = command::row(NAME, 5, Access::Write, Class::Store);
 
 /// The size of a block was checked when it arrived.
-const ANY_SIZE: Limits = Limits {
+pub(super) const ANY_SIZE: Limits = Limits {
     max_bytes: u32::MAX as usize,
     max_args: u32::MAX as usize,
 };

@@ -16,7 +16,7 @@ mod pipe;
 mod watches;
 
 use bytes::{Bytes, BytesMut};
-use dynomite_protocol::resp::{Request, reply, write};
+use dynomite_protocol::resp::{Request, RequestParser, reply, write};
 use dynomite_protocol::token::Token;
 
 pub(crate) use block::{command_of_block, is_block};
@@ -154,13 +154,7 @@ impl Engine {
                 checked.map_or_else(RequestPlan::Answer, |()| status("OK"))
             }
             "watch" => self.watch_keys(id, request).unwrap_or_else(|answer| {
-                let waits = self.sessions.get(id).is_some_and(|it| it.inbox.is_empty());
-                let earlier = self.client_mut(id).and_then(|client| client.watch);
-                let is_replaceable = waits && earlier.is_none_or(Watch::is_replaceable);
-                self.unwatch(now, id);
-                if let Some(client) = self.client_mut(id) {
-                    client.watch = Some(Watch::Refused { is_replaceable });
-                }
+                self.refuse_watch(now, id);
                 RequestPlan::Answer(answer)
             }),
             "unwatch" => {
@@ -170,6 +164,36 @@ impl Engine {
             "exec" => error("ERR EXEC without MULTI"),
             _ => error("ERR DISCARD without MULTI"),
         }
+    }
+
+    /// A `WATCH` of the client was refused, so its next transaction must not run.
+    pub(crate) fn refuse_watch(&mut self, now: Now, id: SessionId) {
+        let waits = self.sessions.get(id).is_some_and(|it| it.inbox.is_empty());
+        let earlier = self.client_mut(id).and_then(|client| client.watch);
+        let is_replaceable = waits && earlier.is_none_or(Watch::is_replaceable);
+        self.unwatch(now, id);
+        if let Some(client) = self.client_mut(id) {
+            client.watch = Some(Watch::Refused { is_replaceable });
+        }
+    }
+
+    /// The requests since a client's `MULTI`, in no order, and as a store would get them.
+    pub(crate) fn queued_requests(&self, id: SessionId) -> Vec<Request> {
+        let client = self.sessions.get(id).and_then(|it| it.client());
+        let Some(queued) = client.and_then(|it| it.queued.as_ref()) else {
+            return Vec::new();
+        };
+        let own = queued
+            .layout
+            .answers
+            .iter()
+            .filter_map(|(source, _)| match source {
+                Source::Engine(_, request) => Some(request.clone()),
+                _ => None,
+            });
+        let (mut parser, mut rest) = (RequestParser::default(), queued.requests.clone());
+        let for_store = std::iter::from_fn(|| parser.parse(&mut rest, &block::ANY_SIZE).ok()?);
+        own.chain(for_store).collect()
     }
 
     /// A command after `MULTI`; `None` if it takes effect at once.
@@ -317,12 +341,15 @@ impl Engine {
     /// Who answers a command in a transaction, and the form in which the store gets it.
     fn prepare(
         &mut self,
+        id: SessionId,
         command: &'static Command,
         request: &Request,
     ) -> Result<(Source, Option<Request>), Bytes> {
         let source = match command.class {
             Class::Refused(reason) => return Err(write::error_reply(&reason.text(command.name))),
-            Class::Script => return Ok((Source::Store, self.script_to_send(command, request)?)),
+            Class::Script => {
+                return Ok((Source::Store, self.script_to_send(id, command, request)?));
+            }
             Class::Own if command.name == "select" && request.arg(1) != b"0" => {
                 return Err(write::error_reply(error_text::ONE_DATABASE));
             }
@@ -366,7 +393,7 @@ impl Engine {
         command: &'static Command,
         request: &Request,
     ) -> Result<(), Bytes> {
-        let (source, changed) = self.prepare(command, request)?;
+        let (source, changed) = self.prepare(id, command, request)?;
         let keys = match (command::all_keys_of(command, request), command.class) {
             (None, Class::Keyed(_) | Class::Blocking(_)) => {
                 return Err(command::key_error(command, request));

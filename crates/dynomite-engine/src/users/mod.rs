@@ -1,21 +1,158 @@
-//! Who a client is, and what it may do.
+//! Who a client is, and what it may do. Only the node that a client talks to checks that: peers and
+//! stores trust the coordinator.
+//!
+//! | files | contents |
+//! |---|---|
+//! | `mod` | the users, and what a change of them means for connected clients |
+//! | `login` | `AUTH`, certificates, and clients that have not authenticated |
+//! | `permission`, `key_use` | whether a user may send a request |
+//! | `sandbox` | the same for the calls of a script |
+//! | `commands` | `ACL` |
 
-use dynomite_protocol::acl::User;
+mod commands;
+mod key_use;
+mod login;
+mod permission;
+mod sandbox;
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use dynomite_protocol::acl::{DEFAULT_USER, Selector, User};
+
+pub(crate) use login::{Login, within_login_limits};
 
 use crate::engine::Engine;
 use crate::now::Now;
-use crate::output::{LinkId, SessionId};
+use crate::output::SessionId;
+use crate::session::Session;
+
+/// A user, and what the engine derives from its rules.
+#[derive(Debug)]
+pub(crate) struct Account {
+    user: User,
+    /// The statements that begin each of its scripts, made for its first script.
+    sandbox: OnceLock<String>,
+}
+
+/// What a client may do now.
+#[derive(Debug, Clone, Default)]
+pub(crate) enum Rights {
+    /// Its requests need no check.
+    #[default]
+    All,
+    Of(Arc<Account>),
+    /// It must authenticate first.
+    None,
+}
+
+impl Rights {
+    fn of(account: &Arc<Account>) -> Self {
+        let has_all =
+            |it: &Selector| it.has_all_commands() && it.has_all_keys() && it.has_all_channels();
+        if account.user.selectors().any(has_all) {
+            Self::All
+        } else {
+            Self::Of(Arc::clone(account))
+        }
+    }
+
+    fn has_rules_of(&self, account: &Account) -> bool {
+        matches!(self, Self::Of(own) if own.user.selectors().eq(account.user.selectors()))
+    }
+}
+
+#[derive(Debug)]
+pub(crate) struct Users {
+    /// Always has the default user.
+    by_name: BTreeMap<Vec<u8>, Arc<Account>>,
+    allow_anonymous: bool,
+    /// When the clients that have not authenticated were last looked at.
+    checked_at: Duration,
+}
+
+impl Default for Users {
+    fn default() -> Self {
+        Self::new(Vec::new(), false)
+    }
+}
+
+impl Users {
+    fn new(users: Vec<User>, allow_anonymous: bool) -> Self {
+        let entry = |user: User| {
+            let (name, sandbox) = (user.name.clone().into_bytes(), OnceLock::new());
+            (name, Arc::new(Account { user, sandbox }))
+        };
+        // A later entry replaces an earlier entry of its name.
+        let users = std::iter::once(User::open_default()).chain(users);
+        Self {
+            by_name: users.map(entry).collect(),
+            allow_anonymous,
+            checked_at: Duration::ZERO,
+        }
+    }
+
+    fn default_account(&self) -> &Arc<Account> {
+        &self.by_name[DEFAULT_USER.as_bytes()]
+    }
+
+    /// The user of this name, if it is on.
+    fn active(&self, name: &[u8]) -> Option<&Arc<Account>> {
+        self.by_name.get(name).filter(|it| it.user.is_on())
+    }
+
+    /// The rights of a client that has not authenticated.
+    pub(crate) fn anonymous_rights(&self) -> Rights {
+        let account = self.default_account();
+        if self.allow_anonymous || account.user.is_on() && account.user.takes_any_password() {
+            Rights::of(account)
+        } else {
+            Rights::None
+        }
+    }
+}
 
 impl Engine {
-    /// Replaces the users.
-    pub fn set_users(&mut self, _now: Now, _users: Vec<User>, _allow_anonymous: bool) {}
+    /// Replaces the users. Connected clients get the new rules at once, and stay through a change of
+    /// passwords. With `allow_anonymous`, a client that has not authenticated is the default user
+    /// although that user has passwords.
+    pub fn set_users(&mut self, now: Now, users: Vec<User>, allow_anonymous: bool) {
+        self.users = Users::new(users, allow_anonymous);
+        let clients = self.sessions.iter().filter(|(_, it)| it.is_client());
+        for id in clients.map(|(id, _)| id).collect::<Vec<_>>() {
+            self.review_client(now, id);
+        }
+        self.settle(now);
+    }
 
-    /// Makes a client the user that its certificate names, if that user exists and is on.
-    pub fn authenticate_by_certificate(&mut self, _now: Now, _id: SessionId, _common_name: &str) {}
+    fn review_client(&mut self, now: Now, id: SessionId) {
+        let Some(client) = self.sessions.get_mut(id).and_then(Session::client_mut) else {
+            return;
+        };
+        let rights = self.users.review(&mut client.login);
+        let before = std::mem::replace(&mut client.rights, rights.clone().unwrap_or(Rights::None));
+        // Such a client would never see `NOAUTH`, or its `AUTH` would have another meaning.
+        let is_bound = client.needs_connection();
+        let must_go = match rights {
+            None => true,
+            Some(Rights::None) => is_bound || self.blocked_request(id).is_some(),
+            Some(Rights::Of(account)) if !before.has_rules_of(&account) => {
+                self.review_transaction(id, &account.user);
+                !self.may_go_on_waiting(id, &account.user)
+            }
+            Some(_) => false,
+        };
+        if must_go {
+            self.end_subscriptions(now, id);
+            self.end_tracking(id);
+            self.stop_reading(id);
+            self.woken.push_back(id);
+        }
+    }
 
-    /// Lets a client do everything, whatever the users are.
-    pub fn trust_session(&mut self, _id: SessionId) {}
-
-    /// Connects to a peer again, at a moment when that loses nothing.
-    pub fn renew_link(&mut self, _now: Now, _id: LinkId) {}
+    pub(crate) fn rights_of(&self, id: SessionId) -> &Rights {
+        let client = self.sessions.get(id).and_then(Session::client);
+        client.map_or(&Rights::None, |client| &client.rights)
+    }
 }

@@ -269,3 +269,6 @@ impl fmt::Debug for User {
             .finish_non_exhaustive()
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -128,6 +128,19 @@ impl Selector {
         self.begins_with_all && !self.commands.iter().any(denies)
     }
 
+    /// Every allowed command and subcommand, and `command|argument` for each allowed first argument.
+    pub fn allowed_names(&self) -> Vec<String> {
+        let whole = AclCommand::all().filter(|it| !it.has_subcommands && self.allows(it, b""));
+        let partial = self.commands.iter().filter_map(|(_, named)| {
+            let Named::FirstArgument(name, argument) = named else {
+                return None;
+            };
+            self.allows(AclCommand::named(name.as_bytes())?, argument.as_bytes())
+                .then(|| format!("{name}|{argument}"))
+        });
+        whole.map(|it| it.name.to_owned()).chain(partial).collect()
+    }
+
     /// Whether no rule takes away from `+@all`.
     pub fn has_all_commands(&self) -> bool {
         self.begins_with_all && self.commands.iter().all(|(allows, _)| *allows)

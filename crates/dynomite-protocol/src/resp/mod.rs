@@ -18,6 +18,12 @@ pub enum ProtocolError {
     /// The length behind `$` is not a number or above the limit.
     #[error("invalid bulk length")]
     BulkLength,
+    /// Too many arguments for a client that has not authenticated.
+    #[error("unauthenticated multibulk length")]
+    ArrayLengthBeforeLogin,
+    /// Too many bytes for a client that has not authenticated.
+    #[error("unauthenticated bulk length")]
+    BulkLengthBeforeLogin,
     /// Something other than `$` begins an argument.
     #[error("expected '$', got '{0}'")]
     ExpectedBulk(char),

@@ -5,6 +5,7 @@ use std::path::Path;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use dynomite_protocol::acl::password_hash;
 use dynomite_protocol::order::{FEED_HEADER, ORDER_HEADER, OrderFacts, OrderRole, OrderWish};
 
 use crate::client::Client;
@@ -122,6 +123,19 @@ impl Grid {
         let port = free_port();
         let server = Server::start(program, &self.dir, name, port);
         (server, Client::to(([127, 0, 0, 1], port).into()))
+    }
+
+    /// Gives all nodes these users, and waits until they are in force.
+    pub fn set_users(&self, users: &str) {
+        let id = password_hash(users.as_bytes());
+        let text = serde_json::json!({"id": id, "users": users}).to_string();
+        let draft = self.dir.join("draft.json");
+        std::fs::write(&draft, text).unwrap();
+        std::fs::rename(draft, self.dir.join("access.json")).unwrap();
+        eventually("all nodes have the users", || {
+            self.all()
+                .all(|it| self.node(it).info()["access"]["id"] == id)
+        });
     }
 
     fn facts(&self, index: usize) -> OrderFacts {

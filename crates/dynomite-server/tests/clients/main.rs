@@ -32,3 +32,5 @@ mod script_guard;
 mod small_inputs;
 mod tracking;
 mod transactions;
+mod users;
+mod users_scripts;

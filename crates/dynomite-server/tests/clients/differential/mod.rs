@@ -6,10 +6,12 @@
 //! - `syntax`, `words`: random requests from a syntax
 //! - `answer`: answers with their exact types
 //! - `pair`: sends one case to both servers, and compares answers and data
+//! - `rules`: whether users may send the same requests
 
 mod answer;
 mod commands;
 mod pair;
+mod rules;
 mod syntax;
 mod words;
 

@@ -1,0 +1,117 @@
+//! `ACL` and its subcommands. They only read: the users come from the ring's resource.
+
+use bytes::{Bytes, BytesMut};
+use dynomite_protocol::acl::{AclCommand, CATEGORIES, Selector, User, find_category};
+use dynomite_protocol::resp::{Request, write};
+
+use super::permission::denial;
+use crate::engine::Engine;
+use crate::output::SessionId;
+use crate::routing::{shown, wrong_arity};
+
+fn strings<T: AsRef<[u8]>>(out: &mut BytesMut, strings: impl IntoIterator<Item = T>) {
+    let strings: Vec<T> = strings.into_iter().collect();
+    write::array(out, strings.len());
+    for string in strings {
+        write::bulk(out, string.as_ref());
+    }
+}
+
+fn list<T: AsRef<[u8]>>(elements: impl IntoIterator<Item = T>) -> Bytes {
+    let mut out = BytesMut::new();
+    strings(&mut out, elements);
+    out.freeze()
+}
+
+fn commands_in(category: &[u8]) -> Bytes {
+    let name = shown(category);
+    let Some(category) = find_category(&name) else {
+        return write::error_reply(&format!("ERR Unknown category '{name}'"));
+    };
+    list(
+        AclCommand::all()
+            .filter(|it| it.is_in(category))
+            .map(|it| it.name),
+    )
+}
+
+/// Six elements: three names, each with its rules.
+fn describe_selector(out: &mut BytesMut, selector: &Selector) {
+    for (name, rules) in [
+        ("commands", selector.command_rules()),
+        ("keys", selector.key_rules()),
+        ("channels", selector.channel_rules()),
+    ] {
+        write::bulk(out, name.as_bytes());
+        write::bulk(out, rules.as_bytes());
+    }
+}
+
+fn describe_user(user: &User) -> Bytes {
+    let mut out = BytesMut::new();
+    write::array(&mut out, 12);
+    write::bulk(&mut out, b"flags");
+    let state = if user.is_on() { "on" } else { "off" };
+    let nopass = user.takes_any_password().then_some("nopass");
+    strings(&mut out, std::iter::once(state).chain(nopass));
+    write::bulk(&mut out, b"passwords");
+    strings(&mut out, &user.passwords);
+    let selectors: Vec<&Selector> = user.selectors().collect();
+    describe_selector(&mut out, selectors[0]);
+    write::bulk(&mut out, b"selectors");
+    write::array(&mut out, selectors.len() - 1);
+    for selector in &selectors[1..] {
+        write::array(&mut out, 6);
+        describe_selector(&mut out, selector);
+    }
+    out.freeze()
+}
+
+impl Engine {
+    pub(crate) fn answer_acl(&mut self, id: SessionId, request: &Request) -> Bytes {
+        let word = shown(request.arg(1)).to_ascii_lowercase();
+        let users = self.users.by_name.values().map(|it| &it.user);
+        match (word.as_str(), request.len()) {
+            ("whoami", 2) => {
+                let name = self.client_mut(id).map(|client| client.login.name());
+                write::bulk_reply(name.unwrap_or_default().as_bytes())
+            }
+            ("cat", 2) => list(CATEGORIES),
+            ("cat", 3) => commands_in(request.arg(2)),
+            ("users", 2) => list(users.map(|user| &user.name)),
+            ("list", 2) => list(users.map(User::to_string)),
+            ("getuser", 3) => match self.users.by_name.get(request.arg(2)) {
+                Some(account) => describe_user(&account.user),
+                None => Bytes::from_static(b"$-1\r\n"),
+            },
+            ("dryrun", 4..) => self.dry_run(request),
+            _ => write::error_reply(&format!(
+                "ERR wrong number of arguments for 'acl|{word}' command"
+            )),
+        }
+    }
+
+    fn dry_run(&self, request: &Request) -> Bytes {
+        let not_found = |what: &str, at: usize| {
+            write::error_reply(&format!(
+                "ERR {what} '{}' not found",
+                shown(request.arg(at))
+            ))
+        };
+        let Some(account) = self.users.by_name.get(request.arg(2)) else {
+            return not_found("User", 2);
+        };
+        let Some(command) = self.learned.find(request.arg(3)) else {
+            return not_found("Command", 3);
+        };
+        let tried = Request::from_args(&request.args_from(3).collect::<Vec<_>>());
+        let command = command.for_request(&tried);
+        if !command.accepts(tried.len()) {
+            return wrong_arity(command);
+        }
+        match denial(&account.user, command, &tried) {
+            Some(denial) => write::bulk_reply(denial.explain(&account.user).as_bytes()),
+            None => write::status_reply("OK"),
+        }
+    }
+}

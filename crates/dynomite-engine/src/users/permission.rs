@@ -1,0 +1,234 @@
+//! Whether a user may send a request.
+
+use bytes::Bytes;
+use dynomite_protocol::acl::{AclCommand, CATEGORIES, KeyUse, Selector, User};
+use dynomite_protocol::resp::{Request, write};
+
+use super::Rights;
+use super::key_use::used_keys;
+use crate::command::{self, Access, Class, Command};
+use crate::engine::Engine;
+use crate::now::Now;
+use crate::output::SessionId;
+use crate::pubsub::{TopicKind, glob};
+use crate::routing::shown;
+use crate::session::Session;
+
+pub(super) const NO_LOGIN: &str = "NOAUTH Authentication required.";
+const NO_FUNCTIONS: &str = "NOPERM Dynomite: FCALL is only for users with `~* &* +@all`, because a \
+    function cannot be held to other rules: use EVAL, or such a user";
+
+/// What a user lacks for a request.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Denial<'a> {
+    Command(&'static str),
+    Key(&'a [u8]),
+    Channel(&'a [u8]),
+}
+
+impl Denial<'_> {
+    /// The answer to `ACL DRYRUN`.
+    pub(super) fn explain(self, user: &User) -> String {
+        let what = match self {
+            Self::Command(name) => format!("run the '{name}' command"),
+            Self::Key(key) => format!("access the '{}' key", shown(key)),
+            Self::Channel(channel) => format!("access the '{}' channel", shown(channel)),
+        };
+        format!("User {} has no permissions to {what}", user.name)
+    }
+
+    fn error(self, user: &User) -> String {
+        match self {
+            Self::Command(_) => format!("NOPERM {}", self.explain(user)),
+            Self::Key(_) => "NOPERM No permissions to access a key".to_owned(),
+            Self::Channel(_) => "NOPERM No permissions to access a channel".to_owned(),
+        }
+    }
+}
+
+/// Whether every client may send this command.
+fn is_free(command: &Command) -> bool {
+    matches!(command.name, "auth" | "hello" | "quit" | "reset")
+}
+
+/// A request's command or subcommand, as rules name it; `None` if only the store knows it.
+fn named(command: &Command, request: &Request) -> Option<&'static AclCommand> {
+    let named = match command.name {
+        "help" => AclCommand::named(&request.arg(0).to_ascii_lowercase()),
+        name => AclCommand::named(name.as_bytes()),
+    }?;
+    let parent = Some(named).filter(|it| it.has_subcommands);
+    parent
+        .and_then(|it| it.subcommand(request.arg(1)))
+        .or(Some(named))
+}
+
+/// The categories that a learned command may be in. The engine passes on only commands with plain keys.
+fn possible_categories(command: &Command) -> Vec<usize> {
+    let other = match command.access {
+        Access::Read => "write",
+        Access::Write => "read",
+    };
+    let never = [
+        "admin",
+        "blocking",
+        "connection",
+        "pubsub",
+        "scripting",
+        "transaction",
+        other,
+    ];
+    let places = 0..CATEGORIES.len();
+    places
+        .filter(|it| !never.contains(&CATEGORIES[*it]))
+        .collect()
+}
+
+fn allows_key(selector: &Selector, key: &[u8], wanted: KeyUse) -> bool {
+    let mut rules = selector.keys().iter();
+    rules.any(|it| it.right.covers(wanted) && glob::matches(it.pattern.as_bytes(), key))
+}
+
+/// A pattern to subscribe to must be a rule itself, as in Redis.
+fn allows_topic(selector: &Selector, kind: TopicKind, name: &[u8]) -> bool {
+    let allows = |rule: &String| match kind {
+        TopicKind::Pattern => rule.as_bytes() == name,
+        _ => glob::matches(rule.as_bytes(), name),
+    };
+    selector.has_all_channels() || selector.channels().iter().any(allows)
+}
+
+pub(super) fn reads_all_keys(selector: &Selector) -> bool {
+    let mut rules = selector.keys().iter();
+    rules.any(|it| it.pattern == "*" && it.right.covers(KeyUse::Read))
+}
+
+/// What a user lacks; `None` if one selector allows the whole request.
+pub(super) fn denial<'a>(
+    user: &User,
+    command: &Command,
+    request: &'a Request,
+) -> Option<Denial<'a>> {
+    if is_free(command) {
+        return None;
+    }
+    let named = named(command, request);
+    let allows_command = |selector: &&Selector| match named {
+        Some(named) => selector.allows(named, request.arg(1)),
+        None => selector.allows_unknown(&possible_categories(command)),
+    };
+    let (kind, topics) = match command.name {
+        "publish" | "spublish" => (TopicKind::Channel, 1),
+        "subscribe" | "ssubscribe" => (TopicKind::Channel, usize::MAX),
+        "psubscribe" => (TopicKind::Pattern, usize::MAX),
+        _ => (TopicKind::Channel, 0),
+    };
+    let keys = used_keys(command, request);
+    let mut denial = Denial::Command(named.map_or(command.name, |it| it.name));
+    for selector in user.selectors().filter(allows_command) {
+        let mut topics = request.args_from(1).take(topics);
+        let key = keys
+            .clone()
+            .find(|(key, wanted)| !allows_key(selector, key, *wanted));
+        denial = match key {
+            Some((key, _)) => Denial::Key(key),
+            None => Denial::Channel(topics.find(|it| !allows_topic(selector, kind, it))?),
+        };
+    }
+    Some(denial)
+}
+
+/// The error for a user's request; `None` if it may run.
+fn objection(user: &User, command: &Command, request: &Request) -> Option<String> {
+    if let Some(denial) = denial(user, command, request) {
+        return Some(denial.error(user));
+    }
+    match command.name {
+        "fcall" | "fcall_ro" => Some(NO_FUNCTIONS.to_owned()),
+        "sort" | "sort_ro" => {
+            let (option, named) = (command::sort_pattern(request)?, named(command, request)?);
+            let allows = |it: &Selector| it.allows(named, request.arg(1)) && reads_all_keys(it);
+            let text =
+                format!("ERR {option} option of SORT denied due to insufficient ACL permissions.");
+            (!user.selectors().any(allows)).then_some(text)
+        }
+        _ => None,
+    }
+}
+
+impl Engine {
+    /// The error for a request that a client may not send.
+    pub(crate) fn answer_forbidden(
+        &mut self,
+        now: Now,
+        id: SessionId,
+        command: &Command,
+        request: &Request,
+    ) -> Option<Bytes> {
+        let text = match self.rights_of(id) {
+            Rights::All => return None,
+            Rights::None if is_free(command) => return None,
+            Rights::None => {
+                self.counters.refused_anonymous += 1;
+                return Some(write::error_reply(NO_LOGIN));
+            }
+            Rights::Of(account) => objection(&account.user, command, request)?,
+        };
+        self.counters.refused_permissions += 1;
+        self.fail_transaction(id);
+        // The commands behind these must not run as if nothing had been refused.
+        let client = self.client_mut(id)?;
+        let is_outside = client.queued.is_none();
+        match command.name {
+            "multi" => client.transaction_refused |= is_outside,
+            "select" if is_outside => client.database_refused |= request.number(1) != Some(0),
+            "watch" if is_outside => self.refuse_watch(now, id),
+            "discard" => client.transaction_refused = false,
+            "exec" => {
+                client.transaction_refused = false;
+                self.end_transaction(now, id);
+                let text = format!("EXECABORT Transaction discarded because of: {text}");
+                return Some(write::error_reply(&text));
+            }
+            _ => {}
+        }
+        Some(write::error_reply(&text))
+    }
+
+    /// Fails an open transaction that changed rules do not allow. Its scripts have the old rules in
+    /// their text.
+    pub(super) fn review_transaction(&mut self, id: SessionId, user: &User) {
+        let is_refused = |request: &Request| {
+            self.learned.find(request.arg(0)).is_none_or(|command| {
+                let command = command.for_request(request);
+                command.class == Class::Script || objection(user, command, request).is_some()
+            })
+        };
+        if self.queued_requests(id).iter().any(is_refused) {
+            self.fail_transaction(id);
+        }
+    }
+
+    /// Whether changed rules allow a client's subscriptions, and the command that blocks it.
+    pub(super) fn may_go_on_waiting(&self, id: SessionId, user: &User) -> bool {
+        let client = self.sessions.get(id).and_then(Session::client);
+        let mut topics = client.into_iter().flat_map(|it| &it.subscriptions);
+        let blocked = self.blocked_request(id);
+        topics.all(|topic| {
+            user.selectors()
+                .any(|it| allows_topic(it, topic.kind, &topic.name))
+        }) && blocked.is_none_or(|(command, request)| denial(user, command, request).is_none())
+    }
+
+    /// Whether a client may learn that this key has changed.
+    pub(crate) fn may_see_key(&self, id: SessionId, key: &[u8]) -> bool {
+        match self.rights_of(id) {
+            Rights::All => true,
+            Rights::Of(account) => {
+                let mut selectors = account.user.selectors();
+                selectors.any(|selector| allows_key(selector, key, KeyUse::Touch))
+            }
+            Rights::None => false,
+        }
+    }
+}

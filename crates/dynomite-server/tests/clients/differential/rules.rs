@@ -1,0 +1,51 @@
+//! A ring and a store on its own have the same users: they must allow the same requests.
+
+use super::commands;
+use super::syntax::Generator;
+use crate::client::Client;
+use crate::users::with_same_users;
+
+/// A generated key has its type in its name.
+const USERS: &[&str] = &[
+    "reader %R~* &* +@all",
+    "writer %W~* +@all",
+    "keyless +@all",
+    "some ~*[0-2] %R~*[3-5] %W~*[6-9a-z] &*a* +@all -@dangerous",
+    "kinds ~* &* +@read +@pubsub -@slow +@hash -hget +client -client|id +select|0",
+    "split (%R~* +@read) (%W~* +@write -@list) (~* +lmove +eval)",
+];
+
+/// The answer without the name of the key: with several forbidden keys, any may be named.
+fn verdict(client: &mut Client, user: &str, request: &[String]) -> String {
+    let head = ["ACL", "DRYRUN", user].map(str::as_bytes);
+    let words = head.into_iter().chain(request.iter().map(String::as_bytes));
+    client.send_words(&words.collect::<Vec<_>>());
+    let answer = client.answer();
+    let is_denial = answer.contains("has no permissions");
+    let what = answer.rsplit(' ').next().filter(|_| is_denial);
+    what.unwrap_or(&answer).to_owned()
+}
+
+#[test]
+fn users_may_send_what_a_store_lets_them_send() {
+    let lines: Vec<String> = USERS.iter().map(|it| format!("user {it}")).collect();
+    with_same_users(&lines.join("\n"), |grid, _, mut bare| {
+        let (mut client, tags) = (grid.client(0), ["{t}".to_owned()]);
+        let (mut differences, mut denials) = (Vec::new(), 0);
+        for (_, syntax) in commands::all() {
+            let mut generator = Generator::new(1, syntax, &tags);
+            for request in (0..2).flat_map(|_| generator.case(false).requests) {
+                for user in USERS.iter().filter_map(|it| it.split(' ').next()) {
+                    let theirs = verdict(&mut bare, user, &request);
+                    let ours = verdict(&mut client, user, &request);
+                    denials += usize::from(theirs != "+OK");
+                    if ours != theirs && !theirs.starts_with('-') {
+                        differences.push(format!("{user} {request:?}: {ours}, not {theirs}"));
+                    }
+                }
+            }
+        }
+        assert!(differences.is_empty(), "{}", differences.join("\n"));
+        assert!(denials > 1000, "{denials}");
+    });
+}

@@ -1,0 +1,98 @@
+//! A ring and a store on its own have the same users: they must give the same answers.
+
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+
+use crate::client::{Client, strings};
+use crate::grid::Grid;
+use crate::server::programs;
+
+const USERS: &str = "user default on >pw ~* &* +@all\n\
+    user app on >old >new ~app:* %R~shared:* &app:* +@all -@dangerous +sort (%W~log:* +rpush)\n\
+    user open on nopass +ping\n\
+    user gone off >pw ~* +@all";
+
+/// Calls `check` for each store from Redis 7 on, with a ring and a bare store that have these users.
+/// It also gets the bare store's address, and a client that is its default user.
+pub fn with_same_users(users: &str, check: impl Fn(&Grid, SocketAddr, Client)) {
+    for program in programs() {
+        let grid = Grid::start(&program, (1, 1));
+        let (store, mut bare) = grid.bare_store(&program, "bare");
+        if bare.ask("INFO server").contains("redis_version:6.") {
+            continue;
+        }
+        grid.set_users(users);
+        for line in users.lines() {
+            let words = line.replacen("user", "ACL SETUSER", 1);
+            bare.send_words(&words.split(' ').map(str::as_bytes).collect::<Vec<_>>());
+            assert_eq!(bare.answer(), "+OK", "{line}");
+        }
+        check(&grid, ([127, 0, 0, 1], store.port).into(), bare);
+    }
+}
+
+/// Each line is a pipeline of a new client.
+const CONVERSATIONS: &[&str] = &[
+    "GET a; PING; HELLO; HELLO 3; MULTI; ACL WHOAMI; GET; RESET; QUIT",
+    "AUTH x; AUTH app pw; AUTH gone pw; AUTH nobody pw; AUTH a b c; HELLO 2 AUTH app x; GET a",
+    "AUTH pw; ACL WHOAMI; AUTH app old; AUTH app x; ACL WHOAMI; AUTH app new; RESET; GET a",
+    "AUTH open any; PING; ECHO a; ACL WHOAMI; CLIENT ID",
+    "AUTH app new; SET app:a 1; GET app:a; GET b; MGET app:a b; GET shared:a; SET shared:a 1; TYPE shared:a",
+    "AUTH app new; RPUSH log:a 1; LPOP log:a; KEYS *; CONFIG GET save; FLUSHALL; ACL LIST; BLPOP b 0",
+    "AUTH app new; PUBLISH app:c m; PUBLISH c m; SUBSCRIBE app:c c; PSUBSCRIBE app:c*; PSUBSCRIBE app:*",
+    "AUTH app new; MULTI; SET app:m 1; SET m 1; EXEC; GET app:m; EVAL return~1 1 b",
+    "AUTH app new; SORT app:l BY b*; SORT app:l GET app:*; SORT app:l STORE b; SORT app:l BY nosort",
+    "AUTH pw; ACL GETUSER nobody; ACL CAT nosuch; ACL WHOAMI x; ACL DRYRUN nobody GET a; ACL USERS",
+    "AUTH pw; ACL DRYRUN app GET b; ACL DRYRUN app PUBLISH c m; ACL DRYRUN app KEYS a; ACL DRYRUN app x",
+    "AUTH pw; ACL GETUSER app; ACL GETUSER open; ACL GETUSER gone",
+];
+
+/// An answer without the flags and fields of only some stores.
+fn common(answer: &str) -> String {
+    let answer = answer.replace(" \"sanitize-payload\"", "");
+    answer.replace(" \"databases\" \"alldbs\"", "")
+}
+
+#[test]
+fn clients_get_the_answers_of_a_store_with_the_same_users() {
+    with_same_users(USERS, |grid, bare, mut admin| {
+        // The ring has the words of Redis 7.2 and later.
+        let has_old_words = admin.ask("INFO server").contains("redis_version:7.0.");
+        let compared = |answers: String| -> Vec<String> {
+            let code = |it: &str| it.split([' ', '"']).next().unwrap().to_owned();
+            let form = if has_old_words { code } else { common };
+            answers.split("; ").map(form).collect()
+        };
+        for requests in CONVERSATIONS {
+            let [ours, theirs] = [grid.client(0), Client::to(bare)].map(|mut it| it.ask(requests));
+            assert_eq!(compared(ours), compared(theirs), "{requests}");
+        }
+        let [ours, theirs] = [grid.client(0), Client::to(bare)].map(|mut client| {
+            client.ask("HELLO 3 AUTH default pw");
+            client.ask("ACL GETUSER open")
+        });
+        assert_eq!(compared(ours), compared(theirs));
+    });
+}
+
+#[test]
+fn commands_are_in_the_categories_that_stores_have_them_in() {
+    with_same_users("", |grid, _, mut bare| {
+        let mut client = grid.client(0);
+        let categories = strings(&bare.ask("ACL CAT"));
+        let names = |client: &mut Client, category: &str| -> BTreeSet<String> {
+            let names = strings(&client.ask(&format!("ACL CAT {category}")));
+            names.into_iter().collect()
+        };
+        let [ours, theirs] =
+            [&mut client, &mut bare].map(|it| &names(it, "fast") | &names(it, "slow"));
+        // Stores differ in whether `WAIT` blocks, and a ring refuses it.
+        let mut known = &ours & &theirs;
+        known.remove("wait");
+        assert!(known.len() > 350, "{known:?}");
+        for category in categories {
+            let [ours, theirs] = [&mut client, &mut bare].map(|it| &names(it, &category) & &known);
+            assert_eq!(&ours ^ &theirs, BTreeSet::new(), "{category}");
+        }
+    });
+}
