@@ -488,9 +488,6 @@ impl Engine {
         self.settle(now);
     }
 
-    /// Connects to a peer again, at a moment when that loses nothing.
-    pub fn renew_link(&mut self, _now: Now, _id: LinkId) {}
-
     /// Whether all sessions have closed.
     pub fn is_drained(&self) -> bool {
         self.sessions.is_empty()

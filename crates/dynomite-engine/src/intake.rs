@@ -301,7 +301,10 @@ fn next_request(session: &mut Session, limits: &dynomite_protocol::limits::Limit
         match peer.headers.parse(&mut session.inbox) {
             Ok(None) => return Next::Nothing,
             Ok(Some(header)) if header.encrypted => {
-                return Next::Unusable("it encrypts, which is not built".to_owned());
+                return Next::Unusable(
+                    "it encrypts: give this node the peer's secure_server_option and pem_key_file"
+                        .to_owned(),
+                );
             }
             Ok(Some(header)) if header.kind == Kind::Numbers => return Next::Word(header.tag),
             Ok(Some(header)) => {

@@ -17,7 +17,7 @@
 //! | `order/` | one order for a token's writes: leader, log, election, repair |
 //! | `verdict`, `quorum_racks`, `stale_replicas` | which reply wins, and which racks count |
 //! | `resp3/`, `error_text` | the form of answers |
-//! | `link`, `link_events`, `wire`, `fence`, `busy_store`, `membership`, `abilities` | connections to the store and to peers |
+//! | `link`, `link_events`, `renewal`, `wire`, `fence`, `busy_store`, `membership`, `abilities` | connections to the store and to peers |
 //! | `backpressure`, `client_balance`, `limits` | protection against overload |
 //! | `run_state`, `held_writes`, `cut` | the engine's part in a warm-up |
 //! | `numbers`, `overtaken`, `protection` | detecting missed and late writes |
@@ -81,6 +81,7 @@ mod protection;
 mod pubsub;
 mod pxat_fallback;
 mod quorum_racks;
+mod renewal;
 mod resp3;
 mod rewrite;
 mod ring_info;

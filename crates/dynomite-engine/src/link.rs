@@ -26,6 +26,7 @@ use crate::now::millis;
 use crate::numbers::WriteNumber;
 use crate::order::OrderMessage;
 use crate::output::{Attempt, LinkId, Outgoing};
+use crate::renewal::Renewal;
 use crate::transaction::StorePipe;
 
 /// Why a message was sent on a link.
@@ -89,6 +90,8 @@ pub(crate) struct Link {
     pub(crate) same_dc: bool,
     pub(crate) state: LinkState,
     pub(crate) attempt: Attempt,
+    last_attempt: Attempt,
+    pub(crate) renewal: Option<Renewal>,
     backoff: Duration,
     pub(crate) in_flight: VecDeque<InFlight>,
     pub(crate) out: Outgoing,
@@ -175,6 +178,8 @@ impl Link {
                 retry_at: Duration::ZERO,
             },
             attempt: Attempt(0),
+            last_attempt: Attempt(0),
+            renewal: None,
             backoff: PEER_RETRY_MIN,
             in_flight: VecDeque::new(),
             out: Outgoing::default(),
@@ -245,8 +250,13 @@ impl Link {
         self.in_flight.len() >= MAX_LINK_IN_FLIGHT || self.backlog() >= MAX_LINK_UNSENT_BYTES
     }
 
+    pub(crate) fn new_attempt(&mut self) -> Attempt {
+        self.last_attempt = Attempt(self.last_attempt.0.wrapping_add(1));
+        self.last_attempt
+    }
+
     pub(crate) fn connecting(&mut self) -> Attempt {
-        self.attempt = Attempt(self.attempt.0.wrapping_add(1));
+        self.attempt = self.new_attempt();
         self.state = LinkState::Connecting;
         self.attempt
     }
@@ -289,11 +299,16 @@ impl Link {
         if let Some(pipe) = &mut self.pipe {
             pipe.reset();
         }
+        self.forget_input();
+        std::mem::take(&mut self.in_flight)
+    }
+
+    /// Drops what a connection has left incomplete.
+    pub(crate) fn forget_input(&mut self) {
         self.inbox = BytesMut::new();
         self.replies = ReplyParser::default();
         self.headers = HeaderParser::default();
         self.header = None;
-        std::mem::take(&mut self.in_flight)
     }
 
     /// Retries soon: the replicas of a token must find each other at once after a partition.
@@ -413,7 +428,7 @@ impl Link {
                     return Ok(None);
                 };
                 if header.encrypted {
-                    return Err("the peer encrypts, which is not built".to_owned());
+                    return Err("the peer encrypts: give this node the peer's secure_server_option and pem_key_file".to_owned());
                 }
                 if let Some(why) = self.mistaken(Some(&header)) {
                     return Err(why);

@@ -22,7 +22,7 @@ use crate::wire::WireEvent;
 
 /// The health probe. A peer answers it like any read of its own store, so the answer also shows its
 /// run state. Netflix's engine understands it.
-const PROBE: &[u8] = b"*1\r\n$4\r\nPING\r\n";
+pub(crate) static PROBE: Bytes = Bytes::from_static(b"*1\r\n$4\r\nPING\r\n");
 
 impl Engine {
     /// A connection requested by [`Output::Connect`] is up. Returns false if the peer was removed
@@ -34,6 +34,9 @@ impl Engine {
         }
         if id.is_wire() {
             return self.handle_wire(now, id, attempt, WireEvent::Up);
+        }
+        if self.is_next_connection(id, attempt) {
+            return self.drain_link(now, id);
         }
         let fresh = self
             .link_mut(id)
@@ -63,10 +66,8 @@ impl Engine {
             self.handle_wire(now, id, attempt, WireEvent::Bytes(bytes));
             return;
         }
-        let Some(link) = self
-            .link_mut(id)
-            .filter(|link| link.attempt == attempt && link.is_up())
-        else {
+        self.finish_renewal(now, id, attempt);
+        let Some(link) = self.link_mut(id).filter(|link| link.reads_from(attempt)) else {
             return;
         };
         link.receive(now.since_start, bytes);
@@ -74,7 +75,9 @@ impl Engine {
             match link.next_heard() {
                 Ok(None) => break,
                 Ok(Some(Heard::Greeting)) => {
-                    self.introduce(id);
+                    if let Some(token) = self.token_of(id) {
+                        self.introduce(id, self.numbers.given(token));
+                    }
                     self.note_order_link(now, id);
                     self.announce_topics(now, id);
                     self.announce_tracking(now, id);
@@ -101,6 +104,8 @@ impl Engine {
         }
         if id == LinkId::STORE {
             self.flush_store_pipe();
+        } else {
+            self.move_if_drained(now, id);
         }
         self.relieve(now);
         self.settle(now);
@@ -121,6 +126,8 @@ impl Engine {
         if current {
             self.fail_link(now, id);
             self.relieve(now);
+        } else if self.is_next_connection(id, attempt) {
+            self.end_renewal(now, id);
         }
         self.settle(now);
     }
@@ -247,18 +254,18 @@ impl Engine {
             purpose: Purpose::Probe,
             access: Access::Read,
             kind: Kind::Request,
-            payload: &Bytes::from_static(PROBE),
+            payload: &PROBE,
             tag: None,
         };
         self.transmit(now, id, probe);
     }
 
-    /// Sends our ring name and incarnation over a new connection.
-    fn introduce(&mut self, id: LinkId) {
+    /// Sends our ring name and incarnation over a new connection. `given` is the number of the last
+    /// write before it.
+    pub(crate) fn introduce(&mut self, id: LinkId, given: u64) {
         let Some(token) = self.token_of(id) else {
             return;
         };
-        let given = self.numbers.given(token);
         if let Some(ring) = self.settings.ring.as_deref() {
             let ring = dnode::Tag::Ring(ring.into());
             self.tell(id, ring, given);
@@ -380,6 +387,7 @@ impl Engine {
             link.keep_trying();
         }
         let lost = link.down(now.since_start);
+        self.end_renewal(now, id);
         self.flush_store_pipe();
         self.note_order_link(now, id);
         if id != LinkId::STORE {

@@ -117,6 +117,8 @@ pub(crate) struct Outgoing {
     pub(crate) unsent: usize,
     /// Whether the connection is in `Engine::listed`.
     pub(crate) listed: bool,
+    /// The bytes wait for another connection.
+    pub(crate) is_held: bool,
 }
 
 impl Outgoing {
@@ -144,6 +146,9 @@ impl Outgoing {
     }
 
     pub(crate) fn pop(&mut self) -> Option<Bytes> {
+        if self.is_held {
+            return None;
+        }
         if let Some(bytes) = self.whole.pop_front() {
             return Some(bytes);
         }

@@ -123,7 +123,10 @@ impl Engine {
         let link = self
             .link_mut(id)
             .filter(|link| link.takes_requests() && link.order.is_some());
-        let Some(link) = link else { return };
+        let is_notice = matches!(message, OrderMessage::Notice(..));
+        let Some(link) = link.filter(|link| is_notice || !link.is_between_connections()) else {
+            return;
+        };
         link.tell_time(now.since_start);
         let before = link.out.unsent;
         message.write(&mut link.out);

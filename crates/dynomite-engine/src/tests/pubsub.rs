@@ -3,6 +3,7 @@
 use dynomite_protocol::resp::Request;
 
 use super::world::{TIMEOUT, World, ring};
+use crate::LinkId;
 use crate::limits::{MAX_SUBSCRIBER_BYTES, MAX_TOPIC_BYTES, PEER_RETRY_MAX, SUBSCRIBE_PATIENCE};
 
 const CONFIRMED: &str = "*3\r\n$9\r\nsubscribe\r\n$1\r\nc\r\n:1\r\n";
@@ -172,4 +173,20 @@ fn requests_behind_a_waiting_message_run_after_their_client_has_left() {
         (engine.clients, engine.kept_bytes, engine.unread_bytes),
         (1, 0, 0)
     );
+}
+
+#[test]
+fn a_subscriber_gets_its_messages_after_a_renewal_that_succeeds_or_fails() {
+    let mut world = ring(2, 1);
+    let client = subscriber(&mut world, 0);
+    for (is_reached, attempt) in [(false, 1), (true, 3)] {
+        let (now, peer) = (world.now(), LinkId(1));
+        world.nodes[0].engine.renew_link(now, peer);
+        world.cut = if is_reached { vec![] } else { vec![(0, 1)] };
+        world.run();
+        world.cut.clear();
+        assert_eq!(world.nodes[0].engine.link(peer).unwrap().attempt.0, attempt);
+        assert_eq!(world.once(1, "PUBLISH c m"), ":1\r\n");
+        assert_eq!(world.received(client), MESSAGE);
+    }
 }

@@ -5,7 +5,7 @@
 //! | `keyspace`, `store` | the model store: its commands, and its replication |
 //! | `world`, `network` | nodes with their own clocks, and the connections between them |
 //! | `faults`, `sidecar`, `clients` | what acts on the world |
-//! | `calm`, `failures` | scenarios with exact values |
+//! | `calm`, `failures`, `renewal` | scenarios with exact values |
 //! | `chaos`, `load`, `checker` | random faults, and the judges of their results |
 
 mod calm;
@@ -17,6 +17,7 @@ mod faults;
 mod keyspace;
 mod load;
 mod network;
+mod renewal;
 mod sidecar;
 mod store;
 mod world;

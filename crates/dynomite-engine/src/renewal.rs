@@ -1,0 +1,174 @@
+//! Moves a link to a new connection without losing a request, for example when its peer begins to
+//! speak TLS.
+//!
+//! ```text
+//!             dialling         draining                  moved
+//!   old ── in use ────────┬── last probe ── its answer ─┬─ only read ──────┐
+//!   new ── connects ── up ┘   later requests are held   └─ held requests ──┴─ first answer ── in use
+//! ```
+//!
+//! The link stays up for all who use it. Messages of the order are not held but dropped, as when a
+//! connection breaks: the order sends them again. If the new connection fails, the old one stays.
+
+use dynomite_protocol::dnode::Kind;
+
+use crate::engine::Engine;
+use crate::link::{InFlight, Link, Speaks};
+use crate::link_events::PROBE;
+use crate::now::Now;
+use crate::output::{Attempt, Conn, LinkId, Output};
+
+/// How far a link has come on its way to a new connection.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Renewal {
+    /// The connection that the link does not send on: first the new one, then the old one.
+    pub(crate) other: Attempt,
+    stage: Stage,
+}
+
+#[derive(Debug, Clone, Copy)]
+enum Stage {
+    Dialling,
+    Draining {
+        probe: InFlight,
+        /// The highest write number before the held requests.
+        told: u64,
+    },
+    Moved,
+}
+
+impl Link {
+    /// Whether messages of the order would follow a gap.
+    pub(crate) fn is_between_connections(&self) -> bool {
+        self.renewal
+            .is_some_and(|it| !matches!(it.stage, Stage::Dialling))
+    }
+
+    /// Whether bytes of this connection count. Until the peer has read from the new connection, it
+    /// sends messages for subscribers over the old one.
+    pub(crate) fn reads_from(&self, attempt: Attempt) -> bool {
+        let is_old = |it: Renewal| matches!(it.stage, Stage::Moved) && it.other == attempt;
+        self.is_up() && (self.attempt == attempt || self.renewal.is_some_and(is_old))
+    }
+}
+
+impl Engine {
+    /// Replaces the connection to a peer by a new connection. No request fails by that. Does
+    /// nothing for a link that takes no requests yet, or that is being renewed.
+    pub fn renew_link(&mut self, _now: Now, id: LinkId) {
+        let is_ready = |it: &&mut Link| it.peer.is_some() && it.takes_requests();
+        let link = self.link_mut(id).filter(is_ready);
+        let Some(link) = link.filter(|link| link.renewal.is_none()) else {
+            return;
+        };
+        let (attempt, endpoint) = (link.new_attempt(), link.endpoint.clone());
+        link.renewal = Some(Renewal {
+            other: attempt,
+            stage: Stage::Dialling,
+        });
+        self.outputs.push_back(Output::Connect {
+            link: id,
+            attempt,
+            endpoint,
+        });
+    }
+
+    /// Whether this is the new connection of a link that still sends on its old connection.
+    pub(crate) fn is_next_connection(&self, id: LinkId, attempt: Attempt) -> bool {
+        let renewal = self.link(id).and_then(|link| link.renewal);
+        renewal.is_some_and(|it| it.other == attempt && !matches!(it.stage, Stage::Moved))
+    }
+
+    /// The new connection is up. A peer answers in order, so the answer to a probe ends the old one.
+    pub(crate) fn drain_link(&mut self, now: Now, id: LinkId) -> bool {
+        let message = self.next_message;
+        self.probe(now, id);
+        let Some(Some(link)) = self.links.get_mut(id.0 as usize) else {
+            return false;
+        };
+        // A congested link takes no probe.
+        let probe = link.in_flight.back().filter(|last| last.id == message);
+        let (Some(&probe), Some(renewal)) = (probe, &mut link.renewal) else {
+            link.renewal = None;
+            return false;
+        };
+        let told = link.told.unwrap_or(0);
+        renewal.stage = Stage::Draining { probe, told };
+        let to = Conn::Link(id, link.attempt);
+        let last_bytes = std::iter::from_fn(|| link.out.pop());
+        self.outputs
+            .extend(last_bytes.map(|bytes| Output::Send { to, bytes }));
+        link.out.is_held = true;
+        true
+    }
+
+    /// Sends the held requests over the new connection, once the old connection owes no answer.
+    pub(crate) fn move_if_drained(&mut self, now: Now, id: LinkId) {
+        let Some(link) = self.link_mut(id) else {
+            return;
+        };
+        let Some(Renewal {
+            other,
+            stage: Stage::Draining { probe, told },
+        }) = link.renewal
+        else {
+            return;
+        };
+        if link.in_flight.front().is_some_and(|it| it.id <= probe.id) {
+            return;
+        }
+        link.renewal = Some(Renewal {
+            other: std::mem::replace(&mut link.attempt, other),
+            stage: Stage::Moved,
+        });
+        // The peer is known, so nothing waits for its greeting. The probe comes first and has the
+        // lowest id, as on every new connection.
+        let (mut held, told_in_all) = (std::mem::take(&mut link.out), link.told.take());
+        link.send(probe, Kind::Request, &PROBE);
+        link.in_flight.rotate_right(1);
+        link.told = Some(told);
+        if link.is_counted() && link.speaks == Speaks::Numbers {
+            self.introduce(id, told);
+            self.announce_topics(now, id);
+        }
+        if let Some(link) = self.link_mut(id) {
+            (held.is_held, link.told) = (false, told_in_all);
+            while let Some(bytes) = held.pop() {
+                link.out.push(&bytes);
+            }
+        }
+        self.list(Conn::Link(id, other));
+    }
+
+    /// Ends a renewal with the first bytes of the new connection.
+    pub(crate) fn finish_renewal(&mut self, now: Now, id: LinkId, attempt: Attempt) {
+        let is_new = |it: &&mut Link| it.attempt == attempt && it.renewal.is_some();
+        if let Some(link) = self.link_mut(id).filter(is_new)
+            && matches!(link.renewal.map(|it| it.stage), Some(Stage::Moved))
+        {
+            link.forget_input();
+            self.end_renewal(now, id);
+        }
+    }
+
+    /// Drops the other connection, and goes on with the connection that the link sends on.
+    pub(crate) fn end_renewal(&mut self, now: Now, id: LinkId) {
+        let Some(link) = self.link_mut(id) else {
+            return;
+        };
+        let has_gap = link.is_between_connections();
+        let Some(Renewal { other, .. }) = link.renewal.take() else {
+            return;
+        };
+        link.out.is_held = false;
+        let own = Conn::Link(id, link.attempt);
+        self.list(own);
+        self.outputs.push_back(Output::Disconnect {
+            link: id,
+            attempt: other,
+        });
+        if has_gap && self.link(id).is_some_and(Link::is_up) {
+            self.note_order_link(now, id);
+        }
+    }
+}
