@@ -10,6 +10,7 @@
 //! One thread serves all requests. A turn reads each ready socket once and then writes, so that all
 //! bytes ready for one connection leave in one write.
 
+mod ciphered;
 mod connection;
 mod connections;
 mod dial;
@@ -38,6 +39,7 @@ use crate::event::{ClearLinkTo, DriverEvent, EventSender};
 use crate::handshake::Port;
 use crate::limits::{ACCEPTS_PER_TURN, DRAIN, EVENTS_PER_TURN, MAX_EVENTS, MEET_PEERS, READ_BYTES};
 use crate::listen::Listener;
+use crate::netflix_cipher::NetflixCipher;
 use crate::settings::settings;
 use crate::{background, listen, seeds_provider};
 use connection::{Connection, Party};
@@ -68,6 +70,7 @@ pub(crate) fn run(config: &Config, access: Access, source: AccessSource) -> anyh
         connections: Connections::new(poll.registry().try_clone()?),
         doors: Doors::new(config.backlog),
         links: Links::new(config),
+        cipher: NetflixCipher::new(config)?,
         cuts: HashMap::new(),
         scratch: vec![0; READ_BYTES],
         stop_by: None,
@@ -105,6 +108,8 @@ struct Driver {
     connections: Connections,
     doors: Doors,
     links: Links,
+    /// `None` without a `secure_server_option`.
+    cipher: Option<NetflixCipher>,
     /// Admin requests that wait for a cut.
     cuts: HashMap<CutId, oneshot::Sender<AdminAnswer>>,
     /// Every read goes through this buffer.
@@ -265,8 +270,10 @@ impl Driver {
         match output {
             Output::Send { to, bytes } => {
                 if let Some((key, connection)) = self.connection(to) {
-                    connection.push(bytes);
-                    self.connections.queue_write(key);
+                    match connection.push(bytes) {
+                        Ok(()) => self.connections.queue_write(key),
+                        Err(error) => self.cipher_failed(to, &error),
+                    }
                 }
             }
             Output::PauseRead(id) => self.pause(id, true),
@@ -360,8 +367,13 @@ impl Driver {
             Some(arrival.bytes)
         };
         // The clock is read after the bytes: a lease must hold when a request has arrived.
+        let bytes = bytes.filter(|bytes| !bytes.is_empty());
+        let bytes = match bytes.map(|bytes| self.decipher(key, bytes)).transpose() {
+            Ok(bytes) => bytes,
+            Err(error) => return self.cipher_failed(owner, &error),
+        };
         let now = self.clock.now();
-        match (owner, bytes.filter(|bytes| !bytes.is_empty())) {
+        match (owner, bytes) {
             (Conn::Session(id), Some(bytes)) => self.engine.handle_session_bytes(now, id, bytes),
             (Conn::Link(id, attempt), Some(bytes)) => {
                 self.engine.handle_link_bytes(now, id, attempt, bytes);

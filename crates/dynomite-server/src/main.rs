@@ -7,6 +7,7 @@
 //! | `background`, `event` | the thread for all that may wait |
 //! | `listen`, `socket`, `driver/` | accepting, dialling, reading and writing |
 //! | `access/`, `handshake` | the access file, and TLS with clients and peers |
+//! | `netflix_cipher/` | the encryption of Netflix's engine, for peers without TLS |
 //! | `seeds_provider` | polling for the list of peers |
 //! | `admin/` | the admin port: routes, `/info` and metrics |
 //! | `limits` | limits and timeouts |
@@ -22,6 +23,7 @@ mod handshake;
 mod limits;
 mod listen;
 mod logging;
+mod netflix_cipher;
 mod open_files;
 mod seeds_provider;
 mod settings;

@@ -2,6 +2,7 @@
 
 mod directive;
 mod parse;
+mod secure;
 
 use std::time::Duration;
 
@@ -11,6 +12,7 @@ use crate::seeds::Seed;
 use crate::token::Token;
 
 pub use parse::{ConfigError, check_directive};
+pub use secure::SecureLinks;
 
 /// An address to listen on or to connect to.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -86,6 +88,12 @@ pub struct Config {
     pub write_consistency: Consistency,
     /// Pending connections a listener keeps.
     pub backlog: u32,
+    /// The links that use the encryption of Netflix's engine.
+    pub secure_links: SecureLinks,
+    /// The path of the RSA key that all nodes share for that encryption.
+    pub pem_key_file: String,
+    /// The size of a buffer in Netflix's engine, which encrypts each buffer separately.
+    pub mbuf_size: usize,
     /// Own key: the state at start.
     pub start_state: StartState,
     /// Own key: writes are given absolute times and explicit stream ids before they fan out.

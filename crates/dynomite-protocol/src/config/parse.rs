@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde_yaml::Value;
 
 use super::directive::Directive;
-use super::{Config, Endpoint, SeedProvider, StartState};
+use super::{Config, Endpoint, SecureLinks, SeedProvider, StartState};
 use crate::consistency::Consistency;
 use crate::hash::{Hash, HashTag, Placement};
 use crate::limits::{DEFAULT_MAX_REQUEST, MAX_CONFIG_FILE};
@@ -55,8 +55,6 @@ const WITHOUT_EFFECT: &[&str] = &[
     "env",
     "local_peer_connections",
     "max_msgs",
-    "mbuf_size",
-    "pem_key_file",
     "preconnect",
     "recon_iv_file",
     "recon_key_file",
@@ -67,6 +65,11 @@ const WITHOUT_EFFECT: &[&str] = &[
     "server_retry_timeout",
     "stats_interval",
 ];
+
+/// Keys that have an effect only with a `secure_server_option`.
+const ONLY_FOR_ENCRYPTION: &[&str] = &["mbuf_size", "pem_key_file"];
+
+const DEFAULT_MBUF_SIZE: usize = 16_384;
 
 /// The directives read so far; required keys may still be missing.
 struct Draft {
@@ -106,6 +109,9 @@ impl Draft {
                 read_consistency: Consistency::DcOne,
                 write_consistency: Consistency::DcOne,
                 backlog: 512,
+                secure_links: SecureLinks::None,
+                pem_key_file: "conf/dynomite.pem".to_owned(),
+                mbuf_size: DEFAULT_MBUF_SIZE,
                 start_state: StartState::Normal,
                 deterministic_writes: true,
                 netflix_peers: false,
@@ -140,7 +146,12 @@ impl Draft {
             "backlog" => {
                 config.backlog = u32::try_from(entry.number(1, 65_535)?).unwrap_or(512);
             }
-            "secure_server_option" => unsecured(entry)?,
+            "secure_server_option" => config.secure_links = secure_links(entry)?,
+            "pem_key_file" => config.pem_key_file = entry.text()?,
+            "mbuf_size" => {
+                let bytes = entry.number(512, 512_000)?;
+                config.mbuf_size = usize::try_from(bytes).unwrap_or(DEFAULT_MBUF_SIZE);
+            }
             "enable_gossip" => switched_off(entry, "a broken gossip keeps nodes from serving")?,
             "read_repairs_enabled" => switched_off(entry, "read repairs are not built")?,
             "start_state" => config.start_state = start_state(entry)?,
@@ -211,6 +222,12 @@ impl FromStr for Config {
                 return Err(ConfigError::Shape);
             };
             draft.take(&Directive { key, value })?;
+        }
+        if draft.rest.secure_links == SecureLinks::None {
+            let unused = ONLY_FOR_ENCRYPTION
+                .iter()
+                .filter(|key| directives.contains_key(key));
+            draft.rest.remarks.extend(unused.map(|key| no_effect(key)));
         }
         draft.finish()
     }
@@ -321,14 +338,16 @@ fn start_state(entry: &Directive<'_>) -> Result<StartState, ConfigError> {
     }
 }
 
-/// Rejects encryption settings: silently sending clear text would be worse than not starting.
-fn unsecured(entry: &Directive<'_>) -> Result<(), ConfigError> {
+/// Netflix's engine takes a misspelt value for `none`. Not starting is better than clear text.
+fn secure_links(entry: &Directive<'_>) -> Result<SecureLinks, ConfigError> {
     match entry.text()?.as_str() {
-        "none" => Ok(()),
-        "rack" | "datacenter" | "all" => {
-            Err(entry.wrong("must be none: encryption between peers is not built"))
-        }
-        other => Err(entry.wrong(format!("must be none, not `{other}`"))),
+        "none" => Ok(SecureLinks::None),
+        "datacenter" => Ok(SecureLinks::Datacenter),
+        "rack" => Ok(SecureLinks::Rack),
+        "all" => Ok(SecureLinks::All),
+        other => Err(entry.wrong(format!(
+            "must be none, datacenter, rack or all, not `{other}`"
+        ))),
     }
 }
 
@@ -345,14 +364,11 @@ fn without_effect(entry: &Directive<'_>, config: &mut Config) -> Result<(), Conf
         "auto_eject_hosts" | "preconnect" => {
             entry.flag()?;
         }
-        "distribution" | "env" | "pem_key_file" | "recon_key_file" | "recon_iv_file" => {
+        "distribution" | "env" | "recon_key_file" | "recon_iv_file" => {
             entry.text()?;
         }
         "redis" => {
             return Err(entry.wrong("is not a directive of dynomite: use `data_store: 0`"));
-        }
-        "mbuf_size" => {
-            entry.number(512, 512_000)?;
         }
         "max_msgs" => {
             entry.number(100_000, 1_000_000)?;
@@ -361,8 +377,10 @@ fn without_effect(entry: &Directive<'_>, config: &mut Config) -> Result<(), Conf
             entry.number(0, u64::from(u32::MAX))?;
         }
     }
-    config
-        .remarks
-        .push(format!("directive \"{}\" has no effect", entry.key));
+    config.remarks.push(no_effect(entry.key));
     Ok(())
+}
+
+fn no_effect(key: &str) -> String {
+    format!("directive \"{key}\" has no effect")
 }

@@ -92,6 +92,23 @@ fn what_is_left_out_has_the_defaults_of_the_original() {
 }
 
 #[test]
+fn the_secure_option_chooses_the_encrypted_links() {
+    let peers = ["dc1-a:dc1", "dc1-b:dc1", "dc1-a:dc2"];
+    let peers = peers.map(|place| format!("h:1:{place}:7").parse::<Seed>().unwrap());
+    for (option, expected) in [
+        ("none", [false, false, false]),
+        ("datacenter", [false, false, true]),
+        ("rack", [false, true, true]),
+        ("all", [true, true, true]),
+    ] {
+        let config = with(&format!("secure_server_option: {option}")).unwrap();
+        let encrypted = peers.each_ref().map(|peer| config.encrypts_link_to(peer));
+        assert_eq!(encrypted, expected, "{option}");
+        assert_eq!(config.remarks.is_empty(), option != "none", "{option}");
+    }
+}
+
+#[test]
 fn every_refusal_names_the_directive_and_the_remedy() {
     for (line, expected) in [
         ("nonsense: 1", "directive \"nonsense\" is unknown"),
@@ -112,7 +129,7 @@ fn every_refusal_names_the_directive_and_the_remedy() {
         ("data_store: 1", "memcache"),
         ("data_store: redis", "plain digits"),
         ("redis: true", "data_store: 0"),
-        ("secure_server_option: all", "must be none"),
+        ("secure_server_option: dc", "none, datacenter, rack or all"),
         ("read_consistency: DC_EACH_SAFE_QUORUM", "DC_SAFE_QUORUM"),
         ("enable_gossip: true", "must be false"),
         ("start_state: joining", "normal or standby"),

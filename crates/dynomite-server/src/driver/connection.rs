@@ -8,6 +8,7 @@ use dynomite_engine::Conn;
 
 use crate::handshake::{Port, Secured};
 use crate::limits::PIECES_PER_WRITE;
+use crate::netflix_cipher::{CipherError, CipherLayer};
 use crate::socket::{Socket, would_block};
 
 /// The other side of a connection.
@@ -38,6 +39,8 @@ pub(super) struct Arrival {
 pub(super) struct Connection {
     pub(super) socket: Socket,
     pub(super) transport: Transport,
+    /// The encryption of Netflix's engine. It authenticates nobody, so the transport counts as clear.
+    pub(super) cipher: Option<Box<CipherLayer>>,
     pub(super) party: Party,
     /// The engine's name for it; `None` once the engine has forgotten it.
     pub(super) owner: Option<Conn>,
@@ -67,6 +70,7 @@ impl Connection {
         Self {
             socket,
             transport: Transport::Clear,
+            cipher: None,
             party,
             owner: Some(owner),
             unwritten: VecDeque::new(),
@@ -126,10 +130,14 @@ impl Connection {
         Ok(arrival)
     }
 
-    pub(super) fn push(&mut self, bytes: Bytes) {
+    pub(super) fn push(&mut self, mut bytes: Bytes) -> Result<(), CipherError> {
+        if let Some(cipher) = &mut self.cipher {
+            bytes = cipher.encrypt(bytes)?;
+        }
         if !bytes.is_empty() {
             self.unwritten.push_back(bytes);
         }
+        Ok(())
     }
 
     pub(super) fn has_unwritten(&self) -> bool {
@@ -150,7 +158,7 @@ impl Connection {
                 Err(error) => return Err(error),
             }
         }
-        Ok(total)
+        Ok(self.cipher.as_mut().map_or(total, |it| it.sent(total)))
     }
 
     /// `None` when nothing is left. Bytes are encrypted only when the earlier records have left,

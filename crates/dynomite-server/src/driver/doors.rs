@@ -177,7 +177,11 @@ impl Driver {
                 self.refuse_clear(key, id, port);
                 return None;
             }
-            _ => return Some(bytes),
+            (Port::Peers, _) => {
+                self.accept_ciphered(key);
+                return Some(bytes);
+            }
+            (Port::Clients, _) => return Some(bytes),
         };
         if let Some(offer) = offer {
             self.begin_handshake(key, id, port, bytes, offer);

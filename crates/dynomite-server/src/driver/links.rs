@@ -22,6 +22,8 @@ pub(super) struct Links {
     clear: BTreeMap<LinkId, ClearLink>,
     /// The last logged reason why a link has no TLS: a peer fails the same way at every retry.
     logged: BTreeMap<LinkId, String>,
+    /// The last logged reason why `pem_key_file` is unusable.
+    logged_key: Option<String>,
 }
 
 /// A link to a peer without TLS.
@@ -42,6 +44,7 @@ impl Links {
             connecting: BTreeMap::new(),
             clear: BTreeMap::new(),
             logged: BTreeMap::new(),
+            logged_key: None,
         }
     }
 
@@ -130,7 +133,17 @@ impl Driver {
                 tracing::warn!(link = %endpoint, why, "a peer is connected without TLS");
             }
         }
-        let connection = Connection::clear(socket, Party::Dialled, owner);
+        let mut connection = Connection::clear(socket, Party::Dialled, owner);
+        match self.cipher_for_link(id) {
+            Ok(cipher) => connection.cipher = cipher.map(Box::new),
+            Err(error) => {
+                let why = error.to_string();
+                if self.links.logged_key.replace(why.clone()).as_ref() != Some(&why) {
+                    tracing::warn!(link = %endpoint, why, "a peer cannot be connected");
+                }
+                return self.fail_link(id, attempt, LinkFailure::Unreachable(why));
+            }
+        }
         if self.add_link(id, attempt, connection) {
             let link = ClearLink {
                 attempt,

@@ -1,0 +1,31 @@
+//! `secure_server_option`: which links use the encryption of Netflix's engine.
+
+use super::Config;
+use crate::seeds::Seed;
+
+/// The links that a node encrypts when it connects.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub enum SecureLinks {
+    /// No link.
+    #[default]
+    None,
+    /// Links to other datacenters.
+    Datacenter,
+    /// Links to other racks and to other datacenters.
+    Rack,
+    /// Links to all peers.
+    All,
+}
+
+impl Config {
+    /// Whether `secure_server_option` asks to encrypt the link from this node to `peer`.
+    pub fn encrypts_link_to(&self, peer: &Seed) -> bool {
+        let is_remote = peer.datacenter != self.datacenter;
+        match self.secure_links {
+            SecureLinks::None => false,
+            SecureLinks::Datacenter => is_remote,
+            SecureLinks::Rack => is_remote || peer.rack != self.rack,
+            SecureLinks::All => true,
+        }
+    }
+}

@@ -1,0 +1,51 @@
+//! Puts the encryption of Netflix's engine on the connections of peers without TLS.
+
+use std::io;
+
+use bytes::BytesMut;
+use dynomite_engine::{Conn, LinkId};
+
+use super::Driver;
+use super::connections::ConnectionKey;
+use crate::netflix_cipher::{CipherError, CipherLayer};
+
+impl Driver {
+    /// A peer has connected without TLS.
+    pub(super) fn accept_ciphered(&mut self, key: ConnectionKey) {
+        if let (Some(cipher), Some(connection)) = (&self.cipher, self.connections.get_mut(key)) {
+            connection.cipher = Some(Box::new(cipher.accept()));
+        }
+    }
+
+    /// The layer for a new link to a peer without TLS; `None` if the link stays clear.
+    pub(super) fn cipher_for_link(&self, id: LinkId) -> Result<Option<CipherLayer>, CipherError> {
+        let Some(cipher) = &self.cipher else {
+            return Ok(None);
+        };
+        // The engine sends nothing to a peer that it has removed.
+        let links = self.engine.report().links;
+        let peer = links.into_iter().find(|link| link.id == id);
+        let peer = peer.and_then(|link| link.peer);
+        peer.map_or(Ok(None), |peer| cipher.connect(&peer))
+    }
+
+    pub(super) fn decipher(
+        &mut self,
+        key: ConnectionKey,
+        bytes: BytesMut,
+    ) -> Result<BytesMut, CipherError> {
+        let connection = self.connections.get_mut(key);
+        match connection.and_then(|it| it.cipher.as_mut()) {
+            Some(cipher) => cipher.decrypt(bytes),
+            None => Ok(bytes),
+        }
+    }
+
+    pub(super) fn cipher_failed(&mut self, owner: Conn, error: &CipherError) {
+        let why = error.to_string();
+        if let Conn::Link(id, _) = owner {
+            self.engine.note_link_trouble(id, &why);
+        }
+        self.broken(owner, &io::Error::new(io::ErrorKind::InvalidData, why));
+    }
+}

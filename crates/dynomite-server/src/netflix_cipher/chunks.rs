@@ -1,0 +1,101 @@
+//! AES for one payload. Netflix's engine encrypts each of its buffers as a chunk of its own:
+//! AES-128-CBC with PKCS #7 padding, and the key as initialisation vector. Nothing marks the end
+//! of a chunk, so a receiver expects every chunk but the last to be full.
+
+use aes::Aes128;
+use aes::cipher::block_padding::{NoPadding, Pkcs7};
+use aes::cipher::{BlockModeDecrypt as _, BlockModeEncrypt as _, InnerIvInit as _, KeyInit as _};
+use bytes::{BufMut as _, Bytes, BytesMut};
+use dynomite_protocol::resp::ReplyParser;
+
+use super::shared_key::ConnectionKey;
+use super::uneven_chunks;
+
+/// Bytes of an AES block.
+pub(super) const BLOCK: usize = 16;
+
+/// Bytes of `mbuf_size` that Netflix's engine keeps for itself, on a 64-bit machine.
+const MBUF_HEADER: usize = 64;
+
+/// The cipher of one connection, for both directions.
+pub(super) struct ChunkCipher {
+    aes: Aes128,
+    vector: [u8; BLOCK],
+    /// Clear bytes of a full chunk: whole blocks, so that its padding is one further block.
+    pub(super) full: usize,
+}
+
+impl ChunkCipher {
+    pub(super) fn new(key: &ConnectionKey, mbuf_size: usize) -> Self {
+        let key: [u8; BLOCK] = std::array::from_fn(|at| key[at]);
+        Self {
+            aes: Aes128::new(&key.into()),
+            vector: key,
+            full: (mbuf_size - MBUF_HEADER) / BLOCK * BLOCK,
+        }
+    }
+
+    pub(super) fn encrypted_length(&self, clear: &[u8]) -> usize {
+        clear.chunks(self.full).map(padded_length).sum()
+    }
+
+    /// Appends the encrypted payload.
+    pub(super) fn encrypt(&self, clear: &[u8], out: &mut BytesMut) {
+        out.reserve(self.encrypted_length(clear));
+        for chunk in clear.chunks(self.full) {
+            let start = out.len();
+            out.put_slice(chunk);
+            out.resize(start + padded_length(chunk), 0);
+            cbc::Encryptor::inner_iv_init(&self.aes, &self.vector.into())
+                .encrypt_padded::<Pkcs7>(&mut out[start..], chunk.len())
+                .expect("the buffer has room for the padding");
+        }
+    }
+
+    /// The payload, if it is exactly one RESP message. That check is all that can reveal a wrong
+    /// guess of the chunks, or damage.
+    pub(super) fn decrypt(&self, encrypted: &[u8]) -> Option<Bytes> {
+        let uneven = || uneven_chunks::decrypt(self, encrypted).and_then(one_message);
+        let even = self.decrypt_full_chunks(encrypted).and_then(one_message);
+        even.or_else(uneven)
+    }
+
+    fn decrypt_full_chunks(&self, encrypted: &[u8]) -> Option<BytesMut> {
+        let mut clear = BytesMut::with_capacity(encrypted.len());
+        for (index, chunk) in encrypted.chunks(self.full + BLOCK).enumerate() {
+            let start = index * self.full;
+            if clear.len() != start {
+                return None;
+            }
+            clear.put_slice(chunk);
+            let length = cbc::Decryptor::inner_iv_init(&self.aes, &self.vector.into())
+                .decrypt_padded::<Pkcs7>(&mut clear[start..])
+                .ok()?
+                .len();
+            clear.truncate(start + length);
+        }
+        Some(clear)
+    }
+
+    /// Decrypts one block, with its padding. The first block of a chunk has no `previous` block.
+    pub(super) fn decrypt_block(
+        &self,
+        previous: Option<[u8; BLOCK]>,
+        mut block: [u8; BLOCK],
+    ) -> Option<[u8; BLOCK]> {
+        let vector = previous.unwrap_or(self.vector);
+        cbc::Decryptor::inner_iv_init(&self.aes, &vector.into())
+            .decrypt_padded::<NoPadding>(&mut block)
+            .ok()?;
+        Some(block)
+    }
+}
+
+fn padded_length(chunk: &[u8]) -> usize {
+    (chunk.len() / BLOCK + 1) * BLOCK
+}
+
+fn one_message(mut clear: BytesMut) -> Option<Bytes> {
+    let message = ReplyParser::default().parse(&mut clear, usize::MAX).ok()?;
+    message.filter(|_| clear.is_empty())
+}

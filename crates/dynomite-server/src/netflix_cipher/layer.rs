@@ -1,0 +1,170 @@
+//! One connection: encrypts the messages that the engine sends, and decrypts the peer's messages.
+
+use std::rc::Rc;
+
+use bytes::{Bytes, BytesMut};
+use dynomite_protocol::dnode::RawHeader;
+
+use super::CipherError;
+use super::chunks::ChunkCipher;
+use super::frames::{Frames, has_payload};
+use super::shared_key::KeyFile;
+
+/// The `data` of a message without a tag.
+const NO_TAG: &[u8] = b"d";
+
+enum Mode {
+    /// The first message of an accepted connection decides.
+    Undecided {
+        key: Rc<KeyFile>,
+        mbuf_size: usize,
+    },
+    /// Bytes pass unread, so a clear link costs nothing.
+    Clear,
+    Encrypted(Box<ChunkCipher>),
+}
+
+/// The messages of one direction.
+#[derive(Default)]
+struct Direction {
+    frames: Frames,
+    /// The header whose payload has not arrived.
+    header: Option<RawHeader>,
+}
+
+impl Direction {
+    fn next(&mut self) -> Result<Option<(RawHeader, Bytes)>, CipherError> {
+        if self.header.is_none() {
+            self.header = self.frames.header()?;
+        }
+        let Some(header) = &self.header else {
+            return Ok(None);
+        };
+        let payload = self.frames.payload(header)?;
+        Ok(payload.and_then(|payload| Some((self.header.take()?, payload))))
+    }
+}
+
+/// The encryption of one connection. After an error, the connection must be closed.
+pub(crate) struct CipherLayer {
+    mode: Mode,
+    /// The RSA block with the connection's key, until the first message takes it along.
+    key_block: Option<Vec<u8>>,
+    /// We have connected, and the other side has sent nothing yet.
+    awaits_first_byte: bool,
+    incoming: Direction,
+    outgoing: Direction,
+    /// Bytes from the engine that it still counts as unsent.
+    unsent_clear: usize,
+    /// Bytes for the peer that the socket has not taken.
+    unsent_encrypted: usize,
+}
+
+impl CipherLayer {
+    fn new(mode: Mode, key_block: Option<Vec<u8>>) -> Self {
+        Self {
+            mode,
+            awaits_first_byte: key_block.is_some(),
+            key_block,
+            incoming: Direction::default(),
+            outgoing: Direction::default(),
+            unsent_clear: 0,
+            unsent_encrypted: 0,
+        }
+    }
+
+    pub(super) fn accepting(key: Rc<KeyFile>, mbuf_size: usize) -> Self {
+        Self::new(Mode::Undecided { key, mbuf_size }, None)
+    }
+
+    pub(super) fn connecting(shared: &KeyFile, mbuf_size: usize) -> Result<Self, CipherError> {
+        let (key, block) = shared.load()?.new_connection_key()?;
+        let cipher = Box::new(ChunkCipher::new(&key, mbuf_size));
+        Ok(Self::new(Mode::Encrypted(cipher), Some(block)))
+    }
+
+    /// Takes the engine's bytes, in any pieces. Returns the messages that are complete, for the peer.
+    pub(crate) fn encrypt(&mut self, clear: Bytes) -> Result<Bytes, CipherError> {
+        self.unsent_clear += clear.len();
+        let Mode::Encrypted(cipher) = &self.mode else {
+            self.unsent_encrypted += clear.len();
+            return Ok(clear);
+        };
+        self.outgoing.frames.push(&clear);
+        let mut out = BytesMut::new();
+        while let Some((mut header, payload)) = self.outgoing.next()? {
+            if let Some(mut block) = self.key_block.take() {
+                if header.data != NO_TAG {
+                    block.append(&mut header.data);
+                }
+                header.data = block;
+            }
+            header.encrypted = true;
+            header.payload = cipher.encrypted_length(&payload) as u64;
+            header.write(&mut out);
+            cipher.encrypt(&payload, &mut out);
+        }
+        self.unsent_encrypted += out.len();
+        Ok(out.freeze())
+    }
+
+    /// The socket has taken `count` bytes. Returns the count to report to the engine, which knows
+    /// only clear bytes. The engine's backlog is zero exactly when the socket has taken everything.
+    pub(crate) fn sent(&mut self, count: usize) -> usize {
+        self.unsent_encrypted = self.unsent_encrypted.saturating_sub(count);
+        let sent = self.unsent_clear.saturating_sub(self.unsent_encrypted);
+        self.unsent_clear -= sent;
+        sent
+    }
+
+    /// Takes the peer's bytes, in any pieces. Returns the messages that are complete, for the
+    /// engine. The engine should get an empty result too: it shows that the peer is alive.
+    pub(crate) fn decrypt(&mut self, bytes: BytesMut) -> Result<BytesMut, CipherError> {
+        // An error line is no message. The engine knows what to tell a person about it.
+        let is_refusal = std::mem::take(&mut self.awaits_first_byte)
+            && matches!(bytes.first(), Some(b'-' | b'+'));
+        if is_refusal || matches!(self.mode, Mode::Clear) {
+            return Ok(bytes);
+        }
+        self.incoming.frames.push(&bytes);
+        let mut out = BytesMut::new();
+        self.decide(&mut out)?;
+        let Mode::Encrypted(cipher) = &self.mode else {
+            return Ok(out);
+        };
+        while let Some((mut header, mut payload)) = self.incoming.next()? {
+            if header.encrypted && has_payload(header.kind) {
+                payload = cipher.decrypt(&payload).ok_or(CipherError::Payload)?;
+            }
+            header.encrypted = false;
+            header.payload = payload.len() as u64;
+            header.write(&mut out);
+            out.extend_from_slice(&payload);
+        }
+        Ok(out)
+    }
+
+    /// Reads the first header of an accepted connection. Only this header may bring a key, so a
+    /// connection costs at most one RSA decryption.
+    fn decide(&mut self, out: &mut BytesMut) -> Result<(), CipherError> {
+        let Mode::Undecided { key, mbuf_size } = &self.mode else {
+            return Ok(());
+        };
+        let Some(mut header) = self.incoming.frames.header()? else {
+            return Ok(());
+        };
+        if !header.encrypted {
+            header.write(out);
+            out.unsplit(self.incoming.frames.take_rest());
+            self.mode = Mode::Clear;
+            return Ok(());
+        }
+        let key = key.load()?.take_connection_key(&mut header.data)?;
+        if header.data.is_empty() {
+            header.data = NO_TAG.to_vec();
+        }
+        self.mode = Mode::Encrypted(Box::new(ChunkCipher::new(&key, *mbuf_size)));
+        self.incoming.header = Some(header);
+        Ok(())
+    }
+}

@@ -1,0 +1,98 @@
+//! The encryption of Netflix's engine (`secure_server_option`), as a layer between the engine and
+//! a peer's connection. The engine reads and writes only clear messages.
+//!
+//! ```text
+//!   connects                                                       accepts
+//!      │ flags 1, data: RSA(connection's key) [tag], AES(payload) ───▶│
+//!      │ flags 1, data: tag,                         AES(payload) ───▶│
+//!      │◀─────────────────────────── flags 1, data: tag, AES(payload) │
+//! ```
+//!
+//! Netflix's engine ignores the bytes after the RSA block, so our first tag fits there. It would
+//! take a later tag of several bytes for a new key, but the engine sends those tags only to our
+//! engines. Headers and tags stay clear. Nothing authenticates a peer or a message.
+//!
+//! | files, in reading order | contents |
+//! |---|---|
+//! | `shared_key` | the RSA key of all nodes, which encrypts a connection's key |
+//! | `layer` | one connection: clear messages to encrypted messages, and back |
+//! | `frames` | splitting a stream into messages |
+//! | `chunks`, `uneven_chunks` | AES for one payload |
+
+mod chunks;
+mod frames;
+mod layer;
+mod shared_key;
+mod uneven_chunks;
+
+use std::rc::Rc;
+
+use anyhow::Context as _;
+use dynomite_protocol::config::{Config, SecureLinks};
+use dynomite_protocol::dnode::PeerProtocolError;
+use dynomite_protocol::resp::ProtocolError;
+use dynomite_protocol::seeds::Seed;
+
+pub(crate) use layer::CipherLayer;
+use shared_key::KeyFile;
+
+/// Why a connection cannot be used any longer.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum CipherError {
+    #[error(
+        "secure_server_option needs the RSA key that all nodes share, but pem_key_file '{path}' {why}"
+    )]
+    KeyFile { path: String, why: String },
+    /// One error for all causes: the cause would help an attacker to decrypt the key.
+    #[error("cannot decrypt the peer's key: give all nodes the same pem_key_file")]
+    PeerKey,
+    /// One error for all causes, for the same reason.
+    #[error("cannot decrypt a message of the peer: give all nodes the same mbuf_size")]
+    Payload,
+    #[error("the peer announces an encrypted message of more than {0} bytes")]
+    TooLarge(usize),
+    #[error("cannot make a key for the connection: {0}")]
+    NewKey(String),
+    #[error(transparent)]
+    Header(#[from] PeerProtocolError),
+    #[error(transparent)]
+    Resp(#[from] ProtocolError),
+}
+
+/// Gives peer connections their layer, as `secure_server_option` asks.
+pub(crate) struct NetflixCipher {
+    config: Config,
+    key: Rc<KeyFile>,
+}
+
+impl NetflixCipher {
+    /// `None` if nothing is encrypted. With `datacenter`, the key may be missing until a node of
+    /// another datacenter is known.
+    pub(crate) fn new(config: &Config) -> anyhow::Result<Option<Self>> {
+        let is_key_needed = match config.secure_links {
+            SecureLinks::None => return Ok(None),
+            SecureLinks::Datacenter => config.seeds.iter().any(|it| config.encrypts_link_to(it)),
+            SecureLinks::Rack | SecureLinks::All => true,
+        };
+        let key = Rc::new(KeyFile::new(&config.pem_key_file));
+        if is_key_needed {
+            key.load().context("cannot encrypt links to peers")?;
+        }
+        let config = config.clone();
+        Ok(Some(Self { config, key }))
+    }
+
+    /// The layer for a connection that a peer has made. The peer decides whether it is encrypted.
+    pub(crate) fn accept(&self) -> CipherLayer {
+        CipherLayer::accepting(Rc::clone(&self.key), self.config.mbuf_size)
+    }
+
+    /// The layer for our connection to `peer`; `None` if that link stays clear.
+    pub(crate) fn connect(&self, peer: &Seed) -> Result<Option<CipherLayer>, CipherError> {
+        let layer = || CipherLayer::connecting(&self.key, self.config.mbuf_size);
+        self.config.encrypts_link_to(peer).then(layer).transpose()
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,110 @@
+//! The RSA key that all nodes share. It encrypts the key of each connection, with OAEP and SHA-1.
+
+use std::cell::OnceCell;
+use std::fs::File;
+use std::io::Read as _;
+
+use rsa::pkcs1::DecodeRsaPrivateKey as _;
+use rsa::pkcs8::DecodePrivateKey as _;
+use rsa::traits::PublicKeyParts as _;
+use rsa::{Generate as _, PrivateKey};
+use sha1::Sha1;
+
+use super::CipherError;
+
+/// Bytes of a key file that are read.
+const MAX_KEY_FILE: u64 = 64 * 1024;
+
+/// Bits of the largest key. Every new connection costs the engine's only thread one decryption.
+const MAX_KEY_BITS: usize = 4096;
+
+/// The random bytes of one connection. AES uses only the first half.
+pub(super) type ConnectionKey = [u8; 32];
+
+/// The file `pem_key_file`, which is read when its key is first needed.
+pub(super) struct KeyFile {
+    path: String,
+    key: OnceCell<SharedKey>,
+}
+
+impl KeyFile {
+    pub(super) fn new(path: &str) -> Self {
+        Self {
+            path: path.to_owned(),
+            key: OnceCell::new(),
+        }
+    }
+
+    #[cfg(test)]
+    pub(super) fn holding(key: PrivateKey) -> Self {
+        Self {
+            path: String::new(),
+            key: SharedKey(key).into(),
+        }
+    }
+
+    /// After a failure, the next call reads the file again.
+    pub(super) fn load(&self) -> Result<&SharedKey, CipherError> {
+        if let Some(key) = self.key.get() {
+            return Ok(key);
+        }
+        let key = self.read().map_err(|why| CipherError::KeyFile {
+            path: self.path.clone(),
+            why,
+        })?;
+        Ok(self.key.get_or_init(|| key))
+    }
+
+    fn read(&self) -> Result<SharedKey, String> {
+        let mut bytes = Vec::new();
+        File::open(&self.path)
+            .and_then(|file| file.take(MAX_KEY_FILE).read_to_end(&mut bytes))
+            .map_err(|error| format!("cannot be read: {error}"))?;
+        SharedKey::from_pem(&String::from_utf8_lossy(&bytes))
+    }
+}
+
+pub(super) struct SharedKey(PrivateKey);
+
+impl SharedKey {
+    /// Like OpenSSL, takes the first private key of the text, in PKCS #1 or PKCS #8.
+    pub(super) fn from_pem(text: &str) -> Result<Self, String> {
+        let pkcs1 = || PrivateKey::from_pkcs1_pem(section(text, "RSA PRIVATE KEY")?).ok();
+        let pkcs8 = || PrivateKey::from_pkcs8_pem(section(text, "PRIVATE KEY")?).ok();
+        let key = pkcs1().or_else(pkcs8);
+        let key = key.filter(|key| key.size() * 8 <= MAX_KEY_BITS);
+        key.map(Self).ok_or_else(|| {
+            format!(
+                "has no RSA private key of 1024 to {MAX_KEY_BITS} bits in PEM, without a \
+                 passphrase; `openssl genrsa 1024` makes a key that Netflix's engine can use"
+            )
+        })
+    }
+
+    /// A new key for a connection, and the RSA block that carries the key to the peer.
+    pub(super) fn new_connection_key(&self) -> Result<(ConnectionKey, Vec<u8>), CipherError> {
+        let key = ConnectionKey::try_generate();
+        let key = key.map_err(|error| CipherError::NewKey(error.to_string()))?;
+        let block = self.0.as_public_key().oaep_encrypt::<Sha1>(&key);
+        let block = block.map_err(|error| CipherError::NewKey(error.to_string()))?;
+        Ok((key, block))
+    }
+
+    /// Takes the RSA block from the front of a header's `data`, and decrypts the block.
+    pub(super) fn take_connection_key(
+        &self,
+        data: &mut Vec<u8>,
+    ) -> Result<ConnectionKey, CipherError> {
+        let block: Vec<u8> = data.drain(..self.0.size().min(data.len())).collect();
+        let key = self.0.oaep_decrypt::<Sha1>(&block).ok();
+        key.and_then(|key| key.try_into().ok())
+            .ok_or(CipherError::PeerKey)
+    }
+}
+
+/// The PEM section with this label, without the text around it.
+fn section<'a>(text: &'a str, label: &str) -> Option<&'a str> {
+    let text = &text[text.find(&format!("-----BEGIN {label}-----"))?..];
+    let end = format!("-----END {label}-----");
+    Some(&text[..text.find(&end)? + end.len()])
+}

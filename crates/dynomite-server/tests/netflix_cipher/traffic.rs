@@ -1,0 +1,93 @@
+//! Requests through `near` for keys that `far` owns.
+
+use crate::connection::Reply;
+use crate::member::Member;
+
+/// Clear bytes of a full chunk, with the default `mbuf_size`.
+const FULL_CHUNK: usize = 16_320;
+
+/// A text that does not repeat soon, with bytes that look like padding.
+fn value(seed: usize, length: usize) -> String {
+    let mut state = seed as u64;
+    let next = |_| {
+        state = state.wrapping_mul(0x5851_f42d_4c95_7f2d).wrapping_add(1);
+        char::from(state.to_be_bytes()[0] / 2)
+    };
+    (0..length).map(next).collect()
+}
+
+/// Compares without printing megabytes.
+#[track_caller]
+fn assert_same(found: &Reply, expected: &Reply, what: &str) {
+    let start = || format!("{found:?}").chars().take(80).collect::<String>();
+    assert!(found == expected, "{what}: {}", start());
+}
+
+/// Requests and answers end at every offset of a block, and around the end of a chunk.
+pub fn values_of_many_sizes(near: &Member, far: &Member) {
+    let (mut client, mut store) = (near.client(), far.store.client());
+    let sizes = (0..17).chain(FULL_CHUNK - 34..FULL_CHUNK + 2);
+    for size in sizes.chain([5 * FULL_CHUNK, 2 << 20]) {
+        let (value, what) = (value(size, size), format!("{size} bytes"));
+        assert_same(&client.ask(&["SET", "k", &value]), &Reply::of("OK"), &what);
+        assert_same(&store.ask(&["GET", "k"]), &Reply::of(&value), &what);
+        assert_same(&client.ask(&["GET", "k"]), &Reply::of(&value), &what);
+    }
+}
+
+pub fn pipelines(near: &Member) {
+    let size = |at: usize| at * 37 % 600 + usize::from(at.is_multiple_of(50)) * 40_000;
+    let pairs: Vec<[String; 2]> = (0..1000)
+        .map(|at| [format!("key{at}"), value(at, size(at))])
+        .collect();
+    let sets: Vec<[&str; 3]> = pairs.iter().map(|[k, v]| ["SET", k, v]).collect();
+    let gets: Vec<[&str; 2]> = pairs.iter().map(|[k, _]| ["GET", k]).collect();
+    let sets: Vec<&[&str]> = sets.iter().map(|words| &words[..]).collect();
+    let gets: Vec<&[&str]> = gets.iter().map(|words| &words[..]).collect();
+    let mut client = near.client();
+    for reply in client.pipeline(&sets).unwrap() {
+        assert_eq!(reply, Reply::of("OK"));
+    }
+    for (reply, [key, value]) in client.pipeline(&gets).unwrap().iter().zip(&pairs) {
+        assert_same(reply, &Reply::of(value), key);
+    }
+}
+
+pub fn several_keys(near: &Member) {
+    let mut client = near.client();
+    assert_eq!(client.ask(&["MSET", "x", "1", "y", "2"]), Reply::of("OK"));
+    assert_eq!(client.ask(&["MGET", "x", "y"]).texts(), ["1", "2"]);
+    assert_eq!(client.ask(&["DEL", "x", "y"]), Reply::Number(2));
+}
+
+/// Short strings that fill several chunks, so that length lines cross the ends of chunks.
+fn many_strings(round: usize) -> Vec<String> {
+    let string = |at: usize| value(round + at, (round + at * at) % 29);
+    (0..3000).map(string).collect()
+}
+
+fn push<'a>(key: &'a str, strings: &'a [String]) -> Vec<&'a str> {
+    let strings = strings.iter().map(String::as_str);
+    ["RPUSH", key].into_iter().chain(strings).collect()
+}
+
+/// Netflix's engine can send these requests, but cannot decrypt them.
+pub fn requests_of_many_strings(near: &Member, far: &Member) {
+    for round in 0..8 {
+        let (key, strings) = (format!("pushed{round}"), many_strings(round));
+        let pushed = near.client().ask(&push(&key, &strings));
+        assert_eq!(pushed, Reply::Number(3000));
+        let stored = far.store.client().ask(&["LRANGE", &key, "0", "-1"]);
+        assert!(stored.texts() == strings, "{key}");
+    }
+}
+
+/// Netflix's engine can send these answers, but cannot decrypt them.
+pub fn answers_of_many_strings(near: &Member, far: &Member) {
+    for round in 0..8 {
+        let (key, strings) = (format!("read{round}"), many_strings(round));
+        far.store.client().ask(&push(&key, &strings));
+        let read = near.client().ask(&["LRANGE", &key, "0", "-1"]);
+        assert!(read.texts() == strings, "{key}");
+    }
+}
