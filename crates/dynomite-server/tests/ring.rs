@@ -6,6 +6,7 @@ use std::io::Write as _;
 use std::time::Duration;
 
 use rig::{Node, Provider, REPLICATION_ID, Store, eventually, http, socket_dir};
+use rustix::process::Signal;
 
 const TOKEN: u32 = 1_383_429_731;
 
@@ -47,6 +48,25 @@ fn two_racks_replicate_over_sockets_and_follow_their_seeds() {
         a.info()["peers"].as_array().is_some_and(Vec::is_empty)
     });
     assert_eq!(client.ask(&["SET", "k", "w"]), "+OK\r\n");
+}
+
+#[test]
+fn the_first_client_waits_until_a_new_node_has_met_its_peers() {
+    let dir = socket_dir("meet");
+    let _store = Store::start(&dir.join("b.sock"));
+    let b = Node::start(&dir, "b", "r2", TOKEN, "", None);
+    b.wait_until_it_serves();
+    assert_eq!(b.client().ask(&["SET", "k", "v"]), "+OK\r\n");
+    let seeds = format!("  dyn_seeds:\n  - {}\n", b.seed());
+    // Stopped, the peer cannot be met before the client has connected. The new node has no store.
+    b.signal(Signal::STOP);
+    let a = Node::start(&dir, "a", "r1", TOKEN, &seeds, None);
+    let mut client = a.client();
+    client.send(&["GET", "k"]);
+    client.send(&["QUIT"]);
+    eventually("the new node runs", || a.get("/ping").is_some());
+    b.signal(Signal::CONT);
+    assert_eq!(client.read_to_end(), "$1\r\nv\r\n+OK\r\n");
 }
 
 #[test]

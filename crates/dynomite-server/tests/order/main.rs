@@ -11,6 +11,13 @@
 #[path = "../rig/mod.rs"]
 mod rig;
 
+#[expect(dead_code, reason = "these tests need no invalid certificates")]
+#[path = "../access/authority.rs"]
+mod authority;
+#[expect(dead_code, reason = "these tests need only clients with TLS")]
+#[path = "../access/client.rs"]
+mod client;
+
 mod candidate;
 mod clock;
 mod connection;
@@ -25,3 +32,4 @@ mod load;
 mod measured;
 mod races;
 mod side_by_side;
+mod tls;

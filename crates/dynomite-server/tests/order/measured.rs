@@ -151,7 +151,12 @@ impl<'a> BenchmarkLoad<'a> {
 
     /// Starts one node's share of the load.
     pub fn start(&self, address: SocketAddr, nodes: u32) -> Child {
-        Command::new(self.program)
+        self.command(address, nodes).spawn().unwrap()
+    }
+
+    pub fn command(&self, address: SocketAddr, nodes: u32) -> Command {
+        let mut command = Command::new(self.program);
+        command
             .args(["-h", &address.ip().to_string()])
             .args(["-p", &address.port().to_string()])
             .args(["-c", &(self.connections / nodes).to_string()])
@@ -160,9 +165,8 @@ impl<'a> BenchmarkLoad<'a> {
             .args(["-r", &self.keys.to_string()])
             .args(["-d", &self.bytes.to_string()])
             .args(["-t", self.command, "--csv"])
-            .stdout(Stdio::piped())
-            .spawn()
-            .unwrap()
+            .stdout(Stdio::piped());
+        command
     }
 }
 

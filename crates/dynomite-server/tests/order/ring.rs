@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use dynomite_protocol::access::{ACCESS_FILE, AccessFile};
 use dynomite_protocol::order::{FEED_HEADER, ORDER_HEADER, OrderFacts, OrderRole, OrderWish};
 use dynomite_protocol::seeds::QUORUM_RACKS_HEADER;
 use rustix::process::Signal;
@@ -199,6 +200,21 @@ impl Ring {
                 self.node(rack).get(&path).unwrap();
             }
         }
+    }
+
+    /// Gives all nodes an access file with a new id, and waits until no link is clear.
+    pub fn secure(&self, file: &AccessFile) {
+        let next = self.dir.join("next");
+        std::fs::write(&next, serde_json::to_string(file).unwrap()).unwrap();
+        std::fs::rename(next, self.dir.join(ACCESS_FILE)).unwrap();
+        let racks = self.racks();
+        eventually("the file is in force, and all links have TLS", || {
+            racks.iter().all(|rack| {
+                let info = self.node(*rack).info();
+                info["access"] == serde_json::json!({"id": file.id})
+                    && info["peers_connected"] == racks.len() - 1
+            })
+        });
     }
 
     /// Turns the order on or off, and waits until every node has followed.

@@ -40,12 +40,17 @@ pub struct Server {
 
 impl Server {
     pub fn start(program: &Path, dir: &Path, name: &str, port: u16) -> Self {
+        Self::start_with(program, dir, name, port, "")
+    }
+
+    /// `extra` are further lines of its configuration.
+    pub fn start_with(program: &Path, dir: &Path, name: &str, port: u16, extra: &str) -> Self {
         let socket = dir.join(format!("{name}.sock"));
         let mut settings = format!(
             "bind 127.0.0.1\nport {port}\nunixsocket {}\ndir {}\ndbfilename {name}.rdb\nsave \"\"\n\
              repl-backlog-size 4194304\nrepl-backlog-ttl 600\nrepl-diskless-sync yes\n\
              repl-diskless-sync-delay 0\nreplica-read-only yes\n\
-             client-output-buffer-limit replica {REPLICA_BUFFER} 0 0\n",
+             client-output-buffer-limit replica {REPLICA_BUFFER} 0 0\n{extra}",
             socket.display(),
             dir.display()
         );

@@ -6,17 +6,17 @@ use rustix::process::{Resource, getrlimit, setrlimit};
 use serde_json::{Value, json};
 
 use crate::candidate::Candidate;
-use crate::connection::Reply;
+use crate::connection::{Connection, Reply};
 use crate::measured::{BenchmarkLoad, CONNECTIONS, figures_of};
 use crate::ring::Shape;
 use crate::server::programs;
-use crate::usage;
+use crate::{tls, usage};
 
 /// The variable with the parameters: `benchmark`, `engine`, `nutcracker`, `libyaml` and `netflix`
 /// (paths), `requests`, `clients` and `rounds`.
 const WANTED: &str = "DYNOMITE_BENCH_ENGINE";
 /// Few keys, so that writing all of them before a `GET` load takes no time.
-const KEYS: u32 = 1000;
+pub const KEYS: u32 = 1000;
 
 #[test]
 fn an_idle_client_takes_little_memory() {
@@ -67,6 +67,7 @@ fn measure(store: &Path, wanted: &Value) {
             "loads": loads,
             "idle_engine": resident_with_idle_clients(one_node(), clients),
             "idle_nutcracker": resident_with_idle_clients(nutcracker(), clients),
+            "tls": tls::costs(store, engine, path("benchmark"), number("requests"), clients),
         });
         println!("\nmeasured {round}");
     }
@@ -79,7 +80,7 @@ fn run_loads(candidates: &[Candidate], program: &str, requests: u32) -> Vec<Valu
         // The factor makes a pipelined load last about as long as a load without pipelining.
         for (bytes, factor) in [(64, 6), (512, 6), (4096, 2)] {
             for candidate in candidates {
-                fill(candidate, bytes);
+                fill(candidate.client(), bytes);
             }
             for (pipeline, requests) in [(1, requests), (16, requests * factor)] {
                 let load = BenchmarkLoad {
@@ -114,15 +115,14 @@ fn run_load(candidate: &Candidate, load: &BenchmarkLoad) -> Value {
 }
 
 /// Writes every key that `redis-benchmark` uses. A `GET` of a missing key would measure no value.
-fn fill(candidate: &Candidate, bytes: usize) {
+pub fn fill(mut client: Connection, bytes: usize) {
     let value = "x".repeat(bytes);
     let keys: Vec<String> = (0..KEYS).map(|key| format!("key:{key:012}")).collect();
-    let mut client = candidate.client();
     for keys in keys.chunks(100) {
         let writes: Vec<[&str; 3]> = keys.iter().map(|key| ["SET", key, &value]).collect();
         let writes: Vec<&[&str]> = writes.iter().map(|words| &words[..]).collect();
         for reply in client.pipeline(&writes).unwrap() {
-            assert_eq!(reply, Reply::of("OK"), "{}", candidate.name);
+            assert_eq!(reply, Reply::of("OK"));
         }
     }
 }

@@ -92,6 +92,17 @@ struct EngineRound {
     /// Resident KiB without clients, and with the idle clients.
     idle_engine: [f64; 2],
     idle_nutcracker: [f64; 2],
+    tls: Vec<TlsFigures>,
+}
+
+#[derive(Deserialize)]
+struct TlsFigures {
+    candidate: String,
+    /// Microseconds of a processor per `GET`, and per `SET`.
+    clear: [f64; 2],
+    tls: [f64; 2],
+    /// KiB for each idle client.
+    idle: Option<f64>,
 }
 
 /// Measures, prints, and writes the page.
@@ -133,13 +144,14 @@ pub(super) fn run(options: &EngineBenchOptions) -> Result<()> {
     let processors = std::thread::available_parallelism().map_or(1, usize::from);
     let text = format!(
         "{processors} processors for proxies, stores and clients; programs that ran or waited in \
-         the last minute: {}.\nMedians of {} rounds.{remark}\n\n{}\n{}\n{}\n{}",
+         the last minute: {}.\nMedians of {} rounds.{remark}\n\n{}\n{}\n{}\n{}\n{}",
         load(),
         rounds.len(),
         goals(&rounds),
         rates(&rounds, &proxies),
         processor_times(&rounds, &proxies),
         memory(&rounds, options.clients),
+        tls(&rounds),
     );
     println!("\n{text}");
     let docs = workspace::root().join("docs");
@@ -261,6 +273,37 @@ fn memory(rounds: &[EngineRound], clients: u32) -> String {
         row("no clients", 0),
         row(&format!("{clients} idle clients"), 1)
     )
+}
+
+fn tls(rounds: &[EngineRound]) -> String {
+    let names: Vec<&str> = rounds[0]
+        .tls
+        .iter()
+        .map(|it| label(&it.candidate))
+        .collect();
+    let rule = "---|".repeat(names.len() + 2);
+    let mut text = format!("| TLS | {} | goal |\n|{rule}\n", names.join(" | "));
+    let mut row = |what: &str, goal: &str, cell: &dyn Fn(usize) -> String| {
+        let cells: Vec<String> = (0..names.len()).map(cell).collect();
+        // Writing to memory does not fail.
+        let _ = writeln!(text, "| {what} | {} | {goal} |", cells.join(" | "));
+    };
+    for (load, command) in ["GET", "SET"].into_iter().enumerate() {
+        let what = format!("`{command}`, {GOAL_BYTES} B, P=16: µs of a processor, clear / TLS");
+        row(&what, "at most 1.5x", &|at| {
+            let clear = median(rounds, |round| round.tls[at].clear[load]);
+            let tls = median(rounds, |round| round.tls[at].tls[load]);
+            format!("{clear:.2} / {tls:.2}: {:.2}x", tls / clear)
+        });
+    }
+    row("KiB for an idle client", "at most 30", &|at| {
+        let each = median(rounds, |round| round.tls[at].idle.unwrap_or_default());
+        let is_measured = rounds[0].tls[at].idle.is_some();
+        is_measured
+            .then(|| format!("{each:.1}"))
+            .unwrap_or_default()
+    });
+    text
 }
 
 fn picture(rounds: &[EngineRound], proxies: &[&str]) -> String {
