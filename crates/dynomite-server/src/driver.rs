@@ -139,15 +139,19 @@ impl Driver {
                 _ => {}
             }
             let has_work = self.connections.queued_to_read() > 0 || self.listeners.have_callers();
-            let wait = if has_work {
+            let mut wait = if has_work {
                 Duration::ZERO
             } else {
                 next_tick - now
             };
-            match poll.poll(&mut ready, Some(wait)) {
-                Err(error) if error.kind() != io::ErrorKind::Interrupted => return Err(error),
-                _ => self.take_in(&ready),
+            while let Err(error) = poll.poll(&mut ready, Some(wait)) {
+                if error.kind() != io::ErrorKind::Interrupted {
+                    return Err(error);
+                }
+                // A process that was stopped reads its sockets before a tick calls anybody silent.
+                wait = Duration::ZERO;
             }
+            self.take_in(&ready);
         }
     }
 
@@ -167,7 +171,7 @@ impl Driver {
         self.engine.handle_tick(self.clock.now());
         self.listeners.retry();
         self.connections.end_lingering(now);
-        self.end_silent_sessions(now);
+        self.end_forbidden(now);
         self.try_tls(now);
     }
 

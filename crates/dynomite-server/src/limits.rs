@@ -14,6 +14,9 @@ pub(crate) const ACCEPTS_PER_TURN: usize = 64;
 /// Bytes read from a socket at once.
 pub(crate) const READ_BYTES: usize = 64 * 1024;
 
+/// Bytes of a connection's first read. A handshake that waits for its turn holds them.
+pub(crate) const FIRST_READ_BYTES: usize = 2 * 1024;
+
 /// Pieces handed to the system in one write.
 pub(crate) const PIECES_PER_WRITE: usize = 64;
 
@@ -35,6 +38,9 @@ pub(crate) const TLS_RETRY_MIN: Duration = Duration::from_millis(500);
 
 /// Longest wait before TLS is tried again beside a clear link.
 pub(crate) const TLS_RETRY_MAX: Duration = Duration::from_secs(30);
+
+/// How long the clear links of both directions may take to move when TLS becomes required.
+pub(crate) const MOVE_TO_TLS: Duration = Duration::from_secs(3);
 
 /// Shortest interval between warnings about refused connections at one port.
 pub(crate) const COMPLAINT_INTERVAL: Duration = Duration::from_secs(10);

@@ -77,6 +77,17 @@ impl Page {
             "Requests refused because too many were in flight.",
             counters.client_dropped_requests,
         );
+        let refused = [
+            ("wrong_password", counters.refused_logins),
+            ("not_authenticated", counters.refused_anonymous),
+            ("not_permitted", counters.refused_permissions),
+        ];
+        self.family(
+            "client_requests_denied_total",
+            "counter",
+            "Requests answered with WRONGPASS, NOAUTH or NOPERM.",
+            &refused.map(|(reason, count)| (format!("{{reason=\"{reason}\"}}"), count)),
+        );
         self.counter(
             "read_failovers_total",
             "Reads asked of another rack.",

@@ -7,7 +7,7 @@ use bytes::{Buf as _, Bytes, BytesMut};
 use dynomite_engine::Conn;
 
 use crate::handshake::{Port, Secured};
-use crate::limits::PIECES_PER_WRITE;
+use crate::limits::{FIRST_READ_BYTES, PIECES_PER_WRITE};
 use crate::netflix_cipher::{CipherError, CipherLayer};
 use crate::socket::{Socket, would_block};
 
@@ -110,6 +110,11 @@ impl Connection {
 
     /// Reads once, through `scratch`: thousands of idle connections hold no read buffers.
     pub(super) fn read(&mut self, scratch: &mut [u8]) -> io::Result<Arrival> {
+        let scratch = if self.has_spoken {
+            scratch
+        } else {
+            &mut scratch[..FIRST_READ_BYTES]
+        };
         let (count, is_last) = match (&self.socket).read(scratch) {
             Ok(count) => (count, count == 0),
             Err(error) if would_block(&error) => (0, false),

@@ -86,8 +86,8 @@ impl Connections {
     }
 
     /// The connections that the engine knows.
-    pub(super) fn owned(&self) -> impl Iterator<Item = (Conn, &Connection)> {
-        self.all.values().filter_map(|it| Some((it.owner?, it)))
+    pub(super) fn owned(&self) -> impl Iterator<Item = (ConnectionKey, &Connection)> {
+        self.all.iter().filter(|(_, it)| it.owner.is_some())
     }
 
     /// Separates a connection from its name in the engine.

@@ -1,8 +1,8 @@
 //! Who is let in: new sessions, their first bytes, and changes of the access file.
 
-use std::collections::VecDeque;
+use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use anyhow::ensure;
 use bytes::BytesMut;
@@ -18,7 +18,7 @@ use super::connections::ConnectionKey;
 use crate::access::{Access, AccessReport, DoorRules, Refusals};
 use crate::event::{DriverEvent, HandshakeEnd};
 use crate::handshake::{self, NO_TLS_ALERT, Offer, Port, QUESTION, TLS_BEGINS};
-use crate::limits::{COMPLAINT_INTERVAL, HANDSHAKE_TIMEOUT, MAX_HANDSHAKES};
+use crate::limits::{COMPLAINT_INTERVAL, HANDSHAKE_TIMEOUT, MAX_HANDSHAKES, MOVE_TO_TLS};
 use crate::listen;
 use crate::socket::Socket;
 
@@ -39,8 +39,8 @@ pub(super) struct Doors {
     /// Apart, so that clients cannot keep peers out.
     client_turns: Arc<Semaphore>,
     peer_turns: Arc<Semaphore>,
-    /// Connections that must begin TLS, and by when.
-    expected: VecDeque<(Instant, ConnectionKey)>,
+    /// Clear connections that the rules forbid, and when they are ended.
+    deadlines: BTreeSet<(Instant, ConnectionKey)>,
     /// When a refused client, and a refused peer, was last logged as a warning.
     complained: [Option<Instant>; 2],
 }
@@ -55,7 +55,7 @@ impl Doors {
             handshakes: SecondaryMap::new(),
             client_turns: Arc::new(Semaphore::new(MAX_HANDSHAKES)),
             peer_turns: Arc::new(Semaphore::new(MAX_HANDSHAKES)),
-            expected: VecDeque::new(),
+            deadlines: BTreeSet::new(),
             complained: [None; 2],
         }
     }
@@ -67,11 +67,12 @@ impl Doors {
         }
     }
 
-    /// Whether the rules allow an open session. A certificate counts as it did at the handshake.
+    /// Whether the rules allow an open connection. A certificate counts as it did at the handshake.
     fn allow(&self, connection: &Connection) -> bool {
         match (connection.party, connection.tls()) {
             (Party::Local, _) => self.rules.local_socket.is_some(),
             (Party::At(port), None) => !self.requires_tls(port),
+            (Party::Dialled, None) => !self.requires_tls(Port::Peers),
             (Party::At(Port::Clients), Some(tls)) => {
                 let keys = self.rules.clients.as_ref();
                 let needs_certificate = keys.is_some_and(|keys| keys.certificate_required);
@@ -79,6 +80,10 @@ impl Doors {
             }
             _ => true,
         }
+    }
+
+    fn end_unless_allowed(&mut self, key: ConnectionKey, after: Duration) {
+        self.deadlines.insert((Instant::now() + after, key));
     }
 
     pub(super) fn abandon_handshake(&mut self, id: SessionId) {
@@ -150,8 +155,7 @@ impl Driver {
         if let (Some(key), Party::At(port)) = (added, party)
             && self.doors.requires_tls(port)
         {
-            let end = Instant::now() + HANDSHAKE_TIMEOUT;
-            self.doors.expected.push_back((end, key));
+            self.doors.end_unless_allowed(key, HANDSHAKE_TIMEOUT);
         }
     }
 
@@ -275,9 +279,12 @@ impl Driver {
         self.engine.handle_session_eof(self.clock.now(), id);
     }
 
-    /// Ends the sessions that have not begun the required handshake in time.
-    pub(super) fn end_silent_sessions(&mut self, now: Instant) {
-        while let Some((_, key)) = self.doors.expected.pop_front_if(|(end, _)| *end <= now) {
+    /// Ends the connections that are still clear at their deadline.
+    pub(super) fn end_forbidden(&mut self, now: Instant) {
+        while let Some(&(end, key)) = self.doors.deadlines.first()
+            && end <= now
+        {
+            self.doors.deadlines.pop_first();
             if let Some(connection) = self.connections.get_mut(key)
                 && let Some(owner) = connection.owner
                 && !self.doors.allow(connection)
@@ -340,18 +347,15 @@ impl Driver {
         let now = self.clock.now();
         self.engine
             .set_users(now, access.users, access.allow_anonymous);
-        for (owner, connection) in self.connections.owned() {
-            if let Conn::Session(id) = owner
-                && !self.doors.allow(connection)
-            {
-                match self.connections.find(owner) {
-                    // It may be about to begin TLS.
-                    Some(key) if !connection.has_spoken && connection.party != Party::Local => {
-                        let end = Instant::now() + HANDSHAKE_TIMEOUT;
-                        self.doors.expected.push_back((end, key));
-                    }
-                    _ => self.engine.finish_session(now, id),
+        for (key, connection) in self.connections.owned() {
+            match (connection.owner, connection.party) {
+                _ if self.doors.allow(connection) => {}
+                (Some(Conn::Session(id)), Party::Local) => self.engine.finish_session(now, id),
+                (Some(Conn::Session(id)), Party::At(Port::Clients)) if connection.has_spoken => {
+                    self.engine.finish_session(now, id);
                 }
+                // A silent client may be about to begin TLS, and a peer's link to move to it.
+                _ => self.doors.end_unless_allowed(key, MOVE_TO_TLS),
             }
         }
         self.review_clear_links();

@@ -19,7 +19,8 @@ pub(super) struct Links {
     store: Endpoint,
     has_netflix_peers: bool,
     connecting: BTreeMap<LinkId, (Attempt, AbortHandle)>,
-    clear: BTreeMap<LinkId, ClearLink>,
+    /// By link and attempt: a link has two connections while it moves.
+    clear: BTreeMap<(LinkId, u32), ClearLink>,
     /// The last logged reason why a link has no TLS: a peer fails the same way at every retry.
     logged: BTreeMap<LinkId, String>,
     /// The last logged reason why `pem_key_file` is unusable.
@@ -28,7 +29,6 @@ pub(super) struct Links {
 
 /// A link to a peer without TLS.
 struct ClearLink {
-    attempt: Attempt,
     endpoint: Endpoint,
     /// When TLS is tried on a second connection.
     try_at: Instant,
@@ -67,9 +67,7 @@ impl Links {
         if let Some(task) = self.end_connecting(id, attempt) {
             task.abort();
         }
-        if self.clear.get(&id).is_some_and(|it| it.attempt == attempt) {
-            self.clear.remove(&id);
-        }
+        self.clear.remove(&(id, attempt.0));
     }
 
     /// `None` if the engine has given up that attempt.
@@ -146,13 +144,12 @@ impl Driver {
         }
         if self.add_link(id, attempt, connection) {
             let link = ClearLink {
-                attempt,
                 endpoint,
                 try_at: Instant::now() + TLS_RETRY_MIN,
                 wait: TLS_RETRY_MIN,
                 is_trying: false,
             };
-            self.links.clear.insert(id, link);
+            self.links.clear.insert((id, attempt.0), link);
         }
     }
 
@@ -173,7 +170,7 @@ impl Driver {
 
     /// A peer has answered a clear link by saying that it requires TLS.
     pub(super) fn note_peer_needs_tls(&mut self, id: LinkId, attempt: Attempt) {
-        let link = self.links.clear.get(&id);
+        let link = self.links.clear.get(&(id, attempt.0));
         let endpoint = link.map(|it| it.endpoint.to_string()).unwrap_or_default();
         let why = format!("the peer at {endpoint} requires TLS, and this engine dials it without");
         self.fail_link(id, attempt, LinkFailure::NoTls(why));
@@ -183,7 +180,7 @@ impl Driver {
     pub(super) fn review_clear_links(&mut self) {
         self.links.try_tls_soon();
         if self.doors.requires_tls(Port::Peers) {
-            for id in self.links.clear.keys() {
+            for (id, _) in self.links.clear.keys() {
                 self.engine.renew_link(self.clock.now(), *id);
             }
         }
@@ -195,12 +192,12 @@ impl Driver {
             return;
         };
         let mut due = Vec::new();
-        for (id, link) in &mut self.links.clear {
+        for ((id, attempt), link) in &mut self.links.clear {
             if !link.is_trying && link.try_at <= now {
                 link.is_trying = true;
                 link.try_at = now + link.wait;
                 link.wait = (link.wait * 2).min(TLS_RETRY_MAX);
-                due.push((*id, link.attempt, link.endpoint.clone()));
+                due.push((*id, Attempt(*attempt), link.endpoint.clone()));
             }
         }
         for (id, attempt, endpoint) in due {
@@ -213,8 +210,7 @@ impl Driver {
     }
 
     pub(super) fn note_tls_tried(&mut self, id: LinkId, attempt: Attempt, works: bool) {
-        let link = self.links.clear.get_mut(&id);
-        let Some(link) = link.filter(|link| link.attempt == attempt) else {
+        let Some(link) = self.links.clear.get_mut(&(id, attempt.0)) else {
             return;
         };
         link.is_trying = false;

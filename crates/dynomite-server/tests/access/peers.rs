@@ -200,6 +200,24 @@ fn clear_links_end_in_both_directions_when_tls_becomes_required() {
 }
 
 #[test]
+fn clear_links_get_time_to_move_when_tls_becomes_required() {
+    let ca = Authority::new("ca");
+    // These engines do not try TLS before it is required.
+    let extra = "  netflix_peers: true\n";
+    let pair = ["r1", "r2"].map(|rack| Member::in_rack(rack, Some(&of(&ca, false)), extra));
+    let [a, b] = &pair;
+    a.meet(b);
+    b.meet(a);
+    wait_for_links(&pair, "clear");
+    let callers = [a, b].map(|member| Caller::clear(member.node.clients));
+    under_load(callers.into(), || {
+        a.put(&of(&ca, true));
+        b.put(&of(&ca, true));
+        wait_for_links(&pair, "tls");
+    });
+}
+
+#[test]
 fn a_relay_sees_no_data_and_a_flipped_bit_changes_none() {
     let ca = Authority::new("ca");
     let long = "x".repeat(2 * LONG);
