@@ -46,10 +46,11 @@ const START: &str = "local R,call,protected,meta=_G.redis,redis.call,redis.pcall
 
 /// The keys of a call, each as `{name, reads, writes}`, and whether it reads keys by a pattern. A
 /// flag is an element of a list, or after `redis.setresp(3)` a key of a set. Stores report only the
-/// first `STORE` of a call, but execute the last.
+/// first `STORE` of a call, but execute the last. Redis 7.0 reports an empty list for `SORT_RO`.
 const KEYS_OF: &str = "local function keys_of(c,...) local keys,by_pattern={},false \
-    local found=select('#',...)>1 and R.pcall('COMMAND','GETKEYSANDFLAGS',...) or {} \
-    if found.err and not find(found.err,'no key arguments',1,true) then return nil,found.err end \
+    if select('#',...)<2 then return keys end local found=R.pcall('COMMAND','GETKEYSANDFLAGS',...) \
+    if #found==0 and not find(found.err or '','no key arguments',1,true) then \
+    return nil,found.err or 'the store does not name the keys of this command' end \
     for i,key in ipairs(found) do local f={} \
     for k,v in pairs(key[2].set or key[2]) do f[(v==true and k or v).ok]=true end \
     keys[i]={key[1],f.access,f.insert or f.update or f.delete} end \
@@ -67,7 +68,7 @@ const OBJECTION: &str = "local function allows(rules,key) \
     for _,s in ipairs(selectors) do \
     if not s.commands or has(s.commands,c) or #text(first)<256 and has(s.commands,c..'|'..lower(text(first))) then \
     why=nil if s.keys then \
-    if not keys then keys,by_pattern=keys_of(c,...) if not keys then return by_pattern end end \
+    if not keys then keys,by_pattern=keys_of(c,...) if not keys then return 'ACL failure in script: '..by_pattern end end \
     if by_pattern and not s.reads_all then why='key' end \
     for _,key in ipairs(keys) do if not allows(s.keys,key) then why='key' end end end \
     if s.channels and find(c,'^s?publish') and not (type(first)=='string' and allows(s.channels,{first})) \

@@ -31,9 +31,9 @@ pub fn with_same_users(users: &str, check: impl Fn(&Grid, SocketAddr, Client)) {
     }
 }
 
-/// Each line is a pipeline of a new client.
+/// Each line has the requests of a new client.
 const CONVERSATIONS: &[&str] = &[
-    "GET a; PING; HELLO; HELLO 3; MULTI; ACL WHOAMI; GET; RESET; QUIT",
+    "GET a; PING; HELLO; HELLO 3; MULTI; ACL WHOAMI; RESET; QUIT",
     "AUTH x; AUTH app pw; AUTH gone pw; AUTH nobody pw; AUTH a b c; HELLO 2 AUTH app x; GET a",
     "AUTH pw; ACL WHOAMI; AUTH app old; AUTH app x; ACL WHOAMI; AUTH app new; RESET; GET a",
     "AUTH open any; PING; ECHO a; ACL WHOAMI; CLIENT ID",
@@ -63,8 +63,14 @@ fn clients_get_the_answers_of_a_store_with_the_same_users() {
             let form = if has_old_words { code } else { common };
             answers.split("; ").map(form).collect()
         };
+        // One by one, because Redis 8.8 loses answers to a wrong password within a pipeline.
+        let converse = |mut client: Client, requests: &str| {
+            let answers: Vec<String> = requests.split("; ").map(|it| client.ask(it)).collect();
+            answers.join("; ")
+        };
         for requests in CONVERSATIONS {
-            let [ours, theirs] = [grid.client(0), Client::to(bare)].map(|mut it| it.ask(requests));
+            let [ours, theirs] =
+                [grid.client(0), Client::to(bare)].map(|it| converse(it, requests));
             assert_eq!(compared(ours), compared(theirs), "{requests}");
         }
         let [ours, theirs] = [grid.client(0), Client::to(bare)].map(|mut client| {

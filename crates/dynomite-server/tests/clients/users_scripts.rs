@@ -5,7 +5,7 @@ use crate::grid::Grid;
 use crate::server::programs;
 
 const USERS: &str = "user app on >pw ~{t}app:* %R~{t}shared:* %W~{t}log:* ~{t}[a-c]?[^0-9].\\* \
-    &app:* +@all -@dangerous -lpop +sort (~{t}other -@all +incr +get|{t}other)";
+    &app:* +@all -@dangerous -lpop +sort +sort_ro (~{t}other -@all +incr +get|{t}other)";
 
 fn eval(client: &mut Client, script: &str, arguments: &str) -> String {
     let head = ["EVAL", script, "1", "{t}app:k"].into_iter();
@@ -47,6 +47,7 @@ const FORBIDDEN: &[&str] = &[
     "GET {t}bx1.*", "GET {t}dxx.*", "GET {t}bxxx*", "GET {t}bxx.x", "GET x{t}app:a",
     "SORT {t}app:l GET {t}*", "SORT {t}app:l by\0x {t}*", "SORT {t}app:l STORE {t}secret",
     "GEORADIUS {t}app:g 0 0 1 km STORE {t}app:h STORE {t}secret", "GET\0x {t}secret", "get,set {t}app:a",
+    "SORT_RO {t}secret", "PFMERGE {t}secret", "ZUNION 3 {t}secret",
 ];
 
 #[test]
