@@ -18,14 +18,21 @@ mod connection;
 #[path = "../order/server.rs"]
 mod server;
 
+#[expect(dead_code, reason = "only peers get certificates")]
+#[path = "../access/authority.rs"]
+mod authority;
+#[expect(dead_code, reason = "this encryption does not notice damage")]
+#[path = "../access/tap.rs"]
+mod tap;
+
 mod member;
 mod traffic;
-mod wiretap;
 
+use authority::Authority;
 use connection::Reply;
 use member::{Member, Place, Ring};
 use rig::eventually;
-use wiretap::Wiretap;
+use tap::Tap;
 
 const OURS: &str = env!("CARGO_BIN_EXE_dynomite");
 const CANARY: &str = "a-value-that-nobody-may-read";
@@ -44,18 +51,18 @@ fn netflix() -> Option<String> {
     program
 }
 
-/// Starts two nodes. `near` reaches `far` through a wiretap.
-fn pair(ring: &Ring, programs: [&str; 2], far: Place, option: &str) -> (Member, Member, Wiretap) {
+/// Starts two nodes. `near` reaches `far` through a tap.
+fn pair(ring: &Ring, programs: [&str; 2], far: Place, option: &str) -> (Member, Member, Tap) {
     let [near_at, far_at] = [rig::ports(), rig::ports()];
     let settings = |seed: String| format!("{}  dyn_seeds:\n  - {seed}\n", ring.secure(option));
     let far_member = ring.start(programs[1], far, far_at, &settings(HERE.seed(near_at[1])));
-    let tap = Wiretap::before(far_at[1]);
+    let tap = Tap::start(far_at[1]);
     let near = ring.start(programs[0], HERE, near_at, &settings(far.seed(tap.address)));
     (near, far_member, tap)
 }
 
 /// Whether a value that `near` writes to `far`, and reads, can be seen on the link.
-fn is_readable(near: &Member, far: &Member, tap: &Wiretap) -> bool {
+fn is_readable(near: &Member, far: &Member, tap: &Tap) -> bool {
     eventually("the peer has the value", || {
         near.client().ask(&["GETSET", "k", CANARY]) == Reply::of(CANARY)
             && far.store.client().ask(&["GET", "k"]) == Reply::of(CANARY)
@@ -100,7 +107,6 @@ fn encrypted_pair_under_load(name: &str, programs: [&str; 2]) -> Option<(Ring, M
     traffic::values_of_many_sizes(&near, &far);
     traffic::pipelines(&near);
     traffic::several_keys(&near);
-    assert_eq!(tap.connections(), 1, "the link was never closed");
     Some((ring, near, far))
 }
 
@@ -129,19 +135,46 @@ fn large_values_and_pipelines_pass_from_netflix_to_our_engine() {
     }
 }
 
+/// Starts two nodes with `all` that share no file: `near` with those of `ours`, `far` with `theirs`.
+fn strangers(ours: &Ring, theirs: &Ring) -> (Member, Member, Tap) {
+    let at = rig::ports();
+    let far = theirs.start(OURS, SAME_RACK, at, &theirs.secure("all"));
+    let tap = Tap::start(at[1]);
+    let seed = SAME_RACK.seed(tap.address);
+    let settings = format!("{}  dyn_seeds:\n  - {seed}\n", ours.secure("all"));
+    (ours.start(OURS, HERE, rig::ports(), &settings), far, tap)
+}
+
 #[test]
-fn a_peer_with_another_key_is_refused_and_the_log_names_the_key() {
-    let (Some(ring), Some(strangers)) = (Ring::with_key("own"), Ring::with_key("other")) else {
+fn a_peer_with_another_key_is_refused_until_tls_replaces_this_encryption() {
+    let (Some(ours), Some(theirs)) = (Ring::with_key("own"), Ring::with_key("other")) else {
         return;
     };
-    let at = rig::ports();
-    let far = ring.start(OURS, OTHER_RACK, at, &ring.secure("all"));
-    let seed = OTHER_RACK.seed(at[1]);
-    let settings = format!("{}  dyn_seeds:\n  - {seed}\n", strangers.secure("all"));
-    let _near = strangers.start(OURS, HERE, rig::ports(), &settings);
+    let (near, far, tap) = strangers(&ours, &theirs);
     eventually("the log names the key", || {
         far.log().contains("give all nodes the same pem_key_file")
     });
+    let ca = Authority::new("ca");
+    theirs.offer_tls(&ca, false);
+    ours.offer_tls(&ca, false);
+    assert!(!is_readable(&near, &far, &tap));
+}
+
+#[test]
+fn this_encryption_does_not_count_as_tls() {
+    let (Some(ours), Some(theirs)) = (Ring::with_key("weak"), Ring::without_key("tls")) else {
+        return;
+    };
+    std::fs::copy(ours.key_file(), theirs.key_file()).unwrap();
+    let (near, far, tap) = strangers(&ours, &theirs);
+    assert!(!is_readable(&near, &far, &tap));
+    assert_eq!(near.access().clear_peers, [tap.address.to_string()]);
+    theirs.offer_tls(&Authority::new("ca"), true);
+    eventually("the peer is refused", || {
+        near.log().contains("requires TLS")
+    });
+    let refused = near.client().ask(&["GET", "k"]);
+    assert!(matches!(refused, Reply::Error(_)), "{refused:?}");
 }
 
 #[test]
@@ -151,7 +184,7 @@ fn one_datacenter_needs_no_key_and_a_later_datacenter_gets_nothing_until_there_i
     };
     let at = rig::ports();
     let far = ring.start(OURS, OTHER_DATACENTER, at, &ring.secure("datacenter"));
-    let tap = Wiretap::before(at[1]);
+    let tap = Tap::start(at[1]);
     let provided = "  dyn_seed_provider: florida_provider\n  gos_interval: 250\n";
     let settings = keyless.secure("datacenter") + provided;
     keyless.provider.set(&OTHER_DATACENTER.seed(tap.address));

@@ -5,9 +5,11 @@ use std::net::{SocketAddr, TcpStream};
 use std::path::PathBuf;
 use std::process::{Child, Command};
 
+use dynomite_protocol::access::{ACCESS_FILE, AccessFacts, AccessFile};
 use rsa::PrivateKey;
 use rsa::pkcs1::{EncodeRsaPrivateKey as _, LineEnding};
 
+use crate::authority::{Authority, PEER};
 use crate::connection::Connection;
 use crate::rig::{self, Dir, Provider, eventually};
 use crate::server::{self, Server};
@@ -71,6 +73,17 @@ impl Ring {
         format!("  secure_server_option: {option}\n  pem_key_file: {key}\n")
     }
 
+    /// Gives all nodes a certificate for their peers.
+    pub fn offer_tls(&self, ca: &Authority, required: bool) {
+        let file = AccessFile {
+            peers: Some(ca.issue(PEER).for_peers(&[ca], required)),
+            ..AccessFile::default()
+        };
+        let next = self.dir.join("next");
+        fs::write(&next, serde_json::to_string(&file).unwrap()).unwrap();
+        fs::rename(next, self.dir.join(ACCESS_FILE)).unwrap();
+    }
+
     /// Starts a node, and waits until it listens.
     pub fn start(&self, program: &str, place: Place, at: [SocketAddr; 3], extra: &str) -> Member {
         let name = at[0].ip().to_string();
@@ -86,6 +99,7 @@ impl Ring {
         let member = Member {
             child: command.stderr(File::create(&log).unwrap()).spawn().unwrap(),
             clients: at[0],
+            admin: at[2],
             log,
             store,
         };
@@ -99,6 +113,7 @@ impl Ring {
 pub struct Member {
     child: Child,
     clients: SocketAddr,
+    admin: SocketAddr,
     log: PathBuf,
     pub store: Server,
 }
@@ -106,6 +121,13 @@ pub struct Member {
 impl Member {
     pub fn client(&self) -> Connection {
         Connection::to_node(self.clients).unwrap()
+    }
+
+    pub fn access(&self) -> AccessFacts {
+        let answer = rig::http(&self.admin, "GET /info HTTP/1.1\r\nHost: x\r\n\r\n").unwrap();
+        let (_, body) = answer.split_once("\r\n\r\n").unwrap();
+        let info: serde_json::Value = serde_json::from_str(body).unwrap();
+        serde_json::from_value(info["access"].clone()).unwrap()
     }
 
     pub fn log(&self) -> String {
