@@ -150,8 +150,8 @@ fn clear_messages_are_still_accepted_and_a_clear_connection_needs_no_key() {
         assert_eq!(layer.encrypt(ping.clone()).unwrap(), ping);
         assert_eq!(layer.sent(5), 5);
     }
-    let pong = message(Kind::Response, Tag::None, b"+PONG\r\n");
-    assert_eq!(connecting().decrypt(pong.clone().into()).unwrap(), pong);
+    let answer = message(Kind::Response, Tag::None, b"+PONG\r\n");
+    assert_eq!(connecting().decrypt(answer.clone().into()).unwrap(), answer);
 }
 
 #[test]
