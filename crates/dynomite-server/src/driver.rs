@@ -24,7 +24,7 @@ use std::time::{Duration, Instant};
 
 use bytes::BytesMut;
 use dynomite_engine::limits::TICK;
-use dynomite_engine::{Conn, CutId, Engine, LinkId, Output, SessionId};
+use dynomite_engine::{Conn, CutId, Engine, LinkId, Now, Output, SessionId};
 use dynomite_protocol::config::{Config, SeedProvider};
 use mio::{Events, Poll, Token, Waker};
 use tokio::runtime::Handle;
@@ -214,8 +214,9 @@ impl Driver {
             if !self.connections.has_writes() {
                 return;
             }
+            let now = self.clock.now();
             while let Some(key) = self.connections.next_to_write() {
-                self.write(key);
+                self.write(now, key);
             }
         }
     }
@@ -409,13 +410,13 @@ impl Driver {
         }
     }
 
-    fn write(&mut self, key: ConnectionKey) {
+    fn write(&mut self, now: Now, key: ConnectionKey) {
         let Some(owner) = self.connections.get_mut(key).and_then(|it| it.owner) else {
             return;
         };
         match self.connections.write(key) {
             Ok(0) => {}
-            Ok(count) => self.engine.handle_sent(self.clock.now(), owner, count),
+            Ok(count) => self.engine.handle_sent(now, owner, count),
             Err(error) => return self.broken(owner, &error),
         }
         let connection = self.connections.get_mut(key);

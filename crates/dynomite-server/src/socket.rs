@@ -5,6 +5,7 @@ use std::net::Shutdown;
 use std::os::fd::{AsRawFd, RawFd};
 
 use dynomite_protocol::config::Endpoint;
+use rustix::net::{RecvFlags, SendFlags, recv, send};
 use socket2::{SockRef, TcpKeepalive};
 use tokio::io::Interest;
 use tokio::net::{TcpStream, UnixStream};
@@ -80,20 +81,22 @@ impl AsRawFd for Socket {
     }
 }
 
+// In a process with threads, the C library makes each call a point of cancellation, which takes
+// time. `rustix` calls the kernel directly.
 impl Read for &Socket {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        (&self.0).read(buffer)
+        Ok(recv(&self.0, buffer, RecvFlags::empty())?.0)
     }
 }
 
 impl Write for &Socket {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.0.send(bytes)
+        Ok(send(&self.0, bytes, SendFlags::NOSIGNAL)?)
     }
 
     fn write_vectored(&mut self, pieces: &[IoSlice<'_>]) -> io::Result<usize> {
         match pieces {
-            [only] => self.0.send(only),
+            [only] => self.write(only),
             _ => self.0.send_vectored(pieces),
         }
     }
