@@ -8,6 +8,17 @@ nameReference:
       - {kind: DynomiteCluster, path: spec/backup/stores/proxy/credentialsSecret}
       - {kind: DynomiteCluster, path: spec/backup/encryption/keySecret}
       - {kind: DynomiteCluster, path: spec/pod/imagePullSecrets/name}
+      - {kind: DynomiteCluster, path: spec/access/passwordSecret}
+      - {kind: DynomiteCluster, path: spec/access/users/secret}
+      - {kind: DynomiteCluster, path: spec/access/metricsTokenSecret}
+      - {kind: DynomiteCluster, path: spec/access/descriptionTokenSecret}
+      - {kind: DynomiteCluster, path: spec/tls/certificateSecret}
+      - {kind: DynomiteCluster, path: spec/tls/clientCertificates/caSecret}
+      - {kind: DynomiteCluster, path: spec/tls/peerCaSecrets}
+      - {kind: DynomiteCluster, path: spec/tls/netflix/keySecret}
+  - kind: ConfigMap
+    fieldSpecs:
+      - {kind: DynomiteCluster, path: spec/access/users/configMap}
   - kind: ServiceAccount
     fieldSpecs:
       - {kind: DynomiteCluster, path: spec/backup/serviceAccountName}

@@ -14,10 +14,14 @@ const PAGE: &str = include_str!(concat!(
 ));
 
 /// Fields that the documentation of Kubernetes, the engine or the store explains.
-const FOREIGN: [&str; 8] = [
+const FOREIGN: [&str; 12] = [
     "affinity",
+    "clientsFrom",
     "conditions",
+    "egress",
     "imagePullSecrets",
+    "monitoringFrom",
+    "peersFrom",
     "resources",
     "settings",
     "sidecarResources",

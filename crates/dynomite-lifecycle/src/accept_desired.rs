@@ -189,6 +189,7 @@ mod tests {
             consistency: ReadWriteConsistency::default(),
             quorum_racks: Vec::new(),
             order: DesiredOrder::Classical,
+            access: None,
             engine: EngineSettings::default(),
             store: StoreSettings::default(),
             health: HealthSettings::default(),

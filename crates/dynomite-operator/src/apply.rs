@@ -38,7 +38,7 @@ use crate::leadership::NotLeader;
 use crate::node_client::{Assigned, NodeClient, NodeError, Target};
 use crate::observe::node_client;
 use crate::write_event::write_event;
-use crate::{evict_resize, objects, replacement_check};
+use crate::{access_objects, evict_resize, objects, replacement_check};
 
 /// How many actions of one kind run concurrently for a cluster.
 const UNDER_WAY_MAX: usize = 8;
@@ -384,6 +384,7 @@ async fn one_by_one(
             Action::IssueCertificates(wanted) => {
                 certificate_secrets::certificates(ctx, memory, resource, wanted).await
             }
+            Action::WriteAccess(write) => access_objects::write(ctx, memory, write).await,
             Action::SetFinalizer { present } => set_finalizer(ctx, resource, *present).await,
             Action::HandCredentials {
                 node,

@@ -4,6 +4,7 @@
 //! ```text
 //! CA (10 years) --+-- operator's client certificate (CN dynomite-operator)
 //!                 +-- people's client certificate (CN dynomite-admin)
+//!                 +-- the certificate that Redis clients see (CN dynomite-server)
 //!                 +-- the nodes' certificate (CN dynomite-node, both ways)
 //! ```
 //!
@@ -12,9 +13,10 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
+use std::net::IpAddr;
 
 use dynomite_api::contract::{CN_ADMIN, CN_NODE, CN_OPERATOR};
-use dynomite_planner::SecretFacts;
+use dynomite_planner::{CertificateFacts, SecretFacts, renewal_time};
 use jiff::{Timestamp, ToSpan, Zoned, tz::TimeZone};
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
@@ -22,8 +24,10 @@ use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
     KeyUsagePurpose, PKCS_ECDSA_P256_SHA256,
 };
-use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::sign::CertifiedKey;
+use rustls::{InconsistentKeys, RootCertStore};
 use sha2::{Digest, Sha256};
 use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
 
@@ -33,6 +37,9 @@ const CA_YEARS: i64 = 10;
 const LEAF_DAYS: i64 = 365;
 /// How many CAs `ca.crt` holds at most, the newest included.
 const TRUSTED_CAS_MAX: usize = 3;
+
+/// Common name of the certificate that Redis clients see. No port accepts it as a caller.
+const CN_SERVER: &str = "dynomite-server";
 
 /// Key of the certificate in a Secret, PEM.
 pub const KEY_CERTIFICATE: &str = "tls.crt";
@@ -127,6 +134,61 @@ pub fn new_admin(
     with_ca(ca, admin)
 }
 
+/// The content of the Secret of the certificate that Redis clients see, signed by the CA of `ca`.
+pub fn new_server(
+    ca: &Secret,
+    names: &[String],
+    now: Timestamp,
+) -> Result<BTreeMap<String, ByteString>, CertificateError> {
+    let mut data = with_ca(ca, leaf(CN_SERVER, names, &issuer(ca)?, now)?)?;
+    // Applications must stop trusting an earlier CA once its overlap has ended.
+    let newest = pem_blocks(value(ca, KEY_CA).unwrap_or_default())
+        .into_iter()
+        .next();
+    data.extend(content([(KEY_CA, newest.unwrap_or_default())]));
+    Ok(data)
+}
+
+/// The facts of a certificate for Redis clients, or why an engine could not show it. All three
+/// arguments are PEM.
+pub fn server_facts(
+    chain: &[u8],
+    key: &[u8],
+    authorities: &[u8],
+) -> Result<CertificateFacts, String> {
+    let chain = certificates(chain);
+    let first = chain.first().cloned();
+    let first = first.and_then(|first| Some((span(&first)?, first)));
+    let ((not_before, not_after), first) = first.ok_or("tls.crt holds no certificate in PEM")?;
+    let key = PrivateKeyDer::from_pem_slice(key)
+        .map_err(|_| "tls.key holds no private key in PEM without a passphrase")?;
+    let provider = rustls::crypto::ring::default_provider();
+    CertifiedKey::from_der(chain, key, &provider).map_err(|error| match error {
+        rustls::Error::InconsistentKeys(InconsistentKeys::KeyMismatch) => {
+            "tls.key is not the key of the first certificate in tls.crt".to_owned()
+        }
+        error => format!("{error}: use an X.509 v3 certificate with an ECDSA key, or an RSA key of 2048 bits or more"),
+    })?;
+    Ok(CertificateFacts {
+        not_before,
+        not_after,
+        names: dns_names(&first).into_iter().collect(),
+        ca_digest: certificates(authorities)
+            .first()
+            .map(digest)
+            .unwrap_or_default(),
+    })
+}
+
+/// The certificates of a PEM text that can serve as a CA, each PEM.
+pub fn authorities(pem: &[u8]) -> Vec<String> {
+    let is_usable = |block: &String| {
+        let der = certificates(block.as_bytes()).pop();
+        der.is_some_and(|der| RootCertStore::empty().add(der).is_ok())
+    };
+    pem_blocks(pem).into_iter().filter(is_usable).collect()
+}
+
 fn with_ca(ca: &Secret, leaf: Pair) -> Result<BTreeMap<String, ByteString>, CertificateError> {
     let trusted = value(ca, KEY_CA).ok_or(CertificateError::Missing(KEY_CA))?;
     let mut data = content([(KEY_CERTIFICATE, leaf.certificate), (KEY_PRIVATE, leaf.key)]);
@@ -174,14 +236,12 @@ fn facts(secret: &Secret, is_ca: bool) -> SecretFacts {
     }
 }
 
-/// Whether two thirds of a certificate's life are over, or it cannot be read.
+/// Whether a certificate is due by the planner's [`renewal_time`], or cannot be read.
 pub fn renewal_is_due(pem: Option<&[u8]>, now: Timestamp) -> bool {
     let leaves = certificates(pem.unwrap_or_default());
-    let Some((begin, end)) = leaves.first().and_then(span) else {
-        return true;
-    };
-    let life = end.as_second() - begin.as_second();
-    now.as_second() >= begin.as_second() + life / 3 * 2
+    let span = leaves.first().and_then(span);
+    let renewal = span.and_then(|(begin, end)| renewal_time(begin, end));
+    renewal.is_none_or(|at| at <= now)
 }
 
 /// The value of a key of a Secret.
@@ -272,6 +332,7 @@ fn span(der: &CertificateDer<'_>) -> Option<(Timestamp, Timestamp)> {
     ))
 }
 
+/// The host names and addresses of a certificate.
 fn dns_names(der: &CertificateDer<'_>) -> Vec<String> {
     let Ok((_, certificate)) = X509Certificate::from_der(der) else {
         return Vec::new();
@@ -282,6 +343,11 @@ fn dns_names(der: &CertificateDer<'_>) -> Vec<String> {
         .flat_map(|extension| extension.value.general_names.iter())
         .filter_map(|name| match name {
             GeneralName::DNSName(name) => Some((*name).to_owned()),
+            GeneralName::IPAddress(bytes) => <[u8; 4]>::try_from(*bytes)
+                .map(IpAddr::from)
+                .or_else(|_| <[u8; 16]>::try_from(*bytes).map(IpAddr::from))
+                .ok()
+                .map(|address| address.to_string()),
             _ => None,
         })
         .collect()
@@ -403,6 +469,35 @@ mod tests {
                 };
                 assert!(!ca_facts(&secret(data)).complete, "{key}");
             }
+        }
+    }
+
+    #[test]
+    fn a_certificate_for_clients_is_judged_with_its_key() {
+        let now = Timestamp::now();
+        let ca = |trusted: Option<&[u8]>| Secret {
+            data: Some(new_ca("ring", trusted, now).expect("a CA")),
+            ..Secret::default()
+        };
+        let ca = ca(value(&ca(None), KEY_CA));
+        let names = ["192.0.2.7", "2001:db8::7", "ring.data"].map(str::to_owned);
+        let [one, other] = [(); 2].map(|()| new_server(&ca, &names, now).expect("a certificate"));
+        let (chain, trusted) = (&one[KEY_CERTIFICATE].0, &one[KEY_CA].0);
+        let facts = server_facts(chain, &one[KEY_PRIVATE].0, trusted).expect("it is valid");
+        assert_eq!(
+            (facts.names, facts.ca_digest),
+            (names.into(), ca_facts(&ca).ca_digest)
+        );
+        assert_eq!(authorities(trusted).len(), 1, "an earlier CA stays trusted");
+        for (chain, key, why) in [
+            (&chain[..], &other[KEY_PRIVATE].0[..], "is not the key"),
+            (chain, b"words", "tls.key holds no"),
+            (b"words", &one[KEY_PRIVATE].0, "tls.crt holds no"),
+        ] {
+            assert!(
+                server_facts(chain, key, trusted).unwrap_err().contains(why),
+                "{why}"
+            );
         }
     }
 }

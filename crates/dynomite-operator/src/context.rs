@@ -133,6 +133,8 @@ pub struct Memory {
     pub uid: String,
     /// The cluster's Secrets.
     pub secrets: Option<Secrets>,
+    /// The objects that access is made from.
+    pub access: crate::access_objects::AccessCache,
     /// When the write of the `ConfigMap` that signals deleted Secrets was last refused.
     pub guard_refused: Option<Instant>,
     /// Since when nodes have been silent and waits have lasted.

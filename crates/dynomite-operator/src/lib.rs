@@ -16,10 +16,12 @@
 //! - Reading: [`observe`], [`node_client`], [`volumes`], [`remotes`], [`name_conflicts`]
 //! - Writing: [`apply`], [`objects`], [`replacement_check`], [`evict_resize`], [`api_errors`]
 //! - Certificates: [`certificates`], [`secrets`], [`certificate_secrets`]
+//! - Passwords, TLS for clients, the network policy: [`access_objects`]
 //! - Backups and restores: [`dependents`], [`backups`], [`restores`], [`backup_credentials`], [`errands`]
 //! - Reporting: [`publish`], [`events`], [`write_event`], [`metrics`], [`http`], [`telemetry`]
 //! - Permissions: [`rbac`]
 
+pub mod access_objects;
 pub mod api_errors;
 pub mod apply;
 pub mod backup_credentials;

@@ -19,6 +19,7 @@ use kube::api::{Api, ListParams};
 use kube::{Resource, ResourceExt};
 use tokio::time::Instant;
 
+use crate::access_objects;
 use crate::api_errors::describe;
 use crate::backup_credentials::{key_ids, look_at_stores};
 use crate::context::{Context, Memory, Refusals};
@@ -46,6 +47,7 @@ pub async fn observe(ctx: &Context, memory: &mut Memory, cluster: &Cluster) -> O
     let now = Instant::now();
     let world = &ctx.world;
     secrets::look(ctx, memory, cluster, now).await;
+    let access = access_objects::look(ctx, &mut memory.access, cluster, now).await;
     let (mut pods, mut no_nodes): (BTreeMap<_, _>, BTreeMap<_, _>) =
         of(&world.pods, &key).into_iter().partition(|(_, pod)| {
             pod.labels()
@@ -98,6 +100,7 @@ pub async fn observe(ctx: &Context, memory: &mut Memory, cluster: &Cluster) -> O
         node_secret: secrets::seen(memory, |secrets| &secrets.node),
         admin_secret: secrets::seen(memory, |secrets| &secrets.admin),
         secrets: secrets::metadata(memory),
+        access: Some(access),
         kubernetes_nodes: match world.kubernetes_nodes() {
             Some(nodes) => Seen::Known(nodes.into_iter().collect()),
             None => {

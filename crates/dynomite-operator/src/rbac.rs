@@ -127,7 +127,21 @@ pub const RULES: &[Rule] = &[
         group: "",
         resources: &["secrets"],
         verbs: &["get", "create", "patch", "delete"],
-        why: "certificates, and what opens stores of backups, by name; never listed or watched",
+        why: "certificates, passwords, and what opens stores of backups, by name; never listed or watched",
+    },
+    Rule {
+        place: RuleScope::Served,
+        group: "networking.k8s.io",
+        resources: &["networkpolicies"],
+        verbs: &["get", "create", "patch", "delete"],
+        why: "spec.networkPolicy",
+    },
+    Rule {
+        place: RuleScope::Served,
+        group: "cert-manager.io",
+        resources: &["certificates"],
+        verbs: &["get", "create", "patch", "delete"],
+        why: "spec.tls.issuerRef",
     },
     Rule {
         place: RuleScope::Served,

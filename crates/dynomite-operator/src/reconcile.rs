@@ -178,6 +178,7 @@ async fn reconcile_once(
     // pure
     let plan = plan(&cluster, &observed, ctx.now());
     memory.errands.confirm(&plan.errands, began);
+    memory.access.note(&plan, began);
     // client
     let mut applied = apply(ctx, memory, resource, &cluster, &plan.actions).await;
     secrets::guard(ctx, memory, resource, &cluster, Instant::now()).await;

@@ -181,6 +181,7 @@ fn desired() -> NodeDesired {
         consistency: ReadWriteConsistency::default(),
         quorum_racks: Vec::new(),
         order: DesiredOrder::Classical,
+        access: None,
         engine: EngineSettings::default(),
         store: StoreSettings::default(),
         health: HealthSettings::default(),

@@ -21,6 +21,7 @@
 //! | a pass | `steps/` (the order, and the desired documents in `configure`), `step` |
 //! | may this pod go? | `safety` |
 //! | Kubernetes objects | `objects/` builds them, `provision/` applies and deletes them |
+//! | passwords, TLS, network policy | `access/` |
 //! | a node gets data | `warm_up/` (grants, donors), `recover/` (no replica has a proof) |
 //! | one leader for each token | `one_order` |
 //! | replicas differ | `repair/` |
@@ -30,6 +31,7 @@
 //! | helpers | `digest`, `quantity`, `kubectl` (commands in messages) |
 //! | tests | `world` (a fake cluster), `tests/` |
 
+mod access;
 mod api_replies;
 mod backup;
 mod bucket;
@@ -73,6 +75,9 @@ mod warm_up;
 #[cfg(test)]
 mod world;
 
+pub use access::{
+    AccessSources, AccessWrite, CertificateFacts, Content, SourceKind, SourceName, SourceObject,
+};
 pub use api_replies::{CONTEST_LOST, Contest, EvictionRefused, LatestReplies, Trial, TrialVerdict};
 pub use backup::{Due, backups_need_stores, due};
 pub use bucket::DIR_BACKUPS;
@@ -89,6 +94,7 @@ pub use plan::{
     Action, AsSeen, ByContainer, Certificates, EventKind, Failure, Object, ObjectKind, Outcome,
     Plan, Planned, Resources, StepName, Waiting,
 };
+pub use provision::certificates::renewal_time;
 pub use provision::drift::{FieldDifference, differences};
 pub use racks::quorum::{Counted, Headroom};
 pub use remotes::{

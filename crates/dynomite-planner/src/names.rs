@@ -61,6 +61,42 @@ impl Cluster {
         format!("{}-admin-tls", self.id.name)
     }
 
+    /// The Secret with which applications connect.
+    pub(crate) fn app_secret(&self) -> String {
+        format!("{}-app", self.id.name)
+    }
+
+    /// The Secret of the access record.
+    pub(crate) fn access_record(&self) -> String {
+        format!("{}-access-record", self.id.name)
+    }
+
+    /// The Secret of a generated password.
+    pub(crate) fn password_secret(&self) -> String {
+        format!("{}-password", self.id.name)
+    }
+
+    /// The Secret of the certificate that clients see, if the ring's CA issues it.
+    pub(crate) fn server_secret(&self) -> String {
+        format!("{}-server-tls", self.id.name)
+    }
+
+    /// The same if cert-manager issues it, and the name of its Certificate.
+    pub(crate) fn issued_secret(&self) -> String {
+        format!("{}-issued-tls", self.id.name)
+    }
+
+    /// The name of the `NetworkPolicy`. People's own policies often have the ring's name.
+    pub(crate) fn policy_name(&self) -> String {
+        format!("{}-nodes", self.id.name)
+    }
+
+    /// The host name of the Service for clients.
+    pub(crate) fn client_host(&self) -> String {
+        let (id, domain) = (&self.id, &self.spec.cluster_domain);
+        format!("{}.{}.svc.{domain}", self.client_service(), id.namespace)
+    }
+
     /// The pod that loads backups to prove them. There is one at a time.
     pub fn scratch_pod(&self) -> String {
         format!("{}-scratch", self.id.name)

@@ -73,6 +73,8 @@ pub struct Observed {
     pub admin_secret: Seen<Option<SecretFacts>>,
     /// Metadata of these Secrets by name, for their owners.
     pub secrets: BTreeMap<String, ObjectMeta>,
+    /// The objects that access is made from; `None` in a world that has no such objects.
+    pub access: Option<crate::AccessSources>,
     /// The Kubernetes nodes by name; unknown when the operator may not read them.
     pub kubernetes_nodes: Seen<BTreeMap<String, KubernetesNode>>,
     /// The sidecars' reports by pod name. A pod without an entry counts as unknown.
@@ -145,6 +147,7 @@ impl Default for Observed {
             node_secret: Seen::Known(None),
             admin_secret: Seen::Known(None),
             secrets: BTreeMap::new(),
+            access: None,
             kubernetes_nodes: Seen::Unknown("not read".to_owned()),
             reports: BTreeMap::new(),
             volumes: BTreeMap::new(),

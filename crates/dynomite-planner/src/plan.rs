@@ -90,6 +90,10 @@ pub enum StepName {
     Delete,
     /// Certificates, token record, Services, disruption budget, `StatefulSet`s.
     Provision,
+    /// Passwords, TLS, the Secret for applications, the network policy.
+    Access,
+    /// The Secret for applications of an open ring.
+    Bind,
     /// Tokens onto the volumes.
     AssignTokens,
     /// Desired documents to the nodes.
@@ -122,6 +126,8 @@ impl StepName {
         match self {
             Self::Delete => "delete",
             Self::Provision => "provision",
+            Self::Access => "access",
+            Self::Bind => "bind",
             Self::AssignTokens => "assign_tokens",
             Self::Configure => "configure",
             Self::WarmUp => "warm_up",
@@ -213,6 +219,8 @@ pub enum Action {
     },
     /// Make certificates and write their Secrets.
     IssueCertificates(Certificates),
+    /// Write or delete an object that access is made from.
+    WriteAccess(Box<crate::AccessWrite>),
     /// Set or remove the finalizer on the `DynomiteCluster`.
     SetFinalizer {
         /// Whether it should be there.
@@ -387,6 +395,7 @@ impl Action {
                 format!("Secret {}", what.node_secret)
             }
             Self::IssueCertificates(what) => format!("Secret {}", what.admin_secret),
+            Self::WriteAccess(write) => write.name.to_string(),
             Self::HandCredentials { node, .. } => format!("credentials of node {node}"),
             Self::RunErrand { place, .. } => format!("store {}", place.store),
             Self::AnswerCall { node, .. } => format!("call at node {node}"),

@@ -14,6 +14,7 @@ use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 
+use crate::access::RingAccess;
 use crate::observed::{Observed, Seen};
 use crate::ownership::is_ours;
 use crate::plan::ObjectKind;
@@ -42,6 +43,8 @@ pub struct Ring<'a> {
     pub levels: Levels,
     /// Which racks count for a quorum.
     pub counted: Counted,
+    /// Who may use the ring.
+    pub(crate) access: RingAccess,
 }
 
 /// A node and its observed state.
@@ -93,6 +96,7 @@ impl<'a> Ring<'a> {
             served_since: tokens::served_since(cluster, observed),
             tokens,
             counted: Counted::default(),
+            access: RingAccess::new(cluster, observed),
         };
         ring.counted = Counted::new(cluster, &ring);
         ring

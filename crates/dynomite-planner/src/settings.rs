@@ -134,6 +134,10 @@ fn not_text(name: &str, value: &Value, [on, off]: [&str; 2]) -> String {
 fn engine_fault(name: &str, value: &str, ours: bool) -> Option<String> {
     match engine_value(name, value) {
         Err(refused) => Some(refused.to_string()),
+        // Pods have no other way to get the key, and the engine would not start without it.
+        Ok(_) if ours && name == "secure_server_option" && value != "none" => {
+            Some("set spec.tls.netflix instead, which also brings the key".to_owned())
+        }
         Ok(_) if ours => Some(check_directive(name, value).err()?.to_string()),
         Ok(_) => None,
     }
@@ -183,6 +187,8 @@ const UNCHANGED_TIMEOUT_MS: u32 = 5000;
 struct NeedsRestart<'a> {
     engine_timeout_ms: u32,
     engine: &'a SettingsByName,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    netflix: Option<&'a dynomite_api::crd::NetflixSpec>,
     store: SettingsByName,
 }
 
@@ -198,6 +204,11 @@ pub(crate) fn restart_digest(cluster: &Cluster) -> String {
             cluster.engine.timeout_ms
         },
         engine: &cluster.engine.settings,
+        netflix: cluster
+            .spec
+            .tls
+            .as_ref()
+            .and_then(|tls| tls.netflix.as_ref()),
         store: store
             .iter()
             .filter(|(key, _)| is_read_at_start(key))

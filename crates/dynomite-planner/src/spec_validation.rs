@@ -64,6 +64,8 @@ pub struct Cluster {
     pub catalog_asked: Option<String>,
     /// The keys of all its annotations.
     pub annotation_keys: Vec<String>,
+    /// A digest of all its annotations. A change makes the operator read the Secrets of access.
+    pub annotations_digest: String,
     /// The last handled time of each schedule, from the status.
     pub schedules_heeded: BTreeMap<String, Timestamp>,
     /// The refresh, from the status.
@@ -74,6 +76,8 @@ pub struct Cluster {
     pub status_quorum_racks: Vec<String>,
     /// The tokens the status holds, by node name.
     pub status_tokens: BTreeMap<String, Token>,
+    /// Whether the status has `access`.
+    pub status_has_access: bool,
     /// The hash tag in the status.
     pub status_hash_tag: Option<String>,
     /// The last address of each node, from the status. An absent node keeps its place on the ring
@@ -234,6 +238,8 @@ impl Cluster {
                 .flat_map(BTreeMap::keys)
                 .cloned()
                 .collect(),
+            annotations_digest: crate::digest(&meta.annotations),
+            status_has_access: status.is_some_and(|s| s.access.is_some()),
             schedules_heeded: status
                 .and_then(|s| s.backup.as_ref())
                 .into_iter()

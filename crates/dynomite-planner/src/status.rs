@@ -17,6 +17,7 @@ use dynomite_api::crd::{
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 
+use crate::access::summary;
 use crate::observed::Observed;
 use crate::plan::{Action, Outcome, Plan, StepName, Waiting};
 use crate::racks::quorum::Headroom;
@@ -78,10 +79,14 @@ pub fn status(
         phase: Some(view.phase()),
         nodes: format!("{ready}/{}", ring.nodes.len()),
         racks_ready: format!("{racks_ready}/{}", cluster.racks.len()),
-        endpoint: Some(format!(
-            "{}.{}.svc.{}:{PORT_CLIENT}",
-            cluster.id.name, cluster.id.namespace, cluster.spec.cluster_domain
-        )),
+        endpoint: Some(format!("{}:{PORT_CLIENT}", cluster.client_host())),
+        binding: summary::binding(cluster, observed),
+        access: summary::status(
+            cluster,
+            observed,
+            &ring,
+            previous.and_then(|it| it.access.as_ref()),
+        ),
         served_since: ring.served_since.map(Time),
         volume_size: crate::provision::volume_size::reached(
             &ring,
@@ -331,6 +336,11 @@ impl StatusInput<'_> {
         let order = crate::one_order::condition(self.cluster, self.ring);
         verdicts.extend(order.map(|(status, reason, message)| {
             ConditionValue::new(ConditionType::OneOrder, Some(status), reason, message)
+        }));
+        verdicts.extend(self.observed.access.is_some().then(|| {
+            let (status, reason, message) =
+                summary::condition(self.cluster, self.observed, self.ring);
+            ConditionValue::new(ConditionType::Closed, status, reason, message)
         }));
         verdicts.extend(backups);
         verdicts.extend(self.remotes_known());
@@ -702,14 +712,14 @@ impl StatusInput<'_> {
 fn leaves_ring_unchanged(step: StepName) -> bool {
     matches!(
         step,
-        StepName::Snapshot | StepName::Answer | StepName::Compare
+        StepName::Bind | StepName::Snapshot | StepName::Answer | StepName::Compare
     )
 }
 
 /// One word for an action that is worth telling.
 fn verb(action: &Action) -> Option<&'static str> {
     match action {
-        Action::Apply(_) => Some("Apply"),
+        Action::Apply(_) | Action::WriteAccess(_) => Some("Apply"),
         Action::Delete { .. } | Action::DeleteAtOnce { .. } | Action::Evict { .. } => {
             Some("Delete")
         }

@@ -1,5 +1,6 @@
 //! A small fake cluster for tests. It applies actions as Kubernetes and the sidecars would, and advances by ticks.
 
+mod access;
 mod actions;
 mod controllers;
 mod incidents;
@@ -200,6 +201,7 @@ impl World {
 
     /// Plans, acts, publishes and lets everything move; what was planned is returned.
     pub(crate) fn pass(&mut self) -> Plan {
+        self.read_access_sources();
         let plan = self.plan();
         self.check(&plan);
         let errands = &mut self.observed.errands;

@@ -81,6 +81,7 @@ pub(crate) fn desired() -> NodeDesired {
         consistency: ReadWriteConsistency::default(),
         quorum_racks: Vec::new(),
         order: DesiredOrder::Classical,
+        access: None,
         engine: EngineSettings {
             timeout_ms: 5000,
             ..EngineSettings::default()
@@ -145,6 +146,7 @@ pub(crate) fn report() -> NodeReport {
             order: None,
             store_connected: None,
             unreached: Vec::new(),
+            access: None,
         }),
         store_process: process.clone(),
         engine_process: process,

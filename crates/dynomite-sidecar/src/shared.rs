@@ -119,6 +119,27 @@ impl Site {
         self.run_dir.join("conf/dynomite.yml")
     }
 
+    /// The engine's users and keys. It looks for them beside its configuration.
+    pub(crate) fn access_file(&self) -> PathBuf {
+        self.engine_conf()
+            .with_file_name(dynomite_protocol::access::ACCESS_FILE)
+    }
+
+    /// The ring's CA, for people who run a client in the store's container.
+    pub(crate) fn authorities(&self) -> PathBuf {
+        self.run_dir.join("ca.crt")
+    }
+
+    /// The key of Netflix's encryption between peers.
+    pub(crate) fn netflix_key(&self) -> PathBuf {
+        self.run_dir.join("conf/dynomite.pem")
+    }
+
+    /// The socket at which an engine with passwords or TLS serves this node's own processes.
+    pub(crate) fn engine_socket(&self) -> PathBuf {
+        self.run_dir.join("engine.sock")
+    }
+
     /// The engine's REST interface.
     pub(crate) fn admin(&self) -> SocketAddr {
         SocketAddr::new(self.local, self.ports.admin)

@@ -307,6 +307,7 @@ impl Server {
             | Action::TrySuccessor { .. }
             | Action::Orphan { .. }
             | Action::Assign { .. }
+            | Action::WriteAccess(_)
             | Action::HandCredentials { .. }
             | Action::RunErrand { .. }
             | Action::AnswerCall { .. }

@@ -540,6 +540,7 @@ impl SimulatedNode {
                 order: None,
                 store_connected: None,
                 unreached: Vec::new(),
+                access: None,
                 received: self.received(now).filter(|_| self.accounts),
             },
             ping,

@@ -54,6 +54,84 @@ spec:
               one token of their rack. Nodes with the same token in different racks are
               replicas of each other.
             properties:
+              access:
+                description: 'Passwords and users. Absent: clients need no password. A change restarts nothing.'
+                properties:
+                  descriptionTokenSecret:
+                    description: |-
+                      The Secret with the bearer token for the REST that describes the ring, in the entry
+                      `token`. Absent: none is needed.
+                    maxLength: 253
+                    minLength: 1
+                    type: string
+                    x-kubernetes-validations:
+                    - message: 'give the name of an object in the cluster''s namespace, without the namespace, such as ring-keys: lower-case letters, digits, ''-'' and ''.'''
+                      rule: self.matches(r'^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
+                  metricsTokenSecret:
+                    description: |-
+                      The Secret with the bearer token for `/metrics` in the entry `token`. Absent: none is
+                      needed.
+                    maxLength: 253
+                    minLength: 1
+                    type: string
+                    x-kubernetes-validations:
+                    - message: 'give the name of an object in the cluster''s namespace, without the namespace, such as ring-keys: lower-case letters, digits, ''-'' and ''.'''
+                      rule: self.matches(r'^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
+                  overlapSeconds:
+                    default: 300
+                    description: |-
+                      How many seconds the ring still accepts an earlier password or CA, or clients without a
+                      password or TLS. Applications must read the Secret `<cluster>-app` again within this time.
+                    format: int64
+                    maximum: 2592000.0
+                    minimum: 0.0
+                    type: integer
+                  passwordSecret:
+                    description: |-
+                      The Secret with the default user's password in the entry `password`. Absent: the operator
+                      generates a password, and keeps it in the Secret `<cluster>-password`.
+                    maxLength: 253
+                    minLength: 1
+                    type: string
+                    x-kubernetes-validations:
+                    - message: 'give the name of an object in the cluster''s namespace, without the namespace, such as ring-keys: lower-case letters, digits, ''-'' and ''.'''
+                      rule: self.matches(r'^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
+                  users:
+                    description: Files with further users, in the ACL language of Redis.
+                    items:
+                      description: 'A file of users: lines such as `user shop on >password ~shop:* +@all -@dangerous`.'
+                      properties:
+                        configMap:
+                          description: The ConfigMap with the file. Write only hashes of passwords there.
+                          maxLength: 253
+                          minLength: 1
+                          type: string
+                          x-kubernetes-validations:
+                          - message: 'give the name of an object in the cluster''s namespace, without the namespace, such as ring-keys: lower-case letters, digits, ''-'' and ''.'''
+                            rule: self.matches(r'^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
+                        key:
+                          description: The file's entry.
+                          maxLength: 253
+                          minLength: 1
+                          type: string
+                          x-kubernetes-validations:
+                          - message: 'key is the name of an entry, such as users.acl: letters, digits, ''-'', ''_'' and ''.'''
+                            rule: self.matches(r'^[-\w.]+$')
+                        secret:
+                          description: The Secret with the file.
+                          maxLength: 253
+                          minLength: 1
+                          type: string
+                          x-kubernetes-validations:
+                          - message: 'give the name of an object in the cluster''s namespace, without the namespace, such as ring-keys: lower-case letters, digits, ''-'' and ''.'''
+                            rule: self.matches(r'^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
+                      type: object
+                      x-kubernetes-validations:
+                      - message: 'a file of users is in a Secret or in a ConfigMap: give either secret or configMap'
+                        rule: has(self.secret) != has(self.configMap)
+                    maxItems: 16
+                    type: array
+                type: object
               backup:
                 description: 'Backups. Absent: there are none.'
                 properties:
@@ -961,6 +1039,440 @@ spec:
                     maximum: 60000.0
                     minimum: 50.0
                     type: integer
+                type: object
+              mesh:
+                description: A service mesh that adds its proxy to the ring's pods.
+                enum:
+                - Istio
+                - Linkerd
+                type: string
+              networkPolicy:
+                description: 'Who may reach the pods. Absent: the operator writes no NetworkPolicy.'
+                properties:
+                  clientsFrom:
+                    description: |-
+                      Who may reach ports 8102 and 8080. Absent: the pods of the cluster's namespace. An empty
+                      list lets in nobody.
+                    items:
+                      description: NetworkPolicyPeer describes a peer to allow traffic to/from. Only certain combinations of fields are allowed
+                      properties:
+                        ipBlock:
+                          description: ipBlock defines policy on a particular IPBlock. If this field is set then neither of the other fields can be.
+                          properties:
+                            cidr:
+                              description: cidr is a string representing the IPBlock Valid examples are "192.168.1.0/24" or "2001:db8::/64"
+                              type: string
+                            except:
+                              description: except is a slice of CIDRs that should not be included within an IPBlock Valid examples are "192.168.1.0/24" or "2001:db8::/64" Except values will be rejected if they are outside the cidr range
+                              items:
+                                type: string
+                              type: array
+                          required:
+                          - cidr
+                          type: object
+                        namespaceSelector:
+                          description: |-
+                            namespaceSelector selects namespaces using cluster-scoped labels. This field follows standard label selector semantics; if present but empty, it selects all namespaces.
+
+                            If podSelector is also set, then the NetworkPolicyPeer as a whole selects the pods matching podSelector in the namespaces selected by namespaceSelector. Otherwise it selects all pods in the namespaces selected by namespaceSelector.
+                          properties:
+                            matchExpressions:
+                              description: matchExpressions is a list of label selector requirements. The requirements are ANDed.
+                              items:
+                                description: A label selector requirement is a selector that contains values, a key, and an operator that relates the key and values.
+                                properties:
+                                  key:
+                                    description: key is the label key that the selector applies to.
+                                    type: string
+                                  operator:
+                                    description: operator represents a key's relationship to a set of values. Valid operators are In, NotIn, Exists and DoesNotExist.
+                                    enum:
+                                    - In
+                                    - NotIn
+                                    - Exists
+                                    - DoesNotExist
+                                    type: string
+                                  values:
+                                    description: values is an array of string values. If the operator is In or NotIn, the values array must be non-empty. If the operator is Exists or DoesNotExist, the values array must be empty. This array is replaced during a strategic merge patch.
+                                    items:
+                                      type: string
+                                    type: array
+                                required:
+                                - key
+                                - operator
+                                type: object
+                              type: array
+                            matchLabels:
+                              additionalProperties:
+                                type: string
+                              description: matchLabels is a map of {key,value} pairs. A single {key,value} in the matchLabels map is equivalent to an element of matchExpressions, whose key field is "key", the operator is "In", and the values array contains only "value". The requirements are ANDed.
+                              type: object
+                          type: object
+                        podSelector:
+                          description: |-
+                            podSelector is a label selector which selects pods. This field follows standard label selector semantics; if present but empty, it selects all pods.
+
+                            If namespaceSelector is also set, then the NetworkPolicyPeer as a whole selects the pods matching podSelector in the Namespaces selected by NamespaceSelector. Otherwise it selects the pods matching podSelector in the policy's own namespace.
+                          properties:
+                            matchExpressions:
+                              description: matchExpressions is a list of label selector requirements. The requirements are ANDed.
+                              items:
+                                description: A label selector requirement is a selector that contains values, a key, and an operator that relates the key and values.
+                                properties:
+                                  key:
+                                    description: key is the label key that the selector applies to.
+                                    type: string
+                                  operator:
+                                    description: operator represents a key's relationship to a set of values. Valid operators are In, NotIn, Exists and DoesNotExist.
+                                    enum:
+                                    - In
+                                    - NotIn
+                                    - Exists
+                                    - DoesNotExist
+                                    type: string
+                                  values:
+                                    description: values is an array of string values. If the operator is In or NotIn, the values array must be non-empty. If the operator is Exists or DoesNotExist, the values array must be empty. This array is replaced during a strategic merge patch.
+                                    items:
+                                      type: string
+                                    type: array
+                                required:
+                                - key
+                                - operator
+                                type: object
+                              type: array
+                            matchLabels:
+                              additionalProperties:
+                                type: string
+                              description: matchLabels is a map of {key,value} pairs. A single {key,value} in the matchLabels map is equivalent to an element of matchExpressions, whose key field is "key", the operator is "In", and the values array contains only "value". The requirements are ANDed.
+                              type: object
+                          type: object
+                      type: object
+                    maxItems: 32
+                    type: array
+                  egress:
+                    description: |-
+                      Where the pods may connect besides their own ring, `peersFrom` and DNS: the storage of
+                      backups. Absent: anywhere.
+                    items:
+                      description: NetworkPolicyEgressRule describes a particular set of traffic that is allowed out of pods matched by a NetworkPolicySpec's podSelector. The traffic must match both ports and to. This type is beta-level in 1.8
+                      properties:
+                        ports:
+                          description: ports is a list of destination ports for outgoing traffic. Each item in this list is combined using a logical OR. If this field is empty or missing, this rule matches all ports (traffic not restricted by port). If this field is present and contains at least one item, then this rule allows traffic only if the traffic matches at least one port in the list.
+                          items:
+                            description: NetworkPolicyPort describes a port to allow traffic on
+                            properties:
+                              endPort:
+                                description: endPort indicates that the range of ports from port to endPort if set, inclusive, should be allowed by the policy. This field cannot be defined if the port field is not defined or if the port field is defined as a named (string) port. The endPort must be equal or greater than port.
+                                format: int32
+                                type: integer
+                              port:
+                                description: port represents the port on the given protocol. This can either be a numerical or named port on a pod. If this field is not provided, this matches all port names and numbers. If present, only traffic on the specified protocol AND port will be matched.
+                                x-kubernetes-int-or-string: true
+                              protocol:
+                                description: protocol represents the protocol (TCP, UDP, or SCTP) which traffic must match. If not specified, this field defaults to TCP.
+                                type: string
+                            type: object
+                          type: array
+                        to:
+                          description: to is a list of destinations for outgoing traffic of pods selected for this rule. Items in this list are combined using a logical OR operation. If this field is empty or missing, this rule matches all destinations (traffic not restricted by destination). If this field is present and contains at least one item, this rule allows traffic only if the traffic matches at least one item in the to list.
+                          items:
+                            description: NetworkPolicyPeer describes a peer to allow traffic to/from. Only certain combinations of fields are allowed
+                            properties:
+                              ipBlock:
+                                description: ipBlock defines policy on a particular IPBlock. If this field is set then neither of the other fields can be.
+                                properties:
+                                  cidr:
+                                    description: cidr is a string representing the IPBlock Valid examples are "192.168.1.0/24" or "2001:db8::/64"
+                                    type: string
+                                  except:
+                                    description: except is a slice of CIDRs that should not be included within an IPBlock Valid examples are "192.168.1.0/24" or "2001:db8::/64" Except values will be rejected if they are outside the cidr range
+                                    items:
+                                      type: string
+                                    type: array
+                                required:
+                                - cidr
+                                type: object
+                              namespaceSelector:
+                                description: |-
+                                  namespaceSelector selects namespaces using cluster-scoped labels. This field follows standard label selector semantics; if present but empty, it selects all namespaces.
+
+                                  If podSelector is also set, then the NetworkPolicyPeer as a whole selects the pods matching podSelector in the namespaces selected by namespaceSelector. Otherwise it selects all pods in the namespaces selected by namespaceSelector.
+                                properties:
+                                  matchExpressions:
+                                    description: matchExpressions is a list of label selector requirements. The requirements are ANDed.
+                                    items:
+                                      description: A label selector requirement is a selector that contains values, a key, and an operator that relates the key and values.
+                                      properties:
+                                        key:
+                                          description: key is the label key that the selector applies to.
+                                          type: string
+                                        operator:
+                                          description: operator represents a key's relationship to a set of values. Valid operators are In, NotIn, Exists and DoesNotExist.
+                                          enum:
+                                          - In
+                                          - NotIn
+                                          - Exists
+                                          - DoesNotExist
+                                          type: string
+                                        values:
+                                          description: values is an array of string values. If the operator is In or NotIn, the values array must be non-empty. If the operator is Exists or DoesNotExist, the values array must be empty. This array is replaced during a strategic merge patch.
+                                          items:
+                                            type: string
+                                          type: array
+                                      required:
+                                      - key
+                                      - operator
+                                      type: object
+                                    type: array
+                                  matchLabels:
+                                    additionalProperties:
+                                      type: string
+                                    description: matchLabels is a map of {key,value} pairs. A single {key,value} in the matchLabels map is equivalent to an element of matchExpressions, whose key field is "key", the operator is "In", and the values array contains only "value". The requirements are ANDed.
+                                    type: object
+                                type: object
+                              podSelector:
+                                description: |-
+                                  podSelector is a label selector which selects pods. This field follows standard label selector semantics; if present but empty, it selects all pods.
+
+                                  If namespaceSelector is also set, then the NetworkPolicyPeer as a whole selects the pods matching podSelector in the Namespaces selected by NamespaceSelector. Otherwise it selects the pods matching podSelector in the policy's own namespace.
+                                properties:
+                                  matchExpressions:
+                                    description: matchExpressions is a list of label selector requirements. The requirements are ANDed.
+                                    items:
+                                      description: A label selector requirement is a selector that contains values, a key, and an operator that relates the key and values.
+                                      properties:
+                                        key:
+                                          description: key is the label key that the selector applies to.
+                                          type: string
+                                        operator:
+                                          description: operator represents a key's relationship to a set of values. Valid operators are In, NotIn, Exists and DoesNotExist.
+                                          enum:
+                                          - In
+                                          - NotIn
+                                          - Exists
+                                          - DoesNotExist
+                                          type: string
+                                        values:
+                                          description: values is an array of string values. If the operator is In or NotIn, the values array must be non-empty. If the operator is Exists or DoesNotExist, the values array must be empty. This array is replaced during a strategic merge patch.
+                                          items:
+                                            type: string
+                                          type: array
+                                      required:
+                                      - key
+                                      - operator
+                                      type: object
+                                    type: array
+                                  matchLabels:
+                                    additionalProperties:
+                                      type: string
+                                    description: matchLabels is a map of {key,value} pairs. A single {key,value} in the matchLabels map is equivalent to an element of matchExpressions, whose key field is "key", the operator is "In", and the values array contains only "value". The requirements are ANDed.
+                                    type: object
+                                type: object
+                            type: object
+                          type: array
+                      type: object
+                    maxItems: 32
+                    type: array
+                  enabled:
+                    default: true
+                    description: Whether the operator writes the policy.
+                    type: boolean
+                  monitoringFrom:
+                    description: Who else may reach port 8080, such as Prometheus.
+                    items:
+                      description: NetworkPolicyPeer describes a peer to allow traffic to/from. Only certain combinations of fields are allowed
+                      properties:
+                        ipBlock:
+                          description: ipBlock defines policy on a particular IPBlock. If this field is set then neither of the other fields can be.
+                          properties:
+                            cidr:
+                              description: cidr is a string representing the IPBlock Valid examples are "192.168.1.0/24" or "2001:db8::/64"
+                              type: string
+                            except:
+                              description: except is a slice of CIDRs that should not be included within an IPBlock Valid examples are "192.168.1.0/24" or "2001:db8::/64" Except values will be rejected if they are outside the cidr range
+                              items:
+                                type: string
+                              type: array
+                          required:
+                          - cidr
+                          type: object
+                        namespaceSelector:
+                          description: |-
+                            namespaceSelector selects namespaces using cluster-scoped labels. This field follows standard label selector semantics; if present but empty, it selects all namespaces.
+
+                            If podSelector is also set, then the NetworkPolicyPeer as a whole selects the pods matching podSelector in the namespaces selected by namespaceSelector. Otherwise it selects all pods in the namespaces selected by namespaceSelector.
+                          properties:
+                            matchExpressions:
+                              description: matchExpressions is a list of label selector requirements. The requirements are ANDed.
+                              items:
+                                description: A label selector requirement is a selector that contains values, a key, and an operator that relates the key and values.
+                                properties:
+                                  key:
+                                    description: key is the label key that the selector applies to.
+                                    type: string
+                                  operator:
+                                    description: operator represents a key's relationship to a set of values. Valid operators are In, NotIn, Exists and DoesNotExist.
+                                    enum:
+                                    - In
+                                    - NotIn
+                                    - Exists
+                                    - DoesNotExist
+                                    type: string
+                                  values:
+                                    description: values is an array of string values. If the operator is In or NotIn, the values array must be non-empty. If the operator is Exists or DoesNotExist, the values array must be empty. This array is replaced during a strategic merge patch.
+                                    items:
+                                      type: string
+                                    type: array
+                                required:
+                                - key
+                                - operator
+                                type: object
+                              type: array
+                            matchLabels:
+                              additionalProperties:
+                                type: string
+                              description: matchLabels is a map of {key,value} pairs. A single {key,value} in the matchLabels map is equivalent to an element of matchExpressions, whose key field is "key", the operator is "In", and the values array contains only "value". The requirements are ANDed.
+                              type: object
+                          type: object
+                        podSelector:
+                          description: |-
+                            podSelector is a label selector which selects pods. This field follows standard label selector semantics; if present but empty, it selects all pods.
+
+                            If namespaceSelector is also set, then the NetworkPolicyPeer as a whole selects the pods matching podSelector in the Namespaces selected by NamespaceSelector. Otherwise it selects the pods matching podSelector in the policy's own namespace.
+                          properties:
+                            matchExpressions:
+                              description: matchExpressions is a list of label selector requirements. The requirements are ANDed.
+                              items:
+                                description: A label selector requirement is a selector that contains values, a key, and an operator that relates the key and values.
+                                properties:
+                                  key:
+                                    description: key is the label key that the selector applies to.
+                                    type: string
+                                  operator:
+                                    description: operator represents a key's relationship to a set of values. Valid operators are In, NotIn, Exists and DoesNotExist.
+                                    enum:
+                                    - In
+                                    - NotIn
+                                    - Exists
+                                    - DoesNotExist
+                                    type: string
+                                  values:
+                                    description: values is an array of string values. If the operator is In or NotIn, the values array must be non-empty. If the operator is Exists or DoesNotExist, the values array must be empty. This array is replaced during a strategic merge patch.
+                                    items:
+                                      type: string
+                                    type: array
+                                required:
+                                - key
+                                - operator
+                                type: object
+                              type: array
+                            matchLabels:
+                              additionalProperties:
+                                type: string
+                              description: matchLabels is a map of {key,value} pairs. A single {key,value} in the matchLabels map is equivalent to an element of matchExpressions, whose key field is "key", the operator is "In", and the values array contains only "value". The requirements are ANDed.
+                              type: object
+                          type: object
+                      type: object
+                    maxItems: 32
+                    type: array
+                  peersFrom:
+                    description: The nodes and operators of other datacenters. They may reach ports 8101 and 8080.
+                    items:
+                      description: NetworkPolicyPeer describes a peer to allow traffic to/from. Only certain combinations of fields are allowed
+                      properties:
+                        ipBlock:
+                          description: ipBlock defines policy on a particular IPBlock. If this field is set then neither of the other fields can be.
+                          properties:
+                            cidr:
+                              description: cidr is a string representing the IPBlock Valid examples are "192.168.1.0/24" or "2001:db8::/64"
+                              type: string
+                            except:
+                              description: except is a slice of CIDRs that should not be included within an IPBlock Valid examples are "192.168.1.0/24" or "2001:db8::/64" Except values will be rejected if they are outside the cidr range
+                              items:
+                                type: string
+                              type: array
+                          required:
+                          - cidr
+                          type: object
+                        namespaceSelector:
+                          description: |-
+                            namespaceSelector selects namespaces using cluster-scoped labels. This field follows standard label selector semantics; if present but empty, it selects all namespaces.
+
+                            If podSelector is also set, then the NetworkPolicyPeer as a whole selects the pods matching podSelector in the namespaces selected by namespaceSelector. Otherwise it selects all pods in the namespaces selected by namespaceSelector.
+                          properties:
+                            matchExpressions:
+                              description: matchExpressions is a list of label selector requirements. The requirements are ANDed.
+                              items:
+                                description: A label selector requirement is a selector that contains values, a key, and an operator that relates the key and values.
+                                properties:
+                                  key:
+                                    description: key is the label key that the selector applies to.
+                                    type: string
+                                  operator:
+                                    description: operator represents a key's relationship to a set of values. Valid operators are In, NotIn, Exists and DoesNotExist.
+                                    enum:
+                                    - In
+                                    - NotIn
+                                    - Exists
+                                    - DoesNotExist
+                                    type: string
+                                  values:
+                                    description: values is an array of string values. If the operator is In or NotIn, the values array must be non-empty. If the operator is Exists or DoesNotExist, the values array must be empty. This array is replaced during a strategic merge patch.
+                                    items:
+                                      type: string
+                                    type: array
+                                required:
+                                - key
+                                - operator
+                                type: object
+                              type: array
+                            matchLabels:
+                              additionalProperties:
+                                type: string
+                              description: matchLabels is a map of {key,value} pairs. A single {key,value} in the matchLabels map is equivalent to an element of matchExpressions, whose key field is "key", the operator is "In", and the values array contains only "value". The requirements are ANDed.
+                              type: object
+                          type: object
+                        podSelector:
+                          description: |-
+                            podSelector is a label selector which selects pods. This field follows standard label selector semantics; if present but empty, it selects all pods.
+
+                            If namespaceSelector is also set, then the NetworkPolicyPeer as a whole selects the pods matching podSelector in the Namespaces selected by NamespaceSelector. Otherwise it selects the pods matching podSelector in the policy's own namespace.
+                          properties:
+                            matchExpressions:
+                              description: matchExpressions is a list of label selector requirements. The requirements are ANDed.
+                              items:
+                                description: A label selector requirement is a selector that contains values, a key, and an operator that relates the key and values.
+                                properties:
+                                  key:
+                                    description: key is the label key that the selector applies to.
+                                    type: string
+                                  operator:
+                                    description: operator represents a key's relationship to a set of values. Valid operators are In, NotIn, Exists and DoesNotExist.
+                                    enum:
+                                    - In
+                                    - NotIn
+                                    - Exists
+                                    - DoesNotExist
+                                    type: string
+                                  values:
+                                    description: values is an array of string values. If the operator is In or NotIn, the values array must be non-empty. If the operator is Exists or DoesNotExist, the values array must be empty. This array is replaced during a strategic merge patch.
+                                    items:
+                                      type: string
+                                    type: array
+                                required:
+                                - key
+                                - operator
+                                type: object
+                              type: array
+                            matchLabels:
+                              additionalProperties:
+                                type: string
+                              description: matchLabels is a map of {key,value} pairs. A single {key,value} in the matchLabels map is equivalent to an element of matchExpressions, whose key field is "key", the operator is "In", and the values array contains only "value". The requirements are ANDed.
+                              type: object
+                          type: object
+                      type: object
+                    maxItems: 32
+                    type: array
                 type: object
               nodesPerRack:
                 description: |-
@@ -2405,6 +2917,136 @@ spec:
                   rule: '![''tls-replication'', ''TLS-REPLICATION''].exists(key, dyn(self).?settings[?key].hasValue())'
                 - message: 'store.settings holds save, which goes with the persistence rdb only: leave it out, or set store.persistence to rdb'
                   rule: has(self.persistence) && self.persistence == 'rdb' || !['save', 'SAVE'].exists(key, dyn(self).?settings[?key].hasValue())
+              tls:
+                description: 'TLS. Absent: clients do not use it, and peers need not. A change restarts nothing.'
+                properties:
+                  certificateSecret:
+                    description: |-
+                      The Secret with the certificate that clients see: `tls.crt`, `tls.key`, and `ca.crt` unless
+                      the CA is public. Absent: the ring's own CA or `issuerRef` issues it.
+                    maxLength: 253
+                    minLength: 1
+                    type: string
+                    x-kubernetes-validations:
+                    - message: 'give the name of an object in the cluster''s namespace, without the namespace, such as ring-keys: lower-case letters, digits, ''-'' and ''.'''
+                      rule: self.matches(r'^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
+                  clientCertificates:
+                    description: 'Certificates of clients. Absent: none is asked for.'
+                    properties:
+                      caSecret:
+                        description: The Secret with the CAs of the clients' certificates in the entry `ca.crt`.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                        x-kubernetes-validations:
+                        - message: 'give the name of an object in the cluster''s namespace, without the namespace, such as ring-keys: lower-case letters, digits, ''-'' and ''.'''
+                          rule: self.matches(r'^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
+                      required:
+                        default: false
+                        description: Whether clients without a certificate are refused.
+                        type: boolean
+                    required:
+                    - caSecret
+                    type: object
+                  clients:
+                    default: required
+                    description: TLS at port 8102. `optional` serves clients with and without it.
+                    enum:
+                    - disabled
+                    - optional
+                    - required
+                    type: string
+                  hostNames:
+                    description: Further host names or addresses for an issued certificate, such as a load balancer's.
+                    items:
+                      maxLength: 253
+                      minLength: 1
+                      type: string
+                      x-kubernetes-validations:
+                      - message: give a host name in lower case or an address, without scheme and port, such as cache.example.com or 192.0.2.7
+                        rule: isIP(self) || self.matches(r'^(\*\.)?[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
+                    maxItems: 32
+                    type: array
+                  issuerRef:
+                    description: The issuer of cert-manager that issues the certificate.
+                    properties:
+                      group:
+                        default: cert-manager.io
+                        description: Its API group.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                      kind:
+                        default: Issuer
+                        description: '`Issuer`, `ClusterIssuer`, or the kind of an external issuer.'
+                        maxLength: 63
+                        minLength: 1
+                        type: string
+                      name:
+                        description: Its name.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                        x-kubernetes-validations:
+                        - message: 'give the name of an object in the cluster''s namespace, without the namespace, such as ring-keys: lower-case letters, digits, ''-'' and ''.'''
+                          rule: self.matches(r'^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
+                    required:
+                    - name
+                    type: object
+                  netflix:
+                    description: |-
+                      The encryption of Netflix's engine, for links to such peers. A change restarts the nodes
+                      one by one.
+                    properties:
+                      keySecret:
+                        description: The Secret with the RSA key that all nodes share, in the entry `dynomite.pem`.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                        x-kubernetes-validations:
+                        - message: 'give the name of a Secret in the cluster''s namespace, without the namespace, such as backup-keys: lower-case letters, digits, ''-'' and ''.'''
+                          rule: self.matches(r'^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
+                      scope:
+                        default: datacenter
+                        description: The value of `secure_server_option`.
+                        enum:
+                        - datacenter
+                        - rack
+                        - all
+                        type: string
+                    required:
+                    - keySecret
+                    type: object
+                  peerCaSecrets:
+                    description: Secrets with the CA of another datacenter in the entry `ca.crt`.
+                    items:
+                      maxLength: 253
+                      minLength: 1
+                      type: string
+                      x-kubernetes-validations:
+                      - message: 'give the name of an object in the cluster''s namespace, without the namespace, such as ring-keys: lower-case letters, digits, ''-'' and ''.'''
+                        rule: self.matches(r'^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
+                    maxItems: 8
+                    type: array
+                  peers:
+                    default: required
+                    description: |-
+                      TLS at port 8101. Engines always use it with each peer that can; `required` refuses the
+                      others.
+                    enum:
+                    - optional
+                    - required
+                    type: string
+                type: object
+                x-kubernetes-validations:
+                - message: 'tls.certificateSecret and tls.issuerRef are two sources of the same certificate: give one of them, or none to have the operator issue it'
+                  rule: '!has(self.certificateSecret) || !has(self.issuerRef)'
+                - message: 'tls.hostNames are added to a certificate that is issued for the ring: with tls.certificateSecret, put them into that certificate'
+                  rule: '!has(self.certificateSecret) || !has(self.hostNames) || size(self.hostNames) == 0'
+                - message: 'tls.clientCertificates needs TLS: set tls.clients to required or optional'
+                  rule: self.clients != 'disabled' || !has(self.clientCertificates)
+                - message: 'tls.clientCertificates.required would not stop a client without TLS: set tls.clients to required'
+                  rule: '!has(self.clientCertificates) || !self.clientCertificates.required || self.clients == ''required'''
               warmUp:
                 default:
                   maxParallel: 4
@@ -2448,6 +3090,38 @@ spec:
           status:
             description: The observed state of the cluster, and the operator's next steps.
             properties:
+              access:
+                description: What the ring demands of clients and peers. Absent for a ring that is open to all.
+                properties:
+                  certificateExpires:
+                    description: When the certificate that clients see expires.
+                    format: date-time
+                    type: string
+                  clientTls:
+                    description: TLS for clients.
+                    enum:
+                    - disabled
+                    - optional
+                    - required
+                    type: string
+                  overlapUntil:
+                    description: 'When the last overlap ends: until then, the ring also accepts what applications had before.'
+                    format: date-time
+                    type: string
+                  passwordRequired:
+                    description: Whether clients must authenticate.
+                    type: boolean
+                  peerTls:
+                    description: TLS between nodes.
+                    enum:
+                    - optional
+                    - required
+                    type: string
+                required:
+                - clientTls
+                - passwordRequired
+                - peerTls
+                type: object
               backup:
                 description: The cluster's backups, if its spec has stores for them.
                 properties:
@@ -2494,6 +3168,15 @@ spec:
                     x-kubernetes-list-map-keys:
                     - name
                     x-kubernetes-list-type: map
+                type: object
+              binding:
+                description: The Secret with everything that an application needs to connect.
+                properties:
+                  name:
+                    description: The Secret's name.
+                    type: string
+                required:
+                - name
                 type: object
               conditions:
                 description: The conditions, in the form that `kubectl wait` understands.

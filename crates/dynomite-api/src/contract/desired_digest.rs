@@ -14,8 +14,8 @@ impl NodeDesired {
     /// A digest of the document: two documents with the same digest ask for the same thing.
     ///
     /// Outside the digest are [`generation`](Self::generation), [`compare`](Self::compare),
-    /// [`quorum_racks`](Self::quorum_racks), [`order`](Self::order), [`ClusterRef::created`],
-    /// [`RestoreOrder::direct`] and [`RestoreOrder::remove_expiry`].
+    /// [`quorum_racks`](Self::quorum_racks), [`order`](Self::order), [`access`](Self::access),
+    /// [`ClusterRef::created`], [`RestoreOrder::direct`] and [`RestoreOrder::remove_expiry`].
     pub fn digest(&self) -> String {
         // A struct of strings, numbers and string maps always serialises.
         let bytes = serde_json::to_vec(&self.clone().digested()).unwrap_or_default();
@@ -33,6 +33,7 @@ impl NodeDesired {
         Self {
             // Outside the digest: the node reports each of these on its own.
             generation: 0,
+            access: None,
             compare: None,
             quorum_racks: Vec::new(),
             order: DesiredOrder::Classical,

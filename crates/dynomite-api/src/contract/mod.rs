@@ -4,6 +4,7 @@
 //! [`NodeReport`]. Both are JSON over mutual TLS. A report holds only facts that the node itself
 //! can know. The operator joins them with its view of Kubernetes.
 
+mod access;
 mod comparison;
 mod cut;
 mod desired;
@@ -15,6 +16,7 @@ mod snapshot;
 mod store_release;
 mod write_order;
 
+pub use access::{NetflixEncryption, NetflixScope, NodeAccess};
 pub use comparison::{
     Broken, COMPARE_BODY_MAX, COMPARE_KEYS_MAX, COMPARE_LEVEL_MAX, CompareAsk, CompareKeys,
     CompareOrder, CompareQuestion, CompareReport, CompareRound, CompareTally, Key, KeyVote,
@@ -26,6 +28,7 @@ pub use desired::{
     HoldStore, NodeDesired, NodeIdentity, Peer, Persistence, ReadWriteConsistency, SettingsByName,
     StoreKind, StoreSettings,
 };
+pub use dynomite_protocol::access::{AccessFacts, ClientTls, Hidden};
 pub use dynomite_protocol::config::{ConfigError, check_directive};
 pub use dynomite_protocol::order::{OrderFacts, OrderPosition, OrderRole};
 pub use dynomite_protocol::received::{Received, Source};

@@ -217,11 +217,16 @@ pub struct DesiredMark {
     /// Its [`order`](super::NodeDesired::order); absent when the sidecar does not know the field.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub order: Option<super::DesiredOrder>,
+    /// The id of its [`access`](super::NodeDesired::access), empty for an open node; absent when
+    /// the sidecar does not know the field.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub access: Option<String>,
 }
 
 impl DesiredMark {
     /// The mark of a document.
     pub fn of(desired: &super::NodeDesired) -> Self {
+        let access = desired.access.as_ref();
         Self {
             cluster_uid: desired.cluster.uid.clone(),
             pod_uid: desired.node.pod_uid.clone(),
@@ -230,6 +235,7 @@ impl DesiredMark {
             digest: desired.digest(),
             quorum_racks: Some(desired.quorum_racks.clone()),
             order: Some(desired.order),
+            access: Some(access.map(|access| access.id.clone()).unwrap_or_default()),
         }
     }
 }
@@ -454,6 +460,9 @@ pub struct EngineFacts {
     /// connection attempt are not listed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unreached: Vec<Unreached>,
+    /// The users and keys in force; absent for an engine that has none of that, such as Netflix's.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub access: Option<super::AccessFacts>,
 }
 
 /// A node of another datacenter that an engine sends nothing to.

@@ -9,6 +9,7 @@ use kube::{CustomResource, KubeSchema};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::access::{AccessSpec, NetworkPolicySettings, ServiceMesh, TlsSpec};
 use super::backup_spec::{BackupSpec, BootstrapSpec};
 use super::recovery::RecoverySpec;
 use super::refresh::RefreshSpec;
@@ -101,6 +102,19 @@ pub struct DynomiteClusterSpec {
     /// How clients reach the ring. Absent: by a ClusterIP Service.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub service: Option<ServiceSpec>,
+    /// Passwords and users. Absent: clients need no password. A change restarts nothing.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub access: Option<AccessSpec>,
+    /// TLS. Absent: clients do not use it, and peers need not. A change restarts nothing.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tls: Option<TlsSpec>,
+    /// Who may reach the pods. Absent: the operator writes no NetworkPolicy.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub network_policy: Option<NetworkPolicySettings>,
+    /// The service mesh of the pods. They get the annotations that keep its proxy off the ports of
+    /// peers and operator.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub mesh: Option<ServiceMesh>,
     /// How health is checked.
     #[serde(default)]
     pub health: HealthSpec,
@@ -375,7 +389,7 @@ impl Default for CompareSpec {
     }
 }
 
-fn yes() -> bool {
+pub(super) fn yes() -> bool {
     true
 }
 

@@ -18,6 +18,8 @@ pub enum ConditionType {
     ReplicasLevel,
     /// The writes of each token go through one leader.
     OneOrder,
+    /// Clients need a password and TLS, and peers need TLS.
+    Closed,
     /// Every node has its token.
     TokensAssigned,
     /// Every remote datacenter with a `describe` URL answers there.
@@ -47,6 +49,7 @@ impl ConditionType {
             Self::Available => "Available",
             Self::ReplicasLevel => "ReplicasLevel",
             Self::OneOrder => "OneOrder",
+            Self::Closed => "Closed",
             Self::TokensAssigned => "TokensAssigned",
             Self::RemotesKnown => "RemotesKnown",
             Self::BackupHealthy => "BackupHealthy",

@@ -122,9 +122,10 @@ mod tests {
     fn no_field_names_an_object_of_another_namespace() {
         assert!(paths(|_, _| true).len() > 300);
         let found = paths(|_, path| {
-            // These name pods for affinity, and a part of object names in a bucket.
-            let harmless =
-                path.contains(".affinity.") || path.ends_with(".sourceCluster.namespace");
+            // These name pods for affinity or a policy, and a part of object names in a bucket.
+            let harmless = path.contains(".affinity.")
+                || path.contains(".networkPolicy.")
+                || path.ends_with(".sourceCluster.namespace");
             path.to_ascii_lowercase().contains("namespace") && !harmless
         });
         assert_eq!(found, NONE);

@@ -5,6 +5,7 @@
 // Each printed column is an attribute of the same name, and columns share some arguments.
 #![allow(clippy::duplicated_attributes)]
 
+mod access;
 mod backup;
 mod backup_spec;
 mod cluster;
@@ -22,6 +23,11 @@ mod status;
 mod text_formats;
 mod volume;
 
+pub use access::{
+    AccessSpec, AccessStatus, BindingStatus, ClientCertificatesSpec, ClientTlsMode,
+    DEFAULT_OVERLAP_SECONDS, IssuerRef, NetflixSpec, NetworkPolicySettings, PeerTlsMode,
+    ServiceMesh, TlsSpec, UsersSource,
+};
 pub use backup::{
     BackupDeletionPolicy, BackupPhase, BackupTokenPhase, BackupTokenStatus, BackupVerification,
     DynomiteBackup, DynomiteBackupSpec, DynomiteBackupStatus, RetentionNotice, VerificationPhase,

@@ -27,6 +27,12 @@ pub struct DynomiteClusterStatus {
     /// Where clients inside Kubernetes connect, `host:port`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub endpoint: Option<String>,
+    /// The Secret with everything that an application needs to connect.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub binding: Option<super::BindingStatus>,
+    /// What the ring demands of clients and peers. Absent for a ring that is open to all.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub access: Option<super::AccessStatus>,
     /// Since when the ring has served clients. While it is absent the ring is
     /// known to be empty.
     #[serde(default, skip_serializing_if = "Option::is_none")]

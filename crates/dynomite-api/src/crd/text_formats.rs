@@ -161,6 +161,35 @@ pub(super) const FORMS: &[Form] = &[
         message: "give the name of a Secret in the cluster's namespace, without the namespace, such as backup-keys: lower-case letters, digits, '-' and '.'",
     },
     Form {
+        fields: &[
+            ".passwordSecret",
+            "TokenSecret",
+            ".users[].secret",
+            ".users[].configMap",
+            ".certificateSecret",
+            ".caSecret",
+            ".peerCaSecrets[]",
+            ".issuerRef.name",
+        ],
+        check: Pattern(DNS_NAME),
+        message: "give the name of an object in the cluster's namespace, without the namespace, such as ring-keys: lower-case letters, digits, '-' and '.'",
+    },
+    Form {
+        fields: &[".issuerRef.kind", ".issuerRef.group"],
+        check: Pattern(r"^[-A-Za-z0-9.]+$"),
+        message: "give the issuer's kind and group as its manifest has them, such as ClusterIssuer and cert-manager.io, without a version",
+    },
+    Form {
+        fields: &[".users[].key"],
+        check: Pattern(r"^[-\w.]+$"),
+        message: "key is the name of an entry, such as users.acl: letters, digits, '-', '_' and '.'",
+    },
+    Form {
+        fields: &[".hostNames[]"],
+        check: Cel(r"isIP(self) || self.matches(r'^(\*\.)?[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')"),
+        message: "give a host name in lower case or an address, without scheme and port, such as cache.example.com or 192.0.2.7",
+    },
+    Form {
         fields: &[".serviceAccountName"],
         check: Pattern(DNS_NAME),
         message: "give the name of a ServiceAccount in the cluster's namespace, without the namespace, such as ring-backups: lower-case letters, digits, '-' and '.'",

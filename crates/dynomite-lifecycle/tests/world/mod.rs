@@ -238,6 +238,7 @@ pub fn desired() -> NodeDesired {
         consistency: ReadWriteConsistency::default(),
         quorum_racks: Vec::new(),
         order: DesiredOrder::Classical,
+        access: None,
         engine: EngineSettings {
             timeout_ms: 5000,
             ..EngineSettings::default()

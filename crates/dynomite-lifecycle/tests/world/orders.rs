@@ -240,6 +240,7 @@ impl World {
                 order: None,
                 store_connected: (!self.foreign).then(|| self.has_link()),
                 unreached: Vec::new(),
+                access: None,
             },
             ping,
             client_requests: engine.requests,

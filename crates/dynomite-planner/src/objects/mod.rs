@@ -4,6 +4,7 @@ mod affinity;
 mod default_images;
 mod disruption_budgets;
 mod image_check_pod;
+pub(crate) mod mesh;
 pub(crate) mod no_prune;
 mod pod;
 mod scratch;

@@ -112,6 +112,9 @@ fn annotations(cluster: &Cluster) -> Pairs {
     // Pods have no owner while their StatefulSet is recreated around them.
     let mut annotations = no_prune::annotations();
     annotations.extend(cluster.spec.pod.annotations.clone());
+    if let Some(mesh) = cluster.spec.mesh {
+        super::mesh::annotate(&mut annotations, mesh);
+    }
     let hash = settings::restart_digest(cluster);
     annotations.insert(ANNOTATION_SETTINGS_HASH.to_owned(), hash);
     annotations.insert(

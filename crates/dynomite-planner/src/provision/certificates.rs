@@ -8,7 +8,7 @@ use crate::plan::{Action, Certificates, ObjectKind};
 use crate::step::{Pass, Step};
 use crate::wait_reasons::Wait;
 
-/// Certificates are renewed when two thirds of their life are over.
+/// Issues the certificates that are missing or due.
 pub(crate) fn certificates(pass: &Pass<'_>, step: &mut Step) {
     let cluster = pass.cluster;
     let observed = pass.observed;
@@ -106,7 +106,11 @@ fn stale(facts: &SecretFacts, now: Timestamp) -> Option<&'static str> {
 }
 
 fn renew_at(facts: &SecretFacts) -> Option<Timestamp> {
-    let (from, until) = (facts.not_before?, facts.not_after?);
+    renewal_time(facts.not_before?, facts.not_after?)
+}
+
+/// When a certificate is renewed: after two thirds of its life.
+pub fn renewal_time(from: Timestamp, until: Timestamp) -> Option<Timestamp> {
     let life = until.duration_since(from);
     let seconds = life.as_secs().max(0) / 3 * 2;
     from.checked_add(SignedDuration::from_secs(seconds)).ok()

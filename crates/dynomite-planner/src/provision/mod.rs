@@ -1,7 +1,7 @@
 //! Creates and repairs the certificates, token record, Services, disruption budgets and `StatefulSets`.
 
 mod apply_object;
-mod certificates;
+pub(crate) mod certificates;
 pub(crate) mod delete_cluster;
 pub(crate) mod drift;
 pub(crate) mod volume_claims;

@@ -46,9 +46,7 @@ pub(crate) fn configure(pass: &Pass<'_>) -> Step {
                 continue;
             }
         };
-        if restore_terms(pass, node, report).is_none()
-            || remotes::are_unknown(pass.cluster, pass.observed)
-        {
+        if !is_known(pass, node, report) {
             // The node keeps its document until the new document can be built.
             continue;
         }
@@ -89,9 +87,7 @@ pub(crate) fn orders(pass: &Pass<'_>, step: &mut Step) {
         let (Ok(report), Some(address)) = (&node.report, node.address()) else {
             continue;
         };
-        let unknown = restore_terms(pass, node, report).is_none()
-            || remotes::are_unknown(pass.cluster, pass.observed);
-        if node.terminating() || unknown {
+        if node.terminating() || !is_known(pass, node, report) {
             continue;
         }
         let desired = desired(pass, node, report);
@@ -109,13 +105,26 @@ pub(crate) fn orders(pass: &Pass<'_>, step: &mut Step) {
     }
 }
 
-/// Whether a node holds the wanted quorum racks and order, which the digest does not cover. A field
-/// that the sidecar does not know counts as held, to avoid endless resending.
+/// Whether everything is known that a node's document needs.
+fn is_known(pass: &Pass<'_>, node: &Node<'_>, report: &NodeReport) -> bool {
+    restore_terms(pass, node, report).is_some()
+        && !remotes::are_unknown(pass.cluster, pass.observed)
+        && !pass
+            .ring
+            .access
+            .holds_back(pass.cluster, pass.observed, report)
+}
+
+/// Whether a node holds the wanted quorum racks, order and access, which the digest does not cover.
+/// A field that the sidecar does not know counts as held, to avoid endless resending.
 fn holds_undigested(report: &NodeReport, desired: &NodeDesired) -> bool {
     let held = report.desired.as_ref();
     let known = held.and_then(|held| held.quorum_racks.as_ref());
     let order = held.and_then(|held| held.order);
+    let access = held.and_then(|held| held.access.as_ref());
+    let access = access.zip(desired.access.as_ref());
     known.is_none_or(|racks| *racks == desired.quorum_racks)
+        && access.is_none_or(|(held, wanted)| *held == wanted.id)
         && order.is_none_or(|order| order == desired.order)
 }
 
@@ -197,6 +206,7 @@ pub(crate) fn desired(pass: &Pass<'_>, node: &Node<'_>, report: &NodeReport) -> 
         consistency: cluster.consistency,
         quorum_racks: pass.ring.counted.wanted.clone(),
         order: one_order::desired(cluster, pass.ring),
+        access: pass.ring.access.for_node(report),
         engine: crate::hash_tag::engine_settings(cluster, pass.ring),
         store: crate::resize::store_settings(cluster, pass.ring, node),
         health: cluster.health.clone(),
@@ -235,9 +245,7 @@ pub(crate) fn is_told(pass: &Pass<'_>, node: &Node<'_>) -> bool {
     let Ok(report) = &node.report else {
         return false;
     };
-    if restore_terms(pass, node, report).is_none()
-        || remotes::are_unknown(pass.cluster, pass.observed)
-    {
+    if !is_known(pass, node, report) {
         return false;
     }
     let desired = desired(pass, node, report);

@@ -3,34 +3,8 @@
 use dynomite_api::contract::PORT_SECURE;
 use k8s_openapi::api::core::v1::Pod;
 
+use crate::objects::mesh::{MESHES, Mesh};
 use crate::ring::{Node, Ring};
-
-/// A mesh that adds a proxy to each pod.
-struct Mesh {
-    name: &'static str,
-    container: &'static str,
-    /// The annotations that list the inbound and the outbound ports which bypass the proxy.
-    bypass: [&'static str; 2],
-}
-
-const MESHES: [Mesh; 2] = [
-    Mesh {
-        name: "Istio",
-        container: "istio-proxy",
-        bypass: [
-            "traffic.sidecar.istio.io/excludeInboundPorts",
-            "traffic.sidecar.istio.io/excludeOutboundPorts",
-        ],
-    },
-    Mesh {
-        name: "Linkerd",
-        container: "linkerd-proxy",
-        bypass: [
-            "config.linkerd.io/skip-inbound-ports",
-            "config.linkerd.io/skip-outbound-ports",
-        ],
-    },
-];
 
 impl Mesh {
     /// Whether the mesh's proxy takes the operator's connections to a pod.
@@ -54,14 +28,9 @@ pub(super) fn explain(ring: &Ring<'_>, node: &Node<'_>, error: &str) -> String {
     let mesh = node
         .pod
         .and_then(|pod| MESHES.iter().find(|mesh| mesh.intercepts(pod)));
-    if let Some(Mesh {
-        name,
-        bypass: [inbound, outbound],
-        ..
-    }) = mesh
-    {
+    if let Some(Mesh { kind, .. }) = mesh {
         return format!(
-            "{error}. The pod is in the service mesh {name}, which may refuse the operator: set {inbound} and {outbound} to \"{PORT_SECURE}\" in spec.pod.annotations"
+            "{error}. The pod is in the service mesh {kind:?}, which may refuse the operator: set spec.mesh to {kind:?}, so that its proxy leaves port {PORT_SECURE} alone"
         );
     }
     if ring.nodes.iter().any(|other| other.report.is_ok()) {

@@ -1,6 +1,6 @@
 //! The steps of a plan, in order.
 //!
-//! Steps that only add or report (`provision`, `volume_claims`, `configure`, `warm_up`, `renew`)
+//! Steps that only add or report (`provision`, `access`, `volume_claims`, `configure`, `warm_up`, `renew`)
 //! act in the same pass: a node must be able to start while another object waits. Steps that may
 //! delete a pod (`replace`, `dead_container`, `retire`, `resize`, `roll`) come last, yield to earlier
 //! changes of a `StatefulSet`, and do one thing in a pass. Backups begin when nothing
@@ -37,6 +37,8 @@ type StepFn = fn(&Pass<'_>) -> Step;
 const STEPS: &[(StepName, StepFn)] = &[
     (StepName::Delete, delete_cluster::delete),
     (StepName::Provision, provision::provision),
+    (StepName::Access, crate::access::access),
+    (StepName::Bind, crate::access::bind_open_ring),
     (StepName::AssignTokens, volume_claims::assign_tokens),
     (StepName::Configure, configure::configure),
     (StepName::Answer, answer::answer),

@@ -9,6 +9,7 @@ use dynomite_api::contract::NodeDesired;
 use dynomite_api::crd::{DynomiteClusterSpec, definition};
 use serde_json::{Value, json};
 
+use crate::access::{SourceKind, SourceName};
 use crate::api_replies::LatestReplies;
 use crate::plan::{Action, Object, ObjectKind, Plan};
 use crate::spec_validation::Cluster;
@@ -69,6 +70,14 @@ const TABLE: &[(&str, Comes)] = &[
         Refused("service.loadBalancerClass cannot be changed"),
     ),
     ("service", Objects),
+    ("mesh", ToPods),
+    ("networkPolicy", Objects),
+    ("tls.netflix", ToPods),
+    ("tls.issuerRef", Objects),
+    ("tls.hostNames", Objects),
+    ("tls", Live),
+    ("access.overlapSeconds", Later),
+    ("access", Live),
     ("health.probePeriodSeconds", ToPods),
     ("health", Live),
     ("backup.serviceAccountName", ToPods),
@@ -195,7 +204,10 @@ fn comes(world: &World, spec: DynomiteClusterSpec) -> Option<Comes> {
                     Object::ConfigMap(_) => None,
                     _ => Some(Objects),
                 },
-                Action::SetFinalizer { .. } | Action::Orphan { .. } => Some(Objects),
+                Action::WriteAccess(write) if write.name.kind == SourceKind::Secret => None,
+                Action::WriteAccess(_) | Action::SetFinalizer { .. } | Action::Orphan { .. } => {
+                    Some(Objects)
+                }
                 _ => None,
             };
             found = match (found, now) {
@@ -205,6 +217,31 @@ fn comes(world: &World, spec: DynomiteClusterSpec) -> Option<Comes> {
         }
     }
     found
+}
+
+/// Makes every object that a spec names, each with a content of its own for any use.
+fn put_sources(world: &mut World, spec: DynomiteClusterSpec) {
+    let cluster = Cluster {
+        spec,
+        ..world.cluster()
+    };
+    let is_given = |it: &SourceName| {
+        !it.name.starts_with("ring-") || *it == SourceName::secret("ring-issued-tls")
+    };
+    for name in cluster.access_sources().into_iter().filter(is_given) {
+        let word = format!("{:?}-{}", name.kind, name.name);
+        let mut object = world.certificate(&word, [cluster.client_host()].into());
+        for (key, text) in [
+            ("password", word.clone()),
+            ("token", word.clone()),
+            ("blue.acl", format!("user blue-{word}")),
+            ("green.acl", format!("user green-{word}")),
+            ("dynomite.pem", format!("{word} PRIVATE KEY-----")),
+        ] {
+            object.entries.insert(key.to_owned(), text.into());
+        }
+        world.put_source(&name, Some(object));
+    }
 }
 
 #[test]
@@ -222,7 +259,10 @@ fn every_field_that_is_changed_arrives_or_is_refused() {
     fields.remove("bootstrap");
     fields.insert("paused".to_owned(), json!(false));
     let spec = |value: &Value| serde_json::from_value(value.clone()).expect("a spec");
-    let mut world = World::new(resource(3, 1));
+    let mut world = World::new(resource(3, 1)).with_access();
+    for example in [&base, &other] {
+        put_sources(&mut world, spec(example));
+    }
     // A new ring would first ask the datacenters elsewhere for data.
     let mut alone = base.clone();
     alone["remoteDatacenters"] = json!([]);

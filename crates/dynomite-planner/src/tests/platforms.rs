@@ -11,6 +11,7 @@ use k8s_openapi::api::core::v1::Pod;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
+use crate::objects::{Template, stateful_set};
 use crate::observed::Seen;
 use crate::plan::{Action, StepName};
 use crate::world::{World, resource, targets};
@@ -270,9 +271,30 @@ fn a_node_that_does_not_answer_names_the_mesh_and_its_annotations() {
             .get_or_insert_default()
             .push(typed(json!({"name": proxy})));
         let told = message(&world, "NodeUnknown");
-        assert!(told.contains(mesh) && told.contains(annotation), "{told}");
+        assert!(told.contains(&format!("set spec.mesh to {mesh}")), "{told}");
         assert!(page.contains(annotation));
-        pod(&mut world).metadata.annotations = typed(json!({annotation: "8101, 8443"}));
+        let mut meshed = world.clone();
+        meshed.edit(|spec| {
+            spec.mesh = typed(json!(mesh));
+            spec.pod.annotations = typed(json!({annotation: "9000, 8443"}));
+        });
+        let cluster = meshed.cluster();
+        let template = Template::of(&cluster, &meshed.observed, &cluster.racks[0]);
+        let set = stateful_set(
+            &cluster,
+            &meshed.observed,
+            &cluster.racks[0],
+            template,
+            meshed.now,
+        );
+        let annotations = set
+            .spec
+            .and_then(|spec| spec.template.metadata?.annotations);
+        assert_eq!(
+            annotations.as_ref().expect("some")[annotation],
+            "8101,8443,9000"
+        );
+        pod(&mut world).metadata.annotations = annotations;
         assert!(!message(&world, "NodeUnknown").contains("mesh"));
         world.mute = world.observed.pods.keys().cloned().collect();
         world.tick();

@@ -48,6 +48,7 @@ impl World {
                     ..facts
                 }));
             }
+            Action::WriteAccess(write) => self.write_access(write),
             Action::SetFinalizer { present } => {
                 let finalizer = dynomite_api::annotations::FINALIZER.to_owned();
                 self.resource.metadata.finalizers = present.then(|| vec![finalizer]);

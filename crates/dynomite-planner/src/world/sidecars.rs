@@ -40,7 +40,11 @@ impl World {
         {
             assert_eq!(held.node.token, desired.node.token, "{node} lost its token");
         }
-        life.desired = Some(desired.clone());
+        let access = desired.access.clone().or_else(|| held?.access.clone());
+        life.desired = Some(NodeDesired {
+            access,
+            ..desired.clone()
+        });
     }
 
     /// One step of a node's life, by what everyone was before.
@@ -253,6 +257,7 @@ fn says(name: &str, uid: &str, life: &Life, ready: bool) -> NodeReport {
         "engine": {
             "state": state, "incarnation": format!("{uid}-engine"), "uptimeSeconds": 3600,
             "received": life.received, "order": life.order,
+            "access": {"id": life.desired.as_ref().and_then(|d| DesiredMark::of(d).access).unwrap_or_default()},
             "quorumRacks": life.counts.as_ref().or(life.desired.as_ref().map(|d| &d.quorum_racks)),
         },
         "features": NodeReport::current_features(),

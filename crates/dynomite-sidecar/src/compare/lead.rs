@@ -256,7 +256,7 @@ impl Comparer {
             return Ok(false);
         }
         if replicas.are_ordered {
-            rewrite(self.site.client(), key).await?;
+            rewrite(self.site.engine_socket(), self.site.client(), key).await?;
             return Ok(true);
         }
         let taken = self.take_value(replicas, key, &votes[own], (winner, &votes[winner]));

@@ -2,6 +2,7 @@
 //! the key again, and its value wins on every replica.
 
 use std::net::SocketAddr;
+use std::path::PathBuf;
 
 use dynomite_api::contract::Key;
 use redis::ConnectionAddr;
@@ -10,11 +11,17 @@ use crate::store::{self, StoreError};
 
 const REWRITE: &str = include_str!("rewrite.lua");
 
-/// Rewrites a key through the engine's client port. This changes no value at the leader, so it is
-/// safe beside any write of a client.
-pub(super) async fn rewrite(engine: SocketAddr, key: &Key) -> Result<(), StoreError> {
-    let address = ConnectionAddr::Tcp(engine.ip().to_string(), engine.port());
-    let mut connection = store::connect(address).await?;
+/// Rewrites a key through the engine: by its socket if it has one, else by its client port. This
+/// changes no value at the leader, so it is safe beside any write of a client.
+pub(super) async fn rewrite(
+    socket: PathBuf,
+    port: SocketAddr,
+    key: &Key,
+) -> Result<(), StoreError> {
+    let mut connection = match store::connect(ConnectionAddr::Unix(socket)).await {
+        Ok(connection) => connection,
+        Err(_) => store::connect(ConnectionAddr::Tcp(port.ip().to_string(), port.port())).await?,
+    };
     let mut script = redis::cmd("EVAL");
     script.arg(REWRITE).arg(1).arg(&key.0);
     Ok(script.exec_async(&mut connection).await?)
@@ -51,7 +58,7 @@ mod tests {
             let keys: [&[u8]; 3] = [b"lasting", b"expiring", b"absent"];
             for key in keys {
                 let _: String = follower.ask(&[b"SET", key, b"wrong"]);
-                rewrite(address, &Key(key.to_vec()))
+                rewrite(PathBuf::new(), address, &Key(key.to_vec()))
                     .await
                     .expect("the script runs");
             }

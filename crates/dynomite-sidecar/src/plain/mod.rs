@@ -1,6 +1,6 @@
 //! The plain port: probes, metrics, seeds, and the read-only part of Dynomite-manager's REST API.
 //!
-//! This port needs no credentials, so it changes nothing: it allows only GET and refuses the
+//! This port has no TLS, and asks for a token only if told to. So it changes nothing: it allows only GET and refuses the
 //! manager's mutating paths. Like the manager, it accepts `/REST/v1/admin/` and `/v1/admin/` in
 //! upper or lower case. It answers `get_seeds` only on loopback.
 
@@ -11,6 +11,7 @@ mod resolve;
 mod seeds;
 #[cfg(test)]
 mod tests;
+mod token;
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -137,6 +138,9 @@ impl PlainServer {
                     let server = server.clone();
                     async move {
                         server.take_up(request.uri().path()).await;
+                        if let Some(refusal) = server.refusal(&request, from) {
+                            return refusal;
+                        }
                         server
                             .route(request.method(), request.uri().path(), from)
                             .await
@@ -156,6 +160,20 @@ impl PlainServer {
             // The caller reads the view again for its answer.
             let _ = tokio::time::timeout_at(self.taken_up, ready).await;
         }
+    }
+
+    /// The answer to a request that lacks the token of its route.
+    fn refusal<B>(&self, request: &Request<B>, from: SocketAddr) -> Option<Answer> {
+        let view = self.view.borrow();
+        let access = view.desired.as_ref()?.access.as_ref()?;
+        let needed = match PlainRoute::of(request.uri().path())? {
+            PlainRoute::Startup | PlainRoute::Ready | PlainRoute::Live => &None,
+            PlainRoute::Metrics => &access.metrics_token,
+            // The engine has no token.
+            PlainRoute::Admin(Admin::Seeds) if from.ip().to_canonical().is_loopback() => &None,
+            PlainRoute::Admin(_) | PlainRoute::Mutating => &access.description_token,
+        };
+        token::refusal(needed.as_ref()?, request.headers())
     }
 
     async fn route(&self, method: &Method, path: &str, from: SocketAddr) -> Answer {

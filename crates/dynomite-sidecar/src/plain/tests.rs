@@ -2,7 +2,8 @@
 
 use std::net::Ipv4Addr;
 
-use dynomite_api::contract::DesiredOrder;
+use dynomite_api::contract::{DesiredOrder, NodeAccess};
+use dynomite_protocol::acl::password_hash;
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -296,5 +297,51 @@ async fn the_seeds_name_the_feed_and_the_wish_for_one_order() {
         };
         assert_eq!(header("dynomite-order"), wish);
         assert_eq!(header("dynomite-store-feed"), Some("127.0.0.1:22123"));
+    }
+}
+
+#[tokio::test]
+async fn tokens_close_every_path_but_the_probes() {
+    let node = node();
+    let mut desired = fixture::desired();
+    desired.access = Some(NodeAccess {
+        metrics_token: Some(password_hash(b"metrics").into()),
+        description_token: Some(password_hash(b"description").into()),
+        ..NodeAccess::default()
+    });
+    node.view
+        .send_modify(|view| view.desired = Some(Arc::new(desired)));
+    let is_refused = |path: &str, header: &str, from: &str| {
+        let request = Request::get(path).header("authorization", header).body(());
+        let refusal = node
+            .server
+            .refusal(&request.unwrap(), from.parse().unwrap());
+        refusal.is_some_and(|answer| answer.status() == StatusCode::UNAUTHORIZED)
+    };
+    let names = manager_api::PATHS
+        .iter()
+        .map(|(name, _)| name)
+        .chain(&manager_api::MUTATING);
+    let described = names.map(|name| (format!("/REST/v1/admin/{name}"), "description", "metrics"));
+    for (path, right, wrong) in described.chain([("/metrics".to_owned(), "metrics", "description")])
+    {
+        for header in ["", "Bearer ", right, &format!("Bearer {wrong}")] {
+            assert!(
+                is_refused(&path, header, ELSEWHERE),
+                "{path} with {header:?}"
+            );
+        }
+        assert!(
+            !is_refused(&path, &format!("bearer {right}"), ELSEWHERE),
+            "{path}"
+        );
+        assert_eq!(
+            is_refused(&path, "", HERE),
+            !path.ends_with("get_seeds"),
+            "{path}"
+        );
+    }
+    for probe in [PATH_STARTUP, PATH_READY, PATH_LIVE] {
+        assert!(!is_refused(probe, "", ELSEWHERE));
     }
 }

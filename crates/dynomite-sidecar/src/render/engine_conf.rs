@@ -41,6 +41,13 @@ pub(crate) fn engine_conf(desired: &NodeDesired, site: &Site) -> Result<String, 
         // Netflix's engine reads zero as "unset", so leave it out and keep the default.
         put("timeout", desired.engine.timeout_ms.into());
     }
+    if let Some(netflix) = desired.access.as_ref().and_then(|it| it.netflix.as_ref()) {
+        put("secure_server_option", netflix.scope.name().into());
+        put(
+            "pem_key_file",
+            site.netflix_key().display().to_string().into(),
+        );
+    }
     for (key, text) in &desired.engine.settings {
         put(key, further(key, text)?);
     }

@@ -2,6 +2,7 @@
 
 use std::fs::{self, File};
 use std::io::{self, Write};
+use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
 use dynomite_api::contract::NodeDesired;
@@ -31,6 +32,8 @@ pub(super) enum DiskError {
     TooManySets { count: usize, path: PathBuf },
     #[error("a copy needs {needed} bytes, and the volume has {free} free")]
     NoRoom { needed: u64, free: u64 },
+    #[error("peers need TLS, and {} holds no valid certificate", .0.display())]
+    NoCertificate(PathBuf),
     #[error(transparent)]
     Setting(#[from] SettingError),
 }
@@ -108,7 +111,10 @@ pub(super) fn save_record(site: &Site, record: &Record) -> io::Result<()> {
 fn save<T: Serialize>(path: &Path, value: &T) -> io::Result<()> {
     let bytes = serde_json::to_vec_pretty(value).map_err(io::Error::other)?;
     let fresh = path.with_extension("new");
-    let mut file = File::create(&fresh)?;
+    // The desired document holds keys. Kubelet gives the volume's files to the pod's group.
+    let mut options = File::options();
+    let options = options.write(true).create(true).truncate(true).mode(0o660);
+    let mut file = options.open(&fresh)?;
     file.write_all(&bytes)?;
     file.sync_all()?;
     fs::rename(&fresh, path)?;

@@ -5,15 +5,16 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use dynomite_api::contract::{DesiredMark, NodeDesired, NodePhase, NodeReport};
+use dynomite_api::contract::{DesiredMark, NodeAccess, NodeDesired, NodePhase, NodeReport};
 use dynomite_lifecycle::{
-    Beginning, DataSight, Event, Lifecycle, NodeEffect, Order, OrderId, ProcessName, Provided,
-    Record, StoreObservation, WhichData, accept, room_for_copy,
+    Beginning, DataSight, EngineObservation, Event, Lifecycle, NodeEffect, Order, OrderId,
+    ProcessName, Provided, Record, StoreObservation, WhichData, accept, room_for_copy,
 };
 use jiff::Timestamp;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
 
+use super::access_files::AccessFiles;
 use super::disk::DiskError;
 use super::donor_task::{self, DonorOrder, PeerAccess};
 use super::engine_task::{self, EngineOrder};
@@ -22,6 +23,7 @@ use super::tasks::{Inbox, Pace, TaskMessage};
 use super::{disk, kept_aside};
 use crate::compare::Comparer;
 use crate::launch;
+use crate::secure::Credentials;
 use crate::shared::{Input, Refused, SaveResult, SidecarView, Site};
 use crate::snapshot::SnapshotService;
 use crate::store::sockets;
@@ -69,13 +71,15 @@ enum WriteRequest {
     LastSave(oneshot::Sender<SaveResult>),
 }
 
-/// Services that run beside the driver and add to its report.
+/// Services that run beside the driver.
 #[derive(Clone, Debug)]
 pub(super) struct Services {
     /// Snapshots and restores.
     pub(super) snapshots: Arc<SnapshotService>,
     /// Comparisons with the other replicas.
     pub(super) comparer: Arc<Comparer>,
+    /// The node's certificates.
+    pub(super) credentials: Credentials,
 }
 
 impl Services {
@@ -106,6 +110,7 @@ pub(super) struct Driver {
     view: watch::Sender<SidecarView>,
     desired: Option<Arc<NodeDesired>>,
     mark: Option<DesiredMark>,
+    access_files: AccessFiles,
     phase: (NodePhase, Timestamp),
     operator_heard_at: Option<Instant>,
     ended: bool,
@@ -196,6 +201,7 @@ impl Driver {
             view,
             desired,
             mark,
+            access_files: AccessFiles::default(),
             phase,
             operator_heard_at: None,
             ended: false,
@@ -224,6 +230,7 @@ impl Driver {
                 () = tokio::time::sleep_until(next_tick) => {
                     next_tick = Instant::now() + self.life.interval();
                     self.poll_restore_data();
+                    self.refresh_access();
                     self.handle(Event::Tick);
                 }
             }
@@ -284,12 +291,15 @@ impl Driver {
     /// Follows a new document at once, because a stalled disk must not hide a crash. The sender
     /// gets its reply after the save. If the save fails, the node still follows the document: after
     /// a restart it reports the older one, and the operator sends the newest again.
-    fn take_desired(&mut self, desired: Box<NodeDesired>, answer: DesiredReply) {
+    fn take_desired(&mut self, mut desired: Box<NodeDesired>, answer: DesiredReply) {
         let held = self.desired.as_deref();
         if let Err(why) = accept(&self.site.pod_uid, held, &desired) {
             let report = self.view.borrow().report.clone();
             tell(answer, Err(Refused { why, report }));
             return;
+        }
+        if desired.access.is_none() {
+            desired.access = held.and_then(|held| held.access.clone());
         }
         // Queue the document before any record that results from it.
         let unkept = match self.writings.try_reserve() {
@@ -303,12 +313,34 @@ impl Driver {
         self.desired = Some(Arc::new((*desired).clone()));
         self.operator_heard_at = Some(Instant::now());
         tracing::info!(generation = desired.generation, "a new desired document");
+        self.refresh_access();
         // A direct load that was prepared for another attempt is no longer valid.
         self.poll_restore_data();
         self.handle(Event::Desired(desired));
         if let Some(answer) = unkept {
             tracing::warn!("the disk is too slow to save the desired document");
             tell(answer, Ok(self.view.borrow().report.clone()));
+        }
+    }
+
+    fn write_access(&mut self) -> Result<(), DiskError> {
+        let Some(desired) = &self.desired else {
+            return Ok(());
+        };
+        let access = desired.access.as_ref();
+        // The ring may have closed since an earlier pod left an open document on the volume. Without
+        // a certificate, this engine then cannot pass strangers' requests on.
+        let is_current = desired.node.pod_uid == self.site.pod_uid;
+        let may_be_peer = is_current || access.is_some_and(|it| it.peer_tls_required);
+        let identity = self.services.credentials.identity().filter(|_| may_be_peer);
+        self.access_files
+            .write(&self.site, access, identity, Instant::now())
+    }
+
+    /// A running engine keeps its earlier file after a failure, and the operator sees that.
+    fn refresh_access(&mut self) {
+        if let Err(error) = self.write_access() {
+            tracing::error!(%error, "cannot give the engine its users and keys");
         }
     }
 
@@ -334,7 +366,10 @@ impl Driver {
                     store,
                     ..desired.clone()
                 };
-                let rendered = disk::render(&self.site, &startable);
+                // An engine that started without its access file would be open to all.
+                let rendered = self
+                    .write_access()
+                    .and_then(|()| disk::render(&self.site, &startable));
                 return Some(Event::Rendered(rendered.map_err(|error| error.to_string())));
             }
             NodeEffect::Start(name) => {
@@ -474,11 +509,26 @@ impl Driver {
         self.handle(Event::Data(WhichData::Previous, seen.1));
     }
 
+    fn is_closed(&self) -> bool {
+        let access = self.desired.as_ref().and_then(|it| it.access.as_ref());
+        access.is_some_and(NodeAccess::refuses_any)
+    }
+
     fn event_of(&self, message: TaskMessage) -> Event {
         match message {
             TaskMessage::Store(mut observation) => {
                 self.add_copied(&mut observation);
                 Event::Store(observation)
+            }
+            TaskMessage::Engine(EngineObservation::Facts(sight))
+                if sight.facts.access.is_none() && self.is_closed() =>
+            {
+                // So the node gets no data, and does not serve.
+                let why =
+                    "has no passwords and no TLS: remove spec.dynomite.image or name a later one";
+                Event::Engine(EngineObservation::Unreachable {
+                    why: why.to_owned(),
+                })
             }
             TaskMessage::Engine(observation) => Event::Engine(observation),
             TaskMessage::Done(id) => Event::Done(id),

@@ -10,8 +10,8 @@ use dynomite_api::contract::{EngineFacts, EngineState, ReadWriteConsistency, Rec
 use dynomite_lifecycle::{EngineObservation, EngineSight, PingAnswer};
 use dynomite_protocol::dnode::{self, Header, Kind, Tag};
 use serde_json::{Map, Value};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::net::{TcpStream, UnixStream};
 use tokio::sync::mpsc;
 
 use super::tasks::{Action, Inbox, ORDER_LIMIT, Pace, TaskMessage};
@@ -60,7 +60,7 @@ pub(super) async fn attend(
 
 async fn look(site: &Site, pace: Pace) -> EngineObservation {
     let rest = tokio::time::timeout(pace.timeout, see(site.admin()));
-    let (seen, ping) = tokio::join!(rest, ping(site.client(), pace));
+    let (seen, ping) = tokio::join!(rest, ping(site, pace));
     match seen {
         Ok(Ok(mut sight)) => {
             sight.ping = ping;
@@ -130,6 +130,9 @@ fn read_info(info: &Value, state: EngineState) -> EngineSight {
                 .get("unreached")
                 .and_then(|peers| serde_json::from_value(peers.clone()).ok())
                 .unwrap_or_default(),
+            access: info
+                .get("access")
+                .and_then(|access| serde_json::from_value(access.clone()).ok()),
         },
         ping: PingAnswer::NotAsked,
         client_requests: count("client_read_requests") + count("client_write_requests"),
@@ -219,11 +222,11 @@ async fn push(peer: SocketAddr) -> io::Result<()> {
 }
 
 /// Sends PING as a client would, over a new connection.
-async fn ping(client: SocketAddr, pace: Pace) -> PingAnswer {
+async fn ping(site: &Site, pace: Pace) -> PingAnswer {
     if !pace.client_port {
         return PingAnswer::NotAsked;
     }
-    let answer = tokio::time::timeout(pace.timeout, ping_once(client)).await;
+    let answer = tokio::time::timeout(pace.timeout, ping_once(site)).await;
     match answer {
         Ok(Ok(line)) if line.starts_with("+PONG") => PingAnswer::Pong,
         // Our engine forwards PING to a store. A store that cannot save replies MISCONF, but still
@@ -239,10 +242,17 @@ async fn ping(client: SocketAddr, pace: Pace) -> PingAnswer {
     }
 }
 
-async fn ping_once(client: SocketAddr) -> io::Result<String> {
+/// An engine that wants a password or TLS has a socket for its own node.
+async fn ping_once(site: &Site) -> io::Result<String> {
+    match UnixStream::connect(site.engine_socket()).await {
+        Ok(stream) => ping_over(stream).await,
+        Err(_) => ping_over(TcpStream::connect(site.client()).await?).await,
+    }
+}
+
+async fn ping_over(mut stream: impl AsyncRead + AsyncWrite + Unpin) -> io::Result<String> {
     /// No answer to PING is longer.
     const LINE_LIMIT: usize = 512;
-    let mut stream = TcpStream::connect(client).await?;
     stream.write_all(b"*1\r\n$4\r\nPING\r\n").await?;
     let mut line = Vec::new();
     let mut buffer = [0; 128];

@@ -1,5 +1,6 @@
 //! `dynomite-sidecar run`: starts the driver and the servers of one node.
 
+mod access_files;
 mod desired_file;
 pub(crate) mod disk;
 mod donor_task;
@@ -163,6 +164,7 @@ async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
     let services = driver::Services {
         snapshots: Arc::clone(&snapshots),
         comparer: Arc::clone(&comparer),
+        credentials: credentials.clone(),
     };
     let driver = driver::Driver::new(Arc::clone(&site), received_inputs, &inputs, reach, services);
     let view = driver.view();

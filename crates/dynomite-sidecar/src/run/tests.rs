@@ -5,9 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use dynomite_api::contract::{
-    FINDING_SETTING_REFUSED, Grant, NodeDesired, NodePhase, Persistence, ProofKind,
+    FINDING_SETTING_REFUSED, Grant, NodeAccess, NodeDesired, NodePhase, Persistence, ProofKind,
 };
 use dynomite_lifecycle::{DesiredRefusal, Word};
+use dynomite_protocol::access::AccessFile;
 use rustix::fs::{Mode, OFlags};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinHandle;
@@ -47,7 +48,8 @@ struct DrivenNode {
 impl DrivenNode {
     fn start(site: &Site) -> Self {
         let (inputs, heard) = mpsc::channel(INPUT_QUEUE);
-        let client = Client::new(Credentials::watch(site.tls_dir.clone()));
+        let credentials = Credentials::watch(site.tls_dir.clone());
+        let client = Client::new(credentials.clone());
         let reach = PeerAccess {
             client: client.clone(),
             gate: Arc::default(),
@@ -59,6 +61,7 @@ impl DrivenNode {
         let beside = Services {
             snapshots,
             comparer,
+            credentials,
         };
         let driver = Driver::new(site, heard, &inputs, reach, beside);
         Self {
@@ -452,4 +455,63 @@ async fn a_store_without_room_for_a_fork_is_not_copied() {
     assert_eq!(asks(true).await, Ok(()), "its copy has forked already");
     assert!(asks(false).await.is_err(), "the next copy forks again");
     node.driver.abort();
+}
+
+#[tokio::test]
+async fn a_closed_node_stays_closed_until_it_is_told_to_open() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let site = site_in(directory.path());
+    let id_for_engine = || {
+        let file = std::fs::read(site.access_file()).ok()?;
+        Some(serde_json::from_slice::<AccessFile>(&file).ok()?.id)
+    };
+    let document = |generation, access| NodeDesired {
+        generation,
+        access,
+        ..fixture::desired()
+    };
+    let closed = NodeAccess {
+        id: "closed".to_owned(),
+        ..NodeAccess::default()
+    };
+    let node = DrivenNode::start(&site);
+    assert!(node.desire(&document(1, Some(closed))).await.is_ok());
+    // An older operator knows nothing of access.
+    assert!(node.desire(&document(2, None)).await.is_ok());
+    assert_eq!(id_for_engine().as_deref(), Some("closed"));
+
+    // The next pod has only the volume.
+    node.crash().await;
+    std::fs::remove_file(site.access_file()).expect("it is there");
+    std::fs::remove_file(site.engine_conf()).expect("it is there");
+    let mut node = DrivenNode::start(&site);
+    node.until("rendered", |_| site.engine_conf().exists())
+        .await;
+    assert_eq!(id_for_engine().as_deref(), Some("closed"));
+
+    let open = document(3, Some(NodeAccess::default()));
+    assert!(node.desire(&open).await.is_ok());
+    assert_eq!(id_for_engine().as_deref(), Some(""));
+}
+
+#[tokio::test]
+async fn an_engine_without_passwords_does_not_serve_a_closed_ring() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let mut site = site_in(directory.path());
+    let _fakes = Fakes::start(&mut site).await;
+    let mut node = DrivenNode::start(&site);
+    assert!(node.desire(&bootstrap()).await.is_ok());
+    node.until("ready", |view| view.ready).await;
+    let closed = NodeDesired {
+        generation: 2,
+        access: Some(NodeAccess {
+            users: "user default off".into(),
+            ..NodeAccess::default()
+        }),
+        ..bootstrap()
+    };
+    assert!(node.desire(&closed).await.is_ok());
+    let is_out =
+        |view: &SidecarView| !view.ready && view.report.message.contains("spec.dynomite.image");
+    node.until("out of service", is_out).await;
 }

@@ -8,6 +8,7 @@ use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 
 use anyhow::Context;
+use dynomite_api::contract::Hidden;
 use rustls::crypto::ring::default_provider;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -29,6 +30,15 @@ pub(crate) struct Configs {
     pub(crate) server: Arc<ServerConfig>,
     /// For connections that go out.
     pub(crate) client: Arc<ClientConfig>,
+    identity: Arc<Identity>,
+}
+
+/// The files themselves, PEM. The engine shows the same certificate to its peers.
+#[derive(Debug)]
+pub(crate) struct Identity {
+    pub(crate) certificate: String,
+    pub(crate) key: Hidden,
+    pub(crate) authorities: String,
 }
 
 /// The credentials that are valid now; clones share them.
@@ -69,6 +79,11 @@ impl Credentials {
             .read()
             .unwrap_or_else(PoisonError::into_inner)
             .clone()
+    }
+
+    /// The current files; `None` until they exist.
+    pub(crate) fn identity(&self) -> Option<Arc<Identity>> {
+        self.configs().map(|configs| configs.identity)
     }
 
     /// Loads the files if their digest differs from `seen`, and returns the current digest.
@@ -137,6 +152,11 @@ impl Files {
         Ok(Configs {
             server: Arc::new(server(chain.clone(), key.clone_key(), roots.clone())?),
             client: Arc::new(client(chain, key, roots)?),
+            identity: Arc::new(Identity {
+                certificate: String::from_utf8_lossy(&self.certificate).into(),
+                key: String::from_utf8_lossy(&self.key).into(),
+                authorities: String::from_utf8_lossy(&self.authority).into(),
+            }),
         })
     }
 }

@@ -37,7 +37,7 @@ use crate::shared::{Input, SidecarView, Site};
 use crate::snapshot::SnapshotService;
 use crate::tunnel::Traffic;
 
-pub(crate) use credentials::Credentials;
+pub(crate) use credentials::{Credentials, Identity};
 pub(crate) use peer_client::{Client, Link};
 use server::SecureServer;
 

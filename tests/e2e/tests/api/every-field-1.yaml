@@ -140,3 +140,34 @@ spec:
   warmUp: {maxParallel: 1}
   recovery: {waitSeconds: 60, afterwards: Ask}
   compare: {enabled: true, intervalSeconds: 600, repair: true}
+  access:
+    passwordSecret: blue-password
+    users: [{secret: blue-users, key: blue.acl}, {configMap: blue-users, key: blue.acl}]
+    overlapSeconds: 60
+    metricsTokenSecret: blue-metrics
+    descriptionTokenSecret: blue-description
+  tls:
+    clients: required
+    peers: required
+    issuerRef: {name: blue, kind: ClusterIssuer, group: blue.example.com}
+    hostNames: [blue.example.com, 192.0.2.1]
+    clientCertificates: {caSecret: blue-clients, required: true}
+    peerCaSecrets: [blue-peers]
+    netflix: {keySecret: blue-netflix, scope: datacenter}
+  networkPolicy:
+    enabled: true
+    clientsFrom:
+      - {podSelector: {matchLabels: {app: blue}, matchExpressions: [{key: blue, operator: In, values: [blue]}]}, namespaceSelector: {matchLabels: {app: blue}, matchExpressions: [{key: blue, operator: In, values: [blue]}]}}
+      - ipBlock: {cidr: 10.1.0.0/16, except: [10.1.1.0/24]}
+    peersFrom:
+      - {podSelector: {matchLabels: {app: blue}, matchExpressions: [{key: blue, operator: In, values: [blue]}]}, namespaceSelector: {matchLabels: {app: blue}, matchExpressions: [{key: blue, operator: In, values: [blue]}]}}
+      - ipBlock: {cidr: 10.1.0.0/16, except: [10.1.1.0/24]}
+    monitoringFrom:
+      - {podSelector: {matchLabels: {app: blue}, matchExpressions: [{key: blue, operator: In, values: [blue]}]}, namespaceSelector: {matchLabels: {app: blue}, matchExpressions: [{key: blue, operator: In, values: [blue]}]}}
+      - ipBlock: {cidr: 10.1.0.0/16, except: [10.1.1.0/24]}
+    egress:
+      - ports: [{port: blue, protocol: TCP}, {port: 1000, endPort: 1009}]
+        to:
+          - {podSelector: {matchLabels: {app: blue}, matchExpressions: [{key: blue, operator: In, values: [blue]}]}, namespaceSelector: {matchLabels: {app: blue}, matchExpressions: [{key: blue, operator: In, values: [blue]}]}}
+          - ipBlock: {cidr: 10.1.0.0/16, except: [10.1.1.0/24]}
+  mesh: Istio

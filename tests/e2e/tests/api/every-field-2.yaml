@@ -140,3 +140,34 @@ spec:
   warmUp: {maxParallel: 2}
   recovery: {waitSeconds: 600, afterwards: Serve}
   compare: {enabled: false, intervalSeconds: 1200, repair: false}
+  access:
+    passwordSecret: green-password
+    users: [{secret: green-users, key: green.acl}, {configMap: green-users, key: green.acl}]
+    overlapSeconds: 120
+    metricsTokenSecret: green-metrics
+    descriptionTokenSecret: green-description
+  tls:
+    clients: optional
+    peers: optional
+    issuerRef: {name: green, kind: Issuer, group: green.example.com}
+    hostNames: [green.example.com]
+    clientCertificates: {caSecret: green-clients, required: false}
+    peerCaSecrets: [green-peers]
+    netflix: {keySecret: green-netflix, scope: rack}
+  networkPolicy:
+    enabled: false
+    clientsFrom:
+      - {podSelector: {matchLabels: {app: green}, matchExpressions: [{key: green, operator: NotIn, values: [green]}]}, namespaceSelector: {matchLabels: {app: green}, matchExpressions: [{key: green, operator: NotIn, values: [green]}]}}
+      - ipBlock: {cidr: 10.2.0.0/16, except: [10.2.1.0/24]}
+    peersFrom:
+      - {podSelector: {matchLabels: {app: green}, matchExpressions: [{key: green, operator: NotIn, values: [green]}]}, namespaceSelector: {matchLabels: {app: green}, matchExpressions: [{key: green, operator: NotIn, values: [green]}]}}
+      - ipBlock: {cidr: 10.2.0.0/16, except: [10.2.1.0/24]}
+    monitoringFrom:
+      - {podSelector: {matchLabels: {app: green}, matchExpressions: [{key: green, operator: NotIn, values: [green]}]}, namespaceSelector: {matchLabels: {app: green}, matchExpressions: [{key: green, operator: NotIn, values: [green]}]}}
+      - ipBlock: {cidr: 10.2.0.0/16, except: [10.2.1.0/24]}
+    egress:
+      - ports: [{port: green, protocol: UDP}, {port: 2000, endPort: 2009}]
+        to:
+          - {podSelector: {matchLabels: {app: green}, matchExpressions: [{key: green, operator: NotIn, values: [green]}]}, namespaceSelector: {matchLabels: {app: green}, matchExpressions: [{key: green, operator: NotIn, values: [green]}]}}
+          - ipBlock: {cidr: 10.2.0.0/16, except: [10.2.1.0/24]}
+  mesh: Linkerd

@@ -132,14 +132,21 @@ fn refreshed(mut example: Value, side: usize) -> Result<Value> {
     Ok(example)
 }
 
-/// All forms of each example: unchanged, refreshed, and with each alternative of
-/// [`ONE_OF`].
+/// The example with a certificate from a Secret, which excludes an issuer.
+fn with_own_certificate(mut example: Value, side: usize) -> Value {
+    example["spec"]["tls"] = json!({"certificateSecret": (["blue", "green"][side])});
+    example
+}
+
+/// All forms of each example: unchanged, refreshed, with its own certificate, and with each
+/// alternative of [`ONE_OF`].
 pub(super) fn examples() -> Result<[Vec<Value>; 2]> {
     let mut all = [Vec::new(), Vec::new()];
     for (side, text) in EXAMPLES.into_iter().enumerate() {
         let example: Value = serde_yaml::from_str(text).context("an example")?;
         all[side].push(example.clone());
         all[side].push(refreshed(example.clone(), side)?);
+        all[side].push(with_own_certificate(example.clone(), side));
         for other in instead() {
             let mut form = example.clone();
             let place = form.pointer_mut(ONE_OF).context("the example has it")?;

@@ -30,7 +30,10 @@ const FREE_TEXT: &[&str] = &[
     // The operator checks these, and answers in the status.
     ".settings",
     ".cron",
-    // Kubernetes' own types: Kubernetes checks them when the operator tries the pod.
+    // Kubernetes' own types: Kubernetes checks them when the operator tries the pod, or writes
+    // the policy.
+    "From[].",
+    ".egress[].",
     ".affinity.",
     ".topologySpreadConstraints",
     ".imagePullSecrets",

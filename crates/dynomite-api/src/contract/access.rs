@@ -1,0 +1,81 @@
+//! Who may use a node: the part of its desired document that holds passwords' hashes and keys.
+
+use dynomite_protocol::access::{ClientTls, Hidden};
+use serde::{Deserialize, Serialize};
+
+/// Who may use a node. The default is a node that is open to all.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct NodeAccess {
+    /// Names this content without revealing it; empty for an open node.
+    pub id: String,
+    /// The users, as in an `aclfile` of Redis, with hashes for passwords.
+    pub users: Hidden,
+    /// Whether a client that has not authenticated is the default user.
+    pub allow_anonymous: bool,
+    /// TLS for clients.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub clients: Option<ClientTls>,
+    /// Whether peers without TLS are refused.
+    pub peer_tls_required: bool,
+    /// The CAs of other datacenters, PEM. The ring's own CA is always trusted.
+    pub peer_authorities: String,
+    /// Netflix's own encryption between peers.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub netflix: Option<NetflixEncryption>,
+    /// The SHA-256 of the token for `/metrics`; absent if none is needed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub metrics_token: Option<Hidden>,
+    /// The SHA-256 of the token for the REST that describes the ring; absent if none is needed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub description_token: Option<Hidden>,
+}
+
+impl NodeAccess {
+    /// Whether it has users or TLS, which only an engine with an access file knows.
+    pub fn needs_access_file(&self) -> bool {
+        !self.users.reveal().is_empty() || self.clients.is_some() || self.peer_tls_required
+    }
+
+    /// Whether it refuses some clients or peers.
+    pub fn refuses_any(&self) -> bool {
+        let needs_password = !self.users.reveal().is_empty() && !self.allow_anonymous;
+        let needs_tls = self.clients.as_ref().is_some_and(|tls| tls.required);
+        needs_password || needs_tls || self.peer_tls_required
+    }
+}
+
+/// Netflix's own encryption between peers. An engine reads it when it starts.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct NetflixEncryption {
+    /// Which links are encrypted.
+    pub scope: NetflixScope,
+    /// The RSA key that all nodes share, PEM.
+    pub key: Hidden,
+}
+
+/// The value of `secure_server_option`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "crd", derive(schemars::JsonSchema))]
+#[serde(rename_all = "lowercase")]
+pub enum NetflixScope {
+    /// Links between datacenters.
+    #[default]
+    Datacenter,
+    /// Links between racks.
+    Rack,
+    /// All links.
+    All,
+}
+
+impl NetflixScope {
+    /// The name as it stands in `dynomite.yml`.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Datacenter => "datacenter",
+            Self::Rack => "rack",
+            Self::All => "all",
+        }
+    }
+}

@@ -1,0 +1,54 @@
+//! The Secret for applications, in the form of the Service Binding specification.
+
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
+
+use dynomite_api::contract::{Hidden, PORT_CLIENT};
+use dynomite_protocol::acl::DEFAULT_USER;
+
+use super::record::Binding;
+use crate::spec_validation::Cluster;
+
+/// The Secret's type.
+pub(super) const TYPE: &str = "servicebinding.io/redis";
+
+/// The Secret's entries.
+pub(super) fn entries(cluster: &Cluster, binding: &Binding) -> BTreeMap<String, Hidden> {
+    let host = cluster.client_host();
+    let has_tls = binding.authorities.is_some();
+    let scheme = if has_tls { "rediss" } else { "redis" };
+    let password = binding.password.as_ref().map(Hidden::reveal);
+    let login = password.map_or_else(String::new, |password| {
+        format!("{DEFAULT_USER}:{}@", percent_encoded(password))
+    });
+    let authorities = binding.authorities.as_ref().map(|all| all.concat());
+    let entries = [
+        ("type", Some("redis".to_owned())),
+        ("provider", Some("dynomite".to_owned())),
+        (
+            "uri",
+            Some(format!("{scheme}://{login}{host}:{PORT_CLIENT}")),
+        ),
+        ("host", Some(host)),
+        ("port", Some(PORT_CLIENT.to_string())),
+        ("ssl", Some(has_tls.to_string())),
+        ("username", password.map(|_| DEFAULT_USER.to_owned())),
+        ("password", password.map(str::to_owned)),
+        ("ca.crt", authorities.filter(|pem| !pem.is_empty())),
+    ];
+    let present = |(key, value): (&str, Option<String>)| Some((key.to_owned(), value?.into()));
+    entries.into_iter().filter_map(present).collect()
+}
+
+fn percent_encoded(text: &str) -> String {
+    let mut encoded = String::new();
+    for byte in text.bytes() {
+        if byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) {
+            encoded.push(byte.into());
+        } else {
+            // Writing to a string cannot fail.
+            let _ = write!(encoded, "%{byte:02X}");
+        }
+    }
+    encoded
+}

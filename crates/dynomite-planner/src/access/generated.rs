@@ -1,0 +1,179 @@
+//! The password and the certificate of a ring whose spec names no Secret for them.
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
+use dynomite_api::crd::{IssuerRef, TlsSpec};
+use serde_json::json;
+
+use super::sources::{AccessSources, SourceName};
+use super::writes::{Content, write};
+use super::{name_taken, notice};
+use crate::notice::Weight;
+use crate::observed::SecretFacts;
+use crate::provision::certificates::renewal_time;
+use crate::spec_validation::Cluster;
+use crate::step::{Pass, Step};
+
+/// Generates what is missing or due. Returns the Secrets that are on their way.
+pub(super) fn generate(
+    pass: &Pass<'_>,
+    sources: &AccessSources,
+    step: &mut Step,
+) -> BTreeSet<SourceName> {
+    let cluster = pass.cluster;
+    let mut coming = BTreeSet::new();
+    let access = cluster.spec.access.as_ref();
+    if access.is_some_and(|access| access.password_secret.is_none()) {
+        let name = SourceName::secret(cluster.password_secret());
+        match sources.get(&name) {
+            Ok(None) => {
+                let content = Content::Entries {
+                    kind: "Opaque",
+                    entries: [("password".to_owned(), sources.random[0].clone())].into(),
+                };
+                write(
+                    cluster,
+                    step,
+                    (&name, None),
+                    content,
+                    "there is no password",
+                );
+                coming.insert(name);
+            }
+            Ok(Some(seen)) if seen.is_of_predecessor(cluster) => {
+                step.wait(name_taken(cluster, &name, seen, Weight::Waits));
+                coming.insert(name);
+            }
+            // A Secret of that name that a person has made serves as it is.
+            _ => {}
+        }
+    }
+    let tls = cluster.client_tls();
+    let tls = tls.filter(|tls| tls.certificate_secret.is_none());
+    let issuer = tls.and_then(|tls| Some((tls, tls.issuer_ref.as_ref()?)));
+    coming.extend(ask_cert_manager(cluster, sources, issuer, step));
+    if let Some(tls) = tls.filter(|_| issuer.is_none()) {
+        coming.extend(issue(pass, sources, tls, step));
+    }
+    coming
+}
+
+/// The names under which clients reach the ring: its Services, its pods, and the added names.
+fn host_names(cluster: &Cluster, tls: &TlsSpec) -> BTreeSet<String> {
+    let racks = cluster.racks.iter().map(|it| cluster.rack_name(&it.name));
+    let services = racks.chain([cluster.client_service()]);
+    let (namespace, domain) = (&cluster.id.namespace, &cluster.spec.cluster_domain);
+    let pods = format!("*.{}", cluster.nodes_service());
+    let mut names = BTreeSet::new();
+    for name in services.chain([pods]) {
+        names.insert(format!("{name}.{namespace}.svc.{domain}"));
+        names.insert(format!("{name}.{namespace}.svc"));
+        names.insert(format!("{name}.{namespace}"));
+        // Clients refuse a wildcard for a name of one label.
+        names.extend(Some(name).filter(|name| !name.starts_with('*')));
+    }
+    let canonical = |name: &String| match name.parse::<IpAddr>() {
+        Ok(address) => address.to_string(),
+        Err(_) => name.clone(),
+    };
+    names.extend(tls.host_names.iter().map(canonical));
+    names
+}
+
+/// Issues the certificate by the ring's CA. Returns its Secret while that is not usable.
+fn issue(
+    pass: &Pass<'_>,
+    sources: &AccessSources,
+    tls: &TlsSpec,
+    step: &mut Step,
+) -> Option<SourceName> {
+    let cluster = pass.cluster;
+    let name = SourceName::secret(cluster.server_secret());
+    let seen = sources.get(&name).ok()?;
+    if let Some(seen) = seen.filter(|seen| !seen.is_ours(cluster)) {
+        step.wait(name_taken(cluster, &name, seen, Weight::AsksPerson));
+        return Some(name);
+    }
+    let ca = pass.observed.ca_secret.known().and_then(Option::as_ref);
+    let is_own = |ca: &&SecretFacts| {
+        ca.owner_uid
+            .as_ref()
+            .is_none_or(|uid| *uid == cluster.id.uid)
+    };
+    let Some(ca) = ca.filter(|ca| ca.complete).filter(is_own) else {
+        return Some(name);
+    };
+    let mut names = host_names(cluster, tls);
+    // For `kubectl port-forward`.
+    names.extend(["localhost", "127.0.0.1"].map(str::to_owned));
+    let facts = seen.and_then(|seen| seen.certificate.as_ref()?.as_ref().ok());
+    let facts = facts.filter(|facts| facts.names == names && facts.ca_digest == ca.ca_digest);
+    let renewal = facts.and_then(|facts| renewal_time(facts.not_before, facts.not_after));
+    if let Some(at) = renewal.filter(|at| pass.now < *at) {
+        step.wake(at);
+        return None;
+    }
+    let content = Content::Certificate(names.into_iter().collect());
+    let why = "the certificate for clients is missing, outdated or near its end";
+    write(cluster, step, (&name, seen), content, why);
+    Some(name)
+}
+
+/// Keeps cert-manager's Certificate as the spec says. Returns its Secret while that is missing.
+fn ask_cert_manager(
+    cluster: &Cluster,
+    sources: &AccessSources,
+    issuer: Option<(&TlsSpec, &IssuerRef)>,
+    step: &mut Step,
+) -> Option<SourceName> {
+    let name = cluster.request_source();
+    let seen = sources.get(&name);
+    let Some((tls, issuer)) = issuer else {
+        let seen = seen.ok()?.filter(|seen| seen.is_ours(cluster));
+        write(
+            cluster,
+            step,
+            (&name, seen),
+            Content::Nothing,
+            "the spec names no issuer",
+        );
+        return None;
+    };
+    let (addresses, names): (Vec<_>, Vec<_>) = host_names(cluster, tls)
+        .into_iter()
+        .partition(|name| name.parse::<IpAddr>().is_ok());
+    let spec = json!({
+        "secretName": cluster.issued_secret(),
+        "issuerRef": issuer,
+        "dnsNames": names,
+        "ipAddresses": addresses,
+        "usages": ["digital signature", "server auth"],
+        "privateKey": {"algorithm": "ECDSA", "size": 256, "rotationPolicy": "Always"},
+    });
+    match seen {
+        Ok(Some(seen)) if !seen.is_ours(cluster) => {
+            step.wait(name_taken(cluster, &name, seen, Weight::AsksPerson))
+        }
+        Ok(seen) => write(
+            cluster,
+            step,
+            (&name, seen),
+            Content::Spec(spec),
+            "the spec names an issuer",
+        ),
+        Err(why) => {
+            let message = format!("spec.tls.issuerRef: {why}");
+            step.wait(notice("AccessInvalid", message, Weight::AsksPerson));
+        }
+    }
+    let secret = SourceName::secret(cluster.issued_secret());
+    (sources.get(&secret) == Ok(None)).then(|| {
+        let message = format!(
+            "spec.tls.issuerRef: cert-manager has not written {secret} yet; if this lasts, check that it is installed, and see: kubectl describe certificate {} --namespace {}",
+            name.name, cluster.id.namespace
+        );
+        step.wait(notice("CertificatePending", message, Weight::Waits));
+        secret
+    })
+}

@@ -1,0 +1,297 @@
+//! Who may use a ring: passwords, users, TLS, the Secret for applications, the network policy.
+//!
+//! ```text
+//! spec, `sources` ──▶ `goal` ──▶ `record` ─┬─▶ `nodes`: their desired documents
+//!           ▲                              ├─▶ `app_secret`
+//!      `generated`                         └─▶ `summary`: the status
+//! ```
+//!
+//! Nodes and applications get only what the record holds, and this step moves the record.
+//! `network_policy` stands apart, and `writes` has the actions of both.
+
+mod app_secret;
+mod generated;
+mod goal;
+mod network_policy;
+mod nodes;
+mod record;
+mod sources;
+pub(crate) mod summary;
+#[cfg(test)]
+mod tests;
+mod writes;
+
+use std::collections::BTreeSet;
+
+pub(crate) use nodes::RingAccess;
+pub use sources::{AccessSources, CertificateFacts, SourceKind, SourceName, SourceObject};
+pub use writes::{AccessWrite, Content};
+
+use self::goal::Goal;
+use self::nodes::{Following, RECORD_ENTRY};
+use self::record::{AccessRecord, Binding, Progress};
+use self::writes::write;
+use crate::notice::{Notice, Weight};
+use crate::plan::{Plan, StepName};
+use crate::spec_validation::Cluster;
+use crate::step::{Pass, Step};
+use crate::wait_reasons::Wait;
+
+/// Takes the ring one step towards the access that its spec asks for.
+pub(crate) fn access(pass: &Pass<'_>) -> Step {
+    let mut step = Step::default();
+    let Some(sources) = &pass.observed.access else {
+        return step;
+    };
+    network_policy::keep(pass.cluster, sources, &mut step);
+    let coming = generated::generate(pass, sources, &mut step);
+    match &pass.ring.access {
+        RingAccess::Open => {}
+        RingAccess::Unknown(why) => {
+            step.wait(notice("AccessUnknown", why.clone(), Weight::Waits));
+        }
+        RingAccess::Unrecorded => begin(pass, sources, &coming, &mut step),
+        RingAccess::Recorded(recorded) => advance(pass, sources, &recorded.0, &coming, &mut step),
+    }
+    step
+}
+
+/// Writes the Secret for applications of an open ring. Such a ring is as declared without it, so this
+/// is a step of its own.
+pub(crate) fn bind_open_ring(pass: &Pass<'_>) -> Step {
+    let mut step = Step::default();
+    if let (Some(sources), RingAccess::Open) = (&pass.observed.access, &pass.ring.access) {
+        publish(pass.cluster, sources, &Binding::default(), &mut step);
+    }
+    step
+}
+
+impl Plan {
+    /// Whether it waits for a change of an object that is read by name.
+    pub fn waits_for_sources(&self) -> bool {
+        let mut waits = self
+            .waits
+            .iter()
+            .filter(|it| matches!(it.step, StepName::Access | StepName::Bind));
+        let of_sources = [
+            "AccessInvalid",
+            "AccessUnknown",
+            "CertificatePending",
+            "NameTaken",
+            "PreviousOwner",
+        ];
+        waits.any(|it| of_sources.contains(&it.wait.reason()))
+    }
+}
+
+fn notice(reason: &'static str, message: String, weight: Weight) -> Wait {
+    Wait::Notice(Notice {
+        reason,
+        message,
+        node: None,
+        weight,
+    })
+}
+
+/// Why an object that is not of this ring is left alone.
+fn name_taken(cluster: &Cluster, name: &SourceName, seen: &SourceObject, weight: Weight) -> Wait {
+    if seen.is_of_predecessor(cluster) {
+        let message =
+            format!("{name} of an earlier owner is still being removed; if it stays, delete it");
+        return notice("PreviousOwner", message, Weight::Waits);
+    }
+    let message =
+        format!("{name} is not written, because it is not of this ring: remove or rename it");
+    notice("NameTaken", message, weight)
+}
+
+/// The goal of the spec, and whether every field of it could be read.
+fn read_goal(
+    pass: &Pass<'_>,
+    sources: &AccessSources,
+    earlier: &Goal,
+    coming: &BTreeSet<SourceName>,
+    step: &mut Step,
+) -> (Goal, bool) {
+    let (goal, problems) = goal::read(pass.cluster, sources, coming, earlier, pass.now);
+    let is_whole = problems.is_empty() && coming.is_empty();
+    for problem in problems {
+        step.wait(notice("AccessInvalid", problem, Weight::AsksPerson));
+    }
+    (goal, is_whole)
+}
+
+fn write_record(
+    cluster: &Cluster,
+    sources: &AccessSources,
+    record: &AccessRecord,
+    step: &mut Step,
+) {
+    let name = SourceName::secret(cluster.access_record());
+    let content = Content::Entries {
+        kind: "Opaque",
+        entries: [(RECORD_ENTRY.to_owned(), record.text())].into(),
+    };
+    let seen = sources.get(&name).ok().flatten();
+    write(
+        cluster,
+        step,
+        (&name, seen),
+        content,
+        "access takes its next step",
+    );
+}
+
+/// Writes the first record.
+fn begin(pass: &Pass<'_>, sources: &AccessSources, coming: &BTreeSet<SourceName>, step: &mut Step) {
+    let cluster = pass.cluster;
+    let open = AccessRecord::open(
+        sources.random[1].clone(),
+        goal::overlap_seconds(cluster, None),
+    );
+    if nodes::was_open(cluster, pass.observed) {
+        return write_record(cluster, sources, &open, step);
+    }
+    if let (goal, true) = read_goal(pass, sources, &Goal::default(), coming, step) {
+        write_record(cluster, sources, &open.at_goal(goal), step);
+    }
+}
+
+fn advance(
+    pass: &Pass<'_>,
+    sources: &AccessSources,
+    record: &AccessRecord,
+    coming: &BTreeSet<SourceName>,
+    step: &mut Step,
+) {
+    let cluster = pass.cluster;
+    let (goal, _) = read_goal(pass, sources, &record.goal, coming, step);
+    let clear_links = nodes::clear_links(pass.ring);
+    let progress = Progress {
+        is_published: publish(cluster, sources, &record.published, step),
+        nodes_follow: nodes_follow(pass, record, step),
+        links_have_tls: clear_links.is_empty(),
+    };
+    let overlap = goal::overlap_seconds(cluster, Some(record.overlap_seconds));
+    let next = record.advanced(goal, overlap, progress, pass.now);
+    if next != *record {
+        return write_record(cluster, sources, &next, step);
+    }
+    if record.goal.peer_tls_required && !record.peer_tls_required && progress.nodes_follow {
+        let message = format!(
+            "spec.tls.peers: TLS is required once these links have it: {}. Each datacenter must trust the other's CA by spec.tls.peerCaSecrets; with Netflix's engines, set spec.tls.peers to optional",
+            nodes::some_of(&clear_links)
+        );
+        step.wait(notice("PeersInClear", message, Weight::Waits));
+    }
+    for end in record.overlap_ends().filter(|end| pass.now < *end) {
+        step.wake(end);
+    }
+    if let Some(end) = record.overlap_ends().max() {
+        let message = format!(
+            "until {end:.0} the ring also accepts what applications had before: they must read Secret {} again by then",
+            cluster.app_secret()
+        );
+        step.wait(notice("AccessOverlap", message, Weight::Informs));
+    }
+    check_host_name(cluster, sources, step);
+}
+
+/// Writes the Secret for applications. Returns whether nothing is left to write.
+fn publish(cluster: &Cluster, sources: &AccessSources, binding: &Binding, step: &mut Step) -> bool {
+    let name = SourceName::secret(cluster.app_secret());
+    // An open ring can do without the Secret, and its name may have been taken for years.
+    let weight = if cluster.has_access() {
+        Weight::AsksPerson
+    } else {
+        Weight::Informs
+    };
+    let planned = step.actions.len();
+    match sources.get(&name) {
+        Ok(Some(seen)) if !seen.is_ours(cluster) => {
+            step.wait(name_taken(cluster, &name, seen, weight));
+            !cluster.has_access()
+        }
+        Ok(seen) => {
+            let content = Content::Entries {
+                kind: app_secret::TYPE,
+                entries: app_secret::entries(cluster, binding),
+            };
+            write(
+                cluster,
+                step,
+                (&name, seen),
+                content,
+                "applications connect by it",
+            );
+            step.actions.len() == planned
+        }
+        Err(why) => {
+            let weight = if cluster.has_access() {
+                Weight::Waits
+            } else {
+                weight
+            };
+            step.wait(notice("AccessUnknown", why, weight));
+            false
+        }
+    }
+}
+
+/// Whether every node that may serve follows the record. Names the others.
+fn nodes_follow(pass: &Pass<'_>, record: &AccessRecord, step: &mut Step) -> bool {
+    let (mut late, mut all_can) = (Vec::new(), true);
+    for node in nodes::all(pass.ring) {
+        match pass.ring.access.following(node) {
+            Following::Yes | Following::Away => {}
+            Following::NotYet => late.push(node),
+            Following::Cannot(why) => {
+                all_can = false;
+                step.wait(Wait::Notice(Notice {
+                    reason: "AccessNotEnforced",
+                    message: format!(
+                        "node {} does not follow spec.access and spec.tls: {why}",
+                        node.name
+                    ),
+                    node: Some(node.name.clone()),
+                    weight: Weight::AsksPerson,
+                }));
+            }
+        }
+    }
+    let follow = all_can && late.is_empty();
+    // A silent node has a wait of its own, and matters here only if the next step needs it.
+    let is_needed =
+        record.is_unpublished() || record.goal.peer_tls_required != record.peer_tls_required;
+    late.retain(|node| is_needed || node.report.is_ok());
+    if !late.is_empty() {
+        let names: Vec<String> = late.iter().map(|node| node.name.clone()).collect();
+        let message = format!(
+            "passwords and certificates are on their way to {}",
+            nodes::some_of(&names)
+        );
+        step.wait(notice("AccessChanging", message, Weight::Waits));
+    }
+    follow
+}
+
+/// Warns if clients that use the Secret for applications would refuse the certificate.
+fn check_host_name(cluster: &Cluster, sources: &AccessSources, step: &mut Step) {
+    let host = cluster.client_host();
+    let wildcard = host
+        .split_once('.')
+        .map(|(_, domain)| format!("*.{domain}"));
+    let Some(name) = cluster.certificate_source() else {
+        return;
+    };
+    let secret = sources.get(&name).ok().flatten();
+    let facts = secret.and_then(|secret| secret.certificate.as_ref()?.as_ref().ok());
+    let covers = |name: &String| *name == host || Some(name) == wildcard.as_ref();
+    if facts.is_some_and(|facts| !facts.names.iter().any(covers)) {
+        let message = format!(
+            "the certificate in {name} lacks the name {host}: add it, or clients must connect by another host than that in Secret {}",
+            cluster.app_secret()
+        );
+        step.wait(notice("CertificateLacksName", message, Weight::Informs));
+    }
+}

@@ -1,0 +1,92 @@
+//! The `NetworkPolicy` of a ring's pods.
+
+use dynomite_api::contract::{PORT_CLIENT, PORT_PEER, PORT_PLAIN, PORT_SECURE};
+use dynomite_api::crd::NetworkPolicySettings;
+use serde_json::{Value, json};
+
+use super::sources::AccessSources;
+use super::writes::{Content, write};
+use super::{name_taken, notice};
+use crate::notice::Weight;
+use crate::objects;
+use crate::spec_validation::Cluster;
+use crate::step::Step;
+
+const PORT_DNS: u16 = 53;
+
+/// Writes the policy, or deletes the one that the spec no longer wants.
+pub(super) fn keep(cluster: &Cluster, sources: &AccessSources, step: &mut Step) {
+    let name = cluster.policy_source();
+    let settings = cluster.spec.network_policy.as_ref().filter(|it| it.enabled);
+    match (settings, sources.get(&name)) {
+        (Some(_), Ok(Some(seen))) if !seen.is_ours(cluster) => {
+            step.wait(name_taken(cluster, &name, seen, Weight::AsksPerson));
+        }
+        (Some(settings), Ok(seen)) => {
+            let content = Content::Spec(spec(cluster, settings, &sources.operator_namespace));
+            write(
+                cluster,
+                step,
+                (&name, seen),
+                content,
+                "it differs from the spec",
+            );
+        }
+        (Some(_), Err(why)) => {
+            let message = format!("spec.networkPolicy: {why}");
+            step.wait(notice("AccessInvalid", message, Weight::AsksPerson));
+        }
+        (None, seen) => {
+            let seen = seen.ok().flatten().filter(|seen| seen.is_ours(cluster));
+            write(
+                cluster,
+                step,
+                (&name, seen),
+                Content::Nothing,
+                "the spec wants none",
+            );
+        }
+    }
+}
+
+/// A rule; none without a party, because Kubernetes reads an empty list as everybody.
+fn rule(direction: &str, parties: Value, ports: &[u16]) -> Option<Value> {
+    let ports: Vec<Value> = ports.iter().map(|port| port_of(*port, "TCP")).collect();
+    let has_party = parties.as_array().is_some_and(|list| !list.is_empty());
+    has_party.then(|| json!({direction: parties, "ports": ports}))
+}
+
+fn port_of(port: u16, protocol: &str) -> Value {
+    json!({"port": port, "protocol": protocol})
+}
+
+fn spec(cluster: &Cluster, settings: &NetworkPolicySettings, operator_namespace: &str) -> Value {
+    let pods = json!({"matchLabels": objects::selector(cluster, None)});
+    let ring = json!([{"podSelector": pods}]);
+    let operator = json!([{
+        "namespaceSelector": {"matchLabels": {"kubernetes.io/metadata.name": operator_namespace}},
+    }]);
+    let clients = settings.clients_from.as_ref();
+    let clients = clients.map_or_else(|| json!([{"podSelector": {}}]), |list| json!(list));
+    let ingress = [
+        rule("from", ring.clone(), &[PORT_PEER, PORT_SECURE]),
+        // The operator reads the plain port for a datacenter that follows this one.
+        rule("from", operator, &[PORT_SECURE, PORT_PLAIN]),
+        rule("from", clients, &[PORT_CLIENT, PORT_PLAIN]),
+        rule("from", json!(settings.peers_from), &[PORT_PEER, PORT_PLAIN]),
+        rule("from", json!(settings.monitoring_from), &[PORT_PLAIN]),
+    ];
+    let ingress: Vec<Value> = ingress.into_iter().flatten().collect();
+    let mut spec = json!({"podSelector": pods, "policyTypes": ["Ingress"], "ingress": ingress});
+    if let Some(further) = &settings.egress {
+        let own = [
+            rule("to", ring, &[PORT_PEER, PORT_SECURE]),
+            rule("to", json!(settings.peers_from), &[PORT_PEER]),
+            Some(json!({"ports": [port_of(PORT_DNS, "UDP"), port_of(PORT_DNS, "TCP")]})),
+        ];
+        let further = further.iter().map(|rule| json!(rule));
+        spec["egress"] = own.into_iter().flatten().chain(further).collect();
+        spec["policyTypes"] = json!(["Ingress", "Egress"]);
+    }
+    spec
+}

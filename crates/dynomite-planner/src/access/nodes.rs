@@ -1,0 +1,198 @@
+//! What the nodes are told about access, and how far they follow it.
+
+use dynomite_api::contract::{AccessFacts, NodeAccess, NodeReport};
+
+use super::record::AccessRecord;
+use super::sources::SourceName;
+use crate::observed::{Observed, Seen};
+use crate::ring::{Node, Ring};
+use crate::spec_validation::Cluster;
+
+/// The entry of the record in its Secret.
+pub(super) const RECORD_ENTRY: &str = "record.json";
+
+/// A ring's access, as it is recorded.
+#[derive(Clone, Debug, Default)]
+pub(crate) enum RingAccess {
+    /// The ring has no record and needs none.
+    #[default]
+    Open,
+    /// The spec asks for passwords or TLS, and there is no record yet.
+    Unrecorded,
+    /// The record cannot be used, and why.
+    Unknown(String),
+    /// The record, and what it tells the nodes.
+    Recorded(Box<(AccessRecord, NodeAccess)>),
+}
+
+/// How far a node follows the ring's access.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Following {
+    /// Its engine has it in force.
+    Yes,
+    /// Its engine does not run. It will start with what the sidecar holds by then.
+    Away,
+    /// It is not known to have it yet.
+    NotYet,
+    /// It never will as it is, and why.
+    Cannot(String),
+}
+
+impl RingAccess {
+    pub(crate) fn new(cluster: &Cluster, observed: &Observed) -> Self {
+        let sources = observed.access.as_ref();
+        let Some(sources) = sources.filter(|_| cluster.may_have_record()) else {
+            return Self::Open;
+        };
+        let name = SourceName::secret(cluster.access_record());
+        let secret = match sources.get(&name) {
+            Ok(Some(secret)) if secret.is_ours(cluster) => secret,
+            Ok(Some(_)) => {
+                return Self::Unknown(format!(
+                    "{name} is needed and is not of this ring: if it stays, remove or rename it"
+                ));
+            }
+            Ok(None) if cluster.has_access() => return Self::Unrecorded,
+            Ok(None) => return Self::Open,
+            Err(why) => return Self::Unknown(why),
+        };
+        let text = secret.entries.get(RECORD_ENTRY);
+        match AccessRecord::parse(text.map_or("", |text| text.reveal())) {
+            Ok(record) => {
+                let for_nodes = record.for_nodes();
+                Self::Recorded(Box::new((record, for_nodes)))
+            }
+            Err(why) => Self::Unknown(format!(
+                "{name} cannot be used, because {why}: delete it, and the ring takes its spec at once, without an overlap"
+            )),
+        }
+    }
+
+    pub(super) fn record(&self) -> Option<&AccessRecord> {
+        match self {
+            Self::Recorded(recorded) => Some(&recorded.0),
+            _ => None,
+        }
+    }
+
+    /// The id that the nodes should have; `None` while it is unknown.
+    fn id(&self) -> Option<&str> {
+        match self {
+            Self::Open => Some(""),
+            Self::Recorded(recorded) => Some(&recorded.1.id),
+            Self::Unrecorded | Self::Unknown(_) => None,
+        }
+    }
+
+    fn needs_access_file(&self) -> bool {
+        matches!(self, Self::Recorded(recorded) if recorded.1.needs_access_file())
+    }
+
+    /// The access for a node's document; `None` leaves the node as it is.
+    pub(crate) fn for_node(&self, report: &NodeReport) -> Option<NodeAccess> {
+        match self {
+            Self::Recorded(recorded) => Some(recorded.1.clone()),
+            Self::Open if holds_access(report) => Some(NodeAccess::default()),
+            _ => None,
+        }
+    }
+
+    /// Whether a node must get no document yet, because it would start open to all.
+    pub(crate) fn holds_back(
+        &self,
+        cluster: &Cluster,
+        observed: &Observed,
+        report: &NodeReport,
+    ) -> bool {
+        self.id().is_none() && !holds_access(report) && !was_open(cluster, observed)
+    }
+
+    pub(super) fn following(&self, node: &Node<'_>) -> Following {
+        let Ok(report) = node.report else {
+            // A silent pod among the endpoints may serve with anything.
+            return if node.pod_ready() {
+                Following::NotYet
+            } else {
+                Following::Away
+            };
+        };
+        let Some(id) = self.id() else {
+            return Following::NotYet;
+        };
+        let Some(engine) = &report.engine else {
+            return if report.ready {
+                Following::NotYet
+            } else {
+                Following::Away
+            };
+        };
+        match (&engine.access, held_id(report)) {
+            _ if report.desired.is_none() => Following::Away,
+            (Some(facts), _) if facts.id == id => Following::Yes,
+            (Some(AccessFacts { refused: Some(why), .. }), Some(held)) if held == id => {
+                Following::Cannot(format!("its engine refuses the settings: {why}"))
+            }
+            (Some(_), Some(_)) => Following::NotYet,
+            _ if id.is_empty() => Following::Yes,
+            (None, Some(held)) if !self.needs_access_file() => {
+                if held == id { Following::Yes } else { Following::NotYet }
+            }
+            (_, None) => Following::Cannot(
+                "its pod is of an earlier operator, so approve its upgrade with the command of UpgradeAwaitsApproval"
+                    .to_owned(),
+            ),
+            (None, _) => Following::Cannot(
+                "its engine has no passwords and no TLS, so remove spec.dynomite.image or name a later one"
+                    .to_owned(),
+            ),
+        }
+    }
+}
+
+fn held_id(report: &NodeReport) -> Option<&str> {
+    report.desired.as_ref()?.access.as_deref()
+}
+
+/// Whether the ring has served open to all, by its status and by its nodes. Only such a ring is closed
+/// in steps. Any other begins closed, so a lost record opens nothing.
+pub(super) fn was_open(cluster: &Cluster, observed: &Observed) -> bool {
+    let mut reports = observed.reports.values().filter_map(Seen::known);
+    cluster.served_since.is_some() && !cluster.status_has_access && !reports.any(holds_access)
+}
+
+fn holds_access(report: &NodeReport) -> bool {
+    held_id(report).is_some_and(|id| !id.is_empty())
+}
+
+/// Every node that has or gets a pod.
+pub(super) fn all<'r, 'a>(ring: &'r Ring<'a>) -> impl Iterator<Item = &'r Node<'a>> {
+    ring.nodes.iter().chain(&ring.leaving)
+}
+
+/// The links without TLS, each as `node to peer`.
+pub(super) fn clear_links(ring: &Ring<'_>) -> Vec<String> {
+    let mut links = Vec::new();
+    for node in all(ring) {
+        let facts = node.report.as_ref().ok().and_then(|it| it.engine.as_ref());
+        match facts.map(|engine| &engine.access) {
+            Some(Some(facts)) => {
+                let peers = facts.clear_peers.iter();
+                links.extend(peers.map(|peer| format!("{} to {peer}", node.name)));
+            }
+            Some(None) => links.push(format!("{} to all peers", node.name)),
+            None => {}
+        }
+    }
+    links
+}
+
+/// A few of many names.
+pub(super) fn some_of(names: &[String]) -> String {
+    const SHOWN: usize = 4;
+    match names.split_at_checked(SHOWN) {
+        Some((shown, rest)) if !rest.is_empty() => {
+            format!("{} and {} more", shown.join(", "), rest.len())
+        }
+        _ => names.join(", "),
+    }
+}

@@ -1,0 +1,190 @@
+//! The objects that access is made from. The operator reads them by name and watches none of them.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use dynomite_api::contract::Hidden;
+use dynomite_api::crd::{ClientTlsMode, TlsSpec};
+use jiff::Timestamp;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use serde_json::Value;
+
+use crate::observed::Seen;
+use crate::spec_validation::Cluster;
+
+/// The kinds of objects that are read by name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum SourceKind {
+    /// `v1`.
+    Secret,
+    /// `v1`.
+    ConfigMap,
+    /// `networking.k8s.io/v1`.
+    NetworkPolicy,
+    /// `cert-manager.io/v1`.
+    Certificate,
+}
+
+/// An object in the cluster's namespace.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct SourceName {
+    /// Its kind.
+    pub kind: SourceKind,
+    /// Its name.
+    pub name: String,
+}
+
+impl SourceName {
+    /// The Secret of this name.
+    pub fn secret(name: impl Into<String>) -> Self {
+        Self::new(SourceKind::Secret, name)
+    }
+
+    pub(super) fn new(kind: SourceKind, name: impl Into<String>) -> Self {
+        let name = name.into();
+        Self { kind, name }
+    }
+}
+
+impl std::fmt::Display for SourceName {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{:?} {}", self.kind, self.name)
+    }
+}
+
+/// An object as it was read.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct SourceObject {
+    /// Its metadata, without annotations of others: `kubectl apply` copies the content there.
+    pub metadata: ObjectMeta,
+    /// The entries of a Secret or a `ConfigMap` that are text.
+    pub entries: BTreeMap<String, Hidden>,
+    /// The facts of `tls.crt` and `tls.key`, or why they cannot serve; `None` without `tls.crt`.
+    pub certificate: Option<Result<CertificateFacts, String>>,
+    /// The valid certificates in `ca.crt`, each PEM.
+    pub authorities: Vec<String>,
+    /// The `spec` of the other kinds.
+    pub spec: Value,
+}
+
+/// The facts of a certificate that matches its key.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct CertificateFacts {
+    /// When it begins.
+    pub not_before: Timestamp,
+    /// When it expires.
+    pub not_after: Timestamp,
+    /// Its host names and addresses.
+    pub names: BTreeSet<String>,
+    /// A digest of the first certificate in `ca.crt`, as in
+    /// [`SecretFacts::ca_digest`](crate::SecretFacts::ca_digest).
+    pub ca_digest: String,
+}
+
+/// The objects that [`Cluster::access_sources`] names.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct AccessSources {
+    /// By name; `Known(None)` for an object that does not exist.
+    pub objects: BTreeMap<SourceName, Seen<Option<SourceObject>>>,
+    /// Random letters and digits, new in each pass, for a generated password or a salt.
+    pub random: [Hidden; 2],
+    /// The namespace of the operator's pods.
+    pub operator_namespace: String,
+}
+
+impl AccessSources {
+    /// An object, if it exists. The error says why that is unknown.
+    pub(super) fn get(&self, name: &SourceName) -> Result<Option<&SourceObject>, String> {
+        match self.objects.get(name) {
+            Some(Seen::Known(object)) => Ok(object.as_ref()),
+            Some(Seen::Unknown(why)) => Err(format!("{name} cannot be read: {why}")),
+            None => Err(format!("{name} has not been read yet")),
+        }
+    }
+}
+
+impl Cluster {
+    /// Whether the spec asks for passwords or TLS.
+    pub fn has_access(&self) -> bool {
+        self.spec.access.is_some() || self.spec.tls.is_some()
+    }
+
+    /// Whether the ring may have an access record. Other rings cost no read for it.
+    pub(super) fn may_have_record(&self) -> bool {
+        self.has_access() || self.status_has_access
+    }
+
+    /// `spec.tls`, if clients may speak TLS.
+    pub(super) fn client_tls(&self) -> Option<&TlsSpec> {
+        let tls = self.spec.tls.as_ref();
+        tls.filter(|tls| tls.clients != ClientTlsMode::Disabled)
+    }
+
+    /// The Secret with the default user's password, if there is to be one.
+    pub(super) fn password_source(&self) -> Option<SourceName> {
+        let given = self.spec.access.as_ref()?.password_secret.clone();
+        Some(SourceName::secret(
+            given.unwrap_or_else(|| self.password_secret()),
+        ))
+    }
+
+    /// The Secret with the certificate that clients see, if there is to be one.
+    pub(super) fn certificate_source(&self) -> Option<SourceName> {
+        let tls = self.client_tls()?;
+        Some(SourceName::secret(match &tls.certificate_secret {
+            Some(name) => name.clone(),
+            None if tls.issuer_ref.is_some() => self.issued_secret(),
+            None => self.server_secret(),
+        }))
+    }
+
+    /// The files of users, each with its entry.
+    pub(super) fn user_sources(&self) -> impl Iterator<Item = (SourceName, &str)> {
+        let files = self.spec.access.iter().flat_map(|access| &access.users);
+        files.map(|file| {
+            let name = match (&file.secret, &file.config_map) {
+                (Some(name), _) => SourceName::secret(name),
+                (None, name) => {
+                    SourceName::new(SourceKind::ConfigMap, name.clone().unwrap_or_default())
+                }
+            };
+            (name, file.key.as_str())
+        })
+    }
+
+    pub(super) fn policy_source(&self) -> SourceName {
+        SourceName::new(SourceKind::NetworkPolicy, self.policy_name())
+    }
+
+    pub(super) fn request_source(&self) -> SourceName {
+        SourceName::new(SourceKind::Certificate, self.issued_secret())
+    }
+
+    /// The objects that the operator must read for access. The policy is among them while the spec
+    /// has none too, because it may have had one.
+    pub fn access_sources(&self) -> BTreeSet<SourceName> {
+        let mut names =
+            BTreeSet::from([SourceName::secret(self.app_secret()), self.policy_source()]);
+        if self.may_have_record() {
+            names.insert(SourceName::secret(self.access_record()));
+        }
+        let issuer = self.client_tls().and_then(|tls| tls.issuer_ref.as_ref());
+        names.extend(issuer.map(|_| self.request_source()));
+        names.extend(self.password_source());
+        names.extend(self.certificate_source());
+        names.extend(self.user_sources().map(|(name, _)| name));
+        if let Some(access) = &self.spec.access {
+            let tokens = [
+                &access.metrics_token_secret,
+                &access.description_token_secret,
+            ];
+            names.extend(tokens.into_iter().flatten().map(SourceName::secret));
+        }
+        if let Some(tls) = &self.spec.tls {
+            let of_clients = tls.client_certificates.iter().map(|it| &it.ca_secret);
+            let netflix = tls.netflix.iter().map(|it| &it.key_secret);
+            let all = of_clients.chain(netflix).chain(&tls.peer_ca_secrets);
+            names.extend(all.map(SourceName::secret));
+        }
+        names
+    }
+}

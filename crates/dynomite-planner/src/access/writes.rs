@@ -1,0 +1,107 @@
+//! The writes to objects that are read by name.
+
+use std::collections::BTreeMap;
+
+use dynomite_api::annotations::ANNOTATION_APPLIED_HASH;
+use dynomite_api::contract::Hidden;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use serde_json::Value;
+
+use super::sources::{SourceName, SourceObject};
+use crate::digest::digest;
+use crate::objects;
+use crate::ownership::{is_ours, obstacle};
+use crate::plan::{Action, AsSeen, ObjectKind};
+use crate::spec_validation::Cluster;
+use crate::step::Step;
+use crate::wait_reasons::Wait;
+
+/// A write to one object. It fails if the object is not as it was seen.
+#[derive(Clone, Debug, PartialEq)]
+pub struct AccessWrite {
+    /// The object.
+    pub name: SourceName,
+    /// Its version; `None` if it did not exist.
+    pub seen: Option<AsSeen>,
+    /// The metadata that it gets.
+    pub metadata: ObjectMeta,
+    /// The content that it gets.
+    pub content: Content,
+}
+
+/// The new content of an object.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Content {
+    /// A Secret with exactly these entries.
+    Entries {
+        /// The Secret's type.
+        kind: &'static str,
+        /// The entries.
+        entries: BTreeMap<String, Hidden>,
+    },
+    /// A Secret with a new certificate by the ring's CA, for these host names and addresses.
+    Certificate(Vec<String>),
+    /// An object with this `spec`.
+    Spec(Value),
+    /// The object is deleted.
+    Nothing,
+}
+
+impl SourceObject {
+    /// Whether the operator may write it.
+    pub(super) fn is_ours(&self, cluster: &Cluster) -> bool {
+        is_ours(cluster, ObjectKind::Secret, &self.metadata)
+    }
+
+    /// Whether it is of a deleted cluster of the same name, and about to go.
+    pub(super) fn is_of_predecessor(&self, cluster: &Cluster) -> bool {
+        let obstacle = obstacle(cluster, ObjectKind::Secret, &self.metadata);
+        matches!(obstacle, Some(Wait::PreviousOwner { .. }))
+    }
+}
+
+/// Plans a write, unless the object has that content already.
+pub(super) fn write(
+    cluster: &Cluster,
+    step: &mut Step,
+    (name, seen): (&SourceName, Option<&SourceObject>),
+    content: Content,
+    why: &str,
+) {
+    let mut metadata = objects::owned(cluster, name.name.clone(), None);
+    let is_there = match (&content, seen) {
+        (Content::Entries { entries, .. }, Some(seen)) => seen.entries == *entries,
+        (Content::Spec(spec), _) => {
+            // Only the digest shows a field that the spec has lost.
+            let hash = objects::pairs([(ANNOTATION_APPLIED_HASH, &digest(spec))]);
+            metadata.annotations = Some(hash);
+            seen.is_some_and(|seen| {
+                seen.metadata.annotations == metadata.annotations && holds(spec, &seen.spec)
+            })
+        }
+        (Content::Nothing, None) => true,
+        _ => false,
+    };
+    if !is_there {
+        let write = AccessWrite {
+            name: name.clone(),
+            seen: seen.map(|seen| AsSeen::of(&seen.metadata)),
+            metadata,
+            content,
+        };
+        step.act(Action::WriteAccess(Box::new(write)), why);
+    }
+}
+
+/// Whether `seen` says all that `wanted` says. The API server adds defaults and drops what is empty.
+/// Unlike in the objects of `provision`, no list is shared: one more rule is one more open door.
+fn holds(wanted: &Value, seen: &Value) -> bool {
+    match wanted {
+        Value::Object(fields) => fields.iter().all(|(key, field)| holds(field, &seen[key])),
+        Value::Array(items) => {
+            let seen = seen.as_array().map_or(&[][..], Vec::as_slice);
+            items.len() == seen.len() && items.iter().zip(seen).all(|(a, b)| holds(a, b))
+        }
+        _ => wanted == seen,
+    }
+}

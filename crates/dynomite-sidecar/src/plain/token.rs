@@ -1,0 +1,24 @@
+//! The bearer tokens of `/metrics` and of the REST that describes the ring.
+
+use dynomite_api::contract::Hidden;
+use dynomite_protocol::acl::password_hash;
+use hyper::header::{AUTHORIZATION, HeaderValue, WWW_AUTHENTICATE};
+use hyper::{HeaderMap, StatusCode};
+
+use crate::http::{Answer, failure};
+
+/// The answer 401, unless the request has the token with this hash.
+pub(super) fn refusal(hash: &Hidden, headers: &HeaderMap) -> Option<Answer> {
+    let given = headers.get(AUTHORIZATION).map(HeaderValue::as_bytes);
+    let given = given.and_then(|given| given.split_at_checked("Bearer ".len()));
+    let token = given.filter(|(scheme, _)| scheme.eq_ignore_ascii_case(b"Bearer "));
+    // The time that a comparison of hashes takes tells nothing about the token.
+    if token.is_some_and(|(_, token)| password_hash(token) == hash.reveal()) {
+        return None;
+    }
+    let remedy = "send the header `Authorization: Bearer TOKEN`, with the token of the Secret that spec.access names";
+    let mut answer = failure(StatusCode::UNAUTHORIZED, "this path needs a token", remedy);
+    let challenge = HeaderValue::from_static("Bearer");
+    answer.headers_mut().insert(WWW_AUTHENTICATE, challenge);
+    Some(answer)
+}
