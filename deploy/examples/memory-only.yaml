@@ -14,6 +14,10 @@ spec:
       zone: zone-b
     - name: dc1-c
       zone: zone-c
+  # A generated password and TLS, for clients and between nodes. Applications
+  # find all they need in the Secret cache-app.
+  access: {}
+  tls: {}
   store:
     resources:
       requests:

@@ -15,6 +15,8 @@ metadata:
 spec:
   datacenter: dc1
   nodesPerRack: 2
+  access: {}
+  tls: {}
   racks:
     - name: dc1-a
     - name: dc1-b

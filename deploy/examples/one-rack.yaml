@@ -10,6 +10,10 @@ spec:
   nodesPerRack: 2
   racks:
     - name: dc1-a
+  # A generated password and TLS, for clients and between nodes. Applications
+  # find all they need in the Secret single-app.
+  access: {}
+  tls: {}
   store:
     persistence: aof
     resources:

@@ -17,6 +17,8 @@ metadata:
 spec:
   datacenter: dc1
   nodesPerRack: 1
+  access: {}
+  tls: {}
   racks:
     - name: dc1-a
     - name: dc1-b

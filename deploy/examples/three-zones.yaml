@@ -22,6 +22,10 @@ spec:
   consistency:
     read: DC_ONE
     write: DC_QUORUM
+  # A generated password and TLS, for clients and between nodes. Applications
+  # find all they need in the Secret ring-app.
+  access: {}
+  tls: {}
   store:
     resources:
       requests:

@@ -22,6 +22,11 @@ spec:
     - name: dc2
       seeds:
         - far-dc2-a-0.far-nodes.default.svc.cluster.local:8101:dc2-a:dc2:1383429731
+  access: {}
+  # Each ring trusts the other's CA. From another Kubernetes, copy the entry
+  # ca.crt of that Secret into a Secret here.
+  tls:
+    peerCaSecrets: [far-node-tls]
   storage:
     size: 1Gi
 ---
@@ -40,5 +45,8 @@ spec:
       seeds:
         - near-dc1-a-0.near-nodes.default.svc.cluster.local:8101:dc1-a:dc1:1383429731
         - near-dc1-b-0.near-nodes.default.svc.cluster.local:8101:dc1-b:dc1:1383429731
+  access: {}
+  tls:
+    peerCaSecrets: [near-node-tls]
   storage:
     size: 1Gi

@@ -17,6 +17,19 @@ const STORE_SOCKET: &str = "/run/dynomite/store.sock";
 /// How long a ring may take to become Ready.
 pub const READY_WITHIN: Duration = Duration::from_mins(2);
 
+/// One of `deploy/examples`, without passwords and without TLS for clients. The loads of most tests
+/// have neither, and also run against Netflix's engine.
+pub fn open_example(file: &str) -> Result<String> {
+    let path = PathBuf::from(variable("DYNOMITE_E2E_ROOT")?)
+        .join("deploy/examples")
+        .join(file);
+    let text = fs::read_to_string(&path).with_context(|| path.display().to_string())?;
+    let text = text
+        .replace("  access: {}\n", "")
+        .replace("  tls: {}\n", "");
+    Ok(text.replace("  tls:\n", "  tls:\n    clients: disabled\n"))
+}
+
 /// A `DynomiteCluster` in a namespace of a test.
 #[derive(Debug)]
 pub struct TestRing<'a> {
@@ -27,13 +40,9 @@ pub struct TestRing<'a> {
 }
 
 impl<'a> TestRing<'a> {
-    /// Applies one of `deploy/examples`, word for word.
+    /// Applies an [`open_example`].
     pub fn example(cluster: &'a TestCluster, namespace: &'a Namespace, file: &str) -> Result<Self> {
-        let path = PathBuf::from(variable("DYNOMITE_E2E_ROOT")?)
-            .join("deploy/examples")
-            .join(file);
-        let text = fs::read_to_string(&path).with_context(|| path.display().to_string())?;
-        Self::manifest(cluster, namespace, &text)
+        Self::manifest(cluster, namespace, &open_example(file)?)
     }
 
     /// Applies a small ring with one node in each rack.

@@ -3,13 +3,13 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::path::Path;
 use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use dynomite_e2e::cluster::variable;
 use dynomite_e2e::harm::{self, STORE};
+use dynomite_e2e::ring::open_example;
 use dynomite_e2e::{Load, Namespace, SharedRing, TestRing, long, wait_for};
 use serde_json::{Value, json};
 
@@ -213,9 +213,7 @@ fn volumes_grow_without_a_restart_and_a_restart_can_be_asked_for_in_long_runs() 
     let fixture = fixture()?;
     // A ring of its own: the example's size could not be had again.
     let namespace = Namespace::create(&fixture.cluster, "e2e-volumes")?;
-    let example =
-        Path::new(&variable("DYNOMITE_E2E_ROOT")?).join("deploy/examples/three-zones.yaml");
-    let text = fs::read_to_string(example)?.replace("nodesPerRack: 2", "nodesPerRack: 1");
+    let text = open_example("three-zones.yaml")?.replace("nodesPerRack: 2", "nodesPerRack: 1");
     let ring = TestRing::manifest(&fixture.cluster, &namespace, &text)?;
     ring.wait_ready()?;
     let kubectl = |args: &[&str]| {
@@ -603,7 +601,8 @@ fn settled_operator_asks_the_api_server_for_nothing() -> Result<()> {
             ("watch", _) => {}
             (_, "leases") => leases += 1,
             // Secrets are not watched: each is read by name, and not again for minutes.
-            ("get", "secrets") if secrets.insert(event["requestURI"].to_string()) => {}
+            ("get", "secrets" | "networkpolicies")
+                if secrets.insert(event["requestURI"].to_string()) => {}
             _ => asked.push(format!("{verb} {}", event["requestURI"])),
         }
     }
@@ -660,9 +659,7 @@ fn bad_image_breaks_no_pod_and_reverting_heals() -> Result<()> {
 #[test]
 fn zone_without_nodes_is_told_and_the_other_racks_serve_in_long_runs() -> Result<()> {
     let fixture = fixture()?;
-    let text = fs::read_to_string(
-        Path::new(&variable("DYNOMITE_E2E_ROOT")?).join("deploy/examples/memory-only.yaml"),
-    )?;
+    let text = open_example("memory-only.yaml")?;
     let wrong = text.replace("zone-c", "zone-x");
     let ring = TestRing::manifest(&fixture.cluster, &fixture.namespace, &wrong)?;
     wait_for("the other racks to serve", Duration::from_mins(2), || {

@@ -17,10 +17,10 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use dynomite_e2e::chaos::{ChaosRandom, History, Judged, RaceHistory, RackData, check, digest};
-use dynomite_e2e::cluster::variable;
 use dynomite_e2e::harm::{self, CutOff, ENGINE, LAUNCHERS, NoApiServer, OneWay, STORE, Way};
 use dynomite_e2e::order::wait_ordered;
 use dynomite_e2e::power::{self, Unsynced};
+use dynomite_e2e::ring::open_example;
 use dynomite_e2e::ring::said;
 use dynomite_e2e::small_disk::{self, SmallDisks};
 use dynomite_e2e::storage::{BUCKET, ENDPOINT, SECRET};
@@ -249,8 +249,7 @@ fn copies_take_over_to_the_write_without_repairs() -> Result<()> {
 }
 
 fn example() -> Result<Value> {
-    let path = Path::new(&variable("DYNOMITE_E2E_ROOT")?).join("deploy/examples/three-zones.yaml");
-    Ok(serde_yaml::from_str(&std::fs::read_to_string(path)?)?)
+    Ok(serde_yaml::from_str(&open_example("three-zones.yaml")?)?)
 }
 
 /// The three-zone example on small disks, with a backup every minute. The stores rewrite

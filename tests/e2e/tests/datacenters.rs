@@ -2,12 +2,11 @@
 //! no warm-up across datacenters.
 
 use std::collections::BTreeSet;
-use std::fs;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use dynomite_e2e::cluster::variable;
 use dynomite_e2e::harm::{self, CutOff, STORE};
+use dynomite_e2e::ring::open_example;
 use dynomite_e2e::ring::{READY_WITHIN, said};
 use dynomite_e2e::{Load, Namespace, Operator, TestCluster, TestRing, wait_for};
 use serde_json::json;
@@ -54,11 +53,7 @@ fn two_datacenters_replicate_and_never_copy_from_afar() -> Result<()> {
     let cluster = TestCluster::from_env()?;
     let _operator = Operator::ensure(&cluster)?;
     let namespace = Namespace::create(&cluster, NAMESPACE)?;
-    let path = format!(
-        "{}/deploy/examples/two-datacenters.yaml",
-        variable("DYNOMITE_E2E_ROOT")?
-    );
-    let text = fs::read_to_string(&path).with_context(|| path.clone())?;
+    let text = open_example("two-datacenters.yaml")?;
     let text = text.replace(".default.svc", &format!(".{NAMESPACE}.svc"));
     let (near, far) = text.split_once("---\n").context("two documents")?;
     let near = TestRing::manifest(&cluster, &namespace, near)?;
@@ -80,6 +75,13 @@ fn two_datacenters_replicate_and_never_copy_from_afar() -> Result<()> {
             .map_err(str::to_owned))
         },
     )?;
+    for ring in [&near, &far] {
+        let peers = ring.get()?["status"]["access"]["peerTls"].clone();
+        anyhow::ensure!(
+            peers == "required",
+            "the datacenters do not need each other's CA: {peers}"
+        );
+    }
     write(&near, "out")?;
     wait_level(&near, "near-dc1-a-0", FAR, "out")?;
     write(&far, "back")?;

@@ -29,6 +29,8 @@ const NAMESPACE: &str = "demo";
 const EXAMPLE: &str = "deploy/examples/three-zones.yaml";
 const RING: &str = "ring";
 
+/// Makes kubectl print the password in the Secret for applications.
+const PASSWORD: &str = "go-template={{.data.password | base64decode}}";
 /// How long operator and ring may take: the ring is promised in a minute once images are there.
 const OPERATOR_READY_WITHIN: &str = "120s";
 const RING_READY_WITHIN: Duration = Duration::from_mins(5);
@@ -270,6 +272,15 @@ fn wait_until_ready(cluster: &RunningCluster, stage: &Stage) -> Result<Ring> {
 
 /// Writes through the first rack and reads everything through each of the others.
 fn exercise(cluster: &RunningCluster, ring: &Ring, keys: u32, stages: &mut Stages) -> Result<()> {
+    let mut get = cluster.kubectl();
+    get.args([
+        "--namespace",
+        NAMESPACE,
+        "get",
+        "secret",
+        &format!("{RING}-app"),
+    ]);
+    let password = process::read(get.args(["--output", PASSWORD]))?;
     let client = |rack: &str| -> Result<Client<'_>> {
         let node = ring
             .nodes
@@ -281,6 +292,7 @@ fn exercise(cluster: &RunningCluster, ring: &Ring, keys: u32, stages: &mut Stage
             namespace: NAMESPACE,
             pod: node.name.clone(),
             host: format!("{RING}-{rack}"),
+            password: password.trim(),
         })
     };
     let racks = ring.racks();
@@ -312,13 +324,15 @@ fn farewell(cluster: &RunningCluster, options: &cluster::ClusterOptions) -> Stri
   export KUBECONFIG={kubeconfig}
   {kubectl} --namespace {NAMESPACE} get dyn
   {kubectl} --namespace {NAMESPACE} describe dyn {RING}
-  {kubectl} --namespace {NAMESPACE} exec -it {RING}-dc1-a-0 -c store -- redis-cli -h {RING} -p {port}
-From this machine, with any Redis client on port {port}:
+  {kubectl} --namespace {NAMESPACE} get secret {RING}-app -o '{PASSWORD}'
+  {kubectl} --namespace {NAMESPACE} exec -it {RING}-dc1-a-0 -c store -- redis-cli -h {RING} -p {port} --tls --cacert {ca} --askpass
+From this machine, with any Redis client on port {port}, and password and ca.crt of the Secret {RING}-app:
   {kubectl} --namespace {NAMESPACE} port-forward service/{RING} {port}:{port}
 Remove everything:
   {remove}",
         kubeconfig = cluster.kubeconfig.display(),
         port = sample_data::PORT,
+        ca = sample_data::CA_IN_POD,
     )
 }
 

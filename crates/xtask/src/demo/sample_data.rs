@@ -13,6 +13,8 @@ use crate::stage::Stage;
 /// The port on which the ring speaks Redis.
 pub(crate) const PORT: u16 = 8102;
 
+/// Where a node's containers find the ring's CA.
+pub(crate) const CA_IN_POD: &str = "/run/dynomite/ca.crt";
 /// How long a key may take to reach a rack that the write did not wait for.
 const ARRIVES_WITHIN: Duration = Duration::from_secs(10);
 
@@ -33,6 +35,8 @@ pub(crate) struct Client<'cluster> {
     pub(crate) pod: String,
     /// The Service.
     pub(crate) host: String,
+    /// The default user's password.
+    pub(crate) password: &'cluster str,
 }
 
 impl Client<'_> {
@@ -81,7 +85,8 @@ impl Client<'_> {
         command: impl Fn(u32) -> String,
         stage: &Stage,
     ) -> Result<Vec<String>> {
-        let mut script = String::new();
+        // In the input, because everybody can read a process's arguments.
+        let mut script = format!("AUTH {}\n", self.password);
         for &key in keys {
             writeln!(script, "{}", command(key))?;
         }
@@ -91,7 +96,8 @@ impl Client<'_> {
         // Both ways at once: pipes hold little, and either side would wait for the other.
         let writer = std::thread::spawn(move || input.write_all(script.as_bytes()));
         let mut answers = Vec::with_capacity(keys.len());
-        for line in BufReader::new(output).lines() {
+        // If the password is refused, every further answer says so.
+        for line in BufReader::new(output).lines().skip(1) {
             answers.push(line?);
             let done = u32::try_from(answers.len())?;
             if done.is_multiple_of(PROGRESS_EVERY) {
@@ -123,6 +129,7 @@ impl Client<'_> {
             .args(["--namespace", self.namespace, "exec", "--stdin", &self.pod])
             .args(["--container", "store", "--", "redis-cli"])
             .args(["-h", &self.host, "-p", &PORT.to_string()])
+            .args(["--tls", "--cacert", CA_IN_POD])
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .stderr(Stdio::piped());
