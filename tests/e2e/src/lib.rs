@@ -3,13 +3,15 @@
 //! - [`cluster`], [`namespace`], [`operator`]: the environment of a test
 //! - [`ring`], [`shared_ring`], [`wait`], [`endpoints`], [`order`]: the ring under test,
 //!   and waiting for it
-//! - [`client`], [`load`], [`stop_flag`], [`data`]: clients and their data
+//! - [`client`], [`wire`], [`load`], [`stop_flag`], [`data`]: clients and their data
 //! - [`mutual_tls`], [`storage`]: a node's admin port, and an S3 server
+//! - [`canary`]: secrets where they must not be
 //! - [`harm`], [`small_disk`], [`power`], [`trouble`]: faults
 //! - [`chaos`]: a recorded load and its check
 //! - [`recording`]: the documents of a ring, saved as samples
 
 mod api;
+pub mod canary;
 pub mod chaos;
 pub mod client;
 pub mod cluster;
@@ -30,6 +32,7 @@ pub mod stop_flag;
 pub mod storage;
 pub mod trouble;
 pub mod wait;
+pub mod wire;
 
 pub use cluster::{CommandOutput, TestCluster};
 pub use endpoints::EndpointWatch;

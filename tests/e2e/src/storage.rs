@@ -1,6 +1,5 @@
 //! A real S3 server in a test's namespace, with access to its objects.
 
-use std::fs;
 use std::io::Write as _;
 use std::process::Stdio;
 use std::time::Duration;
@@ -8,7 +7,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use dynomite_api::contract::{BackupPlace, Provider, StoreCredentials};
 
-use crate::{Namespace, TestCluster, harm, wait_for};
+use crate::{Namespace, TestCluster, wait_for};
 
 /// The bucket.
 pub const BUCKET: &str = "backups";
@@ -205,67 +204,6 @@ impl<'a> ObjectStorage<'a> {
         let said = child.wait_with_output()?;
         let why = String::from_utf8_lossy(&said.stderr);
         ensure!(said.status.success(), "{key} is not written: {why}");
-        Ok(())
-    }
-
-    /// Checks that the secret key appears in no readable object of the namespace, and in
-    /// no log, environment or command line of the operator or a node.
-    pub fn check_canary(&self, operator_namespace: &str) -> Result<()> {
-        let args = |kind| ["get", kind, "-n", self.namespace, "-o", "yaml"];
-        for kind in [
-            "dyn,dynb,dynr",
-            "events",
-            "pods",
-            "configmaps",
-            "statefulsets",
-        ] {
-            let text = self.cluster.kubectl(&args(kind))?;
-            ensure!(!text.contains(CANARY), "{kind} hold the secret key");
-        }
-        let all = "app.kubernetes.io/name";
-        for (namespace, label) in [(self.namespace, all), (operator_namespace, all)] {
-            let text = self.cluster.kubectl(&[
-                "logs",
-                "-n",
-                namespace,
-                "-l",
-                label,
-                "--all-containers",
-                "--tail=-1",
-                "--max-log-requests=40",
-            ])?;
-            ensure!(!text.is_empty(), "{namespace} has logs");
-            ensure!(
-                !text.contains(CANARY),
-                "logs of {namespace} hold the secret key"
-            );
-            self.check_processes(namespace, label)?;
-        }
-        Ok(())
-    }
-
-    /// Checks the environments and command lines of pods' processes.
-    fn check_processes(&self, namespace: &str, label: &str) -> Result<()> {
-        let pods = self
-            .cluster
-            .json(&["get", "pods", "-n", namespace, "-l", label])?;
-        let mut seen = 0;
-        for pod in pods["items"].as_array().into_iter().flatten() {
-            let uid = pod["metadata"]["uid"].as_str().unwrap_or_default();
-            for pid in harm::all_processes(uid)? {
-                for file in ["environ", "cmdline"] {
-                    // A process may end while it is looked at.
-                    let content = fs::read(format!("/proc/{pid}/{file}")).unwrap_or_default();
-                    seen += content.len();
-                    ensure!(
-                        !String::from_utf8_lossy(&content).contains(CANARY),
-                        "{file} of a process of {} holds the secret key",
-                        pod["metadata"]["name"]
-                    );
-                }
-            }
-        }
-        ensure!(seen > 0, "processes of {namespace} are looked at");
         Ok(())
     }
 }

@@ -9,8 +9,9 @@ use std::sync::OnceLock;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
+use dynomite_e2e::canary;
 use dynomite_e2e::data::{DataDigest, level};
-use dynomite_e2e::operator::NAMESPACE as OPERATOR;
+use dynomite_e2e::storage::CANARY;
 use dynomite_e2e::storage::{BUCKET, ENDPOINT, SECRET};
 use dynomite_e2e::{
     EndpointWatch, Namespace, ObjectStorage, Operator, Person, TestCluster, TestRing, data, long,
@@ -173,9 +174,7 @@ fn stores() -> Value {
 }
 
 fn manifest(name: &str, changes: &Value) -> Result<String> {
-    let root = dynomite_e2e::cluster::variable("DYNOMITE_E2E_ROOT")?;
-    let path = format!("{root}/deploy/examples/three-zones.yaml");
-    let text = std::fs::read_to_string(&path).context(path)?;
+    let text = dynomite_e2e::ring::open_example("three-zones.yaml")?;
     let mut ring: Value = serde_yaml::from_str(&text)?;
     ring["metadata"]["name"] = name.into();
     ring["spec"]["storage"]["retention"] = "Delete".into();
@@ -264,7 +263,7 @@ fn a_backup_that_is_completed_lies_in_the_bucket() -> Result<()> {
         .collect();
     ensure!(names.len() == 1, "one backup was asked for: {names:?}");
     fixture.completed("dynb", names[0])?;
-    fixture.storage().check_canary(OPERATOR)
+    canary::check(&fixture.cluster, NAMESPACE, &[CANARY])
 }
 
 /// A store loads what was backed up, and one bit that is another one in the bucket is found.
@@ -303,7 +302,7 @@ fn a_backup_is_proven_and_a_changed_one_is_found() -> Result<()> {
         })
     })?;
     fixture.kubectl(&["delete", "dynb", "harmed"])?;
-    fixture.storage().check_canary(OPERATOR)
+    canary::check(&fixture.cluster, NAMESPACE, &[CANARY])
 }
 
 /// A node's answer to the old REST call `status`.

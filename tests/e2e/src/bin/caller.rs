@@ -1,0 +1,144 @@
+//! Callers of a ring that has passwords and TLS. It prints `started`, and at its end JSON.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::io::{BufRead as _, BufReader, Read as _, Write as _};
+use std::path::{Path, PathBuf};
+use std::sync::Mutex;
+use std::sync::atomic::Ordering;
+use std::thread;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, ensure};
+use clap::Parser;
+use dynomite_e2e::Tally;
+use dynomite_e2e::client::PATIENCE;
+use dynomite_e2e::stop_flag::until_input_ends;
+use dynomite_e2e::wire::{Dial, Stream};
+
+/// The pause between two requests of an application.
+const PAUSE: Duration = Duration::from_millis(20);
+/// After how many writes each application connects again, although the Secret is the same.
+const WRITES_PER_CONNECTION: [u64; 3] = [5, 50, u64::MAX];
+/// How long `ask` waits for more of an answer.
+const QUIET: Duration = Duration::from_secs(2);
+
+#[derive(Parser)]
+enum Command {
+    /// Writes and reads until the input ends, and never retries. The file has the entries of the
+    /// Secret for applications as JSON, and may change meanwhile.
+    Follow { secret: PathBuf, prefix: String },
+    /// Sends each message of a JSON file over a connection of its own, and prints all that comes
+    /// back, or the error.
+    Ask { messages: PathBuf },
+}
+
+fn main() -> Result<()> {
+    let command = Command::parse();
+    println!("started");
+    match command {
+        Command::Follow { secret, prefix } => {
+            println!("{}", serde_json::to_string(&follow(&secret, &prefix))?)
+        }
+        Command::Ask { messages } => {
+            let messages: Vec<(Dial, String)> = serde_json::from_slice(&fs::read(messages)?)?;
+            let answers: Vec<String> = messages
+                .iter()
+                .map(|(dial, message)| ask(dial, message))
+                .collect();
+            println!("{}", serde_json::to_string(&answers)?);
+        }
+    }
+    Ok(())
+}
+
+fn ask(dial: &Dial, message: &str) -> String {
+    let mut answer = Vec::new();
+    let asked = dial.connect(QUIET).and_then(|mut stream| {
+        stream.write_all(message.as_bytes())?;
+        Ok(stream.read_to_end(&mut answer)?)
+    });
+    match asked {
+        Err(error) if answer.is_empty() => format!("no answer: {error:#}"),
+        _ => String::from_utf8_lossy(&answer).into_owned(),
+    }
+}
+
+fn follow(secret: &Path, prefix: &str) -> Tally {
+    let (stop, tally) = (until_input_ends(1800), Mutex::new(Tally::default()));
+    thread::scope(|scope| {
+        for writes in WRITES_PER_CONNECTION {
+            let (stop, tally) = (&stop, &tally);
+            scope.spawn(move || {
+                let mut application = Application::default();
+                for number in (1_u64..).take_while(|_| !stop.load(Ordering::Relaxed)) {
+                    let key = format!("{prefix}-key-{writes}-{}", number % 50);
+                    let outcome =
+                        application.write(secret, &key, &format!("{prefix}-value-{number}"));
+                    if outcome.is_err() || number % writes == 0 {
+                        application = Application::default();
+                    }
+                    let mut tally = tally.lock().expect("no application panics");
+                    match outcome {
+                        Ok(()) => tally.acknowledged += 1,
+                        Err(error) => {
+                            tally.failed += 1;
+                            tally
+                                .examples
+                                .push(format!("{}: {error:#}", jiff::Timestamp::now()));
+                            tally.examples.truncate(5);
+                        }
+                    }
+                    drop(tally);
+                    thread::sleep(PAUSE);
+                }
+            });
+        }
+    });
+    tally.into_inner().expect("no application panics")
+}
+
+/// An application with one connection, and the Secret by which it was made.
+#[derive(Default)]
+struct Application {
+    connection: Option<BufReader<Box<dyn Stream>>>,
+    secret: BTreeMap<String, String>,
+}
+
+impl Application {
+    fn write(&mut self, secret: &Path, key: &str, value: &str) -> Result<()> {
+        let secret: BTreeMap<String, String> = serde_json::from_slice(&fs::read(secret)?)?;
+        if secret != self.secret {
+            let dial = Dial {
+                address: format!("{}:{}", secret["host"], secret["port"]),
+                tls: secret
+                    .get("ca.crt")
+                    .map(|ca| (secret["host"].clone(), ca.clone())),
+                identity: None,
+            };
+            self.connection = Some(BufReader::new(dial.connect(PATIENCE)?));
+            if let Some(password) = secret.get("password") {
+                self.expect(&format!("AUTH {} {password}", secret["username"]), "+OK")?;
+            }
+            self.secret = secret;
+        }
+        self.expect(&format!("SET {key} {value}"), "+OK")?;
+        self.expect(
+            &format!("GET {key}"),
+            &format!("${}\r\n{value}", value.len()),
+        )
+    }
+
+    fn expect(&mut self, request: &str, answer: &str) -> Result<()> {
+        let connection = self.connection.as_mut().context("no connection")?;
+        connection
+            .get_mut()
+            .write_all(format!("{request}\r\n").as_bytes())?;
+        for wanted in answer.lines() {
+            let mut line = String::new();
+            connection.read_line(&mut line)?;
+            ensure!(line.trim_end() == wanted, "{request}: {line:?}");
+        }
+        Ok(())
+    }
+}

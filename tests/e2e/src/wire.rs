@@ -1,0 +1,61 @@
+//! Connections with and without TLS, for a program that runs in the cluster's network.
+
+use std::io::{Read, Write};
+use std::net::{TcpStream, ToSocketAddrs as _};
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result};
+use rustls::pki_types::pem::PemObject as _;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
+use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
+use serde::{Deserialize, Serialize};
+
+/// How a connection is made.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Dial {
+    /// `host:port`.
+    pub address: String,
+    /// The name that the server's certificate must have, and its CAs in PEM; `None` without TLS.
+    pub tls: Option<(String, String)>,
+    /// The caller's certificate and key, PEM.
+    pub identity: Option<(String, String)>,
+}
+
+/// Either kind of connection.
+pub trait Stream: Read + Write {}
+
+impl<T: Read + Write> Stream for T {}
+
+impl Dial {
+    /// Connects. Each step of the connection may take `patience`.
+    pub fn connect(&self, patience: Duration) -> Result<Box<dyn Stream>> {
+        let address = self.address.to_socket_addrs()?.next();
+        let socket = TcpStream::connect_timeout(&address.context("no address")?, patience)?;
+        socket.set_read_timeout(Some(patience))?;
+        socket.set_nodelay(true)?;
+        let Some((name, authorities)) = &self.tls else {
+            return Ok(Box::new(socket));
+        };
+        let chain = |pem: &str| {
+            CertificateDer::pem_slice_iter(pem.as_bytes())
+                .flatten()
+                .collect::<Vec<_>>()
+        };
+        let mut roots = RootCertStore::empty();
+        roots.add_parsable_certificates(chain(authorities));
+        let config =
+            ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
+                .with_safe_default_protocol_versions()?
+                .with_root_certificates(roots);
+        let config = match &self.identity {
+            Some((certificate, key)) => config.with_client_auth_cert(
+                chain(certificate),
+                PrivateKeyDer::from_pem_slice(key.as_bytes())?,
+            )?,
+            None => config.with_no_client_auth(),
+        };
+        let tls = ClientConnection::new(Arc::new(config), ServerName::try_from(name.clone())?)?;
+        Ok(Box::new(StreamOwned::new(tls, socket)))
+    }
+}

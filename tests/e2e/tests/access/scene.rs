@@ -1,0 +1,178 @@
+//! The rings of the test, their Secrets, and callers in the cluster's network.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::io::{BufRead as _, BufReader};
+use std::path::PathBuf;
+use std::process::{Command, Stdio};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, ensure};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use dynomite_e2e::cluster::variable;
+use dynomite_e2e::wire::Dial;
+use dynomite_e2e::{Load, Namespace, TestCluster, TestRing, wait_for};
+use serde_json::{Value, json};
+
+/// The time limit for one change of access, with its overlap.
+pub const CHANGED_WITHIN: Duration = Duration::from_mins(2);
+/// Every key and value of the test begins with it.
+pub const DATA: &str = "plaintext-5d1c";
+/// How often the applications' copy of the Secret is renewed.
+const COPIED_EVERY: Duration = Duration::from_millis(300);
+
+pub type Entries = BTreeMap<String, String>;
+
+pub struct Scene<'a> {
+    pub cluster: &'a TestCluster,
+    pub namespace: &'a Namespace,
+    pub ring: TestRing<'a>,
+    /// A second ring, whose credentials must be worth nothing at the first.
+    pub other: TestRing<'a>,
+    pub files: PathBuf,
+}
+
+impl Scene<'_> {
+    pub fn secret(&self, name: &str) -> Result<Entries> {
+        let secret = self.cluster.read(&format!(
+            "/api/v1/namespaces/{}/secrets/{name}",
+            self.namespace.name
+        ))?;
+        let entries = secret["data"].as_object().into_iter().flatten();
+        entries
+            .map(|(key, value)| {
+                Ok((
+                    key.clone(),
+                    String::from_utf8(STANDARD.decode(value.as_str().context("text")?)?)?,
+                ))
+            })
+            .collect()
+    }
+
+    pub fn put_secret(&self, name: &str, entries: &Value) -> Result<()> {
+        let secret = json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": name}, "stringData": entries});
+        self.cluster
+            .apply(&self.namespace.name, &secret.to_string())
+    }
+
+    /// Makes the operator read a ring's Secrets now.
+    pub fn annotate(ring: &TestRing<'_>) -> Result<()> {
+        ring.patch(
+            &json!({"metadata": {"annotations": {"example.com/changed": jiff::Timestamp::now()}}}),
+        )
+    }
+
+    /// Waits until the ring has followed its spec, and no overlap runs.
+    pub fn wait_followed(&self, closed: &str) -> Result<()> {
+        wait_for(&format!("the ring to be {closed}"), CHANGED_WITHIN, || {
+            let ring = self.ring.get()?;
+            let status = &ring["status"];
+            let is_over = status["observedGeneration"] == ring["metadata"]["generation"]
+                && dynomite_e2e::ring::said(&ring, "Ready").0 == "True"
+                && dynomite_e2e::ring::said(&ring, "Closed").1 == closed
+                && status["access"]["overlapUntil"].is_null()
+                && (closed != "Open" || status["access"].is_null());
+            Ok(if is_over {
+                Ok(())
+            } else {
+                Err(format!("{} {}", status["access"], status["conditions"]))
+            })
+        })
+    }
+
+    /// Does the work while applications follow the Secret. None of their requests may fail.
+    pub fn under_load(&self, what: &str, work: impl FnOnce() -> Result<()>) -> Result<()> {
+        let (path, is_over) = (self.files.join("secret.json"), AtomicBool::new(false));
+        let copy = || {
+            fs::write(
+                path.with_extension("new"),
+                json!(self.secret("ring-app")?).to_string(),
+            )?;
+            anyhow::Ok(fs::rename(path.with_extension("new"), &path)?)
+        };
+        copy()?;
+        let load = Load::start_program(
+            "dynomite-caller",
+            &["follow", &path.to_string_lossy(), DATA],
+        )?;
+        let (worked, copied) = thread::scope(|scope| {
+            let kubelet = scope.spawn(|| {
+                while !is_over.load(Ordering::Relaxed) {
+                    copy()?;
+                    thread::sleep(COPIED_EVERY);
+                }
+                anyhow::Ok(())
+            });
+            let worked = work();
+            is_over.store(true, Ordering::Relaxed);
+            (worked, kubelet.join())
+        });
+        let tally = load.stop()?;
+        println!(
+            "{what}: {} writes and reads, {} failed",
+            tally.acknowledged, tally.failed
+        );
+        worked.with_context(|| format!("{what}: {tally:?}"))?;
+        copied.ok().context("copying the Secret panicked")??;
+        ensure!(
+            tally.failed == 0 && tally.acknowledged > 0,
+            "{what}: {tally:?}"
+        );
+        Ok(())
+    }
+
+    /// The answers to messages, each over a connection of its own.
+    pub fn ask(&self, messages: &[(Dial, String)]) -> Result<Vec<String>> {
+        let path = self.files.join("messages.json");
+        fs::write(&path, serde_json::to_vec(messages)?)?;
+        let caller = Load::start_program("dynomite-caller", &["ask", &path.to_string_lossy()])?;
+        Ok(serde_json::from_slice(&caller.output()?)?)
+    }
+
+    /// The answers to Redis commands, from a client that knows this Secret for applications.
+    pub fn ask_redis(&self, secret: &Entries, commands: &str) -> Result<String> {
+        let dial = Dial {
+            address: format!("{}:{}", secret["host"], secret["port"]),
+            tls: secret
+                .get("ca.crt")
+                .map(|ca| (secret["host"].clone(), ca.clone())),
+            identity: None,
+        };
+        let login = secret
+            .get("password")
+            .map(|password| format!("AUTH {} {password}\r\n", secret["username"]));
+        let message = format!("{}{commands}\r\nQUIT\r\n", login.unwrap_or_default());
+        Ok(self.ask(&[(dial, message)])?.concat())
+    }
+
+    /// Whether a key or value can be read in the packets between pods and clients during the work.
+    pub fn shows_data(&self, work: impl FnOnce() -> Result<()>) -> Result<bool> {
+        let path = self.files.join("packets.pcap");
+        let mut capture = Command::new(variable("DYNOMITE_E2E_XTASK")?);
+        capture.args(["cluster", "capture"]).arg(&path);
+        let mut capture = capture
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .spawn()?;
+        let mut lines = BufReader::new(capture.stdout.take().context("an output")?).lines();
+        let has_begun = lines
+            .by_ref()
+            .map_while(Result::ok)
+            .any(|line| line == "capturing");
+        let worked = has_begun.then(work);
+        drop(capture.stdin.take());
+        let count = lines.map_while(Result::ok).last().unwrap_or_default();
+        ensure!(
+            capture.wait()?.success(),
+            "the capture is not whole: {count}"
+        );
+        worked.context("the capture did not begin")??;
+        let packets = fs::read(&path)?;
+        fs::remove_file(path)?;
+        println!("packets: {count}");
+        Ok(String::from_utf8_lossy(&packets).contains(DATA))
+    }
+}
