@@ -372,6 +372,11 @@ impl RunningCluster {
         command
     }
 
+    /// The API server's audit log; only an embedded cluster has one.
+    pub fn audit_log(&self) -> Option<PathBuf> {
+        self.layout().ok().map(|layout| layout.audit())
+    }
+
     /// A program of the host in the cluster's network: it reaches Services and pods, and the API
     /// server with the same kubeconfig; names are resolved by the cluster's name server.
     pub fn command(&self, program: impl AsRef<OsStr>) -> Result<Process> {

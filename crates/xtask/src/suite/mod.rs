@@ -5,6 +5,7 @@ mod chart;
 mod checkov;
 mod deny;
 mod failure_report;
+mod rights;
 mod tally;
 mod workflows;
 
@@ -226,6 +227,8 @@ struct Run<'a> {
     failures: Vec<String>,
     /// Programs of real stores, for tests that start some.
     stores: Vec<PathBuf>,
+    /// The rights that the operator has used on this run's clusters.
+    rights: rights::Rights,
 }
 
 /// Cargo arguments that select all test programs.
@@ -252,9 +255,10 @@ const WITHOUT_TIME_LIMITS: [&str; 5] = [
 
 /// The slowest end-to-end programs, slowest first. They start first, so that no cluster
 /// finishes long after the others.
-const LONGEST: [&str; 7] = [
+const LONGEST: [&str; 8] = [
     "snapshots",
     "changes",
+    "access",
     "recovery",
     "successors",
     "quorum",
@@ -280,6 +284,7 @@ impl<'a> Run<'a> {
             tally: Tally::default(),
             failures: Vec::new(),
             stores: Vec::new(),
+            rights: rights::Rights::new(),
         }
     }
 
@@ -573,6 +578,11 @@ impl<'a> Run<'a> {
                 self.absorb(second.join(), "the second cluster");
             }
         });
+        // Only a whole run that passes has used every right.
+        if arguments.filter.is_none() && self.failures.is_empty() && cluster.audit_log().is_some() {
+            let used = std::mem::take(&mut self.rights);
+            self.stage("rights granted are used", |_| rights::check(&used));
+        }
     }
 
     /// Whether a second cluster shares the tests. Not with a filter,
@@ -612,6 +622,7 @@ impl<'a> Run<'a> {
         self.stages.absorb(other.stages);
         self.tally.absorb(&other.tally);
         self.failures.extend(other.failures);
+        self.rights.extend(other.rights);
     }
 
     /// Runs programs on a cluster until none is left.
@@ -657,6 +668,10 @@ impl<'a> Run<'a> {
                 }
             });
             self.tally = tally;
+        }
+        if let Some(log) = cluster.audit_log() {
+            let used = self.note("audit log", rights::used(&log));
+            self.rights.extend(used.unwrap_or_default());
         }
     }
 }

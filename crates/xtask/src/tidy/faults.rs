@@ -5,17 +5,17 @@ use std::collections::BTreeSet;
 use super::Findings;
 use super::rust_source::Source;
 
-/// Where the table is.
-pub(crate) const PAGE: &str = "docs/faults.md";
+/// The table of faults, and the checklist of security in the same form.
+pub(crate) const PAGES: [&str; 2] = ["docs/faults.md", "docs/security.md"];
 /// Marks a fault that no test covers.
 const NOT_SHOWN: &str = "not shown";
 
 /// Every row of the page that names a test that is not there, or none at all.
-pub(crate) fn check(page: &str, sources: &[Source]) -> Findings {
+pub(crate) fn check(path: &str, page: &str, sources: &[Source]) -> Findings {
     let tests: BTreeSet<String> = sources.iter().flat_map(tests_of).collect();
     let mut findings = Vec::new();
     for (number, row) in page.lines().enumerate() {
-        let place = format!("{PAGE}:{}", number + 1);
+        let place = format!("{path}:{}", number + 1);
         let Some(fault) = fault(row) else { continue };
         let named: Vec<&str> = named(row).collect();
         if named.is_empty() && !row.contains(NOT_SHOWN) {
@@ -32,7 +32,7 @@ fn fault(row: &str) -> Option<&str> {
     let first = row.strip_prefix("| ")?.split(' ').next()?;
     let (letter, number) = first.split_at_checked(1)?;
     let numbered = !number.is_empty() && number.bytes().all(|b| b.is_ascii_digit());
-    (matches!(letter, "A" | "F") && numbered).then_some(first)
+    (matches!(letter, "A" | "F" | "K") && numbered).then_some(first)
 }
 
 /// The tests a row names, as `crate::function` in backticks.
@@ -74,7 +74,7 @@ mod tests {
     fn findings(rows: &str) -> Findings {
         let paths = ["crates/dynomite-sim/tests/a.rs", "tests/e2e/tests/b.rs"];
         let sources = paths.map(|path| Source::new(PathBuf::from(path), CODE));
-        check(rows, &sources)
+        check(PAGES[0], rows, &sources)
     }
 
     #[test]

@@ -42,8 +42,12 @@ pub(crate) fn check(stages: &mut Stages) -> Result<()> {
             report(&links::check(&root, &files(&root, "md")?))
         }),
         stages.run("tidy: table of faults", |_| {
-            let page = fs::read_to_string(root.join(faults::PAGE)).context(faults::PAGE)?;
-            report(&faults::check(&page, &sources))
+            let mut findings = Vec::new();
+            for path in faults::PAGES {
+                let page = fs::read_to_string(root.join(path)).context(path)?;
+                findings.extend(faults::check(path, &page, &sources));
+            }
+            report(&findings)
         }),
         stages.run("tidy: annotations", |_| {
             let source = root.join(annotations::SOURCE);

@@ -1,0 +1,121 @@
+//! Checks that the operator has used every right that it is granted, by the API servers' audit logs.
+
+use std::collections::BTreeSet;
+use std::fs::{self, File};
+use std::io::{BufRead as _, BufReader};
+use std::path::Path;
+
+use anyhow::{Context as _, Result, ensure};
+use serde_json::Value;
+
+use crate::workspace;
+
+/// Rights, each as `verb resource`.
+pub(super) type Rights = BTreeSet<String>;
+
+const OPERATOR: &str = "system:serviceaccount:dynomite-system:";
+const PAGE: &str = "docs/security.md";
+/// The head of the table of rights that an ordinary run may leave unused.
+const EXCUSED: &str = "| right | used only |";
+
+/// The rights that the operator has used.
+pub(super) fn used(audit_log: &Path) -> Result<Rights> {
+    let log = File::open(audit_log).with_context(|| audit_log.display().to_string())?;
+    let lines = BufReader::new(log).lines().map_while(Result::ok);
+    let of_operator = lines.filter(|line| line.contains(OPERATOR));
+    let events = of_operator.filter_map(|line| serde_json::from_str(&line).ok());
+    Ok(events.flat_map(|event| used_by(&event)).collect())
+}
+
+fn used_by(event: &Value) -> Vec<String> {
+    let (object, code) = (&event["objectRef"], &event["responseStatus"]["code"]);
+    let parts = [&object["resource"], &object["subresource"]];
+    let resource: Vec<&str> = parts.into_iter().filter_map(Value::as_str).collect();
+    // A server-side apply that creates an object needs both verbs.
+    let verbs = event["verb"]
+        .as_str()
+        .into_iter()
+        .chain((code == 201).then_some("create"));
+    verbs
+        .map(|verb| format!("{verb} {}", resource.join("/")))
+        .collect()
+}
+
+/// The rights in a manifest whose rules have their lists on one line.
+fn granted(manifest: &str) -> Rights {
+    let (mut rights, mut resources) = (Rights::new(), Vec::new());
+    for line in manifest.lines().map(str::trim) {
+        let list = |key: &str| Some(line.strip_prefix(key)?.strip_suffix(']')?.split(", "));
+        if let Some(list) = list("resources: [") {
+            resources = list.collect();
+        }
+        for verb in list("verbs: [").into_iter().flatten() {
+            rights.extend(
+                resources
+                    .iter()
+                    .map(|resource| format!("{verb} {resource}")),
+            );
+        }
+    }
+    rights
+}
+
+/// The rights in the first column of the page's table.
+fn excused(page: &str) -> Rights {
+    let rows = page.lines().skip_while(|line| *line != EXCUSED);
+    let cells = rows
+        .take_while(|line| line.starts_with('|'))
+        .filter_map(|row| row.split('|').nth(1));
+    let rights = cells.flat_map(|cell| cell.split('`').skip(1).step_by(2));
+    rights.map(str::to_owned).collect()
+}
+
+/// Fails for a right that is neither used nor explained.
+pub(super) fn check(used: &Rights) -> Result<()> {
+    let read = |path: &str| fs::read_to_string(workspace::root().join(path));
+    let (granted, excused) = (
+        granted(&read("deploy/operator.yaml")?),
+        excused(&read(PAGE)?),
+    );
+    ensure!(
+        !granted.is_empty(),
+        "deploy/operator.yaml has no rule that can be read"
+    );
+    let unused: Vec<_> = granted
+        .difference(used)
+        .filter(|right| !excused.contains(*right))
+        .collect();
+    ensure!(
+        unused.is_empty(),
+        "the operator never used {unused:?}: remove these rights, test their use, or explain them in {PAGE}"
+    );
+    let stale: Vec<_> = excused.difference(&granted).collect();
+    ensure!(
+        stale.is_empty(),
+        "{PAGE} explains rights that are not granted: {stale:?}"
+    );
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_right_that_is_not_used_is_named() {
+        let manifest = fs::read_to_string(workspace::root().join("deploy/operator.yaml")).unwrap();
+        let mut used = granted(&manifest);
+        assert!(used.contains("patch pods/resize") && check(&used).is_ok());
+        used.remove("patch statefulsets");
+        let error = check(&used).unwrap_err().to_string();
+        assert!(error.contains(r#"["patch statefulsets"]"#), "{error}");
+    }
+
+    #[test]
+    fn an_apply_that_creates_uses_two_rights() {
+        let event = json!({"verb": "patch", "objectRef": {"resource": "services"}, "responseStatus": {"code": 201}});
+        assert_eq!(used_by(&event), ["patch services", "create services"]);
+    }
+}
