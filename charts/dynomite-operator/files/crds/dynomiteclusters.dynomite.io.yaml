@@ -2976,12 +2976,18 @@ spec:
                         maxLength: 253
                         minLength: 1
                         type: string
+                        x-kubernetes-validations:
+                        - message: give the issuer's kind and group as its manifest has them, such as ClusterIssuer and cert-manager.io, without a version
+                          rule: self.matches(r'^[-A-Za-z0-9.]+$')
                       kind:
                         default: Issuer
                         description: '`Issuer`, `ClusterIssuer`, or the kind of an external issuer.'
                         maxLength: 63
                         minLength: 1
                         type: string
+                        x-kubernetes-validations:
+                        - message: give the issuer's kind and group as its manifest has them, such as ClusterIssuer and cert-manager.io, without a version
+                          rule: self.matches(r'^[-A-Za-z0-9.]+$')
                       name:
                         description: Its name.
                         maxLength: 253
