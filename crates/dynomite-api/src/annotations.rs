@@ -90,6 +90,9 @@ pub const ANNOTATION_SIZE: &str = "dynomite.io/size";
 /// Annotation on a pod that was resized in place: a digest of its template's resources at that
 /// time. Any further difference comes from other tools.
 pub const ANNOTATION_RESOURCES: &str = "dynomite.io/resources";
+/// Annotation on a pod: when its certificate was last replaced. Any change of a pod makes kubelet
+/// renew its mounted Secrets at once.
+pub const ANNOTATION_CERTIFICATE_ISSUED: &str = "dynomite.io/certificate-issued";
 /// Annotation on a `StatefulSet`: digests of its template's inputs and of the template, as JSON.
 /// They distinguish a change of the spec from an upgrade of the operator. An upgrade restarts no
 /// pod until a person approves.

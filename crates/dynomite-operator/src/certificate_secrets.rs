@@ -4,20 +4,25 @@
 use std::collections::BTreeMap;
 
 use dynomite_api::annotations::{
-    APP_NAME, FIELD_MANAGER, LABEL_INSTANCE, LABEL_MANAGED_BY, LABEL_NAME,
+    ANNOTATION_CERTIFICATE_ISSUED, APP_NAME, FIELD_MANAGER, LABEL_INSTANCE, LABEL_MANAGED_BY,
+    LABEL_NAME,
 };
 use dynomite_api::crd::DynomiteCluster;
 use dynomite_planner::Certificates;
+use futures::FutureExt as _;
+use jiff::Timestamp;
 use k8s_openapi::ByteString;
-use k8s_openapi::api::core::v1::Secret;
+use k8s_openapi::api::core::v1::{Pod, Secret};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::api::{Api, Patch, PatchParams, PostParams};
 use kube::{Resource, ResourceExt};
+use serde_json::json;
 
 use crate::api_errors::is_conflict;
-use crate::apply::ApplyError;
+use crate::apply::{ApplyError, at_once};
 use crate::certificates::{self, KEY_CA, KEY_CERTIFICATE};
 use crate::context::{Context, Memory};
+use crate::index::ClusterKey;
 use crate::secrets::CachedSecret;
 
 /// Issues the wanted certificates. After a failed write the Secrets are read again,
@@ -79,6 +84,35 @@ async fn issue(
         let secret = write(ctx, resource, name, held_admin.as_ref(), data).await?;
         *held_admin = Some(CachedSecret::leaf(secret));
     }
+    if wanted.new_node {
+        hurry_kubelets(ctx, resource, now).await?;
+    }
+    Ok(())
+}
+
+/// Gets the nodes' new certificate into their pods within seconds. Otherwise kubelet takes up to two
+/// minutes, and after a new CA the nodes refuse the operator for that long.
+async fn hurry_kubelets(
+    ctx: &Context,
+    resource: &DynomiteCluster,
+    now: Timestamp,
+) -> Result<(), ApplyError> {
+    ctx.leadership.check()?;
+    let key = ClusterKey::of_self(resource).unwrap_or_default();
+    let api: Api<Pod> = Api::namespaced(ctx.client.clone(), &key.namespace);
+    let change =
+        Patch::Merge(json!({"metadata": {"annotations": {ANNOTATION_CERTIFICATE_ISSUED: now}}}));
+    let (api, change) = (&api, &change);
+    let pods = ctx.world.pods.of_cluster(&key).into_iter();
+    let patches = pods.map(|pod| {
+        async move {
+            if let Err(error) = api.patch(&pod.name_any(), &PatchParams::default(), change).await {
+                tracing::warn!(pod = pod.name_any(), %error, "kubelet will renew a certificate in its own time");
+            }
+        }
+        .boxed()
+    });
+    at_once(patches.collect()).await;
     Ok(())
 }
 

@@ -16,9 +16,8 @@ use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
 use sha2::{Digest, Sha256};
 
-/// How often the files are checked. This adds little to the minute that kubelet takes to update a
-/// Secret's volume.
-const LOOK_EVERY: Duration = Duration::from_secs(5);
+/// How often the files are checked. A new CA is to be in force within 10 s.
+const LOOK_EVERY: Duration = Duration::from_secs(2);
 
 /// The largest file that is read, bytes.
 const FILE_LIMIT: u64 = 256 * 1024;
