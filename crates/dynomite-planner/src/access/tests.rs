@@ -387,6 +387,27 @@ fn peers_must_speak_tls_only_once_all_do() {
     );
 }
 
+#[test]
+fn netflixs_engine_gets_its_key_and_is_asked_for_nothing_else() {
+    let mut world = World::open_ring();
+    world.put_secret("shared", &[("dynomite.pem", "a PRIVATE KEY-----")]);
+    world.ask_for(&json!({"tls": {"clients": "disabled", "peers": "optional", "netflix": {"keySecret": "shared"}}}));
+    world.settle();
+    let keys = world
+        .node_access()
+        .into_iter()
+        .filter_map(|node| node.netflix);
+    assert_eq!(
+        keys.filter(|it| it.key == "a PRIVATE KEY-----".into())
+            .count(),
+        3
+    );
+    if let Some(Seen::Known(report)) = world.observed.reports.get_mut(NODE) {
+        report.engine.as_mut().unwrap().access = None;
+    }
+    assert!(world.reasons().is_empty());
+}
+
 fn with_own_secrets() -> World {
     let mut world = World::new(resource(3, 1)).with_access();
     world.put_secret("password", &[("password", "canary-1")]);

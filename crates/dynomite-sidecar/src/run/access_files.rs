@@ -16,7 +16,7 @@ use crate::secure::Identity;
 use crate::shared::Site;
 
 /// How long an engine goes on showing its earlier certificate after the CA has changed. Its peers
-/// learn the new CA from their own kubelets, within about two minutes.
+/// learn the new CA from their own kubelets, at worst after two minutes.
 const PEERS_LEARN: Duration = Duration::from_mins(3);
 
 /// Keeps the files as the node's document and certificates say.
@@ -111,8 +111,11 @@ fn write_private(path: &Path, bytes: &[u8]) -> Result<(), DiskError> {
 
 #[cfg(test)]
 mod tests {
+    use dynomite_api::contract::{NetflixEncryption, NetflixScope};
+    use dynomite_protocol::config::Config;
+
     use super::*;
-    use crate::fixture;
+    use crate::{fixture, render};
 
     fn identity(certificate: &str, authorities: &str) -> Arc<Identity> {
         Arc::new(Identity {
@@ -155,6 +158,30 @@ mod tests {
                 (shown, trusted.as_str())
             );
         }
+    }
+
+    #[test]
+    fn the_engine_finds_netflixs_key_where_its_configuration_says() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let (site, mut desired) = (site(directory.path()), fixture::desired());
+        let netflix = NetflixEncryption {
+            scope: NetflixScope::Rack,
+            key: "the shared key".into(),
+        };
+        let access = desired.access.insert(NodeAccess {
+            netflix: Some(netflix),
+            ..NodeAccess::default()
+        });
+        AccessFiles::default()
+            .write(&site, Some(access), None, Instant::now())
+            .expect("written");
+        let text = render::engine_conf(&desired, &site).expect("rendered");
+        assert!(text.contains("secure_server_option: rack\n"), "{text}");
+        let config: Config = text.parse().expect("our engine reads it");
+        assert_eq!(
+            fs::read(config.pem_key_file).expect("the key"),
+            b"the shared key"
+        );
     }
 
     #[test]

@@ -89,17 +89,21 @@ fn close_rotate_open(clients: &[&str], policies_are_enforced: bool) -> Result<()
 
     let close = || scene.under_load("closing", || scene.close());
     ensure!(
-        scene.shows_data(close)?,
+        scene.shows_data(&[8102], close)?,
         "the capture misses the clients of an open ring"
     );
     ensure!(scene.ask_redis(&anonymous, "PING")?.starts_with('-'));
     ensure!(
-        !scene.shows_data(|| scene.warm_up_back_up_and_compare())?,
+        !scene.shows_data(&[8101, 8102, 8333, 8443], || scene
+            .warm_up_back_up_and_compare())?,
         "a packet holds data in clear"
     );
     scene.connect_by_uri(clients)?;
+    // The walk calls every port, and must fail there for lack of credentials.
+    scene.set_policy(&json!({"enabled": false}))?;
     scene.walk(&operator)?;
     scene.close_plain_port()?;
+    scene.use_client_certificates()?;
     if policies_are_enforced {
         scene.check_policy()?;
     }
@@ -175,10 +179,7 @@ impl Scene<'_> {
             kinds == ["+OK", "+OK", "-NOPERM", "-NOPERM", "+OK"],
             "{answers}"
         );
-        // The walk calls every port, and must fail there for lack of credentials.
-        self.ring
-            .patch(&json!({"spec": {"networkPolicy": {"enabled": false}}}))?;
-        self.wait_followed("AllClosed")
+        Ok(())
     }
 
     fn set_policy(&self, policy: &Value) -> Result<()> {
@@ -188,7 +189,6 @@ impl Scene<'_> {
     }
 
     fn warm_up_back_up_and_compare(&self) -> Result<()> {
-        self.set_policy(&json!({"enabled": true}))?;
         let (begin, uids) = (jiff::Timestamp::now(), self.ring.pod_uids()?);
         let report = |pod: &str| -> Result<Value> {
             Ok(serde_json::from_str(&read_page(
@@ -222,8 +222,7 @@ impl Scene<'_> {
                 let is_done = reports.iter().any(|report| is_whole(&report["compare"]["last"]));
                 Ok(if is_done { Ok(()) } else { Err(json!(reports).to_string()) })
             })
-        })?;
-        self.set_policy(&json!({"enabled": false}))
+        })
     }
 
     fn connect_by_uri(&self, clients: &[&str]) -> Result<()> {
@@ -266,6 +265,37 @@ impl Scene<'_> {
         self.walk_plain_port(None, &["probes"])?;
         self.walk_plain_port(Some(&metrics), &["probes", "metrics"])?;
         self.walk_plain_port(Some(&description), &["probes", "the description"])
+    }
+
+    fn use_client_certificates(&self) -> Result<()> {
+        self.put_secret(
+            "clients",
+            &json!({"ca.crt": self.secret("other-ca")?["ca.crt"]}),
+        )?;
+        let ask_for = |certificates: Value| {
+            self.ring
+                .patch(&json!({"spec": {"tls": {"clientCertificates": certificates}}}))?;
+            self.wait_followed("AllClosed")
+        };
+        ask_for(json!({"caSecret": "clients", "required": true}))?;
+        let login = format!("AUTH {}\r\n", self.secret("ring-app")?["password"]);
+        let answers = self.ask(&[
+            (
+                self.dial(8102, true, Some(self.signed("other-ca", "shop", 2100)?))?,
+                "ACL WHOAMI\r\nQUIT\r\n".to_owned(),
+            ),
+            (
+                self.dial(8102, true, Some(self.signed("other-ca", "shop", 2021)?))?,
+                login.clone(),
+            ),
+            (self.dial(8102, true, None)?, login),
+        ])?;
+        let are_refused = answers[1..].iter().all(|answer| !answer.contains("+OK"));
+        ensure!(
+            answers[0].starts_with("$4\r\nshop") && are_refused,
+            "{answers:?}"
+        );
+        ask_for(Value::Null)
     }
 
     fn check_policy(&self) -> Result<()> {
@@ -320,30 +350,37 @@ impl Scene<'_> {
         })
     }
 
+    /// Waits for a new entry in the Secret for applications. It comes once all nodes have answered
+    /// that they know it.
+    fn wait_published(&self, key: &str, before: &str) -> Result<()> {
+        let begin = Instant::now();
+        wait_for(&format!("a new {key}"), REACHES_NODES, || {
+            let is_new = self.secret("ring-app")?[key] != before;
+            Ok(if is_new {
+                Ok(())
+            } else {
+                Err(self.ring.condition("Ready")?.2)
+            })
+        })?;
+        println!(
+            "{key} reached all nodes after {:.1} s",
+            begin.elapsed().as_secs_f64()
+        );
+        Ok(())
+    }
+
     fn rotate(&self) -> Result<()> {
         let before = self.secret("ring-app")?;
         self.put_users("second")?;
         self.namespace
             .kubectl(&["delete", "secret", "ring-password"])?;
         Self::annotate(&self.ring)?;
-        let begin = Instant::now();
-        // The operator publishes a password once all nodes have it.
-        wait_for("a new password", REACHES_NODES, || {
-            Ok(if self.secret("ring-app")? == before {
-                Err("the same".to_owned())
-            } else {
-                Ok(())
-            })
-        })?;
-        println!(
-            "the password reached all nodes after {:.1} s",
-            begin.elapsed().as_secs_f64()
-        );
+        self.wait_published("password", &before["password"])?;
         ensure!(self.as_shop("second", "PING")?.starts_with("+OK"));
 
-        self.namespace
-            .kubectl(&["delete", "secret", "ring-ca", "ring-node-tls"])?;
-        wait_for("only the new CA to be trusted", 2 * CHANGED_WITHIN, || {
+        self.namespace.kubectl(&["delete", "secret", "ring-ca"])?;
+        self.wait_published("ca.crt", &before["ca.crt"])?;
+        wait_for("only the new CA to be trusted", CHANGED_WITHIN, || {
             let now = self.secret("ring-app")?["ca.crt"].clone();
             Ok(if now.contains(&before["ca.crt"]) {
                 Err(self.ring.condition("Ready")?.2)

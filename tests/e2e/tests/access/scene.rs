@@ -12,7 +12,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use dynomite_e2e::cluster::variable;
+use dynomite_e2e::cluster::{run, variable};
 use dynomite_e2e::wire::Dial;
 use dynomite_e2e::{Load, Namespace, TestCluster, TestRing, wait_for};
 use serde_json::{Value, json};
@@ -149,7 +149,8 @@ impl Scene<'_> {
     }
 
     /// Whether a key or value can be read in the packets between pods and clients during the work.
-    pub fn shows_data(&self, work: impl FnOnce() -> Result<()>) -> Result<bool> {
+    /// Each of the ports must be among those packets.
+    pub fn shows_data(&self, ports: &[u16], work: impl FnOnce() -> Result<()>) -> Result<bool> {
         let path = self.files.join("packets.pcap");
         let mut capture = Command::new(variable("DYNOMITE_E2E_XTASK")?);
         capture.args(["cluster", "capture"]).arg(&path);
@@ -170,6 +171,17 @@ impl Scene<'_> {
             "the capture is not whole: {count}"
         );
         worked.context("the capture did not begin")??;
+        for port in ports {
+            let mut first = Command::new("tcpdump");
+            first
+                .args(["-n", "-c1", "-r"])
+                .arg(&path)
+                .arg(format!("port {port}"));
+            ensure!(
+                !run(first, None)?.stdout.is_empty(),
+                "no packet of port {port} was captured"
+            );
+        }
         let packets = fs::read(&path)?;
         fs::remove_file(path)?;
         println!("packets: {count}");

@@ -135,21 +135,26 @@ impl Scene<'_> {
         Ok((secret["tls.crt"].clone(), secret["tls.key"].clone()))
     }
 
-    /// A certificate that the ring's own CA has signed, and that has expired.
-    fn expired(&self, common_name: &str) -> Result<(String, String)> {
-        let ca = self.secret("ring-ca")?;
+    /// A certificate by the CA in this Secret, valid from 2020 until that year begins.
+    pub fn signed(&self, ca: &str, common_name: &str, until: i32) -> Result<(String, String)> {
+        let ca = self.secret(ca)?;
         let issuer = Issuer::from_ca_cert_pem(&ca["ca.crt"], KeyPair::from_pem(&ca["ca.key"])?)?;
         let (key, mut params) = (KeyPair::generate()?, CertificateParams::default());
         params
             .distinguished_name
             .push(DnType::CommonName, common_name);
         (params.not_before, params.not_after) =
-            (date_time_ymd(2020, 1, 1), date_time_ymd(2021, 1, 1));
+            (date_time_ymd(2020, 1, 1), date_time_ymd(until, 1, 1));
         Ok((params.signed_by(&key, &issuer)?.pem(), key.serialize_pem()))
     }
 
     /// A way to call a port of the ring's first node.
-    fn dial(&self, port: u16, has_tls: bool, identity: Option<(String, String)>) -> Result<Dial> {
+    pub fn dial(
+        &self,
+        port: u16,
+        has_tls: bool,
+        identity: Option<(String, String)>,
+    ) -> Result<Dial> {
         let host = format!("ring-a-0.ring-nodes.{}.svc", self.namespace.name);
         let authorities = self.secret("ring-ca")?["ca.crt"].clone();
         Ok(Dial {
@@ -165,8 +170,8 @@ impl Scene<'_> {
         let identities = [
             self.identity("other-node-tls")?,
             self.identity("other-ca")?,
-            self.expired(CN_NODE)?,
-            self.expired(CN_OPERATOR)?,
+            self.signed("ring-ca", CN_NODE, 2021)?,
+            self.signed("ring-ca", CN_OPERATOR, 2021)?,
             self.identity("ring-server-tls")?,
         ];
         let shown = identities.map(|identity| Dial {
