@@ -13,8 +13,8 @@ use dynomite_api::contract::{
     StoreSettings,
 };
 use dynomite_api::crd::{
-    DynomiteCluster, DynomiteClusterSpec, MAX_STATEFULSET_NAME, RackSpec, RefreshStatus,
-    StorageMedium, StorageSpec,
+    AccessStatus, DynomiteCluster, DynomiteClusterSpec, MAX_STATEFULSET_NAME, RackSpec,
+    RefreshStatus, StorageMedium, StorageSpec,
 };
 use jiff::Timestamp;
 use serde::Serialize;
@@ -76,8 +76,8 @@ pub struct Cluster {
     pub status_quorum_racks: Vec<String>,
     /// The tokens the status holds, by node name.
     pub status_tokens: BTreeMap<String, Token>,
-    /// Whether the status has `access`.
-    pub status_has_access: bool,
+    /// What the ring demands, from the status.
+    pub status_access: Option<AccessStatus>,
     /// The hash tag in the status.
     pub status_hash_tag: Option<String>,
     /// The last address of each node, from the status. An absent node keeps its place on the ring
@@ -239,7 +239,7 @@ impl Cluster {
                 .cloned()
                 .collect(),
             annotations_digest: crate::digest(&meta.annotations),
-            status_has_access: status.is_some_and(|s| s.access.is_some()),
+            status_access: status.and_then(|s| s.access.clone()),
             schedules_heeded: status
                 .and_then(|s| s.backup.as_ref())
                 .into_iter()

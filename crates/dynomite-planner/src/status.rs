@@ -81,12 +81,7 @@ pub fn status(
         racks_ready: format!("{racks_ready}/{}", cluster.racks.len()),
         endpoint: Some(format!("{}:{PORT_CLIENT}", cluster.client_host())),
         binding: summary::binding(cluster, observed),
-        access: summary::status(
-            cluster,
-            observed,
-            &ring,
-            previous.and_then(|it| it.access.as_ref()),
-        ),
+        access: summary::status(cluster, observed, &ring),
         served_since: ring.served_since.map(Time),
         volume_size: crate::provision::volume_size::reached(
             &ring,

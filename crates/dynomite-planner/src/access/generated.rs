@@ -153,7 +153,7 @@ fn ask_cert_manager(
     });
     match seen {
         Ok(Some(seen)) if !seen.is_ours(cluster) => {
-            step.wait(name_taken(cluster, &name, seen, Weight::AsksPerson))
+            step.wait(name_taken(cluster, &name, seen, Weight::AsksPerson));
         }
         Ok(seen) => write(
             cluster,

@@ -50,7 +50,7 @@ pub(super) fn keep(cluster: &Cluster, sources: &AccessSources, step: &mut Step) 
 }
 
 /// A rule; none without a party, because Kubernetes reads an empty list as everybody.
-fn rule(direction: &str, parties: Value, ports: &[u16]) -> Option<Value> {
+fn rule(direction: &str, parties: &Value, ports: &[u16]) -> Option<Value> {
     let ports: Vec<Value> = ports.iter().map(|port| port_of(*port, "TCP")).collect();
     let has_party = parties.as_array().is_some_and(|list| !list.is_empty());
     has_party.then(|| json!({direction: parties, "ports": ports}))
@@ -69,19 +69,23 @@ fn spec(cluster: &Cluster, settings: &NetworkPolicySettings, operator_namespace:
     let clients = settings.clients_from.as_ref();
     let clients = clients.map_or_else(|| json!([{"podSelector": {}}]), |list| json!(list));
     let ingress = [
-        rule("from", ring.clone(), &[PORT_PEER, PORT_SECURE]),
+        rule("from", &ring, &[PORT_PEER, PORT_SECURE]),
         // The operator reads the plain port for a datacenter that follows this one.
-        rule("from", operator, &[PORT_SECURE, PORT_PLAIN]),
-        rule("from", clients, &[PORT_CLIENT, PORT_PLAIN]),
-        rule("from", json!(settings.peers_from), &[PORT_PEER, PORT_PLAIN]),
-        rule("from", json!(settings.monitoring_from), &[PORT_PLAIN]),
+        rule("from", &operator, &[PORT_SECURE, PORT_PLAIN]),
+        rule("from", &clients, &[PORT_CLIENT, PORT_PLAIN]),
+        rule(
+            "from",
+            &json!(settings.peers_from),
+            &[PORT_PEER, PORT_PLAIN],
+        ),
+        rule("from", &json!(settings.monitoring_from), &[PORT_PLAIN]),
     ];
     let ingress: Vec<Value> = ingress.into_iter().flatten().collect();
     let mut spec = json!({"podSelector": pods, "policyTypes": ["Ingress"], "ingress": ingress});
     if let Some(further) = &settings.egress {
         let own = [
-            rule("to", ring, &[PORT_PEER, PORT_SECURE]),
-            rule("to", json!(settings.peers_from), &[PORT_PEER]),
+            rule("to", &ring, &[PORT_PEER, PORT_SECURE]),
+            rule("to", &json!(settings.peers_from), &[PORT_PEER]),
             Some(json!({"ports": [port_of(PORT_DNS, "UDP"), port_of(PORT_DNS, "TCP")]})),
         ];
         let further = further.iter().map(|rule| json!(rule));

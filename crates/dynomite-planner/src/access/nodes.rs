@@ -157,7 +157,7 @@ fn held_id(report: &NodeReport) -> Option<&str> {
 /// in steps. Any other begins closed, so a lost record opens nothing.
 pub(super) fn was_open(cluster: &Cluster, observed: &Observed) -> bool {
     let mut reports = observed.reports.values().filter_map(Seen::known);
-    cluster.served_since.is_some() && !cluster.status_has_access && !reports.any(holds_access)
+    cluster.served_since.is_some() && cluster.status_access.is_none() && !reports.any(holds_access)
 }
 
 fn holds_access(report: &NodeReport) -> bool {

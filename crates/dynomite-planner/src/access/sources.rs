@@ -110,7 +110,7 @@ impl Cluster {
 
     /// Whether the ring may have an access record. Other rings cost no read for it.
     pub(super) fn may_have_record(&self) -> bool {
-        self.has_access() || self.status_has_access
+        self.has_access() || self.status_access.is_some()
     }
 
     /// `spec.tls`, if clients may speak TLS.

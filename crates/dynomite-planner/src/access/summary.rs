@@ -23,7 +23,6 @@ pub(crate) fn status(
     cluster: &Cluster,
     observed: &Observed,
     ring: &Ring<'_>,
-    previous: Option<&AccessStatus>,
 ) -> Option<AccessStatus> {
     let nothing = AccessStatus {
         password_required: false,
@@ -34,7 +33,7 @@ pub(crate) fn status(
     };
     let Some(record) = ring.access.record() else {
         let is_open = matches!(ring.access, RingAccess::Open) || nodes::was_open(cluster, observed);
-        return (!is_open).then(|| previous.cloned().unwrap_or(nothing));
+        return (!is_open).then(|| cluster.status_access.clone().unwrap_or(nothing));
     };
     (!record.is_open()).then(|| AccessStatus {
         password_required: record.requires_password(),

@@ -545,7 +545,9 @@ fn a_lost_or_damaged_record_opens_nothing() {
         let mut world = World::closed_ring(&closed());
         let application = world.application();
         let mut record = world.source(&name).cloned().filter(|_| !is_lost);
-        record.iter_mut().for_each(|it| it.entries.clear());
+        if let Some(record) = &mut record {
+            record.entries.clear();
+        }
         world.put_source(&name, record);
         // An earlier operator has written the status meanwhile.
         world.resource.status.as_mut().unwrap().access = None;

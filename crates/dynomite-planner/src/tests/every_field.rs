@@ -229,14 +229,14 @@ fn put_sources(world: &mut World, spec: DynomiteClusterSpec) {
         !it.name.starts_with("ring-") || *it == SourceName::secret("ring-issued-tls")
     };
     for name in cluster.access_sources().into_iter().filter(is_given) {
-        let word = format!("{:?}-{}", name.kind, name.name);
-        let mut object = world.certificate(&word, [cluster.client_host()].into());
+        let mark = format!("{:?}-{}", name.kind, name.name);
+        let mut object = world.certificate(&mark, [cluster.client_host()].into());
         for (key, text) in [
-            ("password", word.clone()),
-            ("token", word.clone()),
-            ("blue.acl", format!("user blue-{word}")),
-            ("green.acl", format!("user green-{word}")),
-            ("dynomite.pem", format!("{word} PRIVATE KEY-----")),
+            ("password", mark.clone()),
+            ("token", mark.clone()),
+            ("blue.acl", format!("user blue-{mark}")),
+            ("green.acl", format!("user green-{mark}")),
+            ("dynomite.pem", format!("{mark} PRIVATE KEY-----")),
         ] {
             object.entries.insert(key.to_owned(), text.into());
         }

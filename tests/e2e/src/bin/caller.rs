@@ -38,7 +38,7 @@ fn main() -> Result<()> {
     println!("started");
     match command {
         Command::Follow { secret, prefix } => {
-            println!("{}", serde_json::to_string(&follow(&secret, &prefix))?)
+            println!("{}", serde_json::to_string(&follow(&secret, &prefix))?);
         }
         Command::Ask { messages } => {
             let messages: Vec<(Dial, String)> = serde_json::from_slice(&fs::read(messages)?)?;
