@@ -280,6 +280,9 @@ impl Engine {
         };
         let up = |target: LinkId| self.link(target).is_some_and(Link::takes_requests);
         let fresh = |target: LinkId| self.is_trusted(target) && !self.stale.contains(&target);
+        if matches!(part.votes.get(own), Some(Vote::Unsent)) && fresh(part.targets[own]) {
+            return Some(own);
+        }
         let best = in_order()
             .find(|&vote| fresh(part.targets[vote]))
             .or_else(|| in_order().find(|&vote| self.is_trusted(part.targets[vote])))
@@ -488,7 +491,7 @@ impl Engine {
     }
 
     fn finish_if_answered(&mut self, now: Now, id: JobId) {
-        let Some(answer) = self.jobs.get(id).and_then(Job::answer) else {
+        let Some(answer) = self.jobs.get_mut(id).and_then(Job::take_answer) else {
             return;
         };
         let Some(job) = self.jobs.remove(id) else {

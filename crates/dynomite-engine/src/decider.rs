@@ -5,7 +5,7 @@
 
 use bytes::Bytes;
 use dynomite_protocol::resp::write;
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 
 use crate::command::Command;
 use crate::engine::Engine;
@@ -81,7 +81,7 @@ impl Engine {
         part.needs_decider = true;
         JobPlan {
             access: command.access,
-            parts: smallvec![part],
+            parts: vec![part],
             merge,
             copies: SmallVec::new(),
         }

@@ -20,6 +20,7 @@ use crate::command::LearnedCommands;
 use crate::counters::{Counters, Histogram, StoreRequests};
 use crate::cut::Cuts;
 use crate::fence::Fence;
+use crate::input;
 use crate::job::{Job, JobId};
 use crate::limits::{
     MAX_ALL_OUTPUT_BYTES, MAX_GROWTH, MAX_OUTPUT_BYTES, MAX_PARTIAL_BYTES, MAX_PEER_SESSIONS,
@@ -360,11 +361,7 @@ impl Engine {
         }
         session.note_arrival(now.since_start);
         self.partial_bytes += bytes.len();
-        if session.inbox.is_empty() {
-            session.inbox = bytes;
-        } else {
-            session.inbox.extend_from_slice(&bytes);
-        }
+        input::append(&mut session.inbox, bytes);
         self.note_peer_bytes(id);
         self.woken.push_back(id);
         self.settle(now);

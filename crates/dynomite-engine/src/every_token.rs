@@ -45,7 +45,7 @@ impl Engine {
         ability: Ability,
     ) -> Planned {
         let reach = self.reach_of(id, command.access);
-        let mut parts: SmallVec<[JobPart; 1]> = SmallVec::new();
+        let mut parts: Vec<JobPart> = Vec::new();
         for segment in 0..self.topology.segments() {
             self.check_decider(command.name, segment)?;
             let mut part = self.part(command, payload.clone(), segment, reach);

@@ -40,6 +40,10 @@ const EXECUTED: &[u8] =
 
 /// Whether the store's answer to a request in RESP may have stray line ends.
 pub(crate) fn needs_fence(request: &[u8]) -> bool {
+    // `GET` and `SET` are shorter than all these names.
+    if matches!(request, [_, _, b'\r', b'\n', b'$', b'3', b'\r', ..]) {
+        return false;
+    }
     // The name follows the lines with the number of arguments and with the name's length.
     let rest = request.splitn(3, |byte| *byte == b'\n').nth(2);
     let Some(rest @ [b'e' | b'E' | b'f' | b'F' | b's' | b'S', ..]) = rest else {
@@ -91,6 +95,11 @@ impl AnswerReader {
             Some(fence) => Ok(self.read_to_fence(inbox, &fence.name, MAX_REPLY)),
             None => self.parser.parse(inbox, MAX_REPLY),
         }
+    }
+
+    /// See [`ReplyParser::missing`].
+    pub(crate) fn missing(&self) -> usize {
+        self.parser.missing()
     }
 
     fn read_to_fence(&mut self, inbox: &mut BytesMut, name: &[u8], limit: usize) -> Option<Bytes> {

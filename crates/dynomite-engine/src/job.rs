@@ -133,17 +133,17 @@ pub(crate) struct Job {
     /// The position of its answer among the session's answers.
     pub(crate) sequence: u64,
     pub(crate) access: Access,
-    pub(crate) parts: SmallVec<[JobPart; 1]>,
+    pub(crate) parts: Vec<JobPart>,
     pub(crate) merge: Merge,
     pub(crate) started: Duration,
     pub(crate) bytes: usize,
 }
 
 impl Job {
-    /// The answer, when every part has one.
-    pub(crate) fn answer(&self) -> Option<Bytes> {
-        if let (Merge::Only, [part]) = (&self.merge, &self.parts[..]) {
-            return part.answer.clone();
+    /// The answer, when every part has one. The job is then used up.
+    pub(crate) fn take_answer(&mut self) -> Option<Bytes> {
+        if let (Merge::Only, [part]) = (&self.merge, &mut self.parts[..]) {
+            return part.answer.take();
         }
         let answers: Option<Vec<Bytes>> =
             self.parts.iter().map(|part| part.answer.clone()).collect();

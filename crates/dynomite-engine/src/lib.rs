@@ -2,7 +2,7 @@
 //!
 //! | files, in reading order | contents |
 //! |---|---|
-//! | `engine`, `output`, `now` | settings, state, and the interface to the driver |
+//! | `engine`, `input`, `output`, `now` | settings, state, and the interface to the driver |
 //! | `session`, `intake`, `parked` | incoming connections, parsing their requests, and making them wait |
 //! | `users/` | who a client is, and what it may do |
 //! | `command/`, `store_greeting` | each command's keys and routing class; the refused commands; the store's further commands |
@@ -63,6 +63,7 @@ mod every_token;
 mod fence;
 mod functions;
 mod held_writes;
+mod input;
 mod intake;
 mod job;
 pub mod limits;

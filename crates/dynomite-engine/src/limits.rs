@@ -182,7 +182,7 @@ pub const BEFORE_LOGIN: Limits = Limits {
 pub const PAUSE_BEFORE_LOGIN_BYTES: usize = 16 * 1024;
 
 /// How long a client may stay without authenticating, where it must.
-pub const LOGIN_PATIENCE: Duration = Duration::from_secs(60);
+pub const LOGIN_PATIENCE: Duration = Duration::from_mins(1);
 
 /// The same while the node has no room for another client.
 pub const LOGIN_PATIENCE_WHEN_FULL: Duration = Duration::from_secs(2);

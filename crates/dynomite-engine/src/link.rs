@@ -18,6 +18,7 @@ use dynomite_protocol::seeds::Seed;
 
 use crate::cut::CutId;
 use crate::fence::Fence;
+use crate::input;
 use crate::job::Leg;
 use crate::limits::{
     MAX_LINK_IN_FLIGHT, MAX_LINK_UNSENT_BYTES, PEER_RETRY_MAX, PEER_RETRY_MIN, STORE_RETRY, TICK,
@@ -402,14 +403,16 @@ impl Link {
         }
     }
 
+    /// Bytes that are missing of a string in the next message.
+    pub(crate) fn missing_bytes(&self) -> usize {
+        let pipe = self.pipe.as_ref();
+        pipe.map_or(self.replies.missing(), |pipe| pipe.missing())
+    }
+
     pub(crate) fn receive(&mut self, now: Duration, bytes: BytesMut) {
         self.last_received = now;
         self.suspect = false;
-        if self.inbox.is_empty() {
-            self.inbox = bytes;
-        } else {
-            self.inbox.extend_from_slice(&bytes);
-        }
+        input::append(&mut self.inbox, bytes);
     }
 
     /// The next complete message; an error if the bytes are invalid.

@@ -10,6 +10,7 @@ use crate::command::Access;
 use crate::coordinate::Message;
 use crate::engine::Engine;
 use crate::error_text;
+use crate::input;
 use crate::limits::{PROBE_INTERVAL, SILENCE_MIN, SUSPECT_AFTER_MAX, SUSPECT_AFTER_MIN};
 use crate::link::{Answer, Heard, InFlight, Link, LinkState, Purpose};
 use crate::notice::Notice;
@@ -67,6 +68,19 @@ impl Engine {
             return;
         }
         self.finish_renewal(now, id, attempt);
+        for piece in input::pieces(bytes, self.link(id).map_or(0, Link::missing_bytes)) {
+            self.take_link_bytes(now, id, attempt, piece);
+        }
+        if id == LinkId::STORE {
+            self.flush_store_pipe();
+        } else {
+            self.move_if_drained(now, id);
+        }
+        self.relieve(now);
+        self.settle(now);
+    }
+
+    fn take_link_bytes(&mut self, now: Now, id: LinkId, attempt: Attempt, bytes: BytesMut) {
         let Some(link) = self.link_mut(id).filter(|link| link.reads_from(attempt)) else {
             return;
         };
@@ -102,13 +116,6 @@ impl Engine {
                 }
             }
         }
-        if id == LinkId::STORE {
-            self.flush_store_pipe();
-        } else {
-            self.move_if_drained(now, id);
-        }
-        self.relieve(now);
-        self.settle(now);
     }
 
     /// A connection ended, or could not be made.

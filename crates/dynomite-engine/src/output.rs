@@ -108,11 +108,16 @@ pub enum Output {
 /// one write carries many.
 const COPY_BELOW: usize = 16 * 1024;
 
+/// Bytes of one piece of copies. A buffer that grows beyond would be moved again and again.
+const PIECE_BYTES: usize = 64 * 1024;
+
 /// Bytes on their way to one connection.
 #[derive(Debug, Default)]
 pub(crate) struct Outgoing {
     whole: VecDeque<Bytes>,
     tail: BytesMut,
+    /// The length of the last piece of copies. The next piece is mostly as long.
+    last_piece: usize,
     /// Bytes that were pushed and not yet reported as sent.
     pub(crate) unsent: usize,
     /// Whether the connection is in `Engine::listed`.
@@ -125,7 +130,10 @@ impl Outgoing {
     pub(crate) fn push(&mut self, bytes: &Bytes) {
         self.unsent += bytes.len();
         if bytes.len() < COPY_BELOW {
-            self.tail.extend_from_slice(bytes);
+            if self.tail.len() + bytes.len() > PIECE_BYTES {
+                self.seal();
+            }
+            self.tail().extend_from_slice(bytes);
         } else {
             self.seal();
             self.whole.push_back(bytes.clone());
@@ -135,25 +143,36 @@ impl Outgoing {
     /// Appends what `write` writes.
     pub(crate) fn write(&mut self, write: impl FnOnce(&mut BytesMut)) {
         let before = self.tail.len();
-        write(&mut self.tail);
+        write(self.tail());
         self.unsent += self.tail.len() - before;
     }
 
-    fn seal(&mut self) {
-        if !self.tail.is_empty() {
-            self.whole.push_back(self.tail.split().freeze());
+    fn tail(&mut self) -> &mut BytesMut {
+        if self.tail.capacity() == 0 {
+            self.tail = BytesMut::with_capacity(self.last_piece);
         }
+        &mut self.tail
+    }
+
+    /// Takes the whole buffer, so that an idle connection holds no memory.
+    fn take_tail(&mut self) -> Option<Bytes> {
+        if self.tail.is_empty() {
+            return None;
+        }
+        self.last_piece = self.tail.len().min(PIECE_BYTES);
+        Some(std::mem::take(&mut self.tail).freeze())
+    }
+
+    fn seal(&mut self) {
+        let piece = self.take_tail();
+        self.whole.extend(piece);
     }
 
     pub(crate) fn pop(&mut self) -> Option<Bytes> {
         if self.is_held {
             return None;
         }
-        if let Some(bytes) = self.whole.pop_front() {
-            return Some(bytes);
-        }
-        // Take the whole buffer, so that an idle connection holds no memory.
-        (!self.tail.is_empty()).then(|| std::mem::take(&mut self.tail).freeze())
+        self.whole.pop_front().or_else(|| self.take_tail())
     }
 
     pub(crate) fn sent(&mut self, count: usize) {

@@ -25,10 +25,6 @@ use crate::transaction;
 use crate::verdict::{Question, Rule};
 
 /// The routing decision for a request.
-#[allow(
-    clippy::large_enum_variant,
-    reason = "moved once and never stored; a box costs more"
-)]
 pub(crate) enum RequestPlan {
     /// This is the answer.
     Answer(Bytes),
@@ -44,7 +40,8 @@ pub(crate) enum RequestPlan {
 #[derive(Debug)]
 pub(crate) struct JobPlan {
     pub(crate) access: Access,
-    pub(crate) parts: SmallVec<[JobPart; 1]>,
+    /// On the heap: a part is large, and a plan is moved many times.
+    pub(crate) parts: Vec<JobPart>,
     pub(crate) merge: Merge,
     /// For each part the segment of its keys, when other datacenters must get it too.
     pub(crate) copies: SmallVec<[usize; 1]>,
@@ -539,7 +536,7 @@ impl Engine {
     ) -> JobPlan {
         JobPlan {
             access: command.access,
-            parts: smallvec![self.part(command, request.raw().clone(), segment, reach)],
+            parts: vec![self.part(command, request.raw().clone(), segment, reach)],
             merge: Merge::Only,
             copies: copies(command, reach, &[segment]),
         }
@@ -620,7 +617,7 @@ impl Engine {
         part.is_urgent = self.is_urgent(command, request);
         JobPlan {
             access: command.access,
-            parts: smallvec![part],
+            parts: vec![part],
             merge: Merge::Only,
             copies: SmallVec::new(),
         }
@@ -698,7 +695,7 @@ pub(crate) fn store_only(command: &Command, request: &Request) -> JobPlan {
     );
     JobPlan {
         access: command.access,
-        parts: smallvec![part],
+        parts: vec![part],
         merge: Merge::Only,
         copies: SmallVec::new(),
     }

@@ -103,10 +103,10 @@ impl Engine {
         }
         Ok(JobPlan {
             access: command.access,
-            parts: smallvec![JobPart::new(
+            parts: vec![JobPart::new(
                 sent.raw().clone(),
                 store_question(command),
-                smallvec![target]
+                smallvec![target],
             )],
             merge: Merge::Page(Continuation {
                 here: prefix(place),

@@ -125,13 +125,13 @@ fn one_read(question: &Question, votes: &[Vote]) -> Verdict {
     if let Some(reply) = first_good(votes).or_else(|| first_bad(votes)) {
         return Verdict::Done(reply);
     }
-    if votes.contains(&Vote::Pending) {
+    if votes.iter().any(|vote| matches!(vote, Vote::Pending)) {
         return Verdict::Wait;
     }
-    if votes.contains(&Vote::Unsent) {
+    if votes.iter().any(|vote| matches!(vote, Vote::Unsent)) {
         return Verdict::AskAnother;
     }
-    if votes.contains(&Vote::Doubtful) {
+    if votes.iter().any(|vote| matches!(vote, Vote::Doubtful)) {
         return Verdict::Wait;
     }
     Verdict::Done(gone(question, votes))

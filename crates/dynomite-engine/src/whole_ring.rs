@@ -38,7 +38,7 @@ impl Engine {
             client: None,
         };
         let payload = request.raw();
-        let parts: SmallVec<[JobPart; 1]> = own
+        let parts: Vec<JobPart> = own
             .nodes
             .iter()
             .map(|&(token, node)| {

@@ -6,10 +6,10 @@ mod netflix;
 mod refused;
 mod table;
 
-use std::collections::HashMap;
 use std::sync::LazyLock;
 
 use dynomite_protocol::resp::Request;
+use smallvec::SmallVec;
 
 pub use keys::{
     all_keys_of, copies_to_other_database, is, key_error, keys_of, sort_pattern, stream_option,
@@ -211,19 +211,28 @@ impl Command {
 /// Longest name of a command.
 const MAX_NAME: usize = 32;
 
-static BY_NAME: LazyLock<HashMap<&'static [u8], &'static Command>> = LazyLock::new(|| {
-    all()
-        .map(|command| (command.name.as_bytes(), command))
-        .collect()
+/// Places for the commands of the table; few names share one.
+const PLACES: usize = 512;
+
+/// The same for a name in any case. The table is fixed, so no client can fill a place.
+fn place_of(name: &[u8]) -> usize {
+    let mix = |sum: usize, byte: &u8| sum.wrapping_mul(31).wrapping_add(usize::from(byte | 0x20));
+    name.iter().fold(0, mix) % PLACES
+}
+
+static BY_PLACE: LazyLock<Vec<SmallVec<[&'static Command; 2]>>> = LazyLock::new(|| {
+    let mut places = vec![SmallVec::new(); PLACES];
+    for command in all() {
+        places[place_of(command.name.as_bytes())].push(command);
+    }
+    places
 });
 
 /// The command of this name, in any case.
 pub fn lookup(name: &[u8]) -> Option<&'static Command> {
-    let mut lower = [0_u8; MAX_NAME];
-    let lower = lower.get_mut(..name.len())?;
-    lower.copy_from_slice(name);
-    lower.make_ascii_lowercase();
-    BY_NAME.get(&*lower).copied()
+    let place = (name.len() <= MAX_NAME).then(|| place_of(name))?;
+    let mut commands = BY_PLACE[place].iter().copied();
+    commands.find(|command| command.name.as_bytes().eq_ignore_ascii_case(name))
 }
 
 /// Every command: first the supported commands, then the refused.

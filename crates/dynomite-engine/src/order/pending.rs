@@ -42,8 +42,18 @@ struct Queue {
 
 impl Queue {
     fn find(&self, id: u64) -> Result<usize, usize> {
-        self.requests
-            .binary_search_by_key(&id, |it| it.operation.id)
+        let id_at = |at: usize| self.requests.get(at).map(|it| it.operation.id);
+        // Mostly a request is new, or the ids have no gaps.
+        if self.requests.back().is_none_or(|it| it.operation.id < id) {
+            return Err(self.requests.len());
+        }
+        let guess = id_at(0).and_then(|first| usize::try_from(id.checked_sub(first)?).ok());
+        match guess.filter(|at| id_at(*at) == Some(id)) {
+            Some(at) => Ok(at),
+            None => self
+                .requests
+                .binary_search_by_key(&id, |it| it.operation.id),
+        }
     }
 
     fn note_answer(&mut self, id: u64, number: u64, reply: Bytes) {

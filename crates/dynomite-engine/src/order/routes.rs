@@ -259,11 +259,15 @@ impl Engine {
             OrderMessage::Answers(answers) => {
                 route.since = now.since_start;
                 let find = |(id, answer): (u64, Bytes)| {
-                    let at = route
-                        .requests
-                        .binary_search_by_key(&id, |it| it.operation.id)
-                        .ok()?;
-                    let request = route.requests.remove(at)?;
+                    let requests = &mut route.requests;
+                    // Answers mostly come in order.
+                    let request =
+                        requests
+                            .pop_front_if(|it| it.operation.id == id)
+                            .or_else(|| {
+                                let at = requests.binary_search_by_key(&id, |it| it.operation.id);
+                                requests.remove(at.ok()?)
+                            })?;
                     route.bytes -= request.operation.payload.len();
                     Some((request.job, request.part, answer))
                 };

@@ -126,8 +126,11 @@ fn string(value: &[u8]) -> Option<&[u8]> {
     rest.get(start..)?.strip_suffix(b"\r\n")
 }
 
-/// Whether a value may contain a null. A string can look like one.
+/// Whether a value may contain a null. A string within a list can look like one.
 pub(super) fn has_null(answer: &[u8]) -> bool {
+    if !answer.starts_with(b"*") {
+        return answer == b"$-1\r\n";
+    }
     answer
         .windows(5)
         .any(|window| window == b"$-1\r\n" || window == b"*-1\r\n")

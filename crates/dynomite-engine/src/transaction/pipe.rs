@@ -215,6 +215,11 @@ impl StorePipe {
         Ok(answer)
     }
 
+    /// Bytes that are missing of a string in the next answer.
+    pub(crate) fn missing(&self) -> usize {
+        self.reader.missing()
+    }
+
     /// Takes an answer of the shared connection. Returns the answer to the oldest request, if that
     /// is complete now.
     pub(crate) fn take(&mut self, answer: Bytes, out: &mut Outgoing) -> Option<Bytes> {

@@ -31,6 +31,22 @@ pub(super) fn find(
     }
 }
 
+/// The usual length line at `start`: its number, and where the next line begins. `None` for any
+/// other line, which takes [`find`] and [`number`].
+#[inline]
+pub(super) fn short_length(bytes: &[u8], start: usize) -> Option<(usize, usize)> {
+    /// So many digits overflow no `usize`.
+    const DIGITS: usize = 8;
+    let (mut value, mut at) = (0, start);
+    while let digit @ b'0'..=b'9' = *bytes.get(at)?
+        && at < start + DIGITS
+    {
+        value = value * 10 + usize::from(digit - b'0');
+        at += 1;
+    }
+    (at > start && bytes.get(at..at + 2)? == b"\r\n").then_some((value, at + 2))
+}
+
 /// Reads a decimal number with an optional minus; nothing else is allowed.
 pub(super) fn number(text: &[u8]) -> Option<i64> {
     let (negative, digits) = match text {

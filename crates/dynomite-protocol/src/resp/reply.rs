@@ -68,6 +68,14 @@ impl ReplyParser {
         Ok(Some(reply))
     }
 
+    /// Bytes that are missing of the string that has begun to arrive, its line end included.
+    pub fn missing(&self) -> usize {
+        match self.inside {
+            Inside::String(left) => left.saturating_add(2),
+            _ => 0,
+        }
+    }
+
     /// Advances element by element. Returns true at the end of the reply, false if bytes are
     /// missing.
     fn walk(&mut self, bytes: &[u8]) -> Result<bool, ProtocolError> {
@@ -149,6 +157,13 @@ struct ElementHead {
 
 /// Reads a head from the front of `bytes`; `None` when it has not fully arrived.
 fn head(kind: u8, bytes: &[u8]) -> Result<Option<ElementHead>, ProtocolError> {
+    if let (b'$', Some((string, length))) = (kind, line::short_length(bytes, 1)) {
+        return Ok(Some(ElementHead {
+            length,
+            string: Some(string),
+            children: 0,
+        }));
+    }
     let wrong = match kind {
         b'*' => ProtocolError::ArrayLength,
         b'$' | b':' => ProtocolError::BulkLength,

@@ -53,6 +53,7 @@ impl Request {
     }
 
     /// Number of arguments, the command's name included. Never 0 for a parsed request.
+    #[inline]
     pub fn len(&self) -> usize {
         self.args.len()
     }
@@ -63,6 +64,7 @@ impl Request {
     }
 
     /// Argument `index`; 0 is the command's name. Empty when there is none.
+    #[inline]
     pub fn arg(&self, index: usize) -> &[u8] {
         match self.args.get(index) {
             Some(span) => &self.raw[span.start as usize..][..span.length as usize],
@@ -87,6 +89,8 @@ impl Request {
 pub struct RequestParser {
     position: usize,
     expected: usize,
+    /// The end of the argument that has begun to arrive.
+    awaited: usize,
     args: SmallVec<[Span; 6]>,
     /// The request is too large: its bytes are dropped as they arrive.
     skipped: Option<Skipped>,
@@ -137,8 +141,13 @@ impl RequestParser {
         }
         let raw = buffer.split_to(self.position).freeze();
         let args = std::mem::take(&mut self.args);
-        *self = Self::default();
+        (self.position, self.expected, self.awaited) = (0, 0, 0);
         Ok(Some(Request { raw, args }))
+    }
+
+    /// Bytes that `buffer` lacks of the argument that has begun to arrive.
+    pub fn missing(&self, buffer: &[u8]) -> usize {
+        self.awaited.saturating_sub(buffer.len())
     }
 
     /// Reads `*count`; arrays without elements are skipped, as Redis does.
@@ -147,6 +156,12 @@ impl RequestParser {
         buffer: &mut BytesMut,
         limits: &Limits,
     ) -> Result<bool, ProtocolError> {
+        if let Some((count @ 1.., next)) = line::short_length(buffer, 1)
+            && count <= limits.max_args
+        {
+            (self.expected, self.position) = (count, next);
+            return Ok(true);
+        }
         let Some(found) = line::find(buffer, 1, MAX_LENGTH_LINE, &ProtocolError::LengthLine)?
         else {
             return Ok(false);
@@ -202,12 +217,14 @@ impl RequestParser {
             Some(&other) => return Err(ProtocolError::ExpectedBulk(char::from(other))),
         }
         let start = self.position + 1;
-        let Some(found) = line::find(buffer, start, MAX_LENGTH_LINE, &ProtocolError::BulkLength)?
-        else {
-            return Ok(false);
+        let (length, start) = match line::short_length(buffer, start) {
+            Some(line) => line,
+            None => match line::find(buffer, start, MAX_LENGTH_LINE, &ProtocolError::BulkLength)? {
+                Some(found) => (bulk_length(&buffer[start..found.end])?, found.next),
+                None => return Ok(false),
+            },
         };
-        let length = bulk_length(&buffer[start..found.end])?;
-        let end = found.next + length;
+        let end = start + length;
         if end + 2 > limits.max_bytes.min(u32::MAX as usize) {
             self.skipped = Some(Skipped {
                 arguments: self.args.len(),
@@ -216,9 +233,12 @@ impl RequestParser {
             return Ok(true);
         }
         match buffer.get(end..end + 2) {
-            None => Ok(false),
+            None => {
+                self.awaited = end + 2;
+                Ok(false)
+            }
             Some(b"\r\n") => {
-                self.args.push(Span::new(found.next, length));
+                self.args.push(Span::new(start, length));
                 self.position = end + 2;
                 Ok(true)
             }

@@ -509,7 +509,7 @@ impl OwnStore {
         }
         self.silent = 0;
         let read = if link == LinkId::EFFECTS {
-            self.read_effects(now, &bytes)
+            self.read_effects(now, bytes)
         } else {
             self.read_replies(now, bytes)
         };
@@ -532,7 +532,7 @@ impl OwnStore {
         }
     }
 
-    fn read_effects(&mut self, now: Now, bytes: &[u8]) -> Result<(), String> {
+    fn read_effects(&mut self, now: Now, bytes: BytesMut) -> Result<(), String> {
         self.stream.read(now, bytes, &self.marker)?;
         if self.phase == Phase::Promoting && self.stream.flows {
             self.phase = Phase::Leading;

@@ -9,6 +9,7 @@ use super::stream::{EffectStream, exact};
 use super::{OwnStore, Phase, StoreEvent};
 use crate::cut::CutId;
 use crate::error_text;
+use crate::input;
 use crate::limits::LARGE_ANSWER;
 use crate::now::Now;
 use crate::order::message::{put_answer, string_of};
@@ -75,11 +76,7 @@ fn refusal(answer: &[u8]) -> String {
 
 impl OwnStore {
     pub(super) fn read_replies(&mut self, now: Now, bytes: BytesMut) -> Result<(), String> {
-        if self.inbox.is_empty() {
-            self.inbox = bytes;
-        } else {
-            self.inbox.extend_from_slice(&bytes);
-        }
+        input::append(&mut self.inbox, bytes);
         loop {
             let answer = match self.pipe.read(&mut self.inbox) {
                 Ok(Some(answer)) => answer,

@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 use bytes::{Buf as _, Bytes, BytesMut};
 use dynomite_protocol::resp::{Request, RequestParser};
 
+use crate::input;
 use crate::now::Now;
 use crate::order::effects::{ANY_SIZE, is};
 use crate::rewrite;
@@ -22,7 +23,8 @@ pub(super) struct EffectStream {
     pub(super) offset: u64,
     /// Stores before Redis 7 write times to live, which would grow with a follower's lag.
     pub(super) has_relative_times: bool,
-    open: BytesMut,
+    /// The commands since the last marker.
+    open: Vec<Request>,
     in_transaction: bool,
     /// The `SELECT` of a script that has left database 0.
     database: Option<Request>,
@@ -31,8 +33,20 @@ pub(super) struct EffectStream {
 }
 
 impl EffectStream {
-    pub(super) fn read(&mut self, now: Now, bytes: &[u8], marker: &Request) -> Result<(), String> {
-        self.inbox.extend_from_slice(bytes);
+    pub(super) fn read(
+        &mut self,
+        now: Now,
+        bytes: BytesMut,
+        marker: &Request,
+    ) -> Result<(), String> {
+        for piece in input::pieces(bytes, self.parser.missing(&self.inbox)) {
+            input::append(&mut self.inbox, piece);
+            self.read_inbox(now, marker)?;
+        }
+        Ok(())
+    }
+
+    fn read_inbox(&mut self, now: Now, marker: &Request) -> Result<(), String> {
         while !self.flows {
             let Some(end) = self.inbox.iter().position(|&byte| byte == b'\n') else {
                 return Ok(());
@@ -66,7 +80,7 @@ impl EffectStream {
         } else if is(&command, "select") {
             let is_zero = command.arg(1) == b"0";
             if !is_zero || self.database.is_some() {
-                self.open.extend_from_slice(command.raw());
+                self.open.push(command.clone());
             }
             self.database = (!is_zero).then_some(command);
         } else if !is(&command, "ping") && !is(&command, "replconf") {
@@ -75,27 +89,23 @@ impl EffectStream {
             let absolute = self
                 .has_relative_times
                 .then(|| rewrite::absolute_times(&command, now));
-            self.open
-                .extend_from_slice(absolute.flatten().unwrap_or(command).raw());
+            self.open.push(absolute.flatten().unwrap_or(command));
         }
     }
 
     /// Effects that no request of ours caused: expiry and eviction.
     pub(super) fn take_unmarked(&mut self) -> Option<Bytes> {
-        let prefix = self
-            .database
-            .as_ref()
-            .map_or(0, |select| select.raw().len());
+        let prefix = usize::from(self.database.is_some());
         (self.open.len() != prefix && !self.in_transaction).then(|| self.seal())
     }
 
+    /// Copies the commands once, into a buffer of their size: the log counts only the bytes.
     fn seal(&mut self) -> Bytes {
-        let mut effects = std::mem::take(&mut self.open);
-        if let Some(select) = &self.database {
-            effects.extend_from_slice(SELECT_ZERO);
-            self.open.extend_from_slice(select.raw());
-        }
-        exact(effects)
+        let commands = self.open.iter().map(|command| &command.raw()[..]);
+        let end = self.database.as_ref().map(|_| SELECT_ZERO);
+        let effects = commands.chain(end).collect::<Vec<_>>().concat();
+        self.open = Vec::from_iter(self.database.clone());
+        effects.into()
     }
 }
 

@@ -1,0 +1,32 @@
+//! Adds arriving bytes to an inbox, with few copies.
+
+use bytes::BytesMut;
+
+/// Cuts arriving bytes behind the `missing` bytes of an incomplete string. That string mostly ends its
+/// message. So only the first piece is copied: the second piece finds the inbox empty.
+pub(crate) fn pieces(mut bytes: BytesMut, missing: usize) -> impl Iterator<Item = BytesMut> {
+    let first = (1..bytes.len()).contains(&missing);
+    let first = first.then(|| bytes.split_to(missing));
+    first.into_iter().chain([bytes])
+}
+
+pub(crate) fn append(inbox: &mut BytesMut, bytes: BytesMut) {
+    if inbox.is_empty() {
+        *inbox = bytes;
+    } else {
+        inbox.extend_from_slice(&bytes);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn bytes_are_cut_only_where_a_string_ends_within_them() {
+        for (missing, expected) in [(0, "abc"), (1, "a bc"), (3, "abc"), (9, "abc")] {
+            let found: Vec<BytesMut> = pieces("abc".into(), missing).collect();
+            assert_eq!(found, expected.split(' ').collect::<Vec<_>>());
+        }
+    }
+}
