@@ -254,6 +254,17 @@ fn commands_that_stores_lack_or_name_otherwise_have_rules_too() {
 }
 
 #[test]
+fn a_restricted_user_cannot_change_the_functions_that_others_call() {
+    let mut world = node_with(&app("~a* +@all"));
+    let client = client_after(&mut world, "AUTH app app");
+    for words in ["LOAD REPLACE x", "RESTORE x", "DELETE x", "FLUSH"] {
+        let answer = world.ask(client, &format!("FUNCTION {words}"));
+        assert!(answer.starts_with("-NOPERM Dynomite"), "{words}: {answer}");
+    }
+    assert_eq!(world.ask(client, "FUNCTION LIST"), NIL);
+}
+
+#[test]
 fn a_tracking_client_hears_only_of_its_own_keys() {
     let mut world = node_with(&app("~a* +@all"));
     let client = client_after(&mut world, "HELLO 3 AUTH app app; CLIENT TRACKING ON BCAST");

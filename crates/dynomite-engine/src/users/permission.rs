@@ -15,8 +15,8 @@ use crate::routing::shown;
 use crate::session::Session;
 
 pub(super) const NO_LOGIN: &str = "NOAUTH Authentication required.";
-const NO_FUNCTIONS: &str = "NOPERM Dynomite: FCALL is only for users with `~* &* +@all`, because a \
-    function cannot be held to other rules: use EVAL, or such a user";
+const NO_FUNCTIONS: &str = "NOPERM Dynomite: only a user with `~* &* +@all` may call or change \
+    functions, because they run with all rights: use EVAL, or such a user";
 
 /// What a user lacks for a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -145,6 +145,7 @@ fn objection(user: &User, command: &Command, request: &Request) -> Option<String
     }
     match command.name {
         "fcall" | "fcall_ro" => Some(NO_FUNCTIONS.to_owned()),
+        "function" if command.access == Access::Write => Some(NO_FUNCTIONS.to_owned()),
         "sort" | "sort_ro" => {
             let (option, named) = (command::sort_pattern(request)?, named(command, request)?);
             let allows = |it: &Selector| it.allows(named, request.arg(1)) && reads_all_keys(it);

@@ -46,7 +46,8 @@ const START: &str = "local R,call,protected,meta=_G.redis,redis.call,redis.pcall
 
 /// The keys of a call, each as `{name, reads, writes}`, and whether it reads keys by a pattern. A
 /// flag is an element of a list, or after `redis.setresp(3)` a key of a set. Stores report only the
-/// first `STORE` of a call, but execute the last. Redis 7.0 reports an empty list for `SORT_RO`.
+/// first `STORE` of a call, but execute the last. They take a group or consumer `streams` for the
+/// keyword. Redis 7.0 reports an empty list for `SORT_RO`.
 const KEYS_OF: &str = "local function keys_of(c,...) local keys,by_pattern={},false \
     if select('#',...)<2 then return keys end local found=R.pcall('COMMAND','GETKEYSANDFLAGS',...) \
     if #found==0 and not find(found.err or '','no key arguments',1,true) then \
@@ -54,17 +55,21 @@ const KEYS_OF: &str = "local function keys_of(c,...) local keys,by_pattern={},fa
     for i,key in ipairs(found) do local f={} \
     for k,v in pairs(key[2].set or key[2]) do f[(v==true and k or v).ok]=true end \
     keys[i]={key[1],f.access,f.insert or f.update or f.delete} end \
+    if find(c,'^xread') then local n=0 for _,v in ipairs({...}) do if word(v)=='streams' then n=n+1 end end \
+    if n>1 then return nil,'only the keyword may be named STREAMS' end end \
     if has(',sort,sort_ro,georadius,georadiusbymember,',c) then local a={...} \
     for i=3,#a-1 do local w=word(a[i]) \
     if w=='store' or w=='storedist' then keys[#keys+1]={text(a[i+1]),false,true} end \
     by_pattern=by_pattern or (w=='by' or w=='get') and find(text(a[i+1]),'*',1,true) end end \
     return keys,by_pattern end ";
 
-/// The error for a call that no selector allows.
+/// The error for a call that no selector allows, or that the ring would refuse outside a script.
 const OBJECTION: &str = "local function allows(rules,key) \
     for _,r in ipairs(rules) do if (r[2] or not key[2]) and (r[3] or not key[3]) and find(key[1],r[1]) \
     then return true end end end \
     local function objection(...) local name,first=... local c=word(name) local why,keys,by_pattern \
+    if has(',flushall,flushdb,swapdb,migrate,',c) then \
+    return 'ACL failure in script: '..c..' is only for the scripts of a user with all rights' end \
     for _,s in ipairs(selectors) do \
     if not s.commands or has(s.commands,c) or #text(first)<256 and has(s.commands,c..'|'..lower(text(first))) then \
     why=nil if s.keys then \

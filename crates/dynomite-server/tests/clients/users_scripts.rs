@@ -4,8 +4,8 @@ use crate::client::Client;
 use crate::grid::Grid;
 use crate::server::programs;
 
-const USERS: &str = "user app on >pw ~{t}app:* %R~{t}shared:* %W~{t}log:* ~{t}[a-c]?[^0-9].\\* \
-    &app:* +@all -@dangerous -lpop +sort +sort_ro (~{t}other -@all +incr +get|{t}other)";
+const USERS: &str = "user app on >pw ~{t}app:* ~STREAMS %R~{t}shared:* %W~{t}log:* ~{t}[a-c]?[^0-9].\\* \
+    &app:* +@all -@dangerous -lpop +sort +sort_ro +flushdb (~{t}other -@all +incr +get|{t}other)";
 
 fn eval(client: &mut Client, script: &str, arguments: &str) -> String {
     let head = ["EVAL", script, "1", "{t}app:k"].into_iter();
@@ -37,7 +37,7 @@ fn as_app(check: impl Fn(&mut Client, bool)) {
 const ALLOWED: &[&str] = &[
     "SET {t}app:a 1", "get {t}shared:a", "RPUSH {t}log:a 1", "LLEN {t}log:a", "PUBLISH app:c m", "PING",
     "COPY {t}shared:a {t}log:b", "INCR {t}other", "GET {t}other", "GET {t}b\0x.*", "OBJECT ENCODING {t}app:a",
-    "SORT {t}app:l BY nosort STORE {t}app:m",
+    "SORT {t}app:l BY nosort STORE {t}app:m", "XREAD COUNT 1 STREAMS {t}app:x 0",
 ];
 
 #[rustfmt::skip]
@@ -47,7 +47,8 @@ const FORBIDDEN: &[&str] = &[
     "GET {t}bx1.*", "GET {t}dxx.*", "GET {t}bxxx*", "GET {t}bxx.x", "GET x{t}app:a",
     "SORT {t}app:l GET {t}*", "SORT {t}app:l by\0x {t}*", "SORT {t}app:l STORE {t}secret",
     "GEORADIUS {t}app:g 0 0 1 km STORE {t}app:h STORE {t}secret", "GET\0x {t}secret", "get,set {t}app:a",
-    "SORT_RO {t}secret", "PFMERGE {t}secret", "ZUNION 3 {t}secret",
+    "SORT_RO {t}secret", "PFMERGE {t}secret", "ZUNION 3 {t}secret", "FLUSHDB",
+    "XREADGROUP COUNT 1 GROUP streams {t}app:c STREAMS {t}secret >",
 ];
 
 #[test]
