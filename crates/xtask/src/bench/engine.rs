@@ -298,10 +298,10 @@ fn tls(rounds: &[EngineRound]) -> String {
     }
     row("KiB for an idle client", "at most 30", &|at| {
         let each = median(rounds, |round| round.tls[at].idle.unwrap_or_default());
-        let is_measured = rounds[0].tls[at].idle.is_some();
-        is_measured
-            .then(|| format!("{each:.1}"))
-            .unwrap_or_default()
+        match rounds[0].tls[at].idle {
+            Some(_) => format!("{each:.1}"),
+            None => String::new(),
+        }
     });
     text
 }
