@@ -13,7 +13,7 @@ use crate::layout::{BackupObject, Directory, Found, find};
 use crate::manager::{Wanted, choose};
 use crate::retention::{RetentionOrder, RetentionReport, retain};
 
-pub use search::{BackupSearch, Choice, Selector};
+pub use search::{BackupChoice, BackupSearch, Choice};
 
 /// The most pages of a listing, of a thousand objects each.
 const PAGES: usize = 100;

@@ -9,7 +9,7 @@ use dynomite_api::crd::{BackupPhase, DynomiteRestore, RestoreFileStatus};
 use dynomite_protocol::token::Token as FitToken;
 use dynomite_snapshot::digest::Sha256;
 use dynomite_snapshot::errand::{
-    BackupSearch, Choice, Errand, ErrandOutput, FailureOrigin, Selector,
+    BackupChoice, BackupSearch, Choice, Errand, ErrandOutput, FailureOrigin,
 };
 use dynomite_snapshot::fit::{Misfit, Part, PlannedLoad, Room, TargetRing, fits};
 use dynomite_snapshot::manifest::{Manifest, RingShape};
@@ -232,9 +232,9 @@ fn search(
         under,
         own_uid: id.uid.clone(),
         selector: match (&from.id, &from.as_of) {
-            (Some(name), _) => Selector::Id(name.clone()),
-            (None, Some(at)) => Selector::AsOf(at.0),
-            (None, None) => Selector::Latest,
+            (Some(name), _) => BackupChoice::Id(name.clone()),
+            (None, Some(at)) => BackupChoice::AsOf(at.0),
+            (None, None) => BackupChoice::Latest,
         },
         damaged: damaged.map(str::to_owned).collect(),
     };

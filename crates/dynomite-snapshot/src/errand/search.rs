@@ -22,14 +22,14 @@ pub struct BackupSearch {
     /// The UID of the ring that is restored. Its own backups come first.
     pub own_uid: String,
     /// The wanted backup.
-    pub selector: Selector,
+    pub selector: BackupChoice,
     /// The directories of backups that are known to be damaged.
     pub damaged: BTreeSet<String>,
 }
 
 /// How a restore names its backup.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Selector {
+pub enum BackupChoice {
     /// By id or by name. This backup is tried even if it is damaged or incomplete.
     Id(String),
     /// The newest backup that had ended at this time.
@@ -51,7 +51,7 @@ pub struct Choice {
     pub older: String,
 }
 
-impl Selector {
+impl BackupChoice {
     fn matches(&self, id: &BackupId) -> bool {
         match self {
             Self::Id(name) => id.name() == name || id.to_string() == *name,
@@ -71,7 +71,7 @@ impl BackupSearch {
             .iter()
             .map(|object| (object.key.as_str(), object.bytes));
         let sizes: BTreeMap<&str, u64> = sizes.collect();
-        let is_named = matches!(self.selector, Selector::Id(_));
+        let is_named = matches!(self.selector, BackupChoice::Id(_));
         let is_sound =
             |directory: &Directory| is_named || !self.damaged.contains(&directory.to_string());
         let (mut skipped, mut empty, mut incomplete) = (Vec::new(), None, None);
@@ -85,14 +85,14 @@ impl BackupSearch {
                 skipped.push(directory.id.to_string());
                 continue;
             };
-            if matches!(self.selector, Selector::AsOf(at) if manifest.backup.finished_at > at) {
+            if matches!(self.selector, BackupChoice::AsOf(at) if manifest.backup.finished_at > at) {
                 continue;
             }
             let missing = lacks(directory, &manifest, |key| sizes.get(key).copied());
             if let Some(why) = missing.filter(|_| !is_named) {
                 skipped.push(directory.id.to_string());
                 incomplete.get_or_insert_with(|| format!("{directory}: {why}"));
-            } else if self.selector == Selector::Latest && manifest.counts().total() == 0 {
+            } else if self.selector == BackupChoice::Latest && manifest.counts().total() == 0 {
                 empty.get_or_insert((directory.to_string(), manifest));
             } else {
                 let older = directories[index + 1..]

@@ -136,7 +136,7 @@ fn latest() -> Errand {
         prefix: String::new(),
         under: "data/ring/".to_owned(),
         own_uid: "uid".to_owned(),
-        selector: Selector::Latest,
+        selector: BackupChoice::Latest,
         damaged: BTreeSet::new(),
     })
 }
