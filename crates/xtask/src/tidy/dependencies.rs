@@ -42,6 +42,8 @@ const PURE: &[&str] = &[
     "sha2",
     "slotmap",
     "smallvec",
+    // Compares in constant time.
+    "subtle",
     "thiserror",
     // Events go nowhere until a hand subscribes to them.
     "tracing",
