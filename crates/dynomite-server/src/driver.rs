@@ -431,7 +431,12 @@ impl Driver {
         match self.connection(owner).map(|(_, connection)| connection) {
             Some(connection) if is_garbled && connection.party != Party::At(Port::Clients) => {
                 let peer = connection.socket.remote();
-                tracing::warn!(peer, %error, "cannot decrypt a peer's bytes: closing the connection");
+                let why = format!("cannot decrypt a peer's bytes: {error}");
+                if matches!(owner, Conn::Session(_)) {
+                    self.doors.complain(Port::Peers, &peer, &why);
+                } else {
+                    tracing::warn!(peer, "{why}");
+                }
             }
             _ => tracing::debug!(%error, "a connection broke"),
         }

@@ -21,7 +21,6 @@ use rustls::pki_types::ServerName;
 use rustls::{
     AlertDescription, CertificateError, ClientConnection, ServerConfig, ServerConnection,
 };
-use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
 use crate::access::{PeerKeys, common_name};
@@ -124,13 +123,9 @@ pub(crate) enum Offer {
     ToPeer(Option<PeerKeys>),
 }
 
-/// Answers the handshake that begins with the bytes `first`, when one of `turns` is free.
-pub(crate) async fn accept(
-    socket: Socket,
-    first: &[u8],
-    offer: Offer,
-    turns: &Semaphore,
-) -> HandshakeEnd {
+/// Answers the handshake that begins with the bytes `first`. Only the limit of sessions bounds how
+/// many run at once: with a lower limit, a few stalled handshakes would keep everybody out.
+pub(crate) async fn accept(socket: Socket, first: &[u8], offer: Offer) -> HandshakeEnd {
     let from = socket.remote();
     let failed = |why: String| HandshakeEnd::Failed { from, why };
     let socket = match AsyncSocket::new(socket) {
@@ -138,7 +133,6 @@ pub(crate) async fn accept(
         Err(error) => return failed(error.to_string()),
     };
     let handshake = async {
-        let _turn = turns.acquire().await;
         match offer {
             Offer::ToClient(config) => accept_tls(&socket, first, config).await,
             Offer::ToPeer(keys) => accept_peer(&socket, first, keys).await,

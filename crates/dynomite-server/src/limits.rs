@@ -27,11 +27,8 @@ pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long after the start clients wait for the engine to meet its store and its peers.
 pub(crate) const MEET_PEERS: Duration = Duration::from_secs(2);
 
-/// How long an incoming TLS handshake may take, waiting for its turn included.
+/// How long an incoming TLS handshake may take.
 pub(crate) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
-
-/// Handshakes at a time at each port; beyond, they wait for their turn.
-pub(crate) const MAX_HANDSHAKES: usize = 512;
 
 /// First wait before TLS is tried again beside a clear link.
 pub(crate) const TLS_RETRY_MIN: Duration = Duration::from_millis(500);

@@ -9,7 +9,6 @@ use bytes::BytesMut;
 use dynomite_engine::{Conn, SessionId, SessionKind};
 use dynomite_protocol::access::AccessFacts;
 use slotmap::SecondaryMap;
-use tokio::sync::Semaphore;
 use tokio::task::AbortHandle;
 
 use super::Driver;
@@ -18,7 +17,7 @@ use super::connections::ConnectionKey;
 use crate::access::{Access, AccessReport, DoorRules, Refusals};
 use crate::event::{DriverEvent, HandshakeEnd};
 use crate::handshake::{self, NO_TLS_ALERT, Offer, Port, QUESTION, TLS_BEGINS};
-use crate::limits::{COMPLAINT_INTERVAL, HANDSHAKE_TIMEOUT, MAX_HANDSHAKES, MOVE_TO_TLS};
+use crate::limits::{COMPLAINT_INTERVAL, HANDSHAKE_TIMEOUT, MOVE_TO_TLS};
 use crate::listen;
 use crate::socket::Socket;
 
@@ -36,9 +35,6 @@ pub(super) struct Doors {
     backlog: u32,
     /// Sessions whose sockets are with the background thread.
     handshakes: SecondaryMap<SessionId, AbortHandle>,
-    /// Apart, so that clients cannot keep peers out.
-    client_turns: Arc<Semaphore>,
-    peer_turns: Arc<Semaphore>,
     /// Clear connections that the rules forbid, and when they are ended.
     deadlines: BTreeSet<(Instant, ConnectionKey)>,
     /// When a refused client, and a refused peer, was last logged as a warning.
@@ -53,8 +49,6 @@ impl Doors {
             refusals: Refusals::default(),
             backlog,
             handshakes: SecondaryMap::new(),
-            client_turns: Arc::new(Semaphore::new(MAX_HANDSHAKES)),
-            peer_turns: Arc::new(Semaphore::new(MAX_HANDSHAKES)),
             deadlines: BTreeSet::new(),
             complained: [None; 2],
         }
@@ -93,7 +87,7 @@ impl Doors {
     }
 
     /// Logs a refusal. Anybody can cause one, so most are logged only for debugging.
-    fn complain(&mut self, port: Port, from: &str, why: &str) {
+    pub(super) fn complain(&mut self, port: Port, from: &str, why: &str) {
         let now = Instant::now();
         let last = &mut self.complained[port as usize];
         let who = match port {
@@ -232,12 +226,8 @@ impl Driver {
         let Some(socket) = self.connections.take(key) else {
             return self.end(Conn::Session(id));
         };
-        let turns = Arc::clone(match port {
-            Port::Clients => &self.doors.client_turns,
-            Port::Peers => &self.doors.peer_turns,
-        });
         let handshake = self.in_background(async move {
-            let end = handshake::accept(socket, &first, offer, &turns).await;
+            let end = handshake::accept(socket, &first, offer).await;
             DriverEvent::Handshake(id, port, end)
         });
         self.doors.handshakes.insert(id, handshake);

@@ -2,6 +2,7 @@
 
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
+use std::time::{Duration, Instant};
 
 use dynomite_protocol::access::{AccessFile, ClientTls};
 use rustls::version::TLS12;
@@ -41,9 +42,9 @@ fn one_port_goes_from_clear_to_both_to_tls_and_back() {
     let mut not_begun = Caller::tls(at, &ca, None);
 
     member.put(&serving(ca.issue("ring").for_clients(true)));
+    assert_eq!(not_begun.ask(&["GET", "k"]), "v");
     assert!(clear.is_closed());
     assert_eq!(secure.ask(&["GET", "k"]), "v");
-    assert_eq!(not_begun.ask(&["GET", "k"]), "v");
     let mut late = Caller::clear(at);
     let refused = late.ask(&["SET", "k", "in clear"]);
     assert!(
@@ -137,11 +138,15 @@ fn stalled_handshakes_delay_nobody_and_are_ended() {
         stream.write_all(first).unwrap();
         stream
     };
-    let mut stalled: Vec<TcpStream> = (0..50).map(|_| begin(&[0x16, 3, 1])).collect();
+    let began = Instant::now();
+    let mut stalled: Vec<TcpStream> = (0..520).map(|_| begin(&[0x16, 3, 1])).collect();
     stalled.push(begin(&[]));
     let mut served = Caller::tls(member.node.clients, &ca, None);
     assert_eq!(served.ask(&["PING"]), "+PONG");
-    assert_eq!(member.metric("clients "), Some(52));
+    let connected = member.metric("clients ");
+    // On a busy machine, the first handshakes may have been ended by now.
+    let is_late = began.elapsed() >= Duration::from_secs(9);
+    assert!(connected == Some(522) || is_late, "{connected:?}");
     for stream in &mut stalled {
         assert_eq!(stream.read(&mut [0]).unwrap(), 0);
     }
