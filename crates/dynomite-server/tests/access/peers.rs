@@ -64,9 +64,16 @@ fn under_load(callers: Vec<Caller>, steps: impl FnOnce()) {
             });
         }
         let _stop = Stop(stop);
+        let go_on = || {
+            let before = rounds.load(Ordering::Relaxed);
+            eventually("the load goes on", || {
+                rounds.load(Ordering::Relaxed) > before + 10
+            });
+        };
+        go_on();
         steps();
+        go_on();
     });
-    assert!(rounds.load(Ordering::Relaxed) > 10);
 }
 
 #[test]
@@ -81,9 +88,10 @@ fn a_ring_moves_to_required_tls_and_back_without_a_failed_request() {
         a.put(&of(&ca, false));
         b.put(&of(&ca, false));
         wait_for_links(&pair, "tls");
-        for member in &pair {
-            assert_eq!(member.facts().clear_peers, [""; 0]);
-        }
+        eventually("no clear link is left", || {
+            pair.iter()
+                .all(|member| member.facts().clear_peers.is_empty())
+        });
         for file in [of(&ca, true), of(&ca, false), AccessFile::default()] {
             a.put(&file);
             b.put(&file);
@@ -211,8 +219,12 @@ fn clear_links_get_time_to_move_when_tls_becomes_required() {
     wait_for_links(&pair, "clear");
     let callers = [a, b].map(|member| Caller::clear(member.node.clients));
     under_load(callers.into(), || {
-        a.put(&of(&ca, true));
-        b.put(&of(&ca, true));
+        let file = &of(&ca, true);
+        thread::scope(|scope| {
+            for member in &pair {
+                scope.spawn(move || member.put(file));
+            }
+        });
         wait_for_links(&pair, "tls");
     });
 }
@@ -270,9 +282,12 @@ fn only_an_answer_without_tls_leads_to_a_clear_link() {
     }
     let mut stream = next();
     assert!(first_bytes(&mut stream).starts_with("TLS?"));
-    let pong = b"   $2014$ 1 5 0 1 0 *1 d *7\r\n+PONG\r\n";
-    stream.write_all(pong).unwrap();
-    assert!(first_bytes(&mut next()).starts_with("   $2014$"));
+    // The engine asks again if the answer comes late.
+    eventually("the engine connects in clear", || {
+        let _ = stream.write_all(b"   $2014$ 1 5 0 1 0 *1 d *7\r\n+PONG\r\n");
+        let _answered = std::mem::replace(&mut stream, next());
+        first_bytes(&mut stream).starts_with("   $2014$")
+    });
 }
 
 #[test]

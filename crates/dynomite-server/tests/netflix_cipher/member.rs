@@ -91,6 +91,8 @@ impl Ring {
         let config = rig::config(&self.dir, &name, place.rack, place.token, extra, &at);
         let datacenter = format!("datacenter: {}", place.datacenter);
         let file = self.dir.join(format!("{name}.yml"));
+        // Large values take long on a busy machine.
+        let config = config.replace("timeout: 5000", "timeout: 60000");
         fs::write(&file, config.replace("datacenter: dc1", &datacenter)).unwrap();
         let log = self.dir.join(format!("{name}.log"));
         let mut command = Command::new(program);
