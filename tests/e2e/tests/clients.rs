@@ -249,7 +249,7 @@ print('well')
 
 /// A stopped node closes no connection, and redis-py 5 has no timeout by default.
 fn readme_example_leaves_a_stopped_node(ring: &TestRing, python: &Path) -> Result<()> {
-    const README_HOST: &str = "ring.default.svc";
+    const README_SECRET: &str = "/bindings/ring";
     const AFTERWARDS: &str = r#"
 import signal, sys
 print(ring.info("server")["run_id"], flush=True)
@@ -259,15 +259,18 @@ assert ring.set("greeting", "again") and ring.get("greeting") == b"again"
 "#;
     let readme = Path::new(&variable("DYNOMITE_E2E_ROOT")?).join("README.md");
     let readme = std::fs::read_to_string(readme)?;
-    let mut blocks = readme.split("```").filter(|it| it.contains(README_HOST));
+    let mut blocks = readme.split("```").filter(|it| it.contains(README_SECRET));
     let example = blocks
         .find_map(|block| block.strip_prefix("python"))
         .context("README.md has a Python example")?;
-    let host = format!("{}.{}.svc.cluster.local", ring.name, ring.namespace());
+    let secret = close_and_mount_secret(ring)?;
     let mut client = Command::new(variable("DYNOMITE_E2E_XTASK")?)
         .args(["cluster", "exec", "--"])
         .arg(python)
-        .args(["-c", &(example.replace(README_HOST, &host) + AFTERWARDS)])
+        .args([
+            "-c",
+            &(example.replace(README_SECRET, &secret) + AFTERWARDS),
+        ])
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .spawn()?;
@@ -294,4 +297,19 @@ assert ring.set("greeting", "again") and ring.get("greeting") == b"again"
         "the engine's end freed the client, not a timeout"
     );
     Ok(())
+}
+
+/// Closes the ring as the examples do, and returns a folder with its Secret for applications.
+fn close_and_mount_secret(ring: &TestRing) -> Result<String> {
+    ring.patch(&serde_json::json!({"spec": {"access": {"overlapSeconds": 0}, "tls": {}}}))?;
+    ring.wait_status(&["AllClosed"], dynomite_e2e::ring::READY_WITHIN)?;
+    let (cluster, name) = (TestCluster::from_env()?, format!("{}-app", ring.name));
+    let folder = format!("{}/{name}", env!("CARGO_TARGET_TMPDIR"));
+    std::fs::create_dir_all(&folder)?;
+    for entry in ["uri", "ca.crt"] {
+        let template = format!("-o=go-template={{{{index .data {entry:?} | base64decode}}}}");
+        let text = cluster.kubectl(&["get", "secret", &name, "-n", ring.namespace(), &template])?;
+        std::fs::write(format!("{folder}/{entry}"), text)?;
+    }
+    Ok(folder)
 }
