@@ -13,9 +13,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, bail};
 use clap::{Parser, Subcommand};
-use dynomite_e2e::Tally;
 use dynomite_e2e::client::{PATIENCE, connect};
 use dynomite_e2e::stop_flag::until_input_ends;
+use dynomite_e2e::{Tally, wait_for};
 use redis::{Connection, RedisResult};
 
 /// How many keys one pipeline carries.
@@ -320,7 +320,8 @@ fn write_on(
 }
 
 fn read_back(target: &str, keys: &[(String, u64)], tally: &mut Tally) -> Result<()> {
-    let mut connection = connect(target)?;
+    // The rules of a Service follow its endpoints a moment later.
+    let mut connection = wait_for(target, PATIENCE, || connect(target).map(Ok))?;
     for (key, written) in keys {
         let begin = Instant::now();
         let found: Option<u64> = loop {
