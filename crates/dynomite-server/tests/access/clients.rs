@@ -138,14 +138,14 @@ fn stalled_handshakes_delay_nobody_and_are_ended() {
         stream.write_all(first).unwrap();
         stream
     };
-    let began = Instant::now();
+    let start = Instant::now();
     let mut stalled: Vec<TcpStream> = (0..520).map(|_| begin(&[0x16, 3, 1])).collect();
     stalled.push(begin(&[]));
     let mut served = Caller::tls(member.node.clients, &ca, None);
     assert_eq!(served.ask(&["PING"]), "+PONG");
     let connected = member.metric("clients ");
     // On a busy machine, the first handshakes may have been ended by now.
-    let is_late = began.elapsed() >= Duration::from_secs(9);
+    let is_late = start.elapsed() >= Duration::from_secs(9);
     assert!(connected == Some(522) || is_late, "{connected:?}");
     for stream in &mut stalled {
         assert_eq!(stream.read(&mut [0]).unwrap(), 0);
