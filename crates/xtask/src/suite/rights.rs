@@ -41,10 +41,14 @@ fn used_by(event: &Value) -> Vec<String> {
         .collect()
 }
 
-/// The rights in a manifest whose rules have their lists on one line.
+/// The operator's rights in a manifest whose rules have their lists on one line.
 fn granted(manifest: &str) -> Rights {
     let (mut rights, mut resources) = (Rights::new(), Vec::new());
-    for line in manifest.lines().map(str::trim) {
+    // Aggregated roles are for people.
+    let documents = manifest
+        .split("\n---\n")
+        .filter(|it| !it.contains("/aggregate-to-"));
+    for line in documents.flat_map(str::lines).map(str::trim) {
         let list = |key: &str| Some(line.strip_prefix(key)?.strip_suffix(']')?.split(", "));
         if let Some(list) = list("resources: [") {
             resources = list.collect();
@@ -108,6 +112,10 @@ mod tests {
         let manifest = fs::read_to_string(workspace::root().join("deploy/operator.yaml")).unwrap();
         let mut used = granted(&manifest);
         assert!(used.contains("patch pods/resize") && check(&used).is_ok());
+        assert!(
+            !used.contains("delete dynomiteclusters"),
+            "a right of people is counted"
+        );
         used.remove("patch statefulsets");
         let error = check(&used).unwrap_err().to_string();
         assert!(error.contains(r#"["patch statefulsets"]"#), "{error}");
