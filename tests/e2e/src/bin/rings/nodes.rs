@@ -161,24 +161,15 @@ fn report(node: &Node) -> serde_json::Value {
     let serves = node.desired.as_ref().is_some_and(|desired| desired.serve);
     let racks = node.desired.as_ref().map(|desired| &desired.quorum_racks);
     json!({
-            "node": node.name, "podUid": node.pod_uid, "version": "1", "at": now,
-            "desired": node.desired.as_ref().map(|desired| DesiredMark {
-    access: Some(String::new()),
-                cluster_uid: desired.cluster.uid.clone(),
-                pod_uid: desired.node.pod_uid.clone(),
-                cluster_generation: desired.cluster_generation,
-                generation: desired.generation,
-                digest: desired.digest(),
-                quorum_racks: Some(desired.quorum_racks.clone()),
-                order: Some(desired.order),
-            }),
-            "phase": if serves { "Serving" } else { "Held" },
-            "since": "2026-01-01T00:00:00Z", "ready": serves,
-            "proof": {"kind": "Bootstrap", "since": "2026-01-01T00:00:00Z", "before": false},
-            "awaiting": (!serves).then_some("Serve"),
-            "engine": {"state": "NORMAL", "incarnation": node.pod_uid, "uptimeSeconds": 3600, "received": {},
-                "quorumRacks": racks, "access": {}},
-            "storeProcess": {"running": true, "starts": 1},
-            "engineProcess": {"running": true, "starts": 1},
-        })
+        "node": node.name, "podUid": node.pod_uid, "version": "1", "at": now,
+        "desired": node.desired.as_ref().map(DesiredMark::of),
+        "phase": if serves { "Serving" } else { "Held" },
+        "since": "2026-01-01T00:00:00Z", "ready": serves,
+        "proof": {"kind": "Bootstrap", "since": "2026-01-01T00:00:00Z", "before": false},
+        "awaiting": (!serves).then_some("Serve"),
+        "engine": {"state": "NORMAL", "incarnation": node.pod_uid, "uptimeSeconds": 3600, "received": {},
+            "quorumRacks": racks, "access": {}},
+        "storeProcess": {"running": true, "starts": 1},
+        "engineProcess": {"running": true, "starts": 1},
+    })
 }
