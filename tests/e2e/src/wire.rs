@@ -1,5 +1,6 @@
 //! Connections with and without TLS, for a program that runs in the cluster's network.
 
+use std::collections::BTreeMap;
 use std::io::{Read, Write};
 use std::net::{TcpStream, ToSocketAddrs as _};
 use std::sync::Arc;
@@ -28,6 +29,16 @@ pub trait Stream: Read + Write {}
 impl<T: Read + Write> Stream for T {}
 
 impl Dial {
+    /// The way that the entries of a Secret for applications describe.
+    pub fn by_secret(secret: &BTreeMap<String, String>) -> Self {
+        let host = &secret["host"];
+        Self {
+            address: format!("{host}:{}", secret["port"]),
+            tls: secret.get("ca.crt").map(|ca| (host.clone(), ca.clone())),
+            identity: None,
+        }
+    }
+
     /// Connects. Each step of the connection may take `patience`.
     pub fn connect(&self, patience: Duration) -> Result<Box<dyn Stream>> {
         let address = self.address.to_socket_addrs()?.next();

@@ -109,13 +109,7 @@ impl Application {
     fn write(&mut self, secret: &Path, key: &str, value: &str) -> Result<()> {
         let secret: BTreeMap<String, String> = serde_json::from_slice(&fs::read(secret)?)?;
         if secret != self.secret {
-            let dial = Dial {
-                address: format!("{}:{}", secret["host"], secret["port"]),
-                tls: secret
-                    .get("ca.crt")
-                    .map(|ca| (secret["host"].clone(), ca.clone())),
-                identity: None,
-            };
+            let dial = Dial::by_secret(&secret);
             self.connection = Some(BufReader::new(dial.connect(PATIENCE)?));
             if let Some(password) = secret.get("password") {
                 self.expect(&format!("AUTH {} {password}", secret["username"]), "+OK")?;

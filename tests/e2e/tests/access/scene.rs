@@ -134,13 +134,7 @@ impl Scene<'_> {
 
     /// The answers to Redis commands, from a client that knows this Secret for applications.
     pub fn ask_redis(&self, secret: &Entries, commands: &str) -> Result<String> {
-        let dial = Dial {
-            address: format!("{}:{}", secret["host"], secret["port"]),
-            tls: secret
-                .get("ca.crt")
-                .map(|ca| (secret["host"].clone(), ca.clone())),
-            identity: None,
-        };
+        let dial = Dial::by_secret(secret);
         let login = secret
             .get("password")
             .map(|password| format!("AUTH {} {password}\r\n", secret["username"]));
