@@ -9,11 +9,12 @@ mod comparison;
 mod cut;
 mod desired;
 mod desired_digest;
+mod object_storage;
 mod paths;
 mod report;
 mod rest_call;
+mod restore;
 mod snapshot;
-mod store_release;
 mod write_order;
 
 pub use access::{NetflixEncryption, NetflixScope, NodeAccess};
@@ -32,6 +33,10 @@ pub use dynomite_protocol::access::{AccessFacts, ClientTls, Hidden};
 pub use dynomite_protocol::config::{ConfigError, check_directive};
 pub use dynomite_protocol::order::{OrderFacts, OrderPosition, OrderRole};
 pub use dynomite_protocol::received::{Received, Source};
+pub use object_storage::{
+    BUCKET_REFUSALS, BackupPlace, BucketAction, BucketAnswer, BucketRequest, Credentials,
+    MAX_LISTED, MAX_SMALL_OBJECT, ObjectFacts, Provider, StoreCredentials, WebIdentity,
+};
 pub use paths::*;
 pub use report::{
     Account, Awaiting, DesiredMark, EngineFacts, EngineState, FINDING_ENGINE_CRASHING,
@@ -41,10 +46,8 @@ pub use report::{
     StoreMake, StoreRole, Unproven, WarmUpProgress, WarmUpStage,
 };
 pub use rest_call::{Call, CallAnswer, CallOutcome, MAX_CALLS, Wish};
-pub use snapshot::{
-    BUCKET_REFUSALS, BackupPlace, BucketAction, BucketAnswer, BucketRequest, Credentials,
-    MAX_LISTED, MAX_SMALL_OBJECT, ObjectFacts, Provider, RestoreGoal, RestoreOrder, RestorePart,
-    RestoreReport, RestoreState, SnapshotOrder, SnapshotReport, SnapshotSource, SnapshotState,
-    StoreCredentials, TokenRange, WebIdentity,
+pub use restore::{
+    RestoreGoal, RestoreOrder, RestorePart, RestoreReport, RestoreState, TokenRange,
 };
+pub use snapshot::{SnapshotOrder, SnapshotReport, SnapshotSource, SnapshotState};
 pub use write_order::DesiredOrder;

@@ -2,6 +2,7 @@
 
 use dynomite_protocol::order::OrderFacts;
 use dynomite_protocol::received::Received;
+use dynomite_protocol::store::{Release, Vendor};
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
@@ -412,6 +413,22 @@ pub enum StoreMake {
     Redis,
     /// Valkey.
     Valkey,
+}
+
+impl From<StoreMake> for Vendor {
+    fn from(make: StoreMake) -> Self {
+        match make {
+            StoreMake::Redis => Self::Redis,
+            StoreMake::Valkey => Self::Valkey,
+        }
+    }
+}
+
+impl StoreFacts {
+    /// Vendor and version of the store.
+    pub fn release(&self) -> Release {
+        Release::new(self.make.map(Vendor::from), &self.version)
+    }
 }
 
 /// The store's role in replication.

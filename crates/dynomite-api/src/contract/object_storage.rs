@@ -1,0 +1,319 @@
+//! Object storage: its location, its credentials, and the operations that a node runs there for
+//! the operator.
+
+use std::collections::BTreeMap;
+
+use jiff::Timestamp;
+use serde::{Deserialize, Serialize};
+
+use super::RestorePart;
+
+/// The location of backups, without any secret.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct BackupPlace {
+    /// The name of the store in `spec.backup.stores`.
+    pub store: String,
+    /// The provider of the storage.
+    pub provider: Provider,
+    /// The prefix of all keys, without a slash at either end; may be empty.
+    #[serde(default)]
+    pub prefix: String,
+    /// The [`StoreCredentials::id`] with which it is opened; empty when the pod's
+    /// own identity, or no identity, opens it.
+    #[serde(default)]
+    pub credentials: String,
+    /// The URL of the HTTP proxy in front of the storage. Its login is in
+    /// [`StoreCredentials::entries`]. Needs [`BackupPlace::FEATURE_PROXY`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub proxy: Option<String>,
+}
+
+impl BackupPlace {
+    /// In [`NodeReport::features`](super::NodeReport::features): the sidecar uses the proxy.
+    pub const FEATURE_PROXY: &str = "BucketProxy";
+}
+
+/// A provider of object storage.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", rename_all_fields = "camelCase")]
+pub enum Provider {
+    /// Amazon S3, or a compatible service.
+    S3 {
+        /// The bucket.
+        bucket: String,
+        /// Its region; that of the pod's environment when absent, else `us-east-1`.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        region: Option<String>,
+        /// The URL of a service other than Amazon's.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        endpoint: Option<String>,
+        /// Whether the bucket stands in the path of a URL instead of its host.
+        #[serde(default)]
+        path_style: bool,
+        /// The role to assume, instead of the identity from the environment.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        identity: Option<WebIdentity>,
+    },
+    /// Google Cloud Storage.
+    Google {
+        /// The bucket.
+        bucket: String,
+        /// The URL of a service other than Google's.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        endpoint: Option<String>,
+    },
+    /// Azure Blob Storage.
+    Azure {
+        /// The storage account.
+        account: String,
+        /// The container.
+        container: String,
+        /// The URL of a service other than Azure's.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        endpoint: Option<String>,
+    },
+    /// A directory of a volume that every node mounts.
+    Local {
+        /// Where the pods see it.
+        path: String,
+        /// The volume that contains the directory. Missing directories of `path` below it are
+        /// created; if absent, none are.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        volume: Option<String>,
+    },
+}
+
+/// A role that a pod takes with a token of its `ServiceAccount`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct WebIdentity {
+    /// The role.
+    pub role_arn: String,
+    /// The URL of the token service; Amazon's for the region when absent.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sts_endpoint: Option<String>,
+    /// Where the pods see the token, which is replaced before it expires.
+    pub token_file: String,
+}
+
+/// `PUT` to [`PATH_CREDENTIALS`](super::PATH_CREDENTIALS): the credentials of the stores, which the
+/// operator reads from Secrets. A node keeps them in memory only.
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Credentials {
+    /// By the name of the store.
+    pub stores: BTreeMap<String, StoreCredentials>,
+    /// Keys of encryption by their id, 32 bytes each, Base64.
+    #[serde(default)]
+    pub encryption_keys: BTreeMap<String, String>,
+}
+
+/// The credentials of one store.
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct StoreCredentials {
+    /// A digest that changes with the content but reveals nothing of it.
+    pub id: String,
+    /// The entries of the Secret, by their keys.
+    pub entries: BTreeMap<String, String>,
+}
+
+impl StoreCredentials {
+    /// The entry with the proxy's user. No key of a Secret has a slash, so it hides no other entry.
+    pub const PROXY_USERNAME: &str = "proxy/username";
+    /// The entry with the proxy's password.
+    pub const PROXY_PASSWORD: &str = "proxy/password";
+}
+
+// Not derived, because `Debug` output ends up in logs.
+impl std::fmt::Debug for Credentials {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let keys: Vec<&String> = self.encryption_keys.keys().collect();
+        f.debug_struct("Credentials")
+            .field("stores", &self.stores)
+            .field("encryption_keys", &keys)
+            .finish()
+    }
+}
+
+impl std::fmt::Debug for StoreCredentials {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let keys: Vec<&String> = self.entries.keys().collect();
+        f.debug_struct("StoreCredentials")
+            .field("id", &self.id)
+            .field("entries", &keys)
+            .finish()
+    }
+}
+
+/// `POST` to [`PATH_BUCKET`](super::PATH_BUCKET), by the operator: a small operation on object
+/// storage. A node runs it, because the nodes have the cloud identity.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct BucketRequest {
+    /// The storage.
+    pub place: BackupPlace,
+    /// The operation.
+    pub action: BucketAction,
+}
+
+/// An operation on object storage. Keys are whole keys, prefix included.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(
+    tag = "kind",
+    rename_all = "camelCase",
+    rename_all_fields = "camelCase"
+)]
+pub enum BucketAction {
+    /// List the objects under a prefix, after a key, at most [`MAX_LISTED`].
+    List {
+        /// The prefix, whole path segments.
+        under: String,
+        /// Where the last listing ended.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        after: Option<String>,
+    },
+    /// Read a small object, up to [`MAX_SMALL_OBJECT`].
+    Get {
+        /// Its key.
+        key: String,
+    },
+    /// Size and time of an object.
+    Head {
+        /// Its key.
+        key: String,
+    },
+    /// Write a small object; an object of that key is replaced.
+    Put {
+        /// Its key.
+        key: String,
+        /// Its content as text.
+        text: String,
+    },
+    /// Delete at most [`MAX_LISTED`] objects. A missing object is no error.
+    Delete {
+        /// Their keys.
+        keys: Vec<String>,
+    },
+    /// Delete objects for retention: a locked object does not stop the others, and
+    /// [`BucketAnswer::Expired`] says what stays. Needs [`BucketAction::FEATURE_EXPIRE`].
+    Expire {
+        /// Their keys, at most [`MAX_LISTED`].
+        keys: Vec<String>,
+    },
+    /// Read the header of an RDB file that has no manifest, and describe the file.
+    Inspect {
+        /// Its key.
+        key: String,
+    },
+    /// Load an object of a backup into this pod's scratch store, and compare the result with the
+    /// manifest's entry. Nodes of a ring never do this.
+    Load {
+        /// The pod that is to do it.
+        pod_uid: String,
+        /// The object, with its entry of the manifest.
+        part: Box<RestorePart>,
+        /// At most so many bytes per second are read from the place.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        bytes_per_second: Option<u64>,
+    },
+}
+
+impl BucketAction {
+    /// In [`NodeReport::features`](super::NodeReport::features): the sidecar knows `Expire`.
+    pub const FEATURE_EXPIRE: &str = "BucketExpire";
+}
+
+/// How many objects one [`BucketAction`] may name.
+pub const MAX_LISTED: usize = 1000;
+/// The largest object that [`BucketAction::Get`] and [`BucketAction::Put`] move, bytes.
+pub const MAX_SMALL_OBJECT: usize = 4 << 20;
+
+/// The reasons with which a storage rejects credentials that may soon be right: they are being
+/// rotated, or a person corrects them.
+pub const BUCKET_REFUSALS: [&str; 4] = [
+    "CredentialsInvalid",
+    "Forbidden",
+    "IdentityRefused",
+    "ProxyRefused",
+];
+
+/// The answer to a [`BucketRequest`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(
+    tag = "kind",
+    rename_all = "camelCase",
+    rename_all_fields = "camelCase"
+)]
+pub enum BucketAnswer {
+    /// Objects, by key.
+    Listed {
+        /// The objects.
+        objects: Vec<ObjectFacts>,
+        /// Whether more follow after the last.
+        more: bool,
+    },
+    /// The content, as text.
+    Text {
+        /// The content.
+        text: String,
+    },
+    /// Size and time.
+    Facts {
+        /// The object's facts.
+        object: ObjectFacts,
+    },
+    /// It is done.
+    Done,
+    /// The objects are deleted, except the locked ones.
+    Expired {
+        /// The keys that a lock, a hold or a retention policy of the bucket protects.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        locked: Vec<String>,
+        /// Whether the bucket keeps deleted objects as old versions, so that no space was freed.
+        #[serde(default)]
+        versions_kept: bool,
+    },
+    /// There is no such object.
+    Missing,
+    /// The header of an RDB file. The rest of the file was not read.
+    Inspected {
+        /// Its bytes.
+        bytes: u64,
+        /// Its format, as it stands in the file: `REDIS0009`.
+        rdb: String,
+        /// When its store began to save it, according to the header.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        saved_at: Option<Timestamp>,
+        /// Bytes of memory that its store used, according to the header.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        memory_bytes: Option<u64>,
+    },
+    /// A store has loaded the object, and the result matches the manifest.
+    Loaded {
+        /// Keys that the store had then.
+        keys: u64,
+    },
+    /// The operation failed.
+    Failed {
+        /// One word, `CamelCase`: `CredentialsMissing`, `Forbidden`, `NoSuchBucket`, `Unavailable`, ...
+        reason: String,
+        /// For people, with what they can do.
+        message: String,
+        /// Whether it may work later.
+        retry: bool,
+    },
+}
+
+/// An object in a place.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct ObjectFacts {
+    /// Its whole key.
+    pub key: String,
+    /// Bytes.
+    pub bytes: u64,
+    /// When it was written, by the clock of the storage.
+    pub modified: Timestamp,
+}
