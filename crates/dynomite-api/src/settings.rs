@@ -4,8 +4,6 @@
 //! An invalid setting keeps a new pod from starting. So the schema, the operator and the sidecar
 //! all check settings against these tables.
 
-use std::fmt;
-
 use crate::contract::Persistence;
 
 /// The longest value of a further setting, bytes.
@@ -173,9 +171,10 @@ const ENGINE_FREE: &[(&str, Kind)] = &[
 ];
 
 /// Why a setting is invalid, and what to change in the resource.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SettingError {
     /// The operator decides it.
+    #[error("{file} setting {key:?} belongs to the operator: remove it ({instead})")]
     Owned {
         /// The part of the spec it stands in: `dynomite` or `store`.
         file: &'static str,
@@ -185,6 +184,7 @@ pub enum SettingError {
         instead: &'static str,
     },
     /// The program would not start with it.
+    #[error("{file} setting {key:?} is unknown: remove it or correct its name")]
     Unknown {
         /// The part of the spec it stands in.
         file: &'static str,
@@ -192,6 +192,7 @@ pub enum SettingError {
         key: String,
     },
     /// Its value is of the wrong kind.
+    #[error("{file} setting {key:?} cannot be {value:?}: give {want}")]
     Value {
         /// The part of the spec it stands in.
         file: &'static str,
@@ -203,29 +204,6 @@ pub enum SettingError {
         want: &'static str,
     },
 }
-
-impl fmt::Display for SettingError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Owned { file, key, instead } => write!(
-                f,
-                "{file} setting {key:?} belongs to the operator: remove it ({instead})"
-            ),
-            Self::Unknown { file, key } => write!(
-                f,
-                "{file} setting {key:?} is unknown: remove it or correct its name"
-            ),
-            Self::Value {
-                file,
-                key,
-                value,
-                want,
-            } => write!(f, "{file} setting {key:?} cannot be {value:?}: give {want}"),
-        }
-    }
-}
-
-impl std::error::Error for SettingError {}
 
 /// The arguments of each line that a further setting becomes in the store's configuration. The
 /// store itself may still refuse them.

@@ -19,24 +19,12 @@ const SPACE: u64 = u32::MAX as u64;
 const OFFSET: u64 = 1_383_429_731;
 
 /// Why a text is not a token.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{text:?} is not a token: give a whole number from 0 to {}", u32::MAX)]
 pub struct TokenError {
     /// The text that was given.
     pub text: String,
 }
-
-impl fmt::Display for TokenError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            f,
-            "{:?} is not a token: give a whole number from 0 to {}",
-            self.text,
-            u32::MAX
-        )
-    }
-}
-
-impl std::error::Error for TokenError {}
 
 impl Token {
     /// The token of node `index` in a rack of `nodes`, spread evenly.

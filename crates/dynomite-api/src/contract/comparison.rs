@@ -1,11 +1,8 @@
 //! The comparison of a token's replicas, key by key: the operator's order, the requests between
 //! nodes, and the results.
 
-use std::fmt;
-
 use jiff::Timestamp;
-use serde::de::{self, Visitor};
-use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
 use super::Donor;
 
@@ -217,20 +214,9 @@ impl Serialize for Key {
 
 impl<'de> Deserialize<'de> for Key {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        struct Text;
-        impl Visitor<'_> for Text {
-            type Value = Key;
-
-            fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.write_str("characters up to U+00FF, one for each byte")
-            }
-
-            fn visit_str<E: de::Error>(self, text: &str) -> Result<Key, E> {
-                let bytes = text.chars().map(u8::try_from).collect::<Result<_, _>>();
-                bytes.map(Key).map_err(E::custom)
-            }
-        }
-        deserializer.deserialize_str(Text)
+        let text = String::deserialize(deserializer)?;
+        let bytes = text.chars().map(u8::try_from).collect::<Result<_, _>>();
+        bytes.map(Self).map_err(de::Error::custom)
     }
 }
 

@@ -75,14 +75,8 @@ pub fn set_condition(
     generation: Option<i64>,
     now: Timestamp,
 ) {
-    set_named(
-        conditions,
-        of.name(),
-        status,
-        (reason, message),
-        generation,
-        now,
-    );
+    let said = (reason, message);
+    set_named(conditions, of.name(), status, said, generation, now);
 }
 
 /// Sets a condition of any type, as [`set_condition`] does; `said` is its reason
@@ -129,14 +123,12 @@ pub fn set_outcome(
     said: (&str, &str),
     now: Timestamp,
 ) {
-    let (reason, message) = said;
-    let reason = if reason.is_empty() { "Going" } else { reason };
     for (of, is) in [
         (CONDITION_COMPLETED, completed),
         (CONDITION_FAILED, failed),
         (CONDITION_FINISHED, completed || failed),
     ] {
-        set_named(conditions, of, Some(is), (reason, message), None, now);
+        set_named(conditions, of, Some(is), or_going(said), None, now);
     }
 }
 
@@ -161,16 +153,13 @@ pub fn set_verified(
     said: (&str, &str),
     now: Timestamp,
 ) {
-    let (reason, message) = said;
-    let reason = if reason.is_empty() { "Going" } else { reason };
-    set_named(
-        conditions,
-        CONDITION_VERIFIED,
-        verified,
-        (reason, message),
-        None,
-        now,
-    );
+    let said = or_going(said);
+    set_named(conditions, CONDITION_VERIFIED, verified, said, None, now);
+}
+
+/// The API server refuses a condition with an empty reason.
+fn or_going<'a>((reason, message): (&'a str, &'a str)) -> (&'a str, &'a str) {
+    (if reason.is_empty() { "Going" } else { reason }, message)
 }
 
 #[cfg(test)]
