@@ -1047,12 +1047,12 @@ spec:
                 - Linkerd
                 type: string
               networkPolicy:
-                description: 'Who may reach the pods. Absent: the operator writes no NetworkPolicy.'
+                description: 'The sources that may reach the pods. Absent: the operator writes no NetworkPolicy.'
                 properties:
                   clientsFrom:
                     description: |-
-                      Who may reach ports 8102 and 8080. Absent: the pods of the cluster's namespace. An empty
-                      list lets in nobody.
+                      The clients that may reach ports 8102 and 8080. Absent: the pods of the cluster's namespace.
+                      An empty list lets in nobody.
                     items:
                       description: NetworkPolicyPeer describes a peer to allow traffic to/from. Only certain combinations of fields are allowed
                       properties:
@@ -1278,7 +1278,7 @@ spec:
                     description: Whether the operator writes the policy.
                     type: boolean
                   monitoringFrom:
-                    description: Who else may reach port 8080, such as Prometheus.
+                    description: Further sources that may reach port 8080, such as Prometheus.
                     items:
                       description: NetworkPolicyPeer describes a peer to allow traffic to/from. Only certain combinations of fields are allowed
                       properties:
@@ -3097,7 +3097,7 @@ spec:
             description: The observed state of the cluster, and the operator's next steps.
             properties:
               access:
-                description: What the ring demands of clients and peers. Absent for a ring that is open to all.
+                description: The ring's demands on clients and peers. Absent for a ring that is open to all.
                 properties:
                   certificateExpires:
                     description: When the certificate that clients see expires.

@@ -1,9 +1,9 @@
-//! Who may use a node: the part of its desired document that holds passwords' hashes and keys.
+//! Access to a node: the part of its desired document that holds passwords' hashes and keys.
 
 use dynomite_protocol::access::{ClientTls, Hidden};
 use serde::{Deserialize, Serialize};
 
-/// Who may use a node. The default is a node that is open to all.
+/// The users and keys of a node. The default is a node that is open to all.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct NodeAccess {

@@ -65,7 +65,7 @@ pub struct NodeDesired {
     /// Whether the writes of a token go through one leader. The report repeats this field.
     #[serde(default, skip_serializing_if = "super::DesiredOrder::is_classical")]
     pub order: super::DesiredOrder,
-    /// Who may use the node. Without this field the node keeps what it has, so that an older
+    /// The node's users and keys. Without this field the node keeps its access, so that an older
     /// operator does not open it. The report repeats its id.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub access: Option<super::NodeAccess>,

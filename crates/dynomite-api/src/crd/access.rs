@@ -1,4 +1,4 @@
-//! Who may use a ring: passwords, users, TLS and network policies.
+//! Access to a ring: passwords, users, TLS and network policies.
 
 use k8s_openapi::api::networking::v1::{NetworkPolicyEgressRule, NetworkPolicyPeer};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -108,11 +108,11 @@ pub struct TlsSpec {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum ClientTlsMode {
-    /// None does.
+    /// No client uses TLS.
     Disabled,
     /// Each client chooses.
     Optional,
-    /// All must.
+    /// Every client must use TLS.
     #[default]
     Required,
 }
@@ -121,9 +121,9 @@ pub enum ClientTlsMode {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum PeerTlsMode {
-    /// Those that can.
+    /// Peers use TLS if they can.
     Optional,
-    /// All must.
+    /// Every peer must use TLS.
     #[default]
     Required,
 }
@@ -175,8 +175,8 @@ pub struct NetworkPolicySettings {
     /// Whether the operator writes the policy.
     #[serde(default = "super::cluster::yes")]
     pub enabled: bool,
-    /// Who may reach ports 8102 and 8080. Absent: the pods of the cluster's namespace. An empty
-    /// list lets in nobody.
+    /// The clients that may reach ports 8102 and 8080. Absent: the pods of the cluster's namespace.
+    /// An empty list lets in nobody.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 32))]
     pub clients_from: Option<Vec<NetworkPolicyPeer>>,
@@ -184,7 +184,7 @@ pub struct NetworkPolicySettings {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 32))]
     pub peers_from: Vec<NetworkPolicyPeer>,
-    /// Who else may reach port 8080, such as Prometheus.
+    /// Further sources that may reach port 8080, such as Prometheus.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 32))]
     pub monitoring_from: Vec<NetworkPolicyPeer>,
@@ -211,7 +211,7 @@ pub struct BindingStatus {
     pub name: String,
 }
 
-/// What the nodes are told to demand. The condition `Closed` says whether they all do.
+/// The demands that the nodes are told to make. The condition `Closed` says whether they all do.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct AccessStatus {

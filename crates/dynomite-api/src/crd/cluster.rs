@@ -108,7 +108,7 @@ pub struct DynomiteClusterSpec {
     /// TLS. Absent: clients do not use it, and peers need not. A change restarts nothing.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tls: Option<TlsSpec>,
-    /// Who may reach the pods. Absent: the operator writes no NetworkPolicy.
+    /// The sources that may reach the pods. Absent: the operator writes no NetworkPolicy.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub network_policy: Option<NetworkPolicySettings>,
     /// The service mesh of the pods. They get the annotations that keep its proxy off the ports of

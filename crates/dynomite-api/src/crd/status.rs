@@ -30,7 +30,7 @@ pub struct DynomiteClusterStatus {
     /// The Secret with everything that an application needs to connect.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub binding: Option<super::BindingStatus>,
-    /// What the ring demands of clients and peers. Absent for a ring that is open to all.
+    /// The ring's demands on clients and peers. Absent for a ring that is open to all.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub access: Option<super::AccessStatus>,
     /// Since when the ring has served clients. While it is absent the ring is
