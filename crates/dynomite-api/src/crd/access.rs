@@ -173,7 +173,7 @@ pub struct NetflixSpec {
 #[serde(rename_all = "camelCase")]
 pub struct NetworkPolicySettings {
     /// Whether the operator writes the policy.
-    #[serde(default = "super::cluster::yes")]
+    #[serde(default = "super::dynomite_cluster::yes")]
     pub enabled: bool,
     /// The clients that may reach ports 8102 and 8080. Absent: the pods of the cluster's namespace.
     /// An empty list lets in nobody.

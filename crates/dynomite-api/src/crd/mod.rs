@@ -8,9 +8,9 @@
 mod access;
 mod backup;
 mod backup_spec;
-mod cluster;
 mod condition;
 mod definition;
+mod dynomite_cluster;
 mod quantities;
 mod recovery;
 mod refresh;
@@ -37,15 +37,15 @@ pub use backup_spec::{
     BackupStore, BackupVerify, BootstrapRestore, BootstrapSpec, GoogleStore, LocalStore,
     S3Identity, S3Store, StoreProxy,
 };
-pub use cluster::{
-    CompareSpec, ConsistencySpec, DynomiteCluster, DynomiteClusterSpec, EngineSpec, HealthSpec,
-    PodSpec, RackSpec, RemoteDatacenter, StoreSpec, WarmUpSpec, WriteOrder,
-};
 pub use condition::{
     CONDITION_COMPLETED, CONDITION_FAILED, CONDITION_FINISHED, CONDITION_VERIFIED, ConditionType,
     condition, missing_finished, set_condition, set_outcome, set_verified,
 };
 pub use definition::{definition, definitions};
+pub use dynomite_cluster::{
+    CompareSpec, ConsistencySpec, DynomiteCluster, DynomiteClusterSpec, EngineSpec, HealthSpec,
+    PodSpec, RackSpec, RemoteDatacenter, StoreSpec, WarmUpSpec, WriteOrder,
+};
 pub use recovery::{Afterwards, RecoverySpec};
 pub use refresh::{RefreshSpec, RefreshStatus};
 pub use restore::{
