@@ -34,7 +34,7 @@ impl Engine {
             }
             return match command.name {
                 "exec" => Some(write::error_reply(ABORTED)),
-                "discard" => Some(write::status_reply("OK")),
+                "discard" => Some(write::OK),
                 "quit" | "reset" => None,
                 _ => Some(write::error_reply(NOT_EXECUTED)),
             };

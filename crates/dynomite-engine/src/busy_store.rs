@@ -77,9 +77,9 @@ impl Engine {
 
     /// Whether a request must overtake a running script.
     pub(crate) fn is_urgent(&self, command: &Command, request: &Request) -> bool {
-        let is = |word: &[u8]| request.arg(1).eq_ignore_ascii_case(word);
+        let is = |word| request.arg_is(1, word);
         matches!(command.name, "script" | "function")
-            && (is(b"kill") || is(b"stats") && self.busy_error().is_some())
+            && (is("kill") || is("stats") && self.busy_error().is_some())
     }
 
     pub(crate) fn ask_urgently(&mut self, leg: Leg, payload: &Bytes) -> Vote {

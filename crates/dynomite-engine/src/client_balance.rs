@@ -54,7 +54,7 @@ impl Engine {
         };
         let speaks = session.peer().map(|peer| peer.speaks);
         let is_ours = matches!(speaks, Some(PeerSpeaks::Numbers | PeerSpeaks::Source(_)));
-        if is_ours && request.arg(0).eq_ignore_ascii_case(b"ping") {
+        if is_ours && request.arg_is(0, "ping") {
             session.tell(Tag::Clients(count));
             session.tell(Tag::Missing(self.lacks.0));
             self.list(Conn::Session(id));

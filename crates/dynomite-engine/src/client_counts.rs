@@ -1,10 +1,9 @@
 //! The figures about clients in `INFO`. A store counts only the connections of its engine.
 
 use bytes::Bytes;
-use dynomite_protocol::resp::write;
+use dynomite_protocol::resp::{reply, write};
 
 use crate::engine::Engine;
-use crate::order::string_of;
 use crate::pubsub::TopicKind;
 
 impl Engine {
@@ -23,7 +22,7 @@ impl Engine {
 
     /// An answer to `INFO` with this engine's figures in place of the store's.
     pub(crate) fn with_client_counts(&self, info: Bytes) -> Bytes {
-        let Some(text) = string_of(&info) else {
+        let Some(text) = reply::string(&info) else {
             return info;
         };
         let own = |line: &str| {

@@ -34,7 +34,7 @@ const HELLO_WITHOUT_LOGIN: &str = "NOAUTH HELLO must be called with the client a
     the client and select the RESP protocol version at the same time";
 
 fn ok() -> RequestPlan {
-    RequestPlan::Answer(Bytes::from_static(b"+OK\r\n"))
+    RequestPlan::Answer(write::OK)
 }
 
 fn error(text: &str) -> RequestPlan {
@@ -60,7 +60,7 @@ impl Engine {
     ) -> RequestPlan {
         match command.name {
             "echo" => RequestPlan::Answer(write::bulk_reply(request.arg(1))),
-            "quit" => RequestPlan::AnswerAndClose(Bytes::from_static(b"+OK\r\n")),
+            "quit" => RequestPlan::AnswerAndClose(write::OK),
             "select" => self.select(id, request),
             "module" if request.len() > 2 => error(&format!(
                 "ERR wrong number of arguments for '{}' command",
@@ -323,7 +323,7 @@ fn client_line(client: &ClientState) -> String {
 }
 
 fn config(command: &Command, request: &Request) -> RequestPlan {
-    let get = request.arg(1).eq_ignore_ascii_case(b"get") && request.len() > 2;
+    let get = request.arg_is(1, "get") && request.len() > 2;
     if !get {
         let word = String::from_utf8_lossy(request.arg(1)).to_ascii_uppercase();
         let word: String = word.chars().take(64).collect();
@@ -338,25 +338,12 @@ fn config(command: &Command, request: &Request) -> RequestPlan {
             _ => unknown_subcommand(command, request),
         };
     }
-    let wanted: Vec<Vec<u8>> = request
-        .args_from(2)
-        .map(<[u8]>::to_ascii_lowercase)
-        .collect();
-    let found: Vec<_> = CONFIG
-        .iter()
-        .filter(|(name, _)| {
-            wanted
-                .iter()
-                .any(|word| word == b"*" || word == name.as_bytes())
-        })
-        .collect();
-    let mut out = BytesMut::new();
-    write::array(&mut out, found.len() * 2);
-    for (name, value) in found {
-        write::bulk(&mut out, name.as_bytes());
-        write::bulk(&mut out, value.as_bytes());
-    }
-    RequestPlan::Answer(out.freeze())
+    let is_wanted =
+        |name| (2..request.len()).any(|at| request.arg_is(at, "*") || request.arg_is(at, name));
+    let found = CONFIG.iter().filter(|(name, _)| is_wanted(name));
+    RequestPlan::Answer(write::strings_reply(
+        found.flat_map(|(name, value)| [name, value]),
+    ))
 }
 
 fn usable() -> impl Iterator<Item = &'static Command> {
@@ -365,7 +352,7 @@ fn usable() -> impl Iterator<Item = &'static Command> {
 
 fn describe_commands(command: &Command, request: &Request) -> RequestPlan {
     let mut out = BytesMut::new();
-    if request.len() == 1 || request.len() == 2 && request.arg(1).eq_ignore_ascii_case(b"info") {
+    if request.len() == 1 || request.len() == 2 && request.arg_is(1, "info") {
         write::array(&mut out, usable().count());
         usable().for_each(|command| describe(&mut out, command));
         return RequestPlan::Answer(out.freeze());
@@ -376,10 +363,7 @@ fn describe_commands(command: &Command, request: &Request) -> RequestPlan {
             write::integer(&mut out, i64::try_from(usable().count()).unwrap_or(0));
         }
         b"docs" => write::array(&mut out, 0),
-        b"list" => {
-            write::array(&mut out, usable().count());
-            usable().for_each(|command| write::bulk(&mut out, command.name.as_bytes()));
-        }
+        b"list" => write::strings(&mut out, usable().map(|command| command.name)),
         b"info" => {
             write::array(&mut out, request.len() - 2);
             for name in request.args_from(2) {
@@ -396,19 +380,13 @@ fn describe_commands(command: &Command, request: &Request) -> RequestPlan {
 }
 
 fn keys_of_request(request: &Request) -> RequestPlan {
-    let inner: Vec<&[u8]> = request.args_from(2).collect();
-    let inner = Request::from_args(&inner);
+    let inner = request.copy_from(2);
     let keys =
         command::lookup(inner.arg(0)).and_then(|command| command::all_keys_of(command, &inner));
     let Some(keys) = keys else {
         return error("ERR The command has no key arguments");
     };
-    let mut out = BytesMut::new();
-    write::array(&mut out, keys.len());
-    for at in keys {
-        write::bulk(&mut out, inner.arg(at));
-    }
-    RequestPlan::Answer(out.freeze())
+    RequestPlan::Answer(write::strings_reply(keys.iter().map(|&at| inner.arg(at))))
 }
 
 /// Name, arity, flags, first key, last key, step: what clients of Redis 2.8 and later read.

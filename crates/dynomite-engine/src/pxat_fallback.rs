@@ -13,7 +13,7 @@ use crate::rewrite::parse_if_named;
 /// A `SET ... PXAT` as `SET ... PX`; `None` for every other request.
 pub(crate) fn without_pxat(payload: &Bytes, limits: &Limits, now: Now) -> Option<Bytes> {
     let request = parse_if_named(payload, &["set"], limits)?;
-    let option = (3..request.len()).find(|&at| request.arg(at).eq_ignore_ascii_case(b"pxat"))?;
+    let option = (3..request.len()).find(|&at| request.arg_is(at, "pxat"))?;
     let expires = u64::try_from(request.number(option + 1)?).ok()?;
     // The store refuses 0, and an expired write must still replace the old value.
     let left = expires.saturating_sub(now.unix_millis).max(1).to_string();

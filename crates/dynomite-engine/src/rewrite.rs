@@ -112,9 +112,13 @@ fn set_with_expiry(request: &Request, now: Now, unit: i64) -> Option<Request> {
 
 /// Replaces `EX n` or `PX n` among the options from argument `first` on.
 fn expiry_option(request: &Request, now: Now, first: usize) -> Option<Request> {
-    let option = |at: usize, word: &[u8]| request.arg(at).eq_ignore_ascii_case(word);
-    let position = (first..request.len()).find(|&at| option(at, b"ex") || option(at, b"px"))?;
-    let unit = if option(position, b"ex") { 1000 } else { 1 };
+    let is_option = |at: &usize| request.arg_is(*at, "ex") || request.arg_is(*at, "px");
+    let position = (first..request.len()).find(is_option)?;
+    let unit = if request.arg_is(position, "ex") {
+        1000
+    } else {
+        1
+    };
     let at = expiry(request, position + 1, now, unit)?;
     let mut args: Vec<&[u8]> = request.args_from(0).collect();
     args[position] = b"PXAT";
@@ -123,10 +127,7 @@ fn expiry_option(request: &Request, now: Now, first: usize) -> Option<Request> {
 }
 
 fn restore(request: &Request, now: Now) -> Option<Request> {
-    if request
-        .args_from(4)
-        .any(|arg| arg.eq_ignore_ascii_case(b"absttl"))
-    {
+    if (4..request.len()).any(|at| request.arg_is(at, "absttl")) {
         return None;
     }
     let at = expiry(request, 2, now, 1)?;
@@ -154,9 +155,7 @@ fn add_to_stream(request: &Request, now: Now, streams: &mut StreamClock) -> Opti
         return None;
     }
     let id = streams.next(now);
-    let mut args: Vec<&[u8]> = request.args_from(0).collect();
-    args[at] = id.as_bytes();
-    Some(Request::from_args(&args))
+    Some(request.with_arg(at, id.as_bytes()))
 }
 
 #[cfg(test)]

@@ -592,7 +592,7 @@ impl Engine {
     /// `SCRIPT`. Every engine caches the scripts it sees. The stores get them too, for engines that
     /// forward `EVALSHA`. A script is not data: a node that misses it misses no write.
     fn plan_everywhere(&mut self, command: &'static Command, request: &Request) -> Planned {
-        if request.arg(1).eq_ignore_ascii_case(b"exists") {
+        if request.arg_is(1, "exists") {
             if request.len() == 2 {
                 return Err(wrong_arity(command));
             }
@@ -661,8 +661,7 @@ fn is_digest(command: &Command) -> bool {
 /// Detects HTTP. A web page can make a browser send commands in a request body, so the connection
 /// must close before the body.
 fn is_http(request: &Request) -> bool {
-    let name = request.arg(0);
-    name.eq_ignore_ascii_case(b"post") || name.eq_ignore_ascii_case(b"host:")
+    request.arg_is(0, "post") || request.arg_is(0, "host:")
 }
 
 fn copies(command: &Command, reach: Reach, segments: &[usize]) -> SmallVec<[usize; 1]> {

@@ -42,8 +42,8 @@ impl Continuation {
         let [cursor, page] = &elements[..] else {
             return None;
         };
-        let digits = cursor.split(|&byte| byte == b'\n').nth(1)?;
-        let cursor: u64 = std::str::from_utf8(digits).ok()?.trim_end().parse().ok()?;
+        let digits = reply::string(cursor)?;
+        let cursor: u64 = std::str::from_utf8(&digits).ok()?.parse().ok()?;
         let cursor = match cursor {
             0 => self.next,
             _ => self.here | u64::from(u32::try_from(cursor).ok()?),
@@ -94,10 +94,7 @@ impl Engine {
             Scanned::Ring => self.next_in_rack(target).map(|_| place + 1),
             Scanned::Key => None,
         };
-        let mut arguments: Vec<&[u8]> = request.args_from(0).collect();
-        let store_cursor = store_cursor.to_string();
-        arguments[at] = store_cursor.as_bytes();
-        let sent = Request::from_args(&arguments);
+        let sent = request.with_arg(at, store_cursor.to_string().as_bytes());
         if target != LinkId::STORE && !self.may_send(&sent) || places.len() as u64 > MAX_PLACE {
             return Err(not_for_netflix(command));
         }

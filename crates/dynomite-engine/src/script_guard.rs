@@ -116,9 +116,7 @@ pub(crate) fn guarded(request: &Request, tag: Option<HashTag>) -> Request {
     };
     let guard = filled(SCRIPT, tag);
     let text = [&script[..start], guard.as_bytes(), &script[start..]].concat();
-    let mut args: Vec<&[u8]> = request.args_from(0).collect();
-    args[1] = &text;
-    Request::from_args(&args)
+    request.with_arg(1, &text)
 }
 
 #[cfg(test)]

@@ -115,7 +115,7 @@ impl Scripts {
 
     /// Turns an `EVALSHA` into an `EVAL`, if the script is cached.
     pub(crate) fn spelled_out(&mut self, request: &Request) -> Option<Request> {
-        let name: &[u8] = if request.arg(0).eq_ignore_ascii_case(b"evalsha_ro") {
+        let name: &[u8] = if request.arg_is(0, "evalsha_ro") {
             b"EVAL_RO"
         } else {
             b"EVAL"

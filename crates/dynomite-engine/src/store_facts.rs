@@ -8,7 +8,6 @@ use dynomite_protocol::resp::{Request, reply, write};
 use crate::command::Command;
 use crate::error_text;
 use crate::job::Merge;
-use crate::order::string_of;
 use crate::routing::{JobPlan, store_only};
 
 /// Settings in which a ring differs from its store. A follower's store is a replica of its engine.
@@ -32,7 +31,7 @@ pub(crate) struct StoreFacts {
 
 /// Whether the store is asked, although the engine has an answer.
 pub(crate) fn is_for_store(command: &Command, request: &Request) -> bool {
-    let is = |word: &str| request.arg(1).eq_ignore_ascii_case(word.as_bytes());
+    let is = |word: &str| request.arg_is(1, word);
     match command.name {
         "config" => is("get") && request.len() > 2 || is("resetstat") || is("help"),
         "command" => is("docs") || is("help") || request.len() > 2,
@@ -44,7 +43,7 @@ pub(crate) fn plan(command: &Command, request: &Request, without_store: Bytes) -
     let mut plan = store_only(command, request);
     plan.parts[0].if_silent = Some(error_text::STORE_REFUSED);
     plan.merge = Merge::Facts(Box::new(StoreFacts {
-        are_settings: request.arg(1).eq_ignore_ascii_case(b"get"),
+        are_settings: request.arg_is(1, "get"),
         without_store,
     }));
     plan
@@ -69,7 +68,7 @@ impl StoreFacts {
 fn public_settings(answer: &Bytes) -> Bytes {
     let (mut pairs, mut count) = (BytesMut::new(), 0);
     for pair in reply::elements(answer).unwrap_or_default().chunks_exact(2) {
-        let name = string_of(&pair[0]).unwrap_or_default();
+        let name = reply::string(&pair[0]).unwrap_or_default();
         let name = String::from_utf8_lossy(&name).to_ascii_lowercase();
         if SECRET.iter().any(|part| name.contains(part)) {
             continue;

@@ -67,4 +67,16 @@ impl Limits {
         max_bytes: DEFAULT_MAX_REQUEST,
         max_args: MAX_ARGS,
     };
+
+    /// Only the parser's own bounds, for bytes that were checked before or that a store wrote.
+    pub const ANY_SIZE: Self = Self {
+        max_bytes: u32::MAX as usize,
+        max_args: u32::MAX as usize,
+    };
+
+    /// Limits for a replica's requests to its primary, which are short.
+    pub const REPLICA: Self = Self {
+        max_bytes: 4096,
+        max_args: 32,
+    };
 }

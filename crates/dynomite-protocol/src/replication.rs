@@ -36,12 +36,6 @@ pub const MAX_REPLICATION_ID: usize = 64;
 /// Bytes of the mark behind a snapshot that is sent without a length.
 pub const EOF_MARK: usize = 40;
 
-/// Limits for a replica's requests, which are short.
-const REQUESTS: Limits = Limits {
-    max_bytes: 4096,
-    max_args: 32,
-};
-
 /// Why the bytes of a connection cannot be parsed. The start of the stream is then unknown.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ReplicationError {
@@ -86,8 +80,8 @@ impl Requests {
         self.buffer.extend_from_slice(bytes);
         self.pending.extend_from_slice(bytes);
         let mut found = None;
-        while let Some(request) = self.parser.parse(&mut self.buffer, &REQUESTS)? {
-            if request.arg(0).eq_ignore_ascii_case(b"psync") {
+        while let Some(request) = self.parser.parse(&mut self.buffer, &Limits::REPLICA)? {
+            if request.arg_is(0, "psync") {
                 found = Some(psync(&request));
             }
             let original = self.take_parsed();
@@ -116,7 +110,7 @@ impl Requests {
 /// `None` when the request needs no change. A capability is renamed, not removed: the replica
 /// expects one reply for each request, and a donor ignores names that it does not know.
 fn without_unknown_capabilities(request: &Request) -> Option<Request> {
-    if !request.arg(0).eq_ignore_ascii_case(b"replconf") {
+    if !request.arg_is(0, "replconf") {
         return None;
     }
     let mut arguments: Vec<&[u8]> = request.args_from(0).collect();

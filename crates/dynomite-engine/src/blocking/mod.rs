@@ -129,11 +129,7 @@ impl Engine {
             session: id,
             sequence: self.sessions[id].newest(),
             token: self.settings.placement.token(&wanted.keys[0]),
-            // A copy, because a slice would keep the whole receive buffer alive.
-            request: (
-                command,
-                Request::from_args(&request.args_from(0).collect::<Vec<_>>()),
-            ),
+            request: (command, request.copy_from(0)),
             wanted,
             bytes,
             deadline: now.since_start.saturating_add(timeout),

@@ -7,7 +7,6 @@ use dynomite_protocol::resp::reply;
 
 use super::{Access, Class, Command, Keys, MAX_NAME, Refusal, lookup, row};
 use crate::limits::MAX_LEARNED_COMMANDS;
-use crate::order::string_of;
 
 /// Flags of commands that could disturb the shared connection, or whose keys have no fixed place.
 const UNSUITABLE: &[&str] = &["admin", "blocking", "movablekeys", "noscript", "pubsub"];
@@ -20,7 +19,7 @@ pub(crate) struct LearnedCommands {
 
 /// The name of an element of the answer to `COMMAND`, in lower case.
 pub(crate) fn name_of(description: &Bytes) -> Option<String> {
-    let name = string_of(reply::elements(description)?.first()?)?;
+    let name = reply::string(reply::elements(description)?.first()?)?;
     String::from_utf8(name.to_ascii_lowercase()).ok()
 }
 

@@ -178,7 +178,7 @@ impl Command {
     /// The command for this request: some subcommands of `FUNCTION` are writes, and any store
     /// answers `HELP`.
     pub fn for_request(&'static self, request: &Request) -> &'static Self {
-        let is = |word: &&str| request.arg(1).eq_ignore_ascii_case(word.as_bytes());
+        let is = |word: &&str| request.arg_is(1, word);
         if !self.subcommands.is_empty() && is(&"help") {
             return &table::HELP;
         }

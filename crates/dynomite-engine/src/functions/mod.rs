@@ -12,7 +12,6 @@ use crate::abilities::Ability;
 use crate::command::{Access, Command};
 use crate::engine::Engine;
 use crate::job::Merge;
-use crate::order::string_of;
 use crate::output::SessionId;
 use crate::routing::Planned;
 use crate::script_guard::{guarded_library, unguarded_library};
@@ -20,25 +19,15 @@ use crate::script_guard::{guarded_library, unguarded_library};
 const BAD_PAYLOAD: &str = "ERR payload version or checksum are wrong, or its libraries exceed \
     8 MiB: send them by FUNCTION LOAD";
 
-fn is(request: &Request, word: &str) -> bool {
-    request.arg(1).eq_ignore_ascii_case(word.as_bytes())
-}
-
-fn with_argument(request: &Request, at: usize, argument: &[u8]) -> Bytes {
-    let mut args: Vec<&[u8]> = request.args_from(0).collect();
-    args[at] = argument;
-    Request::from_args(&args).raw().clone()
-}
-
 /// The answer to `FUNCTION LIST` or `DUMP`, with the libraries as their clients sent them.
 pub(crate) fn without_guards(answer: &Bytes) -> Bytes {
-    if let Some(payload) = string_of(answer) {
+    if let Some(payload) = reply::string(answer) {
         let changed = dump::with_libraries(&payload, unguarded_library);
         return changed.map_or_else(|| answer.clone(), |payload| write::bulk_reply(&payload));
     }
     let mut out = BytesMut::with_capacity(answer.len());
     for piece in reply::pieces(answer) {
-        match string_of(&answer.slice_ref(piece)) {
+        match reply::string(&answer.slice_ref(piece)) {
             Some(text) => write::bulk(&mut out, &unguarded_library(&text)),
             None => out.extend_from_slice(piece),
         }
@@ -56,10 +45,10 @@ impl Engine {
         let segment = self.own_segment();
         self.check_decider(command.name, segment)?;
         if command.access == Access::Write {
-            let payload = self.libraries_to_send(request)?;
-            return self.plan_every_token(id, command, &payload, Ability::Functions);
+            let changed = self.libraries_to_send(request)?;
+            return self.plan_every_token(id, command, changed.raw(), Ability::Functions);
         }
-        if is(request, "kill") {
+        if request.arg_is(1, "kill") {
             self.check_ability(command.name, Ability::Functions)?;
             return Ok(self.plan_every_node(command, request));
         }
@@ -74,21 +63,21 @@ impl Engine {
     }
 
     /// A change of libraries in the form that stores get.
-    fn libraries_to_send(&self, request: &Request) -> Result<Bytes, Bytes> {
+    fn libraries_to_send(&self, request: &Request) -> Result<Request, Bytes> {
         let guard = |text: &[u8]| guarded_library(text, self.settings.placement.hash_tag);
         let last = request.len() - 1;
         if !self.is_spread() || last < 2 {
-            Ok(request.raw().clone())
-        } else if is(request, "load") {
-            Ok(with_argument(request, last, &guard(request.arg(last))))
-        } else if is(request, "restore") {
+            Ok(request.clone())
+        } else if request.arg_is(1, "load") {
+            Ok(request.with_arg(last, &guard(request.arg(last))))
+        } else if request.arg_is(1, "restore") {
             // Peers have the same limit. A request above it would cost their connection.
             let fits = |it: &Vec<u8>| it.len() <= self.settings.max_request_bytes;
             let payload = dump::with_libraries(request.arg(2), guard).filter(fits);
             let payload = payload.ok_or_else(|| write::error_reply(BAD_PAYLOAD))?;
-            Ok(with_argument(request, 2, &payload))
+            Ok(request.with_arg(2, &payload))
         } else {
-            Ok(request.raw().clone())
+            Ok(request.clone())
         }
     }
 }

@@ -8,12 +8,6 @@ use dynomite_protocol::resp::{Request, RequestParser};
 
 use crate::command;
 
-/// A store writes what it accepted, so only the parser's own bounds apply.
-pub(super) const ANY_SIZE: Limits = Limits {
-    max_bytes: u32::MAX as usize,
-    max_args: u32::MAX as usize,
-};
-
 /// A repair treats the libraries of functions as the value of this key.
 pub(super) const LIBRARIES: &[u8] = b"\0dynomite:libraries";
 
@@ -51,17 +45,13 @@ impl Unit {
 
 const FLUSHES: &[&str] = &["flushall", "flushdb"];
 
-pub(super) fn is(command: &Request, name: &str) -> bool {
-    command.arg(0).eq_ignore_ascii_case(name.as_bytes())
-}
-
 fn is_any(command: &Request, names: &[&str]) -> bool {
-    names.iter().any(|name| is(command, name))
+    names.iter().any(|name| command.arg_is(0, name))
 }
 
 fn commands(effects: &[u8]) -> impl Iterator<Item = Request> + use<> {
     let (mut parser, mut rest) = (RequestParser::default(), BytesMut::from(effects));
-    std::iter::from_fn(move || parser.parse(&mut rest, &ANY_SIZE).ok().flatten())
+    std::iter::from_fn(move || parser.parse(&mut rest, &Limits::ANY_SIZE).ok().flatten())
 }
 
 pub(super) fn units(effects: &[u8]) -> impl Iterator<Item = Unit> + use<> {
@@ -69,13 +59,13 @@ pub(super) fn units(effects: &[u8]) -> impl Iterator<Item = Unit> + use<> {
     std::iter::from_fn(move || {
         let mut unit = Unit::default();
         for command in commands.by_ref() {
-            let is_last =
-                is(&command, "exec") || unit.commands.is_empty() && !is(&command, "multi");
-            unit.unbounded |= is_any(&command, FLUSHES) || is(&command, "swapdb");
+            let is_last = command.arg_is(0, "exec")
+                || unit.commands.is_empty() && !command.arg_is(0, "multi");
+            unit.unbounded |= is_any(&command, FLUSHES) || command.arg_is(0, "swapdb");
             let keys = key_places(&command).into_iter();
             unit.keys
                 .extend(keys.map(|at| Bytes::copy_from_slice(command.arg(at))));
-            if is(&command, "function") {
+            if command.arg_is(0, "function") {
                 unit.keys.push(Bytes::from_static(LIBRARIES));
             }
             unit.commands.push(command);
@@ -102,16 +92,14 @@ fn key_places(effect: &Request) -> Vec<usize> {
 
 /// The place of an absolute expiry time in milliseconds. Stores write all their expiry times so.
 fn expiry_place(effect: &Request) -> Option<usize> {
-    let option = |from: usize, word: &str| {
-        (from..effect.len()).find(|&at| effect.arg(at).eq_ignore_ascii_case(word.as_bytes()))
-    };
+    let option = |from: usize, word: &str| (from..effect.len()).find(|&at| effect.arg_is(at, word));
     if is_any(effect, &["pexpireat", "hpexpireat"]) {
         Some(2)
-    } else if is(effect, "restore") {
+    } else if effect.arg_is(0, "restore") {
         option(4, "absttl").map(|_| 2)
-    } else if is(effect, "set") {
+    } else if effect.arg_is(0, "set") {
         option(3, "pxat").map(|at| at + 1)
-    } else if is(effect, "hsetex") {
+    } else if effect.arg_is(0, "hsetex") {
         let before_fields = |at: &usize| Some(*at) < option(2, "fields");
         option(2, "pxat").filter(before_fields).map(|at| at + 1)
     } else {
@@ -133,9 +121,7 @@ pub(super) fn shifted(effects: &Bytes, ahead_ms: i64) -> Bytes {
             continue;
         };
         let time = time.saturating_add(ahead_ms).max(1).to_string();
-        let mut args: Vec<&[u8]> = effect.args_from(0).collect();
-        args[at] = time.as_bytes();
-        out.extend_from_slice(Request::from_args(&args).raw());
+        out.extend_from_slice(effect.with_arg(at, time.as_bytes()).raw());
     }
     out.freeze()
 }

@@ -6,6 +6,7 @@
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use dynomite_protocol::dnode::{self, Header, Kind, Tag};
 use dynomite_protocol::order::{EntryId, OrderPosition, Term};
+use dynomite_protocol::resp::{reply, write};
 
 use super::log::Entry;
 use crate::output::Outgoing;
@@ -332,7 +333,7 @@ impl OrderMessage {
         let length = body.0.unsent;
         out.write(|out| {
             dnode::write_header(out, &header, length);
-            dynomite_protocol::resp::write::bulk_head(out, length);
+            write::bulk_head(out, length);
         });
         while let Some(piece) = body.0.pop() {
             out.push(&piece);
@@ -343,7 +344,7 @@ impl OrderMessage {
     /// Reads a whole RESP string. `Ok(None)` is a message of a later release.
     pub(crate) fn read(string: &Bytes) -> Result<Option<Self>, &'static str> {
         let invalid = "an invalid message of the order";
-        let mut body = string_of(string).ok_or(invalid)?;
+        let mut body = reply::string(string).ok_or(invalid)?;
         let from = &mut body;
         let message = match from.try_get_u8().map_err(|_| invalid)? {
             b'h' => Field::take(from).map(Self::Hello),
@@ -362,13 +363,6 @@ impl OrderMessage {
         };
         message.map(Some).ok_or(invalid)
     }
-}
-
-/// The content of a whole RESP string; `None` for any other reply.
-pub(crate) fn string_of(reply: &Bytes) -> Option<Bytes> {
-    let start = reply.iter().position(|&byte| byte == b'\n')? + 1;
-    let is_string = reply.first() == Some(&b'$') && start + 2 <= reply.len();
-    is_string.then(|| reply.slice(start..reply.len() - 2))
 }
 
 /// Appends one answer to the answers of an entry.

@@ -45,7 +45,7 @@ mod timing;
 mod wiring;
 
 pub(crate) use lanes::Lane;
-pub(crate) use message::{OrderMessage, string_of};
+pub(crate) use message::OrderMessage;
 pub(crate) use replica::Replica;
 pub(crate) use routes::Routes;
 pub(crate) use store::as_primary;

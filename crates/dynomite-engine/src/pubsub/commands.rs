@@ -267,11 +267,7 @@ impl Engine {
                 let names = topics(kind).map(|topic| &topic.name);
                 let is_wanted =
                     |name: &&Bytes| request.len() == 2 || glob::matches(request.arg(2), name);
-                let names: Vec<&Bytes> = names.filter(is_wanted).collect();
-                write::array(&mut out, names.len());
-                for name in names {
-                    write::bulk(&mut out, name);
-                }
+                write::strings(&mut out, names.filter(is_wanted));
             }
             (b"numsub", length) => {
                 write::array(&mut out, 2 * (length - 2));

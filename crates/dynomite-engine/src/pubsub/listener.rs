@@ -10,7 +10,6 @@ use dynomite_protocol::resp::{ReplyParser, Request, reply};
 use super::{Publication, Topic, TopicKind};
 use crate::limits::MAX_LINK_IN_FLIGHT;
 use crate::notice::Asker;
-use crate::order::string_of;
 use crate::output::{Attempt, LinkId, Output};
 use crate::wire::{Wire, WireEvent};
 
@@ -30,7 +29,7 @@ pub(super) struct Listener {
 
 fn publication(answer: &Bytes) -> Option<Publication> {
     let parts = reply::elements(answer)?;
-    let parts: Vec<Bytes> = parts.iter().map(string_of).collect::<Option<_>>()?;
+    let parts: Vec<Bytes> = parts.iter().map(reply::string).collect::<Option<_>>()?;
     let [word, name, .., payload] = &parts[..] else {
         return None;
     };

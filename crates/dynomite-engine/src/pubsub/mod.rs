@@ -164,11 +164,7 @@ impl Topics {
 
 /// The head of a message that no request has asked for: an array, or a push in RESP3.
 fn push_head(out: &mut BytesMut, length: usize, resp3: bool) {
-    let start = out.len();
-    write::array(out, length);
-    if resp3 {
-        out[start] = b'>';
-    }
+    write::aggregate(out, if resp3 { b'>' } else { b'*' }, length);
 }
 
 impl Engine {

@@ -107,7 +107,7 @@ impl Form {
             }),
             Self::MapOfPairs => {
                 let pairs = elements()?;
-                head(out, b'%', pairs.len());
+                write::aggregate(out, b'%', pairs.len());
                 for pair in &pairs {
                     let pair = reply::elements(pair).filter(|pair| pair.len() == 2)?;
                     write_plain(out, &pair[0]);
@@ -148,27 +148,20 @@ fn write_plain(out: &mut BytesMut, value: &Bytes) {
     }
 }
 
-/// Writes an aggregate's head under another type.
-fn head(out: &mut BytesMut, kind: u8, length: usize) {
-    let start = out.len();
-    write::array(out, length);
-    out[start] = kind;
-}
-
 fn sequence(
     out: &mut BytesMut,
     kind: u8,
     elements: &[Bytes],
     form_at: impl Fn(usize) -> &'static Form,
 ) {
-    head(out, kind, elements.len());
+    write::aggregate(out, kind, elements.len());
     for (at, element) in elements.iter().enumerate() {
         form_at(at).write(out, element);
     }
 }
 
 fn map(out: &mut BytesMut, elements: &[Bytes], form_of: impl Fn(&Bytes) -> &'static Form) {
-    head(out, b'%', elements.len() / 2);
+    write::aggregate(out, b'%', elements.len() / 2);
     for pair in elements.chunks_exact(2) {
         write_plain(out, &pair[0]);
         form_of(&pair[0]).write(out, &pair[1]);

@@ -75,7 +75,7 @@ impl Store {
                 .map_or_else(nil, |value| write::bulk_reply(value)),
             b"set" => {
                 self.data.insert(key, request.arg(2).to_vec());
-                write::status_reply("OK")
+                write::OK
             }
             b"incr" => {
                 let old = self.data.get(&key).map_or(Some(0), |value| {
@@ -97,7 +97,7 @@ impl Store {
                     self.data
                         .insert(request.arg(at).to_vec(), request.arg(at + 1).to_vec());
                 }
-                write::status_reply("OK")
+                write::OK
             }
             b"mget" => {
                 let mut out = BytesMut::new();
@@ -148,7 +148,7 @@ impl Store {
             }
             b"scan" => self.page(request.number(1).unwrap()),
             b"hscan" => self.page(request.number(2).unwrap()),
-            b"script" => write::status_reply("OK"),
+            b"script" => write::OK,
             // A script here is the name of a command for its first key.
             b"eval" => {
                 let name = request.arg(1).rsplit(|&byte| byte == b' ').next().unwrap();

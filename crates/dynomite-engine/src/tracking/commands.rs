@@ -19,10 +19,6 @@ const OTHER_MODE: &str = "ERR You can't switch BCAST mode on/off or OPTIN/OPTOUT
 const TOO_MANY_PREFIXES: &str =
     "ERR Dynomite: Too many prefixes for one client: use fewer, shorter prefixes";
 
-fn ok() -> Bytes {
-    write::status_reply("OK")
-}
-
 fn mode_of(bcast: bool, optin: bool, optout: bool) -> Result<TrackingMode, &'static str> {
     match (bcast, optin, optout) {
         (false, false, false) => Ok(TrackingMode::Reads),
@@ -123,11 +119,11 @@ impl Engine {
         id: SessionId,
         request: &Request,
     ) -> Result<RequestPlan, Bytes> {
-        if request.arg(2).eq_ignore_ascii_case(b"off") {
+        if request.arg_is(2, "off") {
             self.end_tracking(id);
-            return Ok(RequestPlan::Answer(ok()));
+            return Ok(RequestPlan::Answer(write::OK));
         }
-        if !request.arg(2).eq_ignore_ascii_case(b"on") {
+        if !request.arg_is(2, "on") {
             return Err(write::error_reply(SYNTAX));
         }
         let tracking = self
@@ -150,7 +146,7 @@ impl Engine {
         ) {
             (b"yes", TrackingMode::OptIn) | (b"no", TrackingMode::OptOut) => {
                 tracking.caching = true;
-                return ok();
+                return write::OK;
             }
             (b"yes", _) => {
                 "ERR CLIENT CACHING YES is only valid when tracking is enabled in OPTIN mode."
@@ -193,22 +189,14 @@ impl Engine {
         let resp3 = client.is_some_and(|client| client.resp3);
         let mut out = BytesMut::from(if resp3 { "%3\r\n" } else { "*6\r\n" });
         write::bulk(&mut out, b"flags");
-        let start = out.len();
-        write::array(&mut out, flags.len());
-        if resp3 {
-            out[start] = b'~';
-        }
+        write::aggregate(&mut out, if resp3 { b'~' } else { b'*' }, flags.len());
         for flag in flags {
             write::bulk(&mut out, flag.as_bytes());
         }
         write::bulk(&mut out, b"redirect");
         write::integer(&mut out, self.redirection(id));
         write::bulk(&mut out, b"prefixes");
-        let prefixes = tracking.map_or(&[][..], |it| &it.prefixes);
-        write::array(&mut out, prefixes.len());
-        for prefix in prefixes {
-            write::bulk(&mut out, prefix);
-        }
+        write::strings(&mut out, tracking.iter().flat_map(|it| &it.prefixes));
         out.freeze()
     }
 }

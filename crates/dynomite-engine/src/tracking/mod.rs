@@ -109,10 +109,7 @@ fn invalidation(keys: &[Bytes], resp3: bool) -> Bytes {
     match (keys.len(), resp3) {
         (0, true) => out.extend_from_slice(b"_\r\n"),
         (0, false) => out.extend_from_slice(b"$-1\r\n"),
-        (count, _) => write::array(&mut out, count),
-    }
-    for key in keys {
-        write::bulk(&mut out, key);
+        _ => write::strings(&mut out, keys),
     }
     out.freeze()
 }
@@ -165,7 +162,7 @@ impl Engine {
             client.tracking = Some(Box::new(tracking));
         }
         if !self.tracker.clients.insert(id) || self.has_all_reports() {
-            return RequestPlan::Answer(write::status_reply("OK"));
+            return RequestPlan::Answer(write::OK);
         }
         let waiting = (
             self.sessions[id].newest(),
@@ -179,7 +176,7 @@ impl Engine {
     fn confirm_tracking(&mut self, until: Duration) {
         let starting = self.tracker.starting.extract_if(.., |_, it| it.1 <= until);
         for (id, (sequence, _)) in starting.collect::<Vec<_>>() {
-            self.answer(id, sequence, write::status_reply("OK"));
+            self.answer(id, sequence, write::OK);
         }
     }
 

@@ -21,12 +21,6 @@ const HEAD: &[u8] = b"*5\r\n$10\r\ndyno_block\r\n";
 pub(super) static READS: Command = command::row(NAME, 5, Access::Read, Class::Store);
 pub(super) static WRITES: Command = command::row(NAME, 5, Access::Write, Class::Store);
 
-/// The size of a block was checked when it arrived.
-pub(super) const ANY_SIZE: Limits = Limits {
-    max_bytes: u32::MAX as usize,
-    max_args: u32::MAX as usize,
-};
-
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Verb {
     /// Executes the requests between `MULTI` and `EXEC`.
@@ -93,7 +87,11 @@ impl Block {
 
     /// A block, and its content. `None` if it could disturb a store's connection.
     pub(super) fn read(payload: &Bytes) -> Option<(Self, Content)> {
-        let parse = |bytes: &mut BytesMut| RequestParser::default().parse(bytes, &ANY_SIZE).ok()?;
+        let parse = |bytes: &mut BytesMut| {
+            RequestParser::default()
+                .parse(bytes, &Limits::ANY_SIZE)
+                .ok()?
+        };
         let whole = parse(&mut BytesMut::from(&payload[..]))?;
         let mut verbs = [Verb::Exec, Verb::Watch, Verb::Unwatch].into_iter();
         let verb = verbs.find(|verb| verb.word() == whole.arg(1))?;

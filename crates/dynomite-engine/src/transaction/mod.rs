@@ -16,11 +16,9 @@ mod pipe;
 mod watches;
 
 use bytes::{Bytes, BytesMut};
+use dynomite_protocol::limits::Limits;
 use dynomite_protocol::resp::{Request, RequestParser, reply, write};
 use dynomite_protocol::token::Token;
-
-pub(crate) use block::{command_of_block, is_block};
-pub(crate) use pipe::StorePipe;
 
 use self::block::{Block, Verb};
 use crate::abilities::Ability;
@@ -36,6 +34,9 @@ use crate::resp3::{self, Shape};
 use crate::ring_info;
 use crate::routing::RequestPlan;
 use crate::tracking::read_keys;
+
+pub(crate) use block::{command_of_block, is_block};
+pub(crate) use pipe::StorePipe;
 
 const ABORTED: &str = "EXECABORT Transaction discarded because of previous errors.";
 const WATCH_REFUSED: &str =
@@ -128,9 +129,9 @@ fn not_in_transaction(command: &Command) -> Bytes {
 
 /// Whether a command changes what the connection sends, which must not happen within the answer to `EXEC`.
 fn changes_answers(command: &Command, request: &Request) -> bool {
-    let is = |word: &[u8]| request.arg(1).eq_ignore_ascii_case(word);
+    let is = |word| request.arg_is(1, word);
     match command.name {
-        "client" => is(b"reply") || is(b"tracking"),
+        "client" => is("reply") || is("tracking"),
         name => name == "hello" || name.ends_with("subscribe"),
     }
 }
@@ -192,7 +193,7 @@ impl Engine {
                 _ => None,
             });
         let (mut parser, mut rest) = (RequestParser::default(), queued.requests.clone());
-        let for_store = std::iter::from_fn(|| parser.parse(&mut rest, &block::ANY_SIZE).ok()?);
+        let for_store = std::iter::from_fn(|| parser.parse(&mut rest, &Limits::ANY_SIZE).ok()?);
         own.chain(for_store).collect()
     }
 
@@ -357,9 +358,7 @@ impl Engine {
                 return Err(not_in_transaction(command));
             }
             Class::Own | Class::Transaction | Class::PubSub => {
-                // A copy, because a slice would keep the whole receive buffer alive.
-                let args: Vec<&[u8]> = request.args_from(0).collect();
-                Source::Engine(command, Request::from_args(&args))
+                Source::Engine(command, request.copy_from(0))
             }
             Class::Store if command.name == "info" && self.is_spread() => {
                 Source::StoreWithoutCounts

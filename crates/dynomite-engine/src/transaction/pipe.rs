@@ -159,7 +159,7 @@ impl StorePipe {
             }
         } else if block.verb == Verb::Unwatch {
             self.watches.end(&block.watch);
-            self.substitute(write::status_reply("OK"), out);
+            self.substitute(write::OK, out);
         } else {
             self.detour = Some(Detour::Due(block, content));
             self.begin_detour(out);

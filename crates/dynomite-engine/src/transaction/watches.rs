@@ -186,7 +186,7 @@ impl Watches {
                 Some(place) => place,
                 None if block.count == 1 => self.take_connection(),
                 // The earlier keys are lost, so `EXEC` will fail.
-                None => return Some(write::status_reply("OK")),
+                None => return Some(write::OK),
             };
             self.connections[place].watch = Some((block.watch.clone(), block.count));
             self.by_name.insert(block.watch.clone(), place);

@@ -9,30 +9,13 @@ use crate::engine::Engine;
 use crate::output::SessionId;
 use crate::routing::{shown, wrong_arity};
 
-fn strings<T: AsRef<[u8]>>(out: &mut BytesMut, strings: impl IntoIterator<Item = T>) {
-    let strings: Vec<T> = strings.into_iter().collect();
-    write::array(out, strings.len());
-    for string in strings {
-        write::bulk(out, string.as_ref());
-    }
-}
-
-fn list<T: AsRef<[u8]>>(elements: impl IntoIterator<Item = T>) -> Bytes {
-    let mut out = BytesMut::new();
-    strings(&mut out, elements);
-    out.freeze()
-}
-
 fn commands_in(category: &[u8]) -> Bytes {
     let name = shown(category);
     let Some(category) = find_category(&name) else {
         return write::error_reply(&format!("ERR Unknown category '{name}'"));
     };
-    list(
-        AclCommand::all()
-            .filter(|it| it.is_in(category))
-            .map(|it| it.name),
-    )
+    let commands = AclCommand::all().filter(|it| it.is_in(category));
+    write::strings_reply(commands.map(|it| it.name))
 }
 
 /// Six elements: three names, each with its rules.
@@ -53,9 +36,9 @@ fn describe_user(user: &User) -> Bytes {
     write::bulk(&mut out, b"flags");
     let state = if user.is_on() { "on" } else { "off" };
     let nopass = user.takes_any_password().then_some("nopass");
-    strings(&mut out, std::iter::once(state).chain(nopass));
+    write::strings(&mut out, std::iter::once(state).chain(nopass));
     write::bulk(&mut out, b"passwords");
-    strings(&mut out, &user.passwords);
+    write::strings(&mut out, &user.passwords);
     let selectors: Vec<&Selector> = user.selectors().collect();
     describe_selector(&mut out, selectors[0]);
     write::bulk(&mut out, b"selectors");
@@ -76,10 +59,10 @@ impl Engine {
                 let name = self.client_mut(id).map(|client| client.login.name());
                 write::bulk_reply(name.unwrap_or_default().as_bytes())
             }
-            ("cat", 2) => list(CATEGORIES),
+            ("cat", 2) => write::strings_reply(CATEGORIES),
             ("cat", 3) => commands_in(request.arg(2)),
-            ("users", 2) => list(users.map(|user| &user.name)),
-            ("list", 2) => list(users.map(User::to_string)),
+            ("users", 2) => write::strings_reply(users.map(|user| &user.name)),
+            ("list", 2) => write::strings_reply(users.map(User::to_string)),
             ("getuser", 3) => match self.users.by_name.get(request.arg(2)) {
                 Some(account) => describe_user(&account.user),
                 None => Bytes::from_static(b"$-1\r\n"),
@@ -104,14 +87,14 @@ impl Engine {
         let Some(command) = self.learned.find(request.arg(3)) else {
             return not_found("Command", 3);
         };
-        let tried = Request::from_args(&request.args_from(3).collect::<Vec<_>>());
+        let tried = request.copy_from(3);
         let command = command.for_request(&tried);
         if !command.accepts(tried.len()) {
             return wrong_arity(command);
         }
         match denial(&account.user, command, &tried) {
             Some(denial) => write::bulk_reply(denial.explain(&account.user).as_bytes()),
-            None => write::status_reply("OK"),
+            None => write::OK,
         }
     }
 }

@@ -140,7 +140,7 @@ impl Engine {
             3 => self.log_in(id, request.arg(1), request.arg(2)),
             _ => Err(write::error_reply("ERR syntax error")),
         };
-        result.err().unwrap_or_else(|| write::status_reply("OK"))
+        result.err().unwrap_or(write::OK)
     }
 
     /// After a wrong password the client stays what it was.

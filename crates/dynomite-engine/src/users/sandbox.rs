@@ -222,9 +222,7 @@ impl Engine {
         let sandbox = account.sandbox.get_or_init(|| sandbox_of(&account.user));
         let (first_line, code) = request.arg(1).split_at(first_line(request.arg(1)));
         let script = [first_line, sandbox.as_bytes(), code].concat();
-        let mut args: Vec<&[u8]> = request.args_from(0).collect();
-        args[1] = &script;
-        let request = Request::from_args(&args);
+        let request = request.with_arg(1, &script);
         // A request above the limit of a peer would cost its connection.
         if request.raw().len() > self.settings.max_request_bytes {
             return Err(write::error_reply(TOO_LARGE));

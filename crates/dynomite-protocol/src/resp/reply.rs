@@ -196,6 +196,13 @@ pub fn integer(reply: &[u8]) -> Option<i64> {
     line::number(reply.strip_prefix(b":")?.strip_suffix(b"\r\n")?)
 }
 
+/// The content of a whole RESP string; `None` for any other reply.
+pub fn string(reply: &Bytes) -> Option<Bytes> {
+    let start = reply.iter().position(|&byte| byte == b'\n')? + 1;
+    let is_string = reply.first() == Some(&b'$') && start + 2 <= reply.len();
+    is_string.then(|| reply.slice(start..reply.len() - 2))
+}
+
 /// The elements of an array reply, each as its own bytes; `None` when it is no array. The reply
 /// must be one that [`ReplyParser`] has found.
 pub fn elements(reply: &Bytes) -> Option<Vec<Bytes>> {

@@ -47,6 +47,20 @@ impl Request {
         }
     }
 
+    /// A copy with another argument at `index`.
+    #[must_use]
+    pub fn with_arg(&self, index: usize, arg: &[u8]) -> Self {
+        let mut args: Vec<&[u8]> = self.args_from(0).collect();
+        args[index] = arg;
+        Self::from_args(&args)
+    }
+
+    /// A copy of the arguments from `index` on. Unlike a clone, it keeps no receive buffer alive.
+    #[must_use]
+    pub fn copy_from(&self, index: usize) -> Self {
+        Self::from_args(&self.args_from(index).collect::<Vec<_>>())
+    }
+
     /// The request as RESP.
     pub fn raw(&self) -> &Bytes {
         &self.raw
@@ -70,6 +84,12 @@ impl Request {
             Some(span) => &self.raw[span.start as usize..][..span.length as usize],
             None => &[],
         }
+    }
+
+    /// Whether argument `index` is this word, in any case.
+    #[inline]
+    pub fn arg_is(&self, index: usize, word: &str) -> bool {
+        self.arg(index).eq_ignore_ascii_case(word.as_bytes())
     }
 
     /// All arguments from `index` on.

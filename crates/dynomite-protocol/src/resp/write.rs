@@ -2,6 +2,9 @@
 
 use bytes::{BufMut, Bytes, BytesMut};
 
+/// The reply `+OK`.
+pub const OK: Bytes = Bytes::from_static(b"+OK\r\n");
+
 fn header(out: &mut BytesMut, kind: u8, number: i64) {
     let mut digits = [0_u8; 20];
     let mut at = digits.len();
@@ -29,6 +32,27 @@ fn count(length: usize) -> i64 {
 /// Appends the head of an array of `length` elements.
 pub fn array(out: &mut BytesMut, length: usize) {
     header(out, b'*', count(length));
+}
+
+/// Appends the head of an aggregate of RESP3, such as `>` for a push or `%` for a map.
+pub fn aggregate(out: &mut BytesMut, kind: u8, length: usize) {
+    header(out, kind, count(length));
+}
+
+/// Appends an array of bulk strings.
+pub fn strings<T: AsRef<[u8]>>(out: &mut BytesMut, strings: impl IntoIterator<Item = T>) {
+    let strings: Vec<T> = strings.into_iter().collect();
+    array(out, strings.len());
+    for string in strings {
+        bulk(out, string.as_ref());
+    }
+}
+
+/// A reply that is an array of bulk strings.
+pub fn strings_reply<T: AsRef<[u8]>>(elements: impl IntoIterator<Item = T>) -> Bytes {
+    let mut out = BytesMut::new();
+    strings(&mut out, elements);
+    out.freeze()
 }
 
 /// Appends the head of a bulk string; its bytes and CR LF must follow.

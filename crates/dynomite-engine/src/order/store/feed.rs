@@ -10,15 +10,9 @@ use dynomite_protocol::limits::Limits;
 use dynomite_protocol::resp::{Request, RequestParser};
 
 use super::stream::SELECT_ZERO;
-use crate::order::effects::is;
 use crate::output::{Conn, Output, SessionId};
 
 const ASK_OFFSET: &[u8] = b"*3\r\n$8\r\nREPLCONF\r\n$6\r\nGETACK\r\n$1\r\n*\r\n";
-/// A replica's requests are short.
-const REQUESTS: Limits = Limits {
-    max_bytes: 4096,
-    max_args: 32,
-};
 
 /// A connection to the feed address.
 #[derive(Debug, Default)]
@@ -101,7 +95,7 @@ impl Feed {
             .inbox
             .extend_from_slice(bytes);
         while let Some(caller) = self.callers.get_mut(&id) {
-            match caller.parser.parse(&mut caller.inbox, &REQUESTS) {
+            match caller.parser.parse(&mut caller.inbox, &Limits::REPLICA) {
                 Ok(Some(request)) => self.take(id, &request, out),
                 Ok(None) => return,
                 Err(_) => self.hang_up(id, out),
@@ -114,17 +108,17 @@ impl Feed {
             .number(2)
             .and_then(|number| u64::try_from(number).ok());
         if self.store == Some(id) {
-            if let Some(offset) = number.filter(|_| request.arg(1).eq_ignore_ascii_case(b"ack")) {
+            if let Some(offset) = number.filter(|_| request.arg_is(1, "ack")) {
                 self.confirmed(offset);
             }
-        } else if is(request, "psync") {
+        } else if request.arg_is(0, "psync") {
             if let Some(caller) = self.callers.get_mut(&id) {
                 let executed = number.unwrap_or(0).saturating_sub(1);
                 caller.asked = Some((Bytes::copy_from_slice(request.arg(1)), executed));
             }
             self.answer_psync(id, out);
         } else {
-            let reply = if is(request, "ping") {
+            let reply = if request.arg_is(0, "ping") {
                 "+PONG\r\n"
             } else {
                 "+OK\r\n"

@@ -1,9 +1,7 @@
 //! The store's answer to `INFO`.
 
 use bytes::Bytes;
-use dynomite_protocol::resp::write;
-
-use crate::order::message::string_of;
+use dynomite_protocol::resp::{reply, write};
 
 pub(super) struct StoreInfo(String);
 
@@ -46,11 +44,11 @@ impl StoreInfo {
 }
 
 /// A follower's `INFO` for a client. Clients that see a replica refuse to write to the node.
-pub(crate) fn as_primary(reply: &Bytes) -> Bytes {
-    let text = string_of(reply);
+pub(crate) fn as_primary(info: &Bytes) -> Bytes {
+    let text = reply::string(info);
     let text = text.as_deref().map(String::from_utf8_lossy);
     let Some(text) = text.filter(|text| text.contains("role:slave")) else {
-        return reply.clone();
+        return info.clone();
     };
     let of_replica = [
         "master_host",

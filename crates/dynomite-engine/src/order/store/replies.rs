@@ -12,7 +12,7 @@ use crate::error_text;
 use crate::input;
 use crate::limits::LARGE_ANSWER;
 use crate::now::Now;
-use crate::order::message::{put_answer, string_of};
+use crate::order::message::put_answer;
 use crate::order::timing::{ANSWER_BYTES, REPAIR_BYTES};
 
 pub(super) const BUFFER_LIMIT: &str = "client-output-buffer-limit";
@@ -144,7 +144,10 @@ impl OwnStore {
             Expected::Check { leads } => self.checked(&StoreInfo::new(answer), leads)?,
             Expected::Limit if !self.limit_is_raised => {
                 let pair = reply::elements(answer).unwrap_or_default();
-                self.usual_limit = pair.get(1).and_then(string_of).map(|it| it.to_vec().into());
+                self.usual_limit = pair
+                    .get(1)
+                    .and_then(reply::string)
+                    .map(|it| it.to_vec().into());
                 self.buffer_limit = self.usual_limit.as_deref().map_or(0, replica_limit);
             }
             Expected::Anything | Expected::Repeated | Expected::Success | Expected::Limit => {}
@@ -208,7 +211,7 @@ impl OwnStore {
             return;
         }
         let expiry = expiry.to_string();
-        let command = match string_of(dump) {
+        let command = match reply::string(dump) {
             Some(dump) => {
                 let words = [
                     &b"RESTORE"[..],
@@ -227,7 +230,7 @@ impl OwnStore {
 
     /// A store without functions answers with an error.
     fn note_libraries(&mut self, dump: &Bytes) {
-        if let Some(dump) = string_of(dump) {
+        if let Some(dump) = reply::string(dump) {
             let words = [&b"FUNCTION"[..], b"RESTORE", &dump, b"FLUSH"];
             self.dumped
                 .extend_from_slice(Request::from_args(&words).raw());

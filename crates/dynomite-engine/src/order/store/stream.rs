@@ -3,11 +3,11 @@
 use std::collections::VecDeque;
 
 use bytes::{Buf as _, Bytes, BytesMut};
+use dynomite_protocol::limits::Limits;
 use dynomite_protocol::resp::{Request, RequestParser};
 
 use crate::input;
 use crate::now::Now;
-use crate::order::effects::{ANY_SIZE, is};
 use crate::rewrite;
 
 /// Every entry begins and ends in database 0.
@@ -60,7 +60,7 @@ impl EffectStream {
         }
         loop {
             let before = self.inbox.len();
-            let parsed = self.parser.parse(&mut self.inbox, &ANY_SIZE);
+            let parsed = self.parser.parse(&mut self.inbox, &Limits::ANY_SIZE);
             self.offset += (before - self.inbox.len()) as u64;
             match parsed.map_err(|error| format!("the store's stream is invalid: {error}"))? {
                 Some(command) => self.take(now, command, marker),
@@ -74,18 +74,18 @@ impl EffectStream {
     }
 
     fn take(&mut self, now: Now, command: Request, marker: &Request) {
-        if is(&command, "publish") && command.arg(1) == marker.arg(1) {
+        if command.arg_is(0, "publish") && command.arg(1) == marker.arg(1) {
             let effects = self.seal();
             self.marked.push_back(effects);
-        } else if is(&command, "select") {
+        } else if command.arg_is(0, "select") {
             let is_zero = command.arg(1) == b"0";
             if !is_zero || self.database.is_some() {
                 self.open.push(command.clone());
             }
             self.database = (!is_zero).then_some(command);
-        } else if !is(&command, "ping") && !is(&command, "replconf") {
+        } else if !command.arg_is(0, "ping") && !command.arg_is(0, "replconf") {
             self.in_transaction =
-                is(&command, "multi") || self.in_transaction && !is(&command, "exec");
+                command.arg_is(0, "multi") || self.in_transaction && !command.arg_is(0, "exec");
             let absolute = self
                 .has_relative_times
                 .then(|| rewrite::absolute_times(&command, now));

@@ -118,14 +118,14 @@ impl Store {
             b"SET" => {
                 let value = Value::Text(request.arg(2).to_vec());
                 self.data.insert(key, value);
-                write::status_reply("OK")
+                write::OK
             }
             b"MSET" | b"mset" => {
                 for at in (1..request.len()).step_by(2) {
                     let value = Value::Text(request.arg(at + 1).to_vec());
                     self.data.insert(request.arg(at).to_vec(), value);
                 }
-                write::status_reply("OK")
+                write::OK
             }
             b"DEL" => write::integer_reply(i64::from(self.data.remove(&key).is_some())),
             b"INCR" => {
