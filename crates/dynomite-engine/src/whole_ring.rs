@@ -24,15 +24,12 @@ impl Engine {
         if !self.topology_known {
             return Err(error_text::reply(error_text::STATE));
         }
-        let racks = self.topology.racks();
-        let own = &racks[self.topology.local_rack()];
+        let own = &self.topology.racks()[self.topology.local_rack()];
         if own.nodes.len() > 1 && !self.may_send(request) {
             return Err(not_for_netflix(command));
         }
         // If all racks have the same tokens, a replica in another rack can answer for a node.
-        let tokens = |rack: usize| racks[rack].nodes.iter().map(|(token, _)| *token);
-        let own_rack = self.topology.local_rack();
-        let are_alike = (0..racks.len()).all(|rack| tokens(rack).eq(tokens(own_rack)));
+        let are_alike = self.topology.has_equal_racks();
         let reach = Reach {
             level: Consistency::DcOne,
             client: None,

@@ -430,15 +430,17 @@ impl HeaderParser {
             if at > 0 {
                 self.skip(buffer, at)?;
             }
-            match header(buffer) {
-                Scan::Found(fields) => {
+            match fields(buffer) {
+                Ok(fields) => {
                     let header = read(&fields, &buffer[fields.data.clone()]);
                     buffer.advance(fields.length);
                     self.garbage = 0;
                     return Ok(Some(header));
                 }
-                Scan::Incomplete => return Ok(None),
-                Scan::Malformed => self.skip(buffer, MAGIC.len())?,
+                Err(Stop::End) if buffer.len() < MAX_PEER_HEADER + MAX_PEER_DATA => {
+                    return Ok(None);
+                }
+                Err(_) => self.skip(buffer, MAGIC.len())?,
             }
         }
     }
@@ -471,41 +473,22 @@ struct Fields {
     length: usize,
 }
 
-enum Scan {
-    Found(Fields),
-    Incomplete,
-    Malformed,
-}
-
-/// Reads a header that begins with the magic.
-fn header(bytes: &[u8]) -> Scan {
-    match fields(bytes) {
-        Ok(fields) => Scan::Found(fields),
-        Err(Stop::End) if bytes.len() < MAX_PEER_HEADER + MAX_PEER_DATA => Scan::Incomplete,
-        Err(_) => Scan::Malformed,
-    }
-}
-
 enum Stop {
     End,
     Wrong,
 }
 
+/// Reads a header that begins with the magic.
 fn fields(bytes: &[u8]) -> Result<Fields, Stop> {
     let mut cursor = Cursor {
         bytes,
         at: MAGIC.len(),
     };
-    cursor.expect(b' ')?;
-    let id = cursor.number()?;
-    cursor.expect(b' ')?;
-    let kind = cursor.number()?;
-    cursor.expect(b' ')?;
-    let flags = cursor.number()?;
-    cursor.expect(b' ')?;
-    cursor.number()?;
-    cursor.expect(b' ')?;
-    let same_dc = cursor.number()?;
+    let id = cursor.field()?;
+    let kind = cursor.field()?;
+    let flags = cursor.field()?;
+    let _version = cursor.field()?;
+    let same_dc = cursor.field()?;
     cursor.expect(b' ')?;
     cursor.expect(b'*')?;
     let data = usize::try_from(cursor.number()?).map_err(|_| Stop::Wrong)?;
@@ -548,17 +531,19 @@ impl Cursor<'_> {
         }
     }
 
+    /// Reads a blank and a number.
+    fn field(&mut self) -> Result<u64, Stop> {
+        self.expect(b' ')?;
+        self.number()
+    }
+
     /// Reads a number of at least one digit, once its end has arrived.
     fn number(&mut self) -> Result<u64, Stop> {
         let start = self.at;
         let mut value = 0_u64;
         while let Some(byte) = self.bytes.get(self.at) {
             if !byte.is_ascii_digit() {
-                return if self.at > start {
-                    Ok(value)
-                } else {
-                    Err(Stop::Wrong)
-                };
+                return (self.at > start).then_some(value).ok_or(Stop::Wrong);
             }
             value = value
                 .checked_mul(10)

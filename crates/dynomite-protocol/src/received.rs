@@ -173,17 +173,7 @@ impl Received {
 
     /// The entry of one coordinator, created if it is missing.
     pub fn source_mut(&mut self, incarnation: &str) -> &mut Source {
-        if !self.sources.contains_key(incarnation) {
-            self.sources
-                .insert(incarnation.to_owned(), Source::default());
-        }
-        // It is there now; the entry API would copy the name each time.
         self.sources.entry(incarnation.to_owned()).or_default()
-    }
-
-    /// Forgets coordinators for which `keep` says no.
-    pub fn retain(&mut self, mut keep: impl FnMut(&str, &Source) -> bool) {
-        self.sources.retain(|name, source| keep(name, source));
     }
 
     /// Counts the writes of one coordinator that `other` has and this node lacks. While the

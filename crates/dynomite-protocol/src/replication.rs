@@ -183,8 +183,9 @@ pub enum What {
     },
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 enum Phase {
+    #[default]
     Handshake,
     /// Bytes of an answer that is longer than a line, its end included.
     Bulk(u64),
@@ -196,22 +197,12 @@ enum Phase {
 }
 
 /// Splits a donor's bytes into pieces, however they arrive.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Replies {
     phase: Phase,
     asked: Option<Psync>,
     /// The replication id, and the replica's offset once it has applied every piece.
     at: Option<(String, u64)>,
-}
-
-impl Default for Replies {
-    fn default() -> Self {
-        Self {
-            phase: Phase::Handshake,
-            asked: None,
-            at: None,
-        }
-    }
 }
 
 impl Replies {

@@ -140,10 +140,16 @@ impl<N: Copy> Topology<N> {
         &self.datacenters[self.local_datacenter].racks
     }
 
+    /// Whether all racks of the local datacenter have the same tokens.
+    pub fn has_equal_racks(&self) -> bool {
+        let racks = self.racks();
+        let tokens = |rack: usize| racks[rack].nodes.iter().map(|(token, _)| *token);
+        (1..racks.len()).all(|rack| tokens(rack).eq(tokens(0)))
+    }
+
     /// The names of the local racks, in the order of [`Segment::local`].
     pub fn local_rack_names(&self) -> Vec<&str> {
-        let racks = &self.datacenters[self.local_datacenter].racks;
-        racks.iter().map(|rack| rack.name.as_str()).collect()
+        self.racks().iter().map(|rack| rack.name.as_str()).collect()
     }
 
     /// All datacenters with their racks and nodes.

@@ -74,8 +74,6 @@ impl Engine {
     }
 
     fn own_obstacle(&self) -> Option<&'static str> {
-        let racks = self.topology.racks();
-        let tokens = |rack: usize| racks[rack].nodes.iter().map(|(token, _)| *token);
         if self.replica.store.feed_at.is_none() {
             Some("the engine cannot listen for its store: see its log")
         } else if self.store_lacks_pxat {
@@ -84,8 +82,7 @@ impl Engine {
             Some("the engine does not know its peers yet")
         } else {
             // A rack that leaves loses its nodes one by one; that does not end the order.
-            let differ = !self.replica.holds_store()
-                && (1..racks.len()).any(|rack| !tokens(rack).eq(tokens(0)));
+            let differ = !self.replica.holds_store() && !self.topology.has_equal_racks();
             differ.then_some("the racks have different tokens")
         }
     }

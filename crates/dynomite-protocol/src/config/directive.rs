@@ -1,5 +1,8 @@
 //! One directive of the file, read strictly.
 
+use std::fmt::Display;
+use std::str::FromStr;
+
 use serde_yaml::Value;
 
 use super::parse::ConfigError;
@@ -43,7 +46,10 @@ impl Directive<'_> {
     }
 
     /// Unsigned decimal digits within the bounds.
-    pub(super) fn number(&self, min: u64, max: u64) -> Result<u64, ConfigError> {
+    pub(super) fn number<T>(&self, min: T, max: T) -> Result<T, ConfigError>
+    where
+        T: FromStr + Display + PartialOrd + Copy,
+    {
         let text = self.text()?;
         let digits = text.bytes().all(|byte| byte.is_ascii_digit());
         text.parse()

@@ -23,6 +23,13 @@ pub enum Endpoint {
     Unix(String),
 }
 
+/// An address that is not set yet.
+impl Default for Endpoint {
+    fn default() -> Self {
+        Self::Tcp(String::new(), 0)
+    }
+}
+
 impl std::fmt::Display for Endpoint {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {

@@ -8,7 +8,7 @@ use serde_yaml::Value;
 use super::directive::Directive;
 use super::{Config, Endpoint, SecureLinks, SeedProvider, StartState};
 use crate::consistency::Consistency;
-use crate::hash::{Hash, HashTag, Placement};
+use crate::hash::{HashTag, Placement};
 use crate::limits::{DEFAULT_MAX_REQUEST, MAX_CONFIG_FILE};
 use crate::seeds::{self, InvalidSeed, Seed};
 use crate::token::Token;
@@ -69,35 +69,30 @@ const WITHOUT_EFFECT: &[&str] = &[
 /// Keys that have an effect only with a `secure_server_option`.
 const ONLY_FOR_ENCRYPTION: &[&str] = &["mbuf_size", "pem_key_file"];
 
-const DEFAULT_MBUF_SIZE: usize = 16_384;
-
 /// The directives read so far; required keys may still be missing.
 struct Draft {
     listen: Option<Endpoint>,
     dyn_listen: Option<Endpoint>,
     server: Option<Endpoint>,
     token: Option<Token>,
-    hash: Hash,
-    hash_tag: Option<HashTag>,
+
     rest: Config,
 }
 
 impl Draft {
     fn new(pool_name: &str) -> Self {
-        let nowhere = Endpoint::Tcp(String::new(), 0);
         Self {
             listen: None,
             dyn_listen: None,
             server: None,
             token: None,
-            hash: Hash::default(),
-            hash_tag: None,
+
             rest: Config {
                 pool_name: pool_name.to_owned(),
-                listen: nowhere.clone(),
-                dyn_listen: nowhere.clone(),
+                listen: Endpoint::default(),
+                dyn_listen: Endpoint::default(),
                 stats_listen: Endpoint::Tcp("0.0.0.0".to_owned(), 22222),
-                server: nowhere,
+                server: Endpoint::default(),
                 token: Token(0),
                 datacenter: "localdc".to_owned(),
                 rack: "localrack".to_owned(),
@@ -111,7 +106,7 @@ impl Draft {
                 backlog: 512,
                 secure_links: SecureLinks::None,
                 pem_key_file: "conf/dynomite.pem".to_owned(),
-                mbuf_size: DEFAULT_MBUF_SIZE,
+                mbuf_size: 16_384,
                 start_state: StartState::Normal,
                 deterministic_writes: true,
                 netflix_peers: false,
@@ -137,35 +132,26 @@ impl Draft {
             "dyn_seeds" => config.seeds = seed_list(entry)?,
             "dyn_seed_provider" => config.seed_provider = provider(entry)?,
             "data_store" => data_store(entry)?,
-            "hash" => self.hash = parsed(entry)?,
-            "hash_tag" => self.hash_tag = Some(hash_tag(entry)?),
-            "timeout" => config.timeout = millis(entry, 1)?,
-            "gos_interval" => config.gos_interval = millis(entry, 1)?,
+            "hash" => config.placement.hash = parsed(entry)?,
+            "hash_tag" => config.placement.hash_tag = Some(hash_tag(entry)?),
+            "timeout" => config.timeout = millis(entry)?,
+            "gos_interval" => config.gos_interval = millis(entry)?,
             "read_consistency" => config.read_consistency = parsed(entry)?,
             "write_consistency" => config.write_consistency = parsed(entry)?,
-            "backlog" => {
-                config.backlog = u32::try_from(entry.number(1, 65_535)?).unwrap_or(512);
-            }
+            "backlog" => config.backlog = entry.number(1, 65_535)?,
             "secure_server_option" => config.secure_links = secure_links(entry)?,
             "pem_key_file" => config.pem_key_file = entry.text()?,
-            "mbuf_size" => {
-                let bytes = entry.number(512, 512_000)?;
-                config.mbuf_size = usize::try_from(bytes).unwrap_or(DEFAULT_MBUF_SIZE);
-            }
+            "mbuf_size" => config.mbuf_size = entry.number(512, 512_000)?,
             "enable_gossip" => switched_off(entry, "a broken gossip keeps nodes from serving")?,
             "read_repairs_enabled" => switched_off(entry, "read repairs are not built")?,
             "start_state" => config.start_state = start_state(entry)?,
             "deterministic_writes" => config.deterministic_writes = entry.flag()?,
             "netflix_peers" => config.netflix_peers = entry.flag()?,
-            "max_request_bytes" => {
-                let bytes = entry.number(64 * 1024, 512 * 1024 * 1024)?;
-                config.max_request_bytes = usize::try_from(bytes).unwrap_or(DEFAULT_MAX_REQUEST);
-            }
+            "max_request_bytes" => config.max_request_bytes = entry.number(64 << 10, 512 << 20)?,
             "allow_flush" => config.allow_flush = entry.flag()?,
             "share_clients" => config.share_clients = entry.flag()?,
             "max_client_connections" => {
-                let count = entry.number(1, 1_000_000)?;
-                config.max_client_connections = usize::try_from(count).unwrap_or(usize::MAX);
+                config.max_client_connections = entry.number(1, 1_000_000)?;
             }
             other if WITHOUT_EFFECT.contains(&other) => without_effect(entry, config)?,
             other => return Err(ConfigError::Unknown(other.to_owned())),
@@ -179,10 +165,7 @@ impl Draft {
         config.dyn_listen = self.dyn_listen.ok_or(ConfigError::Missing("dyn_listen"))?;
         config.server = self.server.ok_or(ConfigError::Missing("servers"))?;
         config.token = self.token.ok_or(ConfigError::Missing("tokens"))?;
-        config.placement = Placement {
-            hash: self.hash,
-            hash_tag: self.hash_tag,
-        };
+
         Ok(config)
     }
 }
@@ -250,8 +233,8 @@ fn name(entry: &Directive<'_>) -> Result<String, ConfigError> {
     Ok(text)
 }
 
-fn millis(entry: &Directive<'_>, min: u64) -> Result<Duration, ConfigError> {
-    entry.number(min, 86_400_000).map(Duration::from_millis)
+fn millis(entry: &Directive<'_>) -> Result<Duration, ConfigError> {
+    entry.number(1, 86_400_000).map(Duration::from_millis)
 }
 
 fn host_and_port(text: &str) -> Option<Endpoint> {
@@ -317,7 +300,7 @@ fn provider(entry: &Directive<'_>) -> Result<SeedProvider, ConfigError> {
 }
 
 fn data_store(entry: &Directive<'_>) -> Result<(), ConfigError> {
-    match entry.number(0, 1)? {
+    match entry.number(0_u8, 1)? {
         0 => Ok(()),
         _ => Err(entry.wrong("must be 0 (redis): memcache is not built")),
     }
@@ -371,10 +354,10 @@ fn without_effect(entry: &Directive<'_>, config: &mut Config) -> Result<(), Conf
             return Err(entry.wrong("is not a directive of dynomite: use `data_store: 0`"));
         }
         "max_msgs" => {
-            entry.number(100_000, 1_000_000)?;
+            entry.number(100_000_u32, 1_000_000)?;
         }
         _ => {
-            entry.number(0, u64::from(u32::MAX))?;
+            entry.number(0, u32::MAX)?;
         }
     }
     config.remarks.push(no_effect(entry.key));
