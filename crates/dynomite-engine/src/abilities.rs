@@ -4,9 +4,9 @@
 //! command for all nodes must be refused before the first node executes it.
 
 use bytes::Bytes;
-use dynomite_protocol::resp::write;
 
 use crate::engine::Engine;
+use crate::error_text;
 use crate::link::Link;
 use crate::notice::Notice;
 use crate::output::SessionId;
@@ -47,10 +47,7 @@ impl Engine {
             Ability::Flush => "upgrade that engine, or wait until it has allow_flush too",
             Ability::Tracking | Ability::Functions => "upgrade that engine",
         };
-        Err(write::error_reply(&format!(
-            "ERR Dynomite: {} is not taken by the engine at {}: {advice}",
-            name.to_ascii_uppercase(),
-            link.endpoint
-        )))
+        let text = format!("is not taken by the engine at {}: {advice}", link.endpoint);
+        Err(error_text::about(name, &text))
     }
 }

@@ -10,10 +10,11 @@ use crate::command::{Class, Command};
 use crate::engine::Engine;
 use crate::now::Now;
 use crate::output::SessionId;
+use crate::transaction::ABORTED;
 
 const NOT_EXECUTED: &str = "ERR Dynomite: not executed, because the MULTI before it was refused: \
     send the commands without MULTI, after DISCARD";
-const ABORTED: &str = "EXECABORT Transaction discarded because of previous errors.";
+
 const OTHER_DATABASE: &str = "ERR Dynomite: not executed, because the SELECT before it was refused: \
     a ring has one database, number 0; set the client's database to 0";
 
@@ -25,7 +26,7 @@ impl Engine {
         id: SessionId,
         command: &Command,
     ) -> Option<Bytes> {
-        let client = self.sessions.get_mut(id)?.client_mut()?;
+        let client = self.client_mut(id)?;
         if client.transaction_refused {
             let ends = matches!(command.name, "exec" | "discard");
             client.transaction_refused = !ends;

@@ -144,10 +144,7 @@ impl Engine {
         if self.pressure.queue.is_empty() {
             return;
         }
-        let client = self
-            .pressure
-            .arriving
-            .and_then(|id| self.sessions.get(id)?.client());
+        let client = self.pressure.arriving.and_then(|id| self.client(id));
         let sends =
             client.is_some_and(|client| now.since_start.saturating_sub(client.heard) < STUCK_AFTER);
         if !sends || self.partial_bytes < PARTIAL_BYTES_OF_ALL {

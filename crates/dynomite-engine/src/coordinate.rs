@@ -108,25 +108,20 @@ impl Engine {
 
     /// Drops finished jobs from the front of the list by age.
     fn forget_finished_jobs(&mut self) {
-        while let Some((_, job)) = self.jobs_by_age.front() {
-            if self.jobs.contains_key(*job) {
-                return;
-            }
+        while let Some((_, job)) = self.jobs_by_age.front()
+            && !self.jobs.contains_key(*job)
+        {
             self.jobs_by_age.pop_front();
         }
     }
 
     /// Sends a part to the racks, without a leader.
     pub(crate) fn distribute(&mut self, now: Now, job: JobId, index: usize) {
-        let part = self.jobs.get(job).and_then(|job| job.parts.get(index));
+        let part = self.job_part(job, index);
         if part.is_some_and(|part| !self.may_distribute(part)) {
             return self.finish_part(now, job, index, error_text::reply(error_text::NO_DECIDER));
         }
-        let Some(part) = self
-            .jobs
-            .get_mut(job)
-            .and_then(|job| job.parts.get_mut(index))
-        else {
+        let Some(part) = self.job_part_mut(job, index) else {
             return;
         };
         part.is_submitted = false;
@@ -159,7 +154,7 @@ impl Engine {
     /// that covers for a missing node gets no number. If no node accepts the write, the number is
     /// reused.
     fn ask_numbered(&mut self, now: Now, job: JobId, index: usize, home: Token) {
-        let Some(part) = self.jobs.get(job).and_then(|job| job.parts.get(index)) else {
+        let Some(part) = self.job_part(job, index) else {
             return;
         };
         let targets = part.targets.clone();
@@ -204,7 +199,7 @@ impl Engine {
         vote: usize,
         tag: Option<WriteNumber>,
     ) -> bool {
-        let Some(part) = self.jobs.get(job).and_then(|job| job.parts.get(index)) else {
+        let Some(part) = self.job_part(job, index) else {
             return false;
         };
         let (target, payload) = (part.targets[vote], part.payload.clone());
@@ -227,11 +222,7 @@ impl Engine {
             self.send(now, target, message)
         };
         let taken = !matches!(outcome, Vote::Gone(_));
-        if let Some(part) = self
-            .jobs
-            .get_mut(job)
-            .and_then(|job| job.parts.get_mut(index))
-        {
+        if let Some(part) = self.job_part_mut(job, index) {
             part.votes[vote] = outcome;
         }
         taken
@@ -239,17 +230,9 @@ impl Engine {
 
     /// Evaluates the votes of a part until it has an answer or must wait.
     fn settle_part(&mut self, now: Now, job: JobId, index: usize) {
-        loop {
-            let Some(part) = self
-                .jobs
-                .get_mut(job)
-                .and_then(|job| job.parts.get_mut(index))
-            else {
-                return;
-            };
-            if part.answer.is_some() {
-                return;
-            }
+        while let Some(part) = self.job_part_mut(job, index)
+            && part.answer.is_none()
+        {
             match part.verdict() {
                 Verdict::Wait => return,
                 Verdict::Done(answer) => {
@@ -270,7 +253,7 @@ impl Engine {
     /// The node to read from next. Prefers up-to-date nodes, then serving nodes, then connected
     /// nodes. Among equals the local rack comes first, then the racks after it.
     fn best_unasked(&mut self, job: JobId, index: usize) -> Option<usize> {
-        let part = self.jobs.get(job)?.parts.get(index)?;
+        let part = self.job_part(job, index)?;
         let count = part.votes.len();
         let own = part.question.own;
         let in_order = || {
@@ -292,6 +275,12 @@ impl Engine {
             self.counters.read_failover_requests += 1;
         }
         Some(best)
+    }
+
+    /// Whether each part has a replica in service.
+    pub(crate) fn are_served(&self, parts: &[JobPart]) -> bool {
+        let is_served = |part: &JobPart| part.targets.iter().any(|id| self.is_trusted(*id));
+        parts.iter().all(is_served)
     }
 
     pub(crate) fn is_trusted(&self, target: LinkId) -> bool {
@@ -351,21 +340,12 @@ impl Engine {
         let Purpose::Leg(leg) = purpose else {
             return false;
         };
-        let part = self
-            .jobs
-            .get(leg.job)
-            .and_then(|job| job.parts.get(leg.part as usize));
+        let part = self.job_part(leg.job, leg.part as usize);
         part.is_some_and(|part| part.reads_keys)
     }
 
     pub(crate) fn transmit(&mut self, now: Now, target: LinkId, message: Message<'_>) -> Vote {
-        let Message {
-            purpose,
-            access,
-            kind,
-            payload,
-            tag,
-        } = message;
+        let (purpose, access, payload) = (message.purpose, message.access, message.payload);
         let translated = (self.store_lacks_pxat && target == LinkId::STORE)
             .then(|| without_pxat(payload, &self.peer_limits, now))
             .flatten();
@@ -385,14 +365,14 @@ impl Engine {
             self.counters.forward_error += 1;
             return self.refused(target, access, error_text::PEER_NOT_CONNECTED);
         };
-        let message = InFlight {
+        let in_flight = InFlight {
             purpose,
             write: access == Access::Write,
             id,
             sent: now.since_start,
-            tag,
+            tag: message.tag,
         };
-        link.send(message, kind, payload);
+        link.send(in_flight, message.kind, payload);
         let attempt = link.attempt;
         self.next_message += 1;
         self.note_load(now, target);
@@ -464,9 +444,7 @@ impl Engine {
     pub(crate) fn vote(&mut self, now: Now, leg: Leg, vote: Vote) {
         let index = leg.part as usize;
         let place = self
-            .jobs
-            .get_mut(leg.job)
-            .and_then(|job| job.parts.get_mut(index))
+            .job_part_mut(leg.job, index)
             .and_then(|part| part.votes.get_mut(leg.vote as usize));
         let Some(place) = place else {
             return;
@@ -480,11 +458,7 @@ impl Engine {
 
     /// Gives a part the answer of its leader.
     pub(crate) fn finish_part(&mut self, now: Now, job: JobId, index: usize, answer: Bytes) {
-        if let Some(part) = self
-            .jobs
-            .get_mut(job)
-            .and_then(|job| job.parts.get_mut(index))
-        {
+        if let Some(part) = self.job_part_mut(job, index) {
             part.answer.get_or_insert(answer);
             self.finish_if_answered(now, job);
         }
@@ -543,24 +517,14 @@ impl Engine {
     }
 
     fn expire_part(&mut self, now: Now, job: JobId, index: usize) {
-        let Some(part) = self
-            .jobs
-            .get_mut(job)
-            .and_then(|job| job.parts.get_mut(index))
-        else {
+        let part = self.job_part_mut(job, index);
+        let Some(part) = part.filter(|part| part.answer.is_none()) else {
             return;
         };
-        if part.answer.is_some() {
-            return;
-        }
         if part.is_submitted {
             self.counters.peer_timedout_requests += 1;
-            return self.finish_part(
-                now,
-                job,
-                index,
-                error_text::reply(error_text::UNKNOWN_OUTCOME),
-            );
+            let answer = error_text::reply(error_text::UNKNOWN_OUTCOME);
+            return self.finish_part(now, job, index, answer);
         }
         let mut late: SmallVec<[LinkId; 3]> = SmallVec::new();
         for (vote, &target) in part.votes.iter_mut().zip(&part.targets) {

@@ -5,11 +5,9 @@
 
 use bytes::Bytes;
 use dynomite_protocol::resp::write;
-use smallvec::SmallVec;
 
 use crate::command::Command;
 use crate::engine::Engine;
-use crate::error_text;
 use crate::job::{JobPart, Merge};
 use crate::link::{Link, Speaks};
 use crate::output::{LinkId, SessionId};
@@ -34,9 +32,7 @@ impl Engine {
 
     /// Fails with the client's error unless one store decides the writes of this segment.
     pub(crate) fn check_decider(&self, name: &str, segment: usize) -> Result<(), Bytes> {
-        if !self.topology_known {
-            return Err(error_text::reply(error_text::STATE));
-        }
+        self.check_topology()?;
         let segment = self.topology.segment(segment);
         let mut owners = segment.local.iter().filter_map(|id| self.link(*id));
         let why = if self.topology.datacenters().len() > 1 {
@@ -79,12 +75,7 @@ impl Engine {
     ) -> JobPlan {
         let mut part = self.part(command, payload, segment, self.reach_of(id, command.access));
         part.needs_decider = true;
-        JobPlan {
-            access: command.access,
-            parts: vec![part],
-            merge,
-            copies: SmallVec::new(),
-        }
+        JobPlan::new(command, vec![part], merge)
     }
 
     /// Whether a part may be sent without a leader. The order may have ended since its plan.

@@ -514,6 +514,14 @@ impl Engine {
         self.outputs.pop_front()
     }
 
+    pub(crate) fn client(&self, id: SessionId) -> Option<&ClientState> {
+        self.sessions.get(id)?.client()
+    }
+
+    pub(crate) fn client_mut(&mut self, id: SessionId) -> Option<&mut ClientState> {
+        self.sessions.get_mut(id)?.client_mut()
+    }
+
     pub(crate) fn link(&self, id: LinkId) -> Option<&Link> {
         self.links.get(id.0 as usize)?.as_ref()
     }

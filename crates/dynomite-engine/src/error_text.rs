@@ -1,6 +1,7 @@
 //! Error replies, word for word those of Netflix's engine where it has one.
 
 use bytes::Bytes;
+use dynomite_protocol::resp::write;
 
 /// The node's run state keeps the request from its store.
 pub const STATE: &[u8] = b"-ERR Dynomite: Dynomite's current state does not allow this request\r\n";
@@ -94,4 +95,27 @@ pub fn is_lost_write(reply: &[u8]) -> bool {
 /// A static text as a reply.
 pub fn reply(text: &'static [u8]) -> Bytes {
     Bytes::from_static(text)
+}
+/// Bytes of an argument that an error message repeats.
+const SHOWN_CHARS: usize = 64;
+
+pub(crate) fn shown(bytes: &[u8]) -> String {
+    String::from_utf8_lossy(&bytes[..bytes.len().min(SHOWN_CHARS)]).into_owned()
+}
+
+/// An error of the engine about a command, as in `ERR Dynomite: WAIT is not supported`.
+pub(crate) fn about(name: &str, text: &str) -> Bytes {
+    let name = name.to_ascii_uppercase();
+    write::error_reply(&format!("ERR Dynomite: {name} {text}"))
+}
+
+pub(crate) fn wrong_arity(name: &str) -> Bytes {
+    write::error_reply(&format!(
+        "ERR wrong number of arguments for '{name}' command"
+    ))
+}
+
+pub(crate) fn not_for_netflix(name: &str) -> Bytes {
+    let text = "in this form is not understood by Netflix's engine, which is in this ring";
+    about(name, text)
 }

@@ -4,12 +4,12 @@
 //! so the command is refused beforehand if a part is known to fail.
 
 use bytes::Bytes;
-use dynomite_protocol::resp::{Request, write};
-use smallvec::SmallVec;
+use dynomite_protocol::resp::Request;
 
 use crate::abilities::Ability;
 use crate::command::Command;
 use crate::engine::Engine;
+use crate::error_text;
 use crate::job::{JobPart, Merge};
 use crate::output::SessionId;
 use crate::routing::{JobPlan, Planned};
@@ -20,11 +20,9 @@ impl Engine {
         if self.settings.allow_flush {
             return Ok(());
         }
-        Err(write::error_reply(&format!(
-            "ERR Dynomite: {} is refused: it deletes all keys of the ring; to allow it, set \
-             allow_flush to \"true\" in spec.dynomite.settings",
-            command.name.to_ascii_uppercase()
-        )))
+        let text = "is refused: it deletes all keys of the ring; to allow it, set allow_flush to \
+                    \"true\" in spec.dynomite.settings";
+        Err(error_text::about(command.name, text))
     }
 
     pub(crate) fn plan_flush(
@@ -54,21 +52,14 @@ impl Engine {
                 parts.push(part);
             }
         }
-        let is_served = |part: &JobPart| part.targets.iter().any(|id| self.is_trusted(*id));
-        if !parts.iter().all(is_served) {
-            return Err(write::error_reply(&format!(
-                "ERR Dynomite: {} was not executed, because a token has no replica in service: \
-                 try again later",
-                command.name.to_ascii_uppercase()
-            )));
+
+        if !self.are_served(&parts) {
+            let text =
+                "was not executed, because a token has no replica in service: try again later";
+            return Err(error_text::about(command.name, text));
         }
         self.check_ability(command.name, ability)?;
         self.counters.fragments += parts.len() as u64;
-        Ok(JobPlan {
-            access: command.access,
-            parts,
-            merge: Merge::AllOk,
-            copies: SmallVec::new(),
-        })
+        Ok(JobPlan::new(command, parts, Merge::AllOk))
     }
 }

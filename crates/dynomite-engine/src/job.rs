@@ -8,6 +8,7 @@ use dynomite_protocol::token::Token;
 use smallvec::SmallVec;
 
 use crate::command::Access;
+use crate::engine::Engine;
 use crate::error_text;
 use crate::functions::without_guards;
 use crate::numbers::WriteNumber;
@@ -124,6 +125,16 @@ pub(crate) enum Merge {
     Attempt(u64),
 }
 
+impl Engine {
+    pub(crate) fn job_part(&self, job: JobId, index: usize) -> Option<&JobPart> {
+        self.jobs.get(job)?.parts.get(index)
+    }
+
+    pub(crate) fn job_part_mut(&mut self, job: JobId, index: usize) -> Option<&mut JobPart> {
+        self.jobs.get_mut(job)?.parts.get_mut(index)
+    }
+}
+
 /// A request in flight.
 #[derive(Debug)]
 pub(crate) struct Job {
@@ -154,63 +165,52 @@ impl Job {
         {
             return Some(error.clone());
         }
-        Some(merged(&self.merge, &answers))
+        let unusable = || error_text::reply(b"-ERR unknown: unknown\r\n");
+        Some(merged(&self.merge, &answers).unwrap_or_else(unusable))
     }
 }
 
-fn merged(merge: &Merge, answers: &[Bytes]) -> Bytes {
-    let unusable = || error_text::reply(b"-ERR unknown: unknown\r\n");
-    match merge {
+/// `None` if an answer does not have the expected form.
+fn merged(merge: &Merge, answers: &[Bytes]) -> Option<Bytes> {
+    let lists = || {
+        answers
+            .iter()
+            .map(reply::elements)
+            .collect::<Option<Vec<_>>>()
+    };
+    Some(match merge {
         Merge::Only | Merge::AllOk | Merge::Transaction(_) | Merge::Attempt(_) => {
-            answers.first().cloned().unwrap_or_else(unusable)
+            answers.first()?.clone()
         }
-        Merge::Info(counts) => answers
-            .split_first()
-            .map_or_else(unusable, |(own, tokens)| {
-                ring_info::merged(*counts, own, tokens)
-            }),
-        Merge::Facts(facts) => answers.first().map_or_else(unusable, |it| facts.answer(it)),
-        Merge::Libraries => answers.first().map_or_else(unusable, without_guards),
+        Merge::Info(counts) => ring_info::merged(*counts, answers.first()?, &answers[1..]),
+        Merge::Facts(facts) => facts.answer(answers.first()?),
+        Merge::Libraries => without_guards(answers.first()?),
+        Merge::Page(continuation) => continuation.apply(answers.first()?)?,
         Merge::Sum => {
-            let sum: Option<i64> = answers.iter().map(|answer| reply::integer(answer)).sum();
-            sum.map_or_else(unusable, write::integer_reply)
+            let numbers = answers.iter().map(|answer| reply::integer(answer));
+            write::integer_reply(numbers.sum::<Option<i64>>()?)
+        }
+        Merge::Any(first) => {
+            let (before, from) = answers.split_at(first % answers.len());
+            let mut all = from.iter().chain(before);
+            let found = all.find(|answer| answer.as_ref() != b"$-1\r\n");
+            found.or(answers.first())?.clone()
         }
         Merge::Lists => {
-            let lists: Option<Vec<Vec<Bytes>>> = answers.iter().map(reply::elements).collect();
-            let Some(lists) = lists else {
-                return unusable();
-            };
-            let mut out = BytesMut::new();
+            let (lists, mut out) = (lists()?, BytesMut::new());
             write::array(&mut out, lists.iter().map(Vec::len).sum());
             for element in lists.iter().flatten() {
                 out.extend_from_slice(element);
             }
             out.freeze()
         }
-        Merge::Any(first) => {
-            let (before, from) = answers.split_at(first % answers.len());
-            let mut all = from.iter().chain(before);
-            let found = all.find(|answer| answer.as_ref() != b"$-1\r\n");
-            found.or(answers.first()).cloned().unwrap_or_else(unusable)
-        }
-        Merge::Page(continuation) => answers
-            .first()
-            .and_then(|answer| continuation.apply(answer))
-            .unwrap_or_else(unusable),
         Merge::Array(places) => {
-            let lists: Option<Vec<Vec<Bytes>>> = answers.iter().map(reply::elements).collect();
-            let Some(lists) = lists else {
-                return unusable();
-            };
-            let mut out = BytesMut::new();
+            let (lists, mut out) = (lists()?, BytesMut::new());
             write::array(&mut out, places.len());
             for (part, element) in places {
-                match lists[*part as usize].get(*element as usize) {
-                    Some(bytes) => out.extend_from_slice(bytes),
-                    None => return unusable(),
-                }
+                out.extend_from_slice(lists[*part as usize].get(*element as usize)?);
             }
             out.freeze()
         }
-    }
+    })
 }

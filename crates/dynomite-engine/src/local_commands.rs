@@ -7,9 +7,9 @@ use bytes::{Bytes, BytesMut};
 use dynomite_protocol::consistency::Consistency;
 use dynomite_protocol::resp::{Request, write};
 
-use crate::command::{self, Access, Class, Command, Keys, Scanned, Split};
+use crate::command::{self, Access, Class, Command, Keys, Refusal, Scanned, Split};
 use crate::engine::Engine;
-use crate::error_text;
+use crate::error_text::{self, wrong_arity};
 use crate::limits::MAX_CLIENT_NAME;
 use crate::now::Now;
 use crate::output::SessionId;
@@ -62,10 +62,7 @@ impl Engine {
             "echo" => RequestPlan::Answer(write::bulk_reply(request.arg(1))),
             "quit" => RequestPlan::AnswerAndClose(write::OK),
             "select" => self.select(id, request),
-            "module" if request.len() > 2 => error(&format!(
-                "ERR wrong number of arguments for '{}' command",
-                command.name
-            )),
+            "module" if request.len() > 2 => RequestPlan::Answer(wrong_arity(command.name)),
             "acl" => RequestPlan::Answer(self.answer_acl(id, request)),
             "module" => RequestPlan::Answer(Bytes::from_static(b"*0\r\n")),
             "reset" => {
@@ -103,10 +100,6 @@ impl Engine {
             return ok();
         }
         error(error_text::ONE_DATABASE)
-    }
-
-    pub(crate) fn client_mut(&mut self, id: SessionId) -> Option<&mut ClientState> {
-        self.sessions.get_mut(id)?.client_mut()
     }
 
     fn connection_consistency(&mut self, id: SessionId, request: &Request) -> RequestPlan {
@@ -332,9 +325,9 @@ fn config(command: &Command, request: &Request) -> RequestPlan {
                 "ERR Dynomite: CONFIG RESETSTAT needs the node's store: send it outside a transaction, or later",
             ),
             "SET" | "REWRITE" => {
-                error(&command::Refusal::StoreSettings.text(&format!("config {word}")))
+                RequestPlan::Answer(Refusal::StoreSettings.reply(&format!("config {word}")))
             }
-            "GET" => error("ERR wrong number of arguments for 'config|get' command"),
+            "GET" => RequestPlan::Answer(wrong_arity("config|get")),
             _ => unknown_subcommand(command, request),
         };
     }

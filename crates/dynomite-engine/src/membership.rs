@@ -2,12 +2,14 @@
 
 use std::collections::HashMap;
 
+use bytes::Bytes;
 use dynomite_protocol::config::Endpoint;
 use dynomite_protocol::seeds::Seed;
 use dynomite_protocol::token::Token;
 use dynomite_protocol::topology::{Member, Topology};
 
 use crate::engine::Engine;
+use crate::error_text;
 use crate::link::{Link, LinkState};
 use crate::now::Now;
 use crate::output::{Attempt, LinkId, Output};
@@ -77,6 +79,12 @@ impl Engine {
         self.touch_order(now);
         self.review_switch(now);
         self.settle(now);
+    }
+
+    /// Fails with the client's error until the peers are known.
+    pub(crate) fn check_topology(&self) -> Result<(), Bytes> {
+        let unknown = || error_text::reply(error_text::STATE);
+        self.topology_known.then_some(()).ok_or_else(unknown)
     }
 
     /// Sets the racks that count for a quorum, in any order; empty means all. Requests in flight

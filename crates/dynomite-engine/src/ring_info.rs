@@ -4,7 +4,6 @@
 //! but without key counts; and by another replica while the own store is away.
 
 use bytes::Bytes;
-use dynomite_protocol::consistency::Consistency;
 use dynomite_protocol::resp::{Request, reply, write};
 
 use crate::command::{Command, Gather};
@@ -47,14 +46,15 @@ impl Engine {
         };
         let mut plan = store_only(command, request);
         if self.asks_replica_for_info() {
-            let reach = Reach {
-                level: Consistency::DcOne,
-                client: None,
-            };
             plan.parts[0] = JobPart {
                 home: None,
                 reads_keys: false,
-                ..self.part(command, request.raw().clone(), self.own_segment(), reach)
+                ..self.part(
+                    command,
+                    request.raw().clone(),
+                    self.own_segment(),
+                    Reach::LOCAL,
+                )
             };
         }
         plan.merge = Merge::Info(counts);
@@ -63,8 +63,8 @@ impl Engine {
         }
         let question = Request::from_args(&["INFO", "keyspace"]);
         let ring = self.plan_whole_ring(command, Gather::Sum, &question).ok();
-        let is_served = |part: &JobPart| part.targets.iter().any(|id| self.is_trusted(*id));
-        if let Some(ring) = ring.filter(|ring| ring.parts.iter().all(is_served)) {
+
+        if let Some(ring) = ring.filter(|ring| self.are_served(&ring.parts)) {
             // Without a home, all parts take the same way as the first.
             // Clients send `INFO` when they connect, so it does not wait for a silent node's counts.
             plan.parts

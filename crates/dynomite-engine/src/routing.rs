@@ -10,7 +10,7 @@ use smallvec::{SmallVec, smallvec};
 
 use crate::command::{self, Access, Class, Command, Compare, Keys, Refusal, Split};
 use crate::engine::Engine;
-use crate::error_text;
+use crate::error_text::{self, not_for_netflix, shown, wrong_arity};
 use crate::job::{JobPart, Merge, Numbering};
 use crate::now::Now;
 use crate::numbers::WriteNumber;
@@ -19,7 +19,7 @@ use crate::overtaken::Arrival;
 use crate::protection::Protection;
 use crate::rewrite;
 use crate::script_guard::guarded;
-use crate::session::{Role, Session};
+use crate::session::Session;
 use crate::store_facts;
 use crate::transaction;
 use crate::verdict::{Question, Rule};
@@ -48,6 +48,16 @@ pub(crate) struct JobPlan {
 }
 
 impl JobPlan {
+    /// A plan without copies for other datacenters.
+    pub(crate) fn new(command: &Command, parts: Vec<JobPart>, merge: Merge) -> Self {
+        Self {
+            access: command.access,
+            parts,
+            merge,
+            copies: SmallVec::new(),
+        }
+    }
+
     pub(crate) fn bytes(&self) -> usize {
         self.parts.iter().map(|part| part.payload.len()).sum()
     }
@@ -61,40 +71,25 @@ pub(crate) struct Reach {
     pub(crate) client: Option<SessionId>,
 }
 
+impl Reach {
+    /// One replica of this datacenter answers.
+    pub(crate) const LOCAL: Self = Self {
+        level: Consistency::DcOne,
+        client: None,
+    };
+}
+
 /// A job, or an immediate answer.
 pub(crate) type Planned = Result<JobPlan, Bytes>;
 
 impl From<Planned> for RequestPlan {
     fn from(planned: Planned) -> Self {
-        match planned {
-            Ok(job) => Self::Ask(job),
-            Err(answer) => Self::Answer(answer),
-        }
+        planned.map_or_else(Self::Answer, Self::Ask)
     }
-}
-
-pub(crate) fn wrong_arity(command: &Command) -> Bytes {
-    write::error_reply(&format!(
-        "ERR wrong number of arguments for '{}' command",
-        command.name
-    ))
-}
-
-pub(crate) fn not_for_netflix(command: &Command) -> Bytes {
-    let name = command.name.to_ascii_uppercase();
-    write::error_reply(&format!(
-        "ERR Dynomite: {name} in this form is not understood by Netflix's engine, which is in this ring"
-    ))
 }
 
 /// Arguments that an error message repeats.
 const SHOWN_ARGS: usize = 4;
-/// Bytes of each repeated argument.
-const SHOWN_CHARS: usize = 64;
-
-pub(crate) fn shown(bytes: &[u8]) -> String {
-    String::from_utf8_lossy(&bytes[..bytes.len().min(SHOWN_CHARS)]).into_owned()
-}
 
 fn unknown(request: &Request) -> Bytes {
     let name = shown(request.arg(0));
@@ -115,7 +110,7 @@ impl Engine {
         };
         let command = command.for_request(request);
         if !command.accepts(request.len()) {
-            return Err(wrong_arity(command));
+            return Err(wrong_arity(command.name));
         }
         match command.objection(request) {
             Some(why) => Err(write::error_reply(&why)),
@@ -135,7 +130,7 @@ impl Engine {
     fn command_to_pass_on(&self, request: &Request) -> Result<&'static Command, Bytes> {
         let command = self.command_of(request)?;
         if command.blocks(request) {
-            return Err(write::error_reply(&Refusal::Blocking.text(command.name)));
+            return Err(Refusal::Blocking.reply(command.name));
         }
         Ok(command)
     }
@@ -226,10 +221,7 @@ impl Engine {
 
     /// The reach of a client's request.
     pub(crate) fn reach_of(&self, id: SessionId, access: Access) -> Reach {
-        let own_level = match self.sessions.get(id).map(|session| &session.role) {
-            Some(Role::Client(client)) => client.consistency,
-            _ => None,
-        };
+        let own_level = self.client(id).and_then(|client| client.consistency);
         let ring_level = match access {
             Access::Read => self.read_level,
             Access::Write => self.write_level,
@@ -242,17 +234,13 @@ impl Engine {
 
     /// Plans a request that another datacenter forwarded, for all racks of this datacenter.
     pub(crate) fn plan_for_forward(&mut self, now: Now, request: &Request) -> RequestPlan {
-        let reach = Reach {
-            level: Consistency::DcOne,
-            client: None,
-        };
         let planned = self
             .command_to_pass_on(request)
             .and_then(|command| match command.class {
                 Class::Store | Class::Own | Class::WholeRing(_) | Class::Scan(_) => {
                     self.plan_own_store(command, request)
                 }
-                _ => self.plan_by_keys(now, command, request, reach),
+                _ => self.plan_by_keys(now, command, request, Reach::LOCAL),
             });
         planned.into()
     }
@@ -317,11 +305,9 @@ impl Engine {
         reach: Reach,
     ) -> Planned {
         if let Class::Refused(reason) = command.class {
-            return Err(write::error_reply(&reason.text(command.name)));
+            return Err(reason.reply(command.name));
         }
-        if !self.topology_known {
-            return Err(error_text::reply(error_text::STATE));
-        }
+        self.check_topology()?;
         // With one order, the leader's store decides. But a stream entry must have the same id in
         // every datacenter, and each has its own leaders. An only replica gives ids too, as it does
         // in transactions and scripts.
@@ -339,23 +325,14 @@ impl Engine {
         let request = match &rewritten {
             Some(rewritten) if self.may_send(rewritten) => rewritten,
             _ if self.may_send(request) => request,
-            _ => return Err(not_for_netflix(command)),
+            _ => return Err(not_for_netflix(command.name)),
         };
         let job = match command.class {
             Class::Keyed(keys) => self.plan_keyed(command, keys, request, reach),
             Class::Script => self.plan_script(command, request, reach),
             Class::Split(split) => self.plan_split(command, split, request, reach),
             Class::Everywhere => self.plan_everywhere(command, request),
-            Class::Store
-            | Class::Own
-            | Class::Transaction
-            | Class::PubSub
-            | Class::Blocking(_)
-            | Class::WholeRing(_)
-            | Class::Flush
-            | Class::Function
-            | Class::Scan(_)
-            | Class::Refused(_) => Err(unknown(request)),
+            _ => Err(unknown(request)),
         }?;
         if command.access == Access::Write && !self.switch.agreed {
             self.note_own_write(now, command, request);
@@ -378,7 +355,7 @@ impl Engine {
         let found =
             command::keys_of(keys, request).ok_or_else(|| command::key_error(command, request))?;
         if keys == Keys::Pairs && request.len().is_multiple_of(2) {
-            return Err(wrong_arity(command));
+            return Err(wrong_arity(command.name));
         }
         let segment = self.common_segment(request, &found)?;
         let segment = segment.ok_or_else(|| self.cross_slot("this command"))?;
@@ -552,7 +529,7 @@ impl Engine {
     ) -> Planned {
         let step = if split == Split::Pairs { 2 } else { 1 };
         if !(request.len() - 1).is_multiple_of(step) {
-            return Err(wrong_arity(command));
+            return Err(wrong_arity(command.name));
         }
         // The segments in order of their first key, and for each key the index of its segment.
         let mut segments: SmallVec<[usize; 1]> = SmallVec::new();
@@ -594,7 +571,7 @@ impl Engine {
     fn plan_everywhere(&mut self, command: &'static Command, request: &Request) -> Planned {
         if request.arg_is(1, "exists") {
             if request.len() == 2 {
-                return Err(wrong_arity(command));
+                return Err(wrong_arity(command.name));
             }
             return Err(self.scripts.exist(request));
         }
@@ -615,17 +592,12 @@ impl Engine {
         };
         let mut part = JobPart::new(request.raw().clone(), question, targets);
         part.is_urgent = self.is_urgent(command, request);
-        JobPlan {
-            access: command.access,
-            parts: vec![part],
-            merge: Merge::Only,
-            copies: SmallVec::new(),
-        }
+        JobPlan::new(command, vec![part], Merge::Only)
     }
 
     fn plan_own_store(&mut self, command: &'static Command, request: &Request) -> Planned {
         match command.class {
-            Class::Refused(reason) => Err(write::error_reply(&reason.text(command.name))),
+            Class::Refused(reason) => Err(reason.reply(command.name)),
             Class::Own | Class::Transaction | Class::PubSub => Err(unknown(request)),
             Class::Flush => self
                 .check_flush(command)
@@ -692,12 +664,7 @@ pub(crate) fn store_only(command: &Command, request: &Request) -> JobPlan {
         command.class,
         Class::Keyed(_) | Class::Split(_) | Class::Script
     );
-    JobPlan {
-        access: command.access,
-        parts: vec![part],
-        merge: Merge::Only,
-        copies: SmallVec::new(),
-    }
+    JobPlan::new(command, vec![part], Merge::Only)
 }
 
 /// The requests of the parts: each the name in lower case, as Netflix's engine writes it, and its

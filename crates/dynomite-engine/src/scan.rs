@@ -13,14 +13,14 @@
 
 use bytes::{Bytes, BytesMut};
 use dynomite_protocol::resp::{Request, reply, write};
-use smallvec::{SmallVec, smallvec};
+use smallvec::smallvec;
 
 use crate::command::{Command, Scanned};
 use crate::engine::Engine;
-use crate::error_text;
+use crate::error_text::{self, not_for_netflix};
 use crate::job::{JobPart, Merge};
 use crate::output::LinkId;
-use crate::routing::{JobPlan, Planned, not_for_netflix, store_question};
+use crate::routing::{JobPlan, Planned, store_question};
 
 const PLACE_SHIFT: u32 = 40;
 const DIGEST_SHIFT: u32 = 32;
@@ -65,9 +65,7 @@ impl Engine {
         scanned: Scanned,
         request: &Request,
     ) -> Planned {
-        if !self.topology_known {
-            return Err(error_text::reply(error_text::STATE));
-        }
+        self.check_topology()?;
         let at = match scanned {
             Scanned::Ring => 1,
             Scanned::Key => 2,
@@ -96,21 +94,18 @@ impl Engine {
         };
         let sent = request.with_arg(at, store_cursor.to_string().as_bytes());
         if target != LinkId::STORE && !self.may_send(&sent) || places.len() as u64 > MAX_PLACE {
-            return Err(not_for_netflix(command));
+            return Err(not_for_netflix(command.name));
         }
-        Ok(JobPlan {
-            access: command.access,
-            parts: vec![JobPart::new(
-                sent.raw().clone(),
-                store_question(command),
-                smallvec![target],
-            )],
-            merge: Merge::Page(Continuation {
-                here: prefix(place),
-                next: next.map_or(0, prefix),
-            }),
-            copies: SmallVec::new(),
-        })
+        let part = JobPart::new(
+            sent.raw().clone(),
+            store_question(command),
+            smallvec![target],
+        );
+        let merge = Merge::Page(Continuation {
+            here: prefix(place),
+            next: next.map_or(0, prefix),
+        });
+        Ok(JobPlan::new(command, vec![part], merge))
     }
 
     /// The node that answers the first page: of the local rack, unless another rack serves better.

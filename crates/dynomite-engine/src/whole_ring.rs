@@ -1,17 +1,16 @@
 //! Reads of the whole ring, such as `KEYS` and `DBSIZE`. Each node of a rack has only some keys, so
 //! a partial answer must never pass as complete.
 
-use dynomite_protocol::consistency::Consistency;
 use dynomite_protocol::resp::Request;
-use smallvec::{SmallVec, smallvec};
+use smallvec::smallvec;
 
 use crate::command::{Command, Gather};
 use crate::engine::Engine;
-use crate::error_text;
+use crate::error_text::not_for_netflix;
 use crate::job::{JobPart, Merge};
 use crate::order::identify;
 use crate::output::LinkId;
-use crate::routing::{JobPlan, Planned, Reach, not_for_netflix, store_question};
+use crate::routing::{JobPlan, Planned, Reach, store_question};
 
 impl Engine {
     /// Asks every node of a rack and merges the answers.
@@ -21,19 +20,14 @@ impl Engine {
         gather: Gather,
         request: &Request,
     ) -> Planned {
-        if !self.topology_known {
-            return Err(error_text::reply(error_text::STATE));
-        }
+        self.check_topology()?;
         let own = &self.topology.racks()[self.topology.local_rack()];
         if own.nodes.len() > 1 && !self.may_send(request) {
-            return Err(not_for_netflix(command));
+            return Err(not_for_netflix(command.name));
         }
         // If all racks have the same tokens, a replica in another rack can answer for a node.
         let are_alike = self.topology.has_equal_racks();
-        let reach = Reach {
-            level: Consistency::DcOne,
-            client: None,
-        };
+
         let payload = request.raw();
         let parts: Vec<JobPart> = own
             .nodes
@@ -41,7 +35,7 @@ impl Engine {
             .map(|&(token, node)| {
                 if are_alike && self.may_send(request) {
                     let segment = self.topology.segment_of(token);
-                    self.part(command, payload.clone(), segment, reach)
+                    self.part(command, payload.clone(), segment, Reach::LOCAL)
                 } else {
                     JobPart::new(payload.clone(), store_question(command), smallvec![node])
                 }
@@ -57,12 +51,7 @@ impl Engine {
                 Merge::Any(usize::try_from(identify(self.next_message) >> 32).unwrap_or_default())
             }
         };
-        Ok(JobPlan {
-            access: command.access,
-            parts,
-            merge,
-            copies: SmallVec::new(),
-        })
+        Ok(JobPlan::new(command, parts, merge))
     }
 
     /// The nodes of the local datacenter, in an order that all nodes agree on.

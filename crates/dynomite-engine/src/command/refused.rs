@@ -2,11 +2,13 @@
 //!
 //! A command with subcommands lists the allowed ones in `table.rs`; all others are refused.
 
+use bytes::Bytes;
 use dynomite_protocol::resp::Request;
 
 use self::Refusal::{Dangerous, Databases, NotBuilt, OneNode};
 use super::table::row;
 use super::{Access, Class, Command};
+use crate::error_text;
 
 #[rustfmt::skip]
 pub(super) const COMMANDS: &[Command] = &[
@@ -74,8 +76,7 @@ pub enum Refusal {
 
 impl Refusal {
     /// The error for the client.
-    pub fn text(self, name: &str) -> String {
-        let name = name.to_ascii_uppercase();
+    pub fn reply(self, name: &str) -> Bytes {
         let why = match self {
             Self::Dangerous => {
                 "is refused: it would change one store behind the back of its replicas"
@@ -88,6 +89,6 @@ impl Refusal {
             Self::Databases => "is not supported: a ring has one database, number 0",
             Self::NotBuilt => "is not supported",
         };
-        format!("ERR Dynomite: {name} {why}")
+        error_text::about(name, why)
     }
 }

@@ -113,7 +113,7 @@ impl Engine {
 
     /// Sends a part to its token's leader. Returns false if the token has no order.
     pub(crate) fn launch_in_order(&mut self, now: Now, job: JobId, index: usize) -> bool {
-        let part = self.jobs.get(job).and_then(|job| job.parts.get(index));
+        let part = self.job_part(job, index);
         let way = part.and_then(|part| Some((part.home?, needs_quorum(part))));
         let Some((token, quorum)) = way.filter(|(token, _)| self.is_ordered(*token)) else {
             return false;

@@ -12,7 +12,9 @@ use dynomite_protocol::token::Token;
 
 use super::message::{Operation, OrderMessage};
 use super::pending::{Waiter, in_messages};
+use crate::command::Access;
 use crate::engine::Engine;
+
 use crate::error_text;
 use crate::job::JobId;
 use crate::limits::{BUSY_BYTES, STUCK_AFTER};
@@ -108,21 +110,21 @@ impl Engine {
     }
 
     pub(super) fn submit(&mut self, now: Now, token: Token, job: JobId, part: usize, quorum: bool) {
-        let Some(found) = self
-            .jobs
-            .get_mut(job)
-            .and_then(|job| job.parts.get_mut(part))
-        else {
+        let Some(found) = self.job_part_mut(job, part) else {
             return;
         };
         found.is_submitted = true;
+        let (write, payload) = (
+            found.question.access == Access::Write,
+            found.payload.clone(),
+        );
         self.routes.last_id += 1;
         let operation = Operation {
             origin: self.replica.id,
             id: self.routes.last_id,
             quorum,
-            write: found.question.access == crate::command::Access::Write,
-            payload: found.payload.clone(),
+            write,
+            payload,
         };
         let route = self.routes.by_token.entry(token).or_default();
         if route.requests.is_empty() {

@@ -8,7 +8,7 @@ use dynomite_protocol::resp::{Request, write};
 use super::{Topic, TopicKind, glob, push_head};
 use crate::command::Command;
 use crate::engine::Engine;
-use crate::error_text;
+use crate::error_text::{self, wrong_arity};
 use crate::limits::{BOOKKEEPING_BYTES, MAX_TOPIC_BYTES, SUBSCRIBE_PATIENCE};
 use crate::notice::Notice;
 use crate::now::Now;
@@ -58,9 +58,7 @@ impl Engine {
             return None;
         }
         if command.name == "ping" && request.len() > 2 {
-            return Some(write::error_reply(
-                "ERR wrong number of arguments for 'ping' command",
-            ));
+            return Some(wrong_arity("ping"));
         }
         if command.name == "ping" {
             return Some(Request::from_args(&[b"pong", request.arg(1)]).raw().clone());
@@ -209,7 +207,7 @@ impl Engine {
     }
 
     fn subscriptions_of(&self, id: SessionId) -> Vec<Topic> {
-        let client = self.sessions.get(id).and_then(|session| session.client());
+        let client = self.client(id);
         let topics = client.into_iter().flat_map(|client| &client.subscriptions);
         topics.cloned().collect()
     }
@@ -277,7 +275,7 @@ impl Engine {
                     count(&mut out, subscribers);
                 }
             }
-            _ => return write::error_reply("ERR wrong number of arguments for 'pubsub' command"),
+            _ => return wrong_arity("pubsub"),
         }
         out.freeze()
     }

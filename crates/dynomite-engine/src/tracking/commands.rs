@@ -185,8 +185,7 @@ impl Engine {
                 set.map(|(flag, _)| flag).collect()
             },
         );
-        let client = self.sessions.get(id).and_then(|it| it.client());
-        let resp3 = client.is_some_and(|client| client.resp3);
+        let resp3 = self.client(id).is_some_and(|client| client.resp3);
         let mut out = BytesMut::from(if resp3 { "%3\r\n" } else { "*6\r\n" });
         write::bulk(&mut out, b"flags");
         write::aggregate(&mut out, if resp3 { b'~' } else { b'*' }, flags.len());

@@ -116,7 +116,7 @@ fn invalidation(keys: &[Bytes], resp3: bool) -> Bytes {
 
 impl Engine {
     fn tracking_of(&self, id: SessionId) -> Option<&Tracking> {
-        self.sessions.get(id)?.client()?.tracking.as_deref()
+        self.client(id)?.tracking.as_deref()
     }
 
     fn tracks_reads(&self, id: SessionId) -> bool {
@@ -291,12 +291,11 @@ impl Engine {
             return;
         };
         let (target, number) = tracking.redirect.unwrap_or((id, 0));
-        let client = |id| self.sessions.get(id).and_then(|it| it.client());
-        let (target, message) = match client(target) {
+        let (target, message) = match self.client(target) {
             Some(it) if it.resp3 || target != id && !it.subscriptions.is_empty() => {
                 (target, invalidation(keys, it.resp3))
             }
-            None if client(id).is_some_and(|it| it.resp3) => {
+            None if self.client(id).is_some_and(|it| it.resp3) => {
                 let broken = format!(">2\r\n$21\r\ntracking-redir-broken\r\n:{number}\r\n");
                 (id, broken.into())
             }

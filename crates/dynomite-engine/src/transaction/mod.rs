@@ -38,7 +38,7 @@ use crate::tracking::read_keys;
 pub(crate) use block::{command_of_block, is_block};
 pub(crate) use pipe::StorePipe;
 
-const ABORTED: &str = "EXECABORT Transaction discarded because of previous errors.";
+pub(crate) const ABORTED: &str = "EXECABORT Transaction discarded because of previous errors.";
 const WATCH_REFUSED: &str =
     "EXECABORT Transaction discarded because the WATCH before it was refused.";
 const TOO_LARGE: &str = "ERR Dynomite: not executed, because the answer to EXEC is too large";
@@ -121,10 +121,8 @@ fn error(text: &str) -> RequestPlan {
 }
 
 fn not_in_transaction(command: &Command) -> Bytes {
-    let name = command.name.to_ascii_uppercase();
-    write::error_reply(&format!(
-        "ERR Dynomite: {name} is not supported inside MULTI: send it outside the transaction"
-    ))
+    let text = "is not supported inside MULTI: send it outside the transaction";
+    error_text::about(command.name, text)
 }
 
 /// Whether a command changes what the connection sends, which must not happen within the answer to `EXEC`.
@@ -180,8 +178,7 @@ impl Engine {
 
     /// The requests since a client's `MULTI`, in no order, and as a store would get them.
     pub(crate) fn queued_requests(&self, id: SessionId) -> Vec<Request> {
-        let client = self.sessions.get(id).and_then(|it| it.client());
-        let Some(queued) = client.and_then(|it| it.queued.as_ref()) else {
+        let Some(queued) = self.client(id).and_then(|it| it.queued.as_ref()) else {
             return Vec::new();
         };
         let own = queued
@@ -347,7 +344,7 @@ impl Engine {
         request: &Request,
     ) -> Result<(Source, Option<Request>), Bytes> {
         let source = match command.class {
-            Class::Refused(reason) => return Err(write::error_reply(&reason.text(command.name))),
+            Class::Refused(reason) => return Err(reason.reply(command.name)),
             Class::Script => {
                 return Ok((Source::Store, self.script_to_send(id, command, request)?));
             }
@@ -401,7 +398,7 @@ impl Engine {
         };
         let tokens = self.tokens_of(request, &keys)?;
         let raw = changed.as_ref().unwrap_or(request).raw();
-        let Some(client) = self.sessions.get(id).and_then(|it| it.client()) else {
+        let Some(client) = self.client(id) else {
             return Ok(());
         };
         let Some(queued) = client.queued.as_ref().filter(|queued| !queued.has_failed) else {

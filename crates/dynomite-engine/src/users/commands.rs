@@ -6,8 +6,8 @@ use dynomite_protocol::resp::{Request, write};
 
 use super::permission::denial;
 use crate::engine::Engine;
+use crate::error_text::{shown, wrong_arity};
 use crate::output::SessionId;
-use crate::routing::{shown, wrong_arity};
 
 fn commands_in(category: &[u8]) -> Bytes {
     let name = shown(category);
@@ -68,9 +68,7 @@ impl Engine {
                 None => Bytes::from_static(b"$-1\r\n"),
             },
             ("dryrun", 4..) => self.dry_run(request),
-            _ => write::error_reply(&format!(
-                "ERR wrong number of arguments for 'acl|{word}' command"
-            )),
+            _ => wrong_arity(&format!("acl|{word}")),
         }
     }
 
@@ -90,7 +88,7 @@ impl Engine {
         let tried = request.copy_from(3);
         let command = command.for_request(&tried);
         if !command.accepts(tried.len()) {
-            return wrong_arity(command);
+            return wrong_arity(command.name);
         }
         match denial(&account.user, command, &tried) {
             Some(denial) => write::bulk_reply(denial.explain(&account.user).as_bytes()),

@@ -152,7 +152,7 @@ impl Engine {
     }
 
     pub(crate) fn rights_of(&self, id: SessionId) -> &Rights {
-        let client = self.sessions.get(id).and_then(Session::client);
-        client.map_or(&Rights::None, |client| &client.rights)
+        self.client(id)
+            .map_or(&Rights::None, |client| &client.rights)
     }
 }

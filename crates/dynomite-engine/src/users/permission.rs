@@ -8,11 +8,10 @@ use super::Rights;
 use super::key_use::used_keys;
 use crate::command::{self, Access, Class, Command};
 use crate::engine::Engine;
+use crate::error_text::shown;
 use crate::now::Now;
 use crate::output::SessionId;
 use crate::pubsub::{TopicKind, glob};
-use crate::routing::shown;
-use crate::session::Session;
 
 pub(super) const NO_LOGIN: &str = "NOAUTH Authentication required.";
 const NO_FUNCTIONS: &str = "NOPERM Dynomite: only a user with `~* &* +@all` may call or change \
@@ -212,7 +211,7 @@ impl Engine {
 
     /// Whether changed rules allow a client's subscriptions, and the command that blocks it.
     pub(super) fn may_go_on_waiting(&self, id: SessionId, user: &User) -> bool {
-        let client = self.sessions.get(id).and_then(Session::client);
+        let client = self.client(id);
         let mut topics = client.into_iter().flat_map(|it| &it.subscriptions);
         let blocked = self.blocked_request(id);
         topics.all(|topic| {
