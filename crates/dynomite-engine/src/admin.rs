@@ -126,11 +126,7 @@ impl Engine {
             topology_known: self.topology_known,
             links,
             datacenters: self.topology.datacenters(),
-            missing_writes: if self.replica.holds_store() {
-                0
-            } else {
-                self.numbers.missing()
-            },
+            missing_writes: self.missing_writes(),
             sources: self.numbers.sources(),
             counters: &self.counters,
             store_requests: &self.store_requests,

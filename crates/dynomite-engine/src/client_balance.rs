@@ -35,9 +35,13 @@ fn leaving(own: u64, fewest: u64) -> u64 {
 }
 
 impl Session {
+    fn is_quiet(&self) -> bool {
+        self.in_flight() == 0 && self.inbox.is_empty()
+    }
+
     /// Ends the connection of a client that is to leave, when it has all its answers.
     pub(crate) fn leave_if_answered(&mut self) {
-        let is_quiet = self.in_flight() == 0 && self.inbox.is_empty();
+        let is_quiet = self.is_quiet();
         if let Some(client) = self.client_mut() {
             self.closing |=
                 is_quiet && client.leaves && !client.overlaps && !client.needs_connection();
@@ -86,14 +90,10 @@ impl Engine {
             }
         }
         for id in leaving {
-            let is_silent = self.sessions.get_mut(id).and_then(|session| {
-                let is_quiet = session.in_flight() == 0 && session.inbox.is_empty();
-                let client = session.client_mut().filter(|_| is_quiet)?;
-                Some(now.since_start.saturating_sub(client.heard) >= SHARE_IDLE)
-            });
-            if is_silent == Some(true) {
-                self.stop_reading(id);
-                self.woken.push_back(id);
+            let is_idle = |it: &ClientState| now.since_start.saturating_sub(it.heard) >= SHARE_IDLE;
+            let session = self.sessions.get(id).filter(|it| it.is_quiet());
+            if session.and_then(Session::client).is_some_and(is_idle) {
+                self.close_after_answers(id);
             }
         }
     }

@@ -9,14 +9,9 @@ use dynomite_protocol::resp::write;
 use crate::command::Command;
 use crate::engine::Engine;
 use crate::job::{JobPart, Merge};
-use crate::link::{Link, Speaks};
+use crate::link::Link;
 use crate::output::{LinkId, SessionId};
 use crate::routing::JobPlan;
-
-/// Whether the engine at the other end was last seen to be Netflix's, or an earlier release.
-fn is_earlier(link: &Link) -> bool {
-    link.peer.is_some() && link.speaks != Speaks::Unknown && link.order.is_none()
-}
 
 impl Engine {
     /// The segment of this node, for requests without keys.
@@ -49,7 +44,7 @@ impl Engine {
                 (true, "") => format!("{why} (spec.consistency.order), which has not begun"),
                 (true, obstacle) => format!("{why} (spec.consistency.order), but {obstacle}"),
             }
-        } else if let Some(link) = owners.find(|link| is_earlier(link)) {
+        } else if let Some(link) = owners.find(|link| link.is_earlier_engine()) {
             format!(
                 "is not understood by the engine at {}: upgrade that engine",
                 link.endpoint
@@ -80,7 +75,7 @@ impl Engine {
 
     /// Whether a part may be sent without a leader. The order may have ended since its plan.
     pub(crate) fn may_distribute(&self, part: &JobPart) -> bool {
-        let understands = |target: LinkId| !self.link(target).is_some_and(is_earlier);
+        let understands = |target: LinkId| !self.link(target).is_some_and(Link::is_earlier_engine);
         !part.needs_decider || matches!(part.targets[..], [only] if understands(only))
     }
 }

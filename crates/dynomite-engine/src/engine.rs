@@ -125,6 +125,16 @@ impl Settings {
             incarnation,
         }
     }
+
+    /// This node as a member of its ring.
+    pub(crate) fn member(&self) -> Member<LinkId> {
+        Member {
+            datacenter: self.datacenter.clone(),
+            rack: self.rack.clone(),
+            token: self.token,
+            node: LinkId::STORE,
+        }
+    }
 }
 
 /// The kind of an incoming connection.
@@ -232,14 +242,8 @@ pub struct Engine {
 impl Engine {
     /// An engine that has not connected to anything yet; the first tick does.
     pub fn new(settings: Settings) -> Self {
-        let own = Member {
-            datacenter: settings.datacenter.clone(),
-            rack: settings.rack.clone(),
-            token: settings.token,
-            node: LinkId::STORE,
-        };
         let seeds = settings.seeds.clone();
-        let topology = Topology::new(&own, &[]);
+        let topology = Topology::new(&settings.member(), &[]);
         let mut engine = Self {
             request_limits: Limits {
                 max_bytes: settings.max_request_bytes,
@@ -472,16 +476,14 @@ impl Engine {
             .filter(|id| !self.is_needed_to_hand_over(*id));
         let ids: Vec<SessionId> = ids.collect();
         for id in ids {
-            self.stop_reading(id);
-            self.woken.push_back(id);
+            self.close_after_answers(id);
         }
         self.settle(now);
     }
 
     /// Takes no more requests from one session; it closes when its answers have left.
     pub fn finish_session(&mut self, now: Now, id: SessionId) {
-        self.stop_reading(id);
-        self.woken.push_back(id);
+        self.close_after_answers(id);
         self.settle(now);
     }
 
@@ -559,6 +561,12 @@ impl Engine {
             session.closing = true;
         }
         self.has_arrived(id);
+    }
+
+    /// Takes no more requests from a session, and closes it when its answers have left.
+    pub(crate) fn close_after_answers(&mut self, id: SessionId) {
+        self.stop_reading(id);
+        self.woken.push_back(id);
     }
 
     /// Closes a session at once and drops its unsent answers.

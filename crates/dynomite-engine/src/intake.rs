@@ -113,9 +113,7 @@ impl Engine {
                 }
                 Next::Unusable(why) => {
                     tracing::warn!(%why, "closing the connection of a peer");
-                    self.counters.dnode_client_err += 1;
-                    self.abort(id);
-                    return;
+                    return self.reject_peer(id);
                 }
             }
         }
@@ -160,11 +158,7 @@ impl Engine {
     /// another datacenter, it asks for the name of ours.
     fn note_speech(&mut self, now: Now, id: SessionId, header: &Header) {
         if header.tag == Tag::Where && is_ring(&self.settings.datacenter) {
-            if let Some(session) = self.sessions.get_mut(id) {
-                session.tell(Tag::Here(self.settings.datacenter.as_str().into()));
-            }
-            self.list(Conn::Session(id));
-            return;
+            return self.tell_peer(id, Tag::Here(self.settings.datacenter.as_str().into()));
         }
         let order_state = self.own_order_state();
         let session = self.sessions.get_mut(id).filter(|_| header.same_dc);
@@ -216,14 +210,10 @@ impl Engine {
     /// Records when, by our clock, a coordinator sent the messages that follow. Replies with our
     /// clock, so that the coordinator can correct its estimate.
     fn take_time(&mut self, now: Now, id: SessionId, sent: u64) {
-        let Some(session) = self.sessions.get_mut(id) else {
-            return;
-        };
-        if let Some(peer) = session.peer_mut() {
+        if let Some(peer) = self.sessions.get_mut(id).and_then(Session::peer_mut) {
             peer.sent = Some(Duration::from_millis(sent));
         }
-        session.tell(Tag::Clock(millis(now.since_start)));
-        self.list(Conn::Session(id));
+        self.tell_peer(id, Tag::Clock(millis(now.since_start)));
     }
 
     /// Closes the connection of a peer from another ring. Tokens do not identify a ring: all rings
@@ -237,8 +227,7 @@ impl Engine {
                 "closing the connection of a peer: it belongs to another ring and uses a stale \
                  address"
             );
-            self.counters.dnode_client_err += 1;
-            self.abort(id);
+            self.reject_peer(id);
         }
     }
 
@@ -248,9 +237,7 @@ impl Engine {
         let settings = &self.settings;
         if who.token != settings.token || who.incarnation == settings.incarnation {
             tracing::warn!(wanted = %who.token, "closing the connection of a peer: it expects another node at this address");
-            self.counters.dnode_client_err += 1;
-            self.abort(id);
-            return;
+            return self.reject_peer(id);
         }
         let (source, former) = self.numbers.introduced(&who.incarnation, id, who.given);
         if let Some(peer) = self.sessions.get_mut(id).and_then(Session::peer_mut) {
@@ -259,6 +246,19 @@ impl Engine {
         if let Some(former) = former {
             self.abort(former);
         }
+    }
+
+    /// Sends a control message to a peer that has connected to this node.
+    pub(crate) fn tell_peer(&mut self, id: SessionId, tag: Tag) {
+        if let Some(session) = self.sessions.get_mut(id) {
+            session.tell(tag);
+            self.list(Conn::Session(id));
+        }
+    }
+
+    pub(crate) fn reject_peer(&mut self, id: SessionId) {
+        self.counters.dnode_client_err += 1;
+        self.abort(id);
     }
 
     /// Gives a session an answer.

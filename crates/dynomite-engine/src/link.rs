@@ -149,8 +149,8 @@ pub(crate) enum Speaks {
 
 /// A message received over a link.
 pub(crate) enum Heard {
-    /// An answer.
-    Answer(Answer),
+    /// An answer, and the id of its message; no id from the store, which answers in order.
+    Answer(Option<u64>, Bytes),
     /// The store has queued a command of a transaction.
     Queued,
     /// The peer announces that it counts writes.
@@ -159,13 +159,6 @@ pub(crate) enum Heard {
     OrderState,
     /// Its replica answers requests; `None` for a message of a later release.
     Order(Option<OrderMessage>),
-}
-
-/// One answer that came over a link.
-pub(crate) struct Answer {
-    /// The message it answers; `None` on the link to the store, which answers in order.
-    pub(crate) id: Option<u64>,
-    pub(crate) reply: Bytes,
 }
 
 impl Link {
@@ -240,6 +233,22 @@ impl Link {
     /// Whether it makes sense to expect an answer soon.
     pub(crate) fn is_trusted(&self) -> bool {
         self.takes_requests() && self.serving && !self.suspect
+    }
+
+    /// Whether the peer takes messages of the order, and notices.
+    pub(crate) fn takes_order_messages(&self) -> bool {
+        self.takes_requests() && self.order.is_some()
+    }
+
+    /// Whether the peer was last seen to be Netflix's engine, or a release without the order.
+    pub(crate) fn is_earlier_engine(&self) -> bool {
+        self.peer.is_some() && self.speaks != Speaks::Unknown && self.order.is_none()
+    }
+
+    /// When bytes last arrived, or a part of a large request last left.
+    pub(crate) fn last_progress(&self) -> Duration {
+        let leaving = (self.out.unsent > 0).then_some(self.last_sent);
+        self.last_received.max(leaving.unwrap_or_default())
     }
 
     /// Bytes of requests that have not left.
@@ -342,15 +351,7 @@ impl Link {
     }
 
     fn write_header(&mut self, id: u64, kind: Kind, tag: dnode::Tag, payload: usize) {
-        let header = Header {
-            id,
-            kind,
-            encrypted: false,
-            same_dc: self.same_dc,
-            tag,
-        };
-        self.out
-            .write(|out| dnode::write_header(out, &header, payload));
+        self.out.header(id, kind, self.same_dc, tag, payload);
     }
 
     /// Sends a control message.
@@ -440,24 +441,23 @@ impl Link {
                     self.greet(Speaks::Numbers);
                     return Ok(Some(Heard::Greeting));
                 }
-                if let dnode::Tag::Order(state) = header.tag {
-                    self.offered_order = Some(state);
-                    if self.told.is_some() {
-                        self.order = Some(state);
-                        return Ok(Some(Heard::OrderState));
+                match header.tag {
+                    dnode::Tag::Order(state) => {
+                        self.offered_order = Some(state);
+                        if self.told.is_some() {
+                            self.order = Some(state);
+                            return Ok(Some(Heard::OrderState));
+                        }
                     }
-                }
-                if let dnode::Tag::Clients(count) = header.tag {
-                    self.clients = Some(count);
-                }
-                if let dnode::Tag::Missing(count) = header.tag {
-                    self.missing = Some(count);
-                }
-                if let dnode::Tag::Clock(millis) = header.tag {
-                    let now = self.last_received;
-                    let said = Duration::from_millis(millis);
-                    let known = self.their_time(now).unwrap_or_default();
-                    self.clock = Some((said.max(known), now));
+                    dnode::Tag::Clients(count) => self.clients = Some(count),
+                    dnode::Tag::Missing(count) => self.missing = Some(count),
+                    dnode::Tag::Clock(millis) => {
+                        let now = self.last_received;
+                        let said = Duration::from_millis(millis);
+                        let known = self.their_time(now).unwrap_or_default();
+                        self.clock = Some((said.max(known), now));
+                    }
+                    _ => {}
                 }
                 if matches!(header.kind, Kind::Response | Kind::Order) {
                     if self.told.is_none() {
@@ -491,7 +491,7 @@ impl Link {
             Some(pipe) => pipe.take(reply, &mut self.out),
             None => Some(reply),
         };
-        let answer = reply.map(|reply| Heard::Answer(Answer { id, reply }));
+        let answer = reply.map(|reply| Heard::Answer(id, reply));
         Ok(Some(answer.unwrap_or(Heard::Queued)))
     }
 }

@@ -12,7 +12,7 @@ use crate::engine::Engine;
 use crate::error_text;
 use crate::input;
 use crate::limits::{PROBE_INTERVAL, SILENCE_MIN, SUSPECT_AFTER_MAX, SUSPECT_AFTER_MIN};
-use crate::link::{Answer, Heard, InFlight, Link, LinkState, Purpose};
+use crate::link::{Heard, InFlight, Link, LinkState, Purpose};
 use crate::notice::Notice;
 use crate::now::Now;
 use crate::order::OrderMessage;
@@ -30,9 +30,6 @@ impl Engine {
     /// meanwhile: the caller must then drop the connection.
     #[must_use]
     pub fn handle_link_up(&mut self, now: Now, id: LinkId, attempt: Attempt) -> bool {
-        if id.belongs_to_order() {
-            return self.store_link_up(now, id, attempt);
-        }
         if id.is_wire() {
             return self.handle_wire(now, id, attempt, WireEvent::Up);
         }
@@ -60,9 +57,6 @@ impl Engine {
 
     /// Bytes arrived over a link.
     pub fn handle_link_bytes(&mut self, now: Now, id: LinkId, attempt: Attempt, bytes: BytesMut) {
-        if id.belongs_to_order() {
-            return self.store_link_bytes(now, id, attempt, bytes);
-        }
         if id.is_wire() {
             self.handle_wire(now, id, attempt, WireEvent::Bytes(bytes));
             return;
@@ -104,8 +98,8 @@ impl Engine {
                 }
                 Ok(Some(Heard::Order(Some(message)))) => self.take_order_reply(now, id, message),
                 Ok(Some(Heard::Order(None) | Heard::Queued)) => {}
-                Ok(Some(Heard::Answer(answer))) => {
-                    if !self.take_answer(now, id, answer) {
+                Ok(Some(Heard::Answer(message, reply))) => {
+                    if !self.take_answer(now, id, message, reply) {
                         self.drop_link(now, id, "an answer without a request");
                         break;
                     }
@@ -120,9 +114,6 @@ impl Engine {
 
     /// A connection ended, or could not be made.
     pub fn handle_link_down(&mut self, now: Now, id: LinkId, attempt: Attempt) {
-        if id.belongs_to_order() {
-            return self.store_link_down(now, id, attempt);
-        }
         if id.is_wire() {
             self.handle_wire(now, id, attempt, WireEvent::Down);
             return;
@@ -207,20 +198,9 @@ impl Engine {
         let is_peer = link.peer.is_some();
         let probe_due = is_peer
             && now.since_start.saturating_sub(link.last_probe) >= PROBE_INTERVAL
-            && !link
-                .in_flight
-                .iter()
-                .rev()
-                .take(1)
-                .any(|last| last.purpose == Purpose::Probe);
+            && link.in_flight.back().map(|last| last.purpose) != Some(Purpose::Probe);
         if let Some(oldest) = link.in_flight.front() {
-            // A large request takes its time to leave.
-            let leaving = if link.out.unsent > 0 {
-                link.last_sent
-            } else {
-                Duration::ZERO
-            };
-            let since = oldest.sent.max(link.last_received).max(leaving);
+            let since = oldest.sent.max(link.last_progress());
             let silence = now.since_start.saturating_sub(since);
             if silence >= silence_max && is_peer {
                 self.drop_link(now, id, "it has been silent for too long");
@@ -241,11 +221,7 @@ impl Engine {
         };
         link.suspect = true;
         tracing::debug!(link = %link.endpoint, ?silence, "no answer; reads go elsewhere");
-        let legs: Vec<_> = link
-            .in_flight
-            .iter()
-            .map(|message| message.purpose)
-            .collect();
+        let legs: Vec<_> = link.in_flight.iter().map(|it| it.purpose).collect();
         for purpose in legs {
             if let Purpose::Leg(leg) = purpose {
                 self.vote(now, leg, Vote::Doubtful);
@@ -311,28 +287,24 @@ impl Engine {
 
     /// Delivers an answer to the message that waits for it. Returns false if the store sent an
     /// answer without a request.
-    fn take_answer(&mut self, now: Now, id: LinkId, answer: Answer) -> bool {
+    fn take_answer(&mut self, now: Now, id: LinkId, wanted: Option<u64>, reply: Bytes) -> bool {
         let Some(link) = self.link_mut(id) else {
             return true;
         };
-        let Some(wanted) = answer.id else {
+        let Some(wanted) = wanted else {
             let Some(message) = link.in_flight.pop_front() else {
                 return false;
             };
-            self.deliver(now, id, &message, answer.reply);
+            self.deliver(now, id, &message, reply);
             return true;
         };
         // Peers answer in order, so skipped answers never arrive.
         let skipped = link
             .in_flight
             .iter()
-            .take_while(|message| message.id < wanted)
+            .take_while(|it| it.id < wanted)
             .count();
-        if link
-            .in_flight
-            .get(skipped)
-            .is_none_or(|message| message.id != wanted)
-        {
+        if link.in_flight.get(skipped).is_none_or(|it| it.id != wanted) {
             link.counters.mismatches += 1;
             return true;
         }
@@ -341,7 +313,7 @@ impl Engine {
         let found = link.in_flight.pop_front();
         self.fail(now, id, passed);
         if let Some(message) = found {
-            self.deliver(now, id, &message, answer.reply);
+            self.deliver(now, id, &message, reply);
         }
         true
     }

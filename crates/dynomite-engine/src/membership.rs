@@ -69,7 +69,7 @@ impl Engine {
             return;
         }
         self.counters.seeds_applied += 1;
-        self.topology = Topology::new(&self.own_member(), &members);
+        self.topology = Topology::new(&self.settings.member(), &members);
         self.topology_known = true;
         self.voters = Voters::new(&self.topology, &self.quorum_racks);
         for id in gone {
@@ -110,15 +110,6 @@ impl Engine {
             !link.same_dc || link.takes_requests() || has_failed
         };
         self.topology_known && self.links.iter().flatten().all(is_known)
-    }
-
-    fn own_member(&self) -> Member<LinkId> {
-        Member {
-            datacenter: self.settings.datacenter.clone(),
-            rack: self.settings.rack.clone(),
-            token: self.settings.token,
-            node: LinkId::STORE,
-        }
     }
 
     fn add_peer(&mut self, now: Now, seed: Seed) -> LinkId {

@@ -87,11 +87,15 @@ impl Numbers {
             own: SourceId::default(),
             capture: Capture::Off,
         };
-        numbers.own = numbers.insert(incarnation);
+        numbers.own = numbers.source_named(incarnation);
         numbers
     }
 
-    fn insert(&mut self, name: &str) -> SourceId {
+    /// The source of this name, which is added if it is unknown.
+    fn source_named(&mut self, name: &str) -> SourceId {
+        if let Some(id) = self.by_name.get(name) {
+            return *id;
+        }
         let name: Arc<str> = name.into();
         let id = self.sources.insert(Coordinator {
             name: Arc::clone(&name),
@@ -127,8 +131,7 @@ impl Numbers {
         session: SessionId,
         given: u64,
     ) -> (SourceId, Option<SessionId>) {
-        let found = self.by_name.get(name).copied();
-        let id = found.unwrap_or_else(|| self.insert(name));
+        let id = self.source_named(name);
         let capturing = self.capture != Capture::Off;
         let mut former = None;
         if let Some(known) = self.sources.get_mut(id) {
@@ -244,22 +247,16 @@ impl Numbers {
     /// The store is now a copy with exactly the writes of `donor`. Returns the last number seen of
     /// each coordinator: writes beyond the copy are missing unless they are held.
     pub(crate) fn adopt(&mut self, now: Duration, donor: &Received) -> Vec<WriteNumber> {
-        let ids: Vec<SourceId> = self.sources.keys().collect();
-        let seen: Vec<WriteNumber> = ids
-            .into_iter()
-            .filter_map(|source| {
-                let number = self.sources.get(source)?.source.last;
-                Some(WriteNumber { source, number })
-            })
-            .collect();
+        let last = |(source, known): (SourceId, &Coordinator)| WriteNumber {
+            source,
+            number: known.source.last,
+        };
+        let seen = self.sources.iter().map(last).collect();
         for known in self.sources.values_mut() {
             known.source = Source::default();
         }
         for (name, theirs) in donor.sources() {
-            let id = match self.by_name.get(name.as_str()) {
-                Some(id) => *id,
-                None => self.insert(name),
-            };
+            let id = self.source_named(name);
             let own = id == self.own;
             if let Some(known) = self.sources.get_mut(id) {
                 known.source = Source {
@@ -278,11 +275,7 @@ impl Numbers {
     /// Distributed writes begin again after an order, whose entries count as one ended coordinator.
     pub(crate) fn restart_account(&mut self, now: Duration, name: &str, source: Source) {
         self.trust();
-        let id = self
-            .by_name
-            .get(name)
-            .copied()
-            .unwrap_or_else(|| self.insert(name));
+        let id = self.source_named(name);
         if let Some(known) = self.sources.get_mut(id) {
             known.source = source;
             known.closed = Some(Closed {

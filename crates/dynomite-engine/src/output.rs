@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 
 use bytes::{Bytes, BytesMut};
 use dynomite_protocol::config::Endpoint;
+use dynomite_protocol::dnode::{self, Header, Kind, Tag};
 
 use crate::cut::{Cut, CutId, CutRefused};
 use crate::limits::MAX_WATCHES;
@@ -37,9 +38,9 @@ impl LinkId {
     /// The link to a store that runs a long script.
     pub(crate) const URGENT: Self = Self(Self::REPORTER.0 - 1);
 
-    /// Whether it is a further link to the local store that the order does not manage.
+    /// Whether it is a further link to the local store.
     pub(crate) fn is_wire(self) -> bool {
-        (Self::URGENT..Self::EFFECTS).contains(&self)
+        self >= Self::URGENT
     }
 
     pub(crate) fn belongs_to_order(self) -> bool {
@@ -145,6 +146,18 @@ impl Outgoing {
         let before = self.tail.len();
         write(self.tail());
         self.unsent += self.tail.len() - before;
+    }
+
+    /// Appends the header of a peer message, for a payload of `payload` bytes.
+    pub(crate) fn header(&mut self, id: u64, kind: Kind, same_dc: bool, tag: Tag, payload: usize) {
+        let header = Header {
+            id,
+            kind,
+            encrypted: false,
+            same_dc,
+            tag,
+        };
+        self.write(|out| dnode::write_header(out, &header, payload));
     }
 
     fn tail(&mut self) -> &mut BytesMut {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use dynomite_protocol::consistency::Consistency;
-use dynomite_protocol::dnode::{self, Header, HeaderParser, Kind, Tag};
+use dynomite_protocol::dnode::{Header, HeaderParser, Kind, Tag};
 use dynomite_protocol::resp::{ReplyParser, Request, RequestParser};
 
 use crate::limits::{
@@ -316,14 +316,7 @@ impl Session {
 
     /// Sends a control message to the peer. It may appear between any two complete answers.
     pub(crate) fn tell(&mut self, tag: Tag) {
-        let header = Header {
-            id: 0,
-            kind: Kind::Numbers,
-            encrypted: false,
-            same_dc: true,
-            tag,
-        };
-        self.out.write(|out| dnode::write_header(out, &header, 0));
+        self.out.header(0, Kind::Numbers, true, tag, 0);
     }
 
     /// Records the RESP3 type of the newest slot, if the client uses RESP3.
@@ -345,13 +338,7 @@ impl Session {
             slot.answer = Some(answer);
         }
         let mut sends = false;
-        while let Some(Slot {
-            answer: Some(_), ..
-        }) = self.slots.front()
-        {
-            let Some(slot) = self.slots.pop_front() else {
-                break;
-            };
+        while let Some(slot) = self.slots.pop_front_if(|slot| slot.answer.is_some()) {
             self.first += 1;
             let Some(answer) = slot.answer else { break };
             self.waiting -= answer.len();
@@ -361,15 +348,8 @@ impl Session {
             };
             self.learn(answer.len());
             if let Some((id, same_dc)) = slot.message {
-                let header = Header {
-                    id,
-                    kind: Kind::Response,
-                    encrypted: false,
-                    same_dc,
-                    tag: Tag::None,
-                };
                 self.out
-                    .write(|out| dnode::write_header(out, &header, answer.len()));
+                    .header(id, Kind::Response, same_dc, Tag::None, answer.len());
             }
             if !slot.is_muted {
                 self.out.push(&answer);

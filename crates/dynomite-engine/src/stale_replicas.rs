@@ -11,13 +11,16 @@ use crate::now::Now;
 use crate::output::LinkId;
 
 impl Engine {
+    /// How many writes the local store lacks. With one order, its leader sends them.
+    pub(crate) fn missing_writes(&self) -> u64 {
+        if self.replica.holds_store() {
+            return 0;
+        }
+        self.numbers.missing()
+    }
+
     pub(crate) fn note_stale_stores(&mut self, now: Now) {
-        // With one order, a replica gets what it has missed from its leader.
-        let missing = if self.replica.holds_store() {
-            0
-        } else {
-            self.numbers.missing()
-        };
+        let missing = self.missing_writes();
         if missing > self.lacks.0 {
             self.lacks.1 = now.since_start;
         }

@@ -78,8 +78,11 @@ impl Engine {
         attempt: Attempt,
         event: WireEvent,
     ) -> bool {
+        if id.belongs_to_order() {
+            return self.handle_order_wire(now, id, attempt, event);
+        }
         let is_wanted = if id >= LinkId::FIRST_ORDER_WATCH {
-            self.order_watch_event(now, id, attempt, event)
+            self.handle_order_wire(now, id, attempt, event)
         } else if id == LinkId::SENSOR {
             self.handle_sensor(now, attempt, event)
         } else if id == LinkId::LISTENER {

@@ -13,6 +13,7 @@ use crate::job::{JobId, JobPart};
 use crate::now::Now;
 use crate::output::SessionId;
 use crate::routing::JobPlan;
+use crate::session::Session;
 use crate::verdict::Rule;
 
 /// The jobs of a connection.
@@ -55,7 +56,7 @@ impl Engine {
             needs_leader && part.home.is_some_and(|token| self.is_ordered(token))
         });
         // A peer's connection carries the requests of many clients.
-        let is_client = session.is_some_and(crate::session::Session::is_client);
+        let is_client = session.is_some_and(Session::is_client);
         (
             through_leader,
             lane.is_none() || follows == through_leader || !is_client,

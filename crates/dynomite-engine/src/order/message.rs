@@ -4,7 +4,7 @@
 //! A reader ignores unknown messages and further bytes at the end, so later releases may add both.
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
-use dynomite_protocol::dnode::{self, Header, Kind, Tag};
+use dynomite_protocol::dnode::{Kind, Tag};
 use dynomite_protocol::order::{EntryId, OrderPosition, Term};
 use dynomite_protocol::resp::{reply, write};
 
@@ -157,6 +157,18 @@ pub(crate) enum OrderMessage {
 #[derive(Default)]
 struct Writer(Outgoing);
 
+impl Writer {
+    fn letter(&mut self, letter: u8) -> &mut Self {
+        self.0.write(|out| out.put_u8(letter));
+        self
+    }
+
+    fn field(&mut self, field: &impl Field) -> &mut Self {
+        field.put(self);
+        self
+    }
+}
+
 trait Field: Sized {
     fn put(&self, to: &mut Writer);
     fn take(from: &mut Bytes) -> Option<Self>;
@@ -271,70 +283,23 @@ impl OrderMessage {
     /// Appends the message with its peer header.
     pub(crate) fn write(&self, out: &mut Outgoing) {
         let mut body = Writer::default();
-        let to = &mut body;
-        let kind = |letter: u8, to: &mut Writer| to.0.write(|out| out.put_u8(letter));
         match self {
-            Self::Hello(hello) => {
-                kind(b'h', to);
-                hello.put(to);
-            }
-            Self::Submit(operations) => {
-                kind(b's', to);
-                operations.put(to);
-            }
-            Self::Answers(answers) => {
-                kind(b'a', to);
-                answers.put(to);
-            }
-            Self::Refused => kind(b'x', to),
-            Self::Returned(after) => {
-                kind(b'r', to);
-                after.put(to);
-            }
-            Self::Status(status) => {
-                kind(b'b', to);
-                status.put(to);
-            }
-            Self::Join(join) => {
-                kind(b'j', to);
-                join.put(to);
-            }
-            Self::Welcome(welcome) => {
-                kind(b'w', to);
-                welcome.put(to);
-            }
-            Self::Append(attempt, committed, entries) => {
-                kind(b'e', to);
-                (*attempt, *committed).put(to);
-                entries.put(to);
-            }
-            Self::Confirm(attempt, applied, echo) => {
-                kind(b'c', to);
-                (*attempt, (*applied, *echo)).put(to);
-            }
-            Self::Notice(number, strings) => {
-                kind(b'n', to);
-                number.put(to);
-                strings.put(to);
-            }
-            Self::Forward(attempt, operations) => {
-                kind(b'f', to);
-                attempt.put(to);
-                operations.put(to);
-            }
-        }
-        let header = Header {
-            id: 0,
-            kind: Kind::Order,
-            encrypted: false,
-            same_dc: true,
-            tag: Tag::None,
+            Self::Hello(hello) => body.letter(b'h').field(hello),
+            Self::Submit(operations) => body.letter(b's').field(operations),
+            Self::Answers(answers) => body.letter(b'a').field(answers),
+            Self::Refused => body.letter(b'x'),
+            Self::Returned(after) => body.letter(b'r').field(after),
+            Self::Status(status) => body.letter(b'b').field(&**status),
+            Self::Join(join) => body.letter(b'j').field(&**join),
+            Self::Welcome(welcome) => body.letter(b'w').field(&**welcome),
+            Self::Append(a, b, c) => body.letter(b'e').field(a).field(b).field(c),
+            Self::Confirm(a, b, c) => body.letter(b'c').field(a).field(b).field(c),
+            Self::Forward(a, b) => body.letter(b'f').field(a).field(b),
+            Self::Notice(a, b) => body.letter(b'n').field(a).field(b),
         };
         let length = body.0.unsent;
-        out.write(|out| {
-            dnode::write_header(out, &header, length);
-            write::bulk_head(out, length);
-        });
+        out.header(0, Kind::Order, true, Tag::None, length);
+        out.write(|out| write::bulk_head(out, length));
         while let Some(piece) = body.0.pop() {
             out.push(&piece);
         }

@@ -229,14 +229,8 @@ impl Engine {
             else {
                 continue;
             };
-            let leaving = if link.out.unsent > 0 {
-                link.last_sent
-            } else {
-                Duration::ZERO
-            };
-            let silence = now
-                .since_start
-                .saturating_sub(route.since.max(link.last_received).max(leaving));
+            let since = route.since.max(link.last_progress());
+            let silence = now.since_start.saturating_sub(since);
             let for_size = Duration::from_secs((route.bytes / BUSY_BYTES) as u64);
             if silence >= PATIENCE + for_size {
                 route.silent.retain(|(who, _)| *who != target);

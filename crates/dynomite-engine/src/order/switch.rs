@@ -18,9 +18,9 @@ use dynomite_protocol::order::{OrderFacts, OrderRole, OrderWish};
 use super::message::{Hello, OrderMessage};
 use super::peer::Peer;
 use crate::engine::Engine;
-use crate::link::{Link, Speaks};
+use crate::link::Link;
 use crate::now::Now;
-use crate::output::{Conn, LinkId, SessionId};
+use crate::output::{LinkId, SessionId};
 use crate::run_state::RunState;
 use crate::session::PeerSpeaks;
 
@@ -109,8 +109,8 @@ impl Engine {
                 format!("the engine at {} in rack {}", it.host, it.rack)
             })
         };
-        let is_old = |link: &&Link| link.speaks != Speaks::Unknown && link.order.is_none();
-        if let Some(link) = self.local_links().find(is_old) {
+
+        if let Some(link) = self.local_links().find(|link| link.is_earlier_engine()) {
             return Some(format!("{} knows no order", name(link)));
         }
         if !self
@@ -215,15 +215,7 @@ impl Engine {
         }
         self.routes.is_due = true;
         for id in self.switch.hellos.keys().copied().collect::<Vec<_>>() {
-            self.tell_order_state(id);
-        }
-    }
-
-    pub(crate) fn tell_order_state(&mut self, id: SessionId) {
-        let state = self.own_order_state();
-        if let Some(session) = self.sessions.get_mut(id) {
-            session.tell(Tag::Order(state));
-            self.list(Conn::Session(id));
+            self.tell_peer(id, Tag::Order(state));
         }
     }
 

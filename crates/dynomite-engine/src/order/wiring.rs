@@ -1,6 +1,6 @@
 //! Connects the replica to the engine's links and sessions.
 
-use bytes::BytesMut;
+use dynomite_protocol::dnode::Tag;
 use dynomite_protocol::order::OrderPosition;
 use dynomite_protocol::received::{Received, Source};
 
@@ -10,8 +10,10 @@ use super::replica::Action;
 use super::store::Phase;
 use crate::cut::{Cut, CutId, CutRefused};
 use crate::engine::Engine;
+use crate::link::Link;
 use crate::now::Now;
 use crate::output::{Attempt, Conn, LinkId, Output, SessionId};
+use crate::session::Session;
 use crate::wire::WireEvent;
 
 impl Engine {
@@ -120,9 +122,7 @@ impl Engine {
     }
 
     pub(crate) fn send_to_link(&mut self, now: Now, id: LinkId, message: &OrderMessage) {
-        let link = self
-            .link_mut(id)
-            .filter(|link| link.takes_requests() && link.order.is_some());
+        let link = self.link_mut(id).filter(|link| link.takes_order_messages());
         let is_notice = matches!(message, OrderMessage::Notice(..));
         let Some(link) = link.filter(|link| is_notice || !link.is_between_connections()) else {
             return;
@@ -138,9 +138,7 @@ impl Engine {
     /// A link to a peer has become usable, or has ended.
     pub(crate) fn note_order_link(&mut self, now: Now, id: LinkId) {
         self.touch_order(now);
-        let connected = self
-            .link(id)
-            .is_some_and(|it| it.takes_requests() && it.order.is_some());
+        let connected = self.link(id).is_some_and(Link::takes_order_messages);
         self.routes.note_broken(id);
         self.say_hello(now, id);
         if let Some(index) = self.replica.peers.iter().position(|peer| peer.link == id) {
@@ -181,7 +179,7 @@ impl Engine {
             OrderMessage::Hello(hello) => {
                 self.take_hello(now, id, hello);
                 self.note_peer_bytes(id);
-                self.tell_order_state(id);
+                self.tell_peer(id, Tag::Order(self.own_order_state()));
                 self.tell_abilities(id);
             }
             OrderMessage::Submit(operations) => {
@@ -219,11 +217,7 @@ impl Engine {
         if self.switch.hellos.remove(&id).is_some() {
             self.touch_order(now);
             self.find_sessions_of_replicas();
-        } else if self
-            .sessions
-            .get(id)
-            .is_some_and(crate::session::Session::is_store)
-        {
+        } else if self.sessions.get(id).is_some_and(Session::is_store) {
             self.touch_order(now);
             self.replica.store.feed_closed(id);
         }
@@ -231,10 +225,7 @@ impl Engine {
 
     /// Whether a session must outlast the clients of a draining engine.
     pub(crate) fn is_needed_to_hand_over(&self, id: SessionId) -> bool {
-        let is_store = self
-            .sessions
-            .get(id)
-            .is_some_and(crate::session::Session::is_store);
+        let is_store = self.sessions.get(id).is_some_and(Session::is_store);
         self.replica.holds_store() && (is_store || self.switch.hellos.contains_key(&id))
     }
 
@@ -247,8 +238,7 @@ impl Engine {
             self.order_is_due = true;
         } else if self.replica.is_at_rest() {
             for id in self.sessions.keys().collect::<Vec<_>>() {
-                self.stop_reading(id);
-                self.woken.push_back(id);
+                self.close_after_answers(id);
             }
         }
     }
@@ -260,28 +250,7 @@ impl Engine {
         self.watch_routes(now);
     }
 
-    pub(crate) fn store_link_up(&mut self, now: Now, id: LinkId, attempt: Attempt) -> bool {
-        self.touch_order(now);
-        self.replica.store.link_up(id, attempt)
-    }
-
-    pub(crate) fn store_link_bytes(
-        &mut self,
-        now: Now,
-        id: LinkId,
-        attempt: Attempt,
-        bytes: BytesMut,
-    ) {
-        self.touch_order(now);
-        self.replica.store.link_bytes(now, id, attempt, bytes);
-    }
-
-    pub(crate) fn store_link_down(&mut self, now: Now, id: LinkId, attempt: Attempt) {
-        self.touch_order(now);
-        self.replica.store.link_down(id, attempt);
-    }
-
-    pub(crate) fn order_watch_event(
+    pub(crate) fn handle_order_wire(
         &mut self,
         now: Now,
         id: LinkId,
@@ -289,7 +258,7 @@ impl Engine {
         event: WireEvent,
     ) -> bool {
         self.touch_order(now);
-        self.replica.store.watch_event(id, attempt, event)
+        self.replica.store.handle(now, id, attempt, event)
     }
 
     pub(crate) fn feed_bytes(&mut self, now: Now, id: SessionId, bytes: &[u8]) {

@@ -29,6 +29,7 @@ use self::commands::Subscribing;
 use self::listener::Listener;
 use crate::engine::Engine;
 use crate::limits::{MAX_PEER_MESSAGE_BYTES, MAX_SUBSCRIBER_BYTES};
+use crate::link::Link;
 use crate::notice::{Asker, Notice};
 use crate::now::Now;
 use crate::output::{Attempt, Conn, LinkId, SessionId};
@@ -170,10 +171,7 @@ fn push_head(out: &mut BytesMut, length: usize, resp3: bool) {
 impl Engine {
     /// The peers that take notices now.
     fn listening_peers(&self) -> Vec<LinkId> {
-        let takes = |id: &LinkId| {
-            let link = self.link(*id);
-            link.is_some_and(|link| link.takes_requests() && link.order.is_some())
-        };
+        let takes = |id: &LinkId| self.link(*id).is_some_and(Link::takes_order_messages);
         self.link_ids().filter(takes).collect()
     }
 

@@ -146,8 +146,7 @@ impl Engine {
         if must_go {
             self.end_subscriptions(now, id);
             self.end_tracking(id);
-            self.stop_reading(id);
-            self.woken.push_back(id);
+            self.close_after_answers(id);
         }
     }
 

@@ -474,39 +474,40 @@ impl OwnStore {
         }
     }
 
-    fn wire(&mut self, link: LinkId, attempt: Attempt) -> Option<&mut Wire> {
-        let mut wires = [&mut self.commands, &mut self.effects].into_iter();
-        wires.find(|wire| wire.is(link, attempt))
-    }
-
-    pub(super) fn watch_event(&mut self, link: LinkId, attempt: Attempt, event: WireEvent) -> bool {
-        self.pipe
-            .handle(link, attempt, event, &mut self.commands.out)
-    }
-
-    pub(super) fn link_up(&mut self, link: LinkId, attempt: Attempt) -> bool {
-        self.wire(link, attempt)
-            .map(|wire| wire.up = Some(true))
-            .is_some()
-    }
-
-    pub(super) fn link_down(&mut self, link: LinkId, attempt: Attempt) {
-        if self.wire(link, attempt).is_none() {
-            return;
+    /// An event on a connection to the store. Returns whether that connection is still wanted.
+    pub(super) fn handle(
+        &mut self,
+        now: Now,
+        link: LinkId,
+        attempt: Attempt,
+        event: WireEvent,
+    ) -> bool {
+        let wire = match link {
+            LinkId::COMMANDS => &mut self.commands,
+            LinkId::EFFECTS => &mut self.effects,
+            _ => {
+                return self
+                    .pipe
+                    .handle(link, attempt, event, &mut self.commands.out);
+            }
+        };
+        if !wire.is(link, attempt) {
+            return false;
         }
-        if link == LinkId::EFFECTS {
-            // A store that has died closes both connections. Only a living store answers.
-            self.effects.disconnect(&mut self.outputs);
-            self.ask(&["PING"], Expected::Overrun);
-        } else {
-            self.lose("the store has closed its connection".to_owned(), false);
+        match event {
+            WireEvent::Up => wire.up = Some(true),
+            WireEvent::Bytes(bytes) => self.take_bytes(now, link, bytes),
+            WireEvent::Down if link == LinkId::EFFECTS => {
+                // A store that has died closes both connections. Only a living store answers.
+                self.effects.disconnect(&mut self.outputs);
+                self.ask(&["PING"], Expected::Overrun);
+            }
+            WireEvent::Down => self.lose("the store has closed its connection".to_owned(), false),
         }
+        true
     }
 
-    pub(super) fn link_bytes(&mut self, now: Now, link: LinkId, attempt: Attempt, bytes: BytesMut) {
-        if self.wire(link, attempt).is_none() {
-            return;
-        }
+    fn take_bytes(&mut self, now: Now, link: LinkId, bytes: BytesMut) {
         self.silent = 0;
         let read = if link == LinkId::EFFECTS {
             self.read_effects(now, bytes)
