@@ -6,10 +6,9 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use dynomite_protocol::config::Endpoint;
-use dynomite_protocol::limits::MAX_REPLY;
-use dynomite_protocol::resp::{ReplyParser, Request};
+use dynomite_protocol::resp::Request;
 
 use crate::command::Command;
 use crate::engine::Engine;
@@ -17,12 +16,11 @@ use crate::error_text;
 use crate::job::Leg;
 use crate::limits::{ASK_IF_BUSY_AFTER, MAX_URGENT_REQUESTS};
 use crate::link::Purpose;
+use crate::link_events::PROBE;
 use crate::now::Now;
-use crate::output::{Attempt, LinkId, Output};
+use crate::output::{Attempt, LinkId};
 use crate::verdict::Vote;
-use crate::wire::{Wire, WireEvent};
-
-const PING: Bytes = Bytes::from_static(b"*1\r\n$4\r\nPING\r\n");
+use crate::wire::{SideConnection, WireEvent};
 
 #[derive(Debug)]
 enum Asked {
@@ -33,32 +31,19 @@ enum Asked {
 
 #[derive(Debug)]
 pub(crate) struct BusyStore {
-    endpoint: Endpoint,
-    wire: Wire,
-    inbox: BytesMut,
-    replies: ReplyParser,
+    store: SideConnection,
     asked: VecDeque<Asked>,
     /// The store's error, and the silence to which it belongs.
     error: Option<(Bytes, Duration)>,
-    outputs: Vec<Output>,
 }
 
 impl BusyStore {
     pub(crate) fn new(endpoint: Endpoint) -> Self {
         Self {
-            endpoint,
-            wire: Wire::new(LinkId::URGENT),
-            inbox: BytesMut::new(),
-            replies: ReplyParser::default(),
+            store: SideConnection::new(LinkId::URGENT, endpoint),
             asked: VecDeque::new(),
             error: None,
-            outputs: Vec::new(),
         }
-    }
-
-    fn close(&mut self) {
-        self.wire.disconnect(&mut self.outputs);
-        (self.inbox, self.replies) = Default::default();
     }
 }
 
@@ -91,18 +76,12 @@ impl Engine {
     }
 
     fn ask_busy_store(&mut self, asked: Asked, payload: &Bytes) {
-        let busy = &mut self.busy;
-        if busy.wire.up.is_none() {
-            busy.wire.connect(&busy.endpoint, &mut busy.outputs);
+        if !self.busy.store.is_open() {
+            self.busy.store.open();
         }
-        busy.wire.out.push(payload);
-        busy.asked.push_back(asked);
-        self.flush_busy_store();
-    }
-
-    fn flush_busy_store(&mut self) {
-        self.busy.wire.flush(&mut self.busy.outputs);
-        self.outputs.extend(self.busy.outputs.drain(..));
+        self.busy.store.send(payload);
+        self.busy.asked.push_back(asked);
+        self.busy.store.flush(&mut self.outputs);
     }
 
     pub(crate) fn tick_busy_store(&mut self, now: Now) {
@@ -111,10 +90,10 @@ impl Engine {
         }
         let is_long = |since: &Duration| now.since_start >= *since + ASK_IF_BUSY_AFTER;
         if let Some(since) = self.store_silent_since().filter(is_long) {
-            self.ask_busy_store(Asked::Probe(since), &PING);
+            self.ask_busy_store(Asked::Probe(since), &PROBE);
         } else {
-            self.busy.close();
-            self.flush_busy_store();
+            self.busy.store.close();
+            self.busy.store.flush(&mut self.outputs);
         }
     }
 
@@ -125,31 +104,20 @@ impl Engine {
         attempt: Attempt,
         event: WireEvent,
     ) -> bool {
-        if !self.busy.wire.is(LinkId::URGENT, attempt) {
+        if !self.busy.store.handle(attempt, event) {
             return false;
         }
-        match event {
-            WireEvent::Up => self.busy.wire.up = Some(true),
-            WireEvent::Down => self.busy.close(),
-            WireEvent::Bytes(bytes) => self.busy.inbox.extend_from_slice(&bytes),
-        }
-        loop {
-            match self.busy.replies.parse(&mut self.busy.inbox, MAX_REPLY) {
-                Ok(Some(answer)) => {
-                    if let Some(asked) = self.busy.asked.pop_front() {
-                        self.take_urgent_answer(now, &asked, &answer);
-                    }
-                }
-                Ok(None) => break,
-                Err(_) => self.busy.close(),
+        while let Some(answer) = self.busy.store.next_reply() {
+            if let Some(asked) = self.busy.asked.pop_front() {
+                self.take_urgent_answer(now, &asked, &answer);
             }
         }
-        if self.busy.wire.up.is_none() {
+        if !self.busy.store.is_open() {
             for asked in std::mem::take(&mut self.busy.asked) {
                 self.take_urgent_answer(now, &asked, &error_text::reply(error_text::STORE_REFUSED));
             }
         }
-        self.flush_busy_store();
+        self.busy.store.flush(&mut self.outputs);
         true
     }
 

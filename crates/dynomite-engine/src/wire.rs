@@ -1,11 +1,16 @@
 //! Further connections to the local store, each for one purpose.
 
-use bytes::BytesMut;
+use std::collections::VecDeque;
+
+use bytes::{Buf as _, Bytes, BytesMut};
 use dynomite_protocol::config::Endpoint;
+use dynomite_protocol::limits::MAX_REPLY;
+use dynomite_protocol::resp::ReplyParser;
 
 use crate::engine::Engine;
 use crate::now::Now;
 use crate::output::{Attempt, Conn, LinkId, Outgoing, Output};
+use crate::store_value::{Value, value};
 
 /// What the driver reports about a connection.
 #[derive(Debug)]
@@ -66,6 +71,77 @@ impl Wire {
             outputs.extend(pieces.map(|bytes| Output::Send { to, bytes }));
             self.out.unsent = 0;
         }
+    }
+}
+
+/// A [`Wire`] that belongs to one reader, with its input and its outputs.
+#[derive(Debug)]
+pub(crate) struct SideConnection {
+    endpoint: Endpoint,
+    wire: Wire,
+    pub(crate) inbox: BytesMut,
+    replies: ReplyParser,
+    outputs: Vec<Output>,
+}
+
+impl SideConnection {
+    pub(crate) fn new(link: LinkId, endpoint: Endpoint) -> Self {
+        Self {
+            endpoint,
+            wire: Wire::new(link),
+            inbox: BytesMut::new(),
+            replies: ReplyParser::default(),
+            outputs: Vec::new(),
+        }
+    }
+
+    pub(crate) fn is_open(&self) -> bool {
+        self.wire.up.is_some()
+    }
+
+    pub(crate) fn open(&mut self) {
+        self.wire.connect(&self.endpoint, &mut self.outputs);
+    }
+
+    pub(crate) fn close(&mut self) {
+        self.wire.disconnect(&mut self.outputs);
+        (self.inbox, self.replies) = Default::default();
+    }
+
+    pub(crate) fn send(&mut self, request: &Bytes) {
+        self.wire.out.push(request);
+    }
+
+    pub(crate) fn flush(&mut self, outputs: &mut VecDeque<Output>) {
+        self.wire.flush(&mut self.outputs);
+        outputs.extend(self.outputs.drain(..));
+    }
+
+    /// Returns false for an event of an earlier connection.
+    pub(crate) fn handle(&mut self, attempt: Attempt, event: WireEvent) -> bool {
+        if !self.wire.is(self.wire.link, attempt) {
+            return false;
+        }
+        match event {
+            WireEvent::Up => self.wire.up = Some(true),
+            WireEvent::Down => self.close(),
+            WireEvent::Bytes(bytes) => self.inbox.extend_from_slice(&bytes),
+        }
+        true
+    }
+
+    /// The next reply in RESP2. Invalid bytes close the connection.
+    pub(crate) fn next_reply(&mut self) -> Option<Bytes> {
+        let parsed = self.replies.parse(&mut self.inbox, MAX_REPLY);
+        parsed.inspect_err(|_| self.close()).ok()?
+    }
+
+    /// The next value in RESP3.
+    pub(crate) fn next_value(&mut self) -> Option<Value> {
+        let mut rest = &self.inbox[..];
+        let value = value(&mut rest)?;
+        self.inbox.advance(self.inbox.len() - rest.len());
+        Some(value)
     }
 }
 

@@ -110,11 +110,11 @@ impl Lines {
         let Some(line) = self.by_id.get_mut(id) else {
             return;
         };
-        if line.is_asked && self.sensor.is_open() {
+        if line.is_asked && self.sensor.store.is_open() {
             line.is_stale = true;
         } else if line.by_place.is_empty() {
             self.by_id.remove(id);
-        } else if self.sensor.is_open() {
+        } else if self.sensor.store.is_open() {
             (line.is_asked, line.is_stale) = (true, false);
             self.sensor.ask(id.clone());
         }
@@ -127,7 +127,7 @@ impl Lines {
     }
 
     pub(super) fn connect_if_needed(&mut self) {
-        if !self.sensor.is_open() && !self.by_id.is_empty() {
+        if !self.sensor.store.is_open() && !self.by_id.is_empty() {
             self.sensor.open();
             self.by_id.values_mut().for_each(|it| it.is_asked = false);
             self.review_all();
@@ -168,8 +168,7 @@ impl Lines {
 
 impl Engine {
     pub(crate) fn flush_lines(&mut self) {
-        self.lines.sensor.flush();
-        self.outputs.extend(self.lines.sensor.outputs.drain(..));
+        self.lines.sensor.store.flush(&mut self.outputs);
     }
 
     /// Returns whether the connection of the event is still wanted.

@@ -5,16 +5,16 @@
 
 use std::collections::VecDeque;
 
-use bytes::{Buf as _, Bytes, BytesMut};
+use bytes::Bytes;
 use dynomite_protocol::config::Endpoint;
 use dynomite_protocol::resp::Request;
 
 use super::attempt::{LIST, SORTED_SET};
 use super::lines::LineId;
 use crate::limits::TRACKED_KEYS;
-use crate::output::{Attempt, LinkId, Output};
-use crate::store_value::{Value, value};
-use crate::wire::{Wire, WireEvent};
+use crate::output::{Attempt, LinkId};
+use crate::store_value::Value;
+use crate::wire::{SideConnection, WireEvent};
 
 /// What the store has said.
 #[derive(Debug, PartialEq, Eq)]
@@ -35,30 +35,21 @@ enum Asked {
 
 #[derive(Debug)]
 pub(super) struct Sensor {
-    endpoint: Endpoint,
-    wire: Wire,
-    inbox: BytesMut,
+    pub(super) store: SideConnection,
     asked: VecDeque<Asked>,
-    pub(super) outputs: Vec<Output>,
 }
 
 impl Sensor {
     pub(super) fn new(endpoint: Endpoint) -> Self {
         Self {
-            endpoint,
-            wire: Wire::new(LinkId::SENSOR),
-            inbox: BytesMut::new(),
+            store: SideConnection::new(LinkId::SENSOR, endpoint),
             asked: VecDeque::new(),
-            outputs: Vec::new(),
         }
     }
 
-    pub(super) fn is_open(&self) -> bool {
-        self.wire.up.is_some()
-    }
-
     pub(super) fn open(&mut self) {
-        self.wire.connect(&self.endpoint, &mut self.outputs);
+        self.store.open();
+        self.asked.clear();
         self.send(&["HELLO", "3"], Asked::Success);
         self.send(&["CLIENT", "TRACKING", "ON"], Asked::Success);
         // A key that never changes would stay in the store's table, of a million keys by default.
@@ -67,14 +58,8 @@ impl Sensor {
         self.send(&setting, Asked::Anything);
     }
 
-    fn close(&mut self) {
-        self.wire.disconnect(&mut self.outputs);
-        self.inbox = BytesMut::new();
-        self.asked.clear();
-    }
-
     fn send<A: AsRef<[u8]>>(&mut self, words: &[A], asked: Asked) {
-        self.wire.out.push(Request::from_args(words).raw());
+        self.store.send(Request::from_args(words).raw());
         self.asked.push_back(asked);
     }
 
@@ -88,29 +73,16 @@ impl Sensor {
         self.send(&[command, &line.key.clone()], Asked::Line(line));
     }
 
-    pub(super) fn flush(&mut self) {
-        self.wire.flush(&mut self.outputs);
-    }
-
     /// Returns `None` for an event of an earlier connection.
     pub(super) fn handle(&mut self, attempt: Attempt, event: WireEvent) -> Option<Vec<Sensed>> {
-        if !self.wire.is(LinkId::SENSOR, attempt) {
+        if !self.store.handle(attempt, event) {
             return None;
         }
         let mut sensed = Vec::new();
-        match event {
-            WireEvent::Up => self.wire.up = Some(true),
-            WireEvent::Down => self.close(),
-            WireEvent::Bytes(bytes) => self.inbox.extend_from_slice(&bytes),
-        }
-        loop {
-            let mut rest = &self.inbox[..];
-            let Some(value) = value(&mut rest) else {
-                return Some(sensed);
-            };
-            self.inbox.advance(self.inbox.len() - rest.len());
+        while let Some(value) = self.store.next_value() {
             self.take(value, &mut sensed);
         }
+        Some(sensed)
     }
 
     fn take(&mut self, value: Value, sensed: &mut Vec<Sensed>) {
@@ -133,7 +105,7 @@ impl Sensor {
             }
             // A store that loads or is busy tracks nothing. The next tick begins again.
             (Some(Asked::Success), Value::Error(_)) | (Some(Asked::Line(_)) | None, _) => {
-                self.close();
+                self.store.close();
             }
             (Some(Asked::Success | Asked::Anything), _) => {}
         }
@@ -162,6 +134,6 @@ mod tests {
             sensed,
             [changed, Sensed::Ready(line, 4), Sensed::AllChanged]
         );
-        assert!(sensor.is_open());
+        assert!(sensor.store.is_open());
     }
 }

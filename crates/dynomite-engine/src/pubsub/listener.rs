@@ -4,27 +4,22 @@ use std::collections::VecDeque;
 
 use bytes::{Bytes, BytesMut};
 use dynomite_protocol::config::Endpoint;
-use dynomite_protocol::limits::MAX_REPLY;
-use dynomite_protocol::resp::{ReplyParser, Request, reply};
+use dynomite_protocol::resp::{Request, reply};
 
 use super::{Publication, Topic, TopicKind};
 use crate::limits::MAX_LINK_IN_FLIGHT;
 use crate::notice::Asker;
-use crate::output::{Attempt, LinkId, Output};
-use crate::wire::{Wire, WireEvent};
+use crate::output::{Attempt, LinkId};
+use crate::wire::{SideConnection, WireEvent};
 
 #[derive(Debug)]
 pub(super) struct Listener {
-    endpoint: Endpoint,
-    wire: Wire,
-    inbox: BytesMut,
-    replies: ReplyParser,
+    pub(super) store: SideConnection,
     /// Commands and their answers on this connection.
     sent: u64,
     answered: u64,
     /// Engines that want to know when so many commands are answered, each with its number.
     syncs: VecDeque<(u64, Asker, u64)>,
-    pub(super) outputs: Vec<Output>,
 }
 
 fn publication(answer: &Bytes) -> Option<Publication> {
@@ -49,37 +44,28 @@ fn publication(answer: &Bytes) -> Option<Publication> {
 impl Listener {
     pub(super) fn new(endpoint: Endpoint) -> Self {
         Self {
-            endpoint,
-            wire: Wire::new(LinkId::LISTENER),
-            inbox: BytesMut::new(),
-            replies: ReplyParser::default(),
+            store: SideConnection::new(LinkId::LISTENER, endpoint),
             sent: 0,
             answered: 0,
             syncs: VecDeque::new(),
-            outputs: Vec::new(),
         }
     }
 
-    pub(super) fn is_open(&self) -> bool {
-        self.wire.up.is_some()
-    }
-
     pub(super) fn open<'a>(&mut self, topics: impl Iterator<Item = &'a Topic>) {
-        self.wire.connect(&self.endpoint, &mut self.outputs);
+        self.store.open();
         topics.for_each(|topic| self.send("subscribe", topic));
     }
 
     fn close(&mut self) {
-        self.wire.disconnect(&mut self.outputs);
-        (self.inbox, self.replies) = Default::default();
+        self.store.close();
         self.answered = self.sent;
     }
 
     /// Sends `subscribe` or `unsubscribe`. Without a connection, `open` makes up for it.
     pub(super) fn send(&mut self, verb: &str, topic: &Topic) {
-        if self.is_open() {
+        if self.store.is_open() {
             let request = Request::from_args(&[&topic.kind.word(verb), &topic.name]);
-            self.wire.out.push(request.raw());
+            self.store.send(request.raw());
             self.sent += 1;
         }
     }
@@ -97,39 +83,31 @@ impl Listener {
         done.map(|(_, asker, number)| (asker, number))
     }
 
-    pub(super) fn flush(&mut self) {
-        self.wire.flush(&mut self.outputs);
-    }
-
     /// Returns `None` for an event of an earlier connection.
     pub(super) fn handle(
         &mut self,
         attempt: Attempt,
         event: WireEvent,
     ) -> Option<Vec<Publication>> {
-        if !self.wire.is(LinkId::LISTENER, attempt) {
+        if !self.store.handle(attempt, event) {
             return None;
         }
-        match event {
-            WireEvent::Up => self.wire.up = Some(true),
-            WireEvent::Down => self.close(),
-            WireEvent::Bytes(bytes) => self.inbox.extend_from_slice(&bytes),
-        }
         let mut heard = Vec::new();
-        while let Some(parsed) = self.replies.parse(&mut self.inbox, MAX_REPLY).transpose() {
+        while let Some(answer) = self.store.next_reply() {
             // `ERR` is a command that this store lacks. Other errors pass, so the next tick retries.
-            let is_passing =
-                |answer: &Bytes| reply::is_error(answer) && !answer.starts_with(b"-ERR");
-            match parsed.ok().filter(|answer| !is_passing(answer)) {
-                None => self.close(),
-                Some(answer) => match publication(&answer) {
-                    Some(publication) => heard.push(publication),
-                    None => self.answered += 1,
-                },
+            if reply::is_error(&answer) && !answer.starts_with(b"-ERR") {
+                self.store.close();
+            } else if let Some(publication) = publication(&answer) {
+                heard.push(publication);
+            } else {
+                self.answered += 1;
             }
         }
-        if self.inbox.is_empty() {
-            self.inbox = BytesMut::new();
+        if !self.store.is_open() {
+            self.close();
+        }
+        if self.store.inbox.is_empty() {
+            self.store.inbox = BytesMut::new();
         }
         Some(heard)
     }

@@ -157,7 +157,7 @@ impl Topics {
     }
 
     fn connect_if_needed(&mut self) {
-        if !self.listener.is_open() && !self.audiences.is_empty() {
+        if !self.listener.store.is_open() && !self.audiences.is_empty() {
             self.listener.open(self.audiences.keys());
         }
     }
@@ -214,8 +214,7 @@ impl Engine {
     }
 
     pub(crate) fn flush_listener(&mut self) {
-        self.topics.listener.flush();
-        self.outputs.extend(self.topics.listener.outputs.drain(..));
+        self.topics.listener.store.flush(&mut self.outputs);
         while let Some((asker, number)) = self.topics.listener.pop_synced() {
             self.notify_back(asker, Notice::Synced(number));
         }

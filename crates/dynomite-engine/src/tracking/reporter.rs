@@ -4,64 +4,50 @@
 
 use std::collections::BTreeMap;
 
-use bytes::{Buf as _, Bytes, BytesMut};
+use bytes::Bytes;
 use dynomite_protocol::config::Endpoint;
 use dynomite_protocol::resp::Request;
 
 use crate::engine::Engine;
 use crate::limits::{MAX_PEER_MESSAGE_BYTES, MAX_REPORT_BYTES};
 use crate::notice::{Asker, Notice};
-use crate::output::{Attempt, LinkId, Output};
+use crate::output::{Attempt, LinkId};
 use crate::session::Session;
-use crate::store_value::{Value, value};
-use crate::wire::{Wire, WireEvent};
+use crate::store_value::Value;
+use crate::wire::{SideConnection, WireEvent};
 
 const OPENING: [&[&str]; 2] = [&["HELLO", "3"], &["CLIENT", "TRACKING", "ON", "BCAST"]];
 
 #[derive(Debug)]
 pub(crate) struct Reporter {
-    endpoint: Endpoint,
-    wire: Wire,
-    inbox: BytesMut,
+    store: SideConnection,
     /// Answers to [`OPENING`] that the store owes.
     owed: usize,
     /// The engines that want reports, each with what it was last told: whether it gets all changes.
     askers: BTreeMap<Asker, bool>,
-    outputs: Vec<Output>,
 }
 
 impl Reporter {
     pub(crate) fn new(endpoint: Endpoint) -> Self {
         Self {
-            endpoint,
-            wire: Wire::new(LinkId::REPORTER),
-            inbox: BytesMut::new(),
+            store: SideConnection::new(LinkId::REPORTER, endpoint),
             owed: 0,
             askers: BTreeMap::new(),
-            outputs: Vec::new(),
         }
     }
 
     fn open(&mut self) {
-        self.wire.connect(&self.endpoint, &mut self.outputs);
+        self.store.open();
         self.owed = OPENING.len();
         for words in OPENING {
-            self.wire.out.push(Request::from_args(words).raw());
+            self.store.send(Request::from_args(words).raw());
         }
-    }
-
-    fn close(&mut self) {
-        self.wire.disconnect(&mut self.outputs);
-        self.inbox = BytesMut::new();
     }
 
     /// The next list of changed keys; an empty list means all keys.
     fn next_changes(&mut self) -> Option<Vec<Bytes>> {
         loop {
-            let mut rest = &self.inbox[..];
-            let value = value(&mut rest)?;
-            self.inbox.advance(self.inbox.len() - rest.len());
-            match value {
+            match self.store.next_value()? {
                 Value::Push(mut parts) => {
                     let Some(Value::List(keys)) = parts.pop() else {
                         return Some(Vec::new());
@@ -72,7 +58,7 @@ impl Reporter {
                     };
                     return Some(keys.into_iter().filter_map(text).collect());
                 }
-                Value::Error(_) => self.close(),
+                Value::Error(_) => self.store.close(),
                 _ => self.owed = self.owed.saturating_sub(1),
             }
         }
@@ -91,8 +77,8 @@ impl Engine {
     /// Keeps the connection to the store open while an engine wants reports.
     pub(super) fn connect_reporter(&mut self) {
         if self.reporter.askers.is_empty() {
-            self.reporter.close();
-        } else if self.reporter.wire.up.is_none() {
+            self.reporter.store.close();
+        } else if !self.reporter.store.is_open() {
             self.reporter.open();
         }
         self.tell_reporting();
@@ -101,9 +87,8 @@ impl Engine {
     /// Tells engines when their reports begin and end. A peer that does not read gets no reports.
     fn tell_reporting(&mut self) {
         let reporter = &mut self.reporter;
-        reporter.wire.flush(&mut reporter.outputs);
-        self.outputs.extend(reporter.outputs.drain(..));
-        let is_open = reporter.wire.up.is_some() && reporter.owed == 0;
+        reporter.store.flush(&mut self.outputs);
+        let is_open = reporter.store.is_open() && reporter.owed == 0;
         let mut news = Vec::new();
         for (asker, told) in &mut reporter.askers {
             let session = asker.and_then(|id| self.sessions.get(id));
@@ -119,13 +104,8 @@ impl Engine {
 
     /// Returns whether the connection of the event is still wanted.
     pub(crate) fn handle_reporter(&mut self, attempt: Attempt, event: WireEvent) -> bool {
-        if !self.reporter.wire.is(LinkId::REPORTER, attempt) {
+        if !self.reporter.store.handle(attempt, event) {
             return false;
-        }
-        match event {
-            WireEvent::Up => self.reporter.wire.up = Some(true),
-            WireEvent::Down => self.reporter.close(),
-            WireEvent::Bytes(bytes) => self.reporter.inbox.extend_from_slice(&bytes),
         }
         while let Some(keys) = self.reporter.next_changes() {
             let askers = self.reporter.askers.iter().filter(|(_, told)| **told);
@@ -133,8 +113,8 @@ impl Engine {
                 self.notify_back(asker, Notice::Changed(keys.clone()));
             }
         }
-        if self.reporter.inbox.len() > MAX_REPORT_BYTES {
-            self.reporter.close();
+        if self.reporter.store.inbox.len() > MAX_REPORT_BYTES {
+            self.reporter.store.close();
         }
         self.tell_reporting();
         true
