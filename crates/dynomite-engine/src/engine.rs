@@ -31,6 +31,7 @@ use crate::numbers::Numbers;
 use crate::order::{Replica, Routes, Switch, identify};
 use crate::output::{Conn, LinkId, Output, SessionId};
 use crate::overtaken::Newest;
+use crate::protection::Protection;
 use crate::pubsub::Topics;
 use crate::quorum_racks::Voters;
 use crate::rewrite::StreamClock;
@@ -155,10 +156,7 @@ pub struct Refused;
 
 /// The proxy. See the crate's page for the path of a request.
 #[derive(Debug)]
-#[expect(
-    clippy::struct_excessive_bools,
-    reason = "independent facts, not states of one machine"
-)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub struct Engine {
     pub(crate) settings: Settings,
     pub(crate) request_limits: Limits,
@@ -235,8 +233,8 @@ pub struct Engine {
     pub(crate) draining: bool,
     /// When the clients were last compared with those of other nodes.
     pub(crate) shared_at: Duration,
-    #[cfg(test)]
-    pub(crate) without: Option<crate::protection::Protection>,
+    /// The protection that a test has taken out.
+    pub(crate) without: Option<Protection>,
 }
 
 impl Engine {
@@ -316,7 +314,6 @@ impl Engine {
             payload: Histogram::default(),
             draining: false,
             shared_at: Duration::ZERO,
-            #[cfg(test)]
             without: None,
             settings,
         };

@@ -54,7 +54,7 @@ pub(crate) fn needs_fence(request: &[u8]) -> bool {
     })
 }
 
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub(crate) struct Fence {
     name: Bytes,
     pub(crate) request: Bytes,

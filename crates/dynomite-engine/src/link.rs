@@ -62,6 +62,14 @@ pub(crate) enum LinkState {
     Up,
 }
 
+impl Default for LinkState {
+    fn default() -> Self {
+        Self::Down {
+            retry_at: Duration::ZERO,
+        }
+    }
+}
+
 /// Counters of one link since the start.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct LinkCounters {
@@ -83,7 +91,7 @@ pub struct LinkCounters {
     pub mismatches: u64,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Link {
     /// The peer; `None` for the store.
     pub(crate) peer: Option<Seed>,
@@ -137,9 +145,10 @@ pub(crate) struct Link {
 }
 
 /// Whether an engine knows numbers of writes.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) enum Speaks {
     /// It has not said anything yet.
+    #[default]
     Unknown,
     /// It is one of ours.
     Numbers,
@@ -164,40 +173,13 @@ pub(crate) enum Heard {
 impl Link {
     pub(crate) fn new(endpoint: Endpoint, peer: Option<Seed>, same_dc: bool) -> Self {
         Self {
-            pipe: None,
             peer,
             endpoint,
             same_dc,
-            state: LinkState::Down {
-                retry_at: Duration::ZERO,
-            },
-            attempt: Attempt(0),
-            last_attempt: Attempt(0),
-            renewal: None,
             backoff: PEER_RETRY_MIN,
-            in_flight: VecDeque::new(),
-            out: Outgoing::default(),
-            inbox: BytesMut::new(),
-            replies: ReplyParser::default(),
-            headers: HeaderParser::default(),
-            header: None,
-            last_received: Duration::ZERO,
-            last_probe: Duration::ZERO,
-            last_sent: Duration::ZERO,
             serving: true,
-            suspect: false,
-            speaks: Speaks::Unknown,
-            told: None,
-            clock: None,
-            timed: Duration::ZERO,
             away_since: Some(Duration::ZERO),
-            trouble: String::new(),
-            clients: None,
-            missing: None,
-            order: None,
-            offered_order: None,
-            abilities: 0,
-            counters: LinkCounters::default(),
+            ..Self::default()
         }
     }
 

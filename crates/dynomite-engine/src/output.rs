@@ -15,7 +15,7 @@ slotmap::new_key_type! {
 }
 
 /// One connection that we make: to the store or to a peer. Numbers are never used again.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct LinkId(pub u32);
 
 impl LinkId {
@@ -50,7 +50,7 @@ impl LinkId {
 
 /// One attempt to connect a link. Events of an older attempt are ignored, so the end of a dropped
 /// connection is never mistaken for the end of the next.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub struct Attempt(pub u32);
 
 /// Where bytes go.

@@ -35,17 +35,7 @@ pub(crate) enum Protection {
 
 impl Engine {
     /// Whether a protection is on: always, except in tests.
-    #[cfg_attr(
-        not(test),
-        allow(clippy::unused_self, reason = "tests look into the engine")
-    )]
     pub(crate) fn protects_by(&self, protection: Protection) -> bool {
-        #[cfg(test)]
-        return self.without != Some(protection);
-        #[cfg(not(test))]
-        {
-            let _ = protection;
-            true
-        }
+        !cfg!(test) || self.without != Some(protection)
     }
 }

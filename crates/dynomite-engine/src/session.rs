@@ -22,13 +22,14 @@ use crate::transaction::{Queued, Watch};
 use crate::users::{Login, Rights};
 
 /// A client or a peer, with its state.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) enum Role {
     /// A client.
     Client(ClientState),
     /// Another node of the ring.
     Peer(PeerState),
     /// The local store, as a replica of this engine.
+    #[default]
     Store,
 }
 
@@ -43,10 +44,7 @@ pub(crate) enum Replies {
 
 /// The state of a client's connection.
 #[derive(Debug, Default)]
-#[expect(
-    clippy::struct_excessive_bools,
-    reason = "independent facts, not states of one machine"
-)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(crate) struct ClientState {
     pub(crate) name: Vec<u8>,
     pub(crate) number: u64,
@@ -144,11 +142,8 @@ struct Slot {
 }
 
 /// One accepted connection.
-#[derive(Debug)]
-#[expect(
-    clippy::struct_excessive_bools,
-    reason = "independent facts, not states of one machine"
-)]
+#[derive(Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(crate) struct Session {
     pub(crate) role: Role,
     pub(crate) inbox: BytesMut,
@@ -185,23 +180,8 @@ impl Session {
     pub(crate) fn new(role: Role) -> Self {
         Self {
             role,
-            inbox: BytesMut::new(),
-            parser: RequestParser::default(),
-            out: Outgoing::default(),
-            lane: Lane::default(),
-            slots: VecDeque::new(),
-            messages: VecDeque::new(),
-            first: 0,
             window: FIRST_WINDOW,
-            waiting: 0,
-            notice_bytes: 0,
-            counted: 0,
-            paused: false,
-            parked: None,
-            has_ended: false,
-            is_gone: false,
-            closing: false,
-            closed: false,
+            ..Self::default()
         }
     }
 

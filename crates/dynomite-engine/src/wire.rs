@@ -21,7 +21,7 @@ pub(crate) enum WireEvent {
 }
 
 /// A connection to the store's socket, beside the link that all clients share.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Wire {
     link: LinkId,
     attempt: Attempt,
@@ -34,9 +34,7 @@ impl Wire {
     pub(crate) fn new(link: LinkId) -> Self {
         Self {
             link,
-            attempt: Attempt(0),
-            up: None,
-            out: Outgoing::default(),
+            ..Self::default()
         }
     }
 

@@ -11,7 +11,7 @@ use super::peer::Peer;
 use super::replica::{Action, Duty, Replica};
 use crate::output::LinkId;
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Following {
     pub(super) leader: LinkId,
     pub(super) term: Term,
@@ -32,12 +32,7 @@ impl Following {
         Self {
             leader,
             term,
-            attempt: 0,
-            asked_at: 0,
-            common: EntryId::default(),
-            is_welcome: false,
-            confirmed: None,
-            goal: None,
+            ..Self::default()
         }
     }
 

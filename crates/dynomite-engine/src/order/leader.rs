@@ -18,7 +18,7 @@ use crate::now::millis;
 use crate::output::LinkId;
 use crate::protection::Protection;
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Reign {
     pub(super) term: Term,
     /// Ticks since its beginning.
@@ -40,7 +40,7 @@ pub(super) struct Reign {
 }
 
 /// A follower, as its leader sees it.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct FollowerState {
     pub(super) attempt: u64,
     /// The last entry that it was sent; `None` while its repair is prepared.
@@ -61,14 +61,8 @@ impl FollowerState {
     pub(super) fn new(attempt: u64, common: u64) -> Self {
         Self {
             attempt,
-            sent: None,
             confirmed: common,
-            has_confirmed: false,
-            told_committed: 0,
-            stalled: 0,
-            age: 0,
-            admission: None,
-            is_admitted: false,
+            ..Self::default()
         }
     }
 
@@ -114,14 +108,10 @@ impl Replica {
         self.pending.forward_again();
         self.duty = Duty::Leader(Box::new(Reign {
             term,
-            age: 0,
             start: self.last() + 1,
             founders,
-            queue: VecDeque::new(),
-            repairs: VecDeque::new(),
             unheard,
-            resigning: None,
-            racks_changed_at: 0,
+            ..Reign::default()
         }));
         if term.is_elected() {
             self.write_empty_entry();

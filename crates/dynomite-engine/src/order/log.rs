@@ -40,7 +40,7 @@ struct Kept {
     acknowledged: bool,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Log {
     pub(super) history: u64,
     pub(super) base: u64,
@@ -69,13 +69,12 @@ impl Log {
             base: position.base,
             committed: position.committed,
             first: position.last,
-            entries: VecDeque::new(),
+
             terms: vec![position.entry()],
             first_elected: position.elected,
-            first_total: 0,
+
             dropped_unconfirmed: (position.last, position.unconfirmed),
-            last_ids: BTreeMap::new(),
-            dropped_ids: BTreeMap::new(),
+            ..Self::default()
         }
     }
 

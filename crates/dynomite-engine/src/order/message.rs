@@ -25,10 +25,7 @@ pub(crate) struct Operation {
 
 /// What a replica says of itself. A change is sent at once.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-#[expect(
-    clippy::struct_excessive_bools,
-    reason = "independent facts, not states of one machine"
-)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(super) struct Stance {
     /// The engine's incarnation.
     pub(super) id: u64,

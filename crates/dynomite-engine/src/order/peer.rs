@@ -11,7 +11,7 @@ use crate::output::{LinkId, SessionId};
 /// A round trip of this many milliseconds measures a clock well enough.
 const GOOD_ROUND_TRIP: u64 = 250;
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Peer {
     pub(super) link: LinkId,
     pub(super) rack: String,
@@ -42,15 +42,8 @@ impl Peer {
             link,
             rack,
             votes: true,
-            connected: false,
-            session: None,
-            status: None,
-            status_at: 0,
-            silent: 0,
-            clock: None,
-            echo: 0,
-            follower: None,
             is_due: true,
+            ..Self::default()
         }
     }
 

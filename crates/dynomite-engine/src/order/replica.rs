@@ -27,8 +27,9 @@ use crate::protection::Protection;
 /// Terms that a status lists. A replica that has missed more elections is copied.
 const MAX_TERMS: usize = 64;
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) enum Duty {
+    #[default]
     None,
     Follower(Following),
     Leader(Box<Reign>),
@@ -45,11 +46,8 @@ pub(super) enum Action {
     Ended(OrderPosition),
 }
 
-#[derive(Debug)]
-#[expect(
-    clippy::struct_excessive_bools,
-    reason = "independent facts, not states of one machine"
-)]
+#[derive(Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(crate) struct Replica {
     pub(super) id: u64,
     pub(super) now: Now,
@@ -119,7 +117,7 @@ pub(crate) struct Replica {
     /// Whether roles must be looked at again.
     pub(super) review: bool,
     pub(super) actions: VecDeque<Action>,
-    #[cfg(test)]
+    /// The protection that a test has taken out.
     pub(super) without: Option<Protection>,
 }
 
@@ -128,69 +126,16 @@ impl Replica {
         let id = identify(incarnation);
         Self {
             id,
-            now: Now::default(),
-            wish: None,
-            is_opposed: false,
             timeout,
-            serves: false,
-            peers: Vec::new(),
             votes: true,
             voters: 1,
-            preference: 0,
             store: OwnStore::new(store, id, Fence::new(incarnation)),
-            log: None,
-            ended: None,
-            lost: false,
-            overrun: false,
-            deviates: false,
-            promised: Term::default(),
-            admitted: false,
-            began: false,
-            replaced: None,
-            copied_at: 0,
-            copied_when: Duration::ZERO,
-            duty: Duty::None,
-            tail_term: Term::default(),
-            taken: BTreeMap::new(),
-            fed: 0,
-            applied: 0,
-            standing: None,
-            electable: 0,
-            leaderless: 0,
-            without_majority: 0,
-            successor: (0, 0),
-            needs_copy: false,
-            apart: false,
-            unrepairable: None,
-            level_at: None,
-            ending: 0,
-            pending: Pending::default(),
-            cuts: Vec::new(),
-            asked_cuts: Vec::new(),
-            conflicts: 0,
-            is_merging: false,
-            serial: 0,
-            ticks: 0,
-            told: Stance::default(),
-            review: false,
-            actions: VecDeque::new(),
-            #[cfg(test)]
-            without: None,
+            ..Self::default()
         }
     }
 
-    #[cfg_attr(
-        not(test),
-        allow(clippy::unused_self, reason = "tests look into the replica")
-    )]
     pub(super) fn protects_by(&self, protection: Protection) -> bool {
-        #[cfg(test)]
-        return self.without != Some(protection);
-        #[cfg(not(test))]
-        {
-            let _ = protection;
-            true
-        }
+        !cfg!(test) || self.without != Some(protection)
     }
 
     pub(super) fn unique(&mut self) -> u64 {

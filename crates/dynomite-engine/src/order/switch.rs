@@ -47,10 +47,7 @@ impl Engine {
     /// Sets whether the ring is to have one order, and the address at which the driver accepts the
     /// store as a [`SessionKind::Store`](crate::SessionKind::Store). No order begins without it.
     pub fn set_order(&mut self, now: Now, wish: Option<OrderWish>, feed: Option<(String, u16)>) {
-        #[cfg(test)]
-        {
-            self.replica.without = self.without;
-        }
+        self.replica.without = self.without;
         if feed.is_some() {
             self.replica.store.feed_at = feed;
         }

@@ -47,7 +47,7 @@ enum Detour {
     Begun,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct StorePipe {
     /// Requests and answers on the shared connection.
     sent: u64,
@@ -74,15 +74,8 @@ impl StorePipe {
     /// The connections of its watches have the ids from `first_link` on.
     pub(crate) fn new(endpoint: Endpoint, first_link: LinkId, fence: Fence) -> Self {
         Self {
-            sent: 0,
-            received: 0,
-            exceptions: VecDeque::new(),
-            fenced: VecDeque::new(),
-            reader: AnswerReader::default(),
-            detour: None,
-            waiting: VecDeque::new(),
-            waiting_bytes: 0,
             watches: Watches::new(endpoint, first_link, fence),
+            ..Self::default()
         }
     }
 

@@ -23,7 +23,7 @@ const KEY_HAS_CHANGED: Bytes = Bytes::from_static(b"*-1\r\n");
 const NO_CONNECTION: &str = "ERR Dynomite: WATCH needs a further connection to the store, and got \
     none: check the store's maxclients and the limits of open files";
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Connection {
     wire: Wire,
     inbox: BytesMut,
@@ -46,7 +46,7 @@ struct Running {
     error: Option<Bytes>,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Watches {
     endpoint: Endpoint,
     first_link: LinkId,
@@ -68,13 +68,7 @@ impl Watches {
             endpoint,
             first_link,
             fence,
-            connections: Vec::new(),
-            by_name: BTreeMap::new(),
-            idle: Vec::new(),
-            uses: 0,
-            running: None,
-            finished: None,
-            outputs: Vec::new(),
+            ..Self::default()
         }
     }
 
@@ -139,11 +133,7 @@ impl Watches {
             let link = LinkId(self.first_link.0 + u32::try_from(count).unwrap_or(0));
             self.connections.push(Connection {
                 wire: Wire::new(link),
-                inbox: BytesMut::new(),
-                replies: AnswerReader::default(),
-                owed: 0,
-                watch: None,
-                used: 0,
+                ..Connection::default()
             });
             count
         });

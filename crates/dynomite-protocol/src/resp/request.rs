@@ -24,7 +24,7 @@ impl Span {
 }
 
 /// One whole request: its bytes as they came, and where each argument is in them.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Request {
     raw: Bytes,
     args: SmallVec<[Span; 6]>,

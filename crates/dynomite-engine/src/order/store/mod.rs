@@ -43,8 +43,9 @@ use crate::wire::{Wire, WireEvent};
 /// How long a change of role may take. The pause ends by then even if this engine has died.
 const PAUSE: Duration = Duration::from_secs(5);
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(super) enum Phase {
+    #[default]
     Detached,
     Attaching,
     Following,
@@ -81,11 +82,8 @@ pub(super) enum StoreEvent {
     Released,
 }
 
-#[derive(Debug)]
-#[expect(
-    clippy::struct_excessive_bools,
-    reason = "independent facts, not states of one machine"
-)]
+#[derive(Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(super) struct OwnStore {
     endpoint: Endpoint,
     /// Where the store connects to this engine.
@@ -144,38 +142,10 @@ impl OwnStore {
         Self {
             pipe: StorePipe::new(endpoint.clone(), LinkId::FIRST_ORDER_WATCH, fence),
             endpoint,
-            feed_at: None,
-            phase: Phase::Detached,
             commands: Wire::new(LinkId::COMMANDS),
             effects: Wire::new(LinkId::EFFECTS),
-            inbox: BytesMut::new(),
-            expected: VecDeque::new(),
-            feed: Feed::default(),
-            stream: EffectStream::default(),
             marker: Request::from_args(&["PUBLISH", &format!("dynomite:{id:x}"), "x"]),
-            replication_id: String::new(),
-            attached_at: 0,
-            paused_at: Duration::ZERO,
-            open: None,
-            batches: VecDeque::new(),
-            refused_markers: 0,
-            was_busy: false,
-            window: RequestWindow::default(),
-            answers: BytesMut::new(),
-            answered: VecDeque::new(),
-            dumped: BytesMut::new(),
-            buffer_limit: 0,
-            usual_limit: None,
-            limit_is_raised: false,
-            failed_commands: None,
-            ticks: 0,
-            silent: 0,
-            cannot_save: false,
-            has_substitute: false,
-            declines: false,
-            is_copied: false,
-            events: VecDeque::new(),
-            outputs: Vec::new(),
+            ..Self::default()
         }
     }
 
