@@ -359,7 +359,7 @@ impl Engine {
         }
         let segment = self.common_segment(request, &found)?;
         let segment = segment.ok_or_else(|| self.cross_slot("this command"))?;
-        self.check_options(command, request)?;
+        self.check_sort_patterns(command, request)?;
         let mut plan = self.plan_one(command, request, segment, reach);
         if command.needs_decider {
             self.check_decider(command.name, segment)?;
@@ -384,15 +384,17 @@ impl Engine {
         ))
     }
 
-    /// Refuses options that reach keys where the ring does not look for them.
-    pub(crate) fn check_options(&self, command: &Command, request: &Request) -> Result<(), Bytes> {
+    /// Refuses a `SORT` with patterns that may name keys of other nodes.
+    pub(crate) fn check_sort_patterns(
+        &self,
+        command: &Command,
+        request: &Request,
+    ) -> Result<(), Bytes> {
         let is_sort = command.name.starts_with("sort");
         if is_sort && self.is_spread() && command::sort_pattern(request).is_some() {
             return Err(error_text::reply(error_text::SORT_SPANS));
         }
-        if command.name == "copy" && command::copies_to_other_database(request) {
-            return Err(write::error_reply(error_text::ONE_DATABASE));
-        }
+
         Ok(())
     }
 

@@ -115,13 +115,6 @@ pub fn sort_pattern(request: &Request) -> Option<&'static str> {
     })
 }
 
-/// Whether a `COPY` names another database than 0.
-pub fn copies_to_other_database(request: &Request) -> bool {
-    (3..request.len().saturating_sub(1)).any(|at| {
-        is(request, at, b"db") && request.number(at + 1).is_some_and(|number| number != 0)
-    })
-}
-
 /// Whether a `SET` has an expiry time and no other option.
 pub(super) fn is_set_with_expiry(request: &Request) -> bool {
     let words: [&[u8]; 4] = [b"pxat", b"exat", b"px", b"ex"];

@@ -11,9 +11,7 @@ use std::sync::LazyLock;
 use dynomite_protocol::resp::Request;
 use smallvec::SmallVec;
 
-pub use keys::{
-    all_keys_of, copies_to_other_database, is, key_error, keys_of, sort_pattern, stream_option,
-};
+pub use keys::{all_keys_of, is, key_error, keys_of, sort_pattern, stream_option};
 pub(crate) use learned::{LearnedCommands, name_of};
 pub use netflix::understands as netflix_understands;
 pub use refused::Refusal;

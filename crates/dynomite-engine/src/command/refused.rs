@@ -7,7 +7,7 @@ use dynomite_protocol::resp::Request;
 
 use self::Refusal::{Dangerous, Databases, NotBuilt, OneNode};
 use super::table::row;
-use super::{Access, Class, Command};
+use super::{Access, Class, Command, is};
 use crate::error_text;
 
 #[rustfmt::skip]
@@ -30,11 +30,21 @@ impl Command {
     /// Why a request must not reach a store, from a client or a peer. All requests share one
     /// connection to the store: none may change its mode, as `SCRIPT DEBUG` does.
     pub fn objection(&self, request: &Request) -> Option<String> {
+        if self.name == "copy" && copies_to_other_database(request) {
+            return Some(error_text::ONE_DATABASE.to_owned());
+        }
         let word = request.arg(1);
         let is_word = |known: &&str| word.eq_ignore_ascii_case(known.as_bytes());
         let allowed = self.subcommands.is_empty() || self.subcommands.iter().any(is_word);
         (!allowed).then(|| subcommand(self, word))
     }
+}
+
+/// Whether a `COPY` names another database than 0.
+fn copies_to_other_database(request: &Request) -> bool {
+    (3..request.len().saturating_sub(1)).any(|at| {
+        is(request, at, b"db") && request.number(at + 1).is_some_and(|number| number != 0)
+    })
 }
 
 /// Bytes of a subcommand that an error message repeats.

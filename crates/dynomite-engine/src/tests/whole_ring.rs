@@ -40,6 +40,7 @@ fn another_database_gets_nothing() {
         ("KEYS *", "-ERR Dynomite: not executed"),
         ("PING", "+PONG"),
         ("SELECT 0", "+OK"),
+        ("COPY a b DB 1", "-ERR DB index is out of range"),
         ("EXISTS a", ":0"),
         ("SET a 1", "+OK"),
     ] {

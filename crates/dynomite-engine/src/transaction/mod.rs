@@ -379,7 +379,7 @@ impl Engine {
                 return Err(not_in_transaction(command));
             }
         };
-        self.check_options(command, request)?;
+        self.check_sort_patterns(command, request)?;
         Ok((source, None))
     }
 
