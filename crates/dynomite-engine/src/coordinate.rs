@@ -11,7 +11,6 @@ use crate::command::Access;
 use crate::engine::Engine;
 use crate::error_text;
 use crate::job::{Job, JobId, JobPart, Leg, Merge, Numbering};
-use crate::limits::{MAX_IN_FLIGHT, MAX_IN_FLIGHT_BYTES};
 use crate::link::{InFlight, Link, Purpose};
 use crate::now::Now;
 use crate::numbers::WriteNumber;
@@ -68,7 +67,7 @@ impl Engine {
         if matches!(merge, Merge::Attempt(ticket) if !self.blocked.has(ticket)) {
             return;
         }
-        if self.jobs.len() >= MAX_IN_FLIGHT || self.job_bytes + bytes > MAX_IN_FLIGHT_BYTES {
+        if self.refuses_job(bytes) {
             self.counters.client_dropped_requests += 1;
             for part in &parts {
                 if let Numbering::Given(tag) = part.numbering {

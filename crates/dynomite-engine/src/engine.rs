@@ -13,7 +13,6 @@ use dynomite_protocol::token::Token;
 use dynomite_protocol::topology::{Member, Topology};
 use slotmap::SlotMap;
 
-use crate::backpressure::Pressure;
 use crate::blocking::{BlockedClients, Lines};
 use crate::busy_store::BusyStore;
 use crate::command::LearnedCommands;
@@ -22,14 +21,13 @@ use crate::cut::Cuts;
 use crate::fence::Fence;
 use crate::input;
 use crate::job::{Job, JobId};
-use crate::limits::{
-    MAX_ALL_OUTPUT_BYTES, MAX_GROWTH, MAX_OUTPUT_BYTES, MAX_PARTIAL_BYTES, MAX_PEER_SESSIONS,
-};
+use crate::limits::{MAX_GROWTH, MAX_OUTPUT_BYTES, MAX_PARTIAL_BYTES, MAX_PEER_SESSIONS};
 use crate::link::Link;
 use crate::now::Now;
 use crate::numbers::Numbers;
 use crate::order::{Replica, Routes, Switch, identify};
 use crate::output::{Conn, LinkId, Output, SessionId};
+use crate::overload::Pressure;
 use crate::overtaken::Newest;
 use crate::protection::Protection;
 use crate::pubsub::Topics;
@@ -577,31 +575,6 @@ impl Engine {
             if !std::mem::replace(&mut session.closed, true) || holds {
                 self.outputs.push_back(Output::Abort(id));
             }
-        }
-    }
-
-    /// Closes a session that does not read its answers.
-    pub(crate) fn give_up_reader(&mut self, id: SessionId, limit: usize) {
-        if let Some(session) = self.sessions.get(id) {
-            tracing::warn!(
-                who = session.name(),
-                unread_bytes = session.unread(),
-                limit,
-                "closing a connection that does not read its answers: make the client ask for less at once"
-            );
-            self.abort(id);
-        }
-    }
-
-    /// Closes the sessions with the most unread bytes until the total is within the limit.
-    fn make_room(&mut self) {
-        while self.unread_bytes > MAX_ALL_OUTPUT_BYTES {
-            let unread = |(_, session): &(SessionId, &Session)| session.unread();
-            let readers = self.sessions.iter().filter(|reader| unread(reader) > 0);
-            let Some((id, _)) = readers.max_by_key(unread) else {
-                return;
-            };
-            self.give_up_reader(id, MAX_ALL_OUTPUT_BYTES);
         }
     }
 

@@ -47,7 +47,7 @@
 mod abilities;
 mod admin;
 mod after_refusal;
-mod backpressure;
+
 mod blocking;
 mod busy_store;
 mod client_balance;
@@ -76,6 +76,7 @@ mod now;
 mod numbers;
 mod order;
 mod output;
+mod overload;
 mod overtaken;
 mod parked;
 mod protection;

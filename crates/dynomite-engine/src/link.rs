@@ -20,9 +20,7 @@ use crate::cut::CutId;
 use crate::fence::Fence;
 use crate::input;
 use crate::job::Leg;
-use crate::limits::{
-    MAX_LINK_IN_FLIGHT, MAX_LINK_UNSENT_BYTES, PEER_RETRY_MAX, PEER_RETRY_MIN, STORE_RETRY, TICK,
-};
+use crate::limits::{PEER_RETRY_MAX, PEER_RETRY_MIN, STORE_RETRY, TICK};
 use crate::now::millis;
 use crate::numbers::WriteNumber;
 use crate::order::OrderMessage;
@@ -236,10 +234,6 @@ impl Link {
     /// Bytes of requests that have not left.
     pub(crate) fn backlog(&self) -> usize {
         self.out.unsent + self.pipe.as_ref().map_or(0, |pipe| pipe.waiting_bytes())
-    }
-
-    pub(crate) fn is_congested(&self) -> bool {
-        self.in_flight.len() >= MAX_LINK_IN_FLIGHT || self.backlog() >= MAX_LINK_UNSENT_BYTES
     }
 
     pub(crate) fn new_attempt(&mut self) -> Attempt {

@@ -7,7 +7,7 @@ use dynomite_protocol::resp::Request;
 
 use crate::engine::Engine;
 use crate::error_text;
-use crate::limits::{BOOKKEEPING_BYTES, MAX_KEPT_BYTES};
+use crate::limits::BOOKKEEPING_BYTES;
 use crate::now::Now;
 use crate::output::SessionId;
 use crate::routing::RequestPlan;
@@ -47,7 +47,7 @@ impl Engine {
         self.sessions.get(id).filter(|it| it.in_flight() > 1)?;
         let bytes = request.raw().len();
         // `EXEC` is short. It must not be refused here, because its transaction would stay open.
-        if bytes > BOOKKEEPING_BYTES && self.kept_bytes + bytes > MAX_KEPT_BYTES {
+        if bytes > BOOKKEEPING_BYTES && !self.may_keep(bytes) {
             return Some(RequestPlan::Answer(error_text::reply(
                 error_text::OVERLOADED,
             )));

@@ -34,7 +34,7 @@ use crate::command::{self, Command};
 use crate::engine::Engine;
 use crate::error_text;
 use crate::job::Merge;
-use crate::limits::{BLOCKED_RETRY, BOOKKEEPING_BYTES, MAX_KEPT_BYTES};
+use crate::limits::{BLOCKED_RETRY, BOOKKEEPING_BYTES};
 use crate::notice::Notice;
 use crate::now::Now;
 use crate::output::{Attempt, LinkId, SessionId};
@@ -62,7 +62,7 @@ struct Blocked {
     request: (&'static Command, Request),
     wanted: Wanted,
     token: Token,
-    /// Its share of [`MAX_KEPT_BYTES`].
+    /// Its share of [`MAX_KEPT_BYTES`](crate::limits::MAX_KEPT_BYTES).
     bytes: usize,
     deadline: Duration,
     at_deadline: Bytes,
@@ -118,7 +118,7 @@ impl Engine {
         let segment = segment.ok_or_else(|| self.cross_slot("this command"))?;
         self.check_decider(command.name, segment)?;
         let bytes = 4 * request.raw().len() + (keys.len() + 4) * BOOKKEEPING_BYTES;
-        if self.kept_bytes + bytes > MAX_KEPT_BYTES {
+        if !self.may_keep(bytes) {
             return Err(error_text::reply(error_text::OVERLOADED));
         }
         self.kept_bytes += bytes;

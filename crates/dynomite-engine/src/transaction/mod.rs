@@ -26,7 +26,7 @@ use crate::command::{self, Access, Class, Command, Keys};
 use crate::engine::Engine;
 use crate::error_text;
 use crate::job::Merge;
-use crate::limits::{BOOKKEEPING_BYTES, MAX_KEPT_BYTES, MAX_OUTPUT_BYTES};
+use crate::limits::{BOOKKEEPING_BYTES, MAX_OUTPUT_BYTES};
 use crate::now::Now;
 use crate::output::SessionId;
 use crate::parked::Parked;
@@ -79,7 +79,7 @@ pub(crate) struct Queued {
     /// The keys that a tracking client reads.
     read_keys: Vec<Bytes>,
     writes: bool,
-    /// Its share of [`MAX_KEPT_BYTES`].
+    /// Its share of [`MAX_KEPT_BYTES`](crate::limits::MAX_KEPT_BYTES).
     bytes: usize,
     has_failed: bool,
 }
@@ -418,7 +418,7 @@ impl Engine {
             )));
         }
         let bytes = raw.len() + BOOKKEEPING_BYTES;
-        if self.kept_bytes + bytes > MAX_KEPT_BYTES {
+        if !self.may_keep(bytes) {
             return Err(error_text::reply(error_text::OVERLOADED));
         }
         if let Some(queued) = self.client_mut(id).and_then(|it| it.queued.as_mut()) {

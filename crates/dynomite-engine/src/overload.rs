@@ -1,5 +1,7 @@
-//! Backpressure: clients wait while the store or a peer cannot keep up, so that no write is dropped
-//! for arriving too fast.
+//! Overload: when clients wait, when requests are refused, and when connections are closed.
+//!
+//! Clients wait while the store or a peer cannot keep up, so that no write is dropped for arriving
+//! too fast.
 //!
 //! ```text
 //!   bytes or requests that wait on a link     clients    peers that connected to us
@@ -9,15 +11,22 @@
 //! ```
 //!
 //! Incomplete requests are limited too: above a total size, only one client at a time may continue.
+//!
+//! Beyond the hard limits, requests are refused ([`Engine::refuses_job`], [`Engine::may_keep`]), a link
+//! takes no more ([`Link::is_congested`]), and clients that do not read are disconnected.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
 use crate::engine::Engine;
-use crate::limits::{BUSY_BYTES, BUSY_REQUESTS, PARTIAL_BYTES_OF_ALL, STUCK_AFTER};
+use crate::limits::{
+    BUSY_BYTES, BUSY_REQUESTS, MAX_ALL_OUTPUT_BYTES, MAX_IN_FLIGHT, MAX_IN_FLIGHT_BYTES,
+    MAX_KEPT_BYTES, MAX_LINK_IN_FLIGHT, MAX_LINK_UNSENT_BYTES, PARTIAL_BYTES_OF_ALL, STUCK_AFTER,
+};
 use crate::link::Link;
 use crate::now::Now;
 use crate::output::{LinkId, SessionId};
+use crate::session::Session;
 
 /// Which links are busy, and which sessions wait.
 #[derive(Debug, Default)]
@@ -33,6 +42,11 @@ pub(crate) struct Pressure {
 }
 
 impl Link {
+    /// Whether the link refuses further requests.
+    pub(crate) fn is_congested(&self) -> bool {
+        self.in_flight.len() >= MAX_LINK_IN_FLIGHT || self.backlog() >= MAX_LINK_UNSENT_BYTES
+    }
+
     /// Whether the backlog has reached the busy limit divided by `share`.
     fn is_busy(&self, share: usize) -> bool {
         self.backlog() >= BUSY_BYTES / share || self.in_flight.len() >= BUSY_REQUESTS / share
@@ -46,6 +60,41 @@ impl Link {
 }
 
 impl Engine {
+    /// Whether a new request of so many bytes is refused, because too much is in flight.
+    pub(crate) fn refuses_job(&self, bytes: usize) -> bool {
+        self.jobs.len() >= MAX_IN_FLIGHT || self.job_bytes + bytes > MAX_IN_FLIGHT_BYTES
+    }
+
+    /// Whether there is room for so many more bytes of queued, parked and blocked requests.
+    pub(crate) fn may_keep(&self, bytes: usize) -> bool {
+        self.kept_bytes + bytes <= MAX_KEPT_BYTES
+    }
+
+    /// Closes a session that does not read its answers.
+    pub(crate) fn give_up_reader(&mut self, id: SessionId, limit: usize) {
+        if let Some(session) = self.sessions.get(id) {
+            tracing::warn!(
+                who = session.name(),
+                unread_bytes = session.unread(),
+                limit,
+                "closing a connection that does not read its answers: make the client ask for less at once"
+            );
+            self.abort(id);
+        }
+    }
+
+    /// Closes the sessions with the most unread bytes until the total is within the limit.
+    pub(crate) fn make_room(&mut self) {
+        while self.unread_bytes > MAX_ALL_OUTPUT_BYTES {
+            let unread = |(_, session): &(SessionId, &Session)| session.unread();
+            let readers = self.sessions.iter().filter(|reader| unread(reader) > 0);
+            let Some((id, _)) = readers.max_by_key(unread) else {
+                return;
+            };
+            self.give_up_reader(id, MAX_ALL_OUTPUT_BYTES);
+        }
+    }
+
     /// Marks the store or the peers busy if this link's backlog is too large.
     pub(crate) fn note_load(&mut self, now: Now, target: LinkId) {
         let Some(link) = self.link(target).filter(|link| link.same_dc) else {
