@@ -10,16 +10,13 @@
 
 use std::time::Duration;
 
-use dynomite_protocol::dnode::Tag;
-use dynomite_protocol::resp::Request;
-
 use crate::engine::Engine;
 use crate::limits::{SHARE_IDLE, SHARE_INTERVAL, SHARE_MIN};
 use crate::link::Link;
 use crate::now::Now;
-use crate::output::{Conn, SessionId};
+use crate::output::SessionId;
 use crate::run_state::RunState;
-use crate::session::{ClientState, PeerSpeaks, Session};
+use crate::session::{ClientState, Session};
 
 /// For how many rounds a new connection stays. Short connections spread without help, and their
 /// clients, such as `redis-benchmark`, have no pool that connects again.
@@ -50,21 +47,6 @@ impl Session {
 }
 
 impl Engine {
-    /// Reports clients and missing writes when a peer of the datacenter probes this node.
-    pub(crate) fn report_to_peer(&mut self, id: SessionId, request: &Request) {
-        let count = self.outside_clients() as u64;
-        let Some(session) = self.sessions.get_mut(id) else {
-            return;
-        };
-        let speaks = session.peer().map(|peer| peer.speaks);
-        let is_ours = matches!(speaks, Some(PeerSpeaks::Numbers | PeerSpeaks::Source(_)));
-        if is_ours && request.arg_is(0, "ping") {
-            session.tell(Tag::Clients(count));
-            session.tell(Tag::Missing(self.lacks.0));
-            self.list(Conn::Session(id));
-        }
-    }
-
     /// Lets a few clients go, if another node of the rack has clearly fewer.
     pub(crate) fn share_clients(&mut self, now: Now) {
         if now.since_start.saturating_sub(self.shared_at) < SHARE_INTERVAL {

@@ -1,18 +1,80 @@
 //! Holds writes back during a warm-up, then releases them in order or refuses them.
 
+use std::collections::VecDeque;
 use std::time::Duration;
 
+use bytes::Bytes;
 use dynomite_protocol::dnode::Kind;
 
 use crate::command::Access;
 use crate::coordinate::Message;
 use crate::engine::Engine;
 use crate::error_text;
+use crate::limits::{MAX_HELD_BYTES, MAX_HELD_WRITES};
 use crate::link::Purpose;
 use crate::now::Now;
+use crate::numbers::WriteNumber;
 use crate::output::LinkId;
-use crate::run_state::{Admission, HeldWrite};
+use crate::run_state::Admission;
 use crate::verdict::Vote;
+
+/// A write that waits for the store.
+#[derive(Debug)]
+pub(crate) struct HeldWrite {
+    pub(crate) purpose: Purpose,
+    pub(crate) payload: Bytes,
+    pub(crate) since: Duration,
+    pub(crate) tag: Option<WriteNumber>,
+}
+
+/// The writes held back, oldest first.
+#[derive(Debug, Default)]
+pub(crate) struct HeldWrites {
+    queue: VecDeque<HeldWrite>,
+    bytes: usize,
+}
+
+impl HeldWrites {
+    /// Takes a write, or gives it back when the queue is full.
+    pub(crate) fn push(&mut self, write: HeldWrite) -> Result<(), HeldWrite> {
+        let bytes = self.bytes + write.payload.len();
+        if self.queue.len() >= MAX_HELD_WRITES || bytes > MAX_HELD_BYTES {
+            return Err(write);
+        }
+        self.bytes = bytes;
+        self.queue.push_back(write);
+        Ok(())
+    }
+
+    pub(crate) fn pop(&mut self) -> Option<HeldWrite> {
+        let write = self.queue.pop_front()?;
+        self.bytes -= write.payload.len();
+        Some(write)
+    }
+
+    /// Takes the oldest write if it was there before `limit`.
+    pub(crate) fn pop_older_than(&mut self, limit: Duration) -> Option<HeldWrite> {
+        let due = self.queue.front().is_some_and(|write| write.since <= limit);
+        if due { self.pop() } else { None }
+    }
+
+    /// Takes out the writes for which `keep` says no.
+    pub(crate) fn take_unless(&mut self, keep: impl Fn(&HeldWrite) -> bool) -> Vec<HeldWrite> {
+        let (kept, taken): (VecDeque<_>, VecDeque<_>) =
+            std::mem::take(&mut self.queue).into_iter().partition(keep);
+        self.queue = kept;
+        self.bytes -= taken.iter().map(|write| write.payload.len()).sum::<usize>();
+        taken.into()
+    }
+
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &HeldWrite> {
+        self.queue.iter()
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.queue.len()
+    }
+}
 
 impl Engine {
     pub(crate) fn hold(&mut self, now: Now, message: Message<'_>) -> Vote {

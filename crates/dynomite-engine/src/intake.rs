@@ -1,19 +1,16 @@
-//! Parses the bytes of a session into requests, and handles the control messages of peers.
+//! Parses the bytes of a session into requests, and gives the session its answers.
 
-use std::time::Duration;
-
-use dynomite_protocol::dnode::{Header, Introduction, Kind, Tag, is_ring};
+use dynomite_protocol::dnode::{Header, Kind, Tag};
 use dynomite_protocol::limits::MAX_REPLY;
 use dynomite_protocol::resp::{ProtocolError, Request, write};
 
 use crate::engine::Engine;
 use crate::limits::{BEFORE_LOGIN, MAX_OUTPUT_BYTES};
 use crate::notice::Notice;
-use crate::now::{Now, millis};
-use crate::numbers;
+use crate::now::Now;
 use crate::order::OrderMessage;
 use crate::output::{Conn, Output, SessionId};
-use crate::session::{PeerSpeaks, Role, Session};
+use crate::session::{Role, Session};
 use crate::users::within_login_limits;
 
 /// The next item in a session's input.
@@ -21,7 +18,7 @@ enum Next {
     Nothing,
     Request(Request, Option<Header>),
     /// A control message from a peer.
-    Word(Tag),
+    Control(Tag),
     /// A message of the order; `None` for one of a later release.
     Order(Option<OrderMessage>),
     /// Invalid bytes from a client, which gets the error.
@@ -84,7 +81,7 @@ impl Engine {
                     self.has_arrived(id);
                     self.take(now, id, &request, header.as_ref());
                 }
-                Next::Word(tag) => self.take_word(now, id, tag),
+                Next::Control(tag) => self.take_control(now, id, tag),
                 Next::Order(Some(OrderMessage::Notice(number, strings))) => {
                     if let Some(notice) = Notice::read(number, &strings) {
                         self.take_notice(Some(id), notice);
@@ -129,7 +126,7 @@ impl Engine {
 
     fn take(&mut self, now: Now, id: SessionId, request: &Request, header: Option<&Header>) {
         if let Some(header) = header {
-            self.note_speech(now, id, header);
+            self.take_greeting(now, id, header);
             self.report_to_peer(id, request);
         }
         let Some(session) = self.sessions.get_mut(id) else {
@@ -152,113 +149,6 @@ impl Engine {
             session.shape_newest(request);
         }
         self.follow(now, id, sequence, plan);
-    }
-
-    /// Within a datacenter, the first message shows whether the sender numbers its writes. From
-    /// another datacenter, it asks for the name of ours.
-    fn note_speech(&mut self, now: Now, id: SessionId, header: &Header) {
-        if header.tag == Tag::Where && is_ring(&self.settings.datacenter) {
-            return self.tell_peer(id, Tag::Here(self.settings.datacenter.as_str().into()));
-        }
-        let order_state = self.own_order_state();
-        let session = self.sessions.get_mut(id).filter(|_| header.same_dc);
-        let Some(session) = session else { return };
-        let Some(peer) = session.peer_mut() else {
-            return;
-        };
-        if peer.speaks != PeerSpeaks::Unknown {
-            return;
-        }
-        if header.tag == Tag::Offer {
-            peer.speaks = PeerSpeaks::Numbers;
-            session.tell(Tag::Order(order_state));
-            session.tell(Tag::Offer);
-            session.tell(Tag::Clock(millis(now.since_start)));
-            self.list(Conn::Session(id));
-        } else {
-            peer.speaks = PeerSpeaks::Plain;
-            self.plain_sessions += 1;
-        }
-    }
-
-    /// The number of a message, if its sender has introduced itself.
-    fn number_of(&self, id: SessionId, header: &Header) -> Option<numbers::WriteNumber> {
-        let Tag::Number(number) = header.tag else {
-            return None;
-        };
-        match self.sessions.get(id)?.peer()?.speaks {
-            PeerSpeaks::Source(source) => Some(numbers::WriteNumber { source, number }),
-            _ => None,
-        }
-    }
-
-    fn take_word(&mut self, now: Now, id: SessionId, tag: Tag) {
-        let speaks = self.sessions.get(id).and_then(Session::peer);
-        match (tag, speaks.map(|peer| peer.speaks)) {
-            (Tag::Ring(theirs), _) => self.check_ring(id, &theirs),
-            (Tag::Introduction(who), Some(PeerSpeaks::Numbers | PeerSpeaks::Source(_))) => {
-                self.take_introduction(id, &who);
-            }
-            (Tag::Given(number), Some(PeerSpeaks::Source(source))) => {
-                self.numbers.passed(numbers::WriteNumber { source, number });
-            }
-            (Tag::Sent(sent), Some(PeerSpeaks::Source(_))) => self.take_time(now, id, sent),
-            _ => {}
-        }
-    }
-
-    /// Records when, by our clock, a coordinator sent the messages that follow. Replies with our
-    /// clock, so that the coordinator can correct its estimate.
-    fn take_time(&mut self, now: Now, id: SessionId, sent: u64) {
-        if let Some(peer) = self.sessions.get_mut(id).and_then(Session::peer_mut) {
-            peer.sent = Some(Duration::from_millis(sent));
-        }
-        self.tell_peer(id, Tag::Clock(millis(now.since_start)));
-    }
-
-    /// Closes the connection of a peer from another ring. Tokens do not identify a ring: all rings
-    /// may use the same tokens, and an address can move from one ring to another.
-    fn check_ring(&mut self, id: SessionId, theirs: &str) {
-        let ours = self.settings.ring.as_deref();
-        if let Some(ours) = ours.filter(|ours| *ours != theirs) {
-            tracing::warn!(
-                ours,
-                theirs,
-                "closing the connection of a peer: it belongs to another ring and uses a stale \
-                 address"
-            );
-            self.reject_peer(id);
-        }
-    }
-
-    /// Handles a coordinator's introduction. If it expects another node at this address, closes the
-    /// connection: its writes belong elsewhere.
-    fn take_introduction(&mut self, id: SessionId, who: &Introduction) {
-        let settings = &self.settings;
-        if who.token != settings.token || who.incarnation == settings.incarnation {
-            tracing::warn!(wanted = %who.token, "closing the connection of a peer: it expects another node at this address");
-            return self.reject_peer(id);
-        }
-        let (source, former) = self.numbers.introduced(&who.incarnation, id, who.given);
-        if let Some(peer) = self.sessions.get_mut(id).and_then(Session::peer_mut) {
-            peer.speaks = PeerSpeaks::Source(source);
-        }
-        if let Some(former) = former {
-            self.abort(former);
-        }
-    }
-
-    /// Sends a control message to a peer that has connected to this node.
-    pub(crate) fn tell_peer(&mut self, id: SessionId, tag: Tag) {
-        if let Some(session) = self.sessions.get_mut(id) {
-            session.tell(tag);
-            self.list(Conn::Session(id));
-        }
-    }
-
-    pub(crate) fn reject_peer(&mut self, id: SessionId) {
-        self.counters.dnode_client_err += 1;
-        self.abort(id);
     }
 
     /// Gives a session an answer.
@@ -306,7 +196,7 @@ fn next_request(session: &mut Session, limits: &dynomite_protocol::limits::Limit
                         .to_owned(),
                 );
             }
-            Ok(Some(header)) if header.kind == Kind::Numbers => return Next::Word(header.tag),
+            Ok(Some(header)) if header.kind == Kind::Numbers => return Next::Control(header.tag),
             Ok(Some(header)) => {
                 // Skip gossip and unsolicited answers, with their payload.
                 peer.header = matches!(header.kind, Kind::Request | Kind::Forward | Kind::Order)

@@ -11,8 +11,8 @@ use crate::engine::Engine;
 use crate::error_text;
 use crate::job::{JobPart, Merge};
 use crate::link::Link;
-use crate::order::as_primary;
 use crate::output::LinkId;
+use crate::pubsub::TopicKind;
 use crate::routing::{JobPlan, Reach, store_only};
 use crate::run_state::RunState;
 
@@ -77,6 +77,36 @@ impl Engine {
         plan
     }
 
+    fn count_for(&self, name: &str) -> Option<usize> {
+        Some(match name {
+            "connected_clients" => self.clients,
+            "maxclients" => self.settings.max_clients,
+            "blocked_clients" => self.blocked.count(),
+            "tracking_clients" => self.tracker.count(),
+            "pubsub_channels" => self.topics.count(TopicKind::Channel),
+            "pubsub_patterns" => self.topics.count(TopicKind::Pattern),
+            "pubsubshard_channels" => self.topics.count(TopicKind::Shard),
+            _ => return None,
+        })
+    }
+
+    /// An answer to `INFO` with this engine's figures about clients. A store counts only the
+    /// connections of its engine.
+    pub(crate) fn with_client_counts(&self, info: Bytes) -> Bytes {
+        let Some(text) = reply::string(&info) else {
+            return info;
+        };
+        let own = |line: &str| {
+            let (name, _) = line.split_once(':')?;
+            Some(format!("{name}:{}\r\n", self.count_for(name)?))
+        };
+        let mut out = String::with_capacity(text.len());
+        for line in String::from_utf8_lossy(&text).split_inclusive('\n') {
+            out.push_str(own(line).as_deref().unwrap_or(line));
+        }
+        write::bulk_reply(out.as_bytes())
+    }
+
     /// Some clients give up for good if `INFO` fails when they connect.
     fn asks_replica_for_info(&self) -> bool {
         let has_store = self.link(LinkId::STORE).is_some_and(Link::is_up);
@@ -98,6 +128,29 @@ pub(crate) fn merged(counts: Counts, own: &Bytes, tokens: &[Bytes]) -> Bytes {
         (None, _, Counts::RingOnly) => error_text::reply(error_text::NO_COUNTS),
         _ => with_counts(&own, None),
     }
+}
+
+/// A follower's `INFO` for a client. Clients that see a replica refuse to write to the node.
+fn as_primary(info: &Bytes) -> Bytes {
+    let text = reply::string(info);
+    let text = text.as_deref().map(String::from_utf8_lossy);
+    let Some(text) = text.filter(|text| text.contains("role:slave")) else {
+        return info.clone();
+    };
+    let of_replica = [
+        "master_host",
+        "master_port",
+        "master_link",
+        "master_last",
+        "master_sync",
+        "slave_",
+        "replica_announced",
+    ];
+    let lines = text.split_inclusive('\n');
+    let kept: String = lines
+        .filter(|line| !of_replica.iter().any(|name| line.starts_with(name)))
+        .collect();
+    write::bulk_reply(kept.replace("role:slave", "role:master").as_bytes())
 }
 
 /// An answer to `INFO` with another line of key counts, or without that section.

@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use dynomite_protocol::consistency::Consistency;
 use dynomite_protocol::dnode::MAGIC as PEER_MAGIC;
 use dynomite_protocol::resp::{Request, write};
 use smallvec::{SmallVec, smallvec};
 
-use crate::command::{self, Access, Class, Command, Compare, Keys, Refusal, Split};
+use crate::command::{self, Access, Class, Command, Compare, Keys, Refusal};
 use crate::engine::Engine;
 use crate::error_text::{self, not_for_netflix, shown, wrong_arity};
 use crate::job::{JobPart, Merge, Numbering};
@@ -18,7 +18,7 @@ use crate::output::{LinkId, SessionId};
 use crate::overtaken::Arrival;
 use crate::protection::Protection;
 use crate::rewrite;
-use crate::script_guard::guarded;
+use crate::scripts::is_digest;
 use crate::session::Session;
 use crate::store_facts;
 use crate::transaction;
@@ -398,67 +398,6 @@ impl Engine {
         Ok(())
     }
 
-    fn plan_script(
-        &mut self,
-        command: &'static Command,
-        request: &Request,
-        reach: Reach,
-    ) -> Planned {
-        let has_keys = request.number(2) != Some(0);
-        let segment = if has_keys {
-            let found = command::keys_of(Keys::Counted(2), request)
-                .ok_or_else(|| command::key_error(command, request))?;
-            self.common_segment(request, &found)?
-                .ok_or_else(|| error_text::reply(error_text::SCRIPT_SPANS))?
-        } else {
-            let name = format!("{} with 0 keys", command.name);
-            self.check_decider(&name, self.own_segment())?;
-            self.own_segment()
-        };
-        if command.needs_decider {
-            self.check_decider(command.name, segment)?;
-        }
-        let changed = if let Some(id) = reach.client {
-            self.script_to_send(id, command, request)?
-        } else if is_digest(command) {
-            // A forwarded write is never sent again, and some store may know the script.
-            self.scripts.spelled_out(request)
-        } else {
-            self.scripts.learn(request.arg(1), false);
-            None
-        };
-        let mut plan = self.plan_one(command, changed.as_ref().unwrap_or(request), segment, reach);
-        plan.parts[0].needs_decider = !has_keys || command.needs_decider;
-        Ok(plan)
-    }
-
-    /// A client's script in the form that stores get; `None` if it has that form.
-    pub(crate) fn script_to_send(
-        &mut self,
-        id: SessionId,
-        command: &Command,
-        request: &Request,
-    ) -> Result<Option<Request>, Bytes> {
-        // A function has its guard since it was loaded.
-        if command.name.starts_with("fcall") {
-            return Ok(None);
-        }
-        let spelled_out = if is_digest(command) {
-            let known = self.scripts.spelled_out(request);
-            Some(known.ok_or_else(|| error_text::reply(error_text::NO_SCRIPT))?)
-        } else {
-            self.scripts.learn(request.arg(1), false);
-            None
-        };
-        let sandboxed = self.sandboxed(id, spelled_out.as_ref().unwrap_or(request))?;
-        let changed = sandboxed.or(spelled_out);
-        if !self.is_spread() {
-            return Ok(changed);
-        }
-        let request = changed.as_ref().unwrap_or(request);
-        Ok(Some(guarded(request, self.settings.placement.hash_tag)))
-    }
-
     /// The segment that holds all these keys, if one does.
     pub(crate) fn common_segment(
         &self,
@@ -506,7 +445,7 @@ impl Engine {
         part
     }
 
-    fn plan_one(
+    pub(crate) fn plan_one(
         &self,
         command: &Command,
         request: &Request,
@@ -519,66 +458,6 @@ impl Engine {
             merge: Merge::Only,
             copies: copies(command, reach, &[segment]),
         }
-    }
-
-    /// Splits a request by the segments of its keys, unless they all share one segment.
-    fn plan_split(
-        &mut self,
-        command: &'static Command,
-        split: Split,
-        request: &Request,
-        reach: Reach,
-    ) -> Planned {
-        let step = if split == Split::Pairs { 2 } else { 1 };
-        if !(request.len() - 1).is_multiple_of(step) {
-            return Err(wrong_arity(command.name));
-        }
-        // The segments in order of their first key, and for each key the index of its segment.
-        let mut segments: SmallVec<[usize; 1]> = SmallVec::new();
-        let mut place_of_segment = vec![u32::MAX; self.topology.segments()];
-        let mut places: Vec<u32> = Vec::new();
-        for at in (1..request.len()).step_by(step) {
-            let segment = self.segment_of(request.arg(at))?;
-            let place = &mut place_of_segment[segment];
-            if *place == u32::MAX {
-                *place = u32::try_from(segments.len()).unwrap_or(u32::MAX);
-                segments.push(segment);
-            }
-            places.push(*place);
-        }
-        if let [segment] = segments[..] {
-            return Ok(self.plan_one(command, request, segment, reach));
-        }
-        self.counters.fragments += segments.len() as u64;
-        let parts = fragments(command.name, request, step, &places, segments.len())
-            .into_iter()
-            .zip(&segments)
-            .map(|(payload, &segment)| self.part(command, payload, segment, reach))
-            .collect();
-        let merge = match split {
-            Split::Array => Merge::Array(elements(&places, segments.len())),
-            Split::Sum => Merge::Sum,
-            Split::Pairs => Merge::AllOk,
-        };
-        Ok(JobPlan {
-            access: command.access,
-            parts,
-            merge,
-            copies: copies(command, reach, &segments),
-        })
-    }
-
-    /// `SCRIPT`. Every engine caches the scripts it sees. The stores get them too, for engines that
-    /// forward `EVALSHA`. A script is not data: a node that misses it misses no write.
-    fn plan_everywhere(&mut self, command: &'static Command, request: &Request) -> Planned {
-        if request.arg_is(1, "exists") {
-            if request.len() == 2 {
-                return Err(wrong_arity(command.name));
-            }
-            return Err(self.scripts.exist(request));
-        }
-        self.scripts.heed(request)?;
-        Ok(self.plan_every_node(command, request))
     }
 
     pub(crate) fn plan_every_node(&self, command: &Command, request: &Request) -> JobPlan {
@@ -627,18 +506,13 @@ impl Engine {
     }
 }
 
-/// Whether a script is called by its digest.
-fn is_digest(command: &Command) -> bool {
-    command.name.starts_with("evalsha")
-}
-
 /// Detects HTTP. A web page can make a browser send commands in a request body, so the connection
 /// must close before the body.
 fn is_http(request: &Request) -> bool {
     request.arg_is(0, "post") || request.arg_is(0, "host:")
 }
 
-fn copies(command: &Command, reach: Reach, segments: &[usize]) -> SmallVec<[usize; 1]> {
+pub(crate) fn copies(command: &Command, reach: Reach, segments: &[usize]) -> SmallVec<[usize; 1]> {
     if reach.client.is_some() && command.access == Access::Write {
         SmallVec::from_slice(segments)
     } else {
@@ -667,50 +541,4 @@ pub(crate) fn store_only(command: &Command, request: &Request) -> JobPlan {
         Class::Keyed(_) | Class::Split(_) | Class::Script
     );
     JobPlan::new(command, vec![part], Merge::Only)
-}
-
-/// The requests of the parts: each the name in lower case, as Netflix's engine writes it, and its
-/// share of the arguments.
-fn fragments(
-    name: &str,
-    request: &Request,
-    step: usize,
-    places: &[u32],
-    parts: usize,
-) -> Vec<Bytes> {
-    let mut keys = vec![0_usize; parts];
-    for place in places {
-        keys[*place as usize] += 1;
-    }
-    let mut out: Vec<BytesMut> = keys
-        .iter()
-        .map(|count| {
-            let mut out = BytesMut::new();
-            write::array(&mut out, 1 + count * step);
-            write::bulk(&mut out, name.as_bytes());
-            out
-        })
-        .collect();
-    for (index, place) in places.iter().enumerate() {
-        for offset in 0..step {
-            write::bulk(
-                &mut out[*place as usize],
-                request.arg(1 + index * step + offset),
-            );
-        }
-    }
-    out.into_iter().map(BytesMut::freeze).collect()
-}
-
-/// For each key its part, and which element of that part's answer is its own.
-fn elements(places: &[u32], parts: usize) -> Vec<(u32, u32)> {
-    let mut next = vec![0_u32; parts];
-    places
-        .iter()
-        .map(|&place| {
-            let element = next[place as usize];
-            next[place as usize] += 1;
-            (place, element)
-        })
-        .collect()
 }

@@ -1,4 +1,4 @@
-//! Scripts by their SHA-1.
+//! Scripts: where they go, and their cache by SHA-1.
 //!
 //! Stores lose scripts: a restart clears them, and replication does not copy them. An `EVALSHA`
 //! would then run in some racks only. So the coordinator never forwards `EVALSHA`. If it knows the
@@ -11,8 +11,13 @@ use bytes::{Bytes, BytesMut};
 use dynomite_protocol::resp::{Request, write};
 use sha1::{Digest as _, Sha1};
 
-use crate::error_text;
+use crate::command::{self, Command, Keys};
+use crate::engine::Engine;
+use crate::error_text::{self, wrong_arity};
 use crate::limits::{MAX_SCRIPT_BYTES, MAX_SCRIPTS, MAX_SCRIPTS_BYTES};
+use crate::output::SessionId;
+use crate::routing::{Planned, Reach};
+use crate::script_guard::guarded;
 
 /// The name of a script in Redis: the SHA-1 of its text.
 type Name = [u8; 20];
@@ -128,6 +133,91 @@ impl Scripts {
         args[1] = &script.text;
         Some(Request::from_args(&args))
     }
+}
+
+impl Engine {
+    pub(crate) fn plan_script(
+        &mut self,
+        command: &'static Command,
+        request: &Request,
+        reach: Reach,
+    ) -> Planned {
+        let has_keys = request.number(2) != Some(0);
+        let segment = if has_keys {
+            let found = command::keys_of(Keys::Counted(2), request)
+                .ok_or_else(|| command::key_error(command, request))?;
+            self.common_segment(request, &found)?
+                .ok_or_else(|| error_text::reply(error_text::SCRIPT_SPANS))?
+        } else {
+            let name = format!("{} with 0 keys", command.name);
+            self.check_decider(&name, self.own_segment())?;
+            self.own_segment()
+        };
+        if command.needs_decider {
+            self.check_decider(command.name, segment)?;
+        }
+        let changed = if let Some(id) = reach.client {
+            self.script_to_send(id, command, request)?
+        } else if is_digest(command) {
+            // A forwarded write is never sent again, and some store may know the script.
+            self.scripts.spelled_out(request)
+        } else {
+            self.scripts.learn(request.arg(1), false);
+            None
+        };
+        let mut plan = self.plan_one(command, changed.as_ref().unwrap_or(request), segment, reach);
+        plan.parts[0].needs_decider = !has_keys || command.needs_decider;
+        Ok(plan)
+    }
+
+    /// A client's script in the form that stores get; `None` if it has that form.
+    pub(crate) fn script_to_send(
+        &mut self,
+        id: SessionId,
+        command: &Command,
+        request: &Request,
+    ) -> Result<Option<Request>, Bytes> {
+        // A function has its guard since it was loaded.
+        if command.name.starts_with("fcall") {
+            return Ok(None);
+        }
+        let spelled_out = if is_digest(command) {
+            let known = self.scripts.spelled_out(request);
+            Some(known.ok_or_else(|| error_text::reply(error_text::NO_SCRIPT))?)
+        } else {
+            self.scripts.learn(request.arg(1), false);
+            None
+        };
+        let sandboxed = self.sandboxed(id, spelled_out.as_ref().unwrap_or(request))?;
+        let changed = sandboxed.or(spelled_out);
+        if !self.is_spread() {
+            return Ok(changed);
+        }
+        let request = changed.as_ref().unwrap_or(request);
+        Ok(Some(guarded(request, self.settings.placement.hash_tag)))
+    }
+
+    /// `SCRIPT`. Every engine caches the scripts it sees. The stores get them too, for engines that
+    /// forward `EVALSHA`. A script is not data: a node that misses it misses no write.
+    pub(crate) fn plan_everywhere(
+        &mut self,
+        command: &'static Command,
+        request: &Request,
+    ) -> Planned {
+        if request.arg_is(1, "exists") {
+            if request.len() == 2 {
+                return Err(wrong_arity(command.name));
+            }
+            return Err(self.scripts.exist(request));
+        }
+        self.scripts.heed(request)?;
+        Ok(self.plan_every_node(command, request))
+    }
+}
+
+/// Whether a script is called by its digest.
+pub(crate) fn is_digest(command: &Command) -> bool {
+    command.name.starts_with("evalsha")
 }
 
 #[cfg(test)]

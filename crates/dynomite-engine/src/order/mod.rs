@@ -39,6 +39,7 @@ mod pending;
 mod repair;
 mod replica;
 mod routes;
+mod self_report;
 mod store;
 mod switch;
 mod timing;
@@ -48,7 +49,7 @@ pub(crate) use lanes::Lane;
 pub(crate) use message::OrderMessage;
 pub(crate) use replica::Replica;
 pub(crate) use routes::Routes;
-pub(crate) use store::as_primary;
+
 pub(crate) use switch::Switch;
 
 use std::hash::{DefaultHasher, Hash, Hasher as _};

@@ -1,31 +1,27 @@
-//! One replica of a token under one order: its state, its inputs, and what it tells the others.
+//! One replica of a token under one order: its state, its inputs, and the role of its store.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use dynomite_protocol::config::Endpoint;
-use dynomite_protocol::order::{OrderFacts, OrderPosition, OrderRole, OrderWish, Term};
+use dynomite_protocol::order::{OrderPosition, OrderWish, Term};
 
 use super::follower::Following;
 use super::identify;
 use super::leader::Reign;
 use super::log::Log;
-use super::message::{OrderMessage, Stance, Status};
+use super::message::{OrderMessage, Stance};
 use super::peer::Peer;
 use super::pending::{Pending, Waiter};
 use super::store::{OwnStore, Phase, StoreEvent};
 use super::timing::{
-    ALONE, CLOCK_TOLERANCE_MS, ENTRY_KEPT, LAGGING, LEVEL_LOG_BYTES, LOG_BYTES, SECOND, SILENT,
-    STORE_STUCK,
+    ALONE, CLOCK_TOLERANCE_MS, ENTRY_KEPT, LAGGING, LEVEL_LOG_BYTES, LOG_BYTES, SECOND, STORE_STUCK,
 };
 use crate::cut::CutId;
 use crate::fence::Fence;
 use crate::now::{Now, millis};
 use crate::output::{LinkId, SessionId};
 use crate::protection::Protection;
-
-/// Terms that a status lists. A replica that has missed more elections is copied.
-const MAX_TERMS: usize = 64;
 
 #[derive(Debug, Default)]
 pub(super) enum Duty {
@@ -68,7 +64,7 @@ pub(crate) struct Replica {
     pub(super) ended: Option<(Log, Duration)>,
     /// The store's data became unknown while the node served.
     pub(super) lost: bool,
-    overrun: bool,
+    pub(super) overrun: bool,
     /// The store may differ from the stores that have the same entries.
     pub(super) deviates: bool,
     pub(super) promised: Term,
@@ -113,7 +109,7 @@ pub(crate) struct Replica {
     /// Makes attempts and unelected terms unique.
     serial: u64,
     ticks: u32,
-    told: Stance,
+    pub(super) told: Stance,
     /// Whether roles must be looked at again.
     pub(super) review: bool,
     pub(super) actions: VecDeque<Action>,
@@ -168,7 +164,7 @@ impl Replica {
         self.serves && self.log.is_some() && has_store && !is_first
     }
 
-    fn log_is_new(&self) -> bool {
+    pub(super) fn log_is_new(&self) -> bool {
         self.log.as_ref().is_some_and(|log| log.base == 0)
     }
 
@@ -521,109 +517,5 @@ impl Replica {
             let is_spare = number <= everywhere && (age >= ENTRY_KEPT || bytes > LEVEL_LOG_BYTES);
             number <= needed && (is_spare || bytes > LOG_BYTES)
         });
-    }
-
-    /// By how many milliseconds the own clock is ahead of most other replicas.
-    fn clock_ahead(&self) -> i64 {
-        let heard = || self.peers.iter().filter(|peer| peer.heard().is_some());
-        let shifts = || heard().filter_map(Peer::clock_shift);
-        let differing = shifts().filter(|shift| *shift != 0);
-        let most = differing.clone().count() * 2 > shifts().count();
-        differing
-            .min_by_key(|shift| shift.abs())
-            .filter(|_| most)
-            .unwrap_or(0)
-    }
-
-    pub(super) fn stance(&self) -> Stance {
-        let reign = self.reign();
-        Stance {
-            id: self.id,
-            away: !self.serves || self.lost,
-            active: self.is_active() && !self.needs_copy,
-            promised: self.promised,
-            stands: self.standing.is_some(),
-            admitted: self.admitted,
-            began: self.began,
-            fit: self.is_fit(),
-            copied: self.store.is_copied,
-            orphaned: !self.knows_majority(),
-            overrun: self.overrun,
-            // The leader's clock interprets the absolute times that clients send.
-            preference: self.preference + if self.clock_ahead() == 0 { 0 } else { 1 << 16 },
-            leads: reign.map(|reign| reign.term),
-            majority: self.is_followed_by_majority(),
-            just_elected: reign.is_some_and(|reign| reign.term.is_elected() && reign.age < SILENT),
-            follows: match &self.duty {
-                Duty::Follower(following) => Some(following.term),
-                _ => None,
-            },
-            successor: self.successor.0,
-        }
-    }
-
-    pub(super) fn send_statuses(&mut self) {
-        let stance = self.stance();
-        let has_changed = std::mem::replace(&mut self.told, stance) != stance;
-        let stamp = millis(self.now.since_start);
-        let log = self.log.as_ref().filter(|_| !self.log_is_new());
-        let outline = log.filter(|_| stance.leads.is_some());
-        for peer in &mut self.peers {
-            if !(std::mem::take(&mut peer.is_due) || has_changed) || !peer.connected {
-                continue;
-            }
-            let terms = outline.map_or(&[][..], Log::terms);
-            let theirs = peer.status.as_ref();
-            let status = Status {
-                stance,
-                position: log.map(Log::position),
-                first: outline.map_or(0, Log::first),
-                terms: terms[terms.len().saturating_sub(MAX_TERMS)..].to_vec(),
-                joined: peer.follower.as_ref().map_or(0, |it| it.attempt),
-                admits: peer.follower.as_ref().is_some_and(|it| it.is_admitted),
-                stamp,
-                wall: self.now.unix_millis,
-                echo: theirs.map_or(0, |it| it.stamp),
-                echo_of: theirs.map_or(0, |it| it.stance.id),
-                echo_age: stamp.saturating_sub(peer.status_at),
-            };
-            let message = OrderMessage::Status(Box::new(status));
-            self.actions.push_back(Action::Send(peer.link, message));
-        }
-    }
-
-    /// The report; `rack` is the own rack.
-    pub(super) fn facts(&self, rack: &str) -> OrderFacts {
-        let leader = self.leader();
-        let (role, leader_rack) = match &self.duty {
-            Duty::Leader(_) => (OrderRole::Leader, rack),
-            Duty::Follower(_) => (
-                OrderRole::Follower,
-                leader.map_or("", |it| it.rack.as_str()),
-            ),
-            Duty::None if self.log.is_some() || self.lost => (OrderRole::Waiting, ""),
-            Duty::None => (OrderRole::Classical, ""),
-        };
-        let of_leader = leader
-            .and_then(Peer::heard)
-            .is_some_and(|it| it.stance.majority);
-        OrderFacts {
-            wanted: self.wish.is_some(),
-            obstacle: String::new(),
-            role,
-            leader: leader_rack.to_owned(),
-            majority: of_leader || self.is_followed_by_majority(),
-            admitted: self.admitted,
-            position: self.position(),
-            needs_copy: self.needs_copy || self.lost,
-            apart: self.apart,
-            // Without an order, clocks are not measured again.
-            clock_ahead_ms: if self.log.is_some() {
-                self.clock_ahead()
-            } else {
-                0
-            },
-            conflicts: self.conflicts,
-        }
     }
 }

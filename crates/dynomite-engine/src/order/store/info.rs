@@ -1,8 +1,5 @@
 //! The store's answer to `INFO`.
 
-use bytes::Bytes;
-use dynomite_protocol::resp::{reply, write};
-
 pub(super) struct StoreInfo(String);
 
 impl StoreInfo {
@@ -41,27 +38,4 @@ impl StoreInfo {
         let evicts = self.number("maxmemory") > 0 && self.text("maxmemory_policy") != "noeviction";
         self.count("expires") > 0 || evicts && self.count("keys") > 0
     }
-}
-
-/// A follower's `INFO` for a client. Clients that see a replica refuse to write to the node.
-pub(crate) fn as_primary(info: &Bytes) -> Bytes {
-    let text = reply::string(info);
-    let text = text.as_deref().map(String::from_utf8_lossy);
-    let Some(text) = text.filter(|text| text.contains("role:slave")) else {
-        return info.clone();
-    };
-    let of_replica = [
-        "master_host",
-        "master_port",
-        "master_link",
-        "master_last",
-        "master_sync",
-        "slave_",
-        "replica_announced",
-    ];
-    let lines = text.split_inclusive('\n');
-    let kept: String = lines
-        .filter(|line| !of_replica.iter().any(|name| line.starts_with(name)))
-        .collect();
-    write::bulk_reply(kept.replace("role:slave", "role:master").as_bytes())
 }

@@ -24,8 +24,6 @@ use dynomite_protocol::config::Endpoint;
 use dynomite_protocol::order::OrderPosition;
 use dynomite_protocol::resp::Request;
 
-pub(crate) use info::as_primary;
-
 use self::feed::Feed;
 use self::replies::Expected;
 use self::stream::EffectStream;
