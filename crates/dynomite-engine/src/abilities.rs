@@ -8,8 +8,8 @@ use bytes::Bytes;
 use crate::engine::Engine;
 use crate::error_text;
 use crate::link::Link;
-use crate::notice::Notice;
 use crate::output::SessionId;
+use crate::peer_notice::Notice;
 
 /// Each value is a bit in [`Notice::Able`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -19,8 +19,8 @@ use crate::link::Purpose;
 use crate::link_events::PROBE;
 use crate::now::Now;
 use crate::output::{Attempt, LinkId};
+use crate::side_connection::{SideConnection, WireEvent};
 use crate::verdict::Vote;
-use crate::wire::{SideConnection, WireEvent};
 
 #[derive(Debug)]
 enum Asked {

@@ -8,20 +8,20 @@ use dynomite_protocol::token::Token;
 use smallvec::SmallVec;
 
 use crate::command::Access;
+use crate::deterministic;
 use crate::engine::Engine;
 use crate::error_text;
 use crate::job::{Job, JobId, JobPart, Leg, Merge, Numbering};
 use crate::link::{InFlight, Link, Purpose};
 use crate::now::Now;
-use crate::numbers::WriteNumber;
 use crate::output::{Conn, LinkId, SessionId};
 use crate::pxat_fallback::without_pxat;
-use crate::rewrite;
 use crate::routing::{JobPlan, RequestPlan};
 use crate::run_state::{Admission, RunState};
 use crate::session::Session;
 use crate::transaction::is_block;
 use crate::verdict::{Rule, Verdict, Vote};
+use crate::write_numbers::WriteNumber;
 
 /// One message to be sent.
 #[derive(Clone, Copy)]
@@ -406,7 +406,7 @@ impl Engine {
             let has_relative_times =
                 self.switch.agreed && self.settings.deterministic_writes && !places.is_empty();
             let absolute = has_relative_times
-                .then(|| rewrite::with_absolute_times(&part.payload, &self.peer_limits, now));
+                .then(|| deterministic::with_absolute_times(&part.payload, &self.peer_limits, now));
             let absolute = absolute.flatten().filter(|request| self.may_send(request));
             for place in places {
                 let racks = self.topology.segment(segment).remote[place].clone();

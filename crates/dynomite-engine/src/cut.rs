@@ -24,10 +24,10 @@ use crate::error_text;
 use crate::limits::MAX_CUTS;
 use crate::link::{InFlight, Link, Purpose, Speaks};
 use crate::now::Now;
-use crate::numbers::{Capture, WriteNumber};
 use crate::output::{LinkId, Output};
 use crate::protection::Protection;
 use crate::run_state::RunState;
+use crate::write_numbers::{Capture, WriteNumber};
 
 /// Replication id, offset and keys match only within one answer, and stores before Redis 7 accept
 /// one section or all.

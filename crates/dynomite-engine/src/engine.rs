@@ -17,13 +17,13 @@ use crate::busy_store::BusyStore;
 use crate::command::LearnedCommands;
 use crate::counters::{Counters, Histogram, StoreRequests};
 use crate::cut::Cuts;
+use crate::deterministic::StreamClock;
 use crate::fence::Fence;
 use crate::held_writes::HeldWrites;
 use crate::job::{Job, JobId};
 use crate::limits::MAX_GROWTH;
 use crate::link::Link;
 use crate::now::Now;
-use crate::numbers::Numbers;
 use crate::order::{Replica, Routes, Switch, identify};
 use crate::output::{Conn, LinkId, Output, SessionId};
 use crate::overload::Pressure;
@@ -31,12 +31,12 @@ use crate::overtaken::Newest;
 use crate::protection::Protection;
 use crate::pubsub::Topics;
 use crate::quorum_racks::Voters;
-use crate::rewrite::StreamClock;
 use crate::run_state::RunState;
 use crate::scripts::Scripts;
 use crate::session::{ClientState, Session};
 use crate::tracking::{Reporter, Tracker};
 use crate::users::Users;
+use crate::write_numbers::Numbers;
 
 /// The settings of an engine at start.
 #[derive(Debug, Clone, PartialEq, Eq)]

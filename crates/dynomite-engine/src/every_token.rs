@@ -52,7 +52,6 @@ impl Engine {
                 parts.push(part);
             }
         }
-
         if !self.are_served(&parts) {
             let text =
                 "was not executed, because a token has no replica in service: try again later";

@@ -13,10 +13,10 @@ use crate::error_text;
 use crate::limits::{MAX_HELD_BYTES, MAX_HELD_WRITES};
 use crate::link::Purpose;
 use crate::now::Now;
-use crate::numbers::WriteNumber;
 use crate::output::LinkId;
 use crate::run_state::Admission;
 use crate::verdict::Vote;
+use crate::write_numbers::WriteNumber;
 
 /// A write that waits for the store.
 #[derive(Debug)]

@@ -6,10 +6,10 @@ use dynomite_protocol::resp::{ProtocolError, Request, write};
 
 use crate::engine::Engine;
 use crate::limits::{BEFORE_LOGIN, MAX_OUTPUT_BYTES};
-use crate::notice::Notice;
 use crate::now::Now;
 use crate::order::OrderMessage;
 use crate::output::{Conn, Output, SessionId};
+use crate::peer_notice::Notice;
 use crate::session::{Role, Session};
 use crate::users::within_login_limits;
 

@@ -11,13 +11,13 @@ use crate::command::Access;
 use crate::engine::Engine;
 use crate::error_text;
 use crate::functions::without_guards;
-use crate::numbers::WriteNumber;
 use crate::output::{LinkId, SessionId};
 use crate::ring_info::{self, Counts};
 use crate::scan::Continuation;
-use crate::store_facts::StoreFacts;
+use crate::store_questions::StoreFacts;
 use crate::transaction::Layout;
 use crate::verdict::{Question, Verdict, Vote, verdict};
+use crate::write_numbers::WriteNumber;
 
 slotmap::new_key_type! {
     /// One request in flight.

@@ -18,15 +18,15 @@ use dynomite_protocol::seeds::Seed;
 
 use crate::cut::CutId;
 use crate::fence::Fence;
-use crate::input;
+use crate::inbox;
 use crate::job::Leg;
 use crate::limits::{PEER_RETRY_MAX, PEER_RETRY_MIN, STORE_RETRY, TICK};
+use crate::link_renewal::Renewal;
 use crate::now::millis;
-use crate::numbers::WriteNumber;
 use crate::order::OrderMessage;
 use crate::output::{Attempt, LinkId, Outgoing};
-use crate::renewal::Renewal;
 use crate::transaction::StorePipe;
+use crate::write_numbers::WriteNumber;
 
 /// Why a message was sent on a link.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -389,7 +389,7 @@ impl Link {
     pub(crate) fn receive(&mut self, now: Duration, bytes: BytesMut) {
         self.last_received = now;
         self.suspect = false;
-        input::append(&mut self.inbox, bytes);
+        inbox::append(&mut self.inbox, bytes);
     }
 
     /// The next complete message; an error if the bytes are invalid.

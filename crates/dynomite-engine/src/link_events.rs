@@ -10,16 +10,16 @@ use crate::command::Access;
 use crate::coordinate::Message;
 use crate::engine::Engine;
 use crate::error_text;
-use crate::input;
+use crate::inbox;
 use crate::limits::{PROBE_INTERVAL, SILENCE_MIN, SUSPECT_AFTER_MAX, SUSPECT_AFTER_MIN};
 use crate::link::{Heard, InFlight, Link, LinkState, Purpose};
-use crate::notice::Notice;
 use crate::now::Now;
 use crate::order::OrderMessage;
 use crate::output::{Attempt, Conn, LinkId, Output};
+use crate::peer_notice::Notice;
 use crate::protection::Protection;
+use crate::side_connection::WireEvent;
 use crate::verdict::Vote;
-use crate::wire::WireEvent;
 
 /// The health probe. A peer answers it like any read of its own store, so the answer also shows its
 /// run state. Netflix's engine understands it.
@@ -62,7 +62,7 @@ impl Engine {
             return;
         }
         self.finish_renewal(now, id, attempt);
-        for piece in input::pieces(bytes, self.link(id).map_or(0, Link::missing_bytes)) {
+        for piece in inbox::pieces(bytes, self.link(id).map_or(0, Link::missing_bytes)) {
             self.take_link_bytes(now, id, attempt, piece);
         }
         if id == LinkId::STORE {

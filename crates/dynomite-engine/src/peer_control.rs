@@ -7,9 +7,9 @@ use dynomite_protocol::resp::Request;
 
 use crate::engine::Engine;
 use crate::now::{Now, millis};
-use crate::numbers::WriteNumber;
 use crate::output::{Conn, SessionId};
 use crate::session::{PeerSpeaks, Session};
+use crate::write_numbers::WriteNumber;
 
 impl Engine {
     /// Within a datacenter, the first message shows whether the sender numbers its writes. From

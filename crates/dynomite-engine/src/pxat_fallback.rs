@@ -7,8 +7,8 @@ use bytes::Bytes;
 use dynomite_protocol::limits::Limits;
 use dynomite_protocol::resp::Request;
 
+use crate::deterministic::parse_if_named;
 use crate::now::Now;
-use crate::rewrite::parse_if_named;
 
 /// A `SET ... PXAT` as `SET ... PX`; `None` for every other request.
 pub(crate) fn without_pxat(payload: &Bytes, limits: &Limits, now: Now) -> Option<Bytes> {

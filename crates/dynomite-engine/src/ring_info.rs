@@ -63,7 +63,6 @@ impl Engine {
         }
         let question = Request::from_args(&["INFO", "keyspace"]);
         let ring = self.plan_whole_ring(command, Gather::Sum, &question).ok();
-
         if let Some(ring) = ring.filter(|ring| self.are_served(&ring.parts)) {
             // Without a home, all parts take the same way as the first.
             // Clients send `INFO` when they connect, so it does not wait for a silent node's counts.

@@ -9,20 +9,20 @@ use dynomite_protocol::resp::{Request, write};
 use smallvec::{SmallVec, smallvec};
 
 use crate::command::{self, Access, Class, Command, Compare, Keys, Refusal};
+use crate::deterministic;
 use crate::engine::Engine;
 use crate::error_text::{self, not_for_netflix, shown, wrong_arity};
 use crate::job::{JobPart, Merge, Numbering};
 use crate::now::Now;
-use crate::numbers::WriteNumber;
 use crate::output::{LinkId, SessionId};
 use crate::overtaken::Arrival;
 use crate::protection::Protection;
-use crate::rewrite;
 use crate::scripts::is_digest;
 use crate::session::Session;
-use crate::store_facts;
+use crate::store_questions;
 use crate::transaction;
 use crate::verdict::{Question, Rule};
+use crate::write_numbers::WriteNumber;
 
 /// The routing decision for a request.
 pub(crate) enum RequestPlan {
@@ -191,8 +191,8 @@ impl Engine {
         match command.class {
             Class::Own => {
                 return match self.answer_own(now, id, command, request) {
-                    RequestPlan::Answer(own) if store_facts::is_for_store(command, request) => {
-                        RequestPlan::Ask(store_facts::plan(command, request, own))
+                    RequestPlan::Answer(own) if store_questions::is_for_store(command, request) => {
+                        RequestPlan::Ask(store_questions::plan(command, request, own))
                     }
                     plan => plan,
                 };
@@ -318,7 +318,7 @@ impl Engine {
             self.switch.agreed
         };
         let rewritten = if self.settings.deterministic_writes && !is_decided {
-            rewrite::deterministic(command.name, request, now, &mut self.stream_clock)
+            deterministic::rewrite(command.name, request, now, &mut self.stream_clock)
         } else {
             None
         };
@@ -394,7 +394,6 @@ impl Engine {
         if is_sort && self.is_spread() && command::sort_pattern(request).is_some() {
             return Err(error_text::reply(error_text::SORT_SPANS));
         }
-
         Ok(())
     }
 

@@ -11,7 +11,6 @@ use dynomite_protocol::resp::{ReplyParser, Request, RequestParser};
 use crate::limits::{
     FIRST_WINDOW, LARGE_ANSWER, MAX_SESSION_IN_FLIGHT, PAUSE_BEFORE_LOGIN_BYTES, PAUSE_OUTPUT_BYTES,
 };
-use crate::numbers::SourceId;
 use crate::order::Lane;
 use crate::output::Outgoing;
 use crate::parked::Parked;
@@ -20,6 +19,7 @@ use crate::resp3::{self, Shape};
 use crate::tracking::Tracking;
 use crate::transaction::{Queued, Watch};
 use crate::users::{Login, Rights};
+use crate::write_numbers::SourceId;
 
 /// A client or a peer, with its state.
 #[derive(Debug, Default)]

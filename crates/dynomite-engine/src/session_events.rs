@@ -3,7 +3,7 @@
 use bytes::BytesMut;
 
 use crate::engine::{Engine, Refused, SessionKind};
-use crate::input;
+use crate::inbox;
 use crate::limits::{MAX_OUTPUT_BYTES, MAX_PARTIAL_BYTES, MAX_PEER_SESSIONS};
 use crate::now::Now;
 use crate::output::{Output, SessionId};
@@ -49,7 +49,7 @@ impl Engine {
         }
         session.note_arrival(now.since_start);
         self.partial_bytes += bytes.len();
-        input::append(&mut session.inbox, bytes);
+        inbox::append(&mut session.inbox, bytes);
         self.note_peer_bytes(id);
         self.woken.push_back(id);
         self.settle(now);

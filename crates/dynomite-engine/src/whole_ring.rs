@@ -27,7 +27,6 @@ impl Engine {
         }
         // If all racks have the same tokens, a replica in another rack can answer for a node.
         let are_alike = self.topology.has_equal_racks();
-
         let payload = request.raw();
         let parts: Vec<JobPart> = own
             .nodes

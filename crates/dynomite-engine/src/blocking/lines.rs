@@ -11,10 +11,10 @@ use dynomite_protocol::config::Endpoint;
 use super::sensor::{Sensed, Sensor};
 use crate::engine::Engine;
 use crate::limits::{BOOKKEEPING_BYTES, MAX_LINES_BYTES, SILENT_COORDINATOR};
-use crate::notice::{Asker, Notice};
 use crate::now::Now;
 use crate::output::Attempt;
-use crate::wire::WireEvent;
+use crate::peer_notice::{Asker, Notice};
+use crate::side_connection::WireEvent;
 
 /// A blocked client: its coordinator, and its ticket there.
 type Standing = (Asker, u64);

@@ -35,10 +35,10 @@ use crate::engine::Engine;
 use crate::error_text;
 use crate::job::Merge;
 use crate::limits::{BLOCKED_RETRY, BOOKKEEPING_BYTES};
-use crate::notice::Notice;
 use crate::now::Now;
 use crate::output::{Attempt, LinkId, SessionId};
 use crate::parked::Parked;
+use crate::peer_notice::Notice;
 use crate::routing::RequestPlan;
 
 const TIMED_OUT: Bytes = Bytes::from_static(b"*-1\r\n");

@@ -13,8 +13,8 @@ use super::attempt::{LIST, SORTED_SET};
 use super::lines::LineId;
 use crate::limits::TRACKED_KEYS;
 use crate::output::{Attempt, LinkId};
+use crate::side_connection::{SideConnection, WireEvent};
 use crate::store_value::Value;
-use crate::wire::{SideConnection, WireEvent};
 
 /// What the store has said.
 #[derive(Debug, PartialEq, Eq)]

@@ -1,6 +1,6 @@
 //! Describes each command: where it is routed, where its keys are, how its replies are merged.
 
-mod keys;
+mod key_positions;
 mod learned;
 mod netflix;
 mod refused;
@@ -11,7 +11,7 @@ use std::sync::LazyLock;
 use dynomite_protocol::resp::Request;
 use smallvec::SmallVec;
 
-pub use keys::{all_keys_of, is, key_error, keys_of, sort_pattern, stream_option};
+pub use key_positions::{all_keys_of, is, key_error, keys_of, sort_pattern, stream_option};
 pub(crate) use learned::{LearnedCommands, name_of};
 pub use netflix::understands as netflix_understands;
 pub use refused::Refusal;
@@ -200,7 +200,9 @@ impl Command {
         match self.name {
             "incr" | "incrby" | "decr" | "decrby" | "hincrby" | "sadd" | "pfadd" => Effect::Adds,
             "del" | "unlink" | "mset" | "setex" | "psetex" => Effect::Replaces,
-            "set" if request.len() == 3 || keys::is_set_with_expiry(request) => Effect::Replaces,
+            "set" if request.len() == 3 || key_positions::is_set_with_expiry(request) => {
+                Effect::Replaces
+            }
             _ => Effect::Changes,
         }
     }

@@ -11,9 +11,9 @@ use std::cmp::Reverse;
 
 use dynomite_protocol::order::{EntryId, OrderPosition, Term};
 
+use super::entry_log::Log;
 use super::follower::Following;
 use super::identify;
-use super::log::Log;
 use super::message::{Stance, Status};
 use super::peer::Peer;
 use super::replica::{Duty, Replica};

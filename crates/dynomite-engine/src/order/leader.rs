@@ -6,12 +6,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use dynomite_protocol::order::{EntryId, Term};
 
-use super::log::Entry;
+use super::entry_log::Entry;
 use super::message::{Operation, OrderMessage};
 use super::peer::Peer;
-use super::repair::Repair;
 use super::replica::{Action, Duty, Replica};
 use super::store::Phase;
+use super::tail_repair::Repair;
 use super::timing::{ALONE, HAND_BACK, MESSAGE_BYTES, RECENTLY_HEARD, SILENT, WINDOW_BYTES};
 use crate::limits::TICK;
 use crate::now::millis;
@@ -94,7 +94,7 @@ impl Replica {
     }
 
     pub(super) fn last(&self) -> u64 {
-        self.log.as_ref().map_or(0, super::log::Log::last)
+        self.log.as_ref().map_or(0, super::entry_log::Log::last)
     }
 
     pub(super) fn lead(&mut self, term: Term, founders: Vec<u64>) {

@@ -8,7 +8,7 @@ use dynomite_protocol::dnode::{Kind, Tag};
 use dynomite_protocol::order::{EntryId, OrderPosition, Term};
 use dynomite_protocol::resp::{reply, write};
 
-use super::log::Entry;
+use super::entry_log::Entry;
 use crate::output::Outgoing;
 
 /// A client's request on its way to the leader.
@@ -146,7 +146,7 @@ pub(crate) enum OrderMessage {
     Confirm(u64, u64, u64),
     /// Follower to leader: attempt, requests.
     Forward(u64, Vec<Operation>),
-    /// Between any two engines: a [`Notice`](crate::notice::Notice).
+    /// Between any two engines: a [`Notice`](crate::peer_notice::Notice).
     Notice(u64, Vec<Bytes>),
 }
 
@@ -252,7 +252,6 @@ macro_rules! fields {
             fn put(&self, to: &mut Writer) {
                 $(self.$field.put(to);)*
             }
-
             fn take(from: &mut Bytes) -> Option<Self> {
                 Some(Self { $($field: Field::take(from)?),* })
             }

@@ -16,39 +16,39 @@
 //! | files, in reading order | contents |
 //! |---|---|
 //! | `switch` | how the engines of a datacenter begin and end the order |
-//! | `lanes`, `routes` | the coordinator: a connection's requests stay in order, and reach a replica |
+//! | `lanes`, `submission` | the coordinator: a connection's requests stay in order, and reach a replica |
 //! | `wiring` | between the engine's connections and the replica |
-//! | `replica`, `peer`, `message` | one replica's state, what it knows of the others, what they say |
-//! | `election` | who leads, and who follows whom |
+//! | `replica`, `peer`, `self_report`, `message` | one replica's state, its view of the others, and their messages |
+//! | `election` | the choice of a leader |
 //! | `leader`, `follower` | writing, sending, confirming and committing entries |
 //! | `pending` | requests that wait for their entry |
-//! | `repair` | joining a log with a tail to the leader's |
-//! | `log`, `effects` | the entries, and the commands in them |
+//! | `tail_repair` | joining a log with a tail to the leader's |
+//! | `entry_log`, `effects` | the entries, and the commands in them |
 //! | `store/` | the local store as a primary or as a replica of this engine |
 //! | `timing` | every wait and size |
 
 mod effects;
 mod election;
+mod entry_log;
 mod follower;
 mod lanes;
 mod leader;
-mod log;
 mod message;
 mod peer;
 mod pending;
-mod repair;
 mod replica;
-mod routes;
 mod self_report;
 mod store;
+mod submission;
 mod switch;
+mod tail_repair;
 mod timing;
 mod wiring;
 
 pub(crate) use lanes::Lane;
 pub(crate) use message::OrderMessage;
 pub(crate) use replica::Replica;
-pub(crate) use routes::Routes;
+pub(crate) use submission::Routes;
 
 pub(crate) use switch::Switch;
 

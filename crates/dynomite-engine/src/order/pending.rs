@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::log::{Entry, Log};
+use super::entry_log::{Entry, Log};
 use super::message::{Operation, OrderMessage, answers_in};
 use super::replica::{Action, Duty, Replica};
 use super::timing::{ALONE, MESSAGE_BYTES, SILENT};

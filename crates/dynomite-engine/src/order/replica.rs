@@ -6,10 +6,10 @@ use std::time::Duration;
 use dynomite_protocol::config::Endpoint;
 use dynomite_protocol::order::{OrderPosition, OrderWish, Term};
 
+use super::entry_log::Log;
 use super::follower::Following;
 use super::identify;
 use super::leader::Reign;
-use super::log::Log;
 use super::message::{OrderMessage, Stance};
 use super::peer::Peer;
 use super::pending::{Pending, Waiter};

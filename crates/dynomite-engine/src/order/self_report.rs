@@ -2,7 +2,7 @@
 
 use dynomite_protocol::order::{OrderFacts, OrderRole};
 
-use super::log::Log;
+use super::entry_log::Log;
 use super::message::{OrderMessage, Stance, Status};
 use super::peer::Peer;
 use super::replica::{Action, Duty, Replica};

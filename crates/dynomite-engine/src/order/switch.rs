@@ -7,7 +7,7 @@
 //! ```
 //!
 //! Each word follows the sender's distributed writes on the same connection, so no such write can
-//! arrive after the log has begun. The way back is an entry: see [`Entry::ends`](super::log::Entry).
+//! arrive after the log has begun. The way back is an entry: see [`Entry::ends`](super::entry_log::Entry).
 
 use std::collections::BTreeMap;
 
@@ -106,7 +106,6 @@ impl Engine {
                 format!("the engine at {} in rack {}", it.host, it.rack)
             })
         };
-
         if let Some(link) = self.local_links().find(|link| link.is_earlier_engine()) {
             return Some(format!("{} knows no order", name(link)));
         }

@@ -14,7 +14,7 @@ use crate::link::Link;
 use crate::now::Now;
 use crate::output::{Attempt, Conn, LinkId, Output, SessionId};
 use crate::session::Session;
-use crate::wire::WireEvent;
+use crate::side_connection::WireEvent;
 
 impl Engine {
     /// Something has happened that the order must look at before the next output.

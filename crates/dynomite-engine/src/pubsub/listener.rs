@@ -8,9 +8,9 @@ use dynomite_protocol::resp::{Request, reply};
 
 use super::{Publication, Topic, TopicKind};
 use crate::limits::MAX_LINK_IN_FLIGHT;
-use crate::notice::Asker;
 use crate::output::{Attempt, LinkId};
-use crate::wire::{SideConnection, WireEvent};
+use crate::peer_notice::Asker;
+use crate::side_connection::{SideConnection, WireEvent};
 
 #[derive(Debug)]
 pub(super) struct Listener {

@@ -12,12 +12,12 @@
 //! | files | contents |
 //! |---|---|
 //! | `mod` | who listens to a topic, and the way of a message |
-//! | `commands` | the commands of clients |
+//! | `subscriptions` | the commands of clients |
 //! | `listener`, `glob` | messages from the own store; patterns |
 
-mod commands;
 pub(crate) mod glob;
 mod listener;
+mod subscriptions;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -25,17 +25,17 @@ use bytes::{Bytes, BytesMut};
 use dynomite_protocol::config::Endpoint;
 use dynomite_protocol::resp::write;
 
-use self::commands::Subscribing;
 use self::listener::Listener;
+use self::subscriptions::Subscribing;
 use crate::engine::Engine;
 use crate::limits::{MAX_PEER_MESSAGE_BYTES, MAX_SUBSCRIBER_BYTES};
 use crate::link::Link;
-use crate::notice::{Asker, Notice};
 use crate::now::Now;
 use crate::output::{Attempt, Conn, LinkId, SessionId};
+use crate::peer_notice::{Asker, Notice};
 use crate::run_state::RunState;
 use crate::session::Session;
-use crate::wire::WireEvent;
+use crate::side_connection::WireEvent;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum TopicKind {

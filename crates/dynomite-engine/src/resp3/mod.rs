@@ -1,13 +1,13 @@
 //! Converts the stores' RESP2 answers to RESP3 types, for clients that asked for RESP3.
 //!
-//! `form` describes and writes the types. `commands` says which command has which form.
+//! `form` describes and writes the types. `answer_forms` says which command has which form.
 
-mod commands;
+mod answer_forms;
 mod form;
 
 use bytes::{Bytes, BytesMut};
 
-pub(crate) use self::commands::shape_of;
+pub(crate) use self::answer_forms::shape_of;
 use self::form::{Form, has_null};
 
 /// What an answer needs before a RESP3 client gets it.

@@ -13,10 +13,10 @@
 //! | files | contents |
 //! |---|---|
 //! | `mod` | the coordinator: which client has read which key, and the invalidations |
-//! | `commands` | the commands of clients |
+//! | `options` | the commands of clients |
 //! | `reporter` | the changes of the own store |
 
-mod commands;
+mod options;
 mod reporter;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -33,10 +33,10 @@ use crate::limits::{
     BOOKKEEPING_BYTES, MAX_OUTPUT_BYTES, MAX_TRACKED_BYTES, SUBSCRIBE_PATIENCE, UNREPORTED_CACHE,
 };
 use crate::link::Link;
-use crate::notice::Notice;
 use crate::now::Now;
 use crate::output::{Conn, LinkId, SessionId};
 use crate::parked::Parked;
+use crate::peer_notice::Notice;
 use crate::routing::RequestPlan;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

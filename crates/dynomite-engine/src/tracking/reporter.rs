@@ -10,11 +10,11 @@ use dynomite_protocol::resp::Request;
 
 use crate::engine::Engine;
 use crate::limits::{MAX_PEER_MESSAGE_BYTES, MAX_REPORT_BYTES};
-use crate::notice::{Asker, Notice};
 use crate::output::{Attempt, LinkId};
+use crate::peer_notice::{Asker, Notice};
 use crate::session::Session;
+use crate::side_connection::{SideConnection, WireEvent};
 use crate::store_value::Value;
-use crate::wire::{SideConnection, WireEvent};
 
 const OPENING: [&[&str]; 2] = [&["HELLO", "3"], &["CLIENT", "TRACKING", "ON", "BCAST"]];
 

@@ -9,11 +9,11 @@
 //! |---|---|
 //! | `mod` | the coordinator: a client's queue and watch |
 //! | `block` | a transaction or a watch as one request between engines |
-//! | `pipe`, `watches` | executing blocks over a connection that all clients share |
+//! | `store_pipe`, `watch_connections` | executing blocks over a connection that all clients share |
 
 mod block;
-mod pipe;
-mod watches;
+mod store_pipe;
+mod watch_connections;
 
 use bytes::{Bytes, BytesMut};
 use dynomite_protocol::limits::Limits;
@@ -36,7 +36,7 @@ use crate::routing::RequestPlan;
 use crate::tracking::read_keys;
 
 pub(crate) use block::{command_of_block, is_block};
-pub(crate) use pipe::StorePipe;
+pub(crate) use store_pipe::StorePipe;
 
 pub(crate) const ABORTED: &str = "EXECABORT Transaction discarded because of previous errors.";
 const WATCH_REFUSED: &str =

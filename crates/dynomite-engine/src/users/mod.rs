@@ -7,9 +7,9 @@
 //! | `login` | `AUTH`, certificates, and clients that have not authenticated |
 //! | `permission`, `key_use` | whether a user may send a request |
 //! | `sandbox` | the same for the calls of a script |
-//! | `commands` | `ACL` |
+//! | `acl_command` | `ACL` |
 
-mod commands;
+mod acl_command;
 mod key_use;
 mod login;
 mod permission;

@@ -1,8 +1,8 @@
 //! `dynomite.yml`: every key of Netflix's engine, with its checks, and a few of our own.
 
 mod directive;
+mod encrypted_links;
 mod parse;
-mod secure;
 
 use std::time::Duration;
 
@@ -11,8 +11,8 @@ use crate::hash::Placement;
 use crate::seeds::Seed;
 use crate::token::Token;
 
+pub use encrypted_links::SecureLinks;
 pub use parse::{ConfigError, check_directive};
-pub use secure::SecureLinks;
 
 /// An address to listen on or to connect to.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -75,7 +75,6 @@ struct Draft {
     dyn_listen: Option<Endpoint>,
     server: Option<Endpoint>,
     token: Option<Token>,
-
     rest: Config,
 }
 
@@ -86,7 +85,6 @@ impl Draft {
             dyn_listen: None,
             server: None,
             token: None,
-
             rest: Config {
                 pool_name: pool_name.to_owned(),
                 listen: Endpoint::default(),
@@ -165,7 +163,6 @@ impl Draft {
         config.dyn_listen = self.dyn_listen.ok_or(ConfigError::Missing("dyn_listen"))?;
         config.server = self.server.ok_or(ConfigError::Missing("servers"))?;
         config.token = self.token.ok_or(ConfigError::Missing("tokens"))?;
-
         Ok(config)
     }
 }

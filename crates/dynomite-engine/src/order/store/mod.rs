@@ -11,8 +11,8 @@
 //! Both changes of role happen under `CLIENT PAUSE WRITE`, which also stops expiry and eviction.
 
 mod feed;
-mod info;
 mod replies;
+mod store_info;
 mod stream;
 mod window;
 
@@ -35,8 +35,8 @@ use crate::cut::CutId;
 use crate::fence::Fence;
 use crate::now::Now;
 use crate::output::{Attempt, LinkId, Output, SessionId};
+use crate::side_connection::{Wire, WireEvent};
 use crate::transaction::StorePipe;
-use crate::wire::{Wire, WireEvent};
 
 /// How long a change of role may take. The pause ends by then even if this engine has died.
 const PAUSE: Duration = Duration::from_secs(5);

@@ -4,12 +4,12 @@ use bytes::{Bytes, BytesMut};
 use dynomite_protocol::order::OrderPosition;
 use dynomite_protocol::resp::{Request, reply};
 
-use super::info::StoreInfo;
+use super::store_info::StoreInfo;
 use super::stream::{EffectStream, exact};
 use super::{OwnStore, Phase, StoreEvent};
 use crate::cut::CutId;
 use crate::error_text;
-use crate::input;
+use crate::inbox;
 use crate::limits::LARGE_ANSWER;
 use crate::now::Now;
 use crate::order::message::put_answer;
@@ -76,7 +76,7 @@ fn refusal(answer: &[u8]) -> String {
 
 impl OwnStore {
     pub(super) fn read_replies(&mut self, now: Now, bytes: BytesMut) -> Result<(), String> {
-        input::append(&mut self.inbox, bytes);
+        inbox::append(&mut self.inbox, bytes);
         loop {
             let answer = match self.pipe.read(&mut self.inbox) {
                 Ok(Some(answer)) => answer,

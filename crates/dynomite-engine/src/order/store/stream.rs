@@ -6,9 +6,9 @@ use bytes::{Buf as _, Bytes, BytesMut};
 use dynomite_protocol::limits::Limits;
 use dynomite_protocol::resp::{Request, RequestParser};
 
-use crate::input;
+use crate::deterministic;
+use crate::inbox;
 use crate::now::Now;
-use crate::rewrite;
 
 /// Every entry begins and ends in database 0.
 pub(super) const SELECT_ZERO: &[u8] = b"*2\r\n$6\r\nSELECT\r\n$1\r\n0\r\n";
@@ -39,8 +39,8 @@ impl EffectStream {
         bytes: BytesMut,
         marker: &Request,
     ) -> Result<(), String> {
-        for piece in input::pieces(bytes, self.parser.missing(&self.inbox)) {
-            input::append(&mut self.inbox, piece);
+        for piece in inbox::pieces(bytes, self.parser.missing(&self.inbox)) {
+            inbox::append(&mut self.inbox, piece);
             self.read_inbox(now, marker)?;
         }
         Ok(())
@@ -88,7 +88,7 @@ impl EffectStream {
                 command.arg_is(0, "multi") || self.in_transaction && !command.arg_is(0, "exec");
             let absolute = self
                 .has_relative_times
-                .then(|| rewrite::absolute_times(&command, now));
+                .then(|| deterministic::absolute_times(&command, now));
             self.open.push(absolute.flatten().unwrap_or(command));
         }
     }

@@ -11,12 +11,12 @@ use dynomite_protocol::config::Endpoint;
 use dynomite_protocol::resp::{reply, write};
 
 use super::block::{Block, Content, Verb};
-use super::pipe::{EXEC, MULTI, outcome};
+use super::store_pipe::{EXEC, MULTI, outcome};
 use crate::error_text;
 use crate::fence::{AnswerReader, Fence};
 use crate::limits::{IDLE_WATCH_CONNECTIONS, MAX_WATCHES};
 use crate::output::{Attempt, LinkId, Output};
-use crate::wire::{Wire, WireEvent};
+use crate::side_connection::{Wire, WireEvent};
 
 const UNWATCH: Bytes = Bytes::from_static(b"*1\r\n$7\r\nUNWATCH\r\n");
 const KEY_HAS_CHANGED: Bytes = Bytes::from_static(b"*-1\r\n");

@@ -18,10 +18,10 @@ use dynomite_protocol::config::Endpoint;
 use dynomite_protocol::resp::{ProtocolError, reply, write};
 
 use super::block::{Block, Content, Verb, is_block};
-use super::watches::Watches;
+use super::watch_connections::Watches;
 use crate::fence::{AnswerReader, Fence, needs_fence};
 use crate::output::{Attempt, LinkId, Outgoing, Output};
-use crate::wire::WireEvent;
+use crate::side_connection::WireEvent;
 
 pub(super) const MULTI: Bytes = Bytes::from_static(b"*1\r\n$5\r\nMULTI\r\n");
 pub(super) const EXEC: Bytes = Bytes::from_static(b"*1\r\n$4\r\nEXEC\r\n");

@@ -69,10 +69,8 @@ impl Log {
             base: position.base,
             committed: position.committed,
             first: position.last,
-
             terms: vec![position.entry()],
             first_elected: position.elected,
-
             dropped_unconfirmed: (position.last, position.unconfirmed),
             ..Self::default()
         }

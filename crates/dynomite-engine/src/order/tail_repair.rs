@@ -14,8 +14,8 @@ use std::collections::BTreeSet;
 use bytes::{Bytes, BytesMut};
 
 use super::effects::{self, LIBRARIES, Unit};
+use super::entry_log::{Entry, Log};
 use super::leader::FollowerState;
-use super::log::{Entry, Log};
 use super::message::{Join, OrderMessage, Welcome};
 use super::replica::{Action, Duty, Replica};
 use super::store::Phase;

@@ -29,14 +29,14 @@ impl StreamClock {
     }
 }
 
-/// The commands that [`deterministic`] may change.
+/// The commands that [`rewrite`] may change.
 const REWRITTEN: &[&str] = &[
     "expire", "pexpire", "setex", "psetex", "set", "getex", "restore", "xadd",
 ];
 
 /// The deterministic form of a write, or `None` when it already has it. A time that the store
 /// would refuse is left to it: its error is the same in every rack.
-pub(crate) fn deterministic(
+pub(crate) fn rewrite(
     name: &str,
     request: &Request,
     now: Now,
@@ -77,7 +77,7 @@ pub(crate) fn with_absolute_times(payload: &[u8], limits: &Limits, now: Now) -> 
 /// The same for a parsed request.
 pub(crate) fn absolute_times(request: &Request, now: Now) -> Option<Request> {
     let name = String::from_utf8_lossy(request.arg(0)).to_ascii_lowercase();
-    deterministic(&name, request, now, &mut StreamClock::default())
+    rewrite(&name, request, now, &mut StreamClock::default())
 }
 
 /// The moment `amount` units from now, in milliseconds.
@@ -173,7 +173,7 @@ mod tests {
         let words: Vec<&str> = words.split(' ').collect();
         let request = Request::from_args(&words);
         let name = words[0].to_ascii_lowercase();
-        let found = deterministic(&name, &request, NOW, &mut StreamClock::default())?;
+        let found = rewrite(&name, &request, NOW, &mut StreamClock::default())?;
         let text: Vec<_> = found.args_from(0).map(String::from_utf8_lossy).collect();
         Some(text.join(" "))
     }

@@ -10,9 +10,9 @@ use crate::command::Command;
 use crate::engine::Engine;
 use crate::error_text::{self, wrong_arity};
 use crate::limits::{BOOKKEEPING_BYTES, MAX_TOPIC_BYTES, SUBSCRIBE_PATIENCE};
-use crate::notice::Notice;
 use crate::now::Now;
 use crate::output::{LinkId, SessionId};
+use crate::peer_notice::Notice;
 use crate::routing::RequestPlan;
 
 /// A command that is confirmed when all nodes know its topics. So the client gets every message that
