@@ -23,7 +23,7 @@ use crate::side_connection::{SideConnection, WireEvent};
 use crate::verdict::Vote;
 
 #[derive(Debug)]
-enum Asked {
+enum UrgentRequest {
     /// A `PING`, while the shared connection has been silent since this time.
     Probe(Duration),
     Request(Leg),
@@ -32,7 +32,7 @@ enum Asked {
 #[derive(Debug)]
 pub(crate) struct BusyStore {
     store: SideConnection,
-    asked: VecDeque<Asked>,
+    asked: VecDeque<UrgentRequest>,
     /// The store's error, and the silence to which it belongs.
     error: Option<(Bytes, Duration)>,
 }
@@ -71,11 +71,11 @@ impl Engine {
         if self.busy.asked.len() >= MAX_URGENT_REQUESTS {
             return Vote::Gone(error_text::reply(error_text::OVERLOADED));
         }
-        self.ask_busy_store(Asked::Request(leg), payload);
+        self.ask_busy_store(UrgentRequest::Request(leg), payload);
         Vote::Pending
     }
 
-    fn ask_busy_store(&mut self, asked: Asked, payload: &Bytes) {
+    fn ask_busy_store(&mut self, asked: UrgentRequest, payload: &Bytes) {
         if !self.busy.store.is_open() {
             self.busy.store.open();
         }
@@ -90,7 +90,7 @@ impl Engine {
         }
         let is_long = |since: &Duration| now.since_start >= *since + ASK_IF_BUSY_AFTER;
         if let Some(since) = self.store_silent_since().filter(is_long) {
-            self.ask_busy_store(Asked::Probe(since), &PROBE);
+            self.ask_busy_store(UrgentRequest::Probe(since), &PROBE);
         } else {
             self.busy.store.close();
             self.busy.store.flush(&mut self.outputs);
@@ -121,10 +121,10 @@ impl Engine {
         true
     }
 
-    fn take_urgent_answer(&mut self, now: Now, asked: &Asked, answer: &Bytes) {
+    fn take_urgent_answer(&mut self, now: Now, asked: &UrgentRequest, answer: &Bytes) {
         match *asked {
-            Asked::Request(leg) => self.vote(now, leg, Vote::from_reply(answer.clone())),
-            Asked::Probe(since) => {
+            UrgentRequest::Request(leg) => self.vote(now, leg, Vote::from_reply(answer.clone())),
+            UrgentRequest::Probe(since) => {
                 self.busy.error = answer
                     .starts_with(b"-BUSY ")
                     .then(|| (answer.clone(), since));

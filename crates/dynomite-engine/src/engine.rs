@@ -12,7 +12,7 @@ use dynomite_protocol::token::Token;
 use dynomite_protocol::topology::{Member, Topology};
 use slotmap::SlotMap;
 
-use crate::blocking::{BlockedClients, Lines};
+use crate::blocking::{BlockedClients, WaitingLines};
 use crate::busy_store::BusyStore;
 use crate::command::LearnedCommands;
 use crate::counters::{Counters, Histogram, StoreRequests};
@@ -27,7 +27,7 @@ use crate::now::Now;
 use crate::order::{Replica, Routes, Switch, identify};
 use crate::output::{Conn, LinkId, Output, SessionId};
 use crate::overload::Pressure;
-use crate::overtaken::Newest;
+use crate::overtaken::RecentWrites;
 use crate::protection::Protection;
 use crate::pubsub::Topics;
 use crate::quorum_racks::Voters;
@@ -184,7 +184,7 @@ pub struct Engine {
     pub(crate) kept_bytes: usize,
     pub(crate) watches_ever: u64,
     pub(crate) blocked: BlockedClients,
-    pub(crate) lines: Lines,
+    pub(crate) lines: WaitingLines,
     pub(crate) topics: Topics,
     pub(crate) busy: BusyStore,
     pub(crate) tracker: Tracker,
@@ -202,7 +202,7 @@ pub struct Engine {
     pub(crate) stale: Vec<LinkId>,
     pub(crate) store_lacks_pxat: bool,
     pub(crate) learned: LearnedCommands,
-    pub(crate) newest: Newest,
+    pub(crate) newest: RecentWrites,
     pub(crate) cuts: Cuts,
     pub(crate) switch: Switch,
     pub(crate) routes: Routes,
@@ -274,7 +274,7 @@ impl Engine {
             tracker: Tracker::default(),
             reporter: Reporter::new(settings.store.clone()),
             blocked: BlockedClients::default(),
-            lines: Lines::new(settings.store.clone()),
+            lines: WaitingLines::new(settings.store.clone()),
             unread_bytes: 0,
             state: settings.start_state,
             held: HeldWrites::default(),
@@ -284,7 +284,7 @@ impl Engine {
             stale: Vec::new(),
             store_lacks_pxat: false,
             learned: LearnedCommands::default(),
-            newest: Newest::default(),
+            newest: RecentWrites::default(),
             cuts: Cuts::default(),
             switch: Switch::default(),
             routes: Routes::default(),

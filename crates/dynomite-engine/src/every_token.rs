@@ -12,7 +12,7 @@ use crate::engine::Engine;
 use crate::error_text;
 use crate::job::{JobPart, Merge};
 use crate::output::SessionId;
-use crate::routing::{JobPlan, Planned};
+use crate::routing::{JobOrAnswer, JobPlan};
 
 impl Engine {
     /// Fails with the client's error unless this engine's settings allow the command.
@@ -30,7 +30,7 @@ impl Engine {
         id: SessionId,
         command: &Command,
         request: &Request,
-    ) -> Planned {
+    ) -> JobOrAnswer {
         self.check_flush(command)?;
         self.plan_every_token(id, command, request.raw(), Ability::Flush)
     }
@@ -41,7 +41,7 @@ impl Engine {
         command: &Command,
         payload: &Bytes,
         ability: Ability,
-    ) -> Planned {
+    ) -> JobOrAnswer {
         let reach = self.reach_of(id, command.access);
         let mut parts: Vec<JobPart> = Vec::new();
         for segment in 0..self.topology.segments() {

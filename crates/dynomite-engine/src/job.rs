@@ -12,10 +12,10 @@ use crate::engine::Engine;
 use crate::error_text;
 use crate::functions::without_guards;
 use crate::output::{LinkId, SessionId};
-use crate::ring_info::{self, Counts};
+use crate::ring_info::{self, KeyCounts};
 use crate::scan::Continuation;
-use crate::store_questions::StoreFacts;
-use crate::transaction::Layout;
+use crate::store_questions::StoreQuestion;
+use crate::transaction::ExecLayout;
 use crate::verdict::{Question, Verdict, Vote, verdict};
 use crate::write_numbers::WriteNumber;
 
@@ -114,13 +114,13 @@ pub(crate) enum Merge {
     /// All give the same answer, such as `+OK`.
     AllOk,
     /// The store's `INFO`, as a primary would give it, and the key counts of all tokens.
-    Info(Counts),
+    Info(KeyCounts),
     /// The own store's settings, or its description of commands.
-    Facts(Box<StoreFacts>),
+    Question(Box<StoreQuestion>),
     /// An answer that may show libraries of functions.
     Libraries,
     /// The answers to the commands of a transaction.
-    Transaction(Box<Layout>),
+    Transaction(Box<ExecLayout>),
     /// One part, for the blocked client with this ticket.
     Attempt(u64),
 }
@@ -161,7 +161,7 @@ impl Job {
         let answers = answers?;
         let error = answers.iter().find(|answer| reply::is_error(answer));
         if let Some(error) =
-            error.filter(|_| !matches!(self.merge, Merge::Info(_) | Merge::Facts(_)))
+            error.filter(|_| !matches!(self.merge, Merge::Info(_) | Merge::Question(_)))
         {
             return Some(error.clone());
         }
@@ -183,7 +183,7 @@ fn merged(merge: &Merge, answers: &[Bytes]) -> Option<Bytes> {
             answers.first()?.clone()
         }
         Merge::Info(counts) => ring_info::merged(*counts, answers.first()?, &answers[1..]),
-        Merge::Facts(facts) => facts.answer(answers.first()?),
+        Merge::Question(question) => question.answer(answers.first()?),
         Merge::Libraries => without_guards(answers.first()?),
         Merge::Page(continuation) => continuation.apply(answers.first()?)?,
         Merge::Sum => {

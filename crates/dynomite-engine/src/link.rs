@@ -21,7 +21,7 @@ use crate::fence::Fence;
 use crate::inbox;
 use crate::job::Leg;
 use crate::limits::{PEER_RETRY_MAX, PEER_RETRY_MIN, STORE_RETRY, TICK};
-use crate::link_renewal::Renewal;
+use crate::link_renewal::LinkRenewal;
 use crate::now::millis;
 use crate::order::OrderMessage;
 use crate::output::{Attempt, LinkId, Outgoing};
@@ -98,7 +98,7 @@ pub(crate) struct Link {
     pub(crate) state: LinkState,
     pub(crate) attempt: Attempt,
     last_attempt: Attempt,
-    pub(crate) renewal: Option<Renewal>,
+    pub(crate) renewal: Option<LinkRenewal>,
     backoff: Duration,
     pub(crate) in_flight: VecDeque<InFlight>,
     pub(crate) out: Outgoing,

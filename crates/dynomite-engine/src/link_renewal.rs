@@ -20,7 +20,7 @@ use crate::output::{Attempt, Conn, LinkId, Output};
 
 /// How far a link has come on its way to a new connection.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Renewal {
+pub(crate) struct LinkRenewal {
     /// The connection that the link does not send on: first the new one, then the old one.
     pub(crate) other: Attempt,
     stage: Stage,
@@ -47,7 +47,7 @@ impl Link {
     /// Whether bytes of this connection count. Until the peer has read from the new connection, it
     /// sends messages for subscribers over the old one.
     pub(crate) fn reads_from(&self, attempt: Attempt) -> bool {
-        let is_old = |it: Renewal| matches!(it.stage, Stage::Moved) && it.other == attempt;
+        let is_old = |it: LinkRenewal| matches!(it.stage, Stage::Moved) && it.other == attempt;
         self.is_up() && (self.attempt == attempt || self.renewal.is_some_and(is_old))
     }
 }
@@ -62,7 +62,7 @@ impl Engine {
             return;
         };
         let (attempt, endpoint) = (link.new_attempt(), link.endpoint.clone());
-        link.renewal = Some(Renewal {
+        link.renewal = Some(LinkRenewal {
             other: attempt,
             stage: Stage::Dialling,
         });
@@ -107,7 +107,7 @@ impl Engine {
         let Some(link) = self.link_mut(id) else {
             return;
         };
-        let Some(Renewal {
+        let Some(LinkRenewal {
             other,
             stage: Stage::Draining { probe, told },
         }) = link.renewal
@@ -117,7 +117,7 @@ impl Engine {
         if link.in_flight.front().is_some_and(|it| it.id <= probe.id) {
             return;
         }
-        link.renewal = Some(Renewal {
+        link.renewal = Some(LinkRenewal {
             other: std::mem::replace(&mut link.attempt, other),
             stage: Stage::Moved,
         });
@@ -157,7 +157,7 @@ impl Engine {
             return;
         };
         let has_gap = link.is_between_connections();
-        let Some(Renewal { other, .. }) = link.renewal.take() else {
+        let Some(LinkRenewal { other, .. }) = link.renewal.take() else {
             return;
         };
         link.out.is_held = false;

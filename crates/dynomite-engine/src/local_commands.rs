@@ -14,7 +14,7 @@ use crate::limits::MAX_CLIENT_NAME;
 use crate::now::Now;
 use crate::output::SessionId;
 use crate::routing::RequestPlan;
-use crate::session::{ClientState, Replies};
+use crate::session::{ClientState, ReplyMode};
 use crate::users::Rights;
 
 /// The Redis version shown to clients that ask: its commands are the ones passed on.
@@ -233,9 +233,9 @@ impl Engine {
 
     fn set_replies(&mut self, id: SessionId, word: &[u8]) -> RequestPlan {
         let replies = match word.to_ascii_lowercase().as_slice() {
-            b"on" => Replies::On,
-            b"off" => Replies::Off,
-            b"skip" => Replies::SkipNext,
+            b"on" => ReplyMode::On,
+            b"off" => ReplyMode::Off,
+            b"skip" => ReplyMode::SkipNext,
             _ => return error("ERR syntax error"),
         };
         if let Some(session) = self.sessions.get_mut(id) {

@@ -8,7 +8,7 @@ use crate::command::{Command, Split};
 use crate::engine::Engine;
 use crate::error_text::wrong_arity;
 use crate::job::Merge;
-use crate::routing::{JobPlan, Planned, Reach, copies};
+use crate::routing::{JobOrAnswer, JobPlan, Reach, copies};
 
 impl Engine {
     /// Splits a request by the segments of its keys, unless they all share one segment.
@@ -18,7 +18,7 @@ impl Engine {
         split: Split,
         request: &Request,
         reach: Reach,
-    ) -> Planned {
+    ) -> JobOrAnswer {
         let step = if split == Split::Pairs { 2 } else { 1 };
         if !(request.len() - 1).is_multiple_of(step) {
             return Err(wrong_arity(command.name));

@@ -33,7 +33,7 @@ const UNIT_MILLIS: u128 = 16;
 
 /// How a write relates to later writes of its keys.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Arrival {
+pub(crate) enum WriteArrival {
     /// No later write is known.
     InOrder,
     /// A later write has overwritten the key.
@@ -71,9 +71,9 @@ struct Written {
 
 /// The last writes.
 #[derive(Debug)]
-pub(crate) struct Newest(Vec<Written>);
+pub(crate) struct RecentWrites(Vec<Written>);
 
-impl Default for Newest {
+impl Default for RecentWrites {
     fn default() -> Self {
         Self(vec![Written::default(); PLACES])
     }
@@ -83,7 +83,7 @@ fn units(time: Duration) -> u32 {
     u32::try_from(time.as_millis() / UNIT_MILLIS).unwrap_or(u32::MAX)
 }
 
-impl Newest {
+impl RecentWrites {
     /// A write to this key was sent at this time.
     fn note(&mut self, key: KeyDigest, sent: Duration, effect: Effect) {
         let written = &mut self.0[key.place()];
@@ -102,17 +102,17 @@ impl Newest {
     }
 
     /// Classifies a write that was sent at this time.
-    fn arrival(&self, key: KeyDigest, sent: Duration, effect: Effect) -> Arrival {
+    fn arrival(&self, key: KeyDigest, sent: Duration, effect: Effect) -> WriteArrival {
         let limit = units(sent + OVERTAKEN);
         let written = self.0[key.place()];
         if written.key != key {
-            Arrival::InOrder
+            WriteArrival::InOrder
         } else if written.replaced > limit {
-            Arrival::Replaced
+            WriteArrival::Replaced
         } else if written.changed > limit || (effect != Effect::Adds && written.added > limit) {
-            Arrival::Overtaken
+            WriteArrival::Overtaken
         } else {
-            Arrival::InOrder
+            WriteArrival::InOrder
         }
     }
 }
@@ -133,7 +133,7 @@ impl Engine {
         sent: Duration,
         command: &Command,
         request: &Request,
-    ) -> Arrival {
+    ) -> WriteArrival {
         let effect = command.effect(request);
         let keys = self.keys_here(command, request);
         let arrivals = keys
@@ -144,11 +144,11 @@ impl Engine {
             if one == other {
                 one
             } else {
-                Arrival::Overtaken
+                WriteArrival::Overtaken
             }
         });
-        let arrival = all.unwrap_or(Arrival::InOrder);
-        if arrival == Arrival::InOrder {
+        let arrival = all.unwrap_or(WriteArrival::InOrder);
+        if arrival == WriteArrival::InOrder {
             for key in keys {
                 self.newest.note(key, sent, effect);
             }
@@ -171,8 +171,8 @@ impl Engine {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use Arrival::{InOrder, Overtaken, Replaced};
     use Effect::{Adds, Changes, Replaces};
+    use WriteArrival::{InOrder, Overtaken, Replaced};
 
     const SENT: Duration = Duration::from_secs(100);
     const KEY: KeyDigest = KeyDigest(7);
@@ -189,7 +189,7 @@ mod tests {
             (Adds, Replaces, 2, Replaced),
             (Replaces, Replaces, 0, InOrder),
         ] {
-            let mut newest = Newest::default();
+            let mut newest = RecentWrites::default();
             newest.note(KEY, SENT + OVERTAKEN * by, later);
             let found = newest.arrival(KEY, SENT, late);
             assert_eq!(found, expected, "{late:?}, {later:?}");
@@ -202,7 +202,7 @@ mod tests {
 
     #[test]
     fn an_older_write_makes_a_key_no_older() {
-        let mut newest = Newest::default();
+        let mut newest = RecentWrites::default();
         newest.note(KEY, SENT * 2, Changes);
         newest.note(KEY, SENT + OVERTAKEN / 2, Changes);
         assert_eq!(newest.arrival(KEY, SENT, Changes), Overtaken);

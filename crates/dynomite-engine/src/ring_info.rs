@@ -20,7 +20,7 @@ const HEADING: &str = "# Keyspace\r\n";
 
 /// Where the key counts of an answer come from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Counts {
+pub(crate) enum KeyCounts {
     /// The own store has all keys, or the client asks for no counts.
     Own,
     /// The further parts; without them the counts are left out.
@@ -38,11 +38,11 @@ impl Engine {
                 .args_from(1)
                 .any(|word| with_counts.iter().any(|name| is(word, name)));
         let counts = if !has_counts || !self.is_spread() {
-            Counts::Own
+            KeyCounts::Own
         } else if request.len() == 2 && is(request.arg(1), "keyspace") {
-            Counts::RingOnly
+            KeyCounts::RingOnly
         } else {
-            Counts::Ring
+            KeyCounts::Ring
         };
         let mut plan = store_only(command, request);
         if self.asks_replica_for_info() {
@@ -58,7 +58,7 @@ impl Engine {
             };
         }
         plan.merge = Merge::Info(counts);
-        if counts == Counts::Own {
+        if counts == KeyCounts::Own {
             return plan;
         }
         let question = Request::from_args(&["INFO", "keyspace"]);
@@ -69,7 +69,7 @@ impl Engine {
             plan.parts
                 .extend(ring.parts.into_iter().map(|part| JobPart {
                     home: None,
-                    if_silent: (counts == Counts::Ring).then_some(error_text::NO_COUNTS),
+                    if_silent: (counts == KeyCounts::Ring).then_some(error_text::NO_COUNTS),
                     ..part
                 }));
         }
@@ -115,16 +115,16 @@ impl Engine {
 }
 
 /// The answer from the own store's `INFO`, and the `INFO keyspace` of each token.
-pub(crate) fn merged(counts: Counts, own: &Bytes, tokens: &[Bytes]) -> Bytes {
+pub(crate) fn merged(counts: KeyCounts, own: &Bytes, tokens: &[Bytes]) -> Bytes {
     let own = as_primary(own);
-    if counts == Counts::Own || reply::is_error(&own) {
+    if counts == KeyCounts::Own || reply::is_error(&own) {
         return own;
     }
     let error = tokens.iter().find(|answer| reply::is_error(answer));
     match (error, tokens.is_empty(), counts) {
         (None, false, _) => with_counts(&own, Some(&sum(tokens))),
-        (Some(error), _, Counts::RingOnly) => error.clone(),
-        (None, _, Counts::RingOnly) => error_text::reply(error_text::NO_COUNTS),
+        (Some(error), _, KeyCounts::RingOnly) => error.clone(),
+        (None, _, KeyCounts::RingOnly) => error_text::reply(error_text::NO_COUNTS),
         _ => with_counts(&own, None),
     }
 }
@@ -202,14 +202,17 @@ mod tests {
         let other = info("# Keyspace\r\ndb0:keys=4,expires=3,avg_ttl=80,subexpiry=0\r\n");
         let all = [one.clone(), other, info("# Keyspace\r\n")];
         assert_eq!(
-            merged(Counts::Ring, &one, &all),
+            merged(KeyCounts::Ring, &one, &all),
             info("# Keyspace\r\ndb0:keys=7,expires=4,avg_ttl=70\r\n")
         );
         let error = error_text::reply(error_text::STATE);
         let some = [one.clone(), error.clone()];
-        assert_eq!(merged(Counts::Ring, &one, &some), info(""));
-        assert_eq!(merged(Counts::Ring, &one, &[]), info(""));
-        assert_eq!(merged(Counts::RingOnly, &one, &some), error);
-        assert_eq!(merged(Counts::RingOnly, &one, &[]), error_text::NO_COUNTS);
+        assert_eq!(merged(KeyCounts::Ring, &one, &some), info(""));
+        assert_eq!(merged(KeyCounts::Ring, &one, &[]), info(""));
+        assert_eq!(merged(KeyCounts::RingOnly, &one, &some), error);
+        assert_eq!(
+            merged(KeyCounts::RingOnly, &one, &[]),
+            error_text::NO_COUNTS
+        );
     }
 }

@@ -15,7 +15,7 @@ use crate::error_text::{self, not_for_netflix, shown, wrong_arity};
 use crate::job::{JobPart, Merge, Numbering};
 use crate::now::Now;
 use crate::output::{LinkId, SessionId};
-use crate::overtaken::Arrival;
+use crate::overtaken::WriteArrival;
 use crate::protection::Protection;
 use crate::scripts::is_digest;
 use crate::session::Session;
@@ -80,10 +80,10 @@ impl Reach {
 }
 
 /// A job, or an immediate answer.
-pub(crate) type Planned = Result<JobPlan, Bytes>;
+pub(crate) type JobOrAnswer = Result<JobPlan, Bytes>;
 
-impl From<Planned> for RequestPlan {
-    fn from(planned: Planned) -> Self {
+impl From<JobOrAnswer> for RequestPlan {
+    fn from(planned: JobOrAnswer) -> Self {
         planned.map_or_else(Self::Answer, Self::Ask)
     }
 }
@@ -271,9 +271,9 @@ impl Engine {
             }
         };
         let arrival = self.arrival(sent, command, request);
-        if arrival != Arrival::InOrder && self.protects_by(Protection::Overtaken) {
+        if arrival != WriteArrival::InOrder && self.protects_by(Protection::Overtaken) {
             self.counters.late_writes += 1;
-            if arrival == Arrival::Replaced {
+            if arrival == WriteArrival::Replaced {
                 self.numbers.arrived(tag);
             } else {
                 self.numbers.passed(tag);
@@ -303,7 +303,7 @@ impl Engine {
         command: &'static Command,
         request: &Request,
         reach: Reach,
-    ) -> Planned {
+    ) -> JobOrAnswer {
         if let Class::Refused(reason) = command.class {
             return Err(reason.reply(command.name));
         }
@@ -351,7 +351,7 @@ impl Engine {
         keys: Keys,
         request: &Request,
         reach: Reach,
-    ) -> Planned {
+    ) -> JobOrAnswer {
         let found =
             command::keys_of(keys, request).ok_or_else(|| command::key_error(command, request))?;
         if keys == Keys::Pairs && request.len().is_multiple_of(2) {
@@ -475,7 +475,7 @@ impl Engine {
         JobPlan::new(command, vec![part], Merge::Only)
     }
 
-    fn plan_own_store(&mut self, command: &'static Command, request: &Request) -> Planned {
+    fn plan_own_store(&mut self, command: &'static Command, request: &Request) -> JobOrAnswer {
         match command.class {
             Class::Refused(reason) => Err(reason.reply(command.name)),
             Class::Own | Class::Transaction | Class::PubSub => Err(unknown(request)),

@@ -20,7 +20,7 @@ use crate::engine::Engine;
 use crate::error_text::{self, not_for_netflix};
 use crate::job::{JobPart, Merge};
 use crate::output::LinkId;
-use crate::routing::{JobPlan, Planned, store_question};
+use crate::routing::{JobOrAnswer, JobPlan, store_question};
 
 const PLACE_SHIFT: u32 = 40;
 const DIGEST_SHIFT: u32 = 32;
@@ -64,7 +64,7 @@ impl Engine {
         command: &'static Command,
         scanned: Scanned,
         request: &Request,
-    ) -> Planned {
+    ) -> JobOrAnswer {
         self.check_topology()?;
         let at = match scanned {
             Scanned::Ring => 1,

@@ -16,7 +16,7 @@ use crate::engine::Engine;
 use crate::error_text::{self, wrong_arity};
 use crate::limits::{MAX_SCRIPT_BYTES, MAX_SCRIPTS, MAX_SCRIPTS_BYTES};
 use crate::output::SessionId;
-use crate::routing::{Planned, Reach};
+use crate::routing::{JobOrAnswer, Reach};
 use crate::script_guard::guarded;
 
 /// The name of a script in Redis: the SHA-1 of its text.
@@ -141,7 +141,7 @@ impl Engine {
         command: &'static Command,
         request: &Request,
         reach: Reach,
-    ) -> Planned {
+    ) -> JobOrAnswer {
         let has_keys = request.number(2) != Some(0);
         let segment = if has_keys {
             let found = command::keys_of(Keys::Counted(2), request)
@@ -203,7 +203,7 @@ impl Engine {
         &mut self,
         command: &'static Command,
         request: &Request,
-    ) -> Planned {
+    ) -> JobOrAnswer {
         if request.arg_is(1, "exists") {
             if request.len() == 2 {
                 return Err(wrong_arity(command.name));

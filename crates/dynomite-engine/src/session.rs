@@ -35,7 +35,7 @@ pub(crate) enum Role {
 
 /// Which requests of a client get an answer (`CLIENT REPLY`).
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) enum Replies {
+pub(crate) enum ReplyMode {
     #[default]
     On,
     Off,
@@ -63,7 +63,7 @@ pub(crate) struct ClientState {
     /// How many of them are from `SSUBSCRIBE`.
     pub(crate) shard_subscriptions: usize,
     pub(crate) tracking: Option<Box<Tracking>>,
-    pub(crate) replies: Replies,
+    pub(crate) replies: ReplyMode,
     /// Its last `SELECT` was refused.
     pub(crate) database_refused: bool,
     /// It asked for RESP3.
@@ -95,7 +95,7 @@ impl ClientState {
             || self.queued.is_some()
             || self.watch.is_some()
             || self.tracking.is_some()
-            || self.replies != Replies::On
+            || self.replies != ReplyMode::On
             || !self.subscriptions.is_empty()
     }
 }
@@ -256,9 +256,9 @@ impl Session {
     pub(crate) fn open_slot(&mut self, header: Option<&Header>) -> u64 {
         let mut is_muted = false;
         if let Some(client) = self.client_mut() {
-            is_muted = client.replies != Replies::On;
-            if client.replies == Replies::SkipNext {
-                client.replies = Replies::On;
+            is_muted = client.replies != ReplyMode::On;
+            if client.replies == ReplyMode::SkipNext {
+                client.replies = ReplyMode::On;
             }
         }
         self.slots.push_back(Slot {
@@ -271,12 +271,12 @@ impl Session {
     }
 
     /// Carries out the newest request, a `CLIENT REPLY`. It is answered only if it turns replies on.
-    pub(crate) fn set_replies(&mut self, replies: Replies) {
+    pub(crate) fn set_replies(&mut self, replies: ReplyMode) {
         if let Some(slot) = self.slots.back_mut() {
-            slot.is_muted = replies != Replies::On;
+            slot.is_muted = replies != ReplyMode::On;
         }
         if let Some(client) = self.client_mut()
-            && (client.replies, replies) != (Replies::Off, Replies::SkipNext)
+            && (client.replies, replies) != (ReplyMode::Off, ReplyMode::SkipNext)
         {
             client.replies = replies;
         }

@@ -10,7 +10,7 @@ use dynomite_protocol::resp::ReplyParser;
 use crate::engine::Engine;
 use crate::now::Now;
 use crate::output::{Attempt, Conn, LinkId, Outgoing, Output};
-use crate::store_value::{Value, value};
+use crate::store_value::{StoreValue, value};
 
 /// What the driver reports about a connection.
 #[derive(Debug)]
@@ -135,7 +135,7 @@ impl SideConnection {
     }
 
     /// The next value in RESP3.
-    pub(crate) fn next_value(&mut self) -> Option<Value> {
+    pub(crate) fn next_value(&mut self) -> Option<StoreValue> {
         let mut rest = &self.inbox[..];
         let value = value(&mut rest)?;
         self.inbox.advance(self.inbox.len() - rest.len());

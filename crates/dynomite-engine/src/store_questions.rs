@@ -24,7 +24,7 @@ const SECRET: &[&str] = &["pass", "auth", "secret", "token", "credential"];
 
 /// A question to the store, and the engine's own answer.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct StoreFacts {
+pub(crate) struct StoreQuestion {
     are_settings: bool,
     without_store: Bytes,
 }
@@ -42,14 +42,14 @@ pub(crate) fn is_for_store(command: &Command, request: &Request) -> bool {
 pub(crate) fn plan(command: &Command, request: &Request, without_store: Bytes) -> JobPlan {
     let mut plan = store_only(command, request);
     plan.parts[0].if_silent = Some(error_text::STORE_REFUSED);
-    plan.merge = Merge::Facts(Box::new(StoreFacts {
+    plan.merge = Merge::Question(Box::new(StoreQuestion {
         are_settings: request.arg_is(1, "get"),
         without_store,
     }));
     plan
 }
 
-impl StoreFacts {
+impl StoreQuestion {
     pub(crate) fn answer(&self, of_store: &Bytes) -> Bytes {
         // Stores before Redis 7 lack some of these subcommands, or their forms.
         let is_unknown = of_store

@@ -10,7 +10,7 @@ use crate::error_text::not_for_netflix;
 use crate::job::{JobPart, Merge};
 use crate::order::identify;
 use crate::output::LinkId;
-use crate::routing::{JobPlan, Planned, Reach, store_question};
+use crate::routing::{JobOrAnswer, JobPlan, Reach, store_question};
 
 impl Engine {
     /// Asks every node of a rack and merges the answers.
@@ -19,7 +19,7 @@ impl Engine {
         command: &'static Command,
         gather: Gather,
         request: &Request,
-    ) -> Planned {
+    ) -> JobOrAnswer {
         self.check_topology()?;
         let own = &self.topology.racks()[self.topology.local_rack()];
         if own.nodes.len() > 1 && !self.may_send(request) {

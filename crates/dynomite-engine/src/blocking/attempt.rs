@@ -31,7 +31,7 @@ const READER: &[u8] = b"r";
 
 /// A client's blocking command.
 #[derive(Debug)]
-pub(super) struct Wanted {
+pub(super) struct BlockingCommand {
     pub(super) command: &'static Command,
     /// `None` for no limit.
     pub(super) timeout: Option<Duration>,
@@ -45,7 +45,7 @@ pub(super) struct Wanted {
 
 /// What the answer to an attempt means.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Progress {
+pub(super) enum AttemptOutcome {
     /// This is the client's answer.
     Done(Bytes),
     Empty,
@@ -95,7 +95,7 @@ fn without_block(request: &Request) -> Result<(Request, Duration), Bytes> {
     }
 }
 
-impl Wanted {
+impl BlockingCommand {
     /// `unique` must differ from that of every other blocked client of the ring.
     pub(super) fn new(
         command: &'static Command,
@@ -167,12 +167,12 @@ impl Wanted {
         answer.starts_with(b"-WRONGTYPE") && self.keys.len() == 1 && !ends
     }
 
-    pub(super) fn take(&mut self, answer: Bytes) -> Progress {
+    pub(super) fn take(&mut self, answer: Bytes) -> AttemptOutcome {
         if matches!(&answer[..], b"$-1\r\n" | b"*-1\r\n") {
-            return Progress::Empty;
+            return AttemptOutcome::Empty;
         }
         let Some(ids) = self.last_ids.take().and_then(|_| reply::elements(&answer)) else {
-            return Progress::Done(answer);
+            return AttemptOutcome::Done(answer);
         };
         let mut args: Vec<&[u8]> = self.attempt.args_from(0).collect();
         for (arg, id) in args.iter_mut().rev().zip(ids.iter().rev()) {
@@ -182,7 +182,7 @@ impl Wanted {
             }
         }
         self.attempt = Request::from_args(&args);
-        Progress::Prepared
+        AttemptOutcome::Prepared
     }
 }
 
@@ -194,9 +194,9 @@ mod tests {
         Request::from_args(&words.split(' ').collect::<Vec<_>>())
     }
 
-    fn wanted(words: &str) -> Result<Wanted, Bytes> {
+    fn wanted(words: &str) -> Result<BlockingCommand, Bytes> {
         let request = request(words);
-        Wanted::new(command::lookup(request.arg(0)).unwrap(), &request, "7")
+        BlockingCommand::new(command::lookup(request.arg(0)).unwrap(), &request, "7")
     }
 
     #[test]
@@ -252,9 +252,9 @@ mod tests {
     fn a_dollar_is_replaced_once() {
         let mut wanted = wanted("XREAD BLOCK 0 STREAMS $ b 3 $").unwrap();
         let ids = Bytes::from_static(b"*2\r\n$3\r\n8-0\r\n$3\r\n9-1\r\n");
-        assert_eq!(wanted.take(ids.clone()), Progress::Prepared);
+        assert_eq!(wanted.take(ids.clone()), AttemptOutcome::Prepared);
         assert_eq!(wanted.payload(), request("XREAD STREAMS $ b 3 9-1").raw());
-        assert_eq!(wanted.take("*-1\r\n".into()), Progress::Empty);
-        assert_eq!(wanted.take(ids.clone()), Progress::Done(ids));
+        assert_eq!(wanted.take("*-1\r\n".into()), AttemptOutcome::Empty);
+        assert_eq!(wanted.take(ids.clone()), AttemptOutcome::Done(ids));
     }
 }

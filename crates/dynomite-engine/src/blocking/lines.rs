@@ -17,7 +17,7 @@ use crate::peer_notice::{Asker, Notice};
 use crate::side_connection::WireEvent;
 
 /// A blocked client: its coordinator, and its ticket there.
-type Standing = (Asker, u64);
+type LineMember = (Asker, u64);
 
 /// Clients of one kind compete for the content of a key.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -28,7 +28,7 @@ pub(super) struct LineId {
 
 #[derive(Debug, Default)]
 struct Line {
-    by_place: BTreeMap<u64, Standing>,
+    by_place: BTreeMap<u64, LineMember>,
     /// The store owes an answer about the key.
     is_asked: bool,
     /// Something has happened since the question.
@@ -36,10 +36,10 @@ struct Line {
 }
 
 #[derive(Debug)]
-pub(crate) struct Lines {
+pub(crate) struct WaitingLines {
     by_id: BTreeMap<LineId, Line>,
     /// The place of each client, and its lines.
-    clients: BTreeMap<Standing, (u64, Vec<LineId>)>,
+    clients: BTreeMap<LineMember, (u64, Vec<LineId>)>,
     last_place: u64,
     bytes: usize,
     sensor: Sensor,
@@ -50,7 +50,7 @@ fn bytes_of(lines: &[LineId]) -> usize {
     lines.iter().map(bytes).sum()
 }
 
-impl Lines {
+impl WaitingLines {
     pub(crate) fn new(store: Endpoint) -> Self {
         Self {
             by_id: BTreeMap::new(),
@@ -62,7 +62,7 @@ impl Lines {
     }
 
     /// A client for which there is no room is served by the retries of its coordinator.
-    pub(crate) fn join(&mut self, client: Standing, kind: &[u8], keys: &[Bytes]) {
+    pub(crate) fn join(&mut self, client: LineMember, kind: &[u8], keys: &[Bytes]) {
         self.leave(client);
         // Copies, because a slice would keep the whole receive buffer alive.
         let kind = Bytes::copy_from_slice(kind);
@@ -85,7 +85,7 @@ impl Lines {
         self.connect_if_needed();
     }
 
-    pub(crate) fn leave(&mut self, client: Standing) {
+    pub(crate) fn leave(&mut self, client: LineMember) {
         let Some((place, lines)) = self.clients.remove(&client) else {
             return;
         };
@@ -135,7 +135,7 @@ impl Lines {
     }
 
     /// Returns the clients to wake. Clients that are not `heard` keep their place, but use no turn.
-    fn take(&mut self, sensed: Sensed, heard: impl Fn(Asker) -> bool) -> Vec<Standing> {
+    fn take(&mut self, sensed: Sensed, heard: impl Fn(Asker) -> bool) -> Vec<LineMember> {
         match sensed {
             Sensed::AllChanged => self.review_all(),
             Sensed::Changed(key) => {
@@ -199,7 +199,7 @@ mod tests {
 
     #[test]
     fn the_oldest_clients_of_living_coordinators_are_woken_and_nothing_stays() {
-        let mut lines = Lines::new(Endpoint::Unix("/store".to_owned()));
+        let mut lines = WaitingLines::new(Endpoint::Unix("/store".to_owned()));
         let peer = Some(SessionId::from(KeyData::from_ffi(1)));
         let id = LineId {
             key: "k".into(),

@@ -27,9 +27,9 @@ use dynomite_protocol::dnode::OrderState;
 use dynomite_protocol::resp::Request;
 use dynomite_protocol::token::Token;
 
-pub(crate) use lines::Lines;
+pub(crate) use lines::WaitingLines;
 
-use self::attempt::{Progress, Wanted};
+use self::attempt::{AttemptOutcome, BlockingCommand};
 use crate::command::{self, Command};
 use crate::engine::Engine;
 use crate::error_text;
@@ -48,7 +48,7 @@ const UNBLOCKED: Bytes = Bytes::from_static(b"-UNBLOCKED client unblocked via CL
 type Keeper = (LinkId, Attempt);
 
 #[derive(Debug)]
-enum Step {
+enum AttemptState {
     Trying,
     Answered(Bytes),
     Waiting,
@@ -60,7 +60,7 @@ struct Blocked {
     sequence: u64,
     /// As the client sent it.
     request: (&'static Command, Request),
-    wanted: Wanted,
+    wanted: BlockingCommand,
     token: Token,
     /// Its share of [`MAX_KEPT_BYTES`](crate::limits::MAX_KEPT_BYTES).
     bytes: usize,
@@ -68,7 +68,7 @@ struct Blocked {
     at_deadline: Bytes,
     /// When it is looked at without being woken.
     alarm: Duration,
-    step: Step,
+    step: AttemptState,
     /// A key may have changed since the last attempt began.
     is_woken: bool,
     keeper: Option<Keeper>,
@@ -112,7 +112,7 @@ impl Engine {
     ) -> Result<RequestPlan, Bytes> {
         let ticket = self.blocked.last_ticket + 1;
         let unique = format!("{}:{ticket}", self.settings.incarnation);
-        let wanted = Wanted::new(command, request, &unique)?;
+        let wanted = BlockingCommand::new(command, request, &unique)?;
         let keys = command::all_keys_of(command, request).unwrap_or_default();
         let segment = self.common_segment(request, &keys)?;
         let segment = segment.ok_or_else(|| self.cross_slot("this command"))?;
@@ -135,7 +135,7 @@ impl Engine {
             deadline: now.since_start.saturating_add(timeout),
             at_deadline: TIMED_OUT,
             alarm: Duration::ZERO,
-            step: Step::Trying,
+            step: AttemptState::Trying,
             is_woken: false,
             keeper: None,
         };
@@ -155,7 +155,7 @@ impl Engine {
 
     pub(crate) fn take_attempt(&mut self, ticket: u64, answer: Bytes) {
         if let Some(blocked) = self.blocked.by_ticket.get_mut(&ticket) {
-            blocked.step = Step::Answered(answer);
+            blocked.step = AttemptState::Answered(answer);
             self.woken.push_back(blocked.session);
         }
     }
@@ -190,17 +190,17 @@ impl Engine {
             return;
         };
         let (id, retry_at) = (blocked.session, now.since_start + BLOCKED_RETRY);
-        match std::mem::replace(&mut blocked.step, Step::Waiting) {
-            Step::Trying => return blocked.step = Step::Trying,
-            Step::Waiting => {}
-            Step::Answered(answer) => match blocked.wanted.take(answer) {
-                Progress::Done(answer)
+        match std::mem::replace(&mut blocked.step, AttemptState::Waiting) {
+            AttemptState::Trying => return blocked.step = AttemptState::Trying,
+            AttemptState::Waiting => {}
+            AttemptState::Answered(answer) => match blocked.wanted.take(answer) {
+                AttemptOutcome::Done(answer)
                     if !(blocked.has_waited() && blocked.wanted.outlasts(&answer)) =>
                 {
                     return self.unblock(now, ticket, answer);
                 }
-                Progress::Prepared => return self.try_again(now, ticket),
-                Progress::Empty | Progress::Done(_) => {
+                AttemptOutcome::Prepared => return self.try_again(now, ticket),
+                AttemptOutcome::Empty | AttemptOutcome::Done(_) => {
                     self.blocked.alarms.remove(&(blocked.alarm, ticket));
                     blocked.alarm = blocked.deadline.min(retry_at);
                     self.blocked.alarms.insert((blocked.alarm, ticket));
@@ -225,7 +225,7 @@ impl Engine {
         let Some(blocked) = self.blocked.by_ticket.get_mut(&ticket) else {
             return;
         };
-        (blocked.step, blocked.is_woken) = (Step::Trying, false);
+        (blocked.step, blocked.is_woken) = (AttemptState::Trying, false);
         let (id, sequence) = (blocked.session, blocked.sequence);
         let (command, payload) = (blocked.wanted.command, blocked.wanted.payload());
         let segment = self.topology.segment_of(blocked.token);

@@ -14,7 +14,7 @@ use super::lines::LineId;
 use crate::limits::TRACKED_KEYS;
 use crate::output::{Attempt, LinkId};
 use crate::side_connection::{SideConnection, WireEvent};
-use crate::store_value::Value;
+use crate::store_value::StoreValue;
 
 /// What the store has said.
 #[derive(Debug, PartialEq, Eq)]
@@ -85,26 +85,30 @@ impl Sensor {
         Some(sensed)
     }
 
-    fn take(&mut self, value: Value, sensed: &mut Vec<Sensed>) {
-        if let Value::Push(mut parts) = value {
+    fn take(&mut self, value: StoreValue, sensed: &mut Vec<Sensed>) {
+        if let StoreValue::Push(mut parts) = value {
             match parts.pop() {
-                Some(Value::List(keys)) => sensed.extend(keys.into_iter().map(|key| match key {
-                    Value::Text(key) => Sensed::Changed(key),
-                    _ => Sensed::AllChanged,
-                })),
+                Some(StoreValue::List(keys)) => {
+                    sensed.extend(keys.into_iter().map(|key| match key {
+                        StoreValue::Text(key) => Sensed::Changed(key),
+                        _ => Sensed::AllChanged,
+                    }));
+                }
                 _ => sensed.push(Sensed::AllChanged),
             }
             return;
         }
         match (self.asked.pop_front(), value) {
-            (Some(Asked::Line(line)), Value::Number(count)) => {
+            (Some(Asked::Line(line)), StoreValue::Number(count)) => {
                 sensed.push(Sensed::Ready(line, count));
             }
-            (Some(Asked::Line(line)), Value::Error(text)) if text.starts_with(b"WRONGTYPE") => {
+            (Some(Asked::Line(line)), StoreValue::Error(text))
+                if text.starts_with(b"WRONGTYPE") =>
+            {
                 sensed.push(Sensed::Ready(line, 0));
             }
             // A store that loads or is busy tracks nothing. The next tick begins again.
-            (Some(Asked::Success), Value::Error(_)) | (Some(Asked::Line(_)) | None, _) => {
+            (Some(Asked::Success), StoreValue::Error(_)) | (Some(Asked::Line(_)) | None, _) => {
                 self.store.close();
             }
             (Some(Asked::Success | Asked::Anything), _) => {}

@@ -13,7 +13,7 @@ use crate::command::{Access, Command};
 use crate::engine::Engine;
 use crate::job::Merge;
 use crate::output::SessionId;
-use crate::routing::Planned;
+use crate::routing::JobOrAnswer;
 use crate::script_guard::{guarded_library, unguarded_library};
 
 const BAD_PAYLOAD: &str = "ERR payload version or checksum are wrong, or its libraries exceed \
@@ -41,7 +41,7 @@ impl Engine {
         id: SessionId,
         command: &Command,
         request: &Request,
-    ) -> Planned {
+    ) -> JobOrAnswer {
         let segment = self.own_segment();
         self.check_decider(command.name, segment)?;
         if command.access == Access::Write {

@@ -10,7 +10,7 @@ use super::entry_log::Entry;
 use super::message::{Operation, OrderMessage};
 use super::peer::Peer;
 use super::replica::{Action, Duty, Replica};
-use super::store::Phase;
+use super::store::StorePhase;
 use super::tail_repair::Repair;
 use super::timing::{ALONE, HAND_BACK, MESSAGE_BYTES, RECENTLY_HEARD, SILENT, WINDOW_BYTES};
 use crate::limits::TICK;
@@ -140,7 +140,10 @@ impl Replica {
         self.pending.note_answers(&entry);
         log.append(self.now.since_start, entry);
         // A store that is a replica is sent the entry like any other.
-        if !matches!(self.store.phase(), Phase::Following | Phase::Attaching) {
+        if !matches!(
+            self.store.phase(),
+            StorePhase::Following | StorePhase::Attaching
+        ) {
             (self.fed, self.applied) = (number, number);
         }
     }
@@ -299,7 +302,7 @@ impl Replica {
         // A new copy does not know which requests it has, until their coordinators have given up.
         let knows_ids =
             self.copied_at == 0 || self.now.since_start >= self.copied_when + self.timeout;
-        if self.store.phase() != Phase::Leading || !self.cuts.is_empty() || !self.repair() {
+        if self.store.phase() != StorePhase::Leading || !self.cuts.is_empty() || !self.repair() {
             return;
         }
         if self.wish.is_none() {
@@ -440,7 +443,10 @@ impl Replica {
         let Some(reign) = self.reign() else { return };
         let successor = self.best_successor();
         if let Some(ticks) = reign.resigning {
-            let is_drained = matches!(self.store.phase(), Phase::Following | Phase::Attaching);
+            let is_drained = matches!(
+                self.store.phase(),
+                StorePhase::Following | StorePhase::Attaching
+            );
             if is_drained && self.followers_have_all() || ticks >= ALONE || self.is_stuck() {
                 self.stop_duty();
                 self.successor = successor.map_or((0, 0), |(.., id)| (id, SILENT));
@@ -454,7 +460,10 @@ impl Replica {
         let yields = successor.is_some_and(|(preference, is_calm, _)| {
             is_unfit || is_calm && !self.store.is_copied && preference < self.stance().preference
         });
-        if yields || !self.serves || self.store.declines && self.store.phase() == Phase::Leading {
+        if yields
+            || !self.serves
+            || self.store.declines && self.store.phase() == StorePhase::Leading
+        {
             self.reign_mut()
                 .into_iter()
                 .for_each(|reign| reign.resigning = Some(0));

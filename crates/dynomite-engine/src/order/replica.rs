@@ -13,7 +13,7 @@ use super::leader::Reign;
 use super::message::{OrderMessage, Stance};
 use super::peer::Peer;
 use super::pending::{Pending, Waiter};
-use super::store::{OwnStore, Phase, StoreEvent};
+use super::store::{OwnStore, StoreEvent, StorePhase};
 use super::timing::{
     ALONE, CLOCK_TOLERANCE_MS, ENTRY_KEPT, LAGGING, LEVEL_LOG_BYTES, LOG_BYTES, SECOND, STORE_STUCK,
 };
@@ -145,7 +145,7 @@ impl Replica {
 
     /// Whether the store belongs to the order, so that distributed writes must not reach it.
     pub(crate) fn holds_store(&self) -> bool {
-        self.log.is_some() || self.lost || self.store.phase() != Phase::Detached
+        self.log.is_some() || self.lost || self.store.phase() != StorePhase::Detached
     }
 
     /// Whether it takes requests.
@@ -159,8 +159,11 @@ impl Replica {
 
     /// Whether it can follow or lead.
     pub(super) fn is_active(&self) -> bool {
-        let has_store = !matches!(self.store.phase(), Phase::Detached | Phase::Releasing);
-        let is_first = self.store.phase() == Phase::Attaching && self.log_is_new();
+        let has_store = !matches!(
+            self.store.phase(),
+            StorePhase::Detached | StorePhase::Releasing
+        );
+        let is_first = self.store.phase() == StorePhase::Attaching && self.log_is_new();
         self.serves && self.log.is_some() && has_store && !is_first
     }
 
@@ -455,7 +458,10 @@ impl Replica {
         let position = (!self.cuts.is_empty()).then(|| self.position()).flatten();
         let Some(log) = &self.log else { return };
         let leads = matches!(&self.duty, Duty::Leader(reign) if reign.resigning.is_none());
-        let is_settled = matches!(self.store.phase(), Phase::Following | Phase::Leading);
+        let is_settled = matches!(
+            self.store.phase(),
+            StorePhase::Following | StorePhase::Leading
+        );
         if let Some(position) = position.filter(|_| is_settled && self.store.is_idle()) {
             for cut in self.cuts.drain(..) {
                 self.store.cut(cut, position);
@@ -464,17 +470,17 @@ impl Replica {
         }
         let awaits_cut = !self.cuts.is_empty() || !self.asked_cuts.is_empty();
         match self.store.phase() {
-            Phase::Following if awaits_cut => {}
-            Phase::Following if self.fed < log.last() => {
+            StorePhase::Following if awaits_cut => {}
+            StorePhase::Following if self.fed < log.last() => {
                 let effects = log.after(self.fed).map(|entry| entry.effects.clone());
                 self.fed = log.last();
                 self.store.feed(effects.collect(), self.fed);
                 self.applied = self.store.applied().unwrap_or(self.applied);
             }
-            Phase::Following | Phase::Leading if log.has_ended() => self.finish_order(),
-            Phase::Following if leads && self.store.is_idle() => self.store.promote(self.now),
-            Phase::Leading if !leads => self.store.demote(),
-            Phase::Demoting(_) => self.store.finish_demotion(self.now, log.last()),
+            StorePhase::Following | StorePhase::Leading if log.has_ended() => self.finish_order(),
+            StorePhase::Following if leads && self.store.is_idle() => self.store.promote(self.now),
+            StorePhase::Leading if !leads => self.store.demote(),
+            StorePhase::Demoting(_) => self.store.finish_demotion(self.now, log.last()),
             _ => {}
         }
     }

@@ -18,7 +18,7 @@ use super::entry_log::{Entry, Log};
 use super::leader::FollowerState;
 use super::message::{Join, OrderMessage, Welcome};
 use super::replica::{Action, Duty, Replica};
-use super::store::Phase;
+use super::store::StorePhase;
 use super::timing::REPAIR_KEYS;
 use crate::now::millis;
 use crate::protection::Protection;
@@ -60,7 +60,7 @@ impl Replica {
     /// Asks the leader for its entries, once the store is a replica and has executed the own log.
     pub(super) fn join_leader(&mut self) {
         let is_due = matches!(&self.duty, Duty::Follower(following) if following.attempt == 0);
-        if !is_due || self.store.phase() != Phase::Following || self.applied < self.last() {
+        if !is_due || self.store.phase() != StorePhase::Following || self.applied < self.last() {
             return;
         }
         let status = self.leader().and_then(|peer| peer.heard());

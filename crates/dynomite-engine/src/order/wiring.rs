@@ -7,7 +7,7 @@ use dynomite_protocol::received::{Received, Source};
 use super::message::OrderMessage;
 use super::pending::Waiter;
 use super::replica::Action;
-use super::store::Phase;
+use super::store::StorePhase;
 use crate::cut::{Cut, CutId, CutRefused};
 use crate::engine::Engine;
 use crate::link::Link;
@@ -156,7 +156,7 @@ impl Engine {
     pub(crate) fn store_leads(&self) -> bool {
         matches!(
             self.replica.store.phase(),
-            Phase::Leading | Phase::Demoting(_)
+            StorePhase::Leading | StorePhase::Demoting(_)
         )
     }
 

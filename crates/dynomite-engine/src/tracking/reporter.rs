@@ -14,7 +14,7 @@ use crate::output::{Attempt, LinkId};
 use crate::peer_notice::{Asker, Notice};
 use crate::session::Session;
 use crate::side_connection::{SideConnection, WireEvent};
-use crate::store_value::Value;
+use crate::store_value::StoreValue;
 
 const OPENING: [&[&str]; 2] = [&["HELLO", "3"], &["CLIENT", "TRACKING", "ON", "BCAST"]];
 
@@ -48,17 +48,17 @@ impl Reporter {
     fn next_changes(&mut self) -> Option<Vec<Bytes>> {
         loop {
             match self.store.next_value()? {
-                Value::Push(mut parts) => {
-                    let Some(Value::List(keys)) = parts.pop() else {
+                StoreValue::Push(mut parts) => {
+                    let Some(StoreValue::List(keys)) = parts.pop() else {
                         return Some(Vec::new());
                     };
                     let text = |key| match key {
-                        Value::Text(key) => Some(key),
+                        StoreValue::Text(key) => Some(key),
                         _ => None,
                     };
                     return Some(keys.into_iter().filter_map(text).collect());
                 }
-                Value::Error(_) => self.store.close(),
+                StoreValue::Error(_) => self.store.close(),
                 _ => self.owed = self.owed.saturating_sub(1),
             }
         }

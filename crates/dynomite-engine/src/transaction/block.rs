@@ -51,7 +51,7 @@ pub(super) struct Block {
 
 /// The requests of a block, as far as they concern the reader of their answers.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(super) struct Content {
+pub(super) struct BlockContent {
     pub(super) requests: u64,
     pub(super) needs_fence: bool,
 }
@@ -86,7 +86,7 @@ impl Block {
     }
 
     /// A block, and its content. `None` if it could disturb a store's connection.
-    pub(super) fn read(payload: &Bytes) -> Option<(Self, Content)> {
+    pub(super) fn read(payload: &Bytes) -> Option<(Self, BlockContent)> {
         let parse = |bytes: &mut BytesMut| {
             RequestParser::default()
                 .parse(bytes, &Limits::ANY_SIZE)
@@ -95,7 +95,7 @@ impl Block {
         let whole = parse(&mut BytesMut::from(&payload[..]))?;
         let mut verbs = [Verb::Exec, Verb::Watch, Verb::Unwatch].into_iter();
         let verb = verbs.find(|verb| verb.word() == whole.arg(1))?;
-        let (mut rest, mut content) = (BytesMut::from(whole.arg(4)), Content::default());
+        let (mut rest, mut content) = (BytesMut::from(whole.arg(4)), BlockContent::default());
         while !rest.is_empty() {
             let before = rest.len();
             let request = parse(&mut rest)?;

@@ -45,7 +45,7 @@ const TOO_LARGE: &str = "ERR Dynomite: not executed, because the answer to EXEC 
 
 /// Where the answer to a queued command comes from.
 #[derive(Debug, Clone, PartialEq, Eq)]
-enum Source {
+enum AnswerSource {
     Store,
     /// The store, but its key counts are not those of the ring.
     StoreWithoutCounts,
@@ -55,16 +55,16 @@ enum Source {
 
 /// How the store's answer to a block becomes the answer to `EXEC`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct Layout {
-    answers: Vec<(Source, Shape)>,
+pub(crate) struct ExecLayout {
+    answers: Vec<(AnswerSource, Shape)>,
     resp3: bool,
 }
 
-impl Layout {
+impl ExecLayout {
     /// Whether the engine executes some commands, which must keep their place among the client's requests.
     fn has_own_commands(&self) -> bool {
         let mut sources = self.answers.iter();
-        sources.any(|(source, _)| matches!(source, Source::Engine(..)))
+        sources.any(|(source, _)| matches!(source, AnswerSource::Engine(..)))
     }
 }
 
@@ -73,7 +73,7 @@ impl Layout {
 pub(crate) struct Queued {
     /// The requests for the store, one after the other.
     requests: BytesMut,
-    layout: Layout,
+    layout: ExecLayout,
     /// The tokens of their keys.
     tokens: Vec<Token>,
     /// The keys that a tracking client reads.
@@ -186,7 +186,7 @@ impl Engine {
             .answers
             .iter()
             .filter_map(|(source, _)| match source {
-                Source::Engine(_, request) => Some(request.clone()),
+                AnswerSource::Engine(_, request) => Some(request.clone()),
                 _ => None,
             });
         let (mut parser, mut rest) = (RequestParser::default(), queued.requests.clone());
@@ -342,11 +342,14 @@ impl Engine {
         id: SessionId,
         command: &'static Command,
         request: &Request,
-    ) -> Result<(Source, Option<Request>), Bytes> {
+    ) -> Result<(AnswerSource, Option<Request>), Bytes> {
         let source = match command.class {
             Class::Refused(reason) => return Err(reason.reply(command.name)),
             Class::Script => {
-                return Ok((Source::Store, self.script_to_send(id, command, request)?));
+                return Ok((
+                    AnswerSource::Store,
+                    self.script_to_send(id, command, request)?,
+                ));
             }
             Class::Own if command.name == "select" && request.arg(1) != b"0" => {
                 return Err(write::error_reply(error_text::ONE_DATABASE));
@@ -355,25 +358,27 @@ impl Engine {
                 return Err(not_in_transaction(command));
             }
             Class::Own | Class::Transaction | Class::PubSub => {
-                Source::Engine(command, request.copy_from(0))
+                AnswerSource::Engine(command, request.copy_from(0))
             }
             Class::Store if command.name == "info" && self.is_spread() => {
-                Source::StoreWithoutCounts
+                AnswerSource::StoreWithoutCounts
             }
             // In a transaction, a store does not block.
-            Class::Keyed(_) | Class::Blocking(_) | Class::Split(_) | Class::Store => Source::Store,
+            Class::Keyed(_) | Class::Blocking(_) | Class::Split(_) | Class::Store => {
+                AnswerSource::Store
+            }
             Class::Function if command.access == Access::Write && !self.is_spread() => {
                 self.check_ability(command.name, Ability::Functions)?;
-                Source::Store
+                AnswerSource::Store
             }
-            Class::WholeRing(_) | Class::Function if !self.is_spread() => Source::Store,
+            Class::WholeRing(_) | Class::Function if !self.is_spread() => AnswerSource::Store,
             Class::Flush => {
                 self.check_flush(command)?;
                 if self.is_spread() {
                     return Err(not_in_transaction(command));
                 }
                 self.check_ability(command.name, Ability::Flush)?;
-                Source::Store
+                AnswerSource::Store
             }
             Class::WholeRing(_) | Class::Function | Class::Scan(_) | Class::Everywhere => {
                 return Err(not_in_transaction(command));
@@ -422,7 +427,7 @@ impl Engine {
             return Err(error_text::reply(error_text::OVERLOADED));
         }
         if let Some(queued) = self.client_mut(id).and_then(|it| it.queued.as_mut()) {
-            if !matches!(source, Source::Engine(..)) {
+            if !matches!(source, AnswerSource::Engine(..)) {
                 queued.requests.extend_from_slice(raw);
                 queued.writes |= command.access == Access::Write;
             }
@@ -480,7 +485,7 @@ impl Engine {
         &mut self,
         now: Now,
         id: SessionId,
-        layout: Layout,
+        layout: ExecLayout,
         answer: &Bytes,
     ) -> Bytes {
         let in_protocol = |answer: &Bytes, shape| {
@@ -499,10 +504,14 @@ impl Engine {
         write::array(&mut out, layout.answers.len());
         for (source, shape) in layout.answers {
             let element = match source {
-                Source::Store => next(),
-                Source::StoreWithoutCounts => ring_info::with_counts(&next(), None),
-                Source::Engine(..) if out.len() > MAX_OUTPUT_BYTES => write::error_reply(TOO_LARGE),
-                Source::Engine(command, request) => self.answer_queued(now, id, command, &request),
+                AnswerSource::Store => next(),
+                AnswerSource::StoreWithoutCounts => ring_info::with_counts(&next(), None),
+                AnswerSource::Engine(..) if out.len() > MAX_OUTPUT_BYTES => {
+                    write::error_reply(TOO_LARGE)
+                }
+                AnswerSource::Engine(command, request) => {
+                    self.answer_queued(now, id, command, &request)
+                }
             };
             out.extend_from_slice(&in_protocol(&element, shape));
         }

@@ -17,8 +17,8 @@ use bytes::{Bytes, BytesMut};
 use dynomite_protocol::config::Endpoint;
 use dynomite_protocol::resp::{ProtocolError, reply, write};
 
-use super::block::{Block, Content, Verb, is_block};
-use super::watch_connections::Watches;
+use super::block::{Block, BlockContent, Verb, is_block};
+use super::watch_connections::WatchConnections;
 use crate::fence::{AnswerReader, Fence, needs_fence};
 use crate::output::{Attempt, LinkId, Outgoing, Output};
 use crate::side_connection::WireEvent;
@@ -43,7 +43,7 @@ struct Exception {
 #[derive(Debug)]
 enum Detour {
     /// The block waits for the earlier answers.
-    Due(Block, Content),
+    Due(Block, BlockContent),
     Begun,
 }
 
@@ -60,7 +60,7 @@ pub(crate) struct StorePipe {
     /// Requests behind the detour, and whether each needs a fence.
     waiting: VecDeque<(Bytes, bool)>,
     waiting_bytes: usize,
-    watches: Watches,
+    watches: WatchConnections,
 }
 
 /// The answer to a transaction. `EXECABORT` gives no reason, so the first error stands for it.
@@ -74,7 +74,7 @@ impl StorePipe {
     /// The connections of its watches have the ids from `first_link` on.
     pub(crate) fn new(endpoint: Endpoint, first_link: LinkId, fence: Fence) -> Self {
         Self {
-            watches: Watches::new(endpoint, first_link, fence),
+            watches: WatchConnections::new(endpoint, first_link, fence),
             ..Self::default()
         }
     }

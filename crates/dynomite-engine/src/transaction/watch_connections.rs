@@ -10,7 +10,7 @@ use bytes::{Bytes, BytesMut};
 use dynomite_protocol::config::Endpoint;
 use dynomite_protocol::resp::{reply, write};
 
-use super::block::{Block, Content, Verb};
+use super::block::{Block, BlockContent, Verb};
 use super::store_pipe::{EXEC, MULTI, outcome};
 use crate::error_text;
 use crate::fence::{AnswerReader, Fence};
@@ -47,7 +47,7 @@ struct Running {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Watches {
+pub(super) struct WatchConnections {
     endpoint: Endpoint,
     first_link: LinkId,
     pub(super) fence: Fence,
@@ -62,7 +62,7 @@ pub(super) struct Watches {
     pub(super) outputs: Vec<Output>,
 }
 
-impl Watches {
+impl WatchConnections {
     pub(super) fn new(endpoint: Endpoint, first_link: LinkId, fence: Fence) -> Self {
         Self {
             endpoint,
@@ -155,7 +155,7 @@ impl Watches {
     }
 
     /// Starts a `WATCH` or an `EXEC`. Returns its answer if the store has nothing to do.
-    pub(super) fn begin(&mut self, block: &Block, content: Content) -> Option<Bytes> {
+    pub(super) fn begin(&mut self, block: &Block, content: BlockContent) -> Option<Bytes> {
         let verb = block.verb;
         let place = if verb == Verb::Exec {
             let Some(place) = self.whole_watch(&block.watch, block.count) else {

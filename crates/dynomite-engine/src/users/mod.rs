@@ -30,7 +30,7 @@ use crate::session::Session;
 
 /// A user, and what the engine derives from its rules.
 #[derive(Debug)]
-pub(crate) struct Account {
+pub(crate) struct UserAccount {
     user: User,
     /// The statements that begin each of its scripts, made for its first script.
     sandbox: OnceLock<String>,
@@ -42,13 +42,13 @@ pub(crate) enum Rights {
     /// Its requests need no check.
     #[default]
     All,
-    Of(Arc<Account>),
+    Of(Arc<UserAccount>),
     /// It must authenticate first.
     None,
 }
 
 impl Rights {
-    fn of(account: &Arc<Account>) -> Self {
+    fn of(account: &Arc<UserAccount>) -> Self {
         let has_all =
             |it: &Selector| it.has_all_commands() && it.has_all_keys() && it.has_all_channels();
         if account.user.selectors().any(has_all) {
@@ -58,7 +58,7 @@ impl Rights {
         }
     }
 
-    fn has_rules_of(&self, account: &Account) -> bool {
+    fn has_rules_of(&self, account: &UserAccount) -> bool {
         matches!(self, Self::Of(own) if own.user.selectors().eq(account.user.selectors()))
     }
 }
@@ -66,7 +66,7 @@ impl Rights {
 #[derive(Debug)]
 pub(crate) struct Users {
     /// Always has the default user.
-    by_name: BTreeMap<Vec<u8>, Arc<Account>>,
+    by_name: BTreeMap<Vec<u8>, Arc<UserAccount>>,
     allow_anonymous: bool,
     /// When the clients that have not authenticated were last looked at.
     checked_at: Duration,
@@ -82,7 +82,7 @@ impl Users {
     fn new(users: Vec<User>, allow_anonymous: bool) -> Self {
         let entry = |user: User| {
             let (name, sandbox) = (user.name.clone().into_bytes(), OnceLock::new());
-            (name, Arc::new(Account { user, sandbox }))
+            (name, Arc::new(UserAccount { user, sandbox }))
         };
         // A later entry replaces an earlier entry of its name.
         let users = std::iter::once(User::open_default()).chain(users);
@@ -93,12 +93,12 @@ impl Users {
         }
     }
 
-    fn default_account(&self) -> &Arc<Account> {
+    fn default_account(&self) -> &Arc<UserAccount> {
         &self.by_name[DEFAULT_USER.as_bytes()]
     }
 
     /// The user of this name, if it is on.
-    fn active(&self, name: &[u8]) -> Option<&Arc<Account>> {
+    fn active(&self, name: &[u8]) -> Option<&Arc<UserAccount>> {
         self.by_name.get(name).filter(|it| it.user.is_on())
     }
 

@@ -42,7 +42,7 @@ use crate::transaction::StorePipe;
 const PAUSE: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub(super) enum Phase {
+pub(super) enum StorePhase {
     #[default]
     Detached,
     Attaching,
@@ -86,7 +86,7 @@ pub(super) struct OwnStore {
     endpoint: Endpoint,
     /// Where the store connects to this engine.
     pub(super) feed_at: Option<(String, u16)>,
-    phase: Phase,
+    phase: StorePhase,
     commands: Wire,
     /// All requests on `commands` go through it.
     pipe: StorePipe,
@@ -147,13 +147,13 @@ impl OwnStore {
         }
     }
 
-    pub(super) fn phase(&self) -> Phase {
+    pub(super) fn phase(&self) -> StorePhase {
         self.phase
     }
 
     /// The last entry that the store has executed, while it follows.
     pub(super) fn applied(&self) -> Option<u64> {
-        (self.phase == Phase::Following).then_some(self.feed.applied)
+        (self.phase == StorePhase::Following).then_some(self.feed.applied)
     }
 
     /// Whether the store has executed all that it was sent, and the log has all of its effects.
@@ -183,7 +183,7 @@ impl OwnStore {
 
     fn follow_engine(&mut self) {
         let (host, port) = self.feed_at.clone().unwrap_or_default();
-        self.phase = Phase::Attaching;
+        self.phase = StorePhase::Attaching;
         self.ask(&["REPLICAOF", &host, &port.to_string()], Expected::Success);
     }
 
@@ -204,7 +204,7 @@ impl OwnStore {
     }
 
     pub(super) fn promote(&mut self, now: Now) {
-        self.phase = Phase::Promoting;
+        self.phase = StorePhase::Promoting;
         self.declines = false;
         self.pause(now);
         self.ask(&["REPLICAOF", "NO", "ONE"], Expected::Success);
@@ -215,14 +215,14 @@ impl OwnStore {
     pub(super) fn demote(&mut self) {
         self.end_batch();
         self.put_limit_back();
-        self.phase = Phase::Demoting(None);
+        self.phase = StorePhase::Demoting(None);
         // A stuck store would begin its pause long after the pause's time has begun to count.
         self.ask(&["PING"], Expected::Awake);
     }
 
     /// Ends a demotion once the log, which ends at `last`, has all effects.
     pub(super) fn finish_demotion(&mut self, now: Now, last: u64) {
-        let Phase::Demoting(Some(offset)) = self.phase else {
+        let StorePhase::Demoting(Some(offset)) = self.phase else {
             return;
         };
         if self.stream.offset >= offset && self.batches.is_empty() && self.events.is_empty() {
@@ -241,13 +241,13 @@ impl OwnStore {
             self.commands.connect(&self.endpoint, &mut self.outputs);
         }
         self.effects.disconnect(&mut self.outputs);
-        self.phase = Phase::Releasing;
+        self.phase = StorePhase::Releasing;
         self.ask(&["REPLICAOF", "NO", "ONE"], Expected::Released);
     }
 
     /// Whether the store still waits for the feed of an earlier engine.
     pub(super) fn is_left_attached(&self) -> bool {
-        self.phase == Phase::Detached && self.feed.has_stray_caller()
+        self.phase == StorePhase::Detached && self.feed.has_stray_caller()
     }
 
     /// Lets go of the store as it is.
@@ -272,7 +272,7 @@ impl OwnStore {
     pub(super) fn has_room(&self) -> bool {
         let open = self.open.map_or(0, |(bytes, _)| bytes);
         let used = self.batches.iter().sum::<usize>() + open;
-        self.phase == Phase::Leading
+        self.phase == StorePhase::Leading
             && used < STORE_BYTES
             && self.window.has_room()
             && !self.declines
@@ -402,7 +402,7 @@ impl OwnStore {
             self.ask(&["PING"], Expected::Awake);
         }
         let owes = !self.expected.is_empty() || !self.is_idle();
-        let waits = owes || matches!(self.phase, Phase::Attaching | Phase::Promoting);
+        let waits = owes || matches!(self.phase, StorePhase::Attaching | StorePhase::Promoting);
         self.silent = if waits {
             self.silent.saturating_add(1)
         } else {
@@ -418,7 +418,10 @@ impl OwnStore {
                 .out
                 .push(Request::from_args(&["REPLCONF", "ACK", &offset]).raw());
         }
-        if self.ticks.is_multiple_of(SECOND) && self.phase == Phase::Following && self.is_idle() {
+        if self.ticks.is_multiple_of(SECOND)
+            && self.phase == StorePhase::Following
+            && self.is_idle()
+        {
             self.feed
                 .send(Vec::new(), self.feed.applied, &mut self.outputs);
         }
@@ -428,9 +431,9 @@ impl OwnStore {
     fn check(&mut self) {
         if matches!(
             self.phase,
-            Phase::Attaching | Phase::Following | Phase::Leading
+            StorePhase::Attaching | StorePhase::Following | StorePhase::Leading
         ) {
-            let leads = self.phase == Phase::Leading;
+            let leads = self.phase == StorePhase::Leading;
             self.ask(&["PING"], Expected::Health);
             self.ask(&["INFO"], Expected::Check { leads });
             if leads && self.is_idle() {
@@ -503,8 +506,8 @@ impl OwnStore {
 
     fn read_effects(&mut self, now: Now, bytes: BytesMut) -> Result<(), String> {
         self.stream.read(now, bytes, &self.marker)?;
-        if self.phase == Phase::Promoting && self.stream.flows {
-            self.phase = Phase::Leading;
+        if self.phase == StorePhase::Promoting && self.stream.flows {
+            self.phase = StorePhase::Leading;
             self.unpause(now);
         }
         Ok(())
@@ -513,8 +516,8 @@ impl OwnStore {
     pub(super) fn feed_bytes(&mut self, caller: SessionId, bytes: &[u8]) {
         self.silent = 0;
         self.feed.read(caller, bytes, &mut self.outputs);
-        if self.phase == Phase::Attaching && self.feed.works {
-            self.phase = Phase::Following;
+        if self.phase == StorePhase::Attaching && self.feed.works {
+            self.phase = StorePhase::Following;
         }
     }
 

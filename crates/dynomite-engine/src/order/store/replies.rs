@@ -6,7 +6,7 @@ use dynomite_protocol::resp::{Request, reply};
 
 use super::store_info::StoreInfo;
 use super::stream::{EffectStream, exact};
-use super::{OwnStore, Phase, StoreEvent};
+use super::{OwnStore, StoreEvent, StorePhase};
 use crate::cut::CutId;
 use crate::error_text;
 use crate::inbox;
@@ -102,7 +102,7 @@ impl OwnStore {
         match expected {
             // A long script of a reader holds the store: the batch ends with a later marker.
             Expected::Marker if answer.starts_with(b"-BUSY") => self.refused_markers += 1,
-            Expected::Awake if self.phase != Phase::Demoting(None) => {}
+            Expected::Awake if self.phase != StorePhase::Demoting(None) => {}
             Expected::Awake if answer.starts_with(b"-BUSY") => self.was_busy = true,
             Expected::Awake => {
                 // The pause would hold them up.
@@ -131,7 +131,7 @@ impl OwnStore {
             Expected::Paused => {
                 let info = StoreInfo::new(answer);
                 self.verify(&info, true)?;
-                self.phase = Phase::Demoting(Some(info.number("master_repl_offset")));
+                self.phase = StorePhase::Demoting(Some(info.number("master_repl_offset")));
             }
             Expected::Released => {
                 self.reset();
