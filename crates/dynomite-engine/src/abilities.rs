@@ -1,4 +1,4 @@
-//! What the engines of a datacenter tell each other that they can do.
+//! The abilities that the engines of a datacenter announce to each other.
 //!
 //! Engines differ during an upgrade, and while a new setting reaches one pod after the other. A
 //! command for all nodes must be refused before the first node executes it.

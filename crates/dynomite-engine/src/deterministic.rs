@@ -204,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_deterministic_or_wrong_is_left_to_the_store() {
+    fn deterministic_and_invalid_requests_are_left_to_the_store() {
         for words in [
             "SET k v",
             "SET k v KEEPTTL",

@@ -133,7 +133,7 @@ pub(crate) struct Link {
     pub(crate) clients: Option<u64>,
     /// How many writes the peer's store lacks, if it reports that.
     pub(crate) missing: Option<u64>,
-    /// What the peer last said of its order; `None` for an engine that knows no order.
+    /// The last state of the peer's order; `None` for an engine that knows no order.
     pub(crate) order: Option<OrderState>,
     /// The same over the present connection, until its greeting is complete.
     offered_order: Option<OrderState>,

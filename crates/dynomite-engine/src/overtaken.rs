@@ -22,7 +22,7 @@ use crate::engine::Engine;
 use crate::now::Now;
 
 /// By how much a write must have been overtaken to be refused. Two clients that write one key at the
-/// same moment are in no order that anybody could know, and a busy ring delivers late.
+/// same moment are in no known order, and a busy ring delivers late.
 pub(crate) const OVERTAKEN: Duration = Duration::from_millis(500);
 
 /// Slots for recent keys, indexed by digest; the last key written to a slot wins. 384 KiB.
@@ -156,7 +156,7 @@ impl Engine {
         arrival
     }
 
-    /// Those keys of a write that belong to this node.
+    /// The keys of a write that belong to this node.
     fn keys_here(&self, command: &Command, request: &Request) -> SmallVec<[KeyDigest; 4]> {
         let places = command::all_keys_of(command, request).unwrap_or_default();
         let keys = places.iter().map(|&at| request.arg(at));

@@ -1,4 +1,4 @@
-//! A client whose next request must wait, because the engine itself has not finished the last.
+//! Parks a client: its next request must wait, because the engine has not finished the last request.
 //!
 //! The engine still reads from a parked client, to notice when that client leaves.
 
@@ -12,7 +12,7 @@ use crate::now::Now;
 use crate::output::SessionId;
 use crate::routing::RequestPlan;
 
-/// What a parked client waits for.
+/// The event that a parked client waits for.
 #[derive(Debug)]
 pub(crate) enum Parked {
     /// The answers to all its requests.

@@ -31,7 +31,7 @@ pub(crate) enum Notice {
     /// Asks for `Synced` with this number, once the earlier `Listen` notices have taken effect.
     Sync(u64),
     Synced(u64),
-    /// Back to a node that listens: a message, or the word that messages of a topic were dropped.
+    /// Back to a node that listens: a message, or the notice that messages of a topic were dropped.
     Message(Publication),
     Dropped(Topic),
     /// Back to a peer that has greeted: the bits of this engine's abilities.

@@ -84,7 +84,7 @@ fn split_library(text: &[u8]) -> Option<(&[u8], &[u8])> {
     Some(text.split_at(end + 1))
 }
 
-/// A library whose functions are checked as [`guarded`] scripts are.
+/// A library with the checks of [`guarded`] scripts in its functions.
 pub(crate) fn guarded_library(text: &[u8], tag: Option<HashTag>) -> Vec<u8> {
     let text = unguarded_library(text);
     let Some((first_line, code)) = split_library(&text) else {
@@ -105,7 +105,7 @@ pub(crate) fn unguarded_library(text: &[u8]) -> Vec<u8> {
     without_guard().unwrap_or_else(|| text.to_vec())
 }
 
-/// An `EVAL` whose script may touch only its declared keys, and keys with the same hash tags.
+/// An `EVAL` with its script limited to its declared keys, and keys with the same hash tags.
 pub(crate) fn guarded(request: &Request, tag: Option<HashTag>) -> Request {
     let script = request.arg(1);
     // A line that begins with `#!` must stay the first.

@@ -168,7 +168,7 @@ pub(crate) struct Session {
     pub(crate) parked: Option<Box<Parked>>,
     /// The client sends nothing more, but its input has requests that wait behind a parked request.
     pub(crate) has_ended: bool,
-    /// The client's connection is gone too. Those requests still run, and their answers are dropped.
+    /// The client's connection is gone too. Its requests still run, and their answers are dropped.
     pub(crate) is_gone: bool,
     /// Nothing more is taken from this session; it closes when the last answer has left.
     pub(crate) closing: bool,

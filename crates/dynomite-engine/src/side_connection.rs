@@ -12,7 +12,7 @@ use crate::now::Now;
 use crate::output::{Attempt, Conn, LinkId, Outgoing, Output};
 use crate::store_value::{StoreValue, value};
 
-/// What the driver reports about a connection.
+/// The driver's report about a connection.
 #[derive(Debug)]
 pub(crate) enum WireEvent {
     Up,

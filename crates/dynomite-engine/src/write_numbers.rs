@@ -272,7 +272,7 @@ impl Numbers {
         seen
     }
 
-    /// Distributed writes begin again after an order, whose entries count as one ended coordinator.
+    /// Distributed writes begin again after an order. Its entries count as one ended coordinator.
     pub(crate) fn restart_account(&mut self, now: Duration, name: &str, source: Source) {
         self.trust();
         let id = self.source_named(name);

@@ -1,4 +1,4 @@
-//! `access.json`: who may use an engine, and its keys. The engine reads the file again when it
+//! `access.json`: the users of an engine, and its keys. The engine reads the file again when it
 //! changes, so unlike `dynomite.yml` it needs no restart.
 
 use serde::{Deserialize, Serialize};
@@ -68,7 +68,7 @@ pub struct PeerTls {
     pub required: bool,
 }
 
-/// What an engine reports under `access` in `/info`.
+/// An engine's report under `access` in `/info`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct AccessFacts {

@@ -750,7 +750,7 @@ mod tests {
         }
 
         #[test]
-        fn what_is_written_is_read_again(id: u64, forward: bool, same_dc: bool, payload in 0..100_usize) {
+        fn a_written_header_is_read_again(id: u64, forward: bool, same_dc: bool, payload in 0..100_usize) {
             let kind = if forward { Kind::Forward } else { Kind::Response };
             let header = Header { id, kind, encrypted: false, same_dc, tag: Tag::None };
             let mut out = BytesMut::new();

@@ -124,8 +124,8 @@ pub struct OrderFacts {
     pub position: Option<OrderPosition>,
     /// Whether only a copy can make the store equal to its leader's. Until then other racks answer.
     pub needs_copy: bool,
-    /// Whether it hears a leader without a majority whose log cannot be joined with its own. Both go
-    /// on at `DC_ONE`, until one of them is given a copy of the other.
+    /// Whether it hears a leader without a majority, and their logs cannot be joined. Both go on at
+    /// `DC_ONE`, until one replica is given a copy of the other.
     pub apart: bool,
     /// By how many milliseconds its clock is ahead of most other replicas; 0 up to a second.
     pub clock_ahead_ms: i64,

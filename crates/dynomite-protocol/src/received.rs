@@ -334,7 +334,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_on_its_way_is_not_lacking_until_the_connection_is_gone() {
+    fn writes_in_flight_are_not_lacking_until_the_connection_is_gone() {
         let other = received(source(&[1, 2, 3, 4]));
         let mut own = received(source(&[1, 2]));
         assert_eq!(own.lacks(&other), 0);

@@ -524,7 +524,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_replication_is_refused() {
+    fn bytes_that_are_no_replication_are_refused() {
         let long = "+".repeat(MAX_HANDSHAKE_LINE + 1);
         let too_long_id = format!("+FULLRESYNC {} 1\r\n", "a".repeat(65));
         for text in [

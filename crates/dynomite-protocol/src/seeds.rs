@@ -203,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_seed_is_refused() {
+    fn invalid_seeds_are_refused() {
         for wrong in [
             "10.0.0.1:8101:rack1:dc1",
             ":8101:rack1:dc1:1",

@@ -43,7 +43,7 @@ pub(super) struct BlockingCommand {
     last_ids: Option<Request>,
 }
 
-/// What the answer to an attempt means.
+/// The meaning of the answer to an attempt.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum AttemptOutcome {
     /// This is the client's answer.

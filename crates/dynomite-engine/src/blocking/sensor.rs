@@ -16,7 +16,7 @@ use crate::output::{Attempt, LinkId};
 use crate::side_connection::{SideConnection, WireEvent};
 use crate::store_value::StoreValue;
 
-/// What the store has said.
+/// A report of the store.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Sensed {
     /// So many clients of this line may find something.

@@ -47,7 +47,7 @@ pub fn all_keys_of(command: &Command, request: &Request) -> Option<SmallVec<[usi
     }
 }
 
-/// A store's error for a request whose keys cannot be found.
+/// A store's error if the keys of a request cannot be found.
 pub fn key_error(command: &Command, request: &Request) -> Bytes {
     let name = command.name;
     let count = match command.class {

@@ -8,7 +8,7 @@ use dynomite_protocol::resp::reply;
 use super::{Access, Class, Command, Keys, MAX_NAME, Refusal, lookup, row};
 use crate::limits::MAX_LEARNED_COMMANDS;
 
-/// Flags of commands that could disturb the shared connection, or whose keys have no fixed place.
+/// Flags of commands that could disturb the shared connection, or have no fixed places for keys.
 const UNSUITABLE: &[&str] = &["admin", "blocking", "movablekeys", "noscript", "pubsub"];
 
 #[derive(Debug, Default)]

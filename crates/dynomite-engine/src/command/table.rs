@@ -23,7 +23,7 @@ pub(crate) const fn row(name: &'static str, arity: i16, access: Access, class: C
     }
 }
 
-/// A command whose result depends on a store's clock, or that earlier engines do not pass on.
+/// A command that depends on a store's clock, or that earlier engines do not pass on.
 const fn decided(name: &'static str, arity: i16, access: Access, class: Class) -> Command {
     Command {
         needs_decider: true,

@@ -1,4 +1,5 @@
-//! Who leads, and who follows whom. Everything is decided from the statuses of the other replicas.
+//! Chooses the leader, and the leader that each replica follows.
+//! Everything is decided from the statuses of the other replicas.
 //!
 //! ```text
 //!   a majority hears no leader ─▶ the best of them stands ─▶ the others promise ─▶ it leads
@@ -165,8 +166,8 @@ impl Replica {
     }
 
     /// Whether the replicas for which `agrees` holds, with this one, know of every acknowledged
-    /// write and of every vote. They do if those that remember have a replica in common with every
-    /// majority. If too few remember, nobody can know more once all replicas are heard.
+    /// write and of every vote. They do if the admitted replicas among them overlap with every
+    /// majority. If too few are admitted, it is enough that all replicas are heard.
     pub(super) fn are_enough(&self, agrees: impl Fn(&Peer) -> bool) -> bool {
         let history = self.log.as_ref().map(|log| log.history);
         let voters = || self.peers.iter().filter(|peer| peer.votes);
@@ -416,7 +417,7 @@ impl Replica {
         match std::mem::replace(&mut self.duty, Duty::None) {
             Duty::None => return,
             Duty::Leader(_) => {
-                tracing::info!("this replica leads no more");
+                tracing::info!("this replica is no longer the leader");
                 self.level_at = Some(self.now.since_start);
                 self.tail_term.leader = self.unique();
             }

@@ -12,7 +12,7 @@ use super::timing::ORIGIN_KEPT;
 /// Bytes that an entry takes beside its contents.
 const OVERHEAD: u64 = 160;
 
-/// What the leader's store did for some requests.
+/// The effects and answers of the leader's store for some requests.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Entry {
     pub(super) id: EntryId,

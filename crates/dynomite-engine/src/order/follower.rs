@@ -23,7 +23,7 @@ pub(super) struct Following {
     /// Whether the own log is a prefix of the leader's.
     pub(super) is_welcome: bool,
     confirmed: Option<u64>,
-    /// The leader's last entry at some moment. The store was level then, once it has this entry.
+    /// The leader's last entry at some moment. The store was in sync then, once it has this entry.
     goal: Option<(u64, Duration)>,
 }
 

@@ -22,7 +22,7 @@ pub(crate) struct Lane {
     /// How many have no answer yet, and whether they go through leaders.
     open: usize,
     through_leader: bool,
-    /// Jobs that wait for those, each with the position of its answer.
+    /// Jobs that wait for the open jobs, each with the position of its answer.
     waiting: VecDeque<(u64, JobPlan)>,
     waiting_bytes: usize,
 }

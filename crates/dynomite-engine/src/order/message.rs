@@ -23,7 +23,7 @@ pub(crate) struct Operation {
     pub(super) payload: Bytes,
 }
 
-/// What a replica says of itself. A change is sent at once.
+/// A replica's description of itself. A change is sent at once.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 #[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(super) struct Stance {

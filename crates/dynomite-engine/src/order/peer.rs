@@ -1,4 +1,4 @@
-//! What a replica knows of another replica of its token.
+//! A replica's view of another replica of its token.
 
 use dynomite_protocol::order::OrderPosition;
 

@@ -31,7 +31,7 @@ pub(super) enum Duty {
     Leader(Box<Reign>),
 }
 
-/// What the engine does for the replica.
+/// An action that the engine carries out for the replica.
 #[derive(Debug)]
 pub(super) enum Action {
     Send(LinkId, OrderMessage),

@@ -6,7 +6,7 @@
 //!   all have said "agreed", store idle   ─▶ as a replica it begins its log
 //! ```
 //!
-//! Each word follows the sender's distributed writes on the same connection, so no such write can
+//! Each hello follows the sender's distributed writes on the same connection, so no such write can
 //! arrive after the log has begun. The way back is an entry: see [`Entry::ends`](super::entry_log::Entry).
 
 use std::collections::BTreeMap;
@@ -34,7 +34,7 @@ pub(crate) struct Switch {
     /// The store was copied from a classical node while the order was wanted. The node may have been
     /// in that order before, and have forgotten it.
     pub(super) is_late_copy: bool,
-    /// What connected engines have said, each with a number that grows.
+    /// The last hello of each connected engine, with a number that grows.
     pub(super) hellos: BTreeMap<SessionId, (Hello, u64)>,
     heard: u64,
     said: (bool, bool),
@@ -88,7 +88,7 @@ impl Engine {
         self.links.iter().flatten().filter(|link| link.is_counted())
     }
 
-    /// What connected engines of the datacenter have said; `None` for one that has said nothing.
+    /// The hellos of connected engines of the datacenter; `None` for an engine that has sent no hello.
     fn words_of_peers(&self) -> impl Iterator<Item = Option<&Hello>> {
         let of_datacenter = self.sessions.iter().filter(|(_, session)| {
             session
@@ -115,7 +115,7 @@ impl Engine {
         {
             return Some("another engine is not told to use the order, or cannot".to_owned());
         }
-        // Without the word of every engine, a ring that distributes could be split into two kinds.
+        // Without the hello of every engine, a ring that distributes could be split into two kinds.
         let has_spoken = |link: &&Link| {
             let mut hellos = self.switch.hellos.values();
             link.peer.as_ref().is_some_and(|seed| {

@@ -7,7 +7,7 @@
 //! ```
 //!
 //! The replica changes log and store only when it has all of that. If it took the entries first,
-//! it could confirm a write whose value it lacks.
+//! it could confirm a write without having its value.
 
 use std::collections::BTreeSet;
 

@@ -1,7 +1,7 @@
-//! The waits and sizes of the order. No wait decides who is right, only who tries.
+//! The waits and sizes of the order. A wait decides only which replica tries, never a result.
 //!
 //! Silence is counted in ticks, not in time: a process that was stopped sees one tick, and reads
-//! what has arrived before it gives anybody up.
+//! what has arrived before it gives a replica up.
 
 use std::time::Duration;
 
@@ -19,7 +19,7 @@ pub(super) const HAND_BACK: u32 = 30 * SECOND;
 /// A leader acknowledges `DC_ONE` writes at once only if a majority has heard it within this time.
 /// It is shorter than [`SILENT`], so a leader that was stalled waits instead of writing a tail.
 pub(super) const RECENTLY_HEARD: Duration = Duration::from_millis(350);
-/// A follower that has not been level for this long answers no reads.
+/// A follower that has not been in sync for this long answers no reads.
 pub(super) const LAGGING: Duration = Duration::from_secs(1);
 /// How long entries stay that all replicas have: a request that is sent again finds its answer.
 pub(super) const ENTRY_KEPT: Duration = Duration::from_secs(1);

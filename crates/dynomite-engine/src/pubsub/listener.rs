@@ -77,7 +77,7 @@ impl Listener {
         }
     }
 
-    /// The next sync whose earlier commands the store has executed, or never will.
+    /// The next sync that is due: the store has executed its earlier commands, or never will.
     pub(super) fn pop_synced(&mut self) -> Option<(Asker, u64)> {
         let done = self.syncs.pop_front_if(|(sent, ..)| *sent <= self.answered);
         done.map(|(_, asker, number)| (asker, number))

@@ -11,7 +11,7 @@
 //!
 //! | files | contents |
 //! |---|---|
-//! | `mod` | who listens to a topic, and the way of a message |
+//! | `mod` | the subscribers of a topic, and the way of a message |
 //! | `subscriptions` | the commands of clients |
 //! | `listener`, `glob` | messages from the own store; patterns |
 

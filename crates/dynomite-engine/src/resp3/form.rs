@@ -21,7 +21,7 @@ pub(crate) enum Form {
     ListOrEmptySet(&'static Form),
     /// A list with a form for each position; further elements are plain.
     Tuple(&'static [&'static Form]),
-    /// A list whose last element has this form.
+    /// A list with a last element of this form.
     EndsWith(&'static Form),
     /// A flat list of names and values becomes a list of pairs, with values of one form.
     Pairs(&'static Form),

@@ -10,7 +10,7 @@ use bytes::{Bytes, BytesMut};
 pub(crate) use self::answer_forms::shape_of;
 use self::form::{Form, has_null};
 
-/// What an answer needs before a RESP3 client gets it.
+/// The conversion that an answer needs before a RESP3 client gets it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Shape {
     /// Only its nulls change.

@@ -228,7 +228,7 @@ fn a_node_in_a_cut_off_zone_serves_from_its_own_rack() {
 }
 
 #[test]
-fn what_the_own_store_lacks_is_read_from_another_rack_while_one_can_answer() {
+fn a_key_that_the_own_store_lacks_is_read_from_another_rack_while_one_can_answer() {
     let mut world = ring(3, 1);
     world.once(1, "SET k old");
     world.nodes[0].store.refuses_with = Some("OOM command not allowed");

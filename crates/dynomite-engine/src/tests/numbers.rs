@@ -663,7 +663,7 @@ fn a_copy_without_a_cut_is_taken_to_be_whole() {
 }
 
 #[test]
-fn what_was_refused_while_the_node_was_held_stays_missing() {
+fn writes_refused_while_the_node_was_held_stay_missing() {
     let mut world = ring(2, 1);
     world.set_state(0, Standby);
     world.once(1, "SET k v");

@@ -19,7 +19,7 @@ fn set_users(world: &mut World, text: &str, allow_anonymous: bool) {
     world.run();
 }
 
-/// One node, whose store answers each request with a nil.
+/// One node; its store answers each request with a nil.
 fn node_with(text: &str) -> World {
     let mut world = ring(1, 1);
     world.nodes[0].store.answers_with = Some(NIL.into());

@@ -7,7 +7,7 @@ use crate::engine::Settings;
 use crate::limits::{SUSPECT_AFTER_MAX, TICK};
 
 #[test]
-fn what_follows_a_refused_multi_is_not_executed() {
+fn commands_after_a_refused_multi_are_not_executed() {
     let mut world = ring(2, 1);
     let client = world.connect(0);
     for (words, answer) in [

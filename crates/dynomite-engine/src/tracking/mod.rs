@@ -90,7 +90,7 @@ impl Tracker {
     }
 }
 
-/// The keys whose values a client may cache after this request. Any script may read its keys.
+/// The keys that a client may cache after this request. Any script may read its keys.
 pub(crate) fn read_keys(command: &Command, request: &Request) -> Vec<Bytes> {
     let reads = command.access == Access::Read || command.class == Class::Script;
     let keys = command::all_keys_of(command, request).filter(|_| reads);

@@ -336,7 +336,7 @@ impl Engine {
         self.start_in_lane(now, id, u64::MAX, plan);
     }
 
-    /// Who answers a command in a transaction, and the form in which the store gets it.
+    /// The source of the answer to a command in a transaction, and the form in which the store gets it.
     fn prepare(
         &mut self,
         id: SessionId,

@@ -1,4 +1,4 @@
-//! What each command does with its keys, for rules with `%R~` and `%W~`.
+//! How each command uses its keys, for rules with `%R~` and `%W~`.
 
 use dynomite_protocol::acl::KeyUse::{self, Read, ReadWrite, Touch, Write};
 use dynomite_protocol::resp::Request;

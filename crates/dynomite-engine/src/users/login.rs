@@ -16,7 +16,7 @@ const WRONG_PASSWORD: &str = "WRONGPASS invalid username-password pair or user i
 const NO_PASSWORD: &str = "ERR AUTH <password> called without any password configured for the \
     default user. Are you sure your configuration is correct?";
 
-/// What a client has shown of itself.
+/// A client's credentials.
 #[derive(Default)]
 pub(crate) struct Login {
     /// The user that it has authenticated as.
@@ -143,7 +143,7 @@ impl Engine {
         result.err().unwrap_or(write::OK)
     }
 
-    /// After a wrong password the client stays what it was.
+    /// After a wrong password the client keeps its user.
     pub(crate) fn log_in(
         &mut self,
         id: SessionId,

@@ -1,4 +1,4 @@
-//! Who a client is, and what it may do. Only the node that a client talks to checks that: peers and
+//! Logins and permissions of clients. Only the node that a client talks to checks them: peers and
 //! stores trust the coordinator.
 //!
 //! | files | contents |
@@ -36,7 +36,7 @@ pub(crate) struct UserAccount {
     sandbox: OnceLock<String>,
 }
 
-/// What a client may do now.
+/// A client's present rights.
 #[derive(Debug, Clone, Default)]
 pub(crate) enum Rights {
     /// Its requests need no check.

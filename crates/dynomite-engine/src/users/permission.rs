@@ -17,7 +17,7 @@ pub(super) const NO_LOGIN: &str = "NOAUTH Authentication required.";
 const NO_FUNCTIONS: &str = "NOPERM Dynomite: only a user with `~* &* +@all` may call or change \
     functions, because they run with all rights: use EVAL, or such a user";
 
-/// What a user lacks for a request.
+/// The right that a user lacks for a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Denial<'a> {
     Command(&'static str),
@@ -102,7 +102,7 @@ pub(super) fn reads_all_keys(selector: &Selector) -> bool {
     rules.any(|it| it.pattern == "*" && it.right.covers(KeyUse::Read))
 }
 
-/// What a user lacks; `None` if one selector allows the whole request.
+/// The right that a user lacks; `None` if one selector allows the whole request.
 pub(super) fn denial<'a>(
     user: &User,
     command: &Command,

@@ -205,7 +205,7 @@ fn first_line(script: &[u8]) -> usize {
 }
 
 impl Engine {
-    /// An `EVAL` whose script may do only what the client may do; `None` if that is everything.
+    /// An `EVAL` with its script limited to the client's rights; `None` if the client has all rights.
     pub(crate) fn sandboxed(
         &self,
         id: SessionId,

@@ -43,7 +43,7 @@ pub struct AclError {
     pub line: usize,
     /// Counted from 1.
     pub word: usize,
-    /// What is wrong there.
+    /// The mistake at that word.
     pub mistake: AclMistake,
 }
 

@@ -4,7 +4,7 @@ use std::fmt;
 
 use super::{AclCommand, AclMistake, CATEGORIES, find_category, has_space};
 
-/// What a command does with a key, or what a pattern allows.
+/// A command's use of a key, or the use that a pattern allows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum KeyUse {
     /// Shows only facts about the value, such as its type or length.
@@ -29,11 +29,11 @@ impl KeyUse {
 pub struct KeyPattern {
     /// As for `KEYS`.
     pub pattern: String,
-    /// What it allows.
+    /// The use that it allows.
     pub right: KeyUse,
 }
 
-/// What a rule with `+` or `-` names.
+/// The subject of a rule with `+` or `-`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Named {
     /// By its place in [`CATEGORIES`].

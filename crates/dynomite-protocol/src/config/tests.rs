@@ -75,7 +75,7 @@ fn a_rendered_file_is_understood() {
 }
 
 #[test]
-fn what_is_left_out_has_the_defaults_of_the_original() {
+fn missing_directives_have_the_defaults_of_the_original() {
     let config: Config =
         "p:\n  listen: h:1\n  dyn_listen: h:2\n  servers:\n  - h:3:1 name\n  tokens: 5\n"
             .parse()

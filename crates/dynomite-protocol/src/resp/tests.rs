@@ -173,7 +173,7 @@ fn replies_are_found_however_the_stream_is_cut() {
 }
 
 #[test]
-fn what_is_no_reply_is_refused() {
+fn invalid_replies_are_refused() {
     for bytes in [
         &b"hello\r\n"[..],
         b"%1\r\n",
@@ -252,7 +252,7 @@ fn an_error_text_cannot_forge_a_second_reply() {
 
 proptest! {
     #[test]
-    fn what_is_written_is_read_again(args in prop::collection::vec(
+    fn a_written_request_is_read_again(args in prop::collection::vec(
         prop::collection::vec(any::<u8>(), 0..40), 1..12), cut in any::<prop::sample::Index>())
     {
         let request = Request::from_args(&args);

@@ -1,5 +1,5 @@
-//! The local store under one order. It is always a replica of this engine, or a primary whose
-//! effects this engine reads, so nothing changes in it that the log does not have.
+//! The local store under one order. It is always a replica of this engine, or a primary that
+//! streams its effects to this engine. So the log has every change of the store.
 //!
 //! ```text
 //!   Detached ─▶ Attaching ─▶ Following ─▶ Promoting ─▶ Leading
@@ -76,7 +76,7 @@ pub(super) enum StoreEvent {
         why: String,
         overrun: bool,
     },
-    /// The store is a primary again, and nobody reads its effects.
+    /// The store is a primary again, and the engine does not read its effects.
     Released,
 }
 
@@ -105,8 +105,8 @@ pub(super) struct OwnStore {
     open: Option<(usize, Option<bool>)>,
     /// Bytes of the requests of each batch that has no entry yet.
     batches: VecDeque<usize>,
-    /// What a store that runs a long script has refused, and the next tick repeats: markers, and the
-    /// `PING` before a demotion.
+    /// Markers, and the `PING` before a demotion, that the store refused during a long script. The next
+    /// tick repeats them.
     refused_markers: usize,
     was_busy: bool,
     window: RequestWindow,

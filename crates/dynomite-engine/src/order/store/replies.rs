@@ -237,7 +237,7 @@ impl OwnStore {
         }
     }
 
-    /// Fails if somebody else has given the store another role or other data, as a copy or a restore
+    /// Fails if another program has given the store another role or other data, as a copy or a restore
     /// does.
     fn verify(&self, info: &StoreInfo, leads: bool) -> Result<(), String> {
         let port = self.feed_at.as_ref().map_or(0, |(_, port)| *port);

@@ -172,7 +172,7 @@ impl World {
         assert!(first.is_none(), "{first:?}\n{}", self.report());
     }
 
-    /// The operations whose request begins with these words.
+    /// The operations with a request that begins with these words.
     pub(super) fn sent<'a>(&'a self, words: &'a str) -> impl Iterator<Item = &'a Operation> {
         let begins = move |it: &&Operation| it.request.starts_with(words);
         self.operations.iter().filter(begins)

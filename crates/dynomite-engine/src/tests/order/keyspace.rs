@@ -24,7 +24,7 @@ pub(super) struct Item {
 
 pub(super) type Keys = BTreeMap<String, Item>;
 
-/// How a command treats a key whose time is over.
+/// How a command treats an expired key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Expiry {
     /// A primary deletes the key.
@@ -109,7 +109,7 @@ impl Value {
 }
 
 impl Execution<'_> {
-    /// Executes a command whose name is in capitals.
+    /// Executes a command; its name is in capitals.
     pub(super) fn run(&mut self, words: &[&str]) -> Outcome {
         match *words {
             ["GET", key] => Ok(bulk(self.text(key)?.as_deref())),
@@ -194,7 +194,7 @@ impl Execution<'_> {
         }
     }
 
-    /// Deletes every key whose time is over.
+    /// Deletes every expired key.
     pub(super) fn sweep(&mut self) {
         let over =
             |(key, item): (&String, &Item)| (item.expires? < self.clock).then(|| key.clone());

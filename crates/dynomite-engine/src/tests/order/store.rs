@@ -16,7 +16,7 @@ use crate::tests::random::Random;
 
 pub(super) const FEED_PORT: u16 = 22123;
 
-/// What a store wants done; the numbers name connections.
+/// An action that a store asks for; the numbers name connections.
 pub(super) enum Action {
     Send(usize, Bytes),
     Close(usize),

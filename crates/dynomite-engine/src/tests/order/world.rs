@@ -112,7 +112,7 @@ impl World {
         world
     }
 
-    /// A ring with empty stores whose engines have not connected yet.
+    /// A ring with empty stores; its engines have not connected yet.
     pub(super) fn starting(plan: Plan) -> Self {
         let mut random = Random(plan.seed);
         let seed = |node: usize| Seed {
