@@ -8,7 +8,7 @@ use anyhow::{Context, Result};
 
 use crate::image::sha256_digits;
 use crate::stage::{Stage, Stages};
-use crate::{prebuilt, process, workspace};
+use crate::{files, prebuilt, process, workspace};
 
 /// Gives tests the path of the checker.
 pub const CHECKER_VARIABLE: &str = "DYNOMITE_CHECKER";
@@ -31,13 +31,8 @@ pub fn ensure(stages: &mut Stages) -> Result<PathBuf> {
 }
 
 fn digest(sources: &Path) -> Result<String> {
-    let mut files = Vec::new();
-    for entry in fs::read_dir(sources).with_context(|| format!("reading {}", sources.display()))? {
-        files.push(entry?.path());
-    }
-    files.sort();
     let mut content = Vec::new();
-    for file in files.iter().filter(|file| file.is_file()) {
+    for file in files::list(sources)?.iter().filter(|file| file.is_file()) {
         content.extend(fs::read(file)?);
     }
     Ok(sha256_digits(&content))

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result};
@@ -12,18 +12,20 @@ use crate::{process, workspace};
 
 /// Writes every file that is not as it should be.
 pub(crate) fn run() -> Result<()> {
-    let mut stages = Stages::new();
-    let files = stages.run("crds", generate)?;
-    for (path, text) in files {
-        if fs::read_to_string(&path).is_ok_and(|present| present == text) {
-            continue;
-        }
-        if let Some(directory) = path.parent() {
-            fs::create_dir_all(directory)?;
-        }
-        fs::write(&path, text).with_context(|| format!("writing {}", path.display()))?;
-        println!("wrote {}", path.display());
+    let files = Stages::new().run("crds", generate)?;
+    files.iter().try_for_each(|(path, text)| update(path, text))
+}
+
+/// Writes a generated file and says so, unless the file is up to date.
+pub(crate) fn update(path: &Path, text: &str) -> Result<()> {
+    if fs::read_to_string(path).is_ok_and(|present| present == text) {
+        return Ok(());
     }
+    if let Some(directory) = path.parent() {
+        fs::create_dir_all(directory)?;
+    }
+    fs::write(path, text).with_context(|| format!("writing {}", path.display()))?;
+    println!("wrote {}", path.display());
     Ok(())
 }
 
@@ -39,13 +41,9 @@ pub(crate) fn generate(stage: &Stage) -> Result<BTreeMap<PathBuf, String>> {
     )?;
     let program = workspace::target().join("debug/examples/print-crds");
     let printed = process::read(&mut Command::new(program))?;
-    let root = workspace::root();
-    let mut directories = vec![root.join("crds")];
-    let chart = root.join("charts/dynomite-operator");
-    if chart.join("Chart.yaml").is_file() {
-        // Not below `templates`: a brace in a description must not be read as a template.
-        directories.push(chart.join("files/crds"));
-    }
+    // Not below `templates`: a brace in a description must not be read as a template.
+    let directories =
+        ["crds", "charts/dynomite-operator/files/crds"].map(|it| workspace::root().join(it));
     let documents = documents(&printed)?;
     Ok(directories
         .iter()

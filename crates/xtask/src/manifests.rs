@@ -1,13 +1,12 @@
 //! The operator as plain manifests, rendered from its chart for people without Helm.
 
-use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 
 use crate::stage::Stages;
-use crate::{cluster, process, workspace};
+use crate::{cluster, crds, process, workspace};
 
 /// Precedes the rendered chart. It creates the namespace, as Helm would.
 const HEADER: &str = "\
@@ -38,13 +37,7 @@ pub(crate) fn path() -> PathBuf {
 /// Writes the file when it is not as it should be.
 pub(crate) fn run() -> Result<()> {
     let helm = cluster::helm(&mut Stages::new())?;
-    let text = generate(&helm)?;
-    if fs::read_to_string(path()).is_ok_and(|present| present == text) {
-        return Ok(());
-    }
-    fs::write(path(), text).with_context(|| format!("writing {}", path().display()))?;
-    println!("wrote {}", path().display());
-    Ok(())
+    crds::update(&path(), &generate(&helm)?)
 }
 
 /// The file's text as the chart has it now.

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Error, Result, bail};
 
 use crate::stage::{Stage, Stages};
-use crate::{image, process, workspace};
+use crate::{files, image, process, workspace};
 
 /// Azure's own emulator; the newest that Node.js 20 runs.
 const AZURITE: &str = "3.35.0";
@@ -261,10 +261,7 @@ fn fake_gcs(stage: &Stage) -> Result<Service> {
 /// at `to`.
 fn fetch(to: &Path, from: &str, command: &mut Command, stage: &Stage) -> Result<()> {
     let partial = partial(to);
-    if partial.exists() {
-        fs::remove_dir_all(&partial)?;
-    }
-    fs::create_dir_all(&partial)?;
+    files::empty_directory(&partial)?;
     stage.note(&format!("fetching into {}", to.display()));
     let fetched = process::run(command, stage);
     fetched.with_context(|| download_failed(from))?;
@@ -320,10 +317,7 @@ fn start(
 fn scratch(name: &str) -> Result<PathBuf> {
     let name = format!("dynomite-{name}-{}", std::process::id());
     let directory = std::env::temp_dir().join(name);
-    if directory.exists() {
-        fs::remove_dir_all(&directory)?;
-    }
-    fs::create_dir_all(&directory)?;
+    files::empty_directory(&directory)?;
     Ok(directory)
 }
 

@@ -24,7 +24,7 @@ use super::locations::Layout;
 use super::programs::{KubernetesRelease, Programs};
 use super::{prerequisites, supervisor, system_images};
 use crate::stage::Stages;
-use crate::workspace;
+use crate::{files, workspace};
 
 /// The polling interval.
 const LOOK: Duration = Duration::from_millis(50);
@@ -201,10 +201,7 @@ fn clean(layout: &Layout) -> Result<()> {
         "something is mounted below {}: unmount it first",
         state.display()
     );
-    if state.exists() {
-        fs::remove_dir_all(&state).with_context(|| format!("removing {}", state.display()))?;
-    }
-    Ok(())
+    files::remove_directory(&state)
 }
 
 fn has_leftovers(layout: &Layout) -> Result<bool> {

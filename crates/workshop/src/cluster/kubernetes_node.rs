@@ -17,7 +17,7 @@ use super::locations::{CONTROL_PLANE, DNS_SERVICE, Layout, NODES, Node, PODS, SE
 use super::programs::Programs;
 use super::supervisor::{Component, Supervisor};
 use super::{prerequisites, system_images};
-use crate::process;
+use crate::{files, process};
 
 const CNI: &str = include_str!("../../../../tests/cluster/config/cni.conflist");
 const CONTAINERD: &str = include_str!("../../../../tests/cluster/config/containerd.toml");
@@ -130,11 +130,7 @@ impl Host {
         let directory = self.layout.node(node);
         unmount_below(&directory)?;
         for volatile in ["containerd/state", "ipam"] {
-            let path = directory.join(volatile);
-            if path.exists() {
-                fs::remove_dir_all(&path)
-                    .with_context(|| format!("clearing {}", path.display()))?;
-            }
+            files::remove_directory(&directory.join(volatile))?;
         }
         disconnect(node)
     }

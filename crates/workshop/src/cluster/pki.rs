@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
+use crate::files;
 use anyhow::{Context, Result};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
@@ -102,10 +103,7 @@ impl Authority {
         server: &str,
         to: &Path,
     ) -> Result<()> {
-        let encoded = |path: PathBuf| -> Result<String> {
-            let pem = fs::read(&path).with_context(|| format!("reading {}", path.display()))?;
-            Ok(BASE64_STANDARD.encode(pem))
-        };
+        let encoded = |path: PathBuf| files::read(&path).map(|pem| BASE64_STANDARD.encode(pem));
         let text = format!(
             "apiVersion: v1\n\
              kind: Config\n\

@@ -1,7 +1,6 @@
 //! The cluster's programs: prebuilt, or the newest version built from Go modules once
 //! per machine.
 
-use std::fmt::Write;
 use std::fs;
 use std::io::{BufRead, BufReader};
 use std::os::unix::fs::symlink;
@@ -10,10 +9,10 @@ use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, bail, ensure};
 use clap::ValueEnum;
-use sha2::{Digest, Sha256};
 
+use crate::image::sha256_digits;
 use crate::stage::{Stage, Stages};
-use crate::{prebuilt, process, workspace};
+use crate::{files, prebuilt, process, workspace};
 
 /// How many lines of a failed build are shown.
 const SHOWN_LINES: usize = 20;
@@ -272,10 +271,7 @@ fn ensure_built(module: &Module, stages: &mut Stages) -> Result<PathBuf> {
 fn build(module: &Module, flags: &[String], directory: &Path, stage: &Stage) -> Result<()> {
     let toolchain = compiler(module, stage)?;
     let partial = directory.with_extension("partial");
-    if partial.exists() {
-        fs::remove_dir_all(&partial)?;
-    }
-    fs::create_dir_all(&partial)?;
+    files::empty_directory(&partial)?;
     let total = count_packages(&toolchain, module)?;
     let mut go = go(&toolchain, module);
     go.arg("build")
@@ -373,7 +369,7 @@ fn flags(module: &Module) -> Result<Vec<String>> {
 /// The version of a dependency that the module's `go.mod` asks for.
 fn required_version(module: &Module, dependency: &str) -> Result<String> {
     let path = sources(module).join("go.mod");
-    let text = fs::read_to_string(&path).with_context(|| format!("reading {}", path.display()))?;
+    let text = files::read_text(&path)?;
     text.lines()
         .map(|line| line.trim_start().trim_start_matches("require "))
         .find_map(|line| line.strip_prefix(dependency)?.strip_prefix(' '))
@@ -384,28 +380,19 @@ fn required_version(module: &Module, dependency: &str) -> Result<String> {
 
 /// The directory of exactly this program: its name holds a digest of all that goes into it.
 fn destination(module: &Module, flags: &[String]) -> Result<PathBuf> {
-    let mut digest = Sha256::new();
-    let mut files: Vec<_> = fs::read_dir(sources(module))
-        .with_context(|| format!("reading {}", sources(module).display()))?
-        .map(|entry| Ok(entry?.path()))
-        .collect::<Result<_>>()?;
-    files.sort();
-    for file in files {
-        digest.update(file.file_name().unwrap_or_default().as_encoded_bytes());
-        digest.update(fs::read(&file).with_context(|| format!("reading {}", file.display()))?);
+    let mut inputs = Vec::new();
+    for file in files::list(&sources(module))? {
+        inputs.extend(file.file_name().unwrap_or_default().as_encoded_bytes());
+        inputs.extend(files::read(&file)?);
     }
     for part in flags.iter().map(String::as_str).chain([
         module.package,
         std::env::consts::ARCH,
         &module.names.join(","),
     ]) {
-        digest.update(part);
-        digest.update([0]);
+        inputs.extend(part.bytes().chain([0]));
     }
-    let mut hex = String::new();
-    for byte in digest.finalize().iter().take(8) {
-        write!(hex, "{byte:02x}")?;
-    }
+    let hex = &sha256_digits(&inputs)[..16];
     let programs = workspace::cache().join("bin");
     Ok(programs.join(format!("{}-{hex}", module.name)))
 }

@@ -10,7 +10,7 @@ use anyhow::{Context, Result, bail};
 use super::elf;
 use super::tree::Tree;
 use crate::stage::Stage;
-use crate::{process, tools, workspace};
+use crate::{files, process, tools, workspace};
 
 /// How deep a chain of library packages may be before we call it a mistake.
 const MAX_DEPTH: usize = 12;
@@ -32,10 +32,7 @@ pub struct Unpacked {
 impl Unpacked {
     /// Downloads and unpacks `packages` below `scratch`, which is emptied first.
     pub fn new(packages: &[&str], scratch: &Path, stage: &Stage) -> Result<Self> {
-        if scratch.exists() {
-            fs::remove_dir_all(scratch)?;
-        }
-        fs::create_dir_all(scratch)?;
+        files::empty_directory(scratch)?;
         let mut unpacked = Self {
             directory: scratch.to_owned(),
             versions: BTreeMap::new(),
@@ -137,9 +134,7 @@ pub fn source(package: &str, scratch: &Path, stage: &Stage) -> Result<()> {
         entry = source_entry(&locate()?);
     }
     let entry = entry.with_context(|| format!("no repository of this machine has {package}"))?;
-    if scratch.exists() {
-        fs::remove_dir_all(scratch)?;
-    }
+    files::remove_directory(scratch)?;
     let own = scratch.join("apt");
     fs::create_dir_all(own.join("lists/partial"))?;
     fs::create_dir_all(own.join("parts"))?;

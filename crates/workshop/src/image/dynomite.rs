@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -13,7 +12,7 @@ use super::static_build::BuildDirectories;
 use super::tree::{LayerEntry, Tree};
 use super::{EARLIER, ImageRecord, OTHER_ENGINE, OURS, elf, store, unchanged};
 use crate::stage::Stage;
-use crate::{process, workspace};
+use crate::{files, process, workspace};
 
 /// Package and binary of each program in the image.
 pub const BINARIES: [(&str, &str); 3] = [
@@ -64,15 +63,12 @@ fn with_programs(directories: &BuildDirectories, binaries: &[(&str, &str)]) -> R
 }
 
 fn add_certificates(tree: &mut Tree) -> Result<()> {
-    let Ok(entries) = fs::read_dir(PUBLIC_AUTHORITIES) else {
+    let authorities = Path::new(PUBLIC_AUTHORITIES);
+    if !authorities.is_dir() {
         return Ok(());
-    };
-    let mut files = entries
-        .map(|entry| Ok(entry?.path()))
-        .collect::<Result<Vec<_>>>()?;
-    files.sort();
+    }
     let mut bundle = String::new();
-    for file in files {
+    for file in files::list(authorities)? {
         bundle += fs::read_to_string(file)?.trim_end();
         bundle.push('\n');
     }
@@ -130,8 +126,7 @@ fn quick(source: &Path, name: &str, stage: &Stage) -> Result<Tree> {
     let scratch = workspace::target().join("images").join(name);
     fs::create_dir_all(&scratch)?;
     let linker = scratch.join("rustc-static");
-    fs::write(&linker, STATIC_PROGRAMS)?;
-    fs::set_permissions(&linker, fs::Permissions::from_mode(0o755))?;
+    files::write_script(&linker, STATIC_PROGRAMS)?;
     let mut command = process::cargo();
     command
         .current_dir(source)

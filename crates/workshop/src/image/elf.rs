@@ -1,13 +1,12 @@
 //! What a binary says of itself: its loader, its libraries, and the crates it was built from.
 
-use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result, bail, ensure};
 
 use super::tree::Tree;
-use crate::process;
+use crate::{files, process};
 
 /// Program header type of the loader's name; only dynamic programs have one.
 const PT_INTERP: u32 = 3;
@@ -71,7 +70,7 @@ fn number(content: &[u8], offset: usize, width: usize) -> Result<usize> {
 
 /// Fails unless `path` runs in an empty image.
 pub fn ensure_static(path: &Path) -> Result<()> {
-    let content = fs::read(path).with_context(|| format!("reading {}", path.display()))?;
+    let content = files::read(path)?;
     match interpreter(&content).with_context(|| path.display().to_string())? {
         None => Ok(()),
         Some(loader) => bail!(
@@ -84,7 +83,7 @@ pub fn ensure_static(path: &Path) -> Result<()> {
 /// Adds the libraries and the loader of the host's `binary` to `tree`, at the paths the loader
 /// found them at.
 pub fn add_libraries(tree: &mut Tree, binary: &Path) -> Result<()> {
-    let content = fs::read(binary).with_context(|| format!("reading {}", binary.display()))?;
+    let content = files::read(binary)?;
     let Some(loader) = interpreter(&content)? else {
         return Ok(());
     };
@@ -112,6 +111,8 @@ pub fn libraries(listing: &str) -> Result<Vec<PathBuf>> {
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::*;
 
     #[test]

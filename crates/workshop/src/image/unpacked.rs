@@ -2,7 +2,6 @@
 
 use std::fs;
 use std::io::Read;
-use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
@@ -10,6 +9,7 @@ use flate2::read::GzDecoder;
 use serde_json::Value;
 
 use super::elf;
+use crate::files;
 
 /// The client's file name, next to each server.
 pub(crate) const CLIENT: &str = "redis-cli";
@@ -21,9 +21,7 @@ pub(super) fn program(archive: &Path, server: &str, directory: &Path) -> Result<
     if program.is_file() {
         return Ok(program);
     }
-    if directory.exists() {
-        fs::remove_dir_all(directory)?;
-    }
+    files::remove_directory(directory)?;
     tar::Archive::new(GzDecoder::new(&*layer(archive)?)).unpack(directory)?;
     let binaries = directory.join("usr/local/bin");
     wrap(&binaries.join(CLIENT), directory, &directory.join(CLIENT))?;
@@ -44,8 +42,7 @@ pub(crate) fn wrap(binary: &Path, directory: &Path, script: &Path) -> Result<()>
         binary.display()
     );
     let partial = directory.join("partial");
-    fs::write(&partial, text)?;
-    fs::set_permissions(&partial, fs::Permissions::from_mode(0o755))?;
+    files::write_script(&partial, &text)?;
     fs::rename(&partial, script)?;
     Ok(())
 }

@@ -2,7 +2,6 @@
 
 use std::fmt::Write as _;
 use std::fs;
-use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, ensure};
@@ -11,7 +10,7 @@ use serde::de::DeserializeOwned;
 
 use super::{load, median, replace_section};
 use crate::stage::{Stage, Stages};
-use crate::{image, process, workspace};
+use crate::{files, image, process, workspace};
 
 /// Selects the test with the measurement.
 const TEST: [&str; 7] = [
@@ -107,11 +106,10 @@ fn build_earlier(commit: &str, stage: &Stage) -> Result<PathBuf> {
 /// runs the server with that image's libraries.
 pub(super) fn benchmark_beside(store: &Path) -> Result<PathBuf> {
     const SERVER: &str = "/redis-server'";
-    let text = fs::read_to_string(store).with_context(|| store.display().to_string())?;
+    let text = files::read_text(store)?;
     ensure!(text.contains(SERVER), "{} is not Redis", store.display());
     let script = store.with_file_name("redis-benchmark");
-    fs::write(&script, text.replace(SERVER, "/redis-benchmark'"))?;
-    fs::set_permissions(&script, fs::Permissions::from_mode(0o755))?;
+    files::write_script(&script, &text.replace(SERVER, "/redis-benchmark'"))?;
     Ok(script)
 }
 

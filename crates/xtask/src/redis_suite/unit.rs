@@ -10,6 +10,7 @@ use anyhow::Result;
 use super::outcomes::UnitOutcomes;
 use super::servers::{Running, Servers};
 use super::{Pass, Setup};
+use crate::files;
 
 /// Ends a unit that hangs where the driver's own, shorter limits do not reach.
 const SILENCE_LIMIT: Duration = Duration::from_mins(6);
@@ -23,10 +24,7 @@ fn directory(pass: &Pass, unit: &str) -> PathBuf {
 /// Runs a unit and leaves its log.
 pub(super) fn run(setup: &Setup, pass: &Pass, unit: &str) -> Result<()> {
     let directory = directory(pass, unit);
-    if directory.exists() {
-        fs::remove_dir_all(&directory)?;
-    }
-    fs::create_dir_all(&directory)?;
+    files::empty_directory(&directory)?;
     let servers = Servers::start(setup, pass.nodes, &directory)?;
     let stores = servers.stores_behind.iter();
     let stores: Vec<String> = stores

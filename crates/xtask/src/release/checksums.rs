@@ -5,6 +5,7 @@ use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
 
+use crate::files;
 use crate::image::sha256_digits;
 
 /// The list's name.
@@ -34,7 +35,5 @@ pub(super) fn verify(directory: &Path) -> Result<()> {
 }
 
 fn digest(directory: &Path, name: &str) -> Result<String> {
-    let path = directory.join(name);
-    let content = fs::read(&path).with_context(|| format!("reading {}", path.display()))?;
-    Ok(sha256_digits(&content))
+    Ok(sha256_digits(&files::read(&directory.join(name))?))
 }

@@ -144,14 +144,6 @@ fn push(directory: &Path, key: &signature::SigningKey, stage: &Stage) -> Result<
     key.sign_image(image, stage)
 }
 
-/// Creates `directory`, without what an earlier run left there.
-fn empty_directory(directory: &Path) -> Result<()> {
-    if directory.exists() {
-        fs::remove_dir_all(directory)?;
-    }
-    fs::create_dir_all(directory).with_context(|| format!("creating {}", directory.display()))
-}
-
 fn unpack(archive: &Path, into: &Path) -> Result<()> {
     let mut tar = Command::new("tar");
     tar.args(["--extract", "--no-same-owner", "--file"])

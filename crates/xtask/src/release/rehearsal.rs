@@ -9,7 +9,8 @@ use serde_json::Value;
 
 use super::build::ReleaseRecipe;
 use super::signature::{self, ExpectedSigner, SigningKey};
-use super::{NAME, VERSION, assemble, checksums, empty_directory};
+use super::{NAME, VERSION, assemble, checksums};
+use crate::files::empty_directory;
 use crate::stage::{Stage, Stages};
 use crate::{cluster, image, process, workspace};
 

@@ -1,21 +1,18 @@
 //! GitHub's workflows, checked without GitHub.
 
-use std::fs;
 use std::process::Command;
 
 use anyhow::Result;
 use workshop::prebuilt::{ACTIONLINT, ZIZMOR};
 
 use crate::stage::Stage;
-use crate::{process, workspace};
+use crate::{files, process, workspace};
 
 const DIRECTORY: &str = ".github/workflows";
 
 /// Fails on wrong syntax or inputs, and on wide permissions, unpinned actions or injectable text.
 pub(crate) fn check(stage: &Stage) -> Result<()> {
-    let files = fs::read_dir(workspace::root().join(DIRECTORY))?
-        .map(|entry| Ok(entry?.path()))
-        .collect::<Result<Vec<_>>>()?;
+    let files = files::list(&workspace::root().join(DIRECTORY))?;
     let mut actionlint = Command::new(ACTIONLINT.fetch(stage)?.join("actionlint"));
     process::run(actionlint.args(&files), stage)?;
     let mut zizmor = Command::new(ZIZMOR.fetch(stage)?.join("zizmor"));
@@ -24,6 +21,8 @@ pub(crate) fn check(stage: &Stage) -> Result<()> {
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use clap::Parser as _;
 
     use super::*;
