@@ -2,7 +2,6 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
 use anyhow::{Context, Result};
 
@@ -39,22 +38,8 @@ fn digest(sources: &Path) -> Result<String> {
 }
 
 fn build(sources: &Path, program: &Path, stage: &Stage) -> Result<()> {
-    let compiler = match process::find("go") {
-        Some(compiler) => compiler,
-        None => prebuilt::GO
-            .fetch(stage)
-            .context("Go is needed to build tests/checker: install it from https://go.dev/dl")?
-            .join("go"),
-    };
-    let go = || {
-        let mut command = Command::new(&compiler);
-        command
-            .current_dir(sources)
-            .env("CGO_ENABLED", "0")
-            .env("GOFLAGS", "-buildvcs=false")
-            .env("GOWORK", "off");
-        command
-    };
+    let compiler = prebuilt::go_compiler(sources, stage)?;
+    let go = || process::go(&compiler, sources);
     process::run(go().args(["test", "-vet=off", "."]), stage)?;
     // An interrupted build must leave nothing that looks whole.
     let partial = program.with_extension("partial");

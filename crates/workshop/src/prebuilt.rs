@@ -164,6 +164,21 @@ pub fn run_here() -> bool {
     cfg!(all(target_os = "linux", target_arch = "x86_64"))
 }
 
+/// The installed Go compiler, or else a downloaded compiler, for the module in `sources`.
+pub(crate) fn go_compiler(sources: &Path, stage: &Stage) -> Result<PathBuf> {
+    if let Some(installed) = process::find("go") {
+        return Ok(installed);
+    }
+    let programs = GO.fetch(stage).with_context(|| {
+        let module = sources.join("go.mod");
+        format!(
+            "Go is needed: install the version that {} names from https://go.dev/dl",
+            module.display()
+        )
+    })?;
+    Ok(programs.join("go"))
+}
+
 impl PackageSet {
     /// The version of all programs in it.
     pub fn version(&self) -> &'static str {

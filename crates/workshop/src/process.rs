@@ -2,9 +2,10 @@
 //! only on failure.
 
 use std::ffi::OsStr;
+use std::fs::File;
 use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::{Child, Command, Stdio};
 
 use anyhow::{Context, Result, bail};
 
@@ -101,6 +102,61 @@ pub fn read(command: &mut Command) -> Result<String> {
     Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
+/// Whether a short `command` exits with zero. Its output is discarded.
+pub fn succeeds(command: &mut Command) -> Result<bool> {
+    let said = describe(command);
+    let silent = command
+        .stdin(Stdio::null())
+        .stdout(Stdio::null())
+        .stderr(Stdio::null());
+    let status = silent
+        .status()
+        .with_context(|| format!("starting `{said}`"))?;
+    Ok(status.success())
+}
+
+/// A program that runs until it exits or this value is dropped.
+pub struct BackgroundProcess(Child);
+
+impl BackgroundProcess {
+    /// Starts `command` with both outputs in the file `log`.
+    pub fn start(command: &mut Command, log: &Path) -> Result<Self> {
+        let log = File::create(log)?;
+        command.stdin(Stdio::null());
+        let child = command.stdout(log.try_clone()?).stderr(log).spawn();
+        let program = command.get_program().display();
+        Ok(Self(child.with_context(|| format!("starting {program}"))?))
+    }
+
+    /// Whether the program has exited.
+    pub fn has_ended(&mut self) -> Result<bool> {
+        Ok(self.0.try_wait()?.is_some())
+    }
+
+    /// Kills the program unless it has exited, and waits for its end.
+    pub fn kill(&mut self) {
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
+}
+
+impl Drop for BackgroundProcess {
+    fn drop(&mut self) {
+        self.kill();
+    }
+}
+
+/// A `go` command in `directory`, with the variables pinned that affect the result of a build.
+pub fn go(compiler: &Path, directory: &Path) -> Command {
+    let mut command = Command::new(compiler);
+    command
+        .current_dir(directory)
+        .env("CGO_ENABLED", "0")
+        .env("GOFLAGS", "-buildvcs=false")
+        .env("GOWORK", "off");
+    command
+}
+
 /// The cargo that started this program, else the one on the path.
 pub fn cargo() -> Command {
     let mut command = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
@@ -123,11 +179,7 @@ pub fn find(name: &str) -> Option<PathBuf> {
     std::env::split_paths(&path)
         .chain(["/usr/sbin", "/sbin"].map(PathBuf::from))
         .map(|directory| directory.join(name))
-        .find(|candidate| is_file(candidate))
-}
-
-fn is_file(path: &Path) -> bool {
-    std::fs::metadata(path).is_ok_and(|metadata| metadata.is_file())
+        .find(|candidate| candidate.is_file())
 }
 
 /// The command line as a person would type it.

@@ -1,10 +1,10 @@
 //! The distribution's programs that other modules call, installed where that is possible.
 
-use std::process::{Command, Stdio};
+use std::process::Command;
 
 use anyhow::{Context, Result, bail};
 
-use crate::process::find;
+use crate::process::{self, find};
 use crate::stage::Stage;
 
 /// A program, the Debian package that has it, and what it is for.
@@ -89,20 +89,9 @@ pub fn install(needs: &[NeededProgram], stage: &Stage) -> Result<()> {
 }
 
 fn apt<'a>(arguments: impl Iterator<Item = &'a &'a str>) -> Result<()> {
-    let output = Command::new("apt-get")
-        .arg("-q")
-        .args(arguments)
-        .env("DEBIAN_FRONTEND", "noninteractive")
-        .stdin(Stdio::null())
-        .output()
-        .context("starting apt-get")?;
-    if output.status.success() {
-        return Ok(());
-    }
-    bail!(
-        "apt-get: {}",
-        String::from_utf8_lossy(&output.stderr).trim()
-    )
+    let mut apt = Command::new("apt-get");
+    apt.env("DEBIAN_FRONTEND", "noninteractive");
+    process::read(apt.arg("-q").args(arguments)).map(drop)
 }
 
 #[cfg(test)]

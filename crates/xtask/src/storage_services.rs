@@ -5,12 +5,13 @@ use std::fmt;
 use std::fs;
 use std::net::{Ipv4Addr, TcpListener, TcpStream};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Error, Result, bail};
 
+use crate::process::BackgroundProcess;
 use crate::stage::{Stage, Stages};
 use crate::{files, image, process, workspace};
 
@@ -29,7 +30,7 @@ pub(crate) const SECRET_KEY: &str = "canary-secret-of-services";
 
 /// A service that runs; it ends when this is dropped.
 pub(crate) struct Service {
-    child: Child,
+    process: BackgroundProcess,
     directory: PathBuf,
     /// Environment variables for the tests.
     pub(crate) environment: Vec<(&'static str, String)>,
@@ -37,9 +38,7 @@ pub(crate) struct Service {
 
 impl Drop for Service {
     fn drop(&mut self) {
-        // The process may have exited already.
-        let _ = self.child.kill();
-        let _ = self.child.wait();
+        self.process.kill();
         let _ = fs::remove_dir_all(&self.directory);
     }
 }
@@ -68,7 +67,7 @@ impl fmt::Display for Lacking {
 impl std::error::Error for Lacking {}
 
 /// Refuses when one of these tools is not on the search path.
-pub(crate) fn needs(tools: &[&'static str]) -> Result<()> {
+fn needs(tools: &[&'static str]) -> Result<()> {
     let lacking = tools.iter().find(|tool| process::find(tool).is_none());
     lacking.map_or(Ok(()), |tool| Err(Lacking(tool).into()))
 }
@@ -180,7 +179,6 @@ fn moto(stage: &Stage) -> Result<Service> {
     // Some of the packages are compiled for one version of Python.
     let python = process::read(Command::new("python3").arg("--version"))?;
     let digest = image::sha256_digits(format!("{MOTO}{python}").as_bytes());
-    let digest = digest.trim_start_matches("sha256:");
     let packages = workspace::cache().join(format!("tools/moto-{}", &digest[..16]));
     if !packages.join("moto/server.py").is_file() {
         fetch(
@@ -235,10 +233,7 @@ fn fake_gcs(stage: &Stage) -> Result<Service> {
         fetch(
             &programs,
             "the proxy of Go modules",
-            Command::new("go")
-                .env("CGO_ENABLED", "0")
-                .env("GOWORK", "off")
-                .env("GOFLAGS", "-buildvcs=false")
+            process::go(Path::new("go"), &workspace::root())
                 .env("GOBIN", partial(&programs))
                 .args(["install", "-trimpath", "-ldflags=-s -w"])
                 .arg(format!("github.com/fsouza/fake-gcs-server@v{FAKE_GCS}")),
@@ -264,13 +259,10 @@ fn fetch(to: &Path, from: &str, command: &mut Command, stage: &Stage) -> Result<
     files::empty_directory(&partial)?;
     stage.note(&format!("fetching into {}", to.display()));
     let fetched = process::run(command, stage);
-    fetched.with_context(|| download_failed(from))?;
+    fetched.with_context(|| {
+        format!("the download from {from} failed; check the connection and try again")
+    })?;
     fs::rename(&partial, to).with_context(|| format!("naming {}", to.display()))
-}
-
-/// The error message for a failed download from a registry.
-pub(crate) fn download_failed(from: &str) -> String {
-    format!("the download from {from} failed; check the connection and try again")
 }
 
 fn partial(to: &Path) -> PathBuf {
@@ -286,24 +278,16 @@ fn start(
     environment: Vec<(&'static str, String)>,
 ) -> Result<Service> {
     let log = directory.join("log");
-    let out = fs::File::create(&log)?;
-    let child = command
-        .current_dir(&directory)
-        .stdin(Stdio::null())
-        .stdout(out.try_clone()?)
-        .stderr(out)
-        .spawn()
-        .with_context(|| format!("starting {}", command.get_program().display()))?;
+    let process = BackgroundProcess::start(command.current_dir(&directory), &log)?;
     let mut service = Service {
-        child,
+        process,
         directory,
         environment,
     };
     let begin = Instant::now();
     for port in ports {
         while TcpStream::connect((Ipv4Addr::LOCALHOST, *port)).is_err() {
-            let ended = service.child.try_wait()?;
-            if ended.is_some() || begin.elapsed() > STARTS_WITHIN {
+            if service.process.has_ended()? || begin.elapsed() > STARTS_WITHIN {
                 let said = fs::read_to_string(&log).unwrap_or_default();
                 let last: Vec<&str> = said.lines().rev().take(5).collect();
                 bail!("the service does not listen: {}", last.join(" / "));

@@ -25,32 +25,20 @@ pub(super) fn find(options: &ClusterOptions, stages: &mut Stages) -> Result<Runn
         view.arg("--context").arg(context);
         name = context.replace(|c: char| !c.is_ascii_alphanumeric(), "-");
     }
-    let output = view.output().context("starting kubectl")?;
-    ensure!(
-        output.status.success(),
-        "kubectl: {}",
-        String::from_utf8_lossy(&output.stderr).trim()
-    );
+    let text = process::read(&mut view)?;
     // One file with only this context: nothing after this can reach another cluster by mistake.
     let directory = workspace::cache().join("existing");
     fs::create_dir_all(&directory)?;
     let kubeconfig = directory.join(format!("{name}.kubeconfig"));
-    fs::write(&kubeconfig, output.stdout)?;
+    fs::write(&kubeconfig, text)?;
     fs::set_permissions(&kubeconfig, fs::Permissions::from_mode(0o600))?;
     let cluster = RunningCluster {
         kubeconfig,
         kubectl,
         origin: ClusterOrigin::Named,
     };
-    let answer = cluster
-        .kubectl()
-        .args(["version", "--request-timeout=10s"])
-        .output()?;
-    ensure!(
-        answer.status.success(),
-        "the named cluster does not answer: {}",
-        String::from_utf8_lossy(&answer.stderr).trim()
-    );
+    process::read(cluster.kubectl().args(["version", "--request-timeout=10s"]))
+        .context("the named cluster does not answer")?;
     Ok(cluster)
 }
 

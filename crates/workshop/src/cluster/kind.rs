@@ -2,23 +2,18 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::Command;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 
 use crate::stage::Stages;
 use crate::{process, workspace};
 
 /// Whether kind is installed and a Docker engine answers.
 pub(super) fn usable() -> bool {
+    let version = ["info", "--format", "{{.ServerVersion}}"];
     process::find("kind").is_some()
-        && Command::new("docker")
-            .args(["info", "--format", "{{.ServerVersion}}"])
-            .stdin(Stdio::null())
-            .stdout(Stdio::null())
-            .stderr(Stdio::null())
-            .status()
-            .is_ok_and(|status| status.success())
+        && process::succeeds(Command::new("docker").args(version)).unwrap_or(false)
 }
 
 /// Creates the cluster unless it exists, and returns whether anything was done.
@@ -29,12 +24,8 @@ pub(super) fn up(name: &str, stages: &mut Stages) -> Result<bool> {
     }
     if exists(name)? {
         // Another checkout may have created the cluster, so fetch its kubeconfig.
-        let output = kind(&["get", "kubeconfig", "--name", name]).output()?;
-        ensure!(
-            output.status.success(),
-            "kind does not give the kubeconfig of {name}"
-        );
-        fs::write(&file, output.stdout)?;
+        let text = process::read(&mut kind(&["get", "kubeconfig", "--name", name]))?;
+        fs::write(&file, text)?;
         return Ok(false);
     }
     let configuration = workspace::root().join("kind-config.yaml");
@@ -46,7 +37,7 @@ pub(super) fn up(name: &str, stages: &mut Stages) -> Result<bool> {
             .arg(configuration)
             .arg("--kubeconfig")
             .arg(&file);
-        succeed(command)
+        process::read(&mut command).map(drop)
     })?;
     Ok(true)
 }
@@ -55,7 +46,7 @@ pub(super) fn up(name: &str, stages: &mut Stages) -> Result<bool> {
 pub(super) fn down(name: &str) -> Result<bool> {
     let found = exists(name)?;
     if found {
-        succeed(kind(&["delete", "cluster", "--name", name]))?;
+        process::read(&mut kind(&["delete", "cluster", "--name", name]))?;
     }
     let file = kubeconfig(name);
     if file.exists() {
@@ -70,12 +61,8 @@ pub(super) fn exists(name: &str) -> Result<bool> {
         usable(),
         "kind needs the program kind (https://kind.sigs.k8s.io) and a Docker engine that answers"
     );
-    let output = kind(&["get", "clusters"])
-        .output()
-        .context("starting kind")?;
-    Ok(String::from_utf8_lossy(&output.stdout)
-        .lines()
-        .any(|line| line == name))
+    let clusters = process::read(&mut kind(&["get", "clusters"]))?;
+    Ok(clusters.lines().any(|line| line == name))
 }
 
 /// Where the cluster's kubeconfig is kept; the user's own file is left alone.
@@ -86,23 +73,11 @@ pub(super) fn kubeconfig(name: &str) -> PathBuf {
 
 /// Gives all nodes the images of an archive.
 pub(super) fn load(name: &str, archive: &Path) -> Result<()> {
-    let mut command = kind(&["load", "image-archive", "--name", name]);
-    command.arg(archive);
-    succeed(command)
+    process::read(kind(&["load", "image-archive", "--name", name]).arg(archive)).map(drop)
 }
 
 fn kind(arguments: &[&str]) -> Command {
     let mut command = Command::new("kind");
-    command.args(arguments).stdin(Stdio::null());
+    command.args(arguments);
     command
-}
-
-fn succeed(mut command: Command) -> Result<()> {
-    let output = command.output().context("starting kind")?;
-    ensure!(
-        output.status.success(),
-        "kind: {}",
-        String::from_utf8_lossy(&output.stderr).trim()
-    );
-    Ok(())
 }

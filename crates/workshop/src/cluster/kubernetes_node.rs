@@ -217,13 +217,7 @@ fn disconnect(node: Node) -> Result<()> {
 }
 
 fn has_cable(node: Node) -> Result<bool> {
-    Ok(Command::new("ip")
-        .args(["link", "show", &node.cable()])
-        .stdout(Stdio::null())
-        .stderr(Stdio::null())
-        .status()
-        .context("starting ip")?
-        .success())
+    process::succeeds(Command::new("ip").args(["link", "show", &node.cable()]))
 }
 
 /// Makes the node's network: a namespace, a cable to the bridge, routes to everyone's pods.
@@ -291,16 +285,7 @@ fn batch(ip: &mut Command, commands: &str) -> Result<()> {
 fn wait_for_containerd(socket: &Path, check: impl Fn() -> Result<()>) -> Result<()> {
     let begun = Instant::now();
     loop {
-        let answers = socket.exists()
-            && Command::new("ctr")
-                .arg("--address")
-                .arg(socket)
-                .arg("version")
-                .stdout(Stdio::null())
-                .stderr(Stdio::null())
-                .status()?
-                .success();
-        if answers {
+        if socket.exists() && process::succeeds(ctr(socket).arg("version"))? {
             return Ok(());
         }
         check()?;
@@ -311,23 +296,16 @@ fn wait_for_containerd(socket: &Path, check: impl Fn() -> Result<()>) -> Result<
     }
 }
 
+fn ctr(socket: &Path) -> Command {
+    let mut command = Command::new("ctr");
+    command.arg("--address").arg(socket);
+    command
+}
+
 /// Gives a node the images of an archive.
 pub(super) fn import(socket: &Path, archive: &Path) -> Result<()> {
-    let output = Command::new("ctr")
-        .arg("--address")
-        .arg(socket)
-        .args(["--namespace", "k8s.io", "images", "import"])
-        .arg(archive)
-        .stdin(Stdio::null())
-        .output()
-        .context("starting ctr")?;
-    let printed = String::from_utf8_lossy(&output.stdout);
-    ensure!(
-        output.status.success(),
-        "importing {}: {}",
-        archive.display(),
-        String::from_utf8_lossy(&output.stderr).trim()
-    );
+    let import = ["--namespace", "k8s.io", "images", "import"];
+    let printed = process::read(ctr(socket).args(import).arg(archive))?;
     // ctr silently skips images of another platform.
     ensure!(
         !printed.trim().is_empty(),

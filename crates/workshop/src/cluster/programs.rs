@@ -269,11 +269,11 @@ fn ensure_built(module: &Module, stages: &mut Stages) -> Result<PathBuf> {
 
 /// Builds beside the destination first, so that an interrupted build leaves nothing that looks whole.
 fn build(module: &Module, flags: &[String], directory: &Path, stage: &Stage) -> Result<()> {
-    let toolchain = compiler(module, stage)?;
+    let toolchain = prebuilt::go_compiler(&sources(module), stage)?;
     let partial = directory.with_extension("partial");
     files::empty_directory(&partial)?;
     let total = count_packages(&toolchain, module)?;
-    let mut go = go(&toolchain, module);
+    let mut go = process::go(&toolchain, &sources(module));
     go.arg("build")
         .arg("-v")
         .args(flags)
@@ -311,7 +311,7 @@ fn build(module: &Module, flags: &[String], directory: &Path, stage: &Stage) -> 
 
 /// How many packages the program is made of: the length of the progress bar.
 fn count_packages(compiler: &Path, module: &Module) -> Result<u64> {
-    let output = go(compiler, module)
+    let output = process::go(compiler, &sources(module))
         .args(["list", "-deps", module.package])
         .stderr(Stdio::inherit())
         .output()
@@ -322,33 +322,6 @@ fn count_packages(compiler: &Path, module: &Module) -> Result<u64> {
         module.name
     );
     Ok(String::from_utf8_lossy(&output.stdout).lines().count() as u64)
-}
-
-/// The installed Go, else a downloaded Go.
-fn compiler(module: &Module, stage: &Stage) -> Result<PathBuf> {
-    if let Some(installed) = process::find("go") {
-        return Ok(installed);
-    }
-    let programs = prebuilt::GO.fetch(stage).with_context(|| {
-        format!(
-            "Go is needed to build {}: install the version that {} names from https://go.dev/dl",
-            module.name,
-            sources(module).join("go.mod").display()
-        )
-    })?;
-    Ok(programs.join("go"))
-}
-
-/// A `go` command in the module's folder, with the variables pinned that affect the
-/// result.
-fn go(compiler: &Path, module: &Module) -> Command {
-    let mut command = Command::new(compiler);
-    command
-        .current_dir(sources(module))
-        .env("CGO_ENABLED", "0")
-        .env("GOFLAGS", "-buildvcs=false")
-        .env("GOWORK", "off");
-    command
 }
 
 fn flags(module: &Module) -> Result<Vec<String>> {

@@ -6,7 +6,7 @@ use std::fs::{self, OpenOptions};
 use std::io::Write;
 use std::net::{Ipv4Addr, SocketAddrV4, TcpListener, TcpStream};
 use std::os::fd::AsFd;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, PoisonError};
@@ -24,6 +24,7 @@ use super::locations::{API_PORT, DNS_SERVICE, Layout, NODES, Node, fill};
 use super::programs::{KubernetesRelease, Programs};
 use super::supervisor::Supervisor;
 use super::{control_plane, policies, system_images};
+use crate::process;
 
 const ADDONS: &str = include_str!("../../../../tests/cluster/config/addons.yaml");
 
@@ -417,16 +418,8 @@ fn create_addons(host: &Host) -> Result<()> {
             ("dns", &DNS_SERVICE.to_string()),
         ],
     )?;
-    let path: PathBuf = host.layout.state().join("addons.yaml");
+    let path = host.layout.state().join("addons.yaml");
     fs::write(&path, manifest)?;
-    let output = kubectl(host)
-        .args(["create", "--validate=false", "--filename"])
-        .arg(&path)
-        .output()?;
-    ensure!(
-        output.status.success(),
-        "creating the addons: {}",
-        String::from_utf8_lossy(&output.stderr).trim()
-    );
-    Ok(())
+    let create = ["create", "--validate=false", "--filename"];
+    process::read(kubectl(host).args(create).arg(&path)).map(drop)
 }

@@ -1,53 +1,30 @@
 //! A bare store, or a ring of one rack, as processes on loopback.
 
-use std::fs::{self, File};
+use std::fs;
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::ops::Range;
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 
 use super::Setup;
+use crate::process::BackgroundProcess;
 
 const START_LIMIT: Duration = Duration::from_secs(30);
 
 /// Below the ports of outgoing connections, and below those that the suite takes for itself.
 const PORTS: Range<u16> = 12_000..20_000;
 
-/// A process that is killed when this value is dropped.
-pub(super) struct Running(Child);
-
-impl Running {
-    pub(super) fn start(command: &mut Command, log: &Path) -> Result<Self> {
-        let log = File::create(log)?;
-        command.stdin(Stdio::null());
-        let child = command.stdout(log.try_clone()?).stderr(log).spawn();
-        let program = command.get_program().display();
-        Ok(Self(child.with_context(|| format!("starting {program}"))?))
-    }
-
-    pub(super) fn has_ended(&mut self) -> Result<bool> {
-        Ok(self.0.try_wait()?.is_some())
-    }
-}
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
-
 pub(super) struct Servers {
     /// Where the suite connects.
     pub(super) entry: SocketAddr,
     /// The stores of a ring; empty for a bare store.
     pub(super) stores_behind: Vec<SocketAddr>,
-    _processes: Vec<Running>,
+    _processes: Vec<BackgroundProcess>,
 }
 
 struct NodeAddresses {
@@ -88,7 +65,10 @@ impl Servers {
             fs::write(&file, engine_settings(&ring, node))?;
             let mut command = Command::new(&setup.engine);
             command.arg("-c").arg(&file);
-            processes.push(Running::start(&mut command, &file.with_extension("log"))?);
+            processes.push(BackgroundProcess::start(
+                &mut command,
+                &file.with_extension("log"),
+            )?);
         }
         for node in &ring {
             wait_until_it_serves(node.clients, &mut processes, directory)?;
@@ -116,7 +96,7 @@ fn free_address() -> Result<SocketAddr> {
     free.with_context(|| format!("no port of {PORTS:?} is free"))
 }
 
-fn start_store(setup: &Setup, address: SocketAddr, directory: &Path) -> Result<Running> {
+fn start_store(setup: &Setup, address: SocketAddr, directory: &Path) -> Result<BackgroundProcess> {
     let port = address.port().to_string();
     let mut command = Command::new(&setup.store);
     // Redis' own CI starts its external server with these settings.
@@ -125,7 +105,7 @@ fn start_store(setup: &Setup, address: SocketAddr, directory: &Path) -> Result<R
         .args(["--bind", "127.0.0.1", "--port", &port, "--save", ""])
         .args(["--enable-protected-configs", "yes"])
         .args(["--enable-debug-command", "yes"]);
-    Running::start(&mut command, &directory.join(format!("store-{port}.log")))
+    BackgroundProcess::start(&mut command, &directory.join(format!("store-{port}.log")))
 }
 
 fn engine_settings(ring: &[NodeAddresses], node: usize) -> String {
@@ -149,7 +129,11 @@ fn engine_settings(ring: &[NodeAddresses], node: usize) -> String {
 }
 
 /// `DBSIZE` succeeds only when a node reaches every store of its ring.
-fn wait_until_it_serves(server: SocketAddr, processes: &mut [Running], logs: &Path) -> Result<()> {
+fn wait_until_it_serves(
+    server: SocketAddr,
+    processes: &mut [BackgroundProcess],
+    logs: &Path,
+) -> Result<()> {
     let is_empty = || -> std::io::Result<bool> {
         let mut stream = TcpStream::connect(server)?;
         stream.set_read_timeout(Some(START_LIMIT))?;

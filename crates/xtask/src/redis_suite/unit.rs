@@ -8,9 +8,10 @@ use std::time::{Duration, Instant};
 use anyhow::Result;
 
 use super::outcomes::UnitOutcomes;
-use super::servers::{Running, Servers};
+use super::servers::Servers;
 use super::{Pass, Setup};
 use crate::files;
+use crate::process::BackgroundProcess;
 
 /// Ends a unit that hangs where the driver's own, shorter limits do not reach.
 const SILENCE_LIMIT: Duration = Duration::from_mins(6);
@@ -38,7 +39,7 @@ pub(super) fn run(setup: &Setup, pass: &Pass, unit: &str) -> Result<()> {
         .args(["--host", &servers.entry.ip().to_string()])
         .args(["--port", &servers.entry.port().to_string()])
         .args(["--singledb", "--durable", "--tags", &pass.tags]);
-    let mut driver = Running::start(&mut command, &directory.join(LOG))?;
+    let mut driver = BackgroundProcess::start(&mut command, &directory.join(LOG))?;
     let log = File::open(directory.join(LOG))?;
     let (mut length, mut grown) = (0, Instant::now());
     while !driver.has_ended()? && grown.elapsed() < SILENCE_LIMIT {
