@@ -30,7 +30,7 @@ use crate::stage::Stages;
 use control::Request;
 pub use control::{ComponentAction, NodeAction, PolicyEnforcement};
 use locations::{Layout, NODES, Node};
-pub use programs::KubernetesRelease;
+pub use programs::{KubernetesRelease, helm};
 
 /// Selects a cluster.
 #[derive(Args, Clone, Debug)]
@@ -357,11 +357,6 @@ pub fn load(cluster: &RunningCluster, archives: &[PathBuf], stages: &mut Stages)
         })?;
     }
     Ok(())
-}
-
-/// A real helm, fetched on first use.
-pub fn helm(stages: &mut Stages) -> Result<PathBuf> {
-    programs::helm(stages)
 }
 
 impl RunningCluster {

@@ -83,7 +83,7 @@ pub(crate) fn run(command: &Command) -> Result<()> {
             rings,
             cluster,
         } => {
-            if !rings.are_alone() {
+            if !rings.only_rings {
                 operator(*mebibytes, *rounds, cluster)?;
             }
             let Some(table) = rings::run(rings, cluster)? else {

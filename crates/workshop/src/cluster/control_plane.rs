@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::net::{IpAddr, Ipv4Addr};
+use std::path::PathBuf;
 
 use anyhow::Result;
 
@@ -110,81 +111,63 @@ pub(super) fn api(layout: &Layout, programs: &Programs) -> Result<[Component; 2]
     fs::write(&policy, AUDIT_POLICY)?;
     let pki = layout.pki().display().to_string();
     let state = layout.state().display().to_string();
-    let etcd = Component {
-        name: "etcd".to_owned(),
-        program: programs.etcd.clone(),
-        arguments: arguments(&[
-            ("data-dir", &format!("{state}/etcd")),
-            // The data would not outlive a crash of the machine anyway.
-            ("unsafe-no-fsync", "true"),
-            ("listen-client-urls", "http://127.0.0.1:2379"),
-            ("advertise-client-urls", "http://127.0.0.1:2379"),
-            ("listen-peer-urls", "http://127.0.0.1:2380"),
-            ("log-level", "warn"),
-        ]),
-        network: None,
-        own_directory: None,
-        group: group(layout),
-    };
-    let server = Component {
-        name: API_SERVER.to_owned(),
-        program: programs.kubernetes(API_SERVER),
-        arguments: arguments(&[
-            ("etcd-servers", "http://127.0.0.1:2379"),
-            ("advertise-address", &CONTROL_PLANE.to_string()),
-            ("secure-port", &API_PORT.to_string()),
-            ("tls-cert-file", &format!("{pki}/{API_SERVER}.crt")),
-            ("tls-private-key-file", &format!("{pki}/{API_SERVER}.key")),
-            ("client-ca-file", &format!("{pki}/ca.crt")),
-            ("service-account-key-file", &format!("{pki}/tokens.pub")),
-            (
-                "service-account-signing-key-file",
-                &format!("{pki}/tokens.key"),
-            ),
-            (
-                "service-account-issuer",
-                "https://kubernetes.default.svc.cluster.local",
-            ),
-            ("service-cluster-ip-range", SERVICES),
-            ("authorization-mode", "Node,RBAC"),
-            ("enable-admission-plugins", "NodeRestriction"),
-            ("kubelet-client-certificate", &format!("{pki}/admin.crt")),
-            ("kubelet-client-key", &format!("{pki}/admin.key")),
-            ("kubelet-certificate-authority", &format!("{pki}/ca.crt")),
-            // A node's name resolves nowhere; without this logs and exec fail.
-            ("kubelet-preferred-address-types", "InternalIP"),
-            ("allow-privileged", "true"),
-            ("profiling", "false"),
-            ("audit-policy-file", &policy.display().to_string()),
-            ("audit-log-path", &layout.audit().display().to_string()),
-            ("audit-log-maxsize", "200"),
-            ("audit-log-maxbackup", "1"),
-        ]),
-        network: None,
-        own_directory: None,
-        group: group(layout),
-    };
-    Ok([etcd, server])
+    let etcd = arguments(&[
+        ("data-dir", &format!("{state}/etcd")),
+        // The data would not outlive a crash of the machine anyway.
+        ("unsafe-no-fsync", "true"),
+        ("listen-client-urls", "http://127.0.0.1:2379"),
+        ("advertise-client-urls", "http://127.0.0.1:2379"),
+        ("listen-peer-urls", "http://127.0.0.1:2380"),
+        ("log-level", "warn"),
+    ]);
+    let server = arguments(&[
+        ("etcd-servers", "http://127.0.0.1:2379"),
+        ("advertise-address", &CONTROL_PLANE.to_string()),
+        ("secure-port", &API_PORT.to_string()),
+        ("tls-cert-file", &format!("{pki}/{API_SERVER}.crt")),
+        ("tls-private-key-file", &format!("{pki}/{API_SERVER}.key")),
+        ("client-ca-file", &format!("{pki}/ca.crt")),
+        ("service-account-key-file", &format!("{pki}/tokens.pub")),
+        (
+            "service-account-signing-key-file",
+            &format!("{pki}/tokens.key"),
+        ),
+        (
+            "service-account-issuer",
+            "https://kubernetes.default.svc.cluster.local",
+        ),
+        ("service-cluster-ip-range", SERVICES),
+        ("authorization-mode", "Node,RBAC"),
+        ("enable-admission-plugins", "NodeRestriction"),
+        ("kubelet-client-certificate", &format!("{pki}/admin.crt")),
+        ("kubelet-client-key", &format!("{pki}/admin.key")),
+        ("kubelet-certificate-authority", &format!("{pki}/ca.crt")),
+        // A node's name resolves nowhere; without this logs and exec fail.
+        ("kubelet-preferred-address-types", "InternalIP"),
+        ("allow-privileged", "true"),
+        ("profiling", "false"),
+        ("audit-policy-file", &policy.display().to_string()),
+        ("audit-log-path", &layout.audit().display().to_string()),
+        ("audit-log-maxsize", "200"),
+        ("audit-log-maxbackup", "1"),
+    ]);
+    Ok([
+        component(layout, "etcd", programs.etcd.clone(), etcd),
+        component(layout, API_SERVER, programs.kubernetes(API_SERVER), server),
+    ])
 }
 
 /// The controller manager and the scheduler.
 pub(super) fn controllers(layout: &Layout, programs: &Programs) -> Vec<Component> {
     let pki = layout.pki().display().to_string();
-    let component = |name: &str, more: &[(&str, &str)]| {
+    let controller = |name: &str, more: &[(&str, &str)]| {
         let kubeconfig = format!("{pki}/{name}.kubeconfig");
         let mut all = vec![("kubeconfig", kubeconfig.as_str())];
         all.extend(more);
-        Component {
-            name: name.to_owned(),
-            program: programs.kubernetes(name),
-            arguments: arguments(&all),
-            network: None,
-            own_directory: None,
-            group: group(layout),
-        }
+        component(layout, name, programs.kubernetes(name), arguments(&all))
     };
     vec![
-        component(
+        controller(
             "kube-controller-manager",
             &[
                 ("cluster-cidr", PODS),
@@ -205,7 +188,7 @@ pub(super) fn controllers(layout: &Layout, programs: &Programs) -> Vec<Component
                 ("profiling", "false"),
             ],
         ),
-        component(
+        controller(
             "kube-scheduler",
             &[("leader-elect", "false"), ("profiling", "false")],
         ),
@@ -214,15 +197,20 @@ pub(super) fn controllers(layout: &Layout, programs: &Programs) -> Vec<Component
 
 /// The volume provisioner: a subcommand of this program.
 pub(super) fn volumes(layout: &Layout) -> Result<Component> {
-    let arguments = ["cluster", "--name", layout.name(), "volumes"];
-    Ok(Component {
-        name: VOLUMES.to_owned(),
-        program: workspace::this_program()?,
-        arguments: arguments.map(str::to_owned).to_vec(),
+    let arguments = ["cluster", "--name", layout.name(), "volumes"].map(str::to_owned);
+    let program = workspace::this_program()?;
+    Ok(component(layout, VOLUMES, program, arguments.into()))
+}
+
+fn component(layout: &Layout, name: &str, program: PathBuf, arguments: Vec<String>) -> Component {
+    Component {
+        name: name.to_owned(),
+        program,
+        arguments,
         network: None,
         own_directory: None,
         group: group(layout),
-    })
+    }
 }
 
 /// The control plane's control group. The nodes have separate groups.

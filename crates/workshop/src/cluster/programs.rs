@@ -5,7 +5,7 @@ use std::fs;
 use std::io::{BufRead, BufReader};
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 
 use anyhow::{Context, Result, bail, ensure};
 use clap::ValueEnum;
@@ -225,8 +225,8 @@ pub(super) fn kubectl(release: KubernetesRelease, stages: &mut Stages) -> Result
     Ok(programs.join("kubectl"))
 }
 
-/// A real helm.
-pub(super) fn helm(stages: &mut Stages) -> Result<PathBuf> {
+/// A real helm, fetched on first use.
+pub fn helm(stages: &mut Stages) -> Result<PathBuf> {
     let programs = match KubernetesRelease::default() {
         KubernetesRelease::Finished => prebuilt::HELM.ensure(stages)?,
         KubernetesRelease::Newest => ensure_built(&HELM, stages)?,

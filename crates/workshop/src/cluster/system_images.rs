@@ -1,7 +1,6 @@
 //! The two images that the embedded cluster needs for itself.
 
 use std::collections::BTreeMap;
-use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
@@ -17,24 +16,21 @@ pub(super) const PAUSE: &str = "localhost/dynomite-cluster-pause:2";
 /// The cluster's name server.
 pub(super) const COREDNS: &str = "localhost/dynomite-cluster-coredns:1";
 
-/// Packs the images that the cache lacks and returns the archives of all.
-pub(super) fn ensure(programs: &Programs, stages: &mut Stages) -> Result<Vec<PathBuf>> {
-    [
+/// Packs the images that the cache lacks.
+pub(super) fn ensure(programs: &Programs, stages: &mut Stages) -> Result<()> {
+    for (reference, program, arguments) in [
         // With `-P`, the program starts nothing and only reaps the pod's orphans.
         (PAUSE, &programs.pause, &["-P"][..]),
         (COREDNS, &programs.coredns, &[]),
-    ]
-    .into_iter()
-    .map(|(reference, program, arguments)| {
+    ] {
         let archive = archive(program)?;
         if !archive.is_file() {
             stages.run(&format!("pack {reference}"), |_| {
                 pack(reference, program, arguments, &archive)
             })?;
         }
-        Ok(archive)
-    })
-    .collect()
+    }
+    Ok(())
 }
 
 /// The archives of all images, packed before.

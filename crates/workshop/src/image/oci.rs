@@ -10,7 +10,7 @@ use flate2::{Compression, GzBuilder};
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
-use super::tree::{LayerEntry, Tree, append};
+use super::tree::{LayerEntry, Tree};
 
 /// The contents and configuration of an image.
 pub struct ImageSpec {
@@ -128,11 +128,7 @@ fn config(spec: &ImageSpec, diff_id: &str) -> Value {
 
 /// Writes beside `out` first: an interrupted build must not leave half an archive behind.
 fn save(files: &Tree, out: &Path) -> Result<()> {
-    let mut archive = tar::Builder::new(Vec::new());
-    for (path, entry) in files.entries() {
-        append(&mut archive, path, entry)?;
-    }
-    let bytes = archive.into_inner()?;
+    let bytes = files.to_tar()?;
     if let Some(directory) = out.parent() {
         fs::create_dir_all(directory)?;
     }

@@ -82,7 +82,7 @@ impl Tree {
 }
 
 /// Appends one entry with the fixed owner and time that make archives comparable.
-pub fn append(archive: &mut tar::Builder<Vec<u8>>, path: &str, entry: &LayerEntry) -> Result<()> {
+fn append(archive: &mut tar::Builder<Vec<u8>>, path: &str, entry: &LayerEntry) -> Result<()> {
     ensure!(!path.is_empty(), "an entry needs a name");
     let mut header = tar::Header::new_gnu();
     header.set_uid(0);

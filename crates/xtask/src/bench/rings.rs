@@ -9,7 +9,7 @@ use serde::Deserialize;
 
 use crate::cluster::{self, ComponentAction, RunningCluster};
 use crate::stage::{Stage, Stages};
-use crate::{process, suite, workspace};
+use crate::{image, process, suite, workspace};
 
 /// The namespace of the rings.
 const NAMESPACE: &str = "bench-rings";
@@ -41,17 +41,10 @@ pub(crate) struct Arguments {
     rings: usize,
     /// Measures only the rings, and no warm-up.
     #[arg(long)]
-    only_rings: bool,
+    pub(super) only_rings: bool,
     /// The operator's binary; by default the binary built for the image.
     #[arg(long, value_name = "PATH")]
     operator: Option<PathBuf>,
-}
-
-impl Arguments {
-    /// Whether warm-ups are left out.
-    pub(crate) fn are_alone(&self) -> bool {
-        self.only_rings
-    }
 }
 
 /// Measures serving rings and rings with unschedulable pods; returns the section of the page.
@@ -83,11 +76,8 @@ pub(crate) fn run(
 
 /// The operator's program as it is in the images.
 fn operator(stages: &mut Stages) -> Result<PathBuf> {
-    crate::image::build(&crate::image::Arguments::default(), stages)?;
-    let triple = format!("{}-unknown-linux-gnu", std::env::consts::ARCH);
-    Ok(workspace::target()
-        .join(triple)
-        .join("release/dynomite-operator"))
+    image::build(&image::Arguments::default(), stages)?;
+    Ok(image::BuildDirectories::of_checkout().binary("dynomite-operator"))
 }
 
 /// Creates the namespace and the definitions, and stops the components that would

@@ -54,7 +54,7 @@ pub(super) fn run(mebibytes: u64, rounds: usize, program: Option<&Path>) -> Resu
     let store = stores.first().context("no store can be had here")?;
     let program = match program {
         Some(program) => program.canonicalize()?,
-        None => stages.run("build", |stage| suite::release_test(PACKAGE, stage))?,
+        None => stages.run("build", |stage| suite::build_release_test(PACKAGE, stage))?,
     };
     let rclone = stages.run("rclone", |stage| {
         // Without it the comparison is with an upload by our own code, and the page says so.

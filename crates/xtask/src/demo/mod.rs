@@ -272,15 +272,14 @@ fn wait_until_ready(cluster: &RunningCluster, stage: &Stage) -> Result<Ring> {
 
 /// Writes through the first rack and reads everything through each of the others.
 fn exercise(cluster: &RunningCluster, ring: &Ring, keys: u32, stages: &mut Stages) -> Result<()> {
-    let mut get = cluster.kubectl();
-    get.args([
+    let get = [
         "--namespace",
         NAMESPACE,
         "get",
         "secret",
         &format!("{RING}-app"),
-    ]);
-    let password = process::read(get.args(["--output", PASSWORD]))?;
+    ];
+    let password = process::read(cluster.kubectl().args(get).args(["--output", PASSWORD]))?;
     let client = |rack: &str| -> Result<Client<'_>> {
         let node = ring
             .nodes

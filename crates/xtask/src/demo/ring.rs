@@ -33,19 +33,9 @@ pub(crate) struct Node {
 impl Ring {
     /// Reads the resource.
     pub(crate) fn read(cluster: &RunningCluster, namespace: &str, name: &str) -> Result<Self> {
-        let mut command = cluster.kubectl();
-        command.args([
-            "--namespace",
-            namespace,
-            "get",
-            "dyn",
-            name,
-            "--output",
-            "json",
-        ]);
-        Ok(Self::new(&serde_json::from_str(&process::read(
-            &mut command,
-        )?)?))
+        let get = ["--namespace", namespace, "get", "dyn", name];
+        let printed = process::read(cluster.kubectl().args(get).args(["--output", "json"]))?;
+        Ok(Self::new(&serde_json::from_str(&printed)?))
     }
 
     fn new(resource: &Value) -> Self {

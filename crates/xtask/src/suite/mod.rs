@@ -23,7 +23,7 @@ use crate::cluster::{self, ClusterOrigin, KubernetesRelease, RunningCluster};
 use crate::stage::{Stage, Stages, say};
 use crate::{demo, image, process, release, storage_services, tidy, workspace};
 use binaries::{Level, Program};
-pub(crate) use binaries::{build_program, build_release_test as release_test};
+pub(crate) use binaries::{build_program, build_release_test};
 pub(crate) use deny::check_advisories;
 use tally::Tally;
 
