@@ -33,7 +33,7 @@ use locations::{Layout, NODES, Node};
 pub use programs::{KubernetesRelease, helm};
 
 /// Selects a cluster.
-#[derive(Args, Clone, Debug)]
+#[derive(Args, Clone, Debug, Default)]
 pub struct ClusterOptions {
     /// Uses an existing cluster: this context of the kubeconfig.
     #[arg(long, global = true)]

@@ -8,8 +8,9 @@ use std::time::Instant;
 use anyhow::{Context, Result};
 use serde::Deserialize;
 
+use super::failure_report;
 use super::tally::Tally;
-use super::{Urgency, failure_report};
+use super::urgency::Urgency;
 use crate::process;
 use crate::stage::Stage;
 use crate::workspace::{self, FEATURES};

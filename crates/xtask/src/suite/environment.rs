@@ -1,0 +1,91 @@
+//! The environment variables by which tests and a child `xtask` find cluster, images and tools.
+
+use std::path::PathBuf;
+use std::process::Command;
+
+use anyhow::Result;
+use clap::ValueEnum as _;
+use workshop::checker::{self, CHECKER_VARIABLE};
+
+use super::Arguments;
+use crate::cluster::{self, RunningCluster};
+use crate::stage::{Stage, Stages};
+use crate::{image, process, workspace};
+
+/// The environment variables of the cluster tests.
+pub(super) fn environment(
+    arguments: &Arguments,
+    options: &cluster::ClusterOptions,
+    cluster: &RunningCluster,
+    stages: &mut Stages,
+) -> Result<Vec<(&'static str, std::ffi::OsString)>> {
+    let engine = match arguments.engine {
+        Some(_) => image::OTHER_ENGINE,
+        None => image::OURS,
+    };
+    let store = image::reference("redis").unwrap_or_else(|| "localhost/redis:dev".to_owned());
+    let helm_3 = workshop::prebuilt::HELM_3.ensure(stages)?.join("helm");
+    let mut environment = vec![
+        ("DYNOMITE_E2E_KUBECONFIG", cluster.kubeconfig.clone().into()),
+        ("DYNOMITE_E2E_KUBECTL", cluster.kubectl.clone().into()),
+        ("DYNOMITE_E2E_HELM", cluster::helm(stages)?.into()),
+        ("DYNOMITE_E2E_HELM_3", helm_3.into()),
+        ("DYNOMITE_E2E_PROMTOOL", promtool(stages)?.into()),
+        (CHECKER_VARIABLE, checker::ensure(stages)?.into()),
+        ("DYNOMITE_E2E_OPERATOR_IMAGE", image::OURS.into()),
+        (
+            "DYNOMITE_E2E_OPERATOR_ARCHIVE",
+            image::archive("dynomite-operator").into(),
+        ),
+        ("DYNOMITE_E2E_ENGINE_IMAGE", engine.into()),
+        ("DYNOMITE_E2E_STORE_IMAGE", store.into()),
+        ("DYNOMITE_E2E_XTASK", workspace::this_program()?.into()),
+        ("DYNOMITE_E2E_ROOT", workspace::root().into()),
+        (
+            "DYNOMITE_E2E_OPERATOR_DIGEST",
+            image::digest("dynomite-operator")
+                .unwrap_or_default()
+                .into(),
+        ),
+    ];
+    environment.extend(same_cluster(options));
+    if arguments.long {
+        environment.push(("DYNOMITE_TEST_LONG", "1".into()));
+    }
+    if let Some(commit) = &arguments.from {
+        let checkout = image::earlier_checkout(commit);
+        environment.push(("DYNOMITE_E2E_EARLIER_ROOT", checkout.into()));
+        environment.push(("DYNOMITE_E2E_EARLIER_IMAGE", image::EARLIER.into()));
+    }
+    if let Some(chaos) = &arguments.chaos {
+        environment.push(("DYNOMITE_CHAOS_MINUTES", chaos.minutes.to_string().into()));
+        environment.push(("DYNOMITE_CHAOS_SEED", chaos.seed.to_string().into()));
+    }
+    Ok(environment)
+}
+
+/// Prometheus' own tool, which has a linter of metrics.
+fn promtool(stages: &mut Stages) -> Result<PathBuf> {
+    stages.run("promtool", |stage| {
+        image::debian_program("prometheus", "promtool", stage)
+    })
+}
+
+/// The environment variables by which a child `xtask` finds the same cluster.
+fn same_cluster(options: &cluster::ClusterOptions) -> Vec<(&'static str, std::ffi::OsString)> {
+    let provider = options.provider.and_then(|it| it.to_possible_value());
+    let provider = provider.map(|it| (cluster::PROVIDER_VARIABLE, it.get_name().into()));
+    let release = options.kubernetes.and_then(|it| it.to_possible_value());
+    let release = release.map(|it| (cluster::KUBERNETES_VARIABLE, it.get_name().into()));
+    let name = (cluster::NAME_VARIABLE, options.name().into());
+    provider.into_iter().chain(release).chain([name]).collect()
+}
+
+/// Ends the cluster by our own command line.
+pub(crate) fn down(options: &cluster::ClusterOptions, stage: &Stage) -> Result<()> {
+    let mut command = Command::new(workspace::this_program()?);
+    command
+        .args(["cluster", "down"])
+        .envs(same_cluster(options));
+    process::run(&mut command, stage).map(drop)
+}
