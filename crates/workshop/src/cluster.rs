@@ -16,7 +16,7 @@ mod programs;
 mod startup;
 mod supervisor;
 mod system_images;
-mod volumes;
+mod volume_provisioner;
 
 use std::ffi::OsStr;
 use std::io::Write;
@@ -268,7 +268,7 @@ pub fn run(command: ClusterCommand) -> Result<()> {
         Action::Capture { file } => capture::run(&find(&options)?, &file),
         Action::Policies { enforcement } => find(&options)?.policies(enforcement),
         Action::Inner => startup::run(&Layout::new(options.name())?, options.release()),
-        Action::Volumes => volumes::run(&Layout::new(options.name())?),
+        Action::Volumes => volume_provisioner::run(&Layout::new(options.name())?),
     }
 }
 

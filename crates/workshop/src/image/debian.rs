@@ -23,13 +23,13 @@ pub fn missing() -> Option<&'static str> {
 }
 
 /// Packages unpacked side by side into one directory, with every library package they depend on.
-pub struct Unpacked {
+pub struct DebianPackages {
     directory: PathBuf,
     /// Version by package.
     versions: BTreeMap<String, String>,
 }
 
-impl Unpacked {
+impl DebianPackages {
     /// Downloads and unpacks `packages` below `scratch`, which is emptied first.
     pub fn new(packages: &[&str], scratch: &Path, stage: &Stage) -> Result<Self> {
         files::empty_directory(scratch)?;

@@ -97,7 +97,7 @@ pub fn debian_program(package: &str, name: &str, stage: &Stage) -> Result<PathBu
     if let Some(tool) = debian::missing() {
         anyhow::bail!("{name} comes in a Debian package, and {tool} is missing");
     }
-    debian::Unpacked::new(&[package], &scratch, stage)?;
+    debian::DebianPackages::new(&[package], &scratch, stage)?;
     ensure!(program.is_file(), "the package {package} has no {name}");
     Ok(program)
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use anyhow::{Context, Result};
 
-use super::debian::Unpacked;
+use super::debian::DebianPackages;
 use super::oci::{ImageSpec, sha256};
 use super::tree::{LayerEntry, Tree};
 use super::{store, unchanged};
@@ -50,8 +50,8 @@ pub fn build(stage: &Stage, fresh: bool) -> Result<()> {
 }
 
 /// The distribution's Redis programs, unpacked beside the images.
-pub fn programs(stage: &Stage) -> Result<Unpacked> {
-    Unpacked::new(
+pub fn programs(stage: &Stage) -> Result<DebianPackages> {
+    DebianPackages::new(
         &["redis-server", "redis-tools", "libc6"],
         &workspace::target().join("images/debian"),
         stage,

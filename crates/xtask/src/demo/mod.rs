@@ -1,6 +1,6 @@
 //! `cargo xtask demo`: from nothing to a ring that serves, with a proof that it does.
 
-mod ring;
+mod ring_status;
 mod sample_data;
 
 use std::collections::BTreeSet;
@@ -15,7 +15,7 @@ use crate::cluster::{self, ClusterOrigin, RunningCluster};
 use crate::image::{self, Name};
 use crate::stage::{Stage, Stages};
 use crate::{process, workspace};
-use ring::Ring;
+use ring_status::Ring;
 use sample_data::Client;
 
 /// Where the operator is installed, and the name of its release.

@@ -3,10 +3,10 @@
 //! - `servers`: the processes that one unit of the suite talks to
 //! - `unit`, `driver.tcl`: one unit's run, with time limits
 //! - `outcomes`: what a unit's log says about each test
-//! - `comparison`: a ring's share of the tests that the bare server passes
+//! - `pass_rate`: a ring's share of the tests that the bare server passes
 
-mod comparison;
 mod outcomes;
+mod pass_rate;
 mod servers;
 mod unit;
 
@@ -19,8 +19,8 @@ use anyhow::{Context, Result, ensure};
 use workshop::stage::{Stage, Stages};
 use workshop::{image, process, tools, workspace};
 
-use comparison::Comparison;
 use outcomes::UnitOutcomes;
+use pass_rate::PassRate;
 
 /// Tests with these tags need a server's internals, a second server, or much time.
 const LEFT_OUT: &str = "-slow -needs:repl -needs:debug -needs:pfdebug -needs:save \
@@ -97,7 +97,7 @@ pub fn run(arguments: &RedisSuiteArguments) -> Result<()> {
     );
     let setup = prepare(output, &mut stages)?;
     let units = units(&setup.source, &arguments.units)?;
-    let mut comparisons = Vec::new();
+    let mut rates = Vec::new();
     let is_wanted = |goal: &&Goal| arguments.nodes.is_none_or(|nodes| nodes == goal.nodes);
     for goal in GOALS.iter().filter(is_wanted) {
         let mut against = |kind: &str, nodes| {
@@ -112,22 +112,22 @@ pub fn run(arguments: &RedisSuiteArguments) -> Result<()> {
             })
         };
         let (bare, ring) = (against("bare", 0)?, against("ring", goal.nodes)?);
-        comparisons.push((goal, Comparison::new(&units, &bare, &ring)));
+        rates.push((goal, PassRate::new(&units, &bare, &ring)));
     }
-    for (goal, comparison) in &comparisons {
+    for (goal, rate) in &rates {
         let file = setup.output.join(format!("failures-{}.txt", goal.nodes));
-        fs::write(&file, comparison.failures())?;
+        fs::write(&file, rate.failures())?;
         println!("\nFailures with {}, each in {}:", goal.name, file.display());
-        print!("{}", comparison.kinds());
+        print!("{}", rate.kinds());
     }
     println!();
-    for (goal, comparison) in &comparisons {
-        let share = comparison.share();
+    for (goal, rate) in &rates {
+        let share = rate.share();
         println!("{}: {share}; the goal is {} %", goal.name, goal.percent);
     }
-    for (goal, comparison) in &comparisons {
+    for (goal, rate) in &rates {
         ensure!(
-            comparison.reaches(goal.percent),
+            rate.reaches(goal.percent),
             "the ring of {} misses its goal: see the failures above",
             goal.name
         );

@@ -1,13 +1,13 @@
 //! Checks what compiler and clippy cannot see: the crate table, banned calls, type names,
 //! generated files, links.
 
-mod annotations;
 mod banned;
 mod dependencies;
-mod faults;
-mod links;
+mod documented_annotations;
+mod fault_table;
+mod long_items;
+mod page_links;
 mod rust_source;
-mod size;
 mod type_names;
 mod unsafe_code;
 
@@ -39,22 +39,22 @@ pub(crate) fn check(stages: &mut Stages) -> Result<()> {
         stages.run("tidy: type names", |_| report(&type_names::check(&sources))),
         stages.run("tidy: unsafe code", |_| report(&unsafe_code::check(&root)?)),
         stages.run("tidy: links", |_| {
-            report(&links::check(&root, &files(&root, "md")?))
+            report(&page_links::check(&root, &files(&root, "md")?))
         }),
         stages.run("tidy: table of faults", |_| {
             let mut findings = Vec::new();
-            for path in faults::PAGES {
+            for path in fault_table::PAGES {
                 let page = fs::read_to_string(root.join(path)).context(path)?;
-                findings.extend(faults::check(path, &page, &sources));
+                findings.extend(fault_table::check(path, &page, &sources));
             }
             report(&findings)
         }),
         stages.run("tidy: annotations", |_| {
-            let source = root.join(annotations::SOURCE);
-            let source = fs::read_to_string(source).context(annotations::SOURCE)?;
+            let source = root.join(documented_annotations::SOURCE);
+            let source = fs::read_to_string(source).context(documented_annotations::SOURCE)?;
             let pages = files(&root.join("docs"), "md")?;
             let pages: Result<Vec<_>, _> = pages.iter().map(fs::read_to_string).collect();
-            report(&annotations::check(&source, &pages?))
+            report(&documented_annotations::check(&source, &pages?))
         }),
         stages.run("tidy: generated files", |stage| {
             report(&stale(crds::generate(stage)?, &root))
@@ -91,7 +91,7 @@ fn stale(generated: BTreeMap<PathBuf, String>, root: &Path) -> Findings {
 
 /// Lists long functions and files: places to look at, not limits.
 fn print_sizes(sources: &[Source]) {
-    let long = size::long(sources);
+    let long = long_items::long(sources);
     if long.is_empty() {
         return;
     }

@@ -1,4 +1,4 @@
-//! Of the tests that the bare server passes, which does a ring pass?
+//! A ring's share of the tests that the bare server passes.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -9,7 +9,7 @@ use super::outcomes::{Loss, UnitOutcomes};
 /// The characters of a refusal that name its kind.
 const KIND_LENGTH: usize = 70;
 
-pub(super) struct Comparison {
+pub(super) struct PassRate {
     /// How many tests the bare server passes.
     expected: usize,
     /// How many tests the bare server fails.
@@ -20,7 +20,7 @@ pub(super) struct Comparison {
     lost: Vec<(String, Vec<String>)>,
 }
 
-impl Comparison {
+impl PassRate {
     pub(super) fn new(units: &[String], bare: &[UnitOutcomes], ring: &[UnitOutcomes]) -> Self {
         let mut lost: BTreeMap<String, Vec<String>> = BTreeMap::new();
         let mut incomplete = Vec::new();
@@ -121,16 +121,16 @@ mod tests {
     #[test]
     fn a_test_counts_only_if_both_servers_pass_it() {
         let units = ["u".to_owned()];
-        let comparison = Comparison::new(&units, &passing(&["a", "b"]), &passing(&["a", "c"]));
-        assert!(comparison.reaches(50) && !comparison.reaches(51));
-        assert_eq!(comparison.kinds(), "    1  not run in u\n");
+        let rate = PassRate::new(&units, &passing(&["a", "b"]), &passing(&["a", "c"]));
+        assert!(rate.reaches(50) && !rate.reaches(51));
+        assert_eq!(rate.kinds(), "    1  not run in u\n");
     }
 
     #[test]
     fn no_goal_is_reached_without_a_complete_run_of_the_bare_server() {
         let units = ["u".to_owned()];
-        assert!(!Comparison::new(&units, &passing(&[]), &passing(&[])).reaches(1));
+        assert!(!PassRate::new(&units, &passing(&[]), &passing(&[])).reaches(1));
         let hung = [UnitOutcomes::parse("@@\tbegin\ta\n@@\tpass\ta\n")];
-        assert!(!Comparison::new(&units, &hung, &passing(&["a"])).reaches(1));
+        assert!(!PassRate::new(&units, &hung, &passing(&["a"])).reaches(1));
     }
 }
