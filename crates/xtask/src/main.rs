@@ -5,6 +5,7 @@
 //! - `redis_suite`: Redis' own tests against rings
 //! - `storage_services`: third-party object storage for tests
 //! - `tidy`: checks of the repository's own rules
+//! - `size`: lines of code and words of documentation
 //! - `crds`, `manifests`: generated files
 //! - `release`: the files of a release, and their signature
 //! - `bench`: measurements
@@ -17,6 +18,7 @@ mod demo;
 mod manifests;
 mod redis_suite;
 mod release;
+mod size;
 mod storage_services;
 mod suite;
 mod tidy;
@@ -48,6 +50,11 @@ enum Command {
     Manifests,
     /// Checks what compiler and clippy cannot: dependencies, banned calls, generated files, links.
     Tidy,
+    /// Counts the Rust lines outside tests of each crate, and the words of docs/.
+    Size {
+        /// Also counts this commit, for comparison.
+        commit: Option<String>,
+    },
     /// Runs every check and test suite that this machine can.
     Test(suite::Arguments),
     /// Runs Redis' own tests against a bare server and against rings, and compares.
@@ -80,6 +87,7 @@ fn run(command: Command) -> anyhow::Result<()> {
         Command::Crds => crds::run(),
         Command::Manifests => manifests::run(),
         Command::Tidy => tidy::run(),
+        Command::Size { commit } => size::run(commit.as_deref()),
         Command::Test(arguments) => suite::run(&arguments),
         Command::RedisSuite(arguments) => redis_suite::run(&arguments),
         Command::Bench(command) => bench::run(&command),

@@ -7,7 +7,7 @@ mod documented_annotations;
 mod fault_table;
 mod long_items;
 mod page_links;
-mod rust_source;
+pub(crate) mod rust_source;
 mod type_names;
 mod unsafe_code;
 
@@ -39,7 +39,7 @@ pub(crate) fn check(stages: &mut Stages) -> Result<()> {
         stages.run("tidy: type names", |_| report(&type_names::check(&sources))),
         stages.run("tidy: unsafe code", |_| report(&unsafe_code::check(&root)?)),
         stages.run("tidy: links", |_| {
-            report(&page_links::check(&root, &files(&root, "md")?))
+            report(&page_links::check(&root, &find_files(&root, &["md"])?))
         }),
         stages.run("tidy: table of faults", |_| {
             let mut findings = Vec::new();
@@ -52,7 +52,7 @@ pub(crate) fn check(stages: &mut Stages) -> Result<()> {
         stages.run("tidy: annotations", |_| {
             let source = root.join(documented_annotations::SOURCE);
             let source = fs::read_to_string(source).context(documented_annotations::SOURCE)?;
-            let pages = files(&root.join("docs"), "md")?;
+            let pages = find_files(&root.join("docs"), &["md"])?;
             let pages: Result<Vec<_>, _> = pages.iter().map(fs::read_to_string).collect();
             report(&documented_annotations::check(&source, &pages?))
         }),
@@ -101,8 +101,8 @@ fn print_sizes(sources: &[Source]) {
     }
 }
 
-/// Every file with the extension that belongs to the repository, sorted.
-fn files(root: &Path, extension: &str) -> Result<Vec<PathBuf>> {
+/// Every file with one of the extensions that belongs to the repository, sorted.
+pub(crate) fn find_files(root: &Path, extensions: &[&str]) -> Result<Vec<PathBuf>> {
     let mut found = Vec::new();
     let mut open = vec![root.to_owned()];
     while let Some(directory) = open.pop() {
@@ -116,7 +116,11 @@ fn files(root: &Path, extension: &str) -> Result<Vec<PathBuf>> {
             let kind = entry.file_type()?;
             if kind.is_dir() && !hidden && name != "target" && name != "node_modules" {
                 open.push(path);
-            } else if kind.is_file() && path.extension().is_some_and(|found| found == extension) {
+            } else if kind.is_file()
+                && path
+                    .extension()
+                    .is_some_and(|found| extensions.iter().any(|it| found == *it))
+            {
                 found.push(path);
             }
         }

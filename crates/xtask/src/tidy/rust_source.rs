@@ -1,18 +1,34 @@
 //! Rust sources prepared for a word search: comments and literals blanked, tests cut out.
 
-use std::fs;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result};
+use anyhow::Result;
+
+use crate::files;
+
+const ONLY_IN_TESTS: &str = "#[cfg(test)]";
 
 /// One source file.
 pub(crate) struct Source {
     /// Path relative to the root of the repository.
     pub(crate) path: PathBuf,
+    /// The content of the file.
+    pub(crate) text: String,
     /// The code with comments and literals replaced by spaces; lines and columns are kept.
     pub(crate) code: String,
     /// The comments alone, blanked the other way round.
     pub(crate) comments: String,
+}
+
+/// A `mod` item.
+pub(crate) struct ModuleItem<'source> {
+    pub(crate) name: &'source str,
+    /// The bytes of the item; for a test module, from its `cfg` attribute on.
+    pub(crate) range: Range<usize>,
+    /// Whether the module's code is in the item, and not in another file.
+    pub(crate) is_inline: bool,
+    pub(crate) is_test: bool,
 }
 
 /// The state of the lexer.
@@ -32,6 +48,7 @@ impl Source {
         let (code, comments) = blank(text);
         Self {
             path,
+            text: text.to_owned(),
             code,
             comments,
         }
@@ -57,21 +74,57 @@ impl Source {
     /// The code without modules and functions that only tests see.
     pub(crate) fn shipped(&self) -> String {
         let mut code = self.code.clone();
-        while let Some(start) = code.find("#[cfg(test)]") {
+        while let Some(start) = code.find(ONLY_IN_TESTS) {
             let end = item_end(&code, start);
             code.replace_range(start..end, &spaces(&code[start..end]));
         }
         code
     }
+
+    /// The modules that the file declares.
+    pub(crate) fn modules(&self) -> impl Iterator<Item = ModuleItem<'_>> {
+        let code = &self.code;
+        words(code, "mod").filter_map(|keyword| {
+            let attributes = code[..keyword].rfind([';', '{', '}']).unwrap_or(0);
+            let cfg = code[attributes..keyword].find(ONLY_IN_TESTS);
+            let range = cfg.map_or(keyword, |it| attributes + it)..item_end(code, keyword);
+            Some(ModuleItem {
+                name: code[keyword..].split(|it| !is_word(it)).nth(1)?,
+                is_inline: code[..range.end].ends_with('}'),
+                is_test: cfg.is_some(),
+                range,
+            })
+        })
+    }
+
+    /// The path of this file's module, which is also the folder of its child modules.
+    fn module_path(&self) -> PathBuf {
+        match self.path.file_stem().and_then(|stem| stem.to_str()) {
+            Some("lib" | "main" | "mod") => self.path.with_file_name(""),
+            _ => self.path.with_extension(""),
+        }
+    }
+}
+
+/// The sources below a `src` folder, without the files of modules that only tests see.
+pub(crate) fn outside_tests(sources: &[Source]) -> impl Iterator<Item = &Source> {
+    let mut test_modules = Vec::new();
+    for source in sources {
+        let modules = source.modules().filter(|module| module.is_test);
+        test_modules.extend(modules.map(|module| source.module_path().join(module.name)));
+    }
+    sources.iter().filter(move |source| {
+        let path = source.module_path();
+        path.iter().any(|part| part == "src") && !test_modules.iter().any(|it| path.starts_with(it))
+    })
 }
 
 /// Every source below `crates/` and `tests/`.
 pub(crate) fn read_all(root: &Path) -> Result<Vec<Source>> {
     let mut sources = Vec::new();
     for part in ["crates", "tests"] {
-        for path in super::files(&root.join(part), "rs")? {
-            let text =
-                fs::read_to_string(&path).with_context(|| format!("reading {}", path.display()))?;
+        for path in super::find_files(&root.join(part), &["rs"])? {
+            let text = files::read_text(&path)?;
             let path = path.strip_prefix(root).unwrap_or(&path).to_owned();
             sources.push(Source::new(path, &text));
         }
@@ -116,24 +169,15 @@ fn blank(text: &str) -> (String, String) {
         let part = &rest[..taken];
         rest = &rest[taken..];
         let is_comment = |state| matches!(state, State::LineComment | State::BlockComment(_));
-        let (in_code, in_comments) = if is_comment(state) || is_comment(next) {
-            (false, true)
-        } else {
-            (
-                state == State::Code && next == State::Code && !is_literal(part),
-                false,
-            )
-        };
-        code.push_str(&if in_code {
-            part.to_owned()
-        } else {
-            spaces(part)
-        });
-        comments.push_str(&if in_comments {
-            part.to_owned()
-        } else {
-            spaces(part)
-        });
+        let commented = is_comment(state) || is_comment(next);
+        let in_code = state == State::Code && next == State::Code && !is_literal(part);
+        for (view, is_shown) in [(&mut code, in_code), (&mut comments, commented)] {
+            if is_shown {
+                view.push_str(part);
+            } else {
+                view.push_str(&spaces(part));
+            }
+        }
         state = next;
     }
     (code, comments)

@@ -13,7 +13,7 @@ const INHERITS: &str = "\n[lints]\nworkspace = true\n";
 /// Every manifest that lets `unsafe` in.
 pub(crate) fn check(root: &Path) -> Result<Findings> {
     let mut findings = Vec::new();
-    for path in super::files(root, "toml")? {
+    for path in super::find_files(root, &["toml"])? {
         if path.ends_with("Cargo.toml")
             && let Some(lines) = missing(&fs::read_to_string(&path)?)
         {
