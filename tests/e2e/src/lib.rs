@@ -3,7 +3,7 @@
 //! - [`cluster`], [`namespace`], [`operator`]: the environment of a test
 //! - [`ring`], [`shared_ring`], [`wait`], [`endpoints`], [`order`]: the ring under test,
 //!   and waiting for it
-//! - [`client`], [`wire`], [`load`], [`stop_flag`], [`data`]: clients and their data
+//! - [`client`], [`dial`], [`load`], [`stop_flag`], [`data`]: clients and their data
 //! - [`mutual_tls`], [`storage`]: a node's admin port, and an S3 server
 //! - [`canary`]: secrets where they must not be
 //! - [`harm`], [`small_disk`], [`power`], [`trouble`]: faults
@@ -16,6 +16,7 @@ pub mod chaos;
 pub mod client;
 pub mod cluster;
 pub mod data;
+pub mod dial;
 pub mod endpoints;
 pub mod harm;
 pub mod load;
@@ -32,7 +33,6 @@ pub mod stop_flag;
 pub mod storage;
 pub mod trouble;
 pub mod wait;
-pub mod wire;
 
 pub use cluster::{CommandOutput, TestCluster};
 pub use endpoints::EndpointWatch;

@@ -13,8 +13,8 @@ use anyhow::{Context as _, Result, ensure};
 use clap::Parser;
 use dynomite_e2e::Tally;
 use dynomite_e2e::client::PATIENCE;
+use dynomite_e2e::dial::{Dial, Stream};
 use dynomite_e2e::stop_flag::until_input_ends;
-use dynomite_e2e::wire::{Dial, Stream};
 
 /// The pause between two requests of an application.
 const PAUSE: Duration = Duration::from_millis(20);

@@ -16,13 +16,13 @@
 mod backup;
 mod check;
 mod history;
-mod load;
 mod race;
 mod random;
+mod writers;
 
 pub use backup::{Judged, judge};
 pub use check::{HistoryVerdict, check};
 pub use history::{History, Operation, OperationEffect, OperationOutcome, RackData, Value, digest};
-pub use load::{Rate, read_state, write};
 pub use race::{RaceHistory, race};
 pub use random::ChaosRandom;
+pub use writers::{Rate, read_state, write};

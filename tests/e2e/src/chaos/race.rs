@@ -13,8 +13,8 @@ use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use redis::Connection;
 use serde::{Deserialize, Serialize};
 
-use super::load::Begin;
 use super::random::ChaosRandom;
+use super::writers::Begin;
 use crate::client::connect;
 use crate::cluster::{run, variable};
 use crate::power::Unsynced;

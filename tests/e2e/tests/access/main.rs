@@ -10,10 +10,10 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use dynomite_e2e::cluster::{run, variable};
+use dynomite_e2e::dial::Dial;
 use dynomite_e2e::harm::{self, STORE};
 use dynomite_e2e::mutual_tls::read_page;
 use dynomite_e2e::storage::{BUCKET, CANARY, ENDPOINT, SECRET};
-use dynomite_e2e::wire::Dial;
 use dynomite_e2e::{Namespace, ObjectStorage, Operator, TestCluster, TestRing, canary, wait_for};
 use serde_json::{Value, json};
 

@@ -13,7 +13,7 @@ use anyhow::{Context as _, Result, ensure};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use dynomite_e2e::cluster::{run, variable};
-use dynomite_e2e::wire::Dial;
+use dynomite_e2e::dial::Dial;
 use dynomite_e2e::{Load, Namespace, TestCluster, TestRing, wait_for};
 use serde_json::{Value, json};
 

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use anyhow::{Context as _, Result, ensure};
 use dynomite_api::contract::{CN_NODE, CN_OPERATOR, PATH_REPORT, PREFIX_ADMIN};
 use dynomite_e2e::cluster::variable;
-use dynomite_e2e::wire::Dial;
+use dynomite_e2e::dial::Dial;
 use dynomite_e2e::{Operator, harm};
 use rcgen::{CertificateParams, DnType, Issuer, KeyPair, date_time_ymd};
 use serde_json::Value;

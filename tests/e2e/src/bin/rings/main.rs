@@ -8,8 +8,8 @@
 //! The controller manager and the scheduler must not run: this program does what they and the
 //! kubelets would do. `cargo xtask bench operator` sees to that and writes `docs/performance.md`.
 
-mod nodes;
 mod pods;
+mod sidecars;
 
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
@@ -20,8 +20,8 @@ use clap::Parser;
 use serde::Serialize;
 use tokio::time::sleep;
 
-use nodes::Nodes;
 use pods::Player;
+use sidecars::Nodes;
 
 /// Where the operator shows its metrics.
 const METRICS: &str = "127.0.0.1:18080";

@@ -15,7 +15,7 @@ use kube::Client;
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
-use crate::nodes::Nodes;
+use crate::sidecars::Nodes;
 
 /// The revision that all pods have.
 const REVISION: &str = "played";
