@@ -66,7 +66,7 @@ impl fmt::Display for Lacking {
 
 impl std::error::Error for Lacking {}
 
-/// Refuses when one of these tools is not on the search path.
+/// Fails when one of these tools is not on the search path.
 fn needs(tools: &[&'static str]) -> Result<()> {
     let lacking = tools.iter().find(|tool| process::find(tool).is_none());
     lacking.map_or(Ok(()), |tool| Err(Lacking(tool).into()))
@@ -305,7 +305,7 @@ fn scratch(name: &str) -> Result<PathBuf> {
     Ok(directory)
 }
 
-/// Ports that nobody listened at a moment ago, all different.
+/// Different ports that were free a moment ago.
 fn ports(count: usize) -> Result<Vec<u16>> {
     let held: Vec<TcpListener> = (0..count)
         .map(|_| TcpListener::bind((Ipv4Addr::LOCALHOST, 0)))

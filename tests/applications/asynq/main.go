@@ -65,7 +65,7 @@ func runJobs(ring *redis.Client, from, to int) {
 		}
 		time.Sleep(5 * time.Millisecond)
 	}
-	// A job whose delivery got lost returns to the queue within two minutes.
+	// After a lost delivery, the job returns to the queue within two minutes.
 	inspector := asynq.NewInspectorFromRedisClient(ring)
 	for end := time.Now().Add(3 * time.Minute); time.Now().Before(end); time.Sleep(200 * time.Millisecond) {
 		queue, err := inspector.GetQueueInfo("default")

@@ -11,7 +11,7 @@ const options = {
   connection: { host, port, connectTimeout: 2000, socketTimeout: 15000, maxRetriesPerRequest: null },
   ...(needsTags && { prefix: "{bull}" }),
 };
-// A job whose delivery got lost returns to the queue after these times. Both default to 30 s.
+// After a lost delivery, the job returns to the queue within these times. Both default to 30 s.
 const recovery = { lockDuration: 20000, stalledInterval: 2000 };
 
 printVersions("bullmq", "ioredis");

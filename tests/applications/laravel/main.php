@@ -56,7 +56,7 @@ function pause(string $word): void
     fgets(STDIN);
 }
 
-// phpredis does not repeat a command whose connection broke.
+// phpredis does not repeat a command after its connection broke.
 function retrying(callable $step): mixed
 {
     return retry(10, function () use ($step) {

@@ -1,4 +1,4 @@
-# What a cluster has besides its control plane: names, and volumes.
+# The cluster's addons: its name server and its storage class.
 apiVersion: storage.k8s.io/v1
 kind: StorageClass
 metadata:

@@ -1,4 +1,4 @@
-# What the operator and other workloads ask, without bodies: enough to count requests and used rights.
+# The requests of the operator and other workloads, without bodies: enough to count requests and used rights.
 apiVersion: audit.k8s.io/v1
 kind: Policy
 omitStages: [RequestReceived]

@@ -57,7 +57,7 @@ impl SmallDisks {
         for node in NODES {
             let (pid, directory) = node_process(node)?;
             // Outside the nodes' directories, because a power cut unmounts everything in
-            // those.
+            // them.
             let nodes = directory.parent().context("nodes have a directory")?;
             for number in 0..per_node {
                 let name = format!("{class}-{node}-{number}");

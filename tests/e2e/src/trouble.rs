@@ -11,7 +11,7 @@ pub use proxy::Proxy;
 pub enum TroubleKind {
     /// No fault: the baseline.
     Calm,
-    /// The operator is killed after every single write, before it hears of it.
+    /// The operator is killed after every single write, before it gets the answer.
     /// Once, in the middle of a roll, its successor sees the ring's resource as
     /// it was before the change that is rolled.
     Kill,
@@ -49,7 +49,7 @@ pub struct Trouble {
     pub older_lists: u64,
     /// Watch events that were dropped.
     pub lost_events: u64,
-    /// How often an operator took over from one that was halted.
+    /// How often an operator took over from a halted operator.
     pub takeovers: u64,
     /// Forbidden writes: by an operator that does not lead, or that sees an older spec
     /// than the ring's nodes hold.

@@ -1,5 +1,5 @@
-//! The applications of `tests/applications`, at the Service of a ring whose leaders are killed
-//! meanwhile. The long run writes the table of frameworks in `docs/clients.md`.
+//! The applications of `tests/applications`, at a ring's Service while the leaders are
+//! killed. The long run writes the table of frameworks in `docs/clients.md`.
 
 use std::fmt::Write as _;
 use std::fs::{self, File};
@@ -33,9 +33,9 @@ const TABLE_END: &str = "<!-- frameworks: end -->\n";
 struct Application {
     folder: &'static str,
     framework: &'static str,
-    /// What it needs with one node in each rack.
+    /// Its requirements with one node in each rack.
     one_node: &'static str,
-    /// What it needs with several nodes in each rack; `None` if it cannot work there.
+    /// Its requirements with several nodes in each rack; `None` if it cannot work there.
     several_nodes: Option<&'static str>,
     in_ci: bool,
 }

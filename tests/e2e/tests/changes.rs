@@ -303,7 +303,7 @@ fn volumes_grow_without_a_restart_and_a_restart_can_be_asked_for_in_long_runs() 
     Ok(())
 }
 
-/// A rack that is added copies what the others have, and one that is taken out leaves no trace in them.
+/// An added rack copies the data of the other racks, and a removed rack leaves no trace in them.
 fn racks_come_and_go(ring: &TestRing) -> Result<()> {
     const NEW: &str = "ring-dc1-d-0";
     ring.wait_settled(3, ROLLED_WITHIN)?;
@@ -498,7 +498,7 @@ fn another_name_of_the_operators_image() -> Result<String> {
 }
 
 #[test]
-fn what_hands_break_comes_back() -> Result<()> {
+fn wrong_manual_changes_are_undone() -> Result<()> {
     let fixture = fixture()?;
     let ring = fixture.ring()?;
     let before = ring.pod_uids()?;

@@ -585,7 +585,7 @@ impl World<'_> {
             let ready = said(&ring, "Ready");
             let reconciling = said(&ring, "Reconciling");
             let level = said(&ring, "ReplicasLevel");
-            // Netflix's engine does not number writes: nobody can say whether its replicas are level.
+            // Netflix's engine does not number writes: it is unknown whether its replicas are in sync.
             let level = level.0 == "True" || level.1 == "NotNumbered";
             let leaving = |pod: &&Value| !pod["metadata"]["deletionTimestamp"].is_null();
             let staying = pods.len() == 6 && !pods.iter().any(|pod| leaving(&pod));

@@ -1,4 +1,4 @@
-//! Redis clients that nobody here wrote, at the Service of a ring.
+//! Third-party Redis clients, at the Service of a ring.
 
 use std::fmt::Write as _;
 use std::io::{BufRead as _, BufReader};

@@ -16,7 +16,7 @@ const NAMESPACE: &str = "e2e-datacenters";
 const REPLICATED_WITHIN: Duration = Duration::from_mins(1);
 const FAR: &str = "far-dc2-a-0";
 
-/// The keys a node's own store has, of those that begin with a word; either ring
+/// The keys with a prefix in a node's own store; either ring
 /// knows the pods of both.
 fn keys(ring: &TestRing, pod: &str, word: &str) -> Result<BTreeSet<String>> {
     let text = ring.redis_cli(pod, &["keys", &format!("{word}:*")])?;

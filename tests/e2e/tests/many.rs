@@ -1,4 +1,5 @@
-//! Many small rings that are off at the same time: nothing is lost, nobody is asked, each serves soon.
+//! Many small rings that are off at the same time: each ring serves all its data again soon,
+//! without a person.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

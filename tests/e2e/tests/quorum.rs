@@ -1,4 +1,5 @@
-//! Racks come, cannot start, are exchanged and go while a ring serves: no write waits for one that does not hold the data.
+//! Racks come, cannot start, are exchanged and go while a ring serves. No write waits for a
+//! rack that does not hold the data.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Rings that were off as a whole come back by themselves, with the freshest data, and nobody is asked.
+//! Rings that were off as a whole recover with the freshest data, without a person's decision.
 
 use std::time::{Duration, Instant};
 
@@ -11,7 +11,7 @@ use serde_json::json;
 const BACK_WITHIN: Duration = Duration::from_mins(2);
 const RACKS: [&str; 3] = ["dc1-a", "dc1-b", "dc1-c"];
 
-/// What a test works in.
+/// The cluster and namespace of a test.
 struct Place {
     cluster: TestCluster,
     namespace: Namespace,
@@ -34,7 +34,7 @@ impl Place {
     }
 }
 
-/// Waits until the ring is whole, and sees that nobody was asked for anything.
+/// Waits until the ring is whole, and checks that it asked for no person's decision.
 fn comes_back(ring: &TestRing<'_>, pods: usize) -> Result<()> {
     ring.wait_settled(pods, BACK_WITHIN)?;
     let asked = ring.events("Stalled")?;
@@ -96,14 +96,14 @@ fn writes_go_on(ring: &TestRing<'_>, pod: &str, count: u64) -> Result<()> {
 }
 
 #[test]
-fn what_was_written_after_a_rack_had_ended_is_not_lost_when_the_others_are_killed() -> Result<()> {
+fn writes_after_a_rack_had_ended_are_not_lost_when_the_others_are_killed() -> Result<()> {
     let place = Place::new("e2e-recovery-killed")?;
     let ring = place.ring("ring", &RACKS, "Volume")?;
     ring.wait_ready()?;
     // Overwrites leave the number of keys equal. They end before the outage: a later write would
     // hide a loss.
     overwrite(&place, "ring-dc1-b-0", "before")?;
-    // Its successor finds no place before the others are gone: nobody copies them.
+    // Its successor cannot be scheduled before the other nodes are gone, so it copies no data.
     let closed = Closed::new(&place.cluster)?;
     place.kubectl(&["delete", "pod", "ring-dc1-a-0"])?;
     overwrite(&place, "ring-dc1-b-0", "after")?;

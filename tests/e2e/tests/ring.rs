@@ -63,7 +63,7 @@ fn check_differences(cluster: &TestCluster, ring: &TestRing) -> Result<()> {
     compare(true)?;
     wait_for("the replicas to be level", limit, || {
         let level = ring.condition("ReplicasLevel")?;
-        // Netflix's engine does not number writes, and then nobody says more than that none differ.
+        // Netflix's engine does not number writes, so the status only says that no replicas differ.
         Ok(if level.0 == "True" || level.1 == "NotNumbered" {
             Ok(())
         } else {

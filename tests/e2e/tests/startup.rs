@@ -17,7 +17,7 @@ const OWN_SHARE: f64 = 2.0;
 const LIMIT: Duration = Duration::from_mins(1);
 
 /// Six pods with the containers, volumes and probes of a ring's pods, and
-/// nobody who tells them anything.
+/// no operator that configures them.
 fn bare(image: &str, store: &str) -> String {
     let security = "{allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}";
     format!(

@@ -1,4 +1,5 @@
-//! A healthy pod stays while no other can come, and what others write into the ring's objects is theirs.
+//! A healthy pod stays while no successor can start. The operator keeps the fields that other
+//! tools write into the ring's objects.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -231,7 +232,7 @@ fn memory_of(world: &World) -> Result<String> {
 }
 
 #[test]
-fn what_others_write_is_theirs() -> Result<()> {
+fn writes_of_other_tools_are_kept() -> Result<()> {
     let world = World::new("e2e-others")?;
     // Every pod of the namespace gets what it does not ask for.
     world.apply(&json!({"apiVersion": "v1", "kind": "LimitRange", "metadata": {"name": "defaults"},

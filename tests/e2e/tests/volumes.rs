@@ -146,7 +146,7 @@ fn full_disk_is_told_costs_no_write_and_heals_with_room_in_long_runs() -> Result
             counts.push(ring.redis_cli(pod, &["dbsize"])?);
         }
         let level = ring.condition("ReplicasLevel")?;
-        // Netflix's engine does not number writes: nobody can say more than the stores.
+        // Netflix's engine does not number writes: only the stores can be compared.
         let told = level.0 == "True" || level.1 == "NotNumbered";
         let same = counts.iter().all(|count| count == &counts[0]);
         Ok(if same && told {

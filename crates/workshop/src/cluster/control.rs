@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_order_is_refused() {
+    fn an_unknown_request_is_refused() {
         for line in ["", "node", "node node1 explode", "status now"] {
             assert!(Request::parse(line).is_err(), "{line:?}");
         }

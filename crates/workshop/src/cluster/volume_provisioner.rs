@@ -148,7 +148,7 @@ fn grow(api: &Api, claim: &Value) -> Result<()> {
         .map(drop)
 }
 
-/// Deletes a volume that nobody claims any more, with its directory.
+/// Deletes a released volume, with its directory.
 fn release(api: &Api, layout: &Layout, volume: &Value) -> Result<()> {
     let path = text(volume, "/spec/local/path");
     if annotation(volume, PROVISIONED_BY) != PROVISIONER

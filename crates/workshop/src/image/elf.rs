@@ -1,4 +1,4 @@
-//! What a binary says of itself: its loader, its libraries, and the crates it was built from.
+//! Reads a binary's loader, its libraries, and the crates it was built from.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_elf_or_is_cut_short_is_refused() {
+    fn a_foreign_or_truncated_file_is_refused() {
         interpreter(b"#!/bin/sh\n").unwrap_err();
         let content = fs::read("/proc/self/exe").unwrap();
         interpreter(&content[..60]).unwrap_err();

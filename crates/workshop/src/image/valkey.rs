@@ -11,8 +11,8 @@ use crate::stage::Stage;
 const RECIPE: u32 = 3;
 
 /// Names under which manifests ask for Valkey. On a cluster that reaches no registry this image
-/// stands in for them, so that the examples run there as they are.
-const STANDS_IN_FOR: [&str; 2] = ["docker.io/valkey/valkey:9", "docker.io/valkey/valkey:8"];
+/// has these names too, so that the examples run there as they are.
+const UPSTREAM_NAMES: [&str; 2] = ["docker.io/valkey/valkey:9", "docker.io/valkey/valkey:8"];
 
 /// Packs Valkey's programs with Debian's libraries.
 pub fn build(stage: &Stage, fresh: bool) -> Result<()> {
@@ -37,7 +37,7 @@ pub fn build(stage: &Stage, fresh: bool) -> Result<()> {
         format!("localhost/valkey:{}", redis::major(version)),
         "localhost/valkey:dev".to_owned(),
     ];
-    references.extend(STANDS_IN_FOR.map(str::to_owned));
+    references.extend(UPSTREAM_NAMES.map(str::to_owned));
     let spec = redis::spec(references, tree, "valkey-server", version);
     store("valkey", &spec, inputs, stage).map(drop)
 }

@@ -22,7 +22,7 @@ pub(super) const MANIFESTS: &str = "install.yaml";
 const ARCHITECTURES: [&str; 2] = ["amd64", "arm64"];
 const INDEX: &str = "application/vnd.oci.image.index.v1+json";
 
-/// Completes the release in `directory`, for the architectures whose archives are there.
+/// Completes the release in `directory`, for each architecture that has its archive there.
 pub(super) fn run(directory: &Path, repository: &str, helm: &Path, stage: &Stage) -> Result<()> {
     check_repository(repository)?;
     let stem = |architecture: &str| format!("{NAME}-{VERSION}-{architecture}");

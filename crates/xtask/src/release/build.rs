@@ -15,11 +15,11 @@ use crate::stage::{Stage, Stages, say};
 /// The names differ in length and depth, so that a path that leaks also moves what follows it.
 const PLACES: [&str; 2] = ["first", "second/with-a-longer-path"];
 
-/// What is built.
+/// The sources and binaries of a release.
 pub(super) struct ReleaseRecipe {
     /// Begins the names of the files.
     pub(super) name: &'static str,
-    /// A git repository, whose `HEAD` is built.
+    /// A git repository. Its `HEAD` is built.
     pub(super) repository: PathBuf,
     /// Package and name of each binary.
     pub(super) binaries: Vec<(&'static str, &'static str)>,

@@ -96,7 +96,7 @@ impl Inventory {
             if listed.kind.as_deref() != Some("build") {
                 component["scope"] = json!("required");
             }
-            // For a crate of ours, the URL would name whoever takes that name on crates.io.
+            // For a crate of ours, the URL could name a stranger's crate on crates.io.
             if listed.source == "crates.io" {
                 component["purl"] = json!(url);
             }

@@ -29,14 +29,14 @@ pub(super) struct SigningKey {
     pub(super) keyless: bool,
 }
 
-/// Who must have signed.
+/// The signer that a release must have.
 #[derive(clap::Args)]
 #[group(required = true, multiple = false)]
 pub(super) struct ExpectedSigner {
     /// The public key of the signer.
     #[arg(long, value_name = "PATH")]
     pub(super) key: Option<PathBuf>,
-    /// The GitHub repository whose release workflow signed.
+    /// The GitHub repository with the release workflow that signed.
     #[arg(long, value_name = "OWNER/NAME")]
     pub(super) github: Option<String>,
 }

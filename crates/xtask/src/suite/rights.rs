@@ -41,7 +41,7 @@ fn used_by(event: &Value) -> Vec<String> {
         .collect()
 }
 
-/// The operator's rights in a manifest whose rules have their lists on one line.
+/// The operator's rights in a manifest. Each list of a rule must be on one line.
 fn granted(manifest: &str) -> Rights {
     let (mut rights, mut resources) = (Rights::new(), Vec::new());
     // Aggregated roles are for people.

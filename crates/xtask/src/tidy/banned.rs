@@ -1,4 +1,4 @@
-//! Calls that a brain must not make, and leftovers that nobody may leave.
+//! Calls that a brain must not make, and marks of unfinished work.
 
 use super::rust_source::{Source, line, words};
 use super::{Findings, dependencies};

@@ -1,4 +1,4 @@
-//! The crate table: which crate may use which, so that brains and languages stay without a world.
+//! The crate table: which crate may use which, so that brains and languages do no IO.
 
 use std::collections::BTreeSet;
 
@@ -354,7 +354,7 @@ mod tests {
     }
 
     #[test]
-    fn what_comes_along_further_down_is_found_once() {
+    fn an_indirect_dependency_is_found_once() {
         let tree = "dynomite-api v0.1.0\ntokio v1.0.0\nserde v1.0.0\ntokio v1.0.0 (*)\n";
         assert_eq!(transitive("dynomite-api", tree).len(), 1);
     }

@@ -87,7 +87,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_missing_is_told_with_its_line() {
+    fn a_missing_test_is_reported_with_its_line() {
         let rows = "| fault |\n| F01 a | b | `dynomite-sim::gone`, `dynomite-sim::no_test` |\n\
                     | F02 a | b | by hand |\n| F04 a | b | `dynomite-planner::here` |\n";
         let found = findings(rows);

@@ -151,7 +151,7 @@ fn set(operations: &[&Operation], value: &Value) -> Result<(), String> {
     membership(operations, found)
 }
 
-/// Every acknowledged element exactly once, every other at most once, none that nobody wrote.
+/// Every acknowledged element exactly once, every other written element at most once, no further element.
 fn membership(operations: &[&Operation], found: &[u64]) -> Result<(), String> {
     let there: BTreeSet<u64> = found.iter().copied().collect();
     if there.len() != found.len() {

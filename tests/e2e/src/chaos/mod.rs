@@ -8,7 +8,7 @@
 //!
 //! An operation that timed out, or was answered with an error, may have
 //! happened: the check allows both. The check rejects: an acknowledged
-//! write that is gone, a write that happened twice, one that nobody made, and
+//! write that is gone, a write that happened twice, a write that no client sent, and
 //! racks that differ.
 //!
 //! A ring with one order also gets a [`race()`] for shared keys, which must be linearizable.

@@ -21,7 +21,7 @@ const LOST_IN: u64 = 5;
 const HANG: Duration = Duration::from_secs(2);
 /// How long a watch lasts before it is told that its version is too old.
 const WATCH_LASTS: Duration = Duration::from_secs(5);
-/// How long an operator sees an older specification than the one that holds, from its first look.
+/// How long an operator sees a stale specification, from its first look.
 const OLDER_LASTS: Duration = Duration::from_secs(3);
 /// How long it may take until that look.
 const STARTS_WITHIN: Duration = Duration::from_mins(1);
@@ -47,7 +47,7 @@ struct ProxyState {
     leader: Option<usize>,
     /// The operator that was halted, and whether it still is.
     halted: Option<(usize, bool)>,
-    /// Until when an operator sees an older specification than the one that holds.
+    /// Until when an operator sees a stale specification.
     older_until: Option<Instant>,
 }
 

@@ -407,7 +407,7 @@ impl Scene<'_> {
         Ok(())
     }
 
-    /// The test stands in for cert-manager, which has no image here.
+    /// The test simulates cert-manager, which has no image here.
     fn use_cert_manager(&self) -> Result<()> {
         let version = json!({"name": "v1", "served": true, "storage": true,
             "schema": {"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": true}}});

@@ -30,7 +30,7 @@ pub struct Scene<'a> {
     pub cluster: &'a TestCluster,
     pub namespace: &'a Namespace,
     pub ring: TestRing<'a>,
-    /// A second ring, whose credentials must be worth nothing at the first.
+    /// A second ring. The first ring must reject its credentials.
     pub other: TestRing<'a>,
     pub files: PathBuf,
 }

@@ -192,7 +192,7 @@ fn text<'a>(object: &'a Value, pointer: &str) -> &'a str {
         .unwrap_or_default()
 }
 
-/// Each example is one that users can apply as it is.
+/// Users can apply each example as it is.
 #[test]
 fn every_example_is_accepted() -> Result<()> {
     let fixture = Fixture::get()?;
@@ -332,7 +332,7 @@ fn people_stop_start_and_back_up_by_rest() -> Result<()> {
     let fixture = Fixture::get()?;
     let ring = fixture.ring("ring", &json!({}))?;
     fixture.fill(&ring, "rest")?;
-    // Not the one that is written through.
+    // Not the node that takes the writes.
     let pod = "ring-dc1-b-0";
     let back = Duration::from_mins(1);
     let admin = Person::with(&fixture.cluster, &ring, "admin-tls")?;
