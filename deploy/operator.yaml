@@ -73,7 +73,7 @@ rules:
   - apiGroups: [""]
     resources: [persistentvolumeclaims]
     verbs: [list, watch, patch, delete]
-  # By name only: what it may not list it cannot go looking for.
+  # By name only: without `list`, the operator cannot search for other objects.
   - apiGroups: [""]
     resources: [secrets]
     verbs: [get, create, patch, delete]
@@ -151,7 +151,7 @@ subjects:
     name: dynomite-operator
     namespace: dynomite-system
 ---
-# The lease by which replicas of the operator know who acts.
+# The lease that elects the leader among the operator's replicas.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
@@ -254,7 +254,7 @@ spec:
               value: IfNotPresent
             - name: OPERATOR_WATCH_NODES
               value: "true"
-            # Of its own, so that releases for different namespaces can share one.
+            # One lease for each release, so that several releases can share a namespace.
             - name: OPERATOR_LEASE_NAME
               value: dynomite-operator
             - name: OPERATOR_LOG_FORMAT

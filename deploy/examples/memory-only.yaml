@@ -1,5 +1,5 @@
 # A cache: the same three racks, and nothing on disk. A node that restarts
-# copies its data from another rack; what all racks lose is lost.
+# copies its data from another rack; data that all racks lose is gone.
 apiVersion: dynomite.io/v1alpha1
 kind: DynomiteCluster
 metadata:

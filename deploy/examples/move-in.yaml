@@ -1,4 +1,4 @@
-# A ring that begins with what a plain Redis or Valkey has saved. Each node keeps
+# A ring that begins with the saved file of a plain Redis or Valkey. Each node keeps
 # the keys it owns; the file is verified to its end before it is loaded.
 apiVersion: v1
 kind: Secret

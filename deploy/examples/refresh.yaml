@@ -1,6 +1,6 @@
 # A ring to test with. It begins with the newest backup of the ring `ring` of
-# namespace `production`, and gets the newest one again every Monday: what was
-# written to it meanwhile is lost.
+# namespace `production`, and gets the newest one again every Monday. The writes
+# of that week are lost.
 apiVersion: v1
 kind: Secret
 metadata:

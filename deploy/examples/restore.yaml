@@ -1,4 +1,4 @@
-# "Take me back to yesterday": what the ring has now is replaced by the newest
+# "Take me back to yesterday": the ring's current data is replaced by the newest
 # backup with nothing written after that time. Clients are not served while the
 # data is exchanged; before that everything is downloaded and verified.
 apiVersion: dynomite.io/v1alpha1

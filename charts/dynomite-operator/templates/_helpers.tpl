@@ -89,7 +89,7 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 - apiGroups: [""]
   resources: [persistentvolumeclaims]
   verbs: [list, watch, patch, delete]
-# By name only: what it may not list it cannot go looking for.
+# By name only: without `list`, the operator cannot search for other objects.
 - apiGroups: [""]
   resources: [secrets]
   verbs: [get, create, patch, delete]

@@ -76,7 +76,7 @@ spec:
             {{- end }}
             - name: OPERATOR_WATCH_NODES
               value: {{ .Values.watch.nodes | quote }}
-            # Of its own, so that releases for different namespaces can share one.
+            # One lease for each release, so that several releases can share a namespace.
             - name: OPERATOR_LEASE_NAME
               value: {{ include "dynomite-operator.fullname" . }}
             - name: OPERATOR_LOG_FORMAT

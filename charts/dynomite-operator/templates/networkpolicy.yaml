@@ -28,7 +28,7 @@ spec:
         {{- range .Values.networkPolicy.apiServerPorts }}
         - port: {{ . }}
         {{- end }}
-    # The sidecars of rings, and those that load backups to prove them: by mutual TLS.
+    # The sidecars of rings and of verification pods, by mutual TLS.
     - to:
         - namespaceSelector: {}
           podSelector:
@@ -37,7 +37,7 @@ spec:
       ports:
         - port: 8443
     {{- with .Values.networkPolicy.describePorts }}
-    # Where datacenters elsewhere describe themselves.
+    # The describe URLs of remote datacenters.
     - ports:
         {{- range . }}
         - port: {{ . }}

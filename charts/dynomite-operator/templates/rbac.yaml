@@ -95,7 +95,7 @@ rules:
 {{- end }}
 {{- end }}
 ---
-# The lease by which replicas of the operator know who acts.
+# The lease that elects the leader among the operator's replicas.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
