@@ -391,7 +391,7 @@ mod tests {
         assert_eq!(out, b"");
     }
 
-    /// The runbook in docs/backup-and-restore.md.
+    /// The runbook in docs/migrating-from-dynomite-manager.md.
     #[tokio::test]
     async fn an_append_only_file_that_a_store_has_loaded_keeps_extended_expiries() {
         for server in fixture::stores() {
