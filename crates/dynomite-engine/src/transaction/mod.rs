@@ -93,22 +93,21 @@ pub(crate) enum Watch {
         /// False if the client may still rely on an earlier watch, or has not waited for the refusal.
         is_replaceable: bool,
     },
-    Sent {
-        number: u64,
-        /// The store compares this count with the commands that it has executed.
-        count: u64,
-        token: Token,
-    },
+    Sent(SentWatch),
+}
+
+/// A watch that a store has.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct SentWatch {
+    number: u64,
+    /// The store compares this count with the commands that it has executed.
+    count: u64,
+    token: Token,
 }
 
 impl Watch {
     fn is_replaceable(self) -> bool {
-        matches!(
-            self,
-            Self::Refused {
-                is_replaceable: true
-            }
-        )
+        matches!(self, Self::Refused { is_replaceable } if is_replaceable)
     }
 }
 
@@ -171,9 +170,7 @@ impl Engine {
         let earlier = self.client_mut(id).and_then(|client| client.watch);
         let is_replaceable = waits && earlier.is_none_or(Watch::is_replaceable);
         self.unwatch(now, id);
-        if let Some(client) = self.client_mut(id) {
-            client.watch = Some(Watch::Refused { is_replaceable });
-        }
+        self.set_watch(id, Some(Watch::Refused { is_replaceable }));
     }
 
     /// The requests since a client's `MULTI`, in no order, and as a store would get them.
@@ -181,14 +178,11 @@ impl Engine {
         let Some(queued) = self.client(id).and_then(|it| it.queued.as_ref()) else {
             return Vec::new();
         };
-        let own = queued
-            .layout
-            .answers
-            .iter()
-            .filter_map(|(source, _)| match source {
-                AnswerSource::Engine(_, request) => Some(request.clone()),
-                _ => None,
-            });
+        let answers = queued.layout.answers.iter();
+        let own = answers.filter_map(|(source, _)| match source {
+            AnswerSource::Engine(_, request) => Some(request.clone()),
+            _ => None,
+        });
         let (mut parser, mut rest) = (RequestParser::default(), queued.requests.clone());
         let for_store = std::iter::from_fn(|| parser.parse(&mut rest, &Limits::ANY_SIZE).ok()?);
         own.chain(for_store).collect()
@@ -234,14 +228,10 @@ impl Engine {
 
     /// A request of the client was refused. If it belongs to a transaction, `EXEC` executes nothing.
     pub(crate) fn fail_transaction(&mut self, id: SessionId) {
-        if self.take_queued(id).is_some() {
-            let failed = Queued {
-                has_failed: true,
-                ..Queued::default()
-            };
-            if let Some(client) = self.client_mut(id) {
-                client.queued = Some(Box::new(failed));
-            }
+        if self.take_queued(id).is_some()
+            && let Some(client) = self.client_mut(id)
+        {
+            client.queued.insert(Box::default()).has_failed = true;
         }
     }
 
@@ -275,6 +265,12 @@ impl Engine {
         keys.iter().map(token).collect()
     }
 
+    fn set_watch(&mut self, id: SessionId, watch: Option<Watch>) {
+        if let Some(client) = self.client_mut(id) {
+            client.watch = watch;
+        }
+    }
+
     fn watch_name(&self, number: u64) -> Bytes {
         format!("{}:{number}", self.settings.incarnation).into()
     }
@@ -284,11 +280,7 @@ impl Engine {
         let tokens = self.tokens_of(request, &keys)?;
         let is_answered = self.sessions.get(id).is_some_and(|it| it.in_flight() == 1);
         let (number, count, token) = match self.client_mut(id).and_then(|client| client.watch) {
-            Some(Watch::Sent {
-                number,
-                count,
-                token,
-            }) => (number, count + 1, token),
+            Some(Watch::Sent(it)) => (it.number, it.count + 1, it.token),
             Some(refused) if !(refused.is_replaceable() && is_answered) => {
                 return Err(write::error_reply(
                     "ERR Dynomite: the WATCH before this one was refused: send UNWATCH first",
@@ -301,13 +293,14 @@ impl Engine {
         };
         let segment = self.segment_of_all(tokens.into_iter().chain([token]))?;
         self.check_decider("watch", segment)?;
-        if let Some(client) = self.client_mut(id) {
-            client.watch = Some(Watch::Sent {
+        self.set_watch(
+            id,
+            Some(Watch::Sent(SentWatch {
                 number,
                 count,
                 token,
-            });
-        }
+            })),
+        );
         let block = Block {
             verb: Verb::Watch,
             watch: self.watch_name(number),
@@ -321,7 +314,7 @@ impl Engine {
     /// Frees a watch at its store. No client waits for that: the name is never used again.
     fn unwatch(&mut self, now: Now, id: SessionId) {
         let watch = self.client_mut(id).and_then(|client| client.watch.take());
-        let Some(Watch::Sent { number, token, .. }) = watch else {
+        let Some(Watch::Sent(SentWatch { number, token, .. })) = watch else {
             return;
         };
         let block = Block {
@@ -409,10 +402,8 @@ impl Engine {
         let Some(queued) = client.queued.as_ref().filter(|queued| !queued.has_failed) else {
             return Ok(());
         };
-        let read_keys = client
-            .tracking
-            .as_ref()
-            .map(|_| read_keys(command, request));
+        let tracking = client.tracking.as_ref();
+        let read_keys = tracking.map(|_| read_keys(command, request));
         let known = queued.tokens.first().copied().or(watched(client.watch));
         self.segment_of_all(tokens.iter().copied().chain(known))?;
         let limit = self.settings.max_request_bytes;
@@ -449,15 +440,13 @@ impl Engine {
         queued.layout.resp3 = resp3;
         let (name, count) = match watch {
             Some(Watch::Refused { .. }) => return Err(write::error_reply(WATCH_REFUSED)),
-            Some(Watch::Sent { number, count, .. }) => (self.watch_name(number), count),
+            Some(Watch::Sent(it)) => (self.watch_name(it.number), it.count),
             None => (Bytes::new(), 0),
         };
         // The ring may have changed since the commands were queued.
         let segment = self.segment_of_all(queued.tokens.iter().copied().chain(watched(watch)))?;
         self.check_decider("exec", segment)?;
-        if let Some(client) = self.client_mut(id) {
-            client.watch = None;
-        }
+        self.set_watch(id, None);
         self.track_keys(id, queued.read_keys);
         let block = Block {
             verb: Verb::Exec,
@@ -539,7 +528,7 @@ impl Engine {
 
 fn watched(watch: Option<Watch>) -> Option<Token> {
     match watch? {
-        Watch::Sent { token, .. } => Some(token),
+        Watch::Sent(it) => Some(it.token),
         Watch::Refused { .. } => None,
     }
 }
