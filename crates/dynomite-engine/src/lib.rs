@@ -19,7 +19,7 @@
 //! | `resp3/`, `error_text` | the form of answers |
 //! | `link`, `link_events`, `link_renewal`, `fence` | connections to the store and to peers |
 //! | `membership`, `peer_control`, `abilities` | the list of peers, and their greetings |
-//! | `side_connection`, `store_value`, `busy_store` | further connections to the store |
+//! | `side_connection`, `store_value`, `store_info`, `busy_store` | further connections to the store, and its reports |
 //! | `overload`, `client_balance`, `limits` | when clients wait, are refused, or move to another node |
 //! | `run_state`, `held_writes`, `cut` | the engine's part in a warm-up |
 //! | `write_numbers`, `overtaken` | detecting missed and late writes |
@@ -101,6 +101,7 @@ mod session_events;
 mod side_connection;
 mod stale_replicas;
 mod store_greeting;
+mod store_info;
 mod store_questions;
 mod store_value;
 mod tracking;

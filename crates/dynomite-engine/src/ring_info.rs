@@ -15,6 +15,7 @@ use crate::output::LinkId;
 use crate::pubsub::TopicKind;
 use crate::routing::{JobPlan, Reach, store_only};
 use crate::run_state::RunState;
+use crate::store_info::StoreInfo;
 
 const HEADING: &str = "# Keyspace\r\n";
 
@@ -170,16 +171,11 @@ pub(crate) fn with_counts(info: &Bytes, line: Option<&str>) -> Bytes {
 fn sum(tokens: &[Bytes]) -> String {
     let (mut keys, mut expires, mut time_to_live) = (0, 0, 0);
     for answer in tokens {
-        let text = String::from_utf8_lossy(answer);
-        let line = text.lines().find_map(|line| line.strip_prefix("db0:"));
-        let field = |name: &str| -> u128 {
-            let mut fields = line.unwrap_or_default().split(',');
-            let value = fields.find_map(|field| field.strip_prefix(name)?.parse::<u64>().ok());
-            value.unwrap_or(0).into()
-        };
-        keys += field("keys=");
-        expires += field("expires=");
-        time_to_live += field("expires=") * field("avg_ttl=");
+        let info = StoreInfo::new(answer);
+        let field = |name| u128::from(info.count(name));
+        keys += field("keys");
+        expires += field("expires");
+        time_to_live += field("expires") * field("avg_ttl");
     }
     if keys == 0 {
         return String::new();

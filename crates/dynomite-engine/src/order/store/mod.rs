@@ -12,7 +12,7 @@
 
 mod feed;
 mod replies;
-mod store_info;
+
 mod stream;
 mod window;
 
