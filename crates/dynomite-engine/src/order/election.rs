@@ -49,6 +49,17 @@ fn merit(stance: &Stance, position: &OrderPosition) -> impl Ord + use<> {
 }
 
 impl Replica {
+    /// The stance and the end of the log of each replica that is heard and has a log.
+    fn with_logs(&self) -> impl Iterator<Item = (&Stance, &OrderPosition)> {
+        self.peers.iter().filter_map(Peer::with_log)
+    }
+
+    /// The stance of each replica that is heard.
+    fn stances(&self) -> impl Iterator<Item = &Stance> {
+        let heard = self.peers.iter().filter_map(Peer::heard);
+        heard.map(|it| &it.stance)
+    }
+
     pub(super) fn count_election_ticks(&mut self) {
         let count = |ticks: u32, goes_on: bool| if goes_on { ticks.saturating_add(1) } else { 0 };
         self.standing = self
@@ -70,10 +81,9 @@ impl Replica {
             .reign()
             .is_some_and(|it| it.term.is_elected() && it.age < SILENT);
         let history = self.log.as_ref().map_or(0, |log| log.history);
-        let mut peers = self.peers.iter().filter_map(Peer::with_log);
         is_young
             || self.is_followed_by_majority()
-            || peers.any(|(stance, position)| {
+            || self.with_logs().any(|(stance, position)| {
                 let is_valid = stance.leads >= Some(self.promised) || position.history != history;
                 (stance.majority || stance.just_elected) && is_valid
             })
@@ -205,8 +215,7 @@ impl Replica {
             return false;
         }
         // A leader without a majority is replaced only by replicas that would have one.
-        let mut stances = self.peers.iter().filter_map(Peer::with_log);
-        let has_leader = stances.any(|(stance, at)| {
+        let has_leader = self.with_logs().any(|(stance, at)| {
             let is_valid = |term: Term| term.is_elected() && term >= self.promised;
             stance.leads.is_some_and(is_valid) && at.history == own.history
         });
@@ -223,43 +232,26 @@ impl Replica {
         let Some(own) = self.log.as_ref().map(Log::position) else {
             return false;
         };
-        let heard = || {
-            self.peers
-                .iter()
-                .filter_map(Peer::with_log)
-                .map(|(stance, _)| stance)
-        };
-        let named = heard()
-            .map(|stance| stance.successor)
-            .chain([self.successor.0])
-            .max();
+        let named = self.with_logs().map(|(stance, _)| stance.successor);
+        let named = named.chain([self.successor.0]).max();
         if let Some(successor) = named.filter(|id| *id != 0) {
             return successor == self.id;
         }
         let own = merit(&self.stance(), &own);
-        let mut rivals = self
-            .peers
-            .iter()
-            .filter(|peer| competes(peer))
-            .filter_map(Peer::with_log);
+        let rivals = self.peers.iter().filter(|peer| competes(peer));
+        let mut rivals = rivals.filter_map(Peer::with_log);
         rivals.all(|(stance, at)| !stance.active || merit(stance, at) < own)
     }
 
     fn stand(&mut self) {
-        let heard = || {
-            self.peers
-                .iter()
-                .filter_map(Peer::heard)
-                .map(|it| &it.stance)
-        };
-        let has_voted = heard().any(|stance| stance.stands && stance.promised == self.promised);
+        let is_chosen = |stance: &Stance| stance.stands && stance.promised == self.promised;
+        let has_voted = self.stances().any(is_chosen);
         if self.standing.is_some() || has_voted || !self.could_win() {
             return;
         }
         if self.is_best(|peer| peer.votes) || self.electable >= SILENT {
-            let highest = heard()
-                .map(|stance| stance.promised)
-                .fold(self.promised, Term::max);
+            let promises = self.stances().map(|stance| stance.promised);
+            let highest = promises.fold(self.promised, Term::max);
             self.promised = Term {
                 counter: highest.counter + 1,
                 leader: self.id,
@@ -283,12 +275,7 @@ impl Replica {
         let mut founders = Vec::new();
         if log.history == 0 {
             log.history = identify(self.promised);
-            founders.extend(
-                self.peers
-                    .iter()
-                    .filter_map(Peer::heard)
-                    .map(|it| it.stance.id),
-            );
+            founders.extend(self.stances().map(|stance| stance.id));
         }
         (self.standing, self.admitted) = (None, true);
         self.lead(self.promised, founders);
