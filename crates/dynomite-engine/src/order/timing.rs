@@ -1,7 +1,7 @@
 //! The waits and sizes of the order. A wait decides only which replica tries, never a result.
 //!
 //! Silence is counted in ticks, not in time: a process that was stopped sees one tick, and reads
-//! what has arrived before it gives a replica up.
+//! its input before it gives a replica up.
 
 use std::time::Duration;
 
