@@ -6,6 +6,7 @@
 //! - `state`, `lifecycle`: the states, and the loop that handles one event
 //! - `orders`: effects that get an answer
 //! - `accept_desired`: whether the node accepts a desired document
+//! - `access`: how a ring with passwords or TLS stays closed
 //! - `record`: the node record on disk
 //! - `proof/`: when the data counts as complete, and when it stops counting
 //! - `warm_up/`: the choice of a donor, the copy, and the cut; acting as a donor
@@ -50,6 +51,7 @@
 //! unproven unless it is the incarnation that the proof names.
 
 mod accept_desired;
+mod access;
 mod comparison;
 mod drain;
 mod effect;
@@ -70,6 +72,7 @@ mod time;
 mod warm_up;
 
 pub use accept_desired::{DesiredRefusal, accept};
+pub use access::{gets_peer_certificate, keep_access};
 pub use comparison::{Comparison, Difference, Verdict, merge_source, repairable, verdict};
 pub use effect::{Addressee, NodeEffect, Note, Order};
 pub use event::{

@@ -5,6 +5,7 @@ use std::time::Duration;
 use dynomite_api::contract::{Donor, EngineState, NodeDesired};
 use jiff::Timestamp;
 
+use crate::access::refuse_open_engine;
 use crate::effect::{Addressee, NodeEffect, Note, Order};
 use crate::event::{
     EngineObservation, EngineSight, Event, PingAnswer, ProcessEvent, ProcessName, StoreObservation,
@@ -257,7 +258,7 @@ impl Lifecycle {
 
     fn saw_engine(&mut self, now: Timestamp, observation: EngineObservation) {
         let settled = self.orders.is_settled(Addressee::Engine);
-        match observation {
+        match refuse_open_engine(self.desired(), observation) {
             EngineObservation::Facts(sight) => match sight.ping.clone() {
                 PingAnswer::Slow => self.engine.saw_slow_port(now, *sight, settled),
                 PingAnswer::Refused { why } => {

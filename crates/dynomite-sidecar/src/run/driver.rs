@@ -5,10 +5,10 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use dynomite_api::contract::{DesiredMark, NodeAccess, NodeDesired, NodePhase, NodeReport};
+use dynomite_api::contract::{DesiredMark, NodeDesired, NodePhase, NodeReport};
 use dynomite_lifecycle::{
-    Beginning, DataSight, EngineObservation, Event, Lifecycle, NodeEffect, Order, OrderId,
-    ProcessName, Provided, Record, StoreObservation, WhichData, accept, room_for_copy,
+    Beginning, DataSight, Event, Lifecycle, NodeEffect, Order, OrderId, ProcessName, Provided,
+    Record, StoreObservation, WhichData, accept, gets_peer_certificate, keep_access, room_for_copy,
 };
 use jiff::Timestamp;
 use tokio::sync::{mpsc, oneshot, watch};
@@ -298,9 +298,7 @@ impl Driver {
             tell(answer, Err(Refused { why, report }));
             return;
         }
-        if desired.access.is_none() {
-            desired.access = held.and_then(|held| held.access.clone());
-        }
+        keep_access(held, &mut desired);
         // Queue the document before any record that results from it.
         let unkept = match self.writings.try_reserve() {
             Ok(place) => {
@@ -328,10 +326,7 @@ impl Driver {
             return Ok(());
         };
         let access = desired.access.as_ref();
-        // The ring may have closed since an earlier pod left an open document on the volume. Without
-        // a certificate, this engine then cannot pass strangers' requests on.
-        let is_current = desired.node.pod_uid == self.site.pod_uid;
-        let may_be_peer = is_current || access.is_some_and(|it| it.peer_tls_required);
+        let may_be_peer = gets_peer_certificate(&self.site.pod_uid, desired);
         let identity = self.services.credentials.identity().filter(|_| may_be_peer);
         self.access_files
             .write(&self.site, access, identity, Instant::now())
@@ -509,26 +504,11 @@ impl Driver {
         self.handle(Event::Data(WhichData::Previous, seen.1));
     }
 
-    fn is_closed(&self) -> bool {
-        let access = self.desired.as_ref().and_then(|it| it.access.as_ref());
-        access.is_some_and(NodeAccess::refuses_any)
-    }
-
     fn event_of(&self, message: TaskMessage) -> Event {
         match message {
             TaskMessage::Store(mut observation) => {
                 self.add_copied(&mut observation);
                 Event::Store(observation)
-            }
-            TaskMessage::Engine(EngineObservation::Facts(sight))
-                if sight.facts.access.is_none() && self.is_closed() =>
-            {
-                // So the node gets no data, and does not serve.
-                let why =
-                    "has no passwords and no TLS: remove spec.dynomite.image or name a later one";
-                Event::Engine(EngineObservation::Unreachable {
-                    why: why.to_owned(),
-                })
             }
             TaskMessage::Engine(observation) => Event::Engine(observation),
             TaskMessage::Done(id) => Event::Done(id),
