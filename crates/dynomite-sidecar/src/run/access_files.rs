@@ -7,7 +7,8 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use dynomite_api::contract::{CN_NODE, NodeAccess};
+use dynomite_api::contract::{CN_NODE, NodeAccess, NodeDesired};
+use dynomite_lifecycle::gets_peer_certificate;
 use dynomite_protocol::access::{AccessFile, PeerTls};
 use tokio::time::Instant;
 
@@ -25,11 +26,38 @@ pub(super) struct AccessFiles {
     /// The identity that the engine shows, and since when there is one of a newer CA.
     shown: Option<(Arc<Identity>, Option<Instant>)>,
     written: Option<AccessFile>,
+    /// The document and the certificates of the last successful refresh.
+    sources: Option<(Arc<NodeDesired>, Option<Arc<Identity>>)>,
 }
 
 impl AccessFiles {
-    /// Writes the files if they are outdated.
-    pub(super) fn write(
+    /// Updates the files when the document or the certificates have changed, or the wait for the
+    /// peers is over. After a failure, the next call tries again.
+    pub(super) fn refresh(
+        &mut self,
+        site: &Site,
+        desired: &Arc<NodeDesired>,
+        identity: Option<Arc<Identity>>,
+        now: Instant,
+    ) -> Result<(), DiskError> {
+        let is_known = self.sources.as_ref().is_some_and(|(document, known)| {
+            Arc::ptr_eq(document, desired)
+                && known.as_ref().map(Arc::as_ptr) == identity.as_ref().map(Arc::as_ptr)
+        });
+        let waits_since = self.shown.as_ref().and_then(|(_, since)| *since);
+        if is_known && waits_since.is_none_or(|since| now.duration_since(since) < PEERS_LEARN) {
+            return Ok(());
+        }
+        self.sources = None;
+        let given = identity.clone();
+        let given = given.filter(|_| gets_peer_certificate(&site.pod_uid, desired));
+        self.write(site, desired.access.as_ref(), given, now)?;
+        self.sources = Some((Arc::clone(desired), identity));
+        Ok(())
+    }
+
+    /// Writes the files unless they have this content already.
+    fn write(
         &mut self,
         site: &Site,
         access: Option<&NodeAccess>,
@@ -138,17 +166,18 @@ mod tests {
         let directory = tempfile::tempdir().expect("a directory");
         let (site, begin) = (site(directory.path()), Instant::now());
         let mut files = AccessFiles::default();
+        let (desired, second) = (Arc::new(fixture::desired()), identity("second", "new old"));
         for (after, given, shown) in [
             (Duration::ZERO, identity("first", "old"), "first"),
             (Duration::ZERO, identity("renewed", "old"), "renewed"),
-            (Duration::ZERO, identity("second", "new old"), "renewed"),
-            (PEERS_LEARN / 2, identity("second", "new old"), "renewed"),
-            (PEERS_LEARN, identity("second", "new old"), "second"),
+            (Duration::ZERO, Arc::clone(&second), "renewed"),
+            (PEERS_LEARN / 2, Arc::clone(&second), "renewed"),
+            (PEERS_LEARN, Arc::clone(&second), "second"),
             (PEERS_LEARN, identity("third", "alone"), "third"),
         ] {
             let trusted = given.authorities.clone();
             files
-                .write(&site, None, Some(given), begin + after)
+                .refresh(&site, &desired, Some(given), begin + after)
                 .expect("written");
             let file = fs::read(site.access_file()).expect("the file");
             let file: AccessFile = serde_json::from_slice(&file).expect("its form");
@@ -158,6 +187,26 @@ mod tests {
                 (shown, trusted.as_str())
             );
         }
+    }
+
+    #[test]
+    fn the_file_is_built_only_after_a_change_or_a_failure() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let (site, now) = (site(directory.path()), Instant::now());
+        let (desired, given) = (Arc::new(fixture::desired()), identity("first", "old"));
+        let mut files = AccessFiles::default();
+        let mut builds = |desired: &Arc<NodeDesired>, given: &Arc<Identity>| {
+            let outcome = files.refresh(&site, desired, Some(Arc::clone(given)), now);
+            outcome.map(|()| files.written.take().is_some()).ok()
+        };
+        fs::remove_dir(directory.path().join("conf")).expect("it is empty");
+        assert_eq!(builds(&desired, &given), None);
+        fs::create_dir(directory.path().join("conf")).expect("a directory");
+        assert_eq!(builds(&desired, &given), Some(true));
+        assert_eq!(builds(&desired, &given), Some(false));
+        let renewed = identity("renewed", "old");
+        assert_eq!(builds(&desired, &renewed), Some(true));
+        assert_eq!(builds(&Arc::new(fixture::desired()), &renewed), Some(true));
     }
 
     #[test]

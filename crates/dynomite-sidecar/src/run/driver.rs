@@ -8,7 +8,7 @@ use std::time::Duration;
 use dynomite_api::contract::{DesiredMark, NodeDesired, NodePhase, NodeReport};
 use dynomite_lifecycle::{
     Beginning, DataSight, Event, Lifecycle, NodeEffect, Order, OrderId, ProcessName, Provided,
-    Record, StoreObservation, WhichData, accept, gets_peer_certificate, keep_access, room_for_copy,
+    Record, StoreObservation, WhichData, accept, keep_access, room_for_copy,
 };
 use jiff::Timestamp;
 use tokio::sync::{mpsc, oneshot, watch};
@@ -325,11 +325,9 @@ impl Driver {
         let Some(desired) = &self.desired else {
             return Ok(());
         };
-        let access = desired.access.as_ref();
-        let may_be_peer = gets_peer_certificate(&self.site.pod_uid, desired);
-        let identity = self.services.credentials.identity().filter(|_| may_be_peer);
+        let identity = self.services.credentials.identity();
         self.access_files
-            .write(&self.site, access, identity, Instant::now())
+            .refresh(&self.site, desired, identity, Instant::now())
     }
 
     /// A running engine keeps its earlier file after a failure, and the operator sees that.
