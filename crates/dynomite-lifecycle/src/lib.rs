@@ -85,4 +85,5 @@ pub use hold::{HeldRecord, Stopped, Told, Word};
 pub use lifecycle::{Beginning, Lifecycle};
 pub use record::{ProofRecord, Record, Started};
 pub use restore::{LoadRecord, LoadStage, PreviousRecord};
-pub use warm_up::donor_memory::{BUFFER_LIMIT, buffer_limit, room_for_copy};
+pub use warm_up::donate::CopyRefusal;
+pub use warm_up::donor_memory::{BUFFER_LIMIT, NoRoomForCopy, buffer_limit, room_for_copy};

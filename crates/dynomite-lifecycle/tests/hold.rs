@@ -20,7 +20,7 @@ fn stands_by(world: &World) -> bool {
     engine_state(world) == Some(EngineState::Standby)
 }
 
-fn may_be_copied(world: &World) -> Result<(), String> {
+fn may_be_copied(world: &World) -> Result<(), dynomite_lifecycle::CopyRefusal> {
     world.life.may_be_copied(world.now(), "cluster-1", Token(7))
 }
 
@@ -77,7 +77,7 @@ fn a_node_that_is_held_alone_misses_writes() {
     let mut world = held(false);
     assert_eq!(world.phase(), NodePhase::Held);
     assert!(!world.life.donates());
-    let why = may_be_copied(&world).expect_err("not whole");
+    let why = may_be_copied(&world).expect_err("not whole").to_string();
     assert!(why.contains("held alone"), "{why}");
     let before = copies(&world);
     world.desire(|desired| desired.hold = None);

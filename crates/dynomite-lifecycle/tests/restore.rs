@@ -622,7 +622,7 @@ fn a_node_is_no_donor_while_a_restore_replaces_its_data() {
     assert_eq!(asks(&world), Ok(()));
     tell(&mut world, RestoreGoal::Stage, 0);
     world.steps(5);
-    let why = asks(&world).expect_err("it is refused");
+    let why = asks(&world).expect_err("it is refused").to_string();
     assert!(why.contains("exchanged"), "{why}");
 }
 

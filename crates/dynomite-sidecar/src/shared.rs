@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use dynomite_api::Token;
 use dynomite_api::contract::{self, Donor, NodeDesired, NodeReport, Peer};
-use dynomite_lifecycle::{DesiredRefusal, Word};
+use dynomite_lifecycle::{CopyRefusal, DesiredRefusal, Word};
 pub(crate) use dynomite_lifecycle::{ProcessEvent, ProcessName};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
@@ -192,8 +192,12 @@ pub(crate) enum Input {
     /// An event from a launcher.
     Process(ProcessName, ProcessEvent),
     /// A peer wants to copy or query this node's store. The flag says that its copy has begun, so
-    /// the store has forked already. The error is the lifecycle's reason to refuse.
-    Replication(ReplicationAsk, bool, oneshot::Sender<Result<(), String>>),
+    /// the store has forked already.
+    Replication(
+        ReplicationAsk,
+        bool,
+        oneshot::Sender<Result<(), CopyRefusal>>,
+    ),
     /// This node's tunnel could not reach its donor, or was refused by it.
     DonorRefused {
         /// The donor's node name.

@@ -376,7 +376,8 @@ impl World {
         if link.is_none() || !other.donates() {
             let desired = life.desired().ok_or_else(nobody)?;
             let (uid, token) = (&desired.cluster.uid, desired.node.token);
-            other.may_be_copied(peer.clock(self.now), uid, token)?;
+            let allowed = other.may_be_copied(peer.clock(self.now), uid, token);
+            allowed.map_err(|why| why.to_string())?;
         }
         Ok((donor, peer))
     }

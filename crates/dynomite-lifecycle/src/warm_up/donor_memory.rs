@@ -32,19 +32,23 @@ pub fn buffer_limit(max_memory: u64) -> String {
     format!("replica {most} 0 0")
 }
 
+/// A store lacks the memory to fork for a copy.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "a copy could take this node's store over its memory: it uses {used} of {limit} bytes, and \
+     what is written while it forks is there twice; give it more memory, or lower memoryPercent"
+)]
+pub struct NoRoomForCopy {
+    used: u64,
+    limit: u64,
+}
+
 /// Whether a store that uses `used` bytes of its container's `limit` has room to be copied.
-///
-/// # Errors
-/// The reason for the peer that asked. That peer then tries the next donor.
-pub fn room_for_copy(used: u64, limit: u64) -> Result<(), String> {
-    let need = used.saturating_add(used / WRITTEN);
-    if need <= limit {
-        return Ok(());
+pub fn room_for_copy(used: u64, limit: u64) -> Result<(), NoRoomForCopy> {
+    if used.saturating_add(used / WRITTEN) > limit {
+        return Err(NoRoomForCopy { used, limit });
     }
-    Err(format!(
-        "a copy could take this node's store over its memory: it uses {used} of {limit} bytes, and \
-         what is written while it forks is there twice; give it more memory, or lower memoryPercent"
-    ))
+    Ok(())
 }
 
 #[cfg(test)]

@@ -6,7 +6,7 @@
 //! - `donate`, `donor_memory`: this node as a donor
 
 pub(crate) mod attempt_state;
-mod donate;
+pub(crate) mod donate;
 pub(crate) mod donor_memory;
 mod donor_search;
 mod end_of_copy;

@@ -277,6 +277,6 @@ fn a_cluster_made_again_takes_over_without_a_restart() {
     };
     assert_eq!(may("cluster-2"), Ok(()));
     // A peer that has not been told yet waits for its own document, and is told why.
-    let why = may("cluster-1").expect_err("it is half-way");
+    let why = may("cluster-1").expect_err("it is half-way").to_string();
     assert!(why.contains("cluster-2"), "{why}");
 }

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use dynomite_api::contract::{DesiredMark, NodeDesired, NodePhase, NodeReport};
 use dynomite_lifecycle::{
-    Beginning, DataSight, Event, Lifecycle, NodeEffect, Order, OrderId, ProcessName, Provided,
-    Record, StoreObservation, WhichData, accept, keep_access, room_for_copy,
+    Beginning, CopyRefusal, DataSight, Event, Lifecycle, NodeEffect, Order, OrderId, ProcessName,
+    Provided, Record, StoreObservation, WhichData, accept, keep_access, room_for_copy,
 };
 use jiff::Timestamp;
 use tokio::sync::{mpsc, oneshot, watch};
@@ -257,7 +257,7 @@ impl Driver {
                 match &outcome {
                     Ok(()) => tracing::info!(peer = ask.node, "allowed a peer to copy the store"),
                     Err(why) => {
-                        tracing::info!(peer = ask.node, why, "refused a peer's copy of the store");
+                        tracing::info!(peer = ask.node, %why, "refused a peer's copy of the store");
                     }
                 }
                 // A peer that has gone away meanwhile needs no answer.
@@ -277,7 +277,7 @@ impl Driver {
     }
 
     /// Checks that the store has enough memory to fork for a peer's copy.
-    fn has_room(&self) -> Result<(), String> {
+    fn has_room(&self) -> Result<(), CopyRefusal> {
         let sockets = self.site.run_dir.join("launch");
         let limit = launch::memory::read(&sockets, ProcessName::Store.name());
         let store = self.life.outline(self.clock.now()).store;

@@ -447,7 +447,7 @@ async fn a_store_without_room_for_a_fork_is_not_copied() {
         node.inputs.send(input).await.expect("the driver listens");
         answered.await.expect("the driver answers")
     };
-    let why = asks(false).await.expect_err("there is no room");
+    let why = asks(false).await.expect_err("there is no room").to_string();
     assert!(why.contains("100 of 120 bytes"), "{why}");
     std::fs::write(&limit, "125").expect("can be written");
     assert_eq!(asks(false).await, Ok(()));

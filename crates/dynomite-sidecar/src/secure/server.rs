@@ -500,7 +500,7 @@ impl SecureServer {
         let ask = self.asker(headers)?;
         let begun = self.guests.has(&ask.node);
         let granted = self.ask(|reply| Input::Replication(ask.clone(), begun, reply));
-        let mut granted = granted.await?;
+        let mut granted = granted.await?.map_err(|why| why.to_string());
         if granted.is_ok() && !begun {
             let desired = self.view.borrow().desired.clone();
             let confirmed = copy_permission::may_copy(&self.client, desired.as_deref(), &ask).await;

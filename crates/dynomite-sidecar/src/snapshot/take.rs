@@ -223,7 +223,8 @@ impl SnapshotJob {
         let memory = info.number("used_memory");
         let sockets = self.snapshots.site.run_dir.join("launch");
         if let Some(limit) = launch::memory::read(&sockets, ProcessName::Store.name()) {
-            room_for_copy(memory, limit).map_err(|why| JobFailure::retryable("NoMemory", why))?;
+            room_for_copy(memory, limit)
+                .map_err(|why| JobFailure::retryable("NoMemory", why.to_string()))?;
         }
         if self.order.source == SnapshotSource::File {
             bgsave::room(&self.snapshots.site, memory)?;

@@ -15,7 +15,7 @@ use dynomite_api::contract::{
     CN_ADMIN, CN_NODE, CN_OPERATOR, CallAnswer, CallOutcome, CutPoint, Donor, NodeReport, Peer,
     Source, Wish,
 };
-use dynomite_lifecycle::{CutSight, DesiredRefusal, Word};
+use dynomite_lifecycle::{CopyRefusal, CutSight, DesiredRefusal, Word};
 use http_body_util::{BodyExt, Full};
 use hyper::{Request, StatusCode};
 use hyper_util::rt::TokioIo;
@@ -288,7 +288,7 @@ async fn drive(mut inputs: mpsc::Receiver<Input>) {
             Input::Replication(ask, _, reply) => {
                 let known =
                     ask.cluster_uid == "cluster" && ask.token == fixture::desired().node.token;
-                let _ = reply.send(known.then_some(()).ok_or("not of this ring".to_owned()));
+                let _ = reply.send(known.then_some(()).ok_or(CopyRefusal::NotServing));
             }
             _ => {}
         }

@@ -64,7 +64,7 @@ async fn a_copy_is_refused_to_strangers_and_by_strangers() {
         ..node.donor()
     };
     let cases = [
-        (node.donor(), stranger, "not of this ring"),
+        (node.donor(), stranger, "this node does not serve"),
         (other_name, ask(), "this is ring-dc1-a-0"),
         (other_host, ask(), "certificate"),
     ];
@@ -173,7 +173,7 @@ async fn a_peer_that_may_copy_gets_a_cut() {
         .await
         .unwrap_err()
         .to_string();
-    assert_eq!(why, "not of this ring");
+    assert_eq!(why, "this node does not serve");
     let other = Donor {
         name: "ring-dc1-b-0".to_owned(),
         ..node.donor()
@@ -284,7 +284,10 @@ async fn the_driver_hears_why_a_donor_refused() {
     let _local = TcpStream::connect(address).await.unwrap();
     match inputs.recv().await {
         Some(Input::DonorRefused { donor, why }) => {
-            assert_eq!((donor.as_str(), why.as_str()), (NODE, "not of this ring"));
+            assert_eq!(
+                (donor.as_str(), why.as_str()),
+                (NODE, "this node does not serve")
+            );
         }
         other => panic!("unexpected {other:?}"),
     }
