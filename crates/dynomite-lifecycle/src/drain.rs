@@ -7,6 +7,7 @@ use dynomite_api::contract::EngineState;
 use jiff::Timestamp;
 
 use crate::effect::{NodeEffect, Order};
+use crate::event::ProcessName;
 use crate::lifecycle::Lifecycle;
 use crate::reason;
 use crate::record::ProofRecord;
@@ -149,7 +150,7 @@ impl Lifecycle {
             },
             DrainStep::Standby { since } => {
                 let over = elapsed(now, since) >= STANDBY_LIMIT || !self.engine_process.is_up();
-                if !over && self.engine.fresh()?.facts.state != EngineState::Standby {
+                if !over && self.engine_state()? != EngineState::Standby {
                     self.order(now, Order::EngineState(EngineState::Standby));
                     return None;
                 }
@@ -159,17 +160,13 @@ impl Lifecycle {
                 }
                 go_on(DrainStep::Engine)
             }
-            DrainStep::Engine => match self.engine_process.bring_down(now, ENGINE_GRACE) {
-                Some(effects) => {
-                    self.effects.extend(effects);
-                    None
-                }
-                None => go_on(DrainStep::Store),
-            },
+            DrainStep::Engine => {
+                let ended = self.stop(now, ProcessName::Engine, ENGINE_GRACE);
+                ended.then(|| at_step(DrainStep::Store))
+            }
             DrainStep::Store => {
                 self.withdraw();
-                if let Some(effects) = self.store_process.bring_down(now, STORE_GRACE) {
-                    self.effects.extend(effects);
+                if !self.stop(now, ProcessName::Store, STORE_GRACE) {
                     return None;
                 }
                 self.orders.abandon();
@@ -210,15 +207,10 @@ impl Lifecycle {
         if sight.in_flight.is_some_and(|open| open > 0) {
             return Quiet::No(None);
         }
-        match still {
-            Some((count, at)) if count == sight.client_requests => {
-                if elapsed(now, at) >= QUIET {
-                    Quiet::Yes
-                } else {
-                    Quiet::No(still)
-                }
-            }
-            _ => Quiet::No(Some((sight.client_requests, now))),
+        match still.filter(|(count, _)| *count == sight.client_requests) {
+            Some((_, at)) if elapsed(now, at) >= QUIET => Quiet::Yes,
+            Some(_) => Quiet::No(still),
+            None => Quiet::No(Some((sight.client_requests, now))),
         }
     }
 }

@@ -279,9 +279,9 @@ pub enum Event {
     Engine(EngineObservation),
     /// An order was carried out.
     Done(OrderId),
-    /// An order to read the donor's cut was carried out.
+    /// The donor's store was read.
     Donor(OrderId, DonorSight),
-    /// An order to read a moment of the donor was carried out.
+    /// The donor's cut was read.
     Cut(OrderId, CutSight),
     /// The names of the nodes that do not know this node's address, or did not answer.
     Introduced(OrderId, Vec<String>),

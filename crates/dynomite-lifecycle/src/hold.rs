@@ -253,8 +253,7 @@ impl Lifecycle {
     }
 
     pub(crate) fn stands_by(&self) -> bool {
-        let state = self.engine.fresh().map(|sight| sight.facts.state);
-        state == Some(EngineState::Standby) || !self.engine_process.is_up()
+        self.engine_state() == Some(EngineState::Standby) || !self.engine_process.is_up()
     }
 
     fn release_hold(
@@ -284,7 +283,7 @@ impl Lifecycle {
     /// Leads a newly proven node to `Held` instead of NORMAL. Its engine first releases the writes
     /// that it held during the cut.
     pub(crate) fn open_to_hold(&mut self, now: Timestamp, proof: &ProofRecord) -> Option<State> {
-        let state = self.engine.fresh()?.facts.state;
+        let state = self.engine_state()?;
         if state == EngineState::WritesOnly {
             self.order(now, Order::EngineState(EngineState::Resuming));
             return None;
@@ -321,13 +320,11 @@ impl Lifecycle {
 
     /// Stops a process for the hold.
     pub(crate) fn keep_down(&mut self, now: Timestamp, name: ProcessName) {
-        let (process, grace) = match name {
-            ProcessName::Store => (&mut self.store_process, STORE_GRACE),
-            ProcessName::Engine => (&mut self.engine_process, ENGINE_GRACE),
+        let grace = match name {
+            ProcessName::Store => STORE_GRACE,
+            ProcessName::Engine => ENGINE_GRACE,
         };
-        if let Some(effects) = process.bring_down(now, grace) {
-            self.effects.extend(effects);
-        }
+        self.stop(now, name, grace);
     }
 
     /// Gives up a copy that the hold would make stale at once.

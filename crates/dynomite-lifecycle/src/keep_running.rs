@@ -32,6 +32,9 @@ const START_LIMIT: Duration = Duration::from_secs(10);
 /// The time on top of the grace period before a stop is requested again.
 const STOP_SLACK: Duration = Duration::from_secs(5);
 
+/// This many exits in a row count as a crash loop.
+const CRASHING: u32 = 3;
+
 /// The state of a process.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum ProcessState {
@@ -218,9 +221,9 @@ impl Process {
         matches!(self.state, ProcessState::Starting { .. })
     }
 
-    /// The number of exits in a row.
-    pub(crate) fn ends_in_a_row(&self) -> u32 {
-        self.ends
+    /// Whether the process is in a crash loop.
+    pub(crate) fn is_crashing(&self) -> bool {
+        self.ends >= CRASHING
     }
 
     pub(crate) fn last_exit(&self) -> &str {
@@ -337,6 +340,6 @@ mod tests {
         assert_eq!(process.bring_down(at(2), grace).map(|e| e.len()), Some(0));
         process.absorb(at(3), exited());
         assert_eq!(process.bring_down(at(3), grace), None);
-        assert_eq!(process.ends_in_a_row(), 0);
+        assert_eq!(process.ends, 0);
     }
 }

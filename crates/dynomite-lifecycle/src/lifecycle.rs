@@ -171,7 +171,11 @@ impl Lifecycle {
                 self.source_failed(now, &donor, &why);
             }
             Event::Data(which, sight) => self.saw_data(now, which, sight),
-            Event::Provided(id, provided) => self.absorb_provided(id, provided),
+            Event::Provided(id, provided) => {
+                if self.answered(id).is_some() {
+                    self.provided(provided);
+                }
+            }
             Event::Told { word, by } => self.take_rest_call(now, word, by),
             Event::FilesFound(written) => self.files_found(written),
             Event::NotReadySeen => self.withdrawal.seen(),
@@ -218,8 +222,8 @@ impl Lifecycle {
             }
             (_, Change::Terminating) => self.begin_drain(now, false),
             (ProcessName::Store, Change::Started) => self.store_started(now),
-            (ProcessName::Store, Change::Ended) => self.store_ended(now),
             (ProcessName::Engine, Change::Started) => self.engine_started(),
+            (ProcessName::Store, Change::Ended) => self.store_ended(now),
             (ProcessName::Engine, Change::Ended) => self.engine_ended(now),
         }
     }
@@ -387,13 +391,42 @@ impl Lifecycle {
         })
     }
 
+    /// The donors in the desired document, the best first.
+    pub(crate) fn donors(&self) -> &[Donor] {
+        self.desired().map_or(&[], |desired| &desired.donors)
+    }
+
+    /// The engine's state, if it was observed after the last order to the engine.
+    pub(crate) fn engine_state(&self) -> Option<EngineState> {
+        self.engine.fresh().map(|sight| sight.facts.state)
+    }
+
+    /// Stops a process. Returns whether it has ended.
+    pub(crate) fn stop(&mut self, now: Timestamp, name: ProcessName, grace: Duration) -> bool {
+        let process = match name {
+            ProcessName::Store => &mut self.store_process,
+            ProcessName::Engine => &mut self.engine_process,
+        };
+        let Some(effects) = process.bring_down(now, grace) else {
+            return true;
+        };
+        self.effects.extend(effects);
+        false
+    }
+
+    /// Whether the pause after the last failure still lasts.
+    pub(crate) fn pauses(&self, now: Timestamp) -> bool {
+        self.failure.as_ref().is_some_and(|it| now < it.retry_at)
+    }
+
     /// The proof, in the states that have one on disk.
     pub(crate) fn proof(&self) -> Option<&ProofRecord> {
         match &self.state {
             State::Opening { proof, .. } | State::Open { proof } | State::Held { proof, .. } => {
                 Some(proof)
             }
-            _ => self.proof_before_load(),
+            State::Loading(load) => load.had.as_deref(),
+            _ => None,
         }
     }
 
@@ -450,7 +483,7 @@ impl Lifecycle {
 
     /// Puts the engine on standby, so that it does not touch unproven data.
     pub(crate) fn order_standby(&mut self, now: Timestamp) {
-        let state = self.engine.fresh().map(|sight| sight.facts.state);
+        let state = self.engine_state();
         if self.engine_process.is_up() && state.is_some_and(|state| state != EngineState::Standby) {
             self.order(now, Order::EngineState(EngineState::Standby));
         }

@@ -147,12 +147,8 @@ impl Lifecycle {
     /// The desired settings, once they are known to be valid. Invalid settings need neither a
     /// change nor a restart.
     fn wanted(&self) -> Option<(&StoreSettings, &EngineSettings)> {
-        let files = self
-            .settings
-            .rendered
-            .as_ref()
-            .filter(|_| self.settings.invalid.is_none())?;
-        Some((&files.0, &files.1))
+        let (store, engine) = self.settings.rendered.as_ref()?;
+        self.settings.invalid.is_none().then_some((store, engine))
     }
 
     /// The value that the sidecar has given the running store for a setting.

@@ -66,6 +66,13 @@ pub(crate) struct Progress {
     pub(crate) at: Timestamp,
 }
 
+impl Progress {
+    pub(crate) fn new(at: Timestamp) -> Self {
+        let seen = (0, 0, 0, false);
+        Self { seen, at }
+    }
+}
+
 /// The last failure, and the time of the retry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Failure {

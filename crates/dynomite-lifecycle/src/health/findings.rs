@@ -162,13 +162,7 @@ impl Lifecycle {
         let name = restart.process;
         let message = format!("{} is restarted: it answers nothing", name.name());
         self.remedied(now, reason, message);
-        let process = match name {
-            ProcessName::Store => &mut self.store_process,
-            ProcessName::Engine => &mut self.engine_process,
-        };
-        if let Some(effects) = process.bring_down(now, RESTART_GRACE) {
-            self.effects.extend(effects);
-        }
+        self.stop(now, name, RESTART_GRACE);
     }
 
     /// Records a remedy. The operator reports it to people.
@@ -250,7 +244,6 @@ impl Lifecycle {
         reason: &'static str,
         needs_donor: bool,
     ) -> Symptom {
-        let donors = self.desired.as_ref().is_some_and(|d| !d.donors.is_empty());
         let restart = Some(Restart {
             process,
             needs_donor,
@@ -259,7 +252,7 @@ impl Lifecycle {
             let remedy = "it is restarted when that lasts";
             return hangs(process, reason, remedy, restart);
         }
-        if !donors {
+        if self.donors().is_empty() {
             let remedy = "restarting it could lose the only copy: look at its machine, or delete \
                           the pod";
             return hangs(process, reason, remedy, None);
@@ -326,10 +319,7 @@ fn hangs(
 }
 
 fn crashing(process: &Process) -> Option<String> {
-    /// This many exits in a row count as a crash loop.
-    const CRASHING: u32 = 3;
-    let crashes = process.ends_in_a_row() >= CRASHING && !process.is_up();
-    crashes.then(|| {
+    (process.is_crashing() && !process.is_up()).then(|| {
         let (_, message) = process.why_down();
         format!("{message}; it is started again every 10 s: look at its log and its settings")
     })

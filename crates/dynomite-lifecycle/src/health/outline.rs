@@ -2,7 +2,7 @@
 
 use dynomite_api::contract::{
     Awaiting, EngineFacts, Finding, Grant, NodePhase, ProcessFacts, Proof, ProofKind, Remedy,
-    StoreFacts, Unproven, WarmUpProgress,
+    StoreFacts, Unproven, WarmUpProgress, WarmUpStage,
 };
 use jiff::Timestamp;
 
@@ -14,9 +14,6 @@ use crate::reason;
 use crate::state::State;
 use crate::time::elapsed;
 use crate::warm_up::attempt_state::{WarmUp, WarmUpStep};
-
-/// This many exits in a row count as a crash loop.
-const CRASHING: u32 = 3;
 
 /// The parts of a [`NodeReport`](dynomite_api::contract::NodeReport) that the
 /// machine knows.
@@ -89,8 +86,7 @@ impl Lifecycle {
             State::Unproven => self.unproven_position(),
             State::WarmUp(copy) => {
                 let phase = match copy.step.stage() {
-                    dynomite_api::contract::WarmUpStage::Connecting
-                    | dynomite_api::contract::WarmUpStage::Copying => NodePhase::WarmingUp,
+                    WarmUpStage::Connecting | WarmUpStage::Copying => NodePhase::WarmingUp,
                     _ => NodePhase::CatchingUp,
                 };
                 (phase, copying(copy), None)
@@ -104,7 +100,10 @@ impl Lifecycle {
                 (self.opening_phase(), why, None)
             }
             State::Open { .. } => self.open_position(now),
-            State::Held { .. } => self.held_position(now),
+            State::Held { .. } => {
+                let why = self.readiness(now).err().unwrap_or_default();
+                (NodePhase::Held, why, None)
+            }
             State::Loading(_) => {
                 let why = self.load_why().unwrap_or_default();
                 (NodePhase::Restoring, why, None)
@@ -127,11 +126,6 @@ impl Lifecycle {
             Err(why) if why.0 == reason::WITHDRAWAL_UNSEEN => (NodePhase::CatchingUp, why, None),
             Err(why) => (NodePhase::Failed, why, None),
         }
-    }
-
-    fn held_position(&self, now: Timestamp) -> (NodePhase, Why, Option<Awaiting>) {
-        let why = self.readiness(now).err();
-        (NodePhase::Held, why.unwrap_or_default(), None)
     }
 
     /// A warning about a node that serves, if there is one.
@@ -204,20 +198,13 @@ impl Lifecycle {
         }
         if complains(store) {
             let complaint = store.facts.complaint.clone().unwrap_or_default();
-            return (
-                NodePhase::Failed,
-                (reason::STORE_COMPLAINS, complaint),
-                None,
-            );
+            let why = (reason::STORE_COMPLAINS, complaint);
+            return (NodePhase::Failed, why, None);
         }
         if let Some(position) = self.load_position() {
             return position;
         }
-        let granted = desired
-            .grant
-            .as_ref()
-            .filter(|grant| grant.pod_uid() == self.pod_uid && !self.record.used.contains(*grant));
-        match granted {
+        match self.unused_grant() {
             Some(Grant::Bootstrap { .. }) if !store.empty => {
                 let message = format!(
                     "the node was to begin empty, but its store holds {} keys; \
@@ -235,27 +222,24 @@ impl Lifecycle {
             && self.warm_ups.failed > 0
         {
             let all = self.warm_ups.failed as usize >= desired.donors.len();
-            let (what_was, aside) = (&failure.message, self.set_aside_hint());
+            let (cause, aside) = (&failure.message, self.set_aside_hint());
             let remedy = remedy(desired.donors.is_empty());
-            let why = (failure.reason, format!("{what_was}{aside}{remedy}"));
-            return (
-                NodePhase::Failed,
-                why,
-                all.then_some(Awaiting::DonorOrGrant),
-            );
+            let why = (failure.reason, format!("{cause}{aside}{remedy}"));
+            let awaiting = all.then_some(Awaiting::DonorOrGrant);
+            return (NodePhase::Failed, why, awaiting);
         }
         if !desired.donors.is_empty() {
             let message = "about to copy a donor".to_owned();
             return starting((reason::COPYING, message));
         }
-        let what_was = self.failure.as_ref().map_or_else(
+        let cause = self.failure.as_ref().map_or_else(
             || "the data is not proven".to_owned(),
             |failure| failure.message.clone(),
         );
         let aside = self.set_aside_hint();
         let why = (
             reason::AWAITING_DONOR,
-            format!("{what_was}{aside}{}", remedy(true)),
+            format!("{cause}{aside}{}", remedy(true)),
         );
         (NodePhase::Starting, why, Some(Awaiting::DonorOrGrant))
     }
@@ -271,25 +255,15 @@ impl Lifecycle {
     }
 
     fn proof_facts(&self) -> Proof {
-        match self.proof() {
-            Some(proof) => Proof {
-                kind: proof.kind,
-                since: Some(proof.since),
-                exact: proof.exact,
-                before: self.record.before,
-                remembered: None,
-                served_until: None,
-                accepted: self.record.accepted,
-            },
-            None => Proof {
-                kind: ProofKind::Unproven,
-                since: None,
-                exact: None,
-                before: self.record.before,
-                remembered: self.remembered_since(),
-                served_until: self.record.served_until,
-                accepted: None,
-            },
+        let proof = self.proof();
+        Proof {
+            kind: proof.map_or(ProofKind::Unproven, |proof| proof.kind),
+            since: proof.map(|proof| proof.since),
+            exact: proof.and_then(|proof| proof.exact),
+            before: self.record.before,
+            remembered: self.remembered_since(),
+            served_until: self.record.served_until.filter(|_| proof.is_none()),
+            accepted: self.record.accepted.filter(|_| proof.is_some()),
         }
     }
 
@@ -373,7 +347,7 @@ fn remedy(no_donors: bool) -> &'static str {
 }
 
 fn process_position(process: &Process) -> (NodePhase, Why, Option<Awaiting>) {
-    let phase = if process.ends_in_a_row() >= CRASHING {
+    let phase = if process.is_crashing() {
         NodePhase::Failed
     } else {
         NodePhase::Starting

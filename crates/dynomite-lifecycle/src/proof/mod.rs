@@ -7,7 +7,7 @@ pub(crate) mod account;
 mod opening;
 mod process_restart;
 
-use dynomite_api::contract::{EngineState, Grant, NodeDesired, ProofKind, StoreRole};
+use dynomite_api::contract::{EngineState, Grant, ProofKind, StoreRole};
 use jiff::Timestamp;
 
 use crate::effect::Order;
@@ -35,7 +35,7 @@ enum Remembered {
 impl Lifecycle {
     /// The next state of a node with unproven data.
     pub(crate) fn decide(&mut self, now: Timestamp) -> Option<State> {
-        let desired = self.desired.clone()?;
+        self.desired()?;
         let store = self.store.fresh()?.clone();
         if store.facts.loading {
             return None;
@@ -61,28 +61,20 @@ impl Lifecycle {
         self.withdraw();
         let forgotten = self.record.proof.take().is_some() || self.record.held.take().is_some();
         if forgotten {
-            if let Some(account) = self
-                .record
-                .account
-                .as_mut()
-                .filter(|account| !account.complete)
-            {
+            let account = self.record.account.as_mut();
+            if let Some(account) = account.filter(|account| !account.complete) {
                 account.written.get_or_insert(account.at);
             }
             self.save();
         }
-        if complains(&store) || !self.store_process.is_up() {
-            self.order_standby(now);
-            return None;
-        }
-        if !self.may_be_proven() {
+        if complains(&store) || !self.store_process.is_up() || !self.may_be_proven() {
             self.order_standby(now);
             return None;
         }
         if let Some(load) = self.begin_load(now, None) {
             return Some(load);
         }
-        if let Some(grant) = self.usable_grant(&desired, &store) {
+        if let Some(grant) = self.usable_grant(&store) {
             return self.use_grant(now, &grant, &store);
         }
         self.order_standby(now);
@@ -90,7 +82,7 @@ impl Lifecycle {
             // A store that does not answer cannot be told to copy a donor.
             return None;
         }
-        self.choose_donor(now, &desired)
+        self.choose_donor(now)
     }
 
     fn remembered(&self, store: &StoreSight) -> Remembered {
@@ -146,31 +138,32 @@ impl Lifecycle {
         self.proof().is_none().then_some(proof.since)
     }
 
-    /// The grant of the desired document, if it is for this pod, has not been
-    /// used, and its condition holds.
-    fn usable_grant(&self, desired: &NodeDesired, store: &StoreSight) -> Option<Grant> {
-        let grant = desired.grant.as_ref()?;
-        if grant.pod_uid() != self.pod_uid || self.record.used.contains(grant) {
-            return None;
-        }
-        match grant {
-            Grant::Bootstrap { .. } => store.empty.then(|| grant.clone()),
-            Grant::AcceptLocal { .. } => Some(grant.clone()),
-        }
+    /// The grant of the desired document, if it is for this pod and has not been used.
+    pub(crate) fn unused_grant(&self) -> Option<&Grant> {
+        let grant = self.desired()?.grant.as_ref()?;
+        (grant.pod_uid() == self.pod_uid && !self.record.used.contains(grant)).then_some(grant)
     }
 
-    fn use_grant(&mut self, now: Timestamp, grant: &Grant, store: &StoreSight) -> Option<State> {
+    /// The unused grant, if its condition holds: a bootstrap needs an empty store.
+    pub(super) fn usable_grant(&self, store: &StoreSight) -> Option<Grant> {
+        let grant = self.unused_grant()?;
+        (store.empty || matches!(grant, Grant::AcceptLocal { .. })).then(|| grant.clone())
+    }
+
+    pub(super) fn use_grant(
+        &mut self,
+        now: Timestamp,
+        grant: &Grant,
+        store: &StoreSight,
+    ) -> Option<State> {
         let engine = self.engine_process.incarnation()?.to_owned();
         self.engine.fresh()?;
         if store.facts.role != StoreRole::Primary {
             self.order(now, Order::Detach);
             return None;
         }
-        let pauses = self
-            .failure
-            .as_ref()
-            .is_some_and(|failure| now < failure.retry_at);
-        if self.orders.is_busy() || pauses {
+
+        if self.orders.is_busy() || self.pauses(now) {
             return None;
         }
         let kind = match grant {
@@ -241,10 +234,7 @@ impl Lifecycle {
     /// Forgets a used `AcceptLocal` that has left the document, so it can be granted again. A
     /// bootstrap stays used: a token that has served may hold data.
     pub(crate) fn forget_used_grant(&mut self) {
-        let given = self
-            .desired
-            .as_ref()
-            .and_then(|desired| desired.grant.clone());
+        let given = self.desired().and_then(|desired| desired.grant.clone());
         let before = self.record.used.len();
         self.record.used.retain(|used| match used {
             // The bootstraps of earlier pods on this volume are never granted again.
@@ -262,17 +252,12 @@ impl Lifecycle {
     /// until the record is saved.
     pub(crate) fn spent_bootstrap(&self) -> Option<Grant> {
         let desired = self.desired.as_ref()?;
-        let grant = self.own_bootstrap();
+        let pod_uid = self.pod_uid.clone();
+        let grant = Grant::Bootstrap { pod_uid };
         let given = desired.grant.as_ref() == Some(&grant);
         let written = self.store.last().is_some_and(|sight| !sight.empty);
         let spent = desired.serve || (given && written);
         (spent && !self.record.used.contains(&grant)).then_some(grant)
-    }
-
-    fn own_bootstrap(&self) -> Grant {
-        Grant::Bootstrap {
-            pod_uid: self.pod_uid.clone(),
-        }
     }
 
     /// Saves that the bootstrap is used, before the node becomes ready.

@@ -11,6 +11,8 @@ use crate::reason;
 use crate::record::ProofRecord;
 use crate::state::{Entry, State};
 
+const STATE_CHANGED: &str = "somebody changed the engine's state; the node has missed writes";
+
 impl Lifecycle {
     /// The next state of a node that is proven and not open yet.
     pub(crate) fn open(&mut self, now: Timestamp) -> Option<State> {
@@ -56,7 +58,7 @@ impl Lifecycle {
             self.order(now, Order::Expose);
             return None;
         }
-        let state = self.engine.fresh()?.facts.state;
+        let state = self.engine_state()?;
         let expected = match &entry {
             Entry::Grant => true,
             Entry::Copy {
@@ -76,9 +78,7 @@ impl Lifecycle {
             Entry::Memory => state == EngineState::Normal || !self.has_replicas(),
         };
         if !expected {
-            let message =
-                "somebody changed the engine's state; the node has missed writes".to_owned();
-            self.unprove(now, reason::ENGINE_LEFT_NORMAL, message);
+            self.unprove(now, reason::ENGINE_LEFT_NORMAL, STATE_CHANGED.to_owned());
             return None;
         }
         // A node that stayed open during a sidecar restart first drains its clients.
@@ -90,11 +90,9 @@ impl Lifecycle {
     }
 
     fn bring_to_normal(&mut self, now: Timestamp, proof: Box<ProofRecord>) -> Option<State> {
-        let (state, has_store, ping) = {
-            let sight = self.engine.fresh()?;
-            let has_store = sight.facts.store_connected.unwrap_or(true);
-            (sight.facts.state, has_store, sight.ping.clone())
-        };
+        let sight = self.engine.fresh()?;
+        let has_store = sight.facts.store_connected.unwrap_or(true);
+        let (state, ping) = (sight.facts.state, sight.ping.clone());
         match state {
             EngineState::Normal => {}
             EngineState::Resuming => {
@@ -162,14 +160,10 @@ impl Lifecycle {
         if self.renew(now, &proof) {
             return None;
         }
-        let normal = self
-            .engine
-            .fresh()
-            .is_none_or(|sight| sight.facts.state == EngineState::Normal);
+        let state = self.engine_state();
+        let normal = state.is_none_or(|state| state == EngineState::Normal);
         if !normal && self.has_replicas() {
-            let message =
-                "somebody changed the engine's state; the node has missed writes".to_owned();
-            self.unprove(now, reason::ENGINE_LEFT_NORMAL, message);
+            self.unprove(now, reason::ENGINE_LEFT_NORMAL, STATE_CHANGED.to_owned());
             return None;
         }
         let other_engine = self

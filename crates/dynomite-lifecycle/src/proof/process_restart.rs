@@ -43,14 +43,11 @@ impl Lifecycle {
         }
         let incarnation = incarnation.to_owned();
         self.store_ended(now);
-        self.record.store = self
-            .settings
-            .rendered
-            .as_ref()
-            .map(|(settings, _)| Started {
-                incarnation,
-                settings: settings.clone(),
-            });
+        let rendered = self.settings.rendered.as_ref();
+        self.record.store = rendered.map(|(settings, _)| Started {
+            incarnation,
+            settings: settings.clone(),
+        });
         self.record.live.clear();
         self.forget_late_settings();
         self.save();
@@ -89,14 +86,11 @@ impl Lifecycle {
         let incarnation = incarnation.to_owned();
         self.engine.forget();
         self.settings.consistency = None;
-        self.record.engine = self
-            .settings
-            .rendered
-            .as_ref()
-            .map(|(_, settings)| Started {
-                incarnation,
-                settings: superseded.unwrap_or_else(|| settings.clone()),
-            });
+        let rendered = self.settings.rendered.as_ref();
+        self.record.engine = rendered.map(|(_, settings)| Started {
+            incarnation,
+            settings: superseded.unwrap_or_else(|| settings.clone()),
+        });
         self.save();
     }
 

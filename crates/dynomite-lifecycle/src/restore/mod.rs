@@ -28,7 +28,7 @@ use dynomite_api::contract::{
 use jiff::Timestamp;
 
 use crate::effect::{NodeEffect, Order};
-use crate::event::{DataSight, OrderId, Provided, WhichData};
+use crate::event::{DataSight, Provided, WhichData};
 use crate::lifecycle::Lifecycle;
 use crate::reason;
 use crate::record::{ProofRecord, Record};
@@ -45,19 +45,11 @@ const STALL_LIMIT: Duration = Duration::from_mins(2);
 /// read it, would retry for ever.
 const COPIES: u64 = 2;
 
-/// Data that is complete and verified.
-#[derive(Clone, Debug, PartialEq, Eq)]
-struct ReadyData {
-    restore: String,
-    keys: u64,
-    expiring: u64,
-}
-
 /// The facts about a restore that outlast one load.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Restore {
     /// The staged data of a backup.
-    staged: Option<ReadyData>,
+    staged: Option<DataSight>,
     /// The report of a load that ended before it changed any data.
     refused: Option<RestoreReport>,
 }
@@ -72,7 +64,7 @@ pub(crate) struct Load {
     direct: bool,
     began: Timestamp,
     /// The node's earlier proof, until the mark is on disk.
-    had: Option<Box<ProofRecord>>,
+    pub(crate) had: Option<Box<ProofRecord>>,
     /// [`Record::before`] from before the load.
     before: bool,
     /// The previous load, which may have changed the data already.
@@ -129,6 +121,29 @@ impl Fault {
         }
     }
 
+    fn report(
+        &self,
+        restore: &str,
+        attempt: u32,
+        began: Timestamp,
+        touched: bool,
+    ) -> RestoreReport {
+        RestoreReport {
+            restore: restore.to_owned(),
+            attempt,
+            started_at: began,
+            bytes: 0,
+            bytes_total: None,
+            state: RestoreState::Failed {
+                reason: self.reason.to_owned(),
+                message: self.message.clone(),
+                retry: self.retry,
+                touched,
+            },
+            expired: None,
+        }
+    }
+
     /// A fault that a retry would not fix while the ring is held. There are two exceptions. A
     /// revert is always retried, because there is no alternative. A direct load from a bucket may
     /// have been too slow, and the next attempt stages the data on disk first.
@@ -176,9 +191,14 @@ impl Lifecycle {
             let previous = self.saved_before(&order.restore)?;
             return Some((previous.keys, previous.expiring));
         }
-        let staged = self.restore.staged.as_ref();
-        let staged = staged.filter(|staged| staged.restore == order.restore)?;
-        Some((staged.keys, staged.expiring))
+        match self.restore.staged.as_ref()? {
+            DataSight::Ready {
+                restore,
+                keys,
+                expiring,
+            } if *restore == order.restore => Some((*keys, *expiring)),
+            _ => None,
+        }
     }
 
     /// The node's own data that it saved before this restore.
@@ -209,18 +229,16 @@ impl Lifecycle {
                 let mut fault = Fault::new(reason::NOTHING_SAVED, why);
                 fault.retry = false;
                 let touched = !self.has_own_data(had, &restore);
-                self.refuse_load(now, &order, fault, touched);
+                self.note(true, fault.reason, fault.message.clone());
+                self.restore.refused = Some(fault.report(&restore, order.attempt, now, touched));
             }
             return None;
         };
         let keeps = order.save_previous && order.goal == RestoreGoal::Load;
         let saves =
             keeps && self.saved_before(&restore).is_none() && self.has_own_data(had, &restore);
-        self.note(
-            false,
-            reason::LOADING,
-            format!("loads the data of restore {restore}"),
-        );
+        let message = format!("loads the data of restore {restore}");
+        self.note(false, reason::LOADING, message);
         Some(State::Loading(Box::new(Load {
             restore,
             attempt: order.attempt,
@@ -234,10 +252,7 @@ impl Lifecycle {
             history: String::new(),
             bytes: (0, None),
             copies_before: None,
-            progress: Progress {
-                seen: (0, 0, 0, false),
-                at: now,
-            },
+            progress: Progress::new(now),
             step: if saves {
                 LoadStep::Save { ordered: false }
             } else {
@@ -445,7 +460,8 @@ impl Lifecycle {
             self.record.before = load.before;
             self.record.load.clone_from(&load.earlier);
             self.save();
-            self.restore.refused = Some(failure_report(load, &fault, false));
+            self.restore.refused =
+                Some(fault.report(&load.restore, load.attempt, load.began, false));
             let (reason, message) = (fault.reason, fault.message);
             match &load.had {
                 Some(proof) if self.breach(proof).is_none() => {
@@ -467,31 +483,9 @@ impl Lifecycle {
             };
         }
         self.save();
-        self.unprove(
-            now,
-            fault.reason,
-            format!("the load failed: {}", fault.message),
-        );
+        let message = format!("the load failed: {}", fault.message);
+        self.unprove(now, fault.reason, message);
         None
-    }
-
-    /// Refuses a load that cannot start.
-    fn refuse_load(&mut self, now: Timestamp, order: &RestoreOrder, fault: Fault, touched: bool) {
-        self.note(true, fault.reason, fault.message.clone());
-        self.restore.refused = Some(RestoreReport {
-            restore: order.restore.clone(),
-            attempt: order.attempt,
-            started_at: now,
-            bytes: 0,
-            bytes_total: None,
-            state: RestoreState::Failed {
-                reason: fault.reason.to_owned(),
-                message: fault.message,
-                retry: fault.retry,
-                touched,
-            },
-            expired: None,
-        });
     }
 
     /// An order of a load was carried out.
@@ -540,10 +534,7 @@ impl Lifecycle {
 
     /// The tunnel can no longer read the data that it serves.
     pub(crate) fn source_failed(&mut self, now: Timestamp, history: &str, why: &str) {
-        let State::Loading(load) = &self.state else {
-            return;
-        };
-        if load.history == history {
+        if matches!(&self.state, State::Loading(load) if load.history == history) {
             self.load_order_failed(now, why);
         }
     }
@@ -551,7 +542,7 @@ impl Lifecycle {
     /// The staged or saved data has changed.
     pub(crate) fn saw_data(&mut self, now: Timestamp, which: WhichData, sight: DataSight) {
         match which {
-            WhichData::Staged => self.restore.staged = sight.ready(),
+            WhichData::Staged => self.restore.staged = Some(sight),
             WhichData::Previous => self.saw_previous(now, sight),
         }
     }
@@ -599,48 +590,11 @@ impl Lifecycle {
             return;
         };
         let load = load.clone();
-        let how = self.store_process.last_exit();
-        let message = format!("the store ended ({how}) while it loaded");
-        let fault = Fault::new(reason::STORE_ENDED, message);
+        let ended = format!("the store ended ({})", self.store_process.last_exit());
+        let fault = Fault::new(reason::STORE_ENDED, format!("{ended} while it loaded"));
         if let Some(State::Opening { .. }) = self.end_load(now, &load, fault) {
             // The store's data ended with the store.
-            let message = format!(
-                "the store ended ({how})",
-                how = self.store_process.last_exit()
-            );
-            self.unprove(now, reason::STORE_ENDED, message);
-        }
-    }
-
-    /// The proof that the node keeps until the mark of its load is on disk.
-    pub(crate) fn proof_before_load(&self) -> Option<&ProofRecord> {
-        match &self.state {
-            State::Loading(load) => load.had.as_deref(),
-            _ => None,
-        }
-    }
-
-    /// An order to make the data ready was carried out.
-    pub(crate) fn absorb_provided(&mut self, id: OrderId, provided: Provided) {
-        if self.answered(id).is_some() {
-            self.provided(provided);
-        }
-    }
-}
-
-impl DataSight {
-    fn ready(self) -> Option<ReadyData> {
-        match self {
-            Self::Ready {
-                restore,
-                keys,
-                expiring,
-            } => Some(ReadyData {
-                restore,
-                keys,
-                expiring,
-            }),
-            _ => None,
+            self.unprove(now, reason::STORE_ENDED, ended);
         }
     }
 }
@@ -664,22 +618,5 @@ fn which(goal: RestoreGoal) -> WhichData {
     match goal {
         RestoreGoal::Revert => WhichData::Previous,
         RestoreGoal::Stage | RestoreGoal::Load => WhichData::Staged,
-    }
-}
-
-fn failure_report(load: &Load, fault: &Fault, touched: bool) -> RestoreReport {
-    RestoreReport {
-        restore: load.restore.clone(),
-        attempt: load.attempt,
-        started_at: load.began,
-        bytes: 0,
-        bytes_total: None,
-        state: RestoreState::Failed {
-            reason: fault.reason.to_owned(),
-            message: fault.message.clone(),
-            retry: fault.retry,
-            touched,
-        },
-        expired: None,
     }
 }

@@ -14,6 +14,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 
 use crate::effect::Order;
+use crate::event::ProcessName;
 use crate::lifecycle::Lifecycle;
 use crate::reason;
 
@@ -57,10 +58,7 @@ impl Lifecycle {
     /// Remembers a merge or a stuck store until the data is proven again. The operator does not
     /// compare the files of a stuck store.
     pub(crate) fn note_reason_to_keep(&mut self, now: Timestamp) {
-        let order = self
-            .desired
-            .as_ref()
-            .and_then(|desired| desired.compare.as_ref());
+        let order = self.desired().and_then(|desired| desired.compare.as_ref());
         let merges = order.is_some_and(|order| order.merge.is_some());
         let stuck = [reason::STORE_HANGS, reason::STORE_CRASHING];
         let is_stuck = || {
@@ -88,9 +86,7 @@ impl Lifecycle {
         if self.files.keep_aside != KeepAside::Moves {
             return false;
         }
-        if let Some(effects) = self.store_process.bring_down(now, STORE_GRACE) {
-            self.effects.extend(effects);
-        } else if self.store_process.is_down() {
+        if self.stop(now, ProcessName::Store, STORE_GRACE) && self.store_process.is_down() {
             self.order(now, Order::KeepFiles);
         }
         true

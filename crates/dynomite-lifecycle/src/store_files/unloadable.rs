@@ -39,20 +39,18 @@ impl Lifecycle {
             return;
         }
         let said = said.to_owned();
-        if self.files.unloadable.is_none() {
-            let message = format!("the store cannot load its files: {said}");
-            self.note(true, reason::FILES_SPOILT, message);
+        if let Some(spoilt) = &mut self.files.unloadable {
+            spoilt.said = said;
+            return;
         }
-        let spoilt = self
-            .files
-            .unloadable
-            .get_or_insert_with(|| UnloadableFiles {
-                said: String::new(),
-                stuck: None,
-                refusal: None,
-                retry_at: now,
-            });
-        spoilt.said = said;
+        let message = format!("the store cannot load its files: {said}");
+        self.note(true, reason::FILES_SPOILT, message);
+        self.files.unloadable = Some(UnloadableFiles {
+            said,
+            stuck: None,
+            refusal: None,
+            retry_at: now,
+        });
     }
 
     /// Orders the files moved aside once a donor agrees or a restore replaces them. Returns whether
@@ -66,7 +64,7 @@ impl Lifecycle {
             return false;
         };
         let waits = spoilt.retry_at > now;
-        let others = self.desired.as_ref().is_some_and(|d| !d.donors.is_empty());
+        let others = !self.donors().is_empty();
         let is_replaced = self.replaces_files();
         // A store that is not known to be down may be reading the files.
         if !self.store_process.is_down() || !(is_replaced || (others && self.has_replicas())) {

@@ -74,10 +74,7 @@ impl Lifecycle {
     /// The donor that is asked now, or next.
     pub(crate) fn sought_donor(&self) -> Option<&Donor> {
         let search = self.warm_ups.search.as_ref()?;
-        let donors = &self.desired.as_ref()?.donors;
-        let count = u32::try_from(donors.len()).ok().filter(|n| *n > 0)?;
-        let turn = search.refusals.saturating_add(search.grants);
-        donors.get((turn % count) as usize)
+        self.donor_in_turn(search.refusals.saturating_add(search.grants))
     }
 
     /// Why there is no donor yet, once one has refused.
@@ -88,34 +85,20 @@ impl Lifecycle {
 
     /// Whether every donor has refused since the search began.
     pub(crate) fn all_donors_refused(&self) -> bool {
-        let donors = self.desired.as_ref().map_or(0, |d| d.donors.len());
-        let refusals = self
-            .warm_ups
-            .search
-            .as_ref()
-            .map_or(0, |search| search.refusals);
-        refusals as usize >= donors
+        let search = self.warm_ups.search.as_ref();
+        search.map_or(0, |search| search.refusals) as usize >= self.donors().len()
     }
 
     /// Whether all donors have agreed in a row.
     pub(crate) fn all_donors_grant(&self) -> bool {
-        let donors = self.desired.as_ref().map_or(0, |d| d.donors.len());
-        let grants = self
-            .warm_ups
-            .search
-            .as_ref()
-            .map_or(0, |search| search.grants);
-        grants as usize >= donors
+        let search = self.warm_ups.search.as_ref();
+        search.map_or(0, |search| search.grants) as usize >= self.donors().len()
     }
 
     /// Ends the request in flight if `id` names it, and returns whether it does.
     pub(crate) fn answers_search(&mut self, id: OrderId) -> bool {
-        let asked = self
-            .warm_ups
-            .search
-            .as_mut()
-            .map(|search| &mut search.asked);
-        asked.is_some_and(|asked| asked.take_if(|(asked, _)| *asked == id).is_some())
+        let search = self.warm_ups.search.as_mut();
+        search.is_some_and(|search| search.asked.take_if(|(asked, _)| *asked == id).is_some())
     }
 
     /// A donor has agreed, and its store has answered.
@@ -127,7 +110,7 @@ impl Lifecycle {
         if let Some(why) = &donor.refuses {
             return self.donor_declined(now, &format!("its store refuses writes: {why}"));
         }
-        let donors = self.desired.as_ref().map_or(0, |d| d.donors.len());
+        let donors = self.donors().len();
         if let Some(search) = &mut self.warm_ups.search {
             search.granted = true;
             search.grants = search.grants.saturating_add(1);
@@ -141,16 +124,9 @@ impl Lifecycle {
     /// A donor's sidecar refused or was unreachable. That is a better reason than the closed
     /// connection that follows.
     pub(crate) fn sought_donor_refused(&mut self, now: Timestamp, donor: &str, why: &str) {
-        let asked = self
-            .warm_ups
-            .search
-            .as_ref()
-            .is_some_and(|s| s.asked.is_some());
-        if asked
-            && self
-                .sought_donor()
-                .is_some_and(|sought| sought.name == donor)
-        {
+        let search = self.warm_ups.search.as_ref();
+        let asked = search.is_some_and(|search| search.asked.is_some());
+        if asked && self.sought_donor().is_some_and(|it| it.name == donor) {
             self.donor_declined(now, why);
         }
     }
@@ -158,8 +134,7 @@ impl Lifecycle {
     /// Moves on to the next donor. After a whole round, the search pauses.
     pub(crate) fn donor_declined(&mut self, now: Timestamp, why: &str) {
         let name = self.sought_donor().map(|donor| donor.name.clone());
-        let donors = self.desired.as_ref().map_or(0, |d| d.donors.len());
-        let donors = u32::try_from(donors).unwrap_or(u32::MAX).max(1);
+        let donors = self.donors_in_round();
         let Some(search) = &mut self.warm_ups.search else {
             return;
         };

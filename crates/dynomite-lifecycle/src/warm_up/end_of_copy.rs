@@ -151,7 +151,7 @@ impl Lifecycle {
         if !self.numbers_writes() && elapsed(now, exposed_at) < CONNECTS {
             return Turn::Stay;
         }
-        match self.engine.fresh().map(|sight| sight.facts.state) {
+        match self.engine_state() {
             None => Turn::Stay,
             Some(EngineState::WritesOnly) if self.numbers_writes() && !copy.plain => {
                 Turn::Advance(WarmUpStep::Pause { until })

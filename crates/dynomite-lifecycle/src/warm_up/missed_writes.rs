@@ -98,12 +98,8 @@ impl Lifecycle {
     /// notice.
     fn refused_writes(&self) -> Option<String> {
         let unheard = self.has_replicas() && !self.numbers_writes();
-        let store = self.store.last().filter(|_| unheard)?;
-        let complaint = store
-            .facts
-            .complaint
-            .as_ref()
-            .filter(|_| complains(store))?;
+        let store = self.store.last().filter(|it| unheard && complains(it))?;
+        let complaint = store.facts.complaint.as_ref()?;
         Some(format!("its store refuses writes: {complaint}"))
     }
 
@@ -156,8 +152,7 @@ impl Lifecycle {
                 }
             }
             RenewalStep::Standby { since } => {
-                let state = self.engine.fresh().map(|sight| sight.facts.state);
-                let stands = state == Some(EngineState::Standby);
+                let stands = self.engine_state() == Some(EngineState::Standby);
                 if stands || elapsed(now, since) >= STANDBY_LIMIT || !self.engine_process.is_up() {
                     self.give_up_proof(now, refusals, &why);
                     return true;
@@ -176,8 +171,7 @@ impl Lifecycle {
 
     /// Has the engine take writes but send reads to another rack, which has the missed writes.
     fn answer_by_others(&mut self, now: Timestamp) {
-        let state = self.engine.fresh().map(|sight| sight.facts.state);
-        if self.numbers_writes() && state == Some(EngineState::Normal) {
+        if self.numbers_writes() && self.engine_state() == Some(EngineState::Normal) {
             self.order(now, Order::EngineState(EngineState::Resuming));
         }
     }

@@ -14,11 +14,11 @@ mod missed_writes;
 
 use std::time::Duration;
 
-use dynomite_api::contract::{CutPoint, EngineState, NodeDesired};
+use dynomite_api::contract::{CutPoint, Donor, EngineState};
 use jiff::Timestamp;
 
 use crate::effect::Order;
-use crate::event::{DonorSight, ReplicaLink};
+use crate::event::DonorSight;
 use crate::lifecycle::Lifecycle;
 use crate::reason;
 use crate::state::{Progress, State};
@@ -95,24 +95,12 @@ impl WarmUps {
 impl Lifecycle {
     /// Starts a warm-up from the best donor that has not failed in this round, once no pause
     /// applies.
-    pub(crate) fn choose_donor(&mut self, now: Timestamp, desired: &NodeDesired) -> Option<State> {
-        if self
-            .failure
-            .as_ref()
-            .is_some_and(|failure| now < failure.retry_at)
-        {
+    pub(crate) fn choose_donor(&mut self, now: Timestamp) -> Option<State> {
+        let not_before = self.desired()?.copy_not_before;
+        if self.pauses(now) || not_before.is_some_and(|turn| now < turn) {
             return None;
         }
-        if desired.copy_not_before.is_some_and(|turn| now < turn) {
-            return None;
-        }
-        let count = u32::try_from(desired.donors.len())
-            .ok()
-            .filter(|n| *n > 0)?;
-        let donor = desired
-            .donors
-            .get((self.warm_ups.failed % count) as usize)?
-            .clone();
+        let donor = self.donor_in_turn(self.warm_ups.failed)?.clone();
         let message = format!("copying {}", donor.name);
         self.note(false, reason::COPYING, message);
         Some(State::WarmUp(Box::new(WarmUp {
@@ -122,10 +110,7 @@ impl Lifecycle {
             donor_run: String::new(),
             donor_history: String::new(),
             donor_keys: 0,
-            progress: Progress {
-                seen: (0, 0, 0, false),
-                at: now,
-            },
+            progress: Progress::new(now),
             lag: None,
             donor_bytes: 0,
             copies_since: None,
@@ -141,6 +126,16 @@ impl Lifecycle {
             plain: false,
             step: WarmUpStep::Connect,
         })))
+    }
+
+    /// The donor that follows `tried` earlier donors. After the last donor, a new round begins.
+    pub(super) fn donor_in_turn(&self, tried: u32) -> Option<&Donor> {
+        self.donors().get((tried % self.donors_in_round()) as usize)
+    }
+
+    /// The number of donors, but at least 1.
+    pub(super) fn donors_in_round(&self) -> u32 {
+        u32::try_from(self.donors().len()).map_or(u32::MAX, |count| count.max(1))
     }
 
     /// The next state of a node that copies.
@@ -238,10 +233,8 @@ impl Lifecycle {
             return Turn::Stay;
         };
         let Some(link) = sight.link else {
-            return Turn::Fail(
-                reason::STORE_CHANGED,
-                "the store stopped being a replica".to_owned(),
-            );
+            let why = "the store stopped being a replica".to_owned();
+            return Turn::Fail(reason::STORE_CHANGED, why);
         };
         if link.copies > *copy.copies_before.get_or_insert(link.copies) + COPIES {
             let why = "the store keeps restarting the copy: see its log and the donor's log; if \
@@ -282,7 +275,7 @@ impl Lifecycle {
     }
 
     fn follow(&mut self, now: Timestamp, copy: &mut WarmUp, read_at: Timestamp) -> Turn {
-        match self.link() {
+        match self.store.fresh().and_then(|sight| sight.link) {
             None => return Turn::Stay,
             Some(link) if !link.up => {
                 // The store reconnects on its own, and the step `Copy` watches that.
@@ -295,10 +288,6 @@ impl Lifecycle {
             return Turn::Stay;
         }
         self.ask(now, Order::ReadDonor)
-    }
-
-    fn link(&self) -> Option<ReplicaLink> {
-        self.store.fresh().and_then(|sight| sight.link)
     }
 
     /// The donor's store answered.
@@ -390,11 +379,8 @@ impl Lifecycle {
         let lag = donor.offset.saturating_sub(link.offset);
         copy.lag = Some(lag);
         let near = lag <= NEAR_BYTES || elapsed(now, since) >= FOLLOW_LIMIT;
-        let engine_waits = self.engine_process.is_up()
-            && self
-                .engine
-                .fresh()
-                .is_some_and(|sight| sight.facts.state == EngineState::Standby);
+        let engine_waits =
+            self.engine_process.is_up() && self.engine_state() == Some(EngineState::Standby);
         if !near || !engine_waits {
             return again;
         }
@@ -449,11 +435,7 @@ impl Lifecycle {
         };
         let message = format!("copying {}: {why}", copy.donor.name);
         self.warm_ups.failed = self.warm_ups.failed.saturating_add(1);
-        let donors = self.desired.as_ref().map_or(1, |desired| {
-            u32::try_from(desired.donors.len())
-                .unwrap_or(u32::MAX)
-                .max(1)
-        });
+        let donors = self.donors_in_round();
         let pause = if reason == reason::COPY_NOT_TAKEN {
             // Another donor would fail in the same way.
             self.warm_ups.not_taken = self.warm_ups.not_taken.saturating_add(1);
