@@ -15,7 +15,7 @@ use crate::event::{DonorSight, OrderId};
 use crate::lifecycle::Lifecycle;
 use crate::orders::ORDER_LIMIT;
 use crate::time::{after, elapsed};
-use crate::warm_up::round_pause;
+use crate::warm_up::choose_donor::round_pause;
 
 /// The state of the search, while the node waits for a donor.
 #[derive(Clone, Debug)]

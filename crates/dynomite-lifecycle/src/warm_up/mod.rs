@@ -1,11 +1,13 @@
-//! A warm-up copies a donor. This file chooses the donor, attaches, copies and follows.
+//! A warm-up copies a donor. This file attaches, copies and follows.
 //!
+//! - `choose_donor`: which donor is copied next, and when
 //! - `attempt_state`: the state of one attempt
 //! - `end_of_copy`: the exact cut
 //! - `donor_search`, `missed_writes`: finding a donor before data is given up
 //! - `donate`, `donor_memory`: this node as a donor
 
 pub(crate) mod attempt_state;
+mod choose_donor;
 pub(crate) mod donate;
 pub(crate) mod donor_memory;
 mod donor_search;
@@ -14,7 +16,7 @@ mod missed_writes;
 
 use std::time::Duration;
 
-use dynomite_api::contract::{CutPoint, Donor, EngineState};
+use dynomite_api::contract::{CutPoint, EngineState};
 use jiff::Timestamp;
 
 use crate::effect::Order;
@@ -42,18 +44,9 @@ const NEAR_BYTES: u64 = 1 << 20;
 /// After following for this long, the cut is tried at any lag. Under constant writes, some lag
 /// always remains.
 const FOLLOW_LIMIT: Duration = Duration::from_secs(20);
-/// The pause after all donors failed once; it doubles with each round.
-const ROUND_PAUSE: Duration = Duration::from_secs(1);
-/// The longest pause between rounds.
-const ROUND_PAUSE_LIMIT: Duration = Duration::from_secs(10);
 /// How often a store may restart the full copy in one attempt. A store without room for the copy
 /// would retry for ever.
 const COPIES: u64 = 2;
-/// The pause after an attempt with too many restarts, which cost the donor several forks. It
-/// doubles.
-const NOT_TAKEN_PAUSE: Duration = Duration::from_secs(10);
-/// The longest such pause, and so the longest needless wait once there is room.
-const NOT_TAKEN_PAUSE_LIMIT: Duration = Duration::from_mins(2);
 
 /// The result of one step.
 pub(crate) enum Turn {
@@ -93,51 +86,6 @@ impl WarmUps {
 }
 
 impl Lifecycle {
-    /// Starts a warm-up from the best donor that has not failed in this round, once no pause
-    /// applies.
-    pub(crate) fn choose_donor(&mut self, now: Timestamp) -> Option<State> {
-        let not_before = self.desired()?.copy_not_before;
-        if self.pauses(now) || not_before.is_some_and(|turn| now < turn) {
-            return None;
-        }
-        let donor = self.donor_in_turn(self.warm_ups.failed)?.clone();
-        let message = format!("copying {}", donor.name);
-        self.note(false, reason::COPYING, message);
-        Some(State::WarmUp(Box::new(WarmUp {
-            donor,
-            attempt: self.warm_ups.failed.saturating_add(1),
-            began: now,
-            donor_run: String::new(),
-            donor_history: String::new(),
-            donor_keys: 0,
-            progress: Progress::new(now),
-            lag: None,
-            donor_bytes: 0,
-            copies_since: None,
-            copies_before: None,
-            patience: STALL_LIMIT,
-            donor_seen: now,
-            followed: false,
-            exposed_at: None,
-            cuts: 0,
-            trouble: None,
-            unaware: Vec::new(),
-            introduced: false,
-            plain: false,
-            step: WarmUpStep::Connect,
-        })))
-    }
-
-    /// The donor that follows `tried` earlier donors. After the last donor, a new round begins.
-    pub(super) fn donor_in_turn(&self, tried: u32) -> Option<&Donor> {
-        self.donors().get((tried % self.donors_in_round()) as usize)
-    }
-
-    /// The number of donors, but at least 1.
-    pub(super) fn donors_in_round(&self) -> u32 {
-        u32::try_from(self.donors().len()).map_or(u32::MAX, |count| count.max(1))
-    }
-
     /// The next state of a node that copies.
     pub(crate) fn warm_up(&mut self, now: Timestamp) -> Option<State> {
         self.give_up_copy(now);
@@ -427,35 +375,4 @@ impl Lifecycle {
             self.give_up_donor(now, reason::DONOR_UNAVAILABLE, why);
         }
     }
-
-    /// Gives up this donor. The next donor is tried, after a pause if all have failed.
-    pub(crate) fn give_up_donor(&mut self, now: Timestamp, reason: &'static str, why: &str) {
-        let State::WarmUp(copy) = &self.state else {
-            return;
-        };
-        let message = format!("copying {}: {why}", copy.donor.name);
-        self.warm_ups.failed = self.warm_ups.failed.saturating_add(1);
-        let donors = self.donors_in_round();
-        let pause = if reason == reason::COPY_NOT_TAKEN {
-            // Another donor would fail in the same way.
-            self.warm_ups.not_taken = self.warm_ups.not_taken.saturating_add(1);
-            doubled(NOT_TAKEN_PAUSE, self.warm_ups.not_taken).min(NOT_TAKEN_PAUSE_LIMIT)
-        } else if self.warm_ups.failed.is_multiple_of(donors) {
-            let rounds = (self.warm_ups.failed / donors).min(10);
-            round_pause(rounds)
-        } else {
-            Duration::ZERO
-        };
-        self.unprove_for(now, pause, reason, message);
-    }
-}
-
-/// The pause after every donor has failed `rounds` times.
-pub(crate) fn round_pause(rounds: u32) -> Duration {
-    doubled(ROUND_PAUSE, rounds).min(ROUND_PAUSE_LIMIT)
-}
-
-/// The pause after `times` failures: `first`, doubled for each further failure.
-fn doubled(first: Duration, times: u32) -> Duration {
-    first.saturating_mul(1 << times.saturating_sub(1).min(10))
 }
