@@ -257,8 +257,8 @@ mod tests {
 
     #[test]
     fn only_a_later_incarnation_takes_over_a_pod_that_runs() {
-        type Change = fn(&mut NodeDesired);
-        let table: Vec<(&str, Change)> = vec![
+        type ProcessChange = fn(&mut NodeDesired);
+        let table: Vec<(&str, ProcessChange)> = vec![
             ("taken", |given| given.cluster.created = Some(at(101))),
             ("cluster", |_| ()),
             ("cluster", |given| given.cluster.created = Some(at(99))),

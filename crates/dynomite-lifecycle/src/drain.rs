@@ -9,8 +9,8 @@ use jiff::Timestamp;
 use crate::effect::{NodeEffect, Order};
 use crate::event::ProcessName;
 use crate::lifecycle::Lifecycle;
+use crate::node_record::ProofRecord;
 use crate::reason;
-use crate::record::ProofRecord;
 use crate::state::State;
 use crate::time::elapsed;
 

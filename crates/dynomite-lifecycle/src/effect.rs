@@ -5,7 +5,7 @@ use std::time::Duration;
 use dynomite_api::contract::{EngineState, ReadWriteConsistency, Received};
 
 use crate::event::{OrderId, ProcessName, WhichData};
-use crate::record::Record;
+use crate::node_record::Record;
 
 /// An action that the sidecar carries out at once, in the given order.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -27,9 +27,9 @@ use crate::effect::Order;
 use crate::event::ProcessName;
 use crate::health::readiness::Why;
 use crate::lifecycle::Lifecycle;
+use crate::node_record::ProofRecord;
 use crate::reason;
-use crate::record::ProofRecord;
-use crate::state::{Entry, State};
+use crate::state::{OpeningCause, State};
 
 /// The engine's time to exit. It has nothing to save.
 const ENGINE_GRACE: Duration = Duration::from_secs(3);
@@ -272,7 +272,7 @@ impl Lifecycle {
         if whole {
             return Some(State::Opening {
                 proof,
-                entry: Entry::Grant,
+                entry: OpeningCause::Grant,
             });
         }
         let message = "it was held while the other nodes took writes".to_owned();

@@ -68,7 +68,7 @@ pub(crate) struct Process {
 
 /// The meaning of a launcher's event for the node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Change {
+pub(crate) enum ProcessChange {
     /// Nothing that matters to the node.
     Nothing,
     /// The launcher is connected, and its process runs.
@@ -94,15 +94,15 @@ impl Process {
         }
     }
 
-    pub(crate) fn absorb(&mut self, now: Timestamp, event: ProcessEvent) -> Change {
+    pub(crate) fn absorb(&mut self, now: Timestamp, event: ProcessEvent) -> ProcessChange {
         match event {
             ProcessEvent::LauncherUp { running } => {
                 if running {
                     self.state = ProcessState::Starting { since: now };
-                    Change::Attached
+                    ProcessChange::Attached
                 } else {
                     self.state = ProcessState::Down { restart_at: now };
-                    Change::AttachedIdle
+                    ProcessChange::AttachedIdle
                 }
             }
             ProcessEvent::Started {
@@ -113,24 +113,24 @@ impl Process {
                 self.starts = starts;
                 let same = self.incarnation() == Some(incarnation.as_str());
                 if same || matches!(self.state, ProcessState::Stopping { .. }) {
-                    return Change::Nothing;
+                    return ProcessChange::Nothing;
                 }
                 self.state = ProcessState::Up {
                     incarnation,
                     since: now,
                 };
-                Change::Started
+                ProcessChange::Started
             }
             ProcessEvent::Exited { how } => self.ended(now, how),
-            ProcessEvent::Terminating => Change::Terminating,
+            ProcessEvent::Terminating => ProcessChange::Terminating,
             ProcessEvent::LauncherGone => {
                 self.state = ProcessState::NoLauncher;
-                Change::Nothing
+                ProcessChange::Nothing
             }
         }
     }
 
-    fn ended(&mut self, now: Timestamp, how: String) -> Change {
+    fn ended(&mut self, now: Timestamp, how: String) -> ProcessChange {
         self.last_exit = how;
         let restart_at = match &self.state {
             // An ordered stop is no failure.
@@ -145,7 +145,7 @@ impl Process {
             }
         };
         self.state = ProcessState::Down { restart_at };
-        Change::Ended
+        ProcessChange::Ended
     }
 
     /// The effects that keep the process running.
@@ -305,8 +305,8 @@ mod tests {
         let mut process = Process::new(ProcessName::Store);
         process.absorb(at(0), ProcessEvent::LauncherUp { running: false });
         assert_eq!(process.keep_up(at(0)).len(), 1);
-        assert_eq!(process.absorb(at(1), started("a")), Change::Started);
-        assert_eq!(process.absorb(at(2), exited()), Change::Ended);
+        assert_eq!(process.absorb(at(1), started("a")), ProcessChange::Started);
+        assert_eq!(process.absorb(at(2), exited()), ProcessChange::Ended);
         assert_eq!(process.keep_up(at(2)).len(), 1, "at once");
         process.absorb(at(3), started("b"));
         process.absorb(at(4), exited());
@@ -326,7 +326,7 @@ mod tests {
         process.absorb(at(2), ProcessEvent::LauncherGone);
         assert!(!process.is_known());
         process.absorb(at(3), ProcessEvent::LauncherUp { running: true });
-        assert_eq!(process.absorb(at(3), started("a")), Change::Started);
+        assert_eq!(process.absorb(at(3), started("a")), ProcessChange::Started);
         assert_eq!(process.incarnation(), Some("a"));
     }
 

@@ -4,16 +4,16 @@
 //!
 //! - `event`, `effect`: the machine's input and output
 //! - `state`, `lifecycle`: the states, and the loop that handles one event
-//! - `orders`: effects that get an answer
+//! - `orders_in_flight`: effects that get an answer
 //! - `accept_desired`: whether the node accepts a desired document
 //! - `access`: how a ring with passwords or TLS stays closed
-//! - `record`: the node record on disk
+//! - `node_record`: the node record on disk
 //! - `proof/`: when the data counts as complete, and when it stops counting
 //! - `warm_up/`: the choice of a donor, the copy, and the cut; acting as a donor
 //! - `restore/`: loading a backup, and reverting
 //! - `store_files/`: when the store's files are moved aside
 //! - `hold`, `drain`: staying out of service, and shutting down
-//! - `keep_running`, `settings`: restarting the processes, and changing their settings
+//! - `keep_running`, `apply_settings`: restarting the processes, and changing their settings
 //! - `health/`: readiness, findings and their remedies, the report
 //! - `comparison`: which value wins when replicas differ
 //! - `reason`, `time`: reason words, and time arithmetic
@@ -52,6 +52,7 @@
 
 mod accept_desired;
 mod access;
+mod apply_settings;
 mod comparison;
 mod drain;
 mod effect;
@@ -60,12 +61,11 @@ mod health;
 mod hold;
 mod keep_running;
 mod lifecycle;
-mod orders;
+mod node_record;
+mod orders_in_flight;
 mod proof;
 pub mod reason;
-mod record;
 mod restore;
-mod settings;
 mod state;
 mod store_files;
 mod time;
@@ -80,10 +80,10 @@ pub use event::{
     ProcessEvent, ProcessName, Provided, ReplicaLink, SettingFault, StoreObservation, StoreSight,
     WhichData,
 };
-pub use health::outline::Outline;
+pub use health::phase_and_reason::Outline;
 pub use hold::{HeldRecord, Stopped, Told, Word};
 pub use lifecycle::{Beginning, Lifecycle};
-pub use record::{ProofRecord, Record, Started};
+pub use node_record::{ProofRecord, Record, Started};
 pub use restore::{LoadRecord, LoadStage, PreviousRecord};
 pub use warm_up::donate::CopyRefusal;
 pub use warm_up::donor_memory::{BUFFER_LIMIT, NoRoomForCopy, buffer_limit, room_for_copy};

@@ -6,22 +6,22 @@ use dynomite_api::contract::{Donor, EngineState, NodeDesired};
 use jiff::Timestamp;
 
 use crate::access::refuse_open_engine;
+use crate::apply_settings::AppliedSettings;
 use crate::effect::{Addressee, NodeEffect, Note, Order};
 use crate::event::{
     EngineObservation, EngineSight, Event, PingAnswer, ProcessEvent, ProcessName, StoreObservation,
     StoreSight,
 };
 use crate::health::findings::Findings;
+use crate::health::last_observation::Watched;
 use crate::health::readiness::Withdrawal;
-use crate::health::watched::Watched;
 use crate::hold::HoldStep;
-use crate::keep_running::{Change, Process};
-use crate::orders::Orders;
+use crate::keep_running::{Process, ProcessChange};
+use crate::node_record::{ProofRecord, Record};
+use crate::orders_in_flight::Orders;
 use crate::proof::account::Accounting;
-use crate::record::{ProofRecord, Record};
 use crate::restore::Restore;
-use crate::settings::AppliedSettings;
-use crate::state::{Entry, Failure, State};
+use crate::state::{Failure, OpeningCause, State};
 use crate::store_files::StoreFiles;
 use crate::time::after;
 use crate::warm_up::WarmUps;
@@ -210,21 +210,21 @@ impl Lifecycle {
             ProcessName::Engine => self.engine_process.absorb(now, event),
         };
         match (name, change) {
-            (_, Change::Nothing) => {}
-            (_, Change::Attached) => self.launcher_is_back(),
-            (ProcessName::Store, Change::AttachedIdle) => {
+            (_, ProcessChange::Nothing) => {}
+            (_, ProcessChange::Attached) => self.launcher_is_back(),
+            (ProcessName::Store, ProcessChange::AttachedIdle) => {
                 self.launcher_is_back();
                 self.store_ended(now);
             }
-            (ProcessName::Engine, Change::AttachedIdle) => {
+            (ProcessName::Engine, ProcessChange::AttachedIdle) => {
                 self.launcher_is_back();
                 self.engine_ended(now);
             }
-            (_, Change::Terminating) => self.begin_drain(now, false),
-            (ProcessName::Store, Change::Started) => self.store_started(now),
-            (ProcessName::Engine, Change::Started) => self.engine_started(),
-            (ProcessName::Store, Change::Ended) => self.store_ended(now),
-            (ProcessName::Engine, Change::Ended) => self.engine_ended(now),
+            (_, ProcessChange::Terminating) => self.begin_drain(now, false),
+            (ProcessName::Store, ProcessChange::Started) => self.store_started(now),
+            (ProcessName::Engine, ProcessChange::Started) => self.engine_started(),
+            (ProcessName::Store, ProcessChange::Ended) => self.store_ended(now),
+            (ProcessName::Engine, ProcessChange::Ended) => self.engine_ended(now),
         }
     }
 
@@ -449,7 +449,7 @@ impl Lifecycle {
         match &self.state {
             State::WarmUp(copy) if copy.step.cut_until().is_some() => CUT,
             State::Recording { entry, .. } | State::Opening { entry, .. }
-                if matches!(entry, Entry::Copy { .. }) =>
+                if matches!(entry, OpeningCause::Copy { .. }) =>
             {
                 CUT
             }

@@ -5,7 +5,7 @@ use jiff::Timestamp;
 
 use crate::drain::Drain;
 use crate::hold::HoldStep;
-use crate::record::ProofRecord;
+use crate::node_record::ProofRecord;
 use crate::restore::Load;
 use crate::warm_up::attempt_state::WarmUp;
 
@@ -19,12 +19,12 @@ pub(crate) enum State {
     /// The proof is being written to disk.
     Recording {
         proof: Box<ProofRecord>,
-        entry: Entry,
+        entry: OpeningCause,
     },
     /// The data is proven, the engine is on its way to NORMAL.
     Opening {
         proof: Box<ProofRecord>,
-        entry: Entry,
+        entry: OpeningCause,
     },
     /// The data is proven and the engine is NORMAL.
     Open { proof: Box<ProofRecord> },
@@ -45,7 +45,7 @@ pub(crate) enum State {
 
 /// How a node came to `Opening`. That decides which engine states are acceptable.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Entry {
+pub(crate) enum OpeningCause {
     /// The node has missed no write, so any engine state is acceptable.
     Grant,
     /// A cut: the engine holds writes, until `resume_by` at the latest.
@@ -61,12 +61,12 @@ pub(crate) enum Entry {
 
 /// The counters that show the progress of a copy, and when they last changed.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Progress {
+pub(crate) struct CopyProgress {
     pub(crate) seen: (u64, u64, u64, bool),
     pub(crate) at: Timestamp,
 }
 
-impl Progress {
+impl CopyProgress {
     pub(crate) fn new(at: Timestamp) -> Self {
         let seen = (0, 0, 0, false);
         Self { seen, at }

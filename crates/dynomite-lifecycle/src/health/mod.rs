@@ -1,6 +1,6 @@
 //! The node's health: observations, readiness, findings, and the report made from them.
 
 pub(crate) mod findings;
-pub(crate) mod outline;
+pub(crate) mod last_observation;
+pub(crate) mod phase_and_reason;
 pub(crate) mod readiness;
-pub(crate) mod watched;

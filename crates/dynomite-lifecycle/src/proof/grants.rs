@@ -6,8 +6,8 @@ use jiff::Timestamp;
 use crate::effect::Order;
 use crate::event::StoreSight;
 use crate::lifecycle::Lifecycle;
-use crate::record::{ProofRecord, Record};
-use crate::state::{Entry, State};
+use crate::node_record::{ProofRecord, Record};
+use crate::state::{OpeningCause, State};
 
 impl Lifecycle {
     /// The grant of the desired document, if it is for this pod and has not been used.
@@ -56,7 +56,7 @@ impl Lifecycle {
             exact: None,
             restore: None,
         };
-        self.prove(now, proof, Entry::Grant)
+        self.prove(now, proof, OpeningCause::Grant)
     }
 
     /// Forgets a used `AcceptLocal` that has left the document, so it can be granted again. A

@@ -15,9 +15,9 @@ use crate::effect::Order;
 use crate::event::StoreSight;
 use crate::hold::HoldStep;
 use crate::lifecycle::Lifecycle;
+use crate::node_record::ProofRecord;
 use crate::reason;
-use crate::record::ProofRecord;
-use crate::state::{Entry, State};
+use crate::state::{OpeningCause, State};
 
 /// The meaning of the record on disk for the running store.
 enum Remembered {
@@ -46,7 +46,7 @@ impl Lifecycle {
             Remembered::Proven(proof) => {
                 return Some(State::Opening {
                     proof: Box::new(proof),
-                    entry: Entry::Memory,
+                    entry: OpeningCause::Memory,
                 });
             }
             Remembered::Held(proof, whole) => {
@@ -56,7 +56,7 @@ impl Lifecycle {
                     whole,
                 });
             }
-            Remembered::ProvenBefore(proof) => return self.prove(now, proof, Entry::Grant),
+            Remembered::ProvenBefore(proof) => return self.prove(now, proof, OpeningCause::Grant),
             Remembered::Nothing => {}
         }
         self.withdraw();
@@ -144,7 +144,7 @@ impl Lifecycle {
         &mut self,
         now: Timestamp,
         proof: ProofRecord,
-        entry: Entry,
+        entry: OpeningCause,
     ) -> Option<State> {
         if self.orders.is_busy() {
             return None;
@@ -154,7 +154,7 @@ impl Lifecycle {
         self.record.before = match (&entry, proof.kind) {
             _ if self.record.outlived => false,
             // Copied data is only in memory until the store has rewritten its files.
-            (Entry::Copy { .. }, _) => false,
+            (OpeningCause::Copy { .. }, _) => false,
             (_, ProofKind::WarmUp) => self.record.before,
             _ => true,
         };

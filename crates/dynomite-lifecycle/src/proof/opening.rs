@@ -6,10 +6,10 @@ use jiff::Timestamp;
 use crate::effect::Order;
 use crate::event::PingAnswer;
 use crate::lifecycle::Lifecycle;
+use crate::node_record::ProofRecord;
 use crate::proof::complains;
 use crate::reason;
-use crate::record::ProofRecord;
-use crate::state::{Entry, State};
+use crate::state::{OpeningCause, State};
 
 const STATE_CHANGED: &str = "somebody changed the engine's state; the node has missed writes";
 
@@ -24,7 +24,7 @@ impl Lifecycle {
             self.unprove(now, reason, message);
             return None;
         }
-        if let (Entry::Copy { .. }, Some(store)) = (&entry, self.store.last())
+        if let (OpeningCause::Copy { .. }, Some(store)) = (&entry, self.store.last())
             && complains(store)
         {
             // The store would refuse the writes that the engine holds. The donor has them.
@@ -33,7 +33,7 @@ impl Lifecycle {
             self.unprove(now, reason::STORE_COMPLAINS, message);
             return None;
         }
-        if let Entry::Copy { resume_by, .. } = entry
+        if let OpeningCause::Copy { resume_by, .. } = entry
             && resume_by <= now
             && !self.engine_takes_writes()
         {
@@ -52,7 +52,7 @@ impl Lifecycle {
                 engine: incarnation,
                 ..*proof
             };
-            return self.prove(now, proof, Entry::Grant);
+            return self.prove(now, proof, OpeningCause::Grant);
         }
         if !self.exposed {
             self.order(now, Order::Expose);
@@ -60,8 +60,8 @@ impl Lifecycle {
         }
         let state = self.engine_state()?;
         let expected = match &entry {
-            Entry::Grant => true,
-            Entry::Copy {
+            OpeningCause::Grant => true,
+            OpeningCause::Copy {
                 commit: Some(received),
                 ..
             } => {
@@ -72,17 +72,17 @@ impl Lifecycle {
                 }
                 false
             }
-            Entry::Copy { commit: None, .. } => {
+            OpeningCause::Copy { commit: None, .. } => {
                 !matches!(state, EngineState::Standby | EngineState::Other)
             }
-            Entry::Memory => state == EngineState::Normal || !self.has_replicas(),
+            OpeningCause::Memory => state == EngineState::Normal || !self.has_replicas(),
         };
         if !expected {
             self.unprove(now, reason::ENGINE_LEFT_NORMAL, STATE_CHANGED.to_owned());
             return None;
         }
         // A node that stayed open during a sidecar restart first drains its clients.
-        let was_open = entry == Entry::Memory && state == EngineState::Normal;
+        let was_open = entry == OpeningCause::Memory && state == EngineState::Normal;
         if self.hold_request().is_some() && !was_open {
             return self.open_to_hold(now, &proof);
         }
@@ -119,7 +119,7 @@ impl Lifecycle {
     /// The engine has adopted the donor's received writes, and releases the later ones.
     pub(crate) fn committed(&mut self) {
         if let State::Opening {
-            entry: Entry::Copy { commit, .. },
+            entry: OpeningCause::Copy { commit, .. },
             ..
         } = &mut self.state
         {
@@ -173,7 +173,7 @@ impl Lifecycle {
         if !normal || other_engine {
             return Some(State::Opening {
                 proof,
-                entry: Entry::Grant,
+                entry: OpeningCause::Grant,
             });
         }
         if !self.orders.is_busy()

@@ -5,9 +5,9 @@ use dynomite_api::contract::Persistence;
 use jiff::Timestamp;
 
 use crate::lifecycle::Lifecycle;
+use crate::node_record::Started;
 use crate::reason;
-use crate::record::Started;
-use crate::state::{Entry, State};
+use crate::state::{OpeningCause, State};
 
 impl Lifecycle {
     /// A launcher is connected again.
@@ -106,7 +106,7 @@ impl Lifecycle {
                 self.orders.abandon();
                 self.state = State::Opening {
                     proof,
-                    entry: Entry::Grant,
+                    entry: OpeningCause::Grant,
                 };
             }
             State::Held { .. } if !self.has_replicas() => self.withdraw(),

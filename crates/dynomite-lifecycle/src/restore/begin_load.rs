@@ -6,9 +6,9 @@ use jiff::Timestamp;
 use super::{Fault, Load, LoadStep, PreviousRecord};
 use crate::event::DataSight;
 use crate::lifecycle::Lifecycle;
+use crate::node_record::ProofRecord;
 use crate::reason;
-use crate::record::ProofRecord;
-use crate::state::{Progress, State};
+use crate::state::{CopyProgress, State};
 
 impl Lifecycle {
     /// The order to load, if the node may follow it now: the ring is held or has never served, so
@@ -107,7 +107,7 @@ impl Lifecycle {
             history: String::new(),
             bytes: (0, None),
             copies_before: None,
-            progress: Progress::new(now),
+            progress: CopyProgress::new(now),
             step: if saves {
                 LoadStep::Save { ordered: false }
             } else {

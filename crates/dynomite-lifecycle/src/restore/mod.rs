@@ -29,9 +29,9 @@ use jiff::Timestamp;
 use crate::effect::{NodeEffect, Order};
 use crate::event::{DataSight, Provided, WhichData};
 use crate::lifecycle::Lifecycle;
+use crate::node_record::{ProofRecord, Record};
 use crate::reason;
-use crate::record::{ProofRecord, Record};
-use crate::state::{Entry, Progress, State};
+use crate::state::{CopyProgress, OpeningCause, State};
 use crate::time::elapsed;
 
 pub use load_record::{LoadRecord, LoadStage, PreviousRecord};
@@ -77,7 +77,7 @@ pub(crate) struct Load {
     /// [`ReplicaLink::copies`](crate::ReplicaLink::copies) at the first observation of the
     /// transfer.
     copies_before: Option<u64>,
-    progress: Progress,
+    progress: CopyProgress,
     step: LoadStep,
 }
 
@@ -254,7 +254,7 @@ impl Lifecycle {
         }
         // The rewrite of the store's files has no time limit.
         if load.progress.seen != seen || (whole && !sight.durable) {
-            load.progress = Progress { seen, at: now };
+            load.progress = CopyProgress { seen, at: now };
         }
         if !whole || sight.replication_id != load.history || !sight.durable {
             return Ok(());
@@ -310,7 +310,7 @@ impl Lifecycle {
             self.unprove(now, reason::LOAD_ABORTED, message);
             return Ok(None);
         }
-        let next = self.prove(now, proof, Entry::Grant);
+        let next = self.prove(now, proof, OpeningCause::Grant);
         if next.is_some() {
             self.effects.push(NodeEffect::EndProviding);
             self.failure = None;
@@ -337,7 +337,7 @@ impl Lifecycle {
                     self.note(true, reason, message);
                     return Some(State::Opening {
                         proof: proof.clone(),
-                        entry: Entry::Grant,
+                        entry: OpeningCause::Grant,
                     });
                 }
                 _ => self.unprove(now, reason, message),

@@ -5,7 +5,7 @@ use std::time::Duration;
 use dynomite_api::contract::{CutPoint, Donor, WarmUpStage};
 use jiff::Timestamp;
 
-use crate::state::Progress;
+use crate::state::CopyProgress;
 
 /// One attempt to copy a donor.
 #[derive(Clone, Debug)]
@@ -20,7 +20,7 @@ pub(crate) struct WarmUp {
     pub(crate) donor_history: String,
     /// Keys the donor had when it was last read.
     pub(crate) donor_keys: u64,
-    pub(crate) progress: Progress,
+    pub(crate) progress: CopyProgress,
     pub(crate) lag: Option<u64>,
     /// Memory that the donor's data took when it was first read, bytes.
     pub(crate) donor_bytes: u64,

@@ -7,7 +7,7 @@ use jiff::Timestamp;
 
 use crate::lifecycle::Lifecycle;
 use crate::reason;
-use crate::state::{Progress, State};
+use crate::state::{CopyProgress, State};
 use crate::warm_up::STALL_LIMIT;
 use crate::warm_up::attempt_state::{WarmUp, WarmUpStep};
 
@@ -39,7 +39,7 @@ impl Lifecycle {
             donor_run: String::new(),
             donor_history: String::new(),
             donor_keys: 0,
-            progress: Progress::new(now),
+            progress: CopyProgress::new(now),
             lag: None,
             donor_bytes: 0,
             copies_since: None,

@@ -13,7 +13,7 @@ use jiff::Timestamp;
 use crate::effect::Order;
 use crate::event::{DonorSight, OrderId};
 use crate::lifecycle::Lifecycle;
-use crate::orders::ORDER_LIMIT;
+use crate::orders_in_flight::ORDER_LIMIT;
 use crate::time::{after, elapsed};
 use crate::warm_up::choose_donor::round_pause;
 

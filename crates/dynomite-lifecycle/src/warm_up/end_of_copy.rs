@@ -27,9 +27,9 @@ use jiff::Timestamp;
 use crate::effect::{NodeEffect, Order};
 use crate::event::CutSight;
 use crate::lifecycle::Lifecycle;
+use crate::node_record::ProofRecord;
 use crate::reason;
-use crate::record::ProofRecord;
-use crate::state::{Entry, State};
+use crate::state::{OpeningCause, State};
 use crate::time::{after, elapsed};
 use crate::warm_up::Turn;
 use crate::warm_up::attempt_state::{WarmUp, WarmUpStep, hold_limit};
@@ -269,11 +269,11 @@ impl Lifecycle {
             restore: None,
         };
         let entry = match cut {
-            Some(cut) => Entry::Copy {
+            Some(cut) => OpeningCause::Copy {
                 resume_by: after(until, COMMIT_LIMIT),
                 commit: Some(Box::new(cut.received)),
             },
-            None => Entry::Copy {
+            None => OpeningCause::Copy {
                 resume_by: until,
                 commit: None,
             },

@@ -28,9 +28,9 @@ use crate::drain::Quiet;
 use crate::effect::Order;
 use crate::health::readiness::Why;
 use crate::lifecycle::Lifecycle;
+use crate::node_record::ProofRecord;
 use crate::proof::complains;
 use crate::reason;
-use crate::record::ProofRecord;
 use crate::state::State;
 use crate::time::elapsed;
 
@@ -40,7 +40,7 @@ const STANDBY_LIMIT: Duration = Duration::from_secs(1);
 
 /// The progress of a serving node that gives up its proof.
 #[derive(Clone, Debug)]
-pub(crate) struct Renewal {
+pub(crate) struct ProofRenewal {
     /// The cause, for people.
     why: String,
     step: RenewalStep,
@@ -161,7 +161,7 @@ impl Lifecycle {
                 RenewalStep::Standby { since }
             }
         };
-        self.warm_ups.renewal = Some(Renewal {
+        self.warm_ups.renewal = Some(ProofRenewal {
             why,
             step: next,
             refusals,

@@ -23,11 +23,11 @@ use crate::effect::Order;
 use crate::event::DonorSight;
 use crate::lifecycle::Lifecycle;
 use crate::reason;
-use crate::state::{Progress, State};
+use crate::state::{CopyProgress, State};
 use crate::time::{after, elapsed};
 use crate::warm_up::attempt_state::{WarmUp, WarmUpStep};
 use crate::warm_up::donor_search::DonorSearch;
-use crate::warm_up::missed_writes::Renewal;
+use crate::warm_up::missed_writes::ProofRenewal;
 
 /// A copy without progress for this long is given up.
 const STALL_LIMIT: Duration = Duration::from_secs(30);
@@ -73,7 +73,7 @@ pub(crate) struct WarmUps {
     /// Whether the tunnel may be holding back the donor's stream.
     pub(crate) stream_held: bool,
     /// Present while an open node gives up its proof because it has missed writes.
-    pub(crate) renewal: Option<Renewal>,
+    pub(crate) renewal: Option<ProofRenewal>,
     /// Present while the node waits for a donor.
     search: Option<DonorSearch>,
 }
@@ -197,7 +197,7 @@ impl Lifecycle {
             link.up,
         );
         if copy.progress.seen != seen {
-            copy.progress = Progress { seen, at: now };
+            copy.progress = CopyProgress { seen, at: now };
             copy.patience = STALL_LIMIT;
         }
         if link.up && !link.copying && !sight.facts.loading {

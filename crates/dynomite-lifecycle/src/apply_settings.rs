@@ -19,7 +19,7 @@ use crate::warm_up::donor_memory::{BUFFER_LIMIT, buffer_limit};
 
 /// A setting that the store has rejected.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Refused {
+pub(crate) struct RejectedSetting {
     value: String,
     fault: SettingFault,
     /// The store's error message.
@@ -38,7 +38,7 @@ pub(crate) struct AppliedSettings {
     /// Why rendering failed. The earlier files stay.
     pub(crate) invalid: Option<String>,
     /// The store settings that the running store rejected, by name.
-    pub(crate) refused: BTreeMap<String, Refused>,
+    pub(crate) refused: BTreeMap<String, RejectedSetting>,
     /// The consistency that was set in the running engine.
     pub(crate) consistency: Option<ReadWriteConsistency>,
 }
@@ -180,7 +180,7 @@ impl Lifecycle {
             ),
         };
         self.note(fault.is_bad(), reason::SETTING_REFUSED, message);
-        let refused = Refused {
+        let refused = RejectedSetting {
             value: value.to_owned(),
             fault,
             why: why.to_owned(),
@@ -217,7 +217,7 @@ impl Lifecycle {
     }
 
     /// The desired settings that the store refuses to run with.
-    fn bad_settings(&self) -> impl Iterator<Item = (&String, &Refused)> {
+    fn bad_settings(&self) -> impl Iterator<Item = (&String, &RejectedSetting)> {
         let desired = self.desired.as_ref().map(|desired| &desired.store.settings);
         self.settings.refused.iter().filter(move |(name, refused)| {
             let wanted = desired.is_some_and(|all| all.get(*name) == Some(&refused.value));
