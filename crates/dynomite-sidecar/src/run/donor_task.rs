@@ -5,13 +5,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use dynomite_api::contract::{Peer, ProofKind, WarmUpStage};
-use dynomite_lifecycle::{DonorSight, OrderId};
+use dynomite_lifecycle::{DonorSight, Event, OrderId};
 use jiff::Timestamp;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
 use super::store_task;
-use super::tasks::TaskMessage;
+use super::tasks::{ORDER_LIMIT, answer};
 use crate::secure::Client;
 use crate::shared::{SidecarView, Site};
 use crate::tunnel::{self, Gate};
@@ -56,47 +56,50 @@ pub(super) async fn attend(
     reach: PeerAccess,
     view: watch::Receiver<SidecarView>,
     mut orders: mpsc::Receiver<(OrderId, DonorOrder)>,
-    messages: mpsc::Sender<TaskMessage>,
+    events: mpsc::Sender<Event>,
 ) {
     while let Some((id, order)) = orders.recv().await {
-        let message = match order {
-            DonorOrder::Read => match store_task::read_donor(&site).await {
-                Ok(sight) => {
-                    match tokio::time::timeout(REPORT_TIMEOUT, accepted(&reach.client, &view)).await
-                    {
-                        Ok(accepted) => TaskMessage::Donor(id, DonorSight { accepted, ..sight }),
-                        // Without the answer the copy could replace files that must be kept.
-                        Err(_) => {
-                            TaskMessage::Failed(id, "the donor's sidecar did not answer".to_owned())
-                        }
-                    }
-                }
-                Err(error) => TaskMessage::Failed(id, error.to_string()),
-            },
+        let event = match order {
+            DonorOrder::Read => read(id, &site, &reach.client, &view).await,
             DonorOrder::Cut => {
                 let wanted = tunnel::wanted(&view.borrow());
                 match wanted {
                     Some((donor, ask)) => match reach.client.cut(&donor, &ask).await {
-                        Ok(sight) => TaskMessage::Cut(id, sight),
-                        Err(error) => TaskMessage::Failed(id, error.to_string()),
+                        Ok(sight) => Event::Cut(id, sight),
+                        Err(error) => Event::Failed(id, error.to_string()),
                     },
-                    None => TaskMessage::Failed(id, "there is no donor".to_owned()),
+                    None => Event::Failed(id, "there is no donor".to_owned()),
                 }
             }
-            DonorOrder::Peers => {
-                TaskMessage::Introduced(id, unaware(&site, &reach.client, &view).await)
-            }
+            DonorOrder::Peers => Event::Introduced(id, unaware(&site, &reach.client, &view).await),
             DonorOrder::LetThrough { history, offset } => {
                 let through = reach.gate.let_through(&history, offset);
-                match tokio::time::timeout(super::tasks::ORDER_LIMIT, through).await {
-                    Ok(outcome) => TaskMessage::answer(id, outcome),
-                    Err(_) => TaskMessage::Failed(id, "the stream stands still".to_owned()),
+                match tokio::time::timeout(ORDER_LIMIT, through).await {
+                    Ok(outcome) => answer(id, outcome),
+                    Err(_) => Event::Failed(id, "the stream stands still".to_owned()),
                 }
             }
         };
-        if messages.send(message).await.is_err() {
+        if events.send(event).await.is_err() {
             return;
         }
+    }
+}
+
+async fn read(
+    id: OrderId,
+    site: &Site,
+    client: &Client,
+    view: &watch::Receiver<SidecarView>,
+) -> Event {
+    let sight = match store_task::read_donor(site).await {
+        Ok(sight) => sight,
+        Err(error) => return Event::Failed(id, error.to_string()),
+    };
+    match tokio::time::timeout(REPORT_TIMEOUT, accepted(client, view)).await {
+        Ok(accepted) => Event::Donor(id, DonorSight { accepted, ..sight }),
+        // Without the answer the copy could replace files that must be kept.
+        Err(_) => Event::Failed(id, "the donor's sidecar did not answer".to_owned()),
     }
 }
 

@@ -19,7 +19,7 @@ use super::disk::DiskError;
 use super::donor_task::{self, DonorOrder, PeerAccess};
 use super::engine_task::{self, EngineOrder};
 use super::store_task::{self, StoreOrder};
-use super::tasks::{Inbox, Pace, TaskMessage};
+use super::tasks::{Inbox, Pace, answer};
 use super::{disk, kept_aside};
 use crate::compare::Comparer;
 use crate::launch;
@@ -34,6 +34,8 @@ use crate::tunnel::{self, Gate};
 const QUEUE: usize = 16;
 /// Documents and records that may wait for the disk.
 const RECORD_QUEUE: usize = 64;
+/// The polling timeout until the node has a desired document.
+const FIRST_TIMEOUT: Duration = Duration::from_secs(1);
 /// The view is published at least this often, so that its time shows whether the driver is alive.
 const SHOW_AT_LEAST: Duration = Duration::from_secs(1);
 
@@ -95,7 +97,7 @@ pub(super) struct Driver {
     clock: Clock,
     life: Lifecycle,
     received_inputs: mpsc::Receiver<Input>,
-    messages: mpsc::Receiver<TaskMessage>,
+    events: mpsc::Receiver<Event>,
     store_launcher: launch::LauncherClient,
     engine_launcher: launch::LauncherClient,
     store_orders: mpsc::Sender<(OrderId, StoreOrder)>,
@@ -137,18 +139,18 @@ impl Driver {
         let launcher = |name: ProcessName| {
             launch::LauncherClient::spawn(name, site.launcher_socket(name), inputs.clone())
         };
-        let (to_driver, messages) = mpsc::channel(QUEUE);
+        let (to_driver, events) = mpsc::channel(QUEUE);
         let pace = watch::Sender::new(pace_of(&life));
         let (store_orders, orders) = mpsc::channel(QUEUE);
         tokio::spawn(store_task::attend(
             Arc::clone(&site),
-            inbox(orders, &pace),
+            Inbox::new(orders, pace.subscribe()),
             to_driver.clone(),
         ));
         let (engine_orders, orders) = mpsc::channel(QUEUE);
         tokio::spawn(engine_task::attend(
             Arc::clone(&site),
-            inbox(orders, &pace),
+            Inbox::new(orders, pace.subscribe()),
             to_driver.clone(),
         ));
         let now = clock.now();
@@ -189,7 +191,7 @@ impl Driver {
             clock,
             life,
             received_inputs,
-            messages,
+            events,
             store_orders,
             engine_orders,
             donor_orders,
@@ -219,21 +221,24 @@ impl Driver {
         while !self.ended {
             next_tick = next_tick.min(Instant::now() + self.life.interval());
             tokio::select! {
-                input = self.received_inputs.recv() => match input {
-                    Some(input) => self.take(input),
-                    None => return,
-                },
-                message = self.messages.recv() => match message {
-                    Some(message) => self.handle(self.event_of(message)),
-                    None => return,
-                },
-                () = tokio::time::sleep_until(next_tick) => {
-                    next_tick = Instant::now() + self.life.interval();
-                    self.poll_restore_data();
-                    self.refresh_access();
-                    self.handle(Event::Tick);
-                }
+                            input = self.received_inputs.recv() => match input {
+                                Some(input) => self.take(input),
+                                None => return,
+                            },
+                            message = self.events.recv() => match message {
+                                Some(mut event) => {
+            self.add_copied(&mut event);
+            self.handle(event);
             }
+                                None => return,
+                            },
+                            () = tokio::time::sleep_until(next_tick) => {
+                                next_tick = Instant::now() + self.life.interval();
+                                self.poll_restore_data();
+                                self.refresh_access();
+                                self.handle(Event::Tick);
+                            }
+                        }
         }
     }
 
@@ -405,20 +410,14 @@ impl Driver {
     fn pass_on(&self, id: OrderId, order: Order) -> Option<Event> {
         tracing::debug!(?id, ?order, "order from the lifecycle");
         let passed = match order {
-            Order::Expose => return Some(result_event(id, sockets::expose(&self.site))),
+            Order::Expose => return Some(answer(id, sockets::expose(&self.site))),
             Order::SetAside => {
                 // Only quick renames, which must finish before the store can start again.
-                return Some(result_event(
-                    id,
-                    disk::set_aside(&self.site, self.clock.now()),
-                ));
+                return Some(answer(id, disk::set_aside(&self.site, self.clock.now())));
             }
             Order::KeepFiles => {
                 // Renames, as above.
-                return Some(result_event(
-                    id,
-                    kept_aside::keep(&self.site, self.clock.now()),
-                ));
+                return Some(answer(id, kept_aside::keep(&self.site, self.clock.now())));
             }
             Order::Record(record) => self
                 .writings
@@ -441,7 +440,7 @@ impl Driver {
             Order::CommitCapture(received) => {
                 self.order_engine(id, EngineOrder::CommitCapture(received))
             }
-            Order::PauseStream => return Some(result_event(id, self.gate.pause())),
+            Order::PauseStream => return Some(answer(id, self.gate.pause())),
             Order::LetThrough { history, offset } => {
                 self.order_donor(id, DonorOrder::LetThrough { history, offset })
             }
@@ -502,26 +501,10 @@ impl Driver {
         self.handle(Event::Data(WhichData::Previous, seen.1));
     }
 
-    fn event_of(&self, message: TaskMessage) -> Event {
-        match message {
-            TaskMessage::Store(mut observation) => {
-                self.add_copied(&mut observation);
-                Event::Store(observation)
-            }
-            TaskMessage::Engine(observation) => Event::Engine(observation),
-            TaskMessage::Done(id) => Event::Done(id),
-            TaskMessage::Donor(id, sight) => Event::Donor(id, sight),
-            TaskMessage::Cut(id, sight) => Event::Cut(id, sight),
-            TaskMessage::Introduced(id, unaware) => Event::Introduced(id, unaware),
-            TaskMessage::Failed(id, why) => Event::Failed(id, why),
-            TaskMessage::SettingRefused(id, fault, why) => Event::SettingRefused(id, fault, why),
-        }
-    }
-
     /// The store counts copied bytes only when it loads through a file. The tunnel always counts
     /// them.
-    fn add_copied(&self, observation: &mut StoreObservation) {
-        if let StoreObservation::Facts(sight) = observation
+    fn add_copied(&self, event: &mut Event) {
+        if let Event::Store(StoreObservation::Facts(sight)) = event
             && let Some(link) = &mut sight.link
         {
             let copied = self.gate.copied();
@@ -596,21 +579,6 @@ impl Driver {
     }
 }
 
-fn result_event(id: OrderId, result: Result<(), impl std::error::Error>) -> Event {
-    match result {
-        Ok(()) => Event::Done(id),
-        Err(error) => Event::Failed(id, error.to_string()),
-    }
-}
-
-fn inbox<T>(orders: mpsc::Receiver<(OrderId, T)>, pace: &watch::Sender<Pace>) -> Inbox<T> {
-    Inbox {
-        orders,
-        pace: pace.subscribe(),
-        next: Instant::now(),
-    }
-}
-
 fn tell(answer: DesiredReply, outcome: Result<NodeReport, Refused>) {
     if answer.send(outcome).is_err() {
         tracing::debug!("the sender of the desired document did not wait for the answer");
@@ -623,7 +591,7 @@ async fn write(
     site: Arc<Site>,
     view: watch::Receiver<SidecarView>,
     mut writings: mpsc::Receiver<WriteRequest>,
-    messages: mpsc::Sender<TaskMessage>,
+    events: mpsc::Sender<Event>,
 ) {
     let mut last = Ok(());
     let mut next = None;
@@ -671,10 +639,7 @@ async fn write(
             tracing::warn!(%why, "cannot save the node's record");
         }
         if let Some(id) = id
-            && messages
-                .send(TaskMessage::answer(id, outcome))
-                .await
-                .is_err()
+            && events.send(answer(id, outcome)).await.is_err()
         {
             return;
         }
@@ -694,11 +659,9 @@ async fn saved(
 }
 
 fn pace_of(life: &Lifecycle) -> Pace {
-    let timeout = life
-        .desired()
-        .map_or(engine_task::FIRST_TIMEOUT, |desired| {
-            Duration::from_millis(u64::from(desired.health.timeout_ms))
-        });
+    let timeout = life.desired().map_or(FIRST_TIMEOUT, |desired| {
+        Duration::from_millis(u64::from(desired.health.timeout_ms))
+    });
     Pace {
         interval: life.interval(),
         timeout,

@@ -7,14 +7,15 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use dynomite_api::contract::{EngineFacts, EngineState, ReadWriteConsistency, Received};
-use dynomite_lifecycle::{EngineObservation, EngineSight, PingAnswer};
+use dynomite_lifecycle::{EngineObservation, EngineSight, Event, PingAnswer};
 use dynomite_protocol::dnode::{self, Header, Kind, Tag};
+use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpStream, UnixStream};
 use tokio::sync::mpsc;
 
-use super::tasks::{Action, Inbox, ORDER_LIMIT, Pace, TaskMessage};
+use super::tasks::{Action, Inbox, ORDER_LIMIT, Pace, answer};
 use crate::engine_rest::{EngineError, get, post};
 use crate::shared::Site;
 
@@ -37,22 +38,20 @@ pub(super) enum EngineOrder {
 pub(super) async fn attend(
     site: Arc<Site>,
     mut inbox: Inbox<EngineOrder>,
-    messages: mpsc::Sender<TaskMessage>,
+    events: mpsc::Sender<Event>,
 ) {
     loop {
-        let message = match inbox.turn().await {
+        let event = match inbox.turn().await {
             Action::Order(id, order) => {
                 match tokio::time::timeout(ORDER_LIMIT, obey(&site, order)).await {
-                    Ok(outcome) => TaskMessage::answer(id, outcome),
-                    Err(_) => {
-                        TaskMessage::Failed(id, "the engine's REST did not answer".to_owned())
-                    }
+                    Ok(outcome) => answer(id, outcome),
+                    Err(_) => Event::Failed(id, "the engine's REST did not answer".to_owned()),
                 }
             }
-            Action::Look(pace) => TaskMessage::Engine(look(&site, pace).await),
+            Action::Look(pace) => Event::Engine(look(&site, pace).await),
             Action::End => return,
         };
-        if messages.send(message).await.is_err() {
+        if events.send(event).await.is_err() {
             return;
         }
     }
@@ -116,28 +115,21 @@ fn read_info(info: &Value, state: EngineState) -> EngineSight {
             version: text("version"),
             uptime_seconds: either("uptime").unwrap_or_default(),
             peers_connected: either("peers_connected").and_then(|n| u32::try_from(n).ok()),
-            received: info
-                .get("received")
-                .and_then(|received| serde_json::from_value(received.clone()).ok()),
-            quorum_racks: info
-                .get("quorum_racks")
-                .and_then(|racks| serde_json::from_value(racks.clone()).ok()),
-            order: info
-                .get("order")
-                .and_then(|order| serde_json::from_value(order.clone()).ok()),
+            received: field(info, "received"),
+            quorum_racks: field(info, "quorum_racks"),
+            order: field(info, "order"),
             store_connected: info.get("store_connected").and_then(Value::as_bool),
-            unreached: info
-                .get("unreached")
-                .and_then(|peers| serde_json::from_value(peers.clone()).ok())
-                .unwrap_or_default(),
-            access: info
-                .get("access")
-                .and_then(|access| serde_json::from_value(access.clone()).ok()),
+            unreached: field(info, "unreached").unwrap_or_default(),
+            access: field(info, "access"),
         },
         ping: PingAnswer::NotAsked,
         client_requests: count("client_read_requests") + count("client_write_requests"),
         in_flight: either("client_in_flight"),
     }
+}
+
+fn field<T: DeserializeOwned>(info: &Value, name: &str) -> Option<T> {
+    serde_json::from_value(info.get(name)?.clone()).ok()
 }
 
 /// The part of `/info` that is about the engine's one pool, whatever its name.
@@ -264,9 +256,6 @@ async fn ping_over(mut stream: impl AsyncRead + AsyncWrite + Unpin) -> io::Resul
     }
     Ok(String::from_utf8_lossy(&line).into_owned())
 }
-
-/// The polling timeout until the node has a desired document.
-pub(super) const FIRST_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[cfg(test)]
 mod tests {

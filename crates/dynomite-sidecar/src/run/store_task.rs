@@ -5,13 +5,13 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use dynomite_lifecycle::{DonorSight, OrderId, SettingFault, StoreObservation, StoreSight};
+use dynomite_lifecycle::{DonorSight, Event, OrderId, SettingFault, StoreObservation};
 use dynomite_protocol::store::{Release, Unreadable};
 use redis::aio::MultiplexedConnection;
 use redis::{Cmd, ConnectionAddr, RedisError, RedisResult};
 use tokio::sync::mpsc;
 
-use super::tasks::{Action, Inbox, ORDER_LIMIT, TaskMessage};
+use super::tasks::{Action, Inbox, ORDER_LIMIT, answer};
 use crate::shared::Site;
 use crate::store::info_reply::Info;
 use crate::store::{StoreError, connect, describe, is_reply};
@@ -36,19 +36,19 @@ pub(super) enum StoreOrder {
 pub(super) async fn attend(
     site: Arc<Site>,
     mut inbox: Inbox<StoreOrder>,
-    messages: mpsc::Sender<TaskMessage>,
+    events: mpsc::Sender<Event>,
 ) {
     let mut store = StoreTask {
         site,
         connection: None,
     };
     loop {
-        let message = match inbox.turn().await {
+        let event = match inbox.turn().await {
             Action::Order(id, order) => store.obey(id, order).await,
-            Action::Look(pace) => TaskMessage::Store(store.look(pace.timeout).await),
+            Action::Look(pace) => Event::Store(store.look(pace.timeout).await),
             Action::End => return,
         };
-        if messages.send(message).await.is_err() {
+        if events.send(event).await.is_err() {
             return;
         }
     }
@@ -59,44 +59,33 @@ struct StoreTask {
     connection: Option<MultiplexedConnection>,
 }
 
-/// Why a poll gave no facts.
-enum PollFailure {
-    Unreachable(String),
-    Slow,
-}
-
 impl StoreTask {
     async fn look(&mut self, timeout: Duration) -> StoreObservation {
-        match tokio::time::timeout(timeout, self.see()).await {
-            Ok(Ok(sight)) => StoreObservation::Facts(Box::new(sight)),
-            Ok(Err(PollFailure::Unreachable(why))) => {
-                self.connection = None;
-                StoreObservation::Unreachable { why }
-            }
-            Ok(Err(PollFailure::Slow)) | Err(_) => {
-                // A late reply must not be taken for the reply to the next command.
-                self.connection = None;
-                StoreObservation::Slow
-            }
+        let seen = tokio::time::timeout(timeout, self.see()).await;
+        let seen = seen.unwrap_or(StoreObservation::Slow);
+        if !matches!(seen, StoreObservation::Facts(_)) {
+            // A late reply must not be taken for the reply to the next command.
+            self.connection = None;
         }
+        seen
     }
 
-    async fn see(&mut self) -> Result<StoreSight, PollFailure> {
+    async fn see(&mut self) -> StoreObservation {
         let complaint = match self.ask(redis::cmd("PING")).await {
             Ok(redis::Value::SimpleString(_)) => None,
             Ok(other) => Some(format!("PING was answered with {other:?}")),
             Err(error) if is_reply(&error) => Some(describe(&error)),
-            Err(error) => return Err(miss(&error)),
+            Err(error) => return miss(&error),
         };
-        match self.ask(redis::cmd("INFO")).await {
-            Ok(value) => {
-                let text: String = redis::from_redis_value(value).unwrap_or_default();
-                Info::parse(&text).store(complaint).ok_or_else(|| {
-                    PollFailure::Unreachable("gave an INFO without a run_id".to_owned())
-                })
-            }
-            Err(error) if is_reply(&error) => Err(PollFailure::Unreachable(describe(&error))),
-            Err(error) => Err(miss(&error)),
+        let unreachable = |why| StoreObservation::Unreachable { why };
+        let text: String = match self.ask(redis::cmd("INFO")).await {
+            Ok(value) => redis::from_redis_value(value).unwrap_or_default(),
+            Err(error) if is_reply(&error) => return unreachable(describe(&error)),
+            Err(error) => return miss(&error),
+        };
+        match Info::parse(&text).store(complaint) {
+            Some(sight) => StoreObservation::Facts(Box::new(sight)),
+            None => unreachable("gave an INFO without a run_id".to_owned()),
         }
     }
 
@@ -115,14 +104,14 @@ impl StoreTask {
         answer
     }
 
-    async fn obey(&mut self, id: OrderId, order: StoreOrder) -> TaskMessage {
+    async fn obey(&mut self, id: OrderId, order: StoreOrder) -> Event {
         match order {
-            StoreOrder::CopyDonor => TaskMessage::answer(id, self.copy_donor().await),
-            StoreOrder::Detach => TaskMessage::answer(id, self.detach().await),
-            StoreOrder::FollowFeed => TaskMessage::answer(id, self.follow_feed().await),
+            StoreOrder::CopyDonor => answer(id, self.copy_donor().await),
+            StoreOrder::Detach => answer(id, self.detach().await),
+            StoreOrder::FollowFeed => answer(id, self.follow_feed().await),
             StoreOrder::Setting { name, value } => match self.set(&name, &value).await {
-                Ok(Some((fault, why))) => TaskMessage::SettingRefused(id, fault, why),
-                outcome => TaskMessage::answer(id, outcome),
+                Ok(Some((fault, why))) => Event::SettingRefused(id, fault, why),
+                outcome => answer(id, outcome),
             },
         }
     }
@@ -130,21 +119,15 @@ impl StoreTask {
     async fn copy_donor(&mut self) -> Result<redis::Value, StoreError> {
         // Do not resume a copy from another donor.
         self.detach().await?;
-        self.follow(self.site.replication()).await
-    }
-
-    async fn follow(&mut self, primary: SocketAddr) -> Result<redis::Value, StoreError> {
-        let (host, port) = (primary.ip().to_string(), primary.port().to_string());
-        self.command(replica_of(&host, &port)).await
+        self.command(follow(self.site.replication())).await
     }
 
     /// The copy gets a replication id of its own: under the donor's id, the donor could later resume
     /// from this store's different stream. Both commands go in one write, so no key expires between.
     async fn follow_feed(&mut self) -> Result<redis::Value, StoreError> {
-        let feed = self.site.feed();
         let mut both = redis::pipe();
         both.add_command(replica_of("NO", "ONE"));
-        both.add_command(replica_of(&feed.ip().to_string(), &feed.port().to_string()));
+        both.add_command(follow(self.site.feed()));
         let send = async { both.query_async(&mut connect_own(&self.site).await?).await };
         let reply = tokio::time::timeout(ORDER_LIMIT, send).await;
         Ok(reply.map_err(|_| StoreError::Timeout)??)
@@ -205,6 +188,10 @@ fn fault(known: bool, why: &str) -> SettingFault {
     }
 }
 
+fn follow(primary: SocketAddr) -> Cmd {
+    replica_of(&primary.ip().to_string(), &primary.port().to_string())
+}
+
 fn replica_of(host: &str, port: &str) -> Cmd {
     let mut command = redis::cmd("REPLICAOF");
     command.arg(host).arg(port);
@@ -220,7 +207,7 @@ async fn connect_own(site: &Site) -> RedisResult<MultiplexedConnection> {
 }
 
 /// The release of this node's store; `None` while the store is down or busy.
-pub(crate) async fn own_release(site: &Site) -> Option<Release> {
+async fn own_release(site: &Site) -> Option<Release> {
     let ask = async {
         let mut connection = connect_own(site).await?;
         redis::cmd("INFO")
@@ -270,10 +257,11 @@ pub(crate) async fn read_donor(site: &Site) -> Result<DonorSight, DonorError> {
     info.donor(refuses).ok_or(DonorError::NoReplication)
 }
 
-fn miss(error: &RedisError) -> PollFailure {
+/// The observation of a store that gave no reply.
+fn miss(error: &RedisError) -> StoreObservation {
     if error.is_timeout() {
-        PollFailure::Slow
-    } else {
-        PollFailure::Unreachable(format!("cannot be reached: {}", describe(error)))
+        return StoreObservation::Slow;
     }
+    let why = format!("cannot be reached: {}", describe(error));
+    StoreObservation::Unreachable { why }
 }

@@ -1,12 +1,9 @@
-//! Shared by the tasks for store, engine and donor: their pace, their inbox, and their messages to
-//! the driver.
+//! Shared by the tasks for store, engine and donor: their pace and their inbox.
 
 use std::fmt::Display;
 use std::time::Duration;
 
-use dynomite_lifecycle::{
-    CutSight, DonorSight, EngineObservation, OrderId, SettingFault, StoreObservation,
-};
+use dynomite_lifecycle::{Event, OrderId};
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 
@@ -24,46 +21,21 @@ pub(super) struct Pace {
     pub(super) client_port: bool,
 }
 
-/// A message from a task to the driver.
-#[derive(Debug)]
-pub(super) enum TaskMessage {
-    /// The store was polled.
-    Store(StoreObservation),
-    /// The engine was polled.
-    Engine(EngineObservation),
-    /// An order was carried out.
-    Done(OrderId),
-    /// The donor was read.
-    Donor(OrderId, DonorSight),
-    /// A cut of the donor was read.
-    Cut(OrderId, CutSight),
-    /// The hosts of the peers that do not know this node's address.
-    Introduced(OrderId, Vec<String>),
-    /// An order failed.
-    Failed(OrderId, String),
-    /// The store refused a setting.
-    SettingRefused(OrderId, SettingFault, String),
-}
-
-impl TaskMessage {
-    /// The answer to an order that has no result. The lifecycle takes an error as text.
-    pub(super) fn answer<T>(id: OrderId, outcome: Result<T, impl Display>) -> Self {
-        match outcome {
-            Ok(_) => Self::Done(id),
-            Err(error) => Self::Failed(id, error.to_string()),
-        }
+/// The answer to an order that has no result. The lifecycle takes an error as text.
+pub(super) fn answer<T>(id: OrderId, outcome: Result<T, impl Display>) -> Event {
+    match outcome {
+        Ok(_) => Event::Done(id),
+        Err(error) => Event::Failed(id, error.to_string()),
     }
 }
 
 /// The orders and the polling timer of one task.
 #[derive(Debug)]
 pub(super) struct Inbox<T> {
-    /// Orders from the driver.
-    pub(super) orders: mpsc::Receiver<(OrderId, T)>,
-    /// The current pace.
-    pub(super) pace: watch::Receiver<Pace>,
+    orders: mpsc::Receiver<(OrderId, T)>,
+    pace: watch::Receiver<Pace>,
     /// The time of the next poll.
-    pub(super) next: Instant,
+    next: Instant,
 }
 
 /// The next action of a task.
@@ -78,6 +50,11 @@ pub(super) enum Action<T> {
 }
 
 impl<T> Inbox<T> {
+    pub(super) fn new(orders: mpsc::Receiver<(OrderId, T)>, pace: watch::Receiver<Pace>) -> Self {
+        let next = Instant::now();
+        Self { orders, pace, next }
+    }
+
     pub(super) async fn turn(&mut self) -> Action<T> {
         loop {
             let interval = self.pace.borrow_and_update().interval;
