@@ -158,7 +158,7 @@ pub(crate) fn view() -> SidecarView {
     let desired = desired();
     SidecarView {
         report: report(),
-        seeds: desired.peers.clone().into(),
+
         desired: Some(Arc::new(desired)),
         started: true,
         ready: true,

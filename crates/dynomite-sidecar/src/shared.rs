@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use dynomite_api::Token;
-use dynomite_api::contract::{self, Donor, NodeDesired, NodeReport, Peer};
+use dynomite_api::contract::{self, Donor, NodeDesired, NodeReport};
 use dynomite_lifecycle::{CopyRefusal, DesiredRefusal, Word};
 pub(crate) use dynomite_lifecycle::{ProcessEvent, ProcessName};
 use tokio::sync::oneshot;
@@ -261,6 +261,4 @@ pub(crate) struct SidecarView {
     pub(crate) store_socket: PathBuf,
     /// When the operator last called.
     pub(crate) operator_heard_at: Option<Instant>,
-    /// The other nodes of the ring, as the held document names them.
-    pub(crate) seeds: Arc<[Peer]>,
 }

@@ -201,6 +201,5 @@ fn view(site: &Site) -> SidecarView {
         donates: false,
         store_socket: site.store_private_socket(),
         operator_heard_at: None,
-        seeds: Arc::default(),
     }
 }

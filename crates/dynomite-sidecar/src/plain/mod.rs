@@ -234,12 +234,11 @@ impl PlainServer {
                 remedy,
             );
         };
-        let heard = view.operator_heard_at;
-        let fresh = heard.is_some_and(|at| at.elapsed() < seeds::OPERATOR_FRESH);
+        let fresh = seeds::is_operator_fresh(&view);
         let ring = RingFacts {
             desired,
             report: &view.report,
-            seeds: seeds::seeds(&view.seeds, fresh, &self.resolver.known()),
+            seeds: seeds::seeds(&desired.peers, fresh, &self.resolver.known()),
             address: self.address,
             client_port: self.site.ports.client,
             feed: self.site.feed(),

@@ -9,7 +9,7 @@ use dynomite_api::contract::Peer;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-use super::seeds::OPERATOR_FRESH;
+use super::seeds::is_operator_fresh;
 use crate::shared::SidecarView;
 
 /// Pause between two rounds of lookups, and so about the age of an engine's seeds.
@@ -54,13 +54,9 @@ impl Resolver {
 }
 
 async fn round(view: &watch::Receiver<SidecarView>, known: &RwLock<HashMap<String, IpAddr>>) {
-    let (hosts, peers) = {
-        let view = view.borrow();
-        let heard = view.operator_heard_at;
-        let fresh = heard.is_some_and(|at| at.elapsed() < OPERATOR_FRESH);
-        (wanted(&view.seeds, fresh), Arc::clone(&view.seeds))
-    };
-    let mut hosts = hosts.into_iter();
+    let desired = view.borrow().desired.clone();
+    let peers = desired.as_ref().map_or(&[][..], |desired| &desired.peers);
+    let mut hosts = wanted(peers, is_operator_fresh(&view.borrow())).into_iter();
     let mut running: JoinSet<_> = hosts.by_ref().take(LOOKUPS).map(look_up).collect();
     while let Some(found) = running.join_next().await {
         if let Ok((host, Some(address))) = found {
@@ -121,7 +117,10 @@ mod tests {
         let mut lost = fixture::peer("dc1-b", 1, 2);
         lost.host = "no such name".to_owned();
         let (_view, shown) = watch::channel(SidecarView {
-            seeds: vec![named, lost].into(),
+            desired: Some(Arc::new(dynomite_api::contract::NodeDesired {
+                peers: vec![named, lost],
+                ..fixture::desired()
+            })),
             operator_heard_at: None,
             ..fixture::view()
         });

@@ -7,9 +7,17 @@ use std::time::Duration;
 use dynomite_api::contract::Peer;
 use dynomite_protocol::seeds::Seed;
 
+use crate::shared::SidecarView;
+
 /// How long the operator's addresses are preferred: several of its rounds. A pod that moves appears
 /// in a new document within one round.
-pub(crate) const OPERATOR_FRESH: Duration = Duration::from_secs(30);
+const OPERATOR_FRESH: Duration = Duration::from_secs(30);
+
+/// Whether the operator's addresses are recent enough to be preferred.
+pub(super) fn is_operator_fresh(view: &SidecarView) -> bool {
+    view.operator_heard_at
+        .is_some_and(|at| at.elapsed() < OPERATOR_FRESH)
+}
 
 /// The peers as seeds for the engine, in the document's order.
 ///

@@ -207,7 +207,7 @@ async fn seeds_name_every_peer_by_address() {
     node.view.send_modify(|view| {
         let mut peer = fixture::peer("dc1-b", 0, 5);
         peer.address = Some("fd00::1".to_owned());
-        view.seeds = vec![peer].into();
+        Arc::make_mut(view.desired.as_mut().unwrap()).peers = vec![peer];
     });
     let (_, body) = node.ask("GET", "/v1/admin/get_seeds", HERE).await;
     assert_eq!(body, "[fd00::1]:8101:dc1-b:dc1:5");

@@ -161,7 +161,7 @@ impl Driver {
         services.add_to(&mut report, desired.as_deref());
         let view = watch::Sender::new(SidecarView {
             report,
-            seeds: seeds_of(desired.as_deref()),
+
             desired: desired.clone(),
             started: false,
             ready: false,
@@ -559,7 +559,7 @@ impl Driver {
         self.services.add_to(&mut report, desired.as_deref());
         let view = SidecarView {
             report,
-            seeds: seeds_of(desired.as_deref()),
+
             desired,
             started: self.life.is_prepared(),
             ready: self.life.is_ready(),
@@ -667,10 +667,6 @@ fn pace_of(life: &Lifecycle) -> Pace {
         timeout,
         client_port: life.asks_client_port(),
     }
-}
-
-fn seeds_of(desired: Option<&NodeDesired>) -> Arc<[dynomite_api::contract::Peer]> {
-    desired.map_or_else(|| Arc::from([]), |desired| desired.peers.clone().into())
 }
 
 fn make_report(
