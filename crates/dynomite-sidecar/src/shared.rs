@@ -262,3 +262,21 @@ pub(crate) struct SidecarView {
     /// When the operator last called.
     pub(crate) operator_heard_at: Option<Instant>,
 }
+
+impl SidecarView {
+    /// The view of a pod that knows nothing yet.
+    pub(crate) fn empty(site: &Site) -> Self {
+        let version = env!("CARGO_PKG_VERSION");
+        Self {
+            report: NodeReport::new(&site.node, &site.pod_uid, version, jiff::Timestamp::now()),
+            desired: None,
+            started: false,
+            ready: false,
+            live: true,
+            donor: None,
+            donates: false,
+            store_socket: site.store_private_socket(),
+            operator_heard_at: None,
+        }
+    }
+}

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 use clap::Args;
-use dynomite_api::contract::{DIR_DATA, DIR_RUN, DIR_TLS, NodeReport, env};
+use dynomite_api::contract::{DIR_DATA, DIR_RUN, DIR_TLS, env};
 use jiff::Timestamp;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::{mpsc, watch};
@@ -84,7 +84,11 @@ async fn run(site: Site) -> anyhow::Result<ExitCode> {
     let (inputs, heard) = mpsc::channel(INPUT_QUEUE);
     let gate = Arc::<tunnel::Gate>::default();
     let snapshots = Arc::new(SnapshotService::new(Arc::clone(&site))?);
-    let view = watch::Sender::new(view(&site));
+    let mut view = SidecarView::empty(&site);
+    view.started = true;
+    view.report.reason = "ScratchStore".into();
+    view.report.message = "this pod verifies backups and is not a node of the ring".into();
+    let view = watch::Sender::new(view);
     let seen = view.subscribe();
     scratch(&site, &gate, &snapshots, &inputs, heard);
     // Without a desired document the comparer refuses all requests.
@@ -177,29 +181,5 @@ async fn report(snapshots: &SnapshotService, view: &watch::Sender<SidecarView>) 
             view.report.at = Timestamp::now();
             snapshots.add_to(&mut view.report);
         });
-    }
-}
-
-/// The view of a pod that is not a node of a ring.
-fn view(site: &Site) -> SidecarView {
-    SidecarView {
-        report: NodeReport {
-            reason: "ScratchStore".to_owned(),
-            message: "this pod verifies backups and is not a node of the ring".to_owned(),
-            ..NodeReport::new(
-                &site.node,
-                &site.pod_uid,
-                env!("CARGO_PKG_VERSION"),
-                Timestamp::now(),
-            )
-        },
-        desired: None,
-        started: true,
-        ready: false,
-        live: true,
-        donor: None,
-        donates: false,
-        store_socket: site.store_private_socket(),
-        operator_heard_at: None,
     }
 }

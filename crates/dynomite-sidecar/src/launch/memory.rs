@@ -3,6 +3,8 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use crate::shared::{ProcessName, Site};
+
 /// The limit's file in cgroup v2 and in cgroup v1.
 const LIMITS: [&str; 2] = [
     "/sys/fs/cgroup/memory.max",
@@ -35,8 +37,16 @@ pub(super) fn publish(sockets: &Path, name: &str) {
 }
 
 /// The limit of a launcher's container, bytes; `None` if unlimited or unknown.
-pub(crate) fn read(sockets: &Path, name: &str) -> Option<u64> {
+fn read(sockets: &Path, name: &str) -> Option<u64> {
     parse(&fs::read_to_string(path(sockets, name)).ok()?)
+}
+
+/// The limit of the store's container, as [`read`] gives it.
+pub(crate) fn of_store(site: &Site) -> Option<u64> {
+    read(
+        &super::sockets_dir(&site.run_dir),
+        ProcessName::Store.name(),
+    )
 }
 
 fn parse(text: &str) -> Option<u64> {

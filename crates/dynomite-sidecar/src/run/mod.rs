@@ -1,15 +1,21 @@
 //! `dynomite-sidecar run`: starts the driver and the servers of one node.
+//!
+//! - [`driver`] runs the lifecycle. Its tasks are [`store_task`], [`engine_task`], [`donor_task`] and
+//!   [`disk_task`]; [`tasks`] has what they share.
+//! - [`disk`], [`access_files`], [`kept_aside`]: the files that the driver writes and moves.
+//! - [`desired_file`]: the desired document of a node without an operator.
 
 mod access_files;
 mod desired_file;
 pub(crate) mod disk;
+mod disk_task;
 mod donor_task;
 mod driver;
 mod engine_task;
 #[cfg(test)]
 mod fakes;
 mod kept_aside;
-pub(crate) mod store_task;
+mod store_task;
 mod tasks;
 #[cfg(test)]
 pub(crate) mod tests;

@@ -27,7 +27,7 @@ use super::failure::JobFailure;
 use super::orphaned_uploads::is_orphaned;
 use super::{SnapshotService, bgsave, is_proven, psync};
 use crate::launch;
-use crate::shared::{ProcessName, SidecarView};
+use crate::shared::SidecarView;
 use crate::store::info_reply::Info;
 
 /// Pause between two checks whether the snapshot can start.
@@ -221,8 +221,7 @@ impl SnapshotJob {
             return Err(JobFailure::retryable("StoreBusy", message));
         }
         let memory = info.number("used_memory");
-        let sockets = self.snapshots.site.run_dir.join("launch");
-        if let Some(limit) = launch::memory::read(&sockets, ProcessName::Store.name()) {
+        if let Some(limit) = launch::memory::of_store(&self.snapshots.site) {
             room_for_copy(memory, limit)
                 .map_err(|why| JobFailure::retryable("NoMemory", why.to_string()))?;
         }

@@ -1,0 +1,104 @@
+//! The task that saves desired documents and node records.
+
+use std::io;
+use std::sync::Arc;
+
+use dynomite_api::contract::{NodeDesired, NodeReport};
+use dynomite_lifecycle::{Event, OrderId, Record};
+use tokio::sync::{mpsc, oneshot, watch};
+
+use super::tasks::answer;
+use super::{disk, kept_aside};
+use crate::shared::{Refused, SaveResult, SidecarView, Site};
+
+/// The reply channel to the sender of a desired document.
+pub(super) type DesiredReply = oneshot::Sender<Result<NodeReport, Refused>>;
+
+/// A request to the task that writes to disk.
+pub(super) enum WriteRequest {
+    /// Save the document, then reply with the node's report.
+    Desired(Box<NodeDesired>, DesiredReply),
+    Save(Box<Record>),
+    Record(OrderId, Box<Record>),
+    /// Reply whether the last record was saved.
+    LastSave(oneshot::Sender<SaveResult>),
+}
+
+/// Writes documents and records in order, off the driver's thread. A slow disk must not keep the
+/// node from noticing a crash.
+pub(super) async fn attend(
+    site: Arc<Site>,
+    view: watch::Receiver<SidecarView>,
+    mut requests: mpsc::Receiver<WriteRequest>,
+    events: mpsc::Sender<Event>,
+) {
+    let mut last = Ok(());
+    let mut next = None;
+    loop {
+        let request = match next.take() {
+            Some(request) => Some(request),
+            None => requests.recv().await,
+        };
+        let Some(request) = request else { return };
+        let (id, record) = match request {
+            WriteRequest::Desired(desired, sender) => {
+                let save = move |site: &Site| disk::save_desired(site, &desired);
+                if let Err(why) = saved(&site, save).await {
+                    tracing::warn!(%why, "cannot save the desired document");
+                }
+                reply(sender, Ok(view.borrow().report.clone()));
+                continue;
+            }
+            WriteRequest::LastSave(sender) => {
+                // The caller may have gone away.
+                let _ = sender.send(last.clone());
+                continue;
+            }
+            WriteRequest::Save(mut record) => {
+                // Records arrive every second. A slower disk gets only the newest.
+                while next.is_none() {
+                    match requests.try_recv() {
+                        Ok(WriteRequest::Save(newer)) => record = newer,
+                        Ok(other) => next = Some(other),
+                        Err(_) => break,
+                    }
+                }
+                (None, record)
+            }
+            WriteRequest::Record(id, record) => (Some(id), record),
+        };
+        let report = view.borrow().report.clone();
+        let save = move |site: &Site| {
+            kept_aside::release(site, &report);
+            disk::save_record(site, &record)
+        };
+        let outcome = saved(&site, save).await;
+        last.clone_from(&outcome);
+        if let Err(why) = &outcome {
+            tracing::warn!(%why, "cannot save the node's record");
+        }
+        if let Some(id) = id
+            && events.send(answer(id, outcome)).await.is_err()
+        {
+            return;
+        }
+    }
+}
+
+/// Runs a write on a blocking thread.
+async fn saved(
+    site: &Arc<Site>,
+    save: impl FnOnce(&Site) -> io::Result<()> + Send + 'static,
+) -> SaveResult {
+    let site = Arc::clone(site);
+    let written = tokio::task::spawn_blocking(move || save(&site)).await;
+    written
+        .unwrap_or_else(|error| Err(error.into()))
+        .map_err(Arc::new)
+}
+
+pub(super) fn reply(sender: DesiredReply, outcome: Result<NodeReport, Refused>) {
+    if sender.send(outcome).is_err() {
+        tracing::debug!("the sender of the desired document did not wait for the answer");
+    }
+}

@@ -1,0 +1,165 @@
+//! Carries out the lifecycle's effects, and passes its orders on to the tasks.
+
+use std::sync::Arc;
+
+use dynomite_api::contract::NodeDesired;
+use dynomite_lifecycle::{Event, NodeEffect, Order, OrderId, ProcessName, Provided, WhichData};
+
+use super::Driver;
+use crate::run::disk::{self, DiskError};
+use crate::run::disk_task::WriteRequest;
+use crate::run::donor_task::DonorOrder;
+use crate::run::engine_task::EngineOrder;
+use crate::run::kept_aside;
+use crate::run::store_task::StoreOrder;
+use crate::run::tasks::answer;
+use crate::store::sockets;
+use crate::{launch, tunnel};
+
+impl Driver {
+    /// Carries out one effect. Some effects have an immediate result.
+    pub(super) fn carry_out(&mut self, effect: NodeEffect) -> Option<Event> {
+        match effect {
+            NodeEffect::Render => {
+                let desired = self.desired.as_deref()?;
+                let store = self.life.startable(&desired.store);
+                let startable = NodeDesired {
+                    store,
+                    ..desired.clone()
+                };
+                // An engine that started without its access file would be open to all.
+                let rendered = self
+                    .write_access()
+                    .and_then(|()| disk::render(&self.site, &startable));
+                return Some(Event::Rendered(rendered.map_err(|error| error.to_string())));
+            }
+            NodeEffect::Start(name) => {
+                let outlived = self.life.has_outlived_files();
+                if name == ProcessName::Store && outlived {
+                    disk::remove_outlived(&self.site);
+                }
+                let written = disk::last_written(&self.site);
+                let written = written.filter(|_| name == ProcessName::Store && !outlived);
+                self.launcher(name).start();
+                return written.map(Event::FilesFound);
+            }
+            NodeEffect::Stop { process, grace } => self.launcher(process).stop(grace),
+            NodeEffect::Withdraw => {
+                if let Err(error) = sockets::withdraw(&self.site) {
+                    tracing::error!(%error, "cannot take the store's socket from the engine");
+                }
+            }
+            NodeEffect::OpenStream => self.gate.open(),
+            NodeEffect::EndProviding => self.gate.plays(None),
+            NodeEffect::Save(record) => {
+                if self
+                    .disk_requests
+                    .try_send(WriteRequest::Save(record))
+                    .is_err()
+                {
+                    tracing::warn!("the disk is too slow to save the node's record");
+                }
+            }
+            NodeEffect::Order(id, order) => return self.pass_on(id, order),
+            NodeEffect::Note(note) => {
+                let reason = note.reason;
+                if note.warning {
+                    tracing::warn!(reason, "{}", note.message);
+                } else {
+                    tracing::info!(reason, "{}", note.message);
+                }
+            }
+            NodeEffect::Exit => self.ended = true,
+        }
+        None
+    }
+
+    fn pass_on(&self, id: OrderId, order: Order) -> Option<Event> {
+        tracing::debug!(?id, ?order, "order from the lifecycle");
+        let now = self.clock.now();
+        let passed = match order {
+            Order::Expose => return Some(answer(id, sockets::expose(&self.site))),
+            // Only quick renames, which must finish before the store can start again.
+            Order::SetAside => return Some(answer(id, disk::set_aside(&self.site, now))),
+            Order::KeepFiles => return Some(answer(id, kept_aside::keep(&self.site, now))),
+            Order::Record(record) => self
+                .disk_requests
+                .try_send(WriteRequest::Record(id, record))
+                .is_ok(),
+            Order::CopyDonor => self.order_store(id, StoreOrder::CopyDonor),
+            Order::Detach => self.order_store(id, StoreOrder::Detach),
+            Order::FollowFeed => self.order_store(id, StoreOrder::FollowFeed),
+            Order::StoreSetting { name, value } => {
+                self.order_store(id, StoreOrder::Setting { name, value })
+            }
+            Order::EngineState(state) => self.order_engine(id, EngineOrder::State(state)),
+            Order::Consistency(levels) => self.order_engine(id, EngineOrder::Consistency(levels)),
+            Order::Timeout(timeout_ms) => self.order_engine(id, EngineOrder::Timeout(timeout_ms)),
+            Order::CheckCapture(upto) => self.order_engine(id, EngineOrder::CheckCapture(upto)),
+            Order::CommitCapture(upto) => self.order_engine(id, EngineOrder::CommitCapture(upto)),
+            Order::PauseStream => return Some(answer(id, self.gate.pause())),
+            Order::LetThrough { history, offset } => {
+                self.order_donor(id, DonorOrder::LetThrough { history, offset })
+            }
+            Order::Provide { restore, which } => {
+                return Some(match self.provide(&restore, which) {
+                    Ok(provided) => Event::Provided(id, provided),
+                    Err(error) => Event::Failed(id, error.to_string()),
+                });
+            }
+            Order::SavePrevious { restore } => {
+                self.services.snapshots.save_previous(restore);
+                return Some(Event::Done(id));
+            }
+            Order::ReadDonor => self.order_donor(id, DonorOrder::Read),
+            Order::ReadCut => self.order_donor(id, DonorOrder::Cut),
+            Order::AskPeers => self.order_donor(id, DonorOrder::Peers),
+        };
+        (!passed).then(|| Event::Failed(id, "too many orders wait already".to_owned()))
+    }
+
+    /// Makes the tunnel serve the data of a restore to the store.
+    fn provide(&self, restore: &str, which: WhichData) -> Result<Provided, DiskError> {
+        let path = match which {
+            WhichData::Staged => self.site.staged(restore),
+            WhichData::Previous => self.site.previous(restore),
+        };
+        let direct = self.services.snapshots.direct(restore);
+        let direct = direct.filter(|_| which == WhichData::Staged);
+        let (bytes, source): (_, Box<dyn tunnel::Source>) = if let Some(direct) = direct {
+            (direct.length(), Box::new(direct))
+        } else {
+            let facts = std::fs::metadata(&path).map_err(|source| DiskError::Read {
+                path: path.clone(),
+                source,
+            })?;
+            (facts.len(), Box::new(tunnel::File(path)))
+        };
+        let now = self.clock.now();
+        let history = tunnel::fresh_history(&format!("{} {restore} {now}", self.site.pod_uid));
+        self.gate.plays(Some(Arc::new(tunnel::Play {
+            history: history.clone(),
+            source,
+        })));
+        Ok(Provided { history, bytes })
+    }
+
+    fn order_store(&self, id: OrderId, order: StoreOrder) -> bool {
+        self.store_orders.try_send((id, order)).is_ok()
+    }
+
+    fn order_engine(&self, id: OrderId, order: EngineOrder) -> bool {
+        self.engine_orders.try_send((id, order)).is_ok()
+    }
+
+    fn order_donor(&self, id: OrderId, order: DonorOrder) -> bool {
+        self.donor_orders.try_send((id, order)).is_ok()
+    }
+
+    fn launcher(&self, name: ProcessName) -> &launch::LauncherClient {
+        match name {
+            ProcessName::Store => &self.store_launcher,
+            ProcessName::Engine => &self.engine_launcher,
+        }
+    }
+}

@@ -1,0 +1,352 @@
+//! The driver: feeds events to the lifecycle and owns its tasks. [`effects`] carries out what the
+//! lifecycle decides, and [`publish`] shows the result to the servers.
+
+mod effects;
+mod publish;
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use dynomite_api::contract::{DesiredMark, NodeDesired, NodePhase};
+use dynomite_lifecycle::{
+    Beginning, CopyRefusal, DataSight, Event, Lifecycle, OrderId, ProcessName, StoreObservation,
+    WhichData, accept, keep_access, room_for_copy,
+};
+use jiff::Timestamp;
+use tokio::sync::{mpsc, watch};
+use tokio::time::Instant;
+
+use self::publish::pace_of;
+use super::access_files::AccessFiles;
+use super::disk::{self, DiskError};
+use super::disk_task::{self, DesiredReply, WriteRequest, reply};
+use super::donor_task::{self, DonorOrder, PeerAccess};
+use super::engine_task::{self, EngineOrder};
+use super::store_task::{self, StoreOrder};
+use super::tasks::{Inbox, Pace};
+use crate::compare::Comparer;
+use crate::launch;
+use crate::secure::Credentials;
+use crate::shared::{Input, Refused, SidecarView, Site};
+use crate::snapshot::SnapshotService;
+use crate::store::sockets;
+use crate::tunnel::Gate;
+
+/// Capacity of the queues between the driver and its tasks. Only one order is active at a time; the
+/// rest is room for abandoned orders.
+const QUEUE: usize = 16;
+/// Documents and records that may wait for the disk.
+const RECORD_QUEUE: usize = 64;
+
+/// A monotonic clock: the wall time at startup plus the elapsed time.
+#[derive(Clone, Copy, Debug)]
+struct Clock {
+    base: Timestamp,
+    started: Instant,
+}
+
+impl Clock {
+    fn new() -> Self {
+        Self {
+            base: Timestamp::now(),
+            started: Instant::now(),
+        }
+    }
+
+    fn now(&self) -> Timestamp {
+        let passed = self.started.elapsed();
+        self.base.saturating_add(passed).unwrap_or(Timestamp::MAX)
+    }
+}
+
+/// Services that run beside the driver.
+#[derive(Clone, Debug)]
+pub(super) struct Services {
+    pub(super) snapshots: Arc<SnapshotService>,
+
+    pub(super) comparer: Arc<Comparer>,
+
+    pub(super) credentials: Credentials,
+}
+
+/// Runs the lifecycle of one node.
+pub(super) struct Driver {
+    site: Arc<Site>,
+    clock: Clock,
+    life: Lifecycle,
+    received_inputs: mpsc::Receiver<Input>,
+    events: mpsc::Receiver<Event>,
+    store_launcher: launch::LauncherClient,
+    engine_launcher: launch::LauncherClient,
+    store_orders: mpsc::Sender<(OrderId, StoreOrder)>,
+    engine_orders: mpsc::Sender<(OrderId, EngineOrder)>,
+    donor_orders: mpsc::Sender<(OrderId, DonorOrder)>,
+    gate: Arc<Gate>,
+    services: Services,
+    /// The state of a restore's staged data and rollback file, as last sent to the lifecycle.
+    data: (DataSight, DataSight),
+    disk_requests: mpsc::Sender<WriteRequest>,
+    pace: watch::Sender<Pace>,
+    view: watch::Sender<SidecarView>,
+    desired: Option<Arc<NodeDesired>>,
+    mark: Option<DesiredMark>,
+    access_files: AccessFiles,
+    phase: (NodePhase, Timestamp),
+    operator_heard_at: Option<Instant>,
+    ended: bool,
+}
+
+impl Driver {
+    /// Resumes the lifecycle from the saved state, and starts the tasks for store, engine, donor
+    /// and disk.
+    pub(super) fn new(
+        site: Arc<Site>,
+        received_inputs: mpsc::Receiver<Input>,
+        inputs: &mpsc::Sender<Input>,
+        reach: PeerAccess,
+        services: Services,
+    ) -> Self {
+        let clock = Clock::new();
+        let desired = disk::load_desired(&site);
+        let life = Lifecycle::new(Beginning {
+            pod_uid: site.pod_uid.clone(),
+            desired: desired.clone(),
+            record: disk::load_record(&site),
+            exposed: sockets::is_exposed(&site),
+        });
+        let launcher = |name: ProcessName| {
+            launch::LauncherClient::spawn(name, site.launcher_socket(name), inputs.clone())
+        };
+        let (to_driver, events) = mpsc::channel(QUEUE);
+        let pace = watch::Sender::new(pace_of(&life));
+        let (store_orders, orders) = mpsc::channel(QUEUE);
+        tokio::spawn(store_task::attend(
+            Arc::clone(&site),
+            Inbox::new(orders, pace.subscribe()),
+            to_driver.clone(),
+        ));
+        let (engine_orders, orders) = mpsc::channel(QUEUE);
+        tokio::spawn(engine_task::attend(
+            Arc::clone(&site),
+            Inbox::new(orders, pace.subscribe()),
+            to_driver.clone(),
+        ));
+
+        let desired = desired.map(Arc::new);
+        let view = watch::Sender::new(SidecarView::empty(&site));
+        let (disk_requests, to_write) = mpsc::channel(RECORD_QUEUE);
+        let shown = view.subscribe();
+        tokio::spawn(disk_task::attend(
+            Arc::clone(&site),
+            shown,
+            to_write,
+            to_driver.clone(),
+        ));
+        let gate = Arc::clone(&reach.gate);
+        let (donor_orders, orders) = mpsc::channel(QUEUE);
+        let shown = view.subscribe();
+        tokio::spawn(donor_task::attend(
+            Arc::clone(&site),
+            reach,
+            shown,
+            orders,
+            to_driver,
+        ));
+        let mut driver = Self {
+            phase: (life.outline(clock.now()).phase, clock.now()),
+            mark: desired.as_deref().map(DesiredMark::of),
+            store_launcher: launcher(ProcessName::Store),
+            engine_launcher: launcher(ProcessName::Engine),
+            site,
+            clock,
+            life,
+            received_inputs,
+            events,
+            store_orders,
+            engine_orders,
+            donor_orders,
+            gate,
+            services,
+            data: (DataSight::Missing, DataSight::Missing),
+            disk_requests,
+            pace,
+            view,
+            desired,
+            access_files: AccessFiles::default(),
+            operator_heard_at: None,
+            ended: false,
+        };
+        driver.show();
+        driver
+    }
+
+    /// Subscribes to the view that the driver publishes.
+    pub(super) fn view(&self) -> watch::Receiver<SidecarView> {
+        self.view.subscribe()
+    }
+
+    /// Runs until the node has left the ring.
+    pub(super) async fn run(mut self) {
+        let mut next_tick = Instant::now();
+        while !self.ended {
+            next_tick = next_tick.min(Instant::now() + self.life.interval());
+            tokio::select! {
+                            input = self.received_inputs.recv() => match input {
+                                Some(input) => self.take(input),
+                                None => return,
+                            },
+                            message = self.events.recv() => match message {
+                                Some(mut event) => {
+            self.add_copied(&mut event);
+            self.handle(event);
+            }
+                                None => return,
+                            },
+                            () = tokio::time::sleep_until(next_tick) => {
+                                next_tick = Instant::now() + self.life.interval();
+                                self.poll_restore_data();
+                                self.refresh_access();
+                                self.handle(Event::Tick);
+                            }
+                        }
+        }
+    }
+
+    fn take(&mut self, input: Input) {
+        match input {
+            Input::Desired(desired, sender) => self.take_desired(desired, sender),
+            Input::OperatorHeard => {
+                self.operator_heard_at = Some(Instant::now());
+                self.show();
+            }
+            Input::Process(name, event) => {
+                tracing::debug!(process = name.name(), ?event, "event from a launcher");
+                self.handle(Event::Process(name, event));
+            }
+            Input::Replication(ask, begun, answer) => {
+                let now = self.clock.now();
+                let mut outcome = self.life.may_be_copied(now, &ask.cluster_uid, ask.token);
+                if !begun {
+                    outcome = outcome.and_then(|()| self.has_room());
+                }
+                match &outcome {
+                    Ok(()) => tracing::info!(peer = ask.node, "allowed a peer to copy the store"),
+                    Err(why) => {
+                        tracing::info!(peer = ask.node, %why, "refused a peer's copy of the store");
+                    }
+                }
+                // A peer that has gone away meanwhile needs no answer.
+                let _ = answer.send(outcome);
+            }
+            Input::DonorRefused { donor, why } => self.handle(Event::DonorRefused { donor, why }),
+            Input::ProcessCall(word, by, answer) => {
+                self.handle(Event::Told { word, by });
+                let full = self.disk_requests.try_send(WriteRequest::LastSave(answer));
+                if full.is_err() {
+                    tracing::warn!("the disk is too slow to save a start or stop call");
+                }
+            }
+            Input::NotReadySeen => self.handle(Event::NotReadySeen),
+            Input::Terminate => self.handle(Event::Terminate),
+        }
+    }
+
+    /// Checks that the store has enough memory to fork for a peer's copy.
+    fn has_room(&self) -> Result<(), CopyRefusal> {
+        let limit = launch::memory::of_store(&self.site);
+        let store = self.life.outline(self.clock.now()).store;
+        let used = store.map(|store| store.used_memory_bytes);
+        if let (Some(limit), Some(used)) = (limit, used) {
+            room_for_copy(used, limit)?;
+        }
+        Ok(())
+    }
+
+    /// Follows a new document at once, because a stalled disk must not hide a crash. The sender
+    /// gets its reply after the save. If the save fails, the node still follows the document: after
+    /// a restart it reports the older one, and the operator sends the newest again.
+    fn take_desired(&mut self, mut desired: Box<NodeDesired>, sender: DesiredReply) {
+        let held = self.desired.as_deref();
+        if let Err(why) = accept(&self.site.pod_uid, held, &desired) {
+            let report = self.view.borrow().report.clone();
+            reply(sender, Err(Refused { why, report }));
+            return;
+        }
+        keep_access(held, &mut desired);
+        // Queue the document before any record that results from it.
+        let unkept = match self.disk_requests.try_reserve() {
+            Ok(place) => {
+                place.send(WriteRequest::Desired(desired.clone(), sender));
+                None
+            }
+            Err(_) => Some(sender),
+        };
+        self.mark = Some(DesiredMark::of(&desired));
+        self.desired = Some(Arc::new((*desired).clone()));
+        self.operator_heard_at = Some(Instant::now());
+        tracing::info!(generation = desired.generation, "a new desired document");
+        self.refresh_access();
+        // A direct load that was prepared for another attempt is no longer valid.
+        self.poll_restore_data();
+        self.handle(Event::Desired(desired));
+        if let Some(sender) = unkept {
+            tracing::warn!("the disk is too slow to save the desired document");
+            reply(sender, Ok(self.view.borrow().report.clone()));
+        }
+    }
+
+    fn write_access(&mut self) -> Result<(), DiskError> {
+        let Some(desired) = &self.desired else {
+            return Ok(());
+        };
+        let identity = self.services.credentials.identity();
+        self.access_files
+            .refresh(&self.site, desired, identity, Instant::now())
+    }
+
+    /// A running engine keeps its earlier file after a failure, and the operator sees that.
+    fn refresh_access(&mut self) {
+        if let Err(error) = self.write_access() {
+            tracing::error!(%error, "cannot give the engine its users and keys");
+        }
+    }
+
+    /// Handles one event, and the events that its effects cause immediately.
+    fn handle(&mut self, event: Event) {
+        let mut events = VecDeque::from([event]);
+        while let Some(event) = events.pop_front() {
+            let effects = self.life.handle(self.clock.now(), event);
+            for effect in effects {
+                events.extend(self.carry_out(effect));
+            }
+        }
+        self.show();
+    }
+
+    /// Tells the lifecycle when a restore's staged data or rollback file changes state.
+    fn poll_restore_data(&mut self) {
+        let order = self.desired.as_ref().and_then(|it| it.restore.as_ref());
+        let direct = order.is_some_and(|order| order.direct);
+        let snapshots = &self.services.snapshots;
+        let seen = (snapshots.staged(direct), snapshots.previous());
+        if seen == self.data {
+            return;
+        }
+        self.data = seen.clone();
+        self.handle(Event::Data(WhichData::Staged, seen.0));
+        self.handle(Event::Data(WhichData::Previous, seen.1));
+    }
+
+    /// The store counts copied bytes only when it loads through a file. The tunnel always counts
+    /// them.
+    fn add_copied(&self, event: &mut Event) {
+        if let Event::Store(StoreObservation::Facts(sight)) = event
+            && let Some(link) = &mut sight.link
+        {
+            let copied = self.gate.copied();
+            link.bytes_done = link.bytes_done.max(copied.done);
+            link.bytes_total = link.bytes_total.or(copied.total);
+            link.copies = copied.begun;
+        }
+    }
+}
