@@ -63,12 +63,9 @@ fn key(text: &str) -> anyhow::Result<(String, PathBuf)> {
 }
 
 /// Writes the commands to standard output. After an error the output is incomplete.
-pub(crate) fn main(arguments: &Arguments) -> anyhow::Result<ExitCode> {
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()?;
+pub(crate) async fn main(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     let mut out = io::BufWriter::with_capacity(PIECE, io::stdout().lock());
-    runtime.block_on(export(arguments, &mut out))?;
+    export(arguments, &mut out).await?;
     out.flush()?;
     Ok(ExitCode::SUCCESS)
 }
@@ -105,15 +102,9 @@ pub(crate) async fn export(arguments: &Arguments, out: &mut impl Write) -> anyho
     let manifest = Manifest::read(&text)?;
     let has = |token: &u32| manifest.snapshots.iter().any(|part| part.token.0 == *token);
     if let Some(missing) = arguments.token.iter().find(|token| !has(token)) {
-        let tokens: Vec<String> = manifest
-            .snapshots
-            .iter()
-            .map(|p| p.token.to_string())
-            .collect();
-        bail!(
-            "the backup has no token {missing}, but {}",
-            tokens.join(", ")
-        );
+        let tokens = manifest.ring.tokens.iter().map(ToString::to_string);
+        let tokens = tokens.collect::<Vec<_>>().join(", ");
+        bail!("the backup has no token {missing}, but {tokens}");
     }
     for snapshot in &manifest.snapshots {
         if arguments.token.is_empty() || arguments.token.contains(&snapshot.token.0) {

@@ -70,7 +70,7 @@ enum Command {
     /// Run the node's sidecar: health, warm-up, seeds, reports.
     Run(run::Arguments),
     /// Load backups into a scratch store and compare, as the operator asks.
-    Verify(verify::Arguments),
+    Verify(shared::PodArguments),
     /// Write a backup as Redis commands to standard output.
     Export(export::Arguments),
 }
@@ -82,10 +82,10 @@ fn main() -> ExitCode {
         return ExitCode::from(2);
     }
     let outcome = match arguments.command {
-        Command::Launch(arguments) => launch::main(arguments),
-        Command::Run(arguments) => run::main(arguments),
-        Command::Verify(arguments) => verify::main(&arguments),
-        Command::Export(arguments) => export::main(&arguments),
+        Command::Launch(arguments) => block_on(launch::main(arguments, run::plain_port)),
+        Command::Run(arguments) => block_on(run::main(arguments)),
+        Command::Verify(pod) => block_on(verify::main(pod.site())),
+        Command::Export(arguments) => block_on(export::main(&arguments)),
     };
     match outcome {
         Ok(code) => code,
@@ -94,6 +94,12 @@ fn main() -> ExitCode {
             ExitCode::FAILURE
         }
     }
+}
+
+/// Runs a command in one thread: every container of a ring has at least one such process.
+fn block_on(command: impl Future<Output = anyhow::Result<ExitCode>>) -> anyhow::Result<ExitCode> {
+    let mut runtime = tokio::runtime::Builder::new_current_thread();
+    runtime.enable_all().build()?.block_on(command)
 }
 
 fn start_log(arguments: &Arguments) -> anyhow::Result<()> {

@@ -4,10 +4,11 @@
 //! the [`SidecarView`] that it publishes. [`Site`] has the node's paths and ports.
 
 use std::io;
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use clap::Args;
 use dynomite_api::Token;
 use dynomite_api::contract::{self, Donor, NodeDesired, NodeReport};
 use dynomite_lifecycle::{CopyRefusal, DesiredRefusal, Word};
@@ -38,7 +39,6 @@ pub(crate) struct Site {
     pub(crate) local: IpAddr,
     /// The pod's address, which changes with the pod; `None` outside Kubernetes.
     pub(crate) address: Option<IpAddr>,
-    /// The ports.
     pub(crate) ports: Ports,
     /// The node's name, for reports made before a desired document is known.
     pub(crate) node: String,
@@ -47,19 +47,25 @@ pub(crate) struct Site {
 }
 
 /// The ports of one node.
-#[derive(Clone, Copy, Debug)]
+#[derive(Args, Clone, Copy, Debug)]
 pub(crate) struct Ports {
-    /// Redis clients.
+    /// Redis clients
+    #[arg(long = "client-port", default_value_t = contract::PORT_CLIENT)]
     pub(crate) client: u16,
-    /// Peers.
+    /// Peers
+    #[arg(long = "peer-port", default_value_t = contract::PORT_PEER)]
     pub(crate) peer: u16,
-    /// The engine's REST.
+    /// The engine's REST
+    #[arg(long = "admin-port", default_value_t = contract::PORT_ENGINE_ADMIN)]
     pub(crate) admin: u16,
-    /// The sidecar's plain port.
+    /// Probes, metrics and the read-only REST paths
+    #[arg(long = "plain-port", default_value_t = contract::PORT_PLAIN)]
     pub(crate) plain: u16,
-    /// The sidecar's mutual-TLS port.
+    /// Mutual TLS: desired document, report, replication
+    #[arg(long = "secure-port", default_value_t = contract::PORT_SECURE)]
     pub(crate) secure: u16,
-    /// The replication tunnel.
+    /// The loopback port at which the store finds its donor
+    #[arg(long = "replication-port", default_value_t = contract::PORT_REPLICATION)]
     pub(crate) replication: u16,
 }
 
@@ -76,7 +82,57 @@ impl Default for Ports {
     }
 }
 
+/// The arguments that `run` and `verify` share.
+#[derive(Args, Clone, Debug)]
+pub(crate) struct PodArguments {
+    /// The name of the node, and of its pod
+    #[arg(long, env = contract::env::POD_NAME, default_value = "")]
+    node: String,
+    /// The pod's UID; grants and load requests name it
+    #[arg(long, env = contract::env::POD_UID, default_value = "")]
+    pod_uid: String,
+    /// The directory of sockets and files that the pod's processes share
+    #[arg(long, default_value = contract::DIR_RUN)]
+    run_dir: PathBuf,
+    /// The node's data, and staged backups
+    #[arg(long, default_value = contract::DIR_DATA)]
+    data_dir: PathBuf,
+    /// `tls.crt`, `tls.key` and `ca.crt`
+    #[arg(long, default_value = contract::DIR_TLS)]
+    tls_dir: PathBuf,
+}
+
+impl PodArguments {
+    /// The site of a pod, with the contract's ports.
+    pub(crate) fn site(&self) -> Site {
+        // The store changes to its data directory at startup, so relative paths would break.
+        let absolute = |path: &PathBuf| std::path::absolute(path).unwrap_or_else(|_| path.clone());
+        let address = std::env::var(contract::env::POD_IP).ok();
+        let address = address.and_then(|text| text.parse().ok());
+        Site {
+            run_dir: absolute(&self.run_dir),
+            data_dir: absolute(&self.data_dir),
+            tls_dir: absolute(&self.tls_dir),
+            // The IPv6 wildcard also covers IPv4.
+            listen: match address {
+                Some(IpAddr::V6(_)) => Ipv6Addr::UNSPECIFIED.into(),
+                _ => Ipv4Addr::UNSPECIFIED.into(),
+            },
+            local: Ipv4Addr::LOCALHOST.into(),
+            address,
+            ports: Ports::default(),
+            node: self.node.clone(),
+            pod_uid: self.pod_uid.clone(),
+        }
+    }
+}
+
 impl Site {
+    /// The directory of the store's own files.
+    pub(crate) fn store_dir(&self) -> PathBuf {
+        self.data_dir.join("store")
+    }
+
     /// The store's socket while its data is unproven.
     pub(crate) fn store_private_socket(&self) -> PathBuf {
         self.run_dir.join("private/store.sock")

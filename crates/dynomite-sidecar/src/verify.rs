@@ -4,77 +4,28 @@
 //! It serves credentials and bucket requests on the mutual-TLS port like a node's sidecar, but
 //! accepts no desired document.
 
-use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
-use clap::Args;
-use dynomite_api::contract::{DIR_DATA, DIR_RUN, DIR_TLS, env};
 use jiff::Timestamp;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::{mpsc, watch};
 
 use crate::compare::Comparer;
 use crate::launch;
-use crate::run::{disk, everywhere, own_address};
+use crate::run::disk;
 use crate::secure;
-use crate::shared::{INPUT_QUEUE, Input, Ports, ProcessEvent, ProcessName, SidecarView, Site};
+use crate::shared::{INPUT_QUEUE, Input, ProcessEvent, ProcessName, SidecarView, Site};
 use crate::snapshot::{Process, Scratch, SnapshotService};
 use crate::tunnel;
 
 /// How often the report is refreshed.
 const REPORT_EVERY: Duration = Duration::from_millis(500);
 
-/// `dynomite-sidecar verify`
-#[derive(Args, Clone, Debug)]
-pub(crate) struct Arguments {
-    /// The pod's name
-    #[arg(long, env = env::POD_NAME, default_value = "")]
-    node: String,
-    /// The pod's UID; load requests name it
-    #[arg(long, env = env::POD_UID, default_value = "")]
-    pod_uid: String,
-    /// The directory of sockets and files that the pod's processes share
-    #[arg(long, default_value = DIR_RUN)]
-    run_dir: PathBuf,
-    /// Where a backup is staged
-    #[arg(long, default_value = DIR_DATA)]
-    data_dir: PathBuf,
-    /// `tls.crt`, `tls.key` and `ca.crt`
-    #[arg(long, default_value = DIR_TLS)]
-    tls_dir: PathBuf,
-}
-
-impl Arguments {
-    fn site(&self) -> Site {
-        Site {
-            run_dir: self.run_dir.clone(),
-            data_dir: self.data_dir.clone(),
-            tls_dir: self.tls_dir.clone(),
-            listen: everywhere(),
-            local: std::net::Ipv4Addr::LOCALHOST.into(),
-            address: own_address(),
-            ports: Ports::default(),
-            node: self.node.clone(),
-            pod_uid: self.pod_uid.clone(),
-        }
-    }
-}
-
 /// Runs until the pod is told to end.
-///
-/// # Errors
-/// When a directory, a port or the certificates cannot be used.
-pub(crate) fn main(arguments: &Arguments) -> anyhow::Result<ExitCode> {
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()?;
-    runtime.block_on(run(arguments.site()))
-}
-
-async fn run(site: Site) -> anyhow::Result<ExitCode> {
+pub(crate) async fn main(site: Site) -> anyhow::Result<ExitCode> {
     let mut terminate = signal(SignalKind::terminate())?;
     let binary = std::env::current_exe().context("cannot find this program's own file")?;
     launch::prepare(&site.run_dir, &binary)?;

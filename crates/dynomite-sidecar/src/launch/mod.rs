@@ -33,6 +33,7 @@ pub(crate) mod protocol;
 mod sidecar;
 
 use std::ffi::OsString;
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
@@ -82,17 +83,13 @@ pub(crate) fn sockets_dir(run_dir: &Path) -> PathBuf {
     run_dir.join("launch")
 }
 
-/// Runs the launcher. It uses one thread, because every container has a launcher.
-pub(crate) fn main(arguments: Arguments) -> anyhow::Result<ExitCode> {
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()?;
-    runtime.block_on(launch(arguments))
-}
-
-async fn launch(arguments: Arguments) -> anyhow::Result<ExitCode> {
+/// Runs the launcher. `plain_port` finds that port in the arguments of `run`.
+pub(crate) async fn main(
+    arguments: Arguments,
+    plain_port: fn(&[OsString]) -> anyhow::Result<SocketAddr>,
+) -> anyhow::Result<ExitCode> {
     if arguments.name == SIDECAR {
-        return sidecar::run(&arguments.run_dir, &arguments.program).await;
+        return sidecar::run(&arguments.run_dir, &arguments.program, plain_port).await;
     }
     let Some((program, args)) = arguments.program.split_first() else {
         anyhow::bail!("give the program to launch after `--`");

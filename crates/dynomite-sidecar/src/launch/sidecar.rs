@@ -3,6 +3,7 @@
 
 use std::ffi::OsString;
 use std::fs;
+use std::net::SocketAddr;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::ExitCode;
@@ -48,13 +49,17 @@ pub(crate) fn prepare(run_dir: &Path, binary: &Path) -> anyhow::Result<()> {
     fs::rename(&fresh, &target).with_context(|| format!("cannot make {}", target.display()))
 }
 
-pub(super) async fn run(run_dir: &Path, args: &[OsString]) -> anyhow::Result<ExitCode> {
+pub(super) async fn run(
+    run_dir: &Path,
+    args: &[OsString],
+    plain_port: fn(&[OsString]) -> anyhow::Result<SocketAddr>,
+) -> anyhow::Result<ExitCode> {
     let mut signals = Signals::listen()?;
     process::adopt_orphans();
     let binary = std::env::current_exe().context("cannot find this program's own file")?;
     prepare(run_dir, &binary)?;
-    let (address, port) = crate::run::plain_port(args)?;
-    let listener = http::listen(address, port).context("cannot listen at the plain port")?;
+    let at = plain_port(args)?;
+    let listener = http::listen(at.ip(), at.port()).context("cannot listen at the plain port")?;
     let launcher = heartbeat::PortHolder::new(listener)?;
     let mut command = vec![OsString::from("run"), OsString::from("--beneath-launcher")];
     command.extend_from_slice(args);

@@ -1,8 +1,8 @@
 //! The plain port: probes, metrics, seeds, and the read-only part of Dynomite-manager's REST API.
 //!
-//! This port has no TLS, and asks for a token only if told to. So it changes nothing: it allows only GET and refuses the
-//! manager's mutating paths. Like the manager, it accepts `/REST/v1/admin/` and `/v1/admin/` in
-//! upper or lower case. It answers `get_seeds` only on loopback.
+//! This port has no TLS, and its bearer tokens are optional. So it changes nothing: it allows only
+//! GET and refuses the manager's mutating paths. Like the manager, it accepts `/REST/v1/admin/` and
+//! `/v1/admin/` in upper or lower case. It answers `get_seeds` only on loopback.
 
 mod forwarded_metrics;
 mod manager_api;
@@ -17,7 +17,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
-use dynomite_api::contract::{PATH_LIVE, PATH_READY, PATH_STARTUP, env};
+use dynomite_api::contract::{PATH_LIVE, PATH_READY, PATH_STARTUP};
 use hyper::body::Incoming;
 use hyper::{Method, Request, StatusCode};
 use tokio::net::TcpListener;
@@ -90,19 +90,6 @@ pub(crate) struct PlainServer {
 /// all along. This plus the time to detect a hung sidecar is less than the probe's timeout.
 const TAKE_UP: Duration = Duration::from_millis(900);
 
-/// Serves the plain port. Never fails; the signature matches that of the other ports.
-pub(crate) async fn serve(
-    listener: TcpListener,
-    site: &Arc<Site>,
-    view: watch::Receiver<SidecarView>,
-    inputs: mpsc::Sender<Input>,
-    traffic: Arc<Traffic>,
-) -> anyhow::Result<()> {
-    let server = PlainServer::new(Arc::clone(site), view, inputs, traffic);
-    server.run(listener).await;
-    Ok(())
-}
-
 impl PlainServer {
     /// A server that shows what `view` holds.
     pub(crate) fn new(
@@ -111,12 +98,9 @@ impl PlainServer {
         inputs: mpsc::Sender<Input>,
         traffic: Arc<Traffic>,
     ) -> Self {
-        let address = std::env::var(env::POD_IP)
-            .ok()
-            .and_then(|text| text.parse().ok());
         Self {
+            address: site.address,
             site,
-            address,
             resolver: Resolver::spawn(view.clone()),
             taken_up: Instant::now() + TAKE_UP,
             view,

@@ -79,7 +79,7 @@ fn store_directives(desired: &NodeDesired, site: &Site) -> Result<Vec<Directive>
 /// Where the store listens and where it keeps its files.
 fn place(site: &Site) -> Vec<Directive> {
     let socket = site.store_private_socket();
-    let dir = site.data_dir.join("store");
+    let dir = site.store_dir();
     vec![
         Directive::new("port", &["0"]),
         Directive::new("unixsocket", &[&socket.to_string_lossy()]),

@@ -42,7 +42,7 @@ pub(super) enum DiskError {
 pub(crate) fn prepare(site: &Site) -> io::Result<()> {
     let directories = [
         memory(site),
-        site.data_dir.join("store"),
+        site.store_dir(),
         site.run_dir.join("conf"),
         site.run_dir.join("private"),
         site.run_dir.join("launch"),
@@ -145,7 +145,7 @@ pub(super) fn set_aside(site: &Site, now: Timestamp) -> Result<(), DiskError> {
         });
     }
     let name = now.strftime("%Y%m%dT%H%M%S%3fZ").to_string();
-    let store = site.data_dir.join("store");
+    let store = site.store_dir();
     fs::rename(&store, aside.join(name)).map_err(failed)?;
     fs::create_dir_all(&store).map_err(failed)
 }
@@ -153,7 +153,7 @@ pub(super) fn set_aside(site: &Site, now: Timestamp) -> Result<(), DiskError> {
 /// The last modification of the files that a store loads. For a killed store, this is the time of
 /// its last write.
 pub(super) fn last_written(site: &Site) -> Option<Timestamp> {
-    let store = site.data_dir.join("store");
+    let store = site.store_dir();
     let log = fs::read_dir(store.join("appendonlydir"));
     let log = log
         .into_iter()
@@ -172,7 +172,7 @@ pub(super) fn last_written(site: &Site) -> Option<Timestamp> {
 
 /// Removes all files that a store loads at startup.
 pub(super) fn remove_outlived(site: &Site) {
-    let store = site.data_dir.join("store");
+    let store = site.store_dir();
     for name in ["dump.rdb", "appendonly.aof", "appendonlydir"] {
         let path = store.join(name);
         let removed = if path.is_dir() {
@@ -211,7 +211,7 @@ mod tests {
     fn spoilt_files_are_moved_and_never_removed() {
         let directory = tempfile::tempdir().expect("a directory");
         let site = super::super::tests::site_in(directory.path());
-        let store = site.data_dir.join("store");
+        let store = site.store_dir();
         for round in 0..SETS_ASIDE {
             fs::write(store.join("dump.rdb"), round.to_string()).expect("can be written");
             let now = Timestamp::from_second(i64::try_from(round).expect("small"));

@@ -25,7 +25,7 @@ fn directory(site: &Site) -> PathBuf {
 /// Moves the store's files aside, and replaces any older set. Fails if the volume has no room for a
 /// copy beside them.
 pub(super) fn keep(site: &Site, now: Timestamp) -> Result<(), DiskError> {
-    let (aside, store) = (directory(site), site.data_dir.join("store"));
+    let (aside, store) = (directory(site), site.store_dir());
     let failed = |source| DiskError::Move {
         path: aside.clone(),
         source,
@@ -105,7 +105,7 @@ mod tests {
         for (round, second) in [("first", 1000), ("second", 2000)] {
             fs::write(&log, round).expect("can be written");
             keep(&site, at(second)).expect("there is room");
-            assert!(!log.exists() && site.data_dir.join("store").is_dir());
+            assert!(!log.exists() && site.store_dir().is_dir());
         }
         let kept = site
             .data_dir

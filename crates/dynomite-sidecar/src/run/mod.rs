@@ -21,66 +21,36 @@ mod tasks;
 pub(crate) mod tests;
 
 use std::ffi::{OsStr, OsString};
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
-use std::path::{Path, PathBuf};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Arc;
 
 use anyhow::Context;
 use clap::{Args, Parser};
-use dynomite_api::contract::{DIR_DATA, DIR_RUN, DIR_TLS, env};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
 
-use crate::shared::{INPUT_QUEUE, Input, Ports, Site};
+use crate::shared::{INPUT_QUEUE, Input, PodArguments, Ports, Site};
 use crate::{compare, heartbeat, http, plain, secure, snapshot, tunnel};
 
 /// `dynomite-sidecar run`
 #[derive(Args, Clone, Debug)]
 pub(crate) struct Arguments {
-    /// The node's name
-    #[arg(long, env = env::POD_NAME, default_value = "")]
-    node: String,
-    /// The pod's UID; grants name it
-    #[arg(long, env = env::POD_UID, default_value = "")]
-    pod_uid: String,
+    #[command(flatten)]
+    pod: PodArguments,
     /// Take the desired document from this file (JSON or YAML) and follow its
     /// changes, for a node without an operator
     #[arg(long)]
     desired: Option<PathBuf>,
-    /// The directory of sockets and files that the node's processes share
-    #[arg(long, default_value = DIR_RUN)]
-    run_dir: PathBuf,
-    /// The node's data
-    #[arg(long, default_value = DIR_DATA)]
-    data_dir: PathBuf,
-    /// `tls.crt`, `tls.key` and `ca.crt`
-    #[arg(long, default_value = DIR_TLS)]
-    tls_dir: PathBuf,
     /// The address for clients, peers, the operator and probes; all addresses by default
     #[arg(long)]
     listen: Option<IpAddr>,
     /// The loopback address for traffic between this node's processes
     #[arg(long, default_value_t = IpAddr::V4(Ipv4Addr::LOCALHOST))]
     local: IpAddr,
-    /// Redis clients
-    #[arg(long, default_value_t = Ports::default().client)]
-    client_port: u16,
-    /// Peers
-    #[arg(long, default_value_t = Ports::default().peer)]
-    peer_port: u16,
-    /// The engine's REST
-    #[arg(long, default_value_t = Ports::default().admin)]
-    admin_port: u16,
-    /// Probes, metrics and the read-only REST paths
-    #[arg(long, default_value_t = Ports::default().plain)]
-    plain_port: u16,
-    /// Mutual TLS: desired document, report, replication
-    #[arg(long, default_value_t = Ports::default().secure)]
-    secure_port: u16,
-    /// The loopback port at which the store finds its donor
-    #[arg(long, default_value_t = Ports::default().replication)]
-    replication_port: u16,
+    #[command(flatten)]
+    ports: Ports,
     /// Set by the launcher: standard input is the plain port's listener, and standard output takes
     /// the heartbeat
     #[arg(long, hide = true)]
@@ -95,65 +65,26 @@ struct Alone {
 }
 
 /// The address and number of the plain port that these arguments of `run` select.
-pub(crate) fn plain_port(args: &[OsString]) -> anyhow::Result<(IpAddr, u16)> {
+pub(crate) fn plain_port(args: &[OsString]) -> anyhow::Result<SocketAddr> {
     let words = std::iter::once(OsStr::new("run")).chain(args.iter().map(OsString::as_os_str));
     let site = Alone::try_parse_from(words)?.arguments.site();
-    Ok((site.listen, site.ports.plain))
+    Ok(SocketAddr::new(site.listen, site.ports.plain))
 }
 
 impl Arguments {
     fn site(&self) -> Site {
+        let site = self.pod.site();
         Site {
-            run_dir: absolute(&self.run_dir),
-            data_dir: absolute(&self.data_dir),
-            tls_dir: absolute(&self.tls_dir),
-            listen: self.listen.unwrap_or_else(everywhere),
+            listen: self.listen.unwrap_or(site.listen),
             local: self.local,
-            address: own_address(),
-            ports: Ports {
-                client: self.client_port,
-                peer: self.peer_port,
-                admin: self.admin_port,
-                plain: self.plain_port,
-                secure: self.secure_port,
-                replication: self.replication_port,
-            },
-            node: self.node.clone(),
-            pod_uid: self.pod_uid.clone(),
+            ports: self.ports,
+            ..site
         }
     }
 }
 
-/// The store changes to its data directory at startup, so relative paths would break.
-fn absolute(path: &Path) -> PathBuf {
-    std::path::absolute(path).unwrap_or_else(|_| path.to_owned())
-}
-
-/// The pod's own address.
-pub(crate) fn own_address() -> Option<IpAddr> {
-    std::env::var(env::POD_IP).ok()?.parse().ok()
-}
-
-/// The wildcard address in the family of the pod's address. The IPv6 wildcard also covers IPv4.
-pub(crate) fn everywhere() -> IpAddr {
-    match own_address() {
-        Some(IpAddr::V6(_)) => IpAddr::V6(Ipv6Addr::UNSPECIFIED),
-        _ => IpAddr::V4(Ipv4Addr::UNSPECIFIED),
-    }
-}
-
-/// Runs the sidecar in one thread.
-///
-/// # Errors
-/// When a directory, a port or the certificates cannot be used.
-pub(crate) fn main(arguments: Arguments) -> anyhow::Result<ExitCode> {
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()?;
-    runtime.block_on(run(arguments))
-}
-
-async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
+/// Runs the sidecar until the node has left the ring.
+pub(crate) async fn main(arguments: Arguments) -> anyhow::Result<ExitCode> {
     let site = Arc::new(arguments.site());
     disk::prepare(&site).context("cannot prepare the node's directories")?;
     let (inputs, received_inputs) = mpsc::channel(INPUT_QUEUE);
@@ -194,9 +125,8 @@ async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
     } else {
         http::listen(site.listen, site.ports.plain)?
     };
-    let plain = plain::serve(
-        listener,
-        &site,
+    let plain = plain::PlainServer::new(
+        Arc::clone(&site),
         view.clone(),
         inputs.clone(),
         Arc::clone(&traffic),
@@ -215,7 +145,7 @@ async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
     let tunnel = tunnel::serve(&site, credentials, view, inputs, traffic, gate);
     tokio::select! {
         () = driver.run() => Ok(ExitCode::SUCCESS),
-        ended = plain => ended_early("the plain port", ended),
+        () = plain.run(listener) => anyhow::bail!("the plain port ended"),
         ended = secure => ended_early("the mutual-TLS port", ended),
         ended = tunnel => ended_early("the replication tunnel", ended),
     }

@@ -41,7 +41,7 @@ impl SavedFile {
 /// Checks that the volume has room for a file of `memory` bytes. With a full volume the node
 /// accepts no writes.
 pub(super) fn room(site: &Site, memory: u64) -> Result<(), JobFailure> {
-    let free = free(&site.data_dir.join("store"))?;
+    let free = free(&site.store_dir())?;
     if memory.saturating_add(SPARE) <= free {
         return Ok(());
     }
@@ -64,7 +64,7 @@ pub(super) async fn save(
 ) -> Result<SavedFile, JobFailure> {
     let named = ask(socket, &["CONFIG", "GET", "dbfilename"]).await?;
     let name = named.lines().nth(1).unwrap_or("dump.rdb");
-    let path = site.data_dir.join("store").join(name);
+    let path = site.store_dir().join(name);
     let before = identity(&path).await;
     ask(socket, &["BGSAVE"]).await?;
     let writes_log = loop {

@@ -211,7 +211,7 @@ impl Scratch {
             return Err(JobFailure::retryable("StoreAway", message));
         }
         let write = || -> io::Result<()> {
-            let directory = self.site.data_dir.join("store");
+            let directory = self.site.store_dir();
             std::fs::remove_dir_all(&directory)?;
             std::fs::create_dir_all(&directory)?;
             let highest = expected.keys.keys().max().map_or(0, |last| last + 1);

@@ -664,7 +664,7 @@ pub(super) fn placement(settings: &SettingsByName) -> Placement {
 /// Once the ring is held, it is too late to find out.
 fn room(site: &Site, order: &RestoreOrder, data: u64, staged: u64) -> Result<(), JobFailure> {
     let free = free(&site.restore_dir())?;
-    let own = bytes_below(&site.data_dir.join("store"));
+    let own = bytes_below(&site.store_dir());
     let saved = if order.save_previous { own } else { 0 };
     let needed = load_bytes(data, own)
         .saturating_add(staged)

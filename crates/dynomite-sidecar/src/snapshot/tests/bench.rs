@@ -124,7 +124,7 @@ impl Bench {
             .args(tells_digests(binary))
             .args(["--repl-diskless-sync", "yes"])
             .args(["--repl-diskless-sync-delay", "0", "--dir"])
-            .arg(site.data_dir.join("store"))
+            .arg(site.store_dir())
             .process_group(0)
             .stdin(Stdio::null())
             .stdout(Stdio::null())
