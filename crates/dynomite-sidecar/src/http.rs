@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 use std::convert::Infallible;
+use std::fmt::Display;
 use std::future::Future;
 use std::io;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
@@ -9,13 +10,14 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
-use http_body_util::{BodyExt, Full, Limited};
+use http_body_util::{BodyExt, Collected, Full, Limited};
 use hyper::body::Incoming;
 use hyper::header::{ALLOW, CACHE_CONTROL, CONTENT_TYPE, HeaderValue};
 use hyper::service::service_fn;
 use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use serde::Serialize;
+use serde::de::DeserializeOwned;
 use socket2::{Domain, Protocol, Socket, Type};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
@@ -42,14 +44,8 @@ pub(crate) type BoxError = Box<dyn std::error::Error + Send + Sync>;
 /// A complete response.
 pub(crate) type Answer = Response<Full<Bytes>>;
 
-/// Why a request failed, and what can be done about it.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub(crate) struct ErrorBody {
-    /// The problem.
-    pub(crate) error: String,
-    /// The advice.
-    pub(crate) remedy: String,
-}
+/// The result of a handler. The error is the response to send.
+pub(crate) type Handled<T = Answer> = Result<T, Box<Answer>>;
 
 /// A response with this media type.
 pub(crate) fn text(status: StatusCode, media: &'static str, body: impl Into<Bytes>) -> Answer {
@@ -75,11 +71,15 @@ pub(crate) fn json(status: StatusCode, value: &impl Serialize) -> Answer {
 
 /// `{"error": ..., "remedy": ...}`
 pub(crate) fn failure(status: StatusCode, error: impl Into<String>, remedy: &str) -> Answer {
-    let failure = ErrorBody {
-        error: error.into(),
-        remedy: remedy.to_owned(),
-    };
-    json(status, &failure)
+    json(
+        status,
+        &serde_json::json!({"error": error.into(), "remedy": remedy}),
+    )
+}
+
+/// Like [`failure`], as the error of a handler.
+pub(crate) fn refusal(status: StatusCode, error: impl Display, remedy: &str) -> Box<Answer> {
+    Box::new(failure(status, error.to_string(), remedy))
 }
 
 /// The response for a known path with a method other than `allowed`.
@@ -95,23 +95,22 @@ pub(crate) fn wrong_method(allowed: &Method) -> Answer {
     answer
 }
 
-/// Reads a body of at most `limit` bytes. The error is the response to send: 413 above the limit,
-/// 408 after the timeout.
-pub(crate) async fn body(request: Request<Incoming>, limit: usize) -> Result<Bytes, Box<Answer>> {
+/// Reads a body of at most `limit` bytes: 413 above the limit, 408 after the timeout.
+pub(crate) async fn body(request: Request<Incoming>, limit: usize) -> Handled<Bytes> {
     let collected = Limited::new(request.into_body(), limit).collect();
-    match tokio::time::timeout(BODY_TIMEOUT, collected).await {
-        Ok(Ok(body)) => Ok(body.to_bytes()),
-        Ok(Err(error)) => Err(Box::new(failure(
-            StatusCode::PAYLOAD_TOO_LARGE,
-            error.to_string(),
-            &format!("send at most {limit} bytes"),
-        ))),
-        Err(_) => Err(Box::new(failure(
-            StatusCode::REQUEST_TIMEOUT,
-            "the body did not arrive in time",
-            "try again",
-        ))),
-    }
+    let Ok(body) = tokio::time::timeout(BODY_TIMEOUT, collected).await else {
+        let error = "the body did not arrive in time";
+        return Err(refusal(StatusCode::REQUEST_TIMEOUT, error, "try again"));
+    };
+    body.map(Collected::to_bytes).map_err(|error| {
+        let remedy = format!("send at most {limit} bytes");
+        refusal(StatusCode::PAYLOAD_TOO_LARGE, error, &remedy)
+    })
+}
+
+/// Parses the JSON of a body: 400 if it is invalid.
+pub(crate) fn parse<T: DeserializeOwned>(body: &[u8], remedy: &str) -> Handled<T> {
+    serde_json::from_slice(body).map_err(|error| refusal(StatusCode::BAD_REQUEST, error, remedy))
 }
 
 /// Listens on a port. An unspecified address means IPv4 and IPv6, or only IPv4 on a machine without

@@ -5,8 +5,7 @@
 //! that it copies this node now. Neither check needs the operator. The second check repeats while
 //! the stream is open, so the permission ends with the warm-up.
 
-use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 
 use dynomite_api::contract::{Donor, NodeDesired, PORT_SECURE};
@@ -17,45 +16,27 @@ use crate::shared::ReplicationAsk;
 /// Failed checks in a row that end a stream. The peer's sidecar may only be restarting.
 const SILENCES: u32 = 3;
 
-/// How many streams each peer has open.
-#[derive(Clone, Debug, Default)]
-pub(super) struct OpenStreams(Arc<Mutex<HashMap<String, usize>>>);
+/// The peer's name, for one of its open streams. The stream counts until this is dropped.
+pub(super) type OpenStream = Arc<str>;
 
-/// Counts one stream of a peer until it is dropped.
-#[derive(Debug)]
-pub(super) struct OpenStream {
-    guests: OpenStreams,
-    name: String,
-}
+/// The streams that peers have open.
+#[derive(Clone, Debug, Default)]
+pub(super) struct OpenStreams(Arc<Mutex<Vec<Weak<str>>>>);
 
 impl OpenStreams {
     /// Whether a peer has an open stream, which means that its copy has begun.
     pub(super) fn has(&self, name: &str) -> bool {
         let open = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        open.contains_key(name)
+        open.iter().filter_map(Weak::upgrade).any(|it| *it == *name)
     }
 
     /// Registers a stream of a peer.
     pub(super) fn enter(&self, name: &str) -> OpenStream {
+        let stream = OpenStream::from(name);
         let mut open = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        *open.entry(name.to_owned()).or_default() += 1;
-        OpenStream {
-            guests: self.clone(),
-            name: name.to_owned(),
-        }
-    }
-}
-
-impl Drop for OpenStream {
-    fn drop(&mut self) {
-        let open = &self.guests.0;
-        let mut open = open.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(count) = open.get_mut(&self.name) {
-            *count -= 1;
-            if *count == 0 {
-                open.remove(&self.name);
-            }
-        }
+        open.retain(|earlier| earlier.strong_count() > 0);
+        open.push(Arc::downgrade(&stream));
+        stream
     }
 }
 

@@ -23,6 +23,7 @@ mod copy_permission;
 mod credentials;
 mod peer_client;
 mod replication_filter;
+mod routes;
 mod server;
 #[cfg(test)]
 pub(crate) mod tests;

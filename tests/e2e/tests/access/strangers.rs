@@ -15,11 +15,13 @@ use serde_json::Value;
 use crate::scene::{DATA, Scene};
 
 /// Where routes are defined. Their quoted paths and words are all tried, so a new route is too.
-const SOURCES: [&str; 8] = [
+const SOURCES: [&str; 10] = [
     "crates/dynomite-api/src/contract/paths.rs",
     "crates/dynomite-sidecar/src/plain/mod.rs",
     "crates/dynomite-sidecar/src/plain/manager_api.rs",
-    "crates/dynomite-sidecar/src/secure/server.rs",
+    "crates/dynomite-sidecar/src/secure/routes.rs",
+    "crates/dynomite-sidecar/src/secure/server/mod.rs",
+    "crates/dynomite-sidecar/src/secure/server/peer_requests.rs",
     "crates/dynomite-sidecar/src/secure/backup_calls.rs",
     "crates/dynomite-operator/src/http.rs",
     "crates/dynomite-server/src/admin/routes.rs",

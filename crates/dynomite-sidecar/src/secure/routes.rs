@@ -1,0 +1,91 @@
+//! The paths of the mutual-TLS port, and which certificate may call each.
+
+use dynomite_api::contract::{
+    PATH_BUCKET, PATH_CALLS, PATH_COMPARE, PATH_CREDENTIALS, PATH_CUT, PATH_DESIRED, PATH_RECEIVED,
+    PATH_REPLICATION, PATH_REPORT, PATH_RING, PREFIX_ADMIN, Wish,
+};
+use dynomite_lifecycle::Word;
+use hyper::Method;
+
+use super::backup_calls::{self, ParameterError};
+use super::common_name::Identity;
+
+/// The paths of the mutual-TLS port.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum SecureRoute {
+    Desired,
+    Report,
+    Replication,
+    Cut,
+    Compare,
+    Ring,
+    Received,
+    ProcessCall(Word),
+    /// A call that the operator answers.
+    BackupCall(Result<Wish, ParameterError>),
+    Answer,
+    Credentials,
+    Bucket,
+}
+
+/// The old calls that stop and start processes, in lower case.
+const WORDS: [(&str, Word); 4] = [
+    ("start", Word::StartEngine),
+    ("stop", Word::StopEngine),
+    ("startstorageprocess", Word::StartStore),
+    ("stopstorageprocess", Word::StopStore),
+];
+
+impl SecureRoute {
+    pub(super) fn of(path: &str, query: &str) -> Option<Self> {
+        match path {
+            PATH_DESIRED => Some(Self::Desired),
+            PATH_REPORT => Some(Self::Report),
+            PATH_REPLICATION => Some(Self::Replication),
+            PATH_CUT => Some(Self::Cut),
+            PATH_COMPARE => Some(Self::Compare),
+            PATH_RING => Some(Self::Ring),
+            PATH_RECEIVED => Some(Self::Received),
+            PATH_CREDENTIALS => Some(Self::Credentials),
+            PATH_BUCKET => Some(Self::Bucket),
+            PATH_CALLS => Some(Self::Answer),
+            _ => Self::manager_route(path, query),
+        }
+    }
+
+    /// Dynomite-manager ignored the case of paths, and accepted GET for every call.
+    fn manager_route(path: &str, query: &str) -> Option<Self> {
+        let path = path.to_ascii_lowercase();
+        let name = path.strip_prefix(&PREFIX_ADMIN.to_ascii_lowercase())?;
+        let found = WORDS.iter().find(|(word, _)| *word == name);
+        found
+            .map(|&(_, word)| Self::ProcessCall(word))
+            .or_else(|| backup_calls::wish(name, query).map(Self::BackupCall))
+    }
+
+    pub(super) fn methods(&self) -> &'static [Method] {
+        match self {
+            Self::Desired | Self::Credentials | Self::Answer => &[Method::PUT],
+            Self::Bucket | Self::Compare => &[Method::POST],
+            Self::Report | Self::Replication | Self::Cut | Self::Ring | Self::Received => {
+                &[Method::GET]
+            }
+            Self::ProcessCall(_) | Self::BackupCall(_) => &[Method::POST, Method::GET],
+        }
+    }
+
+    pub(super) fn open_to(&self, identity: &Identity) -> bool {
+        match self {
+            Self::Desired | Self::Credentials | Self::Bucket | Self::Answer => {
+                *identity == Identity::Operator
+            }
+            Self::Report | Self::Ring | Self::Received => {
+                matches!(identity, Identity::Operator | Identity::Node)
+            }
+            Self::Replication | Self::Cut | Self::Compare => *identity == Identity::Node,
+            Self::ProcessCall(_) | Self::BackupCall(_) => {
+                matches!(identity, Identity::Operator | Identity::Admin)
+            }
+        }
+    }
+}

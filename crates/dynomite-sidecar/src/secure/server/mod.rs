@@ -1,0 +1,356 @@
+//! The server of the mutual-TLS port, and its answers to the operator and to people.
+
+mod peer_requests;
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use dynomite_api::contract::{CallOutcome, MAX_SMALL_OBJECT, NodeReport, PATH_COMPARE, Wish};
+use dynomite_lifecycle::Word;
+use hyper::body::Incoming;
+use hyper::{Method, Request, StatusCode};
+use jiff::Timestamp;
+use serde::Serialize;
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::{Semaphore, mpsc, oneshot, watch};
+use tokio_rustls::TlsAcceptor;
+use tokio_rustls::server::TlsStream;
+
+use super::Backends;
+use super::backup_calls::{self, Calls, ParameterError};
+use super::common_name::Identity;
+use super::copy_permission::OpenStreams;
+use super::credentials::Credentials;
+use super::peer_client::Client;
+use super::routes::SecureRoute;
+use crate::http::{self, Answer, Handled, LimitedListener, failure, refusal, wrong_method};
+use crate::shared::{Input, SidecarView};
+use crate::tunnel::Traffic;
+
+/// Connections at a time: from the operator and from this token's replicas, with room for
+/// reconnects.
+const CONNECTIONS: usize = 64;
+
+/// Connections at a time from one address.
+const CONNECTIONS_EACH: usize = 8;
+
+/// Copies of the store at a time; each costs the store a child process or a
+/// buffer, so more would only slow each other down.
+const STREAMS: usize = 4;
+
+/// How long a handshake may take.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// How long the driver may take to answer.
+const DRIVER_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The largest desired document, bytes: a ring of some thousand nodes.
+const DESIRED_LIMIT: usize = 2 * 1024 * 1024;
+
+/// The largest body with credentials, bytes: the size limit of a Secret.
+const CREDENTIALS_LIMIT: usize = 1024 * 1024;
+
+/// The largest answer to a call, bytes: a name, or some sentences.
+const ANSWER_LIMIT: usize = 16 * 1024;
+
+/// The largest request to object storage, bytes: a small object, escaped as JSON.
+const BUCKET_LIMIT: usize = 2 * MAX_SMALL_OBJECT;
+
+/// How often a copying peer must confirm that it still copies.
+const ASKED_AGAIN: Duration = Duration::from_secs(10);
+
+/// Serves the mutual-TLS port; clones serve the same node.
+#[derive(Clone, Debug)]
+pub(super) struct SecureServer {
+    credentials: Credentials,
+    inputs: mpsc::Sender<Input>,
+    view: watch::Receiver<SidecarView>,
+    traffic: Arc<Traffic>,
+    streams: Arc<Semaphore>,
+    /// The engine's REST.
+    admin: SocketAddr,
+    asked: Backends,
+    calls: Calls,
+    client: Client,
+    guests: OpenStreams,
+    /// See [`ASKED_AGAIN`]; tests shorten it.
+    pub(super) asked_again: Duration,
+}
+
+/// The body of a 409: the report, with the reason.
+#[derive(Serialize)]
+struct Conflict<'a> {
+    error: String,
+    remedy: &'a str,
+    #[serde(flatten)]
+    report: &'a NodeReport,
+}
+
+impl SecureServer {
+    /// A server that reaches the driver through `inputs` and the engine at `admin`, and counts
+    /// copied bytes in `traffic`.
+    pub(crate) fn new(
+        credentials: Credentials,
+        inputs: mpsc::Sender<Input>,
+        view: watch::Receiver<SidecarView>,
+        traffic: Arc<Traffic>,
+        admin: SocketAddr,
+        asked: Backends,
+    ) -> Self {
+        Self {
+            client: Client::new(credentials.clone()),
+            guests: OpenStreams::default(),
+            asked_again: ASKED_AGAIN,
+            credentials,
+            inputs,
+            view,
+            traffic,
+            streams: Arc::new(Semaphore::new(STREAMS)),
+            admin,
+            asked,
+            calls: Calls::default(),
+        }
+    }
+
+    /// Serves for as long as the task lives.
+    pub(crate) async fn run(self, listener: TcpListener) {
+        let listener = LimitedListener::new(listener, CONNECTIONS, CONNECTIONS_EACH);
+        loop {
+            let (stream, from, slot) = listener.next().await;
+            let server = self.clone();
+            tokio::spawn(async move {
+                server.connection(stream, from).await;
+                drop(slot);
+            });
+        }
+    }
+
+    async fn connection(self, stream: TcpStream, from: SocketAddr) {
+        let Some(configs) = self.credentials.configs() else {
+            tracing::warn!(%from, "a connection came before there were certificates");
+            return;
+        };
+        // Reports are small, and the caller waits for them.
+        let _ = stream.set_nodelay(true);
+        let accepting = TlsAcceptor::from(configs.server).accept(stream);
+        let stream = match tokio::time::timeout(HANDSHAKE_TIMEOUT, accepting).await {
+            Ok(Ok(stream)) => stream,
+            Ok(Err(error)) => {
+                tracing::warn!(%from, %error, "a handshake was refused");
+                return;
+            }
+            Err(_) => {
+                tracing::warn!(%from, "a handshake did not end in time");
+                return;
+            }
+        };
+        let identity = identity(&stream);
+        http::serve(stream, |request| {
+            self.clone().request(request, identity.clone(), from)
+        })
+        .await;
+    }
+
+    async fn request(
+        self,
+        request: Request<Incoming>,
+        identity: Identity,
+        from: SocketAddr,
+    ) -> Answer {
+        let (method, path) = (request.method().clone(), request.uri().path().to_owned());
+        let answer = self.answer(request, &identity).await;
+        let status = answer.status().as_u16();
+        if (method == Method::GET || path == PATH_COMPARE) && status == 200 {
+            // Too frequent for the info level: the operator polls every few seconds, a comparison
+            // more often.
+            tracing::debug!(%identity, %from, %method, path, status, "answered a request");
+        } else {
+            tracing::info!(%identity, %from, %method, path, status, "answered a request");
+        }
+        answer
+    }
+
+    async fn answer(self, request: Request<Incoming>, identity: &Identity) -> Answer {
+        let uri = request.uri();
+        let Some(route) = SecureRoute::of(uri.path(), uri.query().unwrap_or_default()) else {
+            let remedy = "ask for /v1/desired, /v1/report, /v1/replication, /v1/cut, /v1/compare, /v1/ring, \
+                          /v1/received, /v1/credentials, /v1/bucket, /v1/calls, or \
+                          start, stop, startstorageprocess, stopstorageprocess, \
+                          backup, takesnapshot, restore of /REST/v1/admin";
+            return failure(StatusCode::NOT_FOUND, "no such path", remedy);
+        };
+        if !route.open_to(identity) {
+            return failure(
+                StatusCode::FORBIDDEN,
+                format!("a certificate with the common name {identity} does not open this path"),
+                "use the certificate that the operator made for this",
+            );
+        }
+        if !route.methods().contains(request.method()) {
+            return wrong_method(&route.methods()[0]);
+        }
+        let handled = match route {
+            SecureRoute::Desired => self.desired(request).await,
+            SecureRoute::Report => Ok(self.report(identity)),
+            SecureRoute::Replication => self.replication(request).await,
+            SecureRoute::Cut => self.cut(request.headers()).await,
+            SecureRoute::Compare => self.compare(request).await,
+            SecureRoute::Ring => self.ring(request.headers()).await,
+            SecureRoute::Received => self.received(request.headers()).await,
+            SecureRoute::ProcessCall(word) => self.process_call(word, identity).await,
+            SecureRoute::BackupCall(wish) => Ok(self.backup_call(wish, identity).await),
+            SecureRoute::Answer => self.answer_call(request).await,
+            SecureRoute::Credentials => self.credentials(request).await,
+            SecureRoute::Bucket => self.bucket(request).await,
+        };
+        handled.unwrap_or_else(|refusal| *refusal)
+    }
+
+    async fn desired(self, request: Request<Incoming>) -> Handled {
+        let body = http::body(request, DESIRED_LIMIT).await?;
+        let desired = Box::new(http::parse(
+            &body,
+            "send a desired document of this version",
+        )?);
+        Ok(
+            match self.ask(|reply| Input::Desired(desired, reply)).await? {
+                Ok(report) => http::json(StatusCode::OK, &report),
+                Err(refused) => {
+                    let conflict = Conflict {
+                        error: refused.why.to_string(),
+                        remedy: "decide again from the report that comes with this answer",
+                        report: &refused.report,
+                    };
+                    http::json(StatusCode::CONFLICT, &conflict)
+                }
+            },
+        )
+    }
+
+    async fn process_call(self, word: Word, identity: &Identity) -> Handled {
+        let by = identity.to_string();
+        if let Err(why) = self
+            .ask(|reply| Input::ProcessCall(word, by, reply))
+            .await?
+        {
+            let error = format!(
+                "the call was carried out, but not saved, so a restart of the sidecar undoes it: {why}"
+            );
+            let remedy = "see that the data volume has space, and call again";
+            return Err(refusal(StatusCode::SERVICE_UNAVAILABLE, error, remedy));
+        }
+        Ok(http::json(StatusCode::OK, &["ok"]))
+    }
+
+    /// Asks the operator for a backup or a restore of the ring, and waits for its answer.
+    async fn backup_call(self, wish: Result<Wish, ParameterError>, identity: &Identity) -> Answer {
+        let wish = match wish {
+            Ok(wish) => wish,
+            Err(why) => {
+                let remedy = "backup and takesnapshot take name; restore takes from or date";
+                return failure(StatusCode::BAD_REQUEST, why.to_string(), remedy);
+            }
+        };
+        let (node, by) = (self.view.borrow().report.node.clone(), identity.to_string());
+        let Some(pending) = self.calls.ask(&node, wish, by, Timestamp::now()) else {
+            let error = "too many calls wait for the operator";
+            return failure(StatusCode::SERVICE_UNAVAILABLE, error, "try again later");
+        };
+        match pending.outcome().await {
+            Some(CallOutcome::Made {
+                object,
+                namespace,
+                name,
+            }) => {
+                let what = format!("{object} {name}");
+                let kind = object.to_ascii_lowercase();
+                let follow = format!(
+                    "kubectl -n {namespace} wait {kind}/{name} --for=condition=Finished --timeout=1h"
+                );
+                // Callers of the manager's API read only the first element.
+                http::json(StatusCode::OK, &["ok".to_owned(), what, follow])
+            }
+            Some(CallOutcome::Refused { why }) => failure(
+                StatusCode::CONFLICT,
+                why,
+                "see what it says, and call again",
+            ),
+            None => {
+                let within = backup_calls::PATIENCE.as_secs();
+                let error = format!("the operator has not answered within {within} seconds");
+                let remedy = "see whether it runs and the cluster is not paused; `kubectl get \
+                              dynb,dynr` shows what it has made; then call again";
+                failure(StatusCode::GATEWAY_TIMEOUT, error, remedy)
+            }
+        }
+    }
+
+    /// Receives the operator's answer to a call.
+    async fn answer_call(self, request: Request<Incoming>) -> Handled {
+        let body = http::body(request, ANSWER_LIMIT).await?;
+        let answer = http::parse(&body, "send an answer of this version")?;
+        self.calls.answer(answer);
+        Ok(http::json(StatusCode::OK, &["ok"]))
+    }
+
+    /// Receives the credentials for object storage. A parse error is not quoted, because it may
+    /// contain secrets.
+    async fn credentials(self, request: Request<Incoming>) -> Handled {
+        let body = http::body(request, CREDENTIALS_LIMIT).await?;
+        let credentials = serde_json::from_slice(&body).map_err(|_| {
+            let remedy = "send credentials of this version";
+            refusal(
+                StatusCode::BAD_REQUEST,
+                "the credentials cannot be parsed",
+                remedy,
+            )
+        })?;
+        self.asked.snapshots.take_credentials(credentials);
+        let mut report = self.view.borrow().report.clone();
+        self.asked.snapshots.add_to(&mut report);
+        Ok(http::json(StatusCode::OK, &report))
+    }
+
+    /// Runs a request to object storage. It continues if the caller disconnects, because it may be
+    /// a write.
+    async fn bucket(self, request: Request<Incoming>) -> Handled {
+        let body = http::body(request, BUCKET_LIMIT).await?;
+        let request = http::parse(&body, "send a request of this version")?;
+        let answer = self.asked.snapshots.small(request).await;
+        Ok(http::json(StatusCode::OK, &answer))
+    }
+
+    fn report(&self, identity: &Identity) -> Answer {
+        if *identity == Identity::Operator {
+            // Dropping this is harmless: the operator asks again soon.
+            let _ = self.inputs.try_send(Input::OperatorHeard);
+        }
+        let mut report = self.view.borrow().report.clone();
+        report.calls = self.calls.waiting();
+        http::json(StatusCode::OK, &report)
+    }
+
+    /// Asks the driver and waits for its answer.
+    async fn ask<T>(&self, input: impl FnOnce(oneshot::Sender<T>) -> Input) -> Handled<T> {
+        let (reply, answer) = oneshot::channel();
+        let asked = async {
+            self.inputs.send(input(reply)).await.ok()?;
+            answer.await.ok()
+        };
+        match tokio::time::timeout(DRIVER_TIMEOUT, asked).await {
+            Ok(Some(answer)) => Ok(answer),
+            Ok(None) => Err("the sidecar is ending"),
+            Err(_) => Err("the sidecar did not decide in time"),
+        }
+        .map_err(|error| refusal(StatusCode::SERVICE_UNAVAILABLE, error, "try again"))
+    }
+}
+
+fn identity(stream: &TlsStream<TcpStream>) -> Identity {
+    let (_, connection) = stream.get_ref();
+    connection
+        .peer_certificates()
+        .and_then(|chain| chain.first())
+        .map_or_else(|| Identity::Other(String::new()), Identity::of)
+}

@@ -1,0 +1,209 @@
+//! The answers to other nodes: copies of the store, cuts, comparisons, and the engine's facts.
+
+use std::sync::atomic::Ordering;
+
+use dynomite_api::contract::{COMPARE_BODY_MAX, UPGRADE_REPLICATION};
+use dynomite_lifecycle::CutSight;
+use hyper::body::Incoming;
+use hyper::header::{CONNECTION, HeaderName, HeaderValue, UPGRADE};
+use hyper::upgrade::OnUpgrade;
+use hyper::{HeaderMap, Request, StatusCode};
+use hyper_util::rt::TokioIo;
+use serde::Serialize;
+use tokio::net::UnixStream;
+use tokio::sync::OwnedSemaphorePermit;
+
+use super::{STREAMS, SecureServer};
+use crate::compare::Reply;
+use crate::engine_rest::{self as engine, EngineError};
+use crate::http::{self, Answer, Handled, refusal};
+use crate::secure::copy_permission::{self, OpenStream};
+use crate::secure::replication_filter::guarded;
+use crate::secure::{HEADER_CLUSTER, HEADER_DONOR, HEADER_NODE, HEADER_TOKEN};
+use crate::shared::{Input, ReplicationAsk};
+use crate::tunnel::pipe;
+
+/// The longest value of one of our headers, bytes.
+const HEADER_LIMIT: usize = 253;
+
+const AS_NODES: &str = "ask as the nodes do";
+const OTHER_DONOR: &str = "try another donor, or later";
+
+impl SecureServer {
+    /// Identifies the calling peer, and checks that it means this node.
+    fn asker(&self, headers: &HeaderMap) -> Handled<ReplicationAsk> {
+        let invalid = |error: String| refusal(StatusCode::BAD_REQUEST, error, AS_NODES);
+        let wanted = |name: &str| {
+            header(headers, name).ok_or_else(|| invalid(format!("header {name} is missing")))
+        };
+        let token = wanted(HEADER_TOKEN)?.parse::<dynomite_api::Token>();
+        let ask = ReplicationAsk {
+            node: wanted(HEADER_NODE)?.to_owned(),
+            cluster_uid: wanted(HEADER_CLUSTER)?.to_owned(),
+            token: token.map_err(|error| invalid(error.to_string()))?,
+        };
+        let own = self.view.borrow().report.node.clone();
+        let meant = header(headers, HEADER_DONOR).unwrap_or_default();
+        if meant != own {
+            let error = format!("this is {own}, not {meant}");
+            let remedy = "look the donor's address up again";
+            return Err(refusal(StatusCode::CONFLICT, error, remedy));
+        }
+        Ok(ask)
+    }
+
+    /// Checks that a peer may copy this node now.
+    async fn grant(&self, headers: &HeaderMap) -> Handled<ReplicationAsk> {
+        let ask = self.asker(headers)?;
+        let begun = self.guests.has(&ask.node);
+        let granted = self.ask(|reply| Input::Replication(ask.clone(), begun, reply));
+        let granted = granted.await?;
+        granted.map_err(|why| refusal(StatusCode::CONFLICT, why, OTHER_DONOR))?;
+        if !begun {
+            let desired = self.view.borrow().desired.clone();
+            let confirmed = copy_permission::may_copy(&self.client, desired.as_deref(), &ask).await;
+            confirmed.map_err(|why| refusal(StatusCode::CONFLICT, why, OTHER_DONOR))?;
+        }
+        Ok(ask)
+    }
+
+    /// A cut of this node's store, for a peer that copies it.
+    pub(super) async fn cut(self, headers: &HeaderMap) -> Handled {
+        self.grant(headers).await?;
+        match engine::read_cut(self.admin).await {
+            Ok(CutSight::Cut(cut)) => Ok(http::json(StatusCode::OK, &*cut)),
+            Ok(CutSight::Unnumbered { why }) => {
+                let remedy = "copy without numbers; that is not exact";
+                Err(refusal(StatusCode::NOT_IMPLEMENTED, why, remedy))
+            }
+            Err(error) => Err(refusal(StatusCode::CONFLICT, error, "try again")),
+        }
+    }
+
+    /// Answers a question of a replica during a comparison.
+    pub(super) async fn compare(self, request: Request<Incoming>) -> Handled {
+        let ask = self.asker(request.headers())?;
+        let body = http::body(request, COMPARE_BODY_MAX).await?;
+        let question = http::parse(&body, "ask as the nodes of this version do")?;
+        let reply = self.asked.comparer.answer(&self.view, &ask, question).await;
+        let remedy = "try again in the next round";
+        match reply.map_err(|error| refusal(StatusCode::CONFLICT, error, remedy))? {
+            Reply::Json(body) => Ok(http::text(StatusCode::OK, "application/json", body)),
+            Reply::Value(body) => Ok(http::text(StatusCode::OK, "application/octet-stream", body)),
+        }
+    }
+
+    /// The addresses in the ring map of this node's engine.
+    pub(super) async fn ring(self, headers: &HeaderMap) -> Handled {
+        self.is_meant(headers)?;
+        engine_answer(engine::read_ring(self.admin).await)
+    }
+
+    /// Which writes this node's engine has received by now.
+    pub(super) async fn received(self, headers: &HeaderMap) -> Handled {
+        self.is_meant(headers)?;
+        if !self.view.borrow().donates {
+            let error = "this node's data is not proven now";
+            return Err(refusal(StatusCode::CONFLICT, error, "ask another replica"));
+        }
+        engine_answer(engine::read_received(self.admin).await)
+    }
+
+    /// Checks that the request is for this node, and not for a previous owner of its address.
+    fn is_meant(&self, headers: &HeaderMap) -> Handled<()> {
+        let meant = header(headers, "host").unwrap_or_default();
+        let desired = self.view.borrow().desired.clone();
+        let own = desired.map(|desired| desired.node.host.clone());
+        if own.as_deref() == Some(meant) {
+            return Ok(());
+        }
+        let error = format!("this is {}, not {meant}", own.unwrap_or_default());
+        let remedy = "look the node's address up again";
+        Err(refusal(StatusCode::CONFLICT, error, remedy))
+    }
+
+    /// Upgrades the connection to a stream of this node's store.
+    pub(super) async fn replication(self, mut request: Request<Incoming>) -> Handled {
+        let unavailable =
+            |error: String| refusal(StatusCode::SERVICE_UNAVAILABLE, error, OTHER_DONOR);
+        let upgrade = header(request.headers(), "upgrade").unwrap_or_default();
+        if !upgrade.eq_ignore_ascii_case(UPGRADE_REPLICATION) {
+            let error = format!("header upgrade must be {UPGRADE_REPLICATION}");
+            return Err(refusal(StatusCode::BAD_REQUEST, error, AS_NODES));
+        }
+        let slot = self.streams.clone().try_acquire_owned();
+        let slot =
+            slot.map_err(|_| unavailable(format!("{STREAMS} copies are under way already")))?;
+        let ask = self.grant(request.headers()).await?;
+        let socket = self.view.borrow().store_socket.clone();
+        let store = UnixStream::connect(&socket).await.map_err(|error| {
+            let socket = socket.display();
+            unavailable(format!("the store at {socket} does not answer: {error}"))
+        })?;
+        let upgrade = hyper::upgrade::on(&mut request);
+        let own = self.view.borrow().report.node.clone();
+        let guest = self.guests.enter(&ask.node);
+        tokio::spawn(self.donate(upgrade, store, ask, (guest, slot)));
+        Ok(switching(&own))
+    }
+
+    /// Copies bytes both ways until one end closes, this node loses its proof, or the peer's
+    /// warm-up ends.
+    async fn donate(
+        self,
+        upgrade: OnUpgrade,
+        store: UnixStream,
+        ask: ReplicationAsk,
+        held: (OpenStream, OwnedSemaphorePermit),
+    ) {
+        let Ok(peer) = upgrade.await else {
+            return;
+        };
+        tracing::info!(node = ask.node, "a peer began to copy this node's store");
+        let mut view = self.view.clone();
+        let desired = view.borrow().desired.clone();
+        let over =
+            copy_permission::until_over(&self.client, desired.as_deref(), &ask, self.asked_again);
+        let sent = &self.traffic.sent;
+        let before = sent.load(Ordering::Relaxed);
+        let end = tokio::select! {
+            ended = pipe(store, guarded(TokioIo::new(peer)), sent) => match ended {
+                Ok(()) => "closed by the peer".to_owned(),
+                Err(error) => error.to_string(),
+            },
+            _ = view.wait_for(|view| !view.donates) => "the data is not proven any more".to_owned(),
+            () = over => "the peer does not copy this node any more".to_owned(),
+        };
+        drop(held);
+        let bytes = sent.load(Ordering::Relaxed).wrapping_sub(before);
+        tracing::info!(
+            node = ask.node,
+            bytes,
+            end,
+            "the copy of this node's store ended"
+        );
+    }
+}
+
+fn engine_answer<T: Serialize>(said: Result<T, EngineError>) -> Handled {
+    let said =
+        said.map_err(|error| refusal(StatusCode::SERVICE_UNAVAILABLE, error, "try again"))?;
+    Ok(http::json(StatusCode::OK, &said))
+}
+
+fn header<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
+    let value = headers.get(name)?.to_str().ok()?;
+    Some(value).filter(|value| !value.is_empty() && value.len() <= HEADER_LIMIT)
+}
+
+fn switching(own: &str) -> Answer {
+    let mut answer = Answer::default();
+    *answer.status_mut() = StatusCode::SWITCHING_PROTOCOLS;
+    let headers = answer.headers_mut();
+    headers.insert(CONNECTION, HeaderValue::from_static("upgrade"));
+    headers.insert(UPGRADE, HeaderValue::from_static(UPGRADE_REPLICATION));
+    if let Ok(own) = HeaderValue::from_str(own) {
+        headers.insert(HeaderName::from_static(HEADER_DONOR), own);
+    }
+    answer
+}
