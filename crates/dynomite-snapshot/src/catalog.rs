@@ -16,6 +16,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use dynomite_api::contract::ObjectFacts;
 use dynomite_protocol::token::Token;
 use jiff::{SignedDuration, Timestamp};
 
@@ -23,17 +24,6 @@ use crate::layout::{BackupId, BackupObject, Directory, Found, find};
 use crate::manifest::Manifest;
 
 pub use crate::retention::{Policy, RetentionDecision};
-
-/// An object as a listing shows it.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Listed {
-    /// Its key.
-    pub key: String,
-    /// Its bytes.
-    pub bytes: u64,
-    /// When it was written.
-    pub modified: Timestamp,
-}
 
 /// The result of requesting a manifest.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -52,7 +42,7 @@ pub enum Asked {
 #[derive(Debug, Clone, Default)]
 pub struct Facts {
     /// Objects under the prefix.
-    pub listing: Vec<Listed>,
+    pub listing: Vec<ObjectFacts>,
     /// The requested manifests: of directories in the listing, and of backups known from elsewhere.
     pub manifests: BTreeMap<Directory, Asked>,
     /// Backups that did not load when they were verified.
@@ -124,16 +114,12 @@ impl Catalog {
         for directory in facts.manifests.keys().chain(&facts.running) {
             objects.entry(directory.clone()).or_default();
         }
-        for Listed {
-            key,
-            bytes,
-            modified,
-        } in &facts.listing
-        {
+        for object in &facts.listing {
+            let key = &object.key;
             match find(prefix, key) {
                 Found::Ours(directory, _) => {
                     let known = objects.entry(directory).or_default();
-                    known.insert(key.clone(), (*bytes, *modified));
+                    known.insert(key.clone(), (object.bytes, object.modified));
                 }
                 Found::Manager(file) => {
                     let day = (file.day, file.datacenter, file.rack);
@@ -230,15 +216,16 @@ impl CatalogEntry {
             Some(Asked::Unknown(why)) => BackupState::Unknown(why.clone()),
             _ if running => BackupState::Running,
             Some(Asked::Absent) => BackupState::Failed,
-            None if entry
-                .objects
-                .contains_key(&entry.directory.key(BackupObject::Manifest)) =>
-            {
-                BackupState::Unread
-            }
+            None if entry.lists_manifest() => BackupState::Unread,
             None => BackupState::Unknown("its manifest was not asked for".to_owned()),
         };
         entry
+    }
+
+    /// Whether the listing shows its manifest.
+    pub(crate) fn lists_manifest(&self) -> bool {
+        let key = self.directory.key(BackupObject::Manifest);
+        self.objects.contains_key(&key)
     }
 
     /// False for a directory that was requested but has no manifest, no objects and no upload.

@@ -39,17 +39,11 @@ pub enum CommandsError {
 pub struct Commands {
     reader: Reader,
     limit: usize,
-    route: Buffering,
+    /// Whether the bytes being read go into `held`.
+    is_holding: bool,
     /// The current value or library, as it is in the file.
     held: Vec<u8>,
     database: Option<u32>,
-}
-
-/// Whether the bytes being read are kept.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Buffering {
-    Skipped,
-    Held,
 }
 
 impl Commands {
@@ -59,7 +53,7 @@ impl Commands {
         Self {
             reader: Reader::new(),
             limit,
-            route: Buffering::Skipped,
+            is_holding: false,
             held: Vec::new(),
             database: None,
         }
@@ -73,7 +67,7 @@ impl Commands {
             let (taken, event) = self.reader.read(rest)?;
             let (piece, left) = rest.split_at(taken);
             rest = left;
-            if self.route == Buffering::Held {
+            if self.is_holding {
                 if self.held.len() + piece.len() > self.limit {
                     return Err(CommandsError::TooLarge {
                         at: begin - self.held.len() as u64,
@@ -85,14 +79,14 @@ impl Commands {
             let Some(event) = event else { return Ok(()) };
             match event {
                 RdbEvent::Began(RecordKind::Function) | RdbEvent::Key(_) => {
-                    self.route = Buffering::Held;
+                    self.is_holding = true;
                 }
                 RdbEvent::Ended(RecordKind::Function) => {
                     if let Some(code) = value::text(&self.held, self.limit) {
                         // The snapshot of every token has the same libraries.
                         command(out, &[b"FUNCTION", b"LOAD", b"REPLACE", &code]);
                     }
-                    self.route = Buffering::Skipped;
+                    self.is_holding = false;
                     self.held.clear();
                 }
                 RdbEvent::KeyEnded(key) => {
@@ -106,7 +100,7 @@ impl Commands {
                         command(out, &[b"SELECT", database.as_bytes()]);
                     }
                     entry(version, key, &self.held, self.limit, out);
-                    self.route = Buffering::Skipped;
+                    self.is_holding = false;
                     self.held.clear();
                 }
                 _ => {}
@@ -140,15 +134,10 @@ fn entry(version: Option<Version>, key: &RdbKey, bytes: &[u8], limit: usize, out
                 command(out, &arguments);
             }
         }
-        None => command(
-            out,
-            &[
-                b"RESTORE",
-                &key.name,
-                b"0",
-                &dumped(version, key.encoding, bytes),
-            ],
-        ),
+        None => {
+            let dump = dumped(version, key.encoding, bytes);
+            command(out, &[b"RESTORE", &key.name, b"0", &dump]);
+        }
     }
     if let Some(expiry) = key.expiry {
         let expiry = expiry.to_string();

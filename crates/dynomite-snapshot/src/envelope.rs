@@ -91,19 +91,13 @@ pub struct Unpack {
 }
 
 /// Counts and digests an object.
+#[derive(Default)]
 struct Stored {
     bytes: u64,
     sha256: Sha256,
 }
 
 impl Stored {
-    fn new() -> Self {
-        Self {
-            bytes: 0,
-            sha256: Sha256::new(),
-        }
-    }
-
     fn update(&mut self, bytes: &[u8]) {
         self.bytes += bytes.len() as u64;
         self.sha256.update(bytes);
@@ -148,7 +142,7 @@ impl Pack {
             seal: secret.map(Seal::new),
             step: vec![0; STEP],
             between: Vec::new(),
-            stored: Stored::new(),
+            stored: Stored::default(),
         })
     }
 
@@ -232,7 +226,7 @@ impl Unpack {
             full: false,
             ended: false,
             opened: false,
-            stored: Stored::new(),
+            stored: Stored::default(),
         })
     }
 

@@ -296,10 +296,7 @@ async fn manager_files(
     base: &str,
     wanted: &Wanted,
 ) -> Result<Vec<(String, Option<Token>)>, ErrandError> {
-    let rack = wanted.rack.as_ref();
-    let rack = rack.map_or_else(String::new, |rack| format!("{rack}/"));
-    let under = format!("{base}/{}/{rack}", wanted.datacenter);
-    let objects = list(bucket, &under, None, PAGES).await?;
+    let objects = list(bucket, &wanted.under(base), None, PAGES).await?;
     let keys = objects.iter().map(|object| object.key.as_str());
     let chosen = choose(base, keys, wanted)
         .map_err(|why| ErrandError::content("NoSuchBackup", why.to_string()))?;

@@ -325,7 +325,7 @@ fn judge(
 /// Estimates how many keys of a source are copied, assuming an even spread over the ring. A store
 /// uses it only to preallocate.
 fn scale(hint: (u64, u64), target: &Ownership, source: Option<&Ownership>) -> (u64, u64) {
-    let everything = Ownership::new(&[], dynomite_protocol::token::Token(0));
+    let everything = Ownership::everything();
     let source = source.unwrap_or(&everything);
     let (part, whole) = (target.shared(source), source.shared(source).max(1));
     let scaled = |count: u64| {

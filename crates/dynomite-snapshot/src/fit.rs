@@ -16,7 +16,7 @@ use dynomite_protocol::store::Release;
 use dynomite_protocol::token::Token;
 
 use crate::manifest::{Manifest, Snapshot};
-use crate::rdb::Version;
+use crate::rdb::{Counts, Version};
 use crate::token_ranges::Ownership;
 
 /// A full store uses a little more than its limit, and must be able to restore its own data. So
@@ -275,17 +275,11 @@ pub fn fits(manifest: &Manifest, wish: &TargetRing) -> Result<LoadPlan, Vec<Misf
 }
 
 fn describe(placement: Placement) -> String {
-    let tag = placement.hash_tag.map_or_else(
-        || "no hash tag".to_owned(),
-        |tag| {
-            format!(
-                "hash tag `{}{}`",
-                char::from(tag.open),
-                char::from(tag.close)
-            )
-        },
-    );
-    format!("{:?} with {tag}", placement.hash)
+    let Some(tag) = placement.hash_tag else {
+        return format!("{:?} with no hash tag", placement.hash);
+    };
+    let (open, close) = (char::from(tag.open), char::from(tag.close));
+    format!("{:?} with hash tag `{open}{close}`", placement.hash)
 }
 
 /// Plans the restore of files without a manifest, or returns all obstacles. Files with tokens must
@@ -321,7 +315,6 @@ pub fn fits_files(files: &[File], wish: &TargetRing) -> Result<LoadPlan, Vec<Mis
 
 impl<'a> Material<'a> {
     fn of(snapshot: &'a Snapshot, owned: Ownership) -> Self {
-        let elsewhere = snapshot.keys.iter().filter(|(database, _)| **database != 0);
         Self {
             object: &snapshot.object,
             owned: Some(owned),
@@ -332,16 +325,14 @@ impl<'a> Material<'a> {
             memory: snapshot.memory_bytes.unwrap_or(snapshot.raw.bytes),
             writer: Some(&snapshot.source.store_version),
             rdb: snapshot.rdb,
-            unreachable: elsewhere
-                .map(|(_, counts)| counts.total())
-                .fold(0, u64::saturating_add),
+            unreachable: Counts::outside_default(&snapshot.keys),
         }
     }
 
     /// Estimates how many of the object's `bytes` belong to `target`.
     fn share(&self, bytes: u64, target: Option<&Ownership>) -> u64 {
         let Some(target) = target else { return bytes };
-        let everything = Ownership::new(&[], Token(0));
+        let everything = Ownership::everything();
         let owned = self.owned.as_ref().unwrap_or(&everything);
         let part = u128::from(bytes) * u128::from(owned.shared(target));
         let part = part.div_ceil(u128::from(owned.shared(owned).max(1)));
@@ -378,14 +369,9 @@ fn plan(
         .map(|token| load(&materials, wish, *token, same, &mut misfits))
         .collect();
     for node in &nodes {
-        room(
-            ("memory", FULL),
-            &wish.memory,
-            node.token,
-            node.memory,
-            &mut misfits,
-        );
-        room(("disk", 0), &wish.disk, node.token, node.raw, &mut misfits);
+        let memory = lack_of("memory", &wish.memory, FULL, node.token, node.memory);
+        let disk = lack_of("disk", &wish.disk, 0, node.token, node.raw);
+        misfits.extend(memory.into_iter().chain(disk));
     }
     if !misfits.is_empty() {
         let mut unique: Vec<Misfit> = Vec::new();
@@ -461,27 +447,25 @@ fn load(
 }
 
 /// The room may be exceeded by 1/`beyond`; 0 allows no excess.
-fn room(
-    (what, beyond): (&'static str, u64),
+fn lack_of(
+    what: &'static str,
     room: &Room,
+    beyond: u64,
     token: Token,
     needed: u64,
-    misfits: &mut Vec<Misfit>,
-) {
-    let most = |has: u64| has.saturating_add(has.checked_div(beyond).unwrap_or(0));
-    match room {
-        Room::Unlimited => {}
-        Room::Bytes(has) if needed <= most(*has) => {}
-        Room::Bytes(has) => misfits.push(Misfit::Room {
-            what,
-            token,
-            needed,
-            has: *has,
-        }),
-        Room::Unknown(why) => misfits.push(Misfit::Unknown {
-            what,
-            why: why.clone(),
-        }),
+) -> Option<Misfit> {
+    match room.clone() {
+        Room::Unlimited => None,
+        Room::Bytes(has) => {
+            let most = has.saturating_add(has.checked_div(beyond).unwrap_or(0));
+            (needed > most).then_some(Misfit::Room {
+                what,
+                token,
+                needed,
+                has,
+            })
+        }
+        Room::Unknown(why) => Some(Misfit::Unknown { what, why }),
     }
 }
 

@@ -39,6 +39,14 @@ pub struct Wanted {
     pub tokens: BTreeSet<Token>,
 }
 
+impl Wanted {
+    /// The prefix under which the wanted files lie.
+    pub(crate) fn under(&self, base: &str) -> String {
+        let rack = self.rack.as_ref().map(|rack| format!("{rack}/"));
+        format!("{base}/{}/{}", self.datacenter, rack.unwrap_or_default())
+    }
+}
+
 /// A file that was chosen.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Chosen {
@@ -117,11 +125,8 @@ pub fn choose<'k>(
         .filter(|chosen| chosen.file.datacenter == wanted.datacenter && of_rack(&chosen.file))
         .collect();
     if files.is_empty() {
-        let rack = wanted.rack.as_ref();
-        let rack = rack.map_or_else(String::new, |rack| format!("{rack}/"));
-        return Err(NoFiles::None {
-            under: format!("{base}/{}/{rack}", wanted.datacenter),
-        });
+        let under = wanted.under(base);
+        return Err(NoFiles::None { under });
     }
     let tokens: BTreeSet<Token> = if wanted.tokens.is_empty() {
         files.iter().map(|chosen| chosen.file.token).collect()

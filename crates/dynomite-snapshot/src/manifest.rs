@@ -245,13 +245,7 @@ impl Manifest {
 
     /// Keys of all tokens and databases.
     pub fn counts(&self) -> Counts {
-        let mut all = Counts::default();
-        let counts = self
-            .snapshots
-            .iter()
-            .flat_map(|snapshot| snapshot.keys.values());
-        counts.for_each(|counts| all.extend(counts));
-        all
+        Counts::sum(self.snapshots.iter().flat_map(|it| it.keys.values()))
     }
 
     /// Bytes of all objects but the manifest.
@@ -299,9 +293,7 @@ impl RingShape {
 impl Snapshot {
     /// Keys of all databases.
     pub fn counts(&self) -> Counts {
-        let mut all = Counts::default();
-        self.keys.values().for_each(|counts| all.extend(counts));
-        all
+        Counts::sum(self.keys.values())
     }
 }
 

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use dynomite_api::contract::{BucketAction, BucketAnswer};
 use jiff::{SignedDuration, Timestamp};
 
-use crate::catalog::{Asked, Catalog, CatalogEntry, Facts, Listed};
+use crate::catalog::{Asked, Catalog, CatalogEntry, Facts};
 use crate::errand::{ErrandBucket, ErrandError, KEYS_PER_DELETE, list, manifest_text, request};
 use crate::layout::{BackupId, BackupObject, Directory, Found, Place, find};
 use crate::manifest::Manifest;
@@ -99,10 +99,7 @@ pub(crate) async fn retain(
     if order.policy.is_some() {
         let mut unlisted = &(&order.recorded - &order.in_use) - &order.refuted;
         for entry in catalog.entries() {
-            if entry
-                .objects
-                .contains_key(&entry.directory.key(BackupObject::Manifest))
-            {
+            if entry.lists_manifest() {
                 unlisted.remove(&entry.directory);
             }
         }
@@ -136,11 +133,7 @@ async fn read_catalog(
         if let Found::Ours(directory, kind) = find(prefix, &object.key) {
             *has_manifest.entry(directory).or_default() |= kind == BackupObject::Manifest;
         }
-        facts.listing.push(Listed {
-            key: object.key,
-            bytes: object.bytes,
-            modified: object.modified,
-        });
+        facts.listing.push(object);
     }
     has_manifest.retain(|_, listed| order.policy.is_some() || !*listed);
     let mut directories: Vec<Directory> = has_manifest.into_keys().collect();

@@ -25,6 +25,11 @@ impl Ownership {
         Self { ranges }
     }
 
+    /// The whole ring: the range of a store outside any ring.
+    pub fn everything() -> Self {
+        Self::new(&[], Token(0))
+    }
+
     /// Whether the node owns keys of this token.
     pub fn owns(&self, token: Token) -> bool {
         let within = |(first, last): &(u32, u32)| (*first..=*last).contains(&token.0);

@@ -23,13 +23,13 @@ fn add(facts: &mut Facts, directory: &Directory) {
     manifest.ring.uid = directory.place.uid().to_owned();
     let modified = manifest.backup.finished_at;
     for snapshot in &manifest.snapshots {
-        facts.listing.push(Listed {
+        facts.listing.push(ObjectFacts {
             key: format!("{directory}{}", snapshot.object),
             bytes: snapshot.stored.bytes,
             modified,
         });
     }
-    facts.listing.push(Listed {
+    facts.listing.push(ObjectFacts {
         key: directory.key(BackupObject::Manifest),
         bytes: 1,
         modified,
@@ -40,7 +40,7 @@ fn add(facts: &mut Facts, directory: &Directory) {
 
 /// Puts an upload that ended before its manifest.
 fn add_failed(facts: &mut Facts, directory: &Directory) {
-    facts.listing.push(Listed {
+    facts.listing.push(ObjectFacts {
         key: format!("{directory}1-0.rdb"),
         bytes: 5,
         modified: directory.id.started(),
@@ -271,7 +271,7 @@ fn orphans_are_old_and_proven_to_belong_to_no_backup() {
     assert_eq!(orphans(&unknown, late).len(), 0);
     // One recent object: another operator may be uploading.
     let mut young = failed.clone();
-    young.listing.push(Listed {
+    young.listing.push(ObjectFacts {
         key: format!("{directory}2-0.rdb"),
         bytes: 1,
         modified: at(late - HOUR),
@@ -281,7 +281,7 @@ fn orphans_are_old_and_proven_to_belong_to_no_backup() {
     let mut attempts = Facts::default();
     add(&mut attempts, &directory);
     let given_up = format!("{directory}1-1.rdb.zst.enc");
-    attempts.listing.push(Listed {
+    attempts.listing.push(ObjectFacts {
         key: given_up.clone(),
         bytes: 1,
         modified: at(BEGIN),
@@ -296,7 +296,7 @@ fn orphans_are_old_and_proven_to_belong_to_no_backup() {
 fn days_of_the_old_manager_are_listed() {
     let mut facts = Facts::default();
     for (day, token) in [(1_u64, 7), (1, 8), (2, 7)] {
-        facts.listing.push(Listed {
+        facts.listing.push(ObjectFacts {
             key: format!("p/dc/r/{token}/{}", day * 86_400_000),
             bytes: 1,
             modified: at(0),

@@ -1,13 +1,13 @@
 //! Checks that the fields of a manifest are consistent.
 
 use std::collections::BTreeSet;
-use std::fmt;
 
 use super::{Compression, FORMAT_VERSION, Manifest, Snapshot};
 use crate::layout::{BackupId, BackupObject};
 
 /// An invalid field.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{field}: {why}")]
 pub struct Flaw {
     /// Where, as in `snapshots[0].object`.
     pub field: String,
@@ -21,12 +21,6 @@ impl Flaw {
             field: field.into(),
             why: why.into(),
         }
-    }
-}
-
-impl fmt::Display for Flaw {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}: {}", self.field, self.why)
     }
 }
 

@@ -48,6 +48,18 @@ impl Counts {
         keys.fold(0, |sum, count| sum.saturating_add(*count))
     }
 
+    /// The sum of several counts.
+    pub fn sum<'a>(parts: impl IntoIterator<Item = &'a Self>) -> Self {
+        let mut all = Self::default();
+        parts.into_iter().for_each(|counts| all.extend(counts));
+        all
+    }
+
+    /// The keys outside database 0, which no client of Dynomite can reach.
+    pub fn outside_default(databases: &BTreeMap<u32, Self>) -> u64 {
+        Self::sum(databases.range(1..).map(|(_, counts)| counts)).total()
+    }
+
     /// Counts a key, as of `now`.
     pub fn add(&mut self, key: &RdbKey, now: Timestamp) {
         *self.keys.entry(key.kind).or_default() += 1;
@@ -71,11 +83,7 @@ impl Counts {
 impl Summary {
     /// Keys of all databases.
     pub fn counts(&self) -> Counts {
-        let mut all = Counts::default();
-        for counts in self.databases.values() {
-            all.extend(counts);
-        }
-        all
+        Counts::sum(self.databases.values())
     }
 
     /// The version of the store that wrote it, as it says.
