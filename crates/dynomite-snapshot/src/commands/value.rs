@@ -1,7 +1,7 @@
 //! Decodes values from the bytes of a file. A value that cannot be decoded is `None`, and is
 //! written as `RESTORE`.
 
-use crate::rdb::unpack;
+use crate::rdb::{length_behind, listpack_head, unpack, ziplist_encoding};
 
 /// A value in parts.
 #[derive(Debug, PartialEq, Eq)]
@@ -184,53 +184,33 @@ fn intset(bytes: &[u8]) -> Option<Vec<Vec<u8>>> {
     Some(integers.map(|integer| digits(little(integer))).collect())
 }
 
+/// The payload of the element at the start of `bytes`, and the bytes after the payload.
+fn payload(bytes: &[u8], (head, length): (u64, u64)) -> Option<(&[u8], &[u8])> {
+    let bytes = bytes.get(usize::try_from(head).ok()?..)?;
+    bytes.split_at_checked(usize::try_from(length).ok()?)
+}
+
 fn listpack(bytes: &[u8]) -> Option<Vec<Vec<u8>>> {
     let mut rest = bytes.get(6..)?;
     let mut all = Vec::new();
     loop {
         let first = *rest.first()?;
-        let low = usize::from(*rest.get(1).unwrap_or(&0));
-        let (head, length) = match first {
-            0..0x80 => {
-                all.push(digits(i64::from(first)));
-                (1, 0)
-            }
-            0x80..0xc0 => (1, usize::from(first & 0x3f)),
-            0xc0..0xe0 => {
-                let number = i64::from(first & 0x1f) << 8 | i64::try_from(low).ok()?;
-                all.push(digits(if number < 1 << 12 {
-                    number
-                } else {
-                    number - (1 << 13)
-                }));
-                (2, 0)
-            }
-            0xe0..0xf0 => (2, usize::from(first & 0x0f) << 8 | low),
-            0xf0 => (
-                5,
-                usize::try_from(little(rest.get(1..5)?).cast_unsigned() & 0xffff_ffff).ok()?,
-            ),
-            0xf1 => (1, 2),
-            0xf2 => (1, 3),
-            0xf3 => (1, 4),
-            0xf4 => (1, 8),
-            0xff => return Some(all),
-            _ => return None,
-        };
-        let content = rest.get(head..head + length)?;
-        match first {
-            0x80..0xc0 | 0xe0..=0xf0 => all.push(content.to_vec()),
-            0xf1..=0xf4 => all.push(digits(little(content))),
-            _ => {}
+        if first == 0xff {
+            return Some(all);
         }
-        let behind = match head + length {
-            0..=127 => 1,
-            128..=16_382 => 2,
-            16_383..=2_097_150 => 3,
-            2_097_151..=268_435_454 => 4,
-            _ => 5,
-        };
-        rest = rest.get(head + length + behind..)?;
+        let (head, length) = listpack_head(rest).ok()??;
+        let (content, behind) = payload(rest, (head, length))?;
+        all.push(match first {
+            0..0x80 => digits(i64::from(first)),
+            0xc0..0xe0 => {
+                // 13 bits, the highest of which is the sign.
+                let number = i64::from(first & 0x1f) << 8 | i64::from(*content.first()?);
+                digits(number << 51 >> 51)
+            }
+            0xf1..=0xf4 => digits(little(content)),
+            _ => content.to_vec(),
+        });
+        rest = behind.get(length_behind(head + length).1..)?;
     }
 }
 
@@ -244,28 +224,12 @@ fn ziplist(bytes: &[u8]) -> Option<Vec<Vec<u8>>> {
             _ => rest.get(1..)?,
         };
         let first = *rest.first()?;
-        let low = usize::from(*rest.get(1).unwrap_or(&0));
-        let (head, length) = match first {
-            0..0x40 => (1, usize::from(first)),
-            0x40..0x80 => (2, usize::from(first & 0x3f) << 8 | low),
-            0x80 => {
-                let size: [u8; 4] = rest.get(1..5)?.try_into().ok()?;
-                (5, usize::try_from(u32::from_be_bytes(size)).ok()?)
-            }
-            0xc0 => (1, 2),
-            0xd0 => (1, 4),
-            0xe0 => (1, 8),
-            0xf0 => (1, 3),
-            0xfe => (1, 1),
-            0xf1..=0xfd => (1, 0),
-            _ => return None,
-        };
-        let content = rest.get(head..head + length)?;
+        let (content, behind) = payload(rest, ziplist_encoding(rest).ok()??)?;
         all.push(match first {
             0..=0x80 => content.to_vec(),
             0xf1..=0xfd => digits(i64::from(first & 0x0f) - 1),
             _ => digits(little(content)),
         });
-        rest = rest.get(head + length..)?;
+        rest = behind;
     }
 }

@@ -21,6 +21,7 @@ pub use error::{RdbError, RdbFault};
 pub use event::{RdbEvent, RdbKey, RecordKind};
 pub use grammar::ValueType;
 pub(crate) use lzf::unpack;
+pub(crate) use packed::{length_behind, listpack_head, ziplist_encoding};
 pub use reader::Reader;
 pub use verifier::{Counts, Summary, Verifier};
 

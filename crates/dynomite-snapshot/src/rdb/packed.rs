@@ -250,7 +250,7 @@ impl Packed {
 }
 
 /// Head and payload of an element of a listpack, once its head is here.
-fn listpack_head(held: &[u8]) -> Result<Option<(u64, u64)>, RdbFault> {
+pub(crate) fn listpack_head(held: &[u8]) -> Result<Option<(u64, u64)>, RdbFault> {
     let Some(&first) = held.first() else {
         return Ok(None);
     };
@@ -273,7 +273,7 @@ fn listpack_head(held: &[u8]) -> Result<Option<(u64, u64)>, RdbFault> {
 }
 
 /// Like [`listpack_head`], for the bytes after the previous element's length.
-fn ziplist_encoding(held: &[u8]) -> Result<Option<(u64, u64)>, RdbFault> {
+pub(crate) fn ziplist_encoding(held: &[u8]) -> Result<Option<(u64, u64)>, RdbFault> {
     let Some(&first) = held.first() else {
         return Ok(None);
     };
@@ -297,7 +297,7 @@ fn ziplist_encoding(held: &[u8]) -> Result<Option<(u64, u64)>, RdbFault> {
 
 /// The trailing length of a listpack element, which is read backwards. Each byte has seven bits,
 /// and all but the first byte have the high bit set.
-fn length_behind(length: u64) -> ([u8; 5], usize) {
+pub(crate) fn length_behind(length: u64) -> ([u8; 5], usize) {
     let count = match length {
         0..=127 => 1,
         128..=16_382 => 2,
