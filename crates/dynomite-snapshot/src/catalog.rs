@@ -27,7 +27,7 @@ pub use crate::retention::{Policy, RetentionDecision};
 
 /// The result of requesting a manifest.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Asked {
+pub enum ManifestLookup {
     /// It was read.
     Read(Box<Manifest>),
     /// It exists but cannot be parsed; holds the reason.
@@ -40,11 +40,11 @@ pub enum Asked {
 
 /// The known facts about a bucket.
 #[derive(Debug, Clone, Default)]
-pub struct Facts {
+pub struct BucketFacts {
     /// Objects under the prefix.
     pub listing: Vec<ObjectFacts>,
     /// The requested manifests: of directories in the listing, and of backups known from elsewhere.
-    pub manifests: BTreeMap<Directory, Asked>,
+    pub manifests: BTreeMap<Directory, ManifestLookup>,
     /// Backups that did not load when they were verified.
     pub refuted: BTreeSet<Directory>,
     /// Backups that are being restored or verified, or that a person asked to keep.
@@ -107,7 +107,7 @@ pub struct ManagerDay {
 
 impl Catalog {
     /// Builds the catalog of the objects under `prefix`.
-    pub fn new(prefix: &str, facts: &Facts) -> Self {
+    pub fn new(prefix: &str, facts: &BucketFacts) -> Self {
         let mut objects: BTreeMap<Directory, BTreeMap<String, (u64, Timestamp)>> = BTreeMap::new();
         let mut days: BTreeMap<(Timestamp, String, String), BTreeMap<Token, String>> =
             BTreeMap::new();
@@ -197,7 +197,7 @@ impl CatalogEntry {
     fn new(
         directory: Directory,
         objects: BTreeMap<String, (u64, Timestamp)>,
-        facts: &Facts,
+        facts: &BucketFacts,
     ) -> Self {
         let running = facts.running.contains(&directory);
         let mut entry = Self {
@@ -208,14 +208,14 @@ impl CatalogEntry {
             objects,
         };
         entry.state = match facts.manifests.get(&entry.directory) {
-            Some(Asked::Read(manifest)) => match entry.obstacle(manifest, facts) {
+            Some(ManifestLookup::Read(manifest)) => match entry.obstacle(manifest, facts) {
                 Some(why) => BackupState::Bad(why),
                 None => BackupState::Good(manifest.clone()),
             },
-            Some(Asked::Unreadable(why)) => BackupState::Bad(why.clone()),
-            Some(Asked::Unknown(why)) => BackupState::Unknown(why.clone()),
+            Some(ManifestLookup::Unreadable(why)) => BackupState::Bad(why.clone()),
+            Some(ManifestLookup::Unknown(why)) => BackupState::Unknown(why.clone()),
             _ if running => BackupState::Running,
-            Some(Asked::Absent) => BackupState::Failed,
+            Some(ManifestLookup::Absent) => BackupState::Failed,
             None if entry.lists_manifest() => BackupState::Unread,
             None => BackupState::Unknown("its manifest was not asked for".to_owned()),
         };
@@ -229,13 +229,13 @@ impl CatalogEntry {
     }
 
     /// False for a directory that was requested but has no manifest, no objects and no upload.
-    fn exists(&self, facts: &Facts) -> bool {
-        let absent = facts.manifests.get(&self.directory) == Some(&Asked::Absent);
+    fn exists(&self, facts: &BucketFacts) -> bool {
+        let absent = facts.manifests.get(&self.directory) == Some(&ManifestLookup::Absent);
         self.running || !self.objects.is_empty() || !absent
     }
 
     /// Why the backup cannot be restored, if it cannot.
-    fn obstacle(&self, manifest: &Manifest, facts: &Facts) -> Option<String> {
+    fn obstacle(&self, manifest: &Manifest, facts: &BucketFacts) -> Option<String> {
         let Directory { place, id } = &self.directory;
         if BackupId::parse(&manifest.backup.id).as_ref() != Some(id)
             || manifest.ring.uid != place.uid()

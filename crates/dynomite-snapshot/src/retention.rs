@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use dynomite_api::contract::{BucketAction, BucketAnswer};
 use jiff::{SignedDuration, Timestamp};
 
-use crate::catalog::{Asked, Catalog, CatalogEntry, Facts};
+use crate::catalog::{BucketFacts, Catalog, CatalogEntry, ManifestLookup};
 use crate::errand::{ErrandBucket, ErrandError, KEYS_PER_DELETE, list, manifest_text, request};
 use crate::layout::{BackupId, BackupObject, Directory, Found, Place, find};
 use crate::manifest::Manifest;
@@ -104,7 +104,7 @@ pub(crate) async fn retain(
             }
         }
         for directory in &unlisted - &report.gone {
-            if read_manifest(bucket, &directory).await? == Asked::Absent {
+            if read_manifest(bucket, &directory).await? == ManifestLookup::Absent {
                 report.gone.insert(directory);
             }
         }
@@ -122,11 +122,11 @@ async fn read_catalog(
 ) -> Result<Catalog, ErrandError> {
     let prefix = order.ring.prefix();
     let start = window_start(order).filter(|_| order.policy.is_none());
-    let mut facts = Facts {
+    let mut facts = BucketFacts {
         refuted: order.refuted.clone(),
         in_use: order.in_use.clone(),
         running: order.running.clone(),
-        ..Facts::default()
+        ..BucketFacts::default()
     };
     let mut has_manifest: BTreeMap<Directory, bool> = BTreeMap::new();
     for object in list(bucket, &order.ring.to_string(), start, PAGES).await? {
@@ -151,15 +151,15 @@ async fn read_catalog(
 async fn read_manifest(
     bucket: &mut impl ErrandBucket,
     directory: &Directory,
-) -> Result<Asked, ErrandError> {
+) -> Result<ManifestLookup, ErrandError> {
     Ok(match manifest_text(bucket, directory).await {
         Ok(Some(text)) => match Manifest::read(text.as_bytes()) {
-            Ok(manifest) => Asked::Read(Box::new(manifest)),
-            Err(why) => Asked::Unreadable(why.to_string()),
+            Ok(manifest) => ManifestLookup::Read(Box::new(manifest)),
+            Err(why) => ManifestLookup::Unreadable(why.to_string()),
         },
-        Ok(None) => Asked::Absent,
+        Ok(None) => ManifestLookup::Absent,
         Err(error) if error.is_transient() => return Err(error),
-        Err(error) => Asked::Unknown(error.message),
+        Err(error) => ManifestLookup::Unknown(error.message),
     })
 }
 

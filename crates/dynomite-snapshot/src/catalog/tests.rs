@@ -15,7 +15,7 @@ fn directory(uid: &str, started: i64, name: &str) -> Directory {
 }
 
 /// Puts a backup into the bucket.
-fn add(facts: &mut Facts, directory: &Directory) {
+fn add(facts: &mut BucketFacts, directory: &Directory) {
     let mut manifest = manifest(&[1, 2]);
     manifest.backup.id = directory.id.to_string();
     manifest.backup.started_at = directory.id.started();
@@ -34,18 +34,20 @@ fn add(facts: &mut Facts, directory: &Directory) {
         bytes: 1,
         modified,
     });
-    let asked = Asked::Read(Box::new(manifest));
+    let asked = ManifestLookup::Read(Box::new(manifest));
     facts.manifests.insert(directory.clone(), asked);
 }
 
 /// Puts an upload that ended before its manifest.
-fn add_failed(facts: &mut Facts, directory: &Directory) {
+fn add_failed(facts: &mut BucketFacts, directory: &Directory) {
     facts.listing.push(ObjectFacts {
         key: format!("{directory}1-0.rdb"),
         bytes: 5,
         modified: directory.id.started(),
     });
-    facts.manifests.insert(directory.clone(), Asked::Absent);
+    facts
+        .manifests
+        .insert(directory.clone(), ManifestLookup::Absent);
 }
 
 fn keep(count: u32) -> Policy {
@@ -63,7 +65,7 @@ fn state<'a>(catalog: &'a Catalog, directory: &Directory) -> &'a BackupState {
 
 #[test]
 fn what_cannot_be_restored_says_why() {
-    let mut facts = Facts::default();
+    let mut facts = BucketFacts::default();
     let directories: Vec<Directory> = (0..7)
         .map(|hour| directory("u", BEGIN + hour * HOUR, "a"))
         .collect();
@@ -78,7 +80,7 @@ fn what_cannot_be_restored_says_why() {
     facts.refuted.insert(directories[2].clone());
     let other = facts.manifests[&directories[0]].clone();
     facts.manifests.insert(directories[3].clone(), other);
-    let unreadable = Asked::Unreadable("it is not JSON".to_owned());
+    let unreadable = ManifestLookup::Unreadable("it is not JSON".to_owned());
     facts.manifests.insert(directories[4].clone(), unreadable);
     facts.manifests.remove(&directories[5]);
     let catalog = Catalog::new("p", &facts);
@@ -103,7 +105,7 @@ fn what_cannot_be_restored_says_why() {
 
 #[test]
 fn retention_keeps_what_any_rule_wants() {
-    let mut facts = Facts::default();
+    let mut facts = BucketFacts::default();
     let directories: Vec<Directory> = (0..5)
         .map(|hour| directory("u", BEGIN + hour * HOUR, "a"))
         .collect();
@@ -144,7 +146,7 @@ fn retention_keeps_what_any_rule_wants() {
 /// A ring that has lost its data keeps taking backups, which are good but empty.
 #[test]
 fn retention_keeps_the_newest_backup_that_has_keys_beside_newer_empty_ones() {
-    let mut facts = Facts::default();
+    let mut facts = BucketFacts::default();
     let directories: Vec<Directory> = (0..4)
         .map(|hour| directory("u", BEGIN + hour * HOUR, "a"))
         .collect();
@@ -155,14 +157,14 @@ fn retention_keeps_the_newest_backup_that_has_keys_beside_newer_empty_ones() {
         panic!("four");
     };
     for directory in [empty, newest] {
-        let Some(Asked::Read(manifest)) = facts.manifests.get_mut(directory) else {
+        let Some(ManifestLookup::Read(manifest)) = facts.manifests.get_mut(directory) else {
             panic!("it was read");
         };
         for snapshot in &mut manifest.snapshots {
             snapshot.keys.clear();
         }
     }
-    let retention = |facts: &Facts| {
+    let retention = |facts: &BucketFacts| {
         let catalog = Catalog::new("p", facts);
         catalog.retention("u", keep(1), at(BEGIN + 9 * HOUR))
     };
@@ -176,7 +178,7 @@ fn retention_keeps_the_newest_backup_that_has_keys_beside_newer_empty_ones() {
 
 #[test]
 fn unread_backups_count_towards_the_retention_count() {
-    let mut facts = Facts::default();
+    let mut facts = BucketFacts::default();
     let directories: Vec<Directory> = (0..10)
         .map(|hour| directory("u", BEGIN + hour * HOUR, "a"))
         .collect();
@@ -205,12 +207,12 @@ fn unread_backups_count_towards_the_retention_count() {
 
 #[test]
 fn retention_waits_beside_a_newest_one_that_is_not_good() {
-    let mut whole = Facts::default();
+    let mut whole = BucketFacts::default();
     for hour in 0..3 {
         add(&mut whole, &directory("u", BEGIN + hour * HOUR, "a"));
     }
     let newest = directory("u", BEGIN + 4 * HOUR, "a");
-    let retention = |facts: &Facts| {
+    let retention = |facts: &BucketFacts| {
         let catalog = Catalog::new("p", facts);
         catalog.retention("u", keep(1), at(BEGIN + 9 * HOUR))
     };
@@ -220,7 +222,7 @@ fn retention_waits_beside_a_newest_one_that_is_not_good() {
     add(&mut refuted, &newest);
     refuted.refuted.insert(newest.clone());
     let mut unknown = refuted.clone();
-    let asked = Asked::Unknown("503".to_owned());
+    let asked = ManifestLookup::Unknown("503".to_owned());
     unknown.manifests.insert(newest.clone(), asked);
     for facts in [failed, refuted, unknown] {
         assert!(
@@ -236,7 +238,7 @@ fn retention_waits_beside_a_newest_one_that_is_not_good() {
 
 #[test]
 fn deletion_begins_with_the_manifest() {
-    let mut facts = Facts::default();
+    let mut facts = BucketFacts::default();
     let directory = directory("u", BEGIN, "a");
     add(&mut facts, &directory);
     let catalog = Catalog::new("p", &facts);
@@ -248,9 +250,9 @@ fn deletion_begins_with_the_manifest() {
 #[test]
 fn orphans_are_old_and_proven_to_belong_to_no_backup() {
     let directory = directory("u", BEGIN, "a");
-    let mut failed = Facts::default();
+    let mut failed = BucketFacts::default();
     add_failed(&mut failed, &directory);
-    let orphans = |facts: &Facts, now: i64| {
+    let orphans = |facts: &BucketFacts, now: i64| {
         Catalog::new("p", facts).orphans(SignedDuration::from_hours(24), at(now))
     };
     let late = BEGIN + 25 * HOUR;
@@ -266,7 +268,7 @@ fn orphans_are_old_and_proven_to_belong_to_no_backup() {
     stale.manifests.clear();
     assert_eq!(orphans(&stale, late).len(), 0);
     let mut unknown = failed.clone();
-    let asked = Asked::Unknown("503".to_owned());
+    let asked = ManifestLookup::Unknown("503".to_owned());
     unknown.manifests.insert(directory.clone(), asked);
     assert_eq!(orphans(&unknown, late).len(), 0);
     // One recent object: another operator may be uploading.
@@ -278,7 +280,7 @@ fn orphans_are_old_and_proven_to_belong_to_no_backup() {
     });
     assert_eq!(orphans(&young, late).len(), 0);
     // An attempt that was given up, beside the one in the manifest.
-    let mut attempts = Facts::default();
+    let mut attempts = BucketFacts::default();
     add(&mut attempts, &directory);
     let given_up = format!("{directory}1-1.rdb.zst.enc");
     attempts.listing.push(ObjectFacts {
@@ -294,7 +296,7 @@ fn orphans_are_old_and_proven_to_belong_to_no_backup() {
 
 #[test]
 fn days_of_the_old_manager_are_listed() {
-    let mut facts = Facts::default();
+    let mut facts = BucketFacts::default();
     for (day, token) in [(1_u64, 7), (1, 8), (2, 7)] {
         facts.listing.push(ObjectFacts {
             key: format!("p/dc/r/{token}/{}", day * 86_400_000),
@@ -325,8 +327,8 @@ enum Kind {
 }
 
 /// A bucket with backups of two rings in all states, and the number of the ring, hour and state.
-fn bucket(backups: &[(bool, i64, Kind)]) -> (Facts, Vec<(Directory, Kind)>) {
-    let mut facts = Facts::default();
+fn bucket(backups: &[(bool, i64, Kind)]) -> (BucketFacts, Vec<(Directory, Kind)>) {
+    let mut facts = BucketFacts::default();
     let mut all = Vec::new();
     for (number, (other, hour, kind)) in backups.iter().enumerate() {
         let uid = if *other { "v" } else { "u" };
@@ -339,7 +341,7 @@ fn bucket(backups: &[(bool, i64, Kind)]) -> (Facts, Vec<(Directory, Kind)>) {
             Kind::Good | Kind::Failed => {}
             Kind::Refuted => drop(facts.refuted.insert(directory.clone())),
             Kind::Unreadable => {
-                let asked = Asked::Unreadable("broken".to_owned());
+                let asked = ManifestLookup::Unreadable("broken".to_owned());
                 facts.manifests.insert(directory.clone(), asked);
             }
             Kind::NotAsked => drop(facts.manifests.remove(&directory)),
@@ -418,7 +420,7 @@ proptest! {
                     if deleted.contains(&entry.directory) {
                         let keys = entry.deletion();
                         after.listing.retain(|listed| !keys.contains(&listed.key));
-                        after.manifests.insert(entry.directory.clone(), Asked::Absent);
+                        after.manifests.insert(entry.directory.clone(), ManifestLookup::Absent);
                     }
                 }
                 let catalog = Catalog::new("p", &after);

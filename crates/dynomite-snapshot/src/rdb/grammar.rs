@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::Version;
-use super::packed::Form;
+use super::packed::PackedForm;
 
 /// The type of a value, as `TYPE` reports it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -66,7 +66,7 @@ pub(super) enum Use {
     /// It is 16 bytes: the first id of a part of a stream.
     StreamId,
     /// It is a packed value; its number of elements must be a multiple of this.
-    Packed(Form, u64),
+    Packed(PackedForm, u64),
 }
 
 use Item::{Bytes, Expiry, Length, Many, ManyAfter, Module, Node, Number, OneOf, Score, Text};
@@ -96,17 +96,17 @@ pub(super) const MODULE_FLOAT: &[Item] = &[Bytes(4)];
 pub(super) const MODULE_DOUBLE: &[Item] = &[Bytes(8)];
 pub(super) const MODULE_STRING: &[Item] = &[SKIP];
 
-const fn packed(form: Form, multiple: u64) -> Item {
+const fn packed(form: PackedForm, multiple: u64) -> Item {
     Text(Use::Packed(form, multiple))
 }
 
-const ZIPMAP: Item = packed(Form::Zipmap, 1);
-const ZIPLIST: Item = packed(Form::Ziplist, 1);
-const INTSET: Item = packed(Form::Intset, 1);
-const ZIPLIST_OF_PAIRS: Item = packed(Form::Ziplist, 2);
-const LISTPACK_OF_PAIRS: Item = packed(Form::Listpack, 2);
-const LISTPACK: Item = packed(Form::Listpack, 1);
-const LISTPACK_OF_THREES: Item = packed(Form::Listpack, 3);
+const ZIPMAP: Item = packed(PackedForm::Zipmap, 1);
+const ZIPLIST: Item = packed(PackedForm::Ziplist, 1);
+const INTSET: Item = packed(PackedForm::Intset, 1);
+const ZIPLIST_OF_PAIRS: Item = packed(PackedForm::Ziplist, 2);
+const LISTPACK_OF_PAIRS: Item = packed(PackedForm::Listpack, 2);
+const LISTPACK: Item = packed(PackedForm::Listpack, 1);
+const LISTPACK_OF_THREES: Item = packed(PackedForm::Listpack, 3);
 
 /// Of a group or consumer: entries that were delivered and not acknowledged. A consumer's are
 /// references to the group's.

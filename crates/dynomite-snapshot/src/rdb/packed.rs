@@ -13,7 +13,7 @@ use super::RdbFault;
 
 /// How a value is packed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Form {
+pub(super) enum PackedForm {
     /// Since Redis 7.
     Listpack,
     /// Before Redis 7.
@@ -46,7 +46,7 @@ enum PackedState {
 /// Checks a packed value as its bytes arrive.
 #[derive(Debug, Clone)]
 pub(super) struct Packed {
-    form: Form,
+    form: PackedForm,
     /// The elements must be a multiple of this.
     multiple: u64,
     /// Length of the whole string.
@@ -64,7 +64,7 @@ pub(super) struct Packed {
 }
 
 impl Packed {
-    pub(super) fn new(form: Form, multiple: u64, size: u64) -> Self {
+    pub(super) fn new(form: PackedForm, multiple: u64, size: u64) -> Self {
         Self {
             form,
             multiple,
@@ -93,7 +93,7 @@ impl Packed {
             }
             self.at += 1;
             bytes = rest;
-            if self.form == Form::Zipmap {
+            if self.form == PackedForm::Zipmap {
                 let last = self.at == self.size && byte == END;
                 self.state = if last {
                     PackedState::Ended
@@ -144,16 +144,16 @@ impl Packed {
 
     fn header(&mut self) -> Result<(), RdbFault> {
         let length = match self.form {
-            Form::Listpack => 6,
-            Form::Ziplist => 10,
-            Form::Intset | Form::Zipmap => 8,
+            PackedForm::Listpack => 6,
+            PackedForm::Ziplist => 10,
+            PackedForm::Intset | PackedForm::Zipmap => 8,
         };
         if self.filled < length {
             return Ok(());
         }
         self.filled = 0;
         self.begin = self.at;
-        if self.form == Form::Intset {
+        if self.form == PackedForm::Intset {
             let (width, count) = (self.little(0, 4), self.little(4, 4));
             if !matches!(width, 2 | 4 | 8) || self.size != 8 + width * count {
                 return Err(RdbFault::Packed("integers of a wrong width or count"));
@@ -175,7 +175,7 @@ impl Packed {
             return self.end();
         }
         let parsed = match self.form {
-            Form::Ziplist => self.ziplist_head()?,
+            PackedForm::Ziplist => self.ziplist_head()?,
             _ => listpack_head(&self.held[..self.filled])?,
         };
         if let Some((head, payload)) = parsed {
@@ -215,8 +215,8 @@ impl Packed {
         }
         self.state = match (left, self.form) {
             (1.., _) => PackedState::Payload { left },
-            (0, Form::Listpack) => PackedState::Length,
-            (0, Form::Intset) => PackedState::Ended,
+            (0, PackedForm::Listpack) => PackedState::Length,
+            (0, PackedForm::Intset) => PackedState::Ended,
             (0, _) => PackedState::Head,
         };
         Ok(())
@@ -241,7 +241,7 @@ impl Packed {
         if self.at != self.size {
             return Err(RdbFault::Packed("its end mark comes too early"));
         }
-        if self.form == Form::Ziplist && self.tail != self.begin {
+        if self.form == PackedForm::Ziplist && self.tail != self.begin {
             return Err(RdbFault::Packed("its last element is elsewhere"));
         }
         self.state = PackedState::Ended;
@@ -318,7 +318,7 @@ pub(crate) fn length_behind(length: u64) -> ([u8; 5], usize) {
 mod tests {
     use super::*;
 
-    fn check(form: Form, multiple: u64, bytes: &[u8]) -> Result<(), RdbFault> {
+    fn check(form: PackedForm, multiple: u64, bytes: &[u8]) -> Result<(), RdbFault> {
         let whole = {
             let mut packed = Packed::new(form, multiple, bytes.len() as u64);
             packed.push(bytes).and_then(|()| packed.finish())
@@ -357,23 +357,26 @@ mod tests {
 
     #[test]
     fn whole_values_pass() {
-        assert_eq!(check(Form::Listpack, 1, &listpack()), Ok(()));
-        assert_eq!(check(Form::Listpack, 3, &listpack()), Ok(()));
-        assert_eq!(check(Form::Ziplist, 1, &ziplist()), Ok(()));
+        assert_eq!(check(PackedForm::Listpack, 1, &listpack()), Ok(()));
+        assert_eq!(check(PackedForm::Listpack, 3, &listpack()), Ok(()));
+        assert_eq!(check(PackedForm::Ziplist, 1, &ziplist()), Ok(()));
         let intset = [4, 0, 0, 0, 2, 0, 0, 0, 1, 1, 1, 1, 2, 2, 2, 2];
-        assert_eq!(check(Form::Intset, 1, &intset), Ok(()));
-        assert_eq!(check(Form::Zipmap, 1, &[0, END]), Ok(()));
+        assert_eq!(check(PackedForm::Intset, 1, &intset), Ok(()));
+        assert_eq!(check(PackedForm::Zipmap, 1, &[0, END]), Ok(()));
     }
 
     #[test]
     fn partnerless_element_is_refused() {
-        assert!(check(Form::Listpack, 2, &listpack()).is_err());
-        assert!(check(Form::Ziplist, 2, &ziplist()).is_err());
+        assert!(check(PackedForm::Listpack, 2, &listpack()).is_err());
+        assert!(check(PackedForm::Ziplist, 2, &ziplist()).is_err());
     }
 
     #[test]
     fn every_cut_and_every_changed_structure_byte_is_refused() {
-        for (form, whole) in [(Form::Listpack, listpack()), (Form::Ziplist, ziplist())] {
+        for (form, whole) in [
+            (PackedForm::Listpack, listpack()),
+            (PackedForm::Ziplist, ziplist()),
+        ] {
             for cut in 0..whole.len() {
                 assert!(check(form, 1, &whole[..cut]).is_err(), "{form:?} {cut}");
             }
