@@ -25,9 +25,6 @@ pub struct Expired {
 
 impl Bucket {
     /// Deletes an object; a missing object is no error.
-    ///
-    /// # Errors
-    /// Any other error of the storage.
     pub async fn delete(&self, key: &str) -> Result<(), BucketError> {
         let Err(error) = self.store.delete(&self.path(key)?).await else {
             return Ok(());
@@ -43,18 +40,14 @@ impl Bucket {
     }
 
     /// Deletes objects, some at a time; missing objects are no error.
-    ///
-    /// # Errors
-    /// Any other error of the storage; some objects may be deleted then.
+    /// After an error, some objects may be deleted.
     pub async fn delete_all(&self, keys: &[String]) -> Result<(), BucketError> {
         self.deletions(keys.to_vec()).try_collect().await
     }
 
     /// Deletes the objects that are not locked, and reports what remains. Old versions are never
     /// deleted: they are the owner's protection against a wrong deletion.
-    ///
-    /// # Errors
-    /// Any other error of the storage; some objects may be deleted then.
+    /// After an error, some objects may be deleted.
     pub async fn expire(&self, keys: &[String]) -> Result<Expired, BucketError> {
         let sample = self.sample_version(keys).await;
         let mut locked = Vec::new();

@@ -89,9 +89,6 @@ impl Drop for Prefetch {
 
 impl Bucket {
     /// Begins to read an object.
-    ///
-    /// # Errors
-    /// Any error of the storage.
     pub async fn download(&self, key: &str) -> Result<Download, BucketError> {
         let mut first = Range {
             bucket: self.clone(),

@@ -1,7 +1,5 @@
 //! Errors of object storage, each with a reason and a remedy.
 
-use std::fmt;
-
 /// The kind of a failure; one word for status and reports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FailureReason {
@@ -116,6 +114,7 @@ impl FailureReason {
 
 /// A failure, for people; never with a secret in it.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{what}: {remedy}")]
 pub struct BucketError {
     /// The kind of failure.
     pub reason: FailureReason,
@@ -125,12 +124,6 @@ pub struct BucketError {
     remedy: &'static str,
     /// Whether the storage denied access without finding fault with the credentials.
     pub(crate) denied: bool,
-}
-
-impl fmt::Display for BucketError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}: {}", self.what, self.remedy)
-    }
 }
 
 impl BucketError {

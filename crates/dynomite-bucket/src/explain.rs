@@ -1,6 +1,7 @@
 //! Turns an error of `object_store` into a reason, a remedy and a message without secrets.
 
 use std::error::Error as StdError;
+use std::io::ErrorKind;
 
 use crate::error::{BucketError, FailureReason};
 
@@ -170,13 +171,9 @@ fn reason_of(error: &object_store::Error, text: &str, code: Option<&str>) -> Fai
     }
     if let Some(io) = io_of(error) {
         return match io {
-            std::io::ErrorKind::StorageFull | std::io::ErrorKind::QuotaExceeded => {
-                FailureReason::Full
-            }
-            std::io::ErrorKind::PermissionDenied | std::io::ErrorKind::ReadOnlyFilesystem => {
-                FailureReason::Forbidden
-            }
-            std::io::ErrorKind::NotFound => FailureReason::NoSuchObject,
+            ErrorKind::StorageFull | ErrorKind::QuotaExceeded => FailureReason::Full,
+            ErrorKind::PermissionDenied | ErrorKind::ReadOnlyFilesystem => FailureReason::Forbidden,
+            ErrorKind::NotFound => FailureReason::NoSuchObject,
             _ => FailureReason::Unavailable,
         };
     }
@@ -217,27 +214,15 @@ pub(crate) fn chain(error: &(dyn StdError + 'static)) -> String {
     text
 }
 
-fn io_of(error: &object_store::Error) -> Option<std::io::ErrorKind> {
-    // Only local directories: the IO error of a connection is wrapped in an HTTP client's error.
-    let object_store::Error::Generic { store, .. } = error else {
-        return match error {
-            object_store::Error::PermissionDenied { .. } => {
-                Some(std::io::ErrorKind::PermissionDenied)
-            }
-            _ => None,
-        };
-    };
-    if *store != "LocalFileSystem" {
-        return None;
-    }
-    let mut cause = error.source();
-    while let Some(error) = cause {
-        if let Some(io) = error.downcast_ref::<std::io::Error>() {
-            return Some(io.kind());
+fn io_of(error: &object_store::Error) -> Option<ErrorKind> {
+    match error {
+        object_store::Error::PermissionDenied { .. } => Some(ErrorKind::PermissionDenied),
+        // Only local directories: the IO error of a connection is wrapped in an HTTP client's error.
+        object_store::Error::Generic { store, .. } if *store == "LocalFileSystem" => {
+            causes(error).find_map(|cause| cause.downcast_ref().map(std::io::Error::kind))
         }
-        cause = error.source();
+        _ => None,
     }
-    None
 }
 
 fn status(text: &str) -> Option<u16> {

@@ -109,7 +109,6 @@ impl Bucket {
     /// Opens a place with its credentials. Sends no request yet.
     ///
     /// # Errors
-    ///
     /// `CredentialsMissing` if the place names other credentials; `CredentialsInvalid` or `Invalid`
     /// if the credentials or the place are unusable.
     pub fn open(
@@ -120,9 +119,6 @@ impl Bucket {
     }
 
     /// Like [`open`](Self::open), with custom retries and timeouts.
-    ///
-    /// # Errors
-    /// As [`open`](Self::open).
     pub fn open_with(
         place: &BackupPlace,
         credentials: Option<&StoreCredentials>,
@@ -133,9 +129,6 @@ impl Bucket {
 
     /// Like [`open_with`](Self::open_with), with an explicit identity, which is used if the
     /// credentials have no keys.
-    ///
-    /// # Errors
-    /// As [`open`](Self::open).
     pub fn open_as(
         place: &BackupPlace,
         credentials: Option<&StoreCredentials>,
@@ -188,15 +181,10 @@ impl Bucket {
                 connector,
                 patience,
             }),
-            Provider::Google { bucket, endpoint } => google(
-                bucket,
-                endpoint.as_deref(),
-                entries,
-                client,
-                connector,
-                patience,
-            )
-            .map(hidden),
+            Provider::Google { bucket, endpoint } => {
+                let endpoint = endpoint.as_deref();
+                google(bucket, endpoint, entries, client, connector, patience).map(hidden)
+            }
             Provider::Azure {
                 account,
                 container,
@@ -259,10 +247,8 @@ impl Bucket {
         key: &str,
         why: &str,
     ) -> BucketError {
-        BucketError::new(
-            reason,
-            format!("cannot {doing} {key} in {}: {why}", self.name),
-        )
+        let what = format!("cannot {doing} {key} in {}: {why}", self.name);
+        BucketError::new(reason, what)
     }
 }
 

@@ -48,7 +48,6 @@ impl Bucket {
     /// key and start time. Returns their number, which is 0 if the storage does not list uploads.
     ///
     /// # Errors
-    ///
     /// Any error of the storage; some uploads may be aborted by then.
     pub async fn end_uploads(
         &self,

@@ -15,19 +15,12 @@ use crate::open::Bucket;
 impl Bucket {
     pub(crate) fn path(&self, key: &str) -> Result<Path, BucketError> {
         Path::parse(key.trim_matches('/')).map_err(|error| {
-            self.failure(
-                FailureReason::Invalid,
-                "use the key",
-                key,
-                &error.to_string(),
-            )
+            let why = error.to_string();
+            self.failure(FailureReason::Invalid, "use the key", key, &why)
         })
     }
 
     /// Writes a small object; an existing object is replaced.
-    ///
-    /// # Errors
-    /// When the storage does not take it.
     pub async fn put(&self, key: &str, content: Bytes) -> Result<(), BucketError> {
         let path = self.path(key)?;
         let Err(error) = self.store.put(&path, content.clone().into()).await else {
@@ -74,9 +67,6 @@ impl Bucket {
     }
 
     /// Size and time of an object; `None` when there is none.
-    ///
-    /// # Errors
-    /// Any error of the storage.
     pub async fn head(&self, key: &str) -> Result<Option<ObjectFacts>, BucketError> {
         let path = self.path(key)?;
         match self.store.head(&path).await {
@@ -87,10 +77,6 @@ impl Bucket {
 
     /// Lists up to `limit` objects under a prefix of whole path segments, sorted by key and
     /// starting after `after`. Also returns whether there are more.
-    ///
-    /// # Errors
-    ///
-    /// Any error of the storage.
     pub async fn list(
         &self,
         under: &str,

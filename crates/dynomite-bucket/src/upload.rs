@@ -45,9 +45,6 @@ pub struct Upload {
 
 impl Bucket {
     /// Starts an upload of about `expected` bytes; the object may turn out larger.
-    ///
-    /// # Errors
-    /// Any error of the storage.
     pub async fn upload(&self, key: &str, expected: u64) -> Result<Upload, BucketError> {
         let path = self.path(key)?;
         let upload = self.store.put_multipart(&path).await;
@@ -95,7 +92,6 @@ impl Upload {
     /// Adds bytes; waits while too many parts are in flight.
     ///
     /// # Errors
-    ///
     /// When a part still fails after its retries.
     pub async fn push(&mut self, mut bytes: &[u8]) -> Result<(), BucketError> {
         while !bytes.is_empty() {
@@ -116,7 +112,6 @@ impl Upload {
     /// Waits for all parts and completes the object.
     ///
     /// # Errors
-    ///
     /// When the storage has not confirmed everything. The object may exist anyway, so the caller
     /// must delete it.
     pub async fn complete(mut self) -> Result<u64, BucketError> {
@@ -147,7 +142,6 @@ impl Upload {
     /// Aborts the upload and removes its parts.
     ///
     /// # Errors
-    ///
     /// When the storage does not remove them; they then take space until its own rules do.
     pub async fn abort(mut self) -> Result<(), BucketError> {
         self.flying.shutdown().await;
