@@ -63,7 +63,7 @@ impl Bucket {
                 other => other?,
             }
         }
-        let versions_kept = match (&self.begun, sample) {
+        let versions_kept = match (&self.uploads, sample) {
             (UploadListing::S3(.., session), _) => session.keeps_versions.load(Ordering::Relaxed),
             (_, Some((path, version))) if locked.first() != keys.first() => {
                 let options = GetOptions {
@@ -89,7 +89,7 @@ impl Bucket {
     /// The version of the first object. Google and Azure do not say whether a deletion keeps it,
     /// so it is looked for afterwards.
     async fn sample_version(&self, keys: &[String]) -> Option<(Path, String)> {
-        if !matches!(self.begun, UploadListing::Hidden) {
+        if !matches!(self.uploads, UploadListing::Hidden) {
             return None;
         }
         let path = self.path(keys.first()?).ok()?;

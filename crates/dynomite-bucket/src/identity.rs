@@ -73,9 +73,9 @@ pub(crate) const IDENTITY_AZURE: [(&str, AzureConfigKey); 4] = [
 /// The pod's cloud identity: file names and addresses that the cloud's webhook puts into the
 /// environment.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Identity(BTreeMap<String, String>);
+pub struct PodIdentity(BTreeMap<String, String>);
 
-impl Identity {
+impl PodIdentity {
     /// The identity of this process.
     pub fn of_environment() -> Self {
         let s3 = IDENTITY_S3.iter().map(|(name, _)| *name);
@@ -120,7 +120,7 @@ impl Identity {
     }
 }
 
-impl<const N: usize> From<[(&str, String); N]> for Identity {
+impl<const N: usize> From<[(&str, String); N]> for PodIdentity {
     fn from(entries: [(&str, String); N]) -> Self {
         let entries = entries.map(|(name, value)| (name.to_owned(), value));
         Self(entries.into())
@@ -132,7 +132,7 @@ pub(crate) fn chosen<K: Copy>(
     entries: &[(&'static str, K)],
     secret: &BTreeMap<String, String>,
     names: &[(&'static str, K)],
-    identity: &Identity,
+    identity: &PodIdentity,
 ) -> Vec<(K, String)> {
     let of_secret = entries.iter().filter_map(|(name, key)| {
         let value = secret.get(*name)?.trim();

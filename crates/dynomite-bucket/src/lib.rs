@@ -32,7 +32,7 @@ mod upload;
 pub use delete::Expired;
 pub use download::Download;
 pub use error::{BucketError, FailureReason};
-pub use identity::{Identity, entry_names};
+pub use identity::{PodIdentity, entry_names};
 pub use open::{Bucket, ENTRY_CA, RetryPolicy};
 pub use throttle::Throttle;
 pub use upload::Upload;

@@ -19,8 +19,8 @@ use url::Url;
 use crate::error::{BucketError, FailureReason};
 use crate::explain::explain;
 use crate::identity::{
-    ENTRIES_AZURE, ENTRIES_S3, ENTRY_GOOGLE, IDENTITY_AZURE, IDENTITY_S3, Identity, METADATA_AZURE,
-    METADATA_S3, REGION_S3, chosen,
+    ENTRIES_AZURE, ENTRIES_S3, ENTRY_GOOGLE, IDENTITY_AZURE, IDENTITY_S3, METADATA_AZURE,
+    METADATA_S3, PodIdentity, REGION_S3, chosen,
 };
 use crate::orphaned_uploads::UploadListing;
 use crate::s3::{S3Connector, S3State};
@@ -88,7 +88,7 @@ impl RetryPolicy {
 pub struct Bucket {
     pub(crate) store: Arc<dyn ObjectStore>,
     pub(crate) patience: RetryPolicy,
-    pub(crate) begun: UploadListing,
+    pub(crate) uploads: UploadListing,
     /// Whether listings are sorted by key.
     pub(crate) sorted: bool,
     /// The bucket's name in messages.
@@ -124,7 +124,7 @@ impl Bucket {
         credentials: Option<&StoreCredentials>,
         patience: RetryPolicy,
     ) -> Result<Self, BucketError> {
-        Self::open_as(place, credentials, patience, &Identity::of_environment())
+        Self::open_as(place, credentials, patience, &PodIdentity::of_environment())
     }
 
     /// Like [`open_with`](Self::open_with), with an explicit identity, which is used if the
@@ -133,7 +133,7 @@ impl Bucket {
         place: &BackupPlace,
         credentials: Option<&StoreCredentials>,
         patience: RetryPolicy,
-        identity: &Identity,
+        identity: &PodIdentity,
     ) -> Result<Self, BucketError> {
         let none = BTreeMap::new();
         let entries = match credentials {
@@ -176,7 +176,7 @@ impl Bucket {
                 entries,
                 identity: &role
                     .as_ref()
-                    .map_or_else(|| identity.clone(), Identity::with_role),
+                    .map_or_else(|| identity.clone(), PodIdentity::with_role),
                 client,
                 connector,
                 patience,
@@ -215,7 +215,7 @@ impl Bucket {
                 })
             }
         };
-        let (store, begun) = opened.map_err(|error| {
+        let (store, uploads) = opened.map_err(|error| {
             let doing = format!("cannot open {name}");
             let explained = explain(&error, &doing, &secrets);
             BucketError::new(FailureReason::CredentialsInvalid, explained.what)
@@ -223,7 +223,7 @@ impl Bucket {
         Ok(Self {
             store,
             patience,
-            begun,
+            uploads,
             sorted: !matches!(place.provider, Provider::Local { .. }),
             name,
             secrets,
@@ -313,7 +313,7 @@ struct S3<'a> {
     endpoint: Option<&'a str>,
     path_style: bool,
     entries: &'a BTreeMap<String, String>,
-    identity: &'a Identity,
+    identity: &'a PodIdentity,
     client: ClientOptions,
     connector: Connector,
     patience: RetryPolicy,
@@ -365,8 +365,8 @@ fn s3(place: &S3<'_>) -> object_store::Result<(Arc<dyn ObjectStore>, UploadListi
     }
     let store = Arc::new(builder.build()?);
     session.store.get_or_init(|| Arc::downgrade(&store));
-    let begun = UploadListing::S3(Arc::clone(&store), client, session);
-    Ok((store, begun))
+    let uploads = UploadListing::S3(Arc::clone(&store), client, session);
+    Ok((store, uploads))
 }
 
 fn google(
@@ -451,9 +451,9 @@ mod tests {
                 &place,
                 Some(&held),
                 RetryPolicy::default(),
-                &Identity::default(),
+                &PodIdentity::default(),
             );
-            let UploadListing::S3(store, ..) = opened.expect("it can be opened").begun else {
+            let UploadListing::S3(store, ..) = opened.expect("it can be opened").uploads else {
                 panic!("it is one of S3");
             };
             let (path, minute) = (Path::from("x"), Duration::from_mins(1));

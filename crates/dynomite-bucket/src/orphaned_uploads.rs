@@ -56,7 +56,7 @@ impl Bucket {
     ) -> Result<usize, BucketError> {
         let path = self.path(under)?;
         let mut ended = 0;
-        match &self.begun {
+        match &self.uploads {
             UploadListing::Hidden => {}
             UploadListing::S3(store, client, _) => {
                 let asked = list_incomplete(store, client, &path).await;

@@ -20,7 +20,7 @@ use url::Url;
 
 use crate::error::{BucketError, FailureReason};
 use crate::explain::{causes, chain};
-use crate::identity::{CONTAINER_URI, Identity};
+use crate::identity::{CONTAINER_URI, PodIdentity};
 use crate::open::ENTRY_CA;
 use crate::trust_roots;
 
@@ -61,7 +61,7 @@ impl Connector {
     pub(crate) fn new(
         place: &BackupPlace,
         entries: &BTreeMap<String, String>,
-        identity: &Identity,
+        identity: &PodIdentity,
         silence: Duration,
     ) -> Result<Self, BucketError> {
         let proxy = place.proxy.as_deref().map(|url| proxy(url, entries));

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use dynomite_api::contract::{BackupPlace, Provider, WebIdentity};
-use dynomite_bucket::{Bucket, FailureReason, Identity, RetryPolicy};
+use dynomite_bucket::{Bucket, FailureReason, PodIdentity, RetryPolicy};
 use fake::{ACCESS_KEY, Act, Fault, S3, SECRET_KEY, credentials};
 
 /// Short timeouts, because the tests wait for failures.
@@ -462,7 +462,7 @@ async fn a_place_is_opened_by_the_role_that_it_names() {
     let server = S3::start().await;
     let mut place = server.place();
     place.credentials = String::new();
-    let of_pod = Identity::from([
+    let of_pod = PodIdentity::from([
         ("AWS_ROLE_ARN", "arn:aws:iam::1:role/pod".to_owned()),
         ("AWS_WEB_IDENTITY_TOKEN_FILE", "/nowhere/of-pod".to_owned()),
     ]);

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use dynomite_api::contract::{BackupPlace, Provider, StoreCredentials};
-use dynomite_bucket::{Bucket, BucketError, FailureReason, Identity, RetryPolicy};
+use dynomite_bucket::{Bucket, BucketError, FailureReason, PodIdentity, RetryPolicy};
 use fake::{Act, BUCKET, Fault, S3};
 use service::{DENIED, Habit, start};
 
@@ -33,7 +33,7 @@ const CLOUDS: [Cloud; 3] = [Cloud::Amazon, Cloud::Google, Cloud::Azure];
 struct Store {
     place: BackupPlace,
     secret: StoreCredentials,
-    identity: Identity,
+    identity: PodIdentity,
 }
 
 impl Store {
@@ -62,7 +62,7 @@ impl Store {
             credentials: secret.id.clone(),
             proxy: None,
         };
-        let identity = Identity::default();
+        let identity = PodIdentity::default();
         Self {
             place,
             secret,
@@ -213,7 +213,7 @@ async fn a_wrong_region_is_final_and_the_right_one_is_named() {
             FailureReason::WrongRegion,
             words,
         );
-        store.identity = Identity::from([("AWS_REGION", "eu-central-1".to_owned())]);
+        store.identity = PodIdentity::from([("AWS_REGION", "eu-central-1".to_owned())]);
         assert_eq!(store.write().await, Ok(()));
     }
     assert!(!FailureReason::WrongRegion.is_passing());

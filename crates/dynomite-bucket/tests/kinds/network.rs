@@ -10,7 +10,7 @@ use axum::http::Uri;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use dynomite_api::contract::StoreCredentials;
-use dynomite_bucket::{Bucket, ENTRY_CA, FailureReason, Identity, RetryPolicy};
+use dynomite_bucket::{Bucket, ENTRY_CA, FailureReason, PodIdentity, RetryPolicy};
 use rcgen::{BasicConstraints, CertificateParams, IsCa, KeyPair};
 use rustls::ServerConfig;
 use rustls::pki_types::PrivateKeyDer;
@@ -191,7 +191,7 @@ fn by_metadata(cloud: Cloud, server: &S3, address: SocketAddr) -> Store {
     let mut store = Store::of(cloud, server);
     store.secret.entries.clear();
     let url = format!("http://{address}");
-    store.identity = Identity::from([
+    store.identity = PodIdentity::from([
         ("AWS_EC2_METADATA_SERVICE_ENDPOINT", url.clone()),
         ("IDENTITY_ENDPOINT", url),
     ]);
@@ -241,7 +241,7 @@ async fn a_disabled_metadata_service_is_not_asked() {
     let server = start(Habit::Plain).await;
     let (_socket, address) = closed();
     let mut store = by_metadata(Cloud::Amazon, &server, address);
-    store.identity = Identity::from([
+    store.identity = PodIdentity::from([
         (
             "AWS_EC2_METADATA_SERVICE_ENDPOINT",
             format!("http://{address}"),

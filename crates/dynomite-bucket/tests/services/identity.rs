@@ -15,7 +15,7 @@ use axum::response::{IntoResponse as _, Response};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use dynomite_api::contract::{Provider, StoreCredentials, WebIdentity};
-use dynomite_bucket::{Bucket, BucketError, ENTRY_CA, FailureReason, Identity, RetryPolicy};
+use dynomite_bucket::{Bucket, BucketError, ENTRY_CA, FailureReason, PodIdentity, RetryPolicy};
 use jiff::Timestamp;
 use reqwest::{Certificate, Client, Method};
 use tokio::net::{TcpListener, TcpStream};
@@ -196,7 +196,7 @@ struct Place {
 
 impl Place {
     fn open(&self, role: &str) -> Bucket {
-        let identity = Identity::from([
+        let identity = PodIdentity::from([
             ("AWS_ROLE_ARN", role.to_owned()),
             ("AWS_WEB_IDENTITY_TOKEN_FILE", self.file.clone()),
             ("AWS_ENDPOINT_URL_STS", self.sts.clone()),
@@ -222,7 +222,7 @@ impl Place {
             });
         }
         let place = place(provider, Some(&self.trusted));
-        let nothing = Identity::default();
+        let nothing = PodIdentity::default();
         let opened = Bucket::open_as(
             &place,
             Some(&self.trusted),
