@@ -78,15 +78,15 @@ pub(crate) fn scratch(
 ) {
     let socket = site.launcher_socket(ProcessName::Store);
     let launcher = launch::LauncherClient::spawn(ProcessName::Store, socket, inputs.clone());
-    let process = watch::Sender::default();
-    let of_process = process.subscribe();
-    tokio::spawn(follow(heard, launcher.clone(), process));
-    snapshots.set_scratch_store(Scratch::new(
-        Arc::clone(site),
-        Arc::clone(gate),
+    let (changes, process) = watch::channel(Process::default());
+    tokio::spawn(follow(heard, launcher.clone(), changes));
+    snapshots.set_scratch_store(Scratch {
+        site: Arc::clone(site),
+        gate: Arc::clone(gate),
         launcher,
-        of_process,
-    ));
+        process,
+        done: tokio::sync::Mutex::default(),
+    });
 }
 
 /// Tracks the events of the store's launcher. All other inputs are dropped unanswered.

@@ -5,14 +5,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use dynomite_api::contract::{
-    BucketAction, BucketAnswer, BucketRequest, MAX_LISTED, MAX_SMALL_OBJECT,
+    BackupPlace, BucketAction, BucketAnswer, BucketRequest, MAX_LISTED, MAX_SMALL_OBJECT,
 };
-use dynomite_bucket::Bucket;
 
 use super::SnapshotService;
 use super::failure::JobFailure;
 use super::inspect::inspect;
-use super::scratch::Load;
 
 /// Timeout for a request other than a load.
 const PATIENCE: Duration = Duration::from_secs(50);
@@ -28,31 +26,7 @@ pub(super) async fn answer(
         BucketAction::Load { .. } => PATIENCE_LOAD,
         _ => PATIENCE,
     };
-    let done = async {
-        if let BucketAction::Load {
-            pod_uid,
-            part,
-            bytes_per_second,
-        } = request.action
-        {
-            let Some(scratch) = snapshots
-                .scratch
-                .get()
-                .filter(|_| pod_uid == snapshots.site.pod_uid)
-            else {
-                let message = "the request is not for a scratch store in this pod";
-                return Err(JobFailure::permanent("NoScratchStore", message));
-            };
-            let load = Load {
-                place: request.place,
-                part: *part,
-                bytes_per_second,
-            };
-            return Ok(scratch.load(snapshots, load).await);
-        }
-        let bucket = snapshots.open_with(&request.place, snapshots.patience.within(PATIENCE))?;
-        act(&bucket, request.action).await
-    };
+    let done = act(snapshots, request.place, request.action);
     match tokio::time::timeout(patience, done).await {
         Ok(Ok(answer)) => answer,
         Ok(Err(broken)) => broken.into_answer(),
@@ -63,25 +37,26 @@ pub(super) async fn answer(
     }
 }
 
-async fn act(bucket: &Bucket, action: BucketAction) -> Result<BucketAnswer, JobFailure> {
+async fn act(
+    snapshots: &Arc<SnapshotService>,
+    place: BackupPlace,
+    action: BucketAction,
+) -> Result<BucketAnswer, JobFailure> {
+    let bucket = || snapshots.open_with(&place, snapshots.patience.within(PATIENCE));
     Ok(match action {
         BucketAction::List { under, after } => {
-            let (objects, more) = bucket.list(&under, after.as_deref(), MAX_LISTED).await?;
+            let (objects, more) = bucket()?.list(&under, after.as_deref(), MAX_LISTED).await?;
             BucketAnswer::Listed { objects, more }
         }
-        BucketAction::Get { key } => match bucket.get(&key, MAX_SMALL_OBJECT).await? {
-            Some(content) => match String::from_utf8(content.into()) {
-                Ok(text) => BucketAnswer::Text { text },
-                Err(_) => {
-                    return Err(JobFailure::permanent(
-                        "NotText",
-                        format!("{key} is no text"),
-                    ));
-                }
-            },
+        BucketAction::Get { key } => match bucket()?.get(&key, MAX_SMALL_OBJECT).await? {
+            Some(content) => {
+                let no_text = |_| JobFailure::permanent("NotText", format!("{key} is no text"));
+                let text = String::from_utf8(content.into()).map_err(no_text)?;
+                BucketAnswer::Text { text }
+            }
             None => BucketAnswer::Missing,
         },
-        BucketAction::Head { key } => match bucket.head(&key).await? {
+        BucketAction::Head { key } => match bucket()?.head(&key).await? {
             Some(object) => BucketAnswer::Facts { object },
             None => BucketAnswer::Missing,
         },
@@ -90,7 +65,7 @@ async fn act(bucket: &Bucket, action: BucketAction) -> Result<BucketAnswer, JobF
                 let message = format!("{key} would have {} bytes", text.len());
                 return Err(JobFailure::permanent("TooLarge", message));
             }
-            bucket.put(&key, Bytes::from(text)).await?;
+            bucket()?.put(&key, Bytes::from(text)).await?;
             BucketAnswer::Done
         }
         BucketAction::Delete { keys } | BucketAction::Expire { keys }
@@ -100,20 +75,30 @@ async fn act(bucket: &Bucket, action: BucketAction) -> Result<BucketAnswer, JobF
             return Err(JobFailure::permanent("TooMany", message));
         }
         BucketAction::Expire { keys } => {
-            let expired = bucket.expire(&keys).await?;
+            let expired = bucket()?.expire(&keys).await?;
             BucketAnswer::Expired {
                 locked: expired.locked,
                 versions_kept: expired.versions_kept,
             }
         }
         BucketAction::Delete { keys } => {
-            bucket.delete_all(&keys).await?;
+            bucket()?.delete_all(&keys).await?;
             BucketAnswer::Done
         }
-        BucketAction::Inspect { key } => inspect(bucket, &key).await?,
-        BucketAction::Load { .. } => {
-            let message = "an object is loaded by the scratch store alone";
-            return Err(JobFailure::permanent("NoScratchStore", message));
+        BucketAction::Inspect { key } => inspect(&bucket()?, &key).await?,
+        BucketAction::Load {
+            pod_uid,
+            part,
+            bytes_per_second,
+        } => {
+            let scratch = snapshots.scratch.get();
+            let Some(scratch) = scratch.filter(|_| pod_uid == snapshots.site.pod_uid) else {
+                let message = "the request is not for a scratch store in this pod";
+                return Err(JobFailure::permanent("NoScratchStore", message));
+            };
+            scratch
+                .load(snapshots, place, *part, bytes_per_second)
+                .await
         }
     })
 }

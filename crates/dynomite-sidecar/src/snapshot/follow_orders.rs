@@ -17,7 +17,7 @@ use super::take::SnapshotJob;
 use crate::shared::SidecarView;
 
 /// A running job. Dropping this makes the job remove what it has stored, and end.
-struct Job(#[expect(dead_code, reason = "its end is what tells")] oneshot::Sender<()>);
+struct Job(#[expect(dead_code, reason = "dropping it cancels the job")] oneshot::Sender<()>);
 
 /// Follows the orders until the driver ends.
 ///

@@ -46,7 +46,7 @@ use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, oneshot, watch};
 
 use crate::secure::Client;
-use crate::shared::{SidecarView, Site};
+use crate::shared::Site;
 use direct::Direct;
 use failure::JobFailure;
 pub(crate) use inspect::APPEND_ONLY_ADVICE;
@@ -196,11 +196,6 @@ impl SnapshotService {
         results.previous.clone().unwrap_or(DataSight::Missing)
     }
 
-    /// Starts to save the rollback file.
-    pub(crate) fn save_previous(self: &Arc<Self>, restore: String) {
-        rollback_file::begin(self, restore);
-    }
-
     /// The place with the newest credentials. A Secret usually changes because its old keys expire.
     fn with_current_credentials(&self, place: &BackupPlace) -> BackupPlace {
         let mut place = place.clone();
@@ -255,9 +250,4 @@ impl SnapshotService {
             JobFailure::retryable("Interrupted", error.to_string()).into_answer()
         })
     }
-}
-
-/// Whether this node's data may be copied now.
-fn is_proven(view: &SidecarView) -> bool {
-    view.donates
 }

@@ -138,10 +138,8 @@ async fn connect(sockets: &[&Path]) -> Result<UnixStream, JobFailure> {
             Err(error) => last = error,
         }
     }
-    Err(JobFailure::retryable(
-        "StoreAway",
-        format!("the store cannot be reached: {last}"),
-    ))
+    let message = format!("the store cannot be reached: {last}");
+    Err(JobFailure::retryable("StoreAway", message))
 }
 
 fn lost(error: &io::Error) -> JobFailure {

@@ -12,20 +12,17 @@ use tokio::io::AsyncWriteExt as _;
 
 use super::SnapshotService;
 use super::bgsave::ask;
-use super::failure::JobFailure;
+use super::failure::{JobFailure, unwritable};
 use super::psync::Snapshot;
-use super::staging::unwritable;
+
 use crate::store::info_reply::Info;
 
-/// Starts to save. [`SnapshotService::previous`] reports the progress.
-pub(super) fn begin(snapshots: &Arc<SnapshotService>, restore: String) {
-    let work = Arc::clone(snapshots);
-    {
-        let mut results = snapshots.results();
-        let coming = results.previous.as_ref();
-        if coming.is_some_and(
-            |sight| matches!(sight, DataSight::Coming { restore: of, .. } if *of == restore),
-        ) {
+impl SnapshotService {
+    /// Starts to save the rollback file. [`Self::previous`] reports the progress.
+    pub(crate) fn save_previous(self: &Arc<Self>, restore: String) {
+        let mut results = self.results();
+        if matches!(&results.previous, Some(DataSight::Coming { restore: of, .. }) if *of == restore)
+        {
             // A save is running already. A second save would write the same file.
             return;
         }
@@ -33,39 +30,36 @@ pub(super) fn begin(snapshots: &Arc<SnapshotService>, restore: String) {
             restore: restore.clone(),
             bytes: 0,
         });
+        drop(results);
+        let work = Arc::clone(self);
+        self.worker.spawn(async move {
+            let sight = match save(&work, &restore).await {
+                Ok((keys, expiring)) => DataSight::Ready {
+                    restore,
+                    keys,
+                    expiring,
+                },
+                Err(broken) => DataSight::Failed {
+                    restore,
+                    why: broken.message,
+                },
+            };
+            tracing::info!(?sight, "saving the rollback file ended");
+            work.results().previous = Some(sight);
+        });
     }
-    snapshots.worker.spawn(async move {
-        let sight = match save(&work, &restore).await {
-            Ok((keys, expiring)) => DataSight::Ready {
-                restore,
-                keys,
-                expiring,
-            },
-            Err(broken) => DataSight::Failed {
-                restore,
-                why: broken.message,
-            },
-        };
-        tracing::info!(?sight, "saving the rollback file ended");
-        work.results().previous = Some(sight);
-    });
 }
 
 /// Returns the number of keys and of expiring keys. The file gets its final name only when it is
 /// complete, verified and synced.
 async fn save(snapshots: &SnapshotService, restore: &str) -> Result<(u64, u64), JobFailure> {
-    let path = snapshots.site.previous(restore);
+    let site = &snapshots.site;
+    let (path, directory) = (site.previous(restore), site.restore_dir());
     let part = path.with_extension("part");
-    if let Some(directory) = path.parent() {
-        fs::create_dir_all(directory).await.map_err(unwritable)?;
-    }
-    let (private, public) = (
-        snapshots.site.store_private_socket(),
-        snapshots.site.store_socket(),
-    );
-    let sockets: [&Path; 2] = [&private, &public];
-    leave_dead_feed(&crate::store::sockets::current(&snapshots.site)).await?;
-    let mut snapshot = Snapshot::ask(&sockets).await?;
+    fs::create_dir_all(&directory).await.map_err(unwritable)?;
+    leave_dead_feed(&crate::store::sockets::current(site)).await?;
+    let (private, public) = (site.store_private_socket(), site.store_socket());
+    let mut snapshot = Snapshot::ask(&[&private, &public]).await?;
     let mut file = fs::File::create(&part).await.map_err(unwritable)?;
     let mut verifier = Verifier::new(Timestamp::now());
     let mut bytes = 0;
@@ -82,10 +76,8 @@ async fn save(snapshots: &SnapshotService, restore: &str) -> Result<(u64, u64), 
     file.sync_all().await.map_err(unwritable)?;
     fs::rename(&part, &path).await.map_err(unwritable)?;
     // The lifecycle next records the save durably, so the file name must be durable too.
-    if let Some(directory) = path.parent() {
-        let directory = fs::File::open(directory).await.map_err(unwritable)?;
-        directory.sync_all().await.map_err(unwritable)?;
-    }
+    let directory = fs::File::open(directory).await.map_err(unwritable)?;
+    directory.sync_all().await.map_err(unwritable)?;
     Ok((counts.total(), counts.expiring))
 }
 
@@ -103,6 +95,6 @@ async fn leave_dead_feed(socket: &Path) -> Result<(), JobFailure> {
 fn damaged(error: dynomite_snapshot::rdb::RdbError) -> JobFailure {
     JobFailure::retryable(
         "StreamBroke",
-        format!("what the store sent is damaged: {error}"),
+        format!("the store's snapshot is damaged: {error}"),
     )
 }

@@ -10,7 +10,7 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -67,19 +67,13 @@ pub(crate) struct Process {
 /// A store that only loads backups to verify them.
 #[derive(Debug)]
 pub(crate) struct Scratch {
-    site: Arc<Site>,
-    gate: Arc<Gate>,
-    launcher: launch::LauncherClient,
-    process: watch::Receiver<Process>,
+    pub(crate) site: Arc<Site>,
+    /// The store finds its copy at the tunnel of this gate.
+    pub(crate) gate: Arc<Gate>,
+    pub(crate) launcher: launch::LauncherClient,
+    pub(crate) process: watch::Receiver<Process>,
     /// Cached answers, for a caller that lost its answer and asks again. Locked during a load.
-    done: Mutex<BTreeMap<String, BucketAnswer>>,
-}
-
-/// A request to load one object.
-pub(super) struct Load {
-    pub(super) place: BackupPlace,
-    pub(super) part: RestorePart,
-    pub(super) bytes_per_second: Option<u64>,
+    pub(crate) done: Mutex<BTreeMap<String, BucketAnswer>>,
 }
 
 /// The staged file, and how often it was asked for.
@@ -97,33 +91,23 @@ impl Source for Counted {
 }
 
 impl Scratch {
-    /// The store behind `launcher`, which finds its copy at the tunnel of `gate`.
-    pub(crate) fn new(
-        site: Arc<Site>,
-        gate: Arc<Gate>,
-        launcher: launch::LauncherClient,
-        process: watch::Receiver<Process>,
-    ) -> Self {
-        Self {
-            site,
-            gate,
-            launcher,
-            process,
-            done: Mutex::default(),
-        }
-    }
-
     /// Loads an object and compares, unless that was done before.
-    pub(super) async fn load(&self, snapshots: &Arc<SnapshotService>, load: Load) -> BucketAnswer {
+    pub(super) async fn load(
+        &self,
+        snapshots: &Arc<SnapshotService>,
+        place: BackupPlace,
+        part: RestorePart,
+        bytes_per_second: Option<u64>,
+    ) -> BucketAnswer {
         let order = RestoreOrder {
             pod_uid: self.site.pod_uid.clone(),
             restore: NAME.to_owned(),
             attempt: 0,
             goal: RestoreGoal::Stage,
-            place: load.place,
-            parts: vec![load.part],
+            place,
+            parts: vec![part],
             keep: None,
-            bytes_per_second: load.bytes_per_second,
+            bytes_per_second,
             save_previous: false,
             direct: false,
             remove_expiry: false,
@@ -177,12 +161,7 @@ impl Scratch {
     /// A backup that this store is too old for is not damaged.
     async fn check_format(&self, expected: &Entry) -> Result<(), JobFailure> {
         let info = self.ask(&redis::cmd("INFO")).await;
-        let info = info.map_err(|why| {
-            JobFailure::retryable(
-                "StoreAway",
-                format!("the scratch store does not answer: {why}"),
-            )
-        })?;
+        let info = info.map_err(|why| away(format!("the scratch store does not answer: {why}")))?;
         match Info::parse(&info).release() {
             Some(store) if !store.format().covers(expected.rdb) => {
                 let (writer, readers) = (&expected.source.store_version, expected.rdb.readers());
@@ -208,7 +187,7 @@ impl Scratch {
             } else {
                 "the scratch store's container does not run"
             };
-            return Err(JobFailure::retryable("StoreAway", message));
+            return Err(away(message));
         }
         let write = || -> io::Result<()> {
             let directory = self.site.store_dir();
@@ -237,7 +216,7 @@ impl Scratch {
         began.map_err(|_| {
             let exit = process.borrow().last_exit.clone();
             let message = format!("the scratch store does not answer; it ended last: {exit:?}");
-            JobFailure::retryable("StoreAway", message)
+            away(message)
         })
     }
 
@@ -257,10 +236,8 @@ impl Scratch {
         let tunnel = self.site.replication();
         let mut command = redis::cmd("REPLICAOF");
         command.arg(tunnel.ip().to_string()).arg(tunnel.port());
-        self.ask(&command).await.map_err(|why| {
-            let message = format!("the scratch store does not copy: {why}");
-            JobFailure::retryable("StoreAway", message)
-        })?;
+        let copies = self.ask(&command).await;
+        copies.map_err(|why| away(format!("the scratch store does not copy: {why}")))?;
         loop {
             if !self.process.borrow().running {
                 let exit = self.process.borrow().last_exit.clone();
@@ -298,11 +275,11 @@ impl Scratch {
     /// Summarises the store's data, read back through replication.
     async fn read_back(&self) -> Result<Summary, JobFailure> {
         let socket = self.site.store_private_socket();
-        let sockets: [&Path; 1] = [&socket];
-        let mut snapshot = psync::Snapshot::ask(&sockets).await?;
+
+        let mut snapshot = psync::Snapshot::ask(&[&socket]).await?;
         let mut verifier = Verifier::new(Timestamp::now());
         let unreadable = |error: dynomite_snapshot::rdb::RdbError| {
-            let message = format!("what the store gives out cannot be read: {error}");
+            let message = format!("the scratch store's snapshot cannot be read: {error}");
             JobFailure::retryable("StreamBroke", message)
         };
         while let Some(piece) = snapshot.next().await? {
@@ -338,4 +315,8 @@ fn compare(expected: &Entry, found: &Summary) -> Result<u64, JobFailure> {
         return Err(JobFailure::permanent("FunctionsDiffer", message));
     }
     Ok(found.counts().total())
+}
+
+fn away(message: impl Into<String>) -> JobFailure {
+    JobFailure::retryable("StoreAway", message)
 }

@@ -9,7 +9,6 @@
 //! stage it again. If the store is empty and the manifest gives the size, the data stays in the
 //! bucket until it is loaded ([`direct`](super::direct)).
 
-use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -206,7 +205,7 @@ impl Staging {
             return Ok(note);
         }
         let ready = self.ready().await?;
-        let directory = self.file().parent().map(Path::to_owned).unwrap_or_default();
+        let directory = self.snapshots.site.restore_dir();
         fs::create_dir_all(&directory).await.map_err(unwritable)?;
         let needed = self.total(&ready).await?;
         if let Some(entry) = self.direct(&ready) {
@@ -261,7 +260,7 @@ impl Staging {
             bytes: entry.raw.bytes,
             keys: counts.total(),
             expiring: counts.expiring,
-            elsewhere: elsewhere(&entry.keys),
+            elsewhere: Counts::outside_default(&entry.keys),
             expired: None,
         }
     }
@@ -299,10 +298,7 @@ impl Staging {
         }
         let mut parts = Vec::new();
         for ordered in &order.parts {
-            let entry = match &ordered.entry {
-                None => None,
-                Some(entry) => Some(read_entry(entry)?),
-            };
+            let entry = ordered.entry.as_ref().map(read_entry).transpose()?;
             let encryption = entry.as_ref().and_then(|entry| entry.encryption.as_ref());
             let key = encryption
                 .map(|encryption| self.snapshots.key(&encryption.key_id))
@@ -362,8 +358,11 @@ impl Staging {
         let Some(keep) = &self.order.keep else {
             return bytes;
         };
-        let everything = || Ownership::new(&[], Token(0));
-        let owned = part.owned.as_ref().map_or_else(everything, ownership);
+
+        let owned = part
+            .owned
+            .as_ref()
+            .map_or_else(Ownership::everything, ownership);
         let (shared, all) = (owned.shared(&ownership(keep)), owned.shared(&owned).max(1));
         let kept = u128::from(bytes) * u128::from(shared) / u128::from(all) * 5 / 4;
         u64::try_from(kept).unwrap_or(bytes).min(bytes)
@@ -436,7 +435,7 @@ impl Staging {
                 }
             };
             counts.extend(&summary.counts());
-            outside += elsewhere(&summary.databases);
+            outside += Counts::outside_default(&summary.databases);
             if !part.ordered.untagged {
                 check_placement(part, before, keep.as_ref().and_then(Keep::so_far))?;
             }
@@ -460,12 +459,6 @@ impl Staging {
         self.tell(|report| report.expired = Some(counts.expired));
         Ok((counts, outside))
     }
-}
-
-/// Counts the keys outside database 0, which clients cannot reach.
-fn elsewhere(databases: &BTreeMap<u32, Counts>) -> u64 {
-    let outside = databases.iter().filter(|(number, _)| **number != 0);
-    outside.map(|(_, counts)| counts.total()).sum()
 }
 
 /// Slices a large piece, so that each step of work is short.
@@ -564,10 +557,7 @@ impl Keep {
         if let Some(filter) = &mut self.filter {
             return filter.next(source, out).map_err(unfiltered);
         }
-        let target = self
-            .target
-            .clone()
-            .unwrap_or_else(|| Ownership::new(&[], Token(0)));
+        let target = self.target.clone().unwrap_or_else(Ownership::everything);
         let mut filter = Filter::new(self.placement, target, source, now);
         if part.ordered.untagged {
             filter.sources_are_untagged();
@@ -636,10 +626,8 @@ impl Unpacker {
 
 pub(super) fn read_entry(entry: &serde_json::Value) -> Result<Snapshot, JobFailure> {
     serde_json::from_value(entry.clone()).map_err(|error| {
-        JobFailure::permanent(
-            "Invalid",
-            format!("the manifest's entry cannot be read: {error}"),
-        )
+        let message = format!("the manifest's entry cannot be read: {error}");
+        JobFailure::permanent("Invalid", message)
     })
 }
 

@@ -6,11 +6,12 @@
 //! ```
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use dynomite_api::contract::{
     BackupPlace, NodeDesired, SnapshotOrder, SnapshotReport, SnapshotSource, SnapshotState,
 };
-use dynomite_bucket::{Bucket, Throttle};
+use dynomite_bucket::{Bucket, Throttle, Upload};
 use dynomite_lifecycle::room_for_copy;
 use dynomite_protocol::token::Token;
 use dynomite_snapshot::envelope::{EncryptionKey, SALT, Secret};
@@ -25,16 +26,16 @@ use tokio::sync::{oneshot, watch};
 use super::catch_up::{self, CatchUp, Moment};
 use super::failure::JobFailure;
 use super::orphaned_uploads::is_orphaned;
-use super::{SnapshotService, bgsave, is_proven, psync};
+use super::{SnapshotService, bgsave, psync};
 use crate::launch;
 use crate::shared::SidecarView;
 use crate::store::info_reply::Info;
 
 /// Pause between two checks whether the snapshot can start.
-const LOOK: std::time::Duration = std::time::Duration::from_millis(500);
+const LOOK: Duration = Duration::from_millis(500);
 
 /// How long the cleanup of orphaned uploads may delay a snapshot.
-const SWEEP: std::time::Duration = std::time::Duration::from_secs(10);
+const SWEEP: Duration = Duration::from_secs(10);
 
 /// The job for one snapshot order.
 pub(super) struct SnapshotJob {
@@ -106,30 +107,20 @@ impl SnapshotJob {
     }
 
     fn say(&self, state: SnapshotState) {
-        let mut results = self.snapshots.results();
-        // The order may have changed meanwhile.
-        if let Some(report) = results
-            .snapshot
-            .as_mut()
-            .filter(|report| self.is_of(report))
-        {
-            report.state = state;
-        }
+        self.update(|report| report.state = state);
     }
 
     fn progress(&self, bytes: u64, stored_bytes: u64) {
-        let mut results = self.snapshots.results();
-        if let Some(report) = results
-            .snapshot
-            .as_mut()
-            .filter(|report| self.is_of(report))
-        {
-            (report.bytes, report.stored_bytes) = (bytes, stored_bytes);
-        }
+        self.update(|report| (report.bytes, report.stored_bytes) = (bytes, stored_bytes));
     }
 
-    fn is_of(&self, report: &SnapshotReport) -> bool {
-        (&report.backup, report.attempt) == (&self.order.backup, self.order.attempt)
+    fn update(&self, change: impl FnOnce(&mut SnapshotReport)) {
+        // The order may have changed meanwhile.
+        if let Some(report) = &mut self.snapshots.results().snapshot
+            && (&report.backup, report.attempt) == (&self.order.backup, self.order.attempt)
+        {
+            change(report);
+        }
     }
 
     fn target(&self) -> Result<Target, JobFailure> {
@@ -138,12 +129,9 @@ impl SnapshotJob {
         let prefix = &self.order.place.prefix;
         let place = Place::new(prefix, &cluster.namespace, &cluster.name, &cluster.uid);
         let place = place.map_err(|error| invalid(error.to_string()))?;
-        let id = BackupId::parse(&self.order.backup).ok_or_else(|| {
-            invalid(format!(
-                "`{}` is no name of a backup's directory",
-                self.order.backup
-            ))
-        })?;
+        let backup = &self.order.backup;
+        let id = BackupId::parse(backup)
+            .ok_or_else(|| invalid(format!("`{backup}` is no name of a backup's directory")))?;
         let token = token_of(&self.desired);
         let object = BackupObject::Snapshot {
             token,
@@ -189,7 +177,7 @@ impl SnapshotJob {
     }
 
     async fn look(&self) -> Result<(Bucket, Option<EncryptionKey>, StoreBefore), JobFailure> {
-        if !is_proven(&self.view.borrow()) {
+        if !self.view.borrow().donates {
             let message = "the node's data is not proven now";
             return Err(JobFailure::retryable("Unproven", message));
         }
@@ -203,10 +191,7 @@ impl SnapshotJob {
     /// The place as the order names it now. When a Secret changes, its old id never comes back.
     fn current_place(&self) -> BackupPlace {
         let view = self.view.borrow();
-        let order = view
-            .desired
-            .as_ref()
-            .and_then(|desired| desired.snapshot.as_ref());
+        let order = view.desired.as_ref().and_then(|it| it.snapshot.as_ref());
         let order = order.filter(|order| order.backup == self.order.backup);
         order.unwrap_or(&self.order).place.clone()
     }
@@ -241,7 +226,7 @@ impl SnapshotJob {
     async fn proof_lost(&self) -> JobFailure {
         let mut view = self.view.clone();
         // An error means that the sidecar is shutting down.
-        let _ = view.wait_for(|view| !is_proven(view)).await;
+        let _ = view.wait_for(|view| !view.donates).await;
         JobFailure::retryable("ProofLost", "the node's data was no longer proven")
     }
 
@@ -257,7 +242,11 @@ impl SnapshotJob {
             salt,
             context: &target.context,
         });
-        let compression = compression(&self.order);
+        let compression = if self.order.compress {
+            Compression::Zstd
+        } else {
+            Compression::None
+        };
         let pack = SnapshotEncoder::new(compression, secret.as_ref(), started)?;
         self.sweep(ready, target).await;
         // Start the upload first, so that a failure there costs the store no fork.
@@ -266,22 +255,27 @@ impl SnapshotJob {
             SnapshotSource::Replication => self.send_stream(pack, object).await?,
             SnapshotSource::File => self.send_file(ready, pack, object).await?,
         };
-        let Sent {
-            history,
-            summary,
-            stored,
-        } = sent;
-        self.check(ready, target, stored).await?;
-        let source = self.source(ready, &summary, history);
-        Ok(entry(EntryParts {
-            work: self,
-            target,
-            summary,
-            stored,
-            source,
-            memory: ready.store.memory,
-            started,
-        }))
+        self.check(ready, target, sent.stored).await?;
+        let encryption = self.order.encryption_key.clone().map(|key_id| Encryption {
+            cipher: Cipher::Aes256GcmStream,
+            key_id,
+        });
+        Ok(Snapshot {
+            token: token_of(&self.desired),
+            object: target.name.clone(),
+            stored: sent.stored,
+            raw: Extent::from(&sent.summary),
+            source: self.source(ready, &sent.summary, sent.history),
+            checksum: sent.summary.checksum,
+            rdb: sent.summary.version,
+            functions: sent.summary.functions,
+            keys: sent.summary.databases,
+            memory_bytes: Some(ready.store.memory),
+            compression,
+            encryption,
+            started_at: started,
+            finished_at: Timestamp::now(),
+        })
     }
 
     /// Aborts the orphaned uploads of killed sidecars. They use space, but no listing shows them. A
@@ -300,11 +294,7 @@ impl SnapshotJob {
         }
     }
 
-    async fn send_stream(
-        &self,
-        pack: SnapshotEncoder,
-        object: dynomite_bucket::Upload,
-    ) -> Result<Sent, JobFailure> {
+    async fn send_stream(&self, pack: SnapshotEncoder, object: Upload) -> Result<Sent, JobFailure> {
         let site = &self.snapshots.site;
         let (private, open) = (site.store_private_socket(), site.store_socket());
         let mut stream = psync::Snapshot::ask(&[&private, &open]).await?;
@@ -322,7 +312,7 @@ impl SnapshotJob {
         &self,
         ready: &SnapshotInputs,
         pack: SnapshotEncoder,
-        object: dynomite_bucket::Upload,
+        object: Upload,
     ) -> Result<Sent, JobFailure> {
         let socket = self.view.borrow().store_socket.clone();
         let persistence = self.desired.store.persistence;
@@ -334,7 +324,7 @@ impl SnapshotJob {
         pipeline.finish(ready.store.history.clone()).await
     }
 
-    fn pipeline(&self, pack: SnapshotEncoder, object: dynomite_bucket::Upload) -> Pipeline<'_> {
+    fn pipeline(&self, pack: SnapshotEncoder, object: Upload) -> Pipeline<'_> {
         Pipeline {
             work: self,
             throttle: Throttle::new(self.order.bytes_per_second),
@@ -403,7 +393,7 @@ struct Pipeline<'a> {
     work: &'a SnapshotJob,
     throttle: Throttle,
     pack: SnapshotEncoder,
-    object: dynomite_bucket::Upload,
+    object: Upload,
     packed: Vec<u8>,
 }
 
@@ -430,52 +420,9 @@ impl Pipeline<'_> {
     }
 }
 
-/// The inputs of a manifest entry.
-struct EntryParts<'a> {
-    work: &'a SnapshotJob,
-    target: &'a Target,
-    summary: Summary,
-    stored: Extent,
-    source: SourceNode,
-    memory: u64,
-    started: Timestamp,
-}
-
-fn entry(parts: EntryParts<'_>) -> Snapshot {
-    let order = &parts.work.order;
-    let encryption = order.encryption_key.clone().map(|key_id| Encryption {
-        cipher: Cipher::Aes256GcmStream,
-        key_id,
-    });
-    Snapshot {
-        token: token_of(&parts.work.desired),
-        object: parts.target.name.clone(),
-        stored: parts.stored,
-        raw: Extent::from(&parts.summary),
-        checksum: parts.summary.checksum,
-        rdb: parts.summary.version,
-        functions: parts.summary.functions,
-        keys: parts.summary.databases,
-        memory_bytes: Some(parts.memory),
-        source: parts.source,
-        compression: compression(order),
-        encryption,
-        started_at: parts.started,
-        finished_at: Timestamp::now(),
-    }
-}
-
 /// Converts the API's token type to the protocol's.
 fn token_of(desired: &NodeDesired) -> Token {
     Token(desired.node.token.0)
-}
-
-fn compression(order: &SnapshotOrder) -> Compression {
-    if order.compress {
-        Compression::Zstd
-    } else {
-        Compression::None
-    }
 }
 
 fn salt() -> Result<[u8; SALT], JobFailure> {
