@@ -11,7 +11,7 @@ use tokio::fs::File;
 use tokio::io::AsyncReadExt as _;
 
 use super::failure::JobFailure;
-use super::staging::{SPARE, free};
+
 use crate::shared::Site;
 use crate::store::info_reply::Info;
 
@@ -36,20 +36,6 @@ impl SavedFile {
         })?;
         Ok((length > 0).then(|| piece.freeze()))
     }
-}
-
-/// Checks that the volume has room for a file of `memory` bytes. With a full volume the node
-/// accepts no writes.
-pub(super) fn room(site: &Site, memory: u64) -> Result<(), JobFailure> {
-    let free = free(&site.store_dir())?;
-    if memory.saturating_add(SPARE) <= free {
-        return Ok(());
-    }
-    let message = format!(
-        "the store is to save up to {memory} bytes beside its data, and the volume has {free} free: \
-         make it larger, or take backups with source: Replication, which need no room"
-    );
-    Err(JobFailure::retryable("NoRoom", message))
 }
 
 /// Runs `BGSAVE` and opens the finished file. A file that the store does not need is unlinked, so

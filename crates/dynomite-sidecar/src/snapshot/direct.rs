@@ -20,7 +20,8 @@ use tokio::sync::mpsc;
 
 use super::SnapshotService;
 use super::failure::JobFailure;
-use super::staging::{Out, Staging};
+use super::file_writer::Out;
+use super::staging::Staging;
 use crate::tunnel::{Opened, Source};
 
 /// The most pieces that may queue for the store.
@@ -180,7 +181,7 @@ impl AsyncRead for Pieces {
 
 #[cfg(test)]
 mod tests {
-    use super::super::staging::BUFFER;
+    use super::super::file_writer::BUFFER;
     use super::*;
 
     #[tokio::test]

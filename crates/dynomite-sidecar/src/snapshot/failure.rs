@@ -86,3 +86,12 @@ impl From<dynomite_snapshot::verified_transfer::TransferError> for JobFailure {
         Self::retryable(reason, error.to_string())
     }
 }
+
+#[expect(
+    clippy::needless_pass_by_value,
+    reason = "map_err passes the error by value"
+)]
+pub(super) fn unwritable(error: std::io::Error) -> JobFailure {
+    let message = format!("it cannot be written to the data volume: {error}; give it more room");
+    JobFailure::retryable("DiskFull", message)
+}

@@ -17,14 +17,35 @@ use std::thread;
 use tokio::sync::mpsc;
 use tokio::task::{JoinHandle, spawn_blocking};
 
-use super::failure::JobFailure;
-use super::staging::{Out, unwritable};
+use super::failure::{JobFailure, unwritable};
 
 /// The most full buffers that may queue for the disk.
 const WAITING: usize = 8;
 /// Bytes between two syncs. Writing continues during a sync, but at most three times this amount is
 /// unsynced.
 const SYNC: usize = 32 << 20;
+
+/// A buffer is handed over when it has at least this many bytes.
+pub(super) const BUFFER: usize = 256 << 10;
+
+/// Where the data goes.
+pub(super) trait Out: Send {
+    /// Append data to this buffer, then call [`pass`](Self::pass).
+    fn buffer(&mut self) -> &mut Vec<u8>;
+
+    /// Hands the buffer over, and begins another one.
+    fn hand_over(&mut self) -> impl Future<Output = Result<(), JobFailure>> + Send;
+
+    /// Hands the buffer over once it is full.
+    fn pass(&mut self) -> impl Future<Output = Result<(), JobFailure>> + Send {
+        async {
+            if self.buffer().len() < BUFFER {
+                return Ok(());
+            }
+            self.hand_over().await
+        }
+    }
+}
 
 /// The file being written. Dropping it before `close` leaves a partial file.
 pub(super) struct FileWriter {

@@ -4,6 +4,8 @@
 //! - [`follow_orders`] follows the orders in the desired document.
 //! - [`take`] uploads a snapshot: store, verify, compress, encrypt, bucket.
 //! - [`staging`] downloads a backup: bucket, decrypt, verify, filter, file or store.
+//! - [`rollback_file`] saves the data that a restore replaces.
+//! - [`volume_room`] decides whether the volume has room for these files.
 //! - [`bucket_requests`] answers `POST /v1/bucket`: list, get, put, delete, inspect.
 //! - [`scratch`] verifies a backup: stage, load, compare.
 //!
@@ -29,6 +31,7 @@ mod staging;
 mod take;
 #[cfg(test)]
 mod tests;
+mod volume_room;
 
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
@@ -53,7 +56,7 @@ pub(crate) use inspect::APPEND_ONLY_ADVICE;
 
 pub(crate) use follow_orders::attend;
 pub(crate) use scratch::{Process, Scratch};
-pub(crate) use staging::bytes_below;
+pub(crate) use volume_room::bytes_below;
 
 /// One thread for verification and one for object storage.
 const WORKERS: usize = 2;

@@ -26,7 +26,7 @@ use tokio::sync::{oneshot, watch};
 use super::catch_up::{self, CatchUp, Moment};
 use super::failure::JobFailure;
 use super::orphaned_uploads::is_orphaned;
-use super::{SnapshotService, bgsave, psync};
+use super::{SnapshotService, bgsave, psync, volume_room};
 use crate::launch;
 use crate::shared::SidecarView;
 use crate::store::info_reply::Info;
@@ -211,7 +211,7 @@ impl SnapshotJob {
                 .map_err(|why| JobFailure::retryable("NoMemory", why.to_string()))?;
         }
         if self.order.source == SnapshotSource::File {
-            bgsave::room(&self.snapshots.site, memory)?;
+            volume_room::for_bgsave(&self.snapshots.site, memory)?;
         }
         Ok(StoreBefore {
             version: info.version().to_owned(),

@@ -9,48 +9,37 @@
 //! stage it again. If the store is empty and the manifest gives the size, the data stays in the
 //! bucket until it is loaded ([`direct`](super::direct)).
 
-use std::io;
+mod keep_keys;
+mod unpack;
+
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
 use dynomite_api::contract::{
     BUCKET_REFUSALS, RestoreOrder, RestorePart, RestoreReport, RestoreState, SettingsByName,
-    TokenRange,
 };
 use dynomite_bucket::{Bucket, Throttle};
 use dynomite_protocol::hash::{HashTag, Placement};
-use dynomite_protocol::token::Token;
 use dynomite_snapshot::digest::Sha256;
 use dynomite_snapshot::envelope::EncryptionKey;
-use dynomite_snapshot::filter::Filter;
 use dynomite_snapshot::manifest::Snapshot;
-use dynomite_snapshot::rdb::{Counts, Summary, Verifier};
+use dynomite_snapshot::rdb::Counts;
 use dynomite_snapshot::token_ranges::Ownership;
-use dynomite_snapshot::verified_transfer::{self, SnapshotDecoder};
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use tokio::fs::{self, File};
 use tokio::sync::oneshot;
 
-use super::SnapshotService;
+use self::keep_keys::{Keep, check_placement, ownership, unfiltered};
+use self::unpack::Unpacker;
 use super::duplicate_keys::KeyMarks;
-use super::failure::JobFailure;
-use super::file_writer::FileWriter;
-use crate::shared::Site;
+use super::failure::{JobFailure, unwritable};
+use super::file_writer::{FileWriter, Out};
+use super::{SnapshotService, volume_room};
 
 /// Pause between two checks for missing credentials or keys.
 const LOOK: std::time::Duration = std::time::Duration::from_millis(500);
-
-/// Bytes of the volume that the store may need meanwhile.
-pub(super) const SPARE: u64 = 64 << 20;
-
-/// The largest size of an empty store's files, bytes.
-const EMPTY: u64 = 64 << 10;
-
-/// If more than one key in this many lies outside its file's token range, those keys are not just
-/// leftovers of earlier tokens.
-const STRAYS_PART: u64 = 4;
 
 /// Bytes of an object that are unpacked at once.
 const PIECE: usize = 256 << 10;
@@ -63,31 +52,9 @@ pub(super) struct Staging {
     pub(super) placement: Placement,
 }
 
-/// A buffer is handed over when it has at least this many bytes.
-pub(super) const BUFFER: usize = 256 << 10;
-
-/// Where the data goes.
-pub(super) trait Out: Send {
-    /// Append data to this buffer, then call [`pass`](Self::pass).
-    fn buffer(&mut self) -> &mut Vec<u8>;
-
-    /// Hands the buffer over, and begins another one.
-    fn hand_over(&mut self) -> impl Future<Output = Result<(), JobFailure>> + Send;
-
-    /// Hands the buffer over once it is full.
-    fn pass(&mut self) -> impl Future<Output = Result<(), JobFailure>> + Send {
-        async {
-            if self.buffer().len() < BUFFER {
-                return Ok(());
-            }
-            self.hand_over().await
-        }
-    }
-}
-
 /// The content of `ID.json`.
 #[derive(Serialize, Deserialize)]
-pub(super) struct Note {
+pub(super) struct StagedFile {
     /// The digest of the order.
     digest: String,
     /// The size of the staged file.
@@ -199,7 +166,7 @@ impl Staging {
     }
 
     /// Stages the data. Waits for missing credentials and keys.
-    pub(super) async fn stage(&self) -> Result<Note, JobFailure> {
+    pub(super) async fn stage(&self) -> Result<StagedFile, JobFailure> {
         if let Some(note) = self.staged_before().await {
             self.tell(|report| report.expired = note.expired);
             return Ok(note);
@@ -209,16 +176,16 @@ impl Staging {
         fs::create_dir_all(&directory).await.map_err(unwritable)?;
         let needed = self.total(&ready).await?;
         if let Some(entry) = self.direct(&ready) {
-            room(&self.snapshots.site, &self.order, needed, 0)?;
+            volume_room::for_restore(&self.snapshots.site, &self.order, needed, 0)?;
             return Ok(self.leave(entry));
         }
-        room(&self.snapshots.site, &self.order, needed, needed)?;
+        volume_room::for_restore(&self.snapshots.site, &self.order, needed, needed)?;
         self.say(RestoreState::Downloading);
         let part = self.part_file();
         let mut out = FileWriter::create(&part).await.map_err(unwritable)?;
         let (counts, elsewhere) = self.write(&ready, &mut out).await?;
         let bytes = out.close().await.map_err(unwritable)?;
-        let note = Note {
+        let note = StagedFile {
             digest: digest(&self.order),
             bytes,
             keys: counts.total(),
@@ -248,14 +215,14 @@ impl Staging {
     }
 
     /// Leaves the data in the bucket until it is loaded.
-    fn leave(&self, entry: &Snapshot) -> Note {
+    fn leave(&self, entry: &Snapshot) -> StagedFile {
         let counts = entry.counts();
         let mut results = self.snapshots.results();
         let current = results.restore.as_ref();
         if current.is_some_and(|report| report.restore == self.order.restore) {
             results.direct = Some((self.order.clone(), entry.raw.bytes));
         }
-        Note {
+        StagedFile {
             digest: digest(&self.order),
             bytes: entry.raw.bytes,
             keys: counts.total(),
@@ -265,9 +232,9 @@ impl Staging {
         }
     }
 
-    async fn staged_before(&self) -> Option<Note> {
+    async fn staged_before(&self) -> Option<StagedFile> {
         let note = fs::read(self.note_file()).await.ok()?;
-        let note: Note = serde_json::from_slice(&note).ok()?;
+        let note: StagedFile = serde_json::from_slice(&note).ok()?;
         let facts = fs::metadata(self.file()).await.ok()?;
         (note.digest == digest(&self.order) && facts.len() == note.bytes).then_some(note)
     }
@@ -501,126 +468,10 @@ async fn note(keep: &mut Option<Keep>, marks: &mut Option<KeyMarks>) -> Result<(
     }
 }
 
-/// Checks that the keys of a file without a manifest belong to its token. Otherwise the old ring
-/// placed keys differently from this ring. A few strays may be left from earlier tokens of the old
-/// ring.
-fn check_placement(
-    part: &Part<'_>,
-    before: Option<(u64, u64)>,
-    after: Option<(u64, u64)>,
-) -> Result<(), JobFailure> {
-    let (Some((kept, strays)), Some((kept_now, strays_now))) = (before, after) else {
-        return Ok(());
-    };
-    let (kept, strays) = (kept_now - kept, strays_now - strays);
-    if part.entry.is_some() || strays <= (kept + strays) / STRAYS_PART {
-        return Ok(());
-    }
-    let message = format!(
-        "{strays} keys of {}, against {kept}, belong to another token: the old ring had another \
-         hash or hash_tag (set them in spec.dynomite.settings of a new ring), or other tokens \
-         (name them in from.manager.tokens)",
-        if part.ordered.untagged {
-            "the files"
-        } else {
-            &part.ordered.key
-        }
-    );
-    Err(JobFailure::permanent("PlacedOtherwise", message))
-}
-
-/// Selects the keys to keep.
-struct Keep {
-    placement: Placement,
-    /// `None` keeps every key.
-    target: Option<Ownership>,
-    remove_expiry: bool,
-    filter: Option<Filter>,
-}
-
-impl Keep {
-    /// Keys that were kept so far, and keys that their source did not own.
-    fn so_far(&self) -> Option<(u64, u64)> {
-        let filtered = self.filter.as_ref()?.so_far();
-        Some((filtered.kept.total(), filtered.strays))
-    }
-
-    fn begin(
-        &mut self,
-        part: &Part<'_>,
-        now: Timestamp,
-        marked: bool,
-        out: &mut Vec<u8>,
-    ) -> Result<(), JobFailure> {
-        let source = part.ordered.owned.as_ref().map(ownership);
-        let source = source.filter(|_| self.target.is_some());
-        if let Some(filter) = &mut self.filter {
-            return filter.next(source, out).map_err(unfiltered);
-        }
-        let target = self.target.clone().unwrap_or_else(Ownership::everything);
-        let mut filter = Filter::new(self.placement, target, source, now);
-        if part.ordered.untagged {
-            filter.sources_are_untagged();
-        }
-        if self.remove_expiry {
-            filter.remove_expiry();
-        }
-        if marked {
-            filter.mark_keys();
-        }
-        self.filter = Some(filter);
-        Ok(())
-    }
-}
-
 impl Part<'_> {
     /// Whether the part comes from a store outside any ring.
     fn is_foreign(&self) -> bool {
         self.entry.is_none() && self.ordered.owned.is_none()
-    }
-}
-
-/// Unpacks and verifies one object.
-enum Unpacker {
-    Ours(Box<SnapshotDecoder>),
-    /// A file without a manifest, verified only by its own structure and checksum.
-    Foreign(Option<Box<Verifier>>),
-}
-
-impl Unpacker {
-    fn new(part: &Part<'_>, now: Timestamp) -> Result<Self, JobFailure> {
-        let Some(entry) = &part.entry else {
-            return Ok(Self::Foreign(Some(Box::new(Verifier::new(now)))));
-        };
-        let context = format!("{}/{}", part.ordered.context, entry.token).into_bytes();
-        let download = SnapshotDecoder::of(entry, &context, part.key.as_ref(), now);
-        Ok(Self::Ours(Box::new(download.map_err(damaged)?)))
-    }
-
-    fn push(&mut self, object: &mut &[u8], raw: &mut Vec<u8>) -> Result<(), JobFailure> {
-        match self {
-            Self::Ours(download) => download.push(object, raw).map_err(damaged),
-            Self::Foreign(verifier) => {
-                if let Some(verifier) = verifier {
-                    verifier
-                        .update(object)
-                        .map_err(|error| damaged(error.into()))?;
-                }
-                raw.extend_from_slice(object);
-                *object = &[];
-                Ok(())
-            }
-        }
-    }
-
-    fn finish(&mut self, raw: &mut Vec<u8>) -> Result<Option<Summary>, JobFailure> {
-        match self {
-            Self::Ours(download) => download.finish(raw).map_err(damaged),
-            Self::Foreign(verifier) => {
-                let finished = verifier.take().map(|verifier| verifier.finish());
-                finished.transpose().map_err(|error| damaged(error.into()))
-            }
-        }
     }
 }
 
@@ -629,11 +480,6 @@ pub(super) fn read_entry(entry: &serde_json::Value) -> Result<Snapshot, JobFailu
         let message = format!("the manifest's entry cannot be read: {error}");
         JobFailure::permanent("Invalid", message)
     })
-}
-
-fn ownership(range: &TokenRange) -> Ownership {
-    let tokens: Vec<Token> = range.tokens.iter().map(|token| Token(token.0)).collect();
-    Ownership::new(&tokens, Token(range.own.0))
 }
 
 /// How the ring places keys, by the settings of its engine.
@@ -646,72 +492,4 @@ pub(super) fn placement(settings: &SettingsByName) -> Placement {
         placement.hash_tag = Some(HashTag { open, close });
     }
     placement
-}
-
-/// Checks that the volume has room for the whole restore of `data` bytes, including `staged` bytes.
-/// Once the ring is held, it is too late to find out.
-fn room(site: &Site, order: &RestoreOrder, data: u64, staged: u64) -> Result<(), JobFailure> {
-    let free = free(&site.restore_dir())?;
-    let own = bytes_below(&site.store_dir());
-    let saved = if order.save_previous { own } else { 0 };
-    let needed = load_bytes(data, own)
-        .saturating_add(staged)
-        .saturating_add(saved);
-    if needed.saturating_add(SPARE) <= free {
-        return Ok(());
-    }
-    let message = format!(
-        "{staged} bytes are to be staged beside the data, which takes {needed} until they are \
-         loaded, and the volume has {free} free: make it larger"
-    );
-    Err(JobFailure::retryable("NoRoom", message))
-}
-
-/// Bytes that are free on the volume of a directory.
-pub(super) fn free(directory: &Path) -> Result<u64, JobFailure> {
-    let facts = rustix::fs::statvfs(directory);
-    let facts = facts.map_err(|error| unwritable(error.into()))?;
-    Ok(facts.f_bavail.saturating_mul(facts.f_frsize))
-}
-
-/// Extra bytes that a load needs on the volume: the rewritten append-only file, and the store's RDB
-/// copy unless the store was empty.
-fn load_bytes(data: u64, own: u64) -> u64 {
-    data.saturating_mul(if own > EMPTY { 2 } else { 1 })
-}
-
-/// Bytes of all files below a directory.
-pub(crate) fn bytes_below(directory: &Path) -> u64 {
-    let files = std::fs::read_dir(directory).into_iter().flatten().flatten();
-    let bytes = files.map(|file| match file.metadata() {
-        Ok(facts) if facts.is_dir() => bytes_below(&file.path()),
-        Ok(facts) => facts.len(),
-        // It went away meanwhile.
-        Err(_) => 0,
-    });
-    bytes.fold(0, u64::saturating_add)
-}
-
-#[expect(
-    clippy::needless_pass_by_value,
-    reason = "it is what map_err hands over"
-)]
-pub(super) fn unwritable(error: io::Error) -> JobFailure {
-    let message = format!("it cannot be written to the data volume: {error}; give it more room");
-    JobFailure::retryable("DiskFull", message)
-}
-
-fn damaged(error: verified_transfer::TransferError) -> JobFailure {
-    JobFailure {
-        retry: false,
-        ..JobFailure::from(error)
-    }
-}
-
-#[expect(
-    clippy::needless_pass_by_value,
-    reason = "it is what map_err hands over"
-)]
-fn unfiltered(error: dynomite_snapshot::filter::FilterError) -> JobFailure {
-    JobFailure::permanent("NotWhole", error.to_string())
 }

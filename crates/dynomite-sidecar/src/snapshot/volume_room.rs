@@ -1,0 +1,77 @@
+//! Whether the data volume has room for a restore, or for a saved snapshot.
+
+use std::path::Path;
+
+use dynomite_api::contract::RestoreOrder;
+
+use super::failure::{JobFailure, unwritable};
+use crate::shared::Site;
+
+/// Bytes of the volume that the store may need meanwhile.
+const SPARE: u64 = 64 << 20;
+
+/// The largest size of an empty store's files, bytes.
+const EMPTY: u64 = 64 << 10;
+
+/// Checks that the volume has room for the whole restore of `data` bytes, including `staged` bytes.
+/// Once the ring is held, it is too late to find out.
+pub(super) fn for_restore(
+    site: &Site,
+    order: &RestoreOrder,
+    data: u64,
+    staged: u64,
+) -> Result<(), JobFailure> {
+    let free = free(&site.restore_dir())?;
+    let own = bytes_below(&site.store_dir());
+    let saved = if order.save_previous { own } else { 0 };
+    let needed = load_bytes(data, own)
+        .saturating_add(staged)
+        .saturating_add(saved);
+    if needed.saturating_add(SPARE) <= free {
+        return Ok(());
+    }
+    let message = format!(
+        "{staged} bytes are to be staged beside the data, which takes {needed} until they are \
+         loaded, and the volume has {free} free: make it larger"
+    );
+    Err(JobFailure::retryable("NoRoom", message))
+}
+
+/// Bytes that are free on the volume of a directory.
+fn free(directory: &Path) -> Result<u64, JobFailure> {
+    let facts = rustix::fs::statvfs(directory);
+    let facts = facts.map_err(|error| unwritable(error.into()))?;
+    Ok(facts.f_bavail.saturating_mul(facts.f_frsize))
+}
+
+/// Extra bytes that a load needs on the volume: the rewritten append-only file, and the store's RDB
+/// copy unless the store was empty.
+fn load_bytes(data: u64, own: u64) -> u64 {
+    data.saturating_mul(if own > EMPTY { 2 } else { 1 })
+}
+
+/// Bytes of all files below a directory.
+pub(crate) fn bytes_below(directory: &Path) -> u64 {
+    let files = std::fs::read_dir(directory).into_iter().flatten().flatten();
+    let bytes = files.map(|file| match file.metadata() {
+        Ok(facts) if facts.is_dir() => bytes_below(&file.path()),
+        Ok(facts) => facts.len(),
+        // It went away meanwhile.
+        Err(_) => 0,
+    });
+    bytes.fold(0, u64::saturating_add)
+}
+
+/// Checks that the volume has room for a file of `memory` bytes. With a full volume the node
+/// accepts no writes.
+pub(super) fn for_bgsave(site: &Site, memory: u64) -> Result<(), JobFailure> {
+    let free = free(&site.store_dir())?;
+    if memory.saturating_add(SPARE) <= free {
+        return Ok(());
+    }
+    let message = format!(
+        "the store is to save up to {memory} bytes beside its data, and the volume has {free} free: \
+         make it larger, or take backups with source: Replication, which need no room"
+    );
+    Err(JobFailure::retryable("NoRoom", message))
+}
