@@ -85,25 +85,21 @@ struct Launcher {
 }
 
 /// Runs a launcher until it is terminated and its program has ended.
-///
-/// # Errors
-/// When the socket cannot be made or signals cannot be received.
 pub(crate) async fn run(options: Options) -> anyhow::Result<()> {
-    // First of all: the kernel drops signals to a PID 1 that has no handler.
+    let mut ends = process::EndSignals::listen()?;
     let mut children = signal(SignalKind::child())?;
-    let mut terminate = signal(SignalKind::terminate())?;
-    let mut interrupt = signal(SignalKind::interrupt())?;
     process::adopt_orphans();
     let listener = listen(&options)?;
     let (sender, mut received) = mpsc::channel(COMMAND_QUEUE);
-    let record = read_record(&record_path(&options));
+    let counts = read_record(&record_path(&options));
+    let machine = Machine::new(
+        Duration::ZERO,
+        options.grace,
+        counts.starts,
+        counts.last_exit,
+    );
     let mut launcher = Launcher {
-        machine: Machine::new(
-            Duration::ZERO,
-            options.grace,
-            record.starts,
-            record.last_exit,
-        ),
+        machine,
         boot: boot_name(),
         begun: Instant::now(),
         connections: Vec::new(),
@@ -129,8 +125,7 @@ pub(crate) async fn run(options: Options) -> anyhow::Result<()> {
             },
             _ = looks.tick() => memory::publish(&launcher.options.sockets, &launcher.options.name),
             _ = children.recv() => launcher.reap(),
-            _ = terminate.recv() => launcher.handle(Event::Terminate, None),
-            _ = interrupt.recv() => launcher.handle(Event::Terminate, None),
+            () = ends.next() => launcher.handle(Event::Terminate, None),
             () = tokio::time::sleep_until(due), if deadline.is_some() => {
                 launcher.handle(Event::Tick, None);
             }

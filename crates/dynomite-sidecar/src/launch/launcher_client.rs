@@ -1,7 +1,7 @@
 //! The sidecar's end of a launcher's socket: connects, reconnects, and forwards events.
 
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use dynomite_lifecycle::{ProcessEvent, ProcessName};
@@ -79,7 +79,10 @@ impl Reconnector {
                 match self.converse(stream, &mut orders).await {
                     Ok(Disconnect::Done) => return,
                     Ok(Disconnect::Lost) => {}
-                    Err(error) => self.warn(&socket, &error),
+                    Err(error) => {
+                        let (process, socket) = (self.process.name(), socket.display());
+                        tracing::warn!(process, %socket, %error, "lost the launcher");
+                    }
                 }
                 if !self.tell(ProcessEvent::LauncherGone).await {
                     return;
@@ -90,11 +93,6 @@ impl Reconnector {
             }
             tokio::time::sleep(RETRY).await;
         }
-    }
-
-    fn warn(&self, socket: &Path, error: &io::Error) {
-        let process = self.process.name();
-        tracing::warn!(process, socket = %socket.display(), %error, "lost the launcher");
     }
 
     async fn converse(
@@ -129,43 +127,35 @@ impl Reconnector {
         }
     }
 
+    /// False when the driver is gone.
     async fn pass_on(&self, message: Message) -> bool {
+        let started = |pid: i32, incarnation, starts| ProcessEvent::Started {
+            pid: pid.unsigned_abs(),
+            incarnation,
+            starts,
+        };
         let events = match message {
             Message::Status(status) => {
                 let running = status.running.is_some();
-                let started = status.running.map(|running| ProcessEvent::Started {
-                    pid: running.pid.unsigned_abs(),
-                    incarnation: running.incarnation,
-                    starts: status.starts,
-                });
-                let terminating = status.terminating.then_some(ProcessEvent::Terminating);
-                [
-                    Some(ProcessEvent::LauncherUp { running }),
-                    started,
-                    terminating,
-                ]
+                let mut events = vec![ProcessEvent::LauncherUp { running }];
+                let program = status.running;
+                events.extend(program.map(|it| started(it.pid, it.incarnation, status.starts)));
+                events.extend(status.terminating.then_some(ProcessEvent::Terminating));
+                events
             }
             Message::Started {
                 pid,
                 incarnation,
                 starts,
-            } => {
-                let pid = pid.unsigned_abs();
-                let started = ProcessEvent::Started {
-                    pid,
-                    incarnation,
-                    starts,
-                };
-                [Some(started), None, None]
-            }
-            Message::Exited { how } => [Some(ProcessEvent::Exited { how }), None, None],
-            Message::Terminating => [Some(ProcessEvent::Terminating), None, None],
+            } => vec![started(pid, incarnation, starts)],
+            Message::Exited { how } => vec![ProcessEvent::Exited { how }],
+            Message::Terminating => vec![ProcessEvent::Terminating],
             Message::Refused { why } => {
                 tracing::warn!(process = self.process.name(), why, "the launcher refused");
-                [None, None, None]
+                Vec::new()
             }
         };
-        for event in events.into_iter().flatten() {
+        for event in events {
             if !self.tell(event).await {
                 return false;
             }

@@ -22,58 +22,45 @@ use super::protocol::{Command, Message, Running, Status};
 
 /// How long a terminating launcher waits for a sidecar that is not connected:
 /// longer than a crashed sidecar needs to come back, far shorter than a pod's grace.
-pub(crate) const ORPHAN_AFTER: Duration = Duration::from_secs(5);
+pub(super) const ORPHAN_AFTER: Duration = Duration::from_secs(5);
 
 /// Time between SIGTERM and SIGKILL when the launcher stops a program without an order.
-pub(crate) const KILL_AFTER: Duration = Duration::from_secs(10);
+pub(super) const KILL_AFTER: Duration = Duration::from_secs(10);
 
 /// Something that happened to a launcher.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Event {
-    /// A command from the sidecar.
+pub(super) enum Event {
     Command(Command),
     /// A sidecar has connected.
     Connected,
     /// A sidecar's connection has ended.
     Disconnected,
-    /// The program was started, as [`Effect::Spawn`] asked.
+    /// The program was started, as [`Effect::Spawn`] asked. `incarnation` is unique to this run.
     Spawned {
-        /// Its process id.
         pid: i32,
-        /// A unique name for this run.
         incarnation: String,
     },
-    /// The program could not be started.
     SpawnFailed {
-        /// The reason, for people.
         why: String,
     },
-    /// The program has ended.
+    /// The program has ended; `how` is for people.
     Exited {
-        /// The exit, described for people.
         how: String,
     },
     /// The launcher received SIGTERM.
     Terminate,
-    /// Time has passed.
     Tick,
 }
 
 /// Something a launcher must do.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Effect {
+pub(super) enum Effect {
     /// Start the program and report [`Event::Spawned`] or [`Event::SpawnFailed`].
     Spawn,
     /// SIGTERM to the program.
-    Term {
-        /// The program's process id.
-        pid: i32,
-    },
+    Term { pid: i32 },
     /// SIGKILL to the program and all it started.
-    Kill {
-        /// The program's process id.
-        pid: i32,
-    },
+    Kill { pid: i32 },
     /// Send to every connected sidecar.
     Push(Message),
     /// Send to the sidecar that gave the command.
@@ -94,7 +81,7 @@ enum State {
 
 /// One launcher. Times are durations since an arbitrary epoch.
 #[derive(Clone, Debug)]
-pub(crate) struct Machine {
+pub(super) struct Machine {
     grace: Duration,
     state: State,
     starts: u64,
@@ -108,7 +95,7 @@ pub(crate) struct Machine {
 impl Machine {
     /// A launcher in the holding state. `starts` counts earlier starts in this pod. A terminating
     /// launcher waits at most `grace` for the stop order.
-    pub(crate) fn new(now: Duration, grace: Duration, starts: u64, last_exit: String) -> Self {
+    pub(super) fn new(now: Duration, grace: Duration, starts: u64, last_exit: String) -> Self {
         Self {
             grace,
             state: State::Holding,
@@ -120,8 +107,7 @@ impl Machine {
         }
     }
 
-    /// The current status.
-    pub(crate) fn status(&self) -> Status {
+    pub(super) fn status(&self) -> Status {
         Status {
             running: self.running().cloned(),
             starts: self.starts,
@@ -138,7 +124,7 @@ impl Machine {
     }
 
     /// When [`Event::Tick`] is due, if a timer is running.
-    pub(crate) fn deadline(&self) -> Option<Duration> {
+    pub(super) fn deadline(&self) -> Option<Duration> {
         match &self.state {
             State::Holding => None,
             State::Running(_) => self.hold_ends(),
@@ -156,7 +142,7 @@ impl Machine {
     }
 
     /// Handles one event and returns the effects, in order.
-    pub(crate) fn handle(&mut self, now: Duration, event: Event) -> Vec<Effect> {
+    pub(super) fn handle(&mut self, now: Duration, event: Event) -> Vec<Effect> {
         match event {
             Event::Command(Command::Start) => self.start(),
             Event::Command(Command::Stop { grace_ms }) => {

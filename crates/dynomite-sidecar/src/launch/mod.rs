@@ -25,7 +25,7 @@
 
 mod launcher;
 mod launcher_client;
-pub(crate) mod machine;
+mod machine;
 pub(crate) mod memory;
 mod process;
 mod program_output;
@@ -42,6 +42,7 @@ use clap::Args;
 use dynomite_api::contract::DIR_RUN;
 
 pub(crate) use launcher_client::LauncherClient;
+pub(crate) use process::EndSignals;
 #[cfg(test)]
 pub(crate) use sidecar::ALLOCATOR;
 pub(crate) use sidecar::prepare;

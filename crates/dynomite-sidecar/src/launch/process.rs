@@ -7,8 +7,10 @@ use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::Stdio;
 
-use super::program_output::Output;
 use rustix::process::{Pid, Signal, WaitOptions, WaitStatus};
+use tokio::signal::unix::{self, SignalKind};
+
+use super::program_output::Output;
 
 /// Starts a program with the launcher's environment plus `environment`. The program gets its own
 /// process group, so that [`kill`] also reaches its children.
@@ -105,6 +107,26 @@ impl Exit {
                 "killed by signal 9; out of memory is the usual cause".to_owned()
             }
             Self::Signal(signal) => format!("killed by signal {signal}"),
+        }
+    }
+}
+
+/// SIGTERM and SIGINT, which both ask this process to end.
+pub(crate) struct EndSignals([unix::Signal; 2]);
+
+impl EndSignals {
+    /// Call this first. The kernel drops a SIGTERM to a PID 1 without a handler, so a pod that is
+    /// deleted during startup would stay for its whole grace period.
+    pub(crate) fn listen() -> io::Result<Self> {
+        let terminate = unix::signal(SignalKind::terminate())?;
+        Ok(Self([terminate, unix::signal(SignalKind::interrupt())?]))
+    }
+
+    pub(crate) async fn next(&mut self) {
+        let [terminate, interrupt] = &mut self.0;
+        tokio::select! {
+            _ = terminate.recv() => {}
+            _ = interrupt.recv() => {}
         }
     }
 }

@@ -69,18 +69,14 @@ pub(super) async fn run(
 /// The signals that this process handles.
 struct Signals {
     children: Signal,
-    terminate: Signal,
-    interrupt: Signal,
+    ends: process::EndSignals,
 }
 
 impl Signals {
-    /// Call this first. The kernel drops a SIGTERM to a PID 1 without a handler, so a pod that is
-    /// deleted during startup would stay for its whole grace period.
     fn listen() -> std::io::Result<Self> {
         Ok(Self {
             children: signal(SignalKind::child())?,
-            terminate: signal(SignalKind::terminate())?,
-            interrupt: signal(SignalKind::interrupt())?,
+            ends: process::EndSignals::listen()?,
         })
     }
 }
@@ -112,11 +108,7 @@ async fn supervise(
                     hangs = true;
                     process::kill(pid);
                 },
-                _ = signals.terminate.recv() => {
-                    terminating = true;
-                    process::terminate(pid);
-                }
-                _ = signals.interrupt.recv() => {
+                () = signals.ends.next() => {
                     terminating = true;
                     process::terminate(pid);
                 }
@@ -129,8 +121,7 @@ async fn supervise(
         pause = next_pause(pause, begun.elapsed());
         tokio::select! {
             () = tokio::time::sleep(pause) => {}
-            _ = signals.terminate.recv() => return Ok(ExitCode::from(exit.code())),
-            _ = signals.interrupt.recv() => return Ok(ExitCode::from(exit.code())),
+            () = signals.ends.next() => return Ok(ExitCode::from(exit.code())),
         }
     }
 }

@@ -28,9 +28,9 @@ use std::sync::Arc;
 
 use anyhow::Context;
 use clap::{Args, Parser};
-use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
 
+use crate::launch::EndSignals;
 use crate::shared::{INPUT_QUEUE, Input, PodArguments, Ports, Site};
 use crate::{compare, heartbeat, http, plain, secure, snapshot, tunnel};
 
@@ -107,7 +107,7 @@ pub(crate) async fn main(arguments: Arguments) -> anyhow::Result<ExitCode> {
     let view = driver.view();
     tokio::spawn(snapshot::attend(Arc::clone(&snapshots), view.clone()));
     tokio::spawn(Arc::clone(&comparer).attend(view.clone()));
-    tokio::spawn(pass_on_signals(inputs.clone())?);
+    tokio::spawn(pass_on_signals(EndSignals::listen()?, inputs.clone()));
     if let Some(path) = arguments.desired {
         let file = desired_file::DesiredFile {
             path,
@@ -157,20 +157,11 @@ fn ended_early(what: &str, ended: anyhow::Result<()>) -> anyhow::Result<ExitCode
 }
 
 /// Forwards SIGTERM and SIGINT to the driver.
-fn pass_on_signals(
-    inputs: mpsc::Sender<Input>,
-) -> anyhow::Result<impl Future<Output = ()> + 'static> {
-    let mut terminate = signal(SignalKind::terminate())?;
-    let mut interrupt = signal(SignalKind::interrupt())?;
-    Ok(async move {
-        loop {
-            tokio::select! {
-                _ = terminate.recv() => {}
-                _ = interrupt.recv() => {}
-            }
-            if inputs.send(Input::Terminate).await.is_err() {
-                return;
-            }
+async fn pass_on_signals(mut signals: EndSignals, inputs: mpsc::Sender<Input>) {
+    loop {
+        signals.next().await;
+        if inputs.send(Input::Terminate).await.is_err() {
+            return;
         }
-    })
+    }
 }
