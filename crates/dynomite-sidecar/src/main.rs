@@ -13,6 +13,7 @@
 //! - `snapshot`: takes, stages and inspects backups.
 //! - `verify`, `export`: the commands that verify a backup and print it as Redis commands.
 
+mod certificates;
 mod compare;
 mod engine_rest;
 mod export;
@@ -21,6 +22,7 @@ mod fixture;
 mod heartbeat;
 mod http;
 mod launch;
+mod peer_client;
 mod plain;
 mod render;
 mod run;

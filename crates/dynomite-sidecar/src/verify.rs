@@ -13,8 +13,10 @@ use jiff::Timestamp;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::{mpsc, watch};
 
+use crate::certificates::Credentials;
 use crate::compare::Comparer;
 use crate::launch;
+use crate::peer_client::Client;
 use crate::run::disk;
 use crate::secure;
 use crate::shared::{INPUT_QUEUE, Input, ProcessEvent, ProcessName, SidecarView, Site};
@@ -31,7 +33,7 @@ pub(crate) async fn main(site: Site) -> anyhow::Result<ExitCode> {
     launch::prepare(&site.run_dir, &binary)?;
     disk::prepare(&site).context("cannot prepare the directories")?;
     let site = Arc::new(site);
-    let credentials = secure::Credentials::watch(site.tls_dir.clone());
+    let credentials = Credentials::watch(site.tls_dir.clone());
     let (inputs, heard) = mpsc::channel(INPUT_QUEUE);
     let gate = Arc::<tunnel::Gate>::default();
     let snapshots = Arc::new(SnapshotService::new(Arc::clone(&site))?);
@@ -43,7 +45,7 @@ pub(crate) async fn main(site: Site) -> anyhow::Result<ExitCode> {
     let seen = view.subscribe();
     scratch(&site, &gate, &snapshots, &inputs, heard);
     // Without a desired document the comparer refuses all requests.
-    let client = secure::Client::new(credentials.clone());
+    let client = Client::new(credentials.clone());
     let comparer = Arc::new(Comparer::new(Arc::clone(&site), client));
     let asked = secure::Backends {
         snapshots: Arc::clone(&snapshots),

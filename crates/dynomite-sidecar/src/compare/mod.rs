@@ -34,7 +34,7 @@ use jiff::Timestamp;
 use serde::Serialize;
 use tokio::sync::watch;
 
-use crate::secure::Client;
+use crate::peer_client::Client;
 use crate::shared::{ReplicationAsk, SidecarView, Site};
 use crate::store::StoreError;
 use local_store::LocalStore;

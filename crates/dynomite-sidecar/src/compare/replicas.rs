@@ -7,7 +7,7 @@ use dynomite_api::contract::{
 use serde::de::DeserializeOwned;
 
 use super::{Assignment, Comparer, broken};
-use crate::secure::Link;
+use crate::peer_client::Link;
 use crate::shared::ReplicationAsk;
 
 /// The replicas of a round.

@@ -9,10 +9,11 @@ use tempfile::TempDir;
 use tokio::sync::mpsc;
 
 use super::*;
+use crate::certificates::Credentials;
 use crate::fixture::real_store::Store;
 use crate::fixture::{self, DOMAIN};
+use crate::secure;
 use crate::secure::tests::Authority;
-use crate::secure::{self, Credentials};
 use crate::snapshot::SnapshotService;
 
 const PATIENCE: Duration = Duration::from_mins(2);

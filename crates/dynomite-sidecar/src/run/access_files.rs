@@ -13,7 +13,7 @@ use dynomite_protocol::access::{AccessFile, PeerTls};
 use tokio::time::Instant;
 
 use super::disk::DiskError;
-use crate::secure::Identity;
+use crate::certificates::Identity;
 use crate::shared::Site;
 
 /// How long an engine goes on showing its earlier certificate after the CA has changed. Its peers

@@ -12,7 +12,7 @@ use tokio::task::JoinSet;
 
 use super::store_task;
 use super::tasks::{ORDER_LIMIT, answer};
-use crate::secure::Client;
+use crate::peer_client::Client;
 use crate::shared::{SidecarView, Site};
 use crate::tunnel::{self, Gate};
 

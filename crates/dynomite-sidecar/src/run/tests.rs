@@ -17,9 +17,10 @@ use super::desired_file::{DesiredFile, ReadOutcome};
 use super::donor_task::PeerAccess;
 use super::driver::{Driver, Services};
 use super::fakes::Fakes;
+use crate::certificates::Credentials;
 use crate::compare::Comparer;
 use crate::fixture;
-use crate::secure::{Client, Credentials};
+use crate::peer_client::Client;
 use crate::shared::{INPUT_QUEUE, Input, ReplicationAsk, SidecarView, Site};
 use crate::snapshot::SnapshotService;
 

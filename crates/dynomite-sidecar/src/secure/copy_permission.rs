@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use dynomite_api::contract::{Donor, NodeDesired, PORT_SECURE};
 
-use super::peer_client::{Client, PeerError};
+use crate::peer_client::{Client, PeerError};
 use crate::shared::ReplicationAsk;
 
 /// Failed checks in a row that end a stream. The peer's sidecar may only be restarting.

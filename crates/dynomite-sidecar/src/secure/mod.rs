@@ -14,14 +14,12 @@
 //!
 //! A caller without a certificate from the cluster's CA fails the handshake. A caller with another
 //! common name gets 403. Addresses are reused and all nodes share one certificate, so a request for
-//! a copy names the caller ([`HEADER_NODE`], [`HEADER_TOKEN`], [`HEADER_CLUSTER`]) and the intended
-//! donor ([`HEADER_DONOR`]). The donor then checks back with the caller ([`copy_permission`]).
+//! a copy names the caller, its token and its cluster, and the intended donor, in headers.
+//! The donor then checks back with the caller ([`copy_permission`]).
 
 mod backup_calls;
 mod common_name;
 mod copy_permission;
-mod credentials;
-mod peer_client;
 mod replication_filter;
 mod routes;
 mod server;
@@ -32,24 +30,14 @@ use std::sync::Arc;
 
 use tokio::sync::{mpsc, watch};
 
+use crate::certificates::Credentials;
 use crate::compare::Comparer;
 use crate::http;
 use crate::shared::{Input, SidecarView, Site};
 use crate::snapshot::SnapshotService;
 use crate::tunnel::Traffic;
 
-pub(crate) use credentials::{Credentials, Identity};
-pub(crate) use peer_client::{Client, Link};
 use server::SecureServer;
-
-/// The name of the node that requests a copy.
-pub(crate) const HEADER_NODE: &str = "dynomite-node";
-/// Its token.
-pub(crate) const HEADER_TOKEN: &str = "dynomite-token";
-/// The UID of its cluster.
-pub(crate) const HEADER_CLUSTER: &str = "dynomite-cluster-uid";
-/// The donor's node name: intended in the request, actual in the response.
-pub(crate) const HEADER_DONOR: &str = "dynomite-donor";
 
 /// The services that answer requests without the driver or the engine.
 #[derive(Clone, Debug)]

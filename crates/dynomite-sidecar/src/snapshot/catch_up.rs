@@ -20,7 +20,7 @@ use tokio::time::Instant;
 
 use super::failure::JobFailure;
 use crate::engine_rest::{self, EngineError};
-use crate::secure::Client;
+use crate::peer_client::Client;
 
 /// How long to wait for writes in flight. A node that was cut off for some seconds gets its missed
 /// writes only after as many seconds again. Another node has them by then.

@@ -48,7 +48,7 @@ use dynomite_snapshot::envelope::EncryptionKey;
 use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, oneshot, watch};
 
-use crate::secure::Client;
+use crate::peer_client::Client;
 use crate::shared::Site;
 use direct::Direct;
 use failure::JobFailure;

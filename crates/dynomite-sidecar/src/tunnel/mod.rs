@@ -18,8 +18,9 @@ use dynomite_api::contract::Donor;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{mpsc, watch};
 
+use crate::certificates::Credentials;
 use crate::http::{self, LimitedListener};
-use crate::secure::{Client, Credentials};
+use crate::peer_client::Client;
 use crate::shared::{Input, ReplicationAsk, SidecarView, Site};
 
 pub(crate) use gate::Gate;

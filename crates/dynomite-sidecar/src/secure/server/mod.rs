@@ -21,10 +21,10 @@ use super::Backends;
 use super::backup_calls::{self, Calls, ParameterError};
 use super::common_name::Identity;
 use super::copy_permission::OpenStreams;
-use super::credentials::Credentials;
-use super::peer_client::Client;
 use super::routes::SecureRoute;
+use crate::certificates::Credentials;
 use crate::http::{self, Answer, Handled, LimitedListener, failure, refusal, wrong_method};
+use crate::peer_client::Client;
 use crate::shared::{Input, SidecarView};
 use crate::tunnel::Traffic;
 

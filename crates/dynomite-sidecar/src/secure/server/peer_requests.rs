@@ -17,9 +17,9 @@ use super::{STREAMS, SecureServer};
 use crate::compare::Reply;
 use crate::engine_rest::{self as engine, EngineError};
 use crate::http::{self, Answer, Handled, refusal};
+use crate::peer_client::{HEADER_CLUSTER, HEADER_DONOR, HEADER_NODE, HEADER_TOKEN};
 use crate::secure::copy_permission::{self, OpenStream};
 use crate::secure::replication_filter::guarded;
-use crate::secure::{HEADER_CLUSTER, HEADER_DONOR, HEADER_NODE, HEADER_TOKEN};
 use crate::shared::{Input, ReplicationAsk};
 use crate::tunnel::pipe;
 

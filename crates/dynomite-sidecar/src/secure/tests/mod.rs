@@ -37,6 +37,7 @@ use super::*;
 use crate::compare::Comparer;
 use crate::fixture::{self, DOMAIN, NODE};
 use crate::http;
+use crate::peer_client::*;
 use crate::shared::{Input, Refused, ReplicationAsk, SidecarView};
 use crate::tunnel::{Traffic, Tunnel};
 

@@ -13,8 +13,9 @@ use tokio::sync::{mpsc, watch};
 
 use super::bench::{self, Bench, KEYS};
 use super::{PATIENCE, entry};
+use crate::certificates::Credentials;
 use crate::fixture;
-use crate::secure::{Client, Credentials};
+use crate::peer_client::Client;
 use crate::shared::{INPUT_QUEUE, ProcessName, Site};
 use crate::snapshot::SnapshotService;
 use crate::tunnel::{Gate, Tunnel};

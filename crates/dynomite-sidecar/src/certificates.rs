@@ -56,7 +56,7 @@ impl Credentials {
     }
 
     /// Like [`watch`](Self::watch), with another interval.
-    pub(super) fn watch_every(dir: PathBuf, every: Duration) -> Self {
+    pub(crate) fn watch_every(dir: PathBuf, every: Duration) -> Self {
         let credentials = Self::default();
         let mut seen = credentials.refresh(&dir, None);
         let watched = credentials.clone();
@@ -86,7 +86,7 @@ impl Credentials {
     }
 
     /// Loads the files if their digest differs from `seen`, and returns the current digest.
-    pub(super) fn refresh(&self, dir: &Path, seen: Option<[u8; 32]>) -> Option<[u8; 32]> {
+    pub(crate) fn refresh(&self, dir: &Path, seen: Option<[u8; 32]>) -> Option<[u8; 32]> {
         let files = match Files::read(dir) {
             Ok(files) => files,
             Err(error) => {

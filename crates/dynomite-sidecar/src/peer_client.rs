@@ -14,23 +14,29 @@ use dynomite_lifecycle::CutSight;
 use http_body_util::{BodyExt, Empty, Full, Limited};
 use hyper::body::{Body, Incoming};
 use hyper::client::conn::http1::SendRequest;
-use hyper::header::HeaderValue;
-use hyper::header::{CONNECTION, HOST, UPGRADE};
+use hyper::header::{CONNECTION, HOST, HeaderValue, UPGRADE};
 use hyper::http::request;
 use hyper::upgrade::Upgraded;
 use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
-use rustls::pki_types::InvalidDnsNameError;
-use rustls::pki_types::ServerName;
+use rustls::pki_types::{InvalidDnsNameError, ServerName};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
-use super::credentials::Credentials;
-use super::{HEADER_CLUSTER, HEADER_DONOR, HEADER_NODE, HEADER_TOKEN};
+use crate::certificates::Credentials;
 use crate::http::BoxError;
 use crate::shared::ReplicationAsk;
+
+/// The name of the node that requests a copy.
+pub(crate) const HEADER_NODE: &str = "dynomite-node";
+/// Its token.
+pub(crate) const HEADER_TOKEN: &str = "dynomite-token";
+/// The UID of its cluster.
+pub(crate) const HEADER_CLUSTER: &str = "dynomite-cluster-uid";
+/// The donor's node name: intended in the request, actual in the response.
+pub(crate) const HEADER_DONOR: &str = "dynomite-donor";
 
 /// Timeout for opening a replication stream, from the first packet to the donor's answer.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(15);
@@ -136,8 +142,7 @@ impl Client {
         let asked = async {
             let request = donor_request(PATH_CUT, donor, ask).body(Empty::new());
             let mut sender = self.reach(&Endpoint::of(donor)).await?;
-            let response = sender.send_request(request?);
-            let response = response.await?;
+            let response = sender.send_request(request?).await?;
             match response.status() {
                 StatusCode::OK => {
                     let cut = json(response, CUT_LIMIT).await?;
@@ -155,12 +160,8 @@ impl Client {
 
     /// Reads a node's report.
     pub(crate) async fn report(&self, node: &Donor) -> Result<NodeReport, PeerError> {
-        within(
-            REPORT_TIMEOUT,
-            &node.name,
-            self.get(&Endpoint::of(node), PATH_REPORT),
-        )
-        .await
+        let endpoint = Endpoint::of(node);
+        within(REPORT_TIMEOUT, &node.name, self.get(&endpoint, PATH_REPORT)).await
     }
 
     /// Reads the numbered writes that the engine of `node` has received; `None` if it does not
@@ -366,12 +367,8 @@ async fn json<T: DeserializeOwned>(
 
 async fn refusal(response: Response<Incoming>) -> PeerError {
     let status = response.status();
-    let body = Limited::new(response.into_body(), REFUSAL_LIMIT)
-        .collect()
-        .await;
-    body.ok()
-        .and_then(|body| serde_json::from_slice::<RefusalBody>(&body.to_bytes()).ok())
-        .map_or(PeerError::Status(status), |refusal| {
-            PeerError::Refused(refusal.error)
-        })
+    match json::<RefusalBody>(response, REFUSAL_LIMIT).await {
+        Ok(refusal) => PeerError::Refused(refusal.error),
+        Err(_) => PeerError::Status(status),
+    }
 }
