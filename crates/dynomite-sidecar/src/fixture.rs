@@ -17,7 +17,8 @@ use dynomite_api::contract::{
 };
 use jiff::Timestamp;
 
-use crate::shared::{Ports, SidecarView, Site};
+use crate::driver_channels::SidecarView;
+use crate::site::{Ports, Site};
 
 /// The node's name.
 pub(crate) const NODE: &str = "ring-dc1-a-0";

@@ -19,7 +19,7 @@ use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::time::{Instant, MissedTickBehavior};
 
-use crate::shared::SidecarView;
+use crate::driver_channels::SidecarView;
 
 /// Time between two beats, and between two checks for them.
 pub(crate) const BEAT: Duration = Duration::from_millis(100);

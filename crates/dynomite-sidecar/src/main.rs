@@ -2,12 +2,12 @@
 //!
 //! - `launch`: PID 1 of each container; starts and stops one process. `heartbeat` detects a hung
 //!   sidecar.
-//! - `shared`: the node's paths and ports, the driver's inputs, and the view that it publishes.
+//! - `site`: the node's paths and ports. `driver_channels`: the driver's inputs, and its view.
 //! - `run`: the driver, which runs the lifecycle, and its tasks for store, engine, donor and disk.
 //! - `render`: the configuration files of store and engine.
-//! - `store`, `engine_rest`: the clients of the local store and engine.
-//! - `plain`: probes, metrics, seeds. `secure`: the mutual-TLS port and its client. Both use
-//!   `http`.
+//! - `store`, `engine_rest`, `peer_client`: the clients of store, engine and other sidecars.
+//! - `plain_port`: probes, metrics, seeds. `secure_port`: the mutual-TLS port. Both use `http`.
+//! - `certificates`: the node's certificate and its ring's CA, reloaded when they change.
 //! - `tunnel`: the replication stream of a warm-up or a restore.
 //! - `compare`: compares replicas and repairs keys.
 //! - `snapshot`: takes, stages and inspects backups.
@@ -15,6 +15,7 @@
 
 mod certificates;
 mod compare;
+mod driver_channels;
 mod engine_rest;
 mod export;
 #[cfg(test)]
@@ -23,11 +24,11 @@ mod heartbeat;
 mod http;
 mod launch;
 mod peer_client;
-mod plain;
+mod plain_port;
 mod render;
 mod run;
-mod secure;
-mod shared;
+mod secure_port;
+mod site;
 mod snapshot;
 mod store;
 mod tunnel;
@@ -72,7 +73,7 @@ enum Command {
     /// Run the node's sidecar: health, warm-up, seeds, reports.
     Run(run::Arguments),
     /// Load backups into a scratch store and compare, as the operator asks.
-    Verify(shared::PodArguments),
+    Verify(site::PodArguments),
     /// Write a backup as Redis commands to standard output.
     Export(export::Arguments),
 }

@@ -26,8 +26,8 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
 use crate::certificates::Credentials;
+use crate::driver_channels::ReplicationAsk;
 use crate::http::BoxError;
-use crate::shared::ReplicationAsk;
 
 /// The name of the node that requests a copy.
 pub(crate) const HEADER_NODE: &str = "dynomite-node";

@@ -15,11 +15,12 @@ use tokio::sync::{mpsc, watch};
 
 use crate::certificates::Credentials;
 use crate::compare::Comparer;
+use crate::driver_channels::{INPUT_QUEUE, Input, ProcessEvent, ProcessName, SidecarView};
 use crate::launch;
 use crate::peer_client::Client;
 use crate::run::disk;
-use crate::secure;
-use crate::shared::{INPUT_QUEUE, Input, ProcessEvent, ProcessName, SidecarView, Site};
+use crate::secure_port;
+use crate::site::Site;
 use crate::snapshot::{Process, Scratch, SnapshotService};
 use crate::tunnel;
 
@@ -47,11 +48,11 @@ pub(crate) async fn main(site: Site) -> anyhow::Result<ExitCode> {
     // Without a desired document the comparer refuses all requests.
     let client = Client::new(credentials.clone());
     let comparer = Arc::new(Comparer::new(Arc::clone(&site), client));
-    let asked = secure::Backends {
+    let asked = secure_port::Backends {
         snapshots: Arc::clone(&snapshots),
         comparer,
     };
-    let secure = secure::serve(
+    let secure = secure_port::serve(
         &site,
         credentials.clone(),
         seen.clone(),

@@ -6,7 +6,7 @@ use dynomite_api::contract::{Broken, COMPARE_LEVEL_MAX, CompareKeys, Key, KeyVot
 use dynomite_lifecycle::{Comparison, Verdict, repairable, verdict};
 use tokio::time::Instant;
 
-use super::rewrite::rewrite;
+use super::repair_in_order::rewrite;
 use super::{Assignment, CompareError, Comparer, Replicas, local_store};
 
 /// After a step the comparison pauses this many times as long as the step took. It thus uses a

@@ -16,8 +16,8 @@
 mod lead;
 mod local_store;
 mod merge;
+mod repair_in_order;
 mod replicas;
-mod rewrite;
 #[cfg(test)]
 mod tests;
 
@@ -34,8 +34,9 @@ use jiff::Timestamp;
 use serde::Serialize;
 use tokio::sync::watch;
 
+use crate::driver_channels::{ReplicationAsk, SidecarView};
 use crate::peer_client::Client;
-use crate::shared::{ReplicationAsk, SidecarView, Site};
+use crate::site::Site;
 use crate::store::StoreError;
 use local_store::LocalStore;
 use replicas::Replicas;

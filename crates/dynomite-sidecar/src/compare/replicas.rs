@@ -7,8 +7,8 @@ use dynomite_api::contract::{
 use serde::de::DeserializeOwned;
 
 use super::{Assignment, Comparer, broken};
+use crate::driver_channels::ReplicationAsk;
 use crate::peer_client::Link;
-use crate::shared::ReplicationAsk;
 
 /// The replicas of a round.
 pub(super) struct Replicas<'a> {

@@ -12,8 +12,8 @@ use super::*;
 use crate::certificates::Credentials;
 use crate::fixture::real_store::Store;
 use crate::fixture::{self, DOMAIN};
-use crate::secure;
-use crate::secure::tests::Authority;
+use crate::secure_port;
+use crate::secure_port::tests::Authority;
 use crate::snapshot::SnapshotService;
 
 const PATIENCE: Duration = Duration::from_mins(2);
@@ -164,14 +164,14 @@ impl Replica {
         });
         tokio::spawn(Arc::clone(&comparer).attend(shown.clone()));
         let (inputs, _) = mpsc::channel(1);
-        let asked = secure::Backends {
+        let asked = secure_port::Backends {
             snapshots: Arc::new(
                 SnapshotService::new(Arc::clone(&site)).expect("a thread can be had"),
             ),
             comparer: Arc::clone(&comparer),
         };
         tokio::spawn(async move {
-            secure::serve(&site, credentials, shown, inputs, Arc::default(), asked).await
+            secure_port::serve(&site, credentials, shown, inputs, Arc::default(), asked).await
         });
         let node = Donor {
             host: format!("{name}.{DOMAIN}"),

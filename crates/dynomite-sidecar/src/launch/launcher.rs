@@ -16,10 +16,10 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 
 use super::machine::{Effect, Event, Machine};
-use super::memory;
+use super::memory_limit;
+use super::messages::{Command, Lines, Message, encode};
 use super::process;
 use super::program_output::Output;
-use super::protocol::{Command, Lines, Message, encode};
 
 /// Connections at a time: the running sidecar, one that has just crashed, and a person who debugs.
 const CONNECTIONS: usize = 8;
@@ -123,7 +123,7 @@ pub(crate) async fn run(options: Options) -> anyhow::Result<()> {
                 Received::Command(command) => launcher.handle(Event::Command(command), Some(id)),
                 Received::Gone => launcher.disconnected(id),
             },
-            _ = looks.tick() => memory::publish(&launcher.options.sockets, &launcher.options.name),
+            _ = looks.tick() => memory_limit::publish(&launcher.options.sockets, &launcher.options.name),
             _ = children.recv() => launcher.reap(),
             () = ends.next() => launcher.handle(Event::Terminate, None),
             () = tokio::time::sleep_until(due), if deadline.is_some() => {

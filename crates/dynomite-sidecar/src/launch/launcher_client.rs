@@ -9,8 +9,8 @@ use tokio::io::AsyncWriteExt;
 use tokio::net::UnixStream;
 use tokio::sync::mpsc;
 
-use super::protocol::{Command, Lines, Message, encode};
-use crate::shared::Input;
+use super::messages::{Command, Lines, Message, encode};
+use crate::driver_channels::Input;
 
 /// Pause between two attempts to connect.
 const RETRY: Duration = Duration::from_millis(100);
@@ -178,7 +178,7 @@ mod tests {
     use tokio::net::UnixListener;
 
     use super::*;
-    use crate::launch::protocol::{Running, Status};
+    use crate::launch::messages::{Running, Status};
 
     async fn next(inputs: &mut mpsc::Receiver<Input>) -> ProcessEvent {
         match inputs.recv().await {

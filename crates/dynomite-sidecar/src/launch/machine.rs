@@ -18,7 +18,7 @@
 
 use std::time::Duration;
 
-use super::protocol::{Command, Message, Running, Status};
+use super::messages::{Command, Message, Running, Status};
 
 /// How long a terminating launcher waits for a sidecar that is not connected:
 /// longer than a crashed sidecar needs to come back, far shorter than a pod's grace.

@@ -5,7 +5,7 @@
 //! it. It also reports SIGTERM, and keeps the program running until the sidecar orders the stop, so
 //! that a node leaves its ring cleanly. [`machine`] has the state diagram.
 //!
-//! Both sides send lines of JSON ([`protocol`]):
+//! Both sides send lines of JSON ([`messages`]):
 //!
 //! ```text
 //! sidecar -> launcher   {"command":"start"}
@@ -26,11 +26,11 @@
 mod launcher;
 mod launcher_client;
 mod machine;
-pub(crate) mod memory;
+pub(crate) mod memory_limit;
+pub(crate) mod messages;
 mod process;
 mod program_output;
-pub(crate) mod protocol;
-mod sidecar;
+mod supervise_sidecar;
 
 use std::ffi::OsString;
 use std::net::SocketAddr;
@@ -44,8 +44,8 @@ use dynomite_api::contract::DIR_RUN;
 pub(crate) use launcher_client::LauncherClient;
 pub(crate) use process::EndSignals;
 #[cfg(test)]
-pub(crate) use sidecar::ALLOCATOR;
-pub(crate) use sidecar::prepare;
+pub(crate) use supervise_sidecar::ALLOCATOR;
+pub(crate) use supervise_sidecar::prepare;
 
 /// The name of the launcher that runs the sidecar. It takes no program.
 const SIDECAR: &str = "sidecar";
@@ -90,7 +90,7 @@ pub(crate) async fn main(
     plain_port: fn(&[OsString]) -> anyhow::Result<SocketAddr>,
 ) -> anyhow::Result<ExitCode> {
     if arguments.name == SIDECAR {
-        return sidecar::run(&arguments.run_dir, &arguments.program, plain_port).await;
+        return supervise_sidecar::run(&arguments.run_dir, &arguments.program, plain_port).await;
     }
     let Some((program, args)) = arguments.program.split_first() else {
         anyhow::bail!("give the program to launch after `--`");

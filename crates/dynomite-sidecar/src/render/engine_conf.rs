@@ -4,7 +4,7 @@ use dynomite_api::contract::NodeDesired;
 use dynomite_api::settings::{EngineValue, SettingError, engine_value};
 use serde_yaml::{Mapping, Value};
 
-use crate::shared::Site;
+use crate::site::Site;
 
 /// The root key of the file. Netflix's engine reports under it, and its manager accepted no other.
 const ROOT: &str = "dyn_o_mite";

@@ -6,7 +6,7 @@ use dynomite_api::contract::{NodeDesired, Persistence};
 use dynomite_api::settings::{SettingError, store_lines};
 use dynomite_lifecycle::{BUFFER_LIMIT, buffer_limit};
 
-use crate::shared::Site;
+use crate::site::Site;
 
 /// One line of the file: a name and its arguments.
 #[derive(Clone, Debug, PartialEq, Eq)]

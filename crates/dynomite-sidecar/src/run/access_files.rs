@@ -14,7 +14,7 @@ use tokio::time::Instant;
 
 use super::disk::DiskError;
 use crate::certificates::Identity;
-use crate::shared::Site;
+use crate::site::Site;
 
 /// How long an engine goes on showing its earlier certificate after the CA has changed. Its peers
 /// learn the new CA from their own kubelets, at worst after two minutes.

@@ -9,7 +9,8 @@ use std::time::Duration;
 use dynomite_api::contract::NodeDesired;
 use tokio::sync::{mpsc, oneshot, watch};
 
-use crate::shared::{Input, SidecarView, Site};
+use crate::driver_channels::{Input, SidecarView};
+use crate::site::Site;
 
 /// Pause between two reads of the file.
 const PAUSE: Duration = Duration::from_secs(1);

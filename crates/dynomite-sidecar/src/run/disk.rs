@@ -13,7 +13,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::render;
-use crate::shared::Site;
+use crate::site::Site;
 
 /// Why an operation on the node's files failed.
 #[derive(Debug, thiserror::Error)]

@@ -9,7 +9,8 @@ use tokio::sync::{mpsc, oneshot, watch};
 
 use super::tasks::answer;
 use super::{disk, kept_aside};
-use crate::shared::{Refused, SaveResult, SidecarView, Site};
+use crate::driver_channels::{Refused, SaveResult, SidecarView};
+use crate::site::Site;
 
 /// The reply channel to the sender of a desired document.
 pub(super) type DesiredReply = oneshot::Sender<Result<NodeReport, Refused>>;

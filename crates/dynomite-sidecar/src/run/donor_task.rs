@@ -12,8 +12,9 @@ use tokio::task::JoinSet;
 
 use super::store_task;
 use super::tasks::{ORDER_LIMIT, answer};
+use crate::driver_channels::SidecarView;
 use crate::peer_client::Client;
-use crate::shared::{SidecarView, Site};
+use crate::site::Site;
 use crate::tunnel::{self, Gate};
 
 /// Peers that are queried at a time.

@@ -17,7 +17,7 @@ use tokio::sync::mpsc;
 
 use super::tasks::{Action, Inbox, ORDER_LIMIT, Pace, answer};
 use crate::engine_rest::{EngineError, get, post};
-use crate::shared::Site;
+use crate::site::Site;
 
 /// An order for the engine.
 #[derive(Clone, Debug)]

@@ -11,8 +11,8 @@ use tokio::net::{TcpListener, UnixListener};
 use tokio::sync::{Notify, broadcast};
 use tokio::task::JoinHandle;
 
-use crate::launch::protocol::{Command, Message, Running, Status, encode};
-use crate::shared::Site;
+use crate::launch::messages::{Command, Message, Running, Status, encode};
+use crate::site::Site;
 
 /// The state of the pod, which tests read and change.
 #[derive(Default)]

@@ -10,7 +10,7 @@ use dynomite_api::contract::{NodeReport, SnapshotState};
 use jiff::{SignedDuration, Timestamp};
 
 use super::disk::DiskError;
-use crate::shared::Site;
+use crate::site::Site;
 use crate::snapshot::bytes_below;
 
 /// How long they are kept.

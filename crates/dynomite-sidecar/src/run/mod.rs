@@ -31,10 +31,11 @@ use clap::{Args, Parser};
 use tokio::sync::mpsc;
 
 use crate::certificates::Credentials;
+use crate::driver_channels::{INPUT_QUEUE, Input};
 use crate::launch::EndSignals;
 use crate::peer_client::Client;
-use crate::shared::{INPUT_QUEUE, Input, PodArguments, Ports, Site};
-use crate::{compare, heartbeat, http, plain, secure, snapshot, tunnel};
+use crate::site::{PodArguments, Ports, Site};
+use crate::{compare, heartbeat, http, plain_port, secure_port, snapshot, tunnel};
 
 /// `dynomite-sidecar run`
 #[derive(Args, Clone, Debug)]
@@ -127,19 +128,19 @@ pub(crate) async fn main(arguments: Arguments) -> anyhow::Result<ExitCode> {
     } else {
         http::listen(site.listen, site.ports.plain)?
     };
-    let plain = plain::PlainServer::new(
+    let plain = plain_port::PlainServer::new(
         Arc::clone(&site),
         view.clone(),
         inputs.clone(),
         Arc::clone(&traffic),
     );
-    let secure = secure::serve(
+    let secure = secure_port::serve(
         &site,
         credentials.clone(),
         view.clone(),
         inputs.clone(),
         Arc::clone(&traffic),
-        secure::Backends {
+        secure_port::Backends {
             snapshots,
             comparer,
         },

@@ -12,7 +12,7 @@ use redis::{Cmd, ConnectionAddr, RedisError, RedisResult};
 use tokio::sync::mpsc;
 
 use super::tasks::{Action, Inbox, ORDER_LIMIT, answer};
-use crate::shared::Site;
+use crate::site::Site;
 use crate::store::info_reply::Info;
 use crate::store::{StoreError, connect, describe, is_reply};
 

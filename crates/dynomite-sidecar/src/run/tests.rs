@@ -19,9 +19,10 @@ use super::driver::{Driver, Services};
 use super::fakes::Fakes;
 use crate::certificates::Credentials;
 use crate::compare::Comparer;
+use crate::driver_channels::{INPUT_QUEUE, Input, ReplicationAsk, SidecarView};
 use crate::fixture;
 use crate::peer_client::Client;
-use crate::shared::{INPUT_QUEUE, Input, ReplicationAsk, SidecarView, Site};
+use crate::site::Site;
 use crate::snapshot::SnapshotService;
 
 /// Longer than anything takes here, also on a busy machine.

@@ -12,7 +12,7 @@ use tokio::io::AsyncReadExt as _;
 
 use super::failure::JobFailure;
 
-use crate::shared::Site;
+use crate::site::Site;
 use crate::store::info_reply::Info;
 
 /// How often the store is asked whether it has saved.

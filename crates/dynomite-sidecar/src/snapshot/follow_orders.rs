@@ -14,7 +14,7 @@ use super::SnapshotService;
 use super::failure::JobFailure;
 use super::staging::{self, Staging};
 use super::take::SnapshotJob;
-use crate::shared::SidecarView;
+use crate::driver_channels::SidecarView;
 
 /// A running job. Dropping this makes the job remove what it has stored, and end.
 struct Job(#[expect(dead_code, reason = "dropping it cancels the job")] oneshot::Sender<()>);

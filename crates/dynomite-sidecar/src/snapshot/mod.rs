@@ -7,7 +7,7 @@
 //! - [`rollback_file`] saves the data that a restore replaces.
 //! - [`volume_room`] decides whether the volume has room for these files.
 //! - [`bucket_requests`] answers `POST /v1/bucket`: list, get, put, delete, inspect.
-//! - [`scratch`] verifies a backup: stage, load, compare.
+//! - [`scratch_store`] verifies a backup: stage, load, compare.
 //!
 //! The [`SnapshotService`] has its own threads, because hashing and compression block for milliseconds and
 //! health is checked every few milliseconds. With two threads, verification does not wait for
@@ -26,7 +26,7 @@ mod inspect;
 mod orphaned_uploads;
 mod psync;
 mod rollback_file;
-mod scratch;
+mod scratch_store;
 mod staging;
 mod take;
 #[cfg(test)]
@@ -49,13 +49,13 @@ use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, oneshot, watch};
 
 use crate::peer_client::Client;
-use crate::shared::Site;
+use crate::site::Site;
 use direct::Direct;
 use failure::JobFailure;
 pub(crate) use inspect::APPEND_ONLY_ADVICE;
 
 pub(crate) use follow_orders::attend;
-pub(crate) use scratch::{Process, Scratch};
+pub(crate) use scratch_store::{Process, Scratch};
 pub(crate) use volume_room::bytes_below;
 
 /// One thread for verification and one for object storage.

@@ -27,8 +27,8 @@ use super::catch_up::{self, CatchUp, Moment};
 use super::failure::JobFailure;
 use super::orphaned_uploads::is_orphaned;
 use super::{SnapshotService, bgsave, psync, volume_room};
+use crate::driver_channels::SidecarView;
 use crate::launch;
-use crate::shared::SidecarView;
 use crate::store::info_reply::Info;
 
 /// Pause between two checks whether the snapshot can start.
@@ -206,7 +206,7 @@ impl SnapshotJob {
             return Err(JobFailure::retryable("StoreBusy", message));
         }
         let memory = info.number("used_memory");
-        if let Some(limit) = launch::memory::of_store(&self.snapshots.site) {
+        if let Some(limit) = launch::memory_limit::of_store(&self.snapshots.site) {
             room_for_copy(memory, limit)
                 .map_err(|why| JobFailure::retryable("NoMemory", why.to_string()))?;
         }

@@ -5,7 +5,7 @@ use std::path::Path;
 use dynomite_api::contract::RestoreOrder;
 
 use super::failure::{JobFailure, unwritable};
-use crate::shared::Site;
+use crate::site::Site;
 
 /// Bytes of the volume that the store may need meanwhile.
 const SPARE: u64 = 64 << 20;

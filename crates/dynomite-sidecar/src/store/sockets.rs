@@ -9,7 +9,7 @@ use std::io;
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 
-use crate::shared::Site;
+use crate::site::Site;
 
 /// Whether a socket's file lies at the path the engine knows.
 pub(crate) fn is_exposed(site: &Site) -> bool {

@@ -6,7 +6,7 @@
 //! restore, the tunnel itself acts as the donor (`primary`).
 
 mod gate;
-mod pipe;
+mod join_streams;
 pub(crate) mod primary;
 mod relay;
 mod tap;
@@ -19,12 +19,13 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{mpsc, watch};
 
 use crate::certificates::Credentials;
+use crate::driver_channels::{Input, ReplicationAsk, SidecarView};
 use crate::http::{self, LimitedListener};
 use crate::peer_client::Client;
-use crate::shared::{Input, ReplicationAsk, SidecarView, Site};
+use crate::site::Site;
 
 pub(crate) use gate::Gate;
-pub(crate) use pipe::pipe;
+pub(crate) use join_streams::pipe;
 #[cfg(test)]
 pub(crate) use primary::Ended;
 #[cfg(test)]

@@ -29,7 +29,7 @@ use sha2::{Digest, Sha256};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 use super::gate::{Gate, Passage};
-use super::pipe::{DATA_BUFFER, REPLY_BUFFER, garbled};
+use super::join_streams::{DATA_BUFFER, REPLY_BUFFER, garbled};
 
 /// A replica's handshake requests are short.
 const REQUESTS: Limits = Limits {

@@ -9,7 +9,7 @@ use dynomite_protocol::replication::{Piece, Replies, Requests, What};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 use super::gate::{Gate, Passage};
-use super::pipe::{DATA_BUFFER, REPLY_BUFFER, garbled};
+use super::join_streams::{DATA_BUFFER, REPLY_BUFFER, garbled};
 
 /// Relays both ways until either end closes, and adds the donor's bytes to `count`. Fails on
 /// invalid replication data, or if the gate refuses the stream.

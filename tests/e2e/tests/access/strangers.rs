@@ -17,12 +17,12 @@ use crate::scene::{DATA, Scene};
 /// Where routes are defined. Their quoted paths and words are all tried, so a new route is too.
 const SOURCES: [&str; 10] = [
     "crates/dynomite-api/src/contract/paths.rs",
-    "crates/dynomite-sidecar/src/plain/mod.rs",
-    "crates/dynomite-sidecar/src/plain/manager_api.rs",
-    "crates/dynomite-sidecar/src/secure/routes.rs",
-    "crates/dynomite-sidecar/src/secure/server/mod.rs",
-    "crates/dynomite-sidecar/src/secure/server/peer_requests.rs",
-    "crates/dynomite-sidecar/src/secure/backup_calls.rs",
+    "crates/dynomite-sidecar/src/plain_port/mod.rs",
+    "crates/dynomite-sidecar/src/plain_port/manager_api.rs",
+    "crates/dynomite-sidecar/src/secure_port/routes.rs",
+    "crates/dynomite-sidecar/src/secure_port/server/mod.rs",
+    "crates/dynomite-sidecar/src/secure_port/server/peer_requests.rs",
+    "crates/dynomite-sidecar/src/secure_port/backup_calls.rs",
     "crates/dynomite-operator/src/http.rs",
     "crates/dynomite-server/src/admin/routes.rs",
     "docs/security.md",

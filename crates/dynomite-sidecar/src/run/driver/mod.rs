@@ -26,8 +26,9 @@ use super::store_task::{self, StoreOrder};
 use super::tasks::{Inbox, Pace};
 use crate::certificates::Credentials;
 use crate::compare::Comparer;
+use crate::driver_channels::{Input, Refused, SidecarView};
 use crate::launch;
-use crate::shared::{Input, Refused, SidecarView, Site};
+use crate::site::Site;
 use crate::snapshot::SnapshotService;
 use crate::store::sockets;
 use crate::tunnel::Gate;
@@ -253,7 +254,7 @@ impl Driver {
 
     /// Checks that the store has enough memory to fork for a peer's copy.
     fn has_room(&self) -> Result<(), CopyRefusal> {
-        let limit = launch::memory::of_store(&self.site);
+        let limit = launch::memory_limit::of_store(&self.site);
         let store = self.life.outline(self.clock.now()).store;
         let used = store.map(|store| store.used_memory_bytes);
         if let (Some(limit), Some(used)) = (limit, used) {

@@ -7,8 +7,8 @@ use dynomite_api::contract::NodeReport;
 use dynomite_lifecycle::Lifecycle;
 
 use super::Driver;
+use crate::driver_channels::SidecarView;
 use crate::run::tasks::Pace;
-use crate::shared::SidecarView;
 use crate::store::sockets;
 
 /// The polling timeout until the node has a desired document.

@@ -23,9 +23,10 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 use super::PATIENCE;
+use crate::driver_channels::SidecarView;
 use crate::fixture;
 use crate::fixture::real_store::tells_digests;
-use crate::shared::{SidecarView, Site};
+use crate::site::Site;
 use crate::snapshot::{SnapshotService, attend};
 use crate::tunnel::{Ended, Gate, Play, Source, fresh_history, play_to};
 

@@ -10,7 +10,7 @@ use serde_json::json;
 use super::PATIENCE;
 use crate::fixture;
 use crate::peer_client::Client;
-use crate::secure::tests::{Node, Pages, engine};
+use crate::secure_port::tests::{Node, Pages, engine};
 use crate::snapshot::catch_up::{CatchUp, Moment};
 use crate::snapshot::failure::JobFailure;
 

@@ -12,8 +12,8 @@ use tokio::sync::watch;
 
 use super::PATIENCE;
 use super::bench::{self, fake};
+use crate::driver_channels::SidecarView;
 use crate::fixture;
-use crate::shared::SidecarView;
 use crate::snapshot::{SnapshotService, attend};
 
 /// Up to this many pieces are downloaded in sequence over one connection. A larger object would use

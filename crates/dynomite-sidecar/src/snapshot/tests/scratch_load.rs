@@ -14,9 +14,10 @@ use tokio::sync::{mpsc, watch};
 use super::bench::{self, Bench, KEYS};
 use super::{PATIENCE, entry};
 use crate::certificates::Credentials;
+use crate::driver_channels::{INPUT_QUEUE, ProcessName};
 use crate::fixture;
 use crate::peer_client::Client;
-use crate::shared::{INPUT_QUEUE, ProcessName, Site};
+use crate::site::Site;
 use crate::snapshot::SnapshotService;
 use crate::tunnel::{Gate, Tunnel};
 
@@ -73,7 +74,7 @@ fn launcher(listener: &UnixListener, server: &Path, site: &Site) {
 pub(super) struct ScratchPod {
     snapshots: Arc<SnapshotService>,
     _directory: tempfile::TempDir,
-    _view: watch::Sender<crate::shared::SidecarView>,
+    _view: watch::Sender<crate::driver_channels::SidecarView>,
 }
 
 impl ScratchPod {

@@ -12,7 +12,7 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::{Registry, Unit};
 use tokio::time::Instant;
 
-use crate::shared::SidecarView;
+use crate::driver_channels::SidecarView;
 use crate::tunnel::Traffic;
 
 type Labels = Vec<(&'static str, String)>;

@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use dynomite_api::contract::{Donor, NodeDesired, PORT_SECURE};
 
+use crate::driver_channels::ReplicationAsk;
 use crate::peer_client::{Client, PeerError};
-use crate::shared::ReplicationAsk;
 
 /// Failed checks in a row that end a stream. The peer's sidecar may only be restarting.
 const SILENCES: u32 = 3;

@@ -12,8 +12,8 @@ use hyper::header::HeaderValue;
 use serde::Serialize;
 use serde_json::{Value, json};
 
+use crate::driver_channels::SidecarView;
 use crate::http::{self, Answer, failure};
-use crate::shared::SidecarView;
 
 /// A read-only path of the manager's API.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

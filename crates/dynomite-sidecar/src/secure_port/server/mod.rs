@@ -23,9 +23,9 @@ use super::common_name::Identity;
 use super::copy_permission::OpenStreams;
 use super::routes::SecureRoute;
 use crate::certificates::Credentials;
+use crate::driver_channels::{Input, SidecarView};
 use crate::http::{self, Answer, Handled, LimitedListener, failure, refusal, wrong_method};
 use crate::peer_client::Client;
-use crate::shared::{Input, SidecarView};
 use crate::tunnel::Traffic;
 
 /// Connections at a time: from the operator and from this token's replicas, with room for

@@ -35,10 +35,10 @@ use tokio_rustls::TlsConnector;
 
 use super::*;
 use crate::compare::Comparer;
+use crate::driver_channels::{Input, Refused, ReplicationAsk, SidecarView};
 use crate::fixture::{self, DOMAIN, NODE};
 use crate::http;
 use crate::peer_client::*;
-use crate::shared::{Input, Refused, ReplicationAsk, SidecarView};
 use crate::tunnel::{Traffic, Tunnel};
 
 const PATIENCE: Duration = Duration::from_secs(20);

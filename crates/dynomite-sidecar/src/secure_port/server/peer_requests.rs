@@ -15,12 +15,12 @@ use tokio::sync::OwnedSemaphorePermit;
 
 use super::{STREAMS, SecureServer};
 use crate::compare::Reply;
+use crate::driver_channels::{Input, ReplicationAsk};
 use crate::engine_rest::{self as engine, EngineError};
 use crate::http::{self, Answer, Handled, refusal};
 use crate::peer_client::{HEADER_CLUSTER, HEADER_DONOR, HEADER_NODE, HEADER_TOKEN};
-use crate::secure::copy_permission::{self, OpenStream};
-use crate::secure::replication_filter::guarded;
-use crate::shared::{Input, ReplicationAsk};
+use crate::secure_port::copy_permission::{self, OpenStream};
+use crate::secure_port::replication_filter::guarded;
 use crate::tunnel::pipe;
 
 /// The longest value of one of our headers, bytes.

@@ -4,6 +4,7 @@
 //! GET and refuses the manager's mutating paths. Like the manager, it accepts `/REST/v1/admin/` and
 //! `/v1/admin/` in upper or lower case. It answers `get_seeds` only on loopback.
 
+mod bearer_token;
 mod forwarded_metrics;
 mod manager_api;
 mod metrics;
@@ -11,7 +12,6 @@ mod resolve;
 mod seeds;
 #[cfg(test)]
 mod tests;
-mod token;
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -26,8 +26,9 @@ use tokio::time::Instant;
 
 use self::manager_api::{Admin, RingFacts};
 use self::resolve::Resolver;
+use crate::driver_channels::{Input, SidecarView};
 use crate::http::{self, Answer, LimitedListener, failure, wrong_method};
-use crate::shared::{Input, SidecarView, Site};
+use crate::site::Site;
 use crate::tunnel::Traffic;
 
 /// Connections at a time: the engine, kubelet, a scraper, and Dyno clients that
@@ -157,7 +158,7 @@ impl PlainServer {
             PlainRoute::Admin(Admin::Seeds) if from.ip().to_canonical().is_loopback() => &None,
             PlainRoute::Admin(_) | PlainRoute::Mutating => &access.description_token,
         };
-        token::refusal(needed.as_ref()?, request.headers())
+        bearer_token::refusal(needed.as_ref()?, request.headers())
     }
 
     async fn route(&self, method: &Method, path: &str, from: SocketAddr) -> Answer {

@@ -32,8 +32,9 @@ use tokio::sync::{mpsc, watch};
 
 use crate::certificates::Credentials;
 use crate::compare::Comparer;
+use crate::driver_channels::{Input, SidecarView};
 use crate::http;
-use crate::shared::{Input, SidecarView, Site};
+use crate::site::Site;
 use crate::snapshot::SnapshotService;
 use crate::tunnel::Traffic;
 

@@ -30,7 +30,7 @@ use super::psync;
 use super::staging::{self, Staging};
 use crate::launch;
 use crate::render;
-use crate::shared::Site;
+use crate::site::Site;
 use crate::store::connect;
 use crate::store::info_reply::Info;
 use crate::tunnel::{File, Gate, Opened, Play, Source, fresh_history};

@@ -3,7 +3,8 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use crate::shared::{ProcessName, Site};
+use crate::driver_channels::ProcessName;
+use crate::site::Site;
 
 /// The limit's file in cgroup v2 and in cgroup v1.
 const LIMITS: [&str; 2] = [

@@ -7,7 +7,7 @@ use std::time::Duration;
 use dynomite_api::contract::Peer;
 use dynomite_protocol::seeds::Seed;
 
-use crate::shared::SidecarView;
+use crate::driver_channels::SidecarView;
 
 /// How long the operator's addresses are preferred: several of its rounds. A pod that moves appears
 /// in a new document within one round.

@@ -10,7 +10,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use super::seeds::is_operator_fresh;
-use crate::shared::SidecarView;
+use crate::driver_channels::SidecarView;
 
 /// Pause between two rounds of lookups, and so about the age of an engine's seeds.
 const EVERY: Duration = Duration::from_secs(1);

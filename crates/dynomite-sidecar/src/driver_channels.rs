@@ -1,0 +1,123 @@
+//! How servers and launcher clients talk to the driver: they send it [`Input`]s, and read the
+//! [`SidecarView`] that it publishes.
+
+use std::io;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use dynomite_api::Token;
+use dynomite_api::contract::{Donor, NodeDesired, NodeReport};
+use dynomite_lifecycle::{CopyRefusal, DesiredRefusal, Word};
+pub(crate) use dynomite_lifecycle::{ProcessEvent, ProcessName};
+use tokio::sync::oneshot;
+use tokio::time::Instant;
+
+use crate::site::Site;
+
+/// Inputs that may queue for the driver. A sender waits while the queue is full.
+pub(crate) const INPUT_QUEUE: usize = 256;
+
+/// The outcome of saving the record. Several callers may wait for the same save.
+pub(crate) type SaveResult = Result<(), Arc<io::Error>>;
+
+/// A message to the driver.
+#[derive(Debug)]
+pub(crate) enum Input {
+    /// A new desired document. The reply is the report after the document was accepted, or the
+    /// refusal.
+    Desired(
+        Box<NodeDesired>,
+        oneshot::Sender<Result<NodeReport, Refused>>,
+    ),
+    /// The operator asked for the report, so it is running.
+    OperatorHeard,
+    /// An event from a launcher.
+    Process(ProcessName, ProcessEvent),
+    /// A peer wants to copy or query this node's store. The flag says that its copy has begun, so
+    /// the store has forked already.
+    Replication(
+        ReplicationAsk,
+        bool,
+        oneshot::Sender<Result<(), CopyRefusal>>,
+    ),
+    /// This node's tunnel could not reach its donor, or was refused by it.
+    DonorRefused {
+        /// The donor's node name.
+        donor: String,
+        /// The reason; the donor's own text if it sent one.
+        why: String,
+    },
+    /// A call of the manager's API stops or starts a process. Has the caller's name; the reply
+    /// follows once the change is saved.
+    ProcessCall(Word, String, oneshot::Sender<SaveResult>),
+    /// A readiness probe was answered with "not ready".
+    NotReadySeen,
+    /// The sidecar was told to end.
+    Terminate,
+}
+
+/// Why a desired document was refused, and the node's current report.
+#[derive(Debug)]
+pub(crate) struct Refused {
+    pub(crate) why: DesiredRefusal,
+    /// The node's report, for the answer 409.
+    pub(crate) report: NodeReport,
+}
+
+/// The identity that a peer states in its requests.
+#[derive(Clone, Debug)]
+pub(crate) struct ReplicationAsk {
+    /// The peer's node name.
+    pub(crate) node: String,
+    /// UID of the peer's cluster.
+    pub(crate) cluster_uid: String,
+    /// The peer's token, which must be this node's own.
+    pub(crate) token: Token,
+}
+
+/// The node's state, which the driver publishes through a `watch`.
+#[derive(Clone, Debug)]
+#[expect(
+    clippy::struct_excessive_bools,
+    reason = "each is the answer to a question of its own"
+)]
+pub(crate) struct SidecarView {
+    /// The node's report.
+    pub(crate) report: NodeReport,
+    /// The desired document it holds.
+    pub(crate) desired: Option<Arc<NodeDesired>>,
+    /// `/startupz`: the other containers may start.
+    pub(crate) started: bool,
+    /// `/readyz`.
+    pub(crate) ready: bool,
+    /// `/livez`.
+    pub(crate) live: bool,
+    /// The node that this node copies. The tunnel connects only to this donor, and drops its
+    /// streams when the donor changes.
+    pub(crate) donor: Option<Donor>,
+    /// Whether peers may copy this node. Their streams end at once when this turns false, because
+    /// later data is not proven.
+    pub(crate) donates: bool,
+    /// Where this node's store can be reached now.
+    pub(crate) store_socket: PathBuf,
+    /// When the operator last called.
+    pub(crate) operator_heard_at: Option<Instant>,
+}
+
+impl SidecarView {
+    /// The view of a pod that knows nothing yet.
+    pub(crate) fn empty(site: &Site) -> Self {
+        let version = env!("CARGO_PKG_VERSION");
+        Self {
+            report: NodeReport::new(&site.node, &site.pod_uid, version, jiff::Timestamp::now()),
+            desired: None,
+            started: false,
+            ready: false,
+            live: true,
+            donor: None,
+            donates: false,
+            store_socket: site.store_private_socket(),
+            operator_heard_at: None,
+        }
+    }
+}
