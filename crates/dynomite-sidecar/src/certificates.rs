@@ -29,12 +29,12 @@ pub(crate) struct Configs {
     pub(crate) server: Arc<ServerConfig>,
     /// For connections that go out.
     pub(crate) client: Arc<ClientConfig>,
-    identity: Arc<Identity>,
+    identity: Arc<PemFiles>,
 }
 
 /// The files themselves, PEM. The engine shows the same certificate to its peers.
 #[derive(Debug)]
-pub(crate) struct Identity {
+pub(crate) struct PemFiles {
     pub(crate) certificate: String,
     pub(crate) key: Hidden,
     pub(crate) authorities: String,
@@ -42,13 +42,13 @@ pub(crate) struct Identity {
 
 /// The credentials that are valid now; clones share them.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Credentials {
+pub(crate) struct Certificates {
     current: Arc<RwLock<Option<Configs>>>,
     /// Whether unreadable files were logged already. A standalone node may have none.
     told: Arc<AtomicBool>,
 }
 
-impl Credentials {
+impl Certificates {
     /// Loads `tls.crt`, `tls.key` and `ca.crt` from a directory, and reloads them in the
     /// background. If files are missing or invalid, the earlier credentials stay in use.
     pub(crate) fn watch(dir: PathBuf) -> Self {
@@ -81,7 +81,7 @@ impl Credentials {
     }
 
     /// The current files; `None` until they exist.
-    pub(crate) fn identity(&self) -> Option<Arc<Identity>> {
+    pub(crate) fn identity(&self) -> Option<Arc<PemFiles>> {
         self.configs().map(|configs| configs.identity)
     }
 
@@ -151,7 +151,7 @@ impl Files {
         Ok(Configs {
             server: Arc::new(server(chain.clone(), key.clone_key(), roots.clone())?),
             client: Arc::new(client(chain, key, roots)?),
-            identity: Arc::new(Identity {
+            identity: Arc::new(PemFiles {
                 certificate: String::from_utf8_lossy(&self.certificate).into(),
                 key: String::from_utf8_lossy(&self.key).into(),
                 authorities: String::from_utf8_lossy(&self.authority).into(),

@@ -27,7 +27,7 @@ pub(crate) enum Input {
     /// refusal.
     Desired(
         Box<NodeDesired>,
-        oneshot::Sender<Result<NodeReport, Refused>>,
+        oneshot::Sender<Result<NodeReport, RefusedDesired>>,
     ),
     /// The operator asked for the report, so it is running.
     OperatorHeard,
@@ -58,7 +58,7 @@ pub(crate) enum Input {
 
 /// Why a desired document was refused, and the node's current report.
 #[derive(Debug)]
-pub(crate) struct Refused {
+pub(crate) struct RefusedDesired {
     pub(crate) why: DesiredRefusal,
     /// The node's report, for the answer 409.
     pub(crate) report: NodeReport,

@@ -25,7 +25,7 @@ use serde::de::DeserializeOwned;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
-use crate::certificates::Credentials;
+use crate::certificates::Certificates;
 use crate::driver_channels::ReplicationAsk;
 use crate::http::BoxError;
 
@@ -105,8 +105,8 @@ pub(crate) enum PeerError {
 
 /// Reaches other nodes' sidecars with this node's certificate.
 #[derive(Clone, Debug)]
-pub(crate) struct Client {
-    credentials: Credentials,
+pub(crate) struct PeerClient {
+    credentials: Certificates,
 }
 
 /// The body of an error response.
@@ -115,9 +115,9 @@ struct RefusalBody {
     error: String,
 }
 
-impl Client {
+impl PeerClient {
     /// A client that uses the current credentials for each new connection.
-    pub(crate) fn new(credentials: Credentials) -> Self {
+    pub(crate) fn new(credentials: Certificates) -> Self {
         Self { credentials }
     }
 
@@ -222,8 +222,8 @@ impl Client {
     }
 
     /// A link to another replica, on behalf of `ask`. The first request opens the connection.
-    pub(crate) fn link(&self, to: Donor, ask: ReplicationAsk) -> Link {
-        Link {
+    pub(crate) fn link(&self, to: Donor, ask: ReplicationAsk) -> CompareLink {
+        CompareLink {
             client: self.clone(),
             to,
             ask,
@@ -254,14 +254,14 @@ impl Client {
 
 /// A connection to another replica that is reused between requests.
 #[derive(Debug)]
-pub(crate) struct Link {
-    client: Client,
+pub(crate) struct CompareLink {
+    client: PeerClient,
     to: Donor,
     ask: ReplicationAsk,
     sender: Option<SendRequest<Full<Bytes>>>,
 }
 
-impl Link {
+impl CompareLink {
     /// Sends one question of a comparison.
     pub(crate) async fn ask(&mut self, question: Bytes) -> Result<Bytes, PeerError> {
         let asked = within(COMPARE_TIMEOUT, "it", self.answer(question)).await;

@@ -13,15 +13,15 @@ use jiff::Timestamp;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::{mpsc, watch};
 
-use crate::certificates::Credentials;
+use crate::certificates::Certificates;
 use crate::compare::Comparer;
 use crate::driver_channels::{INPUT_QUEUE, Input, ProcessEvent, ProcessName, SidecarView};
 use crate::launch;
-use crate::peer_client::Client;
+use crate::peer_client::PeerClient;
 use crate::run::disk;
 use crate::secure_port;
 use crate::site::Site;
-use crate::snapshot::{Process, Scratch, SnapshotService};
+use crate::snapshot::{Scratch, ScratchProcess, SnapshotService};
 use crate::tunnel;
 
 /// How often the report is refreshed.
@@ -34,7 +34,7 @@ pub(crate) async fn main(site: Site) -> anyhow::Result<ExitCode> {
     launch::prepare(&site.run_dir, &binary)?;
     disk::prepare(&site).context("cannot prepare the directories")?;
     let site = Arc::new(site);
-    let credentials = Credentials::watch(site.tls_dir.clone());
+    let credentials = Certificates::watch(site.tls_dir.clone());
     let (inputs, heard) = mpsc::channel(INPUT_QUEUE);
     let gate = Arc::<tunnel::Gate>::default();
     let snapshots = Arc::new(SnapshotService::new(Arc::clone(&site))?);
@@ -46,7 +46,7 @@ pub(crate) async fn main(site: Site) -> anyhow::Result<ExitCode> {
     let seen = view.subscribe();
     scratch(&site, &gate, &snapshots, &inputs, heard);
     // Without a desired document the comparer refuses all requests.
-    let client = Client::new(credentials.clone());
+    let client = PeerClient::new(credentials.clone());
     let comparer = Arc::new(Comparer::new(Arc::clone(&site), client));
     let asked = secure_port::Backends {
         snapshots: Arc::clone(&snapshots),
@@ -81,7 +81,7 @@ pub(crate) fn scratch(
 ) {
     let socket = site.launcher_socket(ProcessName::Store);
     let launcher = launch::LauncherClient::spawn(ProcessName::Store, socket, inputs.clone());
-    let (changes, process) = watch::channel(Process::default());
+    let (changes, process) = watch::channel(ScratchProcess::default());
     tokio::spawn(follow(heard, launcher.clone(), changes));
     snapshots.set_scratch_store(Scratch {
         site: Arc::clone(site),
@@ -96,7 +96,7 @@ pub(crate) fn scratch(
 async fn follow(
     mut heard: mpsc::Receiver<Input>,
     launcher: launch::LauncherClient,
-    process: watch::Sender<Process>,
+    process: watch::Sender<ScratchProcess>,
 ) {
     while let Some(input) = heard.recv().await {
         let Input::Process(_, event) = input else {
@@ -118,8 +118,8 @@ async fn follow(
     }
 }
 
-fn ended(process: &watch::Sender<Process>, launcher: bool, how: String) {
-    process.send_replace(Process {
+fn ended(process: &watch::Sender<ScratchProcess>, launcher: bool, how: String) {
+    process.send_replace(ScratchProcess {
         launcher,
         running: false,
         last_exit: how,

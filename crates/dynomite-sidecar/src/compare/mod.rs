@@ -35,7 +35,7 @@ use serde::Serialize;
 use tokio::sync::watch;
 
 use crate::driver_channels::{ReplicationAsk, SidecarView};
-use crate::peer_client::Client;
+use crate::peer_client::PeerClient;
 use crate::site::Site;
 use crate::store::StoreError;
 use local_store::LocalStore;
@@ -51,7 +51,7 @@ const LONGEST_REST: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub(crate) struct Comparer {
     site: Arc<Site>,
-    client: Client,
+    client: PeerClient,
     state: Mutex<Rounds>,
     /// The lock lets only one request at a time reach the store.
     own: tokio::sync::Mutex<Option<LocalStore>>,
@@ -119,7 +119,7 @@ impl From<Broken> for CompareError {
 }
 
 /// An answer to another replica.
-pub(crate) enum Reply {
+pub(crate) enum CompareReply {
     /// As JSON.
     Json(Bytes),
     /// A value as the store dumps it.
@@ -128,7 +128,7 @@ pub(crate) enum Reply {
 
 impl Comparer {
     /// A comparer that reaches the other replicas through `client`.
-    pub(crate) fn new(site: Arc<Site>, client: Client) -> Self {
+    pub(crate) fn new(site: Arc<Site>, client: PeerClient) -> Self {
         Self {
             site,
             client,
@@ -267,7 +267,7 @@ impl Comparer {
         view: &watch::Receiver<SidecarView>,
         from: &ReplicationAsk,
         question: CompareQuestion,
-    ) -> Result<Reply, CompareError> {
+    ) -> Result<CompareReply, CompareError> {
         let work = self.work(&view.borrow()).filter(|work| {
             (work.order.round, &work.cluster_uid, work.token)
                 == (question.round, &from.cluster_uid, from.token)
@@ -291,7 +291,7 @@ impl Comparer {
                 let value = lent.own.value(&key, &is).await;
                 let value = lent.back(value)?;
                 let value = value.ok_or(CompareError::ValueChanged)?;
-                Ok(Reply::Value(value.into()))
+                Ok(CompareReply::Value(value.into()))
             }
             CompareAsk::Level { keys } if keys.len() <= COMPARE_LEVEL_MAX && work.order.repair => {
                 let mut replicas = Replicas::new(self, &work);
@@ -334,9 +334,9 @@ impl BorrowedStore<'_> {
     }
 }
 
-fn json(value: &impl Serialize) -> Result<Reply, CompareError> {
+fn json(value: &impl Serialize) -> Result<CompareReply, CompareError> {
     let body = serde_json::to_vec(value)?;
-    Ok(Reply::Json(body.into()))
+    Ok(CompareReply::Json(body.into()))
 }
 
 fn broken(reason: &str, message: impl Into<String>) -> Broken {

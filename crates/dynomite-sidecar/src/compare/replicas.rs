@@ -8,14 +8,14 @@ use serde::de::DeserializeOwned;
 
 use super::{Assignment, Comparer, broken};
 use crate::driver_channels::ReplicationAsk;
-use crate::peer_client::Link;
+use crate::peer_client::CompareLink;
 
 /// The replicas of a round.
 pub(super) struct Replicas<'a> {
     comparer: &'a Comparer,
     round: u64,
     /// In the order of the replicas; `None` for this node.
-    links: Vec<(String, Option<Link>)>,
+    links: Vec<(String, Option<CompareLink>)>,
     /// This node's index in `links`.
     pub(super) own: Option<usize>,
     /// Whether their token has one order.

@@ -9,7 +9,7 @@ use tempfile::TempDir;
 use tokio::sync::mpsc;
 
 use super::*;
-use crate::certificates::Credentials;
+use crate::certificates::Certificates;
 use crate::fixture::real_store::Store;
 use crate::fixture::{self, DOMAIN};
 use crate::secure_port;
@@ -155,8 +155,8 @@ impl Replica {
         view.report.node.clone_from(&name);
         view.desired = Some(Arc::new(desired));
         let (view, shown) = watch::channel(view);
-        let credentials = Credentials::watch(path.to_owned());
-        let client = Client::new(credentials.clone());
+        let credentials = Certificates::watch(path.to_owned());
+        let client = PeerClient::new(credentials.clone());
         let comparer = Arc::new(Comparer {
             settle: SETTLE,
             longest_rest: lead::REST_LEAST,

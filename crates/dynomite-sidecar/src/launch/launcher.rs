@@ -19,7 +19,7 @@ use super::machine::{Effect, Event, Machine};
 use super::memory_limit;
 use super::messages::{Command, Lines, Message, encode};
 use super::process;
-use super::program_output::Output;
+use super::program_output::ProgramOutput;
 
 /// Connections at a time: the running sidecar, one that has just crashed, and a person who debugs.
 const CONNECTIONS: usize = 8;
@@ -80,7 +80,7 @@ struct Launcher {
     /// Whether this launcher sent the signal that ends the child.
     ordered: bool,
     /// The program's captured output.
-    output: Option<Output>,
+    output: Option<ProgramOutput>,
     exit: bool,
 }
 

@@ -10,7 +10,7 @@ use std::process::Stdio;
 use rustix::process::{Pid, Signal, WaitOptions, WaitStatus};
 use tokio::signal::unix::{self, SignalKind};
 
-use super::program_output::Output;
+use super::program_output::ProgramOutput;
 
 /// Starts a program with the launcher's environment plus `environment`. The program gets its own
 /// process group, so that [`kill`] also reaches its children.
@@ -27,8 +27,11 @@ pub(super) fn spawn(
 }
 
 /// Starts a program in its own process group and captures its output.
-pub(super) fn spawn_captured(program: &Path, args: &[OsString]) -> io::Result<(i32, Output)> {
-    let (output, writer) = Output::listen()?;
+pub(super) fn spawn_captured(
+    program: &Path,
+    args: &[OsString],
+) -> io::Result<(i32, ProgramOutput)> {
+    let (output, writer) = ProgramOutput::listen()?;
     // The write end is dropped with the command, so the pipe closes when the program ends.
     let mut command = std::process::Command::new(program);
     command.stdin(Stdio::null());

@@ -26,11 +26,11 @@ struct Tail {
 
 /// The output of one run of a program.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Output {
+pub(super) struct ProgramOutput {
     tail: Arc<(Mutex<Tail>, Condvar)>,
 }
 
-impl Output {
+impl ProgramOutput {
     /// Forwards all that is written to the returned pipe to this process' output.
     pub(super) fn listen() -> io::Result<(Self, PipeWriter)> {
         let (reader, writer) = io::pipe()?;
@@ -106,7 +106,7 @@ mod tests {
     use crate::fixture::real_store::Store;
 
     fn last_words_of(said: &str) -> Option<String> {
-        let (output, mut writer) = Output::listen().expect("a pipe");
+        let (output, mut writer) = ProgramOutput::listen().expect("a pipe");
         writer.write_all(said.as_bytes()).expect("it is read");
         drop(writer);
         output.last_words()
@@ -129,7 +129,7 @@ mod tests {
 
     /// The last output of a store that cannot load the files in `directory`.
     fn last_words_over(server: &Path, directory: &Path, more: &[&str]) -> String {
-        let (output, writer) = Output::listen().expect("a pipe");
+        let (output, writer) = ProgramOutput::listen().expect("a pipe");
         let mut command = Command::new(server);
         command.args([
             "--port",

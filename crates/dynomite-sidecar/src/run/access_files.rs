@@ -13,7 +13,7 @@ use dynomite_protocol::access::{AccessFile, PeerTls};
 use tokio::time::Instant;
 
 use super::disk::DiskError;
-use crate::certificates::Identity;
+use crate::certificates::PemFiles;
 use crate::site::Site;
 
 /// How long an engine goes on showing its earlier certificate after the CA has changed. Its peers
@@ -24,10 +24,10 @@ const PEERS_LEARN: Duration = Duration::from_mins(3);
 #[derive(Debug, Default)]
 pub(super) struct AccessFiles {
     /// The identity that the engine shows, and since when there is one of a newer CA.
-    shown: Option<(Arc<Identity>, Option<Instant>)>,
+    shown: Option<(Arc<PemFiles>, Option<Instant>)>,
     written: Option<AccessFile>,
     /// The document and the certificates of the last successful refresh.
-    sources: Option<(Arc<NodeDesired>, Option<Arc<Identity>>)>,
+    sources: Option<(Arc<NodeDesired>, Option<Arc<PemFiles>>)>,
 }
 
 impl AccessFiles {
@@ -37,7 +37,7 @@ impl AccessFiles {
         &mut self,
         site: &Site,
         desired: &Arc<NodeDesired>,
-        identity: Option<Arc<Identity>>,
+        identity: Option<Arc<PemFiles>>,
         now: Instant,
     ) -> Result<(), DiskError> {
         let is_known = self.sources.as_ref().is_some_and(|(document, known)| {
@@ -61,7 +61,7 @@ impl AccessFiles {
         &mut self,
         site: &Site,
         access: Option<&NodeAccess>,
-        identity: Option<Arc<Identity>>,
+        identity: Option<Arc<PemFiles>>,
         now: Instant,
     ) -> Result<(), DiskError> {
         let open = NodeAccess::default();
@@ -106,7 +106,7 @@ impl AccessFiles {
     }
 
     /// Trust comes first: a certificate of a new CA is shown only once the peers know that CA.
-    fn choose(&mut self, newest: &Arc<Identity>, now: Instant) -> Arc<Identity> {
+    fn choose(&mut self, newest: &Arc<PemFiles>, now: Instant) -> Arc<PemFiles> {
         let (shown, since) = self.shown.get_or_insert_with(|| (Arc::clone(newest), None));
         // The newest CA stands first. Without the earlier CA, peers would refuse its certificate.
         let earlier = shown
@@ -145,8 +145,8 @@ mod tests {
     use super::*;
     use crate::{fixture, render};
 
-    fn identity(certificate: &str, authorities: &str) -> Arc<Identity> {
-        Arc::new(Identity {
+    fn identity(certificate: &str, authorities: &str) -> Arc<PemFiles> {
+        Arc::new(PemFiles {
             certificate: certificate.to_owned(),
             key: "key".into(),
             authorities: authorities.to_owned(),
@@ -195,7 +195,7 @@ mod tests {
         let (site, now) = (site(directory.path()), Instant::now());
         let (desired, given) = (Arc::new(fixture::desired()), identity("first", "old"));
         let mut files = AccessFiles::default();
-        let mut builds = |desired: &Arc<NodeDesired>, given: &Arc<Identity>| {
+        let mut builds = |desired: &Arc<NodeDesired>, given: &Arc<PemFiles>| {
             let outcome = files.refresh(&site, desired, Some(Arc::clone(given)), now);
             outcome.map(|()| files.written.take().is_some()).ok()
         };

@@ -9,11 +9,11 @@ use tokio::sync::{mpsc, oneshot, watch};
 
 use super::tasks::answer;
 use super::{disk, kept_aside};
-use crate::driver_channels::{Refused, SaveResult, SidecarView};
+use crate::driver_channels::{RefusedDesired, SaveResult, SidecarView};
 use crate::site::Site;
 
 /// The reply channel to the sender of a desired document.
-pub(super) type DesiredReply = oneshot::Sender<Result<NodeReport, Refused>>;
+pub(super) type DesiredReply = oneshot::Sender<Result<NodeReport, RefusedDesired>>;
 
 /// A request to the task that writes to disk.
 pub(super) enum WriteRequest {
@@ -98,7 +98,7 @@ async fn saved(
         .map_err(Arc::new)
 }
 
-pub(super) fn reply(sender: DesiredReply, outcome: Result<NodeReport, Refused>) {
+pub(super) fn reply(sender: DesiredReply, outcome: Result<NodeReport, RefusedDesired>) {
     if sender.send(outcome).is_err() {
         tracing::debug!("the sender of the desired document did not wait for the answer");
     }

@@ -13,7 +13,7 @@ use tokio::task::JoinSet;
 use super::store_task;
 use super::tasks::{ORDER_LIMIT, answer};
 use crate::driver_channels::SidecarView;
-use crate::peer_client::Client;
+use crate::peer_client::PeerClient;
 use crate::site::Site;
 use crate::tunnel::{self, Gate};
 
@@ -33,7 +33,7 @@ const REPORT_TIMEOUT: Duration = Duration::from_secs(4);
 #[derive(Clone, Debug)]
 pub(crate) struct PeerAccess {
     /// The client of their sidecars.
-    pub(crate) client: Client,
+    pub(crate) client: PeerClient,
     /// Limits the donor's replication stream.
     pub(crate) gate: Arc<Gate>,
 }
@@ -90,7 +90,7 @@ pub(super) async fn attend(
 async fn read(
     id: OrderId,
     site: &Site,
-    client: &Client,
+    client: &PeerClient,
     view: &watch::Receiver<SidecarView>,
 ) -> Event {
     let sight = match store_task::read_donor(site).await {
@@ -105,7 +105,7 @@ async fn read(
 }
 
 /// When the donor's unproven data was accepted, if it was. Asked only before the copy begins.
-async fn accepted(client: &Client, view: &watch::Receiver<SidecarView>) -> Option<Timestamp> {
+async fn accepted(client: &PeerClient, view: &watch::Receiver<SidecarView>) -> Option<Timestamp> {
     let donor = {
         let view = view.borrow();
         let copy = view.report.warm_up.as_ref();
@@ -126,7 +126,11 @@ async fn accepted(client: &Client, view: &watch::Receiver<SidecarView>) -> Optio
 
 /// The hosts in this datacenter that are unreachable, or have an engine that lacks this node's
 /// address.
-async fn unaware(site: &Site, client: &Client, view: &watch::Receiver<SidecarView>) -> Vec<String> {
+async fn unaware(
+    site: &Site,
+    client: &PeerClient,
+    view: &watch::Receiver<SidecarView>,
+) -> Vec<String> {
     let desired = view.borrow().desired.clone();
     // A node without a pod address is found by a stable name.
     let (Some(desired), Some(own)) = (desired, site.address) else {
@@ -163,7 +167,7 @@ async fn unaware(site: &Site, client: &Client, view: &watch::Receiver<SidecarVie
 }
 
 /// The peer's host, if its engine knows the address.
-async fn knows(client: Client, peer: Peer, port: u16, own: IpAddr) -> Option<String> {
+async fn knows(client: PeerClient, peer: Peer, port: u16, own: IpAddr) -> Option<String> {
     let asked = tokio::time::timeout(PEER_TIMEOUT, client.ring(&peer, port)).await;
     let ring = asked.ok()?.ok()?;
     let known = |text: &String| text.parse::<IpAddr>().is_ok_and(|address| address == own);

@@ -3,7 +3,6 @@
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::BytesMut;
 use dynomite_api::contract::{EngineFacts, EngineState, ReadWriteConsistency, Received};
@@ -15,7 +14,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpStream, UnixStream};
 use tokio::sync::mpsc;
 
-use super::tasks::{Action, Inbox, ORDER_LIMIT, Pace, answer};
+use super::tasks::{Inbox, ORDER_LIMIT, Pace, TaskAction, answer};
 use crate::engine_rest::{EngineError, get, post};
 use crate::site::Site;
 
@@ -42,14 +41,14 @@ pub(super) async fn attend(
 ) {
     loop {
         let event = match inbox.turn().await {
-            Action::Order(id, order) => {
+            TaskAction::Order(id, order) => {
                 match tokio::time::timeout(ORDER_LIMIT, obey(&site, order)).await {
                     Ok(outcome) => answer(id, outcome),
                     Err(_) => Event::Failed(id, "the engine's REST did not answer".to_owned()),
                 }
             }
-            Action::Look(pace) => Event::Engine(look(&site, pace).await),
-            Action::End => return,
+            TaskAction::Look(pace) => Event::Engine(look(&site, pace).await),
+            TaskAction::End => return,
         };
         if events.send(event).await.is_err() {
             return;

@@ -30,10 +30,10 @@ use anyhow::Context;
 use clap::{Args, Parser};
 use tokio::sync::mpsc;
 
-use crate::certificates::Credentials;
+use crate::certificates::Certificates;
 use crate::driver_channels::{INPUT_QUEUE, Input};
 use crate::launch::EndSignals;
-use crate::peer_client::Client;
+use crate::peer_client::PeerClient;
 use crate::site::{PodArguments, Ports, Site};
 use crate::{compare, heartbeat, http, plain_port, secure_port, snapshot, tunnel};
 
@@ -91,9 +91,9 @@ pub(crate) async fn main(arguments: Arguments) -> anyhow::Result<ExitCode> {
     let site = Arc::new(arguments.site());
     disk::prepare(&site).context("cannot prepare the node's directories")?;
     let (inputs, received_inputs) = mpsc::channel(INPUT_QUEUE);
-    let credentials = Credentials::watch(site.tls_dir.clone());
+    let credentials = Certificates::watch(site.tls_dir.clone());
     let gate = Arc::<tunnel::Gate>::default();
-    let client = Client::new(credentials.clone());
+    let client = PeerClient::new(credentials.clone());
     let comparer = Arc::new(compare::Comparer::new(Arc::clone(&site), client.clone()));
     let snapshots = Arc::new(snapshot::SnapshotService::new(Arc::clone(&site))?);
     snapshots.set_peer_client(client.clone());

@@ -11,7 +11,7 @@ use redis::aio::MultiplexedConnection;
 use redis::{Cmd, ConnectionAddr, RedisError, RedisResult};
 use tokio::sync::mpsc;
 
-use super::tasks::{Action, Inbox, ORDER_LIMIT, answer};
+use super::tasks::{Inbox, ORDER_LIMIT, TaskAction, answer};
 use crate::site::Site;
 use crate::store::info_reply::Info;
 use crate::store::{StoreError, connect, describe, is_reply};
@@ -44,9 +44,9 @@ pub(super) async fn attend(
     };
     loop {
         let event = match inbox.turn().await {
-            Action::Order(id, order) => store.obey(id, order).await,
-            Action::Look(pace) => Event::Store(store.look(pace.timeout).await),
-            Action::End => return,
+            TaskAction::Order(id, order) => store.obey(id, order).await,
+            TaskAction::Look(pace) => Event::Store(store.look(pace.timeout).await),
+            TaskAction::End => return,
         };
         if events.send(event).await.is_err() {
             return;

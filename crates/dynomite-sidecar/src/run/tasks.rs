@@ -40,7 +40,7 @@ pub(super) struct Inbox<T> {
 
 /// The next action of a task.
 #[derive(Debug)]
-pub(super) enum Action<T> {
+pub(super) enum TaskAction<T> {
     /// Carry out an order, then poll at once.
     Order(OrderId, T),
     /// Poll.
@@ -55,7 +55,7 @@ impl<T> Inbox<T> {
         Self { orders, pace, next }
     }
 
-    pub(super) async fn turn(&mut self) -> Action<T> {
+    pub(super) async fn turn(&mut self) -> TaskAction<T> {
         loop {
             let interval = self.pace.borrow_and_update().interval;
             // A shorter interval takes effect at once.
@@ -64,14 +64,14 @@ impl<T> Inbox<T> {
                 biased;
                 order = self.orders.recv() => {
                     self.next = Instant::now();
-                    return order.map_or(Action::End, |(id, order)| Action::Order(id, order));
+                    return order.map_or(TaskAction::End, |(id, order)| TaskAction::Order(id, order));
                 }
                 () = tokio::time::sleep_until(self.next) => {
                     self.next = Instant::now() + interval;
-                    return Action::Look(*self.pace.borrow());
+                    return TaskAction::Look(*self.pace.borrow());
                 }
                 changed = self.pace.changed() => if changed.is_err() {
-                    return Action::End;
+                    return TaskAction::End;
                 },
             }
         }

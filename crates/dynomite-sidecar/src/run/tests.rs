@@ -17,11 +17,11 @@ use super::desired_file::{DesiredFile, ReadOutcome};
 use super::donor_task::PeerAccess;
 use super::driver::{Driver, Services};
 use super::fakes::Fakes;
-use crate::certificates::Credentials;
+use crate::certificates::Certificates;
 use crate::compare::Comparer;
 use crate::driver_channels::{INPUT_QUEUE, Input, ReplicationAsk, SidecarView};
 use crate::fixture;
-use crate::peer_client::Client;
+use crate::peer_client::PeerClient;
 use crate::site::Site;
 use crate::snapshot::SnapshotService;
 
@@ -50,8 +50,8 @@ struct DrivenNode {
 impl DrivenNode {
     fn start(site: &Site) -> Self {
         let (inputs, heard) = mpsc::channel(INPUT_QUEUE);
-        let credentials = Credentials::watch(site.tls_dir.clone());
-        let client = Client::new(credentials.clone());
+        let credentials = Certificates::watch(site.tls_dir.clone());
+        let client = PeerClient::new(credentials.clone());
         let reach = PeerAccess {
             client: client.clone(),
             gate: Arc::default(),

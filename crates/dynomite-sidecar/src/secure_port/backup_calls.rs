@@ -37,7 +37,7 @@ struct Waiting {
 
 /// A pending call. Dropping it cancels the call.
 #[derive(Debug)]
-pub(super) struct Pending {
+pub(super) struct PendingCall {
     id: String,
     calls: Calls,
     answer: oneshot::Receiver<CallOutcome>,
@@ -49,7 +49,13 @@ impl Calls {
     }
 
     /// Registers a call; `None` if too many are pending.
-    pub(super) fn ask(&self, node: &str, wish: Wish, by: String, at: Timestamp) -> Option<Pending> {
+    pub(super) fn ask(
+        &self,
+        node: &str,
+        wish: Wish,
+        by: String,
+        at: Timestamp,
+    ) -> Option<PendingCall> {
         let mut waiting = self.lock();
         if waiting.calls.len() >= MAX_CALLS {
             return None;
@@ -65,7 +71,7 @@ impl Calls {
             at,
         };
         waiting.calls.push((call, sender));
-        Some(Pending {
+        Some(PendingCall {
             id,
             calls: self.clone(),
             answer,
@@ -91,7 +97,7 @@ impl Calls {
     }
 }
 
-impl Pending {
+impl PendingCall {
     /// The operator's answer, if it comes in time.
     pub(super) async fn outcome(mut self) -> Option<CallOutcome> {
         let answer = tokio::time::timeout(PATIENCE, &mut self.answer).await;
@@ -99,7 +105,7 @@ impl Pending {
     }
 }
 
-impl Drop for Pending {
+impl Drop for PendingCall {
     fn drop(&mut self) {
         self.calls.lock().calls.retain(|(c, _)| c.id != self.id);
     }
@@ -233,7 +239,7 @@ mod tests {
             let wish = Wish::Backup { name: None };
             calls.ask("n", wish, "who".to_owned(), Timestamp::UNIX_EPOCH)
         };
-        let all: Vec<Pending> = std::iter::from_fn(ask).take(MAX_CALLS + 1).collect();
+        let all: Vec<PendingCall> = std::iter::from_fn(ask).take(MAX_CALLS + 1).collect();
         assert_eq!(all.len(), MAX_CALLS, "one more is refused");
         let shown = calls.waiting();
         assert_eq!(shown.len(), MAX_CALLS);

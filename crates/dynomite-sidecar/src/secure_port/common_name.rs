@@ -8,7 +8,7 @@ use x509_parser::prelude::{FromDer, X509Certificate};
 
 /// The caller's role.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Identity {
+pub(crate) enum CallerRole {
     /// The operator.
     Operator,
     /// A person or a script.
@@ -19,7 +19,7 @@ pub(crate) enum Identity {
     Other(String),
 }
 
-impl Identity {
+impl CallerRole {
     /// The identity in a verified certificate. A certificate needs exactly one common name to get a
     /// role.
     pub(crate) fn of(certificate: &CertificateDer<'_>) -> Self {
@@ -32,7 +32,7 @@ impl Identity {
     }
 }
 
-impl fmt::Display for Identity {
+impl fmt::Display for CallerRole {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Operator => f.write_str(CN_OPERATOR),

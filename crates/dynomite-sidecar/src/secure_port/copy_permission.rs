@@ -11,7 +11,7 @@ use std::time::Duration;
 use dynomite_api::contract::{Donor, NodeDesired, PORT_SECURE};
 
 use crate::driver_channels::ReplicationAsk;
-use crate::peer_client::{Client, PeerError};
+use crate::peer_client::{PeerClient, PeerError};
 
 /// Failed checks in a row that end a stream. The peer's sidecar may only be restarting.
 const SILENCES: u32 = 3;
@@ -61,7 +61,7 @@ fn replica(desired: &NodeDesired, name: &str) -> Option<Donor> {
 }
 
 /// Whether a replica reports that it copies this node now.
-async fn copies(client: &Client, replica: &Donor, own: &str) -> Result<bool, PeerError> {
+async fn copies(client: &PeerClient, replica: &Donor, own: &str) -> Result<bool, PeerError> {
     let report = client.report(replica).await?;
     Ok(report.node == replica.name && report.copies.as_deref() == Some(own))
 }
@@ -85,7 +85,7 @@ pub(super) enum CopyDenied {
 
 /// Checks that a peer may copy this node. The error's text goes to the peer.
 pub(super) async fn may_copy(
-    client: &Client,
+    client: &PeerClient,
     desired: Option<&NodeDesired>,
     ask: &ReplicationAsk,
 ) -> Result<(), CopyDenied> {
@@ -106,7 +106,7 @@ pub(super) async fn may_copy(
 
 /// Returns when the peer reports that it no longer copies this node, or stays unreachable.
 pub(super) async fn until_over(
-    client: &Client,
+    client: &PeerClient,
     desired: Option<&NodeDesired>,
     ask: &ReplicationAsk,
     pause: Duration,

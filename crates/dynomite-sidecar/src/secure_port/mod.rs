@@ -30,7 +30,7 @@ use std::sync::Arc;
 
 use tokio::sync::{mpsc, watch};
 
-use crate::certificates::Credentials;
+use crate::certificates::Certificates;
 use crate::compare::Comparer;
 use crate::driver_channels::{Input, SidecarView};
 use crate::http;
@@ -52,7 +52,7 @@ pub(crate) struct Backends {
 /// Serves the mutual-TLS port. Fails if the port cannot be bound.
 pub(crate) async fn serve(
     site: &Site,
-    credentials: Credentials,
+    credentials: Certificates,
     view: watch::Receiver<SidecarView>,
     inputs: mpsc::Sender<Input>,
     traffic: Arc<Traffic>,

@@ -8,7 +8,7 @@ use dynomite_lifecycle::Word;
 use hyper::Method;
 
 use super::backup_calls::{self, ParameterError};
-use super::common_name::Identity;
+use super::common_name::CallerRole;
 
 /// The paths of the mutual-TLS port.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -74,17 +74,17 @@ impl SecureRoute {
         }
     }
 
-    pub(super) fn open_to(&self, identity: &Identity) -> bool {
+    pub(super) fn open_to(&self, identity: &CallerRole) -> bool {
         match self {
             Self::Desired | Self::Credentials | Self::Bucket | Self::Answer => {
-                *identity == Identity::Operator
+                *identity == CallerRole::Operator
             }
             Self::Report | Self::Ring | Self::Received => {
-                matches!(identity, Identity::Operator | Identity::Node)
+                matches!(identity, CallerRole::Operator | CallerRole::Node)
             }
-            Self::Replication | Self::Cut | Self::Compare => *identity == Identity::Node,
+            Self::Replication | Self::Cut | Self::Compare => *identity == CallerRole::Node,
             Self::ProcessCall(_) | Self::BackupCall(_) => {
-                matches!(identity, Identity::Operator | Identity::Admin)
+                matches!(identity, CallerRole::Operator | CallerRole::Admin)
             }
         }
     }

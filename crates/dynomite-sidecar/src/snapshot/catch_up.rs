@@ -20,7 +20,7 @@ use tokio::time::Instant;
 
 use super::failure::JobFailure;
 use crate::engine_rest::{self, EngineError};
-use crate::peer_client::Client;
+use crate::peer_client::PeerClient;
 
 /// How long to wait for writes in flight. A node that was cut off for some seconds gets its missed
 /// writes only after as many seconds again. Another node has them by then.
@@ -38,7 +38,7 @@ const INSISTS: u32 = 2;
 /// The wait for one snapshot.
 pub(super) struct CatchUp<'a> {
     /// The client of the other replicas; `None` outside a ring.
-    pub(super) client: Option<&'a Client>,
+    pub(super) client: Option<&'a PeerClient>,
     /// This node's engine.
     pub(super) admin: SocketAddr,
     pub(super) desired: &'a NodeDesired,
@@ -164,7 +164,7 @@ impl CatchUp<'_> {
 }
 
 /// A replica's name and received writes; `None` if it does not answer.
-async fn received(client: Client, donor: Donor) -> Option<(String, Option<Received>)> {
+async fn received(client: PeerClient, donor: Donor) -> Option<(String, Option<Received>)> {
     match tokio::time::timeout(ANSWER, client.received(&donor)).await {
         Ok(Ok(received)) => Some((donor.name, received)),
         Ok(Err(why)) => {

@@ -48,14 +48,14 @@ use dynomite_snapshot::envelope::EncryptionKey;
 use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, oneshot, watch};
 
-use crate::peer_client::Client;
+use crate::peer_client::PeerClient;
 use crate::site::Site;
 use direct::Direct;
 use failure::JobFailure;
 pub(crate) use inspect::APPEND_ONLY_ADVICE;
 
 pub(crate) use follow_orders::attend;
-pub(crate) use scratch_store::{Process, Scratch};
+pub(crate) use scratch_store::{Scratch, ScratchProcess};
 pub(crate) use volume_room::bytes_below;
 
 /// One thread for verification and one for object storage.
@@ -76,7 +76,7 @@ pub(crate) struct SnapshotService {
     /// Set only in a verification pod.
     scratch: OnceLock<Scratch>,
     /// The client of the other replicas; set only in a node of a ring.
-    client: OnceLock<Client>,
+    client: OnceLock<PeerClient>,
     patience: RetryPolicy,
 }
 
@@ -132,7 +132,7 @@ impl SnapshotService {
     }
 
     /// Makes snapshots wait until this node has caught up with the other replicas.
-    pub(crate) fn set_peer_client(&self, client: Client) {
+    pub(crate) fn set_peer_client(&self, client: PeerClient) {
         // Called only once, at startup.
         let _ = self.client.set(client);
     }

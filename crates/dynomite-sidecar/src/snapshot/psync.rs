@@ -34,7 +34,7 @@ fn offers() -> [String; 3] {
 
 /// A snapshot that the store sends.
 #[derive(Debug)]
-pub(super) struct Snapshot {
+pub(super) struct SnapshotStream {
     socket: UnixStream,
     replies: Replies,
     buffer: BytesMut,
@@ -45,7 +45,7 @@ pub(super) struct Snapshot {
     begun: bool,
 }
 
-impl Snapshot {
+impl SnapshotStream {
     /// Requests a snapshot, for which the store forks.
     pub(super) async fn ask(sockets: &[&Path]) -> Result<Self, JobFailure> {
         let mut snapshot = Self {

@@ -13,7 +13,7 @@ use tokio::io::AsyncWriteExt as _;
 use super::SnapshotService;
 use super::bgsave::ask;
 use super::failure::{JobFailure, unwritable};
-use super::psync::Snapshot;
+use super::psync::SnapshotStream;
 
 use crate::store::info_reply::Info;
 
@@ -59,7 +59,7 @@ async fn save(snapshots: &SnapshotService, restore: &str) -> Result<(u64, u64), 
     fs::create_dir_all(&directory).await.map_err(unwritable)?;
     leave_dead_feed(&crate::store::sockets::current(site)).await?;
     let (private, public) = (site.store_private_socket(), site.store_socket());
-    let mut snapshot = Snapshot::ask(&[&private, &public]).await?;
+    let mut snapshot = SnapshotStream::ask(&[&private, &public]).await?;
     let mut file = fs::File::create(&part).await.map_err(unwritable)?;
     let mut verifier = Verifier::new(Timestamp::now());
     let mut bytes = 0;

@@ -55,7 +55,7 @@ const DATABASES: u32 = 16;
 
 /// The state of the store's process, as its launcher reports it.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Process {
+pub(crate) struct ScratchProcess {
     /// Whether the launcher is connected. Commands are dropped until it is.
     pub(crate) launcher: bool,
     /// Whether it runs.
@@ -71,7 +71,7 @@ pub(crate) struct Scratch {
     /// The store finds its copy at the tunnel of this gate.
     pub(crate) gate: Arc<Gate>,
     pub(crate) launcher: launch::LauncherClient,
-    pub(crate) process: watch::Receiver<Process>,
+    pub(crate) process: watch::Receiver<ScratchProcess>,
     /// Cached answers, for a caller that lost its answer and asks again. Locked during a load.
     pub(crate) done: Mutex<BTreeMap<String, BucketAnswer>>,
 }
@@ -276,7 +276,7 @@ impl Scratch {
     async fn read_back(&self) -> Result<Summary, JobFailure> {
         let socket = self.site.store_private_socket();
 
-        let mut snapshot = psync::Snapshot::ask(&[&socket]).await?;
+        let mut snapshot = psync::SnapshotStream::ask(&[&socket]).await?;
         let mut verifier = Verifier::new(Timestamp::now());
         let unreadable = |error: dynomite_snapshot::rdb::RdbError| {
             let message = format!("the scratch store's snapshot cannot be read: {error}");

@@ -297,7 +297,7 @@ impl SnapshotJob {
     async fn send_stream(&self, pack: SnapshotEncoder, object: Upload) -> Result<Sent, JobFailure> {
         let site = &self.snapshots.site;
         let (private, open) = (site.store_private_socket(), site.store_socket());
-        let mut stream = psync::Snapshot::ask(&[&private, &open]).await?;
+        let mut stream = psync::SnapshotStream::ask(&[&private, &open]).await?;
         let mut pipeline = self.pipeline(pack, object);
         while let Some(raw) = stream.next().await? {
             pipeline.push(&raw).await?;

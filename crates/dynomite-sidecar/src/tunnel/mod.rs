@@ -18,10 +18,10 @@ use dynomite_api::contract::Donor;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{mpsc, watch};
 
-use crate::certificates::Credentials;
+use crate::certificates::Certificates;
 use crate::driver_channels::{Input, ReplicationAsk, SidecarView};
 use crate::http::{self, LimitedListener};
-use crate::peer_client::Client;
+use crate::peer_client::PeerClient;
 use crate::site::Site;
 
 pub(crate) use gate::Gate;
@@ -50,7 +50,7 @@ pub(crate) struct Traffic {
 /// The tunnel; clones share its counts.
 #[derive(Clone, Debug)]
 pub(crate) struct Tunnel {
-    client: Client,
+    client: PeerClient,
     inputs: mpsc::Sender<Input>,
     view: watch::Receiver<SidecarView>,
     traffic: Arc<Traffic>,
@@ -60,7 +60,7 @@ pub(crate) struct Tunnel {
 /// Serves the tunnel. Fails if the port cannot be bound.
 pub(crate) async fn serve(
     site: &Site,
-    credentials: Credentials,
+    credentials: Certificates,
     view: watch::Receiver<SidecarView>,
     inputs: mpsc::Sender<Input>,
     traffic: Arc<Traffic>,
@@ -68,7 +68,7 @@ pub(crate) async fn serve(
 ) -> anyhow::Result<()> {
     let address = site.replication();
     let listener = http::listen(address.ip(), address.port())?;
-    let tunnel = Tunnel::new(Client::new(credentials), inputs, view, traffic, gate);
+    let tunnel = Tunnel::new(PeerClient::new(credentials), inputs, view, traffic, gate);
     tunnel.run(listener).await;
     Ok(())
 }
@@ -76,7 +76,7 @@ pub(crate) async fn serve(
 impl Tunnel {
     /// A tunnel through `gate` that tells the driver through `inputs` when a donor refuses.
     pub(crate) fn new(
-        client: Client,
+        client: PeerClient,
         inputs: mpsc::Sender<Input>,
         view: watch::Receiver<SidecarView>,
         traffic: Arc<Traffic>,

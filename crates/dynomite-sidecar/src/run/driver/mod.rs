@@ -24,9 +24,9 @@ use super::donor_task::{self, DonorOrder, PeerAccess};
 use super::engine_task::{self, EngineOrder};
 use super::store_task::{self, StoreOrder};
 use super::tasks::{Inbox, Pace};
-use crate::certificates::Credentials;
+use crate::certificates::Certificates;
 use crate::compare::Comparer;
-use crate::driver_channels::{Input, Refused, SidecarView};
+use crate::driver_channels::{Input, RefusedDesired, SidecarView};
 use crate::launch;
 use crate::site::Site;
 use crate::snapshot::SnapshotService;
@@ -67,7 +67,7 @@ pub(super) struct Services {
 
     pub(super) comparer: Arc<Comparer>,
 
-    pub(super) credentials: Credentials,
+    pub(super) credentials: Certificates,
 }
 
 /// Runs the lifecycle of one node.
@@ -270,7 +270,7 @@ impl Driver {
         let held = self.desired.as_deref();
         if let Err(why) = accept(&self.site.pod_uid, held, &desired) {
             let report = self.view.borrow().report.clone();
-            reply(sender, Err(Refused { why, report }));
+            reply(sender, Err(RefusedDesired { why, report }));
             return;
         }
         keep_access(held, &mut desired);

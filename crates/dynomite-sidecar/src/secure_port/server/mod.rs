@@ -19,13 +19,13 @@ use tokio_rustls::server::TlsStream;
 
 use super::Backends;
 use super::backup_calls::{self, Calls, ParameterError};
-use super::common_name::Identity;
+use super::common_name::CallerRole;
 use super::copy_permission::OpenStreams;
 use super::routes::SecureRoute;
-use crate::certificates::Credentials;
+use crate::certificates::Certificates;
 use crate::driver_channels::{Input, SidecarView};
 use crate::http::{self, Answer, Handled, LimitedListener, failure, refusal, wrong_method};
-use crate::peer_client::Client;
+use crate::peer_client::PeerClient;
 use crate::tunnel::Traffic;
 
 /// Connections at a time: from the operator and from this token's replicas, with room for
@@ -63,7 +63,7 @@ const ASKED_AGAIN: Duration = Duration::from_secs(10);
 /// Serves the mutual-TLS port; clones serve the same node.
 #[derive(Clone, Debug)]
 pub(super) struct SecureServer {
-    credentials: Credentials,
+    credentials: Certificates,
     inputs: mpsc::Sender<Input>,
     view: watch::Receiver<SidecarView>,
     traffic: Arc<Traffic>,
@@ -72,7 +72,7 @@ pub(super) struct SecureServer {
     admin: SocketAddr,
     asked: Backends,
     calls: Calls,
-    client: Client,
+    client: PeerClient,
     guests: OpenStreams,
     /// See [`ASKED_AGAIN`]; tests shorten it.
     pub(super) asked_again: Duration,
@@ -91,7 +91,7 @@ impl SecureServer {
     /// A server that reaches the driver through `inputs` and the engine at `admin`, and counts
     /// copied bytes in `traffic`.
     pub(crate) fn new(
-        credentials: Credentials,
+        credentials: Certificates,
         inputs: mpsc::Sender<Input>,
         view: watch::Receiver<SidecarView>,
         traffic: Arc<Traffic>,
@@ -99,7 +99,7 @@ impl SecureServer {
         asked: Backends,
     ) -> Self {
         Self {
-            client: Client::new(credentials.clone()),
+            client: PeerClient::new(credentials.clone()),
             guests: OpenStreams::default(),
             asked_again: ASKED_AGAIN,
             credentials,
@@ -155,7 +155,7 @@ impl SecureServer {
     async fn request(
         self,
         request: Request<Incoming>,
-        identity: Identity,
+        identity: CallerRole,
         from: SocketAddr,
     ) -> Answer {
         let (method, path) = (request.method().clone(), request.uri().path().to_owned());
@@ -171,7 +171,7 @@ impl SecureServer {
         answer
     }
 
-    async fn answer(self, request: Request<Incoming>, identity: &Identity) -> Answer {
+    async fn answer(self, request: Request<Incoming>, identity: &CallerRole) -> Answer {
         let uri = request.uri();
         let Some(route) = SecureRoute::of(uri.path(), uri.query().unwrap_or_default()) else {
             let remedy = "ask for /v1/desired, /v1/report, /v1/replication, /v1/cut, /v1/compare, /v1/ring, \
@@ -228,7 +228,7 @@ impl SecureServer {
         )
     }
 
-    async fn process_call(self, word: Word, identity: &Identity) -> Handled {
+    async fn process_call(self, word: Word, identity: &CallerRole) -> Handled {
         let by = identity.to_string();
         if let Err(why) = self
             .ask(|reply| Input::ProcessCall(word, by, reply))
@@ -244,7 +244,11 @@ impl SecureServer {
     }
 
     /// Asks the operator for a backup or a restore of the ring, and waits for its answer.
-    async fn backup_call(self, wish: Result<Wish, ParameterError>, identity: &Identity) -> Answer {
+    async fn backup_call(
+        self,
+        wish: Result<Wish, ParameterError>,
+        identity: &CallerRole,
+    ) -> Answer {
         let wish = match wish {
             Ok(wish) => wish,
             Err(why) => {
@@ -321,8 +325,8 @@ impl SecureServer {
         Ok(http::json(StatusCode::OK, &answer))
     }
 
-    fn report(&self, identity: &Identity) -> Answer {
-        if *identity == Identity::Operator {
+    fn report(&self, identity: &CallerRole) -> Answer {
+        if *identity == CallerRole::Operator {
             // Dropping this is harmless: the operator asks again soon.
             let _ = self.inputs.try_send(Input::OperatorHeard);
         }
@@ -347,10 +351,10 @@ impl SecureServer {
     }
 }
 
-fn identity(stream: &TlsStream<TcpStream>) -> Identity {
+fn identity(stream: &TlsStream<TcpStream>) -> CallerRole {
     let (_, connection) = stream.get_ref();
     connection
         .peer_certificates()
         .and_then(|chain| chain.first())
-        .map_or_else(|| Identity::Other(String::new()), Identity::of)
+        .map_or_else(|| CallerRole::Other(String::new()), CallerRole::of)
 }

@@ -14,7 +14,7 @@ use tokio::net::UnixStream;
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::{STREAMS, SecureServer};
-use crate::compare::Reply;
+use crate::compare::CompareReply;
 use crate::driver_channels::{Input, ReplicationAsk};
 use crate::engine_rest::{self as engine, EngineError};
 use crate::http::{self, Answer, Handled, refusal};
@@ -88,8 +88,10 @@ impl SecureServer {
         let reply = self.asked.comparer.answer(&self.view, &ask, question).await;
         let remedy = "try again in the next round";
         match reply.map_err(|error| refusal(StatusCode::CONFLICT, error, remedy))? {
-            Reply::Json(body) => Ok(http::text(StatusCode::OK, "application/json", body)),
-            Reply::Value(body) => Ok(http::text(StatusCode::OK, "application/octet-stream", body)),
+            CompareReply::Json(body) => Ok(http::text(StatusCode::OK, "application/json", body)),
+            CompareReply::Value(body) => {
+                Ok(http::text(StatusCode::OK, "application/octet-stream", body))
+            }
         }
     }
 

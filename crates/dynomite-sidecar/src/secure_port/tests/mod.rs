@@ -35,7 +35,7 @@ use tokio_rustls::TlsConnector;
 
 use super::*;
 use crate::compare::Comparer;
-use crate::driver_channels::{Input, Refused, ReplicationAsk, SidecarView};
+use crate::driver_channels::{Input, RefusedDesired, ReplicationAsk, SidecarView};
 use crate::fixture::{self, DOMAIN, NODE};
 use crate::http;
 use crate::peer_client::*;
@@ -120,7 +120,7 @@ pub(crate) struct Node {
     address: SocketAddr,
     view: watch::Sender<SidecarView>,
     traffic: Arc<Traffic>,
-    pub(crate) credentials: Credentials,
+    pub(crate) credentials: Certificates,
     store: PathBuf,
     pub(crate) pages: Arc<Pages>,
     /// The view of the replica that copies this node.
@@ -132,7 +132,7 @@ const PEER: &str = "ring-dc1-b-0";
 
 /// Serves the port of a node, with the engine at `admin`.
 fn serve(
-    credentials: &Credentials,
+    credentials: &Certificates,
     view: SidecarView,
     admin: SocketAddr,
 ) -> (SocketAddr, watch::Sender<SidecarView>, Arc<Traffic>) {
@@ -143,7 +143,7 @@ fn serve(
     let listener = http::listen(IpAddr::V4(Ipv4Addr::LOCALHOST), 0).unwrap();
     let address = listener.local_addr().unwrap();
     let snapshots = Arc::new(SnapshotService::new(Arc::new(fixture::site())).unwrap());
-    let client = Client::new(credentials.clone());
+    let client = PeerClient::new(credentials.clone());
     let comparer = Arc::new(Comparer::new(Arc::new(fixture::site()), client));
     let mut server = SecureServer::new(
         credentials.clone(),
@@ -199,7 +199,7 @@ impl Node {
         let authority = Authority::new();
         authority.files(dir.path(), CN_NODE);
         let credentials =
-            Credentials::watch_every(dir.path().to_owned(), Duration::from_millis(20));
+            Certificates::watch_every(dir.path().to_owned(), Duration::from_millis(20));
         let store = dir.path().join("store.sock");
         let (pages, admin) = engine();
         let mut copying = fixture::view();
@@ -267,7 +267,7 @@ async fn drive(mut inputs: mpsc::Receiver<Input>) {
     while let Some(input) = inputs.recv().await {
         match input {
             Input::Desired(desired, reply) if desired.generation == 0 => {
-                let refused = Refused {
+                let refused = RefusedDesired {
                     why: DesiredRefusal::Generation {
                         expected: 1,
                         given: 0,

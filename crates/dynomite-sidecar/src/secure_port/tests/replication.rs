@@ -13,7 +13,7 @@ fn ask() -> ReplicationAsk {
 #[tokio::test]
 async fn a_copy_is_opened_for_a_peer_and_cut_when_it_is_not_proven() {
     let node = Node::new();
-    let client = Client::new(node.credentials.clone());
+    let client = PeerClient::new(node.credentials.clone());
     let refused = client.replicate(&node.donor(), &ask()).await;
     assert!(
         refused.unwrap_err().to_string().contains("does not answer"),
@@ -50,7 +50,7 @@ async fn a_copy_is_opened_for_a_peer_and_cut_when_it_is_not_proven() {
 async fn a_copy_is_refused_to_strangers_and_by_strangers() {
     let node = Node::new();
     let _store = UnixListener::bind(&node.store).unwrap();
-    let client = Client::new(node.credentials.clone());
+    let client = PeerClient::new(node.credentials.clone());
     let stranger = ReplicationAsk {
         cluster_uid: "other".to_owned(),
         ..ask()
@@ -84,7 +84,7 @@ async fn a_copy_is_refused_to_strangers_and_by_strangers() {
 async fn the_certificate_alone_copies_nothing_and_a_copy_ends_with_its_warm_up() {
     let node = Node::new();
     let _store = UnixListener::bind(&node.store).unwrap();
-    let client = Client::new(node.credentials.clone());
+    let client = PeerClient::new(node.credentials.clone());
     let says = |name: &str, copies: Option<&str>| {
         node.peer.send_modify(|view| {
             view.report.node = name.to_owned();
@@ -134,7 +134,7 @@ async fn the_certificate_alone_copies_nothing_and_a_copy_ends_with_its_warm_up()
 #[tokio::test]
 async fn a_peer_that_may_copy_gets_a_cut() {
     let node = Node::new();
-    let client = Client::new(node.credentials.clone());
+    let client = PeerClient::new(node.credentials.clone());
     let says = |path, status, body: &str| {
         let page = (status, body.to_owned());
         node.pages.lock().unwrap().insert(path, page);
@@ -187,7 +187,7 @@ async fn a_peer_that_may_copy_gets_a_cut() {
 #[tokio::test]
 async fn a_node_says_where_its_engine_looks_for_the_others() {
     let node = Node::new();
-    let client = Client::new(node.credentials.clone());
+    let client = PeerClient::new(node.credentials.clone());
     let peer = Peer {
         host: format!("{NODE}.{DOMAIN}"),
         address: Some(node.address.ip().to_string()),
@@ -219,7 +219,7 @@ fn tunnel(
     let (inputs, received) = mpsc::channel(16);
     let listener = http::listen(IpAddr::V4(Ipv4Addr::LOCALHOST), 0).unwrap();
     let address = listener.local_addr().unwrap();
-    let client = Client::new(node.credentials.clone());
+    let client = PeerClient::new(node.credentials.clone());
     let tunnel = Tunnel::new(client, inputs, shown, node.traffic.clone(), Arc::default());
     tokio::spawn(tunnel.run(listener));
     (address, view, received)

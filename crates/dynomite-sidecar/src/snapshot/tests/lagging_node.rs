@@ -9,7 +9,7 @@ use serde_json::json;
 
 use super::PATIENCE;
 use crate::fixture;
-use crate::peer_client::Client;
+use crate::peer_client::PeerClient;
 use crate::secure_port::tests::{Node, Pages, engine};
 use crate::snapshot::catch_up::{CatchUp, Moment};
 use crate::snapshot::failure::JobFailure;
@@ -17,7 +17,7 @@ use crate::snapshot::failure::JobFailure;
 /// This node's engine, and a replica.
 struct ReplicaPair {
     replica: Node,
-    client: Client,
+    client: PeerClient,
     own: Arc<Pages>,
     admin: SocketAddr,
     desired: NodeDesired,
@@ -28,7 +28,7 @@ impl ReplicaPair {
     /// With so many replicas in all, of which one other answers.
     fn new(replicas: u8) -> Self {
         let replica = Node::new();
-        let client = Client::new(replica.credentials.clone());
+        let client = PeerClient::new(replica.credentials.clone());
         let (own, admin) = engine();
         let mut desired = fixture::desired();
         desired.donors = vec![replica.donor()];

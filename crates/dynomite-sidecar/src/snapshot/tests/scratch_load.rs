@@ -13,10 +13,10 @@ use tokio::sync::{mpsc, watch};
 
 use super::bench::{self, Bench, KEYS};
 use super::{PATIENCE, entry};
-use crate::certificates::Credentials;
+use crate::certificates::Certificates;
 use crate::driver_channels::{INPUT_QUEUE, ProcessName};
 use crate::fixture;
-use crate::peer_client::Client;
+use crate::peer_client::PeerClient;
 use crate::site::Site;
 use crate::snapshot::SnapshotService;
 use crate::tunnel::{Gate, Tunnel};
@@ -108,7 +108,7 @@ impl ScratchPod {
         let gate = Arc::<Gate>::default();
         crate::verify::scratch(&site, &gate, &snapshots, &inputs, heard);
         let view = watch::Sender::new(fixture::view());
-        let client = Client::new(Credentials::default());
+        let client = PeerClient::new(Certificates::default());
         let traffic = Arc::default();
         let tunnel = Tunnel::new(client, inputs, view.subscribe(), traffic, gate);
         tokio::spawn(tunnel.run(port));

@@ -4,7 +4,7 @@ use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::UnixListener;
 
 use crate::snapshot::failure::JobFailure;
-use crate::snapshot::psync::Snapshot;
+use crate::snapshot::psync::SnapshotStream;
 
 const RESYNC: &str = "+FULLRESYNC 00112233445566778899aabbccddeeff00112233 5\r\n";
 const MARK: &str = "0123456789012345678901234567890123456789";
@@ -36,7 +36,7 @@ async fn asked(words: &str, stays: bool) -> Result<Vec<u8>, JobFailure> {
         }
     });
     let taken = async {
-        let mut snapshot = Snapshot::ask(&[&socket]).await?;
+        let mut snapshot = SnapshotStream::ask(&[&socket]).await?;
         let mut all = Vec::new();
         while let Some(piece) = snapshot.next().await? {
             all.extend_from_slice(&piece);
