@@ -109,9 +109,7 @@ pub(crate) async fn export(arguments: &Arguments, out: &mut impl Write) -> anyho
     for snapshot in &manifest.snapshots {
         if arguments.token.is_empty() || arguments.token.contains(&snapshot.token.0) {
             let done = object(arguments, &bucket, &directory, &manifest, snapshot, out).await;
-            done.with_context(|| {
-                format!("token {}: what was written is not whole", snapshot.token)
-            })?;
+            done.with_context(|| format!("token {}: the output is incomplete", snapshot.token))?;
         }
     }
     Ok(())
@@ -311,7 +309,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_is_piped_into_a_store_is_what_was_backed_up() {
+    async fn an_export_piped_into_a_store_gives_the_data_of_the_backup() {
         for server in fixture::stores() {
             let origin = Store::start(&server, &[]);
             origin.fill();

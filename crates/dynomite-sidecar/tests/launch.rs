@@ -202,7 +202,7 @@ fn a_terminating_launcher_ends_the_hold_when_its_grace_is_over() {
 }
 
 #[test]
-fn what_a_program_leaves_behind_is_killed_and_reaped() {
+fn leftover_children_of_a_program_are_killed_and_reaped() {
     let dir = tempfile::tempdir().unwrap();
     let left = dir.path().join("left");
     let script = format!("sleep 600 & echo $! > {}", left.display());

@@ -388,7 +388,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_ours_is_left_alone() {
+    fn foreign_objects_are_left_alone() {
         let ours = directory("p", 0, 1, "a").key(BackupObject::Manifest);
         assert!(matches!(find("p", &ours), Found::Ours(..)));
         for key in [

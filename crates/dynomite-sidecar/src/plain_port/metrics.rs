@@ -302,7 +302,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_unknown_is_not_zero() {
+    fn an_unknown_fact_is_not_zero() {
         let mut view = fixture::view();
         view.report.store = None;
         view.report.engine = None;

@@ -140,7 +140,7 @@ dyn_o_mite:
     }
 
     #[test]
-    fn what_the_operator_decides_is_refused() {
+    fn the_operators_own_settings_are_refused() {
         let text = engine_conf(&desired(), &site()).unwrap();
         let file: Mapping = serde_yaml::from_str(&text).unwrap();
         for key in file[ROOT].as_mapping().unwrap().keys() {

@@ -333,7 +333,7 @@ save \"\"
     }
 
     #[test]
-    fn what_the_sidecar_decides_is_refused() {
+    fn the_sidecars_own_settings_are_refused() {
         let defaults = [
             "appendfsync",
             BUFFER_LIMIT,

@@ -142,11 +142,10 @@ fn write(
 
 #[cfg(test)]
 mod tests {
-    use super::super::staging::BUFFER;
     use super::*;
 
     #[tokio::test]
-    async fn what_is_pushed_is_in_the_file() {
+    async fn pushed_bytes_are_in_the_file() {
         let directory = tempfile::tempdir().expect("a directory");
         let path = directory.path().join("part");
         std::fs::write(&path, "of another attempt").expect("is written");

@@ -64,7 +64,7 @@ fn state<'a>(catalog: &'a Catalog, directory: &Directory) -> &'a BackupState {
 }
 
 #[test]
-fn what_cannot_be_restored_says_why() {
+fn a_backup_that_cannot_be_restored_says_why() {
     let mut facts = BucketFacts::default();
     let directories: Vec<Directory> = (0..7)
         .map(|hour| directory("u", BEGIN + hour * HOUR, "a"))

@@ -176,7 +176,7 @@ fn a_ring_with_a_hash_tag_gets_every_key_of_a_ring_without_one() {
 }
 
 #[test]
-fn what_the_source_says_about_its_replication_is_left_out() {
+fn the_replication_fields_of_the_source_are_left_out() {
     let source =
         b"REDIS0010\xfa\x07repl-id\x01a\xfa\x04some\x01b\xfe\x00\xfb\x28\x14\x00\x01k\x01v\xff\
                    \0\0\0\0\0\0\0\0";

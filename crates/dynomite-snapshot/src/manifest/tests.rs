@@ -85,7 +85,7 @@ fn read(json: &Value) -> Result<Manifest, ManifestError> {
 }
 
 #[test]
-fn what_is_written_is_read_and_written_alike() {
+fn a_manifest_is_read_and_written_again_unchanged() {
     let manifest = manifest(&[1_383_429_731, 3_530_913_378]);
     let bytes = manifest.write().expect("fine");
     let again = Manifest::read(&bytes).expect("fine");

@@ -285,7 +285,10 @@ impl Driver {
         self.mark = Some(DesiredMark::of(&desired));
         self.desired = Some(Arc::new((*desired).clone()));
         self.operator_heard_at = Some(Instant::now());
-        tracing::info!(generation = desired.generation, "a new desired document");
+        tracing::info!(
+            generation = desired.generation,
+            "accepted a desired document"
+        );
         self.refresh_access();
         // A direct load that was prepared for another attempt is no longer valid.
         self.poll_restore_data();

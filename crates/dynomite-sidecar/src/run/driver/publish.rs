@@ -43,7 +43,7 @@ impl Driver {
         let now = self.clock.now();
         let outline = self.life.outline(now);
         if outline.phase != self.phase.0 {
-            tracing::info!(from = ?self.phase.0, to = ?outline.phase, "the node's phase");
+            tracing::info!(from = ?self.phase.0, to = ?outline.phase, "the node's phase changed");
             self.phase = (outline.phase, now);
         }
         let desired = self.desired.as_deref();

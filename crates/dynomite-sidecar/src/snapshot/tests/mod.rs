@@ -84,7 +84,7 @@ async fn a_snapshot_goes_up_whole_and_is_described_as_it_is() {
 }
 
 #[tokio::test]
-async fn what_cannot_be_stored_fails_with_its_reason_and_leaves_nothing() {
+async fn a_failed_upload_names_its_reason_and_leaves_nothing() {
     let Some(mut bench) = Bench::start().await else {
         return;
     };
@@ -259,7 +259,7 @@ async fn an_order_that_is_gone_removes_what_it_has_stored() {
 }
 
 #[tokio::test]
-async fn what_is_missing_is_waited_for_and_named() {
+async fn a_missing_input_is_awaited_and_named() {
     let Some(mut bench) = Bench::start().await else {
         return;
     };
