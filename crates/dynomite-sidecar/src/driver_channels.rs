@@ -20,7 +20,6 @@ pub(crate) const INPUT_QUEUE: usize = 256;
 /// The outcome of saving the record. Several callers may wait for the same save.
 pub(crate) type SaveResult = Result<(), Arc<io::Error>>;
 
-/// A message to the driver.
 #[derive(Debug)]
 pub(crate) enum Input {
     /// A new desired document. The reply is the report after the document was accepted, or the
@@ -31,7 +30,6 @@ pub(crate) enum Input {
     ),
     /// The operator asked for the report, so it is running.
     OperatorHeard,
-    /// An event from a launcher.
     Process(ProcessName, ProcessEvent),
     /// A peer wants to copy or query this node's store. The flag says that its copy has begun, so
     /// the store has forked already.
@@ -42,7 +40,6 @@ pub(crate) enum Input {
     ),
     /// This node's tunnel could not reach its donor, or was refused by it.
     DonorRefused {
-        /// The donor's node name.
         donor: String,
         /// The reason; the donor's own text if it sent one.
         why: String,
@@ -67,9 +64,7 @@ pub(crate) struct RefusedDesired {
 /// The identity that a peer states in its requests.
 #[derive(Clone, Debug)]
 pub(crate) struct ReplicationAsk {
-    /// The peer's node name.
     pub(crate) node: String,
-    /// UID of the peer's cluster.
     pub(crate) cluster_uid: String,
     /// The peer's token, which must be this node's own.
     pub(crate) token: Token,
@@ -82,9 +77,7 @@ pub(crate) struct ReplicationAsk {
     reason = "each is the answer to a question of its own"
 )]
 pub(crate) struct SidecarView {
-    /// The node's report.
     pub(crate) report: NodeReport,
-    /// The desired document it holds.
     pub(crate) desired: Option<Arc<NodeDesired>>,
     /// `/startupz`: the other containers may start.
     pub(crate) started: bool,

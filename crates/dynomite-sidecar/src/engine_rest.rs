@@ -64,7 +64,6 @@ impl RestResponse {
     }
 }
 
-/// Gets the body of a page.
 pub(crate) async fn get(admin: SocketAddr, path: &str) -> Result<Bytes, EngineError> {
     let answered = exchange(admin, Method::GET, path, Bytes::new()).await?;
     if answered.status != StatusCode::OK {

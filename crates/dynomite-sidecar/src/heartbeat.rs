@@ -41,7 +41,6 @@ pub(crate) struct PortHolder {
 }
 
 impl PortHolder {
-    /// Takes over the listener.
     pub(crate) fn new(listener: TcpListener) -> io::Result<Self> {
         let listener = listener.into_std()?;
         Ok(Self { listener })

@@ -47,7 +47,6 @@ pub(crate) type Answer = Response<Full<Bytes>>;
 /// The result of a handler. The error is the response to send.
 pub(crate) type Handled<T = Answer> = Result<T, Box<Answer>>;
 
-/// A response with this media type.
 pub(crate) fn text(status: StatusCode, media: &'static str, body: impl Into<Bytes>) -> Answer {
     let mut answer = Response::new(Full::new(body.into()));
     *answer.status_mut() = status;
@@ -62,7 +61,6 @@ pub(crate) fn line(status: StatusCode, body: &str) -> Answer {
     text(status, "text/plain; charset=utf-8", format!("{body}\n"))
 }
 
-/// A JSON response.
 pub(crate) fn json(status: StatusCode, value: &impl Serialize) -> Answer {
     // Cannot fail: all maps in our responses have string keys.
     let body = serde_json::to_vec(value).unwrap_or_default();

@@ -109,7 +109,6 @@ pub(crate) struct PeerClient {
     credentials: Certificates,
 }
 
-/// The body of an error response.
 #[derive(Deserialize)]
 struct RefusalBody {
     error: String,
@@ -158,7 +157,6 @@ impl PeerClient {
         within(CUT_TIMEOUT, &donor.name, asked).await
     }
 
-    /// Reads a node's report.
     pub(crate) async fn report(&self, node: &Donor) -> Result<NodeReport, PeerError> {
         let endpoint = Endpoint::of(node);
         within(REPORT_TIMEOUT, &node.name, self.get(&endpoint, PATH_REPORT)).await

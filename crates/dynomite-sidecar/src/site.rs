@@ -15,7 +15,6 @@ use dynomite_lifecycle::ProcessName;
 pub(crate) struct Site {
     /// The volume shared by the pod's containers.
     pub(crate) run_dir: PathBuf,
-    /// The node's data.
     pub(crate) data_dir: PathBuf,
     /// `tls.crt`, `tls.key`, `ca.crt`.
     pub(crate) tls_dir: PathBuf,
@@ -116,7 +115,6 @@ impl PodArguments {
 }
 
 impl Site {
-    /// The directory of the store's own files.
     pub(crate) fn store_dir(&self) -> PathBuf {
         self.data_dir.join("store")
     }
@@ -153,12 +151,10 @@ impl Site {
             .join(format!("{}.sock", process.name()))
     }
 
-    /// The store's rendered configuration.
     pub(crate) fn store_conf(&self) -> PathBuf {
         self.run_dir.join("conf/store.conf")
     }
 
-    /// The engine's rendered configuration.
     pub(crate) fn engine_conf(&self) -> PathBuf {
         self.run_dir.join("conf/dynomite.yml")
     }
@@ -189,7 +185,6 @@ impl Site {
         SocketAddr::new(self.local, self.ports.admin)
     }
 
-    /// The replication tunnel.
     pub(crate) fn replication(&self) -> SocketAddr {
         SocketAddr::new(self.local, self.ports.replication)
     }

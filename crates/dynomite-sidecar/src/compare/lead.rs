@@ -31,7 +31,6 @@ const LEVEL_PAUSE: Duration = Duration::from_secs(1);
 const SECOND_LOOKS: usize = 64;
 
 impl Comparer {
-    /// Compares all keys.
     pub(super) async fn lead(&self, work: &Assignment) -> Result<(), Broken> {
         if let Some(merge) = work.order.merge {
             return self.merge(work, merge).await;

@@ -23,7 +23,6 @@ const KEY_MAX: usize = 1024;
 /// a repair would come too late.
 const FLEETING_MS: i64 = 30_000;
 
-/// A connection to the store.
 #[derive(Debug)]
 pub(super) struct LocalStore {
     connection: MultiplexedConnection,

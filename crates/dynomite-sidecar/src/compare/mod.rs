@@ -120,7 +120,6 @@ impl From<Broken> for CompareError {
 
 /// An answer to another replica.
 pub(crate) enum CompareReply {
-    /// As JSON.
     Json(Bytes),
     /// A value as the store dumps it.
     Value(Bytes),

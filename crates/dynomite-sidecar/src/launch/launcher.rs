@@ -61,11 +61,9 @@ impl Connection {
 pub(crate) struct Options {
     /// The launcher's name, which names its socket.
     pub(crate) name: String,
-    /// The directory of launcher sockets.
     pub(crate) sockets: PathBuf,
     /// The program, found by `PATH` when it holds no slash.
     pub(crate) program: PathBuf,
-    /// Its arguments.
     pub(crate) args: Vec<OsString>,
     /// How long a terminating launcher waits for the sidecar's order.
     pub(crate) grace: Duration,
@@ -79,7 +77,6 @@ struct Launcher {
     connections: Vec<Connection>,
     /// Whether this launcher sent the signal that ends the child.
     ordered: bool,
-    /// The program's captured output.
     output: Option<ProgramOutput>,
     exit: bool,
 }
@@ -268,7 +265,6 @@ async fn receive(id: u64, stream: Arc<UnixStream>, sender: mpsc::Sender<(u64, Re
     let _ = sender.send((id, Received::Gone)).await;
 }
 
-/// The socket of the launcher `name`.
 pub(super) fn socket_path(sockets: &Path, name: &str) -> PathBuf {
     sockets.join(format!("{name}.sock"))
 }

@@ -58,14 +58,17 @@ pub(super) enum Effect {
     /// Start the program and report [`Event::Spawned`] or [`Event::SpawnFailed`].
     Spawn,
     /// SIGTERM to the program.
-    Term { pid: i32 },
+    Term {
+        pid: i32,
+    },
     /// SIGKILL to the program and all it started.
-    Kill { pid: i32 },
+    Kill {
+        pid: i32,
+    },
     /// Send to every connected sidecar.
     Push(Message),
     /// Send to the sidecar that gave the command.
     Reply(Message),
-    /// End the launcher.
     Exit,
 }
 

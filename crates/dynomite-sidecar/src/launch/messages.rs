@@ -14,10 +14,7 @@ pub(crate) enum Command {
     /// Start the program, unless it runs.
     Start,
     /// SIGTERM, and SIGKILL when it has not ended after the grace.
-    Stop {
-        /// Milliseconds between the two signals.
-        grace_ms: u64,
-    },
+    Stop { grace_ms: u64 },
     /// Request a [`Message::Status`].
     Status,
 }
@@ -37,9 +34,7 @@ impl Command {
 pub(crate) enum Message {
     /// The first line of every connection, and the answer to [`Command::Status`].
     Status(Status),
-    /// The program runs.
     Started {
-        /// Its process id in the launcher's container.
         pid: i32,
         /// Identifies this run of the program; unique within the pod.
         incarnation: String,
@@ -47,13 +42,9 @@ pub(crate) enum Message {
         starts: u64,
     },
     /// The program has ended, or could not be started.
-    Exited {
-        /// The exit, described for people.
-        how: String,
-    },
+    Exited { how: String },
     /// The container is terminating. The launcher keeps its program until it gets a stop order.
     Terminating,
-    /// The launcher refused a command.
     Refused {
         /// Why, and what to do instead.
         why: String,
@@ -69,16 +60,13 @@ pub(crate) struct Status {
     pub(crate) starts: u64,
     /// Its last exit, described for people; empty if it never ended.
     pub(crate) last_exit: String,
-    /// Whether the container is terminating.
     pub(crate) terminating: bool,
 }
 
-/// A program that runs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Running {
     /// Its process id in the launcher's container.
     pub(crate) pid: i32,
-    /// Identifies this run of the program.
     pub(crate) incarnation: String,
 }
 
@@ -102,7 +90,6 @@ pub(crate) struct Lines {
 pub(crate) struct LineTooLong;
 
 impl Lines {
-    /// Appends received bytes.
     pub(crate) fn extend(&mut self, bytes: &[u8]) {
         self.buffer.extend_from_slice(bytes);
     }

@@ -76,12 +76,9 @@ pub(super) fn reap(pid: Option<i32>) -> Option<Exit> {
     found
 }
 
-/// How a program ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Exit {
-    /// It exited with this code.
     Code(i32),
-    /// This signal killed it.
     Signal(i32),
 }
 

@@ -66,7 +66,6 @@ pub(super) async fn run(
     supervise(&binary, &command, &launcher, &mut signals).await
 }
 
-/// The signals that this process handles.
 struct Signals {
     children: Signal,
     ends: process::EndSignals,

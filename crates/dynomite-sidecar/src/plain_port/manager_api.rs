@@ -51,11 +51,8 @@ pub(super) const PATHS: [(&str, Admin); 7] = [
     ("info", Admin::Info),
 ];
 
-/// The facts that the answers use.
 pub(super) struct RingFacts<'a> {
-    /// The desired document.
     pub(super) desired: &'a NodeDesired,
-    /// The node's report.
     pub(super) report: &'a NodeReport,
     /// The other nodes, with their addresses as they are known now.
     pub(super) seeds: Vec<Seed>,

@@ -41,7 +41,6 @@ const CONNECTIONS_EACH: usize = 16;
 /// Where the old REST paths begin, in lower case.
 const ADMIN_PREFIXES: [&str; 2] = ["/rest/v1/admin/", "/v1/admin/"];
 
-/// The paths of the plain port.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum PlainRoute {
     Startup,
@@ -92,7 +91,6 @@ pub(crate) struct PlainServer {
 const TAKE_UP: Duration = Duration::from_millis(900);
 
 impl PlainServer {
-    /// A server that shows what `view` holds.
     pub(crate) fn new(
         site: Arc<Site>,
         view: watch::Receiver<SidecarView>,

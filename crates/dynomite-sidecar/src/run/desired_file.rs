@@ -25,10 +25,8 @@ pub(super) struct DesiredFile {
     pub(super) seen: Option<Result<Vec<u8>, io::ErrorKind>>,
 }
 
-/// The outcome of one read of the file.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum ReadOutcome {
-    /// The document has not changed.
     Same,
     /// The node follows the new document.
     Taken,

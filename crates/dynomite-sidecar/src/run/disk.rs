@@ -15,7 +15,6 @@ use serde::de::DeserializeOwned;
 use crate::render;
 use crate::site::Site;
 
-/// Why an operation on the node's files failed.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum DiskError {
     #[error("{}: {source}", path.display())]
@@ -98,12 +97,10 @@ fn load<T: DeserializeOwned>(path: &Path) -> Option<T> {
         .ok()
 }
 
-/// Saves the desired document durably.
 pub(super) fn save_desired(site: &Site, desired: &NodeDesired) -> io::Result<()> {
     save(&desired_path(site), desired)
 }
 
-/// Saves the record durably.
 pub(super) fn save_record(site: &Site, record: &Record) -> io::Result<()> {
     save(&record_path(site), record)
 }

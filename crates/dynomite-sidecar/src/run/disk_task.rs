@@ -15,7 +15,6 @@ use crate::site::Site;
 /// The reply channel to the sender of a desired document.
 pub(super) type DesiredReply = oneshot::Sender<Result<NodeReport, RefusedDesired>>;
 
-/// A request to the task that writes to disk.
 pub(super) enum WriteRequest {
     /// Save the document, then reply with the node's report.
     Desired(Box<NodeDesired>, DesiredReply),

@@ -32,13 +32,11 @@ const REPORT_TIMEOUT: Duration = Duration::from_secs(4);
 /// The connections to other nodes.
 #[derive(Clone, Debug)]
 pub(crate) struct PeerAccess {
-    /// The client of their sidecars.
     pub(crate) client: PeerClient,
     /// Limits the donor's replication stream.
     pub(crate) gate: Arc<Gate>,
 }
 
-/// An order for this task.
 #[derive(Clone, Debug)]
 pub(super) enum DonorOrder {
     /// Read the donor's store.

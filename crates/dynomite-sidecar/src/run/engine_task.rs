@@ -18,12 +18,9 @@ use super::tasks::{Inbox, ORDER_LIMIT, Pace, TaskAction, answer};
 use crate::engine_rest::{EngineError, get, post};
 use crate::site::Site;
 
-/// An order for the engine.
 #[derive(Clone, Debug)]
 pub(super) enum EngineOrder {
-    /// Switch to this state.
     State(EngineState),
-    /// Use this consistency.
     Consistency(ReadWriteConsistency),
     /// Set the request timeout, milliseconds.
     Timeout(u32),

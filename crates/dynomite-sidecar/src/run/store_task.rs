@@ -19,7 +19,6 @@ use crate::store::{StoreError, connect, describe, is_reply};
 /// How long a busy store may delay the reading of its donor.
 const RELEASE_LIMIT: Duration = Duration::from_secs(1);
 
-/// An order for the store.
 #[derive(Clone, Debug)]
 pub(super) enum StoreOrder {
     /// Become a replica of the tunnel's port.
@@ -28,8 +27,10 @@ pub(super) enum StoreOrder {
     Detach,
     /// Become a replica of the engine's feed, and keep the data.
     FollowFeed,
-    /// Set one setting.
-    Setting { name: String, value: String },
+    Setting {
+        name: String,
+        value: String,
+    },
 }
 
 /// Polls the store and carries out orders, until the driver ends.

@@ -38,7 +38,6 @@ pub(super) struct Inbox<T> {
     next: Instant,
 }
 
-/// The next action of a task.
 #[derive(Debug)]
 pub(super) enum TaskAction<T> {
     /// Carry out an order, then poll at once.

@@ -89,7 +89,6 @@ impl Calls {
         }
     }
 
-    /// The calls that wait.
     pub(super) fn waiting(&self) -> Vec<Call> {
         let mut calls: Vec<Call> = self.lock().calls.iter().map(|(c, _)| c.clone()).collect();
         calls.sort_by(|a, b| (a.at, &a.id).cmp(&(b.at, &b.id)));
@@ -111,7 +110,6 @@ impl Drop for PendingCall {
     }
 }
 
-/// Why the parameters of a call are invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum ParameterError {
     #[error("give from or date, not both")]

@@ -6,14 +6,11 @@ use dynomite_api::contract::{CN_ADMIN, CN_NODE, CN_OPERATOR};
 use rustls::pki_types::CertificateDer;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
-/// The caller's role.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum CallerRole {
-    /// The operator.
     Operator,
     /// A person or a script.
     Admin,
-    /// A node of the cluster.
     Node,
     /// A certificate from the cluster's CA with another name. It has no permissions.
     Other(String),

@@ -30,7 +30,6 @@ impl OpenStreams {
         open.iter().filter_map(Weak::upgrade).any(|it| *it == *name)
     }
 
-    /// Registers a stream of a peer.
     pub(super) fn enter(&self, name: &str) -> OpenStream {
         let stream = OpenStream::from(name);
         let mut open = self.0.lock().unwrap_or_else(PoisonError::into_inner);

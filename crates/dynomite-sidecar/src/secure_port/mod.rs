@@ -43,9 +43,7 @@ use server::SecureServer;
 /// The services that answer requests without the driver or the engine.
 #[derive(Clone, Debug)]
 pub(crate) struct Backends {
-    /// Object storage.
     pub(crate) snapshots: Arc<SnapshotService>,
-    /// Comparisons with the other replicas.
     pub(crate) comparer: Arc<Comparer>,
 }
 

@@ -10,7 +10,6 @@ use hyper::Method;
 use super::backup_calls::{self, ParameterError};
 use super::common_name::CallerRole;
 
-/// The paths of the mutual-TLS port.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum SecureRoute {
     Desired,

@@ -137,7 +137,6 @@ impl SnapshotService {
         let _ = self.client.set(client);
     }
 
-    /// Replaces the credentials for object storage.
     pub(crate) fn take_credentials(&self, credentials: Credentials) {
         tracing::info!(?credentials, "received credentials for object storage");
         self.credentials.send_replace(Arc::new(credentials));
@@ -223,7 +222,6 @@ impl SnapshotService {
         Ok(Bucket::open_with(place, store, patience)?)
     }
 
-    /// The encryption key with this id.
     fn key(&self, id: &str) -> Result<EncryptionKey, JobFailure> {
         let held = self.credentials.borrow().clone();
         let Some(text) = held.encryption_keys.get(id) else {

@@ -58,9 +58,7 @@ const DATABASES: u32 = 16;
 pub(crate) struct ScratchProcess {
     /// Whether the launcher is connected. Commands are dropped until it is.
     pub(crate) launcher: bool,
-    /// Whether it runs.
     pub(crate) running: bool,
-    /// How it ended last.
     pub(crate) last_exit: String,
 }
 

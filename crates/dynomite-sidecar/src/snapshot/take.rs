@@ -63,7 +63,6 @@ struct StoreBefore {
 
 /// The object's location, and the context that binds its encryption to that location.
 struct Target {
-    /// The backup's directory.
     directory: Directory,
     key: String,
     name: String,
@@ -380,7 +379,6 @@ impl SnapshotJob {
     }
 }
 
-/// The result of an upload.
 struct Sent {
     /// Replication id and offset.
     history: (String, u64),

@@ -14,7 +14,6 @@ use redis::{
 /// Timeout for connecting, and for each reply.
 const TIMEOUT: Duration = Duration::from_secs(4);
 
-/// Why a command to a store failed.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum StoreError {
     /// An error reply, or a failed connection.
@@ -26,7 +25,6 @@ pub(crate) enum StoreError {
     BadReply,
 }
 
-/// Connects to a store.
 pub(crate) async fn connect(address: ConnectionAddr) -> RedisResult<MultiplexedConnection> {
     let mut info = address.into_connection_info()?;
     // Send no extra commands: the store may be of any vendor and version.

@@ -45,9 +45,7 @@ const PING: &[u8] = b"*1\r\n$4\r\nPING\r\n";
 
 /// The data of a copy, from its beginning.
 pub(crate) struct Opened {
-    /// How many bytes it has.
     pub(crate) length: u64,
-    /// The bytes.
     pub(crate) data: Pin<Box<dyn AsyncRead + Send>>,
 }
 
@@ -57,7 +55,6 @@ pub(crate) trait Source: fmt::Debug + Send + Sync {
     fn open(&self) -> Pin<Box<dyn Future<Output = io::Result<Opened>> + Send + '_>>;
 }
 
-/// A file.
 #[derive(Clone, Debug)]
 pub(crate) struct File(pub(crate) PathBuf);
 
@@ -77,7 +74,6 @@ impl Source for File {
 pub(crate) struct Play {
     /// A new replication id for the copy, 40 hexadecimal digits.
     pub(crate) history: String,
-    /// The data.
     pub(crate) source: Box<dyn Source>,
 }
 

@@ -48,7 +48,6 @@ const PIECE: usize = 256 << 10;
 pub(super) struct Staging {
     pub(super) snapshots: Arc<SnapshotService>,
     pub(super) order: RestoreOrder,
-    /// How the ring places keys.
     pub(super) placement: Placement,
 }
 
@@ -152,7 +151,6 @@ impl Staging {
         self.tell(|report| report.state = state);
     }
 
-    /// The path of the staged file.
     pub(super) fn file(&self) -> PathBuf {
         self.snapshots.site.staged(&self.order.restore)
     }
