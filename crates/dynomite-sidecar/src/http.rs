@@ -153,7 +153,7 @@ pub(crate) struct LimitedListener {
 
 /// Counts one connection against the limits of its [`LimitedListener`] until it is dropped.
 #[derive(Debug)]
-pub(crate) struct ConnectionSlot {
+struct ConnectionSlot {
     taken: Arc<Mutex<HashMap<IpAddr, usize>>>,
     from: IpAddr,
 }
@@ -181,9 +181,27 @@ impl LimitedListener {
         }
     }
 
+    /// Runs `serve` for every connection, each in its own task, for as long as this task lives.
+    pub(crate) async fn run<F>(self, serve: impl Fn(TcpStream, SocketAddr) -> F)
+    where
+        F: Future<Output = ()> + Send + 'static,
+    {
+        loop {
+            let (stream, from, slot) = self.next().await;
+            // Answers are small, and their readers wait for them.
+            let _ = stream.set_nodelay(true);
+            // Boxed, because the task would hold room for this large future twice.
+            let served = Box::pin(serve(stream, from));
+            tokio::spawn(async move {
+                served.await;
+                drop(slot);
+            });
+        }
+    }
+
     /// Accepts the next connection within the limits. Other connections are closed at once, so that
     /// their clients can go elsewhere. Keep the slot as long as the connection.
-    pub(crate) async fn next(&self) -> (TcpStream, SocketAddr, ConnectionSlot) {
+    async fn next(&self) -> (TcpStream, SocketAddr, ConnectionSlot) {
         loop {
             match self.listener.accept().await {
                 Ok((stream, from)) => {

@@ -111,27 +111,19 @@ impl PlainServer {
     /// Serves for as long as the task lives.
     pub(crate) async fn run(self, listener: TcpListener) {
         let listener = LimitedListener::new(listener, CONNECTIONS, CONNECTIONS_EACH);
-        loop {
-            let (stream, from, slot) = listener.next().await;
+        let serve = |stream, from| {
             let server = self.clone();
-            tokio::spawn(async move {
-                // Probes are single small answers.
-                let _ = stream.set_nodelay(true);
-                let answer = |request: Request<Incoming>| {
-                    let server = server.clone();
-                    async move {
-                        server.take_up(request.uri().path()).await;
-                        if let Some(refusal) = server.refusal(&request, from) {
-                            return refusal;
-                        }
-                        server
-                            .route(request.method(), request.uri().path(), from)
-                            .await
-                    }
-                };
-                http::serve(stream, answer).await;
-                drop(slot);
-            });
+            http::serve(stream, move |request| server.clone().answer(request, from))
+        };
+        listener.run(serve).await;
+    }
+
+    async fn answer(self, request: Request<Incoming>, from: SocketAddr) -> Answer {
+        let path = request.uri().path();
+        self.take_up(path).await;
+        match self.refusal(&request, from) {
+            Some(refusal) => refusal,
+            None => self.route(request.method(), path, from).await,
         }
     }
 

@@ -94,21 +94,15 @@ impl Tunnel {
     /// Serves for as long as the task lives; `listener` must be on loopback.
     pub(crate) async fn run(self, listener: TcpListener) {
         let listener = LimitedListener::new(listener, CONNECTIONS, CONNECTIONS);
-        loop {
-            let (stream, _, slot) = listener.next().await;
-            let tunnel = self.clone();
-            tokio::spawn(async move {
-                tunnel.connection(stream).await;
-                drop(slot);
-            });
-        }
+        listener
+            .run(|stream, _| self.clone().connection(stream))
+            .await;
     }
 
     async fn connection(self, local: TcpStream) {
         let mut playing = self.gate.playing();
         let play = playing.borrow_and_update().clone();
         if let Some(play) = play {
-            let _ = local.set_nodelay(true);
             tokio::select! {
                 () = self.play(local, &play) => {}
                 // An error means that the driver is gone, and the node with it.
@@ -120,7 +114,6 @@ impl Tunnel {
         let Some((donor, ask)) = wanted else {
             return;
         };
-        let _ = local.set_nodelay(true);
         let mut view = self.view.clone();
         tokio::select! {
             () = self.carry(local, &donor, &ask) => {}

@@ -116,14 +116,8 @@ impl SecureServer {
     /// Serves for as long as the task lives.
     pub(crate) async fn run(self, listener: TcpListener) {
         let listener = LimitedListener::new(listener, CONNECTIONS, CONNECTIONS_EACH);
-        loop {
-            let (stream, from, slot) = listener.next().await;
-            let server = self.clone();
-            tokio::spawn(async move {
-                server.connection(stream, from).await;
-                drop(slot);
-            });
-        }
+        let serve = |stream, from| self.clone().connection(stream, from);
+        listener.run(serve).await;
     }
 
     async fn connection(self, stream: TcpStream, from: SocketAddr) {
@@ -131,8 +125,6 @@ impl SecureServer {
             tracing::warn!(%from, "a connection came before there were certificates");
             return;
         };
-        // Reports are small, and the caller waits for them.
-        let _ = stream.set_nodelay(true);
         let accepting = TlsAcceptor::from(configs.server).accept(stream);
         let stream = match tokio::time::timeout(HANDSHAKE_TIMEOUT, accepting).await {
             Ok(Ok(stream)) => stream,
