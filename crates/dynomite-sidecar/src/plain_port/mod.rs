@@ -8,8 +8,8 @@ mod bearer_token;
 mod forwarded_metrics;
 mod manager_api;
 mod metrics;
+mod peer_addresses;
 mod resolve;
-mod seeds;
 #[cfg(test)]
 mod tests;
 
@@ -209,11 +209,11 @@ impl PlainServer {
                 remedy,
             );
         };
-        let fresh = seeds::is_operator_fresh(&view);
+        let fresh = peer_addresses::is_operator_fresh(&view);
         let ring = RingFacts {
             desired,
             report: &view.report,
-            seeds: seeds::seeds(&desired.peers, fresh, &self.resolver.known()),
+            seeds: peer_addresses::seeds(&desired.peers, fresh, &self.resolver.known()),
             address: self.address,
             client_port: self.site.ports.client,
             feed: self.site.feed(),

@@ -9,7 +9,7 @@ use dynomite_api::contract::Peer;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-use super::seeds::is_operator_fresh;
+use super::peer_addresses::is_operator_fresh;
 use crate::driver_channels::SidecarView;
 
 /// Pause between two rounds of lookups, and so about the age of an engine's seeds.

@@ -16,13 +16,15 @@
 //! common name gets 403. Addresses are reused and all nodes share one certificate, so a request for
 //! a copy names the caller, its token and its cluster, and the intended donor, in headers.
 //! The donor then checks back with the caller ([`copy_permission`]).
+//!
+//! [`routes`] says who may call which path, and [`handlers`] answers.
 
 mod backup_calls;
 mod common_name;
 mod copy_permission;
+mod handlers;
 mod replication_filter;
 mod routes;
-mod server;
 #[cfg(test)]
 pub(crate) mod tests;
 
@@ -38,7 +40,7 @@ use crate::site::Site;
 use crate::snapshot::SnapshotService;
 use crate::tunnel::Traffic;
 
-use server::SecureServer;
+use handlers::SecureServer;
 
 /// The services that answer requests without the driver or the engine.
 #[derive(Clone, Debug)]
@@ -54,10 +56,10 @@ pub(crate) async fn serve(
     view: watch::Receiver<SidecarView>,
     inputs: mpsc::Sender<Input>,
     traffic: Arc<Traffic>,
-    asked: Backends,
+    backends: Backends,
 ) -> anyhow::Result<()> {
     let listener = http::listen(site.listen, site.ports.secure)?;
-    let server = SecureServer::new(credentials, inputs, view, traffic, site.admin(), asked);
+    let server = SecureServer::new(credentials, inputs, view, traffic, site.admin(), backends);
     server.run(listener).await;
     Ok(())
 }

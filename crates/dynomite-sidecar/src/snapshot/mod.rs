@@ -237,7 +237,7 @@ impl SnapshotService {
     }
 
     /// Runs one bucket request of the operator.
-    pub(crate) async fn small(self: Arc<Self>, request: BucketRequest) -> BucketAnswer {
+    pub(crate) async fn answer_request(self: Arc<Self>, request: BucketRequest) -> BucketAnswer {
         let snapshots = Arc::clone(&self);
         let done = self.worker.spawn(async move {
             // The semaphore is never closed. A load takes long and has its own lock.

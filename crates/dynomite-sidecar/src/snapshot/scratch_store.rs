@@ -33,7 +33,7 @@ use crate::render;
 use crate::site::Site;
 use crate::store::connect;
 use crate::store::info_reply::Info;
-use crate::tunnel::{File, Gate, Opened, Play, Source, fresh_history};
+use crate::tunnel::{FileSource, Gate, Opened, Play, Source, fresh_history};
 
 /// The name of the staged file. A pod loads one object at a time.
 const NAME: &str = "scratch";
@@ -77,7 +77,7 @@ pub(crate) struct Scratch {
 /// The staged file, and how often it was asked for.
 #[derive(Debug)]
 struct Counted {
-    file: File,
+    file: FileSource,
     opened: Arc<AtomicUsize>,
 }
 
@@ -224,7 +224,7 @@ impl Scratch {
         let history = fresh_history(&once);
         let opened = Arc::<AtomicUsize>::default();
         let source = Counted {
-            file: File(file),
+            file: FileSource(file),
             opened: Arc::clone(&opened),
         };
         self.gate.plays(Some(Arc::new(Play {

@@ -30,7 +30,7 @@ pub(crate) use join_streams::pipe;
 pub(crate) use primary::Ended;
 #[cfg(test)]
 pub(crate) use primary::play as play_to;
-pub(crate) use primary::{File, Opened, Play, Source, fresh_history};
+pub(crate) use primary::{FileSource, Opened, Play, Source, fresh_history};
 pub(crate) use relay::relay;
 pub(crate) use tap::Tapped;
 

@@ -56,9 +56,9 @@ pub(crate) trait Source: fmt::Debug + Send + Sync {
 }
 
 #[derive(Clone, Debug)]
-pub(crate) struct File(pub(crate) PathBuf);
+pub(crate) struct FileSource(pub(crate) PathBuf);
 
-impl Source for File {
+impl Source for FileSource {
     fn open(&self) -> Pin<Box<dyn Future<Output = io::Result<Opened>> + Send + '_>> {
         Box::pin(async {
             let file = tokio::fs::File::open(&self.0).await?;

@@ -1,8 +1,8 @@
-//! The driver: feeds events to the lifecycle and owns its tasks. [`effects`] carries out what the
-//! lifecycle decides, and [`publish`] shows the result to the servers.
+//! The driver: feeds events to the lifecycle and owns its tasks. [`carry_out`] carries out what the
+//! lifecycle decides, and [`show_view`] shows the result to the servers.
 
-mod effects;
-mod publish;
+mod carry_out;
+mod show_view;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use jiff::Timestamp;
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 
-use self::publish::pace_of;
+use self::show_view::pace_of;
 use super::access_files::AccessFiles;
 use super::disk::{self, DiskError};
 use super::disk_task::{self, DesiredReply, WriteRequest, reply};

@@ -9,7 +9,7 @@ use super::entry;
 use super::measure::{Meter, as_launched, memory};
 use crate::fixture;
 use crate::fixture::real_store::{Store, connect, contents, fill};
-use crate::tunnel::File;
+use crate::tunnel::FileSource;
 
 /// A sidecar may use 64 MiB for any data. This is the part outside its binary, which is much larger
 /// in tests than in a release.
@@ -77,7 +77,7 @@ async fn there_and_back() {
         let target = Store::start(&fixture::stores().remove(0), &[]);
         let meter = Meter::start();
         let file = bench.site().staged(&format!("r{attempt}"));
-        let (port, playing) = bench::plays(File(file)).await;
+        let (port, playing) = bench::plays(FileSource(file)).await;
         target.copy(port);
         let loaded = meter.stop();
         let mut copy = target.try_connect().expect("it answers");

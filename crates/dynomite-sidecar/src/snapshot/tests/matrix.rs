@@ -15,7 +15,7 @@ use super::scratch_load::ScratchPod;
 use crate::fixture;
 use crate::fixture::real_store::{Store, connect};
 use crate::store::info_reply::Info;
-use crate::tunnel::{File, Gate, relay};
+use crate::tunnel::{FileSource, Gate, relay};
 
 /// A write that not every release knows, and the read that shows its value. `|` separates arguments.
 const FEATURES: &[(&str, &str)] = &[
@@ -143,7 +143,7 @@ impl Origin {
                 matches!(state, RestoreState::Staged { .. }),
                 "{way}: {state:?}"
             );
-            let (port, _) = bench::plays(File(self.bench.site().staged(way))).await;
+            let (port, _) = bench::plays(FileSource(self.bench.site().staged(way))).await;
             self.assert_arrives(server, port, way);
         }
     }

@@ -21,7 +21,7 @@ use super::bench::{self, Bench};
 use super::entry;
 use crate::fixture;
 use crate::launch::ALLOCATOR;
-use crate::tunnel::{File, Source};
+use crate::tunnel::{FileSource, Source};
 
 /// Tells the program that only this test runs in it.
 const ALONE: &str = "DYNOMITE_TEST_ALONE";
@@ -379,7 +379,7 @@ impl Measure {
         let store = self.empty_store();
         let file = self.bench.site().staged(&format!("r{number}"));
         let meter = Meter::start();
-        self.copied(&store.0, File(file)).await;
+        self.copied(&store.0, FileSource(file)).await;
         meter.stop()
     }
 

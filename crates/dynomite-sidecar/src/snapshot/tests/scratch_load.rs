@@ -133,7 +133,7 @@ impl ScratchPod {
                 bytes_per_second: None,
             },
         };
-        let asked = Arc::clone(&self.snapshots).small(request);
+        let asked = Arc::clone(&self.snapshots).answer_request(request);
         let answered = tokio::time::timeout(PATIENCE, asked).await;
         answered.expect("it ends")
     }

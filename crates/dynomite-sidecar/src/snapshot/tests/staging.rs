@@ -339,7 +339,7 @@ async fn a_file_without_a_manifest_is_inspected_and_staged() {
                 key: key.to_owned(),
             },
         };
-        std::sync::Arc::clone(&bench.snapshots).small(request)
+        std::sync::Arc::clone(&bench.snapshots).answer_request(request)
     };
     let BucketAnswer::Inspected {
         bytes,

@@ -115,7 +115,7 @@ fn a_store_takes_the_whole_copy_whatever_it_had_and_however_it_persists() {
         let file = origin.directory().join("given.rdb");
         fs::write(&file, &dump).expect("can be written");
         for (append, had) in [("no", true), ("no", false), ("yes", true), ("yes", false)] {
-            let primary = Primary::of(File(file.clone()));
+            let primary = Primary::of(FileSource(file.clone()));
             let more = ["--appendonly", append];
             let mut store = Store::start(&server, &more);
             if had {

@@ -55,7 +55,7 @@ impl SecureServer {
     /// Checks that a peer may copy this node now.
     async fn grant(&self, headers: &HeaderMap) -> Handled<ReplicationAsk> {
         let ask = self.asker(headers)?;
-        let begun = self.guests.has(&ask.node);
+        let begun = self.open_streams.has(&ask.node);
         let granted = self.ask(|reply| Input::Replication(ask.clone(), begun, reply));
         let granted = granted.await?;
         granted.map_err(|why| refusal(StatusCode::CONFLICT, why, OTHER_DONOR))?;
@@ -85,7 +85,11 @@ impl SecureServer {
         let ask = self.asker(request.headers())?;
         let body = http::body(request, COMPARE_BODY_MAX).await?;
         let question = http::parse(&body, "ask as the nodes of this version do")?;
-        let reply = self.asked.comparer.answer(&self.view, &ask, question).await;
+        let reply = self
+            .backends
+            .comparer
+            .answer(&self.view, &ask, question)
+            .await;
         let remedy = "try again in the next round";
         match reply.map_err(|error| refusal(StatusCode::CONFLICT, error, remedy))? {
             CompareReply::Json(body) => Ok(http::text(StatusCode::OK, "application/json", body)),
@@ -144,7 +148,7 @@ impl SecureServer {
         })?;
         let upgrade = hyper::upgrade::on(&mut request);
         let own = self.view.borrow().report.node.clone();
-        let guest = self.guests.enter(&ask.node);
+        let guest = self.open_streams.enter(&ask.node);
         tokio::spawn(self.donate(upgrade, store, ask, (guest, slot)));
         Ok(switching(&own))
     }

@@ -70,10 +70,10 @@ pub(super) struct SecureServer {
     streams: Arc<Semaphore>,
     /// The engine's REST.
     admin: SocketAddr,
-    asked: Backends,
+    backends: Backends,
     calls: Calls,
     client: PeerClient,
-    guests: OpenStreams,
+    open_streams: OpenStreams,
     /// See [`ASKED_AGAIN`]; tests shorten it.
     pub(super) asked_again: Duration,
 }
@@ -96,11 +96,11 @@ impl SecureServer {
         view: watch::Receiver<SidecarView>,
         traffic: Arc<Traffic>,
         admin: SocketAddr,
-        asked: Backends,
+        backends: Backends,
     ) -> Self {
         Self {
             client: PeerClient::new(credentials.clone()),
-            guests: OpenStreams::default(),
+            open_streams: OpenStreams::default(),
             asked_again: ASKED_AGAIN,
             credentials,
             inputs,
@@ -108,7 +108,7 @@ impl SecureServer {
             traffic,
             streams: Arc::new(Semaphore::new(STREAMS)),
             admin,
-            asked,
+            backends,
             calls: Calls::default(),
         }
     }
@@ -302,9 +302,9 @@ impl SecureServer {
                 remedy,
             )
         })?;
-        self.asked.snapshots.take_credentials(credentials);
+        self.backends.snapshots.take_credentials(credentials);
         let mut report = self.view.borrow().report.clone();
-        self.asked.snapshots.add_to(&mut report);
+        self.backends.snapshots.add_to(&mut report);
         Ok(http::json(StatusCode::OK, &report))
     }
 
@@ -313,7 +313,7 @@ impl SecureServer {
     async fn bucket(self, request: Request<Incoming>) -> Handled {
         let body = http::body(request, BUCKET_LIMIT).await?;
         let request = http::parse(&body, "send a request of this version")?;
-        let answer = self.asked.snapshots.small(request).await;
+        let answer = self.backends.snapshots.answer_request(request).await;
         Ok(http::json(StatusCode::OK, &answer))
     }
 

@@ -133,7 +133,7 @@ impl Driver {
                 path: path.clone(),
                 source,
             })?;
-            (facts.len(), Box::new(tunnel::File(path)))
+            (facts.len(), Box::new(tunnel::FileSource(path)))
         };
         let now = self.clock.now();
         let history = tunnel::fresh_history(&format!("{} {restore} {now}", self.site.pod_uid));
