@@ -14,7 +14,7 @@ use bytes::BytesMut;
 use clap::Args;
 use dynomite_api::contract::{BackupPlace, MAX_SMALL_OBJECT, Provider, StoreCredentials};
 use dynomite_bucket::{Bucket, ENTRY_CA, entry_names};
-use dynomite_snapshot::commands::Commands;
+use dynomite_snapshot::as_commands::Commands;
 use dynomite_snapshot::envelope::EncryptionKey;
 use dynomite_snapshot::manifest::{Manifest, Snapshot};
 use dynomite_snapshot::verified_transfer::SnapshotDecoder;
@@ -341,7 +341,7 @@ mod tests {
             std::fs::write(&object, bytes).expect("can be written");
             let refused = export(&asked, &mut Vec::new()).await;
             let refused = format!("{:#}", refused.expect_err("it was changed"));
-            assert!(refused.contains("not whole"), "{refused}");
+            assert!(refused.contains("is incomplete"), "{refused}");
         }
     }
 

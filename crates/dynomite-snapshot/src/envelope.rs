@@ -14,8 +14,8 @@ use std::io;
 use sha2::{Digest, Sha256};
 use zstd::stream::raw::{CParameter, DParameter, Decoder, Encoder, Operation};
 
-use crate::digest;
 use crate::manifest::{Compression, Extent};
+use crate::sha256;
 use seal::{Open, Seal};
 
 pub use seal::{EncryptionKey, OVERHEAD, SALT};
@@ -106,7 +106,7 @@ impl Stored {
     fn extent(&self) -> Extent {
         Extent {
             bytes: self.bytes,
-            sha256: digest::Sha256(self.sha256.clone().finalize().into()),
+            sha256: sha256::Sha256(self.sha256.clone().finalize().into()),
         }
     }
 }

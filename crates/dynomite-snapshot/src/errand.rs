@@ -10,7 +10,7 @@ use dynomite_protocol::token::Token;
 use jiff::Timestamp;
 
 use crate::layout::{BackupObject, Directory, Found, find};
-use crate::manager::{Wanted, choose};
+use crate::manager_files::{Wanted, choose};
 use crate::retention::{RetentionOrder, RetentionReport, retain};
 
 pub use search::{BackupChoice, BackupSearch, Choice};

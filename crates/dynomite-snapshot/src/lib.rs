@@ -4,30 +4,30 @@
 //! | files, in reading order | contents |
 //! |---|---|
 //! | `rdb/` | reading and verifying an RDB stream |
-//! | `envelope`, `verified_transfer`, `digest` | compression and encryption, to an object and back |
+//! | `envelope`, `verified_transfer`, `sha256` | compression and encryption, to an object and back |
 //! | `manifest`, `layout` | the manifest of a backup, and the keys of its objects |
 //! | `catalog`, `retention` | the backups in a bucket, and which may be deleted |
 //! | `errand` | the procedures that list, search and delete in a bucket |
 //! | `fit`, `token_ranges`, `filter` | whether a backup fits a ring, and re-sharding it |
-//! | `manager` | backup files of Dynomite-manager |
-//! | `commands` | a snapshot as Redis commands |
+//! | `manager_files` | backup files of Dynomite-manager |
+//! | `as_commands` | a snapshot as Redis commands |
 //! | `limits` | memory limits |
 //!
 //! Everything takes bytes in whatever pieces they come and holds a bounded part of them. Times,
 //! random suffixes, keys and salts are arguments.
 
+pub mod as_commands;
 pub mod catalog;
-pub mod commands;
-pub mod digest;
 pub mod envelope;
 pub mod errand;
 pub mod filter;
 pub mod fit;
 pub mod layout;
 pub mod limits;
-pub mod manager;
+pub mod manager_files;
 pub mod manifest;
 pub mod rdb;
 pub mod retention;
+pub mod sha256;
 pub mod token_ranges;
 pub mod verified_transfer;

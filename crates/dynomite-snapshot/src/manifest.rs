@@ -13,9 +13,9 @@ use dynomite_protocol::token::Token;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use crate::digest::Sha256;
 use crate::limits::MAX_MANIFEST;
 use crate::rdb::{Checksum, Counts, Summary, Version};
+use crate::sha256::Sha256;
 
 pub use validate::Flaw;
 

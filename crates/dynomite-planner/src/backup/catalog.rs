@@ -12,10 +12,10 @@ use std::collections::BTreeSet;
 use dynomite_api::annotations::{ANNOTATION_CATALOG, LABEL_FOUND};
 use dynomite_api::contract::{BackupPlace, BucketAnswer};
 use dynomite_api::crd::{BackupPhase, DynomiteBackup, DynomiteBackupStatus};
-use dynomite_snapshot::digest::Sha256;
 use dynomite_snapshot::errand::{Errand, ErrandOutput};
 use dynomite_snapshot::layout::{BackupObject, Directory, Found, find};
 use dynomite_snapshot::manifest::Manifest;
+use dynomite_snapshot::sha256::Sha256;
 use jiff::SignedDuration;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 

@@ -4,10 +4,10 @@ use std::fmt::Write as _;
 
 use dynomite_api::contract::{BucketAction, BucketAnswer};
 use dynomite_api::crd::{BackupDeletionPolicy, BackupPhase, DynomiteBackup, DynomiteBackupStatus};
-use dynomite_snapshot::digest::Sha256;
 use dynomite_snapshot::errand::{Errand, ErrandOutput};
 use dynomite_snapshot::layout::BackupObject;
 use dynomite_snapshot::manifest::{Backup, FORMAT_VERSION, Manifest, RingShape, Snapshot};
+use dynomite_snapshot::sha256::Sha256;
 use jiff::SignedDuration;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 

@@ -16,9 +16,9 @@ use dynomite_api::crd::{
     BackupPhase, BackupVerification, CONDITION_VERIFIED, DynomiteBackup, DynomiteBackupStatus,
     VerificationPhase, period, set_verified,
 };
-use dynomite_snapshot::digest::Sha256;
 use dynomite_snapshot::errand::{Errand, ErrandOutput, FailureOrigin};
 use dynomite_snapshot::manifest::{Manifest, Snapshot};
+use dynomite_snapshot::sha256::Sha256;
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 

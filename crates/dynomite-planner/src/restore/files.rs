@@ -13,7 +13,7 @@ use dynomite_api::crd::{DynomiteRestore, ManagerBackup, RestoreFileStatus, Resto
 use dynomite_protocol::token::Token as FitToken;
 use dynomite_snapshot::errand::{Errand, ErrandOutput, FileHead};
 use dynomite_snapshot::fit::{File, Part, fits_files};
-use dynomite_snapshot::manager::Wanted;
+use dynomite_snapshot::manager_files::Wanted;
 use dynomite_snapshot::rdb::Version;
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;

@@ -7,13 +7,13 @@ use dynomite_api::Token;
 use dynomite_api::contract::{BackupPlace, BucketAnswer, RestorePart, StoreFacts, TokenRange};
 use dynomite_api::crd::{BackupPhase, DynomiteRestore, RestoreFileStatus};
 use dynomite_protocol::token::Token as FitToken;
-use dynomite_snapshot::digest::Sha256;
 use dynomite_snapshot::errand::{
     BackupChoice, BackupSearch, Choice, Errand, ErrandOutput, FailureOrigin,
 };
 use dynomite_snapshot::fit::{Misfit, Part, PlannedLoad, Room, TargetRing, fits};
 use dynomite_snapshot::manifest::{Manifest, RingShape};
 use dynomite_snapshot::rdb::Version;
+use dynomite_snapshot::sha256::Sha256;
 use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
 

@@ -8,21 +8,21 @@
 //! and digests what passes. Neither holds a value, and neither allocates by a declared length.
 
 mod error;
-mod event;
 mod grammar;
 mod lzf;
 mod packed;
 mod reader;
+mod reader_events;
 mod text;
 mod verifier;
 
 pub use dynomite_protocol::store::Format as Version;
 pub use error::{RdbError, RdbFault};
-pub use event::{RdbEvent, RdbKey, RecordKind};
 pub use grammar::ValueType;
 pub(crate) use lzf::unpack;
 pub(crate) use packed::{length_behind, listpack_head, ziplist_encoding};
 pub use reader::Reader;
+pub use reader_events::{RdbEvent, RdbKey, RecordKind};
 pub use verifier::{Counts, Summary, Verifier};
 
 use crc_fast::{CrcAlgorithm, Digest};

@@ -21,10 +21,10 @@ use dynomite_api::contract::{
 };
 use dynomite_bucket::{Bucket, Throttle};
 use dynomite_protocol::hash::{HashTag, Placement};
-use dynomite_snapshot::digest::Sha256;
 use dynomite_snapshot::envelope::EncryptionKey;
 use dynomite_snapshot::manifest::Snapshot;
 use dynomite_snapshot::rdb::Counts;
+use dynomite_snapshot::sha256::Sha256;
 use dynomite_snapshot::token_ranges::Ownership;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
