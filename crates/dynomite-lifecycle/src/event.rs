@@ -4,7 +4,7 @@
 use dynomite_api::contract::{CutPoint, EngineFacts, NodeDesired, StoreFacts};
 use jiff::Timestamp;
 
-use crate::hold::Word;
+use crate::hold::ProcessCall;
 
 /// The two processes of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -300,9 +300,9 @@ pub enum Event {
         why: String,
     },
     /// A person stops or starts a process with one of the old REST calls.
-    Told {
+    ProcessCall {
         /// The call.
-        word: Word,
+        call: ProcessCall,
         /// The common name of the caller's certificate.
         by: String,
     },

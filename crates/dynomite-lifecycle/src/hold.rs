@@ -38,7 +38,7 @@ const STORE_GRACE: Duration = Duration::from_secs(20);
 
 /// One of the old REST calls that start or stop a process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Word {
+pub enum ProcessCall {
     /// `stop`: the engine stays stopped.
     StopEngine,
     /// `start`: the engine runs again.
@@ -52,7 +52,7 @@ pub enum Word {
 /// The processes of a pod that were stopped with the old REST calls.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
-pub struct Told {
+pub struct HaltedProcesses {
     /// The pod that got the calls. Its successor starts as usual.
     pub pod_uid: String,
     /// The stop of the engine.
@@ -152,19 +152,19 @@ impl Lifecycle {
     }
 
     /// Saves one of the old REST calls in the record, from where it takes effect.
-    pub(crate) fn take_rest_call(&mut self, now: Timestamp, word: Word, by: String) {
+    pub(crate) fn take_rest_call(&mut self, now: Timestamp, call: ProcessCall, by: String) {
         if self.record.told.pod_uid != self.pod_uid {
-            self.record.told = Told {
+            self.record.told = HaltedProcesses {
                 pod_uid: self.pod_uid.clone(),
-                ..Told::default()
+                ..HaltedProcesses::default()
             };
         }
         let told = &mut self.record.told;
-        let (place, stopped) = match word {
-            Word::StopEngine => (&mut told.engine, true),
-            Word::StartEngine => (&mut told.engine, false),
-            Word::StopStore => (&mut told.store, true),
-            Word::StartStore => (&mut told.store, false),
+        let (place, stopped) = match call {
+            ProcessCall::StopEngine => (&mut told.engine, true),
+            ProcessCall::StartEngine => (&mut told.engine, false),
+            ProcessCall::StopStore => (&mut told.store, true),
+            ProcessCall::StartStore => (&mut told.store, false),
         };
         if place.is_some() == stopped {
             return;

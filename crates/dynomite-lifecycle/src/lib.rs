@@ -81,7 +81,7 @@ pub use event::{
     WhichData,
 };
 pub use health::phase_and_reason::Outline;
-pub use hold::{HeldRecord, Stopped, Told, Word};
+pub use hold::{HaltedProcesses, HeldRecord, ProcessCall, Stopped};
 pub use lifecycle::{Beginning, Lifecycle};
 pub use node_record::{ProofRecord, Record, Started};
 pub use restore::{LoadRecord, LoadStage, PreviousRecord};

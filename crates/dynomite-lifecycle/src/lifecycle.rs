@@ -176,7 +176,7 @@ impl Lifecycle {
                     self.provided(provided);
                 }
             }
-            Event::Told { word, by } => self.take_rest_call(now, word, by),
+            Event::ProcessCall { call, by } => self.take_rest_call(now, call, by),
             Event::FilesFound(written) => self.files_found(written),
             Event::NotReadySeen => self.withdrawal.seen(),
             Event::Terminate => self.begin_drain(now, true),

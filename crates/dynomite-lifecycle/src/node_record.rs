@@ -10,7 +10,7 @@ use dynomite_api::contract::{Account, EngineSettings, Grant, ProofKind, StoreSet
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use crate::hold::{HeldRecord, Told};
+use crate::hold::{HaltedProcesses, HeldRecord};
 use crate::lifecycle::Lifecycle;
 use crate::restore::{LoadRecord, PreviousRecord};
 use crate::state::State;
@@ -41,7 +41,7 @@ pub struct Record {
     /// The hold, while the proven data is held.
     pub held: Option<HeldRecord>,
     /// The processes that were stopped with the old REST calls.
-    pub told: Told,
+    pub told: HaltedProcesses,
     /// The last load of a backup.
     pub load: Option<LoadRecord>,
     /// The node's own data, saved before a load.

@@ -4,7 +4,7 @@ mod world;
 
 use dynomite_api::Token;
 use dynomite_api::contract::{Distrust, EngineState, NodePhase, ProofKind, StoreRole};
-use dynomite_lifecycle::{Word, reason};
+use dynomite_lifecycle::{ProcessCall, reason};
 use world::{POD, World, desired, one_rack};
 
 fn copies(world: &World) -> usize {
@@ -228,7 +228,7 @@ fn an_engine_stopped_by_a_person_stays_stopped_and_comes_back_by_a_copy() {
     let mut world = World::new(desired());
     world.until_ready();
     let before = copies(&world);
-    world.tell(Word::StopEngine);
+    world.tell(ProcessCall::StopEngine);
     assert!(!world.life.is_ready());
     world.until("stopped", |world| world.engine.is_none());
     world.steps(200);
@@ -243,7 +243,7 @@ fn an_engine_stopped_by_a_person_stays_stopped_and_comes_back_by_a_copy() {
     world.steps(200);
     assert!(world.engine.is_none(), "a new sidecar has not forgotten");
     assert_eq!(world.outline().reason, reason::STOPPED_BY_REST);
-    world.tell(Word::StartEngine);
+    world.tell(ProcessCall::StartEngine);
     world.until_ready();
     assert_eq!(copies(&world), before + 1);
 }
@@ -252,10 +252,10 @@ fn an_engine_stopped_by_a_person_stays_stopped_and_comes_back_by_a_copy() {
 fn a_store_stopped_by_a_person_stays_stopped_until_it_is_started() {
     let mut world = World::new(desired());
     world.until_ready();
-    world.tell(Word::StopStore);
+    world.tell(ProcessCall::StopStore);
     world.until("stopped", |world| world.store.is_none());
-    world.tell(Word::StopEngine);
-    world.tell(Word::StartEngine);
+    world.tell(ProcessCall::StopEngine);
+    world.tell(ProcessCall::StartEngine);
     world.steps(200);
     assert!(
         world.store.is_none(),
@@ -263,7 +263,7 @@ fn a_store_stopped_by_a_person_stays_stopped_until_it_is_started() {
     );
     assert_eq!(world.phase(), NodePhase::Held);
     let before = copies(&world);
-    world.tell(Word::StartStore);
+    world.tell(ProcessCall::StartStore);
     world.until_ready();
     assert_eq!(copies(&world), before + 1);
 }
@@ -272,8 +272,8 @@ fn a_store_stopped_by_a_person_stays_stopped_until_it_is_started() {
 fn the_pod_that_comes_after_a_stopped_one_starts_as_usual() {
     let mut world = World::new(desired());
     world.until_ready();
-    world.tell(Word::StopEngine);
-    world.tell(Word::StopStore);
+    world.tell(ProcessCall::StopEngine);
+    world.tell(ProcessCall::StopStore);
     world.until("stopped", |world| {
         world.store.is_none() && world.engine.is_none()
     });
@@ -287,11 +287,11 @@ fn in_one_rack_an_engine_that_was_stopped_has_missed_nothing() {
     world.desire(|desired| desired.grant = Some(world::accept_local()));
     world.until_ready();
     let since = world.outline().proof.since;
-    world.tell(Word::StopEngine);
+    world.tell(ProcessCall::StopEngine);
     // This node gets the only client traffic.
     world.ring.writes = false;
     world.until("stopped", |world| world.engine.is_none());
     assert_eq!(world.outline().proof.since, since);
-    world.tell(Word::StartEngine);
+    world.tell(ProcessCall::StartEngine);
     world.until_ready();
 }

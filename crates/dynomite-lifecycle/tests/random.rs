@@ -3,7 +3,7 @@
 mod world;
 
 use dynomite_api::contract::{Distrust, StoreRole};
-use dynomite_lifecycle::{Event, ProcessEvent, ProcessName, Word};
+use dynomite_lifecycle::{Event, ProcessCall, ProcessEvent, ProcessName};
 use proptest::prelude::*;
 use world::{World, bootstrap, desired};
 
@@ -34,7 +34,7 @@ enum Happening {
     /// A hold of the whole ring or of this node alone; with the store running or stopped.
     Hold(bool, bool),
     LetGo,
-    Told(Word),
+    HaltedProcesses(ProcessCall),
     FilesSpoilt,
     Terminating(Who),
 }
@@ -58,12 +58,12 @@ fn who() -> impl Strategy<Value = Who> {
     prop_oneof![Just(Who::Store), Just(Who::Engine)]
 }
 
-fn word() -> impl Strategy<Value = Word> {
+fn word() -> impl Strategy<Value = ProcessCall> {
     prop_oneof![
-        Just(Word::StopEngine),
-        Just(Word::StartEngine),
-        Just(Word::StopStore),
-        Just(Word::StartStore),
+        Just(ProcessCall::StopEngine),
+        Just(ProcessCall::StartEngine),
+        Just(ProcessCall::StopStore),
+        Just(ProcessCall::StartStore),
     ]
 }
 
@@ -93,7 +93,7 @@ fn happening() -> impl Strategy<Value = Happening> {
         1 => Just(H::Distrust),
         1 => any::<(bool, bool)>().prop_map(|(ring, store)| H::Hold(ring, store)),
         2 => Just(H::LetGo),
-        1 => word().prop_map(H::Told),
+        1 => word().prop_map(H::HaltedProcesses),
         1 => Just(H::FilesSpoilt),
         1 => who().prop_map(H::Terminating),
     ]
@@ -160,7 +160,7 @@ fn happen(world: &mut World, happening: Happening) {
         }
         Happening::Hold(ring, store) => world.hold(ring, store),
         Happening::LetGo => world.desire(|desired| desired.hold = None),
-        Happening::Told(what) => world.tell(what),
+        Happening::HaltedProcesses(what) => world.tell(what),
         Happening::FilesSpoilt => world.files_spoilt = world.files.is_some(),
         Happening::Terminating(who) => {
             // Kubelet takes the container away once its launcher has ended.
@@ -185,8 +185,8 @@ fn heal(world: &mut World) {
         store.complaint = None;
     }
     world.launchers_come();
-    world.tell(Word::StartEngine);
-    world.tell(Word::StartStore);
+    world.tell(ProcessCall::StartEngine);
+    world.tell(ProcessCall::StartStore);
     world.desire(|held| {
         held.hold = None;
         held.serve = true;

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use dynomite_api::Token;
 use dynomite_api::contract::{Donor, NodeDesired, NodeReport};
-use dynomite_lifecycle::{CopyRefusal, DesiredRefusal, Word};
+use dynomite_lifecycle::{CopyRefusal, DesiredRefusal, ProcessCall};
 pub(crate) use dynomite_lifecycle::{ProcessEvent, ProcessName};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
@@ -46,7 +46,7 @@ pub(crate) enum Input {
     },
     /// A call of the manager's API stops or starts a process. Has the caller's name; the reply
     /// follows once the change is saved.
-    ProcessCall(Word, String, oneshot::Sender<SaveResult>),
+    ProcessCall(ProcessCall, String, oneshot::Sender<SaveResult>),
     /// A readiness probe was answered with "not ready".
     NotReadySeen,
     /// The sidecar was told to end.

@@ -7,9 +7,9 @@ use dynomite_api::contract::{
     Received, StoreRole,
 };
 use dynomite_lifecycle::{
-    Beginning, CutSight, DesiredRefusal, EngineObservation, EngineSight, Event, Lifecycle,
-    NodeEffect, Order, OrderId, Outline, PingAnswer, ProcessEvent, ProcessName, Record,
-    StoreObservation, Told, Word, accept,
+    Beginning, CutSight, DesiredRefusal, EngineObservation, EngineSight, Event, HaltedProcesses,
+    Lifecycle, NodeEffect, Order, OrderId, Outline, PingAnswer, ProcessCall, ProcessEvent,
+    ProcessName, Record, StoreObservation, accept,
 };
 use jiff::Timestamp;
 
@@ -52,7 +52,7 @@ pub enum Without {
     /// Nodes ignore holds.
     Holds,
     /// A restarted sidecar forgets the processes that a person stopped.
-    RestStops,
+    HaltedProcesses,
     /// A running sidecar follows the jumps of its machine's clock.
     SteadyClock,
     /// Stores report too early that their files hold the copied data.
@@ -324,9 +324,9 @@ impl SimulatedNode {
     }
 
     /// A person stops or starts a process by one of the old REST calls.
-    pub fn rest_call(&mut self, now: u64, word: Word) {
+    pub fn rest_call(&mut self, now: u64, call: ProcessCall) {
         let by = "dynomite-admin".to_owned();
-        self.send(now, Event::Told { word, by });
+        self.send(now, Event::ProcessCall { call, by });
     }
 
     /// Whether a process runs.
@@ -348,8 +348,8 @@ impl SimulatedNode {
     /// The sidecar crashes. Its unsaved record is lost, and the processes keep running.
     pub fn sidecar_crashes(&mut self, back_at: u64) {
         self.life = None;
-        if self.without == Without::RestStops {
-            self.disk.record.told = Told::default();
+        if self.without == Without::HaltedProcesses {
+            self.disk.record.told = HaltedProcesses::default();
         }
         self.orders.clear();
         self.unsaved = None;

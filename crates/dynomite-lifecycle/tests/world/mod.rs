@@ -23,7 +23,8 @@ use dynomite_api::contract::{
     Received, StoreRole, StoreSettings,
 };
 use dynomite_lifecycle::{
-    Beginning, Event, Lifecycle, NodeEffect, Order, OrderId, Outline, ProcessName, Record, Word,
+    Beginning, Event, Lifecycle, NodeEffect, Order, OrderId, Outline, ProcessCall, ProcessName,
+    Record,
 };
 use jiff::Timestamp;
 
@@ -476,9 +477,9 @@ impl World {
     }
 
     /// A person makes one of the old REST calls.
-    pub fn tell(&mut self, word: Word) {
+    pub fn tell(&mut self, call: ProcessCall) {
         let by = "dynomite-admin".to_owned();
-        self.send(Event::Told { word, by });
+        self.send(Event::ProcessCall { call, by });
     }
 
     /// The node is told to leave, in order, and its sidecar ends.

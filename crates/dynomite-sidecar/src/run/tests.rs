@@ -7,7 +7,7 @@ use std::time::Duration;
 use dynomite_api::contract::{
     FINDING_SETTING_REFUSED, Grant, NodeAccess, NodeDesired, NodePhase, Persistence, ProofKind,
 };
-use dynomite_lifecycle::{DesiredRefusal, Word};
+use dynomite_lifecycle::{DesiredRefusal, ProcessCall};
 use dynomite_protocol::access::AccessFile;
 use rustix::fs::{Mode, OFlags};
 use tokio::sync::{mpsc, oneshot, watch};
@@ -251,7 +251,7 @@ async fn a_process_that_a_person_stopped_stays_stopped_through_a_crash_of_the_si
         node.inputs.send(input).await.expect("the driver listens");
         answered.await.expect("the driver answers")
     };
-    assert!(matches!(tell(&node, Word::StopEngine).await, Ok(())));
+    assert!(matches!(tell(&node, ProcessCall::StopEngine).await, Ok(())));
     // The change was saved before the answer, so an immediate crash loses nothing.
     node.crash().await;
     let mut node = DrivenNode::start(&site);
@@ -263,7 +263,10 @@ async fn a_process_that_a_person_stopped_stays_stopped_through_a_crash_of_the_si
     assert!(fakes.pod().store_runs);
     let message = &view.report.message;
     assert!(message.contains("stop of dynomite-admin"), "{message}");
-    assert!(matches!(tell(&node, Word::StartEngine).await, Ok(())));
+    assert!(matches!(
+        tell(&node, ProcessCall::StartEngine).await,
+        Ok(())
+    ));
     let view = node.until("ready", |view| view.ready).await;
     // Others may have written meanwhile.
     assert_eq!(view.report.proof.kind, ProofKind::WarmUp);

@@ -4,7 +4,7 @@ use dynomite_api::contract::{
     PATH_BUCKET, PATH_CALLS, PATH_COMPARE, PATH_CREDENTIALS, PATH_CUT, PATH_DESIRED, PATH_RECEIVED,
     PATH_REPLICATION, PATH_REPORT, PATH_RING, PREFIX_ADMIN, Wish,
 };
-use dynomite_lifecycle::Word;
+use dynomite_lifecycle::ProcessCall;
 use hyper::Method;
 
 use super::backup_calls::{self, ParameterError};
@@ -19,7 +19,7 @@ pub(super) enum SecureRoute {
     Compare,
     Ring,
     Received,
-    ProcessCall(Word),
+    ProcessCall(ProcessCall),
     /// A call that the operator answers.
     BackupCall(Result<Wish, ParameterError>),
     Answer,
@@ -28,11 +28,11 @@ pub(super) enum SecureRoute {
 }
 
 /// The old calls that stop and start processes, in lower case.
-const WORDS: [(&str, Word); 4] = [
-    ("start", Word::StartEngine),
-    ("stop", Word::StopEngine),
-    ("startstorageprocess", Word::StartStore),
-    ("stopstorageprocess", Word::StopStore),
+const WORDS: [(&str, ProcessCall); 4] = [
+    ("start", ProcessCall::StartEngine),
+    ("stop", ProcessCall::StopEngine),
+    ("startstorageprocess", ProcessCall::StartStore),
+    ("stopstorageprocess", ProcessCall::StopStore),
 ];
 
 impl SecureRoute {

@@ -5,7 +5,7 @@ use dynomite_api::contract::ConsistencyLevel;
 use dynomite_api::crd::{
     DynomiteRestore, DynomiteRestoreSpec, DynomiteRestoreStatus, RackSpec, RestorePhase,
 };
-use dynomite_lifecycle::{ProcessName, Word};
+use dynomite_lifecycle::{ProcessCall, ProcessName};
 use dynomite_planner::{Cluster, Wait};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
@@ -157,7 +157,7 @@ impl World {
         self.server.bump();
     }
 
-    pub(super) fn rest_call(&mut self, name: &str, word: Word) {
+    pub(super) fn rest_call(&mut self, name: &str, word: ProcessCall) {
         let now = self.now;
         if let Some(node) = self.nodes.get_mut(name) {
             node.rest_call(now, word);

@@ -1,7 +1,7 @@
 //! Scenarios in which a ring is created, changed, held or stopped on purpose.
 
 use dynomite_api::crd::RestorePhase;
-use dynomite_lifecycle::{ProcessName, Word};
+use dynomite_lifecycle::{ProcessCall, ProcessName};
 use dynomite_planner::{KubernetesNode, Seen};
 
 use super::{SETTLES_MS, ends_in_sync};
@@ -155,9 +155,17 @@ pub(super) fn stopped_by_hand(world: &mut World) -> Result<(), String> {
     let names: Vec<String> = world.nodes.keys().cloned().collect();
     let name = world.random.pick(&names).cloned().unwrap_or_default();
     let (process, stop, start) = if world.random.one_in(2) {
-        (ProcessName::Store, Word::StopStore, Word::StartStore)
+        (
+            ProcessName::Store,
+            ProcessCall::StopStore,
+            ProcessCall::StartStore,
+        )
     } else {
-        (ProcessName::Engine, Word::StopEngine, Word::StartEngine)
+        (
+            ProcessName::Engine,
+            ProcessCall::StopEngine,
+            ProcessCall::StartEngine,
+        )
     };
     let pods = |world: &World| -> Vec<_> {
         let nodes = world.nodes.values();

@@ -240,8 +240,8 @@ impl Driver {
                 let _ = answer.send(outcome);
             }
             Input::DonorRefused { donor, why } => self.handle(Event::DonorRefused { donor, why }),
-            Input::ProcessCall(word, by, answer) => {
-                self.handle(Event::Told { word, by });
+            Input::ProcessCall(call, by, answer) => {
+                self.handle(Event::ProcessCall { call, by });
                 let full = self.disk_requests.try_send(WriteRequest::LastSave(answer));
                 if full.is_err() {
                     tracing::warn!("the disk is too slow to save a start or stop call");

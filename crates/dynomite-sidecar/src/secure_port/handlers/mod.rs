@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use dynomite_api::contract::{CallOutcome, MAX_SMALL_OBJECT, NodeReport, PATH_COMPARE, Wish};
-use dynomite_lifecycle::Word;
+use dynomite_lifecycle::ProcessCall;
 use hyper::body::Incoming;
 use hyper::{Method, Request, StatusCode};
 use jiff::Timestamp;
@@ -220,7 +220,7 @@ impl SecureServer {
         )
     }
 
-    async fn process_call(self, word: Word, identity: &CallerRole) -> Handled {
+    async fn process_call(self, word: ProcessCall, identity: &CallerRole) -> Handled {
         let by = identity.to_string();
         if let Err(why) = self
             .ask(|reply| Input::ProcessCall(word, by, reply))

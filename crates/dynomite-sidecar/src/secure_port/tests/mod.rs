@@ -15,7 +15,7 @@ use dynomite_api::contract::{
     CN_ADMIN, CN_NODE, CN_OPERATOR, CallAnswer, CallOutcome, CutPoint, Donor, NodeReport, Peer,
     Source, Wish,
 };
-use dynomite_lifecycle::{CopyRefusal, CutSight, DesiredRefusal, Word};
+use dynomite_lifecycle::{CopyRefusal, CutSight, DesiredRefusal, ProcessCall};
 use http_body_util::{BodyExt, Full};
 use hyper::{Request, StatusCode};
 use hyper_util::rt::TokioIo;
@@ -277,7 +277,7 @@ async fn drive(mut inputs: mpsc::Receiver<Input>) {
                 let _ = reply.send(Err(refused));
             }
             Input::ProcessCall(word, by, reply) => {
-                let right = word == Word::StopStore && by == CN_ADMIN;
+                let right = word == ProcessCall::StopStore && by == CN_ADMIN;
                 let outcome = if right {
                     Ok(())
                 } else {
