@@ -7,7 +7,7 @@ use anyhow::{Context, Result};
 
 use crate::image::sha256_digits;
 use crate::stage::{Stage, Stages};
-use crate::{files, prebuilt, process, workspace};
+use crate::{filesystem, prebuilt, process, workspace};
 
 /// Gives tests the path of the checker.
 pub const CHECKER_VARIABLE: &str = "DYNOMITE_CHECKER";
@@ -31,7 +31,10 @@ pub fn ensure(stages: &mut Stages) -> Result<PathBuf> {
 
 fn digest(sources: &Path) -> Result<String> {
     let mut content = Vec::new();
-    for file in files::list(sources)?.iter().filter(|file| file.is_file()) {
+    for file in filesystem::list(sources)?
+        .iter()
+        .filter(|file| file.is_file())
+    {
         content.extend(fs::read(file)?);
     }
     Ok(sha256_digits(&content))

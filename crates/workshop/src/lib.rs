@@ -6,7 +6,7 @@
 //! |---|---|
 //! | [`stage`] | progress of long work, on terminals and in logs |
 //! | [`process`] | runs other programs and keeps their output |
-//! | [`files`] | reads, lists and empties, with the path in every error |
+//! | [`filesystem`] | reads, lists and empties, with the path in every error |
 //! | [`tools`] | the distribution's programs, installed where they are missing |
 //! | [`prebuilt`] | prebuilt programs from conda-forge, pinned by digest |
 //! | [`image`] | container images as archives |
@@ -19,7 +19,7 @@
 
 pub mod checker;
 pub mod cluster;
-pub mod files;
+pub mod filesystem;
 pub mod image;
 pub mod prebuilt;
 pub mod process;

@@ -9,7 +9,7 @@ use anyhow::{Context, Result, bail, ensure};
 use crate::image::sha256_digits;
 use crate::stage::{Stage, Stages};
 use crate::tools::{self, NeededProgram, need};
-use crate::{files, process, workspace};
+use crate::{filesystem, process, workspace};
 
 /// Where conda-forge publishes its packages for this kind of machine.
 const CHANNEL: &str = "https://conda.anaconda.org/conda-forge/linux-64";
@@ -222,7 +222,7 @@ impl PackageSet {
             return Ok(programs);
         }
         let partial = directory.with_extension("partial");
-        files::empty_directory(&partial)?;
+        filesystem::empty_directory(&partial)?;
         for package in self.packages {
             let archive = partial.join(package.file.replace('/', "-"));
             download(package, &archive, stage)?;

@@ -14,7 +14,7 @@ use anyhow::{Context, Result, ensure};
 use clap::Subcommand;
 use serde::Deserialize;
 
-use crate::{cluster, files, suite, workspace};
+use crate::{cluster, filesystem, suite, workspace};
 
 /// The benchmarks.
 #[derive(Subcommand)]
@@ -223,7 +223,7 @@ fn bars(unit: &str, values: &[(&str, f64)]) -> String {
 
 /// Puts text between the two comments that mark a section.
 fn replace_section(page: &std::path::Path, name: &str, content: &str) -> Result<()> {
-    let text = files::read_text(page)?;
+    let text = filesystem::read_text(page)?;
     let (begin, end) = (
         format!("<!-- begin {name} -->\n"),
         format!("<!-- end {name} -->"),

@@ -26,7 +26,7 @@ mod tidy;
 use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
-use workshop::{cluster, files, image, process, stage, workspace};
+use workshop::{cluster, filesystem, image, process, stage, workspace};
 
 /// All automation of the repository. Every command can be repeated.
 #[derive(Parser)]

@@ -9,7 +9,7 @@ use anyhow::{Context, Result};
 use crate::stage::Stages;
 use crate::tidy::find_files;
 use crate::tidy::rust_source::{self, Source};
-use crate::{files, image, process, workspace};
+use crate::{filesystem, image, process, workspace};
 
 /// The size of one version of the repository.
 struct RepositorySize {
@@ -44,7 +44,7 @@ pub(crate) fn run(commit: Option<&str>) -> Result<()> {
 fn measure(root: &Path) -> Result<RepositorySize> {
     let mut words = 0;
     for page in find_files(&root.join("docs"), &["md"])? {
-        words += files::read_text(&page)?.split_whitespace().count();
+        words += filesystem::read_text(&page)?.split_whitespace().count();
     }
     let lines = lines_by_crate(&rust_source::read_all(root)?);
     Ok(RepositorySize { lines, words })

@@ -13,7 +13,7 @@ use anyhow::{Context, Error, Result, bail};
 
 use crate::process::BackgroundProcess;
 use crate::stage::{Stage, Stages};
-use crate::{files, image, process, workspace};
+use crate::{filesystem, image, process, workspace};
 
 /// Azure's own emulator; the newest that Node.js 20 runs.
 const AZURITE: &str = "3.35.0";
@@ -256,7 +256,7 @@ fn fake_gcs(stage: &Stage) -> Result<Service> {
 /// at `to`.
 fn fetch(to: &Path, from: &str, command: &mut Command, stage: &Stage) -> Result<()> {
     let partial = partial(to);
-    files::empty_directory(&partial)?;
+    filesystem::empty_directory(&partial)?;
     stage.note(&format!("fetching into {}", to.display()));
     let fetched = process::run(command, stage);
     fetched.with_context(|| {
@@ -301,7 +301,7 @@ fn start(
 fn scratch(name: &str) -> Result<PathBuf> {
     let name = format!("dynomite-{name}-{}", std::process::id());
     let directory = std::env::temp_dir().join(name);
-    files::empty_directory(&directory)?;
+    filesystem::empty_directory(&directory)?;
     Ok(directory)
 }
 

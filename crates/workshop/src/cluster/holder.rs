@@ -24,7 +24,7 @@ use super::locations::Layout;
 use super::programs::{KubernetesRelease, Programs};
 use super::{prerequisites, supervisor, system_images};
 use crate::stage::Stages;
-use crate::{files, workspace};
+use crate::{filesystem, workspace};
 
 /// The polling interval.
 const LOOK: Duration = Duration::from_millis(50);
@@ -201,7 +201,7 @@ fn clean(layout: &Layout) -> Result<()> {
         "something is mounted below {}: unmount it first",
         state.display()
     );
-    files::remove_directory(&state)
+    filesystem::remove_directory(&state)
 }
 
 fn has_leftovers(layout: &Layout) -> Result<bool> {

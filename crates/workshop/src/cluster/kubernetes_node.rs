@@ -17,7 +17,7 @@ use super::locations::{CONTROL_PLANE, DNS_SERVICE, Layout, NODES, Node, PODS, SE
 use super::programs::Programs;
 use super::supervisor::{Component, Supervisor};
 use super::{prerequisites, system_images};
-use crate::{files, process};
+use crate::{filesystem, process};
 
 const CNI: &str = include_str!("../../../../tests/cluster/config/cni.conflist");
 const CONTAINERD: &str = include_str!("../../../../tests/cluster/config/containerd.toml");
@@ -130,7 +130,7 @@ impl Host {
         let directory = self.layout.node(node);
         unmount_below(&directory)?;
         for volatile in ["containerd/state", "ipam"] {
-            files::remove_directory(&directory.join(volatile))?;
+            filesystem::remove_directory(&directory.join(volatile))?;
         }
         disconnect(node)
     }

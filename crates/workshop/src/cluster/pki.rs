@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
-use crate::files;
+use crate::filesystem;
 use anyhow::{Context, Result};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
@@ -103,7 +103,8 @@ impl Authority {
         server: &str,
         to: &Path,
     ) -> Result<()> {
-        let encoded = |path: PathBuf| files::read(&path).map(|pem| BASE64_STANDARD.encode(pem));
+        let encoded =
+            |path: PathBuf| filesystem::read(&path).map(|pem| BASE64_STANDARD.encode(pem));
         let text = format!(
             "apiVersion: v1\n\
              kind: Config\n\

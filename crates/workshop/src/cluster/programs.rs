@@ -12,7 +12,7 @@ use clap::ValueEnum;
 
 use crate::image::sha256_digits;
 use crate::stage::{Stage, Stages};
-use crate::{files, prebuilt, process, workspace};
+use crate::{filesystem, prebuilt, process, workspace};
 
 /// How many lines of a failed build are shown.
 const SHOWN_LINES: usize = 20;
@@ -271,7 +271,7 @@ fn ensure_built(module: &Module, stages: &mut Stages) -> Result<PathBuf> {
 fn build(module: &Module, flags: &[String], directory: &Path, stage: &Stage) -> Result<()> {
     let toolchain = prebuilt::go_compiler(&sources(module), stage)?;
     let partial = directory.with_extension("partial");
-    files::empty_directory(&partial)?;
+    filesystem::empty_directory(&partial)?;
     let total = count_packages(&toolchain, module)?;
     let mut go = process::go(&toolchain, &sources(module));
     go.arg("build")
@@ -342,7 +342,7 @@ fn flags(module: &Module) -> Result<Vec<String>> {
 /// The version of a dependency that the module's `go.mod` asks for.
 fn required_version(module: &Module, dependency: &str) -> Result<String> {
     let path = sources(module).join("go.mod");
-    let text = files::read_text(&path)?;
+    let text = filesystem::read_text(&path)?;
     text.lines()
         .map(|line| line.trim_start().trim_start_matches("require "))
         .find_map(|line| line.strip_prefix(dependency)?.strip_prefix(' '))
@@ -354,9 +354,9 @@ fn required_version(module: &Module, dependency: &str) -> Result<String> {
 /// The directory of exactly this program: its name holds a digest of all that goes into it.
 fn destination(module: &Module, flags: &[String]) -> Result<PathBuf> {
     let mut inputs = Vec::new();
-    for file in files::list(&sources(module))? {
+    for file in filesystem::list(&sources(module))? {
         inputs.extend(file.file_name().unwrap_or_default().as_encoded_bytes());
-        inputs.extend(files::read(&file)?);
+        inputs.extend(filesystem::read(&file)?);
     }
     for part in flags.iter().map(String::as_str).chain([
         module.package,

@@ -9,7 +9,7 @@ use super::programs::Programs;
 use crate::image::oci::{self, ImageSpec};
 use crate::image::tree::Tree;
 use crate::stage::Stages;
-use crate::{files, workspace};
+use crate::{filesystem, workspace};
 
 /// The image that holds a pod's namespaces.
 pub(super) const PAUSE: &str = "localhost/dynomite-cluster-pause:2";
@@ -43,7 +43,7 @@ pub(super) fn packed(programs: &Programs) -> Result<Vec<PathBuf>> {
 
 /// The archive of a program, named by a digest of the program.
 fn archive(program: &Path) -> Result<PathBuf> {
-    let content = files::read(program)?;
+    let content = filesystem::read(program)?;
     let name = format!("{}.tar", oci::sha256_digits(&content));
     Ok(workspace::cache().join("images").join(name))
 }

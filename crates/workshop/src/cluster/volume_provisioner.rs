@@ -19,7 +19,7 @@ use serde_json::{Value, json};
 
 use super::control_plane::VOLUMES;
 use super::locations::{API_PORT, CONTROL_PLANE, Layout, Node};
-use crate::files;
+use crate::filesystem;
 
 /// The provisioner that a `StorageClass` names to have its volumes made here.
 const PROVISIONER: &str = "dynomite.io/local-volumes";
@@ -165,7 +165,7 @@ fn release(api: &Api, layout: &Layout, volume: &Value) -> Result<()> {
         Path::new(path) == directory(layout, text(volume, node), name)?,
         "{path} is not a directory that was made for this volume"
     );
-    files::remove_directory(Path::new(path))?;
+    filesystem::remove_directory(Path::new(path))?;
     let seen = json!({"preconditions": {"uid": text(volume, "/metadata/uid")}});
     let volume = format!("/api/v1/persistentvolumes/{name}");
     api.ask("DELETE", &volume, Some(&seen)).map(drop)

@@ -10,7 +10,7 @@ use anyhow::{Context, Result, bail};
 use super::elf;
 use super::tree::Tree;
 use crate::stage::Stage;
-use crate::{files, process, tools, workspace};
+use crate::{filesystem, process, tools, workspace};
 
 /// How deep a chain of library packages may be before we call it a mistake.
 const MAX_DEPTH: usize = 12;
@@ -32,7 +32,7 @@ pub struct DebianPackages {
 impl DebianPackages {
     /// Downloads and unpacks `packages` below `scratch`, which is emptied first.
     pub fn new(packages: &[&str], scratch: &Path, stage: &Stage) -> Result<Self> {
-        files::empty_directory(scratch)?;
+        filesystem::empty_directory(scratch)?;
         let mut unpacked = Self {
             directory: scratch.to_owned(),
             versions: BTreeMap::new(),
@@ -134,7 +134,7 @@ pub fn source(package: &str, scratch: &Path, stage: &Stage) -> Result<()> {
         entry = source_entry(&locate()?);
     }
     let entry = entry.with_context(|| format!("no repository of this machine has {package}"))?;
-    files::remove_directory(scratch)?;
+    filesystem::remove_directory(scratch)?;
     let own = scratch.join("apt");
     fs::create_dir_all(own.join("lists/partial"))?;
     fs::create_dir_all(own.join("parts"))?;

@@ -12,7 +12,7 @@ use super::static_build::BuildDirectories;
 use super::tree::{LayerEntry, Tree};
 use super::{EARLIER, ImageRecord, OTHER_ENGINE, OURS, elf, store, unchanged};
 use crate::stage::Stage;
-use crate::{files, process, workspace};
+use crate::{filesystem, process, workspace};
 
 /// Package and binary of each program in the image.
 pub const BINARIES: [(&str, &str); 3] = [
@@ -68,7 +68,7 @@ fn add_certificates(tree: &mut Tree) -> Result<()> {
         return Ok(());
     }
     let mut bundle = String::new();
-    for file in files::list(authorities)? {
+    for file in filesystem::list(authorities)? {
         bundle += fs::read_to_string(file)?.trim_end();
         bundle.push('\n');
     }
@@ -126,7 +126,7 @@ fn quick(source: &Path, name: &str, stage: &Stage) -> Result<Tree> {
     let scratch = workspace::target().join("images").join(name);
     fs::create_dir_all(&scratch)?;
     let linker = scratch.join("rustc-static");
-    files::write_script(&linker, STATIC_PROGRAMS)?;
+    filesystem::write_script(&linker, STATIC_PROGRAMS)?;
     let mut command = process::cargo();
     command
         .current_dir(source)

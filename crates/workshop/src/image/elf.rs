@@ -6,7 +6,7 @@ use std::process::Command;
 use anyhow::{Context, Result, bail, ensure};
 
 use super::tree::Tree;
-use crate::{files, process};
+use crate::{filesystem, process};
 
 /// Program header type of the loader's name; only dynamic programs have one.
 const PT_INTERP: u32 = 3;
@@ -70,7 +70,7 @@ fn number(content: &[u8], offset: usize, width: usize) -> Result<usize> {
 
 /// Fails unless `path` runs in an empty image.
 pub fn ensure_static(path: &Path) -> Result<()> {
-    let content = files::read(path)?;
+    let content = filesystem::read(path)?;
     match interpreter(&content).with_context(|| path.display().to_string())? {
         None => Ok(()),
         Some(loader) => bail!(
@@ -83,7 +83,7 @@ pub fn ensure_static(path: &Path) -> Result<()> {
 /// Adds the libraries and the loader of the host's `binary` to `tree`, at the paths the loader
 /// found them at.
 pub fn add_libraries(tree: &mut Tree, binary: &Path) -> Result<()> {
-    let content = files::read(binary)?;
+    let content = filesystem::read(binary)?;
     let Some(loader) = interpreter(&content)? else {
         return Ok(());
     };

@@ -5,7 +5,7 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
-use crate::files;
+use crate::filesystem;
 use anyhow::{Context, Result, ensure};
 
 /// One entry of a layer.
@@ -55,7 +55,7 @@ impl Tree {
 
     /// Adds a copy of the host's file `from` (links are followed), executable when it is there.
     pub fn add_copy(&mut self, path: &str, from: &Path) -> Result<()> {
-        let content = files::read(from)?;
+        let content = filesystem::read(from)?;
         let executable = fs::metadata(from)?.permissions().mode() & 0o111 != 0;
         // The host's umask must not reach the image's digest.
         let mode = if executable { 0o755 } else { 0o644 };

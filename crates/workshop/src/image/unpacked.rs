@@ -9,7 +9,7 @@ use flate2::read::GzDecoder;
 use serde_json::Value;
 
 use super::elf;
-use crate::files;
+use crate::filesystem;
 
 /// The client's file name, next to each server.
 pub(crate) const CLIENT: &str = "redis-cli";
@@ -21,7 +21,7 @@ pub(super) fn program(archive: &Path, server: &str, directory: &Path) -> Result<
     if program.is_file() {
         return Ok(program);
     }
-    files::remove_directory(directory)?;
+    filesystem::remove_directory(directory)?;
     tar::Archive::new(GzDecoder::new(&*layer(archive)?)).unpack(directory)?;
     let binaries = directory.join("usr/local/bin");
     wrap(&binaries.join(CLIENT), directory, &directory.join(CLIENT))?;
@@ -42,7 +42,7 @@ pub(crate) fn wrap(binary: &Path, directory: &Path, script: &Path) -> Result<()>
         binary.display()
     );
     let partial = directory.join("partial");
-    files::write_script(&partial, &text)?;
+    filesystem::write_script(&partial, &text)?;
     fs::rename(&partial, script)?;
     Ok(())
 }

@@ -10,7 +10,7 @@ use serde::de::DeserializeOwned;
 
 use super::{load, median, replace_section};
 use crate::stage::{Stage, Stages};
-use crate::{files, image, process, workspace};
+use crate::{filesystem, image, process, workspace};
 
 /// Selects the test with the measurement.
 const TEST: [&str; 7] = [
@@ -106,10 +106,10 @@ fn build_earlier(commit: &str, stage: &Stage) -> Result<PathBuf> {
 /// runs the server with that image's libraries.
 pub(super) fn benchmark_beside(store: &Path) -> Result<PathBuf> {
     const SERVER: &str = "/redis-server'";
-    let text = files::read_text(store)?;
+    let text = filesystem::read_text(store)?;
     ensure!(text.contains(SERVER), "{} is not Redis", store.display());
     let script = store.with_file_name("redis-benchmark");
-    files::write_script(&script, &text.replace(SERVER, "/redis-benchmark'"))?;
+    filesystem::write_script(&script, &text.replace(SERVER, "/redis-benchmark'"))?;
     Ok(script)
 }
 

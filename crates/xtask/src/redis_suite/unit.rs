@@ -10,7 +10,7 @@ use anyhow::Result;
 use super::outcomes::UnitOutcomes;
 use super::servers::Servers;
 use super::{Pass, Setup};
-use crate::files;
+use crate::filesystem;
 use crate::process::BackgroundProcess;
 
 /// Ends a unit that hangs where the driver's own, shorter limits do not reach.
@@ -25,7 +25,7 @@ fn directory(pass: &Pass, unit: &str) -> PathBuf {
 /// Runs a unit and leaves its log.
 pub(super) fn run(setup: &Setup, pass: &Pass, unit: &str) -> Result<()> {
     let directory = directory(pass, unit);
-    files::empty_directory(&directory)?;
+    filesystem::empty_directory(&directory)?;
     let servers = Servers::start(setup, pass.nodes, &directory)?;
     let stores = servers.stores_behind.iter();
     let stores: Vec<String> = stores

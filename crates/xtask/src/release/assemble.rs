@@ -8,9 +8,9 @@ use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 
 use super::{CHART, NAME, VERSION, checksums, unpack};
-use crate::files::empty_directory;
+use crate::filesystem::empty_directory;
 use crate::stage::Stage;
-use crate::{files, image, manifests, process, workspace};
+use crate::{filesystem, image, manifests, process, workspace};
 
 /// The directory with the joined image, as an OCI layout.
 pub(super) const LAYOUT: &str = "image";
@@ -103,7 +103,7 @@ fn write_index(layout: &Path, images: &[Value]) -> Result<String> {
 }
 
 fn install_manifests(reference: &str) -> Result<String> {
-    let definitions = files::list(&workspace::root().join("crds"))?;
+    let definitions = filesystem::list(&workspace::root().join("crds"))?;
     let mut text = format!("# kubectl apply --server-side -f {MANIFESTS}\n");
     for file in definitions.into_iter().chain([manifests::path()]) {
         text.push_str("---\n");

@@ -7,7 +7,7 @@ use std::process::Command;
 use anyhow::{Context, Result, ensure};
 
 use super::{VERSION, auditable, sbom, unpack};
-use crate::files::empty_directory;
+use crate::filesystem::empty_directory;
 use crate::image::{self, BuildDirectories};
 use crate::process;
 use crate::stage::{Stage, Stages, say};

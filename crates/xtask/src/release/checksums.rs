@@ -5,7 +5,7 @@ use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
 
-use crate::files;
+use crate::filesystem;
 use crate::image::sha256_digits;
 
 /// The list's name.
@@ -35,5 +35,5 @@ pub(super) fn verify(directory: &Path) -> Result<()> {
 }
 
 fn digest(directory: &Path, name: &str) -> Result<String> {
-    Ok(sha256_digits(&files::read(&directory.join(name))?))
+    Ok(sha256_digits(&filesystem::read(&directory.join(name))?))
 }

@@ -10,7 +10,7 @@ use serde_json::Value;
 use super::build::ReleaseRecipe;
 use super::signature::{self, ExpectedSigner, SigningKey};
 use super::{NAME, VERSION, assemble, checksums};
-use crate::files::empty_directory;
+use crate::filesystem::empty_directory;
 use crate::stage::{Stage, Stages};
 use crate::{cluster, image, process, workspace};
 

@@ -9,7 +9,7 @@ use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
 use crate::stage::{Stage, Stages};
-use crate::{cluster, files, process, workspace};
+use crate::{cluster, filesystem, process, workspace};
 
 const VERSION: &str = "3.3.30";
 /// Has a table row for each check that may fail.
@@ -49,7 +49,7 @@ pub(crate) fn check(stages: &mut Stages) -> Result<()> {
 
 /// Writes all manifests into `directory`.
 fn render(helm: &Path, directory: &Path) -> Result<()> {
-    files::empty_directory(directory)?;
+    filesystem::empty_directory(directory)?;
     let deploy = workspace::root().join("deploy");
     process::read(Command::new("cp").arg("-R").arg(deploy).arg(directory))?;
     let chart = workspace::root().join("charts/dynomite-operator");

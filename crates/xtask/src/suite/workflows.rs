@@ -6,13 +6,13 @@ use anyhow::Result;
 use workshop::prebuilt::{ACTIONLINT, ZIZMOR};
 
 use crate::stage::Stage;
-use crate::{files, process, workspace};
+use crate::{filesystem, process, workspace};
 
 const DIRECTORY: &str = ".github/workflows";
 
 /// Fails on wrong syntax or inputs, and on wide permissions, unpinned actions or injectable text.
 pub(crate) fn check(stage: &Stage) -> Result<()> {
-    let files = files::list(&workspace::root().join(DIRECTORY))?;
+    let files = filesystem::list(&workspace::root().join(DIRECTORY))?;
     let mut actionlint = Command::new(ACTIONLINT.fetch(stage)?.join("actionlint"));
     process::run(actionlint.args(&files), stage)?;
     let mut zizmor = Command::new(ZIZMOR.fetch(stage)?.join("zizmor"));

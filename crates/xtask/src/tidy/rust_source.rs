@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Result;
 
-use crate::files;
+use crate::filesystem;
 
 const ONLY_IN_TESTS: &str = "#[cfg(test)]";
 
@@ -124,7 +124,7 @@ pub(crate) fn read_all(root: &Path) -> Result<Vec<Source>> {
     let mut sources = Vec::new();
     for part in ["crates", "tests"] {
         for path in super::find_files(&root.join(part), &["rs"])? {
-            let text = files::read_text(&path)?;
+            let text = filesystem::read_text(&path)?;
             let path = path.strip_prefix(root).unwrap_or(&path).to_owned();
             sources.push(Source::new(path, &text));
         }
