@@ -538,14 +538,14 @@ mod tests {
                 continue;
             }
             let text = std::fs::read_to_string(file).expect("text");
-            for (at, _) in text.match_indices("Action::Event {") {
-                // Where the reason is a variable, the next one in the file is of something else.
-                let event = text[at..].split('}').next().unwrap_or_default();
-                let reason = event.split("reason: \"").nth(1);
-                found.extend(reason.and_then(|rest| rest.split('"').next().map(str::to_owned)));
-            }
-            // Where kind, reason and message are chosen together.
-            for kind in ["EventKind::Normal,", "EventKind::Warning,"] {
+            // The reason follows a constructor, or the kind where both are chosen together.
+            for kind in [
+                "Action::normal(",
+                "Action::warning(",
+                "warn_once(pass, step,",
+                "EventKind::Normal,",
+                "EventKind::Warning,",
+            ] {
                 for (at, _) in text.match_indices(kind) {
                     let rest = text[at + kind.len()..].trim_start().strip_prefix('"');
                     let reason = rest.and_then(|rest| rest.split('"').next());

@@ -15,7 +15,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 
 use crate::backup;
 use crate::observed::Observed;
-use crate::plan::{Action, EventKind};
+use crate::plan::Action;
 use crate::restore;
 use crate::ring::{Node, Ring};
 use crate::spec_validation::Cluster;
@@ -71,12 +71,7 @@ pub(crate) fn answer(cluster: &Cluster, observed: &Observed, ring: &Ring<'_>, st
                     name,
                 };
                 say(node, call, outcome, step);
-                let event = Action::Event {
-                    kind: EventKind::Normal,
-                    reason,
-                    message,
-                };
-                step.act(event, "a person asked by REST");
+                step.act(Action::normal(reason, message), "a person asked by REST");
             }
             Reply::Refused(why) => say(node, call, CallOutcome::Refused { why }, step),
         }

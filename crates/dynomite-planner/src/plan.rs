@@ -374,6 +374,25 @@ impl AsSeen {
 }
 
 impl Action {
+    /// A normal Event.
+    pub(crate) fn normal(reason: &'static str, message: impl Into<String>) -> Self {
+        Self::event(EventKind::Normal, reason, message)
+    }
+
+    /// A warning Event.
+    pub(crate) fn warning(reason: &'static str, message: impl Into<String>) -> Self {
+        Self::event(EventKind::Warning, reason, message)
+    }
+
+    pub(crate) fn event(kind: EventKind, reason: &'static str, message: impl Into<String>) -> Self {
+        let message = message.into();
+        Self::Event {
+            kind,
+            reason,
+            message,
+        }
+    }
+
     /// What the action touches, such as `Service ring` or `node ring-dc1-a-0`.
     pub fn target(&self) -> String {
         match self {

@@ -4,7 +4,7 @@ use jiff::Timestamp;
 
 use crate::digest;
 use crate::observed::Observed;
-use crate::plan::{Action, EventKind, Object, ObjectKind, Plan, Planned, StepName, Waiting};
+use crate::plan::{Action, Object, ObjectKind, Plan, Planned, StepName, Waiting};
 use crate::repair::comparison;
 use crate::ring::Ring;
 use crate::spec_validation::Cluster;
@@ -66,23 +66,13 @@ impl Step {
     }
 
     /// Takes a person's annotation off the cluster, and answers it by an Event.
-    pub(crate) fn answer(
-        &mut self,
-        (annotation, value): (&'static str, &str),
-        (kind, reason, message): (EventKind, &'static str, String),
-        why: &'static str,
-    ) {
-        let take = Action::TakeAnnotation {
-            annotation,
-            value: value.to_owned(),
-        };
-        self.act(take, "it is answered");
-        let event = Action::Event {
-            kind,
-            reason,
-            message,
-        };
-        self.act(event, why);
+    pub(crate) fn answer(&mut self, annotation: &'static str, value: &str, event: Action) {
+        let value = value.to_owned();
+        self.act(
+            Action::TakeAnnotation { annotation, value },
+            "it is answered",
+        );
+        self.act(event, format!("a person asked by {annotation}"));
     }
 
     /// Whether it writes the status of that backup already.
@@ -96,8 +86,8 @@ impl Step {
         self.act(Action::Apply(Box::new(object)), why);
     }
 
-    pub(crate) fn wait(&mut self, wait: Wait) {
-        self.waits.push(wait);
+    pub(crate) fn wait(&mut self, wait: impl Into<Wait>) {
+        self.waits.push(wait.into());
     }
 
     pub(crate) fn wake(&mut self, at: Timestamp) {
@@ -105,20 +95,12 @@ impl Step {
     }
 }
 
-/// Writes an Event about a lasting fact once, and again only after the operator has forgotten it.
-pub(crate) fn tell_once(pass: &Pass<'_>, step: &mut Step, (kind, reason, message): EventText) {
+/// Writes a warning about a lasting fact once, and again only after the operator has forgotten it.
+pub(crate) fn warn_once(pass: &Pass<'_>, step: &mut Step, reason: &'static str, message: String) {
     if !pass.observed.replies.told.contains(&told(reason, &message)) {
-        let event = Action::Event {
-            kind,
-            reason,
-            message,
-        };
-        step.act_once(event, "it is told once");
+        step.act_once(Action::warning(reason, message), "it is told once");
     }
 }
-
-/// Kind, reason and message of an Event.
-pub(crate) type EventText = (EventKind, &'static str, String);
 
 /// The key of an Event in [`LatestReplies::told`](crate::LatestReplies::told).
 pub fn told(reason: &str, message: &str) -> String {

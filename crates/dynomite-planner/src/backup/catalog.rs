@@ -24,7 +24,7 @@ use super::trigger::new_backup;
 use super::{BackupView, imported_directory, is_active, set_phase, size, status_of};
 use crate::bucket::{NoPlace, named_or_first, place, rings_prefix, url};
 use crate::errands::{ErrandProgress, read_manifest};
-use crate::plan::{Action, EventKind};
+use crate::plan::Action;
 use crate::step::Step;
 
 /// The annotation value for the ring's own backups.
@@ -144,7 +144,7 @@ pub(crate) fn rebuild(view: &BackupView<'_>, step: &mut Step) {
     let Some(value) = &view.cluster.catalog_asked else {
         return;
     };
-    let said = match missing(view, value, step) {
+    let event = match missing(view, value, step) {
         Ok((_, objects)) if !objects.is_empty() => {
             for object in objects.into_iter().take(AT_ONCE) {
                 let make = Action::MakeBackup(Box::new(object));
@@ -152,13 +152,11 @@ pub(crate) fn rebuild(view: &BackupView<'_>, step: &mut Step) {
             }
             return;
         }
-        Ok((found, _)) => (
-            EventKind::Normal,
+        Ok((found, _)) => Action::normal(
             "CatalogRebuilt",
             format!("{found} backups lie in the stores, and each has a DynomiteBackup"),
         ),
-        Err(Some(why)) => (
-            EventKind::Warning,
+        Err(Some(why)) => Action::warning(
             "CatalogRefused",
             format!("annotation {ANNOTATION_CATALOG} is {value:?}: {why}"),
         ),
@@ -169,11 +167,7 @@ pub(crate) fn rebuild(view: &BackupView<'_>, step: &mut Step) {
             return;
         }
     };
-    step.answer(
-        (ANNOTATION_CATALOG, value),
-        said,
-        "a person asked for what lies in the stores",
-    );
+    step.answer(ANNOTATION_CATALOG, value, event);
 }
 
 /// The number of stored backups, and the `DynomiteBackup`s to create. `Err(None)` means that a listing

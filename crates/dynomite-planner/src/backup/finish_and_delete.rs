@@ -14,7 +14,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use super::{BackupView, fail, has_finalizer, imported_directory, place_of, set_phase, status_of};
 use crate::bucket::NoPlace;
 use crate::errands::ErrandProgress;
-use crate::plan::{Action, EventKind};
+use crate::plan::Action;
 use crate::step::Step;
 
 /// How long writing the manifest may fail. All data is stored by then, so refusals are retried too:
@@ -196,17 +196,12 @@ pub(crate) fn deletion(view: &BackupView<'_>, backup: &DynomiteBackup, step: &mu
     }
     let name = meta.name.clone().unwrap_or_default();
     if let Some(why) = problem {
-        step.act(
-            Action::Event {
-                kind: EventKind::Warning,
-                reason: "BackupObjectsLeft",
-                message: format!(
-                    "backup {name} is deleted and its objects are not, at {}: {why}",
-                    status.location
-                ),
-            },
-            "the objects of a backup could not be deleted",
+        let message = format!(
+            "backup {name} is deleted and its objects are not, at {}: {why}",
+            status.location
         );
+        let event = Action::warning("BackupObjectsLeft", message);
+        step.act(event, "the objects of a backup could not be deleted");
     }
     step.act(
         Action::SetBackupFinalizer {

@@ -19,7 +19,7 @@ use super::verify::{is_doubtful, is_verified_now};
 use super::{BackupView, imported_directory, is_active, status_of};
 use crate::bucket::{place, sidecar_without, url};
 use crate::errands::ErrandProgress;
-use crate::plan::{Action, AsSeen, EventKind, ObjectKind};
+use crate::plan::{Action, AsSeen, ObjectKind};
 use crate::restore;
 use crate::step::Step;
 
@@ -117,11 +117,8 @@ fn advance(
         notice = notice.or(policy.map(|_| unfinished(why)));
     }
     if let Some(new) = notice.as_ref().filter(|_| notice != status.retention) {
-        let event = Action::Event {
-            kind: EventKind::Warning,
-            reason: "RetentionIncomplete",
-            message: format!("store {}: {}: {}", status.store, new.reason, new.message),
-        };
+        let message = format!("store {}: {}: {}", status.store, new.reason, new.message);
+        let event = Action::warning("RetentionIncomplete", message);
         step.act(event, "retention did not free all space");
     }
     status.retention = notice;
@@ -178,14 +175,11 @@ fn order(
 
 fn conclude(report: &RetentionReport, backups: &[&DynomiteBackup], step: &mut Step) {
     if let Some((newest, why)) = &report.waits_for {
-        let event = Action::Event {
-            kind: EventKind::Warning,
-            reason: "RetentionWaits",
-            message: format!(
-                "no old backups are deleted while the newest, {}, is not a good one: {why}",
-                newest.id
-            ),
-        };
+        let message = format!(
+            "no old backups are deleted while the newest, {}, is not a good one: {why}",
+            newest.id
+        );
+        let event = Action::warning("RetentionWaits", message);
         step.act(event, "retention waits");
     }
     for directory in &report.gone {

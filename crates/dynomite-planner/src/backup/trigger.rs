@@ -12,7 +12,7 @@ use super::{BackupView, Due, due, is_taken};
 use crate::calls::{self, Reply};
 use crate::objects::{no_prune, pairs};
 use crate::observed::Observed;
-use crate::plan::{Action, EventKind};
+use crate::plan::Action;
 use crate::ring::Ring;
 use crate::spec_validation::Cluster;
 use crate::step::Step;
@@ -53,17 +53,17 @@ pub(crate) fn triggers(view: &BackupView<'_>, step: &mut Step) {
 /// The annotation names the object, so a repeated request creates one backup. The backup begins after
 /// the annotation is removed.
 fn on_annotation(view: &BackupView<'_>, name: &str, step: &mut Step) {
-    let said = if !is_name(name) {
+    let event = if !is_name(name) {
         let message = format!(
             "annotation {ANNOTATION_BACKUP} is {name:?}: give the new backup a name of lower-case letters, digits, '-' and '.'"
         );
-        (EventKind::Warning, "BackupRefused", message)
+        Action::warning("BackupRefused", message)
     } else if let Some(there) = view.observed.backups.get(name) {
         if is_taken(there) {
             let message = format!("DynomiteBackup {name} is there, as the annotation asks");
-            (EventKind::Normal, "BackupRequested", message)
+            Action::normal("BackupRequested", message)
         } else {
-            (EventKind::Warning, "BackupRefused", name_taken(name, there))
+            Action::warning("BackupRefused", name_taken(name, there))
         }
     } else {
         let backup = new_backup(view.cluster, name);
@@ -73,11 +73,7 @@ fn on_annotation(view: &BackupView<'_>, name: &str, step: &mut Step) {
         );
         return;
     };
-    step.answer(
-        (ANNOTATION_BACKUP, name),
-        said,
-        "a person asked for a backup",
-    );
+    step.answer(ANNOTATION_BACKUP, name, event);
 }
 
 /// The refusal for a name that an ended backup has. The request is for the current data.

@@ -28,7 +28,7 @@ use crate::bucket::{NoPlace, place};
 use crate::errands::{Carrier, ErrandProgress, order, read_manifest};
 use crate::objects::{Images, scratch};
 use crate::observed::{Scratch, Seen};
-use crate::plan::{Action, AsSeen, EventKind};
+use crate::plan::{Action, AsSeen};
 use crate::pod_blockers;
 use crate::spec_validation::Cluster;
 use crate::step::Step;
@@ -519,11 +519,10 @@ fn progress(
         ("Loaded", &message),
         now,
     );
-    Some(Action::Event {
-        kind: EventKind::Normal,
-        reason: "BackupVerified",
-        message: format!("backup {name}: {message}"),
-    })
+    Some(Action::normal(
+        "BackupVerified",
+        format!("backup {name}: {message}"),
+    ))
 }
 
 fn fail(
@@ -542,11 +541,10 @@ fn fail(
         (&reason, &message),
         now,
     );
-    let event = Action::Event {
-        kind: EventKind::Warning,
-        reason: "BackupNotVerified",
-        message: format!("backup {name}: {reason}: {message}"),
-    };
+    let event = Action::warning(
+        "BackupNotVerified",
+        format!("backup {name}: {reason}: {message}"),
+    );
     waits(verification, &reason, message);
     event
 }

@@ -13,10 +13,10 @@ use serde::Serialize;
 use crate::api_replies::CONTEST_LOST;
 use crate::names::CLAIM;
 use crate::ownership::obstacle;
-use crate::plan::{Action, EventKind, Object, ObjectKind};
+use crate::plan::{Action, Object, ObjectKind};
 use crate::provision::drift::{self, FieldDifference};
 use crate::spec_validation::Cluster;
-use crate::step::{Pass, Step, tell_once};
+use crate::step::{Pass, Step, warn_once};
 use crate::wait_reasons::Wait;
 
 /// Applies an object unless what is there already says the same, or is not ours.
@@ -73,11 +73,7 @@ fn repair<T: Serialize>(
                 d.ours,
                 advice_for(pass.cluster, &object, &d)
             );
-            tell_once(
-                pass,
-                step,
-                (EventKind::Warning, "FieldLeftToOthers", message),
-            );
+            warn_once(pass, step, "FieldLeftToOthers", message);
         }
         return;
     }
@@ -96,12 +92,7 @@ fn repair<T: Serialize>(
     );
     let why = "somebody else has changed it";
     step.apply(object, why);
-    let event = Action::Event {
-        kind: EventKind::Warning,
-        reason: "ChangeTakenBack",
-        message,
-    };
-    step.act(event, why);
+    step.act(Action::warning("ChangeTakenBack", message), why);
 }
 
 fn hash(metadata: &ObjectMeta) -> Option<&String> {

@@ -5,7 +5,7 @@ use dynomite_api::contract::{PORT_PEER, Peer};
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 
-use crate::plan::{Action, EventKind, ObjectKind};
+use crate::plan::{Action, ObjectKind};
 use crate::repair::renew::tell_dropped;
 use crate::ring::{Node, owned_by};
 use crate::safety;
@@ -35,12 +35,8 @@ pub(crate) fn retire(pass: &Pass<'_>) -> Step {
     if let Some(action) = delete_seen(ObjectKind::StatefulSet, &set.metadata, false) {
         let why = "its rack is no longer in the spec";
         step.act(action, why);
-        let told = Action::Event {
-            kind: EventKind::Normal,
-            reason: "RackRetired",
-            message: format!("StatefulSet {name} is deleted: {why}; its volumes stay"),
-        };
-        step.act(told, why);
+        let message = format!("StatefulSet {name} is deleted: {why}; its volumes stay");
+        step.act(Action::normal("RackRetired", message), why);
         let of_set = |node: &&Node<'_>| pass.cluster.rack_name(&node.rack.name) == name;
         for node in pass.ring.leaving.iter().filter(of_set) {
             if let Some(behind) = pass.ring.levels.behind(&node.name) {

@@ -32,7 +32,7 @@ use crate::recover::freshest::{Basis, Freshest, Volume, freshest, missing_from};
 use crate::restore;
 use crate::ring::{Node, Ring};
 use crate::spec_validation::Cluster;
-use crate::step::{EventText, Pass, Step};
+use crate::step::{Pass, Step};
 use crate::tokens;
 use crate::wait_reasons::{Lost, Wait};
 use crate::warm_up::{accepted_by_person, may_get_proof};
@@ -43,6 +43,9 @@ const GRACE: SignedDuration = SignedDuration::from_secs(30);
 const CLOCK_STEP: i64 = 10;
 /// The clock difference that messages mention.
 const CLOCK_OFF: SignedDuration = SignedDuration::from_mins(2);
+
+/// Kind, reason and message of an Event.
+type EventText = (EventKind, &'static str, String);
 
 /// The decision about a token without a proven replica.
 enum Decision<'r, 'a> {
@@ -61,11 +64,7 @@ pub(crate) fn tell(pass: &Pass<'_>, step: &mut Step) {
     for token in &pass.ring.tokens.by_ordinal {
         match outcome(pass, *token) {
             Some(Decision::Serves(node, (kind, reason, message))) if is_given(pass, node) => {
-                let event = Action::Event {
-                    kind,
-                    reason,
-                    message,
-                };
+                let event = Action::event(kind, reason, message);
                 step.act_once(event, "no replica of a token had proven data");
             }
             Some(Decision::Waits(notice, until)) => {

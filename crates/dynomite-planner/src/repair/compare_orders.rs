@@ -4,7 +4,7 @@
 
 use dynomite_api::contract::CompareOrder;
 
-use crate::plan::{Action, EventKind};
+use crate::plan::Action;
 use crate::recover;
 use crate::repair::comparison;
 use crate::ring::Node;
@@ -66,14 +66,11 @@ fn tell(node: &Node<'_>, ordered: Option<u64>, step: &mut Step) {
     else {
         return;
     };
-    let event = Action::Event {
-        kind: EventKind::Warning,
-        reason: "KeysRepaired",
-        message: format!(
-            "{} of {} keys of token {} differed between its replicas, as when two writers race: {} values were replaced by the one that most replicas had, or the first",
-            found.different, found.compared, node.token, found.repaired
-        ),
-    };
+    let message = format!(
+        "{} of {} keys of token {} differed between its replicas, as when two writers race: {} values were replaced by the one that most replicas had, or the first",
+        found.different, found.compared, node.token, found.repaired
+    );
+    let event = Action::warning("KeysRepaired", message);
     step.act(event, "replicas differed");
 }
 

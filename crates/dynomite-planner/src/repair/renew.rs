@@ -12,7 +12,7 @@
 use dynomite_api::contract::{Distrust, NodeReport};
 
 use crate::notice::{Notice, Weight};
-use crate::plan::{Action, EventKind};
+use crate::plan::Action;
 use crate::repair::comparison;
 use crate::repair::missed_writes::Behind;
 use crate::ring::Node;
@@ -147,12 +147,9 @@ pub(crate) fn tell(pass: &Pass<'_>, node: &Node<'_>, step: &mut Step) {
         return;
     };
     if behind.other_base {
-        let told = Action::Event {
-            kind: EventKind::Normal,
-            reason: "NodeRenewed",
-            message: behind.describe(&node.name),
-        };
-        step.act(told, "it began the order with other data");
+        let message = behind.describe(&node.name);
+        let event = Action::normal("NodeRenewed", message);
+        step.act(event, "it began the order with other data");
         return;
     }
     let (name, reference) = (&node.name, &behind.reference);
@@ -160,16 +157,9 @@ pub(crate) fn tell(pass: &Pass<'_>, node: &Node<'_>, step: &mut Step) {
         0 => "was missing when its token began to serve other data".to_owned(),
         lacks => format!("missed at least {lacks} writes that its replicas have"),
     };
-    step.act(
-        Action::Event {
-            kind: EventKind::Warning,
-            reason: "NodeRenewed",
-            message: format!(
-                "node {name} {why}: it copies node {reference} before it serves again"
-            ),
-        },
-        "it has missed writes",
-    );
+    let message = format!("node {name} {why}: it copies node {reference} before it serves again");
+    let event = Action::warning("NodeRenewed", message);
+    step.act(event, "it has missed writes");
     tell_dropped(pass, node, behind, step);
 }
 
@@ -179,15 +169,12 @@ pub(crate) fn tell_dropped(pass: &Pass<'_>, node: &Node<'_>, behind: &Behind, st
         return;
     }
     let (name, reference) = (&node.name, &behind.reference);
-    let told = Action::Event {
-        kind: EventKind::Warning,
-        reason: "WritesDropped",
-        message: format!(
-            "no replica of the token of node {name} has all writes: what node {reference} has counts, and {} writes of node {name} that {reference} lacks are given up",
-            behind.drops
-        ),
-    };
-    step.act(told, "its replicas contradict each other");
+    let message = format!(
+        "no replica of the token of node {name} has all writes: what node {reference} has counts, and {} writes of node {name} that {reference} lacks are given up",
+        behind.drops
+    );
+    let event = Action::warning("WritesDropped", message);
+    step.act(event, "its replicas contradict each other");
 }
 
 #[cfg(test)]

@@ -7,7 +7,7 @@ use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::ContainerStatus;
 
 use crate::notice::{Notice, Weight};
-use crate::plan::{Action, EventKind, ObjectKind};
+use crate::plan::{Action, ObjectKind};
 use crate::ring::Node;
 use crate::safety;
 use crate::step::{Pass, Step, delete_seen};
@@ -52,12 +52,8 @@ pub(crate) fn revive(pass: &Pass<'_>) -> Step {
                 .and_then(|pod| delete_seen(ObjectKind::Pod, &pod.metadata, true))
         {
             step.act(delete, &why);
-            let event = Action::Event {
-                kind: EventKind::Normal,
-                reason: "PodReplaced",
-                message: format!("pod {name} is replaced: {why}"),
-            };
-            step.act(event, why);
+            let message = format!("pod {name} is replaced: {why}");
+            step.act(Action::normal("PodReplaced", message), why);
         }
     }
     step

@@ -23,7 +23,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use crate::kubectl;
 use crate::notice::{Notice, Weight};
 use crate::observed::KubernetesNode;
-use crate::plan::{Action, EventKind, ObjectKind};
+use crate::plan::{Action, ObjectKind};
 use crate::ring::Node;
 use crate::roll::successor_check;
 use crate::safety::{self, Cause, LeaveRefusal};
@@ -235,16 +235,12 @@ fn act(pass: &Pass<'_>, node: &Node<'_>, cause: &Cause, step: &mut Step) -> bool
         acted = true;
     }
     if acted {
-        let told = Action::Event {
-            kind: EventKind::Warning,
-            reason: "NodeReplaced",
-            message: format!(
-                "node {} gets a new pod{}: {why}",
-                node.name,
-                if fresh { " and a fresh volume" } else { "" }
-            ),
-        };
-        step.act(told, why);
+        let message = format!(
+            "node {} gets a new pod{}: {why}",
+            node.name,
+            if fresh { " and a fresh volume" } else { "" }
+        );
+        step.act(Action::warning("NodeReplaced", message), why);
     }
     acted
 }

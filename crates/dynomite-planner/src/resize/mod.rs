@@ -26,7 +26,7 @@ use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 
 use crate::objects::RESIZABLE;
-use crate::plan::{Action, ByContainer, EventKind, Resources};
+use crate::plan::{Action, ByContainer, Resources};
 use crate::quantity;
 use crate::ring::{Node, Ring};
 use crate::roll::successor_check::{self, Successor};
@@ -124,12 +124,8 @@ fn give(pass: &Pass<'_>, node: &Node<'_>, resources: Resources, said: String, st
     };
     let why = "its resources are not what they should be";
     step.act(action, why);
-    let told = Action::Event {
-        kind: EventKind::Normal,
-        reason: "PodResized",
-        message: format!("pod {} is given other resources while it runs", node.name),
-    };
-    step.act(told, why);
+    let message = format!("pod {} is given other resources while it runs", node.name);
+    step.act(Action::normal("PodResized", message), why);
 }
 
 /// How a node's pod fits its rack's template. A pod stays as it is while the controller lags, or

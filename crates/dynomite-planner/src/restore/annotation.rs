@@ -11,7 +11,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
 use super::{is_open, phase};
 use crate::observed::Observed;
-use crate::plan::{Action, EventKind};
+use crate::plan::Action;
 use crate::spec_validation::Cluster;
 use crate::step::Step;
 
@@ -26,27 +26,22 @@ pub(crate) fn on_annotation(cluster: &Cluster, observed: &Observed, step: &mut S
     let Some(value) = &cluster.restore_asked else {
         return;
     };
-    let said = match answer(cluster, observed, value) {
+    let event = match answer(cluster, observed, value) {
         Ok(Response::Make(restore)) => {
             step.act(Action::MakeRestore(restore), "the annotation asks for it");
             return;
         }
-        Ok(Response::There(name)) => (
-            EventKind::Normal,
+        Ok(Response::There(name)) => Action::normal(
             "RestoreRequested",
             format!("DynomiteRestore {name} is there, as the annotation asks"),
         ),
         Err(why) => {
             let told: String = value.chars().take(QUOTE_MAX).collect();
             let message = format!("annotation {ANNOTATION_RESTORE} is {told:?}: {why}");
-            (EventKind::Warning, "RestoreRefused", message)
+            Action::warning("RestoreRefused", message)
         }
     };
-    step.answer(
-        (ANNOTATION_RESTORE, value),
-        said,
-        "a person asked for a restore",
-    );
+    step.answer(ANNOTATION_RESTORE, value, event);
 }
 
 /// The response to a request for a restore.

@@ -10,10 +10,10 @@ use k8s_openapi::api::core::v1::{Pod, PodSpec};
 
 use crate::api_replies::CONTEST_LOST;
 use crate::notice::{Notice, Weight};
-use crate::plan::{Action, EventKind};
+use crate::plan::Action;
 use crate::ring::{Node, owned_by};
 use crate::spec_validation::Cluster;
-use crate::step::{Pass, Step, tell_once};
+use crate::step::{Pass, Step, warn_once};
 use crate::wait_reasons::Wait;
 use crate::{objects, pod_blockers};
 
@@ -89,11 +89,7 @@ pub(crate) fn accepts(pass: &Pass<'_>, step: &mut Step) -> bool {
         ),
         CheckResult::Impossible(why) => {
             let message = format!("the changed images go to the nodes unchecked: {why}");
-            tell_once(
-                pass,
-                step,
-                (EventKind::Warning, "ImagesNotChecked", message),
-            );
+            warn_once(pass, step, "ImagesNotChecked", message);
             return true;
         }
     };

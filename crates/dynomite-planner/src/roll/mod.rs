@@ -6,7 +6,7 @@ pub(crate) mod successor_check;
 
 use k8s_openapi::api::apps::v1::StatefulSet;
 
-use crate::plan::{Action, EventKind, ObjectKind};
+use crate::plan::{Action, ObjectKind};
 use crate::resize::{self, Fit, revision};
 use crate::ring::Node;
 use crate::roll::successor_check::{eviction, may_evict};
@@ -119,12 +119,8 @@ fn evict(pass: &Pass<'_>, step: &mut Step, node: &Node<'_>, why: &str) {
 }
 
 fn tell(step: &mut Step, node: &Node<'_>, why: &str) {
-    let told = Action::Event {
-        kind: EventKind::Normal,
-        reason: "PodReplaced",
-        message: format!("pod {} is replaced: {why}", node.name),
-    };
-    step.act(told, why);
+    let message = format!("pod {} is replaced: {why}", node.name);
+    step.act(Action::normal("PodReplaced", message), why);
 }
 
 #[cfg(test)]

@@ -17,13 +17,13 @@ use k8s_openapi::api::core::v1::{Container, Pod};
 use crate::api_replies::{Trial, TrialVerdict};
 use crate::notice::{Notice, Weight};
 use crate::objects;
-use crate::plan::{Action, EventKind, Resources};
+use crate::plan::{Action, Resources};
 use crate::quantity;
 use crate::replace;
 use crate::ring::Node;
 use crate::roll::image_name;
 use crate::spec_validation::DeclaredRack;
-use crate::step::{Pass, Step, tell_once};
+use crate::step::{Pass, Step, warn_once};
 use crate::wait_reasons::Wait;
 
 /// How long a successful trial is valid. Other pods may take the room meanwhile.
@@ -155,11 +155,7 @@ fn passes_trial(pass: &Pass<'_>, node: &Node<'_>, pod: Pod, advice: &str, step: 
             let message = format!(
                 "pods are replaced without trying first whether the next one can be made: {why}"
             );
-            tell_once(
-                pass,
-                step,
-                (EventKind::Warning, "SuccessorNotTried", message),
-            );
+            warn_once(pass, step, "SuccessorNotTried", message);
             return true;
         }
         Some(TrialVerdict::Comes(_)) if last.is_some_and(|last| fresh(last, pass.now)) => {

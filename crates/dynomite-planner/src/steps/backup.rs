@@ -9,7 +9,7 @@ use jiff::{SignedDuration, Timestamp};
 use crate::backup::{self, BackupView, Busy};
 use crate::objects::no_prune;
 use crate::observed::Observed;
-use crate::plan::{Action, AsSeen, EventKind};
+use crate::plan::{Action, AsSeen};
 use crate::restore;
 use crate::ring::Ring;
 use crate::spec_validation::Cluster;
@@ -197,22 +197,14 @@ fn event_for(
     status: &DynomiteBackupStatus,
 ) -> Option<Action> {
     let phase = status.phase.filter(|phase| before.phase != Some(*phase))?;
-    match phase {
-        BackupPhase::Running => Some(Action::Event {
-            kind: EventKind::Normal,
-            reason: "BackupStarted",
-            message: format!("backup {name} begins: {}", status.location),
-        }),
-        BackupPhase::Completed => Some(Action::Event {
-            kind: EventKind::Normal,
-            reason: "BackupCompleted",
-            message: format!("backup {name}: {}", status.message),
-        }),
-        BackupPhase::Failed => Some(Action::Event {
-            kind: EventKind::Warning,
-            reason: "BackupFailed",
-            message: format!("backup {name}: {}", status.message),
-        }),
-        BackupPhase::Pending | BackupPhase::Writing => None,
-    }
+    let ended = || format!("backup {name}: {}", status.message);
+    Some(match phase {
+        BackupPhase::Running => {
+            let message = format!("backup {name} begins: {}", status.location);
+            Action::normal("BackupStarted", message)
+        }
+        BackupPhase::Completed => Action::normal("BackupCompleted", ended()),
+        BackupPhase::Failed => Action::warning("BackupFailed", ended()),
+        BackupPhase::Pending | BackupPhase::Writing => return None,
+    })
 }

@@ -7,7 +7,7 @@ use jiff::SignedDuration;
 
 use super::configure;
 use crate::calls;
-use crate::plan::{Action, AsSeen, EventKind};
+use crate::plan::{Action, AsSeen};
 use crate::restore::{self, RestoreView};
 use crate::ring::Node;
 use crate::step::{Pass, Step};
@@ -125,42 +125,26 @@ fn event_for(
     let before = before.and_then(|before| before.phase);
     let phase = status.phase.filter(|phase| before != Some(*phase))?;
     let said = &status.message;
-    let (kind, reason, message) = match phase {
-        RestorePhase::Staging => (
-            EventKind::Normal,
-            "RestoreStarted",
-            format!("restore {name} stages backup {}", status.backup),
-        ),
-        RestorePhase::Holding => (
-            EventKind::Warning,
-            "RingHeld",
-            format!("restore {name}: clients are not served while the data is exchanged"),
-        ),
-        RestorePhase::Leveling => (
-            EventKind::Normal,
-            "RestoreCommitted",
-            format!("restore {name}: the new data is in place, the other racks copy it"),
-        ),
-        RestorePhase::RollingBack => (
-            EventKind::Warning,
-            "RestoreRollsBack",
-            format!("restore {name}: {said}"),
-        ),
-        RestorePhase::Completed => (
-            EventKind::Normal,
-            "RestoreCompleted",
-            format!("restore {name}: {said}"),
-        ),
-        RestorePhase::Failed | RestorePhase::Aborted | RestorePhase::RolledBack => (
-            EventKind::Warning,
-            "RestoreFailed",
-            format!("restore {name} is {phase:?}: {said}"),
-        ),
+    let with = |text: &str| format!("restore {name}: {text}");
+    Some(match phase {
+        RestorePhase::Staging => {
+            let message = format!("restore {name} stages backup {}", status.backup);
+            Action::normal("RestoreStarted", message)
+        }
+        RestorePhase::Holding => {
+            let message = with("clients are not served while the data is exchanged");
+            Action::warning("RingHeld", message)
+        }
+        RestorePhase::Leveling => {
+            let message = with("the new data is in place, the other racks copy it");
+            Action::normal("RestoreCommitted", message)
+        }
+        RestorePhase::RollingBack => Action::warning("RestoreRollsBack", with(said)),
+        RestorePhase::Completed => Action::normal("RestoreCompleted", with(said)),
+        RestorePhase::Failed | RestorePhase::Aborted | RestorePhase::RolledBack => {
+            let message = format!("restore {name} is {phase:?}: {said}");
+            Action::warning("RestoreFailed", message)
+        }
         RestorePhase::Pending | RestorePhase::Checking | RestorePhase::Loading => return None,
-    };
-    Some(Action::Event {
-        kind,
-        reason,
-        message,
     })
 }

@@ -12,7 +12,7 @@ use jiff::{SignedDuration, Timestamp};
 
 use super::accepted_by_person;
 use crate::objects;
-use crate::plan::{Action, EventKind, Object};
+use crate::plan::{Action, Object};
 use crate::ring::Node;
 use crate::step::{Pass, Step};
 use crate::wait_reasons::Wait;
@@ -48,19 +48,13 @@ pub(crate) fn gate(pass: &Pass<'_>, step: &mut Step) {
         Object::ConfigMap(record),
         "the nodes are ready: from now on the ring counts as holding data",
     );
-    step.act(
-        Action::Event {
-            kind: EventKind::Normal,
-            reason: "RingServes",
-            message: if missing.is_empty() {
-                "every node is ready for the first time: the ring begins to serve".to_owned()
-            } else {
-                "enough racks are complete: the ring begins to serve, the other nodes will copy their data"
-                    .to_owned()
-            },
-        },
-        "the ring begins to serve",
-    );
+    let message = if missing.is_empty() {
+        "every node is ready for the first time: the ring begins to serve"
+    } else {
+        "enough racks are complete: the ring begins to serve, the other nodes will copy their data"
+    };
+    let event = Action::normal("RingServes", message);
+    step.act(event, "the ring begins to serve");
 }
 
 /// Whether a node has restored or accepted data, and every token has a poised node. The other nodes
