@@ -6,7 +6,7 @@
 use dynomite_api::contract::{DesiredOrder, OrderFacts, OrderRole};
 use dynomite_api::crd::{Afterwards, WriteOrder};
 
-use crate::notice::{Notice, Weight};
+use crate::notice::Notice;
 use crate::repair::missed_writes::may_run;
 use crate::ring::{Node, Ring};
 use crate::spec_validation::Cluster;
@@ -159,26 +159,18 @@ pub(crate) fn notices(ring: &Ring<'_>) -> Vec<Notice> {
             } else {
                 "behind"
             };
-            notices.push(Notice {
-                reason: "ClockDiffers",
-                message: format!(
-                    "the clock of node {name} is more than a second {side} the clocks of its replicas, so copied keys expire at the wrong time: synchronise the clock of its machine"
-                ),
-                node: Some(name.clone()),
-                weight: Weight::Informs,
-            });
+            let message = format!(
+                "the clock of node {name} is more than a second {side} the clocks of its replicas, so copied keys expire at the wrong time: synchronise the clock of its machine"
+            );
+            notices.push(Notice::informs("ClockDiffers", message).about(name));
         }
         if facts.conflicts > 0 {
-            notices.push(Notice {
-                reason: "WritesConflicted",
-                message: format!(
-                    "both sides of a partition wrote {} keys of token {} at DC_ONE, and the values of node {name} stayed: write at DC_QUORUM if no acknowledged write may be given up",
-                    facts.conflicts, node.token
-                ),
-                // Nothing is wrong with the node.
-                node: None,
-                weight: Weight::Informs,
-            });
+            // No finding: nothing is wrong with the node.
+            let message = format!(
+                "both sides of a partition wrote {} keys of token {} at DC_ONE, and the values of node {name} stayed: write at DC_QUORUM if no acknowledged write may be given up",
+                facts.conflicts, node.token
+            );
+            notices.push(Notice::informs("WritesConflicted", message));
         }
     }
     notices

@@ -15,7 +15,7 @@ use dynomite_api::crd::{
 };
 use serde_json::Value;
 
-use crate::notice::{Notice, Weight};
+use crate::notice::Notice;
 use crate::observed::Observed;
 use crate::ring::{Node, Ring};
 use crate::spec_validation::Cluster;
@@ -224,15 +224,13 @@ pub(crate) fn unreached(cluster: &Cluster, observed: &Observed, ring: &Ring<'_>)
             ));
         }
     }
-    (!named.is_empty()).then(|| Notice {
-        reason: "RemoteUnreached",
-        message: format!(
+    (!named.is_empty()).then(|| {
+        let message = format!(
             "nothing is sent to {}: check spec.remoteDatacenters and the network between the \
              datacenters; what is written meanwhile is not sent again",
             named.join(", ")
-        ),
-        node: None,
-        weight: Weight::Informs,
+        );
+        Notice::informs("RemoteUnreached", message)
     })
 }
 

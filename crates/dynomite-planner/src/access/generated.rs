@@ -6,10 +6,10 @@ use std::net::IpAddr;
 use dynomite_api::crd::{IssuerRef, TlsSpec};
 use serde_json::json;
 
+use super::name_taken;
 use super::sources::{AccessSources, SourceName};
 use super::writes::{Content, write};
-use super::{name_taken, notice};
-use crate::notice::Weight;
+use crate::notice::{Notice, Weight};
 use crate::observed::SecretFacts;
 use crate::provision::certificates::renewal_time;
 use crate::spec_validation::Cluster;
@@ -164,7 +164,7 @@ fn ask_cert_manager(
         ),
         Err(why) => {
             let message = format!("spec.tls.issuerRef: {why}");
-            step.wait(notice("AccessInvalid", message, Weight::AsksPerson));
+            step.wait(Notice::asks_person("AccessInvalid", message));
         }
     }
     let secret = SourceName::secret(cluster.issued_secret());
@@ -173,7 +173,7 @@ fn ask_cert_manager(
             "spec.tls.issuerRef: cert-manager has not written {secret} yet; if this lasts, check that it is installed, and see: kubectl describe certificate {} --namespace {}",
             name.name, cluster.id.namespace
         );
-        step.wait(notice("CertificatePending", message, Weight::Waits));
+        step.wait(Notice::waits("CertificatePending", message));
         secret
     })
 }

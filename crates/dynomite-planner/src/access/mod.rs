@@ -35,7 +35,6 @@ use crate::notice::{Notice, Weight};
 use crate::plan::{Plan, StepName};
 use crate::spec_validation::Cluster;
 use crate::step::{Pass, Step};
-use crate::wait_reasons::Wait;
 
 /// Takes the ring one step towards the access that its spec asks for.
 pub(crate) fn access(pass: &Pass<'_>) -> Step {
@@ -48,7 +47,7 @@ pub(crate) fn access(pass: &Pass<'_>) -> Step {
     match &pass.ring.access {
         RingAccess::Open => {}
         RingAccess::Unknown(why) => {
-            step.wait(notice("AccessUnknown", why.clone(), Weight::Waits));
+            step.wait(Notice::waits("AccessUnknown", why.clone()));
         }
         RingAccess::Unrecorded => begin(pass, sources, &coming, &mut step),
         RingAccess::Recorded(recorded) => advance(pass, sources, &recorded.0, &coming, &mut step),
@@ -84,25 +83,16 @@ impl Plan {
     }
 }
 
-fn notice(reason: &'static str, message: String, weight: Weight) -> Wait {
-    Wait::Notice(Notice {
-        reason,
-        message,
-        node: None,
-        weight,
-    })
-}
-
 /// Why an object that is not of this ring is left alone.
-fn name_taken(cluster: &Cluster, name: &SourceName, seen: &SourceObject, weight: Weight) -> Wait {
+fn name_taken(cluster: &Cluster, name: &SourceName, seen: &SourceObject, weight: Weight) -> Notice {
     if seen.is_of_predecessor(cluster) {
         let message =
             format!("{name} of an earlier owner is still being removed; if it stays, delete it");
-        return notice("PreviousOwner", message, Weight::Waits);
+        return Notice::waits("PreviousOwner", message);
     }
     let message =
         format!("{name} is not written, because it is not of this ring: remove or rename it");
-    notice("NameTaken", message, weight)
+    Notice::new(weight, "NameTaken", message)
 }
 
 /// The goal of the spec, and whether every field of it could be read.
@@ -116,7 +106,7 @@ fn read_goal(
     let (goal, problems) = goal::read(pass.cluster, sources, coming, earlier, pass.now);
     let is_whole = problems.is_empty() && coming.is_empty();
     for problem in problems {
-        step.wait(notice("AccessInvalid", problem, Weight::AsksPerson));
+        step.wait(Notice::asks_person("AccessInvalid", problem));
     }
     (goal, is_whole)
 }
@@ -182,7 +172,7 @@ fn advance(
             "spec.tls.peers: TLS is required once these links have it: {}. Each datacenter must trust the other's CA by spec.tls.peerCaSecrets; with Netflix's engines, set spec.tls.peers to optional",
             nodes::some_of(&clear_links)
         );
-        step.wait(notice("PeersInClear", message, Weight::Waits));
+        step.wait(Notice::waits("PeersInClear", message));
     }
     for end in record.overlap_ends().filter(|end| pass.now < *end) {
         step.wake(end);
@@ -192,7 +182,7 @@ fn advance(
             "until {end:.0} the ring also accepts what applications had before: they must read Secret {} again by then",
             cluster.app_secret()
         );
-        step.wait(notice("AccessOverlap", message, Weight::Informs));
+        step.wait(Notice::informs("AccessOverlap", message));
     }
     check_host_name(cluster, sources, step);
 }
@@ -232,7 +222,7 @@ fn publish(cluster: &Cluster, sources: &AccessSources, binding: &Binding, step: 
             } else {
                 weight
             };
-            step.wait(notice("AccessUnknown", why, weight));
+            step.wait(Notice::new(weight, "AccessUnknown", why));
             false
         }
     }
@@ -247,15 +237,10 @@ fn nodes_follow(pass: &Pass<'_>, record: &AccessRecord, step: &mut Step) -> bool
             Following::NotYet => late.push(node),
             Following::Cannot(why) => {
                 all_can = false;
-                step.wait(Wait::Notice(Notice {
-                    reason: "AccessNotEnforced",
-                    message: format!(
-                        "node {} does not follow spec.access and spec.tls: {why}",
-                        node.name
-                    ),
-                    node: Some(node.name.clone()),
-                    weight: Weight::AsksPerson,
-                }));
+                let name = &node.name;
+                let message =
+                    format!("node {name} does not follow spec.access and spec.tls: {why}");
+                step.wait(Notice::asks_person("AccessNotEnforced", message).about(name));
             }
         }
     }
@@ -270,7 +255,7 @@ fn nodes_follow(pass: &Pass<'_>, record: &AccessRecord, step: &mut Step) -> bool
             "passwords and certificates are on their way to {}",
             nodes::some_of(&names)
         );
-        step.wait(notice("AccessChanging", message, Weight::Waits));
+        step.wait(Notice::waits("AccessChanging", message));
     }
     follow
 }
@@ -292,6 +277,6 @@ fn check_host_name(cluster: &Cluster, sources: &AccessSources, step: &mut Step) 
             "the certificate in {name} lacks the name {host}: add it, or clients must connect by another host than that in Secret {}",
             cluster.app_secret()
         );
-        step.wait(notice("CertificateLacksName", message, Weight::Informs));
+        step.wait(Notice::informs("CertificateLacksName", message));
     }
 }

@@ -4,10 +4,10 @@ use dynomite_api::contract::{PORT_CLIENT, PORT_PEER, PORT_PLAIN, PORT_SECURE};
 use dynomite_api::crd::NetworkPolicySettings;
 use serde_json::{Value, json};
 
+use super::name_taken;
 use super::sources::AccessSources;
 use super::writes::{Content, write};
-use super::{name_taken, notice};
-use crate::notice::Weight;
+use crate::notice::{Notice, Weight};
 use crate::objects;
 use crate::spec_validation::Cluster;
 use crate::step::Step;
@@ -34,7 +34,7 @@ pub(super) fn keep(cluster: &Cluster, sources: &AccessSources, step: &mut Step) 
         }
         (Some(_), Err(why)) => {
             let message = format!("spec.networkPolicy: {why}");
-            step.wait(notice("AccessInvalid", message, Weight::AsksPerson));
+            step.wait(Notice::asks_person("AccessInvalid", message));
         }
         (None, seen) => {
             let seen = seen.ok().flatten().filter(|seen| seen.is_ours(cluster));

@@ -9,7 +9,7 @@ use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use serde::Serialize;
 
 use super::{owned, seal, selector};
-use crate::notice::{Notice, Weight};
+use crate::notice::Notice;
 use crate::ring::Ring;
 use crate::spec_validation::Cluster;
 
@@ -58,11 +58,9 @@ pub(crate) fn single_stack_notice(cluster: &Cluster, ring: &Ring<'_>) -> Option<
         let mut variables = pod.containers.iter().flat_map(|c| c.env.iter().flatten());
         !variables.any(|variable| variable.name == env::POD_IPS)
     });
-    outdated.then(|| Notice {
-        reason: "SingleStackPods",
-        message: "spec.service.ipFamilyPolicy asks for both address families, but pods of an earlier operator may accept clients by IPv4 only: approve their upgrade with the command of UpgradeAwaitsApproval".to_owned(),
-        node: None,
-        weight: Weight::Informs,
+    outdated.then(|| {
+        let message = "spec.service.ipFamilyPolicy asks for both address families, but pods of an earlier operator may accept clients by IPv4 only: approve their upgrade with the command of UpgradeAwaitsApproval";
+        Notice::informs("SingleStackPods", message)
     })
 }
 

@@ -82,7 +82,7 @@ pub(crate) fn provision(pass: &Pass<'_>) -> Step {
         );
     }
     if let Some(notice) = objects::single_stack_notice(cluster, pass.ring) {
-        step.wait(Wait::Notice(notice));
+        step.wait(notice);
     }
     disruption_budgets(pass, &mut step);
     if !crate::roll::image_check::accepts(pass, &mut step) {

@@ -18,7 +18,7 @@ use std::collections::BTreeSet;
 
 use dynomite_api::contract::ReadWriteConsistency;
 
-use crate::notice::{Notice, Weight};
+use crate::notice::Notice;
 use crate::repair::missed_writes::may_run;
 use crate::ring::{Node, Ring};
 use crate::safety;
@@ -136,16 +136,14 @@ impl Counted {
         let of_many = read.required(3).max(write.required(3)) > 1;
         let racks = cluster.racks.iter().map(|rack| rack.name.as_str());
         let empty: Vec<&str> = racks.filter(|rack| has_nothing(ring, rack)).collect();
-        (of_many && !empty.is_empty() && ring.served_since.is_some()).then(|| Notice {
-            reason: "EmptyRacksCount",
-            message: format!(
+        (of_many && !empty.is_empty() && ring.served_since.is_some()).then(|| {
+            let message = format!(
                 "racks without data ({}) count for every quorum, so writes may fail: the engine of \
                  node {node} cannot leave them out. Take them out of spec.racks until their nodes \
                  can start, or run the engine of this project on every node",
                 empty.join(", ")
-            ),
-            node: None,
-            weight: Weight::Informs,
+            );
+            Notice::informs("EmptyRacksCount", message)
         })
     }
 

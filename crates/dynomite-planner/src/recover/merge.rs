@@ -5,7 +5,7 @@ use jiff::{SignedDuration, Timestamp};
 
 use super::{GRACE, Pass, clock_lag, write_quorum};
 use crate::digest;
-use crate::notice::{Notice, Weight};
+use crate::notice::Notice;
 use crate::repair::comparison;
 use crate::ring::Node;
 
@@ -92,15 +92,11 @@ fn time_limit(pass: &Pass<'_>) -> SignedDuration {
 
 /// The wait for a merge.
 pub(super) fn notice(pass: &Pass<'_>, leader: &Node<'_>) -> Notice {
-    Notice {
-        reason: "MergingReplicas",
-        message: format!(
-            "each node of token {} lacks some writes: {} takes them from the others and then serves, after {} s at most (spec.recovery.waitSeconds)",
-            leader.token,
-            leader.name,
-            time_limit(pass).as_secs()
-        ),
-        node: None,
-        weight: Weight::Waits,
-    }
+    let message = format!(
+        "each node of token {} lacks some writes: {} takes them from the others and then serves, after {} s at most (spec.recovery.waitSeconds)",
+        leader.token,
+        leader.name,
+        time_limit(pass).as_secs()
+    );
+    Notice::waits("MergingReplicas", message)
 }

@@ -26,7 +26,7 @@ use jiff::{SignedDuration, Timestamp, Unit};
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 
 use crate::kubectl;
-use crate::notice::{Notice, Weight};
+use crate::notice::Notice;
 use crate::plan::{Action, EventKind};
 use crate::recover::freshest::{Basis, Freshest, Volume, freshest, missing_from};
 use crate::restore;
@@ -69,12 +69,12 @@ pub(crate) fn tell(pass: &Pass<'_>, step: &mut Step) {
             }
             Some(Decision::Waits(notice, until)) => {
                 if let Some(notice) = notice {
-                    step.wait(Wait::Notice(notice));
+                    step.wait(notice);
                 }
                 step.wake(until);
             }
             Some(Decision::Merges(leader, _, limit)) => {
-                step.wait(Wait::Notice(merge::notice(pass, leader)));
+                step.wait(merge::notice(pass, leader));
                 step.wake(limit);
             }
             Some(Decision::Asks(lost)) => step.wait(Wait::NoProvenReplica(Box::new(lost))),
@@ -480,16 +480,12 @@ impl<'r, 'a> Candidates<'r, 'a> {
             "you are asked".to_owned()
         };
         let command = acceptance(pass, node);
-        Notice {
-            reason: "ReplicaMissing",
-            message: format!(
-                "no node of token {token} serves: {missing} may have the freshest data, and is waited for until {limit}; after that {then} (spec.recovery). Bring {missing} back. To serve the data of {name} at once, without what only {missing} has: {command}",
-                limit = seconds(limit),
-                name = node.name,
-            ),
-            node: None,
-            weight: Weight::Waits,
-        }
+        let message = format!(
+            "no node of token {token} serves: {missing} may have the freshest data, and is waited for until {limit}; after that {then} (spec.recovery). Bring {missing} back. To serve the data of {name} at once, without what only {missing} has: {command}",
+            limit = seconds(limit),
+            name = node.name,
+        );
+        Notice::waits("ReplicaMissing", message)
     }
 
     /// The facts that a person needs to decide.

@@ -11,7 +11,7 @@
 
 use dynomite_api::contract::{Distrust, NodeReport};
 
-use crate::notice::{Notice, Weight};
+use crate::notice::Notice;
 use crate::plan::Action;
 use crate::repair::comparison;
 use crate::repair::missed_writes::Behind;
@@ -43,13 +43,8 @@ fn wait_for_copy(node: &Node<'_>, behind: &Behind, refusal: Option<LeaveRefusal>
         };
     }
     let when = refusal.map_or_else(String::new, |refusal| format!("; not yet: {refusal}"));
-    Wait::Notice(Notice {
-        reason: "NodeBehind",
-        message: behind.describe(&node.name) + &when,
-        // No finding and no alert: every ring with data passes through this when its order begins.
-        node: None,
-        weight: Weight::Waits,
-    })
+    // No finding and no alert: every ring with data passes through this when its order begins.
+    Notice::waits("NodeBehind", behind.describe(&node.name) + &when).into()
 }
 
 fn wait_for_contact(pass: &Pass<'_>, node: &Node<'_>, other: &str) -> Wait {
@@ -61,12 +56,10 @@ fn wait_for_contact(pass: &Pass<'_>, node: &Node<'_>, other: &str) -> Wait {
         };
     }
     let what = levels.describe_cut_off(&node.name, other);
-    Wait::Notice(Notice {
-        reason: "NodeCutOff",
-        message: format!("{what}: if this lasts, check the network between the two"),
-        node: Some(node.name.clone()),
-        weight: Weight::Informs,
-    })
+    let message = format!("{what}: if this lasts, check the network between the two");
+    Notice::informs("NodeCutOff", message)
+        .about(&node.name)
+        .into()
 }
 
 /// The order that ends a node's proof, if it is the node's turn. Nodes of leaving racks are not

@@ -6,12 +6,11 @@
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::ContainerStatus;
 
-use crate::notice::{Notice, Weight};
+use crate::notice::Notice;
 use crate::plan::{Action, ObjectKind};
 use crate::ring::Node;
 use crate::safety;
 use crate::step::{Pass, Step, delete_seen};
-use crate::wait_reasons::Wait;
 
 /// The kubelet's first pause before a restart, seconds. It doubles with each restart.
 const BACKOFF_FIRST: i64 = 10;
@@ -36,15 +35,11 @@ pub(crate) fn revive(pass: &Pass<'_>) -> Step {
         );
         let name = &node.name;
         if let Some(risk) = safety::risk_of_reviving(pass.cluster, pass.ring, node, container) {
-            step.wait(Wait::Notice(Notice {
-                reason: "ContainerNotRestarted",
-                message: format!(
-                    "node {name}: {why}. The pod stays, because {risk}. To replace it anyway: kubectl delete pod {name} --namespace {}",
-                    pass.cluster.id.namespace
-                ),
-                node: Some(name.clone()),
-                weight: Weight::AsksPerson,
-            }));
+            let message = format!(
+                "node {name}: {why}. The pod stays, because {risk}. To replace it anyway: kubectl delete pod {name} --namespace {}",
+                pass.cluster.id.namespace
+            );
+            step.wait(Notice::asks_person("ContainerNotRestarted", message).about(name));
         } else if step.actions.is_empty()
             && !pass.is_moving()
             && let Some(delete) = node

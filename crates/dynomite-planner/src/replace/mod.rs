@@ -21,7 +21,7 @@ use k8s_openapi::api::core::v1::{Pod, PodCondition};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
 use crate::kubectl;
-use crate::notice::{Notice, Weight};
+use crate::notice::Notice;
 use crate::observed::KubernetesNode;
 use crate::plan::{Action, ObjectKind};
 use crate::ring::Node;
@@ -66,30 +66,29 @@ pub(crate) fn replace(pass: &Pass<'_>) -> Step {
                 acted = true;
             }
             Ok(()) => acted = act(pass, node, &cause, &mut step),
-            Err(refusal) => step.wait(match heals(pass, &refusal) {
-                Some(reason) => Wait::Notice(Notice {
-                    reason,
-                    message: format!(
-                        "node {} gets a new pod ({}) automatically, as soon as its replicas are ready: {refusal}",
-                        node.name,
-                        cause.words()
-                    ),
-                    node: None,
-                    weight: Weight::Waits,
-                }),
-                None => Wait::MayNotReplace {
-                    node: node.name.clone(),
-                    why: cause.words(),
-                    refusal,
-                    command: command(pass, node, true),
-                },
-            }),
+            Err(refusal) => step.wait(wait_for(pass, node, &cause, refusal)),
         }
     }
     for node in &pass.ring.leaving {
         ask_about_silence(pass, node, &mut step);
     }
     step
+}
+
+fn wait_for(pass: &Pass<'_>, node: &Node<'_>, cause: &Cause, refusal: LeaveRefusal) -> Wait {
+    let (name, why) = (&node.name, cause.words());
+    if let Some(reason) = heals(pass, &refusal) {
+        let message = format!(
+            "node {name} gets a new pod ({why}) automatically, as soon as its replicas are ready: {refusal}"
+        );
+        return Notice::waits(reason, message).into();
+    }
+    Wait::MayNotReplace {
+        node: name.clone(),
+        why,
+        refusal,
+        command: command(pass, node, true),
+    }
 }
 
 /// Whether a serving pod is replaced without force.

@@ -9,12 +9,11 @@ use jiff::SignedDuration;
 use k8s_openapi::api::core::v1::{Pod, PodSpec};
 
 use crate::api_replies::CONTEST_LOST;
-use crate::notice::{Notice, Weight};
+use crate::notice::Notice;
 use crate::plan::Action;
 use crate::ring::{Node, owned_by};
 use crate::spec_validation::Cluster;
 use crate::step::{Pass, Step, warn_once};
-use crate::wait_reasons::Wait;
 use crate::{objects, pod_blockers};
 
 /// How long the pod may take to find a machine and pull its images.
@@ -93,12 +92,10 @@ pub(crate) fn accepts(pass: &Pass<'_>, step: &mut Step) -> bool {
             return true;
         }
     };
-    step.wait(Wait::Notice(Notice {
-        reason,
-        message: format!("{message}. All nodes keep their pods, and other changes of pods wait until the image is accepted or set back"),
-        node: None,
-        weight: Weight::Waits,
-    }));
+    let message = format!(
+        "{message}. All nodes keep their pods, and other changes of pods wait until the image is accepted or set back"
+    );
+    step.wait(Notice::waits(reason, message));
     false
 }
 
@@ -231,6 +228,7 @@ mod tests {
 
     use super::*;
     use crate::plan::ObjectKind;
+    use crate::wait_reasons::Wait;
     use crate::world::World;
 
     /// A ring of Redis 7.4 with a changed image, and the pod that checks the new image.

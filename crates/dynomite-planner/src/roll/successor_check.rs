@@ -15,7 +15,7 @@ use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{Container, Pod};
 
 use crate::api_replies::{Trial, TrialVerdict};
-use crate::notice::{Notice, Weight};
+use crate::notice::Notice;
 use crate::objects;
 use crate::plan::{Action, Resources};
 use crate::quantity;
@@ -24,7 +24,6 @@ use crate::ring::Node;
 use crate::roll::image_name;
 use crate::spec_validation::DeclaredRack;
 use crate::step::{Pass, Step, warn_once};
-use crate::wait_reasons::Wait;
 
 /// How long a successful trial is valid. Other pods may take the room meanwhile.
 const FRESH: SignedDuration = SignedDuration::from_secs(60);
@@ -124,15 +123,11 @@ pub(crate) fn accepts_template(
         None => pass.observed.replies.trials.is_none(),
     };
     if !accepts && step.waits.len() == waits {
-        step.wait(Wait::Notice(Notice {
-            reason: "CheckingChange",
-            message: format!(
-                "the changed pod of rack {} is tried before its StatefulSet gets it",
-                rack.name
-            ),
-            node: None,
-            weight: Weight::Waits,
-        }));
+        let message = format!(
+            "the changed pod of rack {} is tried before its StatefulSet gets it",
+            rack.name
+        );
+        step.wait(Notice::waits("CheckingChange", message));
     }
     accepts
 }
@@ -201,15 +196,11 @@ pub(crate) fn may_evict(pass: &Pass<'_>, step: &mut Step, node: &Node<'_>) -> bo
     let Some(refused) = refused.filter(|refused| refused.pod_uid == node.pod_uid()) else {
         return true;
     };
-    step.wait(Wait::Notice(Notice {
-        reason: "DisruptionBudget",
-        message: format!(
-            "node {} is to be replaced and may not leave yet: {}",
-            node.name, refused.why
-        ),
-        node: None,
-        weight: Weight::Waits,
-    }));
+    let message = format!(
+        "node {} is to be replaced and may not leave yet: {}",
+        node.name, refused.why
+    );
+    step.wait(Notice::waits("DisruptionBudget", message));
     match refused.at.checked_add(BUDGET) {
         Ok(at) if at > pass.now => {
             step.wake(at);
@@ -242,15 +233,11 @@ fn again(trial: &Trial) -> Option<Timestamp> {
 }
 
 fn stays(node: &Node<'_>, why: &str, remedy: &str, step: &mut Step) {
-    step.wait(Wait::Notice(Notice {
-        reason: "SuccessorRefused",
-        message: format!(
-            "node {} keeps its pod, because the one that would follow cannot come: {why}. {remedy}",
-            node.name
-        ),
-        node: None,
-        weight: Weight::Waits,
-    }));
+    let message = format!(
+        "node {} keeps its pod, because the one that would follow cannot come: {why}. {remedy}",
+        node.name
+    );
+    step.wait(Notice::waits("SuccessorRefused", message));
 }
 
 /// An obstacle that needs no dry run, and its remedy.
@@ -314,6 +301,7 @@ mod tests {
     use super::*;
     use crate::api_replies::EvictionRefused;
     use crate::observed::{KubernetesNode, Seen};
+    use crate::wait_reasons::Wait;
     use crate::world::{World, resource};
 
     /// A ring that serves, in a world where pods are tried before others go for them.

@@ -6,7 +6,7 @@ use dynomite_api::contract::Finding;
 use dynomite_api::crd::{DynomiteClusterStatus, NodeStatus};
 use jiff::{SignedDuration, Timestamp};
 
-use crate::notice::{Notice, Weight};
+use crate::notice::Notice;
 use crate::plan::Waiting;
 use crate::ring::{Node, Ring};
 use crate::status::grace_periods::GracePeriods;
@@ -162,12 +162,7 @@ fn blocked(node: &Node<'_>) -> Wait {
 
 /// A wait that usually passes, without its command that would lose data.
 fn passing(wait: &Wait, message: String) -> Wait {
-    Wait::Notice(Notice {
-        reason: wait.reason(),
-        message,
-        node: None,
-        weight: Weight::Waits,
-    })
+    Notice::waits(wait.reason(), message).into()
 }
 
 #[cfg(test)]

@@ -26,7 +26,7 @@ pub(crate) fn configure(pass: &Pass<'_>) -> Step {
         .chain(pass.ring.counted.notice(pass.cluster, pass.ring))
         .chain(one_order::notices(pass.ring));
     for notice in notices {
-        step.wait(Wait::Notice(notice));
+        step.wait(notice);
     }
     for message in refused_settings(pass) {
         step.wait(Wait::SettingRefused { message });

@@ -6,7 +6,7 @@ use dynomite_api::annotations::{
 };
 
 use crate::kubectl;
-use crate::notice::{Notice, Weight};
+use crate::notice::Notice;
 use crate::quantity;
 use crate::ring::{Node, Ring};
 use crate::spec_validation::{Cluster, Violation};
@@ -31,14 +31,6 @@ const SHOWN: usize = 80;
 
 /// A notice for each slip in the resource and on the pods of its ring.
 pub(super) fn notices(cluster: &Cluster, ring: &Ring<'_>) -> Vec<Notice> {
-    let notice = |reason, weight| {
-        move |message| Notice {
-            reason,
-            message,
-            node: None,
-            weight,
-        }
-    };
     let left_out = cluster.left_out.iter().map(|Violation { field, message }| {
         format!("{field}: {message}. The ring runs without this field until you correct it")
     });
@@ -48,9 +40,9 @@ pub(super) fn notices(cluster: &Cluster, ring: &Ring<'_>) -> Vec<Notice> {
         .chain(wrong_approval(cluster))
         .chain(ring.nodes.iter().flat_map(|node| on_pod(cluster, node)));
     left_out
-        .map(notice("FieldLeftOut", Weight::Waits))
-        .chain(annotations.map(notice("AnnotationIgnored", Weight::Informs)))
-        .chain(tiny_amounts(cluster).map(notice("AmountTooSmall", Weight::Informs)))
+        .map(|message| Notice::waits("FieldLeftOut", message))
+        .chain(annotations.map(|message| Notice::informs("AnnotationIgnored", message)))
+        .chain(tiny_amounts(cluster).map(|message| Notice::informs("AmountTooSmall", message)))
         .collect()
 }
 
