@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use dynomite_api::annotations::{APP_SCRATCH, LABEL_NAME};
 use dynomite_api::contract::NodeReport;
-use dynomite_planner::{Cluster, Observed, Scratch, Seen};
+use dynomite_planner::{Cluster, Observed, Scratch, Seen, pod_status};
 use futures::{StreamExt, stream};
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{Event, Pod};
@@ -224,10 +224,10 @@ async fn ask(client: &NodeClient, target: &Target) -> Answer {
 
 /// The pod as a target for requests, once it has an address.
 fn target(cluster: &Cluster, name: &str, pod: &Pod) -> Option<Target> {
-    let status = pod.status.as_ref()?;
-    if matches!(status.phase.as_deref(), Some("Succeeded" | "Failed")) {
-        return None;
-    }
+    let status = pod
+        .status
+        .as_ref()
+        .filter(|_| !pod_status::has_ended(pod))?;
     let address: IpAddr = status.pod_ip.as_ref()?.parse().ok()?;
     Some(Target {
         pod_uid: pod.uid()?,

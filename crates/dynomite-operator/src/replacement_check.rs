@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use dynomite_api::annotations::FIELD_MANAGER;
+use dynomite_planner::pod_status;
 use dynomite_planner::trial::{self, CandidateNode, Judgement, Obstacle, QuotaSeen};
 use dynomite_planner::{
     CONTEST_LOST, Cluster, Contest, EvictionRefused, FieldDifference, LatestReplies, Resources,
@@ -251,10 +252,7 @@ async fn obstacle(ctx: &Context, cluster: &Cluster, goes: &Pod, comes: &Pod) -> 
         }
     }
     // The pod usually returns to the same node, so check that node first.
-    let host = goes
-        .spec
-        .as_ref()
-        .and_then(|spec| spec.node_name.as_deref());
+    let host = pod_status::host(goes).map(String::as_str);
     places.sort_by_key(|place| Some(place.name) != host);
     let mut lacks = None;
     for some in places.chunks(ASKED_AT_ONCE) {

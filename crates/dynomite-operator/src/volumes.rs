@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use dynomite_planner::{Claims, Cluster, HOST_LABELS, Seen, VolumeFacts};
+use dynomite_planner::{Claims, Cluster, HOST_LABELS, Seen, VolumeFacts, pod_status};
 use k8s_openapi::api::core::v1::{NodeSelectorTerm, PersistentVolume, Pod};
 use kube::api::Api;
 use tokio::time::Instant;
@@ -59,12 +59,7 @@ async fn read(ctx: &Context, api: &Api<PersistentVolume>, volume: &str) -> Seen<
 }
 
 fn finds_no_place(pod: &Pod) -> bool {
-    let status = pod.status.as_ref();
-    let mut conditions = status
-        .and_then(|status| status.conditions.as_ref())
-        .into_iter()
-        .flatten();
-    conditions.any(|c| c.type_ == "PodScheduled" && c.status == "False")
+    pod_status::condition(pod, "PodScheduled").is_some_and(|it| it.status == "False")
 }
 
 /// The single nodes a volume is bound to; none when it can also be used elsewhere.

@@ -10,7 +10,7 @@ use dynomite_api::annotations::{
     APP_NAME, APP_SCRATCH, FIELD_MANAGER, LABEL_MANAGED_BY, LABEL_NAME,
 };
 use dynomite_api::crd::{ClusterPhase, DynomiteBackup, DynomiteCluster, DynomiteRestore};
-use dynomite_planner::{HOST_LABELS, KubernetesNode};
+use dynomite_planner::{HOST_LABELS, KubernetesNode, pod_status};
 use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt};
 use k8s_openapi::api::apps::v1::StatefulSet;
@@ -471,7 +471,7 @@ impl Watches {
             self.note_need(&key, need);
         } else if let Some(pod) = object.downcast_ref::<Pod>()
             && let Some(key) = ClusterKey::of_child(pod)
-            && !is_ready(pod)
+            && !pod_status::is(pod, "Ready")
         {
             self.note_need(&key, self.need(&key).min(Priority::Help));
         }
@@ -489,12 +489,6 @@ fn need_of(cluster: &DynomiteCluster) -> Priority {
         Some(Some(ClusterPhase::Ready | ClusterPhase::Paused)) => Priority::Nothing,
         Some(_) => Priority::Help,
     }
-}
-
-fn is_ready(pod: &Pod) -> bool {
-    let status = pod.status.as_ref();
-    let mut conditions = status.iter().flat_map(|s| &s.conditions).flatten();
-    conditions.any(|condition| condition.type_ == "Ready" && condition.status == "True")
 }
 
 fn lock<T>(of: &Mutex<T>) -> MutexGuard<'_, T> {

@@ -101,8 +101,8 @@ pub(crate) fn mark(metadata: &mut ObjectMeta, call: &Call) {
 
 fn waiting<'r>(ring: &'r Ring<'_>) -> impl Iterator<Item = (&'r Node<'r>, &'r Call)> {
     let mut all: Vec<(&Node<'_>, &Call)> = Vec::new();
-    for node in ring.nodes.iter().chain(&ring.leaving) {
-        if let Ok(report) = &node.report {
+    for node in ring.all() {
+        if let Some(report) = node.heard() {
             all.extend(report.calls.iter().map(|call| (node, call)));
         }
     }

@@ -73,7 +73,7 @@ impl<'a> Carrier<'a> {
             name: &node.name,
             pod_uid: node.pod_uid(),
             address: node.address()?,
-            report: node.report.as_ref().ok()?,
+            report: node.heard()?,
         })
     }
 

@@ -16,7 +16,7 @@
 //! | part | files |
 //! |---|---|
 //! | input | `spec_validation`, `settings`, `remotes`, `observed`, `api_replies` |
-//! | the ring | `names`, `tokens`, `hash_tag`, `ring`, `pod_blockers`, `ownership` |
+//! | the ring | `names`, `tokens`, `hash_tag`, `ring`, `pod_status`, `pod_blockers`, `ownership` |
 //! | output | `plan`, `wait_reasons`, `notice`, `status` |
 //! | a pass | `steps/` (the order, and the desired documents in `configure`), `step` |
 //! | may this pod go? | `safety` |
@@ -49,6 +49,7 @@ mod orphaned;
 mod ownership;
 mod plan;
 mod pod_blockers;
+pub mod pod_status;
 mod provision;
 mod quantity;
 mod racks;

@@ -7,7 +7,7 @@ use dynomite_api::contract::{DesiredOrder, OrderFacts, OrderRole};
 use dynomite_api::crd::{Afterwards, WriteOrder};
 
 use crate::notice::Notice;
-use crate::repair::missed_writes::may_run;
+use crate::pod_status::may_run;
 use crate::ring::{Node, Ring};
 use crate::spec_validation::Cluster;
 
@@ -30,36 +30,32 @@ fn unwanted<'r>(cluster: &Cluster, ring: &'r Ring<'_>) -> Option<Unwanted<'r>> {
     if cluster.racks.len() < 2 && ring.leaving.is_empty() {
         return Some(Unwanted::SingleRack);
     }
-    let nodes = || ring.nodes.iter().chain(&ring.leaving);
-    if let Some(unaware) = nodes().find(|node| is_unaware(node)) {
+    if let Some(unaware) = ring.all().find(|node| is_unaware(node)) {
         return Some(Unwanted::Unaware(&unaware.name));
     }
     let has_begun = |node: &Node<'_>| facts(node).is_some_and(|it| it.role != OrderRole::Classical);
     let is_classical = |node: &Node<'_>| {
-        let held = node.report.as_ref().ok().and_then(|it| it.desired.as_ref());
+        let held = node.document();
         node.proven() && held.is_some_and(|held| held.order == Some(DesiredOrder::Classical))
     };
     let is_unheard = |node: &Node<'_>| node.report.is_err() && node.pod.is_some_and(may_run);
-    if nodes().any(is_classical)
-        && let Some(node) = nodes().find(|node| is_unheard(node) || has_begun(node))
+    if ring.all().any(is_classical)
+        && let Some(node) = ring.all().find(|node| is_unheard(node) || has_begun(node))
     {
         return Some(Unwanted::MayRemember(&node.name));
     }
     let levels = &ring.levels;
     let lacking = levels.all_behind().map(|(node, _)| node);
     let mut lacking = lacking.chain(levels.all_cut_off().map(|(node, _)| node));
-    let node = lacking.next().filter(|_| !nodes().any(has_begun))?;
+    let node = lacking.next().filter(|_| !ring.all().any(has_begun))?;
     Some(Unwanted::Behind(node))
 }
 
 /// A silent node does not count as unaware: a new ring has the order in its first documents, and a
 /// restart does not end the order.
 fn is_unaware(node: &Node<'_>) -> bool {
-    node.report.as_ref().is_ok_and(|report| {
-        let (held, engine) = (report.desired.as_ref(), report.engine.as_ref());
-        held.is_some_and(|held| held.order.is_none())
-            || engine.is_some_and(|engine| engine.order.is_none())
-    })
+    node.document().is_some_and(|held| held.order.is_none())
+        || node.engine().is_some_and(|engine| engine.order.is_none())
 }
 
 /// The order for the desired documents.
@@ -85,7 +81,7 @@ pub(crate) fn leads(node: &Node<'_>) -> bool {
 
 /// The report of a node's engine on the order.
 pub(crate) fn facts<'n>(node: &'n Node<'_>) -> Option<&'n OrderFacts> {
-    node.report.as_ref().ok()?.engine.as_ref()?.order.as_ref()
+    node.engine()?.order.as_ref()
 }
 
 /// Status, reason and message of the condition `OneOrder`. `None` keeps the condition while no
@@ -122,8 +118,8 @@ pub(crate) fn condition(
 
 /// The condition of a ring that is asked for one order. It names no leaders, because they change.
 fn progress(ring: &Ring<'_>) -> Option<(bool, &'static str, String)> {
-    let nodes = ring.nodes.iter().chain(&ring.leaving);
-    let serving: Vec<(&String, &OrderFacts)> = nodes
+    let serving: Vec<(&String, &OrderFacts)> = ring
+        .all()
         .filter(|node| node.proven())
         .filter_map(|node| Some((&node.name, facts(node)?)))
         .collect();
@@ -149,7 +145,7 @@ fn progress(ring: &Ring<'_>) -> Option<(bool, &'static str, String)> {
 /// Tells of clocks that differ, and of writes that were given up after a partition.
 pub(crate) fn notices(ring: &Ring<'_>) -> Vec<Notice> {
     let mut notices = Vec::new();
-    for node in ring.nodes.iter().chain(&ring.leaving) {
+    for node in ring.all() {
         let Some(facts) = facts(node) else { continue };
         let name = &node.name;
         if facts.clock_ahead_ms != 0 {

@@ -3,6 +3,7 @@
 use k8s_openapi::api::core::v1::{ContainerStatus, PersistentVolumeClaim, Pod};
 
 use crate::observed::{Observed, Seen};
+use crate::pod_status;
 use crate::spec_validation::DeclaredRack;
 use crate::trial;
 
@@ -56,10 +57,7 @@ fn unschedulable(
     claim: Option<&PersistentVolumeClaim>,
     observed: &Observed,
 ) -> Option<Blocker> {
-    let conditions = pod.status.as_ref()?.conditions.as_ref()?;
-    let scheduled = conditions
-        .iter()
-        .find(|c| c.type_ == "PodScheduled" && c.status == "False")?;
+    let scheduled = pod_status::condition(pod, "PodScheduled").filter(|it| it.status == "False")?;
     let said = scheduled.message.as_deref().unwrap_or("it did not say why");
     if let Some(zone) = &rack.zone
         && zone_is_empty(zone, &observed.kubernetes_nodes)
@@ -73,7 +71,7 @@ fn unschedulable(
         ));
     }
     if let Some(claim) = claim
-        && pending(claim)
+        && pod_status::claim_phase(claim) != Some("Bound")
         && is_about_volumes(said)
     {
         let class = claim
@@ -103,11 +101,6 @@ fn unschedulable(
 fn is_about_volumes(said: &str) -> bool {
     let said = said.to_ascii_lowercase();
     said.contains("volume") || said.contains("storageclass")
-}
-
-fn pending(claim: &PersistentVolumeClaim) -> bool {
-    let phase = claim.status.as_ref().and_then(|s| s.phase.as_deref());
-    phase != Some("Bound")
 }
 
 /// Whether it is known that a zone has no node at all.

@@ -191,7 +191,7 @@ pub(crate) fn waits<'a>(
 /// Whether every node reports that it reaches all remote nodes.
 pub(crate) fn are_reached(cluster: &Cluster, ring: &Ring<'_>) -> bool {
     let reaches = |node: &Node<'_>| {
-        let engine = node.report.as_ref().ok().and_then(|r| r.engine.as_ref());
+        let engine = node.engine();
         // Engines that do not report `store_connected` do not report `unreached` either.
         engine.is_some_and(|engine| engine.store_connected.is_some() && engine.unreached.is_empty())
     };
@@ -200,11 +200,7 @@ pub(crate) fn are_reached(cluster: &Cluster, ring: &Ring<'_>) -> bool {
 
 /// Names the remote nodes that this ring's engines cannot reach.
 pub(crate) fn unreached(cluster: &Cluster, observed: &Observed, ring: &Ring<'_>) -> Option<Notice> {
-    let reports = ring
-        .nodes
-        .iter()
-        .filter_map(|node| node.report.as_ref().ok());
-    let engines = reports.filter_map(|report| report.engine.as_ref());
+    let engines = ring.nodes.iter().filter_map(Node::engine);
     let mut away: BTreeMap<(&str, &str, Token), &str> = BTreeMap::new();
     for peer in engines.flat_map(|engine| &engine.unreached) {
         let place = (&*peer.datacenter, &*peer.rack, peer.token);

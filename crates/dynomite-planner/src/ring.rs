@@ -5,13 +5,14 @@ use std::borrow::Cow;
 use dynomite_api::Token;
 use dynomite_api::annotations::LABEL_RACK;
 use dynomite_api::contract::{
-    Donor, EngineState, FINDING_ENGINE_CRASHING, FINDING_FILES_SPOILT, FINDING_SETTING_REFUSED,
-    FINDING_STORE_CANNOT_SAVE, FINDING_STORE_CRASHING, FINDING_STORE_FULL, FINDING_STORE_HANGS,
-    FINDING_WRITES_MISSED, NodePhase, NodeReport, PORT_SECURE, ProofKind,
+    DesiredMark, Donor, EngineFacts, EngineState, FINDING_ENGINE_CRASHING, FINDING_FILES_SPOILT,
+    FINDING_SETTING_REFUSED, FINDING_STORE_CANNOT_SAVE, FINDING_STORE_CRASHING, FINDING_STORE_FULL,
+    FINDING_STORE_HANGS, FINDING_WRITES_MISSED, NodePhase, NodeReport, PORT_SECURE, ProofKind,
+    StoreFacts,
 };
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::apps::v1::StatefulSet;
-use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
+use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod, PodSpec};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 
 use crate::access::RingAccess;
@@ -19,8 +20,10 @@ use crate::observed::{Observed, Seen};
 use crate::ownership::is_ours;
 use crate::plan::ObjectKind;
 use crate::pod_blockers::{self, Blocker};
+use crate::pod_status;
+use crate::pod_status::may_run;
 use crate::racks::quorum::Counted;
-use crate::repair::missed_writes::{Levels, may_run};
+use crate::repair::missed_writes::Levels;
 use crate::spec_validation::{Cluster, DeclaredRack};
 use crate::tokens::{self, Tokens};
 
@@ -102,6 +105,16 @@ impl<'a> Ring<'a> {
         ring
     }
 
+    /// The declared and the leaving nodes.
+    pub(crate) fn all(&self) -> impl Iterator<Item = &Node<'a>> {
+        self.nodes.iter().chain(&self.leaving)
+    }
+
+    /// The declared node with this name.
+    pub(crate) fn node(&self, name: &str) -> Option<&Node<'a>> {
+        self.nodes.iter().find(|node| node.name == name)
+    }
+
     /// The nodes of a token.
     pub fn replicas(&self, token: Token) -> impl Iterator<Item = &Node<'a>> {
         self.nodes.iter().filter(move |node| node.token == token)
@@ -109,19 +122,15 @@ impl<'a> Ring<'a> {
 
     /// The declared and the leaving nodes of a token.
     pub fn holders(&self, token: Token) -> impl Iterator<Item = &Node<'a>> {
-        let all = self.nodes.iter().chain(&self.leaving);
-        all.filter(move |node| node.token == token)
+        self.all().filter(move |node| node.token == token)
     }
 
     /// Whether any node reports that it serves. Reports are newer than cached objects, so such a
     /// ring has begun to serve.
     pub fn serves(&self) -> bool {
-        let mut reports = self
-            .nodes
-            .iter()
-            .chain(&self.leaving)
-            .filter_map(|node| node.report.as_ref().ok());
-        reports.any(|report| report.ready)
+        self.all()
+            .filter_map(Node::heard)
+            .any(|report| report.ready)
     }
 
     /// Whether a node's rack is not in the spec any more.
@@ -173,6 +182,33 @@ impl<'a> Node<'a> {
         }
     }
 
+    /// The node's report, if the node answers.
+    pub(crate) fn heard(&self) -> Option<&'a NodeReport> {
+        self.report.as_ref().ok().copied()
+    }
+
+    pub(crate) fn store(&self) -> Option<&'a StoreFacts> {
+        self.heard()?.store.as_ref()
+    }
+
+    pub(crate) fn engine(&self) -> Option<&'a EngineFacts> {
+        self.heard()?.engine.as_ref()
+    }
+
+    /// The mark of the desired document that the node holds.
+    pub(crate) fn document(&self) -> Option<&'a DesiredMark> {
+        self.heard()?.desired.as_ref()
+    }
+
+    /// The keys of the store; 0 if the store does not answer.
+    pub(crate) fn keys(&self) -> u64 {
+        self.store().map_or(0, |store| store.keys)
+    }
+
+    pub(crate) fn pod_spec(&self) -> Option<&'a PodSpec> {
+        self.pod?.spec.as_ref()
+    }
+
     /// The pod's UID; empty when there is no pod.
     pub fn pod_uid(&self) -> &str {
         let uid = self.pod.and_then(|pod| pod.metadata.uid.as_deref());
@@ -203,13 +239,7 @@ impl<'a> Node<'a> {
 
     /// Whether Kubernetes counts the pod among the endpoints.
     pub fn pod_ready(&self) -> bool {
-        let conditions = self
-            .pod
-            .and_then(|pod| pod.status.as_ref())
-            .and_then(|status| status.conditions.as_ref());
-        let ready =
-            |c: &k8s_openapi::api::core::v1::PodCondition| c.type_ == "Ready" && c.status == "True";
-        !self.terminating() && conditions.is_some_and(|list| list.iter().any(ready))
+        !self.terminating() && self.pod.is_some_and(|pod| pod_status::is(pod, "Ready"))
     }
 
     /// Whether the node itself says that it serves with proven data.
@@ -232,22 +262,18 @@ impl<'a> Node<'a> {
 
     /// Whether nothing but the serve gate keeps the node from serving.
     pub fn poised(&self) -> bool {
-        let normal = |report: &NodeReport| {
-            report
-                .engine
-                .as_ref()
-                .is_some_and(|e| e.state == EngineState::Normal)
-        };
-        !self.terminating()
-            && self
-                .report
-                .as_ref()
-                .is_ok_and(|report| report.proof.kind != ProofKind::Unproven && normal(report))
+        let has_proof = self
+            .heard()
+            .is_some_and(|it| it.proof.kind != ProofKind::Unproven);
+        let is_normal = self
+            .engine()
+            .is_some_and(|it| it.state == EngineState::Normal);
+        !self.terminating() && has_proof && is_normal
     }
 
     /// The node's message about settings that it ignores, if any.
     pub fn refused_setting(&self) -> Option<&str> {
-        let findings = &self.report.as_ref().ok()?.findings;
+        let findings = &self.heard()?.findings;
         let found = findings
             .iter()
             .find(|finding| finding.reason == FINDING_SETTING_REFUSED)?;
@@ -279,20 +305,13 @@ impl<'a> Node<'a> {
 
     /// Whether the kubelet has yet to start a container.
     pub(crate) fn is_waiting(&self, container: &str) -> bool {
-        let waiting = || {
-            let statuses = self.pod?.status.as_ref()?.container_statuses.as_ref()?;
-            let status = statuses.iter().find(|status| status.name == container)?;
-            status.state.as_ref()?.waiting.as_ref()
-        };
-        waiting().is_some()
+        let state = self.pod.and_then(|pod| pod_status::state(pod, container));
+        state.is_some_and(|state| state.waiting.is_some())
     }
 
     /// Whether the store or the engine is down and will not come up without help.
     pub fn cannot_serve(&self) -> bool {
-        let engine_is_down = self
-            .report
-            .as_ref()
-            .is_ok_and(|report| !report.engine_process.running);
+        let engine_is_down = self.heard().is_some_and(|it| !it.engine_process.running);
         self.store_is_broken()
             || self.cannot_start("store")
             || engine_is_down
@@ -362,7 +381,7 @@ impl<'a> Node<'a> {
 
     /// Since when the node has needed a donor, if it finds no donor and that is still normal.
     pub(crate) fn awaits_donor_since(&self) -> Option<Timestamp> {
-        let report = self.report.as_ref().ok()?;
+        let report = self.heard()?;
         let since = report.unproven.as_ref()?.since;
         let finds_none = report.phase == NodePhase::Failed && report.reason == "DonorUnavailable";
         (finds_none && report.at.duration_since(since) < DONORS_START_WITHIN).then_some(since)
@@ -427,26 +446,17 @@ fn leaving<'a>(cluster: &'a Cluster, observed: &'a Observed, tokens: &Tokens) ->
 
 /// Whether a pod is not ready because of its Kubernetes node.
 fn host_is_down(pod: &Pod, observed: &Observed) -> bool {
-    let is_true = |kind: &str| {
-        let conditions = pod.status.iter().flat_map(|status| &status.conditions);
-        conditions
-            .flatten()
-            .any(|c| c.type_ == kind && c.status == "True")
-    };
     let is_down = match observed.kubernetes_nodes.known() {
-        Some(hosts) => {
-            let name = pod.spec.as_ref().and_then(|spec| spec.node_name.as_ref());
-            name.is_some_and(|name| {
-                hosts
-                    .get(name)
-                    .is_none_or(|host| host.not_ready || host.out_of_service)
-            })
-        }
+        Some(hosts) => pod_status::host(pod).is_some_and(|name| {
+            hosts
+                .get(name)
+                .is_none_or(|host| host.not_ready || host.out_of_service)
+        }),
         // An operator for one namespace cannot read nodes. For a silent kubelet, Kubernetes sets
         // `Ready` to false and leaves `ContainersReady` as it was.
-        None => is_true("ContainersReady"),
+        None => pod_status::is(pod, "ContainersReady"),
     };
-    is_down && !is_true("Ready")
+    is_down && !pod_status::is(pod, "Ready")
 }
 
 /// The report of a node, if it comes from this pod.

@@ -3,9 +3,10 @@
 use std::fmt;
 
 use dynomite_api::annotations::ANNOTATION_PERSISTENCE;
-use dynomite_api::contract::{NodePhase, NodeReport, ProofKind};
-use k8s_openapi::api::core::v1::{Container, ContainerStatus, Pod};
+use dynomite_api::contract::{NodePhase, ProofKind};
+use k8s_openapi::api::core::v1::{Container, Pod};
 
+use crate::pod_status;
 use crate::ring::{Node, Ring};
 use crate::spec_validation::Cluster;
 
@@ -131,8 +132,7 @@ pub(crate) fn may_roll(
 fn refuses_a_setting(cluster: &Cluster, ring: &Ring<'_>) -> bool {
     let declared = cluster.spec.store.image.as_str();
     let refuses = |node: &Node<'_>| {
-        let spec = node.pod.and_then(|pod| pod.spec.as_ref());
-        let containers = spec.map_or(&[][..], |spec| &spec.containers);
+        let containers = node.pod_spec().map_or(&[][..], |spec| &spec.containers);
         let of_image = |c: &Container| c.name == "store" && c.image.as_deref() == Some(declared);
         node.refused_setting().is_some() && containers.iter().any(of_image)
     };
@@ -145,10 +145,8 @@ pub(crate) fn may_delete_at_once(cluster: &Cluster, ring: &Ring<'_>, node: &Node
     if node.pod_ready() || would_lose(cluster, ring, node) {
         return false;
     }
-    let failed = |report: &NodeReport| report.phase == NodePhase::Failed;
-    node.blocker.is_some()
-        || ring.served_since.is_none()
-        || node.report.as_ref().is_ok_and(|report| failed(report))
+    let has_failed = node.heard().is_some_and(|it| it.phase == NodePhase::Failed);
+    node.blocker.is_some() || ring.served_since.is_none() || has_failed
 }
 
 /// Whether deleting the pod could lose data. Proven data always counts. In a memory-only ring any
@@ -164,17 +162,7 @@ fn would_lose(cluster: &Cluster, ring: &Ring<'_>, node: &Node<'_>) -> bool {
 }
 
 fn store_runs(pod: &Pod) -> bool {
-    let statuses = pod
-        .status
-        .as_ref()
-        .and_then(|s| s.container_statuses.as_ref());
-    let running = |c: &ContainerStatus| {
-        c.name == "store"
-            && c.state
-                .as_ref()
-                .is_some_and(|state| state.running.is_some())
-    };
-    statuses.is_some_and(|list| list.iter().any(running))
+    pod_status::state(pod, "store").is_some_and(|state| state.running.is_some())
 }
 
 /// Why a node is replaced.

@@ -20,6 +20,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use crate::access::summary;
 use crate::observed::Observed;
 use crate::plan::{Action, Outcome, Plan, StepName, Waiting};
+use crate::pod_status;
 use crate::racks::quorum::Headroom;
 use crate::remotes::Remote;
 use crate::ring::{Node, Ring};
@@ -596,9 +597,8 @@ impl StatusInput<'_> {
         if let Some(before) = self.calm.kept(node) {
             return before.clone();
         }
-        let report = node.report.as_ref().ok();
-        let spec = node.pod.and_then(|pod| pod.spec.as_ref());
-        let host = spec.and_then(|spec| spec.node_name.clone());
+        let report = node.heard();
+        let host = node.pod.and_then(pod_status::host).cloned();
         let zone = host.as_ref().and_then(|host| {
             let known = self.observed.kubernetes_nodes.known()?;
             known.get(host)?.zone.clone()
@@ -619,9 +619,9 @@ impl StatusInput<'_> {
             since,
             ready: node.pod_ready(),
             message: self.calm.lacks(node),
-            warm_up: report.and_then(|report| warm_up(report)),
+            warm_up: report.and_then(warm_up),
             findings: self.findings(node),
-            remedies: report.map_or_else(Vec::new, |report| remedies(report)),
+            remedies: report.map_or_else(Vec::new, remedies),
         }
     }
 

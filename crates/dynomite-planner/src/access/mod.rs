@@ -231,7 +231,7 @@ fn publish(cluster: &Cluster, sources: &AccessSources, binding: &Binding, step: 
 /// Whether every node that may serve follows the record. Names the others.
 fn nodes_follow(pass: &Pass<'_>, record: &AccessRecord, step: &mut Step) -> bool {
     let (mut late, mut all_can) = (Vec::new(), true);
-    for node in nodes::all(pass.ring) {
+    for node in pass.ring.all() {
         match pass.ring.access.following(node) {
             Following::Yes | Following::Away => {}
             Following::NotYet => late.push(node),

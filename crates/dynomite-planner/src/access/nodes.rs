@@ -164,17 +164,11 @@ fn holds_access(report: &NodeReport) -> bool {
     held_id(report).is_some_and(|id| !id.is_empty())
 }
 
-/// Every node that has or gets a pod.
-pub(super) fn all<'r, 'a>(ring: &'r Ring<'a>) -> impl Iterator<Item = &'r Node<'a>> {
-    ring.nodes.iter().chain(&ring.leaving)
-}
-
 /// The links without TLS, each as `node to peer`.
 pub(super) fn clear_links(ring: &Ring<'_>) -> Vec<String> {
     let mut links = Vec::new();
-    for node in all(ring) {
-        let facts = node.report.as_ref().ok().and_then(|it| it.engine.as_ref());
-        match facts.map(|engine| &engine.access) {
+    for node in ring.all() {
+        match node.engine().map(|engine| &engine.access) {
             Some(Some(facts)) => {
                 let peers = facts.clear_peers.iter();
                 links.extend(peers.map(|peer| format!("{} to {peer}", node.name)));

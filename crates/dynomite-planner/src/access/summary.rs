@@ -96,10 +96,7 @@ pub(crate) fn condition(
                     Following::Yes | Following::Away
                 )
         };
-        let late: Vec<String> = nodes::all(ring)
-            .filter(lags)
-            .map(|it| it.name.clone())
-            .collect();
+        let late: Vec<String> = ring.all().filter(lags).map(|it| it.name.clone()).collect();
         if !late.is_empty() {
             open.push(format!(
                 "these nodes do not follow yet: {}",

@@ -249,7 +249,7 @@ pub(crate) fn earlier_orders(
     let Some(spec) = cluster.spec.backup.as_ref() else {
         return Vec::new();
     };
-    let Some(report) = node.report.as_ref().ok().and_then(|r| r.snapshot.as_ref()) else {
+    let Some(report) = node.heard().and_then(|r| r.snapshot.as_ref()) else {
         return Vec::new();
     };
     let statuses = observed.backups.values().filter_map(|b| b.status.as_ref());
@@ -513,9 +513,7 @@ fn assign(
     for token in status.tokens.iter().filter(running) {
         busy.nodes += 1;
         busy.tokens.insert(token.token);
-        let nodes = &view.ring.nodes;
-        let node = nodes.iter().find(|node| node.name == token.node);
-        if let Some(carrier) = node.and_then(Carrier::of) {
+        if let Some(carrier) = view.ring.node(&token.node).and_then(Carrier::of) {
             carrier.hand_credentials(step, place);
         }
     }

@@ -83,18 +83,15 @@ pub(super) fn follow(
     if token.phase != BackupTokenPhase::Running {
         return;
     }
-    let node = view.ring.nodes.iter().find(|node| node.name == token.node);
+    let node = view.ring.node(&token.node);
     let Some(node) = node.filter(|n| n.pod_uid() == token.pod_uid && !n.terminating()) else {
         let message = format!("node {} went away while it took the snapshot", token.node);
         return again(token, "NodeLost", &message, SignedDuration::ZERO, view.now);
     };
     let of_this =
         |report: &&SnapshotReport| report.backup == backup && report.attempt == token.attempt;
-    let report = match &node.report {
-        Ok(report) => report.snapshot.as_ref().filter(of_this),
-        Err(_) => None,
-    };
-    let Some(report) = report else {
+    let report = node.heard().and_then(|report| report.snapshot.as_ref());
+    let Some(report) = report.filter(of_this) else {
         return unheard(node, token, view.now);
     };
     token.unheard_since = None;

@@ -30,6 +30,7 @@ use crate::objects::{Images, scratch};
 use crate::observed::{Scratch, Seen};
 use crate::plan::{Action, AsSeen};
 use crate::pod_blockers;
+use crate::pod_status;
 use crate::spec_validation::Cluster;
 use crate::step::Step;
 
@@ -230,11 +231,7 @@ fn end_scratch(view: &BackupView<'_>, current: Option<&DynomiteBackup>, step: &m
             .into_iter()
             .any(|owner| Some(owner.uid.as_str()) == uid)
     };
-    let ended = pod
-        .status
-        .as_ref()
-        .and_then(|status| status.phase.as_deref());
-    let ended = matches!(ended, Some("Succeeded" | "Failed"));
+    let ended = pod_status::has_ended(pod);
     if current.is_some_and(is_of) && !ended && pod.metadata.deletion_timestamp.is_none() {
         return;
     }
@@ -460,10 +457,7 @@ fn ready_scratch<'a>(
         waits(verification, "ScratchStarts", message);
         return None;
     };
-    let address = pod
-        .status
-        .as_ref()
-        .and_then(|status| status.pod_ip.as_deref());
+    let address = pod.status.as_ref().and_then(|it| it.pod_ip.as_deref());
     let leaves = pod.metadata.deletion_timestamp.is_some();
     match (report, address, pod.metadata.uid.as_deref()) {
         (Seen::Known(report), Some(address), Some(pod_uid)) if !leaves => Some(Carrier {

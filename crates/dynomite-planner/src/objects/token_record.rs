@@ -25,7 +25,7 @@ pub(crate) fn token_record(
     let placement = hash_tag::record_text(cluster, tag);
     let mut data = pairs([(RECORD_KEY, &text), (PLACEMENT_KEY, &placement)]);
     let last = if ring.serves() {
-        let nodes = ring.nodes.iter().chain(&ring.leaving);
+        let nodes = ring.all();
         Some(LastServed {
             uid: cluster.id.uid.clone(),
             racks: nodes.map(|node| node.rack.name.clone()).collect(),

@@ -16,6 +16,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use crate::objects;
 use crate::ownership::{obstacle, other_ring};
 use crate::plan::{Action, Object, ObjectKind};
+use crate::pod_status;
 use crate::provision::apply_object::ensure;
 use crate::provision::certificates::certificates;
 use crate::quantity;
@@ -142,10 +143,8 @@ pub(crate) fn provision(pass: &Pass<'_>) -> Step {
 /// The nodes that know a newer generation of the resource. Then our view is stale, and acting on it
 /// could undo the newer spec.
 fn nodes_with_newer_spec<'p>(pass: &'p Pass<'_>) -> impl Iterator<Item = &'p Node<'p>> {
-    let nodes = pass.ring.nodes.iter().chain(&pass.ring.leaving);
-    nodes.filter(|node| {
-        let held = node.report.as_ref().ok().and_then(|r| r.desired.as_ref());
-        held.is_some_and(|held| {
+    pass.ring.all().filter(|node| {
+        node.document().is_some_and(|held| {
             held.cluster_uid == pass.cluster.id.uid
                 && held.cluster_generation > pass.cluster.generation
         })
@@ -183,9 +182,8 @@ fn foreign_volume(pass: &Pass<'_>, rack: &DeclaredRack) -> Option<Wait> {
 /// would adopt them, with their old class and size.
 fn clear_unbound(pass: &Pass<'_>, rack: &DeclaredRack, step: &mut Step) -> bool {
     let never_bound = |claim: &&PersistentVolumeClaim| {
-        let phase = claim.status.as_ref().and_then(|s| s.phase.as_deref());
         let volume = claim.spec.as_ref().and_then(|s| s.volume_name.as_ref());
-        phase == Some("Pending") && volume.is_none()
+        pod_status::claim_phase(claim) == Some("Pending") && volume.is_none()
     };
     let claims = pass.ring.of_rack(&rack.name).filter_map(|node| node.claim);
     let mut any = false;

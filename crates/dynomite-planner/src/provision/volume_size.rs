@@ -4,6 +4,7 @@ use dynomite_api::annotations::ANNOTATION_SIZE;
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 
+use crate::pod_status;
 use crate::quantity;
 use crate::ring::Ring;
 
@@ -67,7 +68,7 @@ pub(crate) fn wanted(claim: &PersistentVolumeClaim, declared: &Quantity) -> Quan
     let Some(asks) = asks(claim) else {
         return declared.clone();
     };
-    if !is_bound(claim) {
+    if pod_status::claim_phase(claim) != Some("Bound") {
         return asks.clone();
     }
     if size(asks) < size(declared) {
@@ -84,11 +85,6 @@ pub(crate) fn wanted(claim: &PersistentVolumeClaim, declared: &Quantity) -> Quan
         }
         _ => asks.clone(),
     }
-}
-
-fn is_bound(claim: &PersistentVolumeClaim) -> bool {
-    let status = claim.status.as_ref();
-    status.and_then(|status| status.phase.as_deref()) == Some("Bound")
 }
 
 #[cfg(test)]

@@ -19,7 +19,7 @@ use std::collections::BTreeSet;
 use dynomite_api::contract::ReadWriteConsistency;
 
 use crate::notice::Notice;
-use crate::repair::missed_writes::may_run;
+use crate::pod_status::may_run;
 use crate::ring::{Node, Ring};
 use crate::safety;
 use crate::spec_validation::Cluster;
@@ -75,9 +75,8 @@ impl ReportedList<'_> {
 impl Counted {
     /// Reads the lists from the nodes' reports, and decides the next list.
     pub(crate) fn new(cluster: &Cluster, ring: &Ring<'_>) -> Self {
-        let nodes = || ring.nodes.iter().chain(&ring.leaving);
         let (mut held, mut in_use, mut unheard) = (Vec::new(), BTreeSet::new(), false);
-        for node in nodes() {
+        for node in ring.all() {
             match ReportedList::of(node) {
                 ReportedList::Nothing => {}
                 ReportedList::Unknown => unheard = true,
@@ -118,7 +117,7 @@ impl Counted {
         }
         let in_use: Vec<Racks> = in_use.into_iter().map(<[String]>::to_vec).collect();
         let present = present(cluster, ring, &held);
-        let is_known = !unheard && !nodes().any(|node| may_return(cluster, node, &present));
+        let is_known = !unheard && !ring.all().any(|node| may_return(cluster, node, &present));
         let is_settled = in_use.len() == 1 && held.iter().all(|list| *list == present);
         let next = || next(cluster, ring, &present);
         let change = (is_known && is_settled).then(next).flatten();

@@ -40,7 +40,7 @@ pub(super) fn progress(
         );
     };
     let stores = nodes.iter().map(|node| {
-        let store = node.report.as_ref().ok()?.store.as_ref()?;
+        let store = node.store()?;
         Some((node.pod_uid(), &store.run_id))
     });
     let basis = digest::digest(&stores.collect::<Vec<_>>());

@@ -20,7 +20,9 @@ use std::collections::BTreeSet;
 
 use dynomite_api::Token;
 use dynomite_api::annotations::ANNOTATION_ACCEPT_LOSS;
-use dynomite_api::contract::{CompareOrder, Grant, NodePhase, NodeReport, Permission, StoreRole};
+use dynomite_api::contract::{
+    Account, CompareOrder, Grant, NodePhase, NodeReport, Permission, StoreRole,
+};
 use dynomite_api::crd::Afterwards;
 use jiff::{SignedDuration, Timestamp, Unit};
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
@@ -28,6 +30,7 @@ use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use crate::kubectl;
 use crate::notice::Notice;
 use crate::plan::{Action, EventKind};
+use crate::pod_status;
 use crate::recover::freshest::{Basis, Freshest, Volume, freshest, missing_from};
 use crate::restore;
 use crate::ring::{Node, Ring};
@@ -144,7 +147,7 @@ pub(crate) fn permitted<'r, 'a>(ring: &'r Ring<'a>, token: Token) -> Option<&'r 
 
 /// The permission that a node holds.
 fn permission(node: &Node<'_>) -> Option<Permission> {
-    node.report.as_ref().ok()?.unproven.as_ref()?.permission
+    node.heard()?.unproven.as_ref()?.permission
 }
 
 /// Decides about a token; `None` while a replica has a proof or may still get one.
@@ -161,8 +164,7 @@ fn outcome<'r, 'a>(pass: &'r Pass<'a>, token: Token) -> Option<Decision<'r, 'a>>
     }
     let replicas: Vec<&Node<'a>> = ring.holders(token).collect();
     let heard = |node: &&&Node<'a>| {
-        let answers = node.report.as_ref().is_ok_and(|r| r.store.is_some());
-        answers && !leaves(node) && !node.cannot_serve() && !is_absent(node)
+        node.store().is_some() && !leaves(node) && !node.cannot_serve() && !is_absent(node)
     };
     let heard: Vec<&Node<'a>> = replicas.iter().filter(heard).copied().collect();
     let broken = replicas.iter().all(|node| node.store_is_broken());
@@ -232,8 +234,7 @@ pub(crate) fn undeclared_claims(pass: &Pass<'_>, ordinal: usize) -> Vec<String> 
 
 /// The claim of a rack that could never start has no volume.
 fn may_hold_data(claim: &PersistentVolumeClaim) -> bool {
-    let status = claim.status.as_ref();
-    status.and_then(|status| status.phase.as_deref()) != Some("Pending")
+    pod_status::claim_phase(claim) != Some("Pending")
 }
 
 /// The replicas in racks that left the spec, still count, and have no pod at the moment.
@@ -296,9 +297,7 @@ struct Candidates<'r, 'a> {
 
 impl<'r, 'a> Candidates<'r, 'a> {
     fn new(pass: &Pass<'a>, token: Token, heard: &[&'r Node<'a>], missing: Vec<String>) -> Self {
-        let reports = heard
-            .iter()
-            .filter_map(|node| Some((*node, *node.report.as_ref().ok()?)));
+        let reports = heard.iter().filter_map(|node| Some((*node, node.heard()?)));
         let reports: Vec<(&'r Node<'a>, &NodeReport)> = reports.collect();
         let keys = |report: &NodeReport| report.store.as_ref().map_or(0, |store| store.keys);
         let some_keys = reports.iter().any(|(_, report)| keys(report) > 0);
@@ -365,7 +364,7 @@ impl<'r, 'a> Candidates<'r, 'a> {
         };
         let in_memory = !pass.cluster.persistent();
         let may_serve = |found: Self| match known {
-            _ if in_memory && keys(node) == 0 => {
+            _ if in_memory && node.keys() == 0 => {
                 let message = "every node that had a token's data was restarted or is missing, and \
                                the ring keeps its data in memory only: the token begins empty";
                 let message = found.with_missing(message.to_owned());
@@ -393,7 +392,7 @@ impl<'r, 'a> Candidates<'r, 'a> {
         if self.missing.is_empty() {
             return may_serve(self);
         }
-        let since = node.report.as_ref().ok().and_then(|report| {
+        let since = node.heard().and_then(|report| {
             let since = report.unproven.as_ref()?.since;
             since.checked_add(clock_lag(pass, report)).ok()
         });
@@ -491,10 +490,8 @@ impl<'r, 'a> Candidates<'r, 'a> {
     /// The facts that a person needs to decide.
     fn lost(self, pass: &Pass<'_>) -> Lost {
         let until = self.best.and_then(|(_, known)| Some(seconds(known?.1)));
-        let holds = |node: &Node<'_>| {
-            let report = node.report.as_ref();
-            report.is_ok_and(|r| r.proof.before || r.store.as_ref().is_some_and(|s| s.keys > 0))
-        };
+        let holds =
+            |node: &Node<'_>| node.heard().is_some_and(|it| it.proof.before) || node.keys() > 0;
         let empty = until.is_none() && !self.best.is_some_and(|(node, _)| holds(node));
         let status = crate::backup::cluster_status(pass.cluster, pass.observed, pass.now);
         let backup = status.map(|status| status.last_completed);
@@ -516,27 +513,18 @@ impl<'r, 'a> Candidates<'r, 'a> {
     }
 }
 
-fn keys(node: &Node<'_>) -> u64 {
-    let store = node
-        .report
-        .as_ref()
-        .ok()
-        .and_then(|report| report.store.as_ref());
-    store.map_or(0, |store| store.keys)
-}
-
 /// A time for people: to the second.
 fn seconds(time: Timestamp) -> Timestamp {
     time.round(Unit::Second).unwrap_or(time)
 }
 
+fn account(report: &NodeReport) -> Option<&Account> {
+    report.unproven.as_ref()?.account.as_ref()
+}
+
 /// Whether a store that is empty now was empty when the node noted its writes last.
 fn ended_empty(report: &NodeReport) -> bool {
-    let account = report
-        .unproven
-        .as_ref()
-        .and_then(|told| told.account.as_ref());
-    account.is_some_and(|account| account.since.is_some() && account.keys == 0)
+    account(report).is_some_and(|account| account.since.is_some() && account.keys == 0)
 }
 
 /// The state of a replica's data, by the operator's clock.
@@ -548,11 +536,7 @@ fn volume<'n>(pass: &Pass<'_>, node: &'n str, report: &'n NodeReport) -> Option<
         .filter(|store| store.role == StoreRole::Primary)?;
     let lag = clock_lag(pass, report);
     let ours = |time: Timestamp| time.checked_add(lag).unwrap_or(time);
-    let account = report
-        .unproven
-        .as_ref()
-        .and_then(|told| told.account.as_ref());
-    let Some(account) = account else {
+    let Some(account) = account(report) else {
         // The first release recorded whole minutes only.
         let until = ours(report.proof.served_until?);
         return Some(Volume {

@@ -20,7 +20,7 @@ pub(crate) fn compare(pass: &Pass<'_>) -> Step {
         step.wake(due);
     }
     // The data of leaving nodes counts too, if no replica has all writes.
-    for node in pass.ring.nodes.iter().chain(&pass.ring.leaving) {
+    for node in pass.ring.all() {
         let Some(said) = comparison::report_of(node) else {
             continue;
         };

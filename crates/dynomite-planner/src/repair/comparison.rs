@@ -163,7 +163,7 @@ fn scattered(ring: &Ring<'_>, token: Token) -> Option<String> {
     let found = ring.levels.scattered(token)?;
     let mut holders = ring.holders(token);
     let reference = holders.find(|node| node.name == found.reference)?;
-    let since = reference.report.as_ref().ok()?.proof.since;
+    let since = reference.heard()?.proof.since;
     Some(digest::digest(&(&found.reference, since, found.lacks)))
 }
 
@@ -207,7 +207,7 @@ fn replicas<'r, 'a>(ring: &'r Ring<'a>, token: Token) -> Option<Replicas<'r, 'a>
 
 /// A node's comparison report; `None` if the node is silent or too old to compare.
 pub(crate) fn report_of<'n>(node: &'n Node<'_>) -> Option<&'n CompareReport> {
-    node.report.as_ref().ok()?.compare.as_ref()
+    node.heard()?.compare.as_ref()
 }
 
 impl Replicas<'_, '_> {
@@ -275,14 +275,11 @@ impl Replicas<'_, '_> {
             return format!("{scattered} {}", self.attempt());
         }
         let of = self.nodes.iter().map(|node| {
-            let report = node.report.as_ref().ok();
-            let engine = report.and_then(|report| report.engine.as_ref());
-            let store = report.and_then(|report| report.store.as_ref());
             (
                 node.pod_uid(),
-                report.and_then(|report| report.proof.since),
-                engine.map(|engine| engine.incarnation.as_str()),
-                store.map(|store| store.run_id.as_str()),
+                node.heard().and_then(|report| report.proof.since),
+                node.engine().map(|engine| engine.incarnation.as_str()),
+                node.store().map(|store| store.run_id.as_str()),
             )
         });
         digest::digest(&of.collect::<Vec<_>>())
@@ -291,7 +288,7 @@ impl Replicas<'_, '_> {
     /// When the last of the replicas started or got its proof.
     fn settled(&self) -> Timestamp {
         let since = self.nodes.iter().filter_map(|node| {
-            let report = node.report.as_ref().ok()?;
+            let report = node.heard()?;
             let engine = report.engine.as_ref().and_then(|engine| {
                 let up = SignedDuration::from_secs(i64::try_from(engine.uptime_seconds).ok()?);
                 report.at.checked_sub(up).ok()

@@ -13,8 +13,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use dynomite_api::Token;
 use dynomite_api::contract::{NodeReport, ProofKind, Received, Source};
-use k8s_openapi::api::core::v1::Pod;
 
+use crate::pod_status::may_run;
 use crate::repair::positions::{self, Judged, Standing};
 use crate::ring::Node;
 
@@ -148,7 +148,7 @@ impl Levels {
         let proven = nodes
             .iter()
             .filter(|node| node.token == token && node.proven() && !node.terminating());
-        let reports = proven.filter_map(|node| Some((&node.name, *node.report.as_ref().ok()?)));
+        let reports = proven.filter_map(|node| Some((&node.name, node.heard()?)));
         let is_judged = reports.clone().any(|(name, _)| {
             self.behind.contains_key(name)
                 || self.cut_off.contains_key(name)
@@ -497,14 +497,6 @@ fn up_to(source: &Source, last: u64) -> Source {
         last: source.last.min(last),
         ..source.clone()
     }
-}
-
-/// Whether store and engine may run in a pod that nobody has heard.
-pub(crate) fn may_run(pod: &Pod) -> bool {
-    let status = pod.status.as_ref();
-    let ended = status.and_then(|s| s.phase.as_deref());
-    let address = status.and_then(|s| s.pod_ip.as_deref());
-    address.is_some_and(|ip| !ip.is_empty()) && !matches!(ended, Some("Succeeded" | "Failed"))
 }
 
 #[cfg(test)]

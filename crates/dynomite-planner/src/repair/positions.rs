@@ -50,7 +50,7 @@ struct Member<'n> {
 
 impl<'n> Member<'n> {
     fn of(node: &'n Node<'_>) -> Option<Self> {
-        let report = *node.report.as_ref().ok()?;
+        let report = node.heard()?;
         let engine = report.engine.as_ref()?;
         let facts = engine.order.as_ref()?;
         let counts = report.proof.kind != ProofKind::Unproven && !node.terminating();

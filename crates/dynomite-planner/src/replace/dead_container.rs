@@ -8,6 +8,7 @@ use k8s_openapi::api::core::v1::ContainerStatus;
 
 use crate::notice::Notice;
 use crate::plan::{Action, ObjectKind};
+use crate::pod_status;
 use crate::ring::Node;
 use crate::safety;
 use crate::step::{Pass, Step, delete_seen};
@@ -22,7 +23,7 @@ const MARGIN: i64 = 60;
 /// Deletes at most one such pod in a pass. Its volume stays.
 pub(crate) fn revive(pass: &Pass<'_>) -> Step {
     let mut step = Step::default();
-    for node in pass.ring.nodes.iter().chain(&pass.ring.leaving) {
+    for node in pass.ring.all() {
         let Some((container, overdue)) = dead_container(node) else {
             continue;
         };
@@ -57,16 +58,15 @@ pub(crate) fn revive(pass: &Pass<'_>) -> Step {
 /// A container that has ended, and when its restart is overdue. The sidecar must confirm the end,
 /// because a pod's status may be stale.
 fn dead_container(node: &Node<'_>) -> Option<(&'static str, Timestamp)> {
-    let report = node.report.as_ref().ok()?;
-    let status = node.pod.filter(|_| !node.terminating())?.status.as_ref()?;
-    let statuses = status.container_statuses.as_ref()?;
+    let report = node.heard()?;
+    let pod = node.pod.filter(|_| !node.terminating())?;
     [
         ("store", &report.store_process),
         ("dynomite", &report.engine_process),
     ]
     .into_iter()
     .filter(|(_, process)| !process.running)
-    .find_map(|(name, _)| Some((name, overdue_at(statuses.iter().find(|c| c.name == name)?)?)))
+    .find_map(|(name, _)| Some((name, overdue_at(pod_status::container(pod, name)?)?)))
 }
 
 fn overdue_at(container: &ContainerStatus) -> Option<Timestamp> {

@@ -17,13 +17,14 @@ pub(crate) mod dead_container;
 
 use dynomite_api::annotations::ANNOTATION_REPLACE;
 use jiff::{SignedDuration, Timestamp};
-use k8s_openapi::api::core::v1::{Pod, PodCondition};
+use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
 use crate::kubectl;
 use crate::notice::Notice;
 use crate::observed::KubernetesNode;
 use crate::plan::{Action, ObjectKind};
+use crate::pod_status;
 use crate::ring::Node;
 use crate::roll::successor_check;
 use crate::safety::{self, Cause, LeaveRefusal};
@@ -108,9 +109,7 @@ fn heals(pass: &Pass<'_>, refusal: &LeaveRefusal) -> Option<&'static str> {
     match refusal {
         LeaveRefusal::PeerWarmingUp { .. } => Some("PeerWarmingUp"),
         LeaveRefusal::OtherNodeDown { other, .. } => {
-            let mut nodes = pass.ring.nodes.iter();
-            let other = nodes.find(|node| node.name == *other)?;
-            safety::is_coming(other).then_some("OtherNodeDown")
+            safety::is_coming(pass.ring.node(other)?).then_some("OtherNodeDown")
         }
         _ => None,
     }
@@ -156,7 +155,7 @@ fn request(pod: &Pod, uid: &str) -> Option<bool> {
 /// The Kubernetes node a pod ran on, if that is gone for good and nobody hears the pod.
 fn lost_host(pass: &Pass<'_>, node: &Node<'_>) -> Option<String> {
     let pod = node.pod?;
-    let host = pod.spec.as_ref()?.node_name.as_ref()?;
+    let host = pod_status::host(pod)?;
     let nodes = pass.observed.kubernetes_nodes.known()?;
     if nodes.get(host).is_some_and(|seen| !seen.out_of_service) {
         return None;
@@ -186,8 +185,7 @@ fn volume_loss(pass: &Pass<'_>, node: &Node<'_>) -> Option<String> {
     if claim.metadata.deletion_timestamp.is_some() {
         return None;
     }
-    let phase = claim.status.as_ref().and_then(|s| s.phase.as_deref());
-    if phase == Some("Lost") {
+    if pod_status::claim_phase(claim) == Some("Lost") {
         return Some("its persistent volume is gone".to_owned());
     }
     let name = claim.metadata.name.as_ref()?;
@@ -212,9 +210,7 @@ fn claim_is_gone(pass: &Pass<'_>, node: &Node<'_>, pod: &Pod) -> bool {
     if let Some(claim) = node.claim {
         return claim.metadata.deletion_timestamp.is_some();
     }
-    let spec = pod.spec.as_ref();
-    let placed = spec.is_some_and(|spec| spec.node_name.is_some());
-    !placed && age(pod, pass.now).is_some_and(|age| age >= HOST_GRACE)
+    pod_status::host(pod).is_none() && age(pod, pass.now).is_some_and(|age| age >= HOST_GRACE)
 }
 
 /// Deletes the claim and the pod as needed; returns whether anything was deleted.
@@ -268,7 +264,7 @@ fn ask_about_silence(pass: &Pass<'_>, node: &Node<'_>, step: &mut Step) {
     let Some(pod) = node.pod.filter(|_| node.report.is_err()) else {
         return;
     };
-    let host = pod.spec.as_ref().and_then(|spec| spec.node_name.clone());
+    let host = pod_status::host(pod).cloned();
     let (Some(host), Some(since)) = (host, not_ready_since(pod)) else {
         return;
     };
@@ -288,9 +284,7 @@ fn ask_about_silence(pass: &Pass<'_>, node: &Node<'_>, step: &mut Step) {
 }
 
 fn not_ready_since(pod: &Pod) -> Option<Timestamp> {
-    let conditions = pod.status.as_ref()?.conditions.as_ref()?;
-    let of = |c: &&PodCondition| c.type_ == "Ready" && c.status != "True";
-    let ready = conditions.iter().find(of)?;
+    let ready = pod_status::condition(pod, "Ready").filter(|it| it.status != "True")?;
     Some(ready.last_transition_time.as_ref()?.0)
 }
 

@@ -27,6 +27,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 
 use crate::objects::RESIZABLE;
 use crate::plan::{Action, ByContainer, Resources};
+use crate::pod_status;
 use crate::quantity;
 use crate::ring::{Node, Ring};
 use crate::roll::successor_check::{self, Successor};
@@ -89,7 +90,7 @@ pub(crate) fn resize(pass: &Pass<'_>) -> Step {
         if refused.contains(&rack) {
             continue;
         }
-        let has = Resources::of(node.pod.and_then(|pod| pod.spec.as_ref())).only(&resources);
+        let has = Resources::of(node.pod_spec()).only(&resources);
         let changes = !holds_all(&resources, &has) || !names_all(&resources, &has);
         if changes && !successor_check::comes(pass, node, &mut step) {
             if step.actions.is_empty() {
@@ -284,7 +285,7 @@ fn shrinks(node: &Node<'_>, wanted: &Resources) -> bool {
         let limit = of.limits.as_ref()?.get("memory")?;
         quantity::parse(&limit.0)
     };
-    let has = Resources::of(node.pod.and_then(|pod| pod.spec.as_ref()));
+    let has = Resources::of(node.pod_spec());
     wanted.main.iter().any(|(name, wanted)| {
         let before = given(&has.main, name).and_then(memory);
         before
@@ -306,7 +307,7 @@ pub(crate) fn lacks_memory(cluster: &Cluster, ring: &Ring<'_>, node: &Node<'_>) 
         return None;
     }
     ring.replicas(node.token).find_map(|replica| {
-        let store = replica.report.as_ref().ok()?.store.as_ref()?;
+        let store = replica.store()?;
         let used = store.used_memory_bytes;
         let granted = replica.pod.and_then(memory_limit);
         let granted = granted.map_or(0, |limit| cluster.share_of(limit));
@@ -353,11 +354,7 @@ fn memory_limit(pod: &Pod) -> Option<u64> {
         let limit = resources?.limits.as_ref()?.get("memory")?;
         quantity::bytes(&limit.0)
     };
-    let status = pod
-        .status
-        .as_ref()
-        .and_then(|s| s.container_statuses.as_ref());
-    let enforced = status.into_iter().flatten().find(|c| c.name == "store");
+    let enforced = pod_status::container(pod, "store");
     let is_store = |c: &&Container| c.name == "store";
     let asked = pod
         .spec

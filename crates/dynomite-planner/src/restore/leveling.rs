@@ -39,7 +39,7 @@ pub(super) fn level(
         .ring
         .nodes
         .iter()
-        .filter_map(|node| node.report.as_ref().ok()?.warm_up.as_ref());
+        .filter_map(|node| node.heard()?.warm_up.as_ref());
     // A large ring copies for hours. A copy that stands still fails by its own time limit.
     let goes_well = copies.any(|copy| copy.attempt <= 1);
     if goes_well {
@@ -96,7 +96,7 @@ fn end_late(
     status: &mut DynomiteRestoreStatus,
     behind: &str,
 ) -> bool {
-    let all = view.ring.nodes.iter().chain(&view.ring.leaving);
+    let all = view.ring.all();
     let mut all = all.filter(|node| concerns(restore, status, node));
     if all.any(|node| matches!(data(status, node), Data::Old | Data::Unknown)) {
         return false;
@@ -162,9 +162,8 @@ fn lost(
     word: &str,
 ) {
     token.enter(TokenState::Lost);
-    let mut nodes = view.ring.nodes.iter();
-    let heir = nodes.find(|node| node.name == token.node && !node.pod_uid().is_empty());
-    if let Some(heir) = heir {
+    let heir = view.ring.node(&token.node);
+    if let Some(heir) = heir.filter(|node| !node.pod_uid().is_empty()) {
         heir.pod_uid().clone_into(&mut token.pod_uid);
     }
     let namespace = &view.cluster.id.namespace;

@@ -515,7 +515,7 @@ fn hold(view: &RestoreView<'_>, restore: &DynomiteRestore, status: &mut Dynomite
             token.last_copy = nodes
                 .any(|node| node.name == token.node && node_orders::has_last_copy(view.ring, node));
         }
-        let nodes = view.ring.nodes.iter().chain(&view.ring.leaving);
+        let nodes = view.ring.all();
         let nodes = nodes.filter(|node| concerns(restore, status, node));
         status.nodes = nodes.filter_map(proof_now).collect();
         return set_phase(status, RestorePhase::Loading, "", "", view.now);
@@ -564,7 +564,7 @@ fn active_nodes<'v>(
     restore: &DynomiteRestore,
     status: &DynomiteRestoreStatus,
 ) -> Vec<(&'v str, String)> {
-    let all = view.ring.nodes.iter().chain(&view.ring.leaving);
+    let all = view.ring.all();
     let all = all.filter(|node| concerns(restore, status, node));
     all.filter_map(|node| Some((node.name.as_str(), activity(view, status, node)?)))
         .collect()

@@ -40,7 +40,7 @@ pub(super) enum Data {
 /// Classifies the data of a node.
 pub(super) fn data(status: &DynomiteRestoreStatus, node: &Node<'_>) -> Data {
     let is_written = proof_now(node).is_some_and(|proof| status.nodes.contains(&proof));
-    let report = node.report.as_ref().ok().copied();
+    let report = node.heard();
     let committed = status.committed_at.is_some();
     judge(report, node.may_be_proven(), is_written, committed)
 }
@@ -74,7 +74,7 @@ pub(super) fn since(report: &NodeReport) -> Option<Timestamp> {
 
 /// A node's current or remembered proof.
 pub(super) fn proof_now(node: &Node<'_>) -> Option<RestoreNodeStatus> {
-    let since = since(node.report.as_ref().ok()?)?;
+    let since = since(node.heard()?)?;
     Some(RestoreNodeStatus {
         node: node.name.clone(),
         pod_uid: node.pod_uid().to_owned(),

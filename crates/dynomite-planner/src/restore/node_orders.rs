@@ -163,18 +163,10 @@ pub(super) fn reverts(
 pub(super) fn has_last_copy(ring: &Ring<'_>, node: &Node<'_>) -> bool {
     // Keys that the node has never served may be half of a copy.
     let has_served = |node: &Node<'_>| node.report.as_ref().is_ok_and(|report| report.proof.before);
-    let has_keys = |node: &Node<'_>| {
-        let store = node
-            .report
-            .as_ref()
-            .ok()
-            .and_then(|report| report.store.as_ref());
-        store.is_some_and(|store| store.keys > 0)
-    };
     let has_copy =
-        |other: &Node<'_>| other.name != node.name && has_keys(other) && has_served(other);
+        |other: &Node<'_>| other.name != node.name && other.keys() > 0 && has_served(other);
     ring.served_since.is_some()
-        && has_keys(node)
+        && node.keys() > 0
         && !ring
             .holders(node.token)
             .any(|other| other.may_be_proven() || has_copy(other))

@@ -334,13 +334,7 @@ pub(super) fn wish(
         .placement()
         .map_err(|flaw| NoSource::never("PlacementUnknown", flaw.to_string()))?;
     let only = scope(view, restore)?;
-    let reports = || {
-        view.ring
-            .nodes
-            .iter()
-            .filter_map(|node| node.report.as_ref().ok())
-    };
-    let stores = || reports().filter_map(|report| report.store.as_ref());
+    let stores = || view.ring.nodes.iter().filter_map(Node::store);
     let reads = stores().map(reads).reduce(read_by_both);
     // If no store starts, for example with damaged files everywhere, the load itself is the test.
     let hopeless = |node: &Node<'_>| node.store_is_broken() || node.address().is_none();
@@ -385,8 +379,7 @@ fn scope(view: &RestoreView<'_>, restore: &DynomiteRestore) -> Result<BTreeSet<T
     let spec = &restore.spec;
     let mut tokens: BTreeSet<Token> = spec.tokens.iter().copied().collect();
     for name in &spec.nodes {
-        let mut nodes = view.ring.nodes.iter();
-        let Some(node) = nodes.find(|node| node.name == *name) else {
+        let Some(node) = view.ring.node(name) else {
             let why = format!(
                 "spec.nodes names {name:?}, which is no node of the ring: name pods of it, as \
                  status.racks of the DynomiteCluster has them"

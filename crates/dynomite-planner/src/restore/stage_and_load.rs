@@ -182,7 +182,7 @@ fn keep_or_choose(view: &RestoreView<'_>, token: &mut RestoreTokenStatus) -> Loa
     }
     let nodes = view.ring.nodes.iter();
     let nodes = nodes.filter(|node| node.token == token.token && suits(view, node));
-    let answering = nodes.filter_map(|node| Some((node, *node.report.as_ref().ok()?)));
+    let answering = nodes.filter_map(|node| Some((node, node.heard()?)));
     let mut candidates: Vec<(&Node<'_>, &NodeReport)> = answering.collect();
     let lost = |(node, _): &(&Node<'_>, &NodeReport)| !node.may_be_proven();
     if view.ring.served_since.is_some() && candidates.iter().all(lost) {
@@ -218,7 +218,7 @@ pub(super) fn report_of<'a>(
 ) -> Option<&'a RestoreReport> {
     let mut nodes = view.ring.nodes.iter();
     let node = nodes.find(|node| chosen_is(token, node))?;
-    let report = node.report.as_ref().ok()?.restore.as_ref();
+    let report = node.heard()?.restore.as_ref();
     report.filter(|report| report.restore == restore && report.attempt == token.attempt)
 }
 
@@ -380,7 +380,7 @@ pub(super) fn load(
     let unproven: Vec<&str> = unproven.map(|token| token.node.as_str()).collect();
     if loaded && unproven.is_empty() && active_nodes.is_empty() {
         // Every proof of a node that has not loaded is a proof of old data.
-        let all = view.ring.nodes.iter().chain(&view.ring.leaving);
+        let all = view.ring.all();
         for node in all {
             if concerns(restore, status, node) && chosen(status, node).is_none() {
                 record_as_old(status, node);

@@ -11,6 +11,7 @@ use k8s_openapi::api::core::v1::{Pod, PodSpec};
 use crate::api_replies::CONTEST_LOST;
 use crate::notice::Notice;
 use crate::plan::Action;
+use crate::pod_status;
 use crate::ring::{Node, owned_by};
 use crate::spec_validation::Cluster;
 use crate::step::{Pass, Step, warn_once};
@@ -38,7 +39,7 @@ pub(crate) fn accepts(pass: &Pass<'_>, step: &mut Step) -> bool {
         return true;
     };
     let cluster = pass.cluster;
-    let nodes = || pass.ring.nodes.iter().chain(&pass.ring.leaving);
+    let nodes = || pass.ring.all();
     let mut templates = nodes().filter_map(|node| node.set?.spec.as_ref()?.template.spec.as_ref());
     let is_due = templates.any(|spec| !has_images(cluster, spec)) && is_worth_checking(pass);
     let running = nodes()
@@ -102,7 +103,7 @@ pub(crate) fn accepts(pass: &Pass<'_>, step: &mut Step) -> bool {
 /// A ring that never served, or that its present images keep down, needs new images at once.
 /// Images that a policy rewrites always differ from the spec.
 fn is_worth_checking(pass: &Pass<'_>) -> bool {
-    let nodes = || pass.ring.nodes.iter().chain(&pass.ring.leaving);
+    let nodes = || pass.ring.all();
     let is_kept_down = !nodes().any(Node::may_serve) && nodes().any(Node::cannot_serve);
     let mut contested = pass.observed.replies.contested.values().flatten();
     let is_rewritten = contested
@@ -123,7 +124,7 @@ fn has_images(cluster: &Cluster, pod: &PodSpec) -> bool {
 }
 
 fn release(node: &Node<'_>) -> Option<Release> {
-    Some(node.report.as_ref().ok()?.store.as_ref()?.release())
+    Some(node.store()?.release())
 }
 
 fn start(pass: &Pass<'_>, pod: Pod, step: &mut Step) -> CheckResult {
@@ -145,11 +146,7 @@ fn read(pass: &Pass<'_>, pod: &Pod, step: &mut Step) -> CheckResult {
     if let Some(blocker) = pod_blockers::container(pod) {
         return CheckResult::Refused(blocker.reason, blocker.message);
     }
-    let ended = |name: &str| {
-        let statuses = pod.status.as_ref()?.container_statuses.as_ref()?;
-        let status = statuses.iter().find(|status| status.name == name)?;
-        status.state.as_ref()?.terminated.as_ref()
-    };
+    let ended = |name: &str| pod_status::state(pod, name)?.terminated.as_ref();
     for name in ["store", "dynomite"] {
         if let Some(end) = ended(name).filter(|end| end.reason.as_deref() == Some("StartError")) {
             let why = end.message.as_deref().unwrap_or_default();

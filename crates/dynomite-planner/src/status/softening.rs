@@ -57,7 +57,7 @@ impl<'a> Calm<'a> {
             .flat_map(|rack| &rack.nodes)
             .map(|node| (node.name.as_str(), node))
             .collect();
-        for node in ring.nodes.iter().chain(&ring.leaving) {
+        for node in ring.all() {
             let unheard = node.report.is_err() && node.pod.is_some();
             // A node that was silent before has no status worth keeping.
             let heard = before.get(node.name.as_str()).filter(|before| {

@@ -32,7 +32,7 @@ pub(crate) fn configure(pass: &Pass<'_>) -> Step {
         step.wait(Wait::SettingRefused { message });
     }
     // Nodes that leave still take writes and pass them on: they must know the others.
-    for node in pass.ring.nodes.iter().chain(&pass.ring.leaving) {
+    for node in pass.ring.all() {
         let Some(address) = node.address().filter(|_| !node.terminating()) else {
             continue;
         };
@@ -218,7 +218,7 @@ pub(crate) fn if_up_to_date<'n>(
     pass: &Pass<'_>,
     node: &'n Node<'_>,
 ) -> Option<(NodeDesired, &'n str)> {
-    let report = node.report.as_ref().ok()?;
+    let report = node.heard()?;
     let address = node.address().filter(|_| !node.terminating())?;
     restore_terms(pass, node, report)?;
     let desired = desired(pass, node, report);

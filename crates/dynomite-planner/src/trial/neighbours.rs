@@ -3,6 +3,7 @@
 use k8s_openapi::api::core::v1::{Node, Pod, PodAffinityTerm};
 
 use super::room::{label, selects};
+use crate::pod_status::has_ended;
 
 /// The required terms of a pod, each with whether it attracts.
 fn terms(pod: &Pod) -> impl Iterator<Item = (&PodAffinityTerm, bool)> {
@@ -73,15 +74,6 @@ fn is_meant(term: &PodAffinityTerm, comes: &Pod, other: &Pod) -> bool {
             .iter()
             .flatten()
             .all(|key| agrees(key) != Some(true))
-}
-
-/// Whether a pod takes no room any more.
-pub(super) fn has_ended(pod: &Pod) -> bool {
-    let phase = pod
-        .status
-        .as_ref()
-        .and_then(|status| status.phase.as_deref());
-    matches!(phase, Some("Succeeded" | "Failed"))
 }
 
 #[cfg(test)]

@@ -10,7 +10,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, LabelSelecto
 
 use super::Obstacle;
 use super::amounts::{AmountKind, Amounts, amounts, parsed};
-use super::neighbours::has_ended;
+use crate::pod_status::has_ended;
 
 const ZONE: &str = "topology.kubernetes.io/zone";
 

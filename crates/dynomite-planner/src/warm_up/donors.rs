@@ -24,25 +24,18 @@ pub(crate) fn donors(ring: &Ring<'_>, node: &Node<'_>) -> Vec<Donor> {
     let mut giving: BTreeMap<&str, usize> = BTreeMap::new();
     let mut replicas: Vec<&Node<'_>> = ring.holders(node.token).collect();
     replicas.sort_by_key(|replica| &replica.rack.name);
-    if !holds_data(node) {
+    if !node.may_be_proven() {
         // Count the donors that earlier nodes use or will use.
         for earlier in &replicas {
             if earlier.name == node.name {
                 break;
             }
-            if holds_data(earlier) || earlier.pod.is_none() {
+            if earlier.may_be_proven() || earlier.pod.is_none() {
                 continue;
             }
-            let copied = earlier
-                .report
-                .as_ref()
-                .ok()
-                .and_then(|r| r.warm_up.as_ref());
-            let chosen = match copied {
-                Some(copy) => replicas.iter().find(|replica| replica.name == copy.donor),
-                None => None,
-            };
-            let chosen = chosen
+            let copy = earlier.heard().and_then(|report| report.warm_up.as_ref());
+            let chosen = copy
+                .and_then(|copy| replicas.iter().find(|it| it.name == copy.donor))
                 .copied()
                 .or_else(|| ranked(&replicas, ring, earlier, &giving).first().copied());
             if let Some(chosen) = chosen {
@@ -95,11 +88,6 @@ pub(crate) fn is_to_copy(ring: &Ring<'_>, node: &Node<'_>) -> bool {
     let unproven = node.report.is_ok() && !node.may_be_proven();
     let starts = unproven && !node.warming_up() && !node.terminating() && !node.held();
     starts && ring.holders(node.token).any(Node::proven)
-}
-
-/// Whether a node may have proven data, and so needs no donor.
-fn holds_data(node: &Node<'_>) -> bool {
-    node.may_be_proven()
 }
 
 fn ranked<'r, 'a>(

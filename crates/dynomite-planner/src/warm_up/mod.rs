@@ -44,7 +44,7 @@ fn remove_used_acceptances(pass: &Pass<'_>, step: &mut Step) {
     if !gate_is_open(pass) || restore::active(pass.cluster, pass.observed).is_some() {
         return;
     }
-    for node in pass.ring.nodes.iter().chain(&pass.ring.leaving) {
+    for node in pass.ring.all() {
         let is_answered = node.proven() || has_proven_peer(pass.ring, node);
         if accepted_by_person(node) && is_answered && !node.terminating() {
             let take = Action::TakePodAnnotation {

@@ -15,6 +15,7 @@ use crate::objects;
 use crate::plan::{Action, Object};
 use crate::ring::Node;
 use crate::step::{Pass, Step};
+use crate::steps::configure;
 use crate::wait_reasons::Wait;
 
 /// How long complete racks wait for the others before the ring begins without them.
@@ -114,31 +115,18 @@ fn may_begin_empty(pass: &Pass<'_>, node: &Node<'_>) -> bool {
         return false;
     }
     let Ok(report) = node.report else { return true };
-    let Some(held) = report
-        .desired
-        .as_ref()
-        .filter(|held| held.pod_uid == node.pod_uid())
-    else {
-        return false;
-    };
-    held.digest != crate::steps::configure::desired(pass, node, report).digest()
+    let held = node.document().filter(|it| it.pod_uid == node.pod_uid());
+    held.is_some_and(|held| held.digest != configure::desired(pass, node, report).digest())
 }
 
 fn complete_racks<'r>(pass: &Pass<'r>) -> Vec<&'r str> {
     let racks = pass.cluster.racks.iter().map(|rack| rack.name.as_str());
-    racks
-        .filter(|rack| {
-            pass.ring
-                .nodes
-                .iter()
-                .filter(|n| n.rack.name == *rack)
-                .all(Node::poised)
-        })
-        .collect()
+    let is_complete = |rack: &&str| pass.ring.of_rack(rack).all(Node::poised);
+    racks.filter(is_complete).collect()
 }
 
 fn poised_since(node: &Node<'_>) -> Option<Timestamp> {
-    let report = node.report.as_ref().ok()?;
+    let report = node.heard()?;
     Some(report.proof.since.unwrap_or(report.since))
 }
 

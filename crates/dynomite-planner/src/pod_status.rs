@@ -1,0 +1,46 @@
+//! Reads the status of pods and volume claims.
+
+use k8s_openapi::api::core::v1::{
+    ContainerState, ContainerStatus, PersistentVolumeClaim, Pod, PodCondition,
+};
+
+/// The pod's condition of this type.
+pub fn condition<'a>(pod: &'a Pod, kind: &str) -> Option<&'a PodCondition> {
+    let conditions = pod.status.as_ref()?.conditions.as_ref()?;
+    conditions.iter().find(|it| it.type_ == kind)
+}
+
+/// Whether the pod's condition of this type is true.
+pub fn is(pod: &Pod, kind: &str) -> bool {
+    condition(pod, kind).is_some_and(|it| it.status == "True")
+}
+
+/// Whether all containers of the pod have ended for good.
+pub fn has_ended(pod: &Pod) -> bool {
+    let phase = pod.status.as_ref().and_then(|it| it.phase.as_deref());
+    matches!(phase, Some("Succeeded" | "Failed"))
+}
+
+/// The Kubernetes node on which the pod is placed.
+pub fn host(pod: &Pod) -> Option<&String> {
+    pod.spec.as_ref()?.node_name.as_ref()
+}
+
+/// Whether store and engine may run in a pod that nobody has heard.
+pub(crate) fn may_run(pod: &Pod) -> bool {
+    let address = pod.status.as_ref().and_then(|it| it.pod_ip.as_deref());
+    address.is_some_and(|ip| !ip.is_empty()) && !has_ended(pod)
+}
+
+pub(crate) fn container<'a>(pod: &'a Pod, name: &str) -> Option<&'a ContainerStatus> {
+    let statuses = pod.status.as_ref()?.container_statuses.as_ref()?;
+    statuses.iter().find(|it| it.name == name)
+}
+
+pub(crate) fn state<'a>(pod: &'a Pod, name: &str) -> Option<&'a ContainerState> {
+    container(pod, name)?.state.as_ref()
+}
+
+pub(crate) fn claim_phase(claim: &PersistentVolumeClaim) -> Option<&str> {
+    claim.status.as_ref()?.phase.as_deref()
+}
