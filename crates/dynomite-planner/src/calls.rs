@@ -11,7 +11,7 @@
 
 use dynomite_api::annotations::ANNOTATION_CALL;
 use dynomite_api::contract::{Call, CallAnswer, CallOutcome, Wish};
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use kube::ResourceExt;
 
 use crate::backup;
 use crate::observed::Observed;
@@ -85,17 +85,13 @@ pub(crate) fn asks_for_restore(ring: &Ring<'_>) -> bool {
 }
 
 /// Whether an object was made for this call.
-pub(crate) fn is_of(metadata: &ObjectMeta, call: &Call) -> bool {
-    let of = metadata
-        .annotations
-        .as_ref()
-        .and_then(|all| all.get(ANNOTATION_CALL));
-    of == Some(&call.id)
+pub(crate) fn is_of(object: &impl ResourceExt, call: &Call) -> bool {
+    object.annotations().get(ANNOTATION_CALL) == Some(&call.id)
 }
 
 /// Marks an object as made for this call.
-pub(crate) fn mark(metadata: &mut ObjectMeta, call: &Call) {
-    let annotations = metadata.annotations.get_or_insert_default();
+pub(crate) fn mark(object: &mut impl ResourceExt, call: &Call) {
+    let annotations = object.annotations_mut();
     annotations.insert(ANNOTATION_CALL.to_owned(), call.id.clone());
 }
 

@@ -6,6 +6,7 @@
 use dynomite_api::annotations::ANNOTATION_HASH_TAG;
 use dynomite_api::contract::EngineSettings;
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
+use kube::ResourceExt;
 use serde::{Deserialize, Serialize};
 
 use crate::observed::Observed;
@@ -130,11 +131,7 @@ fn marked(cluster: &Cluster, observed: &Observed) -> Option<String> {
 
 /// The tag on a claim.
 pub(crate) fn on_claim(claim: &PersistentVolumeClaim) -> Option<&String> {
-    claim
-        .metadata
-        .annotations
-        .as_ref()?
-        .get(ANNOTATION_HASH_TAG)
+    claim.annotations().get(ANNOTATION_HASH_TAG)
 }
 
 /// Whether no data can exist yet, here or in a datacenter that this ring joins.

@@ -14,6 +14,7 @@ use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod, PodSpec};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use kube::ResourceExt;
 
 use crate::access::RingAccess;
 use crate::observed::{Observed, Seen};
@@ -207,6 +208,10 @@ impl<'a> Node<'a> {
 
     pub(crate) fn pod_spec(&self) -> Option<&'a PodSpec> {
         self.pod?.spec.as_ref()
+    }
+
+    pub(crate) fn pod_annotation(&self, key: &str) -> Option<&'a String> {
+        self.pod?.annotations().get(key)
     }
 
     /// The pod's UID; empty when there is no pod.
@@ -417,8 +422,7 @@ impl<'a> Node<'a> {
 fn leaving<'a>(cluster: &'a Cluster, observed: &'a Observed, tokens: &Tokens) -> Vec<Node<'a>> {
     let mut nodes = Vec::new();
     for set in observed.stateful_sets.values() {
-        let labels = set.metadata.labels.as_ref();
-        let Some(rack) = labels.and_then(|labels| labels.get(LABEL_RACK)) else {
+        let Some(rack) = set.labels().get(LABEL_RACK) else {
             continue;
         };
         let declared = cluster.racks.iter().any(|known| known.name == *rack);

@@ -349,8 +349,7 @@ fn no_partition(ring: &Ring<'_>, node: &Node<'_>) -> Result<(), LeaveRefusal> {
 
 /// Whether the store would restart with another persistence, and so ignore its present files.
 fn changes_persistence(cluster: &Cluster, node: &Node<'_>) -> bool {
-    let annotations = node.pod.and_then(|pod| pod.metadata.annotations.as_ref());
-    let made_with = annotations.and_then(|a| a.get(ANNOTATION_PERSISTENCE));
+    let made_with = node.pod_annotation(ANNOTATION_PERSISTENCE);
     if made_with.is_some_and(|made_with| made_with != cluster.store.persistence.name()) {
         return true;
     }

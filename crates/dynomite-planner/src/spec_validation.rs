@@ -17,6 +17,7 @@ use dynomite_api::crd::{
     RefreshStatus, StorageMedium, StorageSpec,
 };
 use jiff::Timestamp;
+use kube::ResourceExt;
 use serde::Serialize;
 
 use crate::kubectl;
@@ -218,7 +219,7 @@ impl Cluster {
             found.append(&mut left_out);
         }
         let nodes = || status.iter().flat_map(|s| &s.racks).flat_map(|r| &r.nodes);
-        let annotation = |key: &str| meta.annotations.as_ref().and_then(|a| a.get(key)).cloned();
+        let annotation = |key: &str| resource.annotations().get(key).cloned();
         Self {
             id,
             generation: meta.generation.unwrap_or_default(),
@@ -232,12 +233,7 @@ impl Cluster {
             backup_asked: annotation(ANNOTATION_BACKUP),
             restore_asked: annotation(ANNOTATION_RESTORE),
             catalog_asked: annotation(ANNOTATION_CATALOG),
-            annotation_keys: meta
-                .annotations
-                .iter()
-                .flat_map(BTreeMap::keys)
-                .cloned()
-                .collect(),
+            annotation_keys: resource.annotations().keys().cloned().collect(),
             annotations_digest: crate::digest(&meta.annotations),
             status_access: status.and_then(|s| s.access.clone()),
             schedules_heeded: status

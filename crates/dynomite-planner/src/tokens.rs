@@ -6,6 +6,7 @@ use dynomite_api::Token;
 use dynomite_api::annotations::{ANNOTATION_SERVED_SINCE, ANNOTATION_TOKEN};
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use kube::ResourceExt;
 
 use crate::hash_tag;
 use crate::names::CLAIM;
@@ -110,8 +111,7 @@ pub fn served_since(cluster: &Cluster, observed: &Observed) -> Option<Timestamp>
             .served_since
             .or_else(|| older_claim(cluster, observed));
     };
-    let annotations = map.metadata.annotations.as_ref();
-    let text = annotations.and_then(|a| a.get(ANNOTATION_SERVED_SINCE));
+    let text = map.annotations().get(ANNOTATION_SERVED_SINCE);
     match text.map(|text| text.parse()) {
         Some(Ok(since)) => Some(since),
         // An unreadable value still means that the ring has served.
@@ -178,8 +178,7 @@ fn recorded(cluster: &Cluster, observed: &Observed) -> Result<(Vec<Recorded>, bo
         add(cluster, &mut found, &node, token, &place)?;
     }
     for (name, claim) in &observed.claims {
-        let annotations = claim.metadata.annotations.as_ref();
-        let text = annotations.and_then(|a| a.get(ANNOTATION_TOKEN));
+        let text = claim.annotations().get(ANNOTATION_TOKEN);
         let node = name.strip_prefix(CLAIM).and_then(|n| n.strip_prefix('-'));
         let (Some(node), Some(text)) = (node, text) else {
             continue;

@@ -18,6 +18,7 @@ use dynomite_snapshot::manifest::Manifest;
 use dynomite_snapshot::sha256::Sha256;
 use jiff::SignedDuration;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use kube::ResourceExt;
 
 use super::limits::SHORT;
 use super::trigger::new_backup;
@@ -262,7 +263,8 @@ fn object(view: &BackupView<'_>, store: &str, directory: &Directory) -> Dynomite
     let mut backup = new_backup(view.cluster, name);
     backup.spec.store = Some(store.to_owned());
     backup.spec.directory = Some(directory.to_string());
-    let labels = backup.metadata.labels.get_or_insert_default();
-    labels.insert(LABEL_FOUND.to_owned(), "true".to_owned());
+    backup
+        .labels_mut()
+        .insert(LABEL_FOUND.to_owned(), "true".to_owned());
     backup
 }

@@ -37,6 +37,7 @@ use dynomite_snapshot::errand::Errand;
 use dynomite_snapshot::layout::{BackupId, Directory, Place};
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use kube::ResourceExt;
 use sha2::{Digest, Sha256};
 
 use crate::bucket::{NoPlace, named_or_first, place, place_with, url};
@@ -149,14 +150,9 @@ pub(crate) fn imported_directory(backup: &DynomiteBackup) -> Option<&str> {
     if let Some(directory) = &backup.spec.directory {
         return Some(directory);
     }
-    let meta = &backup.metadata;
-    let directory = meta
-        .annotations
-        .as_ref()?
-        .get(ANNOTATION_DIRECTORY)?
-        .as_str();
+    let directory = backup.annotations().get(ANNOTATION_DIRECTORY)?.as_str();
     let id = BackupId::parse(directory.trim_end_matches('/').rsplit('/').next()?)?;
-    let name = meta.name.as_deref().unwrap_or_default();
+    let name = backup.metadata.name.as_deref().unwrap_or_default();
     let own = BackupId::new(id.started(), suffix_of(backup), name).ok();
     // A copy under another name asks for a new backup.
     (id.name() == name && own != Some(id)).then_some(directory)
@@ -174,8 +170,8 @@ pub(crate) fn missing_annotations(backup: &DynomiteBackup) -> Option<Pairs> {
         (ANNOTATION_ENDED, &phase),
         (ANNOTATION_DIRECTORY, &status.directory),
     ]);
-    let held = backup.metadata.annotations.as_ref();
-    let stands = held.is_some_and(|held| wanted.iter().all(|(key, of)| held.get(key) == Some(of)));
+    let held = backup.annotations();
+    let stands = wanted.iter().all(|(key, of)| held.get(key) == Some(of));
     (!stands).then_some(wanted)
 }
 
@@ -190,8 +186,7 @@ fn needs_cleaning(backup: &DynomiteBackup) -> bool {
 }
 
 pub(crate) fn has_finalizer(backup: &DynomiteBackup) -> bool {
-    let mut finalizers = backup.metadata.finalizers.iter().flatten();
-    finalizers.any(|name| name == BACKUP_FINALIZER)
+    backup.finalizers().iter().any(|it| it == BACKUP_FINALIZER)
 }
 
 /// Whether a backup needs the finalizer: only while its deletion has work in the store. Without an

@@ -13,6 +13,7 @@ use dynomite_snapshot::errand::{Errand, ErrandOutput};
 use dynomite_snapshot::layout::{BackupId, Directory, Place};
 use dynomite_snapshot::retention::{Policy, RetentionOrder, RetentionReport};
 use jiff::{SignedDuration, Timestamp};
+use kube::ResourceExt;
 
 use super::summary::last_verified;
 use super::verify::{is_doubtful, is_verified_now};
@@ -237,12 +238,10 @@ fn forget_failed(backups: &[&DynomiteBackup], completed: &DynomiteBackup, step: 
 
 /// Whether a scheduled backup has failed and is cleaned up.
 fn has_failed(backup: &DynomiteBackup) -> bool {
-    let meta = &backup.metadata;
-    let labels = meta.labels.as_ref();
-    let scheduled = labels.is_some_and(|labels| labels.contains_key(LABEL_SCHEDULE));
+    let scheduled = backup.labels().contains_key(LABEL_SCHEDULE);
     let status = backup.status.as_ref();
     let failed = status.is_some_and(|of| of.phase == Some(BackupPhase::Failed) && !of.cleaning);
-    scheduled && failed && !backup.spec.keep && meta.deletion_timestamp.is_none()
+    scheduled && failed && !backup.spec.keep && backup.metadata.deletion_timestamp.is_none()
 }
 
 fn remove_object(backup: &DynomiteBackup, why: &'static str, step: &mut Step) {

@@ -7,6 +7,7 @@ use dynomite_api::annotations::{
 use dynomite_api::contract::Call;
 use dynomite_api::crd::{BackupSchedule, DynomiteBackup, DynomiteBackupSpec};
 use jiff::Timestamp;
+use kube::ResourceExt;
 
 use super::{BackupView, Due, due, is_taken};
 use crate::calls::{self, Reply};
@@ -99,7 +100,7 @@ pub(crate) fn on_call(
         object: "DynomiteBackup",
         name: name.to_owned(),
     };
-    let by_call = |(_, backup): &(&String, &DynomiteBackup)| calls::is_of(&backup.metadata, call);
+    let by_call = |(_, backup): &(&String, &DynomiteBackup)| calls::is_of(*backup, call);
     if let Some((name, _)) = observed.backups.iter().find(by_call) {
         return there(name);
     }
@@ -124,10 +125,7 @@ pub(crate) fn on_call(
             None => name.to_owned(),
         },
         None => {
-            let of_call = |backup: &DynomiteBackup| {
-                let annotations = backup.metadata.annotations.as_ref();
-                annotations.is_some_and(|all| all.contains_key(ANNOTATION_CALL))
-            };
+            let of_call = |it: &DynomiteBackup| it.annotations().contains_key(ANNOTATION_CALL);
             let mut all = observed.backups.iter();
             if let Some((name, _)) = all.find(|(_, b)| is_taken(b) && of_call(b)) {
                 return there(name);
@@ -137,7 +135,7 @@ pub(crate) fn on_call(
         }
     };
     let mut backup = new_backup(cluster, &chosen);
-    calls::mark(&mut backup.metadata, call);
+    calls::mark(&mut backup, call);
     Reply::Make(Action::MakeBackup(Box::new(backup)))
 }
 
@@ -194,10 +192,10 @@ fn of_schedule<'a>(
     observed: &'a Observed,
     schedule: &BackupSchedule,
 ) -> impl Iterator<Item = &'a DynomiteBackup> {
-    observed.backups.values().filter(move |backup| {
-        let labels = backup.metadata.labels.as_ref();
-        labels.and_then(|labels| labels.get(LABEL_SCHEDULE)) == Some(&schedule.name)
-    })
+    observed
+        .backups
+        .values()
+        .filter(move |backup| backup.labels().get(LABEL_SCHEDULE) == Some(&schedule.name))
 }
 
 /// The last handled time of a schedule. The status remembers deleted backups, and a new backup may not
@@ -209,8 +207,11 @@ pub(crate) fn last_handled(
 ) -> Option<Timestamp> {
     let known = cluster.schedules_heeded.get(&schedule.name).copied();
     let made_for = of_schedule(observed, schedule).filter_map(|backup| {
-        let annotations = backup.metadata.annotations.as_ref()?;
-        annotations.get(ANNOTATION_SCHEDULED_FOR)?.parse().ok()
+        backup
+            .annotations()
+            .get(ANNOTATION_SCHEDULED_FOR)?
+            .parse()
+            .ok()
     });
     let last = made_for.chain(known).max()?;
     let begun = of_schedule(observed, schedule)

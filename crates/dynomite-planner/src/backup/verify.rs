@@ -21,6 +21,7 @@ use dynomite_snapshot::manifest::{Manifest, Snapshot};
 use dynomite_snapshot::sha256::Sha256;
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use kube::ResourceExt;
 
 use super::limits::{MISCONFIGURED, SHORT, shortens_limit};
 use super::{BackupView, order_limit, status_of};
@@ -225,11 +226,8 @@ fn end_scratch(view: &BackupView<'_>, current: Option<&DynomiteBackup>, step: &m
         return;
     };
     let is_of = |backup: &DynomiteBackup| {
-        let owners = pod.metadata.owner_references.iter().flatten();
-        let uid = backup.metadata.uid.as_deref();
-        owners
-            .into_iter()
-            .any(|owner| Some(owner.uid.as_str()) == uid)
+        let mut owners = pod.owner_references().iter();
+        owners.any(|owner| Some(&owner.uid) == backup.metadata.uid.as_ref())
     };
     let ended = pod_status::has_ended(pod);
     if current.is_some_and(is_of) && !ended && pod.metadata.deletion_timestamp.is_none() {

@@ -2,6 +2,7 @@
 
 use dynomite_api::annotations::ANNOTATION_IMAGES;
 use k8s_openapi::api::apps::v1::StatefulSet;
+use kube::ResourceExt;
 use serde::{Deserialize, Serialize};
 
 use crate::observed::Observed;
@@ -52,6 +53,6 @@ impl Images {
 /// The images that a `StatefulSet` records. Reading the annotation instead of the template reverts
 /// manual edits.
 fn recorded(set: &StatefulSet) -> Option<Images> {
-    let text = set.metadata.annotations.as_ref()?.get(ANNOTATION_IMAGES)?;
+    let text = set.annotations().get(ANNOTATION_IMAGES)?;
     serde_json::from_str(text).ok()
 }

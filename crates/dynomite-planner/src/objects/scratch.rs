@@ -14,6 +14,7 @@ use k8s_openapi::api::core::v1::{
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
+use kube::ResourceExt;
 
 use super::pod::{identity_of, pod_security, some, store, volumes, words};
 use super::{Images, pairs, pod};
@@ -52,7 +53,7 @@ pub(crate) fn scratch(
             owner_references: Some(vec![OwnerReference {
                 api_version: format!("{GROUP}/v1alpha1"),
                 kind: "DynomiteBackup".to_owned(),
-                name: backup.metadata.name.clone().unwrap_or_default(),
+                name: backup.name_any(),
                 uid: backup.metadata.uid.clone().unwrap_or_default(),
                 controller: Some(true),
                 block_owner_deletion: None,

@@ -15,6 +15,7 @@ use k8s_openapi::api::core::v1::{
 };
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta};
+use kube::ResourceExt;
 
 use super::template_origin::{self, TemplateOrigin};
 use super::{Images, owned, pod, seal, selector};
@@ -128,8 +129,7 @@ impl Template {
 /// up a raised quota.
 fn try_again(observed: &Observed, name: &str, now: Timestamp) -> Option<String> {
     let existing = observed.stateful_sets.get(name)?;
-    let annotations = existing.metadata.annotations.as_ref();
-    let last = annotations.and_then(|a| a.get(ANNOTATION_TRY_AGAIN));
+    let last = existing.annotations().get(ANNOTATION_TRY_AGAIN);
     let lacking = observed.warnings.contains_key(name);
     let at = last.and_then(|at| at.parse::<Timestamp>().ok());
     let recent = at.is_some_and(|at| now.duration_since(at) < TRY_AGAIN);

@@ -13,6 +13,7 @@ use dynomite_api::annotations::ANNOTATION_TEMPLATE;
 use dynomite_api::crd::{EngineSpec, PodSpec, StorageMedium, StoreSpec};
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{PodTemplateSpec, ResourceRequirements, Toleration, Volume};
+use kube::ResourceExt;
 use serde::{Deserialize, Serialize};
 
 use super::{Images, pod};
@@ -131,11 +132,7 @@ impl TemplateOrigin {
 
     /// Reads the annotation of a `StatefulSet`.
     fn recorded(set: &StatefulSet) -> Option<Self> {
-        let text = set
-            .metadata
-            .annotations
-            .as_ref()?
-            .get(ANNOTATION_TEMPLATE)?;
+        let text = set.annotations().get(ANNOTATION_TEMPLATE)?;
         serde_json::from_str(text).ok()
     }
 }

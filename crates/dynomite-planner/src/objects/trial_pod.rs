@@ -5,6 +5,7 @@ use k8s_openapi::api::core::v1::{
     EmptyDirVolumeSource, PersistentVolumeClaimVolumeSource, Pod, Volume,
 };
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
+use kube::ResourceExt;
 
 use super::disruption_budgets::LABEL_ORDINAL;
 use crate::ring::Node;
@@ -28,7 +29,7 @@ pub(crate) fn successor(set: &StatefulSet, node: &Node<'_>, fresh: bool) -> Opti
     metadata.owner_references = Some(vec![OwnerReference {
         api_version: "apps/v1".to_owned(),
         kind: "StatefulSet".to_owned(),
-        name: set.metadata.name.clone().unwrap_or_default(),
+        name: set.name_any(),
         uid: set.metadata.uid.clone().unwrap_or_default(),
         controller: Some(true),
         block_owner_deletion: None,
@@ -38,7 +39,7 @@ pub(crate) fn successor(set: &StatefulSet, node: &Node<'_>, fresh: bool) -> Opti
     pod.subdomain.clone_from(&spec.service_name);
     let volumes = pod.volumes.get_or_insert_default();
     for claim in spec.volume_claim_templates.iter().flatten() {
-        let name = claim.metadata.name.clone().unwrap_or_default();
+        let name = claim.name_any();
         volumes.retain(|volume| volume.name != name);
         let claim = PersistentVolumeClaimVolumeSource {
             claim_name: format!("{name}-{}", node.name),

@@ -1,6 +1,7 @@
 //! The deletion of a cluster: its data stays, unless the spec says that volumes go with it.
 
 use dynomite_api::crd::Retention;
+use kube::ResourceExt;
 
 use crate::objects::selector;
 use crate::ownership::obstacle;
@@ -61,10 +62,9 @@ fn volumes_are_gone(pass: &Pass<'_>, step: &mut Step) -> bool {
     let mut gone = true;
     for claim in pass.observed.claims.values() {
         // Only claims made from our template: those carry its labels, and nothing controls them.
-        let labels = claim.metadata.labels.as_ref();
         let from_template = selector(pass.cluster, None)
             .iter()
-            .all(|(key, value)| labels.and_then(|l| l.get(key)) == Some(value));
+            .all(|(key, value)| claim.labels().get(key) == Some(value));
         if !from_template || controller_uid(&claim.metadata).is_some() {
             continue;
         }

@@ -8,6 +8,7 @@ use k8s_openapi::api::core::v1::{
 };
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use kube::ResourceExt;
 
 use crate::hash_tag;
 use crate::objects::no_prune;
@@ -36,7 +37,7 @@ pub(crate) fn assign_tokens(pass: &Pass<'_>) -> Step {
         }
         if let Some((from, to)) = growing(seen) {
             step.wait(Wait::VolumeGrowing {
-                claim: seen.metadata.name.clone().unwrap_or_default(),
+                claim: seen.name_any(),
                 from,
                 to,
                 message: said(seen),
@@ -56,10 +57,7 @@ fn protect_spare_claims(pass: &Pass<'_>, step: &mut Step) {
             continue;
         }
         let mut in_use = pass.ring.nodes.iter().filter_map(|node| node.claim);
-        let token = metadata
-            .annotations
-            .as_ref()
-            .and_then(|all| all.get(ANNOTATION_TOKEN));
+        let token = seen.annotations().get(ANNOTATION_TOKEN);
         if let Some((token, size)) = token.zip(volume_size::asks(seen))
             && !in_use.any(|claim| claim.metadata.name.as_ref() == Some(name))
         {

@@ -3,6 +3,7 @@
 use dynomite_api::annotations::ANNOTATION_SIZE;
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
+use kube::ResourceExt;
 
 use crate::pod_status;
 use crate::quantity;
@@ -43,7 +44,7 @@ pub(crate) fn asks(claim: &PersistentVolumeClaim) -> Option<&Quantity> {
 
 /// The size that the operator gave a claim, if the claim still requests it.
 fn recorded_size(claim: &PersistentVolumeClaim) -> Option<&String> {
-    let told = claim.metadata.annotations.as_ref()?.get(ANNOTATION_SIZE)?;
+    let told = claim.annotations().get(ANNOTATION_SIZE)?;
     let same = quantity::parse(told) == asks(claim).and_then(|asks| quantity::parse(&asks.0));
     same.then_some(told)
 }

@@ -4,6 +4,7 @@ use dynomite_api::annotations::LABEL_RACK;
 use dynomite_api::contract::{PORT_PEER, Peer};
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use kube::ResourceExt;
 
 use crate::plan::{Action, ObjectKind};
 use crate::repair::renew::tell_dropped;
@@ -20,7 +21,7 @@ pub(crate) fn retire(pass: &Pass<'_>) -> Step {
         services(pass, &mut step);
         return step;
     };
-    let name = set.metadata.name.clone().unwrap_or_default();
+    let name = set.name_any();
     if set.metadata.deletion_timestamp.is_some() {
         step.wait(Wait::PodsLeaving { pods: vec![name] });
         return step;

@@ -117,7 +117,7 @@ fn heals(pass: &Pass<'_>, refusal: &LeaveRefusal) -> Option<&'static str> {
 
 /// Why a node is to be replaced, if it is.
 fn cause(pass: &Pass<'_>, node: &Node<'_>) -> Option<Cause> {
-    let request = node.pod.and_then(|pod| request(pod, node.pod_uid()));
+    let request = request(node);
     if request == Some(true) {
         return Some(Cause::Asked { forced: true });
     }
@@ -136,15 +136,13 @@ fn cause(pass: &Pass<'_>, node: &Node<'_>) -> Option<Cause> {
 
 /// Whether a person has asked for a fresh volume for the node.
 pub(crate) fn is_requested(node: &Node<'_>) -> bool {
-    node.pod
-        .and_then(|pod| request(pod, node.pod_uid()))
-        .is_some()
+    request(node).is_some()
 }
 
 /// Whether the annotation that names this pod forces the replacement; `None` without such an
 /// annotation.
-fn request(pod: &Pod, uid: &str) -> Option<bool> {
-    let text = pod.metadata.annotations.as_ref()?.get(ANNOTATION_REPLACE)?;
+fn request(node: &Node<'_>) -> Option<bool> {
+    let (text, uid) = (node.pod_annotation(ANNOTATION_REPLACE)?, node.pod_uid());
     let (named, forced) = match text.strip_suffix(FORCE) {
         Some(named) => (named, true),
         None => (text.as_str(), false),

@@ -24,6 +24,7 @@ use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{Container, Pod, PodSpec, ResourceRequirements};
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use kube::ResourceExt;
 
 use crate::objects::RESIZABLE;
 use crate::plan::{Action, ByContainer, Resources};
@@ -138,9 +139,7 @@ pub(crate) fn fit(pass: &Pass<'_>, node: &Node<'_>) -> Fit {
     if lacks_memory(pass.cluster, pass.ring, node).is_some() {
         return Fit::Same;
     }
-    let labels = pod.metadata.labels.as_ref();
-    let (Some(revision), Some(label)) = (revision(set), labels.and_then(|l| l.get(REVISION)))
-    else {
+    let (Some(revision), Some(label)) = (revision(set), pod.labels().get(REVISION)) else {
         return Fit::Same;
     };
     let older = label != revision;

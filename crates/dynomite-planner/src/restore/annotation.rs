@@ -8,6 +8,7 @@ use dynomite_api::crd::{DynomiteRestore, DynomiteRestoreSpec, RestoreFrom, Resto
 use dynomite_snapshot::layout::BackupId;
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use kube::ResourceExt;
 
 use super::{is_open, phase};
 use crate::observed::Observed;
@@ -68,7 +69,7 @@ pub(super) fn answer(
         .values()
         .filter(|restore| is_open(cluster, observed, restore) && wants(restore, &spec))
         .collect();
-    let name_of = |restore: &DynomiteRestore| restore.metadata.name.clone().unwrap_or_default();
+    let name_of = |restore: &DynomiteRestore| restore.name_any();
     if let Some(there) = same.iter().find(|restore| !goes_back(restore)) {
         return Ok(Response::There(name_of(there)));
     }

@@ -2,6 +2,7 @@
 
 use dynomite_api::annotations::{ANNOTATION_ACCEPT_LOSS, ANNOTATION_LOAD_AGAIN};
 use dynomite_api::crd::{DynomiteRestore, DynomiteRestoreStatus, RestorePhase, RestoreTokenStatus};
+use kube::ResourceExt;
 
 use super::node_data::{Data, data};
 use super::stage_and_load::follow;
@@ -150,8 +151,7 @@ fn bring_back(view: &RestoreView<'_>, restore: &DynomiteRestore, token: &mut Res
 
 /// Whether a person has approved this attempt in the annotation.
 fn is_approved(restore: &DynomiteRestore, word: &str) -> bool {
-    let annotations = restore.metadata.annotations.as_ref();
-    let value = annotations.and_then(|all| all.get(ANNOTATION_LOAD_AGAIN));
+    let value = restore.annotations().get(ANNOTATION_LOAD_AGAIN);
     value.is_some_and(|value| value.split(',').any(|one| one.trim() == word))
 }
 

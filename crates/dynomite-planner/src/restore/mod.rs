@@ -35,6 +35,7 @@ use dynomite_api::crd::{
 };
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use kube::ResourceExt;
 
 use crate::errands::Carrier;
 use crate::observed::Observed;
@@ -254,6 +255,13 @@ pub(crate) fn phase(restore: &DynomiteRestore) -> RestorePhase {
         .unwrap_or(RestorePhase::Pending)
 }
 
+pub(crate) fn has_finalizer(restore: &DynomiteRestore) -> bool {
+    restore
+        .finalizers()
+        .iter()
+        .any(|it| it == RESTORE_FINALIZER)
+}
+
 /// The UID of a restore.
 pub(crate) fn uid(restore: &DynomiteRestore) -> &str {
     restore.metadata.uid.as_deref().unwrap_or_default()
@@ -269,7 +277,7 @@ pub(crate) fn waits_for_person(status: &DynomiteRestoreStatus, now: Timestamp) -
 pub(crate) fn in_the_way(cluster: &Cluster, observed: &Observed) -> Option<String> {
     let restore = active(cluster, observed)?;
     let begun = phase(restore) >= RestorePhase::Staging;
-    begun.then(|| restore.metadata.name.clone().unwrap_or_default())
+    begun.then(|| restore.name_any())
 }
 
 /// The status of the active restore after this pass.
@@ -404,11 +412,9 @@ fn begin(
     status: &mut DynomiteRestoreStatus,
     step: &mut Step,
 ) {
-    let mut finalizers = restore.metadata.finalizers.iter().flatten();
-    let stays = finalizers.any(|name| name == RESTORE_FINALIZER);
-    if !stays || !run_once::is_marked(restore) {
+    if !has_finalizer(restore) || !run_once::is_marked(restore) {
         let set = Action::SetRestoreFinalizer {
-            name: restore.metadata.name.clone().unwrap_or_default(),
+            name: restore.name_any(),
             uid: uid(restore).to_owned(),
             present: true,
             mark: Some(uid(restore).to_owned()),

@@ -11,6 +11,7 @@ use dynomite_api::crd::{
 };
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use kube::ResourceExt;
 
 use super::{is_open, phase};
 use crate::backup::{Due, due};
@@ -131,9 +132,8 @@ fn scheduled(cluster: &Cluster, spec: &RefreshSpec, at: Timestamp) -> DynomiteRe
 /// The refresh restores that this cluster owns, sorted by their scheduled time.
 fn of_refresh<'a>(cluster: &Cluster, observed: &'a Observed) -> Vec<&'a DynomiteRestore> {
     let ours = |restore: &&DynomiteRestore| {
-        let meta = &restore.metadata;
-        let label = meta.labels.as_ref().and_then(|all| all.get(LABEL_SCHEDULE));
-        let mut owners = meta.owner_references.iter().flatten();
+        let label = restore.labels().get(LABEL_SCHEDULE);
+        let mut owners = restore.owner_references().iter();
         label.is_some_and(|of| of == REFRESH) && owners.any(|o| o.uid == cluster.id.uid)
     };
     let mut all: Vec<&DynomiteRestore> = observed.restores.values().filter(ours).collect();
@@ -143,8 +143,11 @@ fn of_refresh<'a>(cluster: &Cluster, observed: &'a Observed) -> Vec<&'a Dynomite
 
 /// The time that a restore is for.
 fn time_of(restore: &DynomiteRestore) -> Option<Timestamp> {
-    let annotations = restore.metadata.annotations.as_ref()?;
-    annotations.get(ANNOTATION_SCHEDULED_FOR)?.parse().ok()
+    restore
+        .annotations()
+        .get(ANNOTATION_SCHEDULED_FOR)?
+        .parse()
+        .ok()
 }
 
 /// The last handled time.

@@ -15,14 +15,14 @@ pub(crate) fn on_call(cluster: &Cluster, observed: &Observed, call: &Call, from:
         object: "DynomiteRestore",
         name: name.to_owned(),
     };
-    let by_call = |(_, made): &(&String, &DynomiteRestore)| calls::is_of(&made.metadata, call);
+    let by_call = |(_, made): &(&String, &DynomiteRestore)| calls::is_of(*made, call);
     if let Some((name, _)) = observed.restores.iter().find(by_call) {
         return there(name);
     }
     match answer(cluster, observed, from) {
         Ok(Response::There(name)) => there(&name),
         Ok(Response::Make(mut restore)) => {
-            calls::mark(&mut restore.metadata, call);
+            calls::mark(&mut *restore, call);
             Reply::Make(Action::MakeRestore(restore))
         }
         Err(why) => Reply::Refused(why),

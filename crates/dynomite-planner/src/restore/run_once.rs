@@ -13,6 +13,7 @@
 use dynomite_api::annotations::ANNOTATION_BEGUN;
 use dynomite_api::crd::{DynomiteRestore, DynomiteRestoreStatus, RestorePhase};
 use jiff::Timestamp;
+use kube::ResourceExt;
 
 use super::{end, first_name, phase, uid};
 use crate::observed::Observed;
@@ -26,8 +27,7 @@ struct Mark<'a> {
 }
 
 fn mark(restore: &DynomiteRestore) -> Option<Mark<'_>> {
-    let annotations = restore.metadata.annotations.as_ref()?;
-    let text = annotations.get(ANNOTATION_BEGUN)?;
+    let text = restore.annotations().get(ANNOTATION_BEGUN)?;
     let parts = text.split_once(',');
     let (uid, end) = parts.map_or((text.as_str(), None), |(uid, end)| (uid, Some(end)));
     Some(Mark { uid, end })

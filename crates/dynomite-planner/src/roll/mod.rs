@@ -5,6 +5,7 @@ pub(crate) mod image_name;
 pub(crate) mod successor_check;
 
 use k8s_openapi::api::apps::v1::StatefulSet;
+use kube::ResourceExt;
 
 use crate::plan::{Action, ObjectKind};
 use crate::resize::{self, Fit, revision};
@@ -72,7 +73,7 @@ pub(crate) fn roll(pass: &Pass<'_>) -> Step {
 }
 
 fn pending(step: &mut Step, set: &StatefulSet) {
-    let name = set.metadata.name.clone().unwrap_or_default();
+    let name = set.name_any();
     let wait = Wait::RevisionPending { name };
     if !step.waits.contains(&wait) {
         step.wait(wait);

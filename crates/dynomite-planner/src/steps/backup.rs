@@ -5,6 +5,7 @@
 use dynomite_api::annotations::{APP_NAME, LABEL_NAME};
 use dynomite_api::crd::{BackupPhase, DynomiteBackup, DynomiteBackupStatus, missing_finished};
 use jiff::{SignedDuration, Timestamp};
+use kube::ResourceExt;
 
 use crate::backup::{self, BackupView, Busy};
 use crate::objects::no_prune;
@@ -103,13 +104,10 @@ fn add_finished(backup: &DynomiteBackup, step: &mut Step) {
 /// Annotates a backup with its outcome. A backup from an earlier operator also gets the protection from
 /// pruning.
 fn annotate(backup: &DynomiteBackup, step: &mut Step) {
-    let name = backup.metadata.name.clone().unwrap_or_default();
+    let name = backup.name_any();
     let mut annotations = backup::missing_annotations(backup).unwrap_or_default();
-    let labels = backup.metadata.labels.as_ref();
-    if labels
-        .and_then(|all| all.get(LABEL_NAME))
-        .is_some_and(|app| app == APP_NAME)
-    {
+    let app = backup.labels().get(LABEL_NAME);
+    if app.is_some_and(|app| app == APP_NAME) {
         annotations.extend(no_prune::missing(&backup.metadata));
     }
     if annotations.is_empty() || step.writes_backup(&name) {
@@ -125,7 +123,7 @@ fn annotate(backup: &DynomiteBackup, step: &mut Step) {
 
 /// Sets the finalizer of a backup, or takes it off.
 fn set_finalizer(backup: &DynomiteBackup, step: &mut Step) {
-    let name = backup.metadata.name.clone().unwrap_or_default();
+    let name = backup.name_any();
     let present = backup::needs_finalizer(backup);
     // Another change would make this pass's status write conflict.
     if backup::has_finalizer(backup) == present || step.writes_backup(&name) {
@@ -145,7 +143,7 @@ fn set_finalizer(backup: &DynomiteBackup, step: &mut Step) {
 }
 
 fn advance_one(view: &BackupView<'_>, backup: &DynomiteBackup, busy: &mut Busy, step: &mut Step) {
-    let name = backup.metadata.name.clone().unwrap_or_default();
+    let name = backup.name_any();
     let before = backup::status_of(backup);
     // A backup that ended while its annotation is present would be refused as an earlier backup.
     let begins = matches!(before.phase, None | Some(BackupPhase::Pending));

@@ -2,6 +2,7 @@
 
 use dynomite_api::contract::PORT_SECURE;
 use k8s_openapi::api::core::v1::Pod;
+use kube::ResourceExt;
 
 use crate::objects::mesh::{MESHES, Mesh};
 use crate::ring::{Node, Ring};
@@ -15,8 +16,7 @@ impl Mesh {
                 .flatten()
                 .chain(&spec.containers)
         });
-        let annotations = pod.metadata.annotations.as_ref();
-        let bypassed = annotations.and_then(|all| all.get(self.bypass[0]));
+        let bypassed = pod.annotations().get(self.bypass[0]);
         let mut bypassed = bypassed.into_iter().flat_map(|ports| ports.split(','));
         containers.any(|container| container.name == self.container)
             && !bypassed.any(|port| port.trim().parse() == Ok(PORT_SECURE))

@@ -2,8 +2,9 @@
 //!
 //! `configure` reads the status and sends the orders to the nodes.
 
-use dynomite_api::crd::{DynomiteRestore, DynomiteRestoreStatus, RESTORE_FINALIZER, RestorePhase};
+use dynomite_api::crd::{DynomiteRestore, DynomiteRestoreStatus, RestorePhase};
 use jiff::SignedDuration;
+use kube::ResourceExt;
 
 use super::configure;
 use crate::calls;
@@ -34,9 +35,9 @@ pub(super) fn restore(pass: &Pass<'_>) -> Step {
             || (settled.metadata.deletion_timestamp.is_some()
                 && restore::phase(settled) == RestorePhase::Pending);
         let mark = restore::end_mark(settled);
-        if settled_now && (has_finalizer(settled) || mark.is_some()) {
+        if settled_now && (restore::has_finalizer(settled) || mark.is_some()) {
             let let_go = Action::SetRestoreFinalizer {
-                name: settled.metadata.name.clone().unwrap_or_default(),
+                name: settled.name_any(),
                 uid: restore::uid(settled).to_owned(),
                 present: false,
                 mark,
@@ -65,7 +66,7 @@ pub(super) fn restore(pass: &Pass<'_>) -> Step {
     for (waiting, status) in restore::queued(pass.cluster, pass.observed, active, pass.now) {
         write(&mut step, waiting, status, "it waits for another one");
     }
-    let name = active.metadata.name.clone().unwrap_or_default();
+    let name = active.name_any();
     if let Ok(look) = pass.now.checked_add(LOOK) {
         step.wake(look);
     }
@@ -109,11 +110,6 @@ pub(super) fn write(
     if let Some(event) = event {
         step.act(event, "a restore has a new phase");
     }
-}
-
-fn has_finalizer(restore: &DynomiteRestore) -> bool {
-    let mut finalizers = restore.metadata.finalizers.iter().flatten();
-    finalizers.any(|name| name == RESTORE_FINALIZER)
 }
 
 /// The Event for a new phase.

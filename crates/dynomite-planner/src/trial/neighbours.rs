@@ -1,6 +1,7 @@
 //! Required affinity and anti-affinity to other pods. Terms about other namespaces are not judged.
 
 use k8s_openapi::api::core::v1::{Node, Pod, PodAffinityTerm};
+use kube::ResourceExt;
 
 use super::room::{label, selects};
 use crate::pod_status::has_ended;
@@ -58,7 +59,7 @@ pub fn has_right_neighbours(comes: &Pod, host: &str, nodes: &[Node], others: &[P
 
 fn is_meant(term: &PodAffinityTerm, comes: &Pod, other: &Pod) -> bool {
     let agrees = |key: &String| {
-        let [own, theirs] = [comes, other].map(|pod| pod.metadata.labels.as_ref()?.get(key));
+        let [own, theirs] = [comes, other].map(|pod| pod.labels().get(key));
         own.map(|own| Some(own) == theirs)
     };
     term.label_selector

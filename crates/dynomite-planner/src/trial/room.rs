@@ -7,6 +7,7 @@ use k8s_openapi::api::core::v1::{
     Toleration,
 };
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, LabelSelectorRequirement};
+use kube::ResourceExt;
 
 use super::Obstacle;
 use super::amounts::{AmountKind, Amounts, amounts, parsed};
@@ -252,12 +253,7 @@ fn says(operator: &str, values: &[String], value: Option<&str>) -> bool {
 }
 
 pub(super) fn selects(selector: &LabelSelector, pod: &Pod) -> bool {
-    let labels = pod.metadata.labels.as_ref();
-    let value = |key: &str| {
-        labels
-            .and_then(|labels| labels.get(key))
-            .map(String::as_str)
-    };
+    let value = |key: &str| pod.labels().get(key).map(String::as_str);
     let mut pairs = selector.match_labels.iter().flatten();
     let mut expressions = selector.match_expressions.iter().flatten();
     let holds = |r: &LabelSelectorRequirement| {

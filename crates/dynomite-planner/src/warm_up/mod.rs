@@ -11,6 +11,7 @@ mod serve_gate;
 use dynomite_api::Token;
 use dynomite_api::annotations::{ANNOTATION_ACCEPT_LOSS, ANNOTATION_SERVED_SINCE};
 use dynomite_api::contract::{Awaiting, Grant, NodePhase, ProofKind};
+use kube::ResourceExt;
 
 use crate::plan::Action;
 use crate::racks::retire::leaving_sets;
@@ -69,9 +70,7 @@ pub(crate) fn gate_is_open(pass: &Pass<'_>) -> bool {
         return true;
     }
     let record = pass.observed.config_maps.get(&pass.cluster.token_record());
-    record
-        .and_then(|map| map.metadata.annotations.as_ref())
-        .is_some_and(|annotations| annotations.contains_key(ANNOTATION_SERVED_SINCE))
+    record.is_some_and(|map| map.annotations().contains_key(ANNOTATION_SERVED_SINCE))
 }
 
 /// The permission a node gets now.
@@ -132,8 +131,7 @@ fn is_alone(pass: &Pass<'_>, node: &Node<'_>) -> bool {
 
 /// Whether a person has accepted the data of exactly this pod.
 pub(crate) fn accepted_by_person(node: &Node<'_>) -> bool {
-    let annotations = node.pod.and_then(|pod| pod.metadata.annotations.as_ref());
-    let accepted = annotations.and_then(|a| a.get(ANNOTATION_ACCEPT_LOSS));
+    let accepted = node.pod_annotation(ANNOTATION_ACCEPT_LOSS);
     accepted.is_some_and(|uid| uid == node.pod_uid())
 }
 
