@@ -21,7 +21,7 @@ pub(crate) const PLACEMENT_KEY: &str = "placement.json";
 /// The format of the token record.
 const FORMAT: u32 = 2;
 /// The engine's setting.
-const SETTING: &str = "hash_tag";
+pub(crate) const SETTING: &str = "hash_tag";
 /// The tag of Redis Cluster, which applications already put into their keys.
 const DEFAULT_TAG: &str = "{}";
 
@@ -72,47 +72,56 @@ pub(crate) fn resolve(cluster: &Cluster, observed: &Observed) -> (Option<String>
         // The restore records the backup's tag once it has read the manifest.
         return (declared, None);
     }
-    let (tag, recorded_hash) = match read_record(cluster, observed) {
+    let (tag, recorded_hash) = match read_placement(cluster, observed) {
         Ok(Some(placement)) => (placement.hash_tag, Some(placement.hash)),
-        Ok(None) => match marked(cluster, observed) {
+        Ok(None) => match marked(cluster, observed).or_else(|| by_default(cluster, observed)) {
             Some(tag) => (Some(tag), None),
-            // Netflix's engine dies on a write to a key with an empty tag.
-            None if begins_empty(cluster, observed)
-                && runs_our_engine(&cluster.spec, &cluster.defaults) =>
-            {
-                (Some(DEFAULT_TAG.to_owned()), None)
-            }
             None => return (declared, None),
         },
         Err(wait) => return (marked(cluster, observed).or(declared), Some(wait)),
     };
     let has_placed_keys =
-        || cluster.tokens.len() > 1 && tokens::served_since(cluster, observed).is_some();
-    let mut claims = observed.claims.iter();
-    let foreign =
-        claims.find(|(_, claim)| on_claim(claim).is_some_and(|on| Some(on) != tag.as_ref()));
-    if let Some((claim, _)) = foreign.filter(|_| has_placed_keys()) {
-        let name = cluster.token_record();
-        let why = format!("PersistentVolumeClaim {claim} has another {ANNOTATION_HASH_TAG}");
-        return (tag, Some(Wait::TokenRecordUnreadable { name, why }));
-    }
-    let difference = match recorded_hash.filter(|recorded| recorded != hash(cluster)) {
-        Some(recorded) => Some(("hash", Some(recorded))),
-        None => (declared.is_some() && declared != tag).then(|| (SETTING, tag.clone())),
-    };
-    match difference.filter(|_| has_placed_keys()) {
-        Some((setting, recorded)) => (tag, Some(Wait::PlacementMismatch { setting, recorded })),
+        cluster.tokens.len() > 1 && tokens::served_since(cluster, observed).is_some();
+    let conflict = || conflict(cluster, observed, tag.as_ref(), recorded_hash);
+    match has_placed_keys.then(conflict).flatten() {
+        Some(wait) => (tag, Some(wait)),
         None => (declared.or(tag), None),
     }
 }
 
-fn read_record(cluster: &Cluster, observed: &Observed) -> Result<Option<RecordedPlacement>, Wait> {
-    let name = cluster.token_record();
-    let data = observed
-        .config_maps
-        .get(&name)
-        .and_then(|m| m.data.as_ref());
-    let Some(text) = data.and_then(|data| data.get(PLACEMENT_KEY)) else {
+/// The tag of a ring that begins empty. Netflix's engine gets no tag: it dies on a write to a key
+/// with an empty tag.
+fn by_default(cluster: &Cluster, observed: &Observed) -> Option<String> {
+    let is_ours = runs_our_engine(&cluster.spec, &cluster.defaults);
+    (is_ours && begins_empty(cluster, observed)).then(|| DEFAULT_TAG.to_owned())
+}
+
+/// The wait if a claim or the spec places keys otherwise than the record.
+fn conflict(
+    cluster: &Cluster,
+    observed: &Observed,
+    tag: Option<&String>,
+    recorded_hash: Option<String>,
+) -> Option<Wait> {
+    let differs = |other: Option<&String>| other.is_some() && other != tag;
+    let mut claims = observed.claims.iter();
+    if let Some((claim, _)) = claims.find(|(_, claim)| differs(on_claim(claim))) {
+        let why = format!("PersistentVolumeClaim {claim} has another {ANNOTATION_HASH_TAG}");
+        return Some(tokens::unreadable(cluster, why));
+    }
+    let (setting, recorded) = match recorded_hash {
+        Some(recorded) if recorded != hash(cluster) => ("hash", Some(recorded)),
+        _ if differs(declared(cluster)) => (SETTING, tag.cloned()),
+        _ => return None,
+    };
+    Some(Wait::PlacementMismatch { setting, recorded })
+}
+
+fn read_placement(
+    cluster: &Cluster,
+    observed: &Observed,
+) -> Result<Option<RecordedPlacement>, Wait> {
+    let Some(text) = tokens::entry(cluster, observed, PLACEMENT_KEY) else {
         return Ok(None);
     };
     let why = match serde_json::from_str::<RecordedPlacement>(text) {
@@ -120,7 +129,7 @@ fn read_record(cluster: &Cluster, observed: &Observed) -> Result<Option<Recorded
         Ok(placement) => format!("a later release wrote its format {}", placement.format),
         Err(error) => format!("{PLACEMENT_KEY}: {error}"),
     };
-    Err(Wait::TokenRecordUnreadable { name, why })
+    Err(tokens::unreadable(cluster, why))
 }
 
 /// The tag on a claim or in the status, for a ring that has lost its record.
@@ -130,13 +139,13 @@ fn marked(cluster: &Cluster, observed: &Observed) -> Option<String> {
 }
 
 /// The tag on a claim.
-pub(crate) fn on_claim(claim: &PersistentVolumeClaim) -> Option<&String> {
+fn on_claim(claim: &PersistentVolumeClaim) -> Option<&String> {
     claim.annotations().get(ANNOTATION_HASH_TAG)
 }
 
 /// Whether no data can exist yet, here or in a datacenter that this ring joins.
 fn begins_empty(cluster: &Cluster, observed: &Observed) -> bool {
-    !observed.config_maps.contains_key(&cluster.token_record())
+    !tokens::has_record(cluster, observed)
         && observed.claims.is_empty()
         && observed.foreign_claims.is_empty()
         && observed.pods.is_empty()

@@ -28,10 +28,26 @@ pub(crate) struct LastServed {
     pub(crate) racks: std::collections::BTreeSet<String>,
 }
 
+/// The text under a key of the token record.
+pub(crate) fn entry<'a>(cluster: &Cluster, observed: &'a Observed, key: &str) -> Option<&'a str> {
+    let map = observed.config_maps.get(&cluster.token_record())?;
+    Some(map.data.as_ref()?.get(key)?)
+}
+
+/// Whether the token record exists.
+pub(crate) fn has_record(cluster: &Cluster, observed: &Observed) -> bool {
+    observed.config_maps.contains_key(&cluster.token_record())
+}
+
+/// The wait for a token record that cannot be used.
+pub(crate) fn unreadable(cluster: &Cluster, why: String) -> Wait {
+    let name = cluster.token_record();
+    Wait::TokenRecordUnreadable { name, why }
+}
+
 /// Reads [`LastServed`] from the token record.
 pub(crate) fn last_served(cluster: &Cluster, observed: &Observed) -> Option<LastServed> {
-    let map = observed.config_maps.get(&cluster.token_record())?;
-    serde_json::from_str(map.data.as_ref()?.get(LAST_SERVED_KEY)?).ok()
+    serde_json::from_str(entry(cluster, observed, LAST_SERVED_KEY)?).ok()
 }
 
 /// Tokens by node name.
@@ -80,14 +96,14 @@ pub fn resolve(cluster: &Cluster, observed: &Observed) -> Tokens {
         problem,
     };
     if !ignores_old_record(cluster, observed) {
-        match recorded(cluster, observed) {
-            Ok((recorded, complete)) => match agree(cluster, &recorded, complete) {
-                Ok(by_ordinal) => tokens.by_ordinal = by_ordinal,
-                Err(wait) => tokens.problem = Some(wait),
-            },
+        let found = recorded(cluster, observed);
+        match found.and_then(|(recorded, complete)| agree(cluster, &recorded, complete)) {
+            Ok(by_ordinal) => tokens.by_ordinal = by_ordinal,
             Err(wait) => tokens.problem = Some(wait),
         }
-        tokens.record = record_of(cluster, observed).unwrap_or_default();
+        if let Ok(Some(record)) = read_record(cluster, observed) {
+            tokens.record = record;
+        }
     }
     for rack in &cluster.racks {
         for (ordinal, token) in tokens.by_ordinal.iter().enumerate() {
@@ -150,28 +166,19 @@ fn older_claim(cluster: &Cluster, observed: &Observed) -> Option<Timestamp> {
 }
 
 /// The tokens in the record; `None` if there is no record.
-fn read_record(cluster: &Cluster, observed: &Observed) -> Option<Result<TokenRecord, Wait>> {
-    let name = cluster.token_record();
-    let map = observed.config_maps.get(&name)?;
-    let text = map.data.as_ref().and_then(|data| data.get(RECORD_KEY));
-    let unreadable = |why: String| Wait::TokenRecordUnreadable {
-        name: name.clone(),
-        why,
+fn read_record(cluster: &Cluster, observed: &Observed) -> Result<Option<TokenRecord>, Wait> {
+    let read = match entry(cluster, observed, RECORD_KEY) {
+        Some(text) => serde_json::from_str(text).map_err(|error| error.to_string()),
+        None if has_record(cluster, observed) => Err(format!("it has no {RECORD_KEY}")),
+        None => return Ok(None),
     };
-    Some(match text {
-        None => Err(unreadable(format!("it has no {RECORD_KEY}"))),
-        Some(text) => serde_json::from_str(text).map_err(|error| unreadable(error.to_string())),
-    })
-}
-
-fn record_of(cluster: &Cluster, observed: &Observed) -> Option<TokenRecord> {
-    read_record(cluster, observed)?.ok()
+    read.map(Some).map_err(|why| unreadable(cluster, why))
 }
 
 /// All recorded tokens, and whether they are complete because the record exists.
 fn recorded(cluster: &Cluster, observed: &Observed) -> Result<(Vec<Recorded>, bool), Wait> {
     let mut found: BTreeMap<String, Recorded> = BTreeMap::new();
-    let record = read_record(cluster, observed).transpose()?;
+    let record = read_record(cluster, observed)?;
     let complete = record.is_some();
     let place = format!("ConfigMap {}", cluster.token_record());
     for (node, token) in record.into_iter().flatten() {
@@ -211,11 +218,7 @@ fn add(
         return Ok(());
     };
     match found.get(node) {
-        Some(first) if first.token != token => Err(Wait::TokenMismatch {
-            node: node.to_owned(),
-            recorded: format!("{} in {}", first.token, first.place),
-            wanted: format!("{token} in {place}"),
-        }),
+        Some(first) if first.token != token => Err(mismatch(first, &format!("{token} in {place}"))),
         Some(_) => Ok(()),
         None => {
             let recorded = Recorded {

@@ -10,7 +10,6 @@ use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::ResourceExt;
 
-use crate::hash_tag;
 use crate::objects::no_prune;
 use crate::plan::Object;
 use crate::provision::drift;
@@ -29,7 +28,10 @@ pub(crate) fn assign_tokens(pass: &Pass<'_>) -> Step {
         }
         let size = volume_size::wanted(seen, &pass.cluster.storage.size);
         let wanted = marked(pass, size, node.token.to_string(), seen);
-        if !drift::holds(&wanted, seen) || hash_tag::on_claim(seen) != hash_tag::on_claim(&wanted) {
+        // `holds` ignores annotations that only the seen claim has.
+        let has_tag = seen.annotations().contains_key(ANNOTATION_HASH_TAG);
+        let has_stale_tag = has_tag && pass.ring.tokens.hash_tag.is_none();
+        if has_stale_tag || !drift::holds(&wanted, seen) {
             step.apply(
                 Object::PersistentVolumeClaim(wanted),
                 "it lacks an annotation such as its node's token, or is smaller than declared",

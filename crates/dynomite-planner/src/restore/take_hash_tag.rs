@@ -10,9 +10,6 @@ use crate::ring::Node;
 use crate::step::Step;
 use crate::{hash_tag, objects};
 
-/// The name under which a node reports that its engine runs with another tag.
-const NEEDS_RESTART: &str = "dynomite.hash_tag";
-
 /// Records the tag, and waits until the engines run with it.
 pub(super) fn take_hash_tag(
     view: &RestoreView<'_>,
@@ -30,10 +27,12 @@ pub(super) fn take_hash_tag(
         let message = "the ring takes the hash tag of the backup";
         return Err(NoSource::TakesHashTag(message.to_owned()));
     }
+    // A node reports this name while its engine runs with another tag.
+    let setting = format!("dynomite.{}", hash_tag::SETTING);
     // A silent node is not waited for: it gets no clients while its engine has another tag.
     let lags = |node: &&Node<'_>| {
         node.report.as_ref().is_ok_and(|report| {
-            let restarts = report.restart_required.iter().any(|it| it == NEEDS_RESTART);
+            let restarts = report.restart_required.contains(&setting);
             restarts || tag.is_some() && !(view.is_told)(node)
         })
     };

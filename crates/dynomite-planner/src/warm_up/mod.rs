@@ -19,6 +19,7 @@ use crate::recover;
 use crate::restore;
 use crate::ring::{Node, Ring};
 use crate::step::{Pass, Step};
+use crate::tokens;
 use crate::wait_reasons::Wait;
 use crate::warm_up::donors::waits_for_turn;
 
@@ -100,14 +101,11 @@ fn permission(pass: &Pass<'_>, node: &Node<'_>) -> Option<Grant> {
     if pass.ring.is_leaving(node) {
         return None;
     }
-    let record_is_there = pass
-        .observed
-        .config_maps
-        .contains_key(&pass.cluster.token_record());
     if pass.cluster.begins_with_backup() {
         return None;
     }
-    let never_served = pass.ring.served_since.is_none() && record_is_there && !pass.ring.serves();
+    let has_record = tokens::has_record(pass.cluster, pass.observed);
+    let never_served = pass.ring.served_since.is_none() && has_record && !pass.ring.serves();
     // The grant is withdrawn after its use, and before the ring begins without the node.
     let over = node.poised()
         || matches!(
