@@ -27,18 +27,12 @@ pub fn orphaned_backup(object: &DynomiteBackup, now: Timestamp) -> Orphaned<Dyno
     if !backup::is_taken(object) {
         return Orphaned::Stays;
     }
-    let is_new = object.status.is_none();
-    decide(
-        &object.metadata,
-        &object.spec.cluster,
-        is_new,
-        now,
-        |reason, message| {
-            let mut status = backup::status_of(object);
-            backup::fail(&mut status, reason, message, now);
-            status
-        },
-    )
+    let (cluster, is_new) = (&object.spec.cluster, object.status.is_none());
+    decide(&object.metadata, cluster, is_new, now, |reason, message| {
+        let mut status = backup::status_of(object);
+        backup::fail(&mut status, reason, message, now);
+        status
+    })
 }
 
 /// Decides about a restore without a cluster.
@@ -49,19 +43,13 @@ pub fn orphaned_restore(
     if restore::phase(object).is_final() || object.metadata.deletion_timestamp.is_some() {
         return Orphaned::Stays;
     }
-    let is_new = object.status.is_none();
-    decide(
-        &object.metadata,
-        &object.spec.cluster,
-        is_new,
-        now,
-        |reason, message| {
-            let mut status = object.status.clone().unwrap_or_default();
-            let message = format!("{message}{}", restore::left_behind(object));
-            restore::end(&mut status, RestorePhase::Failed, reason, &message, now);
-            status
-        },
-    )
+    let (cluster, is_new) = (&object.spec.cluster, object.status.is_none());
+    decide(&object.metadata, cluster, is_new, now, |reason, message| {
+        let mut status = object.status.clone().unwrap_or_default();
+        let message = format!("{message}{}", restore::left_behind(object));
+        restore::end(&mut status, RestorePhase::Failed, reason, &message, now);
+        status
+    })
 }
 
 fn decide<Status>(

@@ -7,8 +7,8 @@ use dynomite_api::annotations::LABEL_RACK;
 use dynomite_api::contract::{
     DesiredMark, Donor, EngineFacts, EngineState, FINDING_ENGINE_CRASHING, FINDING_FILES_SPOILT,
     FINDING_SETTING_REFUSED, FINDING_STORE_CANNOT_SAVE, FINDING_STORE_CRASHING, FINDING_STORE_FULL,
-    FINDING_STORE_HANGS, FINDING_WRITES_MISSED, NodePhase, NodeReport, PORT_SECURE, ProofKind,
-    StoreFacts,
+    FINDING_STORE_HANGS, FINDING_WRITES_MISSED, NodePhase, NodeReport, PORT_PEER, PORT_SECURE,
+    Peer, ProofKind, StoreFacts,
 };
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::apps::v1::StatefulSet;
@@ -162,12 +162,10 @@ impl<'a> Node<'a> {
         let pod = observed.pods.get(&name).filter(|pod| of_set(pod, set));
         let claim = observed.claims.get(&Cluster::claim_name(&name));
         let report = report(observed, &name, pod);
-        let blocker = pod
-            .and_then(|pod| pod_blockers::of_pod(&rack, pod, claim, observed))
-            .or_else(|| {
-                pod.is_none()
-                    .then(|| pod_blockers::of_set(&set_name, observed))?
-            });
+        let blocker = match pod {
+            Some(pod) => pod_blockers::of_pod(&rack, pod, claim, observed),
+            None => pod_blockers::of_set(&set_name, observed),
+        };
         Self {
             host_is_down: report.is_err() && pod.is_some_and(|pod| host_is_down(pod, observed)),
             host: cluster.host(&name),
@@ -227,6 +225,18 @@ impl<'a> Node<'a> {
             host: self.host.clone(),
             address: self.address().map(str::to_owned),
             port: PORT_SECURE,
+        }
+    }
+
+    /// The node as the engines of its datacenter see it.
+    pub(crate) fn as_peer(&self, cluster: &Cluster, address: Option<&str>) -> Peer {
+        Peer {
+            host: self.host.clone(),
+            address: address.map(str::to_owned),
+            port: PORT_PEER,
+            datacenter: cluster.spec.datacenter.clone(),
+            rack: self.rack.name.clone(),
+            token: self.token,
         }
     }
 

@@ -1,14 +1,20 @@
 //! The input and the decisions of one step of a plan.
 
-use jiff::Timestamp;
+use dynomite_api::contract::NodeDesired;
+use dynomite_api::crd::{DynomiteBackup, DynomiteBackupStatus};
+use jiff::{SignedDuration, Timestamp};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 
 use crate::digest;
 use crate::observed::Observed;
-use crate::plan::{Action, Object, ObjectKind, Plan, Planned, StepName, Waiting};
+use crate::plan::{Action, AsSeen, Object, ObjectKind, Plan, Planned, StepName, Waiting};
 use crate::repair::comparison;
 use crate::ring::Ring;
 use crate::spec_validation::Cluster;
 use crate::wait_reasons::Wait;
+
+/// How often a running backup, restore, verification or errand is checked.
+const POLL: SignedDuration = SignedDuration::from_secs(1);
 
 /// The input of a step.
 pub(crate) struct Pass<'a> {
@@ -90,6 +96,41 @@ impl Step {
         self.waits.push(wait.into());
     }
 
+    /// Asks for another pass after [`POLL`], to follow work that no watch reports.
+    pub(crate) fn poll(&mut self, now: Timestamp) {
+        if let Ok(at) = now.checked_add(POLL) {
+            self.wake(at);
+        }
+    }
+
+    /// Plans the deletion of the object with this UID. `exact` also demands the version that was seen.
+    pub(crate) fn delete(&mut self, kind: ObjectKind, seen: &ObjectMeta, exact: bool, why: &str) {
+        if let Some(action) = delete_seen(kind, seen, exact) {
+            self.act(action, why);
+        }
+    }
+
+    /// Plans a write of a backup's status.
+    pub(crate) fn write_backup(
+        &mut self,
+        backup: &DynomiteBackup,
+        status: DynomiteBackupStatus,
+        why: &str,
+    ) {
+        let (seen, status) = (AsSeen::of(&backup.metadata), Box::new(status));
+        self.act(Action::WriteBackup { seen, status }, why);
+    }
+
+    /// Plans to send a node its desired document.
+    pub(crate) fn assign(&mut self, address: &str, desired: NodeDesired, why: &str) {
+        let assign = Action::Assign {
+            node: desired.node.name.clone(),
+            address: address.to_owned(),
+            desired: Box::new(desired),
+        };
+        self.act(assign, why);
+    }
+
     pub(crate) fn wake(&mut self, at: Timestamp) {
         self.wake_at = Some(self.wake_at.map_or(at, |earlier| earlier.min(at)));
     }
@@ -108,11 +149,7 @@ pub fn told(reason: &str, message: &str) -> String {
 }
 
 /// A deletion of exactly the object that was seen.
-pub(crate) fn delete_seen(
-    kind: ObjectKind,
-    metadata: &k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta,
-    exact: bool,
-) -> Option<Action> {
+pub(crate) fn delete_seen(kind: ObjectKind, metadata: &ObjectMeta, exact: bool) -> Option<Action> {
     Some(Action::Delete {
         kind,
         name: metadata.name.clone()?,

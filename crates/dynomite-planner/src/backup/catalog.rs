@@ -16,7 +16,6 @@ use dynomite_snapshot::errand::{Errand, ErrandOutput};
 use dynomite_snapshot::layout::{BackupObject, Directory, Found, find};
 use dynomite_snapshot::manifest::Manifest;
 use dynomite_snapshot::sha256::Sha256;
-use jiff::SignedDuration;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::ResourceExt;
 
@@ -161,12 +160,7 @@ pub(crate) fn rebuild(view: &BackupView<'_>, step: &mut Step) {
             "CatalogRefused",
             format!("annotation {ANNOTATION_CATALOG} is {value:?}: {why}"),
         ),
-        Err(None) => {
-            if let Ok(look) = view.now.checked_add(SignedDuration::from_secs(1)) {
-                step.wake(look);
-            }
-            return;
-        }
+        Err(None) => return step.poll(view.now),
     };
     step.answer(ANNOTATION_CATALOG, value, event);
 }

@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 
 use dynomite_api::contract::{BucketAction, BucketAnswer};
 use dynomite_api::crd::{BackupDeletionPolicy, BackupPhase, DynomiteBackup, DynomiteBackupStatus};
-use dynomite_snapshot::errand::{Errand, ErrandOutput};
+use dynomite_snapshot::errand::{Errand, ErrandError, ErrandOutput};
 use dynomite_snapshot::layout::BackupObject;
 use dynomite_snapshot::manifest::{Backup, FORMAT_VERSION, Manifest, RingShape, Snapshot};
 use dynomite_snapshot::sha256::Sha256;
@@ -76,13 +76,9 @@ pub(crate) fn finish(view: &BackupView<'_>, status: &mut DynomiteBackupStatus, s
             let message = format!("the manifest could not be written for {minutes} min: {why}");
             fail(status, "ManifestUnwritten", &message, now);
         }
-        ErrandProgress::Failing(error, _) => set_phase(
-            status,
-            BackupPhase::Writing,
-            MANIFEST_WAITS,
-            &error.message,
-            now,
-        ),
+        ErrandProgress::Failing(ErrandError { message, .. }, _) => {
+            set_phase(status, BackupPhase::Writing, MANIFEST_WAITS, &message, now);
+        }
         // After a restart of the operator the last error stays in the status.
         ErrandProgress::Running if status.reason == MANIFEST_WAITS => {}
         ErrandProgress::Running => set_phase(status, BackupPhase::Writing, "", "", now),
@@ -203,12 +199,10 @@ pub(crate) fn deletion(view: &BackupView<'_>, backup: &DynomiteBackup, step: &mu
         let event = Action::warning("BackupObjectsLeft", message);
         step.act(event, "the objects of a backup could not be deleted");
     }
-    step.act(
-        Action::SetBackupFinalizer {
-            name,
-            uid: meta.uid.clone().unwrap_or_default(),
-            present: false,
-        },
-        "nothing is left to do for the backup",
-    );
+    let release = Action::SetBackupFinalizer {
+        name,
+        uid: meta.uid.clone().unwrap_or_default(),
+        present: false,
+    };
+    step.act(release, "nothing is left to do for the backup");
 }

@@ -33,11 +33,10 @@ pub(crate) fn enforce(
     backup: &DynomiteBackup,
     status: &mut DynomiteBackupStatus,
 ) {
-    let Some((reason, message)) = obstacle(status) else {
-        status.waiting_since = None;
-        return;
+    let limited = |(reason, message): (String, String)| {
+        Some((limit(view, backup, status, &reason)?, reason, message))
     };
-    let Some(limit) = limit(view, backup, status, &reason) else {
+    let Some((limit, reason, message)) = obstacle(status).and_then(limited) else {
         status.waiting_since = None;
         return;
     };

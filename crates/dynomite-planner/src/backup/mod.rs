@@ -58,6 +58,7 @@ pub(crate) use summary::{cluster_status, health};
 pub(crate) use trigger::{on_call, triggers};
 pub(crate) use verify::{end as end_scratch, is_refuted, verify};
 
+pub(crate) use schedule::for_status;
 pub use schedule::{Due, due};
 
 /// The input of all decisions about backups.
@@ -71,6 +72,21 @@ pub(crate) struct BackupView<'a> {
 }
 
 impl<'a> BackupView<'a> {
+    /// The view of a ring in which no step takes nodes out.
+    pub(crate) fn new(
+        cluster: &'a Cluster,
+        observed: &'a Observed,
+        ring: &'a Ring<'a>,
+        now: Timestamp,
+    ) -> Self {
+        Self {
+            cluster,
+            observed,
+            ring,
+            now,
+            moving: false,
+        }
+    }
     /// Orders an errand through the nodes of the ring.
     fn order(&self, place: &BackupPlace, errand: Errand, step: &mut Step) -> ErrandProgress<'a> {
         let carriers = errands::carriers(self.ring);
@@ -107,10 +123,14 @@ pub(crate) fn status_of(backup: &DynomiteBackup) -> DynomiteBackupStatus {
     backup.status.clone().unwrap_or_default()
 }
 
+pub(crate) fn phase(backup: &DynomiteBackup) -> Option<BackupPhase> {
+    backup.status.as_ref()?.phase
+}
+
 /// Whether a backup is pending or running.
 pub(crate) fn is_active(backup: &DynomiteBackup) -> bool {
-    let phase = backup.status.as_ref().and_then(|status| status.phase);
-    backup.metadata.deletion_timestamp.is_none() && !phase.is_some_and(BackupPhase::is_final)
+    backup.metadata.deletion_timestamp.is_none()
+        && !phase(backup).is_some_and(BackupPhase::is_final)
 }
 
 /// Whether the ring is taking the backup or will take it. An import is not taken.
@@ -120,8 +140,7 @@ pub(crate) fn is_taken(backup: &DynomiteBackup) -> bool {
 
 /// Whether the ring is to take a backup that has not begun.
 pub(crate) fn is_new(backup: &DynomiteBackup) -> bool {
-    let phase = backup.status.as_ref().and_then(|status| status.phase);
-    is_taken(backup) && matches!(phase, None | Some(BackupPhase::Pending))
+    is_taken(backup) && matches!(phase(backup), None | Some(BackupPhase::Pending))
 }
 
 /// The status of a new backup that waits for a restore.
@@ -131,14 +150,8 @@ pub(crate) fn queued_behind(
     now: Timestamp,
 ) -> DynomiteBackupStatus {
     let mut status = status_of(backup);
-    let message = format!("waits until DynomiteRestore {restore} has ended");
-    set_phase(
-        &mut status,
-        BackupPhase::Pending,
-        "RestoreRuns",
-        &message,
-        now,
-    );
+    let why = format!("waits until DynomiteRestore {restore} has ended");
+    set_phase(&mut status, BackupPhase::Pending, "RestoreRuns", &why, now);
     status.waiting_since = None;
     status
 }
@@ -332,19 +345,9 @@ pub(crate) fn advance(
     step: &mut Step,
 ) -> DynomiteBackupStatus {
     let mut status = status_of(backup);
-    if status
-        .phase
-        .is_none_or(|phase| phase == BackupPhase::Pending)
-    {
-        if let Err((reason, message)) = begin(view, backup, &mut status) {
-            set_phase(
-                &mut status,
-                BackupPhase::Pending,
-                reason,
-                &message,
-                view.now,
-            );
-            return status;
+    if matches!(status.phase, None | Some(BackupPhase::Pending)) {
+        if let Err((reason, why)) = begin(view, backup, &mut status) {
+            set_phase(&mut status, BackupPhase::Pending, reason, &why, view.now);
         }
         // The status records the choice before any node acts on it.
         return status;
@@ -378,10 +381,8 @@ pub(crate) fn set_phase(
     status.phase = Some(phase);
     reason.clone_into(&mut status.reason);
     message.clone_into(&mut status.message);
-    let (completed, failed) = (
-        phase == BackupPhase::Completed,
-        phase == BackupPhase::Failed,
-    );
+    let completed = phase == BackupPhase::Completed;
+    let failed = phase == BackupPhase::Failed;
     let conditions = &mut status.conditions;
     set_outcome(conditions, completed, failed, (reason, message), now);
 }
@@ -453,13 +454,8 @@ fn run(view: &BackupView<'_>, status: &mut DynomiteBackupStatus, busy: &mut Busy
     let place = match place(view.cluster, view.observed, &status.store) {
         Ok(place) => Some(place),
         Err(why @ NoPlace::Credentials(_)) => {
-            set_phase(
-                status,
-                BackupPhase::Running,
-                why.reason(),
-                &why.message(),
-                view.now,
-            );
+            let (reason, message) = (why.reason(), why.message());
+            set_phase(status, BackupPhase::Running, reason, &message, view.now);
             None
         }
         Err(why) => return fail(status, why.reason(), &why.message(), view.now),
@@ -469,11 +465,8 @@ fn run(view: &BackupView<'_>, status: &mut DynomiteBackupStatus, busy: &mut Busy
     for token in &mut status.tokens {
         token_snapshot::follow(view, (&id, taken), token);
     }
-    if let Some(given_up) = status
-        .tokens
-        .iter()
-        .find(|token| token.phase == BackupTokenPhase::Failed)
-    {
+    let mut tokens = status.tokens.iter();
+    if let Some(given_up) = tokens.find(|token| token.phase == BackupTokenPhase::Failed) {
         let (reason, message) = (given_up.reason.clone(), token_snapshot::given_up(given_up));
         return fail(status, &reason, &message, view.now);
     }
@@ -485,11 +478,8 @@ fn run(view: &BackupView<'_>, status: &mut DynomiteBackupStatus, busy: &mut Busy
         }
     }
     count(status);
-    if status
-        .tokens
-        .iter()
-        .all(|token| token.phase == BackupTokenPhase::Done)
-    {
+    let mut tokens = status.tokens.iter();
+    if tokens.all(|token| token.phase == BackupTokenPhase::Done) {
         set_phase(status, BackupPhase::Writing, "", "", view.now);
     }
 }

@@ -20,7 +20,7 @@ use super::verify::{is_doubtful, is_verified_now};
 use super::{BackupView, imported_directory, is_active, status_of};
 use crate::bucket::{place, sidecar_without, url};
 use crate::errands::ErrandProgress;
-use crate::plan::{Action, AsSeen, ObjectKind};
+use crate::plan::{Action, ObjectKind};
 use crate::restore;
 use crate::step::Step;
 
@@ -28,8 +28,6 @@ use crate::step::Step;
 const FAILED: usize = 3;
 /// How long retention is tried after a backup. It runs again after the next backup.
 const PATIENCE: SignedDuration = SignedDuration::from_hours(1);
-/// How often unfinished retention is checked.
-const LOOK: SignedDuration = SignedDuration::from_secs(1);
 /// The reason while retention fails.
 const UNFINISHED: &str = "NotDeleted";
 
@@ -65,17 +63,11 @@ pub(crate) fn retain(view: &BackupView<'_>, backups: &[&DynomiteBackup], step: &
         };
         forget_failed(backups, backup, step);
         advance(view, backups, &mut status, since, step);
-        if !status.retention_done
-            && let Ok(look) = view.now.checked_add(LOOK)
-        {
-            step.wake(look);
+        if !status.retention_done {
+            step.poll(view.now);
         }
         if backup.status.as_ref() != Some(&status) {
-            let write = Action::WriteBackup {
-                seen: AsSeen::of(&backup.metadata),
-                status: Box::new(status),
-            };
-            step.act(write, "retention went on for this backup");
+            step.write_backup(backup, status, "retention went on for this backup");
         }
     }
 }

@@ -6,6 +6,7 @@ use croner::Cron;
 use dynomite_api::crd::{BackupSchedule, cron_fields};
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
 /// The next action of a schedule.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -50,6 +51,15 @@ pub fn due(schedule: &BackupSchedule, last: Timestamp, now: Timestamp) -> Result
     }
     let next = cron.find_next_occurrence(&here, false);
     Ok(next.map_or(Due::Never, |at| Due::Later(at.timestamp())))
+}
+
+/// The next time and the error of a schedule, as a status shows them.
+pub(crate) fn for_status(due: Result<Due, String>) -> (Option<Time>, String) {
+    match due {
+        Ok(Due::Now(at) | Due::Later(at)) => (Some(Time(at)), String::new()),
+        Ok(Due::Never) => (None, String::new()),
+        Err(why) => (None, why),
+    }
 }
 
 /// Parses five fields of cron. An error names the wrong field and its allowed values.

@@ -8,7 +8,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
 use super::trigger::{due_of, last_handled};
 use super::verify::verified;
-use super::{Due, imported_directory, in_order, is_taken};
+use super::{for_status, imported_directory, in_order, is_taken, phase};
 use crate::observed::{Observed, Seen};
 use crate::spec_validation::Cluster;
 
@@ -32,11 +32,7 @@ pub(crate) fn cluster_status(
     let schedules = spec.schedules.iter().map(|schedule| {
         // A new schedule does not make up for earlier times.
         let last = last_handled(cluster, observed, schedule).unwrap_or(now);
-        let (next, message) = match due_of(cluster, schedule, last, now) {
-            Ok(Due::Now(at) | Due::Later(at)) => (Some(Time(at)), String::new()),
-            Ok(Due::Never) => (None, String::new()),
-            Err(why) => (None, why),
-        };
+        let (next, message) = for_status(due_of(cluster, schedule, last, now));
         ScheduleStatus {
             name: schedule.name.clone(),
             last: Time(last),
@@ -137,13 +133,12 @@ pub(crate) fn health(
     if let Some(message) = closed {
         return Some((Some(false), "CredentialsUnknown", message));
     }
-    let phase = |backup: &&DynomiteBackup| backup.status.as_ref().and_then(|status| status.phase);
     let mut ended = in_order(observed)
         .into_iter()
         .filter(|backup| imported_directory(backup).is_none())
         .filter(|backup| phase(backup).is_some_and(BackupPhase::is_final));
     if let Some(newest) = ended.next_back()
-        && phase(&newest) == Some(BackupPhase::Failed)
+        && phase(newest) == Some(BackupPhase::Failed)
     {
         let name = newest.metadata.name.as_deref().unwrap_or_default();
         let why = newest.status.as_ref().map_or("", |status| &status.message);

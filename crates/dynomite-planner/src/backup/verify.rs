@@ -29,14 +29,12 @@ use crate::bucket::{NoPlace, place};
 use crate::errands::{Carrier, ErrandProgress, order, read_manifest};
 use crate::objects::{Images, scratch};
 use crate::observed::{Scratch, Seen};
-use crate::plan::{Action, AsSeen};
+use crate::plan::Action;
 use crate::pod_blockers;
 use crate::pod_status;
 use crate::spec_validation::Cluster;
 use crate::step::Step;
 
-/// How often a running verification is checked.
-const LOOK: SignedDuration = SignedDuration::from_secs(1);
 /// How long the scratch pod may be missing, or the bucket may fail.
 const MISSING: SignedDuration = SignedDuration::from_mins(30);
 /// How long one token may take: some hundred gigabytes.
@@ -94,8 +92,8 @@ pub(super) fn is_doubtful(backup: &DynomiteBackup) -> bool {
 }
 
 fn is_completed(backup: &DynomiteBackup) -> bool {
-    let phase = backup.status.as_ref().and_then(|status| status.phase);
-    backup.metadata.deletion_timestamp.is_none() && phase == Some(BackupPhase::Completed)
+    backup.metadata.deletion_timestamp.is_none()
+        && super::phase(backup) == Some(BackupPhase::Completed)
 }
 
 /// The next backup to verify. `all` is sorted oldest first.
@@ -155,9 +153,7 @@ pub(crate) fn verify(view: &BackupView<'_>, all: &[&DynomiteBackup], step: &mut 
         }
     }
     if let Some(backup) = current {
-        if let Ok(look) = view.now.checked_add(LOOK) {
-            step.wake(look);
-        }
+        step.poll(view.now);
         let mut status = status_of(backup);
         let Some(mut verification) = status.verification.take() else {
             return;
@@ -166,13 +162,7 @@ pub(crate) fn verify(view: &BackupView<'_>, all: &[&DynomiteBackup], step: &mut 
         let name = backup.metadata.name.as_deref().unwrap_or_default();
         let told = match advance_one(view, backup, &status, &mut verification, step) {
             Ok(()) => progress(&mut status, &mut verification, name, view.now),
-            Err(Rejection(reason, message)) => Some(fail(
-                &mut status,
-                &mut verification,
-                name,
-                (reason, message),
-                view.now,
-            )),
+            Err(why) => Some(fail(&mut status, &mut verification, name, why, view.now)),
         };
         if verification != before {
             status.verification = Some(verification);
@@ -212,11 +202,7 @@ fn write(backup: &DynomiteBackup, status: DynomiteBackupStatus, step: &mut Step)
     if step.writes_backup(name) {
         return false;
     }
-    let write = Action::WriteBackup {
-        seen: AsSeen::of(&backup.metadata),
-        status: Box::new(status),
-    };
-    step.act(write, "the verification of the backup went on");
+    step.write_backup(backup, status, "the verification of the backup went on");
     true
 }
 
@@ -293,9 +279,8 @@ fn advance_one(
         verification.phase = VerificationPhase::Verified;
         return Ok(());
     };
-    let mut progress = run(Errand::Request(load(
-        view, &scratch, status, &manifest, next,
-    )));
+    let load = load(view, &scratch, status, &manifest, next);
+    let mut progress = run(Errand::Request(load));
     match &mut progress {
         ErrandProgress::Done(ErrandOutput::Answer(BucketAnswer::Loaded { keys })) => {
             verification.tokens.push(dynomite_api::Token(next.token.0));
@@ -317,12 +302,8 @@ fn advance_one(
         }
         _ => {}
     }
-    wait_or_fail(
-        verification,
-        progress,
-        "Loading",
-        &format!("token {}", next.token),
-    )
+    let object = format!("token {}", next.token);
+    wait_or_fail(verification, progress, "Loading", &object)
 }
 
 /// Handles an errand that has not brought `object`. Retries are limited, because other backups wait
@@ -337,15 +318,11 @@ fn wait_or_fail(
     match progress {
         ErrandProgress::Running => waits(verification, activity, String::new()),
         ErrandProgress::Failing(error, lasted) => {
-            let (limit, message) = (
-                patience(&error.reason),
-                format!("{object}: {}", error.message),
-            );
+            let limit = patience(&error.reason);
+            let message = format!("{object}: {}", error.message);
             if lasted > limit {
-                return bad(
-                    &error.reason,
-                    format!("gave up after {} min: {message}", limit.as_mins()),
-                );
+                let message = format!("gave up after {} min: {message}", limit.as_mins());
+                return bad(&error.reason, message);
             } else if error.is_transient() {
                 waits(verification, activity, error.message);
             } else if error.is_denial() {
@@ -505,12 +482,8 @@ fn progress(
     let (tokens, keys) = (verification.tokens.len(), verification.keys);
     let message =
         format!("a store has loaded {tokens} tokens with {keys} keys, as the manifest says");
-    set_verified(
-        &mut status.conditions,
-        Some(true),
-        ("Loaded", &message),
-        now,
-    );
+    let conditions = &mut status.conditions;
+    set_verified(conditions, Some(true), ("Loaded", &message), now);
     Some(Action::normal(
         "BackupVerified",
         format!("backup {name}: {message}"),
@@ -521,18 +494,14 @@ fn fail(
     status: &mut DynomiteBackupStatus,
     verification: &mut BackupVerification,
     name: &str,
-    (reason, message): (String, String),
+    Rejection(reason, message): Rejection,
     now: Timestamp,
 ) -> Action {
     verification.phase = VerificationPhase::Failed;
     verification.finished_at = Some(Time(now));
     status.verified_at = None;
-    set_verified(
-        &mut status.conditions,
-        Some(false),
-        (&reason, &message),
-        now,
-    );
+    let conditions = &mut status.conditions;
+    set_verified(conditions, Some(false), (&reason, &message), now);
     let event = Action::warning(
         "BackupNotVerified",
         format!("backup {name}: {reason}: {message}"),

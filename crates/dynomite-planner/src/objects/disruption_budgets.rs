@@ -60,5 +60,5 @@ fn budget(cluster: &Cluster, racks: usize, ordinal: usize) -> PodDisruptionBudge
         }),
         ..PodDisruptionBudget::default()
     };
-    seal(budget, |o| &mut o.metadata)
+    seal(budget)
 }

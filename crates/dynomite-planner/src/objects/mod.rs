@@ -22,6 +22,7 @@ use dynomite_api::annotations::{
 };
 use dynomite_api::crd::GROUP;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
+use kube::ResourceExt;
 use serde::Serialize;
 
 pub(crate) use default_images::Images;
@@ -83,11 +84,9 @@ pub(crate) fn owned(cluster: &Cluster, name: String, rack: Option<&str>) -> Obje
 }
 
 /// Annotates the object with its digest, so that a removed field is detected too.
-pub(crate) fn seal<T: Serialize>(mut object: T, metadata: fn(&mut T) -> &mut ObjectMeta) -> T {
+pub(crate) fn seal<T: Serialize + ResourceExt>(mut object: T) -> T {
     let digest = digest::digest(&object);
-    metadata(&mut object)
-        .annotations
-        .get_or_insert_default()
-        .insert(ANNOTATION_APPLIED_HASH.to_owned(), digest);
+    let annotations = object.annotations_mut();
+    annotations.insert(ANNOTATION_APPLIED_HASH.to_owned(), digest);
     object
 }

@@ -114,7 +114,7 @@ fn service(metadata: ObjectMeta, spec: ServiceSpec) -> Service {
         spec: Some(spec),
         ..Service::default()
     };
-    seal(service, |o| &mut o.metadata)
+    seal(service)
 }
 
 /// The ports for clients: Redis, and the REST paths that Netflix's Dyno client reads.

@@ -21,6 +21,7 @@ use super::template_origin::{self, TemplateOrigin};
 use super::{Images, owned, pod, seal, selector};
 use crate::names::CLAIM;
 use crate::observed::Observed;
+use crate::provision::volume_size;
 use crate::spec_validation::{Cluster, DeclaredRack};
 
 /// Old revisions that are kept: enough to see what a roll came from.
@@ -86,7 +87,7 @@ pub(crate) fn stateful_set(
         }),
         ..StatefulSet::default()
     };
-    seal(set, |o| &mut o.metadata)
+    seal(set)
 }
 
 /// A rack's pod template, with its origin and its images.
@@ -168,19 +169,16 @@ fn claim_template(
 
 /// The size a `StatefulSet` asks for each new volume.
 pub(crate) fn template_size(set: &StatefulSet) -> Option<Quantity> {
-    let claim = claim_of(set)?;
-    let requests = claim.resources.as_ref()?.requests.as_ref()?;
-    requests.get("storage").cloned()
+    volume_size::asks(claim_of(set)?).cloned()
 }
 
 /// The `StorageClass` it names for them.
 pub(crate) fn template_class(set: &StatefulSet) -> Option<&str> {
-    claim_of(set)?.storage_class_name.as_deref()
+    claim_of(set)?.spec.as_ref()?.storage_class_name.as_deref()
 }
 
-fn claim_of(set: &StatefulSet) -> Option<&PersistentVolumeClaimSpec> {
-    let templates = set.spec.as_ref()?.volume_claim_templates.as_ref()?;
-    templates.first()?.spec.as_ref()
+fn claim_of(set: &StatefulSet) -> Option<&PersistentVolumeClaim> {
+    set.spec.as_ref()?.volume_claim_templates.as_ref()?.first()
 }
 
 #[cfg(test)]

@@ -50,5 +50,5 @@ pub(crate) fn token_record(
         data: Some(data),
         ..ConfigMap::default()
     };
-    seal(map, |o| &mut o.metadata)
+    seal(map)
 }

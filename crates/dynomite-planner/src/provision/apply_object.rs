@@ -6,8 +6,11 @@
 //! the field is changed back, at once or always  -> it is left to the other party, with one Event
 //! ```
 
+use std::collections::BTreeMap;
+
 use dynomite_api::annotations::{ANNOTATION_APPLIED_HASH, ANNOTATION_RESTARTED_AT};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use kube::{Resource, ResourceExt};
 use serde::Serialize;
 
 use crate::api_replies::CONTEST_LOST;
@@ -20,38 +23,31 @@ use crate::step::{Pass, Step, warn_once};
 use crate::wait_reasons::Wait;
 
 /// Applies an object unless what is there already says the same, or is not ours.
-pub(crate) fn ensure<T: Serialize>(
+pub(crate) fn ensure<T: Serialize + Resource>(
     pass: &Pass<'_>,
     step: &mut Step,
     wanted: T,
-    seen: Option<&T>,
-    metadata: fn(&T) -> &ObjectMeta,
+    all_seen: &BTreeMap<String, T>,
     object: fn(T) -> Object,
 ) {
-    let Some(seen) = seen else {
+    let Some(seen) = all_seen.get(&wanted.name_any()) else {
         step.apply(object(wanted), "it is missing");
         return;
     };
     let object = object(wanted);
-    if let Some(wait) = obstacle(pass.cluster, object.kind(), metadata(seen)) {
+    if let Some(wait) = obstacle(pass.cluster, object.kind(), seen.meta()) {
         step.wait(wait);
-    } else if metadata(seen).deletion_timestamp.is_some() {
+    } else if seen.meta().deletion_timestamp.is_some() {
         step.wait(Wait::PreviousOwner {
             kind: object.kind(),
             name: object.name().to_owned(),
         });
     } else {
-        repair(pass, step, object, seen, metadata(seen));
+        repair(pass, step, object, seen);
     }
 }
 
-fn repair<T: Serialize>(
-    pass: &Pass<'_>,
-    step: &mut Step,
-    object: Object,
-    seen: &T,
-    metadata: &ObjectMeta,
-) {
+fn repair<T: Serialize + Resource>(pass: &Pass<'_>, step: &mut Step, object: Object, seen: &T) {
     let target = format!("{} {}", object.kind().name(), object.name());
     let contested = pass.observed.replies.contested.get(&target);
     let lost = |d: &FieldDifference| {
@@ -59,7 +55,7 @@ fn repair<T: Serialize>(
         contest.is_some_and(|contest| contest.times >= CONTEST_LOST)
     };
     let (left, mut ours): (Vec<_>, Vec<_>) = differences(&object, seen).into_iter().partition(lost);
-    let said = hash(object.metadata()) == hash(metadata);
+    let said = hash(object.metadata()) == hash(seen.meta());
     if said {
         // Keep the annotation of `kubectl rollout restart`: the operator honours it.
         ours.retain(|d| !d.field.ends_with(ANNOTATION_RESTARTED_AT));

@@ -8,7 +8,7 @@ use crate::ownership::obstacle;
 use crate::plan::{Action, ObjectKind};
 use crate::ring::controller_uid;
 use crate::spec_validation::Cluster;
-use crate::step::{Pass, Step, delete_seen};
+use crate::step::{Pass, Step};
 use crate::wait_reasons::Wait;
 
 /// Whether deleting the cluster deletes its volumes.
@@ -48,10 +48,9 @@ fn volumes_are_gone(pass: &Pass<'_>, step: &mut Step) -> bool {
             continue;
         }
         pods.extend(set.metadata.name.clone());
-        if set.metadata.deletion_timestamp.is_none()
-            && let Some(action) = delete_seen(ObjectKind::StatefulSet, &set.metadata, false)
-        {
-            step.act(action, "the cluster is being deleted");
+        if set.metadata.deletion_timestamp.is_none() {
+            let why = "the cluster is being deleted";
+            step.delete(ObjectKind::StatefulSet, &set.metadata, false, why);
         }
     }
     pods.extend(pass.observed.pods.keys().cloned());
@@ -69,20 +68,17 @@ fn volumes_are_gone(pass: &Pass<'_>, step: &mut Step) -> bool {
             continue;
         }
         gone = false;
-        if claim.metadata.deletion_timestamp.is_none()
-            && let Some(action) =
-                delete_seen(ObjectKind::PersistentVolumeClaim, &claim.metadata, false)
-        {
-            step.act(action, "storage.retention is Delete");
+        if claim.metadata.deletion_timestamp.is_none() {
+            let kind = ObjectKind::PersistentVolumeClaim;
+            step.delete(kind, &claim.metadata, false, "storage.retention is Delete");
         }
     }
     if let Some(record) = pass.observed.config_maps.get(&pass.cluster.token_record())
         && obstacle(pass.cluster, ObjectKind::ConfigMap, &record.metadata).is_none()
     {
         gone = false;
-        if let Some(action) = delete_seen(ObjectKind::ConfigMap, &record.metadata, false) {
-            step.act(action, "the volumes it was kept for go");
-        }
+        let why = "the volumes it was kept for go";
+        step.delete(ObjectKind::ConfigMap, &record.metadata, false, why);
     }
     gone
 }

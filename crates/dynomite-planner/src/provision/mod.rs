@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use kube::ResourceExt;
 
 use crate::objects;
 use crate::ownership::{obstacle, other_ring};
@@ -39,14 +39,9 @@ pub(crate) fn provision(pass: &Pass<'_>) -> Step {
     if step.stop {
         return step;
     }
-    if let Some(wait) = foreign_record(pass) {
-        step.wait(wait);
-        step.stop = true;
-        return step;
-    }
-    if let Some(problem) = &pass.ring.tokens.problem {
+    if let Some(problem) = foreign_record(pass).or_else(|| pass.ring.tokens.problem.clone()) {
         // Nothing may start while the ring's tokens are in doubt.
-        step.wait(problem.clone());
+        step.wait(problem);
         step.stop = true;
         return step;
     }
@@ -55,32 +50,23 @@ pub(crate) fn provision(pass: &Pass<'_>) -> Step {
     let (cluster, observed) = (pass.cluster, pass.observed);
     let tag = pass.ring.tokens.hash_tag.as_deref();
     let record = objects::token_record(cluster, observed, pass.ring, pass.ring.served_since, tag);
-    let seen = observed.config_maps.get(&cluster.token_record());
     let before = step.actions.len();
     ensure(
         pass,
         &mut step,
         record,
-        seen,
-        |o| &o.metadata,
+        &observed.config_maps,
         Object::ConfigMap,
     );
-    let is_old = seen.is_some() && step.actions.len() > before;
+    let is_old = tokens::has_record(cluster, observed) && step.actions.len() > before;
     if is_old && tokens::ignores_old_record(cluster, observed) {
         // Rewrite the record first: once a StatefulSet exists, the earlier ring's entries would
         // count again.
         return step;
     }
     for service in objects::services(cluster) {
-        let seen = observed.services.get(name_of(&service.metadata));
-        ensure(
-            pass,
-            &mut step,
-            service,
-            seen,
-            |o| &o.metadata,
-            Object::Service,
-        );
+        let seen = &observed.services;
+        ensure(pass, &mut step, service, seen, Object::Service);
     }
     if let Some(notice) = objects::single_stack_notice(cluster, pass.ring) {
         step.wait(notice);
@@ -107,7 +93,7 @@ pub(crate) fn provision(pass: &Pass<'_>) -> Step {
             step.act(action, why);
             continue;
         }
-        let seen = observed.stateful_sets.get(name_of(&set.metadata));
+        let seen = observed.stateful_sets.get(&set.name_any());
         if seen.is_some() && lacks_memory {
             continue;
         }
@@ -120,14 +106,8 @@ pub(crate) fn provision(pass: &Pass<'_>) -> Step {
         if seen.is_none() && clear_unbound(pass, rack, &mut step) {
             continue;
         }
-        ensure(
-            pass,
-            &mut step,
-            set,
-            seen,
-            |o| &o.metadata,
-            Object::StatefulSet,
-        );
+        let sets = &observed.stateful_sets;
+        ensure(pass, &mut step, set, sets, Object::StatefulSet);
     }
     if let Some(runs) = old {
         step.wait(Wait::UpgradeAwaitsApproval {
@@ -191,13 +171,11 @@ fn clear_unbound(pass: &Pass<'_>, rack: &DeclaredRack, step: &mut Step) -> bool 
         any = true;
         let kind = ObjectKind::PersistentVolumeClaim;
         if claim.metadata.deletion_timestamp.is_some() {
-            let name = name_of(&claim.metadata).to_owned();
+            let name = claim.name_any();
             step.wait(Wait::PreviousOwner { kind, name });
-        } else if let Some(action) = delete_seen(kind, &claim.metadata, true) {
-            step.act(
-                action,
-                "it never got a volume, and the next one asks for what is declared now",
-            );
+        } else {
+            let why = "it never got a volume, and the next one asks for what is declared now";
+            step.delete(kind, &claim.metadata, true, why);
         }
     }
     any
@@ -217,14 +195,10 @@ fn orphan_if_outdated(pass: &Pass<'_>, rack: &DeclaredRack) -> Option<(Action, &
     }
     let declared = quantity::parse(&cluster.storage.size.0)?;
     let small = |size: &Quantity| quantity::parse(&size.0).is_some_and(|size| size < declared);
-    let asked = |claim: &PersistentVolumeClaim| {
-        let requests = claim.spec.as_ref()?.resources.as_ref()?.requests.as_ref()?;
-        requests.get("storage").cloned()
-    };
     let mut nodes = pass.ring.of_rack(&rack.name);
     let grown = nodes.all(|node| {
-        let size = node.claim.and_then(asked);
-        size.is_some_and(|size| !small(&size))
+        let size = node.claim.and_then(volume_size::asks);
+        size.is_some_and(|size| !small(size))
     });
     let template = objects::template_size(set);
     let large = |size: &Quantity| quantity::parse(&size.0).is_some_and(|size| size > declared);
@@ -248,10 +222,6 @@ fn orphan_if_outdated(pass: &Pass<'_>, rack: &DeclaredRack) -> Option<(Action, &
     Some((action, why))
 }
 
-fn name_of(metadata: &ObjectMeta) -> &str {
-    metadata.name.as_deref().unwrap_or_default()
-}
-
 /// Creates the wanted budgets before it deletes others. Two budgets for a pod only block its
 /// eviction, while no budget would allow every eviction.
 fn disruption_budgets(pass: &Pass<'_>, step: &mut Step) {
@@ -266,20 +236,9 @@ fn disruption_budgets(pass: &Pass<'_>, step: &mut Step) {
     let racks = pass.cluster.racks.iter().filter(has_begun).count()
         + crate::racks::retire::leaving_sets(pass).count();
     let wanted = objects::disruption_budgets(pass.cluster, racks);
-    let names: BTreeSet<String> = wanted
-        .iter()
-        .map(|budget| name_of(&budget.metadata).to_owned())
-        .collect();
+    let names: BTreeSet<String> = wanted.iter().map(ResourceExt::name_any).collect();
     for budget in wanted {
-        let seen = seen.get(name_of(&budget.metadata));
-        ensure(
-            pass,
-            step,
-            budget,
-            seen,
-            |o| &o.metadata,
-            Object::PodDisruptionBudget,
-        );
+        ensure(pass, step, budget, seen, Object::PodDisruptionBudget);
     }
     let kind = ObjectKind::PodDisruptionBudget;
     for (name, seen) in seen {
@@ -314,6 +273,7 @@ fn finalizer(pass: &Pass<'_>, step: &mut Step) {
 #[cfg(test)]
 mod tests {
     use jiff::SignedDuration;
+    use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 
     use super::*;
     use crate::observed::Seen;

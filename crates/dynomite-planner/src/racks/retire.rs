@@ -1,7 +1,7 @@
 //! Deletes the racks that left the spec, once the declared racks have their data.
 
 use dynomite_api::annotations::LABEL_RACK;
-use dynomite_api::contract::{PORT_PEER, Peer};
+use dynomite_api::contract::Peer;
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::ResourceExt;
@@ -52,11 +52,9 @@ pub(crate) fn retire(pass: &Pass<'_>) -> Step {
 fn services(pass: &Pass<'_>, step: &mut Step) {
     for service in pass.observed.services.values() {
         let meta = &service.metadata;
-        if is_leaving(pass, meta)
-            && meta.deletion_timestamp.is_none()
-            && let Some(action) = delete_seen(ObjectKind::Service, meta, false)
-        {
-            step.act(action, "its rack is no longer in the spec");
+        if is_leaving(pass, meta) && meta.deletion_timestamp.is_none() {
+            let why = "its rack is no longer in the spec";
+            step.delete(ObjectKind::Service, meta, false, why);
         }
     }
 }
@@ -79,16 +77,7 @@ fn is_leaving(pass: &Pass<'_>, metadata: &ObjectMeta) -> bool {
 pub(crate) fn leaving_peers(pass: &Pass<'_>) -> Vec<Peer> {
     let leaving = pass.ring.leaving.iter();
     leaving
-        .filter_map(|node| {
-            Some(Peer {
-                host: node.host.clone(),
-                address: Some(node.address()?.to_owned()),
-                port: PORT_PEER,
-                datacenter: pass.cluster.spec.datacenter.clone(),
-                rack: node.rack.name.clone(),
-                token: node.token,
-            })
-        })
+        .filter_map(|node| Some(node.as_peer(pass.cluster, Some(node.address()?))))
         .collect()
 }
 

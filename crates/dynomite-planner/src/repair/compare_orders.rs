@@ -46,15 +46,10 @@ pub(crate) fn order(pass: &Pass<'_>, node: &Node<'_>) -> Option<CompareOrder> {
 
 /// Sends a node its document if only the order changes. Otherwise `configure` sends the order.
 fn assign(pass: &Pass<'_>, node: &Node<'_>, step: &mut Step) {
-    let Some((desired, address)) = configure::if_up_to_date(pass, node) else {
-        return;
-    };
-    let assign = Action::Assign {
-        node: node.name.clone(),
-        address: address.to_owned(),
-        desired: Box::new(desired),
-    };
-    step.act(assign, "its replicas are to be compared, or have been");
+    if let Some((desired, address)) = configure::if_up_to_date(pass, node) {
+        let why = "its replicas are to be compared, or have been";
+        step.assign(address, desired, why);
+    }
 }
 
 /// Writes an Event about the repairs of the round that has just ended.

@@ -14,7 +14,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::ResourceExt;
 
 use super::{is_open, phase};
-use crate::backup::{Due, due};
+use crate::backup::{Due, due, for_status};
 use crate::observed::Observed;
 use crate::plan::{Action, ObjectKind};
 use crate::ring::Ring;
@@ -65,11 +65,7 @@ pub(crate) fn refresh_status(
 ) -> Option<RefreshStatus> {
     let spec = cluster.spec.refresh.as_ref()?;
     let last = last_handled(cluster, observed).unwrap_or(now);
-    let (next, message) = match due(&schedule(spec), last, now) {
-        Ok(Due::Now(at) | Due::Later(at)) => (Some(Time(at)), String::new()),
-        Ok(Due::Never) => (None, String::new()),
-        Err(why) => (None, why),
-    };
+    let (next, message) = for_status(due(&schedule(spec), last, now));
     let completed = of_refresh(cluster, observed)
         .into_iter()
         .filter(|restore| phase(restore) == RestorePhase::Completed)

@@ -4,32 +4,20 @@
 
 use dynomite_api::annotations::{APP_NAME, LABEL_NAME};
 use dynomite_api::crd::{BackupPhase, DynomiteBackup, DynomiteBackupStatus, missing_finished};
-use jiff::{SignedDuration, Timestamp};
 use kube::ResourceExt;
 
 use crate::backup::{self, BackupView, Busy};
 use crate::objects::no_prune;
-use crate::observed::Observed;
-use crate::plan::{Action, AsSeen};
+use crate::plan::Action;
 use crate::restore;
-use crate::ring::Ring;
-use crate::spec_validation::Cluster;
 use crate::step::{Pass, Step};
 use crate::wait_reasons::Wait;
-
-/// How often a running backup is checked.
-const LOOK: SignedDuration = SignedDuration::from_secs(1);
 
 /// Advances the backups of the ring.
 pub(super) fn snapshot(pass: &Pass<'_>) -> Step {
     let mut step = Step::default();
-    let view = BackupView {
-        cluster: pass.cluster,
-        observed: pass.observed,
-        ring: pass.ring,
-        now: pass.now,
-        moving: pass.is_moving(),
-    };
+    let mut view = BackupView::new(pass.cluster, pass.observed, pass.ring, pass.now);
+    view.moving = pass.is_moving();
     backup::triggers(&view, &mut step);
     backup::rebuild(&view, &mut step);
     let mut busy = Busy::default();
@@ -39,9 +27,7 @@ pub(super) fn snapshot(pass: &Pass<'_>) -> Step {
         if !backup::is_unsettled(backup) {
             continue;
         }
-        if let Ok(look) = pass.now.checked_add(LOOK) {
-            step.wake(look);
-        }
+        step.poll(pass.now);
         advance_one(&view, backup, &mut busy, &mut step);
     }
     backup::retain(&view, &all, &mut step);
@@ -57,28 +43,14 @@ pub(super) fn snapshot(pass: &Pass<'_>) -> Step {
 
 /// Handles deleted backups. A person or a whole namespace waits for the deletion, so neither a pause
 /// nor a restore delays it.
-pub(super) fn deletions(
-    cluster: &Cluster,
-    observed: &Observed,
-    ring: &Ring<'_>,
-    now: Timestamp,
-) -> Step {
+pub(super) fn deletions(view: &BackupView<'_>) -> Step {
     let mut step = Step::default();
-    let view = BackupView {
-        cluster,
-        observed,
-        ring,
-        now,
-        moving: false,
-    };
     let leaves = |backup: &&DynomiteBackup| backup.metadata.deletion_timestamp.is_some();
-    for backup in backup::in_order(observed).into_iter().filter(leaves) {
-        if backup::has_finalizer(backup)
-            && let Ok(look) = now.checked_add(LOOK)
-        {
-            step.wake(look);
+    for backup in backup::in_order(view.observed).into_iter().filter(leaves) {
+        if backup::has_finalizer(backup) {
+            step.poll(view.now);
         }
-        backup::deletion(&view, backup, &mut step);
+        backup::deletion(view, backup, &mut step);
     }
     step
 }
@@ -90,14 +62,10 @@ fn add_finished(backup: &DynomiteBackup, step: &mut Step) {
         && let Some(finished) = missing_finished(&status.conditions)
         && !step.writes_backup(name)
     {
-        let mut status = Box::new(status.clone());
+        let mut status = status.clone();
         status.conditions.retain(|c| c.type_ != finished.type_);
         status.conditions.push(finished);
-        let seen = AsSeen::of(&backup.metadata);
-        step.act(
-            Action::WriteBackup { seen, status },
-            "it lacks the condition Finished",
-        );
+        step.write_backup(backup, status, "it lacks the condition Finished");
     }
 }
 
@@ -177,11 +145,7 @@ pub(super) fn write(backup: &DynomiteBackup, status: DynomiteBackupStatus, step:
     let before = backup::status_of(backup);
     if status != before {
         let told = event_for(name, &before, &status);
-        let write = Action::WriteBackup {
-            seen: AsSeen::of(&backup.metadata),
-            status: Box::new(status),
-        };
-        step.act(write, "the backup went on");
+        step.write_backup(backup, status, "the backup went on");
         if let Some(event) = told {
             step.act(event, "a backup began or ended");
         }

@@ -4,10 +4,8 @@ use dynomite_api::crd::{BackupPhase, DynomiteBackup, DynomiteRestore, RestorePha
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
-use crate::observed::Observed;
+use crate::backup::BackupView;
 use crate::plan::Action;
-use crate::ring::Ring;
-use crate::spec_validation::Cluster;
 use crate::step::Step;
 use crate::{backup, restore};
 
@@ -59,26 +57,14 @@ pub(super) fn block<'a>(
 
 /// Runs while a restore keeps the backup step from running. Backups queue without a limit, unless the
 /// restore needs a person: then schedules fire and their backups fail, so that the gap is noticed.
-pub(super) fn behind_restore(
-    cluster: &Cluster,
-    observed: &Observed,
-    ring: &Ring<'_>,
-    active: &DynomiteRestore,
-    now: Timestamp,
-) -> Step {
+pub(super) fn behind_restore(view: &BackupView<'_>, active: &DynomiteRestore) -> Step {
+    let (observed, now) = (view.observed, view.now);
     let name = active.metadata.name.as_deref().unwrap_or_default();
     let status = active.status.as_ref();
     if status.is_some_and(|status| restore::waits_for_person(status, now)) {
         let why = format!("DynomiteRestore {name} needs a person: see its status");
         let mut step = block(observed.backups.values(), std::iter::empty(), &why, now);
-        let view = backup::BackupView {
-            cluster,
-            observed,
-            ring,
-            now,
-            moving: false,
-        };
-        backup::triggers(&view, &mut step);
+        backup::triggers(view, &mut step);
         return step;
     }
     let mut step = Step::default();

@@ -1,9 +1,8 @@
 //! Builds each node's desired document, and sends it to nodes that hold another document.
 
-use dynomite_api::contract::{NodeDesired, NodeIdentity, NodeReport, PORT_PEER, Peer};
+use dynomite_api::contract::{NodeDesired, NodeIdentity, NodeReport, Peer};
 
 use crate::one_order;
-use crate::plan::Action;
 use crate::remotes;
 use crate::repair::renew;
 use crate::restore::{self, Terms};
@@ -51,10 +50,7 @@ pub(crate) fn configure(pass: &Pass<'_>) -> Step {
             continue;
         }
         let desired = desired(pass, node, report);
-        let digest = desired.digest();
-        let held = report.desired.as_ref().map(|held| held.digest.as_str());
-        let holds = held == Some(&digest) || only_order_differs(pass, node, &desired, held);
-        if holds && holds_undigested(report, &desired) {
+        if holds(pass, node, report, &desired) {
             continue;
         }
         if let Some(why) = pass.observed.documents_refused.get(&node.name) {
@@ -67,12 +63,7 @@ pub(crate) fn configure(pass: &Pass<'_>) -> Step {
         }
         let renews =
             desired.distrust.is_some() && desired.distrust == renew::distrust(pass, node, report);
-        let assign = Action::Assign {
-            node: node.name.clone(),
-            address: address.to_owned(),
-            desired: Box::new(desired),
-        };
-        step.act(assign, "its document is not what it should be");
+        step.assign(address, desired, "its document is not what it should be");
         if renews {
             renew::tell(pass, node, &mut step);
         }
@@ -96,23 +87,17 @@ pub(crate) fn orders(pass: &Pass<'_>, step: &mut Step) {
         if is_told || !only_order_differs(pass, node, &desired, held) {
             continue;
         }
-        let assign = Action::Assign {
-            node: node.name.clone(),
-            address: address.to_owned(),
-            desired: Box::new(desired),
-        };
-        step.act(assign, "its order of a snapshot is not what it should be");
+        let why = "its order of a snapshot is not what it should be";
+        step.assign(address, desired, why);
     }
 }
 
 /// Whether everything is known that a node's document needs.
 fn is_known(pass: &Pass<'_>, node: &Node<'_>, report: &NodeReport) -> bool {
+    let access = &pass.ring.access;
     restore_terms(pass, node, report).is_some()
         && !remotes::are_unknown(pass.cluster, pass.observed)
-        && !pass
-            .ring
-            .access
-            .holds_back(pass.cluster, pass.observed, report)
+        && !access.holds_back(pass.cluster, pass.observed, report)
 }
 
 /// Whether a node holds the wanted quorum racks, order and access, which the digest does not cover.
@@ -137,8 +122,7 @@ fn only_order_differs(
 ) -> bool {
     let before = crate::backup::earlier_orders(pass.cluster, pass.observed, node);
     let mut candidates = before.into_iter().map(Some).chain([None]);
-    candidates.any(|order| {
-        let snapshot = order;
+    candidates.any(|snapshot| {
         let other = NodeDesired {
             snapshot,
             ..desired.clone()
@@ -242,53 +226,36 @@ fn restore_terms(pass: &Pass<'_>, node: &Node<'_>, report: &NodeReport) -> Optio
 
 /// Whether a node that answers holds the document that it should have.
 pub(crate) fn is_told(pass: &Pass<'_>, node: &Node<'_>) -> bool {
-    let Ok(report) = &node.report else {
-        return false;
-    };
-    if !is_known(pass, node, report) {
-        return false;
-    }
-    let desired = desired(pass, node, report);
+    node.heard().is_some_and(|report| {
+        is_known(pass, node, report) && holds(pass, node, report, &desired(pass, node, report))
+    })
+}
+
+/// Whether a node holds this document, apart from the snapshot order.
+fn holds(pass: &Pass<'_>, node: &Node<'_>, report: &NodeReport, desired: &NodeDesired) -> bool {
     let held = report.desired.as_ref().map(|held| held.digest.as_str());
-    let holds = held == Some(&desired.digest()) || only_order_differs(pass, node, &desired, held);
-    holds && holds_undigested(report, &desired)
+    let holds = held == Some(&desired.digest()) || only_order_differs(pass, node, desired, held);
+    holds && holds_undigested(report, desired)
 }
 
 /// All other nodes, sorted: declared nodes, nodes of leaving racks that have pods, and remote
 /// nodes.
 fn peers(pass: &Pass<'_>, node: &Node<'_>) -> Vec<Peer> {
     let cluster = pass.cluster;
-    let others = pass
-        .ring
-        .nodes
-        .iter()
-        .filter(|other| other.name != node.name);
-    let mut peers: Vec<Peer> = others
-        .map(|other| Peer {
-            host: other.host.clone(),
-            address: other
-                .address()
-                .map(str::to_owned)
-                .or_else(|| cluster.status_addresses.get(&other.name).cloned()),
-            port: PORT_PEER,
-            datacenter: cluster.spec.datacenter.clone(),
-            rack: other.rack.name.clone(),
-            token: other.token,
-        })
-        .collect();
-    let leaving = crate::racks::retire::leaving_peers(pass);
-    peers.extend(leaving.into_iter().filter(|peer| peer.host != node.host));
+    let declared = pass.ring.nodes.iter().map(|other| {
+        let last = cluster.status_addresses.get(&other.name);
+        other.as_peer(cluster, other.address().or(last.map(String::as_str)))
+    });
+    let local = declared.chain(crate::racks::retire::leaving_peers(pass));
+    let mut peers: Vec<Peer> = local.filter(|peer| peer.host != node.host).collect();
     peers.extend(remotes::peers(cluster, pass.observed).unwrap_or_default());
-    peers.sort_by(|a, b| {
-        let key = |p: &Peer| {
-            (
-                p.datacenter.clone(),
-                p.rack.clone(),
-                p.token,
-                p.host.clone(),
-            )
-        };
-        key(a).cmp(&key(b))
+    peers.sort_by_key(|it| {
+        (
+            it.datacenter.clone(),
+            it.rack.clone(),
+            it.token,
+            it.host.clone(),
+        )
     });
     peers
 }
@@ -299,6 +266,7 @@ mod tests {
 
     use super::*;
     use crate::observed::Seen;
+    use crate::plan::Action;
     use crate::plan::StepName;
     use crate::ring::Ring;
     use crate::world::{World, targets};

@@ -17,6 +17,7 @@ mod restore;
 use dynomite_api::crd::RestorePhase;
 use jiff::Timestamp;
 
+use crate::backup::BackupView;
 use crate::observed::Observed;
 use crate::plan::{Plan, Planned, StepName, Waiting};
 use crate::provision::{self, delete_cluster, volume_claims};
@@ -61,8 +62,8 @@ const STEPS: &[(StepName, StepFn)] = &[
 pub fn plan(cluster: &Cluster, observed: &Observed, now: Timestamp) -> Plan {
     let ring = Ring::new(cluster, observed);
     let mut plan = Plan::default();
-    let deletions = backup::deletions(cluster, observed, &ring, now);
-    record(&mut plan, StepName::Snapshot, deletions);
+    let backups = BackupView::new(cluster, observed, &ring, now);
+    record(&mut plan, StepName::Snapshot, backup::deletions(&backups));
     if cluster.paused() && !cluster.deleting {
         plan.waits.push(Waiting {
             step: StepName::Provision,
@@ -78,8 +79,7 @@ pub fn plan(cluster: &Cluster, observed: &Observed, now: Timestamp) -> Plan {
             && yields_to_restore(*name, crate::restore::phase(restore))
         {
             if *name == StepName::Snapshot {
-                let queued = blocked::behind_restore(cluster, observed, &ring, restore, now);
-                record(&mut plan, *name, queued);
+                record(&mut plan, *name, blocked::behind_restore(&backups, restore));
             }
             continue;
         }
@@ -135,8 +135,5 @@ fn record(plan: &mut Plan, step: StepName, decided: Step) {
         .extend(decided.waits.into_iter().map(|wait| Waiting { step, wait }));
     plan.held_racks.extend(decided.held_racks);
     plan.errands.extend(decided.errands);
-    plan.wake_at = match (plan.wake_at, decided.wake_at) {
-        (Some(left), Some(right)) => Some(left.min(right)),
-        (left, right) => left.or(right),
-    };
+    plan.wake_at = plan.wake_at.into_iter().chain(decided.wake_at).min();
 }

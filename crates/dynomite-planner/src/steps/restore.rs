@@ -3,7 +3,6 @@
 //! `configure` reads the status and sends the orders to the nodes.
 
 use dynomite_api::crd::{DynomiteRestore, DynomiteRestoreStatus, RestorePhase};
-use jiff::SignedDuration;
 use kube::ResourceExt;
 
 use super::configure;
@@ -15,20 +14,13 @@ use crate::step::{Pass, Step};
 use crate::wait_reasons::Wait;
 use crate::{recover, warm_up};
 
-/// How often a running restore is checked.
-const LOOK: SignedDuration = SignedDuration::from_secs(1);
-
 /// Advances the restores of the ring.
 pub(super) fn restore(pass: &Pass<'_>) -> Step {
     let mut step = Step::default();
     for settled in pass.observed.restores.values() {
         if let Some(status) = restore::close(pass.cluster, settled, pass.now) {
-            write(
-                &mut step,
-                settled,
-                status,
-                "its status does not say that it has ended",
-            );
+            let why = "its status does not say that it has ended";
+            write(&mut step, settled, status, why);
             continue;
         }
         let settled_now = restore::phase(settled).is_final()
@@ -67,9 +59,7 @@ pub(super) fn restore(pass: &Pass<'_>) -> Step {
         write(&mut step, waiting, status, "it waits for another one");
     }
     let name = active.name_any();
-    if let Ok(look) = pass.now.checked_add(LOOK) {
-        step.wake(look);
-    }
+    step.poll(pass.now);
     let is_told = |node: &Node<'_>| configure::is_told(pass, node);
     let is_lost = |token| warm_up::is_lost(pass, token);
     let view = RestoreView {
