@@ -84,26 +84,18 @@ pub enum LeaveRefusal {
 /// apply a change.
 pub fn may_leave(cluster: &Cluster, ring: &Ring<'_>, node: &Node<'_>) -> Result<(), LeaveRefusal> {
     let others = || ring.nodes.iter().filter(|other| other.name != node.name);
-    if let Some(peer) = others().find(|o| o.token == node.token && o.warming_up()) {
-        return Err(LeaveRefusal::PeerWarmingUp {
-            peer: peer.name.clone(),
-        });
-    }
+    no_peer_copies(ring, node)?;
     let matters = |other: &&Node<'_>| !other.ready() && !ring.counted.is_dispensable(other);
     if let Some(other) = others().find(matters) {
-        return Err(LeaveRefusal::OtherNodeDown {
-            other: other.name.clone(),
-            message: other.lacks(),
-        });
+        return Err(LeaveRefusal::down(other));
     }
     no_partition(ring, node)?;
     let mut behind = ring.levels.all_behind().map(|(other, _)| other);
     let told = others().find(|other| other.is_to_renew());
     let behind = behind.find(|other| **other != node.name);
     if let Some(other) = behind.or(told.map(|other| &other.name)) {
-        return Err(LeaveRefusal::OtherBehind {
-            other: other.clone(),
-        });
+        let other = other.clone();
+        return Err(LeaveRefusal::OtherBehind { other });
     }
     if cluster.racks.len() == 1 {
         return if cluster.persistent() && !changes_persistence(cluster, node) {
@@ -197,20 +189,11 @@ pub(crate) fn may_replace(
     }
     let peers = || ring.replicas(node.token).filter(|o| o.name != node.name);
     let whole = |peer: &Node<'_>| peer.ready() && ring.levels.behind(&peer.name).is_none();
-    if let Some(peer) = peers().find(|peer| peer.warming_up()) {
-        return Err(LeaveRefusal::PeerWarmingUp {
-            peer: peer.name.clone(),
-        });
-    }
+    no_peer_copies(ring, node)?;
     if !peers().any(whole) {
         // What serves is there to be copied, and a replica is about to.
         let comes = peers().find(|peer| node.may_serve() && is_coming(peer));
-        return Err(
-            comes.map_or(LeaveRefusal::OnlyCopy, |peer| LeaveRefusal::OtherNodeDown {
-                other: peer.name.clone(),
-                message: peer.lacks(),
-            }),
-        );
+        return Err(comes.map_or(LeaveRefusal::OnlyCopy, LeaveRefusal::down));
     }
     let is_lost = |peer: &Node<'_>| match cause_of(peer) {
         Some(Cause::VolumeLost { .. }) => true,
@@ -220,10 +203,7 @@ pub(crate) fn may_replace(
     if let Some(peer) =
         peers().find(|peer| !peer.ready() && !is_lost(peer) && !ring.counted.is_dispensable(peer))
     {
-        return Err(LeaveRefusal::OtherNodeDown {
-            other: peer.name.clone(),
-            message: peer.lacks(),
-        });
+        return Err(LeaveRefusal::down(peer));
     }
     if node.ready() {
         return may_leave(cluster, ring, node);
@@ -281,41 +261,27 @@ fn has_headroom(cluster: &Cluster, ring: &Ring<'_>, node: &Node<'_>) -> Result<(
 pub fn may_renew(cluster: &Cluster, ring: &Ring<'_>, node: &Node<'_>) -> Result<(), LeaveRefusal> {
     let others = || ring.nodes.iter().filter(|other| other.name != node.name);
     let peers = || others().filter(|other| other.token == node.token);
-    if let Some(peer) = peers().find(|peer| peer.warming_up()) {
-        return Err(LeaveRefusal::PeerWarmingUp {
-            peer: peer.name.clone(),
-        });
-    }
+    no_peer_copies(ring, node)?;
     // That peer leaves once it has a donor, even if its order was withdrawn: documents may be late.
     if let Some(peer) = peers().find(|peer| peer.is_to_renew()) {
-        return Err(LeaveRefusal::OtherBehind {
-            other: peer.name.clone(),
-        });
+        let other = peer.name.clone();
+        return Err(LeaveRefusal::OtherBehind { other });
     }
     if let Some(peer) = peers().find(|peer| peer.address().is_some() && !peer.ready()) {
-        return Err(LeaveRefusal::OtherNodeDown {
-            other: peer.name.clone(),
-            message: peer.lacks(),
-        });
+        return Err(LeaveRefusal::down(peer));
     }
     no_partition(ring, node)?;
     has_room(ring, node)?;
     let moves = |other: &&Node<'_>| other.warming_up() || other.terminating();
     let mut elsewhere = others().filter(|other| other.rack.name != node.rack.name);
     if let Some(other) = elsewhere.find(moves) {
-        return Err(LeaveRefusal::OtherNodeDown {
-            other: other.name.clone(),
-            message: other.lacks(),
-        });
+        return Err(LeaveRefusal::down(other));
     }
     // Leaving racks serve until this node has their data, even if the engines have no list of
     // quorum racks.
     let serves = |holder: &&Node<'_>| holder.name != node.name && holder.ready();
-    let (ready, required) = (
-        ring.holders(node.token).filter(serves).count(),
-        cluster.required(),
-    );
-    if ring.counted.in_use.is_empty() && ready >= required {
+    let ready = ring.holders(node.token).filter(serves).count();
+    if ring.counted.in_use.is_empty() && ready >= cluster.required() {
         return Ok(());
     }
     has_headroom(cluster, ring, node)
@@ -333,6 +299,13 @@ fn has_room(ring: &Ring<'_>, node: &Node<'_>) -> Result<(), LeaveRefusal> {
         }),
         None => Ok(()),
     }
+}
+
+fn no_peer_copies(ring: &Ring<'_>, node: &Node<'_>) -> Result<(), LeaveRefusal> {
+    let mut replicas = ring.replicas(node.token);
+    let copying = replicas.find(|peer| peer.name != node.name && peer.warming_up());
+    let peer = copying.map(|peer| peer.name.clone());
+    peer.map_or(Ok(()), |peer| Err(LeaveRefusal::PeerWarmingUp { peer }))
 }
 
 /// During a partition, a replica on the other side is of no use, and it is unknown which side has
@@ -376,10 +349,7 @@ pub fn may_do_without(cluster: &Cluster, ring: &Ring<'_>) -> Result<(), LeaveRef
 /// Whether every declared node is ready, has all writes of the leaving racks, and has them on disk.
 pub(crate) fn have_all(cluster: &Cluster, ring: &Ring<'_>) -> Result<(), LeaveRefusal> {
     if let Some(other) = ring.nodes.iter().find(|node| !node.ready()) {
-        return Err(LeaveRefusal::OtherNodeDown {
-            other: other.name.clone(),
-            message: other.lacks(),
-        });
+        return Err(LeaveRefusal::down(other));
     }
     // A silent node would look as if it had no further writes.
     let mut leaving = ring.leaving.iter();
@@ -420,6 +390,15 @@ pub(crate) fn have_all(cluster: &Cluster, ring: &Ring<'_>) -> Result<(), LeaveRe
 pub(crate) fn do_without(cluster: &Cluster, node: &Node<'_>) -> String {
     let (set, namespace) = (cluster.rack_name(&node.rack.name), &cluster.id.namespace);
     format!("kubectl delete statefulset {set} --namespace {namespace}")
+}
+
+impl LeaveRefusal {
+    fn down(other: &Node<'_>) -> Self {
+        Self::OtherNodeDown {
+            other: other.name.clone(),
+            message: other.lacks(),
+        }
+    }
 }
 
 impl fmt::Display for LeaveRefusal {
