@@ -7,7 +7,7 @@ use dynomite_api::crd::{IssuerRef, TlsSpec};
 use serde_json::json;
 
 use super::name_taken;
-use super::sources::{AccessSources, SourceName};
+use super::sources::{AccessSources, SourceName, SourceObject};
 use super::writes::{Content, write};
 use crate::notice::{Notice, Weight};
 use crate::observed::SecretFacts;
@@ -32,13 +32,8 @@ pub(super) fn generate(
                     kind: "Opaque",
                     entries: [("password".to_owned(), sources.random[0].clone())].into(),
                 };
-                write(
-                    cluster,
-                    step,
-                    (&name, None),
-                    content,
-                    "there is no password",
-                );
+                let why = "there is no password";
+                write(cluster, step, (&name, None), content, why);
                 coming.insert(name);
             }
             Ok(Some(seen)) if seen.is_of_predecessor(cluster) => {
@@ -107,7 +102,7 @@ fn issue(
     let mut names = host_names(cluster, tls);
     // For `kubectl port-forward`.
     names.extend(["localhost", "127.0.0.1"].map(str::to_owned));
-    let facts = seen.and_then(|seen| seen.certificate.as_ref()?.as_ref().ok());
+    let facts = seen.and_then(SourceObject::facts);
     let facts = facts.filter(|facts| facts.names == names && facts.ca_digest == ca.ca_digest);
     let renewal = facts.and_then(|facts| renewal_time(facts.not_before, facts.not_after));
     if let Some(at) = renewal.filter(|at| pass.now < *at) {
@@ -131,13 +126,8 @@ fn ask_cert_manager(
     let seen = sources.get(&name);
     let Some((tls, issuer)) = issuer else {
         let seen = seen.ok()?.filter(|seen| seen.is_ours(cluster));
-        write(
-            cluster,
-            step,
-            (&name, seen),
-            Content::Nothing,
-            "the spec names no issuer",
-        );
+        let why = "the spec names no issuer";
+        write(cluster, step, (&name, seen), Content::Nothing, why);
         return None;
     };
     let (addresses, names): (Vec<_>, Vec<_>) = host_names(cluster, tls)
@@ -151,17 +141,12 @@ fn ask_cert_manager(
         "usages": ["digital signature", "server auth"],
         "privateKey": {"algorithm": "ECDSA", "size": 256, "rotationPolicy": "Always"},
     });
+    let why = "the spec names an issuer";
     match seen {
         Ok(Some(seen)) if !seen.is_ours(cluster) => {
             step.wait(name_taken(cluster, &name, seen, Weight::AsksPerson));
         }
-        Ok(seen) => write(
-            cluster,
-            step,
-            (&name, seen),
-            Content::Spec(spec),
-            "the spec names an issuer",
-        ),
+        Ok(seen) => write(cluster, step, (&name, seen), Content::Spec(spec), why),
         Err(why) => {
             let message = format!("spec.tls.issuerRef: {why}");
             step.wait(Notice::asks_person("AccessInvalid", message));

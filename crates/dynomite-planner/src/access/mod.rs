@@ -123,22 +123,15 @@ fn write_record(
         entries: [(RECORD_ENTRY.to_owned(), record.text())].into(),
     };
     let seen = sources.get(&name).ok().flatten();
-    write(
-        cluster,
-        step,
-        (&name, seen),
-        content,
-        "access takes its next step",
-    );
+    let why = "access takes its next step";
+    write(cluster, step, (&name, seen), content, why);
 }
 
 /// Writes the first record.
 fn begin(pass: &Pass<'_>, sources: &AccessSources, coming: &BTreeSet<SourceName>, step: &mut Step) {
     let cluster = pass.cluster;
-    let open = AccessRecord::open(
-        sources.random[1].clone(),
-        goal::overlap_seconds(cluster, None),
-    );
+    let overlap = goal::overlap_seconds(cluster, None);
+    let open = AccessRecord::open(sources.random[1].clone(), overlap);
     if nodes::was_open(cluster, pass.observed) {
         return write_record(cluster, sources, &open, step);
     }
@@ -191,38 +184,25 @@ fn advance(
 fn publish(cluster: &Cluster, sources: &AccessSources, binding: &Binding, step: &mut Step) -> bool {
     let name = SourceName::secret(cluster.app_secret());
     // An open ring can do without the Secret, and its name may have been taken for years.
-    let weight = if cluster.has_access() {
-        Weight::AsksPerson
-    } else {
-        Weight::Informs
-    };
+    let is_open = !cluster.has_access();
+    let weight = |usual| if is_open { Weight::Informs } else { usual };
     let planned = step.actions.len();
     match sources.get(&name) {
         Ok(Some(seen)) if !seen.is_ours(cluster) => {
-            step.wait(name_taken(cluster, &name, seen, weight));
-            !cluster.has_access()
+            step.wait(name_taken(cluster, &name, seen, weight(Weight::AsksPerson)));
+            is_open
         }
         Ok(seen) => {
             let content = Content::Entries {
                 kind: app_secret::TYPE,
                 entries: app_secret::entries(cluster, binding),
             };
-            write(
-                cluster,
-                step,
-                (&name, seen),
-                content,
-                "applications connect by it",
-            );
+            let why = "applications connect by it";
+            write(cluster, step, (&name, seen), content, why);
             step.actions.len() == planned
         }
         Err(why) => {
-            let weight = if cluster.has_access() {
-                Weight::Waits
-            } else {
-                weight
-            };
-            step.wait(Notice::new(weight, "AccessUnknown", why));
+            step.wait(Notice::new(weight(Weight::Waits), "AccessUnknown", why));
             false
         }
     }
@@ -270,7 +250,7 @@ fn check_host_name(cluster: &Cluster, sources: &AccessSources, step: &mut Step) 
         return;
     };
     let secret = sources.get(&name).ok().flatten();
-    let facts = secret.and_then(|secret| secret.certificate.as_ref()?.as_ref().ok());
+    let facts = secret.and_then(SourceObject::facts);
     let covers = |name: &String| *name == host || Some(name) == wildcard.as_ref();
     if facts.is_some_and(|facts| !facts.names.iter().any(covers)) {
         let message = format!(

@@ -24,13 +24,8 @@ pub(super) fn keep(cluster: &Cluster, sources: &AccessSources, step: &mut Step) 
         }
         (Some(settings), Ok(seen)) => {
             let content = Content::Spec(spec(cluster, settings, &sources.operator_namespace));
-            write(
-                cluster,
-                step,
-                (&name, seen),
-                content,
-                "it differs from the spec",
-            );
+            let why = "it differs from the spec";
+            write(cluster, step, (&name, seen), content, why);
         }
         (Some(_), Err(why)) => {
             let message = format!("spec.networkPolicy: {why}");
@@ -38,13 +33,8 @@ pub(super) fn keep(cluster: &Cluster, sources: &AccessSources, step: &mut Step) 
         }
         (None, seen) => {
             let seen = seen.ok().flatten().filter(|seen| seen.is_ours(cluster));
-            write(
-                cluster,
-                step,
-                (&name, seen),
-                Content::Nothing,
-                "the spec wants none",
-            );
+            let why = "the spec wants none";
+            write(cluster, step, (&name, seen), Content::Nothing, why);
         }
     }
 }

@@ -108,23 +108,22 @@ impl RingAccess {
     }
 
     pub(super) fn following(&self, node: &Node<'_>) -> Following {
-        let Ok(report) = node.report else {
-            // A silent pod among the endpoints may serve with anything.
-            return if node.pod_ready() {
+        let late_if = |is_late| {
+            if is_late {
                 Following::NotYet
             } else {
                 Following::Away
-            };
+            }
+        };
+        let Ok(report) = node.report else {
+            // A silent pod among the endpoints may serve with anything.
+            return late_if(node.pod_ready());
         };
         let Some(id) = self.id() else {
             return Following::NotYet;
         };
         let Some(engine) = &report.engine else {
-            return if report.ready {
-                Following::NotYet
-            } else {
-                Following::Away
-            };
+            return late_if(report.ready);
         };
         match (&engine.access, held_id(report)) {
             _ if report.desired.is_none() => Following::Away,

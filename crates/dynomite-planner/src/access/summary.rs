@@ -98,18 +98,14 @@ pub(crate) fn condition(
         };
         let late: Vec<String> = ring.all().filter(lags).map(|it| it.name.clone()).collect();
         if !late.is_empty() {
-            open.push(format!(
-                "these nodes do not follow yet: {}",
-                nodes::some_of(&late)
-            ));
+            let late = nodes::some_of(&late);
+            open.push(format!("these nodes do not follow yet: {late}"));
         }
     }
     let clear = nodes::clear_links(ring);
     if !clear.is_empty() {
-        open.push(format!(
-            "these links have no TLS: {}",
-            nodes::some_of(&clear)
-        ));
+        let clear = nodes::some_of(&clear);
+        open.push(format!("these links have no TLS: {clear}"));
     }
     if open.is_empty() {
         let message = "clients need a password and TLS, and peers need mutual TLS";

@@ -7,7 +7,7 @@ use dynomite_api::contract::Hidden;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use serde_json::Value;
 
-use super::sources::{SourceName, SourceObject};
+use super::sources::{CertificateFacts, SourceName, SourceObject};
 use crate::digest::digest;
 use crate::objects;
 use crate::ownership::{is_ours, obstacle};
@@ -48,6 +48,10 @@ pub enum Content {
 }
 
 impl SourceObject {
+    /// The facts of its certificate, if that can serve.
+    pub(super) fn facts(&self) -> Option<&CertificateFacts> {
+        self.certificate.as_ref()?.as_ref().ok()
+    }
     /// Whether the operator may write it.
     pub(super) fn is_ours(&self, cluster: &Cluster) -> bool {
         is_ours(cluster, ObjectKind::Secret, &self.metadata)
