@@ -6,6 +6,7 @@ use dynomite_api::crd::{
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 
+use crate::restore::Phases;
 use crate::{backup, restore};
 
 /// How long a new object waits for its cluster: tools apply objects in any order.
@@ -47,7 +48,7 @@ pub fn orphaned_restore(
     decide(&object.metadata, cluster, is_new, now, |reason, message| {
         let mut status = object.status.clone().unwrap_or_default();
         let message = format!("{message}{}", restore::left_behind(object));
-        restore::end(&mut status, RestorePhase::Failed, reason, &message, now);
+        status.end(RestorePhase::Failed, reason, &message, now);
         status
     })
 }

@@ -10,7 +10,7 @@ use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::ResourceExt;
 
-use super::{is_open, phase};
+use super::{is_given_up, is_open, phase};
 use crate::observed::Observed;
 use crate::plan::Action;
 use crate::spec_validation::Cluster;
@@ -129,12 +129,11 @@ fn wants(restore: &DynomiteRestore, spec: &DynomiteRestoreSpec) -> bool {
 
 /// Whether an open restore is expected to end without the new data.
 fn goes_back(restore: &DynomiteRestore) -> bool {
-    let given_up = restore.spec.abort || restore.metadata.deletion_timestamp.is_some();
     match phase(restore) {
         RestorePhase::RollingBack => true,
         // From the commit on there is no way back.
         RestorePhase::Leveling => false,
-        _ => given_up,
+        _ => is_given_up(restore),
     }
 }
 

@@ -6,9 +6,10 @@ use kube::ResourceExt;
 
 use super::node_data::{Data, data};
 use super::stage_and_load::follow;
-use super::token_state::{Stateful, TokenState};
-use super::{RestoreView, concerns, count, end, limits, set_phase, uid};
+use super::token_state::{Stateful, TokenState, all_are};
+use super::{RestoreView, concerned, concerns, count, is_given_up, limits, uid};
 use crate::kubectl;
+use crate::restore::Phases;
 use crate::ring::Node;
 
 /// Replicas copy the loaded nodes. The restore is complete when no node has old data.
@@ -57,36 +58,19 @@ pub(super) fn level(
     let lost: Vec<&str> = lost.map(|token| token.message.as_str()).collect();
     if !lost.is_empty() {
         let message = lost.join("; ");
-        return set_phase(
-            status,
-            RestorePhase::Leveling,
-            "DataLost",
-            &message,
-            view.now,
-        );
+        return status.set_phase(RestorePhase::Leveling, "DataLost", &message, view.now);
     }
     if behind.is_empty() {
         let message = format!("every node has the data of {}", status.backup);
-        return end(
-            status,
-            RestorePhase::Completed,
-            "Completed",
-            &message,
-            view.now,
-        );
+        return status.end(RestorePhase::Completed, "Completed", &message, view.now);
     }
     let mut message = format!("these have yet to copy it: {}", behind.join("; "));
-    if late
-        && status
-            .tokens
-            .iter()
-            .any(|token| token.state() != TokenState::Loaded)
-    {
+    if late && !all_are(status, TokenState::Loaded) {
         message.push_str(". The backup could not be loaded again: see status.tokens, or end the restore with spec.abort");
     } else if late {
         message = format!("{message}. {}", limits::remedy(view));
     }
-    set_phase(status, RestorePhase::Leveling, "", &message, view.now);
+    status.set_phase(RestorePhase::Leveling, "", &message, view.now);
 }
 
 /// Ends a restore that has waited too long for copies, unless a node may still serve the old data.
@@ -97,36 +81,25 @@ fn end_late(
     status: &mut DynomiteRestoreStatus,
     behind: &str,
 ) -> bool {
-    let all = view.ring.all();
-    let mut all = all.filter(|node| concerns(restore, status, node));
-    if all.any(|node| matches!(data(status, node), Data::Old | Data::Unknown)) {
+    let may_be_old = |node| matches!(data(status, node), Data::Old | Data::Unknown);
+    if concerned(view, restore, status).any(may_be_old) {
         return false;
     }
-    if status
-        .tokens
-        .iter()
-        .all(|token| token.state() == TokenState::Loaded)
-    {
+    if all_are(status, TokenState::Loaded) {
         let message = format!(
             "every token has the data of {}. These serve once they have copied it: {behind}",
             status.backup
         );
-        end(
-            status,
-            RestorePhase::Completed,
-            "CopiesPending",
-            &message,
-            view.now,
-        );
+        status.end(RestorePhase::Completed, "CopiesPending", &message, view.now);
         return true;
     }
-    let gives_up = restore.spec.abort || restore.metadata.deletion_timestamp.is_some();
+    let gives_up = is_given_up(restore);
     if gives_up {
         let message = format!(
             "it was given up after a token had lost the restored data: {behind}. The volumes of these \
              nodes may hold the old data: create another DynomiteRestore"
         );
-        end(status, RestorePhase::Failed, "DataLost", &message, view.now);
+        status.end(RestorePhase::Failed, "DataLost", &message, view.now);
     }
     gives_up
 }
@@ -188,8 +161,7 @@ fn load_again(view: &RestoreView<'_>, token: &mut RestoreTokenStatus) {
     let Some(node) = kept.or_else(|| nodes().next()) else {
         return;
     };
-    let (name, pod_uid) = (node.name.clone(), node.pod_uid().to_owned());
-    (token.node, token.pod_uid) = (name, pod_uid);
+    (token.node, token.pod_uid) = (node.name.clone(), node.pod_uid().to_owned());
     token.attempt += 1;
     token.not_before = None;
     token.waiting_since = None;

@@ -18,6 +18,7 @@ mod limits;
 mod node_data;
 mod node_orders;
 mod outcome;
+mod phases;
 mod refresh;
 mod rest_call;
 mod roll_back;
@@ -31,12 +32,13 @@ use dynomite_api::Token;
 use dynomite_api::contract::{EngineState, NodePhase, NodeReport, ProofKind};
 use dynomite_api::crd::{
     BackupPhase, DynomiteBackup, DynomiteRestore, DynomiteRestoreSpec, DynomiteRestoreStatus,
-    RESTORE_FINALIZER, RestorePhase, RestoreTokenStatus, missing_finished, set_outcome,
+    RESTORE_FINALIZER, RestorePhase, RestoreTokenStatus, missing_finished,
 };
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::ResourceExt;
 
+use crate::backup;
 use crate::errands::Carrier;
 use crate::observed::Observed;
 use crate::plan::Action;
@@ -49,6 +51,7 @@ use token_state::{Stateful, TokenState};
 
 pub(crate) use annotation::on_annotation;
 pub(crate) use node_orders::{Terms, left_held, terms};
+pub(crate) use phases::Phases;
 pub(crate) use refresh::{refresh, refresh_status};
 pub(crate) use rest_call::on_call;
 pub(crate) use run_once::{done_before, end_mark};
@@ -80,11 +83,8 @@ pub(crate) fn active<'a>(cluster: &Cluster, observed: &'a Observed) -> Option<&'
     restores.sort_by_key(|restore| {
         let meta = &restore.metadata;
         let made = meta.creation_timestamp.as_ref().map(|time| time.0);
-        (
-            phase(restore) == RestorePhase::Pending,
-            made,
-            meta.name.clone(),
-        )
+        let is_pending = phase(restore) == RestorePhase::Pending;
+        (is_pending, made, meta.name.clone())
     });
     restores.first().copied()
 }
@@ -156,8 +156,7 @@ pub(crate) fn goes_before<'a>(
     observed: &'a Observed,
     backup: &DynomiteBackup,
 ) -> Option<&'a str> {
-    let phase = backup.status.as_ref().and_then(|status| status.phase);
-    let begun = phase.is_some_and(|phase| phase != BackupPhase::Pending);
+    let begun = backup::phase(backup).is_some_and(|phase| phase != BackupPhase::Pending);
     let restore = active(cluster, observed).filter(|restore| is_older(restore, backup) && !begun);
     restore?.metadata.name.as_deref()
 }
@@ -185,7 +184,7 @@ pub(crate) fn queued<'a>(
             if restore.spec.abort {
                 abort(&mut status, now);
             } else {
-                set_phase(&mut status, RestorePhase::Pending, "Queued", &message, now);
+                status.set_phase(RestorePhase::Pending, "Queued", &message, now);
                 status.waiting_since = None;
             }
             (restore, status)
@@ -196,7 +195,7 @@ pub(crate) fn queued<'a>(
 /// Ends a restore that has not changed any data.
 pub(crate) fn abort(status: &mut DynomiteRestoreStatus, now: Timestamp) {
     let message = "it was given up; nothing was changed";
-    end(status, RestorePhase::Aborted, "Aborted", message, now);
+    status.end(RestorePhase::Aborted, "Aborted", message, now);
 }
 
 /// The new status of a restore that began in an earlier cluster of this name, or that an older
@@ -222,13 +221,7 @@ pub(crate) fn close(
         "the cluster was deleted and created again{}: create another DynomiteRestore",
         left_behind(restore)
     );
-    end(
-        &mut status,
-        RestorePhase::Failed,
-        "ClusterReplaced",
-        &message,
-        now,
-    );
+    status.end(RestorePhase::Failed, "ClusterReplaced", &message, now);
     Some(status)
 }
 
@@ -249,10 +242,8 @@ pub(crate) fn waits_for_backup(cluster: &Cluster, observed: &Observed) -> bool {
 
 /// The phase of a restore.
 pub(crate) fn phase(restore: &DynomiteRestore) -> RestorePhase {
-    let status = restore.status.as_ref();
-    status
-        .and_then(|status| status.phase)
-        .unwrap_or(RestorePhase::Pending)
+    let phase = restore.status.as_ref().and_then(|status| status.phase);
+    phase.unwrap_or(RestorePhase::Pending)
 }
 
 pub(crate) fn has_finalizer(restore: &DynomiteRestore) -> bool {
@@ -287,7 +278,7 @@ pub(crate) fn advance(
     step: &mut Step,
 ) -> DynomiteRestoreStatus {
     let mut status = restore.status.clone().unwrap_or_default();
-    let gives_up = restore.spec.abort || restore.metadata.deletion_timestamp.is_some();
+    let gives_up = is_given_up(restore);
     let phase = phase(restore);
     if gives_up && phase <= RestorePhase::Holding {
         abort(&mut status, view.now);
@@ -333,7 +324,7 @@ fn found(
         Err(NoSource::Pending(why)) if why.is_empty() && status.waiting_since.is_some() => None,
         Err(NoSource::Pending(why)) if why.is_empty() => {
             let (reason, message) = ("StoreUnavailable", "the store of backups is being asked");
-            set_phase(status, RestorePhase::Checking, reason, message, view.now);
+            status.set_phase(RestorePhase::Checking, reason, message, view.now);
             None
         }
         Err(NoSource::Pending(why)) => {
@@ -345,7 +336,7 @@ fn found(
             None
         }
         Err(NoSource::Never(reason, message)) => {
-            end(status, RestorePhase::Failed, &reason, &message, view.now);
+            status.end(RestorePhase::Failed, &reason, &message, view.now);
             None
         }
     }
@@ -365,9 +356,9 @@ fn wait_or_fail(
              DynomiteRestore and ask for the restore again",
             limit.as_mins()
         );
-        end(status, RestorePhase::Failed, reason, &message, view.now);
+        status.end(RestorePhase::Failed, reason, &message, view.now);
     } else {
-        set_phase(status, RestorePhase::Checking, reason, why, view.now);
+        status.set_phase(RestorePhase::Checking, reason, why, view.now);
     }
 }
 
@@ -377,7 +368,8 @@ fn hand_credentials(view: &RestoreView<'_>, status: &DynomiteRestoreStatus, step
     let Ok(place) = crate::bucket::place(view.cluster, view.observed, &status.store) else {
         return;
     };
-    let loaders = view.ring.nodes.iter().filter(|node| loads(status, node));
+    let nodes = view.ring.nodes.iter();
+    let loaders = nodes.filter(|node| chosen(status, node).is_some());
     for carrier in loaders.filter_map(Carrier::of) {
         carrier.hand_credentials(step, &place);
     }
@@ -390,9 +382,25 @@ fn concerns(restore: &DynomiteRestore, status: &DynomiteRestoreStatus, node: &No
     whole || status.tokens.iter().any(|token| token.token == node.token)
 }
 
-/// Whether the status has chosen this pod to load.
-fn loads(status: &DynomiteRestoreStatus, node: &Node<'_>) -> bool {
-    chosen(status, node).is_some()
+/// The declared and leaving nodes with data that a restore replaces.
+fn concerned<'v>(
+    view: &RestoreView<'v>,
+    restore: &DynomiteRestore,
+    status: &DynomiteRestoreStatus,
+) -> impl Iterator<Item = &'v Node<'v>> {
+    view.ring
+        .all()
+        .filter(|node| concerns(restore, status, node))
+}
+
+/// Whether a person has aborted or deleted a restore.
+fn is_given_up(restore: &DynomiteRestore) -> bool {
+    restore.spec.abort || restore.metadata.deletion_timestamp.is_some()
+}
+
+/// Whether this pod was chosen to load the token.
+fn chosen_is(token: &RestoreTokenStatus, node: &Node<'_>) -> bool {
+    !token.pod_uid.is_empty() && token.node == node.name && token.pod_uid == node.pod_uid()
 }
 
 /// The status of the token that this pod loads.
@@ -400,10 +408,7 @@ fn chosen<'s>(
     status: &'s DynomiteRestoreStatus,
     node: &Node<'_>,
 ) -> Option<&'s RestoreTokenStatus> {
-    let named = |token: &&RestoreTokenStatus| {
-        token.node == node.name && !token.pod_uid.is_empty() && token.pod_uid == node.pod_uid()
-    };
-    status.tokens.iter().find(named)
+    status.tokens.iter().find(|token| chosen_is(token, node))
 }
 
 fn begin(
@@ -425,17 +430,11 @@ fn begin(
     }
     if view.cluster.deleting {
         let message = "the cluster is being deleted";
-        return end(
-            status,
-            RestorePhase::Failed,
-            "ClusterDeleted",
-            message,
-            view.now,
-        );
+        return status.end(RestorePhase::Failed, "ClusterDeleted", message, view.now);
     }
     status.cluster_uid.clone_from(&view.cluster.id.uid);
     status.started_at = Some(Time(view.now));
-    set_phase(status, RestorePhase::Checking, "", "", view.now);
+    status.set_phase(RestorePhase::Checking, "", "", view.now);
 }
 
 fn check(
@@ -447,25 +446,18 @@ fn check(
     let Some(source) = found(view, restore, status, step) else {
         return;
     };
-    let runs = |phase: &BackupPhase| matches!(phase, BackupPhase::Running | BackupPhase::Writing);
-    let phase_of = |backup: &&DynomiteBackup| backup.status.as_ref().and_then(|s| s.phase);
+    let runs = |phase| matches!(phase, BackupPhase::Running | BackupPhase::Writing);
     let mut backups = view.observed.backups.values();
     // An earlier pending backup must get the data from before the restore.
     let served = view.ring.served_since.is_some();
     let goes_first = |backup: &&DynomiteBackup| {
-        let waits = || served && crate::backup::is_taken(backup) && !is_older(restore, backup);
-        phase_of(backup).as_ref().is_some_and(runs) || waits()
+        let waits = || served && backup::is_taken(backup) && !is_older(restore, backup);
+        backup::phase(backup).is_some_and(runs) || waits()
     };
     if let Some(backup) = backups.find(goes_first) {
         let name = backup.metadata.name.as_deref().unwrap_or_default();
         let message = format!("waits until DynomiteBackup {name} is done, or deleted");
-        return set_phase(
-            status,
-            RestorePhase::Checking,
-            BACKUP_RUNS,
-            &message,
-            view.now,
-        );
+        return status.set_phase(RestorePhase::Checking, BACKUP_RUNS, &message, view.now);
     }
     let token = |load: &source::TokenLoad| RestoreTokenStatus {
         token: load.token,
@@ -498,33 +490,25 @@ fn check(
         keys => format!("{keys} keys lie outside of database 0, where no client finds them"),
     };
     count(status);
-    set_phase(status, RestorePhase::Staging, "", &message, view.now);
+    status.set_phase(RestorePhase::Staging, "", &message, view.now);
 }
 
 /// Waits until no node serves or changes data, then records the proof of every node.
 fn hold(view: &RestoreView<'_>, restore: &DynomiteRestore, status: &mut DynomiteRestoreStatus) {
     if !stage_and_load::still_staged(view, restore, status) {
-        return set_phase(
-            status,
-            RestorePhase::Staging,
-            "NodeLost",
-            &lost(status),
-            view.now,
-        );
+        return status.set_phase(RestorePhase::Staging, "NodeLost", &lost(status), view.now);
     }
     let active_nodes = active_nodes(view, restore, status);
     if active_nodes.is_empty() {
         for token in &mut status.tokens {
             // Failures while staging do not count for the load.
             token.failures = 0;
-            let mut nodes = view.ring.nodes.iter();
-            token.last_copy = nodes
-                .any(|node| node.name == token.node && node_orders::has_last_copy(view.ring, node));
+            let loader = view.ring.node(&token.node);
+            token.last_copy = loader.is_some_and(|it| node_orders::has_last_copy(view.ring, it));
         }
-        let nodes = view.ring.all();
-        let nodes = nodes.filter(|node| concerns(restore, status, node));
+        let nodes = concerned(view, restore, status);
         status.nodes = nodes.filter_map(proof_now).collect();
-        return set_phase(status, RestorePhase::Loading, "", "", view.now);
+        return status.set_phase(RestorePhase::Loading, "", "", view.now);
     }
     let since = status.held_at.get_or_insert(Time(view.now)).0;
     let message = format!("waits until these are at rest: {}", in_words(&active_nodes));
@@ -535,21 +519,9 @@ fn hold(view: &RestoreView<'_>, restore: &DynomiteRestore, status: &mut Dynomite
              DynomiteRestore",
             in_words(&active_nodes)
         );
-        return end(
-            status,
-            RestorePhase::Failed,
-            "NotAtRest",
-            &message,
-            view.now,
-        );
+        return status.end(RestorePhase::Failed, "NotAtRest", &message, view.now);
     }
-    set_phase(
-        status,
-        RestorePhase::Holding,
-        "NotAtRest",
-        &message,
-        view.now,
-    );
+    status.set_phase(RestorePhase::Holding, "NotAtRest", &message, view.now);
 }
 
 fn lost(status: &DynomiteRestoreStatus) -> String {
@@ -570,8 +542,7 @@ fn active_nodes<'v>(
     restore: &DynomiteRestore,
     status: &DynomiteRestoreStatus,
 ) -> Vec<(&'v str, String)> {
-    let all = view.ring.all();
-    let all = all.filter(|node| concerns(restore, status, node));
+    let all = concerned(view, restore, status);
     all.filter_map(|node| Some((node.name.as_str(), activity(view, status, node)?)))
         .collect()
 }
@@ -629,41 +600,6 @@ fn count(status: &mut DynomiteRestoreStatus) {
         .iter()
         .filter(|token| token.state() == TokenState::Loaded);
     status.progress = format!("{}/{}", loaded.count(), status.tokens.len());
-}
-
-/// Sets phase, reason, message and the conditions.
-pub(crate) fn set_phase(
-    status: &mut DynomiteRestoreStatus,
-    phase: RestorePhase,
-    reason: &str,
-    message: &str,
-    now: Timestamp,
-) {
-    if status.phase != Some(phase) {
-        status.waiting_since = None;
-        for token in &mut status.tokens {
-            token.waiting_since = None;
-        }
-    }
-    status.phase = Some(phase);
-    reason.clone_into(&mut status.reason);
-    message.clone_into(&mut status.message);
-    let completed = phase == RestorePhase::Completed;
-    let failed = phase.is_final() && !completed;
-    let conditions = &mut status.conditions;
-    set_outcome(conditions, completed, failed, (reason, message), now);
-}
-
-/// Ends a restore.
-pub(crate) fn end(
-    status: &mut DynomiteRestoreStatus,
-    phase: RestorePhase,
-    reason: &str,
-    message: &str,
-    now: Timestamp,
-) {
-    status.completed_at = Some(Time(now));
-    set_phase(status, phase, reason, message, now);
 }
 
 #[cfg(test)]

@@ -33,16 +33,11 @@ pub(crate) struct Terms {
 /// The settings of the active restore for a node. `None` if they are unknown: the document then stays
 /// as it is.
 pub(crate) fn terms(view: &RestoreView<'_>, node: &Node<'_>, report: &NodeReport) -> Option<Terms> {
-    let Some(restore) = active(view.cluster, view.observed) else {
+    let active = active(view.cluster, view.observed).and_then(|it| Some((it, it.status.as_ref()?)));
+    let Some((restore, status)) = active.filter(|(it, status)| concerns(it, status, node)) else {
         return Some(Terms::default());
     };
     let phase = phase(restore);
-    let Some(status) = &restore.status else {
-        return Some(Terms::default());
-    };
-    if !concerns(restore, status, node) {
-        return Some(Terms::default());
-    }
     let mut terms = Terms {
         decides: (RestorePhase::Holding..=RestorePhase::RollingBack).contains(&phase),
         ..Terms::default()

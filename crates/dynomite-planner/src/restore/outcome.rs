@@ -6,9 +6,10 @@ use std::collections::BTreeSet;
 use dynomite_api::crd::{DynomiteRestore, DynomiteRestoreStatus, RestorePhase, RestoreTokenStatus};
 
 use super::source::Pinned;
-use super::{RestoreView, first_name, set_phase};
+use super::{RestoreView, first_name};
 use crate::backup::is_refuted;
 use crate::observed::Observed;
+use crate::restore::Phases;
 
 /// The reasons with which a node rejects the objects of a backup.
 const DAMAGE: [&str; 4] = ["Damaged", "DigestDiffers", "NoSuchObject", "NotWhole"];
@@ -43,7 +44,7 @@ pub(super) fn explain(
         ));
     }
     let reason = status.reason.clone();
-    set_phase(status, phase, &reason, &sentences.join(". "), view.now);
+    status.set_phase(phase, &reason, &sentences.join(". "), view.now);
 }
 
 /// The directories of the backups that a verification or an earlier restore has found damaged.

@@ -7,9 +7,10 @@ use dynomite_api::crd::{
 use jiff::Timestamp;
 
 use super::node_data::{Data, data, record_as_old};
-use super::stage_and_load::{chosen_is, follow, report_of};
+use super::stage_and_load::{follow, report_of};
 use super::token_state::{Stateful, TokenState};
-use super::{RestoreView, count, end, limits, set_phase, uid};
+use super::{RestoreView, chosen_is, count, limits, uid};
+use crate::restore::Phases;
 use crate::ring::Node;
 
 /// All tokens are loaded, and the wait for the commit has timed out. The ring rolls back, unless a
@@ -37,7 +38,7 @@ pub(super) fn begin_or_wait(
             "{message}, for at most {} min; set spec.abort to end the restore now",
             limit.as_mins()
         );
-        return set_phase(status, RestorePhase::Loading, reason, &message, view.now);
+        return status.set_phase(RestorePhase::Loading, reason, &message, view.now);
     }
     let pods: Vec<&str> = active_nodes.iter().map(|(name, _)| *name).collect();
     let message = format!(
@@ -48,13 +49,7 @@ pub(super) fn begin_or_wait(
         pods.join(" "),
         view.cluster.id.namespace
     );
-    set_phase(
-        status,
-        RestorePhase::Loading,
-        "NoWayBack",
-        &message,
-        view.now,
-    );
+    status.set_phase(RestorePhase::Loading, "NoWayBack", &message, view.now);
 }
 
 /// Whether the old data of a token is available: on a node that answers, or saved by the node that has
@@ -82,7 +77,7 @@ pub(super) fn begin(status: &mut DynomiteRestoreStatus, reason: &str, why: &str,
     }
     status.loaded_at = None;
     count(status);
-    set_phase(status, RestorePhase::RollingBack, reason, why, now);
+    status.set_phase(RestorePhase::RollingBack, reason, why, now);
 }
 
 /// Nodes with new data return to the old data: they copy an untouched replica, or load their own saved
@@ -165,7 +160,7 @@ pub(super) fn roll_back(
             );
             ("DataLost", message)
         };
-        return end(status, RestorePhase::RolledBack, reason, &message, view.now);
+        return status.end(RestorePhase::RolledBack, reason, &message, view.now);
     }
     let mut message = format!("{why}; goes back: {}", open.join(", "));
     if limits::has_passed(&mut status.waiting_since, limits::NODES, view.now) {
@@ -217,9 +212,8 @@ fn go_back(
 
 /// A replacement pod has the volume of the chosen pod, with the saved data.
 fn inherit(view: &RestoreView<'_>, token: &mut RestoreTokenStatus) {
-    let mut heirs = view.ring.nodes.iter();
-    let heir =
-        heirs.find(|node| node.name == token.node && node.report.is_ok() && !node.terminating());
+    let heir = view.ring.node(&token.node);
+    let heir = heir.filter(|node| node.report.is_ok() && !node.terminating());
     if let Some(heir) = heir.filter(|node| node.pod_uid() != token.pod_uid) {
         heir.pod_uid().clone_into(&mut token.pod_uid);
         token.attempt += 1;

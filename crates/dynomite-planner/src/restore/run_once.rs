@@ -15,8 +15,9 @@ use dynomite_api::crd::{DynomiteRestore, DynomiteRestoreStatus, RestorePhase};
 use jiff::Timestamp;
 use kube::ResourceExt;
 
-use super::{end, first_name, phase, uid};
+use super::{first_name, phase, uid};
 use crate::observed::Observed;
+use crate::restore::Phases;
 use crate::spec_validation::Cluster;
 use crate::tokens;
 
@@ -83,13 +84,7 @@ pub(crate) fn done_before<'a>(
                  would lose what was written after it. If it is to go back to that data once more, \
                  create another DynomiteRestore, without the annotation {ANNOTATION_BEGUN}"
             );
-            end(
-                &mut status,
-                RestorePhase::Failed,
-                "DoneBefore",
-                &message,
-                now,
-            );
+            status.end(RestorePhase::Failed, "DoneBefore", &message, now);
             (restore, status)
         })
         .collect()

@@ -103,10 +103,17 @@ impl NoSource {
     }
 
     pub(super) fn unexpected(output: &ErrandOutput) -> Self {
-        Self::never(
-            "UnexpectedAnswer",
-            format!("the node answered something else: {output:?}"),
-        )
+        let message = format!("the node answered something else: {output:?}");
+        Self::never("UnexpectedAnswer", message)
+    }
+}
+
+impl From<NoPlace> for NoSource {
+    fn from(why: NoPlace) -> Self {
+        match why {
+            NoPlace::Credentials(_) => Self::Pending(why.message()),
+            _ => Self::never(why.reason(), why.message()),
+        }
     }
 }
 
@@ -117,10 +124,7 @@ pub(crate) fn source(
     step: &mut Step,
 ) -> Result<Source, NoSource> {
     let store = store_of(view, restore)?;
-    let place = place(view.cluster, view.observed, &store).map_err(|why| match why {
-        NoPlace::Credentials(_) => NoSource::Pending(why.message()),
-        _ => NoSource::never(why.reason(), why.message()),
-    })?;
+    let place = place(view.cluster, view.observed, &store)?;
     if let Some(named) = files::FileSource::of(&restore.spec.from) {
         return files::source(view, restore, place, &named, step);
     }
@@ -202,13 +206,8 @@ fn store_of(view: &RestoreView<'_>, restore: &DynomiteRestore) -> Result<String,
         return Ok(status.store.clone());
     }
     let backup = view.cluster.spec.backup.as_ref();
-    match backup.and_then(|backup| backup.store(None)) {
-        Some(store) => Ok(store.name.clone()),
-        None => Err(NoSource::never(
-            NoPlace::NoStores.reason(),
-            NoPlace::NoStores.message(),
-        )),
-    }
+    let first = backup.and_then(|backup| backup.store(None));
+    Ok(first.ok_or(NoPlace::NoStores)?.name.clone())
 }
 
 /// Searches the store for the backup that an id, a time or `latest` means.
@@ -293,14 +292,8 @@ pub(super) fn run<'a>(
     errand: Errand,
     step: &mut Step,
 ) -> Result<&'a ErrandOutput, NoSource> {
-    match order(
-        view.observed,
-        &carriers(view.ring),
-        place,
-        errand,
-        view.now,
-        step,
-    ) {
+    let carriers = carriers(view.ring);
+    match order(view.observed, &carriers, place, errand, view.now, step) {
         ErrandProgress::Done(output) => Ok(output),
         ErrandProgress::Running => Err(NoSource::Pending(String::new())),
         ErrandProgress::Failing(error, lasted) => Err(match error.origin {
@@ -345,20 +338,14 @@ pub(super) fn wish(
         return Err(NoSource::Pending(why.to_owned()));
     }
     let limits = stores().map(|store| store.max_memory_bytes);
-    let memory = match limits.filter(|limit| *limit > 0).min() {
-        Some(limit) => Room::Bytes(limit),
-        None => Room::Unlimited,
-    };
+    let memory = limits.filter(|limit| *limit > 0).min();
     // A provisioner may give more than the spec asks for.
     let capacities = nodes
         .iter()
         .filter_map(|node| crate::provision::volume_size::has(node.claim?));
     let sizes = capacities.chain([&cluster.spec.storage.size]);
     let size = sizes.filter_map(|size| quantity::bytes(&size.0)).max();
-    let disk = match size.filter(|size| cluster.persistent() && *size >= VOLUME_MIN) {
-        Some(bytes) => Room::Bytes(bytes),
-        None => Room::Unlimited,
-    };
+    let disk = size.filter(|size| cluster.persistent() && *size >= VOLUME_MIN);
     let tokens = &view.ring.tokens.by_ordinal;
     Ok(TargetRing {
         tokens: tokens.iter().map(|token| FitToken(token.0)).collect(),
@@ -368,8 +355,8 @@ pub(super) fn wish(
         reads,
         stores: stores().map(StoreFacts::release).collect(),
         only: only.iter().map(|token| FitToken(token.0)).collect(),
-        memory,
-        disk,
+        memory: memory.map_or(Room::Unlimited, Room::Bytes),
+        disk: disk.map_or(Room::Unlimited, Room::Bytes),
         key_ids: view.observed.encryption_keys.clone(),
     })
 }

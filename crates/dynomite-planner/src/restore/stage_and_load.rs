@@ -5,13 +5,14 @@ use dynomite_api::crd::{DynomiteRestore, DynomiteRestoreStatus, RestorePhase, Re
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
+use super::chosen_is;
 use super::limits::{self, progress};
 use super::node_data::{Data, data, record_as_old};
-use super::token_state::{Stateful, TokenState};
+use super::token_state::{Stateful, TokenState, all_are};
 use super::{
-    HOLD_PATIENCE, RestoreView, active_nodes, chosen, concerns, count, end, in_words, roll_back,
-    set_phase, uid,
+    HOLD_PATIENCE, RestoreView, active_nodes, chosen, concerns, count, in_words, roll_back, uid,
 };
+use crate::restore::Phases;
 use crate::ring::Node;
 
 /// How often a token may fail to be staged before the restore is given up.
@@ -65,36 +66,23 @@ pub(super) fn stage(
                         token.token,
                         token.message
                     );
-                    return end(status, RestorePhase::Failed, reason, &message, view.now);
+                    return status.end(RestorePhase::Failed, reason, &message, view.now);
                 }
             }
         }
     }
     let hopeless = |token: &&RestoreTokenStatus| token.failures >= STAGE_FAILURES;
     if let Some(token) = status.tokens.iter().find(hopeless) {
-        let message = format!(
-            "token {} on node {}: {}",
-            token.token, token.node, token.message
-        );
-        return end(
-            status,
-            RestorePhase::Failed,
-            "NotStaged",
-            &message,
-            view.now,
-        );
+        let message = about(token, &token.message);
+        return status.end(RestorePhase::Failed, "NotStaged", &message, view.now);
     }
-    if status
-        .tokens
-        .iter()
-        .all(|token| token.state() == TokenState::Staged)
-    {
+    if all_are(status, TokenState::Staged) {
         status.held_at = Some(Time(view.now));
         status.keys = status.tokens.iter().map(|token| token.keys).sum();
-        return set_phase(status, RestorePhase::Holding, "", "", view.now);
+        return status.set_phase(RestorePhase::Holding, "", "", view.now);
     }
     let message = token_messages(status);
-    set_phase(status, RestorePhase::Staging, reason, &message, view.now);
+    status.set_phase(RestorePhase::Staging, reason, &message, view.now);
 }
 
 /// Ends an attempt to stage that makes no progress.
@@ -126,6 +114,11 @@ fn limit_staging(
     };
     token.failures += failures;
     again(token, reason, &format!("{stalled}: {why}"), view.now);
+}
+
+/// A message that names its token and node.
+fn about(token: &RestoreTokenStatus, message: &str) -> String {
+    format!("token {} on node {}: {message}", token.token, token.node)
 }
 
 /// The messages of the tokens, with equal messages merged.
@@ -195,8 +188,7 @@ fn keep_or_choose(view: &RestoreView<'_>, token: &mut RestoreTokenStatus) -> Loa
     let next = candidates.get(turn);
     token.enter(TokenState::Waiting);
     if let Some((node, _)) = next {
-        let (name, pod_uid) = (node.name.clone(), node.pod_uid().to_owned());
-        (token.node, token.pod_uid) = (name, pod_uid);
+        (token.node, token.pod_uid) = (node.name.clone(), node.pod_uid().to_owned());
         token.message.clear();
         Loader::New
     } else {
@@ -367,10 +359,7 @@ pub(super) fn load(
     }
     count(status);
     let active_nodes = active_nodes(view, restore, status);
-    let loaded = status
-        .tokens
-        .iter()
-        .all(|token| token.state() == TokenState::Loaded);
+    let loaded = all_are(status, TokenState::Loaded);
     // The proof decides, not the report of the load.
     let is_new = |token: &&RestoreTokenStatus| {
         let mut nodes = view.ring.nodes.iter();
@@ -380,20 +369,19 @@ pub(super) fn load(
     let unproven: Vec<&str> = unproven.map(|token| token.node.as_str()).collect();
     if loaded && unproven.is_empty() && active_nodes.is_empty() {
         // Every proof of a node that has not loaded is a proof of old data.
-        let all = view.ring.all();
-        for node in all {
+        for node in view.ring.all() {
             if concerns(restore, status, node) && chosen(status, node).is_none() {
                 record_as_old(status, node);
             }
         }
         status.loaded_at = None;
         status.committed_at = Some(Time(view.now));
-        return set_phase(status, RestorePhase::Leveling, "", "", view.now);
+        return status.set_phase(RestorePhase::Leveling, "", "", view.now);
     }
     if !loaded {
         status.loaded_at = None;
         let message = token_messages(status);
-        return set_phase(status, RestorePhase::Loading, "", &message, view.now);
+        return status.set_phase(RestorePhase::Loading, "", &message, view.now);
     }
     let (reason, missing) = if active_nodes.is_empty() {
         let proofs = format!("the proof of {}", unproven.join(", "));
@@ -406,11 +394,7 @@ pub(super) fn load(
         return roll_back::begin_or_wait(view, status, (reason, &missing), &active_nodes);
     }
     let message = format!("waits for {missing}");
-    set_phase(status, RestorePhase::Loading, reason, &message, view.now);
-}
-
-pub(super) fn chosen_is(token: &RestoreTokenStatus, node: &Node<'_>) -> bool {
-    !token.pod_uid.is_empty() && token.node == node.name && token.pod_uid == node.pod_uid()
+    status.set_phase(RestorePhase::Loading, reason, &message, view.now);
 }
 
 /// Waits for a node that cannot begin its load. Returns an error after [`SILENCE`].
@@ -471,10 +455,7 @@ pub(super) fn follow(
         Some(RestoreState::Waiting { message, .. }) => message.clone(),
         _ => node.lacks(),
     };
-    Err(format!(
-        "token {} on node {}: {stalled}: {why}",
-        token.token, token.node
-    ))
+    Err(about(token, &format!("{stalled}: {why}")))
 }
 
 /// Copies a node's report of its load into the status; an error says why the token is given up.
@@ -493,7 +474,7 @@ fn loading(
         } => {
             token.reason.clone_from(reason);
             token.waiting_since = None;
-            let message = format!("token {} on node {}: {message}", token.token, token.node);
+            let message = about(token, message);
             token.message.clone_from(&message);
             if !retry || token.failures + 1 >= failures {
                 token.failures += 1;
@@ -521,12 +502,12 @@ fn loading(
             token.enter(TokenState::Reverted);
             token.message.clear();
         }
-        state @ (RestoreState::Saving | RestoreState::Loading) => {
-            let state = match state {
-                RestoreState::Saving => TokenState::Saving,
-                _ => TokenState::Loading,
-            };
-            token.enter(state);
+        RestoreState::Saving => {
+            token.enter(TokenState::Saving);
+            progress(token, report, view.now);
+        }
+        RestoreState::Loading => {
+            token.enter(TokenState::Loading);
             progress(token, report, view.now);
         }
         RestoreState::Waiting { message, .. } => token.message.clone_from(message),
@@ -536,8 +517,7 @@ fn loading(
             if progress(token, report, view.now) {
                 started_over(token);
                 if token.failures >= failures {
-                    let (node, why) = (&token.node, &token.message);
-                    return Err(format!("token {} on node {node}: {why}", token.token));
+                    return Err(about(token, &token.message));
                 }
             }
         }

@@ -1,6 +1,6 @@
 //! The state of a token in a restore. The status keeps it as text.
 
-use dynomite_api::crd::RestoreTokenStatus;
+use dynomite_api::crd::{DynomiteRestoreStatus, RestoreTokenStatus};
 
 /// What the node of a token does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -58,4 +58,9 @@ impl Stateful for RestoreTokenStatus {
             self.waiting_since = None;
         }
     }
+}
+
+/// Whether every token is in this state.
+pub(super) fn all_are(status: &DynomiteRestoreStatus, state: TokenState) -> bool {
+    status.tokens.iter().all(|token| token.state() == state)
 }

@@ -6,6 +6,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
 use crate::backup::BackupView;
 use crate::plan::Action;
+use crate::restore::Phases;
 use crate::step::Step;
 use crate::{backup, restore};
 
@@ -42,11 +43,11 @@ pub(super) fn block<'a>(
     }
     for restore in restores.filter(|restore| restore::is_new(restore)) {
         let mut status = restore.status.clone().unwrap_or_default();
-        restore::set_phase(&mut status, RestorePhase::Pending, REASON, why, now);
+        status.set_phase(RestorePhase::Pending, REASON, why, now);
         if restore.spec.abort {
             restore::abort(&mut status, now);
         } else if let Some(message) = overdue(&mut status.waiting_since, why, now) {
-            restore::end(&mut status, RestorePhase::Failed, REASON, &message, now);
+            status.end(RestorePhase::Failed, REASON, &message, now);
         }
         if restore.status.as_ref() != Some(&status) {
             super::restore::write(&mut step, restore, status, "the ring is blocked");
