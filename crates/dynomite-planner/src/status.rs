@@ -72,8 +72,8 @@ pub fn status(
     if cluster.spec.remote_datacenters.is_empty() {
         conditions.retain(|c| c.type_ != ConditionType::RemotesKnown.name());
     }
-    for verdict in view.verdicts() {
-        verdict.set(&mut conditions, Some(cluster.generation), now);
+    for (of, value) in view.conditions() {
+        value.set(of, &mut conditions, Some(cluster.generation), now);
     }
     DynomiteClusterStatus {
         observed_generation: Some(cluster.generation),
@@ -130,8 +130,8 @@ pub fn invalid_status(
         (ConditionType::Reconciling, false),
         (ConditionType::Stalled, true),
     ] {
-        let verdict = ConditionValue::new(of, Some(value), "InvalidSpec", message.clone());
-        verdict.set(&mut status.conditions, generation, now);
+        let verdict = ConditionValue::new(Some(value), "InvalidSpec", &message);
+        verdict.set(of, &mut status.conditions, generation, now);
     }
     status.plan = vec![PlanStatus {
         step: StepName::Provision.name().to_owned(),
@@ -143,38 +143,42 @@ pub fn invalid_status(
 
 /// The content of one condition.
 struct ConditionValue {
-    of: ConditionType,
     status: Option<bool>,
     reason: String,
     message: String,
 }
 
 impl ConditionValue {
-    fn new(
-        of: ConditionType,
-        status: Option<bool>,
-        reason: impl Into<String>,
-        message: impl Into<String>,
-    ) -> Self {
+    fn new(status: Option<bool>, reason: impl Into<String>, message: impl Into<String>) -> Self {
         Self {
-            of,
             status,
             reason: reason.into(),
             message: message.into(),
         }
     }
 
-    fn set(&self, conditions: &mut Vec<Condition>, generation: Option<i64>, now: Timestamp) {
-        set_condition(
-            conditions,
-            self.of,
-            self.status,
-            &self.reason,
-            &self.message,
-            generation,
-            now,
-        );
+    fn set(
+        &self,
+        of: ConditionType,
+        all: &mut Vec<Condition>,
+        generation: Option<i64>,
+        now: Timestamp,
+    ) {
+        let (reason, message) = (&self.reason, &self.message);
+        set_condition(all, of, self.status, reason, message, generation, now);
     }
+}
+
+fn yes(reason: impl Into<String>, message: impl Into<String>) -> ConditionValue {
+    ConditionValue::new(Some(true), reason, message)
+}
+
+fn no(reason: &str, message: impl Into<String>) -> ConditionValue {
+    ConditionValue::new(Some(false), reason, message)
+}
+
+fn unknown(reason: &str, message: impl Into<String>) -> ConditionValue {
+    ConditionValue::new(None, reason, message)
 }
 
 /// Everything a status is made from.
@@ -314,54 +318,44 @@ impl StatusInput<'_> {
         })
     }
 
-    fn verdicts(&self) -> Vec<ConditionValue> {
-        let backups = crate::backup::health(self.cluster, self.observed, self.now);
-        let backups = backups.map(|(status, reason, message)| {
-            ConditionValue::new(ConditionType::BackupHealthy, status, reason, message)
-        });
-        let mut verdicts = vec![
-            self.ready(),
-            self.reconciling(),
-            self.stalled(),
-            self.availability(),
-            self.tokens_assigned(),
-            self.paused(),
-        ];
+    /// The conditions to set. Every other condition keeps its value.
+    fn conditions(&self) -> impl Iterator<Item = (ConditionType, ConditionValue)> {
+        let (cluster, observed, ring) = (self.cluster, self.observed, self.ring);
+        let value = |(status, reason, message)| ConditionValue::new(status, reason, message);
         // A short silence of a replica does not change this condition.
-        verdicts.extend((!self.calm.keeps_any()).then(|| self.level()));
-        let order = crate::one_order::condition(self.cluster, self.ring);
-        verdicts.extend(order.map(|(status, reason, message)| {
-            ConditionValue::new(ConditionType::OneOrder, Some(status), reason, message)
-        }));
-        verdicts.extend(self.observed.access.is_some().then(|| {
-            let (status, reason, message) =
-                summary::condition(self.cluster, self.observed, self.ring);
-            ConditionValue::new(ConditionType::Closed, status, reason, message)
-        }));
-        verdicts.extend(backups);
-        verdicts.extend(self.remotes_known());
-        verdicts
+        let level = (!self.calm.keeps_any()).then(|| self.level());
+        let order = crate::one_order::condition(cluster, ring);
+        let order = order.map(|(status, reason, message)| (Some(status), reason, message));
+        let closed = observed
+            .access
+            .is_some()
+            .then(|| summary::condition(cluster, observed, ring));
+        let backups = crate::backup::health(cluster, observed, self.now);
+        let all = [
+            (ConditionType::Ready, Some(self.ready())),
+            (ConditionType::Reconciling, Some(self.reconciling())),
+            (ConditionType::Stalled, Some(self.stalled())),
+            (ConditionType::Available, Some(self.availability())),
+            (ConditionType::TokensAssigned, Some(self.tokens_assigned())),
+            (ConditionType::Paused, Some(self.paused())),
+            (ConditionType::ReplicasLevel, level),
+            (ConditionType::OneOrder, order.map(value)),
+            (ConditionType::Closed, closed.map(value)),
+            (ConditionType::BackupHealthy, backups.map(value)),
+            (ConditionType::RemotesKnown, self.remotes_known()),
+        ];
+        all.into_iter().filter_map(|(of, value)| Some((of, value?)))
     }
 
     fn ready(&self) -> ConditionValue {
-        let of = ConditionType::Ready;
         let nodes = self.ring.nodes.len();
         let all = self.all_serve();
         if self.cluster.paused() && all {
-            return ConditionValue::new(
-                of,
-                Some(true),
-                "Paused",
-                format!("all {nodes} nodes are ready, and spec.paused is true"),
-            );
+            let message = format!("all {nodes} nodes are ready, and spec.paused is true");
+            return yes("Paused", message);
         }
         if all && self.settled() {
-            return ConditionValue::new(
-                of,
-                Some(true),
-                "AllNodesReady",
-                format!("all {nodes} nodes are ready"),
-            );
+            return yes("AllNodesReady", format!("all {nodes} nodes are ready"));
         }
         let nodes = self.ring.nodes.iter();
         let down: Vec<&Node<'_>> = nodes.filter(|node| !self.serves(node)).collect();
@@ -374,38 +368,33 @@ impl StatusInput<'_> {
             });
             ("NodesNotReady".to_owned(), message)
         });
-        ConditionValue::new(of, status, reason, message)
+        ConditionValue::new(status, reason, message)
     }
 
     fn reconciling(&self) -> ConditionValue {
-        let of = ConditionType::Reconciling;
         if self.cluster.paused() && !self.cluster.deleting {
-            return ConditionValue::new(of, Some(false), "Paused", "spec.paused is true");
+            return no("Paused", "spec.paused is true");
         }
         if let Some(wait) = self.stalling() {
-            return ConditionValue::new(of, Some(false), "Stalled", wait.message());
+            return no("Stalled", wait.message());
         }
         match self.explanation() {
-            Some((reason, message)) => ConditionValue::new(of, Some(true), reason, message),
-            None => ConditionValue::new(of, Some(false), "Settled", "the cluster is as declared"),
+            Some((reason, message)) => yes(reason, message),
+            None => no("Settled", "the cluster is as declared"),
         }
     }
 
     fn stalled(&self) -> ConditionValue {
-        let of = ConditionType::Stalled;
         match self.stalling() {
-            Some(wait) => ConditionValue::new(of, Some(true), wait.reason(), wait.message()),
-            None => {
-                ConditionValue::new(of, Some(false), "NotStalled", "nothing waits for a person")
-            }
+            Some(wait) => yes(wait.reason(), wait.message()),
+            None => no("NotStalled", "nothing waits for a person"),
         }
     }
 
     fn availability(&self) -> ConditionValue {
-        let of = ConditionType::Available;
         if self.ring.served_since.is_none() {
             let message = "the ring has not begun to serve";
-            return ConditionValue::new(of, Some(false), "NeverServed", message);
+            return no("NeverServed", message);
         }
         let poor = self.tokens().into_iter().find(|token| token.headroom < 0);
         let message = poor.map(|token| {
@@ -415,53 +404,41 @@ impl StatusInput<'_> {
             )
         });
         match (self.available(), self.writes_refused()) {
-            (Some(true) | None, Some(refused)) => {
-                ConditionValue::new(of, Some(false), "WritesRefused", refused)
-            }
-            (Some(true), None) => ConditionValue::new(
-                of,
-                Some(true),
+            (Some(true) | None, Some(refused)) => no("WritesRefused", refused),
+            (Some(true), None) => yes(
                 "EveryTokenServed",
                 "every token can be served at the configured consistency",
             ),
-            (Some(false), _) => ConditionValue::new(
-                of,
-                Some(false),
-                "TooFewReplicas",
-                message.unwrap_or_default(),
-            ),
-            (None, None) => {
-                ConditionValue::new(of, None, "NodeUnknown", message.unwrap_or_default())
-            }
+            (Some(false), _) => no("TooFewReplicas", message.unwrap_or_default()),
+            (None, None) => unknown("NodeUnknown", message.unwrap_or_default()),
         }
     }
 
     fn level(&self) -> ConditionValue {
-        let of = ConditionType::ReplicasLevel;
         let levels = &self.ring.levels;
         if let Some((node, behind)) = levels.all_behind().next() {
-            return ConditionValue::new(of, Some(false), "NodeBehind", behind.describe(node));
+            return no("NodeBehind", behind.describe(node));
         }
         if let Some((node, coordinator)) = levels.all_cut_off().next() {
             let message = levels.describe_cut_off(node, coordinator);
-            return ConditionValue::new(of, Some(false), "NodeCutOff", message);
+            return no("NodeCutOff", message);
         }
         let differ = |node: &&Node<'_>| crate::repair::comparison::differing_keys(node) > 0;
         let compared = self.cluster.spec.compare.enabled;
         if let Some(node) = self.ring.nodes.iter().find(differ).filter(|_| compared) {
             let keys = crate::repair::comparison::differing_keys(node);
             let message = format!("{keys} keys of node {} and its replicas differ", node.name);
-            return ConditionValue::new(of, Some(false), "ReplicasDiffer", message);
+            return no("ReplicasDiffer", message);
         }
         if let Some(node) = levels.unnumbered() {
             let message = format!(
                 "the engine of node {node} does not number its writes: missed writes cannot be detected, and a copy may lose or repeat the writes of a moment"
             );
-            return ConditionValue::new(of, None, "NotNumbered", message);
+            return unknown("NotNumbered", message);
         }
         if self.ring.nodes.iter().any(|node| !node.proven()) {
             let message = "a node is not compared with its replicas before its data is proven";
-            return ConditionValue::new(of, None, "NodesNotReady", message);
+            return unknown("NodesNotReady", message);
         }
         let mut leaving = self.ring.leaving.iter();
         if let Some((node, why)) = leaving.find_map(|node| Some((node, node.in_doubt()?))) {
@@ -469,46 +446,38 @@ impl StatusInput<'_> {
                 "node {} of a rack that leaves may have writes that the others missed, and cannot be asked: {why}",
                 node.name
             );
-            return ConditionValue::new(of, None, "NodeUnknown", message);
+            return unknown("NodeUnknown", message);
         }
         if let Some((node, other)) = levels.in_doubt() {
             let message = levels.describe_doubt(node, other);
-            return ConditionValue::new(of, None, "NodeInDoubt", message);
+            return unknown("NodeInDoubt", message);
         }
         let message = format!(
             "the nodes of each token in datacenter {} have received the same writes",
             self.cluster.spec.datacenter
         );
-        ConditionValue::new(of, Some(true), "Level", message)
+        yes("Level", message)
     }
 
     /// `None` until every datacenter was requested, so that a restarted operator keeps the
     /// condition.
     fn remotes_known(&self) -> Option<ConditionValue> {
-        let of = ConditionType::RemotesKnown;
         if let Some(notice) = crate::remotes::unreached(self.cluster, self.observed, self.ring) {
-            return Some(ConditionValue::new(
-                of,
-                Some(false),
-                notice.reason,
-                notice.message,
-            ));
+            return Some(no(notice.reason, notice.message));
         }
         let remotes = &self.cluster.remotes;
         let asked = |remote: &Remote| self.observed.described.contains_key(&remote.name);
         if remotes.is_empty() && crate::remotes::are_reached(self.cluster, self.ring) {
             let message = "the nodes of every datacenter elsewhere are reached";
-            return Some(ConditionValue::new(of, Some(true), "Reached", message));
+            return Some(yes("Reached", message));
         }
         if remotes.is_empty() || !remotes.iter().all(asked) {
             return None;
         }
         let silent = crate::remotes::waits(self.cluster, self.observed).next();
         Some(match silent {
-            Some(wait) => ConditionValue::new(of, Some(false), wait.reason(), wait.message()),
-            None => ConditionValue::new(
-                of,
-                Some(true),
+            Some(wait) => no(wait.reason(), wait.message()),
+            None => yes(
                 "Described",
                 "every datacenter elsewhere describes itself, and its nodes are followed",
             ),
@@ -516,31 +485,24 @@ impl StatusInput<'_> {
     }
 
     fn tokens_assigned(&self) -> ConditionValue {
-        let of = ConditionType::TokensAssigned;
         if let Some(problem) = &self.ring.tokens.problem {
-            return ConditionValue::new(of, Some(false), problem.reason(), problem.message());
+            return no(problem.reason(), problem.message());
         }
         let name = self.cluster.token_record();
         if self.observed.config_maps.contains_key(&name) {
             let message =
                 format!("every node has its token; they are recorded in ConfigMap {name}");
-            ConditionValue::new(of, Some(true), "TokensAssigned", message)
+            yes("TokensAssigned", message)
         } else {
-            ConditionValue::new(
-                of,
-                Some(false),
-                "NotRecorded",
-                "the tokens are not recorded yet",
-            )
+            no("NotRecorded", "the tokens are not recorded yet")
         }
     }
 
     fn paused(&self) -> ConditionValue {
-        let of = ConditionType::Paused;
         if self.cluster.paused() {
-            ConditionValue::new(of, Some(true), "Paused", Wait::Paused.message())
+            yes("Paused", Wait::Paused.message())
         } else {
-            ConditionValue::new(of, Some(false), "NotPaused", "spec.paused is false")
+            no("NotPaused", "spec.paused is false")
         }
     }
 
@@ -653,10 +615,7 @@ impl StatusInput<'_> {
     /// ring by that address.
     fn addresses(&self, node: &Node<'_>) -> Vec<String> {
         let status = node.pod.and_then(|pod| pod.status.as_ref());
-        let listed = status
-            .and_then(|s| s.pod_ips.as_ref())
-            .into_iter()
-            .flatten();
+        let listed = status.into_iter().flat_map(|it| &it.pod_ips).flatten();
         let mut addresses: Vec<String> = listed.map(|ip| ip.ip.clone()).collect();
         if addresses.is_empty() {
             addresses.extend(node.address().map(str::to_owned));
@@ -690,13 +649,8 @@ impl StatusInput<'_> {
                 add(planned.step, 1, reason, message);
             }
         }
-        for waiting in &self.waits {
-            add(
-                waiting.step,
-                2,
-                waiting.wait.reason(),
-                waiting.wait.message(),
-            );
+        for Waiting { step, wait } in &self.waits {
+            add(*step, 2, wait.reason(), wait.message());
         }
         entries.into_values().take(PLAN_LIMIT).collect()
     }
