@@ -14,6 +14,7 @@ use k8s_openapi::api::core::v1::{
 };
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use kube::ResourceExt;
 use serde::Serialize;
 
 use crate::digest;
@@ -92,7 +93,7 @@ pub enum StepName {
     Provision,
     /// Passwords, TLS, the Secret for applications, the network policy.
     Access,
-    /// The Secret for applications of an open ring.
+    /// The Secret for applications of an open ring. A failure of this step leaves the ring `Ready`.
     Bind,
     /// Tokens onto the volumes.
     AssignTokens,
@@ -144,45 +145,35 @@ impl StepName {
     }
 }
 
-/// One thing to do.
+/// One thing to do. Names are in the cluster's namespace, and a node has the name of its pod. A
+/// `uid`, `resource_version` or `value` is the observed value, and a precondition of the action.
 #[derive(Clone, Debug, PartialEq)]
+#[expect(missing_docs, reason = "the variant explains its fields")]
 pub enum Action {
     /// Server-side apply with [`FIELD_MANAGER`](dynomite_api::annotations::FIELD_MANAGER), forced
     /// on the operator's own objects ([`is_ours`](crate::is_ours)). An object with `metadata.uid`
     /// must exist with that UID.
     Apply(Box<Object>),
-    /// Delete, with preconditions on the UID and, if given, the resource version.
+    /// Delete an object.
     Delete {
-        /// Kind of the object.
         kind: ObjectKind,
-        /// Its name, in the cluster's namespace.
         name: String,
-        /// The UID it was seen with.
         uid: String,
         /// The resource version it was seen with; a pod is deleted only as it was seen.
         resource_version: Option<String>,
     },
     /// Force-delete a pod on a Kubernetes node that is gone, with the UID as a precondition.
-    DeleteAtOnce {
-        /// Its name, in the cluster's namespace.
-        name: String,
-        /// The UID it was seen with.
-        uid: String,
-    },
+    DeleteAtOnce { name: String, uid: String },
     /// Evict a pod that may serve, exactly as it was seen: the disruption budgets are asked, so
     /// that a drain and a change never take two replicas.
     Evict {
-        /// Its name, in the cluster's namespace.
         name: String,
-        /// The UID it was seen with.
         uid: String,
-        /// The resource version it was seen with.
         resource_version: Option<String>,
     },
     /// Dry-run the pod that would replace a node's pod. The next pass sees the result in
     /// [`LatestReplies::trials`](crate::LatestReplies::trials).
     TrySuccessor {
-        /// The node, which is its pod.
         node: String,
         /// UID of the pod that would go.
         uid: String,
@@ -191,28 +182,17 @@ pub enum Action {
     },
     /// Delete a `StatefulSet` and orphan its pods. It is recreated with other immutable fields, and
     /// adopts the pods.
-    Orphan {
-        /// Its name.
-        name: String,
-        /// The UID it was seen with.
-        uid: String,
-    },
+    Orphan { name: String, uid: String },
     /// `PUT` a desired document to a node's sidecar.
     Assign {
-        /// The node, which is its pod.
         node: String,
-        /// The pod's address.
         address: String,
-        /// The document.
         desired: Box<NodeDesired>,
     },
     /// Resize the containers of a running pod through its `resize` subresource.
     Resize {
-        /// The pod.
         pod: String,
-        /// The UID it was seen with.
         uid: String,
-        /// The new resources.
         resources: Resources,
         /// A digest of the template's resources, for an annotation on the pod.
         said: String,
@@ -222,130 +202,88 @@ pub enum Action {
     /// Write or delete an object that access is made from.
     WriteAccess(Box<crate::AccessWrite>),
     /// Set or remove the finalizer on the `DynomiteCluster`.
-    SetFinalizer {
-        /// Whether it should be there.
-        present: bool,
-    },
+    SetFinalizer { present: bool },
     /// Hand a node what opens the stores of backups, all of them, as the
     /// operator reads it from Secrets.
     HandCredentials {
-        /// The node, which is its pod.
         node: String,
-        /// The pod's UID.
         pod_uid: String,
-        /// The pod's address.
         address: String,
     },
     /// Start an errand in a bucket, through a node. A later pass sees the result in
     /// [`Observed::errands`](crate::Observed::errands).
     RunErrand {
-        /// The id of the errand.
         id: String,
-        /// The node, which is its pod.
         node: String,
-        /// The pod's UID.
         pod_uid: String,
-        /// The pod's address.
         address: String,
-        /// The bucket.
         place: Box<BackupPlace>,
-        /// The errand.
         errand: Box<Errand>,
     },
     /// Tell a node what became of a call that a person waits at.
     AnswerCall {
-        /// The node, which is its pod.
         node: String,
-        /// The pod's UID.
         pod_uid: String,
-        /// The pod's address.
         address: String,
-        /// The answer.
         answer: Box<CallAnswer>,
     },
     /// Write the status of a `DynomiteBackup`, exactly of this one.
     WriteBackup {
-        /// Which one, and in which version.
         seen: AsSeen,
-        /// The new status.
         status: Box<DynomiteBackupStatus>,
     },
     /// Make a `DynomiteBackup`; one of this name that is there already is as good.
     MakeBackup(Box<DynomiteBackup>),
     /// Take an annotation off the `DynomiteCluster`, if it still has this value.
     TakeAnnotation {
-        /// The annotation.
         annotation: &'static str,
-        /// The value it was seen with.
         value: String,
     },
     /// Take an annotation off a pod, exactly this one, if it still has this value.
     TakePodAnnotation {
-        /// The pod.
         pod: String,
-        /// The UID it was seen with.
         uid: String,
-        /// The annotation.
         annotation: &'static str,
-        /// The value it was seen with.
         value: String,
     },
     /// Make a `DynomiteRestore`; one of this name that is there already is as good.
     MakeRestore(Box<DynomiteRestore>),
     /// Write the status of a `DynomiteRestore`, exactly of this one.
     WriteRestore {
-        /// Which one, and in which version.
         seen: AsSeen,
-        /// The new status.
         status: Box<DynomiteRestoreStatus>,
     },
     /// Set or remove the finalizer on a `DynomiteRestore`, and write beside its status how far
     /// it is, in one write.
     SetRestoreFinalizer {
-        /// Its name, in the cluster's namespace.
         name: String,
-        /// The UID it was seen with.
         uid: String,
-        /// Whether it should be there.
         present: bool,
         /// What the annotation `dynomite.io/begun` says from now on; `None` leaves it.
         mark: Option<String>,
     },
     /// Set or remove the finalizer on a `DynomiteBackup`.
     SetBackupFinalizer {
-        /// Its name, in the cluster's namespace.
         name: String,
-        /// The UID it was seen with.
         uid: String,
-        /// Whether it should be there.
         present: bool,
     },
     /// Write annotations on a `DynomiteBackup`, exactly on this one.
     AnnotateBackup {
-        /// Its name, in the cluster's namespace.
         name: String,
-        /// The UID it was seen with.
         uid: String,
-        /// Their names and values.
         annotations: BTreeMap<String, String>,
     },
     /// Make a scratch pod: it verifies a backup, or checks images.
     MakeScratch(Box<Pod>),
     /// Delete it, exactly this one. It is no node: nothing of the ring goes with it.
-    EndScratch {
-        /// Its name, in the cluster's namespace.
-        name: String,
-        /// The UID it was seen with.
-        uid: String,
-    },
+    EndScratch { name: String, uid: String },
     /// An Event on the `DynomiteCluster` about the previous action of the step. It is not written
     /// if that action fails.
     Event {
-        /// Normal or warning.
         kind: EventKind,
         /// `CamelCase`, documented.
         reason: &'static str,
-        /// For people.
         message: String,
     },
 }
@@ -398,18 +336,15 @@ impl Action {
         match self {
             Self::Apply(object) => format!("{} {}", object.kind().name(), object.name()),
             Self::Delete { kind, name, .. } => format!("{} {name}", kind.name()),
-            Self::DeleteAtOnce { name, .. } | Self::EndScratch { name, .. } => {
-                format!("{} {name}", ObjectKind::Pod.name())
-            }
-            Self::Evict { name, .. } => format!("{} {name}", ObjectKind::Pod.name()),
-            Self::TrySuccessor { node, .. } => {
-                format!("successor of {} {node}", ObjectKind::Pod.name())
-            }
+            Self::DeleteAtOnce { name, .. }
+            | Self::EndScratch { name, .. }
+            | Self::Evict { name, .. }
+            | Self::Resize { pod: name, .. }
+            | Self::TakePodAnnotation { pod: name, .. } => format!("Pod {name}"),
+            Self::MakeScratch(pod) => format!("Pod {}", pod.name_any()),
+            Self::TrySuccessor { node, .. } => format!("successor of Pod {node}"),
             Self::Assign { node, .. } => format!("node {node}"),
-            Self::Orphan { name, .. } => format!("{} {name}", ObjectKind::StatefulSet.name()),
-            Self::Resize { pod, .. } | Self::TakePodAnnotation { pod, .. } => {
-                format!("{} {pod}", ObjectKind::Pod.name())
-            }
+            Self::Orphan { name, .. } => format!("StatefulSet {name}"),
             Self::IssueCertificates(what) if what.new_node => {
                 format!("Secret {}", what.node_secret)
             }
@@ -418,30 +353,15 @@ impl Action {
             Self::HandCredentials { node, .. } => format!("credentials of node {node}"),
             Self::RunErrand { place, .. } => format!("store {}", place.store),
             Self::AnswerCall { node, .. } => format!("call at node {node}"),
-            Self::WriteBackup {
-                seen: AsSeen { name, .. },
-                ..
-            }
-            | Self::AnnotateBackup { name, .. }
-            | Self::SetBackupFinalizer { name, .. } => format!("DynomiteBackup {name}"),
-            Self::MakeBackup(backup) => {
-                let name = backup.metadata.name.as_deref().unwrap_or_default();
+            Self::WriteBackup { seen, .. } => format!("DynomiteBackup {}", seen.name),
+            Self::AnnotateBackup { name, .. } | Self::SetBackupFinalizer { name, .. } => {
                 format!("DynomiteBackup {name}")
             }
+            Self::MakeBackup(backup) => format!("DynomiteBackup {}", backup.name_any()),
             Self::TakeAnnotation { annotation, .. } => format!("annotation {annotation}"),
-            Self::MakeRestore(restore) => {
-                let name = restore.metadata.name.as_deref().unwrap_or_default();
-                format!("DynomiteRestore {name}")
-            }
-            Self::WriteRestore {
-                seen: AsSeen { name, .. },
-                ..
-            }
-            | Self::SetRestoreFinalizer { name, .. } => format!("DynomiteRestore {name}"),
-            Self::MakeScratch(pod) => {
-                let name = pod.metadata.name.as_deref().unwrap_or_default();
-                format!("{} {name}", ObjectKind::Pod.name())
-            }
+            Self::MakeRestore(restore) => format!("DynomiteRestore {}", restore.name_any()),
+            Self::WriteRestore { seen, .. } => format!("DynomiteRestore {}", seen.name),
+            Self::SetRestoreFinalizer { name, .. } => format!("DynomiteRestore {name}"),
             Self::SetFinalizer { .. } => "DynomiteCluster".to_owned(),
             Self::Event { reason, .. } => format!("Event {reason}"),
         }

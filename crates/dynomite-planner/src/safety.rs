@@ -12,36 +12,24 @@ use crate::spec_validation::Cluster;
 
 /// Why a node may not leave.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[expect(missing_docs, reason = "the variant explains its fields")]
 pub enum LeaveRefusal {
     /// Another node is not ready: one at a time.
     OtherNodeDown {
-        /// That node.
         other: String,
         /// Why it is not ready.
         message: String,
     },
     /// A node of the same token is copying its data.
-    PeerWarmingUp {
-        /// That node.
-        peer: String,
-    },
+    PeerWarmingUp { peer: String },
     /// A node has missed writes and is to be renewed first.
-    OtherBehind {
-        /// That node.
-        other: String,
-    },
+    OtherBehind { other: String },
     /// A store has used its memory: a copy would miss the next writes as well.
-    StoreFull {
-        /// Its node.
-        other: String,
-    },
+    StoreFull { other: String },
     /// No replica of its token has all writes: their keys are compared first.
     ComparedFirst,
     /// A partition lasts: a ready replica may be unreachable for the nodes that need it.
-    OtherCutOff {
-        /// That node.
-        other: String,
-    },
+    OtherCutOff { other: String },
     /// Too few replicas of its token would stay.
     NoHeadroom {
         /// Ready replicas without this one.
@@ -52,24 +40,16 @@ pub enum LeaveRefusal {
     /// Its data would not survive the restart, and there is no replica.
     WouldLoseData,
     /// A node's copied data is not on its disk yet.
-    NotOnDisk {
-        /// That node.
-        other: String,
-    },
+    NotOnDisk { other: String },
     /// No replica of its token is known to hold its data.
     OnlyCopy,
     /// Engines still count its rack for a quorum.
-    StillCounted {
-        /// The rack.
-        rack: String,
-    },
+    StillCounted { rack: String },
     /// A setting of the spec is refused: its new pod would come up without it.
     SettingRefused,
     /// A silent node of a leaving rack may have writes that no other node has.
     OtherUnknown {
-        /// That node.
         other: String,
-        /// Why not.
         why: String,
         /// The command that gives up these writes.
         command: String,

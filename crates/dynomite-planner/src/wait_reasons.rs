@@ -12,19 +12,16 @@ use crate::safety::LeaveRefusal;
 
 /// Why the operator waits.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[expect(missing_docs, reason = "the variant explains its fields")]
 pub enum Wait {
     /// A wait with the step's own reason and message.
     Notice(Notice),
     /// `spec.paused`.
     Paused,
     /// A backup is being taken.
-    BackingUp {
-        /// Its name.
-        backup: String,
-    },
+    BackingUp { backup: String },
     /// A restore exchanges the ring's data.
     Restoring {
-        /// Its name.
         restore: String,
         /// How far it is.
         message: String,
@@ -33,35 +30,23 @@ pub enum Wait {
     },
     /// An object of ours has a name that someone else's object holds.
     NameTaken {
-        /// Its kind.
         kind: ObjectKind,
-        /// Its name.
         name: String,
         /// Its owner, in words.
         owner: String,
     },
     /// An object of a deleted cluster of the same name is still being collected.
-    PreviousOwner {
-        /// Its kind.
-        kind: ObjectKind,
-        /// Its name.
-        name: String,
-    },
+    PreviousOwner { kind: ObjectKind, name: String },
     /// The certificates could not be read.
-    CertificatesUnknown {
-        /// Why.
-        why: String,
-    },
+    CertificatesUnknown { why: String },
     /// The token record cannot be read.
     TokenRecordUnreadable {
         /// Name of the `ConfigMap`.
         name: String,
-        /// Why.
         why: String,
     },
     /// Recorded tokens contradict the spec or each other.
     TokenMismatch {
-        /// The node.
         node: String,
         /// The recorded token and its source.
         recorded: String,
@@ -76,20 +61,11 @@ pub enum Wait {
         recorded: Option<String>,
     },
     /// A node could not be asked.
-    ReportUnknown {
-        /// The node.
-        node: String,
-        /// Why.
-        why: String,
-    },
+    ReportUnknown { node: String, why: String },
     /// A node holds a document that was decided from a newer resource than this one.
-    NewerDocument {
-        /// The node.
-        node: String,
-    },
+    NewerDocument { node: String },
     /// A node refuses the document that it should have.
     DocumentRefused {
-        /// The node.
         node: String,
         /// The node's own words.
         why: String,
@@ -98,9 +74,7 @@ pub enum Wait {
     },
     /// Something outside the ring keeps a pod from running.
     Blocked {
-        /// The rack.
         rack: String,
-        /// The node.
         node: String,
         /// One word, `CamelCase`.
         reason: &'static str,
@@ -109,7 +83,6 @@ pub enum Wait {
     },
     /// A pod is coming up.
     Starting {
-        /// The node.
         node: String,
         /// Why it is not ready.
         message: String,
@@ -121,28 +94,24 @@ pub enum Wait {
     },
     /// A node copies its data.
     WarmingUp {
-        /// The node.
         node: String,
         /// The donor; empty while there is none.
         donor: String,
     },
     /// A node is to copy its data when fewer others do.
     WarmUpQueued {
-        /// The node.
         node: String,
         /// How many may copy at once.
         limit: usize,
     },
     /// A node was told to stay out of service.
     NodeHeld {
-        /// The node.
         node: String,
         /// The origin of the hold, and how to end it.
         message: String,
     },
     /// A node could not do what it should and tries again.
     NodeFailed {
-        /// The node.
         node: String,
         /// The node's own words.
         message: String,
@@ -150,42 +119,31 @@ pub enum Wait {
     /// No replica of a token has proven data, and a person decides.
     NoProvenReplica(Box<Lost>),
     /// A node may not leave, and why.
-    MayNotLeave {
-        /// The node.
-        node: String,
-        /// Why not.
-        refusal: LeaveRefusal,
-    },
+    MayNotLeave { node: String, refusal: LeaveRefusal },
     /// A rack left the spec, and the others cannot do without it yet.
     RackStays {
         /// Its `StatefulSet`.
         set: String,
-        /// Why not.
         refusal: LeaveRefusal,
     },
     /// A node is to get a fresh volume and a new pod, and may not yet.
     MayNotReplace {
-        /// The node.
         node: String,
         /// Why it is to be replaced.
         why: String,
-        /// Why not yet.
         refusal: LeaveRefusal,
         /// The command that replaces it all the same.
         command: String,
     },
     /// A node has not been heard for long: only a person knows whether it comes back.
     Silent {
-        /// The node.
         node: String,
-        /// The Kubernetes node it ran on.
         host: String,
         /// The command that replaces it, or does without it where its rack leaves.
         command: String,
     },
     /// A node has missed writes that a replica has, and is to copy them.
     Behind {
-        /// The node.
         node: String,
         /// The replica it is made equal to.
         reference: String,
@@ -196,30 +154,17 @@ pub enum Wait {
     ReplicasDiffer {
         /// The node that compared them.
         node: String,
-        /// How many.
         keys: u64,
         /// Whether such keys are repaired.
         repairs: bool,
     },
     /// A node could not be compared with its replicas.
-    NotCompared {
-        /// The node.
-        node: String,
-        /// Why.
-        why: String,
-    },
+    NotCompared { node: String, why: String },
     /// A node does not hear a coordinator that its replicas hear.
-    CutOff {
-        /// The node.
-        node: String,
-        /// The coordinator.
-        coordinator: String,
-    },
+    CutOff { node: String, coordinator: String },
     /// The `describe` request to a remote datacenter fails.
     RemoteUnanswered {
-        /// Its name.
         datacenter: String,
-        /// Why.
         why: String,
         /// How many of its nodes are known from before.
         known: usize,
@@ -231,7 +176,6 @@ pub enum Wait {
     },
     /// Settings are held that take effect only at a restart nobody asked for.
     RestartRequired {
-        /// The node.
         node: String,
         /// Their names.
         settings: Vec<String>,
@@ -244,14 +188,12 @@ pub enum Wait {
     },
     /// A pod is being given other resources.
     Resizing {
-        /// The node.
         node: String,
         /// How far it is.
         message: String,
     },
     /// A store is to have less memory than its data takes.
     MemoryInUse {
-        /// The node.
         node: String,
         /// The `maxmemory` of the spec, bytes. The size of the data is left out, because it changes
         /// with every write.
@@ -270,9 +212,7 @@ pub enum Wait {
     },
     /// Pods are made as an earlier operator made them, until a person approves.
     UpgradeAwaitsApproval {
-        /// The cluster's namespace.
         namespace: String,
-        /// Its name.
         cluster: String,
         /// The sidecar's image that runs.
         runs: String,
@@ -280,10 +220,7 @@ pub enum Wait {
         image: String,
     },
     /// Pods of a deleted cluster, or of a removed rack, are still leaving.
-    PodsLeaving {
-        /// The pods.
-        pods: Vec<String>,
-    },
+    PodsLeaving { pods: Vec<String> },
 }
 
 impl Wait {
