@@ -6,23 +6,21 @@ use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use dynomite_api::annotations::{ANNOTATION_APPLIED_HASH, FIELD_MANAGER};
+use dynomite_api::annotations::ANNOTATION_APPLIED_HASH;
 use dynomite_api::contract::Hidden;
 use dynomite_planner::{
     AccessSources, AccessWrite, Cluster, Content, Plan, Seen, SourceKind, SourceName, SourceObject,
 };
 use futures::future::join_all;
 use kube::api::{
-    Api, ApiResource, DeleteParams, DynamicObject, GroupVersionKind, Patch, PatchParams,
-    PostParams, Preconditions,
+    Api, ApiResource, DeleteParams, DynamicObject, GroupVersionKind, Patch, Preconditions,
 };
 use serde_json::{Map, Value, json};
 use tokio::time::Instant;
 
-use crate::api_errors::{describe, is_conflict};
 use crate::apply::ApplyError;
 use crate::certificates::{self, KEY_CA, KEY_CERTIFICATE, KEY_PRIVATE};
-use crate::context::{Context, Memory};
+use crate::context::{Context, Memory, patch_parameters, post_parameters};
 
 /// How often the objects are read for a ring whose spec names any.
 const IN_USE: Duration = Duration::from_mins(1);
@@ -75,10 +73,8 @@ fn api(ctx: &Context, namespace: &str, kind: SourceKind) -> (Api<DynamicObject>,
     };
     let resource =
         ApiResource::from_gvk_with_plural(&GroupVersionKind::gvk(group, "v1", kind), plural);
-    (
-        Api::namespaced_with(ctx.client.clone(), namespace, &resource),
-        resource,
-    )
+    let api = Api::namespaced_with(ctx.client.clone(), namespace, &resource);
+    (api, resource)
 }
 
 /// Reads the objects that are new or due, and returns them all.
@@ -134,11 +130,7 @@ async fn read(
     match api(ctx, namespace, name.kind).0.get(&name.name).await {
         Ok(object) => Ok(Some(understood(name.kind, object))),
         Err(kube::Error::Api(status)) if status.code == 404 => Ok(None),
-        Err(error) => {
-            let failure = describe(&error);
-            ctx.metrics.call_failed("observe", &failure.reason);
-            Err(failure.message)
-        }
+        Err(error) => Err(ctx.failed("observe", &error).message),
     }
 }
 
@@ -196,15 +188,14 @@ pub async fn write(
     match written {
         Ok(object) => {
             let object = object.map(|object| understood(write.name.kind, object));
-            cache
-                .objects
-                .insert(write.name.clone(), Seen::Known(object));
+            let name = write.name.clone();
+            cache.objects.insert(name, Seen::Known(object));
             Ok(())
         }
         Err(error) => {
             cache.read = None;
             match error {
-                ApplyError::Api(error) if is_conflict(&error) => Err(ApplyError::Outdated),
+                ApplyError::Api(error) => Err(ApplyError::of_write(error)),
                 error => Err(error),
             }
         }
@@ -248,11 +239,7 @@ async fn send(
     let mut object = DynamicObject::new(name, &resource).data(fields);
     object.metadata.clone_from(&write.metadata);
     let Some(seen) = &write.seen else {
-        let parameters = PostParams {
-            field_manager: Some(FIELD_MANAGER.to_owned()),
-            ..PostParams::default()
-        };
-        return Ok(Some(api.create(&parameters, &object).await?));
+        return Ok(Some(api.create(&post_parameters(), &object).await?));
     };
     object.metadata.resource_version = Some(seen.version.clone());
     // A Secret's type cannot be changed.
@@ -269,13 +256,8 @@ async fn send(
             }
         }
     }
-    let parameters = PatchParams {
-        field_manager: Some(FIELD_MANAGER.to_owned()),
-        ..PatchParams::default()
-    };
-    Ok(Some(
-        api.patch(name, &parameters, &Patch::Merge(&object)).await?,
-    ))
+    let patch = Patch::Merge(&object);
+    Ok(Some(api.patch(name, &patch_parameters(), &patch).await?))
 }
 
 fn secret_fields<'a>(kind: &str, entries: impl Iterator<Item = (&'a String, &'a [u8])>) -> Value {

@@ -15,59 +15,51 @@ pub struct DescribedError {
 /// Describes an error of the API client.
 pub fn describe(error: &kube::Error) -> DescribedError {
     let (reason, message) = match error {
-        kube::Error::Api(status) if status.code == 403 && is_quota(&status.message) => (
-            "QuotaExceeded".to_owned(),
-            format!("{}. {}", status.message, quota_remedy(&status.message)),
-        ),
+        kube::Error::Api(status) if status.code == 403 && is_quota(&status.message) => {
+            let remedy = quota_remedy(&status.message);
+            ("QuotaExceeded", format!("{}. {remedy}", status.message))
+        }
         kube::Error::Api(status) if is_leaving(&status.message) => (
-            "NamespaceTerminating".to_owned(),
+            "NamespaceTerminating",
             "the namespace is being deleted".to_owned(),
         ),
-        kube::Error::Api(status) if status.code == 403 && is_growth(&status.message) => (
-            "VolumeCannotGrow".to_owned(),
-            format!(
-                "{}: set allowVolumeExpansion on the StorageClass, if its provisioner can",
-                status.message
-            ),
-        ),
-        kube::Error::Api(status) if status.code == 403 && is_capacity(&status.message) => {
-            ("NodeTooSmall".to_owned(), shortened(&status.message))
-        }
-        kube::Error::Api(status) if status.code == 403 && is_limit(&status.message) => (
-            "LimitRangeExceeded".to_owned(),
-            format!(
-                "{}: ask for what the namespace's LimitRange allows, or change it",
-                shortened(&status.message)
-            ),
-        ),
-        kube::Error::Api(status) if status.code == 403 && is_role(&status.message) => (
-            "Forbidden".to_owned(),
-            format!(
-                "{}: check the operator's Role and RoleBinding",
-                shortened(&status.message)
-            ),
-        ),
-        // Policies, Pod Security and webhooks explain their own refusals.
-        kube::Error::Api(status) if status.code == 403 => {
-            ("Forbidden".to_owned(), shortened(&status.message))
-        }
+        kube::Error::Api(status) if status.code == 403 => forbidden(&status.message),
         kube::Error::Api(status) => {
             let reason = match status.reason.as_str() {
                 "" => format!("Http{}", status.code),
                 reason => reason.to_owned(),
             };
-            (reason, shortened(&status.message))
+            let message = shortened(&status.message);
+            return DescribedError { reason, message };
         }
         kube::Error::SerdeError(_) => (
-            "Unreadable".to_owned(),
+            "Unreadable",
             "the API server's answer cannot be read".to_owned(),
         ),
-        _ => (
-            "Unreachable".to_owned(),
-            "the API server cannot be reached".to_owned(),
-        ),
+        _ => ("Unreachable", "the API server cannot be reached".to_owned()),
     };
+    let reason = reason.to_owned();
     DescribedError { reason, message }
+}
+
+/// The reason and the message of a refusal with status 403, with the remedy where it is known.
+fn forbidden(message: &str) -> (&'static str, String) {
+    let short = shortened(message);
+    if is_growth(message) {
+        let remedy = "set allowVolumeExpansion on the StorageClass, if its provisioner can";
+        ("VolumeCannotGrow", format!("{message}: {remedy}"))
+    } else if is_capacity(message) {
+        ("NodeTooSmall", short)
+    } else if is_limit(message) {
+        let remedy = "ask for what the namespace's LimitRange allows, or change it";
+        ("LimitRangeExceeded", format!("{short}: {remedy}"))
+    } else if is_role(message) {
+        let remedy = "check the operator's Role and RoleBinding";
+        ("Forbidden", format!("{short}: {remedy}"))
+    } else {
+        // Policies, Pod Security and webhooks explain their own refusals.
+        ("Forbidden", short)
+    }
 }
 
 /// Whether the message says that the volume's class does not allow expansion.

@@ -6,31 +6,23 @@
 use std::fmt::Debug;
 use std::sync::Arc;
 
-use dynomite_api::annotations::{ANNOTATION_BEGUN, FIELD_MANAGER, FINALIZER};
-use dynomite_api::contract::{BackupPlace, CallAnswer, NodeDesired};
+use dynomite_api::annotations::{ANNOTATION_BEGUN, FINALIZER};
+use dynomite_api::contract::NodeDesired;
 use dynomite_api::crd::{DynomiteBackup, DynomiteCluster, DynomiteRestore};
 use dynomite_planner::{
     Action, Cluster, EventKind, Failure, ObjectKind, Outcome, Planned, StepName, told,
 };
-use dynomite_snapshot::errand::Errand;
-use either::Either;
 use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt, stream};
-use k8s_openapi::api::apps::v1::StatefulSet;
-use k8s_openapi::api::core::v1::{ConfigMap, PersistentVolumeClaim, Pod, Secret, Service};
-use k8s_openapi::api::policy::v1::PodDisruptionBudget;
-use kube::api::{
-    Api, DeleteParams, Patch, PatchParams, PostParams, Preconditions, PropagationPolicy,
-};
-use kube::core::NamespaceResourceScope;
+use k8s_openapi::api::core::v1::{Pod, Secret};
+use kube::api::{Api, DeleteParams, Patch, PatchParams, Preconditions, PropagationPolicy};
 use kube::{Resource, ResourceExt};
 use kube_runtime::events::EventType;
-use serde::de::DeserializeOwned;
 use serde_json::json;
 
 use crate::api_errors::{describe, is_conflict, is_not_found};
 use crate::certificate_secrets;
-use crate::context::{Context, Memory};
+use crate::context::{Context, Memory, Namespaced, post_parameters};
 use crate::dependents;
 use crate::errands::NodeBucket;
 use crate::index::{ClusterKey, Index};
@@ -71,6 +63,17 @@ pub enum ApplyError {
     /// The object changed since it was observed. The next reconcile plans again.
     #[error("it has changed meanwhile")]
     Outdated,
+}
+
+impl ApplyError {
+    /// The error of a write with preconditions: a conflict only means that the view was stale.
+    pub(crate) fn of_write(error: kube::Error) -> Self {
+        if is_conflict(&error) {
+            Self::Outdated
+        } else {
+            Self::Api(error)
+        }
+    }
 }
 
 /// The result of applying a plan.
@@ -232,86 +235,22 @@ async fn assign(
     desired: &NodeDesired,
 ) -> Result<(), ApplyError> {
     ctx.leadership.check()?;
-    let address = address
-        .parse()
-        .map_err(|_| ApplyError::NoClient(format!("{address:?} is not an address")))?;
-    let target = Target {
-        pod_uid: desired.node.pod_uid.clone(),
-        address,
-        host: desired.node.host.clone(),
-    };
+    let target = target(desired.node.host.clone(), &desired.node.pod_uid, address)?;
     match client.assign(&target, desired).await? {
         Assigned::Accepted => Ok(()),
         Assigned::Conflict(why) => Err(ApplyError::Refused(why)),
     }
 }
 
-fn target(
-    cluster: &Cluster,
-    node: &str,
-    pod_uid: &str,
-    address: &str,
-) -> Result<Target, ApplyError> {
+fn target(host: String, pod_uid: &str, address: &str) -> Result<Target, ApplyError> {
     let parsed = address.parse();
     let address =
         parsed.map_err(|_| ApplyError::NoClient(format!("{address:?} is not an address")))?;
     Ok(Target {
         pod_uid: pod_uid.to_owned(),
         address,
-        host: cluster.host(node),
+        host,
     })
-}
-
-async fn hand_credentials(
-    ctx: &Context,
-    memory: &mut Memory,
-    target: &Target,
-) -> Result<(), ApplyError> {
-    ctx.leadership.check()?;
-    let client = node_client(memory).map_err(ApplyError::NoClient)?;
-    let Some(held) = &memory.stores else {
-        return Err(ApplyError::Outdated);
-    };
-    Ok(client.hand_credentials(target, &held.credentials).await?)
-}
-
-async fn answer_call(
-    ctx: &Context,
-    memory: &mut Memory,
-    target: &Target,
-    answer: &CallAnswer,
-) -> Result<(), ApplyError> {
-    ctx.leadership.check()?;
-    let client = node_client(memory).map_err(ApplyError::NoClient)?;
-    Ok(client.answer_call(target, answer).await?)
-}
-
-fn run_errand(
-    ctx: &Context,
-    memory: &mut Memory,
-    cluster: &Cluster,
-    target: Target,
-    place: &BackupPlace,
-    (id, errand): (&str, &Errand),
-) -> Result<(), ApplyError> {
-    ctx.leadership.check()?;
-    let client = node_client(memory).map_err(ApplyError::NoClient)?;
-    let place = place.clone();
-    let bucket = NodeBucket {
-        client,
-        target,
-        place,
-    };
-    let world = Arc::clone(&ctx.world);
-    let key = ClusterKey {
-        namespace: cluster.id.namespace.clone(),
-        name: cluster.id.name.clone(),
-    };
-    let wake = move || world.wake(Some(key.clone()));
-    memory
-        .errands
-        .start(id, errand.clone(), bucket, &ctx.leadership, wake);
-    Ok(())
 }
 
 async fn one_by_one(
@@ -321,145 +260,150 @@ async fn one_by_one(
     cluster: &Cluster,
     group: &[Planned],
 ) -> Vec<Result<(), ApplyError>> {
-    let namespace = cluster.id.namespace.as_str();
-    let mut results: Vec<Result<(), ApplyError>> = Vec::new();
+    let mut results = Vec::new();
     for planned in group {
-        results.push(match &planned.action {
-            Action::Delete {
-                kind,
-                name,
-                uid,
-                resource_version,
-            } => {
-                let seen = Preconditions {
-                    uid: Some(uid.clone()),
-                    resource_version: resource_version.clone(),
-                };
-                delete_kind(ctx, memory, namespace, *kind, name, seen).await
-            }
-            // A scratch pod holds no data, and on a dead machine it would block its name for ever.
-            Action::DeleteAtOnce { name, uid } | Action::EndScratch { name, uid } => {
-                let seen = Preconditions {
-                    uid: Some(uid.clone()),
-                    resource_version: None,
-                };
-                let at_once = DeleteParams {
-                    grace_period_seconds: Some(0),
-                    preconditions: Some(seen),
-                    ..DeleteParams::default()
-                };
-                let pods = &ctx.world.pods;
-                delete::<Pod>(ctx, namespace, name, at_once, Some(pods)).await
-            }
-            Action::Orphan { name, uid } => {
-                let seen = Preconditions {
-                    uid: Some(uid.clone()),
-                    resource_version: None,
-                };
-                let alone = DeleteParams {
-                    propagation_policy: Some(PropagationPolicy::Orphan),
-                    preconditions: Some(seen),
-                    ..DeleteParams::default()
-                };
-                let sets = &ctx.world.stateful_sets;
-                delete::<StatefulSet>(ctx, namespace, name, alone, Some(sets)).await
-            }
-            Action::Resize {
-                pod,
-                uid,
-                resources,
-                said,
-            } => evict_resize::resize(ctx, memory, namespace, pod, uid, (resources, said)).await,
-            Action::Evict {
-                name,
-                uid,
-                resource_version,
-            } => {
-                let version = resource_version.as_ref();
-                evict_resize::evict(ctx, memory, namespace, (name, uid), version).await
-            }
-            Action::TrySuccessor { node, uid, pod } => {
-                replacement_check::successor(ctx, memory, cluster, (node, uid), pod).await
-            }
-            Action::IssueCertificates(wanted) => {
-                certificate_secrets::certificates(ctx, memory, resource, wanted).await
-            }
-            Action::WriteAccess(write) => access_objects::write(ctx, memory, write).await,
-            Action::SetFinalizer { present } => set_finalizer(ctx, resource, *present).await,
-            Action::HandCredentials {
-                node,
-                pod_uid,
-                address,
-            } => match target(cluster, node, pod_uid, address) {
-                Ok(target) => hand_credentials(ctx, memory, &target).await,
-                Err(error) => Err(error),
-            },
-            Action::RunErrand {
-                id,
-                node,
-                pod_uid,
-                address,
-                place,
-                errand,
-            } => match target(cluster, node, pod_uid, address) {
-                Ok(target) => run_errand(ctx, memory, cluster, target, place, (id, errand)),
-                Err(error) => Err(error),
-            },
-            Action::AnswerCall {
-                node,
-                pod_uid,
-                address,
-                answer,
-            } => match target(cluster, node, pod_uid, address) {
-                Ok(target) => answer_call(ctx, memory, &target, answer).await,
-                Err(error) => Err(error),
-            },
-            Action::WriteBackup { seen, status } => {
-                dependents::write::<DynomiteBackup>(ctx, namespace, seen, status).await
-            }
-            Action::MakeBackup(backup) => dependents::make(ctx, &**backup).await,
-            Action::TakeAnnotation { annotation, value } => {
-                let written = take_annotation(ctx, resource, annotation, value).await;
-                written.map(|written| ctx.world.clusters.absorb(written))
-            }
-            Action::TakePodAnnotation {
-                pod,
-                uid,
-                annotation,
-                value,
-            } => take_pod_annotation(ctx, namespace, pod, uid, (annotation, value)).await,
-            Action::MakeRestore(restore) => dependents::make(ctx, &**restore).await,
-            Action::WriteRestore { seen, status } => {
-                dependents::write::<DynomiteRestore>(ctx, namespace, seen, status).await
-            }
-            Action::SetRestoreFinalizer {
-                name,
-                uid,
-                present,
-                mark,
-            } => {
-                let mark = mark.as_deref().map(|mark| (ANNOTATION_BEGUN, mark));
-                dependents::set_finalizer_with::<DynomiteRestore>(
-                    ctx, namespace, name, uid, *present, mark,
-                )
-                .await
-            }
-            Action::SetBackupFinalizer { name, uid, present } => {
-                dependents::set_finalizer::<DynomiteBackup>(ctx, namespace, name, uid, *present)
-                    .await
-            }
-            Action::AnnotateBackup {
-                name,
-                uid,
-                annotations,
-            } => {
-                dependents::annotate::<DynomiteBackup>(ctx, namespace, name, uid, annotations).await
-            }
-            Action::MakeScratch(pod) => make_scratch(ctx, memory, namespace, pod).await,
-            Action::Apply(_) | Action::Assign { .. } | Action::Event { .. } => Ok(()),
-        });
+        results.push(carry_out(ctx, memory, resource, cluster, &planned.action).await);
     }
     results
+}
+
+async fn carry_out(
+    ctx: &Context,
+    memory: &mut Memory,
+    resource: &DynomiteCluster,
+    cluster: &Cluster,
+    action: &Action,
+) -> Result<(), ApplyError> {
+    let namespace = cluster.id.namespace.as_str();
+    let reach = |memory: &mut Memory, node: &str, pod_uid: &str, address: &str| {
+        let target = target(cluster.host(node), pod_uid, address)?;
+        ctx.leadership.check()?;
+        let client = node_client(memory).map_err(ApplyError::NoClient)?;
+        Ok::<_, ApplyError>((client, target))
+    };
+    match action {
+        Action::Delete {
+            kind,
+            name,
+            uid,
+            resource_version,
+        } => {
+            let seen = only(uid, resource_version.as_ref());
+            delete_kind(ctx, memory, namespace, *kind, name, seen).await
+        }
+        // A scratch pod holds no data, and on a dead machine it would block its name for ever.
+        Action::DeleteAtOnce { name, uid } | Action::EndScratch { name, uid } => {
+            let at_once = only(uid, None).grace_period(0);
+            delete(ctx, namespace, name, at_once, Some(&ctx.world.pods)).await
+        }
+        Action::Orphan { name, uid } => {
+            let mut alone = only(uid, None);
+            alone.propagation_policy = Some(PropagationPolicy::Orphan);
+            delete(ctx, namespace, name, alone, Some(&ctx.world.stateful_sets)).await
+        }
+        Action::Resize {
+            pod,
+            uid,
+            resources,
+            said,
+        } => evict_resize::resize(ctx, memory, namespace, pod, uid, (resources, said)).await,
+        Action::Evict {
+            name,
+            uid,
+            resource_version,
+        } => {
+            let version = resource_version.as_ref();
+            evict_resize::evict(ctx, memory, namespace, (name, uid), version).await
+        }
+        Action::TrySuccessor { node, uid, pod } => {
+            replacement_check::successor(ctx, memory, cluster, (node, uid), pod).await
+        }
+        Action::IssueCertificates(wanted) => {
+            certificate_secrets::certificates(ctx, memory, resource, wanted).await
+        }
+        Action::WriteAccess(write) => access_objects::write(ctx, memory, write).await,
+        Action::SetFinalizer { present } => set_finalizer(ctx, resource, *present).await,
+        Action::HandCredentials {
+            node,
+            pod_uid,
+            address,
+        } => {
+            let (client, target) = reach(memory, node, pod_uid, address)?;
+            let held = memory.stores.as_ref().ok_or(ApplyError::Outdated)?;
+            Ok(client.hand_credentials(&target, &held.credentials).await?)
+        }
+        Action::RunErrand {
+            id,
+            node,
+            pod_uid,
+            address,
+            place,
+            errand,
+        } => {
+            let (client, target) = reach(memory, node, pod_uid, address)?;
+            let bucket = NodeBucket {
+                client,
+                target,
+                place: (**place).clone(),
+            };
+            let (world, key) = (Arc::clone(&ctx.world), ClusterKey::of(cluster));
+            let wake = move || world.wake(Some(key.clone()));
+            let errands = &mut memory.errands;
+            errands.start(id, (**errand).clone(), bucket, &ctx.leadership, wake);
+            Ok(())
+        }
+        Action::AnswerCall {
+            node,
+            pod_uid,
+            address,
+            answer,
+        } => {
+            let (client, target) = reach(memory, node, pod_uid, address)?;
+            Ok(client.answer_call(&target, answer).await?)
+        }
+        Action::WriteBackup { seen, status } => {
+            dependents::write::<DynomiteBackup>(ctx, namespace, seen, status).await
+        }
+        Action::MakeBackup(backup) => dependents::make(ctx, &**backup).await,
+        Action::TakeAnnotation { annotation, value } => {
+            take_annotation(ctx, &ctx.world.clusters, resource, annotation, value).await
+        }
+        Action::TakePodAnnotation {
+            pod,
+            uid,
+            annotation,
+            value,
+        } => {
+            let pods = &ctx.world.pods;
+            let seen = pods.get_exactly(namespace, pod, uid);
+            let seen = seen.ok_or(ApplyError::Outdated)?;
+            take_annotation(ctx, pods, &seen, annotation, value).await
+        }
+        Action::MakeRestore(restore) => dependents::make(ctx, &**restore).await,
+        Action::WriteRestore { seen, status } => {
+            dependents::write::<DynomiteRestore>(ctx, namespace, seen, status).await
+        }
+        Action::SetRestoreFinalizer {
+            name,
+            uid,
+            present,
+            mark,
+        } => {
+            let mark = mark.as_deref().map(|mark| (ANNOTATION_BEGUN, mark));
+            let set = dependents::set_finalizer_with::<DynomiteRestore>;
+            set(ctx, namespace, name, uid, *present, mark).await
+        }
+        Action::SetBackupFinalizer { name, uid, present } => {
+            dependents::set_finalizer::<DynomiteBackup>(ctx, namespace, name, uid, *present).await
+        }
+        Action::AnnotateBackup {
+            name,
+            uid,
+            annotations,
+        } => dependents::annotate::<DynomiteBackup>(ctx, namespace, name, uid, annotations).await,
+        Action::MakeScratch(pod) => make_scratch(ctx, memory, namespace, pod).await,
+        Action::Apply(_) | Action::Assign { .. } | Action::Event { .. } => Ok(()),
+    }
 }
 
 /// Writes Events. An Event reports the preceding action of its step, so it is skipped if
@@ -497,23 +441,17 @@ async fn make_scratch(
     pod: &Pod,
 ) -> Result<(), ApplyError> {
     ctx.leadership.check()?;
-    let api: Api<Pod> = Api::namespaced(ctx.client.clone(), namespace);
-    let parameters = PostParams {
-        field_manager: Some(FIELD_MANAGER.to_owned()),
-        ..PostParams::default()
-    };
-    match api.create(&parameters, pod).await {
-        Ok(mut made) => {
-            made.metadata.managed_fields = None;
+    let api: Api<Pod> = ctx.api(namespace);
+    match api.create(&post_parameters(), pod).await {
+        Ok(made) => {
             memory.tried.note_refused_pod(None);
             ctx.world.pods.absorb(made);
             Ok(())
         }
         Err(kube::Error::Api(status)) if matches!(status.code, 400 | 403 | 422) => {
             let name = pod.metadata.name.clone().unwrap_or_default();
-            memory
-                .tried
-                .note_refused_pod(Some((name, status.message.clone())));
+            let refusal = (name, status.message.clone());
+            memory.tried.note_refused_pod(Some(refusal));
             Err(kube::Error::Api(status).into())
         }
         Err(kube::Error::Api(status)) if status.reason == "AlreadyExists" => {
@@ -523,41 +461,41 @@ async fn make_scratch(
     }
 }
 
+/// The parameters that delete only the object with this UID and, if given, this version.
+pub(crate) fn only(uid: &str, version: Option<&String>) -> DeleteParams {
+    DeleteParams::default().preconditions(Preconditions {
+        uid: Some(uid.to_owned()),
+        resource_version: version.cloned(),
+    })
+}
+
 pub(crate) async fn delete_kind(
     ctx: &Context,
     memory: &mut Memory,
     namespace: &str,
     kind: ObjectKind,
     name: &str,
-    seen: Preconditions,
+    seen: DeleteParams,
 ) -> Result<(), ApplyError> {
     let world = &ctx.world;
-    let seen = DeleteParams {
-        preconditions: Some(seen),
-        ..DeleteParams::default()
-    };
     match kind {
         ObjectKind::StatefulSet => {
-            delete::<StatefulSet>(ctx, namespace, name, seen, Some(&world.stateful_sets)).await
+            delete(ctx, namespace, name, seen, Some(&world.stateful_sets)).await
         }
-        ObjectKind::Service => {
-            delete::<Service>(ctx, namespace, name, seen, Some(&world.services)).await
-        }
-        ObjectKind::ConfigMap => {
-            delete::<ConfigMap>(ctx, namespace, name, seen, Some(&world.config_maps)).await
-        }
+        ObjectKind::Service => delete(ctx, namespace, name, seen, Some(&world.services)).await,
+        ObjectKind::ConfigMap => delete(ctx, namespace, name, seen, Some(&world.config_maps)).await,
         ObjectKind::PodDisruptionBudget => {
-            delete::<PodDisruptionBudget>(ctx, namespace, name, seen, Some(&world.budgets)).await
+            delete(ctx, namespace, name, seen, Some(&world.budgets)).await
         }
         ObjectKind::PersistentVolumeClaim => {
-            delete::<PersistentVolumeClaim>(ctx, namespace, name, seen, Some(&world.claims)).await
+            delete(ctx, namespace, name, seen, Some(&world.claims)).await
         }
-        ObjectKind::Pod => delete::<Pod>(ctx, namespace, name, seen, Some(&world.pods)).await,
+        ObjectKind::Pod => delete(ctx, namespace, name, seen, Some(&world.pods)).await,
         ObjectKind::DynomiteBackup => {
-            delete::<DynomiteBackup>(ctx, namespace, name, seen, Some(&world.backups)).await
+            delete(ctx, namespace, name, seen, Some(&world.backups)).await
         }
         ObjectKind::DynomiteRestore => {
-            delete::<DynomiteRestore>(ctx, namespace, name, seen, Some(&world.restores)).await
+            delete(ctx, namespace, name, seen, Some(&world.restores)).await
         }
         ObjectKind::Secret => {
             memory.secrets = None;
@@ -567,45 +505,30 @@ pub(crate) async fn delete_kind(
 }
 
 /// Deletes an object, subject to the preconditions in `parameters`.
-async fn delete<K>(
+async fn delete<K: Namespaced>(
     ctx: &Context,
     namespace: &str,
     name: &str,
     parameters: DeleteParams,
     index: Option<&Index<K>>,
-) -> Result<(), ApplyError>
-where
-    K: Resource<DynamicType = (), Scope = NamespaceResourceScope>,
-    K: Clone + DeserializeOwned + Debug,
-{
+) -> Result<(), ApplyError> {
     ctx.leadership.check()?;
-    let api: Api<K> = Api::namespaced(ctx.client.clone(), namespace);
-    let seen = parameters.preconditions.as_ref();
-    let uid = seen.and_then(|seen| seen.uid.clone()).unwrap_or_default();
-    match api.delete(name, &parameters).await.map(Either::left) {
-        Ok(Some(mut leaving)) if leaving.meta().deletion_timestamp.is_some() => {
-            leaving.meta_mut().managed_fields = None;
-            if let Some(index) = index {
-                index.absorb(leaving);
-            }
-            Ok(())
-        }
-        // Already gone: the answer is a Status, or the object's last state.
-        Ok(_) => {
-            if let Some(index) = index {
-                index.forget(namespace, name, &uid);
-            }
-            Ok(())
-        }
-        Err(error) if is_not_found(&error) => {
-            if let Some(index) = index {
-                index.forget(namespace, name, &uid);
-            }
-            Ok(())
-        }
-        Err(error) if is_conflict(&error) => Err(ApplyError::Outdated),
-        Err(error) => Err(error.into()),
+    let api: Api<K> = ctx.api(namespace);
+    let leaving = match api.delete(name, &parameters).await {
+        // If the object is gone already, the answer is a Status or the object's last state.
+        Ok(answer) => answer
+            .left()
+            .filter(|it| it.meta().deletion_timestamp.is_some()),
+        Err(error) if is_not_found(&error) => None,
+        Err(error) => return Err(ApplyError::of_write(error)),
+    };
+    let uid = parameters.preconditions.and_then(|seen| seen.uid);
+    match (index, leaving) {
+        (Some(index), Some(leaving)) => index.absorb(leaving),
+        (Some(index), None) => index.forget(namespace, name, &uid.unwrap_or_default()),
+        (None, _) => {}
     }
+    Ok(())
 }
 
 async fn set_finalizer(
@@ -615,7 +538,7 @@ async fn set_finalizer(
 ) -> Result<(), ApplyError> {
     ctx.leadership.check()?;
     let namespace = resource.namespace().unwrap_or_default();
-    let api: Api<DynomiteCluster> = Api::namespaced(ctx.client.clone(), &namespace);
+    let api: Api<DynomiteCluster> = ctx.api(&namespace);
     let written = dependents::finalize(&api, resource, (FINALIZER, present), None).await?;
     if let Some(written) = written {
         ctx.world.clusters.absorb(written);
@@ -624,19 +547,13 @@ async fn set_finalizer(
 }
 
 /// Removes an annotation, if the object is unchanged and the annotation has this value.
-/// Returns the updated object.
-async fn take_annotation<K>(
+async fn take_annotation<K: Namespaced>(
     ctx: &Context,
+    index: &Index<K>,
     seen: &K,
     annotation: &str,
     value: &str,
-) -> Result<K, ApplyError>
-where
-    K: Resource<DynamicType = (), Scope = NamespaceResourceScope>
-        + Clone
-        + Debug
-        + DeserializeOwned,
-{
+) -> Result<(), ApplyError> {
     ctx.leadership.check()?;
     if seen.annotations().get(annotation).map(String::as_str) != Some(value) {
         return Err(ApplyError::Outdated);
@@ -646,33 +563,12 @@ where
         "annotations": {annotation: null},
     }});
     let namespace = seen.namespace().unwrap_or_default();
-    let api: Api<K> = Api::namespaced(ctx.client.clone(), &namespace);
+    let api: Api<K> = ctx.api(&namespace);
     let patch = Patch::Merge(&change);
-    api.patch(&seen.name_any(), &PatchParams::default(), &patch)
-        .await
-        .map_err(|error| {
-            if is_conflict(&error) {
-                ApplyError::Outdated
-            } else {
-                error.into()
-            }
-        })
-}
-
-/// Removes an annotation from the pod with this UID.
-async fn take_pod_annotation(
-    ctx: &Context,
-    namespace: &str,
-    pod: &str,
-    uid: &str,
-    (annotation, value): (&str, &str),
-) -> Result<(), ApplyError> {
-    let seen = ctx.world.pods.get(namespace, pod);
-    let seen = seen.filter(|seen| seen.metadata.uid.as_deref() == Some(uid));
-    let seen = seen.ok_or(ApplyError::Outdated)?;
-    let mut written = take_annotation(ctx, &*seen, annotation, value).await?;
-    written.metadata.managed_fields = None;
-    ctx.world.pods.absorb(written);
+    let written = api
+        .patch(&seen.name_any(), &PatchParams::default(), &patch)
+        .await;
+    index.absorb(written.map_err(ApplyError::of_write)?);
     Ok(())
 }
 

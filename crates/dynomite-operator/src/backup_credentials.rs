@@ -11,13 +11,12 @@ use base64::engine::general_purpose::STANDARD;
 use dynomite_api::contract::{Credentials, StoreCredentials};
 use dynomite_api::crd::{BackupSpec, DynomiteBackup};
 use dynomite_planner::{Cluster, Seen, backups_need_stores};
+use dynomite_snapshot::sha256::Sha256;
 use k8s_openapi::api::core::v1::Secret;
 use kube::ResourceExt;
 use kube::api::Api;
-use sha2::{Digest, Sha256};
 use tokio::time::Instant;
 
-use crate::api_errors::describe;
 use crate::context::{Context, Memory};
 
 /// When the Secrets are read again while they are needed.
@@ -116,13 +115,12 @@ async fn read(
     spec: &BackupSpec,
     now: Instant,
 ) -> CachedCredentials {
-    let api: Api<Secret> = Api::namespaced(ctx.client.clone(), namespace);
+    let api: Api<Secret> = ctx.api(namespace);
     let secret = async |name: &str| match api.get_opt(name).await {
         Ok(Some(secret)) => Ok(secret),
         Ok(None) => Err(format!("Secret {name} does not exist: make it")),
         Err(error) => {
-            let failure = describe(&error);
-            ctx.metrics.call_failed("observe", &failure.reason);
+            let failure = ctx.failed("observe", &error);
             Err(format!("Secret {name} cannot be read: {}", failure.message))
         }
     };
@@ -145,11 +143,8 @@ async fn read(
                 .and_then(|secret| Ok((Some(version(&secret)), entries(&secret)?))),
             None => Ok((None, BTreeMap::new())),
         };
-        let login = match store
-            .proxy
-            .as_ref()
-            .and_then(|proxy| proxy.credentials_secret.as_ref())
-        {
+        let proxy = store.proxy.as_ref();
+        let login = match proxy.and_then(|proxy| proxy.credentials_secret.as_ref()) {
             Some(name) => secret(name)
                 .await
                 .and_then(|secret| Ok((Some(version(&secret)), proxy_login(&secret)?))),
@@ -194,12 +189,9 @@ fn version(secret: &Secret) -> String {
 /// A short digest of these versions.
 fn id(versions: &[Option<&str>]) -> String {
     let text: Vec<&str> = versions.iter().map(|v| v.unwrap_or("-")).collect();
-    let digest = Sha256::digest(text.join(" ").as_bytes());
-    digest.iter().take(8).fold(String::new(), |text, byte| {
-        let high = char::from_digit(u32::from(byte >> 4), 16);
-        let low = char::from_digit(u32::from(byte & 15), 16);
-        text + &high.into_iter().chain(low).collect::<String>()
-    })
+    let mut id = Sha256::of(text.join(" ").as_bytes()).to_string();
+    id.truncate(16);
+    id
 }
 
 /// The entries of a Secret as text.

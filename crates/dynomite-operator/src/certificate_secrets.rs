@@ -14,14 +14,13 @@ use jiff::Timestamp;
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::{Pod, Secret};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
-use kube::api::{Api, Patch, PatchParams, PostParams};
+use kube::api::{Api, Patch, PatchParams};
 use kube::{Resource, ResourceExt};
 use serde_json::json;
 
-use crate::api_errors::is_conflict;
 use crate::apply::{ApplyError, at_once};
 use crate::certificates::{self, KEY_CA, KEY_CERTIFICATE};
-use crate::context::{Context, Memory};
+use crate::context::{Context, Memory, post_parameters};
 use crate::index::ClusterKey;
 use crate::secrets::CachedSecret;
 
@@ -99,7 +98,7 @@ async fn hurry_kubelets(
 ) -> Result<(), ApplyError> {
     ctx.leadership.check()?;
     let key = ClusterKey::of_self(resource).unwrap_or_default();
-    let api: Api<Pod> = Api::namespaced(ctx.client.clone(), &key.namespace);
+    let api: Api<Pod> = ctx.api(&key.namespace);
     let change =
         Patch::Merge(json!({"metadata": {"annotations": {ANNOTATION_CERTIFICATE_ISSUED: now}}}));
     let (api, change) = (&api, &change);
@@ -125,20 +124,10 @@ async fn write(
     data: BTreeMap<String, ByteString>,
 ) -> Result<Secret, ApplyError> {
     ctx.leadership.check()?;
-    let labels = [
-        (LABEL_NAME, APP_NAME.to_owned()),
-        (LABEL_INSTANCE, resource.name_any()),
-        (LABEL_MANAGED_BY, FIELD_MANAGER.to_owned()),
-    ];
     let secret = Secret {
         metadata: ObjectMeta {
             name: Some(name.to_owned()),
-            labels: Some(
-                labels
-                    .map(|(key, value)| (key.to_owned(), value))
-                    .into_iter()
-                    .collect(),
-            ),
+            labels: Some(own_labels(resource)),
             owner_references: resource.controller_owner_ref(&()).map(|owner| vec![owner]),
             resource_version: seen.and_then(|held| held.secret.resource_version()),
             ..ObjectMeta::default()
@@ -148,20 +137,22 @@ async fn write(
         ..Secret::default()
     };
     let namespace = resource.namespace().unwrap_or_default();
-    let api: Api<Secret> = Api::namespaced(ctx.client.clone(), &namespace);
+    let api: Api<Secret> = ctx.api(&namespace);
     let written = if seen.is_some() {
         let parameters = PatchParams::apply(FIELD_MANAGER).force();
         api.patch(name, &parameters, &Patch::Apply(&secret)).await
     } else {
-        let parameters = PostParams {
-            field_manager: Some(FIELD_MANAGER.to_owned()),
-            ..PostParams::default()
-        };
-        api.create(&parameters, &secret).await
+        api.create(&post_parameters(), &secret).await
     };
-    match written {
-        Ok(secret) => Ok(secret),
-        Err(error) if is_conflict(&error) => Err(ApplyError::Outdated),
-        Err(error) => Err(error.into()),
-    }
+    written.map_err(ApplyError::of_write)
+}
+
+/// The labels of the Secrets, and of the `ConfigMap` that they own.
+pub(crate) fn own_labels(resource: &DynomiteCluster) -> BTreeMap<String, String> {
+    let labels = [
+        (LABEL_NAME, APP_NAME.to_owned()),
+        (LABEL_INSTANCE, resource.name_any()),
+        (LABEL_MANAGED_BY, FIELD_MANAGER.to_owned()),
+    ];
+    labels.map(|(key, value)| (key.to_owned(), value)).into()
 }

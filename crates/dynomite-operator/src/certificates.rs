@@ -12,11 +12,11 @@
 //! it at their own pace, and until then they trust each other by the old one.
 
 use std::collections::BTreeMap;
-use std::fmt::Write;
 use std::net::IpAddr;
 
 use dynomite_api::contract::{CN_ADMIN, CN_NODE, CN_OPERATOR};
 use dynomite_planner::{CertificateFacts, SecretFacts, renewal_time};
+use dynomite_snapshot::sha256::Sha256;
 use jiff::{Timestamp, ToSpan, Zoned, tz::TimeZone};
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
@@ -28,7 +28,6 @@ use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::CertifiedKey;
 use rustls::{InconsistentKeys, RootCertStore};
-use sha2::{Digest, Sha256};
 use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
 
 /// How long a CA lives, years.
@@ -64,6 +63,9 @@ pub enum CertificateError {
     Calendar(#[from] jiff::Error),
 }
 
+/// The entries of a Secret.
+type SecretData = BTreeMap<String, ByteString>;
+
 /// A certificate and its key, PEM.
 #[derive(Clone, PartialEq, Eq)]
 struct Pair {
@@ -78,7 +80,7 @@ pub fn new_ca(
     cluster: &str,
     trusted: Option<&[u8]>,
     now: Timestamp,
-) -> Result<BTreeMap<String, ByteString>, CertificateError> {
+) -> Result<SecretData, CertificateError> {
     let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
     let mut params = validity(CertificateParams::default(), now, 366 * CA_YEARS)?;
     params.distinguished_name.push(
@@ -102,10 +104,7 @@ pub fn new_ca(
 }
 
 /// The content of the CA's Secret with a new certificate for the operator, by the CA it holds.
-pub fn renew_operator(
-    ca: &Secret,
-    now: Timestamp,
-) -> Result<BTreeMap<String, ByteString>, CertificateError> {
+pub fn renew_operator(ca: &Secret, now: Timestamp) -> Result<SecretData, CertificateError> {
     let operator = leaf(CN_OPERATOR, &[], &issuer(ca)?, now)?;
     let mut data = ca.data.clone().unwrap_or_default();
     data.extend(content([
@@ -120,16 +119,13 @@ pub fn new_node(
     ca: &Secret,
     dns_names: &[String],
     now: Timestamp,
-) -> Result<BTreeMap<String, ByteString>, CertificateError> {
+) -> Result<SecretData, CertificateError> {
     let node = leaf(CN_NODE, dns_names, &issuer(ca)?, now)?;
     with_ca(ca, node)
 }
 
 /// The content of the admin Secret, signed by the CA of `ca`.
-pub fn new_admin(
-    ca: &Secret,
-    now: Timestamp,
-) -> Result<BTreeMap<String, ByteString>, CertificateError> {
+pub fn new_admin(ca: &Secret, now: Timestamp) -> Result<SecretData, CertificateError> {
     let admin = leaf(CN_ADMIN, &[], &issuer(ca)?, now)?;
     with_ca(ca, admin)
 }
@@ -139,7 +135,7 @@ pub fn new_server(
     ca: &Secret,
     names: &[String],
     now: Timestamp,
-) -> Result<BTreeMap<String, ByteString>, CertificateError> {
+) -> Result<SecretData, CertificateError> {
     let mut data = with_ca(ca, leaf(CN_SERVER, names, &issuer(ca)?, now)?)?;
     // Applications must stop trusting an earlier CA once its overlap has ended.
     let newest = pem_blocks(value(ca, KEY_CA).unwrap_or_default())
@@ -189,7 +185,7 @@ pub fn authorities(pem: &[u8]) -> Vec<String> {
     pem_blocks(pem).into_iter().filter(is_usable).collect()
 }
 
-fn with_ca(ca: &Secret, leaf: Pair) -> Result<BTreeMap<String, ByteString>, CertificateError> {
+fn with_ca(ca: &Secret, leaf: Pair) -> Result<SecretData, CertificateError> {
     let trusted = value(ca, KEY_CA).ok_or(CertificateError::Missing(KEY_CA))?;
     let mut data = content([(KEY_CERTIFICATE, leaf.certificate), (KEY_PRIVATE, leaf.key)]);
     data.insert(KEY_CA.to_owned(), ByteString(trusted.to_vec()));
@@ -354,13 +350,7 @@ fn dns_names(der: &CertificateDer<'_>) -> Vec<String> {
 }
 
 fn digest(der: &CertificateDer<'static>) -> String {
-    Sha256::digest(der)
-        .iter()
-        .fold(String::new(), |mut text, byte| {
-            // Writing to a String cannot fail.
-            let _ = write!(text, "{byte:02x}");
-            text
-        })
+    Sha256::of(der).to_string()
 }
 
 /// The certificates of a PEM text, each as it stands there, without what is between them.

@@ -4,9 +4,11 @@
 //! A pod takes about 30 KB as a structure and 10 KB as text. With earlier pods as the
 //! dictionary it takes a few hundred bytes. It is unpacked for each reconcile.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use zstd::bulk::{Compressor, Decompressor};
+
+use crate::context::lock;
 
 /// The fastest level of Zstandard; every level finds the repeated text.
 const LEVEL: i32 = 1;
@@ -60,13 +62,7 @@ impl Packer {
     pub fn pack(&mut self, text: Vec<u8>) -> Packed {
         let length = text.len();
         if let Some(dictionary) = &self.dictionary {
-            let packed = {
-                let mut packer = dictionary
-                    .packer
-                    .lock()
-                    .unwrap_or_else(PoisonError::into_inner);
-                packer.compress(&text)
-            };
+            let packed = lock(&dictionary.packer).compress(&text);
             // Copied, not shrunk in place: that leaves a hole in the heap behind every object.
             if let Ok(bytes) = packed.map(|bytes| Box::<[u8]>::from(&bytes[..]))
                 && bytes.len() < length
@@ -110,11 +106,7 @@ impl Packed {
         let Some(dictionary) = &self.dictionary else {
             return Ok(self.bytes.to_vec());
         };
-        let mut unpacker = dictionary
-            .unpacker
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
-        unpacker.decompress(&self.bytes, self.length.min(TEXT_MAX))
+        lock(&dictionary.unpacker).decompress(&self.bytes, self.length.min(TEXT_MAX))
     }
 
     /// How many bytes it takes.

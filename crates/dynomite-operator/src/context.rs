@@ -2,17 +2,23 @@
 //! cluster.
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::fmt::Debug;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use dynomite_api::annotations::FIELD_MANAGER;
 use dynomite_planner::{
     Defaults, GracePeriods, Object, ObjectKind, ResizeRefused, Seen, VolumeFacts,
 };
 use jiff::Timestamp;
-use kube::Client;
+use kube::api::{Api, PatchParams, PostParams};
+use kube::core::NamespaceResourceScope;
+use kube::{Client, Resource};
 use kube_runtime::events::Recorder;
+use serde::de::DeserializeOwned;
 use tokio::time::Instant;
 
+use crate::api_errors::{DescribedError, describe};
 use crate::backup_credentials::{CachedCredentials, Checked};
 use crate::errands::Errands;
 use crate::index::ClusterKey;
@@ -39,6 +45,41 @@ const FAILED_MAX: Duration = Duration::from_secs(5);
 /// How many rejections of a desired document in a row reach the status. One or two only
 /// mean that another write came first.
 const REFUSED_MAX: u32 = 3;
+
+/// A kind of object that lives in a namespace.
+pub trait Namespaced:
+    Resource<DynamicType = (), Scope = NamespaceResourceScope> + Clone + Debug + DeserializeOwned
+{
+}
+
+impl<K> Namespaced for K where
+    K: Resource<DynamicType = (), Scope = NamespaceResourceScope>
+        + Clone
+        + Debug
+        + DeserializeOwned
+{
+}
+
+/// The parameters of a creation in the operator's name.
+pub(crate) fn post_parameters() -> PostParams {
+    PostParams {
+        field_manager: Some(FIELD_MANAGER.to_owned()),
+        ..PostParams::default()
+    }
+}
+
+/// The parameters of a patch in the operator's name.
+pub(crate) fn patch_parameters() -> PatchParams {
+    PatchParams {
+        field_manager: Some(FIELD_MANAGER.to_owned()),
+        ..PatchParams::default()
+    }
+}
+
+/// Locks a mutex, also after a reconcile has panicked with it.
+pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
 
 /// The state that all reconciles share.
 pub struct Context {
@@ -84,30 +125,37 @@ impl Context {
         }
     }
 
+    /// The API of a kind in a namespace.
+    pub fn api<K: Namespaced>(&self, namespace: &str) -> Api<K> {
+        Api::namespaced(self.client.clone(), namespace)
+    }
+
+    /// Counts a failed call of this step, and describes the error.
+    pub fn failed(&self, step: &'static str, error: &kube::Error) -> DescribedError {
+        let failure = describe(error);
+        self.metrics.call_failed(step, &failure.reason);
+        failure
+    }
+
     /// The cached state of a cluster.
     pub fn memory(&self, key: &ClusterKey) -> Arc<tokio::sync::Mutex<Memory>> {
-        let mut memories = self.memories.lock().unwrap_or_else(PoisonError::into_inner);
-        Arc::clone(memories.entry(key.clone()).or_default())
+        Arc::clone(lock(&self.memories).entry(key.clone()).or_default())
     }
 
     /// Drops the cached state of a cluster, after its deletion or a panic.
     pub fn forget(&self, key: &ClusterKey) {
-        let mut memories = self.memories.lock().unwrap_or_else(PoisonError::into_inner);
-        memories.remove(key);
+        lock(&self.memories).remove(key);
     }
 
     /// Takes the namespace's lock for creating objects.
     pub async fn turn_to_make(&self, namespace: &str) -> tokio::sync::OwnedMutexGuard<()> {
-        let turn = {
-            let mut turns = self.turns.lock().unwrap_or_else(PoisonError::into_inner);
-            Arc::clone(turns.entry(namespace.to_owned()).or_default())
-        };
+        let turn = Arc::clone(lock(&self.turns).entry(namespace.to_owned()).or_default());
         turn.lock_owned().await
     }
 
     /// Counts a reconcile that failed; returns how many had failed before it.
     pub fn failed_again(&self, key: &ClusterKey) -> u32 {
-        let mut failures = self.failures.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut failures = lock(&self.failures);
         let count = failures.entry(key.clone()).or_default();
         *count = count.saturating_add(1);
         *count - 1
@@ -115,8 +163,7 @@ impl Context {
 
     /// Resets the failure count of a cluster.
     pub fn succeeded(&self, key: &ClusterKey) {
-        let mut failures = self.failures.lock().unwrap_or_else(PoisonError::into_inner);
-        failures.remove(key);
+        lock(&self.failures).remove(key);
     }
 
     /// The time.

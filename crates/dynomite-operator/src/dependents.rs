@@ -1,25 +1,22 @@
 //! Writes to backups and restores: status, annotations and finalizer. Each write applies
-//! only to the observed version.
+//! only to the observed version, and fails with [`ApplyError::Outdated`] on another.
 
 use std::collections::BTreeMap;
-use std::fmt::Debug;
 use std::time::Duration;
 
 use dynomite_api::annotations::FIELD_MANAGER;
 use dynomite_api::crd::{DynomiteBackup, DynomiteRestore};
 use dynomite_planner::{Action, AsSeen, Orphaned, Violations, blocked_by_spec};
 use jiff::Timestamp;
-use k8s_openapi::NamespaceResourceScope;
-use kube::api::{Api, Patch, PatchParams, PostParams};
-use kube::{Resource, ResourceExt};
+use kube::ResourceExt;
+use kube::api::{Api, Patch, PatchParams};
 use kube_runtime::events::EventType;
 use serde::Serialize;
-use serde::de::DeserializeOwned;
 use serde_json::json;
 
-use crate::api_errors::{is_conflict, is_not_found};
+use crate::api_errors::is_not_found;
 use crate::apply::ApplyError;
-use crate::context::Context;
+use crate::context::{Context, Namespaced, post_parameters};
 use crate::index::{ClusterKey, Index};
 use crate::watches::Watches;
 use crate::write_event::write_event;
@@ -28,16 +25,7 @@ use crate::write_event::write_event;
 const AGAIN: Duration = Duration::from_secs(5);
 
 /// A watched resource that names a cluster and carries our finalizer.
-pub trait Dependent:
-    Resource<DynamicType = (), Scope = NamespaceResourceScope>
-    + Clone
-    + Debug
-    + DeserializeOwned
-    + Serialize
-    + Send
-    + Sync
-    + 'static
-{
+pub trait Dependent: Namespaced + Serialize + Send + Sync + 'static {
     /// The finalizer.
     const FINALIZER: &'static str;
 
@@ -58,15 +46,19 @@ pub trait Dependent:
     fn orphaned(&self, now: Timestamp) -> Orphaned<impl Serialize + Send + Sync>;
 }
 
-/// The API of a kind in a namespace.
-pub(crate) fn api<K: Dependent>(ctx: &Context, namespace: &str) -> Api<K> {
-    Api::namespaced(ctx.client.clone(), namespace)
+/// Stores the result of a write in the cache.
+fn absorb<K: Dependent>(ctx: &Context, written: K) {
+    K::index(&ctx.world).absorb(written);
 }
 
-/// Stores the result of a write in the cache.
-pub(crate) fn absorb<K: Dependent>(ctx: &Context, mut written: K) {
-    written.meta_mut().managed_fields = None;
-    K::index(&ctx.world).absorb(written);
+/// Caches the result of a patch. A resource that is gone or has changed is outdated.
+fn patched<K: Dependent>(ctx: &Context, result: Result<K, kube::Error>) -> Result<(), ApplyError> {
+    match result {
+        Ok(written) => absorb(ctx, written),
+        Err(error) if is_not_found(&error) => return Err(ApplyError::Outdated),
+        Err(error) => return Err(ApplyError::of_write(error)),
+    }
+    Ok(())
 }
 
 /// Creates the resource. An existing resource of the same name and cluster counts as
@@ -76,12 +68,8 @@ pub(crate) fn absorb<K: Dependent>(ctx: &Context, mut written: K) {
 /// [`ApplyError::Taken`] if the name belongs to another cluster, or an API error.
 pub async fn make<K: Dependent>(ctx: &Context, wanted: &K) -> Result<(), ApplyError> {
     ctx.leadership.check()?;
-    let api = api::<K>(ctx, &wanted.namespace().unwrap_or_default());
-    let parameters = PostParams {
-        field_manager: Some(FIELD_MANAGER.to_owned()),
-        ..PostParams::default()
-    };
-    match api.create(&parameters, wanted).await {
+    let api = ctx.api::<K>(&wanted.namespace().unwrap_or_default());
+    match api.create(&post_parameters(), wanted).await {
         Ok(made) => {
             absorb(ctx, made);
             Ok(())
@@ -105,9 +93,6 @@ pub async fn make<K: Dependent>(ctx: &Context, wanted: &K) -> Result<(), ApplyEr
 
 /// Writes a status, but only to the observed version: the status was derived from that
 /// version, and the next reconcile acts on it.
-///
-/// # Errors
-/// [`ApplyError::Outdated`] if the resource has changed, or an API error.
 pub async fn write<K: Dependent>(
     ctx: &Context,
     namespace: &str,
@@ -124,23 +109,11 @@ pub async fn write<K: Dependent>(
     });
     let parameters = PatchParams::apply(FIELD_MANAGER).force();
     let patch = Patch::Apply(&change);
-    match api::<K>(ctx, namespace)
-        .patch_status(name, &parameters, &patch)
-        .await
-    {
-        Ok(written) => {
-            absorb(ctx, written);
-            Ok(())
-        }
-        Err(error) if is_not_found(&error) || is_conflict(&error) => Err(ApplyError::Outdated),
-        Err(error) => Err(error.into()),
-    }
+    let api: Api<K> = ctx.api(namespace);
+    patched(ctx, api.patch_status(name, &parameters, &patch).await)
 }
 
 /// Adds annotations to the resource with this UID; other annotations stay.
-///
-/// # Errors
-/// [`ApplyError::Outdated`] if the resource has changed, or an API error.
 pub async fn annotate<K: Dependent>(
     ctx: &Context,
     namespace: &str,
@@ -149,30 +122,18 @@ pub async fn annotate<K: Dependent>(
     annotations: &BTreeMap<String, String>,
 ) -> Result<(), ApplyError> {
     ctx.leadership.check()?;
-    let held = K::index(&ctx.world).get(namespace, name);
-    let Some(held) = held.filter(|held| held.uid().as_deref() == Some(uid)) else {
-        return Err(ApplyError::Outdated);
-    };
+    let held = K::index(&ctx.world).get_exactly(namespace, name, uid);
+    let held = held.ok_or(ApplyError::Outdated)?;
     let change = json!({"metadata": {
         "resourceVersion": held.resource_version(),
         "annotations": annotations,
     }});
     let patch = Patch::Merge(&change);
-    let api = api::<K>(ctx, namespace);
-    match api.patch(name, &PatchParams::default(), &patch).await {
-        Ok(written) => {
-            absorb(ctx, written);
-            Ok(())
-        }
-        Err(error) if is_not_found(&error) || is_conflict(&error) => Err(ApplyError::Outdated),
-        Err(error) => Err(error.into()),
-    }
+    let api: Api<K> = ctx.api(namespace);
+    patched(ctx, api.patch(name, &PatchParams::default(), &patch).await)
 }
 
 /// Sets or removes the finalizer of the resource with this UID.
-///
-/// # Errors
-/// [`ApplyError::Outdated`] if the resource has changed, or an API error.
 pub async fn set_finalizer<K: Dependent>(
     ctx: &Context,
     namespace: &str,
@@ -185,9 +146,6 @@ pub async fn set_finalizer<K: Dependent>(
 
 /// Like [`set_finalizer`], with an annotation in the same write, so that a crash cannot
 /// separate the two.
-///
-/// # Errors
-/// As [`set_finalizer`].
 pub async fn set_finalizer_with<K: Dependent>(
     ctx: &Context,
     namespace: &str,
@@ -197,12 +155,10 @@ pub async fn set_finalizer_with<K: Dependent>(
     annotation: Option<(&str, &str)>,
 ) -> Result<(), ApplyError> {
     ctx.leadership.check()?;
-    let held = K::index(&ctx.world).get(namespace, name);
-    let Some(held) = held.filter(|held| held.uid().as_deref() == Some(uid)) else {
-        return Err(ApplyError::Outdated);
-    };
+    let held = K::index(&ctx.world).get_exactly(namespace, name, uid);
+    let held = held.ok_or(ApplyError::Outdated)?;
     let finalizer = (K::FINALIZER, present);
-    let written = finalize(&api::<K>(ctx, namespace), &*held, finalizer, annotation).await?;
+    let written = finalize(&ctx.api::<K>(namespace), &*held, finalizer, annotation).await?;
     if let Some(written) = written {
         absorb(ctx, written);
     }
@@ -211,18 +167,12 @@ pub async fn set_finalizer_with<K: Dependent>(
 
 /// Sets or removes a finalizer on the observed version, with an optional annotation.
 /// Returns the object if it still exists.
-///
-/// # Errors
-/// [`ApplyError::Outdated`] if the object has changed, or an API error.
-pub(crate) async fn finalize<K>(
+pub(crate) async fn finalize<K: Namespaced>(
     api: &Api<K>,
     seen: &K,
     (finalizer, present): (&str, bool),
     annotation: Option<(&str, &str)>,
-) -> Result<Option<K>, ApplyError>
-where
-    K: Resource<DynamicType = ()> + Clone + Debug + DeserializeOwned,
-{
+) -> Result<Option<K>, ApplyError> {
     let mut finalizers: Vec<String> = seen.finalizers().to_vec();
     finalizers.retain(|name| name != finalizer);
     if present {
@@ -247,20 +197,13 @@ where
             Ok(stays.then_some(written))
         }
         Err(error) if is_not_found(&error) && !present => Ok(None),
-        Err(error) if is_conflict(&error) => Err(ApplyError::Outdated),
-        Err(error) => Err(error.into()),
+        Err(error) => Err(ApplyError::of_write(error)),
     }
 }
 
 async fn warn<K: Dependent>(ctx: &Context, about: &K, reason: &str, message: &str) {
-    write_event(
-        ctx,
-        &about.object_ref(&()),
-        EventType::Warning,
-        reason,
-        message,
-    )
-    .await;
+    let about = about.object_ref(&());
+    write_event(ctx, &about, EventType::Warning, reason, message).await;
 }
 
 /// Fails the unfinished objects of a cluster that does not exist. Returns when to look again.

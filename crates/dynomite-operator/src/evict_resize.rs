@@ -1,15 +1,14 @@
 //! Evicts running pods, and resizes them in place.
 
-use dynomite_api::annotations::{ANNOTATION_RESOURCES, FIELD_MANAGER};
+use dynomite_api::annotations::ANNOTATION_RESOURCES;
 use dynomite_planner::{ByContainer, ObjectKind, ResizeRefused, Resources};
 use k8s_openapi::api::core::v1::Pod;
-use kube::Resource;
-use kube::api::{Api, Patch, PatchParams, PostParams, Preconditions};
+use kube::api::{Api, Patch, PatchParams, PostParams};
 use serde_json::json;
 
 use crate::api_errors::{describe, is_conflict, is_final};
-use crate::apply::{ApplyError, delete_kind};
-use crate::context::{Context, Memory};
+use crate::apply::{ApplyError, delete_kind, only};
+use crate::context::{Context, Memory, patch_parameters};
 
 /// Evicts the observed pod. A refusal by a disruption budget is recorded, so that the
 /// planner waits.
@@ -21,7 +20,7 @@ pub async fn evict(
     resource_version: Option<&String>,
 ) -> Result<(), ApplyError> {
     ctx.leadership.check()?;
-    let api: Api<Pod> = Api::namespaced(ctx.client.clone(), namespace);
+    let api: Api<Pod> = ctx.api(namespace);
     let eviction = json!({
         "apiVersion": "policy/v1", "kind": "Eviction",
         "metadata": {"name": name, "namespace": namespace},
@@ -51,10 +50,7 @@ pub async fn evict(
         }
         // An operator that was upgraded without its Role.
         403 if status.message.contains("pods/eviction") => {
-            let seen = Preconditions {
-                uid: Some(uid.to_owned()),
-                resource_version: resource_version.cloned(),
-            };
+            let seen = only(uid, resource_version);
             return delete_kind(ctx, memory, namespace, ObjectKind::Pod, name, seen).await;
         }
         _ => return Err(kube::Error::Api(status).into()),
@@ -84,11 +80,8 @@ pub async fn resize(
         "metadata": {"uid": uid},
         "spec": {"initContainers": list(&resources.init), "containers": list(&resources.main)},
     });
-    let api: Api<Pod> = Api::namespaced(ctx.client.clone(), namespace);
-    let parameters = PatchParams {
-        field_manager: Some(FIELD_MANAGER.to_owned()),
-        ..PatchParams::default()
-    };
+    let api: Api<Pod> = ctx.api(namespace);
+    let parameters = patch_parameters();
     let patch = Patch::Strategic(&change);
     match api
         .patch_subresource("resize", pod, &parameters, &patch)
@@ -123,13 +116,8 @@ async fn note_said(
         "metadata": {"uid": uid, "annotations": {ANNOTATION_RESOURCES: said}},
     });
     let patch = Patch::Merge(&change);
-    match api.patch(pod, &PatchParams::default(), &patch).await {
-        Ok(mut written) => {
-            written.meta_mut().managed_fields = None;
-            ctx.world.pods.absorb(written);
-            Ok(())
-        }
-        Err(error) if is_conflict(&error) => Err(ApplyError::Outdated),
-        Err(error) => Err(error.into()),
-    }
+    let written = api.patch(pod, &PatchParams::default(), &patch).await;
+    let written = written.map_err(ApplyError::of_write)?;
+    ctx.world.pods.absorb(written);
+    Ok(())
 }

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet, VecDeque};
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use dynomite_api::annotations::LABEL_INSTANCE;
+use dynomite_planner::Cluster;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::{Resource, ResourceExt};
 use kube_runtime::watcher::Event;
@@ -28,12 +29,17 @@ pub struct ClusterKey {
 }
 
 impl ClusterKey {
+    /// The key of a validated cluster.
+    pub fn of(cluster: &Cluster) -> Self {
+        Self {
+            namespace: cluster.id.namespace.clone(),
+            name: cluster.id.name.clone(),
+        }
+    }
+
     /// The cluster that the label `app.kubernetes.io/instance` of an object names.
     pub fn of_child<K: Resource>(object: &K) -> Option<Self> {
-        Some(Self {
-            namespace: object.meta().namespace.clone()?,
-            name: object.labels().get(LABEL_INSTANCE)?.clone(),
-        })
+        Self::named_by(object, object.labels().get(LABEL_INSTANCE)?)
     }
 
     /// The cluster of that name in the object's namespace.
@@ -46,10 +52,7 @@ impl ClusterKey {
 
     /// The key of a `DynomiteCluster`.
     pub fn of_self<K: Resource>(object: &K) -> Option<Self> {
-        Some(Self {
-            namespace: object.meta().namespace.clone()?,
-            name: object.meta().name.clone()?,
-        })
+        Self::named_by(object, object.meta().name.as_ref()?)
     }
 
     /// No cluster: for kinds that are looked up by name only.
@@ -137,6 +140,12 @@ impl<K: Resource<DynamicType = ()> + Clone> Index<K> {
         let key = (namespace.to_owned(), name.to_owned());
         let held = self.read().objects.get(&key).cloned();
         self.unpacked(&held?)
+    }
+
+    /// The object of this name, if it still has this UID.
+    pub fn get_exactly(&self, namespace: &str, name: &str, uid: &str) -> Option<Arc<K>> {
+        let object = self.get(namespace, name);
+        object.filter(|object| object.meta().uid.as_deref() == Some(uid))
     }
 
     /// Every object of a cluster, by name.
@@ -263,13 +272,12 @@ impl<K: Resource<DynamicType = ()> + Clone> Index<K> {
 
     /// Stores the result of a write, so that the next reconcile sees at least this
     /// version.
-    pub fn absorb(&self, object: K) {
+    pub fn absorb(&self, mut object: K) {
+        // Managed fields are unused here, and large.
+        object.meta_mut().managed_fields = None;
         let mut inner = self.write();
-        let buried = object
-            .meta()
-            .uid
-            .as_ref()
-            .is_some_and(|uid| inner.deleted_uids.contains(uid));
+        let uid = object.meta().uid.as_ref();
+        let buried = uid.is_some_and(|uid| inner.deleted_uids.contains(uid));
         if !buried {
             self.put(&mut inner, object);
         }

@@ -1,10 +1,12 @@
 //! The right to write: valid for a while after each renewal of the lease, and checked before every write.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use tokio::sync::watch;
 use tokio::time::Instant;
+
+use crate::context::lock;
 
 /// No write is allowed now: another operator may lead.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -51,8 +53,7 @@ impl Leadership {
     /// arrive.
     pub fn extend(&self, asked_at: Instant, validity: Duration) {
         let lapsed = self.check().is_err();
-        *self.until.lock().unwrap_or_else(PoisonError::into_inner) =
-            Term::Until(asked_at + validity);
+        *lock(&self.until) = Term::Until(asked_at + validity);
         // Wake the reconciles that were refused while the term had lapsed.
         if lapsed {
             self.changed.send_replace(true);
@@ -61,14 +62,14 @@ impl Leadership {
 
     /// Leads no longer.
     pub fn end(&self) {
-        *self.until.lock().unwrap_or_else(PoisonError::into_inner) = Term::None;
+        *lock(&self.until) = Term::None;
         self.changed
             .send_if_modified(|leads| std::mem::replace(leads, false));
     }
 
     /// Whether a write may be sent now.
     pub fn check(&self) -> Result<(), NotLeader> {
-        match *self.until.lock().unwrap_or_else(PoisonError::into_inner) {
+        match *lock(&self.until) {
             Term::Unlimited => Ok(()),
             Term::Until(until) if Instant::now() < until => Ok(()),
             Term::Until(_) | Term::None => Err(NotLeader),

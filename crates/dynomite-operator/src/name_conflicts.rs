@@ -1,20 +1,11 @@
 //! Finds the owner of each name that a ring needs, so that no foreign object is
 //! overwritten.
 
-use std::fmt::Debug;
 use std::time::Duration;
 
 use dynomite_planner::{Cluster, Object, ObjectKind, Observed, is_ours, other_ring};
-use k8s_openapi::api::apps::v1::StatefulSet;
-use k8s_openapi::api::core::v1::{ConfigMap, Service};
-use k8s_openapi::api::policy::v1::PodDisruptionBudget;
-use kube::Resource;
-use kube::api::Api;
-use kube::core::NamespaceResourceScope;
-use serde::de::DeserializeOwned;
 use tokio::time::Instant;
 
-use crate::api_errors::describe;
 use crate::context::{Context, Memory};
 
 /// How often an unlabelled object with one of our names is read again.
@@ -98,25 +89,21 @@ async fn look_up(
     kind: ObjectKind,
     name: &str,
 ) -> Result<Option<Object>, kube::Error> {
-    async fn get<K>(ctx: &Context, namespace: &str, name: &str) -> Result<Option<K>, kube::Error>
-    where
-        K: Resource<DynamicType = (), Scope = NamespaceResourceScope>,
-        K: Clone + DeserializeOwned + Debug,
-    {
-        let api: Api<K> = Api::namespaced(ctx.client.clone(), namespace);
-        api.get_opt(name).await
-    }
     Ok(match kind {
-        ObjectKind::StatefulSet => get::<StatefulSet>(ctx, namespace, name)
+        ObjectKind::StatefulSet => ctx
+            .api(namespace)
+            .get_opt(name)
             .await?
             .map(Object::StatefulSet),
-        ObjectKind::Service => get::<Service>(ctx, namespace, name)
-            .await?
-            .map(Object::Service),
-        ObjectKind::ConfigMap => get::<ConfigMap>(ctx, namespace, name)
+        ObjectKind::Service => ctx.api(namespace).get_opt(name).await?.map(Object::Service),
+        ObjectKind::ConfigMap => ctx
+            .api(namespace)
+            .get_opt(name)
             .await?
             .map(Object::ConfigMap),
-        ObjectKind::PodDisruptionBudget => get::<PodDisruptionBudget>(ctx, namespace, name)
+        ObjectKind::PodDisruptionBudget => ctx
+            .api(namespace)
+            .get_opt(name)
             .await?
             .map(Object::PodDisruptionBudget),
         ObjectKind::PersistentVolumeClaim
@@ -181,7 +168,7 @@ async fn look_again(ctx: &Context, memory: &mut Memory, namespace: &str, now: In
         match look_up(ctx, namespace, kind, &name).await {
             Ok(Some(there)) => drop(memory.strangers.insert((kind, name), (now, there))),
             Ok(None) => drop(memory.strangers.remove(&(kind, name))),
-            Err(error) => ctx.metrics.call_failed("observe", &describe(&error).reason),
+            Err(error) => drop(ctx.failed("observe", &error)),
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::{HashMap, HashSet};
 use std::net::IpAddr;
-use std::sync::{Arc, LazyLock, Mutex, PoisonError};
+use std::sync::{Arc, LazyLock, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -20,11 +20,13 @@ use rustls::crypto::CryptoProvider;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{PrivateKeyDer, ServerName};
 use rustls::{ClientConfig, RootCertStore};
+use serde::Serialize;
 use tokio::net::TcpStream;
 use tokio::time::Instant;
 use tokio_rustls::TlsConnector;
 
 use crate::certificates::{self, KEY_CA, KEY_CERTIFICATE, KEY_PRIVATE};
+use crate::context::lock;
 
 /// How long a node may take for its report, dialling included.
 pub const REPORT_DEADLINE: Duration = Duration::from_secs(1);
@@ -162,8 +164,7 @@ impl NodeClient {
         if status != StatusCode::OK {
             return Err(NodeError::Status(status, first_line(&body)));
         }
-        let report: NodeReport = serde_json::from_slice(&body)
-            .map_err(|error| NodeError::Unreadable(error.to_string()))?;
+        let report: NodeReport = serde_json::from_slice(&body).map_err(unreadable)?;
         if report.pod_uid != target.pod_uid {
             return Err(NodeError::OtherPod);
         }
@@ -176,9 +177,7 @@ impl NodeClient {
         target: &Target,
         desired: &NodeDesired,
     ) -> Result<Assigned, NodeError> {
-        let body = serde_json::to_vec(desired)
-            .map_err(|error| NodeError::Unreadable(error.to_string()))?;
-        let request = self.send(target, Method::PUT, PATH_DESIRED, body.into());
+        let request = self.send(target, Method::PUT, PATH_DESIRED, json(desired)?);
         let (status, body) = within(ASSIGN_DEADLINE, request).await?;
         match status {
             StatusCode::CONFLICT => Ok(Assigned::Conflict(words(&body))),
@@ -193,9 +192,7 @@ impl NodeClient {
         target: &Target,
         credentials: &Credentials,
     ) -> Result<(), NodeError> {
-        let body = serde_json::to_vec(credentials)
-            .map_err(|error| NodeError::Unreadable(error.to_string()))?;
-        let request = self.send(target, Method::PUT, PATH_CREDENTIALS, body.into());
+        let request = self.send(target, Method::PUT, PATH_CREDENTIALS, json(credentials)?);
         match within(ASSIGN_DEADLINE, request).await? {
             (status, _) if status.is_success() => Ok(()),
             // The body may echo the credentials.
@@ -205,9 +202,7 @@ impl NodeClient {
 
     /// Sends the node the result of a user's pending call.
     pub async fn answer_call(&self, target: &Target, answer: &CallAnswer) -> Result<(), NodeError> {
-        let body =
-            serde_json::to_vec(answer).map_err(|error| NodeError::Unreadable(error.to_string()))?;
-        let request = self.send(target, Method::PUT, PATH_CALLS, body.into());
+        let request = self.send(target, Method::PUT, PATH_CALLS, json(answer)?);
         match within(ASSIGN_DEADLINE, request).await? {
             (status, _) if status.is_success() => Ok(()),
             (status, body) => Err(NodeError::Status(status, words(&body))),
@@ -220,14 +215,12 @@ impl NodeClient {
         target: &Target,
         request: &BucketRequest,
     ) -> Result<BucketAnswer, NodeError> {
-        let body = serde_json::to_vec(request)
-            .map_err(|error| NodeError::Unreadable(error.to_string()))?;
-        let request = self.send(target, Method::POST, PATH_BUCKET, body.into());
+        let request = self.send(target, Method::POST, PATH_BUCKET, json(request)?);
         let (status, body) = within(BUCKET_DEADLINE, request).await?;
         if !status.is_success() {
             return Err(NodeError::Status(status, words(&body)));
         }
-        serde_json::from_slice(&body).map_err(|error| NodeError::Unreadable(error.to_string()))
+        serde_json::from_slice(&body).map_err(unreadable)
     }
 
     /// Closes all connections: each takes more memory than the rest of its node.
@@ -237,8 +230,7 @@ impl NodeClient {
 
     /// Closes the connections to pods that are not among `pods`.
     pub fn keep_only(&self, pods: &HashSet<&str>) {
-        let mut open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
-        open.retain(|uid, _| pods.contains(uid.as_str()));
+        lock(&self.open).retain(|uid, _| pods.contains(uid.as_str()));
     }
 
     async fn send(
@@ -286,14 +278,12 @@ impl NodeClient {
     }
 
     fn take(&self, target: &Target) -> Option<Sender> {
-        let mut open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
-        let (address, sender) = open.remove(&target.pod_uid)?;
+        let (address, sender) = lock(&self.open).remove(&target.pod_uid)?;
         (address == target.address).then_some(sender)
     }
 
     fn put(&self, target: &Target, sender: Sender) {
-        let mut open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
-        open.insert(target.pod_uid.clone(), (target.address, sender));
+        lock(&self.open).insert(target.pod_uid.clone(), (target.address, sender));
     }
 
     async fn dial(&self, tls: &TlsConnector, target: &Target) -> Result<Sender, NodeError> {
@@ -324,6 +314,14 @@ impl NodeClient {
     }
 }
 
+fn json(body: &impl Serialize) -> Result<Bytes, NodeError> {
+    Ok(serde_json::to_vec(body).map_err(unreadable)?.into())
+}
+
+fn unreadable(error: impl std::fmt::Display) -> NodeError {
+    NodeError::Unreadable(error.to_string())
+}
+
 async fn within<T>(
     deadline: Duration,
     work: impl Future<Output = Result<T, NodeError>>,
@@ -345,7 +343,7 @@ fn request(
         .header(header::HOST, &target.host)
         .header(header::CONTENT_TYPE, "application/json")
         .body(Full::new(body.clone()))
-        .map_err(|error| NodeError::Unreadable(error.to_string()))
+        .map_err(unreadable)
 }
 
 async fn exchange(
@@ -360,7 +358,7 @@ async fn exchange(
     let body = Limited::new(answer.into_body(), ANSWER_MAX)
         .collect()
         .await
-        .map_err(|error| NodeError::Unreadable(error.to_string()))?;
+        .map_err(unreadable)?;
     Ok((status, body.to_bytes()))
 }
 

@@ -1,20 +1,15 @@
 //! Applies a ring's objects, and records the fields that others change.
 
-use std::fmt::Debug;
-
 use dynomite_api::annotations::{ANNOTATION_APPLIED_HASH, FIELD_MANAGER};
 use dynomite_planner::{Action, Cluster, FieldDifference, Object, Planned, differences};
 use futures::FutureExt;
 use kube::api::{Api, Patch, PatchParams};
-use kube::core::NamespaceResourceScope;
 use kube::{Resource, ResourceExt};
 use serde::Serialize;
-use serde::de::DeserializeOwned;
 use tokio::time::Instant;
 
-use crate::api_errors::is_conflict;
 use crate::apply::{ApplyError, at_once};
-use crate::context::{Context, Memory};
+use crate::context::{Context, Memory, Namespaced};
 use crate::index::Index;
 use crate::name_conflicts::{Holder, holder, watched};
 
@@ -81,12 +76,9 @@ pub async fn apply_all(
         outcomes.push(result.and_then(|changed| {
             let (target, now) = (planned.action.target(), ctx.now());
             let undone = !changed.always.is_empty();
-            memory
-                .tried
-                .note_contested(&target, changed.before, false, now);
-            memory
-                .tried
-                .note_contested(&target, changed.always, true, now);
+            let replies = &mut memory.tried;
+            replies.note_contested(&target, changed.before, false, now);
+            replies.note_contested(&target, changed.always, true, now);
             // The next reconcile leaves the field alone and reports it.
             if undone {
                 Err(ApplyError::Outdated)
@@ -118,19 +110,15 @@ async fn apply_object(
 /// Server-side apply. The answer goes into the index, so that the next reconcile sees
 /// this write. Force is used only for objects observed to be ours; otherwise the API
 /// server reports a conflict.
-async fn patch<K>(
+async fn patch<K: Namespaced + Serialize>(
     ctx: &Context,
     namespace: &str,
     mut object: K,
     uid: Option<String>,
     index: &Index<K>,
-) -> Result<Changed, ApplyError>
-where
-    K: Resource<DynamicType = (), Scope = NamespaceResourceScope>,
-    K: Clone + DeserializeOwned + Serialize + Debug,
-{
+) -> Result<Changed, ApplyError> {
     ctx.leadership.check()?;
-    let api: Api<K> = Api::namespaced(ctx.client.clone(), namespace);
+    let api: Api<K> = ctx.api(namespace);
     let mut parameters = PatchParams::apply(FIELD_MANAGER);
     parameters.force = uid.is_some();
     object.meta_mut().uid = uid;
@@ -142,14 +130,8 @@ where
     let applied = api
         .patch(&object.name_any(), &parameters, &Patch::Apply(&object))
         .await;
-    match applied {
-        Ok(mut written) => {
-            written.meta_mut().managed_fields = None;
-            changed.always = differences(&object, &written);
-            index.absorb(written);
-            Ok(changed)
-        }
-        Err(error) if is_conflict(&error) => Err(ApplyError::Outdated),
-        Err(error) => Err(error.into()),
-    }
+    let written = applied.map_err(ApplyError::of_write)?;
+    changed.always = differences(&object, &written);
+    index.absorb(written);
+    Ok(changed)
 }

@@ -20,7 +20,6 @@ use kube::{Resource, ResourceExt};
 use tokio::time::Instant;
 
 use crate::access_objects;
-use crate::api_errors::describe;
 use crate::backup_credentials::{key_ids, look_at_stores};
 use crate::context::{Context, Memory, Refusals};
 use crate::index::{ClusterKey, Index};
@@ -40,10 +39,7 @@ const WARNINGS_MAX: Duration = Duration::from_mins(5);
 
 /// Everything that is known of the cluster now.
 pub async fn observe(ctx: &Context, memory: &mut Memory, cluster: &Cluster) -> Observed {
-    let key = ClusterKey {
-        namespace: cluster.id.namespace.clone(),
-        name: cluster.id.name.clone(),
-    };
+    let key = ClusterKey::of(cluster);
     let now = Instant::now();
     let world = &ctx.world;
     secrets::look(ctx, memory, cluster, now).await;
@@ -102,7 +98,7 @@ pub async fn observe(ctx: &Context, memory: &mut Memory, cluster: &Cluster) -> O
         secrets: secrets::metadata(memory),
         access: Some(access),
         kubernetes_nodes: match world.kubernetes_nodes() {
-            Some(nodes) => Seen::Known(nodes.into_iter().collect()),
+            Some(nodes) => Seen::Known(nodes),
             None => {
                 Seen::Unknown("the operator may not or cannot read all Kubernetes nodes".to_owned())
             }
@@ -261,7 +257,7 @@ async fn warnings(
         None if memory.pace.unchanged_for(now) < WARNINGS / 2 => return BTreeMap::new(),
         _ => {}
     }
-    let api: Api<Event> = Api::namespaced(ctx.client.clone(), &key.namespace);
+    let api: Api<Event> = ctx.api(&key.namespace);
     let mut found = BTreeMap::new();
     for name in lacking {
         let fields =
@@ -279,7 +275,7 @@ async fn warnings(
                     found.insert(name.clone(), message);
                 }
             }
-            Err(error) => ctx.metrics.call_failed("observe", &describe(&error).reason),
+            Err(error) => drop(ctx.failed("observe", &error)),
         }
     }
     memory.warnings = Some((now, found.clone()));

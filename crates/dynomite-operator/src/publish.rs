@@ -61,7 +61,7 @@ pub async fn publish(
     *written = Some(now);
     let name = resource.name_any();
     let namespace = resource.namespace().unwrap_or_default();
-    let api: Api<DynomiteCluster> = Api::namespaced(ctx.client.clone(), &namespace);
+    let api: Api<DynomiteCluster> = ctx.api(&namespace);
     // With the UID a successor of the same name cannot be given a foreign status.
     let change = json!({
         "apiVersion": DynomiteCluster::api_version(&()),
@@ -74,8 +74,7 @@ pub async fn publish(
         .patch_status(&name, &parameters, &Patch::Apply(&change))
         .await
     {
-        Ok(mut written) => {
-            written.meta_mut().managed_fields = None;
+        Ok(written) => {
             ctx.world.clusters.absorb(written);
         }
         // The resource was deleted or replaced.

@@ -1,12 +1,13 @@
 //! The work queue of clusters: urgent clusters first, and each cluster at most once.
 
 use std::collections::{BTreeSet, HashMap};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
+use crate::context::lock;
 use crate::index::ClusterKey;
 
 /// How many clusters are reconciled concurrently. Each reconcile holds all objects of
@@ -168,7 +169,7 @@ impl Queue {
     }
 
     fn lock(&self) -> MutexGuard<'_, Order> {
-        self.order.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.order)
     }
 }
 

@@ -7,7 +7,7 @@
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -20,7 +20,7 @@ use hyper_util::rt::TokioIo;
 use tokio::net::TcpStream;
 use tokio::time::Instant;
 
-use crate::context::Context;
+use crate::context::{Context, lock};
 use crate::index::ClusterKey;
 
 /// The polling interval of a datacenter that answers. It is slightly shorter than a
@@ -61,10 +61,7 @@ impl Remotes {
     ) -> BTreeMap<String, Described> {
         for (datacenter, url) in self.due(cluster, now) {
             let (remotes, world) = (self.clone(), Arc::clone(&ctx.world));
-            let key = ClusterKey {
-                namespace: cluster.id.namespace.clone(),
-                name: cluster.id.name.clone(),
-            };
+            let key = ClusterKey::of(cluster);
             tokio::spawn(async move {
                 let answer = ask(&url, &datacenter, is_unreachable, DEADLINE).await;
                 if remotes.note(&datacenter, &url, answer, Instant::now()) {
@@ -148,7 +145,7 @@ impl Remotes {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<String, RemoteState>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0)
     }
 }
 

@@ -21,7 +21,6 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::ResourceExt;
 use kube::api::{Api, ListParams, PostParams};
 
-use crate::api_errors::describe;
 use crate::apply::{ApplyError, at_once};
 use crate::context::{Context, Memory};
 
@@ -137,8 +136,7 @@ pub async fn successor(
     pod: &Pod,
 ) -> Result<(), ApplyError> {
     ctx.leadership.check()?;
-    let goes = ctx.world.pods.get(&cluster.id.namespace, node);
-    let goes = goes.filter(|goes| goes.metadata.uid.as_deref() == Some(uid));
+    let goes = ctx.world.pods.get_exactly(&cluster.id.namespace, node, uid);
     let goes = goes.ok_or(ApplyError::Outdated)?;
     let verdict = verdict(ctx, cluster, &goes, pod).await?;
     let now = ctx.now();
@@ -162,7 +160,7 @@ async fn verdict(
     goes: &Pod,
     comes: &Pod,
 ) -> Result<TrialVerdict, ApplyError> {
-    let api: Api<Pod> = Api::namespaced(ctx.client.clone(), &cluster.id.namespace);
+    let api: Api<Pod> = ctx.api(&cluster.id.namespace);
     let parameters = PostParams {
         dry_run: true,
         field_manager: Some(FIELD_MANAGER.to_owned()),
@@ -206,14 +204,10 @@ fn refused(obstacle: Obstacle) -> TrialVerdict {
 /// The quotas of the namespace, as far as they may be read: the API server names only the first
 /// that refuses.
 async fn quotas(ctx: &Context, cluster: &Cluster) -> Vec<QuotaSeen> {
-    let api: Api<ResourceQuota> = Api::namespaced(ctx.client.clone(), &cluster.id.namespace);
-    match api.list(&ListParams::default()).await {
-        Ok(quotas) => quotas.items.iter().filter_map(QuotaSeen::of).collect(),
-        Err(error) => {
-            ctx.metrics.call_failed("trial", &describe(&error).reason);
-            Vec::new()
-        }
-    }
+    let api: Api<ResourceQuota> = ctx.api(&cluster.id.namespace);
+    let quotas = known(ctx, api.list(&ListParams::default()).await);
+    let quotas = quotas.iter().flat_map(|list| &list.items);
+    quotas.filter_map(QuotaSeen::of).collect()
 }
 
 /// Checks what a dry run does not: the volumes, and room on a node. An unreadable fact
@@ -238,7 +232,7 @@ async fn obstacle(ctx: &Context, cluster: &Cluster, goes: &Pod, comes: &Pod) -> 
     };
     let uid = goes.metadata.uid.as_deref().unwrap_or_default();
     if trial::requires_neighbours(comes) {
-        let pods: Api<Pod> = Api::namespaced(ctx.client.clone(), &cluster.id.namespace);
+        let pods: Api<Pod> = ctx.api(&cluster.id.namespace);
         let mut pods = known(ctx, pods.list(&ListParams::default()).await)?.items;
         pods.retain(|pod| pod.metadata.uid.as_deref() != Some(uid));
         let all = known(ctx, api.list(&ListParams::default()).await)?.items;
@@ -290,8 +284,7 @@ async fn lacking(
 
 /// The value of a read; counts a failure.
 fn known<T>(ctx: &Context, read: Result<T, kube::Error>) -> Option<T> {
-    read.inspect_err(|error| ctx.metrics.call_failed("trial", &describe(error).reason))
-        .ok()
+    read.map_err(|error| ctx.failed("trial", &error)).ok()
 }
 
 /// The volumes that a pod mounts, as far as they are bound. A claim that nobody makes keeps a pod
@@ -303,18 +296,15 @@ async fn volumes(
     spec: &PodSpec,
 ) -> Result<Vec<PersistentVolume>, Obstacle> {
     let namespace = cluster.id.namespace.as_str();
-    let claims: Api<PersistentVolumeClaim> = Api::namespaced(ctx.client.clone(), namespace);
+    let claims: Api<PersistentVolumeClaim> = ctx.api(namespace);
     let api: Api<PersistentVolume> = Api::all(ctx.client.clone());
     let own = Cluster::claim_name(&goes.name_any());
     let mut found = Vec::new();
     for volume in spec.volumes.iter().flatten() {
-        let Some(name) = volume
-            .persistent_volume_claim
-            .as_ref()
-            .map(|c| &c.claim_name)
-        else {
+        let Some(source) = &volume.persistent_volume_claim else {
             continue;
         };
+        let name = &source.claim_name;
         let claim = match ctx.world.claims.get(namespace, name) {
             Some(claim) => Some(claim.as_ref().clone()),
             None if *name == own => None,
@@ -359,7 +349,7 @@ async fn binding_failure(ctx: &Context, claim: &PersistentVolumeClaim) -> Option
     if claim.spec.as_ref()?.volume_name.is_some() {
         return None;
     }
-    let api: Api<Event> = Api::namespaced(ctx.client.clone(), &claim.namespace()?);
+    let api: Api<Event> = ctx.api(&claim.namespace()?);
     let of_claim = ListParams::default().fields(&format!("involvedObject.uid={}", claim.uid()?));
     let events = known(ctx, api.list(&of_claim).await)?.items;
     let last = events

@@ -13,9 +13,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use dynomite_api::annotations::{
-    APP_NAME, FIELD_MANAGER, LABEL_INSTANCE, LABEL_MANAGED_BY, LABEL_NAME,
-};
+use dynomite_api::annotations::{FIELD_MANAGER, LABEL_MANAGED_BY};
 use dynomite_api::crd::DynomiteCluster;
 use dynomite_planner::{Cluster, SecretFacts, Seen};
 use k8s_openapi::api::core::v1::{ConfigMap, Secret};
@@ -24,8 +22,9 @@ use kube::api::{Api, Patch, PatchParams};
 use kube::{Resource, ResourceExt};
 use tokio::time::Instant;
 
-use crate::api_errors::{describe, is_conflict, is_final};
+use crate::api_errors::{is_conflict, is_final};
 use crate::apply::ApplyError;
+use crate::certificate_secrets::own_labels;
 use crate::certificates;
 use crate::context::{Context, Memory};
 use crate::node_client::NodeClient;
@@ -110,12 +109,8 @@ enum Guard {
     Differs,
 }
 
-fn guard_name(cluster: &str) -> String {
-    format!("{cluster}-certificates")
-}
-
 fn guard_of(ctx: &Context, cluster: &Cluster, secrets: &Secrets) -> Guard {
-    let name = guard_name(&cluster.id.name);
+    let name = cluster.certificates_guard();
     let Some(map) = ctx.world.config_maps.get(&cluster.id.namespace, &name) else {
         return Guard::Missing;
     };
@@ -146,7 +141,7 @@ pub async fn look(ctx: &Context, memory: &mut Memory, cluster: &Cluster, now: In
             return;
         }
     }
-    let api: Api<Secret> = Api::namespaced(ctx.client.clone(), &cluster.id.namespace);
+    let api: Api<Secret> = ctx.api(&cluster.id.namespace);
     let (ca, node) = (cluster.ca_secret(), cluster.node_secret());
     let admin = cluster.admin_secret();
     let (ca, node, admin) =
@@ -161,8 +156,7 @@ pub async fn look(ctx: &Context, memory: &mut Memory, cluster: &Cluster, now: In
         match read {
             Ok(secret) => Ok(secret.map(hold)),
             Err(error) => {
-                let failure = describe(&error);
-                ctx.metrics.call_failed("observe", &failure.reason);
+                let failure = ctx.failed("observe", &error);
                 // Keep the cached certificate while the API server is unreachable.
                 was.flatten().map(Some).ok_or(failure.message)
             }
@@ -201,7 +195,7 @@ pub async fn guard(
         Guard::Differs if !fresh => return,
         Guard::Missing | Guard::Differs => {}
     }
-    let map = guard_map(resource, secrets);
+    let map = guard_map(resource, cluster.certificates_guard(), secrets);
     memory.guard_refused = match write(ctx, resource, map).await {
         Err(ApplyError::Api(error)) if is_final(&error) => Some(now),
         Err(ApplyError::Taken(_)) => Some(now),
@@ -210,14 +204,7 @@ pub async fn guard(
     };
 }
 
-fn guard_map(resource: &DynomiteCluster, secrets: &Secrets) -> ConfigMap {
-    let name = resource.name_any();
-    let labels = [
-        (LABEL_NAME, APP_NAME.to_owned()),
-        (LABEL_INSTANCE, name.clone()),
-        (LABEL_MANAGED_BY, FIELD_MANAGER.to_owned()),
-    ];
-    let labels = labels.map(|(key, value)| (key.to_owned(), value));
+fn guard_map(resource: &DynomiteCluster, name: String, secrets: &Secrets) -> ConfigMap {
     let secrets = secrets.held().map(|secret| OwnerReference {
         api_version: "v1".to_owned(),
         kind: "Secret".to_owned(),
@@ -233,8 +220,8 @@ fn guard_map(resource: &DynomiteCluster, secrets: &Secrets) -> ConfigMap {
                certificates is deleted, and makes the Secret again.";
     ConfigMap {
         metadata: ObjectMeta {
-            name: Some(guard_name(&name)),
-            labels: Some(labels.into_iter().collect()),
+            name: Some(name),
+            labels: Some(own_labels(resource)),
             owner_references: Some(owners.collect()),
             ..ObjectMeta::default()
         },
@@ -251,12 +238,11 @@ async fn write(
 ) -> Result<(), ApplyError> {
     ctx.leadership.check()?;
     let (namespace, name) = (resource.namespace().unwrap_or_default(), map.name_any());
-    let api: Api<ConfigMap> = Api::namespaced(ctx.client.clone(), &namespace);
+    let api: Api<ConfigMap> = ctx.api(&namespace);
     let mut parameters = PatchParams::apply(FIELD_MANAGER);
     parameters.force = ctx.world.config_maps.get(&namespace, &name).is_some();
     match api.patch(&name, &parameters, &Patch::Apply(&map)).await {
-        Ok(mut written) => {
-            written.metadata.managed_fields = None;
+        Ok(written) => {
             ctx.world.config_maps.absorb(written);
             Ok(())
         }

@@ -8,7 +8,6 @@ use k8s_openapi::api::core::v1::{NodeSelectorTerm, PersistentVolume, Pod};
 use kube::api::Api;
 use tokio::time::Instant;
 
-use crate::api_errors::describe;
 use crate::context::{Context, Memory};
 
 /// How often a volume is read again.
@@ -50,11 +49,7 @@ async fn read(ctx: &Context, api: &Api<PersistentVolume>, volume: &str) -> Seen<
         Ok(Some(volume)) => Seen::Known(facts(&volume)),
         // The claim's phase shows this once Kubernetes has noticed.
         Ok(None) => Seen::Unknown("the volume is not there".to_owned()),
-        Err(error) => {
-            let failure = describe(&error);
-            ctx.metrics.call_failed("observe", &failure.reason);
-            Seen::Unknown(failure.message)
-        }
+        Err(error) => Seen::Unknown(ctx.failed("observe", &error).message),
     }
 }
 

@@ -3,7 +3,7 @@
 use std::any::Any;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fmt::Debug;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use dynomite_api::annotations::{
@@ -17,15 +17,14 @@ use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{ConfigMap, Node, PersistentVolumeClaim, Pod, Service};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::api::Api;
-use kube::core::NamespaceResourceScope;
 use kube::{Client, Resource, ResourceExt};
 use kube_runtime::WatchStreamExt;
 use kube_runtime::watcher::{Config, Error, Event, watcher};
 use serde::Serialize;
-use serde::de::DeserializeOwned;
 use tokio::sync::watch;
 
 use crate::api_errors::is_final;
+use crate::context::{Namespaced, lock};
 use crate::decoding::{Decoded, Undecodable, sorted};
 use crate::index::{Change, ClusterKey, Index, Scope};
 use crate::metrics::Metrics;
@@ -74,7 +73,7 @@ pub struct Watches {
     in_need: Mutex<HashMap<ClusterKey, Priority>>,
     /// The facts of the Kubernetes nodes. Cached, because every plan needs them and
     /// heartbeats change the nodes constantly.
-    hosts: Mutex<Arc<BTreeMap<String, KubernetesNode>>>,
+    hosts: Mutex<BTreeMap<String, KubernetesNode>>,
     /// The cached result of [`being_restored`].
     restored: Mutex<Restored>,
     scopes: watch::Sender<BTreeMap<Scope, Progress>>,
@@ -214,17 +213,13 @@ impl Watches {
         counts
     }
 
-    fn watch<K>(
+    fn watch<K: Namespaced + Serialize + Send + Sync + 'static>(
         self: &Arc<Self>,
         client: &Client,
         scope: &Scope,
         labels: &str,
         index: fn(&Watches) -> &Index<K>,
-    ) -> BoxFuture<'static, ()>
-    where
-        K: Resource<DynamicType = (), Scope = NamespaceResourceScope>,
-        K: Clone + Serialize + DeserializeOwned + Debug + Send + Sync + 'static,
-    {
+    ) -> BoxFuture<'static, ()> {
         let api: Api<Decoded<K>> = match scope {
             Some(namespace) => Api::namespaced(client.clone(), namespace),
             None => Api::all(client.clone()),
@@ -280,14 +275,9 @@ impl Watches {
 
     /// The facts of the Kubernetes nodes. `None` unless all nodes can be read, because a
     /// missing node would count as gone.
-    pub fn kubernetes_nodes(&self) -> Option<Vec<(String, KubernetesNode)>> {
-        let nodes = self.nodes.as_ref()?;
-        if !nodes.unread().is_empty() {
-            return None;
-        }
-        let hosts = Arc::clone(&lock(&self.hosts));
-        let hosts = hosts.iter();
-        Some(hosts.map(|(name, of)| (name.clone(), of.clone())).collect())
+    pub fn kubernetes_nodes(&self) -> Option<BTreeMap<String, KubernetesNode>> {
+        let is_whole = self.nodes.as_ref()?.unread().is_empty();
+        is_whole.then(|| lock(&self.hosts).clone())
     }
 
     /// Records changes of Kubernetes nodes; returns whether a fact changed.
@@ -304,7 +294,6 @@ impl Watches {
                 continue;
             }
             matters = true;
-            let hosts = Arc::make_mut(&mut hosts);
             match now {
                 Some(now) => drop(hosts.insert(name, now)),
                 None => drop(hosts.remove(&name)),
@@ -491,10 +480,6 @@ fn need_of(cluster: &DynomiteCluster) -> Priority {
     }
 }
 
-fn lock<T>(of: &Mutex<T>) -> MutexGuard<'_, T> {
-    of.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 /// Whether reconciles may begin. A refused scope blocks no other scope, but at least one
 /// scope must be listed.
 fn may_begin(scopes: &BTreeMap<Scope, Progress>) -> bool {
@@ -537,13 +522,8 @@ fn keep_what_matters(node: &mut Decoded<Node>) {
 fn facts(node: &Node) -> KubernetesNode {
     let spec = node.spec.as_ref();
     let cordoned = spec.and_then(|spec| spec.unschedulable).unwrap_or(false);
-    let taints = spec.and_then(|spec| spec.taints.as_ref());
-    let tainted = taints
-        .iter()
-        .copied()
-        .flatten()
-        .any(|taint| taint.effect == "NoSchedule" || taint.effect == "NoExecute");
-    let mut taints = taints.into_iter().flatten();
+    let taints = || spec.iter().flat_map(|spec| &spec.taints).flatten();
+    let tainted = taints().any(|taint| taint.effect == "NoSchedule" || taint.effect == "NoExecute");
     let hosts = HOST_LABELS.iter().filter_map(|label| {
         let value = node.labels().get(*label)?;
         Some(((*label).to_owned(), value.clone()))
@@ -551,10 +531,8 @@ fn facts(node: &Node) -> KubernetesNode {
     KubernetesNode {
         zone: node.labels().get(LABEL_ZONE).cloned(),
         schedulable: !cordoned && !tainted,
-        not_ready: taints
-            .clone()
-            .any(|taint| TAINTS_NOT_READY.contains(&taint.key.as_str())),
-        out_of_service: taints.any(|taint| taint.key == TAINT_OUT_OF_SERVICE),
+        not_ready: taints().any(|taint| TAINTS_NOT_READY.contains(&taint.key.as_str())),
+        out_of_service: taints().any(|taint| taint.key == TAINT_OUT_OF_SERVICE),
         host_labels: hosts.collect(),
     }
 }

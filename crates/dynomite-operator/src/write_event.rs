@@ -4,7 +4,6 @@ use dynomite_planner::told;
 use k8s_openapi::api::core::v1::ObjectReference;
 use kube_runtime::events::{Event, EventType};
 
-use crate::api_errors::describe;
 use crate::context::Context;
 
 /// The API server refuses a note of more bytes.
@@ -42,8 +41,7 @@ pub async fn write_event(
         }),
     };
     if let Err(error) = ctx.recorder.publish(&event, about).await {
-        let described = describe(&error);
-        ctx.metrics.call_failed("event", &described.reason);
+        let described = ctx.failed("event", &error);
         tracing::warn!(reason, message = %described.message, "could not write an Event");
     }
 }

@@ -61,6 +61,11 @@ impl Cluster {
         format!("{}-admin-tls", self.id.name)
     }
 
+    /// The `ConfigMap` by which the operator notices that one of these three Secrets is deleted.
+    pub fn certificates_guard(&self) -> String {
+        format!("{}-certificates", self.id.name)
+    }
+
     /// The Secret with which applications connect.
     pub(crate) fn app_secret(&self) -> String {
         format!("{}-app", self.id.name)
