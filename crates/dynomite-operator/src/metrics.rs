@@ -13,7 +13,7 @@ use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
-use prometheus_client::registry::{Registry, Unit};
+use prometheus_client::registry::{Metric, Registry, Unit};
 
 use crate::context::lock;
 use crate::index::ClusterKey;
@@ -123,149 +123,122 @@ const PART_OWN: &str = "own";
 /// The time of a reconcile spent waiting for the nodes' reports.
 const PART_NODES: &str = "nodes";
 
+/// Registers a new metric, and returns it.
+fn add<M: Metric + Clone + Default>(registry: &mut Registry, name: &str, help: &str) -> M {
+    let metric = M::default();
+    registry.register(name, help, metric.clone());
+    metric
+}
+
+/// As [`add`], for a metric with a unit.
+fn add_in<M: Metric + Clone + Default>(
+    registry: &mut Registry,
+    name: &str,
+    unit: Unit,
+    help: &str,
+) -> M {
+    let metric = M::default();
+    registry.register_with_unit(name, help, unit, metric.clone());
+    metric
+}
+
 impl Default for Metrics {
     fn default() -> Self {
-        let mut metrics = Self {
-            registry: Registry::with_prefix("dynomite"),
-            reconciles: Family::default(),
-            // From 1 ms to 16 s.
-            duration: Histogram::new(exponential_buckets(0.001, 2.0, 15)),
-            api_errors: Family::default(),
-            watch_errors: Family::default(),
-            unreadable: Family::default(),
-            writes: Family::default(),
-            leader: Gauge::default(),
-            waiting: Gauge::default(),
-            ready: Family::default(),
-            available: Family::default(),
-            nodes: Family::default(),
-            nodes_ready: Family::default(),
-            headroom: Family::default(),
-            warming_up: Family::default(),
-            behind: Family::default(),
-            remotes_known: Family::default(),
-            backup_healthy: Family::default(),
-            backup_completed: Family::default(),
-            backup_verified: Family::default(),
-            findings: Family::default(),
-            copied: Family::default(),
-            lag: Family::default(),
+        let mut registry = Registry::with_prefix("dynomite");
+        let own = registry.sub_registry_with_prefix("operator");
+        let reconciles = add(own, "reconciles", "Reconciles by outcome");
+        // From 1 ms to 16 s.
+        let duration = Histogram::new(exponential_buckets(0.001, 2.0, 15));
+        let help = "How long one reconcile took";
+        own.register_with_unit("reconcile_duration", help, Unit::Seconds, duration.clone());
+        let help = "Calls that failed, by step of the reconcile and reason";
+        let api_errors = add(own, "errors", help);
+        let help = "Watches that had to be tried again, by kind";
+        let watch_errors = add(own, "watch_errors", help);
+        let help = "Objects that are there and cannot be read, by kind";
+        let unreadable = add(own, "unreadable_objects", help);
+        let writes = add(own, "actions", "Actions carried out, by step of the plan");
+        let leader = add(own, "leader", "1 while this operator leads");
+        let waiting = add(own, "queue", "Clusters that wait to be looked at");
+
+        let ring = registry.sub_registry_with_prefix("cluster");
+        Self {
+            reconciles,
+            duration,
+            api_errors,
+            watch_errors,
+            unreadable,
+            writes,
+            leader,
+            waiting,
+            ready: add(ring, "ready", "1 while every node is ready"),
+            available: add(
+                ring,
+                "available",
+                "1 while every token can be served at the configured consistency",
+            ),
+            nodes: add(ring, "nodes", "Nodes the ring should have"),
+            nodes_ready: add(ring, "nodes_ready", "Nodes that serve"),
+            headroom: add(
+                ring,
+                "token_headroom",
+                "Replicas that the scarcest token may still lose; negative when too many are lost",
+            ),
+            warming_up: add(
+                ring,
+                "nodes_warming_up",
+                "Nodes that copy the data of a replica",
+            ),
+            behind: add(
+                ring,
+                "nodes_behind",
+                "Nodes that have missed writes which a replica has",
+            ),
+            remotes_known: add(
+                ring,
+                "remotes_known",
+                "Whether every remote datacenter with a describe URL answers there",
+            ),
+            backup_healthy: add(
+                ring,
+                "backup_healthy",
+                "Whether the backup that ended last is good",
+            ),
+            backup_completed: add(
+                ring,
+                "backup_last_completed_seconds",
+                "When the last backup was completed, Unix time; 0 before the first",
+            ),
+            backup_verified: add(
+                ring,
+                "backup_last_verified_seconds",
+                "When a backup last passed its verification, Unix time; 0 before the first",
+            ),
+            findings: add(ring, "findings", "Nodes with a problem, by its reason"),
+            copied: add(
+                ring,
+                "warm_up_progress_ratio",
+                "How much of its first copy a node has, while it copies",
+            ),
+            lag: add_in(
+                ring,
+                "warm_up_lag",
+                Unit::Bytes,
+                "The writes that a copying node has yet to apply",
+            ),
+            spent: add_in(
+                ring,
+                "reconcile",
+                Unit::Seconds,
+                "Time spent in reconciles, by part: waiting for the nodes' reports, and all else",
+            ),
             shown: Mutex::default(),
-            spent: Family::default(),
-        };
-        metrics.register();
-        metrics
+            registry,
+        }
     }
 }
 
 impl Metrics {
-    fn register(&mut self) {
-        let of_operator = self.registry.sub_registry_with_prefix("operator");
-        of_operator.register(
-            "reconciles",
-            "Reconciles by outcome",
-            self.reconciles.clone(),
-        );
-        of_operator.register_with_unit(
-            "reconcile_duration",
-            "How long one reconcile took",
-            Unit::Seconds,
-            self.duration.clone(),
-        );
-        of_operator.register(
-            "errors",
-            "Calls that failed, by step of the reconcile and reason",
-            self.api_errors.clone(),
-        );
-        of_operator.register(
-            "watch_errors",
-            "Watches that had to be tried again, by kind",
-            self.watch_errors.clone(),
-        );
-        of_operator.register(
-            "unreadable_objects",
-            "Objects that are there and cannot be read, by kind",
-            self.unreadable.clone(),
-        );
-        of_operator.register(
-            "actions",
-            "Actions carried out, by step of the plan",
-            self.writes.clone(),
-        );
-        of_operator.register("leader", "1 while this operator leads", self.leader.clone());
-        of_operator.register(
-            "queue",
-            "Clusters that wait to be looked at",
-            self.waiting.clone(),
-        );
-        let of_cluster = self.registry.sub_registry_with_prefix("cluster");
-        of_cluster.register("ready", "1 while every node is ready", self.ready.clone());
-        of_cluster.register(
-            "available",
-            "1 while every token can be served at the configured consistency",
-            self.available.clone(),
-        );
-        of_cluster.register("nodes", "Nodes the ring should have", self.nodes.clone());
-        of_cluster.register("nodes_ready", "Nodes that serve", self.nodes_ready.clone());
-        of_cluster.register(
-            "token_headroom",
-            "Replicas that the scarcest token may still lose; negative when too many are lost",
-            self.headroom.clone(),
-        );
-        of_cluster.register(
-            "nodes_warming_up",
-            "Nodes that copy the data of a replica",
-            self.warming_up.clone(),
-        );
-        of_cluster.register(
-            "nodes_behind",
-            "Nodes that have missed writes which a replica has",
-            self.behind.clone(),
-        );
-        of_cluster.register(
-            "remotes_known",
-            "Whether every datacenter elsewhere that has a describing URL answers there",
-            self.remotes_known.clone(),
-        );
-        of_cluster.register(
-            "backup_healthy",
-            "Whether the backup that ended last is good",
-            self.backup_healthy.clone(),
-        );
-        of_cluster.register(
-            "backup_last_completed_seconds",
-            "When the last backup was completed, Unix time; 0 before the first",
-            self.backup_completed.clone(),
-        );
-        of_cluster.register(
-            "backup_last_verified_seconds",
-            "When a backup was last loaded into a store and right, Unix time; 0 before the first",
-            self.backup_verified.clone(),
-        );
-        of_cluster.register(
-            "findings",
-            "Nodes with which something is wrong, by its reason",
-            self.findings.clone(),
-        );
-        of_cluster.register(
-            "warm_up_progress_ratio",
-            "How much of its first copy a node has, while it copies",
-            self.copied.clone(),
-        );
-        of_cluster.register_with_unit(
-            "warm_up_lag",
-            "What a node that copies has still to apply of the writes since its copy began",
-            Unit::Bytes,
-            self.lag.clone(),
-        );
-        of_cluster.register_with_unit(
-            "reconcile",
-            "Time spent in passes over the cluster, by part: waiting for the reports of its nodes, and all else",
-            Unit::Seconds,
-            self.spent.clone(),
-        );
-    }
-
     /// Counts a reconcile.
     pub fn reconciled(&self, outcome: &'static str, took: Duration) {
         self.reconciles.get_or_create(&Outcome { outcome }).inc();
