@@ -167,41 +167,21 @@ pub fn changes(old: &DynomiteClusterStatus, new: &DynomiteClusterStatus) -> Vec<
             tell(reason, words(of));
         }
     }
-    let remotes = (
-        is(old, ConditionType::RemotesKnown),
-        is(new, ConditionType::RemotesKnown),
-    );
-    match remotes {
-        (None | Some(true), Some(false)) => {
-            tell(
-                EventReason::RemoteUnanswered,
-                words(ConditionType::RemotesKnown),
-            );
-        }
-        (Some(false), Some(true)) => {
-            tell(
-                EventReason::RemoteAnswers,
-                words(ConditionType::RemotesKnown),
-            );
-        }
+    let change = |of| (is(old, of), is(new, of), words(of));
+    match change(ConditionType::RemotesKnown) {
+        (None | Some(true), Some(false), words) => tell(EventReason::RemoteUnanswered, words),
+        (Some(false), Some(true), words) => tell(EventReason::RemoteAnswers, words),
         _ => {}
     }
     // A ring that has never served cannot lose availability.
-    if new.served_since.is_some() && has_been_available(old) {
-        match (
-            is(old, ConditionType::Available),
-            is(new, ConditionType::Available),
-        ) {
-            (Some(true), Some(false)) => {
-                tell(EventReason::Unavailable, words(ConditionType::Available));
-            }
-            (Some(false), Some(true)) => {
-                tell(EventReason::AvailableAgain, words(ConditionType::Available));
-            }
+    if new.served_since.is_some() && has_been(old, ConditionType::Available) {
+        match change(ConditionType::Available) {
+            (Some(true), Some(false), words) => tell(EventReason::Unavailable, words),
+            (Some(false), Some(true), words) => tell(EventReason::AvailableAgain, words),
             _ => {}
         }
         // While a ring comes up its nodes become ready for the first time.
-        let returns = has_been_ready(old);
+        let returns = has_been(old, ConditionType::Ready);
         let news =
             nodes(old, new).filter(|(reason, _)| returns || *reason != EventReason::NodeReturned);
         for (reason, message) in news.take(NODES_TOLD_MAX) {
@@ -211,22 +191,13 @@ pub fn changes(old: &DynomiteClusterStatus, new: &DynomiteClusterStatus) -> Vec<
     told
 }
 
-/// Whether the ring had been open to clients and available at least once: its
-/// nodes become ready one by one just after it was opened.
-fn has_been_available(status: &DynomiteClusterStatus) -> bool {
+/// Whether a condition has been true at least once since the ring serves. Its nodes become ready
+/// one by one just after it was opened.
+fn has_been(status: &DynomiteClusterStatus, of: ConditionType) -> bool {
     let Some(since) = &status.served_since else {
         return false;
     };
-    condition(&status.conditions, ConditionType::Available)
-        .is_some_and(|c| c.status == "True" || c.last_transition_time.0 > since.0)
-}
-
-/// Whether every node has been ready at least once since the ring serves.
-fn has_been_ready(status: &DynomiteClusterStatus) -> bool {
-    let Some(since) = &status.served_since else {
-        return false;
-    };
-    condition(&status.conditions, ConditionType::Ready)
+    condition(&status.conditions, of)
         .is_some_and(|c| c.status == "True" || c.last_transition_time.0 > since.0)
 }
 
@@ -235,15 +206,9 @@ fn nodes<'a>(
     old: &'a DynomiteClusterStatus,
     new: &'a DynomiteClusterStatus,
 ) -> impl Iterator<Item = (EventReason, String)> + 'a {
-    let before = |name: &str| {
-        old.racks
-            .iter()
-            .flat_map(|rack| &rack.nodes)
-            .find(|node| node.name == name)
-    };
-    new.racks
-        .iter()
-        .flat_map(|rack| &rack.nodes)
+    let all = |status: &'a DynomiteClusterStatus| status.racks.iter().flat_map(|rack| &rack.nodes);
+    let before = move |name: &str| all(old).find(|node| node.name == name);
+    all(new)
         .filter_map(move |node| Some((before(&node.name)?, node)))
         .flat_map(|(was, is)| {
             let changes = node_change(was, is).into_iter();
@@ -289,10 +254,8 @@ fn node_change(was: &NodeStatus, is: &NodeStatus) -> Option<(EventReason, String
         return Some((EventReason::NodeReturned, format!("node {name} is ready")));
     }
     if was.ready && !is.ready {
-        return Some((
-            EventReason::NodeLost,
-            format!("node {name} is not ready: {}", is.message),
-        ));
+        let words = format!("node {name} is not ready: {}", is.message);
+        return Some((EventReason::NodeLost, words));
     }
     if was.phase == is.phase {
         return None;
@@ -300,10 +263,8 @@ fn node_change(was: &NodeStatus, is: &NodeStatus) -> Option<(EventReason, String
     match is.phase? {
         NodePhase::WarmingUp => {
             let donor = is.warm_up.as_ref().map_or("", |warm_up| &warm_up.donor);
-            Some((
-                EventReason::WarmingUp,
-                format!("node {name} copies its data from {donor}"),
-            ))
+            let words = format!("node {name} copies its data from {donor}");
+            Some((EventReason::WarmingUp, words))
         }
         NodePhase::Failed => Some((
             EventReason::NodeFailed,
