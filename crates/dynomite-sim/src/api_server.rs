@@ -3,8 +3,11 @@
 use std::collections::BTreeSet;
 
 use dynomite_api::crd::{DynomiteCluster, DynomiteClusterStatus};
-use dynomite_planner::{Action, Certificates, Object, ObjectKind, Observed, SecretFacts, Seen};
+use dynomite_planner::{
+    Action, Certificates, Cluster, Object, ObjectKind, Observed, SecretFacts, Seen,
+};
 use jiff::{SignedDuration, Timestamp};
+use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time};
 
 /// Why a call failed.
@@ -49,16 +52,7 @@ impl Server {
 
     /// Whether an object of this kind and name is there.
     pub fn holds(&self, kind: ObjectKind, name: &str) -> bool {
-        let o = &self.objects;
-        match kind {
-            ObjectKind::StatefulSet => o.stateful_sets.contains_key(name),
-            ObjectKind::Service => o.services.contains_key(name),
-            ObjectKind::ConfigMap => o.config_maps.contains_key(name),
-            ObjectKind::PodDisruptionBudget => o.pod_disruption_budgets.contains_key(name),
-            ObjectKind::PersistentVolumeClaim => o.claims.contains_key(name),
-            ObjectKind::Pod => o.pods.contains_key(name),
-            ObjectKind::Secret | ObjectKind::DynomiteBackup | ObjectKind::DynomiteRestore => false,
-        }
+        self.metadata(kind, name).is_some()
     }
 
     /// Server-side apply with force, by the only manager of these fields. A field that is no longer
@@ -163,6 +157,10 @@ impl Server {
             ObjectKind::Secret | ObjectKind::DynomiteBackup | ObjectKind::DynomiteRestore => {}
         }
         Ok(())
+    }
+
+    pub(crate) fn claim_of(&self, pod: &str) -> Option<&PersistentVolumeClaim> {
+        self.objects.claims.get(&Cluster::claim_name(pod))
     }
 
     /// Whether a pod is there and has a place.

@@ -139,10 +139,7 @@ impl World {
             }));
         }
         let numbers = self.config.numbers && some;
-        if let Some(engine) = self
-            .nodes
-            .get_mut(&name)
-            .and_then(|node| node.engine.as_mut())
+        if let Some(engine) = self.engine_of(&name)
             && numbers
         {
             entry.number = engine.numbers.give(token);
@@ -238,10 +235,7 @@ impl World {
 
     pub(crate) fn flush(&mut self, name: &str) {
         let now = self.now;
-        let engine = self
-            .nodes
-            .get_mut(name)
-            .and_then(|node| node.engine.as_mut());
+        let engine = self.nodes.get_mut(name).and_then(|it| it.engine.as_mut());
         let Some(engine) = engine else { return };
         for write in engine.expire(now) {
             if let Some(entry) = self.writes.all.get(write).filter(|entry| entry.number > 0) {

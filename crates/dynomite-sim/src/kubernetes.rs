@@ -64,37 +64,31 @@ impl World {
     }
 
     fn run_controller(&mut self) {
-        let sets: Vec<StatefulSet> = self
-            .server
-            .objects
-            .stateful_sets
-            .values()
-            .cloned()
-            .collect();
+        let sets = self.server.objects.stateful_sets.clone();
         let uids: Vec<String> = sets
-            .iter()
-            .filter_map(|set| set.metadata.uid.clone())
+            .values()
+            .filter_map(|it| it.metadata.uid.clone())
             .collect();
-        for set in sets {
-            self.run_set(&set);
+        for set in sets.values() {
+            self.run_set(set);
         }
         // Pods of a set that is gone are collected.
-        let orphans: Vec<String> = self
-            .server
-            .objects
-            .pods
-            .iter()
-            .filter(|(_, pod)| {
-                let owners = pod.metadata.owner_references.iter().flatten();
-                owners.clone().count() > 0
-                    && !owners.clone().any(|owner| uids.contains(&owner.uid))
-                    && pod.metadata.deletion_timestamp.is_none()
-            })
-            .map(|(name, _)| name.clone())
-            .collect();
+        let is_orphan = |pod: &Pod| {
+            let owners = pod.metadata.owner_references.as_deref().unwrap_or_default();
+            !owners.is_empty()
+                && !owners.iter().any(|owner| uids.contains(&owner.uid))
+                && pod.metadata.deletion_timestamp.is_none()
+        };
+        let orphans = self.pods_where(is_orphan);
         for name in orphans {
             self.begin_deletion(&name);
         }
+    }
+
+    fn pods_where(&self, wanted: impl Fn(&Pod) -> bool) -> Vec<String> {
+        let pods = self.server.objects.pods.iter();
+        let found = pods.filter(|(_, pod)| wanted(pod));
+        found.map(|(name, _)| name.clone()).collect()
     }
 
     /// Somebody deletes a pod, gracefully.
@@ -164,7 +158,7 @@ impl World {
     }
 
     fn claim_leaves(&self, pod: &str) -> bool {
-        let claim = self.server.objects.claims.get(&Cluster::claim_name(pod));
+        let claim = self.server.claim_of(pod);
         claim.is_some_and(|claim| claim.metadata.deletion_timestamp.is_some())
     }
 
@@ -237,12 +231,8 @@ impl World {
             return;
         }
         let (starts_at, probe_at) = (runtime.starts_at, runtime.probe_at);
-        let leaving = self
-            .server
-            .objects
-            .pods
-            .get(name)
-            .is_some_and(|pod| pod.metadata.deletion_timestamp.is_some());
+        let pod = self.server.objects.pods.get(name);
+        let leaving = pod.is_some_and(|pod| pod.metadata.deletion_timestamp.is_some());
         if !self.nodes.contains_key(name) {
             if leaving {
                 self.remove_pod(name);
@@ -276,12 +266,7 @@ impl World {
         };
         self.addresses += 1;
         let address = format!("10.0.{}.{}", self.addresses / 250, self.addresses % 250 + 1);
-        let persistent = self
-            .server
-            .objects
-            .claims
-            .contains_key(&Cluster::claim_name(name));
-        let disk = if persistent {
+        let disk = if self.server.claim_of(name).is_some() {
             let mut disk = self.disks.get(name).cloned().unwrap_or_default();
             if self.config.without == Without::Accounts {
                 disk.record.account = None;
@@ -315,10 +300,7 @@ impl World {
             pod.status = Some(PodStatus {
                 phase: Some("Running".to_owned()),
                 pod_ip: Some(address),
-                conditions: Some(vec![
-                    condition("PodScheduled", true),
-                    condition("Ready", false),
-                ]),
+                conditions: Some(scheduled(false)),
                 ..PodStatus::default()
             });
         }
@@ -330,7 +312,7 @@ impl World {
         let Seen::Known(nodes) = &self.server.objects.kubernetes_nodes else {
             return Some(format!("host-{zone}"));
         };
-        let claim = self.server.objects.claims.get(&Cluster::claim_name(name));
+        let claim = self.server.claim_of(name);
         let status = claim.and_then(|claim| claim.status.as_ref());
         if status.and_then(|status| status.phase.as_deref()) == Some("Lost") {
             return None;
@@ -396,10 +378,7 @@ impl World {
         if !ready && node.life.is_some() {
             node.send(now, Event::NotReadySeen);
         }
-        self.write_conditions(
-            name,
-            vec![condition("PodScheduled", true), condition("Ready", ready)],
-        );
+        self.write_conditions(name, scheduled(ready));
     }
 
     /// Ends a pod's containers; whether the pod is gone.
@@ -443,20 +422,13 @@ impl World {
             let spec = pod.spec.as_ref();
             spec.and_then(|spec| spec.node_name.as_deref()) == Some(host)
         };
-        let pods = self.server.objects.pods.iter();
-        let names: Vec<String> = pods
-            .filter(|(_, pod)| on_host(pod))
-            .map(|(name, _)| name.clone())
-            .collect();
+        let names = self.pods_where(on_host);
         for name in &names {
             self.power_off(name);
             if let Some(runtime) = self.runtimes.get_mut(name) {
                 runtime.dead = true;
             }
-            self.write_conditions(
-                name,
-                vec![condition("PodScheduled", true), condition("Ready", false)],
-            );
+            self.write_conditions(name, scheduled(false));
         }
         names
     }
@@ -486,12 +458,8 @@ impl World {
     pub(crate) fn volume_is_lost(&mut self, name: &str) {
         self.say(format!("the volume of {name} is lost"));
         self.server.bump();
-        let claim = self
-            .server
-            .objects
-            .claims
-            .get_mut(&Cluster::claim_name(name));
-        if let Some(claim) = claim {
+        let claims = &mut self.server.objects.claims;
+        if let Some(claim) = claims.get_mut(&Cluster::claim_name(name)) {
             claim.status.get_or_insert_default().phase = Some("Lost".to_owned());
         }
         self.remove_pod(name);
@@ -509,6 +477,11 @@ impl World {
             self.say(format!("pod {name} is gone"));
         }
     }
+}
+
+/// The conditions of a pod that has a place.
+fn scheduled(ready: bool) -> Vec<PodCondition> {
+    vec![condition("PodScheduled", true), condition("Ready", ready)]
 }
 
 fn condition(kind: &str, holds: bool) -> PodCondition {

@@ -69,12 +69,11 @@ impl World {
         if self.now.is_multiple_of(POSITION_MS) {
             self.send_positions();
         }
-        let names: Vec<String> = self.nodes.keys().cloned().collect();
+        let names = self.running();
         for name in &names {
             let connected = self.heard_by(name);
             let now = self.now;
-            let node = self.nodes.get_mut(name);
-            if let Some(engine) = node.and_then(|node| node.engine.as_mut()) {
+            if let Some(engine) = self.engine_of(name) {
                 engine.numbers.hears(&connected, now);
             }
         }
@@ -95,28 +94,17 @@ impl World {
                     continue;
                 }
                 let given = engine.numbers.given(theirs.node.token);
-                words.push((node.name.clone(), engine.incarnation.clone(), other, given));
+                let from = (node.name.clone(), engine.incarnation.clone());
+                words.push((from, other.name.clone(), other.address.clone(), given));
             }
         }
-        let words: Vec<_> = words
-            .into_iter()
-            .map(|(from, incarnation, to, given)| {
-                (
-                    from,
-                    incarnation,
-                    to.name.clone(),
-                    to.address.clone(),
-                    given,
-                )
-            })
-            .collect();
-        for (from, incarnation, node, address, given) in words {
+        for (from, node, address, given) in words {
             let due = self.now + POSITION_LATENCY_MS + self.late_by();
-            let due = self.in_order(&incarnation, &node, due);
+            let due = self.in_order(&from.1, &node, due);
             self.writes.coming.push(Delivery {
                 due,
                 what: Payload::Position(given),
-                from: (from, incarnation),
+                from,
                 node,
                 address,
             });

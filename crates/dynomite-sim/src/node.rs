@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use dynomite_api::Token;
 use dynomite_api::contract::{
     DesiredMark, EngineFacts, EngineState, Grant, NodeDesired, NodePhase, NodeReport, ProofKind,
     Received, StoreRole,
@@ -327,6 +328,16 @@ impl SimulatedNode {
     pub fn rest_call(&mut self, now: u64, call: ProcessCall) {
         let by = "dynomite-admin".to_owned();
         self.send(now, Event::ProcessCall { call, by });
+    }
+
+    /// The token in the node's document.
+    pub(crate) fn token(&self) -> Option<Token> {
+        Some(self.disk.desired.as_ref()?.node.token)
+    }
+
+    /// Whether the node's document tells it to serve.
+    pub(crate) fn is_told_to_serve(&self) -> bool {
+        self.disk.desired.as_ref().is_some_and(|it| it.serve)
     }
 
     /// Whether a process runs.

@@ -96,8 +96,7 @@ impl World {
             self.random.between(300, 700)
         };
         self.operator.pass_at = self.now + pause;
-        let news = self.sees_news();
-        if !news {
+        if !self.sees_news() {
             return;
         }
         let view = self.observe();
@@ -434,19 +433,15 @@ fn disrupt_more(plan: &mut Plan, observed: &Observed) {
 
 /// The objects that the watches showed.
 fn watched(observed: &Observed) -> BTreeSet<(ObjectKind, String)> {
-    let mut seen = BTreeSet::new();
-    let mut add = |kind: ObjectKind, names: Vec<&String>| {
-        seen.extend(names.into_iter().map(|name| (kind, name.clone())));
-    };
-    add(
-        ObjectKind::StatefulSet,
-        observed.stateful_sets.keys().collect(),
-    );
-    add(ObjectKind::Service, observed.services.keys().collect());
-    add(ObjectKind::ConfigMap, observed.config_maps.keys().collect());
-    add(
-        ObjectKind::PodDisruptionBudget,
-        observed.pod_disruption_budgets.keys().collect(),
-    );
-    seen
+    fn names<T>(kind: ObjectKind, all: &BTreeMap<String, T>) -> Vec<(ObjectKind, String)> {
+        all.keys().map(|name| (kind, name.clone())).collect()
+    }
+    let budgets = &observed.pod_disruption_budgets;
+    let all = [
+        names(ObjectKind::StatefulSet, &observed.stateful_sets),
+        names(ObjectKind::Service, &observed.services),
+        names(ObjectKind::ConfigMap, &observed.config_maps),
+        names(ObjectKind::PodDisruptionBudget, budgets),
+    ];
+    all.into_iter().flatten().collect()
 }

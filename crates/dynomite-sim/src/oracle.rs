@@ -19,7 +19,7 @@ use dynomite_planner::{Action, Cluster, ObjectKind, Observed, Outcome, Plan, Rin
 
 use crate::node::SimulatedNode;
 use crate::world::World;
-use crate::writes::Payload;
+use crate::writes::{Payload, WriteSet};
 
 /// Entries of `status.plan`; a plan with more waits is cut there.
 const PLAN_LIMIT: usize = 32;
@@ -110,12 +110,7 @@ impl World {
             let permitted = self.oracle.permitted.remove(&node.uid);
             // The operator accepts a store when no node of the token has a proof.
             let has_peer = |other: &SimulatedNode| {
-                let of_token = other
-                    .disk
-                    .desired
-                    .as_ref()
-                    .is_some_and(|d| d.node.token == token);
-                other.name != node.name && of_token && other.is_proven(self.now)
+                other.name != node.name && other.token() == Some(token) && other.is_proven(self.now)
             };
             let recovers = !alone && !self.nodes.values().any(has_peer);
             if recovers && old && self.config.in_order {
@@ -170,12 +165,7 @@ impl World {
                     "{name} is ready and its proof is of another incarnation"
                 ));
             }
-            if !node
-                .disk
-                .desired
-                .as_ref()
-                .is_some_and(|desired| desired.serve)
-            {
+            if !node.is_told_to_serve() {
                 return Some(format!("{name} is ready and was not told to serve"));
             }
         }
@@ -185,26 +175,25 @@ impl World {
         None
     }
 
+    /// The owed writes that a node lacks, and that are not on their way to it.
+    fn missing(&self, node: &SimulatedNode, owed: &WriteSet, has: &WriteSet) -> Vec<usize> {
+        let mut missing = owed.missing_in(has);
+        missing.retain(|write| {
+            let mut coming = self.writes.coming.iter();
+            !coming.any(|d| d.what == Payload::Write(*write) && d.address == node.address)
+        });
+        missing
+    }
+
     /// Whether a node that answers reads has all that it owes.
     fn check_data(&self, node: &SimulatedNode) -> Option<String> {
-        let token = node.disk.desired.as_ref()?.node.token;
-        let owed = self.writes.owed.get(&token)?;
+        let owed = self.writes.owed.get(&node.token()?)?;
         let store = node.store.as_ref()?;
         // A node that was cut off lacks writes until it is renewed; see `check_in_sync`.
         if self.config.numbers {
             return None;
         }
-        let mut missing = owed.missing_in(&store.has);
-        if missing.is_empty() {
-            return None;
-        }
-        missing.retain(|write| {
-            !self
-                .writes
-                .coming
-                .iter()
-                .any(|d| d.what == Payload::Write(*write) && d.address == node.address)
-        });
+        let missing = self.missing(node, owed, &store.has);
         let write = missing.first()?;
         Some(format!(
             "{} answers reads and lacks {} acknowledged writes, the first is {write}",
@@ -288,12 +277,7 @@ impl World {
         }
         let ring = Ring::new(cluster, observed);
         let idle = plan.actions.is_empty() && plan.waits.is_empty();
-        if let Some(node) = ring
-            .nodes
-            .iter()
-            .find(|node| !node.ready())
-            .filter(|_| idle)
-        {
+        if idle && let Some(node) = ring.nodes.iter().find(|node| !node.ready()) {
             let what = format!(
                 "{} is not ready, and nobody acts or waits: {}",
                 node.name,
@@ -334,12 +318,9 @@ impl World {
     }
 
     fn check_deletion(&mut self, name: &str) {
-        let began = |node: &SimulatedNode| {
-            let desired = node.disk.desired.as_ref();
-            desired.is_some_and(|desired| desired.serve)
-        };
+        let began = self.nodes.values().any(SimulatedNode::is_told_to_serve);
         let counts = |node: &SimulatedNode| node.is_ready() || node.is_proven(self.now);
-        if !self.nodes.values().any(began) || !self.nodes.get(name).is_some_and(counts) {
+        if !began || !self.nodes.get(name).is_some_and(counts) {
             return;
         }
         let declared = self.declared();
@@ -355,13 +336,12 @@ impl World {
 
     /// Checks a node that was told to give up its proof. From then on it counts as taken out.
     pub(crate) fn check_renewal(&mut self, name: &str) {
-        let token = |node: &SimulatedNode| Some(node.disk.desired.as_ref()?.node.token);
         let node = self.nodes.get(name);
         let Some(node) = node.filter(|node| node.is_distrusted(self.now)) else {
             return;
         };
-        let own = token(node);
-        let peers = self.nodes.values().filter(|other| token(other) == own);
+        let own = node.token();
+        let peers = self.nodes.values().filter(|other| other.token() == own);
         let peers: BTreeSet<String> = peers.map(|other| other.name.clone()).collect();
         self.take_out(name, |other| peers.contains(other));
     }
@@ -397,12 +377,7 @@ impl World {
             let Some(owed) = self.writes.owed.get(&desired.node.token) else {
                 continue;
             };
-            let is_coming = |write: &usize| {
-                let mut coming = self.writes.coming.iter();
-                coming.any(|d| d.what == Payload::Write(*write) && d.address == node.address)
-            };
-            let mut missing = owed.missing_in(&store.has);
-            missing.retain(|write| !is_coming(write));
+            let missing = self.missing(node, owed, &store.has);
             if let Some(write) = missing.first() {
                 let count = missing.len();
                 found.push(format!(

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use dynomite_api::crd::{DynomiteCluster, DynomiteClusterSpec};
-use dynomite_lifecycle::{Event, Order};
+use dynomite_lifecycle::{Event, Order, ProcessName};
 use dynomite_planner::{Defaults, KubernetesNode, Planned, Seen};
 use serde_json::json;
 
@@ -12,7 +12,7 @@ use crate::kubernetes::PodRuntime;
 use crate::node::{Disk, SimulatedNode, Without};
 use crate::operator::SimulatedOperator;
 use crate::oracle::Oracle;
-use crate::processes::Link;
+use crate::processes::{Link, SimulatedEngine};
 use crate::random::Random;
 use crate::writes::Writes;
 
@@ -170,13 +170,8 @@ impl World {
     pub fn new(seed: u64, config: WorldConfig) -> Self {
         let mut server = Server::new(resource(&config));
         let mut hosts = BTreeMap::new();
-        for zone in server
-            .resource
-            .spec
-            .racks
-            .iter()
-            .filter_map(|r| r.zone.clone())
-        {
+        let racks = server.resource.spec.racks.iter();
+        for zone in racks.filter_map(|rack| rack.zone.clone()) {
             for suffix in ["", "-spare"].iter().take(1 + usize::from(config.spare)) {
                 let name = format!("host-{zone}{suffix}");
                 let label = ("kubernetes.io/hostname".to_owned(), name.clone());
@@ -235,7 +230,7 @@ impl World {
     pub fn step(&mut self) -> Result<(), String> {
         self.now += STEP_MS;
         self.kubernetes();
-        let names: Vec<String> = self.nodes.keys().cloned().collect();
+        let names = self.running();
         for name in &names {
             self.live(name);
         }
@@ -282,6 +277,40 @@ impl World {
         Ok(())
     }
 
+    /// Lets a random time pass, and returns it, milliseconds.
+    pub(crate) fn pause(&mut self, least: u64, most: u64) -> Result<u64, String> {
+        let pause = self.random.between(least, most);
+        self.steps(pause)?;
+        Ok(pause)
+    }
+
+    /// The names of the pods with running containers.
+    pub(crate) fn running(&self) -> Vec<String> {
+        self.nodes.keys().cloned().collect()
+    }
+
+    pub(crate) fn pod_uids(&self) -> Vec<String> {
+        self.nodes.values().map(|node| node.uid.clone()).collect()
+    }
+
+    /// The name of a random running pod; empty if no pod runs.
+    pub(crate) fn any_node(&mut self) -> String {
+        let names = self.running();
+        self.random.pick(&names).cloned().unwrap_or_default()
+    }
+
+    pub(crate) fn any_process(&mut self) -> ProcessName {
+        if self.random.one_in(2) {
+            ProcessName::Store
+        } else {
+            ProcessName::Engine
+        }
+    }
+
+    pub(crate) fn engine_of(&mut self, name: &str) -> Option<&mut SimulatedEngine> {
+        self.nodes.get_mut(name)?.engine.as_mut()
+    }
+
     fn hear_logs(&mut self) {
         let mut lines = Vec::new();
         for node in self.nodes.values_mut() {
@@ -309,17 +338,15 @@ impl World {
                 }
                 Order::ReadDonor => self.read_donor(name, id),
                 Order::AskPeers => Event::Introduced(id, self.unaware_of(name)),
-                Order::Detach | Order::FollowFeed => {
-                    self.cut_exactly(name);
+                order => {
+                    if matches!(order, Order::Detach | Order::FollowFeed) {
+                        self.cut_exactly(name);
+                    }
                     match self.nodes.get_mut(name) {
                         Some(node) => node.obey(id, order),
                         None => return,
                     }
                 }
-                order => match self.nodes.get_mut(name) {
-                    Some(node) => node.obey(id, order),
-                    None => return,
-                },
             };
             if let Some(node) = self.nodes.get_mut(name) {
                 node.send(now, event);
@@ -350,7 +377,7 @@ impl World {
 
     fn read_donor(&self, name: &str, id: dynomite_lifecycle::OrderId) -> Event {
         match self.reach_donor(name) {
-            Ok((_, donor)) => match &donor.store {
+            Ok(donor) => match &donor.store {
                 Some(store) => Event::Donor(id, store.donor_sight()),
                 None => Event::Failed(id, "the donor's store is gone".to_owned()),
             },
@@ -360,7 +387,7 @@ impl World {
 
     /// The donor a node copies, if it may; a copy that began goes on while the
     /// donor is proven.
-    fn reach_donor(&self, name: &str) -> Result<(String, &SimulatedNode), String> {
+    fn reach_donor(&self, name: &str) -> Result<&SimulatedNode, String> {
         let nobody = || "there is no donor".to_owned();
         let node = self.nodes.get(name).ok_or_else(nobody)?;
         let life = node.life.as_ref().ok_or_else(nobody)?;
@@ -379,7 +406,7 @@ impl World {
             let allowed = other.may_be_copied(peer.clock(self.now), uid, token);
             allowed.map_err(|why| why.to_string())?;
         }
-        Ok((donor, peer))
+        Ok(peer)
     }
 
     /// A replica follows its donor, or begins a copy.
@@ -393,9 +420,7 @@ impl World {
         let held = replica
             .and_then(|store| store.link.as_ref())
             .map(|link| link.run_id.clone());
-        let found = self
-            .reach_donor(name)
-            .map(|(donor, peer)| (donor, peer.store.clone()));
+        let found = self.reach_donor(name).map(|donor| donor.store.clone());
         let writes = usize::try_from(self.random.between(1, STREAM_WRITES)).unwrap_or(1);
         let pause = self.random.between(100, 900);
         let until_written = self.random.between(0, WRITES_MS);
@@ -405,13 +430,13 @@ impl World {
         };
         let Some(store) = &mut node.store else { return };
         match found {
-            Ok((_, Some(donor))) if held.as_ref() == Some(&donor.run_id) => {
+            Ok(Some(donor)) if held.as_ref() == Some(&donor.run_id) => {
                 store.follow(&donor, now, writes);
                 if let Some(link) = store.link.as_mut().filter(|_| stalls) {
                     link.stalls_until = now + pause;
                 }
             }
-            Ok((_, Some(donor))) if donor.role == StoreRole::Primary => {
+            Ok(Some(donor)) if donor.role == StoreRole::Primary => {
                 store.link = Some(Link {
                     run_id: donor.run_id.clone(),
                     history: donor.history.clone(),

@@ -49,17 +49,13 @@ impl World {
 
     /// Something dies.
     pub(super) fn kill_something(&mut self) {
-        let names: Vec<String> = self.nodes.keys().cloned().collect();
+        let names = self.running();
         let Some(name) = self.random.pick(&names).cloned() else {
             return;
         };
         let now = self.now;
         let back = now + self.random.between(100, 3000);
-        let process = if self.random.one_in(2) {
-            ProcessName::Store
-        } else {
-            ProcessName::Engine
-        };
+        let process = self.any_process();
         let what = self.random.below(10);
         let Some(node) = self.nodes.get_mut(&name) else {
             return;
@@ -190,9 +186,7 @@ impl World {
     }
 
     pub(super) fn kill_engine(&mut self) {
-        let names: Vec<String> = self.nodes.keys().cloned().collect();
-        let now = self.now;
-        let name = self.random.pick(&names).cloned().unwrap_or_default();
+        let (name, now) = (self.any_node(), self.now);
         if let Some(node) = self.nodes.get_mut(&name) {
             node.kill(now, ProcessName::Engine);
             self.say(format!("the engine of {name} is killed"));

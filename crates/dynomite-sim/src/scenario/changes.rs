@@ -62,7 +62,7 @@ fn set_zone(world: &mut World, letter: &str, schedulable: bool) {
 
 pub(super) fn calm_roll(world: &mut World) -> Result<(), String> {
     world.settle()?;
-    let before: Vec<String> = world.nodes.values().map(|node| node.uid.clone()).collect();
+    let before = world.pod_uids();
     world.change_settings(300_000);
     world.steps(1000)?;
     world.settle()?;
@@ -88,8 +88,7 @@ pub(super) fn racks_change(world: &mut World) -> Result<(), String> {
                 world.heal();
             }
             world.change_racks();
-            let lasts = world.random.between(100, 12_000);
-            world.steps(lasts)?;
+            world.pause(100, 12_000)?;
             world.heal();
         } else {
             world.change_racks();
@@ -128,8 +127,7 @@ pub(super) fn held_ring(world: &mut World) -> Result<(), String> {
                 return Err(format!("{} answers while the ring is held", node.name));
             }
         }
-        let names: Vec<String> = world.nodes.keys().cloned().collect();
-        let name = world.random.pick(&names).cloned().unwrap_or_default();
+        let name = world.any_node();
         match world.random.below(4) {
             0 => world.operator_dies(pause),
             1 | 2 => world.crash_sidecar(&name),
@@ -152,8 +150,7 @@ pub(super) fn held_ring(world: &mut World) -> Result<(), String> {
 /// down. After the person starts it, the node gets the missed writes.
 pub(super) fn stopped_by_hand(world: &mut World) -> Result<(), String> {
     world.settle()?;
-    let names: Vec<String> = world.nodes.keys().cloned().collect();
-    let name = world.random.pick(&names).cloned().unwrap_or_default();
+    let name = world.any_node();
     let (process, stop, start) = if world.random.one_in(2) {
         (
             ProcessName::Store,
@@ -167,11 +164,7 @@ pub(super) fn stopped_by_hand(world: &mut World) -> Result<(), String> {
             ProcessCall::StartEngine,
         )
     };
-    let pods = |world: &World| -> Vec<_> {
-        let nodes = world.nodes.values();
-        nodes.map(|node| node.uid.clone()).collect()
-    };
-    let before = pods(world);
+    let before = world.pod_uids();
     world.rest_call(&name, stop);
     world.until("the process is stopped", 60_000, |world| {
         !world.nodes[&name].runs(process)
@@ -189,7 +182,7 @@ pub(super) fn stopped_by_hand(world: &mut World) -> Result<(), String> {
                 return Err(format!("what a person stopped on {name} runs"));
             }
         }
-        if pods(world) != before {
+        if world.pod_uids() != before {
             return Err(format!("a pod was replaced while {name} was stopped"));
         }
     }

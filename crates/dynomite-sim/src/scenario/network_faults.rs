@@ -1,14 +1,11 @@
 //! Scenarios in which the network fails, or the operator is absent or sees stale objects.
 
-use dynomite_lifecycle::ProcessName;
-
 use super::ends_in_sync;
 use crate::world::World;
 
 pub(super) fn mute_node(world: &mut World) -> Result<(), String> {
     for _ in 0..6 {
-        let pause = world.random.between(500, 8000);
-        world.steps(pause)?;
+        let pause = world.pause(500, 8000)?;
         world.mute_something();
         match world.random.below(4) {
             0 => world.kill_something(),
@@ -22,8 +19,7 @@ pub(super) fn mute_node(world: &mut World) -> Result<(), String> {
 
 pub(super) fn stale(world: &mut World) -> Result<(), String> {
     for _ in 0..6 {
-        let pause = world.random.between(1000, 8000);
-        world.steps(pause)?;
+        let pause = world.pause(1000, 8000)?;
         match world.random.below(5) {
             0 => world.kill_something(),
             1 => world.change_settings(pause),
@@ -44,15 +40,9 @@ pub(super) fn operator_away(world: &mut World) -> Result<(), String> {
     world.operator_dies(AWAY_MS);
     let back = world.now + AWAY_MS;
     for _ in 0..world.random.between(2, 6) {
-        let pause = world.random.between(1000, 20_000);
-        world.steps(pause)?;
-        let names: Vec<String> = world.nodes.keys().cloned().collect();
-        let name = world.random.pick(&names).cloned().unwrap_or_default();
-        let process = if world.random.one_in(2) {
-            ProcessName::Store
-        } else {
-            ProcessName::Engine
-        };
+        world.pause(1000, 20_000)?;
+        let name = world.any_node();
+        let process = world.any_process();
         let now = world.now;
         if let Some(node) = world.nodes.get_mut(&name) {
             node.kill(now, process);
@@ -64,9 +54,9 @@ pub(super) fn operator_away(world: &mut World) -> Result<(), String> {
     // Clients keep writing, but rarely: more writes would show nothing new.
     world.config.write_every = 200;
     world.steps(back - world.now)?;
-    let before: Vec<String> = world.nodes.values().map(|node| node.uid.clone()).collect();
+    let before = world.pod_uids();
     world.settle()?;
-    let after: Vec<String> = world.nodes.values().map(|node| node.uid.clone()).collect();
+    let after = world.pod_uids();
     if before != after {
         return Err("the operator's return has replaced pods".to_owned());
     }
@@ -98,8 +88,7 @@ pub(super) fn partition(world: &mut World) -> Result<(), String> {
         world.steps(lasts / 2)?;
         world.heal();
         if overlapping {
-            let pause = world.random.between(100, 8000);
-            world.steps(pause)?;
+            world.pause(100, 8000)?;
         } else {
             world.steps(8000)?;
             world.settle_with_a_person()?;
@@ -120,20 +109,17 @@ pub(super) fn lossy_links(world: &mut World) -> Result<(), String> {
     world.config.loss_percent = LOSS_PERCENT;
     world.say(format!("{LOSS_PERCENT} packets in a hundred are lost"));
     for _ in 0..world.random.between(3, 8) {
-        let pause = world.random.between(500, 9000);
-        world.steps(pause)?;
-        let names: Vec<String> = world.nodes.keys().cloned().collect();
+        let pause = world.pause(500, 9000)?;
         match world.random.below(6) {
             0 => {
-                let name = world.random.pick(&names).cloned().unwrap_or_default();
+                let name = world.any_node();
                 world.kill_store(&name);
             }
             1 => world.change_settings(pause),
             2 => world.operator_dies(pause),
             _ if breaks => {
                 world.cut_rack("b");
-                let lasts = world.random.between(50, 3000);
-                world.steps(lasts)?;
+                world.pause(50, 3000)?;
                 world.heal();
             }
             _ => {}

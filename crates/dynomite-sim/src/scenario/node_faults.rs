@@ -1,7 +1,6 @@
 //! Scenarios in which processes, volumes, machines or clocks fail.
 
 use dynomite_api::contract::NodePhase;
-use dynomite_planner::Cluster;
 
 use super::ends_in_sync;
 use crate::kubernetes::Death;
@@ -14,8 +13,7 @@ pub(super) fn kill_things(world: &mut World, roll: bool) -> Result<(), String> {
     }
     let events = world.random.between(3, 10);
     for _ in 0..events {
-        let pause = world.random.between(100, 9000);
-        world.steps(pause)?;
+        let pause = world.pause(100, 9000)?;
         world.kill_something();
         if roll && world.random.one_in(3) {
             world.change_settings(pause);
@@ -37,9 +35,8 @@ pub(super) fn lost_for_good(world: &mut World) -> Result<(), String> {
     // Pods are old enough that their Kubernetes nodes must be known.
     world.steps(61_000)?;
     for _ in 0..world.random.between(1, 2) {
-        let names: Vec<String> = world.nodes.keys().cloned().collect();
-        let name = world.random.pick(&names).cloned().unwrap_or_default();
-        let claim = world.server.objects.claims.get(&Cluster::claim_name(&name));
+        let name = world.any_node();
+        let claim = world.server.claim_of(&name);
         let claim = claim.and_then(|claim| claim.metadata.uid.clone());
         let harm = world.random.below(4);
         let fresh = match harm {
@@ -70,7 +67,7 @@ pub(super) fn lost_for_good(world: &mut World) -> Result<(), String> {
             }
         };
         world.settle_with_a_person()?;
-        let now = world.server.objects.claims.get(&Cluster::claim_name(&name));
+        let now = world.server.claim_of(&name);
         let now = now.and_then(|claim| claim.metadata.uid.clone());
         if fresh && now == claim {
             return Err(format!("{name} has its old volume"));
@@ -84,14 +81,13 @@ pub(super) fn lost_for_good(world: &mut World) -> Result<(), String> {
 /// again all end equal.
 pub(super) fn volumes_fill(world: &mut World) -> Result<(), String> {
     world.settle()?;
-    let mut names: Vec<String> = world.nodes.keys().cloned().collect();
+    let mut names = world.running();
     names.retain(|name| name.ends_with("-0"));
     for full in [true, false] {
         names.sort_by_cached_key(|_| world.random.below(100));
         for name in &names {
             world.fill_volume(name, full);
-            let pause = world.random.between(1000, 15_000);
-            world.steps(pause)?;
+            world.pause(1000, 15_000)?;
         }
     }
     ends_in_sync(world)
@@ -119,8 +115,7 @@ pub(super) fn clock_jumps(world: &mut World) -> Result<(), String> {
     world.steps(2000)?;
     let before = standing(world);
     for _ in 0..world.random.between(2, 6) {
-        let pause = world.random.between(500, 9000);
-        world.steps(pause)?;
+        world.pause(500, 9000)?;
         if !calm {
             // Clocks jump while something is waited for.
             world.kill_something();
@@ -130,8 +125,7 @@ pub(super) fn clock_jumps(world: &mut World) -> Result<(), String> {
                 }
                 world.steps(50)?;
             }
-            let pause = world.random.between(0, 300);
-            world.steps(pause)?;
+            world.pause(0, 300)?;
         }
         let off = *world.random.pick(&[-HOUR_MS, HOUR_MS, 0]).unwrap_or(&0);
         let waits = |node: &&SimulatedNode| {

@@ -17,12 +17,8 @@ impl World {
     fn comes_back(&mut self) -> Result<(), String> {
         self.operator.quiet = 0;
         self.until("the ring is back", SETTLES_MS, |world| {
-            let asks = world
-                .operator
-                .last
-                .waits
-                .iter()
-                .any(|waiting| waiting.wait.stalls());
+            let waits = &world.operator.last.waits;
+            let asks = waits.iter().any(|waiting| waiting.wait.stalls());
             asks || (world.operator.quiet >= 2 && world.all_ready())
         })?;
         let mut waits = self.operator.last.waits.iter().map(|waiting| &waiting.wait);
@@ -57,7 +53,7 @@ pub(super) fn all_deleted(world: &mut World) -> Result<(), String> {
     world.settle()?;
     for _ in 0..2 {
         world.steps(3000)?;
-        let mut names: Vec<String> = world.nodes.keys().cloned().collect();
+        let mut names = world.running();
         names.sort_by_cached_key(|_| world.random.below(100));
         let at_once = world.random.one_in(2);
         for name in names {
@@ -78,12 +74,9 @@ pub(super) fn all_deleted(world: &mut World) -> Result<(), String> {
 pub(super) fn one_ends_first(world: &mut World) -> Result<(), String> {
     world.settle()?;
     world.steps(3000)?;
-    let names: Vec<String> = world.nodes.keys().cloned().collect();
-    let first = world
-        .random
-        .pick(&["-dc1-a-", "-dc1-b-", "-dc1-c-"])
-        .copied()
-        .unwrap_or_default();
+    let names = world.running();
+    let racks = ["-dc1-a-", "-dc1-b-", "-dc1-c-"];
+    let first = world.random.pick(&racks).copied().unwrap_or_default();
     for name in names.iter().filter(|name| name.contains(first)) {
         world.begin_deletion(name);
     }
@@ -96,8 +89,7 @@ pub(super) fn one_ends_first(world: &mut World) -> Result<(), String> {
                 .is_some_and(|disk| disk.record.account.is_some())
         })
     })?;
-    let pause = world.random.between(1000, 3000);
-    world.steps(pause)?;
+    world.pause(1000, 3000)?;
     // Writes that reached all replicas must not be lost.
     let owed = world.writes.owed.clone();
     world.steps(ARRIVES_MS)?;
@@ -124,9 +116,8 @@ pub(super) fn power_cut(world: &mut World) -> Result<(), String> {
         .iter()
         .filter_map(|(name, node)| Some((name.clone(), store(node)?)));
     let synced: BTreeMap<String, WriteSet> = synced.collect();
-    let since_sync = world.random.between(0, 1000);
-    world.steps(since_sync)?;
-    let names: Vec<String> = world.nodes.keys().cloned().collect();
+    let since_sync = world.pause(0, 1000)?;
+    let names = world.running();
     for name in names {
         world.remove_pod(&name);
         if let (Some(disk), Some(files)) = (world.disks.get_mut(&name), synced.get(&name)) {
