@@ -97,6 +97,11 @@ pub(crate) fn carriers<'a>(ring: &'a Ring<'_>) -> Vec<Carrier<'a>> {
     staying.filter_map(Carrier::of).collect()
 }
 
+/// The pause before a node tries a transfer again: 5 s, doubled `doublings` times, at most 5 min.
+pub(crate) fn transfer_pause(doublings: u32) -> SignedDuration {
+    SignedDuration::from_secs(5 << doublings.min(10)).min(SignedDuration::from_mins(5))
+}
+
 /// The errand that reads the manifest in a directory.
 pub(crate) fn read_manifest(directory: &str) -> Errand {
     let key = format!("{directory}{}", BackupObject::Manifest);

@@ -25,20 +25,16 @@ pub(crate) fn obstacle(cluster: &Cluster, kind: ObjectKind, metadata: &ObjectMet
     match owners.iter().find(|owner| owner.controller == Some(true)) {
         Some(owner) if owner.uid == cluster.id.uid => None,
         Some(owner) if is_predecessor(cluster, owner) => Some(Wait::PreviousOwner { kind, name }),
-        Some(owner) => Some(Wait::NameTaken {
-            kind,
-            name,
-            owner: format!("it belongs to {} {}", owner.kind, owner.name),
-        }),
+        Some(owner) => {
+            let owner = format!("it belongs to {} {}", owner.kind, owner.name);
+            Some(Wait::NameTaken { kind, name, owner })
+        }
         None if is_labelled(cluster, metadata) => None,
-        None => Some(Wait::NameTaken {
-            kind,
-            name,
-            owner: other_ring(cluster, metadata).map_or_else(
-                || "somebody else made it".to_owned(),
-                |ring| format!("it belongs to ring {ring}"),
-            ),
-        }),
+        None => {
+            let ring = other_ring(cluster, metadata).map(|it| format!("it belongs to ring {it}"));
+            let owner = ring.unwrap_or_else(|| "somebody else made it".to_owned());
+            Some(Wait::NameTaken { kind, name, owner })
+        }
     }
 }
 

@@ -2,7 +2,7 @@
 
 use k8s_openapi::api::core::v1::{ContainerStatus, PersistentVolumeClaim, Pod};
 
-use crate::observed::{Observed, Seen};
+use crate::observed::Observed;
 use crate::pod_status;
 use crate::spec_validation::DeclaredRack;
 use crate::trial;
@@ -60,7 +60,7 @@ fn unschedulable(
     let scheduled = pod_status::condition(pod, "PodScheduled").filter(|it| it.status == "False")?;
     let said = scheduled.message.as_deref().unwrap_or("it did not say why");
     if let Some(zone) = &rack.zone
-        && zone_is_empty(zone, &observed.kubernetes_nodes)
+        && zone_is_empty(zone, observed)
     {
         return Some(blocker(
             "ZoneWithoutNodes",
@@ -104,15 +104,9 @@ fn is_about_volumes(said: &str) -> bool {
 }
 
 /// Whether it is known that a zone has no node at all.
-fn zone_is_empty(
-    zone: &str,
-    nodes: &Seen<std::collections::BTreeMap<String, crate::observed::KubernetesNode>>,
-) -> bool {
-    nodes.known().is_some_and(|nodes| {
-        !nodes
-            .values()
-            .any(|node| node.zone.as_deref() == Some(zone))
-    })
+fn zone_is_empty(zone: &str, observed: &Observed) -> bool {
+    let nodes = observed.kubernetes_nodes.known();
+    nodes.is_some_and(|all| all.values().all(|it| it.zone.as_deref() != Some(zone)))
 }
 
 /// Why a container does not start.
@@ -157,6 +151,7 @@ mod tests {
 
     use super::*;
     use crate::observed::KubernetesNode;
+    use crate::observed::Seen;
     use crate::world::World;
 
     fn found(status: Value, bound: bool, zones: &[&str]) -> Option<Blocker> {

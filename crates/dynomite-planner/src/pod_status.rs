@@ -1,7 +1,7 @@
 //! Reads the status of pods and volume claims.
 
 use k8s_openapi::api::core::v1::{
-    ContainerState, ContainerStatus, PersistentVolumeClaim, Pod, PodCondition,
+    Container, ContainerState, ContainerStatus, PersistentVolumeClaim, Pod, PodCondition, PodSpec,
 };
 
 /// The pod's condition of this type.
@@ -43,4 +43,10 @@ pub(crate) fn state<'a>(pod: &'a Pod, name: &str) -> Option<&'a ContainerState> 
 
 pub(crate) fn claim_phase(claim: &PersistentVolumeClaim) -> Option<&str> {
     claim.status.as_ref()?.phase.as_deref()
+}
+
+/// The containers of a pod, then its init containers.
+pub(crate) fn all_containers(spec: &PodSpec) -> impl Iterator<Item = &Container> {
+    let init = spec.init_containers.iter().flatten();
+    spec.containers.iter().chain(init)
 }

@@ -51,7 +51,8 @@ pub fn meant(text: &str, unit: &str) -> Option<String> {
     Some(format!("{number}{unit}"))
 }
 
-const NANO: i128 = 1_000_000_000;
+/// One of a unit, in billionths.
+pub(crate) const NANO: i128 = 1_000_000_000;
 
 /// The factor of a suffix, in billionths.
 fn factor(suffix: &str) -> Option<i128> {

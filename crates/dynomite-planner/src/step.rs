@@ -74,10 +74,8 @@ impl Step {
     /// Takes a person's annotation off the cluster, and answers it by an Event.
     pub(crate) fn answer(&mut self, annotation: &'static str, value: &str, event: Action) {
         let value = value.to_owned();
-        self.act(
-            Action::TakeAnnotation { annotation, value },
-            "it is answered",
-        );
+        let take = Action::TakeAnnotation { annotation, value };
+        self.act(take, "it is answered");
         self.act(event, format!("a person asked by {annotation}"));
     }
 
@@ -103,7 +101,7 @@ impl Step {
         }
     }
 
-    /// Plans the deletion of the object with this UID. `exact` also demands the version that was seen.
+    /// Plans the deletion of the object that was seen. `exact` also demands its version.
     pub(crate) fn delete(&mut self, kind: ObjectKind, seen: &ObjectMeta, exact: bool, why: &str) {
         if let Some(action) = delete_seen(kind, seen, exact) {
             self.act(action, why);

@@ -9,14 +9,11 @@ use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
 use super::BackupView;
+use crate::errands;
 use crate::ring::Node;
 
 /// How many attempts of a token may fail before the backup does.
 const FAILURES_MAX: u32 = 6;
-/// The pause after the first attempt that failed; it doubles with each.
-const PAUSE: SignedDuration = SignedDuration::from_secs(5);
-/// The longest pause.
-const PAUSE_MAX: SignedDuration = SignedDuration::from_mins(5);
 /// How long a node may not report its snapshot before the next attempt begins.
 const SILENCE: SignedDuration = SignedDuration::from_secs(60);
 /// How long a node may wait before it begins. Then the next node is tried.
@@ -209,8 +206,7 @@ fn unheard(node: &Node<'_>, token: &mut BackupTokenStatus, now: Timestamp) {
 
 /// The pause before the next attempt.
 fn pause(token: &BackupTokenStatus) -> SignedDuration {
-    let doubled = PAUSE.checked_mul(1 << token.failures.min(10));
-    doubled.unwrap_or(PAUSE_MAX).min(PAUSE_MAX)
+    errands::transfer_pause(token.failures)
 }
 
 /// Ends an attempt. The next attempt writes its own object.
@@ -242,11 +238,8 @@ pub(super) fn choose(view: &BackupView<'_>, token: &mut BackupTokenStatus) -> bo
     let since = token.unheard_since.get_or_insert(Time(view.now)).0;
     let yields = view.now.duration_since(since) <= YIELD;
     if yields && view.moving {
-        wait(
-            token,
-            "RingMoving",
-            "a node of the ring is being taken out: the snapshot begins afterwards",
-        );
+        let message = "a node of the ring is being taken out: the snapshot begins afterwards";
+        wait(token, "RingMoving", message);
         return false;
     }
     if let Some(copying) = of_token().find(|node| yields && node.warming_up()) {
@@ -287,10 +280,9 @@ pub(super) fn choose(view: &BackupView<'_>, token: &mut BackupTokenStatus) -> bo
         }
         return false;
     };
-    let (name, pod_uid) = (node.name.clone(), node.pod_uid().to_owned());
     wait(token, "", "");
     token.phase = BackupTokenPhase::Running;
-    (token.node, token.pod_uid) = (name, pod_uid);
+    (token.node, token.pod_uid) = (node.name.clone(), node.pod_uid().to_owned());
     token.started_at = Some(Time(view.now));
     (token.not_before, token.unheard_since, token.updated_at) = (None, None, None);
     true

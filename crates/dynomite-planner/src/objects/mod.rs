@@ -28,7 +28,7 @@ use serde::Serialize;
 pub(crate) use default_images::Images;
 pub(crate) use disruption_budgets::disruption_budgets;
 pub(crate) use image_check_pod::image_check;
-pub(crate) use pod::RESIZABLE;
+pub(crate) use pod::resizable;
 pub(crate) use scratch::scratch;
 pub(crate) use services::{services, single_stack_notice};
 pub(crate) use statefulset::{Template, stateful_set, template_class, template_size};

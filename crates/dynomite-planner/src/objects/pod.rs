@@ -79,19 +79,31 @@ fn shape(template: &PodTemplateSpec) -> String {
 }
 
 /// The resources that Kubernetes can resize in place.
-pub(crate) const RESIZABLE: [&str; 2] = ["cpu", "memory"];
+const RESIZABLE: [&str; 2] = ["cpu", "memory"];
+
+/// The requests and limits that Kubernetes can resize in place.
+pub(crate) fn resizable(given: &ResourceRequirements) -> ResourceRequirements {
+    amounts_where(given, |name| RESIZABLE.contains(&name))
+}
+
+fn amounts_where(given: &ResourceRequirements, keep: fn(&str) -> bool) -> ResourceRequirements {
+    let of = |list: Option<&BTreeMap<String, Quantity>>| {
+        let mut list = list?.clone();
+        list.retain(|name, _| keep(name));
+        (!list.is_empty()).then_some(list)
+    };
+    ResourceRequirements {
+        claims: None,
+        limits: of(given.limits.as_ref()),
+        requests: of(given.requests.as_ref()),
+    }
+}
 
 /// A container's resources without [`RESIZABLE`].
 fn fixed(given: &ResourceRequirements) -> Option<ResourceRequirements> {
-    let rest = |list: Option<&BTreeMap<String, Quantity>>| {
-        let mut list = list?.clone();
-        list.retain(|name, _| !RESIZABLE.contains(&name.as_str()));
-        (!list.is_empty()).then_some(list)
-    };
     let rest = ResourceRequirements {
         claims: given.claims.clone(),
-        limits: rest(given.limits.as_ref()),
-        requests: rest(given.requests.as_ref()),
+        ..amounts_where(given, |name| !RESIZABLE.contains(&name))
     };
     (rest != ResourceRequirements::default()).then_some(rest)
 }

@@ -74,20 +74,11 @@ fn repels(cluster: &Cluster, key: &str) -> bool {
             .required_during_scheduling_ignored_during_execution
             .as_ref()
     });
-    let mut selectors = terms
-        .into_iter()
-        .flatten()
-        .flat_map(|term| &term.label_selector);
-    selectors.any(|selector| {
-        selector
-            .match_labels
-            .iter()
-            .any(|labels| labels.contains_key(key))
-            || selector
-                .match_expressions
-                .iter()
-                .flatten()
-                .any(|expression| expression.key == key)
+    let terms = terms.into_iter().flatten();
+    terms.flat_map(|term| &term.label_selector).any(|selector| {
+        let mut labels = selector.match_labels.iter().flatten();
+        let mut expressions = selector.match_expressions.iter().flatten();
+        labels.any(|(label, _)| label == key) || expressions.any(|it| it.key == key)
     })
 }
 

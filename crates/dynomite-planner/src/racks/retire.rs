@@ -69,7 +69,7 @@ pub(crate) fn leaving_sets<'a>(pass: &Pass<'a>) -> impl Iterator<Item = &'a Stat
 fn is_leaving(pass: &Pass<'_>, metadata: &ObjectMeta) -> bool {
     let rack = metadata.labels.as_ref().and_then(|l| l.get(LABEL_RACK));
     owned_by(metadata, &pass.cluster.id.uid)
-        && rack.is_some_and(|rack| pass.cluster.racks.iter().all(|r| r.name != *rack))
+        && rack.is_some_and(|rack| pass.cluster.rack_spec(rack).is_none())
 }
 
 /// The running nodes of leaving racks. They get all writes, because clients may still read from

@@ -26,7 +26,7 @@ use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::ResourceExt;
 
-use crate::objects::RESIZABLE;
+use crate::objects::resizable;
 use crate::plan::{Action, ByContainer, Resources};
 use crate::pod_status;
 use crate::quantity;
@@ -391,19 +391,6 @@ impl Resources {
             init: init.map(of).unwrap_or_default(),
             main: spec.map(|s| of(&s.containers)).unwrap_or_default(),
         }
-    }
-}
-
-fn resizable(given: &ResourceRequirements) -> ResourceRequirements {
-    let of = |list: Option<&BTreeMap<String, Quantity>>| {
-        let mut list = list?.clone();
-        list.retain(|name, _| RESIZABLE.contains(&name.as_str()));
-        (!list.is_empty()).then_some(list)
-    };
-    ResourceRequirements {
-        limits: of(given.limits.as_ref()),
-        requests: of(given.requests.as_ref()),
-        ..ResourceRequirements::default()
     }
 }
 

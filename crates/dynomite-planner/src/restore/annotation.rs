@@ -10,7 +10,7 @@ use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::ResourceExt;
 
-use super::{is_given_up, is_open, phase};
+use super::{is_given_up, is_open, new_restore, phase};
 use crate::observed::Observed;
 use crate::plan::Action;
 use crate::spec_validation::Cluster;
@@ -69,21 +69,18 @@ pub(super) fn answer(
         .values()
         .filter(|restore| is_open(cluster, observed, restore) && wants(restore, &spec))
         .collect();
-    let name_of = |restore: &DynomiteRestore| restore.name_any();
     if let Some(there) = same.iter().find(|restore| !goes_back(restore)) {
-        return Ok(Response::There(name_of(there)));
+        return Ok(Response::There(there.name_any()));
     }
     // A new restore could undo a person's decision to abort this restore.
     if let Some(given_up) = same.first() {
-        let name = name_of(given_up);
+        let name = given_up.name_any();
         return Err(format!(
             "DynomiteRestore {name} of it is being given up; annotate again when that has ended"
         ));
     }
     let name = free_name(cluster, observed, &text);
-    let mut restore = DynomiteRestore::new(&name, spec);
-    restore.metadata = crate::objects::owned(cluster, name, None);
-    Ok(Response::Make(Box::new(restore)))
+    Ok(Response::Make(Box::new(new_restore(cluster, name, spec))))
 }
 
 /// Parses a value. Also returns the text for the restore's name.

@@ -140,9 +140,14 @@ pub(crate) fn first(
         remove_expiry: wish.remove_expiry,
         ..DynomiteRestoreSpec::default()
     };
+    Some(new_restore(cluster, name, spec))
+}
+
+/// A restore that the cluster owns.
+fn new_restore(cluster: &Cluster, name: String, spec: DynomiteRestoreSpec) -> DynomiteRestore {
     let mut restore = DynomiteRestore::new(&name, spec);
     restore.metadata = crate::objects::owned(cluster, name, None);
-    Some(restore)
+    restore
 }
 
 /// Whether a restore was asked for before a backup.

@@ -13,7 +13,7 @@ use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::ResourceExt;
 
-use super::{is_open, phase};
+use super::{new_restore, phase};
 use crate::backup::{Due, due, for_status};
 use crate::observed::Observed;
 use crate::plan::{Action, ObjectKind};
@@ -42,10 +42,7 @@ pub(crate) fn refresh(
     };
     match due(&schedule(spec), last, now) {
         Ok(Due::Now(at)) => {
-            let busy = observed
-                .restores
-                .values()
-                .any(|r| is_open(cluster, observed, r));
+            let busy = super::active(cluster, observed).is_some();
             // A ring that never served begins by spec.bootstrap.
             if ring.served_since.is_some() && !busy && cluster.restore_asked.is_none() {
                 let made = scheduled(cluster, spec, at);
@@ -116,8 +113,7 @@ fn scheduled(cluster: &Cluster, spec: &RefreshSpec, at: Timestamp) -> DynomiteRe
         remove_expiry: spec.remove_expiry,
         ..DynomiteRestoreSpec::default()
     };
-    let mut restore = DynomiteRestore::new(&name, wish);
-    restore.metadata = crate::objects::owned(cluster, name, None);
+    let mut restore = new_restore(cluster, name, wish);
     let labels = restore.metadata.labels.get_or_insert_default();
     labels.insert(LABEL_SCHEDULE.to_owned(), REFRESH.to_owned());
     let annotations = restore.metadata.annotations.get_or_insert_default();
@@ -162,16 +158,9 @@ fn prune(cluster: &Cluster, observed: &Observed, spec: &RefreshSpec, step: &mut 
     let keep = usize::try_from(spec.keep).unwrap_or(usize::MAX);
     let surplus = ended.len().saturating_sub(keep);
     for restore in &ended[..surplus] {
-        let meta = &restore.metadata;
-        if meta.deletion_timestamp.is_some() {
-            continue;
+        if restore.metadata.deletion_timestamp.is_none() {
+            let why = "newer refreshes have ended since";
+            step.delete(ObjectKind::DynomiteRestore, &restore.metadata, false, why);
         }
-        let delete = Action::Delete {
-            kind: ObjectKind::DynomiteRestore,
-            name: meta.name.clone().unwrap_or_default(),
-            uid: super::uid(restore).to_owned(),
-            resource_version: None,
-        };
-        step.act(delete, "newer refreshes have ended since");
     }
 }

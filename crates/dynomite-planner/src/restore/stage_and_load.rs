@@ -12,6 +12,7 @@ use super::token_state::{Stateful, TokenState, all_are};
 use super::{
     HOLD_PATIENCE, RestoreView, active_nodes, chosen, concerns, count, in_words, roll_back, uid,
 };
+use crate::errands;
 use crate::restore::Phases;
 use crate::ring::Node;
 
@@ -19,10 +20,6 @@ use crate::ring::Node;
 const STAGE_FAILURES: u32 = 6;
 /// How often a token may fail to be loaded.
 const LOAD_FAILURES: u32 = 3;
-/// The pause after the first attempt to stage that failed; it doubles with each.
-const PAUSE: SignedDuration = SignedDuration::from_secs(5);
-/// The longest pause.
-const PAUSE_MAX: SignedDuration = SignedDuration::from_mins(5);
 /// How long a node that loads may be silent, or without a store.
 const SILENCE: SignedDuration = SignedDuration::from_mins(2);
 
@@ -299,8 +296,7 @@ fn again(token: &mut RestoreTokenStatus, reason: &str, message: &str, now: Times
 
 /// The end of the pause after `failures + 1` failures.
 fn pause(failures: u32, now: Timestamp) -> Time {
-    let doubled = PAUSE.checked_mul(1 << failures.min(10));
-    let pause = doubled.unwrap_or(PAUSE_MAX).min(PAUSE_MAX);
+    let pause = errands::transfer_pause(failures);
     Time(now.checked_add(pause).unwrap_or(now))
 }
 

@@ -54,16 +54,11 @@ pub(crate) fn last_result<'a>(pass: &'a Pass<'_>, node: &Node<'_>) -> Successor<
     let Some(pod) = pod(node, false) else {
         return Successor::Comes(None);
     };
-    match trial(pass, node, &pod) {
-        None => Successor::Untried,
-        Some(trial) => match &trial.verdict {
-            TrialVerdict::Comes(resources) if fresh(trial, pass.now) => {
-                Successor::Comes(resources.as_ref())
-            }
-            TrialVerdict::NotPossible(_) if fresh(trial, pass.now) => Successor::Comes(None),
-            TrialVerdict::Comes(_) | TrialVerdict::NotPossible(_) => Successor::Untried,
-            TrialVerdict::Refused { .. } => Successor::Refused,
-        },
+    match trial(pass, node, &pod).map(|trial| (&trial.verdict, fresh(trial, pass.now))) {
+        Some((TrialVerdict::Refused { .. }, _)) => Successor::Refused,
+        Some((TrialVerdict::Comes(resources), true)) => Successor::Comes(resources.as_ref()),
+        Some((TrialVerdict::NotPossible(_), true)) => Successor::Comes(None),
+        None | Some((_, false)) => Successor::Untried,
     }
 }
 

@@ -5,17 +5,13 @@ use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
 
 use crate::objects::mesh::{MESHES, Mesh};
+use crate::pod_status;
 use crate::ring::{Node, Ring};
 
 impl Mesh {
     /// Whether the mesh's proxy takes the operator's connections to a pod.
     fn intercepts(&self, pod: &Pod) -> bool {
-        let mut containers = pod.spec.iter().flat_map(|spec| {
-            spec.init_containers
-                .iter()
-                .flatten()
-                .chain(&spec.containers)
-        });
+        let mut containers = pod.spec.iter().flat_map(pod_status::all_containers);
         let bypassed = pod.annotations().get(self.bypass[0]);
         let mut bypassed = bypassed.into_iter().flat_map(|ports| ports.split(','));
         containers.any(|container| container.name == self.container)

@@ -62,19 +62,12 @@ fn is_meant(term: &PodAffinityTerm, comes: &Pod, other: &Pod) -> bool {
         let [own, theirs] = [comes, other].map(|pod| pod.labels().get(key));
         own.map(|own| Some(own) == theirs)
     };
-    term.label_selector
-        .as_ref()
-        .is_some_and(|selector| selects(selector, other))
-        && term
-            .match_label_keys
-            .iter()
-            .flatten()
-            .all(|key| agrees(key) != Some(false))
-        && term
-            .mismatch_label_keys
-            .iter()
-            .flatten()
-            .all(|key| agrees(key) != Some(true))
+    let selector = term.label_selector.as_ref();
+    let mut same = term.match_label_keys.iter().flatten();
+    let mut different = term.mismatch_label_keys.iter().flatten();
+    selector.is_some_and(|selector| selects(selector, other))
+        && same.all(|key| agrees(key) != Some(false))
+        && different.all(|key| agrees(key) != Some(true))
 }
 
 #[cfg(test)]

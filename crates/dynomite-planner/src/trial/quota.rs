@@ -5,9 +5,10 @@ use std::collections::BTreeMap;
 use k8s_openapi::api::core::v1::{PodSpec, ResourceQuota};
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 
-use super::amounts::{AmountKind, amounts};
+use super::amounts::{AmountKind, amounts, parsed};
 use super::{Obstacle, field_of};
 use crate::quantity;
+use crate::quantity::NANO;
 
 /// The relevant facts of a `ResourceQuota`.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -132,11 +133,7 @@ pub(super) fn refuses(
     let Some((first, requested)) = QuotaSeen::refusing(message) else {
         return Some(Obstacle::new(message, quota_remedy(message)));
     };
-    let requested = requested
-        .iter()
-        .filter_map(|(name, amount)| Some((name.clone(), quantity::parse(&amount.0)?)))
-        .collect();
-    first.exceeded(&requested, goes).or_else(|| {
+    first.exceeded(&parsed(Some(&requested)), goes).or_else(|| {
         let mut others = others.iter().filter(|other| other.name != first.name);
         others.find_map(|other| {
             let asks = other
@@ -150,9 +147,8 @@ pub(super) fn refuses(
 
 /// A pod's usage of one quota resource.
 fn usage(pod: &PodSpec, counted: &str) -> i128 {
-    const ONE: i128 = 1_000_000_000;
     if matches!(counted, "pods" | "count/pods") {
-        return ONE;
+        return NANO;
     }
     let (of, resource) = match counted.split_once('.') {
         Some(("limits", resource)) => (AmountKind::Limits, resource),
@@ -167,10 +163,9 @@ fn usage(pod: &PodSpec, counted: &str) -> i128 {
 
 /// An amount as a person would write it.
 fn words(name: &str, amount: i128) -> String {
-    const ONE: i128 = 1_000_000_000;
-    let whole = amount / ONE;
+    let whole = amount / NANO;
     if name.ends_with("cpu") {
-        return format!("{}m", amount / (ONE / 1000));
+        return format!("{}m", amount / (NANO / 1000));
     }
     match whole >> 20 {
         0 => whole.to_string(),

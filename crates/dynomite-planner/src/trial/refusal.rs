@@ -4,6 +4,7 @@ use k8s_openapi::api::core::v1::{Container, Pod, PodSpec};
 
 use super::quota::{self, QuotaSeen};
 use super::{Obstacle, field_of};
+use crate::pod_status;
 use crate::quantity;
 
 /// The meaning of a failed dry run.
@@ -117,7 +118,8 @@ fn remedy(message: &str, spec: &PodSpec) -> Option<String> {
         let fields = fields_of(message, spec);
         format!("Change {fields}, or the namespace's LimitRange")
     } else if is("must be less than or equal to") && is("limit") {
-        let which = all(spec).find(|c| message.contains(&format!("container {}.", c.name)));
+        let which = pod_status::all_containers(spec)
+            .find(|c| message.contains(&format!("container {}.", c.name)));
         let field = field_of(which.map_or("store", |container| &container.name));
         format!(
             "Set {field}.limits too: where the spec has none, the namespace's LimitRange gives a smaller one"
@@ -133,12 +135,6 @@ fn remedy(message: &str, spec: &PodSpec) -> Option<String> {
     } else {
         return None;
     })
-}
-
-fn all(spec: &PodSpec) -> impl Iterator<Item = &Container> {
-    spec.containers
-        .iter()
-        .chain(spec.init_containers.iter().flatten())
 }
 
 /// The spec fields with the amount that a `LimitRange` refuses, as in `maximum memory usage per
@@ -167,7 +163,7 @@ fn fields_of(message: &str, spec: &PodSpec) -> String {
         let given = given.and_then(|given| quantity::parse(&given.get(resource)?.0));
         given == amount
     };
-    let fields: Vec<String> = all(spec)
+    let fields: Vec<String> = pod_status::all_containers(spec)
         .filter(has)
         .map(|container| format!("{}.{list}.{resource}", field_of(&container.name)))
         .collect();

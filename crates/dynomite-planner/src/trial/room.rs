@@ -1,10 +1,11 @@
 //! Finds Kubernetes nodes with room for a pod, by the main rules of the scheduler.
 
+use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
 use k8s_openapi::api::core::v1::{
-    Node, NodeSelectorRequirement, NodeSelectorTerm, PersistentVolume, Pod, PodSpec, Taint,
-    Toleration,
+    Node, NodeSelector, NodeSelectorRequirement, NodeSelectorTerm, PersistentVolume, Pod, PodSpec,
+    Taint, Toleration,
 };
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, LabelSelectorRequirement};
 use kube::ResourceExt;
@@ -12,6 +13,7 @@ use kube::ResourceExt;
 use super::Obstacle;
 use super::amounts::{AmountKind, Amounts, amounts, parsed};
 use crate::pod_status::has_ended;
+use crate::quantity::NANO;
 
 const ZONE: &str = "topology.kubernetes.io/zone";
 
@@ -59,17 +61,12 @@ pub fn candidates<'a>(
                 .required_during_scheduling_ignored_during_execution
                 .as_ref()
         });
-    keep(
-        &|node| {
-            required.is_none_or(|r| r.node_selector_terms.iter().any(|t| matches_term(node, t)))
-        },
-        &|| {
-            Obstacle::new(
-                "no Kubernetes node has what spec.pod.affinity requires",
-                "Correct spec.pod.affinity.nodeAffinity, or label a node",
-            )
-        },
-    )?;
+    keep(&|node| is_selected(node, required), &|| {
+        Obstacle::new(
+            "no Kubernetes node has what spec.pod.affinity requires",
+            "Correct spec.pod.affinity.nodeAffinity, or label a node",
+        )
+    })?;
     let spreads = pod.topology_spread_constraints.iter().flatten();
     for spread in spreads.filter(|spread| spread.when_unsatisfiable == "DoNotSchedule") {
         keep(&|node| label(node, &spread.topology_key).is_some(), &|| {
@@ -80,23 +77,15 @@ pub fn candidates<'a>(
         })?;
     }
     for volume in volumes {
-        let affinity = volume
-            .spec
-            .as_ref()
-            .and_then(|spec| spec.node_affinity.as_ref());
-        let required = affinity.and_then(|affinity| affinity.required.as_ref());
-        keep(
-            &|node| {
-                required.is_none_or(|r| r.node_selector_terms.iter().any(|t| matches_term(node, t)))
-            },
-            &|| {
-                Obstacle::new(
-                    "its volume can be used only where it is, and not where the spec wants the pod",
-                    "Put zone and nodeSelector of the rack back in spec.racks, or add a rack with \
+        let spec = volume.spec.as_ref();
+        let required = spec.and_then(|spec| spec.node_affinity.as_ref()?.required.as_ref());
+        keep(&|node| is_selected(node, required), &|| {
+            Obstacle::new(
+                "its volume can be used only where it is, and not where the spec wants the pod",
+                "Put zone and nodeSelector of the rack back in spec.racks, or add a rack with \
                      another name there and take this one out when the new one is ready",
-                )
-            },
-        )?;
+            )
+        })?;
     }
     let tolerations = pod.tolerations.as_deref().unwrap_or_default();
     keep(&|node| takes_pods(node, tolerations), &|| {
@@ -157,14 +146,11 @@ pub fn lacks_room(
             *used.entry(name).or_default() += amount;
         }
     }
-    used.insert("pods".to_owned(), count * ONE);
+    used.insert("pods".to_owned(), count * NANO);
     let mut asks = amounts(spec, AmountKind::Requests);
-    asks.insert("pods".to_owned(), ONE);
+    asks.insert("pods".to_owned(), NANO);
     lacking(&asks, &place.allocatable, &used)
 }
-
-/// One of something, in billionths.
-const ONE: i128 = 1_000_000_000;
 
 /// The first resource of which there is not enough.
 fn lacking(asks: &Amounts, allocatable: &Amounts, used: &Amounts) -> Option<String> {
@@ -206,18 +192,19 @@ fn takes_pods(node: &Node, tolerations: &[Toleration]) -> bool {
 }
 
 fn tolerates(toleration: &Toleration, taint: &Taint) -> bool {
-    let of_effect = toleration
-        .effect
-        .as_deref()
-        .is_none_or(|e| e.is_empty() || e == taint.effect);
-    let of_key = toleration
-        .key
-        .as_deref()
-        .is_none_or(|k| k.is_empty() || k == taint.key);
+    let covers = |given: Option<&str>, own: &str| given.is_none_or(|it| it.is_empty() || it == own);
+    let of_effect = covers(toleration.effect.as_deref(), &taint.effect);
+    let of_key = covers(toleration.key.as_deref(), &taint.key);
     let exists = toleration.operator.as_deref() == Some("Exists");
     let wanted = toleration.value.as_deref().unwrap_or_default();
     let same = wanted == taint.value.as_deref().unwrap_or_default();
     of_effect && of_key && (exists || same)
+}
+
+/// Whether a node meets a required node affinity, if there is such an affinity.
+fn is_selected(node: &Node, required: Option<&NodeSelector>) -> bool {
+    let terms = required.map(|it| &it.node_selector_terms);
+    terms.is_none_or(|terms| terms.iter().any(|term| matches_term(node, term)))
 }
 
 fn matches_term(node: &Node, term: &NodeSelectorTerm) -> bool {
@@ -235,19 +222,15 @@ fn matches_term(node: &Node, term: &NodeSelectorTerm) -> bool {
 /// Whether a value is as an expression of a selector says.
 fn says(operator: &str, values: &[String], value: Option<&str>) -> bool {
     let listed = value.is_some_and(|value| values.iter().any(|known| known == value));
-    let number = |text: Option<&str>| text.and_then(|text| text.parse::<i64>().ok());
-    let bound = number(values.first().map(String::as_str));
+    let number = |text: &str| text.parse::<i64>().ok();
+    let order = || Some(number(value?)?.cmp(&number(values.first()?)?));
     match operator {
         "In" => listed,
         "NotIn" => !listed,
         "Exists" => value.is_some(),
         "DoesNotExist" => value.is_none(),
-        "Gt" => number(value)
-            .zip(bound)
-            .is_some_and(|(value, bound)| value > bound),
-        "Lt" => number(value)
-            .zip(bound)
-            .is_some_and(|(value, bound)| value < bound),
+        "Gt" => order().is_some_and(Ordering::is_gt),
+        "Lt" => order().is_some_and(Ordering::is_lt),
         _ => false,
     }
 }
@@ -257,11 +240,8 @@ pub(super) fn selects(selector: &LabelSelector, pod: &Pod) -> bool {
     let mut pairs = selector.match_labels.iter().flatten();
     let mut expressions = selector.match_expressions.iter().flatten();
     let holds = |r: &LabelSelectorRequirement| {
-        says(
-            &r.operator,
-            r.values.as_deref().unwrap_or_default(),
-            value(&r.key),
-        )
+        let values = r.values.as_deref().unwrap_or_default();
+        says(&r.operator, values, value(&r.key))
     };
     pairs.all(|(key, wanted)| value(key) == Some(wanted)) && expressions.all(holds)
 }
