@@ -162,10 +162,10 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::world::{World, resource};
+    use crate::fake_cluster::{FakeCluster, resource};
 
     /// The tags in the nodes' documents.
-    fn tags(world: &World) -> BTreeSet<Option<&str>> {
+    fn tags(world: &FakeCluster) -> BTreeSet<Option<&str>> {
         let documents = world
             .lives
             .values()
@@ -175,25 +175,25 @@ mod tests {
     }
 
     /// The cluster is made again on what the old cluster has left.
-    fn again(old: &World, nodes: u32, settings: serde_json::Value) -> World {
+    fn again(old: &FakeCluster, nodes: u32, settings: serde_json::Value) -> FakeCluster {
         let mut fresh = resource(3, nodes);
         fresh.metadata.uid = Some("cluster-uid-2".to_owned());
         fresh.spec.dynomite.settings = serde_json::from_value(settings).expect("settings");
-        let mut next = World::new(fresh);
+        let mut next = FakeCluster::new(fresh);
         next.observed.claims = old.observed.claims.clone();
         next.observed.config_maps = old.observed.config_maps.clone();
         next
     }
 
-    fn resolved(world: &World) -> Option<String> {
+    fn resolved(world: &FakeCluster) -> Option<String> {
         let (tag, problem) = resolve(&world.cluster(), &world.observed);
         assert_eq!(problem, None);
         tag
     }
 
     /// A settled ring as a release without recorded tags has left it.
-    fn of_format_1() -> World {
-        let mut world = World::settled(3, 2);
+    fn of_format_1() -> FakeCluster {
+        let mut world = FakeCluster::settled(3, 2);
         for map in world.observed.config_maps.values_mut() {
             map.data.as_mut().expect("data").remove(PLACEMENT_KEY);
         }
@@ -216,7 +216,7 @@ mod tests {
 
     #[test]
     fn a_ring_that_begins_empty_gets_the_tag_of_redis_cluster() {
-        let world = World::settled(3, 2);
+        let world = FakeCluster::settled(3, 2);
         assert_eq!(tags(&world), [Some("{}")].into());
         let status = world.resource.status.as_ref().expect("a status");
         assert_eq!(status.hash_tag.as_deref(), Some("{}"));
@@ -224,7 +224,11 @@ mod tests {
 
     #[test]
     fn a_declared_tag_wins_in_a_new_ring() {
-        let mut world = again(&World::new(resource(3, 2)), 2, json!({"hash_tag": "<>"}));
+        let mut world = again(
+            &FakeCluster::new(resource(3, 2)),
+            2,
+            json!({"hash_tag": "<>"}),
+        );
         world.settle();
         assert_eq!(tags(&world), [Some("<>")].into());
     }
@@ -234,14 +238,14 @@ mod tests {
         let mut joining = resource(3, 2);
         let remote = json!([{"name": "far", "seeds": ["far.example:8101:a:far:1"]}]);
         joining.spec.remote_datacenters = serde_json::from_value(remote).expect("a datacenter");
-        assert_eq!(resolved(&World::new(joining)), None);
+        assert_eq!(resolved(&FakeCluster::new(joining)), None);
     }
 
     #[test]
     fn a_ring_of_another_engine_gets_no_tag() {
         let mut other = resource(3, 2);
         other.spec.dynomite.image = Some("netflix:1".to_owned());
-        assert_eq!(resolved(&World::new(other)), None);
+        assert_eq!(resolved(&FakeCluster::new(other)), None);
     }
 
     #[test]
@@ -249,7 +253,7 @@ mod tests {
         let mut untagged = of_format_1();
         untagged.settle();
         let mut next = again(&untagged, 2, json!({}));
-        next.observed.claims = World::settled(3, 2).observed.claims;
+        next.observed.claims = FakeCluster::settled(3, 2).observed.claims;
         assert_eq!(next.reasons(), ["TokenRecordUnreadable"]);
         next.observed.config_maps.clear();
         assert_eq!(resolved(&next).as_deref(), Some("{}"));
@@ -257,7 +261,7 @@ mod tests {
 
     #[test]
     fn a_ring_keeps_its_tag_or_its_lack_of_one_whatever_is_lost() {
-        let (tagged, untagged) = (World::settled(3, 2), of_format_1());
+        let (tagged, untagged) = (FakeCluster::settled(3, 2), of_format_1());
         for (old, tag) in [(&tagged, Some("{}")), (&untagged, None)] {
             for lost in ["nothing", "the record", "the claims"] {
                 let mut next = again(old, 2, json!({}));
@@ -268,7 +272,7 @@ mod tests {
                 }
                 assert_eq!(resolved(&next).as_deref(), tag, "{lost}");
             }
-            let mut only_status = World::new(old.resource.clone());
+            let mut only_status = FakeCluster::new(old.resource.clone());
             assert_eq!(resolved(&only_status).as_deref(), tag);
             only_status.pass();
             assert_eq!(resolved(&only_status).as_deref(), tag);
@@ -289,12 +293,12 @@ mod tests {
         untagged.settle();
         for (old, settings, remedy) in [
             (
-                &World::settled(3, 2),
+                &FakeCluster::settled(3, 2),
                 json!({"hash_tag": "<>"}),
                 "with hash_tag: \"{}\"",
             ),
             (
-                &World::settled(3, 2),
+                &FakeCluster::settled(3, 2),
                 json!({"hash": "md5"}),
                 "with hash: \"murmur\"",
             ),
@@ -310,14 +314,14 @@ mod tests {
 
     #[test]
     fn a_ring_with_one_token_may_take_another_tag() {
-        let next = again(&World::settled(3, 1), 1, json!({"hash_tag": "<>"}));
+        let next = again(&FakeCluster::settled(3, 1), 1, json!({"hash_tag": "<>"}));
         assert_eq!(resolved(&next).as_deref(), Some("<>"));
     }
 
     #[test]
     fn a_record_that_cannot_be_read_starts_nothing() {
         for text in ["{", r#"{"format":3,"hash":"murmur"}"#] {
-            let mut next = again(&World::settled(3, 2), 2, json!({}));
+            let mut next = again(&FakeCluster::settled(3, 2), 2, json!({}));
             for map in next.observed.config_maps.values_mut() {
                 let data = map.data.as_mut().expect("data");
                 data.insert(PLACEMENT_KEY.to_owned(), text.to_owned());

@@ -29,7 +29,7 @@
 //! | a node is lost | `replace/` |
 //! | backups | `backup/`, `restore/`, `bucket`, `errands`, `calls`, `orphaned` |
 //! | helpers | `digest`, `quantity`, `kubectl` (commands in messages) |
-//! | tests | `world` (a fake cluster), `tests/` |
+//! | tests | `fake_cluster`, `tests/` |
 
 mod access;
 mod api_replies;
@@ -38,6 +38,8 @@ mod bucket;
 mod calls;
 mod digest;
 mod errands;
+#[cfg(test)]
+mod fake_cluster;
 mod hash_tag;
 mod kubectl;
 mod names;
@@ -73,8 +75,6 @@ mod tokens;
 pub mod trial;
 mod wait_reasons;
 mod warm_up;
-#[cfg(test)]
-mod world;
 
 pub use access::{
     AccessSources, AccessWrite, CertificateFacts, Content, SourceKind, SourceName, SourceObject,

@@ -178,38 +178,38 @@ mod tests {
     use dynomite_api::crd::{ClusterPhase, ConditionType};
 
     use super::*;
+    use crate::fake_cluster::{FakeCluster, resource};
     use crate::observed::Seen;
-    use crate::world::{World, resource};
 
     const ONE: DesiredOrder = DesiredOrder::One {
         wait_seconds: Some(300),
     };
 
-    fn asked(racks: usize) -> World {
-        let mut world = World::settled(racks, 1);
+    fn asked(racks: usize) -> FakeCluster {
+        let mut world = FakeCluster::settled(racks, 1);
         world.edit(|spec| spec.consistency.order = Some(WriteOrder::One));
         world.settle();
         world
     }
 
-    fn held(world: &World) -> Vec<DesiredOrder> {
+    fn held(world: &FakeCluster) -> Vec<DesiredOrder> {
         let documents = world.lives.values().flat_map(|life| &life.desired);
         documents.map(|desired| desired.order).collect()
     }
 
-    fn said(world: &World) -> (bool, &'static str, String) {
+    fn said(world: &FakeCluster) -> (bool, &'static str, String) {
         let cluster = world.cluster();
         condition(&cluster, &Ring::new(&cluster, &world.observed)).expect("it is known")
     }
 
-    fn change(world: &mut World, node: &str, change: impl FnOnce(&mut OrderFacts)) {
+    fn change(world: &mut FakeCluster, node: &str, change: impl FnOnce(&mut OrderFacts)) {
         change(&mut world.lives.get_mut(node).expect("it lives").order);
         world.tick();
     }
 
     #[test]
     fn the_wish_follows_the_spec_and_replaces_no_pod() {
-        let mut world = World::settled(3, 1);
+        let mut world = FakeCluster::settled(3, 1);
         let pods = world.uids();
         assert_eq!(held(&world), [ONE; 3]);
         world.edit(|spec| spec.consistency.order = Some(WriteOrder::Classical));
@@ -227,7 +227,7 @@ mod tests {
 
     #[test]
     fn a_new_ring_has_the_wish_in_its_first_documents() {
-        let mut world = World::new(resource(3, 1));
+        let mut world = FakeCluster::new(resource(3, 1));
         for _ in 0..20 {
             world.pass();
             assert!(!held(&world).contains(&DesiredOrder::Classical));
@@ -237,7 +237,7 @@ mod tests {
 
     #[test]
     fn the_order_does_not_begin_while_a_node_is_behind() {
-        let mut world = World::settled(3, 1);
+        let mut world = FakeCluster::settled(3, 1);
         world.edit(|spec| spec.consistency.order = Some(WriteOrder::Classical));
         world.settle();
         for (name, life) in &mut world.lives {
@@ -259,7 +259,7 @@ mod tests {
 
     #[test]
     fn no_order_begins_beside_a_node_that_missed_the_end_of_the_last_order() {
-        let mut world = World::settled(3, 1);
+        let mut world = FakeCluster::settled(3, 1);
         change(&mut world, "ring-c-0", |it| it.role = OrderRole::Leader);
         world.mute.push("ring-c-0".to_owned());
         world.tick();

@@ -150,12 +150,12 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
+    use crate::fake_cluster::FakeCluster;
     use crate::observed::KubernetesNode;
     use crate::observed::Seen;
-    use crate::world::World;
 
     fn found(status: Value, bound: bool, zones: &[&str]) -> Option<Blocker> {
-        let mut world = World::settled(3, 1);
+        let mut world = FakeCluster::settled(3, 1);
         let mut pod = world.observed.pods["ring-a-0"].clone();
         pod.status = serde_json::from_value(status).expect("a status");
         let mut claim = world.observed.claims["data-ring-a-0"].clone();
@@ -260,7 +260,7 @@ mod tests {
 
     #[test]
     fn a_rule_of_the_namespace_that_refuses_pods_is_named_with_its_remedy() {
-        let mut world = World::settled(3, 1);
+        let mut world = FakeCluster::settled(3, 1);
         for (warning, remedy) in [
             (
                 "pods \"a\" is forbidden: exceeded quota: q",
@@ -281,7 +281,7 @@ mod tests {
 
     #[test]
     fn zones_that_cannot_be_read_are_not_called_empty() {
-        let mut world = World::settled(3, 1);
+        let mut world = FakeCluster::settled(3, 1);
         world.observed.kubernetes_nodes = Seen::Unknown("forbidden".to_owned());
         let mut pod = world.observed.pods["ring-a-0"].clone();
         pod.status = serde_json::from_value(unschedulable("no place")).expect("a status");

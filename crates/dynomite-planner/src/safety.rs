@@ -439,10 +439,10 @@ mod tests {
     use dynomite_api::contract::ConsistencyLevel;
 
     use super::*;
+    use crate::fake_cluster::FakeCluster;
     use crate::observed::Seen;
-    use crate::world::World;
 
-    fn verdict(world: &World, name: &str) -> Result<(), LeaveRefusal> {
+    fn verdict(world: &FakeCluster, name: &str) -> Result<(), LeaveRefusal> {
         let cluster = world.cluster();
         let ring = Ring::new(&cluster, &world.observed);
         let node = ring.nodes.iter().find(|node| node.name == name);
@@ -457,7 +457,7 @@ mod tests {
             (2, ConsistencyLevel::DcOne, Ok(())),
             (1, ConsistencyLevel::DcOne, Ok(())),
         ] {
-            let mut world = World::settled(racks, 1);
+            let mut world = FakeCluster::settled(racks, 1);
             world.edit(|spec| spec.consistency.write = level);
             assert_eq!(
                 verdict(&world, "ring-a-0"),
@@ -466,7 +466,7 @@ mod tests {
             );
         }
         // The schema refuses a quorum of two racks, but such a ring is still judged.
-        let world = World::settled(2, 1);
+        let world = FakeCluster::settled(2, 1);
         let mut cluster = world.cluster();
         cluster.consistency.write = ConsistencyLevel::DcQuorum;
         let ring = Ring::new(&cluster, &world.observed);
@@ -482,7 +482,7 @@ mod tests {
 
     #[test]
     fn nobody_leaves_while_a_peer_copies() {
-        let mut world = World::settled(3, 1);
+        let mut world = FakeCluster::settled(3, 1);
         world.kill("ring-b-0");
         for _ in 0..3 {
             let plan = world.plan();
@@ -503,7 +503,7 @@ mod tests {
 
     #[test]
     fn no_node_leaves_while_another_holds_an_old_renewal_order() {
-        let mut world = World::settled(3, 2);
+        let mut world = FakeCluster::settled(3, 2);
         world.misses_writes("ring-b-1");
         let other = "ring-b-1".to_owned();
         assert_eq!(
@@ -515,7 +515,7 @@ mod tests {
 
     #[test]
     fn a_lone_rack_leaves_only_with_data_that_it_will_read_again() {
-        let mut world = World::settled(1, 1);
+        let mut world = FakeCluster::settled(1, 1);
         let Some(Seen::Known(report)) = world.observed.reports.get_mut("ring-a-0") else {
             panic!("it was heard");
         };

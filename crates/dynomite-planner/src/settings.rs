@@ -223,7 +223,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::world::{World, defaults, resource};
+    use crate::fake_cluster::{FakeCluster, defaults, resource};
 
     #[test]
     fn what_belongs_to_the_operator_is_a_fault_in_the_words_of_the_sidecar() {
@@ -257,7 +257,7 @@ mod tests {
 
     #[test]
     fn rules_for_snapshots_go_to_no_store_that_keeps_a_log() {
-        let mut world = World::settled(3, 1);
+        let mut world = FakeCluster::settled(3, 1);
         assert_eq!(world.cluster().store.persistence, Persistence::Aof);
         let save = ("save".to_owned(), "900 1".to_owned());
         world.edit(|spec| spec.store.settings.extend([save]));
@@ -279,7 +279,7 @@ mod tests {
         assert!(cluster.faults.is_empty() && cluster.store.settings.contains_key("save"));
     }
 
-    fn set(world: &mut World, store: Value, engine: Value) {
+    fn set(world: &mut FakeCluster, store: Value, engine: Value) {
         world.edit(|spec| {
             spec.store.settings = serde_json::from_value(store).expect("settings");
             spec.dynomite.settings = serde_json::from_value(engine).expect("settings");
@@ -288,7 +288,7 @@ mod tests {
 
     #[test]
     fn a_number_is_the_same_setting_as_its_text() {
-        let mut world = World::new(resource(3, 1));
+        let mut world = FakeCluster::new(resource(3, 1));
         let store = json!({"hz": 50, "a": -2, "b": 99.9, "c": 1e6, "d": null, "databases": 4});
         set(&mut world, store, json!({"mbuf_size": 16384}));
         let numbers = world.cluster();
@@ -331,7 +331,7 @@ mod tests {
                 "belongs to the operator",
             ),
         ] {
-            let mut world = World::settled(3, 1);
+            let mut world = FakeCluster::settled(3, 1);
             let pods = world.uids();
             set(&mut world, store, engine);
             for _ in 0..10 {

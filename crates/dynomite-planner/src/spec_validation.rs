@@ -639,7 +639,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::world::{defaults, resource};
+    use crate::fake_cluster::{defaults, resource};
 
     fn fields(resource: &DynomiteCluster) -> Vec<String> {
         match Cluster::new(resource, &defaults()) {

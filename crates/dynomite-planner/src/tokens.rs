@@ -282,12 +282,12 @@ fn mismatch(entry: &Recorded, wanted: &str) -> Wait {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::fake_cluster::{FakeCluster, resource, targets};
     use crate::plan::StepName;
-    use crate::world::{World, resource, targets};
 
     #[test]
     fn tokens_follow_the_formula_and_are_the_same_in_every_rack() {
-        let world = World::settled(3, 2);
+        let world = FakeCluster::settled(3, 2);
         let status = world.resource.status.clone().expect("a status");
         for rack in status.racks {
             let tokens: Vec<u32> = rack.nodes.iter().map(|node| node.token.0).collect();
@@ -301,10 +301,10 @@ mod tests {
     }
 
     /// The cluster is made again under its name, with another UID and without a status.
-    fn again(world: &World, nodes: u32) -> World {
+    fn again(world: &FakeCluster, nodes: u32) -> FakeCluster {
         let mut fresh = resource(3, nodes);
         fresh.metadata.uid = Some("cluster-uid-2".to_owned());
-        let mut next = World::new(fresh);
+        let mut next = FakeCluster::new(fresh);
         next.observed.claims = world.observed.claims.clone();
         next.observed.config_maps = world.observed.config_maps.clone();
         next
@@ -316,7 +316,7 @@ mod tests {
         for rack in &mut given.spec.racks {
             rack.tokens = Some(vec![Token(7), Token(9)]);
         }
-        let mut world = World::new(given);
+        let mut world = FakeCluster::new(given);
         world.settle();
         for lose in ["nothing", "the record", "the marks"] {
             let mut next = again(&world, 2);
@@ -339,7 +339,7 @@ mod tests {
 
     #[test]
     fn tokens_that_contradict_stop_everything() {
-        let world = World::settled(3, 2);
+        let world = FakeCluster::settled(3, 2);
         // Another size: the record is of rings of two nodes.
         let mut next = again(&world, 3);
         assert_eq!(next.reasons(), ["TokenMismatch"]);
@@ -380,10 +380,10 @@ mod tests {
 
     #[test]
     fn a_recreated_cache_starts_empty_in_any_size() {
-        let in_memory = |world: &mut World| {
+        let in_memory = |world: &mut FakeCluster| {
             world.edit(|spec| spec.storage.medium = dynomite_api::crd::StorageMedium::None);
         };
-        let mut world = World::new(resource(3, 2));
+        let mut world = FakeCluster::new(resource(3, 2));
         in_memory(&mut world);
         world.settle();
         for nodes in [2, 3, 1] {
@@ -403,7 +403,7 @@ mod tests {
 
     #[test]
     fn a_lost_record_beside_old_volumes_counts_as_served() {
-        let world = World::settled(3, 1);
+        let world = FakeCluster::settled(3, 1);
         let mut next = again(&world, 1);
         next.observed.config_maps.clear();
         next.resource.metadata.creation_timestamp = Some(

@@ -11,9 +11,9 @@ use serde_json::{Value, json};
 use super::nodes::RECORD_ENTRY;
 use super::record::AccessRecord;
 use super::{SourceKind, SourceName, SourceObject};
+use crate::fake_cluster::{FakeCluster, resource, targets};
 use crate::observed::Seen;
 use crate::plan::StepName;
-use crate::world::{World, resource, targets};
 
 /// The overlap of these rings, in passes of the world.
 const OVERLAP_PASSES: usize = 4;
@@ -64,7 +64,7 @@ fn closed() -> Value {
     json!({"access": {"overlapSeconds": 5 * OVERLAP_PASSES}, "tls": {}})
 }
 
-impl World {
+impl FakeCluster {
     fn open_ring() -> Self {
         let mut world = Self::new(resource(3, 1)).with_access();
         world.settle();
@@ -151,7 +151,7 @@ impl World {
 
 #[test]
 fn an_open_ring_gets_a_secret_and_says_that_it_is_open() {
-    let world = World::open_ring();
+    let world = FakeCluster::open_ring();
     assert_eq!(
         world.binding("uri").unwrap(),
         "redis://ring.data.svc.cluster.local:8102"
@@ -181,7 +181,7 @@ fn an_open_ring_gets_a_secret_and_says_that_it_is_open() {
 
 #[test]
 fn a_foreign_secret_of_that_name_is_left_alone_and_does_not_stop_an_open_ring() {
-    let mut world = World::new(resource(3, 1)).with_access();
+    let mut world = FakeCluster::new(resource(3, 1)).with_access();
     world.put_secret("ring-app", &[("uri", "theirs")]);
     world.settle();
     assert_eq!(world.binding("uri").unwrap(), "theirs");
@@ -191,7 +191,7 @@ fn a_foreign_secret_of_that_name_is_left_alone_and_does_not_stop_an_open_ring() 
 
 #[test]
 fn an_open_ring_is_ready_although_its_secret_cannot_be_written() {
-    let mut world = World::open_ring();
+    let mut world = FakeCluster::open_ring();
     world.put_source(&SourceName::secret("ring-app"), None);
     let plan = world.plan();
     assert_eq!(targets(&plan, StepName::Bind), ["Secret ring-app"]);
@@ -201,7 +201,7 @@ fn an_open_ring_is_ready_although_its_secret_cannot_be_written() {
 
 #[test]
 fn foreign_secrets_are_not_used_and_the_overlap_begins_when_applications_are_told() {
-    let mut world = World::open_ring();
+    let mut world = FakeCluster::open_ring();
     world.put_secret("ring-app", &[]);
     world.put_certificate("ring-server-tls", "theirs");
     world.ask_for(&closed());
@@ -219,7 +219,7 @@ fn foreign_secrets_are_not_used_and_the_overlap_begins_when_applications_are_tol
 
 #[test]
 fn a_new_ring_is_never_open() {
-    let mut world = World::new(resource(3, 1)).with_access();
+    let mut world = FakeCluster::new(resource(3, 1)).with_access();
     world.ask_for(&json!({"access": {"passwordSecret": "mine"}, "tls": {}}));
     for pass in 0..20 {
         if pass == 8 {
@@ -247,7 +247,7 @@ fn a_new_ring_is_never_open() {
 
 #[test]
 fn a_ring_closes_rotates_and_opens_without_a_failure_or_a_restart() {
-    let mut world = World::open_ring();
+    let mut world = FakeCluster::open_ring();
     let pods = world.uids();
     world.ask_for(&closed());
     world.finish();
@@ -296,7 +296,7 @@ fn a_ring_closes_rotates_and_opens_without_a_failure_or_a_restart() {
 
 #[test]
 fn applications_learn_nothing_that_a_serving_node_does_not_accept() {
-    let mut world = World::open_ring();
+    let mut world = FakeCluster::open_ring();
     world.deaf.push(NODE.to_owned());
     world.ask_for(&closed());
     world.finish();
@@ -327,7 +327,7 @@ fn a_node_that_cannot_follow_is_named_and_gets_no_endless_documents() {
         ),
     ];
     for (age, remedy) in ages {
-        let mut world = World::open_ring();
+        let mut world = FakeCluster::open_ring();
         world.ask_for(&closed());
         for _ in 0..12 {
             world.pass();
@@ -353,7 +353,7 @@ fn a_node_that_cannot_follow_is_named_and_gets_no_endless_documents() {
 
 #[test]
 fn peers_must_speak_tls_only_once_all_do() {
-    let mut world = World::open_ring();
+    let mut world = FakeCluster::open_ring();
     world.ask_for(&json!({"tls": {"clients": "disabled"}}));
     for _ in 0..8 {
         if let Some(Seen::Known(report)) = world.observed.reports.get_mut(NODE) {
@@ -389,7 +389,7 @@ fn peers_must_speak_tls_only_once_all_do() {
 
 #[test]
 fn netflixs_engine_gets_its_key_and_is_asked_for_nothing_else() {
-    let mut world = World::open_ring();
+    let mut world = FakeCluster::open_ring();
     world.put_secret("shared", &[("dynomite.pem", "a PRIVATE KEY-----")]);
     world.ask_for(&json!({"tls": {"clients": "disabled", "peers": "optional", "netflix": {"keySecret": "shared"}}}));
     world.settle();
@@ -408,8 +408,8 @@ fn netflixs_engine_gets_its_key_and_is_asked_for_nothing_else() {
     assert!(world.reasons().is_empty());
 }
 
-fn with_own_secrets() -> World {
-    let mut world = World::new(resource(3, 1)).with_access();
+fn with_own_secrets() -> FakeCluster {
+    let mut world = FakeCluster::new(resource(3, 1)).with_access();
     world.put_secret("password", &[("password", "canary-1")]);
     world.put_secret(
         "users",
@@ -506,7 +506,7 @@ fn bad_input_names_its_field_and_changes_nothing_even_for_a_new_pod() {
 #[test]
 fn a_further_user_keeps_a_changed_password_for_the_overlap_and_goes_at_once() {
     let mut world = with_own_secrets();
-    let all = |world: &World, password| {
+    let all = |world: &FakeCluster, password| {
         world
             .node_access()
             .iter()
@@ -528,7 +528,7 @@ fn a_further_user_keeps_a_changed_password_for_the_overlap_and_goes_at_once() {
 
 #[test]
 fn an_overlap_of_zero_ends_a_running_overlap() {
-    let mut world = World::closed_ring(&json!({"access": {"overlapSeconds": 9000}}));
+    let mut world = FakeCluster::closed_ring(&json!({"access": {"overlapSeconds": 9000}}));
     let first = world.application();
     world.put_secret("ring-password", &[("password", "later")]);
     world.finish();
@@ -542,7 +542,7 @@ fn an_overlap_of_zero_ends_a_running_overlap() {
 fn a_lost_or_damaged_record_opens_nothing() {
     let name = SourceName::secret("ring-access-record");
     for is_lost in [true, false] {
-        let mut world = World::closed_ring(&closed());
+        let mut world = FakeCluster::closed_ring(&closed());
         let application = world.application();
         let mut record = world.source(&name).cloned().filter(|_| !is_lost);
         if let Some(record) = &mut record {
@@ -574,7 +574,7 @@ fn a_record_of_format_1_opens() {
             .unwrap_err()
             .contains("later operator")
     );
-    let world = World::closed_ring(&closed());
+    let world = FakeCluster::closed_ring(&closed());
     let written = &world
         .source(&SourceName::secret("ring-access-record"))
         .unwrap()
@@ -584,10 +584,11 @@ fn a_record_of_format_1_opens() {
 
 #[test]
 fn an_issued_certificate_has_every_name_and_is_renewed() {
-    let mut world =
-        World::closed_ring(&json!({"tls": {"hostNames": ["cache.example.com", "2001:DB8:0::7"]}}));
+    let mut world = FakeCluster::closed_ring(
+        &json!({"tls": {"hostNames": ["cache.example.com", "2001:DB8:0::7"]}}),
+    );
     let name = SourceName::secret("ring-server-tls");
-    let names = |world: &World| -> BTreeSet<String> {
+    let names = |world: &FakeCluster| -> BTreeSet<String> {
         world
             .source(&name)
             .unwrap()
@@ -609,7 +610,7 @@ fn an_issued_certificate_has_every_name_and_is_renewed() {
 
 #[test]
 fn cert_manager_is_asked_and_awaited() {
-    let mut world = World::open_ring();
+    let mut world = FakeCluster::open_ring();
     world.ask_for(&json!({"tls": {"issuerRef": {"name": "company"}, "hostNames": ["192.0.2.7"]}}));
     world.finish();
     let name = SourceName::new(SourceKind::Certificate, "ring-issued-tls");
@@ -635,9 +636,9 @@ fn cert_manager_is_asked_and_awaited() {
 #[test]
 fn the_policy_lets_in_only_whom_the_spec_names() {
     let shop = json!([{"podSelector": {"matchLabels": {"app": "shop"}}}]);
-    let mut world = World::closed_ring(&json!({"networkPolicy": {"clientsFrom": shop}}));
+    let mut world = FakeCluster::closed_ring(&json!({"networkPolicy": {"clientsFrom": shop}}));
     let name = world.cluster().policy_source();
-    let doors = |world: &World| -> Vec<(Value, Vec<u64>)> {
+    let doors = |world: &FakeCluster| -> Vec<(Value, Vec<u64>)> {
         let rules = world.source(&name).unwrap().spec["ingress"]
             .as_array()
             .unwrap();
@@ -697,7 +698,7 @@ proptest! {
     fn no_order_of_changes_fails_an_application(
         changes in prop::collection::vec((0..7_u8, 0..3_usize, 1..7_usize), 1..10),
     ) {
-        let mut world = World::open_ring();
+        let mut world = FakeCluster::open_ring();
         world.put_secret("password", &[("password", "0")]);
         world.put_certificate("certificate", "ca0");
         let overlap = 5 * OVERLAP_PASSES;

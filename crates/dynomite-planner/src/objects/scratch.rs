@@ -158,11 +158,11 @@ mod tests {
     use dynomite_api::contract::{DIR_DATA, DIR_RUN};
 
     use super::*;
-    use crate::world::World;
+    use crate::fake_cluster::FakeCluster;
 
     #[test]
     fn nothing_that_selects_nodes_selects_it_and_it_goes_with_its_backup() {
-        let cluster = World::settled(3, 1).cluster();
+        let cluster = FakeCluster::settled(3, 1).cluster();
         let images = Images::of_installation(&cluster);
         let mut backup = DynomiteBackup::default();
         backup.metadata.name = Some("nightly".to_owned());

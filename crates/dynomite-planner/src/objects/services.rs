@@ -135,11 +135,11 @@ fn port(name: &str, number: u16) -> ServicePort {
 
 #[cfg(test)]
 mod tests {
-    use crate::world::World;
+    use crate::fake_cluster::FakeCluster;
 
     #[test]
     fn a_service_names_its_preference_as_the_api_server_knows_it_and_is_written_once() {
-        let mut world = World::settled(3, 1);
+        let mut world = FakeCluster::settled(3, 1);
         for (known, name) in [(true, "PreferSameZone"), (false, "PreferClose")] {
             world.defaults.knows_same_zone = known;
             world.settle();

@@ -187,9 +187,9 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
-    use crate::world::{World, resource};
+    use crate::fake_cluster::{FakeCluster, resource};
 
-    fn rendered(world: &World) -> Value {
+    fn rendered(world: &FakeCluster) -> Value {
         let cluster = world.cluster();
         let rack = &cluster.racks[0];
         let template = Template::of(&cluster, &world.observed, rack);
@@ -199,7 +199,7 @@ mod tests {
 
     #[test]
     fn pods_mount_local_stores_and_get_the_account_of_backups() {
-        let mut world = World::new(resource(3, 2));
+        let mut world = FakeCluster::new(resource(3, 2));
         world.edit(|spec| {
             spec.backup = serde_json::from_value(json!({
                 "stores": [
@@ -236,7 +236,7 @@ mod tests {
 
     #[test]
     fn a_store_that_is_opened_by_a_role_has_a_token_where_its_place_says() {
-        let mut world = World::new(resource(3, 2));
+        let mut world = FakeCluster::new(resource(3, 2));
         world.edit(|spec| {
             spec.backup = serde_json::from_value(json!({
                 "stores": [
@@ -279,7 +279,7 @@ mod tests {
             env!("CARGO_MANIFEST_DIR"),
             "/src/objects/statefulset.golden.json"
         );
-        let mut seen = rendered(&World::new(resource(3, 2)));
+        let mut seen = rendered(&FakeCluster::new(resource(3, 2)));
         let annotations = &mut seen["metadata"]["annotations"];
         annotations["dynomite.io/applied-hash"] = Value::Null;
         // How the program makes pods of other specs.
@@ -300,7 +300,7 @@ mod tests {
 
     #[test]
     fn pods_pass_the_restricted_level() {
-        let seen = rendered(&World::new(resource(3, 2)));
+        let seen = rendered(&FakeCluster::new(resource(3, 2)));
         let pod = &seen["spec"]["template"]["spec"];
         assert_eq!(pod["securityContext"]["runAsNonRoot"], true);
         assert_eq!(
@@ -321,7 +321,7 @@ mod tests {
 
     #[test]
     fn a_ring_in_memory_has_no_volumes_and_stays_put() {
-        let mut world = World::new(resource(3, 2));
+        let mut world = FakeCluster::new(resource(3, 2));
         world.resource.spec.storage.medium = StorageMedium::None;
         let seen = rendered(&world);
         assert_eq!(seen["spec"]["volumeClaimTemplates"], Value::Null);
@@ -337,7 +337,7 @@ mod tests {
 
     #[test]
     fn the_platform_may_choose_the_user() {
-        let mut world = World::new(resource(3, 2));
+        let mut world = FakeCluster::new(resource(3, 2));
         world.resource.spec.pod.run_as_user = Some(0);
         let security = rendered(&world)["spec"]["template"]["spec"]["securityContext"].clone();
         assert_eq!(
@@ -349,9 +349,9 @@ mod tests {
 
     #[test]
     fn volumes_grow_and_the_claim_template_after_them_around_pods_that_stay() {
-        let mut world = World::settled(3, 1);
+        let mut world = FakeCluster::settled(3, 1);
         world.edit(|spec| spec.storage.size = Quantity("20Gi".to_owned()));
-        let size = |world: &World| {
+        let size = |world: &FakeCluster| {
             let template = &rendered(world)["spec"]["volumeClaimTemplates"][0];
             template["spec"]["resources"]["requests"]["storage"].clone()
         };

@@ -192,7 +192,7 @@ mod tests {
     #[test]
     fn the_reference_is_a_ring_and_pods_are_made_from_it() {
         let resource = serde_json::from_str(REFERENCE).expect("a resource");
-        let defaults = crate::world::defaults();
+        let defaults = crate::fake_cluster::defaults();
         Cluster::new(&resource, &defaults).expect("a valid one");
         let templates = reference_templates().expect("templates");
         let text = serde_json::to_string(&templates).expect("JSON");

@@ -168,15 +168,15 @@ mod tests {
 
     use super::*;
     use crate::api_replies::Contest;
+    use crate::fake_cluster::{FakeCluster, targets};
     use crate::plan::StepName;
-    use crate::world::{World, targets};
 
-    fn set(world: &mut World) -> &mut StatefulSet {
+    fn set(world: &mut FakeCluster) -> &mut StatefulSet {
         let set = world.observed.stateful_sets.get_mut("ring-a");
         set.expect("it is there")
     }
 
-    fn told(world: &World) -> Vec<(&'static str, String)> {
+    fn told(world: &FakeCluster) -> Vec<(&'static str, String)> {
         let actions = world.plan().actions.into_iter();
         let event = |planned: crate::Planned| match planned.action {
             Action::Event {
@@ -209,7 +209,7 @@ mod tests {
             ),
         ];
         for (hand, words) in table {
-            let mut world = World::settled(3, 1);
+            let mut world = FakeCluster::settled(3, 1);
             hand(set(&mut world));
             let (reason, message) = told(&world).remove(0);
             assert_eq!(reason, "ChangeTakenBack");
@@ -222,7 +222,7 @@ mod tests {
     }
 
     /// A policy that gives the engine other requests than we do, whatever is written.
-    fn policy(world: &mut World) {
+    fn policy(world: &mut FakeCluster) {
         let template = &mut set(world).spec.as_mut().expect("a spec").template;
         let pod = template.spec.as_mut().expect("a pod");
         let resources = pod.containers[1].resources.as_mut().expect("some");
@@ -232,7 +232,7 @@ mod tests {
 
     #[test]
     fn a_field_that_somebody_else_decides_is_named_once_and_the_rest_goes_on() {
-        let mut world = World::settled(3, 1);
+        let mut world = FakeCluster::settled(3, 1);
         policy(&mut world);
         let field = "spec.template.spec.containers[dynomite].resources.requests.cpu";
         for (times, writes) in [(0, 2), (CONTEST_LOST - 1, 2), (CONTEST_LOST, 1)] {
@@ -267,7 +267,7 @@ mod tests {
     #[test]
     fn kubectl_rollout_restart_is_heeded() {
         for asked_before in [false, true] {
-            let mut world = World::settled(3, 2);
+            let mut world = FakeCluster::settled(3, 2);
             let key = ANNOTATION_RESTARTED_AT.to_owned();
             if asked_before {
                 let mark = (key.clone(), "2026-01-01T00:00:00Z".to_owned());

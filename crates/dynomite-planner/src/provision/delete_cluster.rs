@@ -89,11 +89,11 @@ mod tests {
     use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
     use super::*;
+    use crate::fake_cluster::{FakeCluster, targets};
     use crate::plan::StepName;
-    use crate::world::{World, targets};
 
-    fn deleted(retention: Retention) -> World {
-        let mut world = World::settled(3, 1);
+    fn deleted(retention: Retention) -> FakeCluster {
+        let mut world = FakeCluster::settled(3, 1);
         world.edit(|spec| spec.storage.retention = retention);
         world.settle();
         world.resource.metadata.deletion_timestamp = Some(Time(world.now));
@@ -109,12 +109,12 @@ mod tests {
 
     #[test]
     fn a_spec_that_cannot_be_carried_out_holds_up_no_deletion() {
+        use crate::fake_cluster::defaults;
         use crate::observed::Observed;
         use crate::plan::Outcome;
         use crate::spec_validation::Cluster;
-        use crate::world::defaults;
 
-        let mut world = World::settled(3, 2);
+        let mut world = FakeCluster::settled(3, 2);
         world.edit(|spec| spec.storage.retention = Retention::Delete);
         world.settle();
         let mut resource = world.resource.clone();

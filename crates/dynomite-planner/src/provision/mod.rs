@@ -276,13 +276,13 @@ mod tests {
     use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 
     use super::*;
+    use crate::fake_cluster::{FakeCluster, resource, targets};
     use crate::observed::Seen;
     use crate::plan::StepName;
-    use crate::world::{World, resource, targets};
 
     #[test]
     fn everything_is_made_in_one_pass_certificates_first() {
-        let world = World::new(resource(3, 2));
+        let world = FakeCluster::new(resource(3, 2));
         let made = targets(&world.plan(), StepName::Provision);
         let expected = [
             "Secret ring-node-tls",
@@ -303,7 +303,7 @@ mod tests {
 
     #[test]
     fn what_was_edited_or_deleted_comes_back_without_touching_pods() {
-        let mut world = World::settled(3, 2);
+        let mut world = FakeCluster::settled(3, 2);
         let pods = world.uids();
         world.observed.services.remove("ring-b");
         let set = world
@@ -335,7 +335,7 @@ mod tests {
 
     #[test]
     fn what_belongs_to_others_is_left_alone() {
-        let mut world = World::settled(3, 1);
+        let mut world = FakeCluster::settled(3, 1);
         let service = world
             .observed
             .services
@@ -375,7 +375,7 @@ mod tests {
         };
         for change in [&labelled as &dyn Fn(&mut ObjectMeta), &owned] {
             for kind in ["Service", "StatefulSet", "PodDisruptionBudget", "Secret"] {
-                let mut world = World::settled(3, 1);
+                let mut world = FakeCluster::settled(3, 1);
                 let o = &mut world.observed;
                 let meta = match kind {
                     "Service" => &mut o.services.get_mut("ring-b").expect("it is there").metadata,
@@ -409,7 +409,7 @@ mod tests {
 
     #[test]
     fn a_rack_does_not_take_over_the_volumes_another_ring_has_left() {
-        let mut world = World::new(resource(1, 2));
+        let mut world = FakeCluster::new(resource(1, 2));
         let mut claim = PersistentVolumeClaim::default();
         let instance = dynomite_api::annotations::LABEL_INSTANCE;
         let labels = [(instance.to_owned(), "other".to_owned())];
@@ -432,12 +432,12 @@ mod tests {
 
     #[test]
     fn certificates_are_renewed_in_time_and_never_on_a_guess() {
-        let mut world = World::settled(3, 1);
+        let mut world = FakeCluster::settled(3, 1);
         world.observed.ca_secret = Seen::Unknown("forbidden".to_owned());
         assert_eq!(world.reasons(), ["CertificatesUnknown"]);
         assert!(world.plan().actions.is_empty());
 
-        let mut world = World::settled(3, 1);
+        let mut world = FakeCluster::settled(3, 1);
         let at = world.plan().wake_at.expect("certificates end some day");
         world.now = at
             .checked_sub(SignedDuration::from_secs(1))
@@ -452,7 +452,7 @@ mod tests {
 
     #[test]
     fn the_certificate_for_people_is_made_alone_where_only_it_is_missing() {
-        let issued = |world: &World| {
+        let issued = |world: &FakeCluster| {
             let actions = world.plan().actions;
             actions
                 .into_iter()
@@ -461,7 +461,7 @@ mod tests {
                     _ => None,
                 })
         };
-        let mut world = World::settled(3, 1);
+        let mut world = FakeCluster::settled(3, 1);
         assert_eq!(issued(&world), None);
         let made = world.observed.admin_secret.clone();
         // As an earlier operator left it.
@@ -481,7 +481,7 @@ mod tests {
 
     #[test]
     fn a_statefulset_that_cannot_make_its_pods_is_touched_now_and_then() {
-        let mut world = World::settled(3, 1);
+        let mut world = FakeCluster::settled(3, 1);
         let exceeded = "exceeded quota: pods".to_owned();
         world
             .observed
@@ -506,7 +506,7 @@ mod tests {
 
     #[test]
     fn a_statefulset_is_recreated_for_larger_volumes_only_after_all_claims_have_grown() {
-        let mut world = World::settled(3, 2);
+        let mut world = FakeCluster::settled(3, 2);
         let claim = world.observed.claims.get_mut("data-ring-b-1");
         claim.expect("it is there").status = None;
         world.edit(|spec| spec.storage.size = Quantity("20Gi".to_owned()));
@@ -531,13 +531,13 @@ mod tests {
     }
 
     /// The claims of a new ring that get no volumes.
-    fn unbound(world: &mut World) {
+    fn unbound(world: &mut FakeCluster) {
         for claim in world.observed.claims.values_mut() {
             claim.status.get_or_insert_default().phase = Some("Pending".to_owned());
         }
     }
 
-    fn asks_for(world: &World, node: &str) -> (Option<String>, String) {
+    fn asks_for(world: &FakeCluster, node: &str) -> (Option<String>, String) {
         let claim = &world.observed.claims[&format!("data-{node}")];
         let spec = claim.spec.clone().expect("it has one");
         let requests = spec.resources.and_then(|r| r.requests).expect("a size");
@@ -548,7 +548,7 @@ mod tests {
     fn unbound_claims_are_recreated_when_the_spec_is_corrected() {
         // The class and the size, and the class alone.
         for size in ["10Pi", "10Gi"] {
-            let mut world = World::new(resource(3, 2));
+            let mut world = FakeCluster::new(resource(3, 2));
             world.edit(|spec| {
                 spec.storage.class_name = Some("fsat".to_owned());
                 spec.storage.size = Quantity(size.to_owned());
@@ -571,8 +571,8 @@ mod tests {
 
     #[test]
     fn a_cluster_made_again_with_another_class_keeps_its_volumes() {
-        let mut world = World::settled(3, 1);
-        let uid = |world: &World| world.observed.claims["data-ring-a-0"].metadata.uid.clone();
+        let mut world = FakeCluster::settled(3, 1);
+        let uid = |world: &FakeCluster| world.observed.claims["data-ring-a-0"].metadata.uid.clone();
         let (before, pods) = (uid(&world), world.uids());
         world.edit(|spec| spec.storage.class_name = Some("fast".to_owned()));
         world.settle();
@@ -584,7 +584,7 @@ mod tests {
 
     #[test]
     fn a_cluster_made_again_with_another_medium_gets_other_statefulsets() {
-        let mut world = World::settled(3, 1);
+        let mut world = FakeCluster::settled(3, 1);
         let before = world.observed.stateful_sets["ring-a"].metadata.uid.clone();
         world.edit(|spec| spec.storage.medium = dynomite_api::crd::StorageMedium::None);
         world.settle();
@@ -596,7 +596,7 @@ mod tests {
 
     #[test]
     fn a_volume_that_grows_is_told_of_and_keeps_nothing_waiting() {
-        let mut world = World::settled(3, 1);
+        let mut world = FakeCluster::settled(3, 1);
         world.edit(|spec| spec.storage.size = Quantity("20Gi".to_owned()));
         world.settle();
         let claim = world.observed.claims.get_mut("data-ring-a-0");
@@ -609,7 +609,7 @@ mod tests {
         assert!(waits[0].message().contains("from 10Gi to 20Gi"));
     }
 
-    fn budgets(world: &World) -> Vec<(String, Option<String>)> {
+    fn budgets(world: &FakeCluster) -> Vec<(String, Option<String>)> {
         let budgets = world.observed.pod_disruption_budgets.iter();
         budgets
             .map(|(name, budget)| {
@@ -628,13 +628,13 @@ mod tests {
             ("ring-token-1".to_owned(), Some("1".to_owned())),
         ];
         for racks in [2, 3] {
-            assert_eq!(budgets(&World::settled(racks, 2)), each);
+            assert_eq!(budgets(&FakeCluster::settled(racks, 2)), each);
         }
     }
 
     #[test]
     fn an_outdated_budget_is_deleted_and_foreign_budgets_stay() {
-        let mut world = World::settled(2, 1);
+        let mut world = FakeCluster::settled(2, 1);
         // A budget of an earlier operator, and a foreign budget.
         let mut old = world.observed.pod_disruption_budgets["ring-token-0"].clone();
         old.metadata.name = Some("ring".to_owned());
@@ -654,7 +654,7 @@ mod tests {
 
     #[test]
     fn a_ring_of_one_rack_has_no_budget() {
-        let mut world = World::settled(2, 1);
+        let mut world = FakeCluster::settled(2, 1);
         assert!(!world.observed.pod_disruption_budgets.is_empty());
         world.edit(|spec| drop(spec.racks.pop()));
         world.settle();

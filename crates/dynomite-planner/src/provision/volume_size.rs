@@ -93,7 +93,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::world::World;
+    use crate::fake_cluster::FakeCluster;
 
     #[test]
     fn only_the_operators_own_ungranted_size_is_lowered() {
@@ -132,7 +132,7 @@ mod tests {
 
     #[test]
     fn a_size_that_was_mistyped_is_taken_back() {
-        let mut world = World::settled(3, 1);
+        let mut world = FakeCluster::settled(3, 1);
         let capacity = [("storage".to_owned(), Quantity("10Gi".to_owned()))];
         for claim in world.observed.claims.values_mut() {
             claim.status.get_or_insert_default().capacity = Some(capacity.clone().into());
@@ -157,7 +157,7 @@ mod tests {
 
     #[test]
     fn the_spec_may_return_to_a_size_that_the_provisioner_rounded_up() {
-        let mut world = World::settled(3, 1);
+        let mut world = FakeCluster::settled(3, 1);
         let capacity = [("storage".to_owned(), Quantity("16Gi".to_owned()))];
         for claim in world.observed.claims.values_mut() {
             claim.status.get_or_insert_default().capacity = Some(capacity.clone().into());

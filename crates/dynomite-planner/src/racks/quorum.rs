@@ -310,10 +310,10 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::world::World;
+    use crate::fake_cluster::FakeCluster;
 
     /// Declares these racks; existing racks keep their spec.
-    fn declare(world: &mut World, racks: &[&str]) {
+    fn declare(world: &mut FakeCluster, racks: &[&str]) {
         world.edit(|spec| {
             let racks = racks.iter().map(|name| {
                 let mut known = spec.racks.iter().filter(|rack| rack.name == **name);
@@ -325,7 +325,7 @@ mod tests {
     }
 
     /// The list that each running engine uses.
-    fn lists(world: &World) -> BTreeMap<String, Racks> {
+    fn lists(world: &FakeCluster) -> BTreeMap<String, Racks> {
         let runs = |name: &&String| world.observed.pods.contains_key(*name);
         let lives = world.lives.iter().filter(|(name, _)| runs(name));
         let used = lives.filter_map(|(name, life)| {
@@ -350,7 +350,7 @@ mod tests {
     }
 
     /// Whether every engine finds a quorum of racks that hold the data.
-    fn is_served(world: &World) -> bool {
+    fn is_served(world: &FakeCluster) -> bool {
         let holds = |rack: &String| {
             let life = world.lives.get(&format!("ring-{rack}-0"));
             life.is_some_and(|life| life.proof.is_some())
@@ -363,7 +363,7 @@ mod tests {
 
     #[test]
     fn racks_that_cannot_start_do_not_count() {
-        let mut world = World::settled(3, 1);
+        let mut world = FakeCluster::settled(3, 1);
         for rack in ["d", "e", "f"] {
             world.blocked.push(format!("ring-{rack}-0"));
         }
@@ -409,7 +409,7 @@ mod tests {
             (5, &["a", "b", "c"]),
             (1, &["a", "b", "c"]),
         ] {
-            let mut world = World::settled(from, 1);
+            let mut world = FakeCluster::settled(from, 1);
             declare(&mut world, to);
             let mut passes = 0;
             while lists(&world).values().any(|list| *list != *to) || lists(&world).len() > to.len()
@@ -426,7 +426,7 @@ mod tests {
 
     #[test]
     fn a_new_rack_that_never_held_anything_is_taken_off_and_one_with_a_volume_is_not() {
-        let mut world = World::new(crate::world::resource(5, 1));
+        let mut world = FakeCluster::new(crate::fake_cluster::resource(5, 1));
         world
             .blocked
             .extend(["ring-d-0".to_owned(), "ring-e-0".to_owned()]);
@@ -447,7 +447,7 @@ mod tests {
 
     #[test]
     fn an_engine_that_knows_no_lists_keeps_all_from_using_them() {
-        let mut world = World::settled(3, 1);
+        let mut world = FakeCluster::settled(3, 1);
         declare(&mut world, &["a", "b", "c", "d"]);
         world.settle();
         let Some(crate::Seen::Known(report)) = world.observed.reports.get_mut("ring-d-0") else {
@@ -464,7 +464,7 @@ mod tests {
 
     #[test]
     fn new_racks_get_the_old_list_while_no_old_node_is_heard() {
-        let mut world = World::settled(3, 1);
+        let mut world = FakeCluster::settled(3, 1);
         world.mute.extend(lists(&world).into_keys());
         for racks in [["d", "f", "g"], ["e", "f", "g"], ["b", "c", "g"]] {
             declare(&mut world, &racks);
@@ -509,7 +509,7 @@ mod tests {
         #![proptest_config(ProptestConfig::with_cases(40))]
         #[test]
         fn two_majorities_always_share_a_rack(turns in prop::collection::vec(turn(), 10..50)) {
-            let mut world = World::settled(3, 1);
+            let mut world = FakeCluster::settled(3, 1);
             for turn in turns {
                 let running = lists(&world);
                 let node = |at: usize| running.keys().nth(at % running.len().max(1)).cloned();

@@ -85,11 +85,11 @@ pub(crate) fn leaving_peers(pass: &Pass<'_>) -> Vec<Peer> {
 mod tests {
     use dynomite_api::contract::Source;
 
-    use crate::world::World;
+    use crate::fake_cluster::FakeCluster;
 
     #[test]
     fn a_removed_rack_goes_when_the_others_are_whole() {
-        let mut world = World::settled(3, 2);
+        let mut world = FakeCluster::settled(3, 2);
         world.kill("ring-a-0");
         world.edit(|spec| {
             spec.racks.pop();
@@ -108,8 +108,8 @@ mod tests {
     }
 
     /// Replaces all racks of a ring that holds keys.
-    fn replace_all(from: usize, to: &[&str]) -> World {
-        let mut world = World::settled(from, 1);
+    fn replace_all(from: usize, to: &[&str]) -> FakeCluster {
+        let mut world = FakeCluster::settled(from, 1);
         for life in world.lives.values_mut() {
             life.keys = 8;
         }
@@ -150,8 +150,8 @@ mod tests {
     }
 
     /// Three racks shrink to rack `a`. The nodes have these writes of the coordinator `of`.
-    fn only_a(of: &str, has: [Source; 3]) -> World {
-        let mut world = World::settled(3, 1);
+    fn only_a(of: &str, has: [Source; 3]) -> FakeCluster {
+        let mut world = FakeCluster::settled(3, 1);
         let incarnation = format!("{}-engine", world.pod_uid(of));
         for (life, source) in world.lives.values_mut().zip(has) {
             life.received = Some([(incarnation.clone(), source)].into_iter().collect());
@@ -185,7 +185,7 @@ mod tests {
 
     #[test]
     fn racks_stay_while_nobody_knows_what_they_have() {
-        type Trouble = fn(&mut World) -> &mut Vec<String>;
+        type Trouble = fn(&mut FakeCluster) -> &mut Vec<String>;
         let troubles: [Trouble; 2] = [|world| &mut world.mute, |world| &mut world.starting];
         for trouble in troubles {
             let whole = || source(20, &[], None);
@@ -228,7 +228,7 @@ mod tests {
         let mut world = only_a("ring-b-0", [has(2), has(2), has(9)]);
         let mut told = Vec::new();
         for _ in 0..10 {
-            told.extend(crate::world::summary(&world.pass()));
+            told.extend(crate::fake_cluster::summary(&world.pass()));
         }
         assert_eq!(world.uids().len(), 1);
         assert!(told.iter().any(|line| line == "Retire Event WritesDropped"));
@@ -267,7 +267,7 @@ mod tests {
         }
         let life = &world.lives["ring-a-0"];
         assert_ne!(life.desired, before);
-        let racks = |life: &crate::world::Life| {
+        let racks = |life: &crate::fake_cluster::Life| {
             let peers = &life.desired.as_ref().expect("it has one").peers;
             peers.iter().map(|p| p.rack.clone()).collect::<Vec<_>>()
         };
@@ -276,7 +276,7 @@ mod tests {
 
     #[test]
     fn until_it_is_gone_its_nodes_are_peers() {
-        let mut world = World::settled(3, 1);
+        let mut world = FakeCluster::settled(3, 1);
         world.mute.push("ring-a-0".to_owned());
         world.tick();
         world.edit(|spec| {

@@ -7,8 +7,8 @@ use dynomite_api::contract::{
 use dynomite_api::crd::StorageMedium;
 
 use super::*;
+use crate::fake_cluster::{FakeCluster, resource};
 use crate::observed::Seen;
-use crate::world::{World, resource};
 
 const NODES: [&str; 3] = ["ring-a-0", "ring-b-0", "ring-c-0"];
 const WEEK: i64 = 7 * 86_400;
@@ -18,7 +18,7 @@ fn at(second: i64) -> Timestamp {
 }
 
 /// Runs passes, and returns the messages of the recovery Events.
-fn events(world: &mut World, passes: usize) -> Vec<String> {
+fn events(world: &mut FakeCluster, passes: usize) -> Vec<String> {
     let mut heard = Vec::new();
     for _ in 0..passes {
         for planned in world.pass().actions {
@@ -36,15 +36,15 @@ fn events(world: &mut World, passes: usize) -> Vec<String> {
 }
 
 /// The nodes that serve what their own files had.
-fn accepted(world: &World) -> Vec<&str> {
+fn accepted(world: &FakeCluster) -> Vec<&str> {
     let lives = world.lives.iter();
     let accepted = lives.filter(|(_, life)| life.proof == Some(ProofKind::AcceptedLocal));
     accepted.map(|(name, _)| name.as_str()).collect()
 }
 
 /// A ring that was off. Each node has the minute until which it served, and its number of keys.
-fn off(lives: [(i64, u64); 3]) -> World {
-    let mut world = World::settled(3, 1);
+fn off(lives: [(i64, u64); 3]) -> FakeCluster {
+    let mut world = FakeCluster::settled(3, 1);
     for (node, (until, keys)) in NODES.iter().zip(lives) {
         world.kill(node);
         let life = world.lives.get_mut(*node).expect("it lived");
@@ -55,7 +55,7 @@ fn off(lives: [(i64, u64); 3]) -> World {
 
 /// A ring that was off. Each node has an account: its time, its last write, and whether it ended in
 /// order.
-fn noted(lives: [(i64, u64, bool); 3]) -> World {
+fn noted(lives: [(i64, u64, bool); 3]) -> FakeCluster {
     let mut world = off(lives.map(|(until, ..)| (until, 5)));
     for (node, (until, last, complete)) in NODES.iter().zip(lives) {
         let source = Source {
@@ -75,11 +75,11 @@ fn noted(lives: [(i64, u64, bool); 3]) -> World {
     world
 }
 
-fn reasons(world: &World) -> Vec<&'static str> {
+fn reasons(world: &FakeCluster) -> Vec<&'static str> {
     world.reasons()
 }
 
-fn stalled(world: &World) -> String {
+fn stalled(world: &FakeCluster) -> String {
     let stalled = world.waits().into_iter().find(Wait::stalls);
     stalled.expect("it stalls").message()
 }
@@ -268,7 +268,7 @@ fn a_node_that_leaves_is_compared_only_when_its_successor_tells_its_last_write()
         panic!("it was heard");
     };
     report.phase = NodePhase::Draining;
-    let permits = |world: &World| {
+    let permits = |world: &FakeCluster| {
         let plan = world.plan();
         let mut actions = plan.actions.iter().map(|planned| &planned.action);
         actions.any(
@@ -285,7 +285,7 @@ fn a_ring_in_memory_begins_empty_at_once() {
     for racks in [1, 3] {
         let mut resource = resource(racks, 2);
         resource.spec.storage.medium = StorageMedium::None;
-        let mut world = World::new(resource);
+        let mut world = FakeCluster::new(resource);
         world.settle();
         for name in world.lives.keys().cloned().collect::<Vec<_>>() {
             world.kill(&name);
@@ -308,7 +308,7 @@ fn a_ring_in_memory_begins_empty_at_once() {
 
 #[test]
 fn volumes_that_are_all_empty_are_called_empty() {
-    let mut world = World::settled(3, 1);
+    let mut world = FakeCluster::settled(3, 1);
     for node in NODES {
         world.kill(node);
         let life = world.lives.get_mut(node).expect("it lived");
@@ -333,7 +333,7 @@ fn volumes_that_are_all_empty_are_called_empty() {
 #[test]
 fn a_ring_that_was_copied_without_its_data_begins_with_the_backup_of_its_spec() {
     for (is_copy, is_empty) in [(true, true), (true, false), (false, true)] {
-        let mut world = World::settled(3, 1);
+        let mut world = FakeCluster::settled(3, 1);
         for node in NODES {
             world.kill(node);
             let life = world.lives.get_mut(node).expect("it lived");
@@ -386,7 +386,7 @@ fn a_second_node_is_permitted_only_when_the_first_has_given_its_permission_back(
     // Node c has its permission, and its store is not ready to use it.
     world.slow.push("ring-c-0".to_owned());
     events(&mut world, 3);
-    let holds = |world: &World| -> Vec<String> {
+    let holds = |world: &FakeCluster| -> Vec<String> {
         let lives = world.lives.iter();
         let holds =
             lives.filter(|(_, life)| life.desired.as_ref().is_some_and(|d| d.grant.is_some()));
@@ -504,16 +504,16 @@ fn the_wait_for_a_pod_with_an_address_and_no_image_is_limited() {
     assert_eq!(accepted(&world), ["ring-b-0"]);
 }
 
-fn in_memory(racks: usize) -> World {
+fn in_memory(racks: usize) -> FakeCluster {
     let mut resource = resource(racks, 1);
     resource.spec.storage.medium = StorageMedium::None;
-    let mut world = World::new(resource);
+    let mut world = FakeCluster::new(resource);
     world.settle();
     world
 }
 
 /// Node c keeps its pod and its address, is not ready, and does not answer.
-fn silence_c(world: &mut World, spec_and_status: &serde_json::Value) {
+fn silence_c(world: &mut FakeCluster, spec_and_status: &serde_json::Value) {
     world.kill("ring-c-0");
     world.mute.push("ring-c-0".to_owned());
     world.tick();
@@ -630,7 +630,7 @@ fn a_cache_serves_a_copy_that_lost_its_donor() {
 #[test]
 fn a_replica_that_returns_with_an_older_proof_copies_the_accepted_data() {
     for (since, is_renewed) in [(-60, true), (60, false)] {
-        let mut world = World::settled(3, 1);
+        let mut world = FakeCluster::settled(3, 1);
         let accepted = world.lives["ring-c-0"].since - SignedDuration::from_secs(since);
         for node in ["ring-a-0", "ring-b-0"] {
             let Some(Seen::Known(report)) = world.observed.reports.get_mut(node) else {
@@ -651,7 +651,7 @@ fn a_replica_that_returns_with_an_older_proof_copies_the_accepted_data() {
 #[test]
 fn a_ring_that_is_applied_again_without_a_rack_asks_unless_the_rack_was_retired() {
     for was_retired in [false, true] {
-        let mut world = World::settled(2, 1);
+        let mut world = FakeCluster::settled(2, 1);
         world.edit(|spec| spec.racks.truncate(1));
         if was_retired {
             world.settle();

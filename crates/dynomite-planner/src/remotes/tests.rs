@@ -2,8 +2,8 @@ use dynomite_api::crd::{ConditionType, RemoteDatacenter, condition};
 use serde_json::json;
 
 use super::*;
+use crate::fake_cluster::{FakeCluster, resource};
 use crate::plan::Action;
-use crate::world::{World, resource};
 
 const URL: &str = "http://far.example:8080/REST/v1/admin/cluster_describe";
 
@@ -20,8 +20,8 @@ fn read(entries: &[Value]) -> Result<Vec<Peer>, String> {
 }
 
 /// A settled ring that follows `dc2`, which has not been asked yet.
-fn following() -> World {
-    let mut world = World::settled(3, 1);
+fn following() -> FakeCluster {
+    let mut world = FakeCluster::settled(3, 1);
     world.edit(|spec| {
         spec.remote_datacenters = vec![RemoteDatacenter {
             name: "dc2".to_owned(),
@@ -32,7 +32,7 @@ fn following() -> World {
     world
 }
 
-fn answers(world: &mut World, entries: &[Value]) {
+fn answers(world: &mut FakeCluster, entries: &[Value]) {
     let described = Described {
         nodes: Some(read(entries).expect("it can be read")),
         trouble: None,
@@ -41,7 +41,7 @@ fn answers(world: &mut World, entries: &[Value]) {
 }
 
 /// The addresses of dc2 that each node of the ring was told, all the same.
-fn told(world: &World) -> Vec<String> {
+fn told(world: &FakeCluster) -> Vec<String> {
     let mut all = world.lives.values().map(|life| {
         let desired = life.desired.as_ref().expect("it was told");
         let far = desired.peers.iter().filter(|peer| peer.datacenter == "dc2");
@@ -278,7 +278,7 @@ fn a_new_ring_begins_to_serve_while_the_other_one_is_not_there() {
         describe: Some(URL.to_owned()),
         seeds: Vec::new(),
     }];
-    let mut world = World::new(made);
+    let mut world = FakeCluster::new(made);
     let described = Described {
         nodes: None,
         trouble: Some("far.example has no address".to_owned()),
@@ -327,7 +327,7 @@ fn a_mistyped_url_keeps_the_nodes_that_were_known() {
 
 #[test]
 fn a_spec_names_seeds_or_a_url_and_the_url_must_be_one() {
-    let mut world = World::new(crate::world::resource(3, 1));
+    let mut world = FakeCluster::new(crate::fake_cluster::resource(3, 1));
     for (describe, seeds, field) in [
         (None, vec![], "spec.remoteDatacenters[0]"),
         (
@@ -353,7 +353,7 @@ fn a_spec_names_seeds_or_a_url_and_the_url_must_be_one() {
 
 #[test]
 fn what_is_not_reached_elsewhere_is_named_by_the_host_that_the_spec_has() {
-    let mut world = World::settled(3, 1);
+    let mut world = FakeCluster::settled(3, 1);
     world.edit(|spec| {
         spec.remote_datacenters = vec![RemoteDatacenter {
             name: "dc2".to_owned(),
@@ -362,13 +362,13 @@ fn what_is_not_reached_elsewhere_is_named_by_the_host_that_the_spec_has() {
         }];
     });
     world.settle();
-    let said = |world: &World| {
+    let said = |world: &FakeCluster| {
         let status = world.resource.status.clone().expect("it was published");
         let known = condition(&status.conditions, ConditionType::RemotesKnown).cloned();
         known.map(|known| (known.status, known.reason, known.message))
     };
     assert_eq!(said(&world), None, "the engines say nothing of it");
-    let say = |world: &mut World, away: serde_json::Value| {
+    let say = |world: &mut FakeCluster, away: serde_json::Value| {
         for report in world.observed.reports.values_mut() {
             let crate::Seen::Known(report) = report else {
                 panic!("it was heard");

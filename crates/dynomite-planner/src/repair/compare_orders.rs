@@ -95,11 +95,11 @@ mod tests {
     use jiff::SignedDuration;
 
     use super::*;
+    use crate::fake_cluster::FakeCluster;
     use crate::plan::Plan;
-    use crate::world::World;
 
-    fn world(racks: usize, nodes: u32) -> World {
-        let mut world = World::settled(racks, nodes);
+    fn world(racks: usize, nodes: u32) -> FakeCluster {
+        let mut world = FakeCluster::settled(racks, nodes);
         world.resource.spec.compare.enabled = true;
         for life in world.lives.values_mut() {
             life.compare = Some(CompareReport::default());
@@ -108,7 +108,7 @@ mod tests {
         world
     }
 
-    fn later(world: &mut World, seconds: i64) {
+    fn later(world: &mut FakeCluster, seconds: i64) {
         let passed = SignedDuration::from_secs(seconds);
         world.now = world.now.checked_add(passed).expect("in range");
         world.tick();
@@ -134,7 +134,7 @@ mod tests {
     }
 
     /// The leader reports its result.
-    fn finish(world: &mut World, leader: &str, found: CompareTally) {
+    fn finish(world: &mut FakeCluster, leader: &str, found: CompareTally) {
         world.ends_comparison(leader, found, None);
     }
 

@@ -171,12 +171,12 @@ mod tests {
     use dynomite_api::contract::Source;
 
     use super::*;
+    use crate::fake_cluster::FakeCluster;
     use crate::plan::Action;
     use crate::repair::missed_writes::Levels;
     use crate::ring::Ring;
     use crate::safety::{self, LeaveRefusal};
     use crate::warm_up::donors::donors;
-    use crate::world::World;
 
     const A: &str = "ring-a-0";
     const B: &str = "ring-b-0";
@@ -184,8 +184,8 @@ mod tests {
 
     /// A ring of one token that rack a leads, after a change of the facts of each node. By the
     /// coordinators' numbers, the node of rack c would be behind.
-    fn world(change: impl Fn(&str, &mut OrderFacts, &mut OrderPosition)) -> World {
-        let mut world = World::settled(3, 1);
+    fn world(change: impl Fn(&str, &mut OrderFacts, &mut OrderPosition)) -> FakeCluster {
+        let mut world = FakeCluster::settled(3, 1);
         for (name, life) in &mut world.lives {
             let source = Source {
                 last: 9,
@@ -217,13 +217,13 @@ mod tests {
         world
     }
 
-    fn levels(world: &World) -> Levels {
+    fn levels(world: &FakeCluster) -> Levels {
         let cluster = world.cluster();
         Ring::new(&cluster, &world.observed).levels
     }
 
     /// The reasons in the documents that end a proof, by node.
-    fn distrusted(world: &World) -> Vec<(String, String)> {
+    fn distrusted(world: &FakeCluster) -> Vec<(String, String)> {
         let actions = world.plan().actions.into_iter();
         let told = actions.filter_map(|planned| match planned.action {
             Action::Assign { node, desired, .. } => Some((node, desired.distrust?.why)),

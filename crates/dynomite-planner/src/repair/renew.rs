@@ -178,13 +178,13 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+    use crate::fake_cluster::FakeCluster;
     use crate::observed::Seen;
     use crate::plan::{Plan, StepName};
-    use crate::world::World;
 
     /// A settled ring in which each node has all writes of one coordinator but these.
-    fn world(racks: usize, nodes: u32, missing: &[(&str, (u64, u64))]) -> World {
-        let mut world = World::settled(racks, nodes);
+    fn world(racks: usize, nodes: u32, missing: &[(&str, (u64, u64))]) -> FakeCluster {
+        let mut world = FakeCluster::settled(racks, nodes);
         for (name, life) in &mut world.lives {
             let gap = missing.iter().find(|(node, _)| node == name);
             let source = Source {
@@ -393,7 +393,7 @@ mod tests {
 
     /// Each node lacks a write that the two others have, and they compare their keys
     /// when they are told to.
-    fn scattered() -> World {
+    fn scattered() -> FakeCluster {
         let gaps = [
             ("ring-a-0", (1, 1)),
             ("ring-b-0", (2, 2)),
@@ -408,7 +408,7 @@ mod tests {
     }
 
     /// How many nodes are told to compare their keys.
-    fn comparing(world: &World) -> usize {
+    fn comparing(world: &FakeCluster) -> usize {
         let desired = world
             .lives
             .values()
@@ -418,7 +418,7 @@ mod tests {
 
     /// Runs passes until all nodes are level. Returns the renewed nodes, and whether a loss was
     /// reported.
-    fn renewed(world: &mut World) -> (Vec<String>, bool) {
+    fn renewed(world: &mut FakeCluster) -> (Vec<String>, bool) {
         let (mut order, mut dropped) = (Vec::new(), false);
         for _ in 0..20 {
             let plan = world.pass();

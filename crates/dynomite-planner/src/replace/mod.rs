@@ -296,9 +296,9 @@ fn command(pass: &Pass<'_>, node: &Node<'_>, forced: bool) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::fake_cluster::{FakeCluster, resource, targets};
     use crate::observed::{Seen, VolumeFacts};
     use crate::plan::StepName;
-    use crate::world::{World, resource, targets};
 
     const FRESH: [&str; 3] = [
         "PersistentVolumeClaim data-ring-a-0",
@@ -307,12 +307,12 @@ mod tests {
     ];
 
     /// A settled ring with each pod on its own Kubernetes node.
-    fn placed(racks: usize, memory: bool) -> World {
+    fn placed(racks: usize, memory: bool) -> FakeCluster {
         let mut resource = resource(racks, 1);
         if memory {
             resource.spec.storage.medium = dynomite_api::crd::StorageMedium::None;
         }
-        let mut world = World::new(resource);
+        let mut world = FakeCluster::new(resource);
         world.settle();
         let mut nodes = std::collections::BTreeMap::new();
         for (name, pod) in &mut world.observed.pods {
@@ -332,7 +332,7 @@ mod tests {
         world
     }
 
-    fn hosts(world: &mut World) -> &mut std::collections::BTreeMap<String, KubernetesNode> {
+    fn hosts(world: &mut FakeCluster) -> &mut std::collections::BTreeMap<String, KubernetesNode> {
         match &mut world.observed.kubernetes_nodes {
             Seen::Known(nodes) => nodes,
             Seen::Unknown(why) => panic!("{why}"),
@@ -340,12 +340,12 @@ mod tests {
     }
 
     /// A node's Kubernetes node is gone, and its pod is not heard any more.
-    fn lose_host(world: &mut World, node: &str) {
+    fn lose_host(world: &mut FakeCluster, node: &str) {
         hosts(world).remove(&format!("host-of-{node}"));
         silence(world, node);
     }
 
-    fn silence(world: &mut World, node: &str) {
+    fn silence(world: &mut FakeCluster, node: &str) {
         let unknown = Seen::Unknown("it does not answer".to_owned());
         world.observed.reports.insert(node.to_owned(), unknown);
         let pod = world.observed.pods.get_mut(node).expect("it is there");
@@ -360,7 +360,7 @@ mod tests {
         }
     }
 
-    fn say(world: &mut World, node: &str, value: &str) {
+    fn say(world: &mut FakeCluster, node: &str, value: &str) {
         let pod = world.observed.pods.get_mut(node).expect("it is there");
         let mark = (ANNOTATION_REPLACE.to_owned(), value.to_owned());
         pod.metadata
@@ -369,11 +369,11 @@ mod tests {
             .extend([mark]);
     }
 
-    fn replaced(world: &World) -> Vec<String> {
+    fn replaced(world: &FakeCluster) -> Vec<String> {
         targets(&world.plan(), StepName::Replace)
     }
 
-    fn lose_volume(world: &mut World, node: &str) {
+    fn lose_volume(world: &mut FakeCluster, node: &str) {
         let claim = world.observed.claims.get_mut(&format!("data-{node}"));
         let status = &mut claim.expect("it is there").status;
         status.get_or_insert_default().phase = Some("Lost".to_owned());
@@ -616,7 +616,7 @@ mod tests {
             let mut world = placed(3, memory);
             silence(&mut world, "ring-a-0");
             let uid = world.pod_uid("ring-a-0");
-            let goes = |world: &World| -> Vec<Action> {
+            let goes = |world: &FakeCluster| -> Vec<Action> {
                 let plan = world.plan();
                 let actions = plan.actions.into_iter();
                 let of_pod = actions.filter(|p| p.action.target() == "Pod ring-a-0");
@@ -630,7 +630,7 @@ mod tests {
             );
             // The kubelet that would end it is dead.
             let now = world.now;
-            let deleted = |world: &mut World, ago: i64| {
+            let deleted = |world: &mut FakeCluster, ago: i64| {
                 let pod = world.observed.pods.get_mut("ring-a-0");
                 let until = now - SignedDuration::from_mins(ago);
                 pod.expect("it is there").metadata.deletion_timestamp = Some(Time(until));

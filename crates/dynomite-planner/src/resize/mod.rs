@@ -402,37 +402,37 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+    use crate::fake_cluster::{FakeCluster, resource, targets};
     use crate::observed::ResizeRefused;
     use crate::plan::StepName;
-    use crate::world::{World, resource, targets};
 
     const GIB: u64 = 1 << 30;
 
-    fn limit(world: &mut World, memory: &str) {
+    fn limit(world: &mut FakeCluster, memory: &str) {
         let limits = json!({"limits": {"memory": memory}, "requests": {"memory": memory}});
         let limits = serde_json::from_value(limits).expect("resources");
         world.edit(|spec| spec.store.resources = Some(limits));
     }
 
     /// A ring with a store limit of 1 GiB.
-    fn limited() -> World {
-        let mut world = World::new(resource(3, 1));
+    fn limited() -> FakeCluster {
+        let mut world = FakeCluster::new(resource(3, 1));
         limit(&mut world, "1Gi");
         world.settle();
         world
     }
 
-    fn has(world: &World, pod: &str) -> Option<u64> {
+    fn has(world: &FakeCluster, pod: &str) -> Option<u64> {
         memory_limit(&world.observed.pods[pod])
     }
 
-    fn max_memory(world: &World, pod: &str) -> u64 {
+    fn max_memory(world: &FakeCluster, pod: &str) -> u64 {
         let desired = world.lives[pod].desired.as_ref().expect("it has one");
         desired.store.max_memory_bytes
     }
 
     /// The spec has changed and the `StatefulSet`s say so.
-    fn grown() -> World {
+    fn grown() -> FakeCluster {
         let mut world = limited();
         limit(&mut world, "2Gi");
         let plan = world.plan();
@@ -443,7 +443,7 @@ mod tests {
         world
     }
 
-    fn condition(world: &mut World, kind: &str, reason: &str) {
+    fn condition(world: &mut FakeCluster, kind: &str, reason: &str) {
         let condition = PodCondition {
             type_: kind.to_owned(),
             status: "True".to_owned(),

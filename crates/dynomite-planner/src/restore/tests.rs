@@ -12,8 +12,8 @@ use dynomite_api::crd::{
 use jiff::Timestamp;
 use serde_json::json;
 
+use crate::fake_cluster::{FakeCluster, Life, resource};
 use crate::plan::{Action, AsSeen, Plan};
-use crate::world::{Life, World, resource};
 
 mod annotation;
 mod commit_point;
@@ -36,7 +36,7 @@ const NAME: &str = "back-to-monday";
 const DIRECTORY: &str = "data/ring/cluster-uid/20260101T000500Z-00000000000000aa-monday/";
 
 /// Writes statuses and finalizers, as the operator does.
-pub(crate) fn act(world: &mut World, action: &Action) {
+pub(crate) fn act(world: &mut FakeCluster, action: &Action) {
     match action {
         Action::WriteRestore { seen, status } => {
             if let Some(restore) = world.observed.restores.get_mut(&seen.name)
@@ -227,7 +227,7 @@ fn begin(life: &mut Life) {
     life.data = "half".to_owned();
 }
 
-fn manifest(world: &World) -> String {
+fn manifest(world: &FakeCluster) -> String {
     let tokens: Vec<u32> = {
         let life = world.lives.values();
         let tokens = life.filter_map(|life| Some(life.desired.as_ref()?.node.token.0));
@@ -260,7 +260,7 @@ fn manifest(world: &World) -> String {
 }
 
 /// Stores a manifest and its objects.
-fn lay(world: &mut World, directory: &str, text: String) {
+fn lay(world: &mut FakeCluster, directory: &str, text: String) {
     let manifest: serde_json::Value = serde_json::from_str(&text).expect("JSON");
     let objects = &mut world.storage.objects;
     for snapshot in manifest["snapshots"].as_array().expect("a list") {
@@ -271,14 +271,14 @@ fn lay(world: &mut World, directory: &str, text: String) {
 }
 
 /// A ring that serves old data, a backup, and a new restore of that backup.
-fn asked(racks: usize, nodes: u32) -> World {
+fn asked(racks: usize, nodes: u32) -> FakeCluster {
     asked_of(resource(racks, nodes))
 }
 
-fn asked_of(mut resource: DynomiteCluster) -> World {
+fn asked_of(mut resource: DynomiteCluster) -> FakeCluster {
     let stores = json!({"stores": [{"name": "main", "s3": {"bucket": "backups"}}]});
     resource.spec.backup = serde_json::from_value(stores).expect("stores");
-    let mut world = World::new(resource);
+    let mut world = FakeCluster::new(resource);
     world.now += jiff::SignedDuration::from_millis(437);
     world.settle();
     for life in world.lives.values_mut() {
@@ -300,7 +300,7 @@ fn asked_of(mut resource: DynomiteCluster) -> World {
     world
 }
 
-fn ask(world: &mut World, from: &serde_json::Value) {
+fn ask(world: &mut FakeCluster, from: &serde_json::Value) {
     let restore: DynomiteRestore = serde_json::from_value(json!({
         "apiVersion": "dynomite.io/v1alpha1", "kind": "DynomiteRestore",
         "metadata": {"name": NAME, "namespace": "data", "uid": "restore-uid"},
@@ -310,18 +310,18 @@ fn ask(world: &mut World, from: &serde_json::Value) {
     world.observed.restores.insert(NAME.to_owned(), restore);
 }
 
-fn phase(world: &World) -> RestorePhase {
+fn phase(world: &FakeCluster) -> RestorePhase {
     super::phase(&world.observed.restores[NAME])
 }
 
-fn message(world: &World) -> String {
+fn message(world: &FakeCluster) -> String {
     let status = world.observed.restores[NAME].status.clone();
     // A new restore has no status yet.
     let status = status.unwrap_or_default();
     format!("{}: {}", status.reason, status.message)
 }
 
-fn until(world: &mut World, wanted: RestorePhase) -> Vec<RestorePhase> {
+fn until(world: &mut FakeCluster, wanted: RestorePhase) -> Vec<RestorePhase> {
     let mut seen = vec![phase(world)];
     for _ in 0..120 {
         if phase(world) == wanted {
@@ -337,7 +337,7 @@ fn until(world: &mut World, wanted: RestorePhase) -> Vec<RestorePhase> {
 }
 
 /// No node serves half a load, and old and new data are never served together.
-fn check(world: &World, plan: &Plan) {
+fn check(world: &FakeCluster, plan: &Plan) {
     let serves = |life: &&Life| {
         let desired = life.desired.as_ref();
         life.proof.is_some() && desired.is_some_and(|d| d.serve && d.hold.is_none())
@@ -372,7 +372,7 @@ fn check(world: &World, plan: &Plan) {
     }
 }
 
-fn data(world: &World) -> BTreeSet<String> {
+fn data(world: &FakeCluster) -> BTreeSet<String> {
     world.lives.values().map(|life| life.data.clone()).collect()
 }
 
@@ -607,7 +607,7 @@ fn a_new_ring_begins_with_the_data_of_a_backup_of_another() {
     let from = json!({"restoreFrom": {"from": {"latest": true},
         "sourceCluster": {"name": "ring", "namespace": "data"}}});
     resource.spec.bootstrap = serde_json::from_value(from).expect("a source");
-    let mut world = World::new(resource);
+    let mut world = FakeCluster::new(resource);
     lay(&mut world, DIRECTORY, text);
     world.settle();
     assert_eq!(data(&world), only("new"));

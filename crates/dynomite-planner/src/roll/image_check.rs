@@ -224,13 +224,13 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
+    use crate::fake_cluster::FakeCluster;
     use crate::plan::ObjectKind;
     use crate::wait_reasons::Wait;
-    use crate::world::World;
 
     /// A ring of Redis 7.4 with a changed image, and the pod that checks the new image.
-    fn changed() -> (World, Pod) {
-        let mut world = World::settled(3, 1);
+    fn changed() -> (FakeCluster, Pod) {
+        let mut world = FakeCluster::settled(3, 1);
         "7.4.1".clone_into(&mut world.stores.version);
         world.tick();
         world.observed.image_checks = Some([].into());
@@ -247,7 +247,7 @@ mod tests {
         (world, made.expect("the image is tried"))
     }
 
-    fn checked(state: &Value) -> World {
+    fn checked(state: &Value) -> FakeCluster {
         let (mut world, mut pod) = changed();
         let status =
             json!({"containerStatuses": [{"name": "store", "image": "store:2", "state": state}]});
@@ -263,7 +263,7 @@ mod tests {
         json!({"terminated": {"message": format!("1:C * {release}, bits=64")}})
     }
 
-    fn goes_ahead(world: &World) -> bool {
+    fn goes_ahead(world: &FakeCluster) -> bool {
         let mut actions = world.plan().actions.into_iter();
         actions.any(|planned| matches!(planned.action, Action::Apply(object) if object.kind() == ObjectKind::StatefulSet))
     }
@@ -320,7 +320,7 @@ mod tests {
 
     #[test]
     fn an_unchecked_image_reaches_the_only_rack_on_request_only() {
-        let mut world = World::settled(1, 1);
+        let mut world = FakeCluster::settled(1, 1);
         world.observed.image_checks = Some([].into());
         world.edit(|spec| spec.store.image = "store:88".to_owned());
         let name = objects::image_check(&world.cluster()).metadata.name;

@@ -131,12 +131,12 @@ mod tests {
     use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
     use super::*;
+    use crate::fake_cluster::{FakeCluster, resource, targets};
     use crate::observed::Seen;
     use crate::plan::StepName;
     use crate::resize::REVISION;
-    use crate::world::{World, resource, targets};
 
-    fn change(world: &mut World) {
+    fn change(world: &mut FakeCluster) {
         world.edit(|spec| {
             let setting = ("max_msgs".to_owned(), "300000".to_owned());
             spec.dynomite.settings.extend([setting]);
@@ -145,7 +145,7 @@ mod tests {
 
     #[test]
     fn one_pod_at_a_time_and_each_comes_back_first() {
-        let mut world = World::settled(3, 2);
+        let mut world = FakeCluster::settled(3, 2);
         let before = world.uids();
         change(&mut world);
         let mut order = Vec::new();
@@ -216,7 +216,7 @@ mod tests {
 
     #[test]
     fn a_live_setting_restarts_nothing() {
-        let mut world = World::settled(3, 2);
+        let mut world = FakeCluster::settled(3, 2);
         let before = world.uids();
         world.edit(|spec| {
             spec.store
@@ -234,7 +234,7 @@ mod tests {
 
     #[test]
     fn an_upgrade_of_the_operator_restarts_nothing_until_a_person_says_so() {
-        let mut world = World::settled(3, 1);
+        let mut world = FakeCluster::settled(3, 1);
         let before = world.uids();
         world.defaults.sidecar_image = "operator:2".to_owned();
         world.defaults.engine_image = "operator:2".to_owned();
@@ -253,7 +253,7 @@ mod tests {
     }
 
     /// Pretends that an operator with other templates made every rack.
-    fn made_by_another_operator(world: &mut World) {
+    fn made_by_another_operator(world: &mut FakeCluster) {
         for set in world.observed.stateful_sets.values_mut() {
             let annotations = set.metadata.annotations.get_or_insert_default();
             let made = &annotations[dynomite_api::annotations::ANNOTATION_TEMPLATE];
@@ -283,7 +283,7 @@ mod tests {
 
     #[test]
     fn a_template_that_only_the_operator_has_changed_waits_for_approval() {
-        let mut world = World::settled(3, 1);
+        let mut world = FakeCluster::settled(3, 1);
         made_by_another_operator(&mut world);
         let before = world.uids();
         world.settle();
@@ -308,7 +308,7 @@ mod tests {
 
     #[test]
     fn a_change_of_the_spec_takes_a_waiting_template_along() {
-        let mut world = World::settled(3, 1);
+        let mut world = FakeCluster::settled(3, 1);
         made_by_another_operator(&mut world);
         let before = world.uids();
         change(&mut world);
@@ -320,12 +320,12 @@ mod tests {
     #[test]
     fn another_kind_of_file_rolls_where_a_replica_has_the_data() {
         let other = Some(dynomite_api::contract::Persistence::Rdb);
-        let mut world = World::settled(3, 1);
+        let mut world = FakeCluster::settled(3, 1);
         let before = world.uids();
         world.edit(|spec| spec.store.persistence = other);
         world.settle();
         assert!(world.uids().iter().all(|uid| !before.contains(uid)));
-        let mut world = World::settled(1, 2);
+        let mut world = FakeCluster::settled(1, 2);
         let before = world.uids();
         world.edit(|spec| spec.store.persistence = other);
         for _ in 0..10 {
@@ -337,8 +337,8 @@ mod tests {
     }
 
     /// Settled, then changed so that every pod is to be replaced.
-    fn about_to_roll() -> World {
-        let mut world = World::settled(3, 1);
+    fn about_to_roll() -> FakeCluster {
+        let mut world = FakeCluster::settled(3, 1);
         change(&mut world);
         let plan = world.plan();
         for planned in &plan.actions {
@@ -409,8 +409,8 @@ mod tests {
 
     #[test]
     fn reverting_a_change_that_cannot_run_heals_the_ring() {
-        let mut world = World::settled(3, 1);
-        let others = |world: &World| ["ring-b-0", "ring-c-0"].map(|pod| world.pod_uid(pod));
+        let mut world = FakeCluster::settled(3, 1);
+        let others = |world: &FakeCluster| ["ring-b-0", "ring-c-0"].map(|pod| world.pod_uid(pod));
         let before = others(&world);
         world.edit(|spec| spec.store.image = "nowhere".to_owned());
         world.blocked = vec!["ring-a-0".to_owned()];
@@ -433,7 +433,7 @@ mod tests {
 
     #[test]
     fn a_new_ring_that_cannot_run_heals_by_a_revert_too() {
-        let mut world = World::new(resource(3, 1));
+        let mut world = FakeCluster::new(resource(3, 1));
         world.edit(|spec| spec.store.image = "nowhere".to_owned());
         world.blocked = ["a", "b", "c"]
             .iter()
@@ -451,7 +451,7 @@ mod tests {
     fn memory_without_a_replica_is_not_thrown_away() {
         let mut resource = resource(1, 1);
         resource.spec.storage.medium = dynomite_api::crd::StorageMedium::None;
-        let mut world = World::new(resource);
+        let mut world = FakeCluster::new(resource);
         world.settle();
         change(&mut world);
         for _ in 0..5 {
@@ -464,7 +464,7 @@ mod tests {
     fn unproven_data_in_memory_is_served_and_copied_before_a_roll() {
         let mut resource = resource(3, 1);
         resource.spec.storage.medium = dynomite_api::crd::StorageMedium::None;
-        let mut world = World::new(resource);
+        let mut world = FakeCluster::new(resource);
         world.settle();
         for name in ["ring-a-0", "ring-b-0", "ring-c-0"] {
             // Every engine has restarted: no data is proven, and it is all there is.
@@ -491,7 +491,7 @@ mod tests {
             ("store.maxmemory-samples", true, false),
             ("dynomite.max_msgs", false, false),
         ] {
-            let mut world = World::settled(3, 1);
+            let mut world = FakeCluster::settled(3, 1);
             let Some(Seen::Known(report)) = world.observed.reports.get_mut("ring-b-0") else {
                 panic!("it was heard");
             };
@@ -509,7 +509,7 @@ mod tests {
 
     #[test]
     fn a_controller_that_lags_is_waited_for() {
-        let mut world = World::settled(3, 1);
+        let mut world = FakeCluster::settled(3, 1);
         let set = world
             .observed
             .stateful_sets

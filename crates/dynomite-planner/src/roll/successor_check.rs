@@ -295,13 +295,13 @@ mod tests {
 
     use super::*;
     use crate::api_replies::EvictionRefused;
+    use crate::fake_cluster::{FakeCluster, resource};
     use crate::observed::{KubernetesNode, Seen};
     use crate::wait_reasons::Wait;
-    use crate::world::{World, resource};
 
     /// A ring that serves, in a world where pods are tried before others go for them.
-    fn tried(racks: usize) -> World {
-        let mut world = World::new(resource(racks, 1));
+    fn tried(racks: usize) -> FakeCluster {
+        let mut world = FakeCluster::new(resource(racks, 1));
         world.observed.replies.trials = Some(BTreeMap::new());
         let mut hosts = BTreeMap::new();
         for zone in ["zone-a", "zone-b", "zone-c"] {
@@ -321,13 +321,13 @@ mod tests {
         serde_json::from_value(json!({list: {"memory": amount}})).expect("resources")
     }
 
-    fn passes(world: &mut World, count: usize) {
+    fn passes(world: &mut FakeCluster, count: usize) {
         for _ in 0..count {
             world.pass();
         }
     }
 
-    fn refusal(world: &World) -> Option<String> {
+    fn refusal(world: &FakeCluster) -> Option<String> {
         let waits = world.waits();
         let refused = waits.iter().find(|w| w.reason() == "SuccessorRefused");
         refused.map(Wait::message)
@@ -504,7 +504,7 @@ mod tests {
         assert!(world.uids().iter().all(|uid| !before.contains(uid)));
     }
 
-    fn refused_change() -> World {
+    fn refused_change() -> FakeCluster {
         let mut world = tried(1);
         world.judge = |pod| match pod
             .spec

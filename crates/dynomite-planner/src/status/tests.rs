@@ -6,10 +6,10 @@ use dynomite_api::contract::{
 use dynomite_api::crd::condition;
 
 use super::*;
+use crate::fake_cluster::{FakeCluster, resource};
 use crate::observed::{KubernetesNode, Seen};
-use crate::world::{World, resource};
 
-fn published(world: &mut World) -> DynomiteClusterStatus {
+fn published(world: &mut FakeCluster) -> DynomiteClusterStatus {
     let plan = world.plan();
     world.publish(&plan);
     world.resource.status.clone().expect("it was published")
@@ -26,7 +26,7 @@ fn pair(status: &str, reason: &str) -> (String, String) {
 
 #[test]
 fn a_settled_ring_is_ready_and_says_so_once() {
-    let mut world = World::settled(3, 2);
+    let mut world = FakeCluster::settled(3, 2);
     let first = published(&mut world);
     assert_eq!(first.phase, Some(ClusterPhase::Ready));
     assert_eq!(
@@ -62,7 +62,7 @@ fn a_settled_ring_is_ready_and_says_so_once() {
 
 #[test]
 fn a_new_ring_is_provisioning_and_not_yet_available() {
-    let mut world = World::new(resource(3, 1));
+    let mut world = FakeCluster::new(resource(3, 1));
     let status = published(&mut world);
     assert_eq!(status.phase, Some(ClusterPhase::Provisioning));
     assert_eq!(
@@ -78,7 +78,7 @@ fn a_new_ring_is_provisioning_and_not_yet_available() {
 
 #[test]
 fn a_lost_node_degrades_and_a_lost_quorum_is_said() {
-    let mut world = World::settled(3, 1);
+    let mut world = FakeCluster::settled(3, 1);
     world.kill("ring-a-0");
     let status = published(&mut world);
     assert_eq!(status.phase, Some(ClusterPhase::Degraded));
@@ -97,7 +97,7 @@ fn a_lost_node_degrades_and_a_lost_quorum_is_said() {
 }
 
 /// A node says that its store refuses writes.
-fn refuses(world: &mut World, node: &str, reason: &str) {
+fn refuses(world: &mut FakeCluster, node: &str, reason: &str) {
     let Some(Seen::Known(report)) = world.observed.reports.get_mut(node) else {
         panic!("it was heard");
     };
@@ -140,7 +140,7 @@ fn a_token_that_takes_no_writes_is_not_available() {
             Some("ring-a-0, ring-b-0, ring-c-0"),
         ),
     ] {
-        let mut world = World::settled(3, 1);
+        let mut world = FakeCluster::settled(3, 1);
         world.edit(|spec| spec.consistency.write = level);
         if let Some(down) = down {
             world.kill(down);
@@ -168,7 +168,7 @@ fn in_one_order_only_the_leaders_store_can_refuse_writes() {
         (&["ring-a-0"][..], pair("False", "WritesRefused")),
         (&["ring-b-0", "ring-c-0"], pair("True", "EveryTokenServed")),
     ] {
-        let mut world = World::settled(3, 1);
+        let mut world = FakeCluster::settled(3, 1);
         world.edit(|spec| spec.consistency.write = ConsistencyLevel::DcQuorum);
         let leader = world.lives.get_mut("ring-a-0").expect("it lives");
         leader.order.role = dynomite_api::contract::OrderRole::Leader;
@@ -185,7 +185,7 @@ fn in_one_order_only_the_leaders_store_can_refuse_writes() {
 
 #[test]
 fn conditions_are_unknown_while_nodes_are_silent() {
-    let mut world = World::settled(3, 1);
+    let mut world = FakeCluster::settled(3, 1);
     world.mute = vec!["ring-a-0".to_owned(), "ring-b-0".to_owned()];
     world.tick();
     let status = published(&mut world);
@@ -201,7 +201,7 @@ fn conditions_are_unknown_while_nodes_are_silent() {
 
 #[test]
 fn a_blocked_rack_says_why_and_what_to_do() {
-    let mut world = World::settled(3, 1);
+    let mut world = FakeCluster::settled(3, 1);
     world.kill("ring-b-0");
     world.tick();
     let node = KubernetesNode {
@@ -236,7 +236,7 @@ fn a_blocked_rack_says_why_and_what_to_do() {
 
 #[test]
 fn paused_changes_nothing_and_is_seen() {
-    let mut world = World::settled(3, 1);
+    let mut world = FakeCluster::settled(3, 1);
     world.edit(|spec| spec.paused = true);
     world.observed.services.remove("ring");
     assert!(world.plan().actions.is_empty());
@@ -248,7 +248,7 @@ fn paused_changes_nothing_and_is_seen() {
 
 #[test]
 fn a_failed_action_is_told() {
-    let mut world = World::settled(3, 1);
+    let mut world = FakeCluster::settled(3, 1);
     world.observed.services.remove("ring");
     let plan = world.plan();
     let outcome = Outcome {
@@ -271,7 +271,7 @@ fn a_failed_action_is_told() {
 
 #[test]
 fn an_invalid_spec_stalls_and_keeps_what_was_known() {
-    let mut world = World::settled(3, 1);
+    let mut world = FakeCluster::settled(3, 1);
     world.edit(|spec| spec.racks[1].name = "a".to_owned());
     let violations = Cluster::new(&world.resource, &world.defaults).expect_err("it is invalid");
     let status = invalid_status(&world.resource, &violations, world.now);
@@ -314,7 +314,7 @@ fn a_warm_up_tells_how_far_it_is_and_how_long_it_takes() {
 
 #[test]
 fn donor_percent_rate_and_time_of_a_copy_stand_with_the_node() {
-    let mut world = World::settled(3, 1);
+    let mut world = FakeCluster::settled(3, 1);
     let Some(Seen::Known(report)) = world.observed.reports.get_mut("ring-c-0") else {
         panic!("it was heard");
     };
@@ -335,7 +335,7 @@ fn donor_percent_rate_and_time_of_a_copy_stand_with_the_node() {
 
 #[test]
 fn the_remedies_of_a_silent_node_stay_in_the_status() {
-    let mut world = World::settled(3, 1);
+    let mut world = FakeCluster::settled(3, 1);
     let Some(Seen::Known(report)) = world.observed.reports.get_mut("ring-c-0") else {
         panic!("it was heard");
     };
@@ -361,7 +361,7 @@ fn the_remedies_of_a_silent_node_stay_in_the_status() {
 #[test]
 fn replicas_are_not_called_level_while_that_is_in_doubt() {
     use dynomite_api::contract::{Received, Source};
-    let mut world = World::settled(3, 1);
+    let mut world = FakeCluster::settled(3, 1);
     // A coordinator has just gone: perhaps it comes back, and sends the rest.
     for (life, last) in world.lives.values_mut().zip([9, 7, 9]) {
         let source = Source {
@@ -390,7 +390,7 @@ fn replicas_are_not_called_level_while_that_is_in_doubt() {
 
 #[test]
 fn what_is_wrong_with_a_node_stands_with_the_node() {
-    let mut world = World::settled(3, 1);
+    let mut world = FakeCluster::settled(3, 1);
     world.blocked.push("ring-a-0".to_owned());
     world.kill("ring-a-0");
     world.mute.push("ring-b-0".to_owned());
@@ -413,7 +413,7 @@ fn what_is_wrong_with_a_node_stands_with_the_node() {
 
 #[test]
 fn level_replicas_speak_of_their_own_datacenter_only() {
-    let mut world = World::settled(2, 1);
+    let mut world = FakeCluster::settled(2, 1);
     for life in world.lives.values_mut() {
         life.received = Some(dynomite_api::contract::Received::default());
     }

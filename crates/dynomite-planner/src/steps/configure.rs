@@ -265,15 +265,15 @@ mod tests {
     use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
     use super::*;
+    use crate::fake_cluster::{FakeCluster, targets};
     use crate::observed::Seen;
     use crate::plan::Action;
     use crate::plan::StepName;
     use crate::ring::Ring;
-    use crate::world::{World, targets};
 
     #[test]
     fn a_silent_node_is_not_written_to_and_does_not_stop_the_others() {
-        let mut world = World::settled(3, 1);
+        let mut world = FakeCluster::settled(3, 1);
         world.mute.push("ring-a-0".to_owned());
         world.tick();
         world.edit(|spec| spec.health.failure_threshold = 5);
@@ -285,9 +285,9 @@ mod tests {
 
     #[test]
     fn a_directive_that_the_engine_would_not_start_with_is_told_and_goes_to_no_node() {
-        let mut world = World::settled(3, 1);
+        let mut world = FakeCluster::settled(3, 1);
         let before = world.uids();
-        let settings = |world: &mut World, all: &[(&str, &str)]| {
+        let settings = |world: &mut FakeCluster, all: &[(&str, &str)]| {
             let all = all.iter().map(|(k, v)| ((*k).to_owned(), (*v).to_owned()));
             let all = all.collect();
             world.edit(|spec| spec.dynomite.settings = all);
@@ -324,7 +324,7 @@ mod tests {
 
     #[test]
     fn a_document_that_is_refused_again_and_again_is_told_and_tried_on() {
-        let mut world = World::settled(3, 1);
+        let mut world = FakeCluster::settled(3, 1);
         let refused = &mut world.observed.documents_refused;
         refused.insert("ring-a-0".to_owned(), "of another cluster".to_owned());
         assert!(world.reasons().is_empty(), "it holds what it should");
@@ -343,7 +343,7 @@ mod tests {
     /// Deleted with `--cascade=orphan` and applied again.
     #[test]
     fn a_cluster_made_again_around_its_pods_takes_them_over() {
-        let mut world = World::settled(3, 2);
+        let mut world = FakeCluster::settled(3, 2);
         world.edit(|spec| spec.health.failure_threshold += 1);
         world.settle();
         let pods = world.uids();
@@ -381,7 +381,7 @@ mod tests {
 
     #[test]
     fn a_report_of_another_pod_is_not_taken() {
-        let mut world = World::settled(3, 1);
+        let mut world = FakeCluster::settled(3, 1);
         let Some(Seen::Known(report)) = world.observed.reports.get_mut("ring-a-0") else {
             panic!("it was heard");
         };
@@ -398,7 +398,7 @@ mod tests {
 
     #[test]
     fn an_older_view_moves_no_node_back() {
-        let mut world = World::settled(3, 1);
+        let mut world = FakeCluster::settled(3, 1);
         world.edit(|spec| spec.health.failure_threshold = 5);
         world.settle();
         world.resource.metadata.generation = Some(1);
@@ -415,11 +415,11 @@ mod tests {
 
     #[test]
     fn an_older_view_takes_no_rack_away_and_changes_no_template() {
-        let mut world = World::settled(3, 1);
+        let mut world = FakeCluster::settled(3, 1);
         world.edit(|spec| spec.consistency = dynomite_api::crd::ConsistencySpec::default());
         world.edit(|spec| drop(spec.racks.pop()));
         let older = world.resource.clone();
-        world.resource.spec.racks = crate::world::resource(3, 1).spec.racks;
+        world.resource.spec.racks = crate::fake_cluster::resource(3, 1).spec.racks;
         world.edit(|spec| {
             let setting = ("max_msgs".to_owned(), "300000".to_owned());
             spec.dynomite.settings.extend([setting]);
@@ -437,7 +437,7 @@ mod tests {
 
     #[test]
     fn a_node_that_is_away_keeps_its_place() {
-        let mut world = World::settled(3, 1);
+        let mut world = FakeCluster::settled(3, 1);
         let pod = world.observed.pods.remove("ring-a-0").expect("it is there");
         let address = pod.status.and_then(|s| s.pod_ip);
         let cluster = world.cluster();

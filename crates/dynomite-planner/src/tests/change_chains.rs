@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use proptest::prelude::*;
 use serde_json::{Value, json};
 
-use crate::world::{World, resource};
+use crate::fake_cluster::{FakeCluster, resource};
 
 /// Changes that a person may make, as merge patches of the specification.
 fn changes() -> Vec<Value> {
@@ -59,7 +59,7 @@ fn merge(into: &mut Value, patch: &Value) {
     }
 }
 
-fn change(world: &mut World, patch: &Value) {
+fn change(world: &mut FakeCluster, patch: &Value) {
     let mut spec = serde_json::to_value(&world.resource.spec).expect("a specification is JSON");
     merge(&mut spec, patch);
     let spec = serde_json::from_value(spec).expect("the patches fit the specification");
@@ -67,7 +67,7 @@ fn change(world: &mut World, patch: &Value) {
 }
 
 /// The objects of a ring, without UIDs and other identities.
-fn declared(world: &World) -> BTreeMap<String, Value> {
+fn declared(world: &FakeCluster) -> BTreeMap<String, Value> {
     fn add<T: serde::Serialize>(
         into: &mut BTreeMap<String, Value>,
         kind: &str,
@@ -128,7 +128,7 @@ proptest! {
         chain in prop::collection::vec((0..changes().len(), any::<bool>()), 1..8),
     ) {
         let patches = changes();
-        let mut world = World::settled(3, 1);
+        let mut world = FakeCluster::settled(3, 1);
         for (index, at_once) in &chain {
             change(&mut world, &patches[*index]);
             if *at_once {
@@ -139,7 +139,7 @@ proptest! {
             }
         }
         world.settle();
-        let mut fresh = World::new(resource(3, 1));
+        let mut fresh = FakeCluster::new(resource(3, 1));
         fresh.resource.spec = world.resource.spec.clone();
         // A ring that begins with other datacenters would get no hash tag.
         let hash_tag = Some("{}".to_owned());

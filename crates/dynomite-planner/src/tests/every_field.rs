@@ -11,9 +11,9 @@ use serde_json::{Value, json};
 
 use crate::access::{SourceKind, SourceName};
 use crate::api_replies::LatestReplies;
+use crate::fake_cluster::{FakeCluster, resource};
 use crate::plan::{Action, Object, ObjectKind, Plan};
 use crate::spec_validation::Cluster;
-use crate::world::{World, resource};
 
 const EXAMPLES: [&str; 2] = [
     include_str!("../../../../tests/e2e/tests/api/every-field-1.yaml"),
@@ -178,7 +178,7 @@ fn told(desired: &NodeDesired) -> NodeDesired {
 }
 
 /// The effect of a changed spec on a serving ring; `None` if there is no visible effect.
-fn comes(world: &World, spec: DynomiteClusterSpec) -> Option<Comes> {
+fn comes(world: &FakeCluster, spec: DynomiteClusterSpec) -> Option<Comes> {
     let mut world = world.clone();
     world.edit(|old| *old = spec);
     if Cluster::new(&world.resource, &world.defaults).is_err() {
@@ -220,7 +220,7 @@ fn comes(world: &World, spec: DynomiteClusterSpec) -> Option<Comes> {
 }
 
 /// Makes every object that a spec names, each with a content of its own for any use.
-fn put_sources(world: &mut World, spec: DynomiteClusterSpec) {
+fn put_sources(world: &mut FakeCluster, spec: DynomiteClusterSpec) {
     let cluster = Cluster {
         spec,
         ..world.cluster()
@@ -259,7 +259,7 @@ fn every_field_that_is_changed_arrives_or_is_refused() {
     fields.remove("bootstrap");
     fields.insert("paused".to_owned(), json!(false));
     let spec = |value: &Value| serde_json::from_value(value.clone()).expect("a spec");
-    let mut world = World::new(resource(3, 1)).with_access();
+    let mut world = FakeCluster::new(resource(3, 1)).with_access();
     for example in [&base, &other] {
         put_sources(&mut world, spec(example));
     }

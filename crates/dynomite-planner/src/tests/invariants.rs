@@ -2,9 +2,9 @@
 
 use proptest::prelude::*;
 
+use crate::fake_cluster::{FakeCluster, resource, summary};
 use crate::plan::{Action, Plan};
 use crate::ring::Ring;
-use crate::world::{World, resource, summary};
 
 /// Something that happens to a ring.
 #[derive(Clone, Copy, Debug)]
@@ -34,13 +34,13 @@ fn happens() -> impl Strategy<Value = Happens> {
     ]
 }
 
-fn node(world: &World, index: usize) -> Option<String> {
+fn node(world: &FakeCluster, index: usize) -> Option<String> {
     let names: Vec<&String> = world.observed.pods.keys().collect();
     let len = names.len();
     (len > 0).then(|| names[index % len].clone())
 }
 
-fn let_happen(world: &mut World, event: Happens) {
+fn let_happen(world: &mut FakeCluster, event: Happens) {
     match event {
         Happens::Kill(index) => {
             if let Some(name) = node(world, index) {
@@ -69,7 +69,7 @@ fn let_happen(world: &mut World, event: Happens) {
 }
 
 /// Checks the invariants of one moment.
-fn invariants(world: &World) -> Plan {
+fn invariants(world: &FakeCluster) -> Plan {
     let cluster = world.cluster();
     let ring = Ring::new(&cluster, &world.observed);
     let muted = ring
@@ -90,7 +90,7 @@ fn invariants(world: &World) -> Plan {
 }
 
 /// Everything is well again; the operator has as many passes as it may need.
-fn heal(world: &mut World) -> Plan {
+fn heal(world: &mut FakeCluster) -> Plan {
     world.mute.clear();
     world.tick();
     for _ in 0..80 {
@@ -113,7 +113,7 @@ proptest! {
         nodes in 1..3_u32,
         events in prop::collection::vec(happens(), 0..20),
     ) {
-        let mut world = World::new(resource(racks, nodes));
+        let mut world = FakeCluster::new(resource(racks, nodes));
         for event in events {
             let_happen(&mut world, event);
             invariants(&world);
@@ -129,11 +129,11 @@ proptest! {
 
     #[test]
     fn the_order_of_lists_does_not_matter(events in prop::collection::vec(happens(), 0..12)) {
-        let mut world = World::new(resource(3, 2));
+        let mut world = FakeCluster::new(resource(3, 2));
         for event in events {
             let_happen(&mut world, event);
         }
-        let mut other = World::new(world.resource.clone());
+        let mut other = FakeCluster::new(world.resource.clone());
         other.observed = world.observed.clone();
         other.now = world.now;
         other.resource.spec.racks.reverse();

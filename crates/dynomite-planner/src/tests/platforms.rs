@@ -11,10 +11,10 @@ use k8s_openapi::api::core::v1::Pod;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
+use crate::fake_cluster::{FakeCluster, resource, targets};
 use crate::objects::{Template, stateful_set};
 use crate::observed::Seen;
 use crate::plan::{Action, StepName};
-use crate::world::{World, resource, targets};
 
 const POD: &str = "ring-a-0";
 
@@ -22,12 +22,12 @@ fn typed<T: DeserializeOwned>(value: Value) -> T {
     serde_json::from_value(value).expect("the fields of the type")
 }
 
-fn pod(world: &mut World) -> &mut Pod {
+fn pod(world: &mut FakeCluster) -> &mut Pod {
     world.observed.pods.get_mut(POD).expect("the pod")
 }
 
 /// The message of the first wait with this reason.
-fn message(world: &World, reason: &str) -> String {
+fn message(world: &FakeCluster, reason: &str) -> String {
     let wait = world
         .waits()
         .into_iter()
@@ -35,8 +35,8 @@ fn message(world: &World, reason: &str) -> String {
     wait.expect(reason).message()
 }
 
-fn in_memory(racks: usize) -> World {
-    let mut world = World::new(resource(racks, 1));
+fn in_memory(racks: usize) -> FakeCluster {
+    let mut world = FakeCluster::new(resource(racks, 1));
     world.edit(|spec| spec.storage.medium = StorageMedium::None);
     world.settle();
     world
@@ -44,7 +44,7 @@ fn in_memory(racks: usize) -> World {
 
 #[test]
 fn argo_cd_may_prune_nothing_that_has_no_owner() {
-    let mut world = World::settled(4, 1);
+    let mut world = FakeCluster::settled(4, 1);
     world.edit(|spec| spec.racks.truncate(3));
     world.settle();
     // An earlier operator wrote only the token.
@@ -78,7 +78,7 @@ fn argo_cd_may_prune_nothing_that_has_no_owner() {
 
 #[test]
 fn the_service_follows_the_spec_and_keeps_the_operators_labels() {
-    let mut world = World::settled(3, 1);
+    let mut world = FakeCluster::settled(3, 1);
     let pods = world.uids();
     assert!(
         json!(world.observed.services["ring"])["spec"]["type"].is_null(),
@@ -111,7 +111,7 @@ fn replicas_of_a_token_repel_each_other_most() {
         (json!({"nodeAffinity": {}, "podAntiAffinity": {}}), false),
         (json!({}), false),
     ] {
-        let mut world = World::new(resource(3, 2));
+        let mut world = FakeCluster::new(resource(3, 2));
         world.edit(|spec| spec.pod.affinity = typed(declared.clone()));
         world.settle();
         let affinity = &json!(pod(&mut world))["spec"]["affinity"];
@@ -134,7 +134,7 @@ fn pods_of_the_released_operator_stay_until_a_person_approves() {
     let released: StatefulSet =
         serde_json::from_str(include_str!("../objects/statefulset.released.json"))
             .expect("a StatefulSet");
-    let mut world = World::settled(3, 2);
+    let mut world = FakeCluster::settled(3, 2);
     let set = world
         .observed
         .stateful_sets
@@ -166,15 +166,15 @@ fn pods_of_the_released_operator_stay_until_a_person_approves() {
     assert!(world.reasons().is_empty());
 }
 
-fn budget(world: &World) -> Value {
+fn budget(world: &FakeCluster) -> Value {
     json!(world.observed.pod_disruption_budgets.get("ring-token-0"))["spec"].take()
 }
 
 #[test]
 fn a_drain_spares_unready_pods_of_a_cache() {
-    let policy = |world: &World| budget(world)["unhealthyPodEvictionPolicy"].take();
+    let policy = |world: &FakeCluster| budget(world)["unhealthyPodEvictionPolicy"].take();
     assert_eq!(policy(&in_memory(3)), "IfHealthyBudget");
-    let mut world = World::settled(3, 1);
+    let mut world = FakeCluster::settled(3, 1);
     assert_eq!(policy(&world), "AlwaysAllow");
     world.edit(|spec| spec.store.persistence = Some(Persistence::None));
     world.pass();
@@ -184,7 +184,7 @@ fn a_drain_spares_unready_pods_of_a_cache() {
 #[test]
 fn a_budget_counts_a_removed_rack_until_it_is_gone() {
     for (stay, afterwards) in [(3, json!(2)), (1, json!(null))] {
-        let mut world = World::settled(4, 1);
+        let mut world = FakeCluster::settled(4, 1);
         world.mute.push(POD.to_owned());
         world.tick();
         world.edit(|spec| {
@@ -236,7 +236,7 @@ fn a_pod_that_the_namespace_refuses_names_the_fields_to_change() {
             "CNI plugin",
         ),
     ] {
-        let mut world = World::settled(3, 1);
+        let mut world = FakeCluster::settled(3, 1);
         world.observed.pods.remove(POD);
         world
             .observed
@@ -262,7 +262,7 @@ fn a_node_that_does_not_answer_names_the_mesh_and_its_annotations() {
             "config.linkerd.io/skip-inbound-ports",
         ),
     ] {
-        let mut world = World::settled(3, 1);
+        let mut world = FakeCluster::settled(3, 1);
         world.mute.push(POD.to_owned());
         world.tick();
         assert!(!message(&world, "NodeUnknown").contains("mesh"));
@@ -303,14 +303,14 @@ fn a_node_that_does_not_answer_names_the_mesh_and_its_annotations() {
 }
 
 /// Lets the pod's status say that a container has ended now.
-fn end_container(world: &mut World, name: &str, restarts: u32) {
+fn end_container(world: &mut FakeCluster, name: &str, restarts: u32) {
     let state = json!({"terminated": {"exitCode": 137, "finishedAt": world.now}});
     let statuses = json!([{"name": name, "restartCount": restarts, "state": state}]);
     pod(world).status.get_or_insert_default().container_statuses = typed(statuses);
 }
 
 /// Lets the sidecar say that the process of this container is dead, and that all others run.
-fn report_dead(world: &mut World, name: &str) {
+fn report_dead(world: &mut FakeCluster, name: &str) {
     let Some(Seen::Known(report)) = world.observed.reports.get_mut(POD) else {
         panic!("the node has answered");
     };
@@ -318,7 +318,7 @@ fn report_dead(world: &mut World, name: &str) {
     report.engine_process.running = name != "dynomite";
 }
 
-fn replaced(world: &World) -> bool {
+fn replaced(world: &FakeCluster) -> bool {
     let mut actions = world.plan().actions.into_iter();
     actions
         .any(|planned| planned.action.disrupts() && planned.action.target() == format!("Pod {POD}"))
@@ -333,7 +333,7 @@ fn a_container_that_the_kubelet_leaves_dead_gets_a_new_pod() {
         ("store", 40, 361, true),
         ("none: the status is stale", 0, 600, false),
     ] {
-        let mut world = World::settled(3, 1);
+        let mut world = FakeCluster::settled(3, 1);
         end_container(&mut world, "store", restarts);
         report_dead(&mut world, dead);
         world.now += SignedDuration::from_secs(seconds);
@@ -365,8 +365,8 @@ fn memory(amount: &str) -> Value {
 }
 
 /// A ring in which the first pod is being resized from 1 GiB to `amount`.
-fn resizing(racks: usize, amount: &str) -> World {
-    let mut world = World::new(resource(racks, 1));
+fn resizing(racks: usize, amount: &str) -> FakeCluster {
+    let mut world = FakeCluster::new(resource(racks, 1));
     world.edit(|spec| spec.store.resources = typed(memory("1Gi")));
     world.settle();
     world.edit(|spec| spec.store.resources = typed(memory(amount)));

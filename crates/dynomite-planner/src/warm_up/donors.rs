@@ -128,10 +128,10 @@ mod tests {
     use dynomite_api::contract::{FINDING_STORE_HANGS, Finding, ProofKind, Source};
 
     use super::*;
+    use crate::fake_cluster::{FakeCluster, resource};
     use crate::observed::Seen;
-    use crate::world::{World, resource};
 
-    fn donors_of(world: &World, name: &str) -> Vec<String> {
+    fn donors_of(world: &FakeCluster, name: &str) -> Vec<String> {
         let cluster = world.cluster();
         let ring = Ring::new(&cluster, &world.observed);
         let node = ring.nodes.iter().find(|node| node.name == name);
@@ -141,7 +141,7 @@ mod tests {
 
     #[test]
     fn donors_are_of_the_same_token_and_the_unknown_come_last() {
-        let mut world = World::settled(3, 2);
+        let mut world = FakeCluster::settled(3, 2);
         assert_eq!(donors_of(&world, "ring-a-1"), ["ring-b-1", "ring-c-1"]);
         // Each rack begins with the next one.
         assert_eq!(donors_of(&world, "ring-b-1"), ["ring-c-1", "ring-a-1"]);
@@ -160,7 +160,7 @@ mod tests {
 
     #[test]
     fn one_that_missed_writes_is_no_donor_while_another_has_them() {
-        let mut world = World::settled(3, 1);
+        let mut world = FakeCluster::settled(3, 1);
         for (name, life) in &mut world.lives {
             let missing = if name == "ring-b-0" {
                 vec![(2, 3)]
@@ -183,7 +183,7 @@ mod tests {
 
     #[test]
     fn one_that_does_not_hear_a_coordinator_is_the_last_to_be_copied() {
-        let mut world = World::settled(3, 1);
+        let mut world = FakeCluster::settled(3, 1);
         let of = format!("{}-engine", world.pod_uid("ring-a-0"));
         for (name, life) in &mut world.lives {
             let (last, closed_seconds) = match name.as_str() {
@@ -203,7 +203,7 @@ mod tests {
 
     #[test]
     fn a_store_that_hangs_keeps_nobody_from_copying() {
-        let mut world = World::new(resource(3, 2));
+        let mut world = FakeCluster::new(resource(3, 2));
         world.resource.spec.warm_up.max_parallel = 1;
         world.settle();
         for name in ["ring-a-0", "ring-b-0"] {
@@ -212,7 +212,7 @@ mod tests {
         }
         world.pass();
         world.pass();
-        let waits = |world: &World| {
+        let waits = |world: &FakeCluster| {
             let desired = world.lives["ring-b-0"].desired.as_ref();
             desired.is_some_and(|desired| desired.copy_not_before.is_some())
         };
@@ -235,7 +235,7 @@ mod tests {
 
     #[test]
     fn several_that_copy_at_once_take_several_donors() {
-        let mut world = World::new(resource(5, 1));
+        let mut world = FakeCluster::new(resource(5, 1));
         world.settle();
         for name in ["ring-a-0", "ring-b-0", "ring-c-0"] {
             world.kill(name);
@@ -251,7 +251,7 @@ mod tests {
 
     #[test]
     fn copies_are_limited_and_queued_nodes_are_reported() {
-        let mut world = World::new(resource(3, 4));
+        let mut world = FakeCluster::new(resource(3, 4));
         world.resource.spec.warm_up.max_parallel = 2;
         world.settle();
         for ordinal in 0..4 {
@@ -266,7 +266,7 @@ mod tests {
         }
         assert_eq!((most, queued), (2, true));
         world.settle();
-        let held = |life: &crate::world::Life| {
+        let held = |life: &crate::fake_cluster::Life| {
             let desired = life.desired.as_ref();
             desired.is_some_and(|d| d.copy_not_before.is_some())
         };
@@ -275,7 +275,7 @@ mod tests {
 
     #[test]
     fn a_turn_comes_without_the_operator() {
-        let mut world = World::new(resource(3, 2));
+        let mut world = FakeCluster::new(resource(3, 2));
         world.resource.spec.warm_up.max_parallel = 1;
         world.settle();
         for name in ["ring-b-0", "ring-b-1"] {

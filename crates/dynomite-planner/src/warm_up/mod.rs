@@ -235,11 +235,11 @@ mod tests {
     use dynomite_api::contract::ProofKind;
 
     use super::*;
+    use crate::fake_cluster::{FakeCluster, resource};
     use crate::observed::Seen;
     use crate::plan::Action;
-    use crate::world::{World, resource};
 
-    fn grants(world: &World) -> Vec<Option<Grant>> {
+    fn grants(world: &FakeCluster) -> Vec<Option<Grant>> {
         let cluster = world.cluster();
         let ring = Ring::new(&cluster, &world.observed);
         let pass = Pass {
@@ -255,7 +255,7 @@ mod tests {
 
     #[test]
     fn nothing_is_granted_once_the_ring_has_served() {
-        let mut world = World::settled(3, 2);
+        let mut world = FakeCluster::settled(3, 2);
         assert!(grants(&world).iter().all(Option::is_none));
         // The record is gone: the status still knows, and the volumes would.
         world.observed.config_maps.clear();
@@ -264,7 +264,7 @@ mod tests {
 
     #[test]
     fn a_stale_record_does_not_close_the_gate_of_a_serving_ring() {
-        let mut world = World::settled(3, 2);
+        let mut world = FakeCluster::settled(3, 2);
         let record = world.observed.config_maps.get_mut("ring-tokens");
         record.expect("it is there").metadata.annotations = None;
         world.resource.status = None;
@@ -276,7 +276,7 @@ mod tests {
 
     #[test]
     fn a_store_that_restarts_copies_from_a_peer() {
-        let mut world = World::settled(3, 2);
+        let mut world = FakeCluster::settled(3, 2);
         world.kill("ring-a-1");
         world.settle();
         assert_eq!(world.lives["ring-a-1"].proof, Some(ProofKind::WarmUp));
@@ -284,7 +284,7 @@ mod tests {
 
     #[test]
     fn when_all_proof_is_lost_a_person_decides() {
-        let mut world = World::settled(3, 1);
+        let mut world = FakeCluster::settled(3, 1);
         for (name, keys) in [("ring-a-0", 3), ("ring-b-0", 9), ("ring-c-0", 5)] {
             world.kill(name);
             world.lives.get_mut(name).expect("it lived").keys = keys;
@@ -323,14 +323,14 @@ mod tests {
         );
     }
 
-    fn stalled(world: &World) -> String {
+    fn stalled(world: &FakeCluster) -> String {
         let stalled = world.waits().into_iter().find(Wait::stalls);
         stalled.expect("it stalls").message()
     }
 
     #[test]
     fn a_store_that_is_not_empty_is_not_bootstrapped_but_proposed() {
-        let mut world = World::new(resource(3, 1));
+        let mut world = FakeCluster::new(resource(3, 1));
         for node in ["ring-a-0", "ring-b-0", "ring-c-0"] {
             let life = world.lives.entry(node.to_owned()).or_default();
             (life.keys, life.spent) = (4, true);
@@ -351,7 +351,7 @@ mod tests {
 
     #[test]
     fn a_used_acceptance_must_be_removed_before_the_next() {
-        let mut world = World::settled(3, 1);
+        let mut world = FakeCluster::settled(3, 1);
         for name in ["ring-a-0", "ring-b-0", "ring-c-0"] {
             world.kill(name);
         }
@@ -372,7 +372,7 @@ mod tests {
         );
     }
 
-    fn annotate(world: &mut World, pod: &str, value: &str) {
+    fn annotate(world: &mut FakeCluster, pod: &str, value: &str) {
         let pod = world.observed.pods.get_mut(pod).expect("it is there");
         let mark = (ANNOTATION_ACCEPT_LOSS.to_owned(), value.to_owned());
         pod.metadata
@@ -383,7 +383,7 @@ mod tests {
 
     #[test]
     fn an_unknown_node_may_hold_the_data() {
-        let mut world = World::settled(3, 1);
+        let mut world = FakeCluster::settled(3, 1);
         world.kill("ring-a-0");
         world.kill("ring-b-0");
         world.mute.push("ring-c-0".to_owned());
@@ -398,7 +398,7 @@ mod tests {
 
     #[test]
     fn a_pod_that_leaves_and_cannot_be_asked_is_waited_for() {
-        let mut world = World::settled(3, 1);
+        let mut world = FakeCluster::settled(3, 1);
         let pod = world
             .observed
             .pods
@@ -416,7 +416,7 @@ mod tests {
 
     #[test]
     fn one_rack_does_not_take_an_empty_volume_for_its_data() {
-        let mut world = World::settled(1, 1);
+        let mut world = FakeCluster::settled(1, 1);
         world.kill("ring-a-0");
         let life = world.lives.get_mut("ring-a-0").expect("it lived");
         (life.before, life.keys) = (false, 0);
@@ -433,7 +433,7 @@ mod tests {
 
     #[test]
     fn files_of_an_earlier_rack_are_not_the_rings_data_while_another_leaves() {
-        let mut world = World::settled(1, 1);
+        let mut world = FakeCluster::settled(1, 1);
         let life = world.lives.entry("ring-b-0".to_owned()).or_default();
         (life.before, life.keys) = (true, 3);
         world.slow.push("ring-b-0".to_owned());
@@ -449,7 +449,7 @@ mod tests {
 
     #[test]
     fn one_persistent_rack_takes_what_it_has() {
-        let mut world = World::settled(1, 2);
+        let mut world = FakeCluster::settled(1, 2);
         world.kill("ring-a-0");
         world.settle();
         assert_eq!(

@@ -133,15 +133,15 @@ fn poised_since(node: &Node<'_>) -> Option<Timestamp> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::world::{World, resource};
+    use crate::fake_cluster::{FakeCluster, resource};
 
-    fn tokens_served(world: &World) -> bool {
+    fn tokens_served(world: &FakeCluster) -> bool {
         crate::tokens::served_since(&world.cluster(), &world.observed).is_some()
     }
 
     #[test]
     fn a_new_ring_opens_only_when_all_are_poised() {
-        let mut world = World::new(resource(3, 2));
+        let mut world = FakeCluster::new(resource(3, 2));
         world.mute.push("ring-b-1".to_owned());
         for _ in 0..6 {
             world.pass();
@@ -165,8 +165,8 @@ mod tests {
 
     #[test]
     fn nobody_holds_a_permission_when_the_ring_begins() {
-        let mut world = World::new(resource(3, 2));
-        let granted = |world: &World| {
+        let mut world = FakeCluster::new(resource(3, 2));
+        let granted = |world: &FakeCluster| {
             let lives = world.lives.values();
             let documents = lives.filter_map(|life| life.desired.as_ref());
             documents.filter(|desired| desired.grant.is_some()).count()
@@ -182,7 +182,7 @@ mod tests {
 
     #[test]
     fn complete_racks_begin_without_a_blocked_one() {
-        let mut world = World::new(resource(3, 2));
+        let mut world = FakeCluster::new(resource(3, 2));
         world.blocked.push("ring-c-0".to_owned());
         for _ in 0..8 {
             world.pass();
@@ -198,7 +198,7 @@ mod tests {
 
     #[test]
     fn a_silent_node_may_hold_the_permission_to_begin_empty() {
-        let mut world = World::new(resource(3, 2));
+        let mut world = FakeCluster::new(resource(3, 2));
         world.mute.push("ring-b-1".to_owned());
         for _ in 0..60 {
             world.pass();
@@ -219,10 +219,10 @@ mod tests {
 
     #[test]
     fn complete_racks_begin_after_a_while_and_a_late_node_gives_its_permission_back_first() {
-        let mut world = World::new(resource(3, 2));
+        let mut world = FakeCluster::new(resource(3, 2));
         // It has its document and does not come up.
         world.slow.push("ring-b-1".to_owned());
-        let grant = |world: &World| {
+        let grant = |world: &FakeCluster| {
             let life = world.lives.get("ring-b-1");
             life.and_then(|life| life.desired.as_ref()?.grant.clone())
         };
@@ -242,7 +242,7 @@ mod tests {
 
     #[test]
     fn too_few_complete_racks_do_not_begin() {
-        let mut world = World::new(resource(3, 1));
+        let mut world = FakeCluster::new(resource(3, 1));
         world.blocked = vec!["ring-b-0".to_owned(), "ring-c-0".to_owned()];
         for _ in 0..60 {
             world.pass();

@@ -4,7 +4,7 @@ use super::*;
 
 /// A ring that has lost its `DynomiteBackup`s. Its store has two of its backups, and one from an
 /// earlier ring with its name.
-fn lost() -> (World, String) {
+fn lost() -> (FakeCluster, String) {
     let mut world = with_backups(3, 2);
     for name in ["monday", "tuesday"] {
         ask_for(&mut world, name);
@@ -30,14 +30,14 @@ fn lost() -> (World, String) {
     (world, text(&status.directory))
 }
 
-fn annotate(world: &mut World, value: &str) {
+fn annotate(world: &mut FakeCluster, value: &str) {
     let annotation = dynomite_api::annotations::ANNOTATION_CATALOG.to_owned();
     let annotations = world.resource.metadata.annotations.get_or_insert_default();
     annotations.insert(annotation, value.to_owned());
 }
 
 /// Passes until the annotation is off; the event that answered it.
-fn answered(world: &mut World) -> (String, String) {
+fn answered(world: &mut FakeCluster) -> (String, String) {
     for _ in 0..60 {
         let plan = world.pass();
         let event = plan
@@ -219,7 +219,7 @@ fn a_backup_object_without_its_status_imports_its_earlier_backup() {
     world.storage.failing.clear();
     world.settle();
     let (good, before) = (said(&world, "good"), world.storage.objects.clone());
-    let put_back = |world: &mut World, from: &str, name: &str| {
+    let put_back = |world: &mut FakeCluster, from: &str, name: &str| {
         let mut backup = world.observed.backups[from].clone();
         backup.status = None;
         let meta = &mut backup.metadata;

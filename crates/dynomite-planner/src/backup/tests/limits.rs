@@ -7,14 +7,14 @@ use super::*;
 use crate::observed::Seen;
 
 /// Runs one pass per minute.
-fn wait(world: &mut World, minutes: u32) {
+fn wait(world: &mut FakeCluster, minutes: u32) {
     for _ in 0..minutes {
         world.pass();
         world.now += SignedDuration::from_secs(55);
     }
 }
 
-fn lose_secret(world: &mut World) {
+fn lose_secret(world: &mut FakeCluster) {
     let backup = world.resource.spec.backup.as_mut().expect("it has stores");
     backup.stores[0].credentials_secret = Some("keys".to_owned());
     let gone = Seen::Unknown("Secret keys does not exist".to_owned());
@@ -24,18 +24,18 @@ fn lose_secret(world: &mut World) {
         .insert("s3".to_owned(), gone);
 }
 
-fn lose_bucket(world: &mut World) {
+fn lose_bucket(world: &mut FakeCluster) {
     world.storage.refuses = Some(("Unavailable", true));
 }
 
-fn is_finished(world: &World) -> bool {
+fn is_finished(world: &FakeCluster) -> bool {
     let conditions = said(world, "b").conditions;
     conditions
         .iter()
         .any(|c| c.type_ == CONDITION_FINISHED && c.status == "True")
 }
 
-type Fault = fn(&mut World);
+type Fault = fn(&mut FakeCluster);
 
 #[test]
 fn a_blocked_backup_fails_in_every_phase_and_names_the_cause() {
@@ -197,7 +197,7 @@ fn the_scratch_pod_has_the_label_of_a_workload_identity() {
 
 #[test]
 fn a_secret_that_is_missing_for_a_moment_does_not_end_a_long_wait() {
-    let blink = |world: &mut World| {
+    let blink = |world: &mut FakeCluster| {
         lose_secret(world);
         wait(world, 2);
         let known = Seen::Known("version-1".to_owned());

@@ -60,7 +60,7 @@ fn a_failed_backup_loses_its_manifest_before_what_that_names() {
 /// Only one small object is missing, so every node is tried for some minutes.
 #[test]
 fn a_refusal_of_the_manifest_costs_no_backup() {
-    let refused = |world: &mut World, denied: &[&str], minutes| {
+    let refused = |world: &mut FakeCluster, denied: &[&str], minutes| {
         world.storage.denied = denied.iter().map(|name| (*name).to_owned()).collect();
         ask_for(world, "b");
         let until = world.now + SignedDuration::from_mins(minutes);
@@ -109,7 +109,7 @@ fn a_secret_that_is_gone_when_the_manifest_is_written_is_waited_for() {
         let backup = spec.backup.as_mut().expect("there is one");
         backup.stores[0].credentials_secret = Some("keys".to_owned());
     });
-    let secret = |world: &mut World, seen| {
+    let secret = |world: &mut FakeCluster, seen| {
         let all = &mut world.observed.store_credentials;
         all.insert("s3".to_owned(), seen);
     };

@@ -10,8 +10,8 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use serde_json::json;
 
 use super::*;
+use crate::fake_cluster::FakeCluster;
 use crate::plan::{Action, Plan};
-use crate::world::World;
 
 mod catalog;
 mod limits;
@@ -22,8 +22,8 @@ mod schedule;
 pub(crate) mod storage;
 mod verify;
 
-fn with_backups(racks: usize, nodes: u32) -> World {
-    let mut world = World::settled(racks, nodes);
+fn with_backups(racks: usize, nodes: u32) -> FakeCluster {
+    let mut world = FakeCluster::settled(racks, nodes);
     world.edit(|spec| {
         spec.backup = serde_json::from_value(json!({
             "stores": [{"name": "s3", "prefix": "team", "s3": {"bucket": "backups"}}],
@@ -35,7 +35,7 @@ fn with_backups(racks: usize, nodes: u32) -> World {
     world
 }
 
-fn ask_for(world: &mut World, name: &str) {
+fn ask_for(world: &mut FakeCluster, name: &str) {
     let mut backup: DynomiteBackup = serde_json::from_value(json!({
         "apiVersion": "dynomite.io/v1alpha1", "kind": "DynomiteBackup",
         "metadata": {"name": name, "namespace": "data", "uid": format!("uid-{name}")},
@@ -46,12 +46,12 @@ fn ask_for(world: &mut World, name: &str) {
     world.observed.backups.insert(name.to_owned(), backup);
 }
 
-fn said(world: &World, name: &str) -> DynomiteBackupStatus {
+fn said(world: &FakeCluster, name: &str) -> DynomiteBackupStatus {
     status_of(&world.observed.backups[name])
 }
 
 /// As the API server does it: without a finalizer it is gone at once.
-fn delete(world: &mut World, name: &str) {
+fn delete(world: &mut FakeCluster, name: &str) {
     let backup = world.observed.backups.get_mut(name).expect("it is there");
     if has_finalizer(backup) {
         backup.metadata.deletion_timestamp = Some(Time(world.now));
@@ -60,13 +60,13 @@ fn delete(world: &mut World, name: &str) {
     }
 }
 
-fn set_policy(world: &mut World, name: &str, policy: &str) {
+fn set_policy(world: &mut FakeCluster, name: &str, policy: &str) {
     let backup = world.observed.backups.get_mut(name).expect("it is there");
     backup.spec.deletion_policy = serde_json::from_value(json!(policy)).expect("a policy");
 }
 
 /// Passes until the backup has ended.
-fn until_ended(world: &mut World, name: &str) -> DynomiteBackupStatus {
+fn until_ended(world: &mut FakeCluster, name: &str) -> DynomiteBackupStatus {
     for _ in 0..300 {
         world.pass();
         let status = said(world, name);
@@ -288,7 +288,7 @@ fn two_backups_of_one_second_lie_apart_and_one_waits_for_the_other() {
 #[test]
 fn a_backup_that_is_made_again_within_a_second_lies_apart() {
     let mut world = with_backups(3, 1);
-    let begun = |world: &mut World, uid: &str| {
+    let begun = |world: &mut FakeCluster, uid: &str| {
         ask_for(world, "b");
         let backup = world.observed.backups.get_mut("b").expect("it is there");
         backup.metadata.uid = Some(uid.to_owned());
@@ -332,7 +332,7 @@ fn parallelism_is_a_limit() {
 
 #[test]
 fn a_backup_reports_and_awaits_a_missing_store_or_secret() {
-    let mut world = World::settled(3, 1);
+    let mut world = FakeCluster::settled(3, 1);
     ask_for(&mut world, "b");
     for _ in 0..3 {
         world.pass();
@@ -546,7 +546,7 @@ fn keys_that_are_replaced_meanwhile_cost_attempts_and_not_the_backup() {
         let all = nodes.iter().flatten().map(|node| (node.clone(), false));
         world.storage.failing = all.collect();
         world.storage.endless.clear();
-        let failures = |world: &World| -> u32 {
+        let failures = |world: &FakeCluster| -> u32 {
             let tokens = said(world, "b").tokens;
             tokens.iter().map(|token| token.failures).sum()
         };
@@ -580,28 +580,28 @@ fn a_restarted_operator_gives_the_same_snapshot_orders() {
 }
 
 /// The phase of a backup, if it is there and has one.
-fn said_by(world: &World, name: &str) -> Option<BackupPhase> {
+fn said_by(world: &FakeCluster, name: &str) -> Option<BackupPhase> {
     world.observed.backups.get(name)?.status.as_ref()?.phase
 }
 
 /// What the cluster says of its backups: the status of the condition, and its reason.
-fn healthy(world: &World) -> (String, String) {
+fn healthy(world: &FakeCluster) -> (String, String) {
     let status = world.resource.status.clone().expect("it has one");
     let found = condition(&status.conditions, ConditionType::BackupHealthy);
     let found = found.expect("it has one");
     (found.status.clone(), found.reason.clone())
 }
 
-fn later(world: &mut World, pause: SignedDuration) {
+fn later(world: &mut FakeCluster, pause: SignedDuration) {
     world.now = world.now.checked_add(pause).expect("in range");
 }
 
-fn annotate(world: &mut World, value: &str) {
+fn annotate(world: &mut FakeCluster, value: &str) {
     let annotations = world.resource.metadata.annotations.get_or_insert_default();
     annotations.insert("dynomite.io/backup".to_owned(), value.to_owned());
 }
 
-fn told(world: &mut World) -> Vec<String> {
+fn told(world: &mut FakeCluster) -> Vec<String> {
     let mut told = Vec::new();
     for _ in 0..20 {
         let plan = world.pass();

@@ -10,7 +10,7 @@ fn named(name: &str) -> Wish {
     }
 }
 
-fn names(world: &World) -> Vec<&str> {
+fn names(world: &FakeCluster) -> Vec<&str> {
     world.observed.backups.keys().map(String::as_str).collect()
 }
 
@@ -84,7 +84,7 @@ fn a_call_that_is_seen_again_is_the_same_backup() {
 
 #[test]
 fn what_cannot_be_done_is_said() {
-    let mut world = World::settled(3, 1);
+    let mut world = FakeCluster::settled(3, 1);
     world.call("ring-a-0", UNNAMED);
     let said = world.answers();
     assert!(

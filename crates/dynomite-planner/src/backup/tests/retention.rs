@@ -4,7 +4,7 @@ use dynomite_api::annotations::LABEL_SCHEDULE;
 
 use super::*;
 
-fn keep(world: &mut World, count: u32) {
+fn keep(world: &mut FakeCluster, count: u32) {
     world.edit(|spec| {
         let backup = spec.backup.as_mut().expect("there is one");
         backup.retention = serde_json::from_value(json!({"count": count})).expect("rules");
@@ -146,7 +146,7 @@ fn retention_ends_in_each_of_two_full_stores() {
         other.prefix = "elsewhere".to_owned();
         stores.push(other);
     });
-    let take = |world: &mut World, day: &str| {
+    let take = |world: &mut FakeCluster, day: &str| {
         for store in ["s3", "other"] {
             let name = format!("{day}-{store}");
             ask_for(world, &name);
@@ -228,7 +228,7 @@ fn objects_of_a_failed_upload_are_deleted_without_a_policy() {
 }
 
 /// Takes a backup, and returns the Events until its retention has ended.
-fn take(world: &mut World, name: &str) -> Vec<String> {
+fn take(world: &mut FakeCluster, name: &str) -> Vec<String> {
     ask_for(world, name);
     let done = told(world);
     world.settle();
@@ -236,7 +236,7 @@ fn take(world: &mut World, name: &str) -> Vec<String> {
     done
 }
 
-fn names(world: &World) -> Vec<&String> {
+fn names(world: &FakeCluster) -> Vec<&String> {
     world.observed.backups.keys().collect()
 }
 
@@ -291,7 +291,7 @@ fn the_next_retention_finishes_an_interrupted_deletion() {
 /// The operator stops an errand that the plan no longer orders, before its next deletion.
 #[test]
 fn the_order_of_retention_is_withdrawn_when_a_backup_gets_protection() {
-    let changes: [fn(&mut World); 4] = [
+    let changes: [fn(&mut FakeCluster); 4] = [
         |world| world.observed.backups.get_mut("b0").expect("b0").spec.keep = true,
         |world| world.observed.being_restored = [said(world, "b0").directory].into(),
         |world| keep(world, 2),

@@ -5,7 +5,7 @@ use crate::observed::Seen;
 
 const DAY: SignedDuration = SignedDuration::from_hours(24);
 
-fn schedule(world: &mut World, name: &str, cron: &str) {
+fn schedule(world: &mut FakeCluster, name: &str, cron: &str) {
     world.edit(|spec| {
         let schedules = json!([{"name": name, "cron": cron, "timeZone": "UTC"}]);
         let backup = spec.backup.as_mut().expect("there is one");
@@ -46,7 +46,7 @@ fn a_schedule_makes_one_backup_for_each_time_also_when_it_was_deleted() {
 #[test]
 fn nights_without_the_secret_fail_and_leave_no_queue_of_backups() {
     let mut world = with_backups(3, 1);
-    let secret = |world: &mut World, seen| {
+    let secret = |world: &mut FakeCluster, seen| {
         let all = &mut world.observed.store_credentials;
         all.insert("s3".to_owned(), seen);
     };
@@ -80,7 +80,7 @@ fn nights_without_the_secret_fail_and_leave_no_queue_of_backups() {
     secret(&mut world, Seen::Known("2".to_owned()));
     told(&mut world);
     world.settle();
-    let completed = |world: &World| {
+    let completed = |world: &FakeCluster| {
         let all = world.observed.backups.values().map(status_of);
         all.filter(|status| status.phase == Some(BackupPhase::Completed))
             .count()
@@ -113,7 +113,7 @@ fn a_backup_that_has_begun_and_stands_still_is_told_too() {
 fn while_all_schedules_are_suspended_people_get_their_backups() {
     let mut world = with_backups(3, 1);
     schedule(&mut world, "nightly", "30 2 * * *");
-    let suspend = |world: &mut World, suspend| {
+    let suspend = |world: &mut FakeCluster, suspend| {
         world.edit(|spec| spec.backup.as_mut().expect("there is one").suspend = suspend);
         told(world);
     };

@@ -12,10 +12,10 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use serde_json::{Value, json};
 
 use crate::bucket::url;
+use crate::fake_cluster::FakeCluster;
 use crate::observed::{Scratch, Seen};
 use crate::plan::{Action, AsSeen};
 use crate::restore::tests::next_version;
-use crate::world::World;
 
 /// The objects, and the faults to simulate.
 #[derive(Clone, Default)]
@@ -66,7 +66,7 @@ impl ErrandBucket for Through<'_> {
 }
 
 /// Carries out an action, as the operator does.
-pub(crate) fn act(world: &mut World, action: &Action) {
+pub(crate) fn act(world: &mut FakeCluster, action: &Action) {
     match action {
         Action::HandCredentials { node, .. } => {
             if let Some(scratch) = world.observed.scratch.as_mut()
@@ -252,7 +252,7 @@ fn answer(storage: &mut Storage, action: &BucketAction) -> BucketAnswer {
 }
 
 /// A node obeys its order: it runs for a tick, and is done or fails with the next.
-pub(crate) fn live(world: &mut World, name: &str) {
+pub(crate) fn live(world: &mut FakeCluster, name: &str) {
     let now = world.now;
     let uid = world.pod_uid(name);
     let life = world.lives.entry(name.to_owned()).or_default();

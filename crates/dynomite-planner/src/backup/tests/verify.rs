@@ -5,7 +5,7 @@ use dynomite_api::crd::{CONDITION_VERIFIED, VerificationPhase};
 use super::*;
 use crate::observed::Seen;
 
-fn verifying(rule: serde_json::Value) -> World {
+fn verifying(rule: serde_json::Value) -> FakeCluster {
     let mut world = with_backups(3, 2);
     world.edit(|spec| {
         let backup = spec.backup.as_mut().expect("it has one");
@@ -15,13 +15,13 @@ fn verifying(rule: serde_json::Value) -> World {
     world
 }
 
-fn verification(world: &World, name: &str) -> Option<(VerificationPhase, String)> {
+fn verification(world: &FakeCluster, name: &str) -> Option<(VerificationPhase, String)> {
     let verification = said(world, name).verification?;
     Some((verification.phase, verification.reason))
 }
 
 /// Passes until the verification has ended and its pod is gone.
-fn until_verified(world: &mut World, name: &str) -> DynomiteBackupStatus {
+fn until_verified(world: &mut FakeCluster, name: &str) -> DynomiteBackupStatus {
     for _ in 0..300 {
         world.pass();
         let ended = verification(world, name);
@@ -74,7 +74,7 @@ fn without_a_rule_only_those_that_ask_for_it_are_loaded() {
     until_ended(&mut world, "a");
     world.settle();
     assert_eq!(verification(&world, "a"), None);
-    let ask = |world: &mut World, verify| {
+    let ask = |world: &mut FakeCluster, verify| {
         let backup = world.observed.backups.get_mut("a").expect("it is there");
         backup.spec.verify = verify;
     };
@@ -162,7 +162,7 @@ fn a_storage_that_refuses_for_some_minutes_refutes_no_backup() {
     ] {
         let mut world = verifying(json!({}));
         ask_for(&mut world, "a");
-        let done = |world: &World| said(world, "a").verification.map(|it| it.tokens.len());
+        let done = |world: &FakeCluster| said(world, "a").verification.map(|it| it.tokens.len());
         while done(&world) != Some(loaded) || world.observed.scratch.is_none() {
             world.pass();
         }

@@ -5,10 +5,10 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use proptest::prelude::*;
 
 use super::*;
+use crate::fake_cluster::FakeCluster;
 use crate::observed::Seen;
 use crate::plan::Action;
 use crate::ring::Ring;
-use crate::world::World;
 
 const NODES: [&str; 3] = ["ring-a-0", "ring-b-0", "ring-c-0"];
 
@@ -23,8 +23,8 @@ fn source(last: u64, missing: &[(u64, u64)], closed: Option<u64>) -> Source {
 
 /// A settled ring of one token. Its nodes have these writes of one coordinator, which runs on
 /// node `of` or is gone.
-fn world(of: Option<&str>, sources: [Option<Source>; 3]) -> World {
-    let mut world = World::settled(3, 1);
+fn world(of: Option<&str>, sources: [Option<Source>; 3]) -> FakeCluster {
+    let mut world = FakeCluster::settled(3, 1);
     let incarnation = of.map_or("gone".to_owned(), |node| {
         format!("{}-engine", world.pod_uid(node))
     });
@@ -37,12 +37,12 @@ fn world(of: Option<&str>, sources: [Option<Source>; 3]) -> World {
     world
 }
 
-fn levels(world: &World) -> Levels {
+fn levels(world: &FakeCluster) -> Levels {
     let cluster = world.cluster();
     Ring::new(&cluster, &world.observed).levels
 }
 
-fn behind(world: &World) -> Vec<(String, String)> {
+fn behind(world: &FakeCluster) -> Vec<(String, String)> {
     let levels = levels(world);
     let all = levels.all_behind();
     all.map(|(node, behind)| (node.clone(), behind.reference.clone()))
@@ -220,7 +220,7 @@ fn writes_are_scattered_when_no_copy_would_bring_what_half_of_the_replicas_have(
 
 #[test]
 fn what_a_majority_has_counts_more_than_how_much_one_lacks() {
-    let mut world = World::settled(3, 1);
+    let mut world = FakeCluster::settled(3, 1);
     let of = |gaps: &[(&str, (u64, u64))]| {
         let sources = ["side-c", "side-ab"].map(|incarnation| {
             let found = gaps.iter().filter(|(of, _)| *of == incarnation);

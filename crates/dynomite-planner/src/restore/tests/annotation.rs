@@ -9,24 +9,24 @@ use super::*;
 const ID: &str = "20260101T000500Z-00000000000000aa-monday";
 
 /// A ring with the backup `monday`, and nothing restored yet.
-fn ring() -> World {
+fn ring() -> FakeCluster {
     let mut world = asked(3, 1);
     world.observed.restores.clear();
     world
 }
 
-fn annotate(world: &mut World, value: &str) {
+fn annotate(world: &mut FakeCluster, value: &str) {
     let annotations = world.resource.metadata.annotations.get_or_insert_default();
     annotations.insert(ANNOTATION_RESTORE.to_owned(), value.to_owned());
 }
 
-fn stands(world: &World) -> bool {
+fn stands(world: &FakeCluster) -> bool {
     let annotations = world.resource.metadata.annotations.as_ref();
     annotations.is_some_and(|all| all.contains_key(ANNOTATION_RESTORE))
 }
 
 /// Passes until the annotation is removed, and returns the Event.
-fn answered(world: &mut World) -> (String, String) {
+fn answered(world: &mut FakeCluster) -> (String, String) {
     for _ in 0..5 {
         let plan = world.pass();
         if stands(world) {
@@ -48,15 +48,15 @@ fn answered(world: &mut World) -> (String, String) {
     panic!("it is never taken off");
 }
 
-fn names(world: &World) -> Vec<&str> {
+fn names(world: &FakeCluster) -> Vec<&str> {
     world.observed.restores.keys().map(String::as_str).collect()
 }
 
-fn phase_of(world: &World, name: &str) -> RestorePhase {
+fn phase_of(world: &FakeCluster, name: &str) -> RestorePhase {
     super::super::phase(&world.observed.restores[name])
 }
 
-fn until_phase(world: &mut World, name: &str, wanted: RestorePhase) {
+fn until_phase(world: &mut FakeCluster, name: &str, wanted: RestorePhase) {
     for _ in 0..120 {
         if phase_of(world, name) == wanted {
             return;
@@ -67,7 +67,7 @@ fn until_phase(world: &mut World, name: &str, wanted: RestorePhase) {
 }
 
 /// A restore as somebody has made it.
-fn put(world: &mut World, name: &str, from: &Value, status: &Value) {
+fn put(world: &mut FakeCluster, name: &str, from: &Value, status: &Value) {
     let restore: DynomiteRestore = serde_json::from_value(json!({
         "apiVersion": "dynomite.io/v1alpha1", "kind": "DynomiteRestore",
         "metadata": {"name": name, "namespace": "data", "uid": format!("uid-{name}")},

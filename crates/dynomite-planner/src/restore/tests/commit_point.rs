@@ -3,7 +3,7 @@
 use super::trouble::ends;
 use super::*;
 
-fn give_up(world: &mut World) {
+fn give_up(world: &mut FakeCluster) {
     let restore = world.observed.restores.get_mut(NAME).expect("it is there");
     restore.spec.abort = true;
 }
@@ -47,7 +47,7 @@ fn a_lone_node_that_was_not_touched_goes_back_to_what_it_never_left() {
     for crashes in [false, true] {
         let mut world = asked(1, 1);
         until(&mut world, RestorePhase::Loading);
-        let saves = |world: &World| {
+        let saves = |world: &FakeCluster| {
             let report = world.lives["ring-a-0"].restore.as_ref();
             report.is_some_and(|report| report.state == RestoreState::Saving)
         };
@@ -130,7 +130,7 @@ fn old_data_that_is_proven_again_while_others_load_is_still_old() {
 fn a_node_that_says_that_it_has_loaded_and_has_no_proof_keeps_the_ring_from_the_commit() {
     let mut world = asked(3, 1);
     until(&mut world, RestorePhase::Loading);
-    let loaded = |world: &World| {
+    let loaded = |world: &FakeCluster| {
         let report = world.lives["ring-a-0"].restore.as_ref();
         report.is_some_and(|report| matches!(report.state, RestoreState::Loaded { .. }))
     };

@@ -9,7 +9,7 @@ const PASSES: usize = 150;
 /// A ring with a replica to copy, and a ring that must roll back to its saved data.
 const RINGS: [(usize, bool); 2] = [(2, false), (1, true)];
 
-fn ring(racks: usize, fails: bool) -> World {
+fn ring(racks: usize, fails: bool) -> FakeCluster {
     let mut world = asked(racks, 1);
     if fails {
         world.storage.failing_loads.insert("ring-a-0".to_owned());
@@ -18,7 +18,7 @@ fn ring(racks: usize, fails: bool) -> World {
 }
 
 /// Runs to the end, where all nodes have the same data. A person answers each question.
-fn to_the_end(world: &mut World, what: &str) -> RestorePhase {
+fn to_the_end(world: &mut FakeCluster, what: &str) -> RestorePhase {
     for _ in 0..PASSES {
         let plan = world.pass();
         check(world, &plan);

@@ -5,7 +5,7 @@ use dynomite_api::contract::RestoreOrder;
 use super::*;
 
 /// A ring of two tokens, and files in its bucket, each told by its header.
-fn with(files: &[(&str, &str)], from: &serde_json::Value) -> World {
+fn with(files: &[(&str, &str)], from: &serde_json::Value) -> FakeCluster {
     let mut world = asked(3, 2);
     for (key, header) in files {
         world
@@ -17,14 +17,14 @@ fn with(files: &[(&str, &str)], from: &serde_json::Value) -> World {
     world
 }
 
-fn tokens(world: &World) -> Vec<u32> {
+fn tokens(world: &FakeCluster) -> Vec<u32> {
     let lives = world.lives.values();
     let all = lives.map(|life| life.desired.as_ref().expect("it has one").node.token.0);
     all.collect::<BTreeSet<u32>>().into_iter().collect()
 }
 
 /// The orders of the staging nodes.
-fn orders(world: &World) -> Vec<RestoreOrder> {
+fn orders(world: &FakeCluster) -> Vec<RestoreOrder> {
     let desired = world
         .lives
         .values()
@@ -34,7 +34,7 @@ fn orders(world: &World) -> Vec<RestoreOrder> {
         .collect()
 }
 
-fn refused(world: &mut World, reason: &str, words: &[&str]) {
+fn refused(world: &mut FakeCluster, reason: &str, words: &[&str]) {
     until(world, RestorePhase::Failed);
     let message = message(world);
     assert!(message.starts_with(reason), "{message}");
@@ -187,7 +187,7 @@ fn bad_files_are_refused_with_the_field_and_the_remedy() {
 
 #[test]
 fn a_backup_that_was_sealed_with_an_older_key_needs_that_key() {
-    let sealed = |world: &mut World| {
+    let sealed = |world: &mut FakeCluster| {
         let key = format!("{DIRECTORY}manifest.json");
         let text = world.storage.objects[&key].clone();
         let cipher =

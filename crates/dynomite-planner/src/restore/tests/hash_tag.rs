@@ -3,7 +3,7 @@
 use super::*;
 
 /// A new ring that begins with a backup of this tag.
-fn beginning_with(tag: Option<&str>) -> World {
+fn beginning_with(tag: Option<&str>) -> FakeCluster {
     let text = asked(3, 2).storage.objects[&format!("{DIRECTORY}manifest.json")].clone();
     let mut manifest: serde_json::Value = serde_json::from_str(&text).expect("JSON");
     manifest["ring"]["hashTag"] = json!(tag);
@@ -12,7 +12,7 @@ fn beginning_with(tag: Option<&str>) -> World {
     resource.spec.backup = serde_json::from_value(stores).expect("stores");
     let from = json!({"restoreFrom": {"from": {"latest": true}}});
     resource.spec.bootstrap = serde_json::from_value(from).expect("a source");
-    let mut world = World::new(resource);
+    let mut world = FakeCluster::new(resource);
     lay(&mut world, DIRECTORY, manifest.to_string());
     world
 }
@@ -38,7 +38,7 @@ fn a_ring_that_begins_with_a_backup_serves_only_with_its_tag() {
 fn a_node_that_never_takes_the_tag_is_named_and_ends_the_restore() {
     let mut world = beginning_with(Some("{}"));
     world.deaf.push("ring-c-1".to_owned());
-    let status_after = |world: &mut World, passes| {
+    let status_after = |world: &mut FakeCluster, passes| {
         for _ in 0..passes {
             world.pass();
         }

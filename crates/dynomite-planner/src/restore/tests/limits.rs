@@ -7,7 +7,11 @@ use crate::observed::Seen;
 use crate::wait_reasons::Wait;
 
 /// Runs one pass per minute, each after `fault`, until the restore has ended.
-pub(super) fn run(world: &mut World, minutes: u32, fault: impl Fn(&mut World)) -> String {
+pub(super) fn run(
+    world: &mut FakeCluster,
+    minutes: u32,
+    fault: impl Fn(&mut FakeCluster),
+) -> String {
     for _ in 0..minutes {
         fault(world);
         let plan = world.pass();
@@ -21,7 +25,7 @@ pub(super) fn run(world: &mut World, minutes: u32, fault: impl Fn(&mut World)) -
 }
 
 /// Changes what nodes report of the restore.
-pub(super) fn reports(world: &mut World, change: impl Fn(&mut RestoreReport)) {
+pub(super) fn reports(world: &mut FakeCluster, change: impl Fn(&mut RestoreReport)) {
     for report in world.observed.reports.values_mut() {
         if let Seen::Known(report) = report
             && let Some(restore) = &mut report.restore
@@ -39,7 +43,7 @@ pub(super) fn says(told: &str, beginning: &str, words: &str) {
     );
 }
 
-fn lose_secret(world: &mut World, store: usize) {
+fn lose_secret(world: &mut FakeCluster, store: usize) {
     let backup = world.resource.spec.backup.as_mut().expect("it has stores");
     let store = &mut backup.stores[store];
     store.credentials_secret = Some("keys".to_owned());
@@ -50,7 +54,7 @@ fn lose_secret(world: &mut World, store: usize) {
         .insert(store.name.clone(), gone);
 }
 
-fn queue_another(world: &mut World) -> &mut DynomiteRestore {
+fn queue_another(world: &mut FakeCluster) -> &mut DynomiteRestore {
     let mut next = DynomiteRestore::new("next", world.observed.restores[NAME].spec.clone());
     next.metadata.uid = Some("next-uid".to_owned());
     world
@@ -60,7 +64,7 @@ fn queue_another(world: &mut World) -> &mut DynomiteRestore {
         .or_insert(next)
 }
 
-fn next_phase(world: &World) -> RestorePhase {
+fn next_phase(world: &FakeCluster) -> RestorePhase {
     crate::restore::phase(&world.observed.restores["next"])
 }
 
@@ -237,19 +241,19 @@ fn a_restore_of_an_earlier_cluster_fails_and_loses_its_finalizer() {
 
 #[test]
 fn a_download_that_starts_over_every_time_fails_the_restore() {
-    let evicted: fn(&mut World) = |world| {
+    let evicted: fn(&mut FakeCluster) = |world| {
         let downloads = |(_, life): &(&String, &Life)| life.restore.is_some();
         if let Some((name, _)) = world.lives.iter().find(downloads) {
             world.kill(&name.clone());
         }
     };
-    let forgets: fn(&mut World) = |world| {
+    let forgets: fn(&mut FakeCluster) = |world| {
         reports(world, |report| report.state = RestoreState::Downloading);
         if world.now.as_second() / 60 % 2 == 0 {
             reports(world, |report| report.restore.clear());
         }
     };
-    let fewer_bytes: fn(&mut World) = |world| {
+    let fewer_bytes: fn(&mut FakeCluster) = |world| {
         let bytes = world.now.as_second().unsigned_abs() / 60 % 2 * 50;
         reports(world, |report| {
             report.state = RestoreState::Downloading;
@@ -280,7 +284,7 @@ fn a_load_without_a_proof_and_without_a_way_back_ends() {
     let mut world = asked(3, 1);
     lost::lose(&mut world, "");
     until(&mut world, RestorePhase::Loading);
-    let unproven = |world: &mut World| {
+    let unproven = |world: &mut FakeCluster| {
         for life in world.lives.values_mut() {
             let state = life.restore.as_ref().map(|report| &report.state);
             if matches!(state, Some(RestoreState::Loading)) {

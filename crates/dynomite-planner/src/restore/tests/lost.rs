@@ -7,7 +7,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use super::*;
 
 /// All nodes of a token lose pod and volume at once.
-pub(super) fn lose(world: &mut World, ordinal: &str) {
+pub(super) fn lose(world: &mut FakeCluster, ordinal: &str) {
     let names: Vec<String> = world.lives.keys().cloned().collect();
     for name in names.iter().filter(|name| name.ends_with(ordinal)) {
         world.kill(name);
@@ -18,7 +18,7 @@ pub(super) fn lose(world: &mut World, ordinal: &str) {
 }
 
 /// Passes until the restore has ended and the ring has settled.
-fn end(world: &mut World) -> RestorePhase {
+fn end(world: &mut FakeCluster) -> RestorePhase {
     for _ in 0..120 {
         world.pass();
         if phase(world).is_final() {
@@ -157,7 +157,7 @@ fn of_nodes_without_a_proof_the_one_with_least_loads() {
 }
 
 /// A new ring with the same name and namespace. The token record is left, and perhaps the volumes.
-pub(super) fn again(world: &World, volumes: bool) -> World {
+pub(super) fn again(world: &FakeCluster, volumes: bool) -> FakeCluster {
     let mut resource = world.resource.clone();
     let meta = &mut resource.metadata;
     meta.uid = Some("cluster-uid-2".to_owned());
@@ -165,7 +165,7 @@ pub(super) fn again(world: &World, volumes: bool) -> World {
     resource.status = None;
     let from = json!({"restoreFrom": {"from": {"latest": true}}});
     resource.spec.bootstrap = serde_json::from_value(from).expect("a source");
-    let mut next = World::new(resource);
+    let mut next = FakeCluster::new(resource);
     next.now = world.now;
     next.storage.objects = world.storage.objects.clone();
     next.observed.config_maps = world.observed.config_maps.clone();

@@ -11,7 +11,7 @@ use crate::restore::node_data::Data::{self, New, Old, Unknown};
 use crate::restore::node_data::judge;
 
 fn report(kind: ProofKind, remembers: bool) -> NodeReport {
-    let world = World::settled(1, 1);
+    let world = FakeCluster::settled(1, 1);
     let Some(Seen::Known(report)) = world.observed.reports.get("ring-a-0") else {
         panic!("it was heard");
     };

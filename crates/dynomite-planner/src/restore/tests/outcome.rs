@@ -6,7 +6,7 @@ use super::*;
 const MONDAY: &str = "20260101T000500Z-00000000000000aa-monday";
 
 /// Stores a backup that is some days newer than Monday's; returns its id.
-fn lay_newer(world: &mut World, days: i64, change: impl Fn(String) -> String) -> String {
+fn lay_newer(world: &mut FakeCluster, days: i64, change: impl Fn(String) -> String) -> String {
     let day = jiff::civil::date(2026, 1, 1) + jiff::Span::new().days(days);
     let id = MONDAY.replace("20260101", &day.strftime("%Y%m%d").to_string());
     let text = manifest(world)
@@ -16,7 +16,7 @@ fn lay_newer(world: &mut World, days: i64, change: impl Fn(String) -> String) ->
     id
 }
 
-fn lay_empty(world: &mut World, days: i64) {
+fn lay_empty(world: &mut FakeCluster, days: i64) {
     lay_newer(world, days, |text| text.replace(r#""string":9"#, ""));
 }
 

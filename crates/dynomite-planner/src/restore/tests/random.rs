@@ -48,7 +48,7 @@ fn happens() -> impl Strategy<Value = Happens> {
     ]
 }
 
-fn node(world: &World, index: usize) -> String {
+fn node(world: &FakeCluster, index: usize) -> String {
     let names: Vec<&String> = world.lives.keys().collect();
     names[index % names.len()].clone()
 }
@@ -60,7 +60,7 @@ fn is_spared(spent: &mut BTreeSet<String>, racks: usize, name: &str) -> bool {
     racks == 1 || spent.insert(ordinal)
 }
 
-fn let_happen(world: &mut World, event: Happens, spent: &mut BTreeSet<String>) {
+fn let_happen(world: &mut FakeCluster, event: Happens, spent: &mut BTreeSet<String>) {
     let racks = world.resource.spec.racks.len();
     match event {
         Happens::Pass => {
@@ -111,7 +111,7 @@ fn let_happen(world: &mut World, event: Happens, spent: &mut BTreeSet<String>) {
 }
 
 /// Removes all faults. A person answers each question.
-fn heal(world: &mut World) {
+fn heal(world: &mut FakeCluster) {
     world.mute.clear();
     world.deaf.clear();
     world.starting.clear();

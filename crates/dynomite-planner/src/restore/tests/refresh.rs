@@ -8,7 +8,7 @@ use crate::spec_validation::Cluster;
 const OTHER: &str = "production/ring/other-uid/20260101T000500Z-00000000000000aa-monday/";
 
 /// A test ring that is refreshed every hour, and a backup of another ring.
-fn ring(change: &serde_json::Value) -> World {
+fn ring(change: &serde_json::Value) -> FakeCluster {
     let mut world = asked(3, 1);
     world.observed.restores.clear();
     let objects = std::mem::take(&mut world.storage.objects);
@@ -31,12 +31,12 @@ fn ring(change: &serde_json::Value) -> World {
     world
 }
 
-fn names(world: &World) -> Vec<&str> {
+fn names(world: &FakeCluster) -> Vec<&str> {
     world.observed.restores.keys().map(String::as_str).collect()
 }
 
 /// Lets time pass, and finishes the work that is due.
-fn after(world: &mut World, minutes: i64) {
+fn after(world: &mut FakeCluster, minutes: i64) {
     world.now += SignedDuration::from_mins(minutes);
     for _ in 0..120 {
         world.pass();
@@ -49,7 +49,7 @@ fn after(world: &mut World, minutes: i64) {
     panic!("it does not settle: {:?}", names(world));
 }
 
-fn status(world: &World) -> dynomite_api::crd::RefreshStatus {
+fn status(world: &FakeCluster) -> dynomite_api::crd::RefreshStatus {
     let status = world.resource.status.clone().expect("it has one");
     status.refresh.expect("it tells of the refresh")
 }

@@ -5,7 +5,7 @@ use dynomite_api::contract::Wish;
 
 use super::*;
 
-fn ring() -> World {
+fn ring() -> FakeCluster {
     let mut world = asked(3, 1);
     world.observed.restores.clear();
     world
@@ -17,11 +17,11 @@ fn of(from: &str) -> Wish {
     }
 }
 
-fn names(world: &World) -> Vec<&str> {
+fn names(world: &FakeCluster) -> Vec<&str> {
     world.observed.restores.keys().map(String::as_str).collect()
 }
 
-fn until_completed(world: &mut World, name: &str) {
+fn until_completed(world: &mut FakeCluster, name: &str) {
     for _ in 0..120 {
         if super::super::phase(&world.observed.restores[name]) == RestorePhase::Completed {
             return;
@@ -54,7 +54,8 @@ fn a_restore_begins_when_its_caller_is_told_and_not_again_for_the_same_call() {
     let mut world = ring();
     world.call("ring-a-0", of("latest"));
     let call = world.lives["ring-a-0"].calls[0].clone();
-    let is_at = |world: &World| super::super::phase(&world.observed.restores["ring.latest-0"]);
+    let is_at =
+        |world: &FakeCluster| super::super::phase(&world.observed.restores["ring.latest-0"]);
     world.unheard = true;
     for _ in 0..10 {
         world.pass();

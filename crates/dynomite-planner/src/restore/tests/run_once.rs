@@ -13,7 +13,7 @@ fn copy(saved: &DynomiteRestore, uid: &str) -> DynomiteRestore {
 }
 
 /// Runs the restore to this end, and returns a copy of its object from each pass.
-fn to_the_end(world: &mut World, end: RestorePhase) -> Vec<DynomiteRestore> {
+fn to_the_end(world: &mut FakeCluster, end: RestorePhase) -> Vec<DynomiteRestore> {
     let mut saved = Vec::new();
     for _ in 0..120 {
         let plan = world.pass();

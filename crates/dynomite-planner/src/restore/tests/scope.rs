@@ -5,7 +5,7 @@ use dynomite_api::Token;
 use super::*;
 
 /// A ring of two tokens, of which the second is to be restored.
-fn some(racks: usize, by_node: bool) -> World {
+fn some(racks: usize, by_node: bool) -> FakeCluster {
     let mut world = asked(racks, 2);
     let token = world.lives["ring-a-1"]
         .desired
@@ -27,7 +27,7 @@ fn is_meant(node: &str) -> bool {
 }
 
 /// Passes until the restore has ended. All other nodes serve their own data throughout.
-fn to_the_end(world: &mut World) -> Vec<RestorePhase> {
+fn to_the_end(world: &mut FakeCluster) -> Vec<RestorePhase> {
     let mut seen = vec![phase(world)];
     for _ in 0..120 {
         world.pass();
@@ -64,7 +64,7 @@ fn to_the_end(world: &mut World) -> Vec<RestorePhase> {
     panic!("never at the end: {:?} {}", phase(world), message(world));
 }
 
-fn holds(world: &World, meant: &str) {
+fn holds(world: &FakeCluster, meant: &str) {
     for (name, life) in &world.lives {
         let expected = if is_meant(name) { meant } else { "old" };
         assert_eq!(life.data, expected, "{name}: {}", message(world));

@@ -136,7 +136,7 @@ fn the_latest_backup_and_that_of_a_time_are_whole() {
 #[test]
 fn backups_of_another_ring_of_the_same_name_are_not_taken_for_this_ones() {
     let id = "20260101T000500Z-00000000000000aa-monday";
-    let other = |world: &mut World, uid: &str, minute: &str| {
+    let other = |world: &mut FakeCluster, uid: &str, minute: &str| {
         let own = world.storage.objects[&format!("{DIRECTORY}manifest.json")].clone();
         let id_now = id.replace("0500Z", &format!("{minute}00Z"));
         let text = own.replace("cluster-uid", uid).replace(id, &id_now);
@@ -145,7 +145,7 @@ fn backups_of_another_ring_of_the_same_name_are_not_taken_for_this_ones() {
         lay(world, &directory, text);
         directory
     };
-    let directory = |world: &World| {
+    let directory = |world: &FakeCluster| {
         let status = world.observed.restores[NAME].status.clone();
         status.expect("it has one").directory
     };
@@ -191,7 +191,7 @@ fn backups_of_another_ring_of_the_same_name_are_not_taken_for_this_ones() {
 
 /// Passes until the restore is held or has ended, while the volumes of `full` have no room. Returns the
 /// node and time of each failed attempt.
-fn without_room(world: &mut World, full: &[&str]) -> Vec<(String, jiff::Timestamp)> {
+fn without_room(world: &mut FakeCluster, full: &[&str]) -> Vec<(String, jiff::Timestamp)> {
     let mut tried = Vec::new();
     for _ in 0..120 {
         let plan = world.pass();

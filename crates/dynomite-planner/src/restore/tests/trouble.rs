@@ -9,7 +9,7 @@ use super::*;
 
 /// Passes until it has ended and the ring has settled: every node has one data,
 /// by how it ended.
-pub(super) fn ends(world: &mut World, what: &str) -> RestorePhase {
+pub(super) fn ends(world: &mut FakeCluster, what: &str) -> RestorePhase {
     for _ in 0..150 {
         let plan = world.pass();
         check(world, &plan);
@@ -28,17 +28,17 @@ pub(super) fn ends(world: &mut World, what: &str) -> RestorePhase {
     phase(world)
 }
 
-fn pass(world: &mut World) {
+fn pass(world: &mut FakeCluster) {
     let plan = world.pass();
     check(world, &plan);
 }
 
-fn pod_of(world: &World, name: &str) -> String {
+fn pod_of(world: &FakeCluster, name: &str) -> String {
     world.pod_uid(name)
 }
 
 /// Does what the message says about loading the backup again.
-pub(super) fn load_again(world: &mut World) {
+pub(super) fn load_again(world: &mut FakeCluster) {
     let message = message(world);
     let words: Vec<&str> = message.split("load-again=").skip(1).collect();
     let words: Vec<&str> = words.iter().filter_map(|w| w.split(')').next()).collect();
@@ -47,7 +47,7 @@ pub(super) fn load_again(world: &mut World) {
     annotations.insert(ANNOTATION_LOAD_AGAIN.to_owned(), words.join(","));
 }
 
-fn accept(world: &mut World, name: &str) {
+fn accept(world: &mut FakeCluster, name: &str) {
     let uid = pod_of(world, name);
     let pod = world.observed.pods.get_mut(name).expect("it is there");
     let annotations = pod.metadata.annotations.get_or_insert_default();
@@ -90,7 +90,7 @@ fn a_lone_rack_that_loses_all_of_its_pods_has_its_data_again() {
 fn a_store_that_ends_while_its_data_is_saved_loses_nothing() {
     for fails in [false, true] {
         let mut world = asked(1, 1);
-        let saves = |world: &World| {
+        let saves = |world: &FakeCluster| {
             let report = world.lives["ring-a-0"].restore.as_ref();
             report.is_some_and(|report| report.state == RestoreState::Saving)
         };
@@ -191,7 +191,7 @@ fn a_node_that_is_silent_when_the_ring_commits_keeps_it_from_that() {
 }
 
 /// All tokens are loaded, and then another node falls silent for `minutes`.
-fn silent_at_the_commit(racks: usize, minutes: i64) -> World {
+fn silent_at_the_commit(racks: usize, minutes: i64) -> FakeCluster {
     let mut world = asked(racks, 1);
     until(&mut world, RestorePhase::Loading);
     world.mute.push("ring-b-0".to_owned());
@@ -365,7 +365,7 @@ fn a_rack_that_leaves_meanwhile_serves_no_old_data_beside_the_new() {
 #[test]
 fn a_node_that_was_not_told_to_stop_keeps_the_way_back_open() {
     let mut world = asked(3, 1);
-    let loads = |world: &World| {
+    let loads = |world: &FakeCluster| {
         let desired = world.lives["ring-a-0"].desired.as_ref();
         let order = desired.and_then(|desired| desired.restore.as_ref());
         order.is_some_and(|order| order.goal == RestoreGoal::Load)
@@ -412,7 +412,7 @@ fn a_backup_that_was_asked_for_before_and_waits_is_waited_for() {
             {"name": "other", "s3": {"bucket": "others"}, "credentialsSecret": "keys"}]});
         spec.backup = serde_json::from_value(stores).expect("stores");
     });
-    let secret = |world: &mut World, seen| {
+    let secret = |world: &mut FakeCluster, seen| {
         let known = &mut world.observed.store_credentials;
         known.insert("other".to_owned(), seen);
     };
@@ -492,7 +492,7 @@ fn keys_that_are_being_replaced_cost_time_and_not_the_restore() {
 
 #[test]
 fn a_manifest_that_is_not_the_one_that_was_written_is_refused() {
-    let spoil = |world: &mut World| {
+    let spoil = |world: &mut FakeCluster| {
         let backup = world.observed.backups.get_mut("monday").expect("a backup");
         let status = backup.status.as_mut().expect("it has one");
         status.manifest_digest = "00".repeat(32);

@@ -4,10 +4,10 @@ use dynomite_api::contract::{NodePhase, Unproven};
 use dynomite_api::crd::{ClusterPhase, ConditionType, condition};
 
 use super::*;
+use crate::fake_cluster::FakeCluster;
 use crate::observed::Seen;
 use crate::plan::Outcome;
 use crate::status::status;
-use crate::world::World;
 
 /// How long a ring may need to heal without help.
 const HEALED: SignedDuration = SignedDuration::from_secs(15);
@@ -20,7 +20,7 @@ struct Operator {
 
 impl Operator {
     /// Plans, publishes, and acts; returns the status.
-    fn pass(&mut self, world: &mut World) -> DynomiteClusterStatus {
+    fn pass(&mut self, world: &mut FakeCluster) -> DynomiteClusterStatus {
         let plan = world.plan();
         self.patience.note(&world.observed, &plan, world.now);
         let outcome = Outcome {
@@ -39,7 +39,7 @@ impl Operator {
     }
 }
 
-fn later(world: &mut World, seconds: i64) {
+fn later(world: &mut FakeCluster, seconds: i64) {
     world.now += SignedDuration::from_secs(seconds);
     world.tick();
 }
@@ -51,7 +51,7 @@ fn available(status: &DynomiteClusterStatus) -> (&str, &str) {
 
 #[test]
 fn a_brief_silence_does_not_change_the_status() {
-    let (mut world, mut operator) = (World::settled(3, 1), Operator::default());
+    let (mut world, mut operator) = (FakeCluster::settled(3, 1), Operator::default());
     let calm = operator.pass(&mut world);
     assert_eq!(calm.phase, Some(ClusterPhase::Ready));
     // As when all of them wait for the kubelet to bring them their new certificates.
@@ -76,7 +76,7 @@ fn a_brief_silence_does_not_change_the_status() {
 
 #[test]
 fn a_ring_that_is_applied_again_over_its_own_pods_is_not_called_lost() {
-    let (mut world, mut operator) = (World::settled(3, 1), Operator::default());
+    let (mut world, mut operator) = (FakeCluster::settled(3, 1), Operator::default());
     // `kubectl delete dyn ring --cascade=orphan`, and `kubectl apply`.
     world.resource.metadata.uid = Some("another-uid".to_owned());
     world.resource.status = None;
@@ -112,7 +112,7 @@ fn a_ring_that_is_applied_again_over_its_own_pods_is_not_called_lost() {
 
 #[test]
 fn racks_that_are_all_renamed_serve_until_the_new_ones_do() {
-    let (mut world, mut operator) = (World::settled(3, 1), Operator::default());
+    let (mut world, mut operator) = (FakeCluster::settled(3, 1), Operator::default());
     world.edit(|spec| {
         for rack in &mut spec.racks {
             rack.name = format!("new-{}", rack.name);
@@ -129,7 +129,7 @@ fn racks_that_are_all_renamed_serve_until_the_new_ones_do() {
 
 #[test]
 fn a_pod_that_is_just_starting_is_called_so() {
-    let (mut world, mut operator) = (World::settled(3, 1), Operator::default());
+    let (mut world, mut operator) = (FakeCluster::settled(3, 1), Operator::default());
     world.kill("ring-b-0");
     world.mute.push("ring-b-0".to_owned());
     world.tick();
@@ -156,7 +156,7 @@ fn a_pod_that_is_just_starting_is_called_so() {
 
 #[test]
 fn a_retried_copy_is_reported_only_when_the_failure_lasts() {
-    let mut world = World::settled(3, 1);
+    let mut world = FakeCluster::settled(3, 1);
     let Some(Seen::Known(report)) = world.observed.reports.get_mut("ring-c-0") else {
         panic!("it was heard");
     };
@@ -178,11 +178,11 @@ fn a_retried_copy_is_reported_only_when_the_failure_lasts() {
 
 #[test]
 fn a_command_that_loses_data_is_offered_only_when_waiting_does_not_help() {
-    let (mut world, mut operator) = (World::settled(3, 1), Operator::default());
+    let (mut world, mut operator) = (FakeCluster::settled(3, 1), Operator::default());
     for node in ["ring-a-0", "ring-b-0", "ring-c-0"] {
         world.kill(node);
     }
-    let asks = |world: &World| {
+    let asks = |world: &FakeCluster| {
         let mut waits = world.waits().into_iter();
         waits.any(|wait| matches!(wait, Wait::NoProvenReplica { .. }))
     };
@@ -201,7 +201,7 @@ fn a_command_that_loses_data_is_offered_only_when_waiting_does_not_help() {
 
 /// The status of a ring in which node a has found no donor for so many seconds.
 fn without_donor(seconds: i64, reason: &str) -> DynomiteClusterStatus {
-    let mut world = World::settled(2, 1);
+    let mut world = FakeCluster::settled(2, 1);
     world.kill("ring-a-0");
     world.tick();
     world.tick();

@@ -130,16 +130,16 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
+    use crate::fake_cluster::FakeCluster;
     use crate::wait_reasons::Wait;
-    use crate::world::World;
 
-    fn said(world: &World, reason: &str) -> String {
+    fn said(world: &FakeCluster, reason: &str) -> String {
         let waits = world.waits();
         let waits = waits.iter().filter(|wait| wait.reason() == reason);
         waits.map(Wait::message).collect()
     }
 
-    fn set(world: &mut World, field: &str, value: Value) {
+    fn set(world: &mut FakeCluster, field: &str, value: Value) {
         let mut spec = json!(world.resource.spec);
         spec[field] = value;
         world.edit(|old| *old = serde_json::from_value(spec).expect("a spec"));
@@ -161,7 +161,7 @@ mod tests {
             ("remoteDatacenters", describe, "from 1 to 65535"),
             ("refresh", itself, "is this cluster itself"),
         ] {
-            let mut world = World::settled(3, 1);
+            let mut world = FakeCluster::settled(3, 1);
             set(&mut world, field, value);
             world.kill("ring-a-0");
             for _ in 0..20 {
@@ -175,7 +175,7 @@ mod tests {
 
     #[test]
     fn a_nearly_right_annotation_on_a_pod_gets_the_command_and_does_nothing() {
-        let settled = World::settled(3, 1);
+        let settled = FakeCluster::settled(3, 1);
         let uid = settled.pod_uid("ring-a-0");
         let annotated = |key: &str, value: &str| {
             let mut world = settled.clone();
@@ -201,7 +201,7 @@ mod tests {
 
     #[test]
     fn a_nearly_right_annotation_on_the_cluster_gets_the_right_form() {
-        let mut world = World::settled(3, 1);
+        let mut world = FakeCluster::settled(3, 1);
         let image = world.defaults.sidecar_image.clone();
         for (key, value, end) in [
             (
@@ -231,7 +231,7 @@ mod tests {
     #[test]
     fn a_tiny_amount_is_named_with_the_likely_unit() {
         let request = |memory| json!({"resources": {"requests": {"memory": memory}}});
-        let mut world = World::settled(3, 1);
+        let mut world = FakeCluster::settled(3, 1);
         set(&mut world, "store", request("0"));
         assert_eq!(said(&world, "AmountTooSmall"), "");
         set(&mut world, "store", request("64m"));

@@ -4,10 +4,10 @@ use dynomite_api::contract::{
     Broken, CompareRound, CompareTally, FINDING_WRITES_MISSED, Finding, Received,
 };
 
-use super::{Life, World};
+use super::{FakeCluster, Life};
 use crate::observed::Seen;
 
-impl World {
+impl FakeCluster {
     /// A pod is gone, and what lived in it; its volume keeps the last document.
     pub(crate) fn kill(&mut self, pod: &str) {
         self.observed.pods.remove(pod);

@@ -1,9 +1,9 @@
 //! The invariants that every plan of every test must keep.
 
-use super::{Life, World, summary};
+use super::{FakeCluster, Life, summary};
 use crate::plan::{Action, ObjectKind, Plan};
 
-impl World {
+impl FakeCluster {
     /// Checks the invariants of a plan.
     pub(crate) fn check(&self, plan: &Plan) {
         let disruptive = plan.disruptions();

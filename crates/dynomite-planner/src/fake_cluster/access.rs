@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use jiff::SignedDuration;
 
-use super::World;
+use super::FakeCluster;
 use crate::access::{
     AccessSources, AccessWrite, CertificateFacts, Content, SourceName, SourceObject,
 };
@@ -12,7 +12,7 @@ use crate::observed::Seen;
 use crate::plan::AsSeen;
 use crate::spec_validation::Cluster;
 
-impl World {
+impl FakeCluster {
     /// From now on the operator reads the objects of access.
     pub(crate) fn with_access(mut self) -> Self {
         self.observed.access = Some(AccessSources {

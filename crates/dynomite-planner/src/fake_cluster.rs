@@ -35,7 +35,7 @@ const PAGE: &str = include_str!("../../../docs/operations.md");
 const PATIENCE: usize = 60;
 
 #[derive(Clone)]
-pub(crate) struct World {
+pub(crate) struct FakeCluster {
     pub(crate) resource: DynomiteCluster,
     pub(crate) defaults: Defaults,
     pub(crate) observed: Observed,
@@ -158,7 +158,7 @@ pub(crate) fn resource(racks: usize, nodes: u32) -> DynomiteCluster {
     .expect("a resource")
 }
 
-impl World {
+impl FakeCluster {
     pub(crate) fn new(resource: DynomiteCluster) -> Self {
         Self {
             resource,

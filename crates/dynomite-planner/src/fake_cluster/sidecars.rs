@@ -11,11 +11,11 @@ use jiff::SignedDuration;
 use k8s_openapi::api::core::v1::PodCondition;
 use serde_json::json;
 
-use super::{Life, World};
+use super::{FakeCluster, Life};
 use crate::observed::Seen;
 use crate::restore::tests::Goes;
 
-impl World {
+impl FakeCluster {
     /// A document arrives: taken only if it follows the one that is held.
     pub(super) fn assign(&mut self, node: &str, desired: &NodeDesired) {
         let Some(pod) = self.observed.pods.get(node) else {

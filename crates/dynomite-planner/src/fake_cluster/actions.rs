@@ -5,14 +5,14 @@ use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 
-use super::World;
+use super::FakeCluster;
 use crate::api_replies::{Trial, TrialVerdict};
 use crate::backup::tests::storage;
 use crate::digest;
 use crate::observed::{SecretFacts, Seen};
 use crate::plan::{Action, Object, ObjectKind, Resources};
 
-impl World {
+impl FakeCluster {
     pub(crate) fn act(&mut self, action: &Action) {
         match action {
             Action::Apply(object) => self.apply(object),

@@ -7,11 +7,11 @@ use k8s_openapi::api::core::v1::{
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference, Time};
 use serde_json::json;
 
-use super::World;
+use super::FakeCluster;
 use crate::digest;
 use crate::spec_validation::Cluster;
 
-impl World {
+impl FakeCluster {
     /// The `StatefulSet` controller and the kubelet.
     pub(super) fn controller(&mut self, mut set: StatefulSet) {
         let name = set.metadata.name.clone().unwrap_or_default();

@@ -2,11 +2,11 @@
 
 use dynomite_api::contract::{Call, CallOutcome, Wish};
 
-use super::World;
+use super::FakeCluster;
 use crate::plan::Plan;
 use crate::wait_reasons::Wait;
 
-impl World {
+impl FakeCluster {
     /// Does what the operator proposes when no proven node of a token is left.
     pub(crate) fn accept_proposals(&mut self, plan: &Plan) {
         for waiting in &plan.waits {
