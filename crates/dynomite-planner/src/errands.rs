@@ -13,7 +13,7 @@ use dynomite_snapshot::errand::{Errand, ErrandError, ErrandOutput};
 use dynomite_snapshot::layout::BackupObject;
 use jiff::{SignedDuration, Timestamp};
 
-use crate::digest::digest;
+use crate::digest;
 use crate::observed::Observed;
 use crate::plan::Action;
 use crate::ring::{Node, Ring};

@@ -16,8 +16,8 @@
 //! | part | files |
 //! |---|---|
 //! | input | `spec_validation`, `settings`, `remotes`, `observed`, `api_replies` |
-//! | the ring | `names`, `tokens`, `hash_tag`, `ring`, `pod_status`, `pod_blockers`, `ownership` |
-//! | output | `plan`, `wait_reasons`, `notice`, `status` |
+//! | the ring | `object_names`, `tokens`, `hash_tag`, `ring`, `pod_status`, `pod_blockers`, `ownership` |
+//! | output | `plan`, `wait_reasons`, `wait_notice`, `status` |
 //! | a pass | `steps/` (the order, and the desired documents in `configure`), `step` |
 //! | may this pod go? | `safety` |
 //! | Kubernetes objects | `objects/` builds them, `provision/` applies and deletes them |
@@ -27,23 +27,20 @@
 //! | replicas differ | `repair/` |
 //! | a change of the spec | `resize/`, `roll/`, `trial/` (dry runs), `racks/` |
 //! | a node is lost | `replace/` |
-//! | backups | `backup/`, `restore/`, `bucket`, `errands`, `calls`, `orphaned` |
-//! | helpers | `digest`, `quantity`, `kubectl` (commands in messages) |
+//! | backups | `backup/`, `restore/`, `backup_stores`, `errands`, `rest_calls`, `orphaned` |
+//! | helpers | `short_digest`, `quantity`, `kubectl` (commands in messages) |
 //! | tests | `fake_cluster`, `tests/` |
 
 mod access;
 mod api_replies;
 mod backup;
-mod bucket;
-mod calls;
-mod digest;
+mod backup_stores;
 mod errands;
 #[cfg(test)]
 mod fake_cluster;
 mod hash_tag;
 mod kubectl;
-mod names;
-mod notice;
+mod object_names;
 mod objects;
 mod observed;
 mod one_order;
@@ -60,11 +57,13 @@ mod remotes;
 mod repair;
 mod replace;
 mod resize;
+mod rest_calls;
 mod restore;
 mod ring;
 mod roll;
 pub mod safety;
 mod settings;
+mod short_digest;
 mod spec_validation;
 mod status;
 mod step;
@@ -73,6 +72,7 @@ mod steps;
 mod tests;
 mod tokens;
 pub mod trial;
+mod wait_notice;
 mod wait_reasons;
 mod warm_up;
 
@@ -81,10 +81,8 @@ pub use access::{
 };
 pub use api_replies::{CONTEST_LOST, Contest, EvictionRefused, LatestReplies, Trial, TrialVerdict};
 pub use backup::{Due, backups_need_stores, due};
-pub use bucket::DIR_BACKUPS;
-pub use digest::digest;
+pub use backup_stores::DIR_BACKUPS;
 pub use errands::ErrandState;
-pub use notice::{Notice, Weight};
 pub use observed::{
     Claims, HOST_LABELS, KubernetesNode, Observed, ResizeRefused, Scratch, SecretFacts, Seen,
     VolumeFacts,
@@ -104,10 +102,12 @@ pub use remotes::{
 pub use repair::missed_writes::{Behind, Levels};
 pub use ring::{Node, Ring};
 pub use settings::InvalidSetting;
+pub use short_digest::digest;
 pub use spec_validation::{Cluster, DeclaredRack, Defaults, Violation, Violations};
 pub use status::grace_periods::GracePeriods;
 pub use status::{invalid_status, status};
 pub use step::told;
 pub use steps::{blocked_by_spec, plan};
 pub use tokens::{RECORD_KEY, Tokens};
+pub use wait_notice::{Notice, Weight};
 pub use wait_reasons::{Lost, Wait};

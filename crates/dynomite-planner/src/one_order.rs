@@ -6,10 +6,10 @@
 use dynomite_api::contract::{DesiredOrder, OrderFacts, OrderRole};
 use dynomite_api::crd::{Afterwards, WriteOrder};
 
-use crate::notice::Notice;
 use crate::pod_status::may_run;
 use crate::ring::{Node, Ring};
 use crate::spec_validation::Cluster;
+use crate::wait_notice::Notice;
 
 /// Why the nodes are not asked for one order.
 enum Unwanted<'a> {

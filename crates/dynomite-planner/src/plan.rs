@@ -412,7 +412,7 @@ pub struct Resources {
 impl Resources {
     /// A digest, which ties a refusal to these resources.
     pub fn digest(&self) -> String {
-        digest::digest(self)
+        digest(self)
     }
 }
 

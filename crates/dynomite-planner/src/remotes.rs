@@ -15,10 +15,10 @@ use dynomite_api::crd::{
 };
 use serde_json::Value;
 
-use crate::notice::Notice;
 use crate::observed::Observed;
 use crate::ring::{Node, Ring};
 use crate::spec_validation::Cluster;
+use crate::wait_notice::Notice;
 use crate::wait_reasons::Wait;
 
 /// How many nodes a remote datacenter may have: the same limit as for seeds.

@@ -197,7 +197,7 @@ struct NeedsRestart<'a> {
 pub(crate) fn restart_digest(cluster: &Cluster) -> String {
     let store = &cluster.store.settings;
     let live = runs_our_engine(&cluster.spec, &cluster.defaults);
-    digest::digest(&NeedsRestart {
+    digest(&NeedsRestart {
         engine_timeout_ms: if live {
             UNCHANGED_TIMEOUT_MS
         } else {

@@ -17,7 +17,7 @@ use dynomite_api::crd::{
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 
-use crate::access::summary;
+use crate::access;
 use crate::observed::Observed;
 use crate::plan::{Action, Outcome, Plan, StepName, Waiting};
 use crate::pod_status;
@@ -81,8 +81,8 @@ pub fn status(
         nodes: format!("{ready}/{}", ring.nodes.len()),
         racks_ready: format!("{racks_ready}/{}", cluster.racks.len()),
         endpoint: Some(format!("{}:{PORT_CLIENT}", cluster.client_host())),
-        binding: summary::binding(cluster, observed),
-        access: summary::status(cluster, observed, &ring),
+        binding: access::status::binding(cluster, observed),
+        access: access::status::access(cluster, observed, &ring),
         served_since: ring.served_since.map(Time),
         volume_size: crate::provision::volume_size::reached(
             &ring,
@@ -329,7 +329,7 @@ impl StatusInput<'_> {
         let closed = observed
             .access
             .is_some()
-            .then(|| summary::condition(cluster, observed, ring));
+            .then(|| access::status::condition(cluster, observed, ring));
         let backups = crate::backup::health(cluster, observed, self.now);
         let all = [
             (ConditionType::Ready, Some(self.ready())),

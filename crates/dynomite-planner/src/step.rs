@@ -143,7 +143,7 @@ pub(crate) fn warn_once(pass: &Pass<'_>, step: &mut Step, reason: &'static str, 
 
 /// The key of an Event in [`LatestReplies::told`](crate::LatestReplies::told).
 pub fn told(reason: &str, message: &str) -> String {
-    digest::digest(&(reason, message))
+    digest(&(reason, message))
 }
 
 /// A deletion of exactly the object that was seen.

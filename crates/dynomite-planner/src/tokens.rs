@@ -9,7 +9,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::ResourceExt;
 
 use crate::hash_tag;
-use crate::names::CLAIM;
+use crate::object_names::CLAIM;
 use crate::observed::Observed;
 use crate::ring;
 use crate::spec_validation::Cluster;

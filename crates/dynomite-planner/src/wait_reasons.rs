@@ -6,9 +6,9 @@ use dynomite_api::contract::{FINDING_SETTING_REFUSED, FINDING_STORE_FULL};
 use jiff::Timestamp;
 
 use crate::kubectl;
-use crate::notice::{Notice, Weight};
 use crate::plan::ObjectKind;
 use crate::safety::LeaveRefusal;
+use crate::wait_notice::{Notice, Weight};
 
 /// Why the operator waits.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -7,13 +7,13 @@ use dynomite_api::crd::{IssuerRef, TlsSpec};
 use serde_json::json;
 
 use super::name_taken;
+use super::object_writes::{Content, write};
 use super::sources::{AccessSources, SourceName, SourceObject};
-use super::writes::{Content, write};
-use crate::notice::{Notice, Weight};
 use crate::observed::SecretFacts;
 use crate::provision::certificates::renewal_time;
 use crate::spec_validation::Cluster;
 use crate::step::{Pass, Step};
+use crate::wait_notice::{Notice, Weight};
 
 /// Generates what is missing or due. Returns the Secrets that are on their way.
 pub(super) fn generate(

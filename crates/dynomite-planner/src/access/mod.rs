@@ -1,40 +1,40 @@
 //! Who may use a ring: passwords, users, TLS, the Secret for applications, the network policy.
 //!
 //! ```text
-//! spec, `sources` ──▶ `goal` ──▶ `record` ─┬─▶ `nodes`: their desired documents
-//!           ▲                              ├─▶ `app_secret`
-//!      `generated`                         └─▶ `summary`: the status
+//! spec, `sources` ──▶ `goal` ──▶ `access_record` ─┬─▶ `node_access`: desired documents
+//!           ▲                                     ├─▶ `app_secret`
+//!      `generated`                                └─▶ `status`
 //! ```
 //!
-//! Nodes and applications get only what the record holds, and this step moves the record.
-//! `network_policy` stands apart, and `writes` has the actions of both.
+//! Nodes and applications get only the values in the record, and this step advances the record.
+//! `network_policy` stands apart, and `object_writes` has the actions of both.
 
+mod access_record;
 mod app_secret;
 mod generated;
 mod goal;
 mod network_policy;
-mod nodes;
-mod record;
+mod node_access;
+mod object_writes;
 mod sources;
-pub(crate) mod summary;
+pub(crate) mod status;
 #[cfg(test)]
 mod tests;
-mod writes;
 
 use std::collections::BTreeSet;
 
-pub(crate) use nodes::RingAccess;
+pub(crate) use node_access::RingAccess;
+pub use object_writes::{AccessWrite, Content};
 pub use sources::{AccessSources, CertificateFacts, SourceKind, SourceName, SourceObject};
-pub use writes::{AccessWrite, Content};
 
+use self::access_record::{AccessProgress, AccessRecord, Binding};
 use self::goal::Goal;
-use self::nodes::{Following, RECORD_ENTRY};
-use self::record::{AccessRecord, Binding, Progress};
-use self::writes::write;
-use crate::notice::{Notice, Weight};
+use self::node_access::{Following, RECORD_ENTRY};
+use self::object_writes::write;
 use crate::plan::{Plan, StepName};
 use crate::spec_validation::Cluster;
 use crate::step::{Pass, Step};
+use crate::wait_notice::{Notice, Weight};
 
 /// Takes the ring one step towards the access that its spec asks for.
 pub(crate) fn access(pass: &Pass<'_>) -> Step {
@@ -132,7 +132,7 @@ fn begin(pass: &Pass<'_>, sources: &AccessSources, coming: &BTreeSet<SourceName>
     let cluster = pass.cluster;
     let overlap = goal::overlap_seconds(cluster, None);
     let open = AccessRecord::open(sources.random[1].clone(), overlap);
-    if nodes::was_open(cluster, pass.observed) {
+    if node_access::was_open(cluster, pass.observed) {
         return write_record(cluster, sources, &open, step);
     }
     if let (goal, true) = read_goal(pass, sources, &Goal::default(), coming, step) {
@@ -149,8 +149,8 @@ fn advance(
 ) {
     let cluster = pass.cluster;
     let (goal, _) = read_goal(pass, sources, &record.goal, coming, step);
-    let clear_links = nodes::clear_links(pass.ring);
-    let progress = Progress {
+    let clear_links = node_access::clear_links(pass.ring);
+    let progress = AccessProgress {
         is_published: publish(cluster, sources, &record.published, step),
         nodes_follow: nodes_follow(pass, record, step),
         links_have_tls: clear_links.is_empty(),
@@ -163,7 +163,7 @@ fn advance(
     if record.goal.peer_tls_required && !record.peer_tls_required && progress.nodes_follow {
         let message = format!(
             "spec.tls.peers: TLS is required once these links have it: {}. Each datacenter must trust the other's CA by spec.tls.peerCaSecrets; with Netflix's engines, set spec.tls.peers to optional",
-            nodes::some_of(&clear_links)
+            node_access::some_of(&clear_links)
         );
         step.wait(Notice::waits("PeersInClear", message));
     }
@@ -233,7 +233,7 @@ fn nodes_follow(pass: &Pass<'_>, record: &AccessRecord, step: &mut Step) -> bool
         let names: Vec<String> = late.iter().map(|node| node.name.clone()).collect();
         let message = format!(
             "passwords and certificates are on their way to {}",
-            nodes::some_of(&names)
+            node_access::some_of(&names)
         );
         step.wait(Notice::waits("AccessChanging", message));
     }

@@ -5,12 +5,12 @@ use dynomite_api::crd::NetworkPolicySettings;
 use serde_json::{Value, json};
 
 use super::name_taken;
+use super::object_writes::{Content, write};
 use super::sources::AccessSources;
-use super::writes::{Content, write};
-use crate::notice::{Notice, Weight};
 use crate::objects;
 use crate::spec_validation::Cluster;
 use crate::step::Step;
+use crate::wait_notice::{Notice, Weight};
 
 const PORT_DNS: u16 = 53;
 

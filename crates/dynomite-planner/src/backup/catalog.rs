@@ -22,7 +22,7 @@ use kube::ResourceExt;
 use super::limits::SHORT;
 use super::trigger::new_backup;
 use super::{BackupView, imported_directory, is_active, set_phase, size, status_of};
-use crate::bucket::{NoPlace, named_or_first, place, rings_prefix, url};
+use crate::backup_stores::{NoPlace, named_or_first, place, rings_prefix, url};
 use crate::errands::{ErrandProgress, read_manifest};
 use crate::plan::Action;
 use crate::step::Step;

@@ -12,7 +12,7 @@ use jiff::SignedDuration;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
 use super::{BackupView, fail, has_finalizer, imported_directory, place_of, set_phase, status_of};
-use crate::bucket::NoPlace;
+use crate::backup_stores::NoPlace;
 use crate::errands::ErrandProgress;
 use crate::plan::Action;
 use crate::step::Step;

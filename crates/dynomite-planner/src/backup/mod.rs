@@ -17,9 +17,9 @@
 mod catalog;
 mod finish_and_delete;
 mod limits;
-mod retention;
+mod retention_errand;
 mod schedule;
-mod summary;
+mod status;
 mod token_snapshot;
 mod trigger;
 mod verify;
@@ -40,7 +40,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::ResourceExt;
 use sha2::{Digest, Sha256};
 
-use crate::bucket::{NoPlace, named_or_first, place, place_with, url};
+use crate::backup_stores::{NoPlace, named_or_first, place, place_with, url};
 use crate::errands::{self, Carrier, ErrandProgress};
 use crate::objects::{Pairs, pairs};
 use crate::observed::Observed;
@@ -53,8 +53,8 @@ pub(crate) use catalog::{import, rebuild};
 use finish_and_delete::finish;
 pub(crate) use finish_and_delete::{clean, deletion, settle};
 pub(crate) use limits::enforce as enforce_limits;
-pub(crate) use retention::retain;
-pub(crate) use summary::{cluster_status, health};
+pub(crate) use retention_errand::retain;
+pub(crate) use status::{cluster_status, health};
 pub(crate) use trigger::{on_call, triggers};
 pub(crate) use verify::{end as end_scratch, is_refuted, verify};
 
@@ -219,7 +219,7 @@ pub fn backups_need_stores(cluster: &Cluster, backups: &BTreeMap<String, Dynomit
         || backups
             .values()
             .any(|backup| is_unsettled(backup) || verified(backup))
-        || retention::is_wanted(&sorted(backups))
+        || retention_errand::is_wanted(&sorted(backups))
 }
 
 /// The snapshot order of a node, from the statuses of the backups.

@@ -10,10 +10,10 @@ use jiff::Timestamp;
 use kube::ResourceExt;
 
 use super::{BackupView, Due, due, is_taken};
-use crate::calls::{self, Reply};
 use crate::objects::{no_prune, pairs};
 use crate::observed::Observed;
 use crate::plan::Action;
+use crate::rest_calls::{self, Reply};
 use crate::ring::Ring;
 use crate::spec_validation::Cluster;
 use crate::step::Step;
@@ -100,7 +100,7 @@ pub(crate) fn on_call(
         object: "DynomiteBackup",
         name: name.to_owned(),
     };
-    let by_call = |(_, backup): &(&String, &DynomiteBackup)| calls::is_of(*backup, call);
+    let by_call = |(_, backup): &(&String, &DynomiteBackup)| rest_calls::is_of(*backup, call);
     if let Some((name, _)) = observed.backups.iter().find(by_call) {
         return there(name);
     }
@@ -135,7 +135,7 @@ pub(crate) fn on_call(
         }
     };
     let mut backup = new_backup(cluster, &chosen);
-    calls::mark(&mut backup, call);
+    rest_calls::mark(&mut backup, call);
     Reply::Make(Action::MakeBackup(Box::new(backup)))
 }
 

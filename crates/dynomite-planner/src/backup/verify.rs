@@ -25,7 +25,7 @@ use kube::ResourceExt;
 
 use super::limits::{MISCONFIGURED, SHORT, shortens_limit};
 use super::{BackupView, order_limit, status_of};
-use crate::bucket::{NoPlace, place};
+use crate::backup_stores::{NoPlace, place};
 use crate::errands::{Carrier, ErrandProgress, order, read_manifest};
 use crate::objects::{Images, scratch};
 use crate::observed::{Scratch, Seen};

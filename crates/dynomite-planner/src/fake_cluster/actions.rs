@@ -168,7 +168,7 @@ impl FakeCluster {
         let since = trials.get(node).and_then(|trial| trial.refused_since);
         let trial = Trial {
             pod_uid: uid.to_owned(),
-            tried: digest::digest(pod),
+            tried: digest(pod),
             at: self.now,
             refused_since: refused.then(|| since.unwrap_or(self.now)),
             verdict,

@@ -16,7 +16,7 @@ impl FakeCluster {
     pub(super) fn controller(&mut self, mut set: StatefulSet) {
         let name = set.metadata.name.clone().unwrap_or_default();
         let spec = set.spec.clone().unwrap_or_default();
-        let revision = digest::digest(&spec.template);
+        let revision = digest(&spec.template);
         set.status = Some(StatefulSetStatus {
             observed_generation: set.metadata.generation,
             update_revision: Some(revision.clone()),

@@ -5,7 +5,7 @@ use dynomite_protocol::store::log::LOG_AND_EXIT;
 use k8s_openapi::api::core::v1::{Container, Pod, PodSpec, ResourceRequirements};
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 
-use super::{owned, pairs, pod, scratch};
+use super::{owned, pairs, pod, scratch_pod};
 use crate::digest;
 use crate::spec_validation::Cluster;
 
@@ -18,9 +18,9 @@ pub(crate) fn image_check(cluster: &Cluster) -> Pod {
     let spec = PodSpec {
         containers: [store].into_iter().chain(engine).collect(),
         restart_policy: Some("Never".to_owned()),
-        ..scratch::placement(cluster)
+        ..scratch_pod::placement(cluster)
     };
-    let name = cluster.image_check_pod(&digest::digest(&spec));
+    let name = cluster.image_check_pod(&digest(&spec));
     let mut metadata = owned(cluster, name, None);
     let labels = pairs([(LABEL_NAME, APP_SCRATCH), (LABEL_COMPONENT, "image-check")]);
     metadata.labels.get_or_insert_default().extend(labels);

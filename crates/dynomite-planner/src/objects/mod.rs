@@ -7,7 +7,7 @@ mod image_check_pod;
 pub(crate) mod mesh;
 pub(crate) mod no_prune;
 mod pod;
-mod scratch;
+mod scratch_pod;
 mod services;
 mod statefulset;
 mod template_origin;
@@ -29,7 +29,7 @@ pub(crate) use default_images::Images;
 pub(crate) use disruption_budgets::disruption_budgets;
 pub(crate) use image_check_pod::image_check;
 pub(crate) use pod::resizable;
-pub(crate) use scratch::scratch;
+pub(crate) use scratch_pod::scratch;
 pub(crate) use services::{services, single_stack_notice};
 pub(crate) use statefulset::{Template, stateful_set, template_class, template_size};
 pub(crate) use template_origin::changes_template;
@@ -85,7 +85,7 @@ pub(crate) fn owned(cluster: &Cluster, name: String, rack: Option<&str>) -> Obje
 
 /// Annotates the object with its digest, so that a removed field is detected too.
 pub(crate) fn seal<T: Serialize + ResourceExt>(mut object: T) -> T {
-    let digest = digest::digest(&object);
+    let digest = digest(&object);
     let annotations = object.annotations_mut();
     annotations.insert(ANNOTATION_APPLIED_HASH.to_owned(), digest);
     object

@@ -24,9 +24,9 @@ use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 
 use super::affinity::affinity;
 use super::{Images, Pairs, no_prune, selector};
-use crate::bucket::DIR_BACKUPS;
+use crate::backup_stores::DIR_BACKUPS;
 use crate::digest;
-use crate::names::CLAIM;
+use crate::object_names::CLAIM;
 use crate::settings;
 use crate::spec_validation::{Cluster, DeclaredRack};
 
@@ -75,7 +75,7 @@ fn shape(template: &PodTemplateSpec) -> String {
             container.resources = container.resources.as_ref().and_then(fixed);
         }
     }
-    digest::digest(&template)
+    digest(&template)
 }
 
 /// The resources that Kubernetes can resize in place.

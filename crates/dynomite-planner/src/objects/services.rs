@@ -9,9 +9,9 @@ use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use serde::Serialize;
 
 use super::{owned, seal, selector};
-use crate::notice::Notice;
 use crate::ring::Ring;
 use crate::spec_validation::Cluster;
+use crate::wait_notice::Notice;
 
 /// All Services of a cluster.
 pub(crate) fn services(cluster: &Cluster) -> Vec<Service> {

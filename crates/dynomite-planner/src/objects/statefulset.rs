@@ -19,7 +19,7 @@ use kube::ResourceExt;
 
 use super::template_origin::{self, TemplateOrigin};
 use super::{Images, owned, pod, seal, selector};
-use crate::names::CLAIM;
+use crate::object_names::CLAIM;
 use crate::observed::Observed;
 use crate::provision::volume_size;
 use crate::spec_validation::{Cluster, DeclaredRack};
@@ -265,7 +265,7 @@ mod tests {
         };
         let who: Vec<&Value> = containers.filter(sees).map(|c| &c["name"]).collect();
         assert_eq!(who, ["sidecar"]);
-        let place = crate::bucket::place_with(&world.cluster(), "minio", String::new());
+        let place = crate::backup_stores::place_with(&world.cluster(), "minio", String::new());
         let place = serde_json::to_value(place.expect("it is known")).expect("it serialises");
         let identity = &place["provider"]["s3"]["identity"];
         assert_eq!(identity["tokenFile"], "/etc/dynomite/identity/minio");

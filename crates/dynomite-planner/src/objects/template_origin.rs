@@ -40,7 +40,7 @@ const REFERENCE: &str = include_str!("reference.json");
 
 /// A digest that changes whenever the operator's code makes other pods.
 fn program() -> &'static str {
-    static PROGRAM: LazyLock<String> = LazyLock::new(|| digest::digest(&reference_templates()));
+    static PROGRAM: LazyLock<String> = LazyLock::new(|| digest(&reference_templates()));
     &PROGRAM
 }
 
@@ -118,8 +118,8 @@ impl TemplateOrigin {
             restarted_at: cluster.restarted_at.as_ref(),
         };
         Self {
-            inputs: digest::digest(&inputs),
-            template: digest::digest(template),
+            inputs: digest(&inputs),
+            template: digest(template),
             program: Some(program().to_owned()),
         }
     }

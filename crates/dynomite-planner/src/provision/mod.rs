@@ -1,7 +1,7 @@
 //! Creates and repairs the certificates, token record, Services, disruption budgets and `StatefulSets`.
 
-mod apply_object;
 pub(crate) mod certificates;
+mod contested_objects;
 pub(crate) mod delete_cluster;
 pub(crate) mod drift;
 pub(crate) mod volume_claims;
@@ -17,8 +17,8 @@ use crate::objects;
 use crate::ownership::{obstacle, other_ring};
 use crate::plan::{Action, Object, ObjectKind};
 use crate::pod_status;
-use crate::provision::apply_object::ensure;
 use crate::provision::certificates::certificates;
+use crate::provision::contested_objects::ensure;
 use crate::quantity;
 use crate::resize;
 use crate::ring::Node;

@@ -18,11 +18,11 @@ use std::collections::BTreeSet;
 
 use dynomite_api::contract::ReadWriteConsistency;
 
-use crate::notice::Notice;
 use crate::pod_status::may_run;
 use crate::ring::{Node, Ring};
 use crate::safety;
 use crate::spec_validation::Cluster;
+use crate::wait_notice::Notice;
 
 /// The names of racks, in alphabetical order.
 pub(crate) type Racks = Vec<String>;

@@ -5,12 +5,12 @@ use jiff::{SignedDuration, Timestamp};
 
 use super::{GRACE, Pass, clock_lag, write_quorum};
 use crate::digest;
-use crate::notice::Notice;
 use crate::repair::comparison;
 use crate::ring::Node;
+use crate::wait_notice::Notice;
 
 /// How far a merge is.
-pub(super) enum Progress {
+pub(super) enum MergeProgress {
     /// The replicas hold this order, at most until this time.
     Running(CompareOrder, Timestamp),
     /// The merge is over or impossible; a sentence for the Event.
@@ -22,7 +22,7 @@ pub(super) fn progress(
     pass: &Pass<'_>,
     leader: &Node<'_>,
     others: &[(&Node<'_>, u64)],
-) -> Progress {
+) -> MergeProgress {
     let (racks, needed) = write_quorum(pass);
     // Without a quorum, a replica that has no further write could only bring deleted keys back.
     let others = others
@@ -35,7 +35,7 @@ pub(super) fn progress(
     let can_merge =
         |node: &&Node<'_>| comparison::report_of(node).is_some_and(|said| said.can_merge);
     let (Ok(report), true) = (&leader.report, nodes.iter().all(can_merge)) else {
-        return Progress::Ended(
+        return MergeProgress::Ended(
             "The missing writes were not merged: a sidecar is too old".to_owned(),
         );
     };
@@ -43,7 +43,7 @@ pub(super) fn progress(
         let store = node.store()?;
         Some((node.pod_uid(), &store.run_id))
     });
-    let basis = digest::digest(&stores.collect::<Vec<_>>());
+    let basis = digest(&stores.collect::<Vec<_>>());
     let round = comparison::report_of(leader).and_then(|said| said.merge.as_ref());
     let round = round.filter(|round| round.basis == basis);
     let wait = time_limit(pass);
@@ -62,7 +62,7 @@ pub(super) fn progress(
                 found.skipped + found.left
             ),
         };
-        return Progress::Ended(format!(
+        return MergeProgress::Ended(format!(
             "Before that it took {} keys from the other nodes; {rest}. The others keep their files in kept-aside, where there is room",
             found.repaired
         ));
@@ -82,7 +82,7 @@ pub(super) fn progress(
         replicas: nodes.into_iter().map(Node::as_donor).collect(),
         repair: false,
     };
-    Progress::Running(order, limit)
+    MergeProgress::Running(order, limit)
 }
 
 /// A spec that waits for no missing node still gets the writes of the nodes that are there.

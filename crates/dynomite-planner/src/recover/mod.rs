@@ -28,7 +28,6 @@ use jiff::{SignedDuration, Timestamp, Unit};
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 
 use crate::kubectl;
-use crate::notice::Notice;
 use crate::plan::{Action, EventKind};
 use crate::pod_status;
 use crate::recover::freshest::{Basis, Freshest, Volume, freshest, missing_from};
@@ -37,6 +36,7 @@ use crate::ring::{Node, Ring};
 use crate::spec_validation::Cluster;
 use crate::step::{Pass, Step};
 use crate::tokens;
+use crate::wait_notice::Notice;
 use crate::wait_reasons::{Lost, Wait};
 use crate::warm_up::{accepted_by_person, may_get_proof};
 
@@ -372,8 +372,10 @@ impl<'r, 'a> Candidates<'r, 'a> {
             }
             Some((basis @ Basis::FewestMissing(_), until)) => {
                 match merge::progress(pass, node, &found.others) {
-                    merge::Progress::Running(order, limit) => Decision::Merges(node, order, limit),
-                    merge::Progress::Ended(merged) => {
+                    merge::MergeProgress::Running(order, limit) => {
+                        Decision::Merges(node, order, limit)
+                    }
+                    merge::MergeProgress::Ended(merged) => {
                         let (kind, reason, message) = found.event(node, basis, until);
                         Decision::Serves(node, (kind, reason, format!("{message}. {merged}")))
                     }

@@ -164,7 +164,7 @@ fn scattered(ring: &Ring<'_>, token: Token) -> Option<String> {
     let mut holders = ring.holders(token);
     let reference = holders.find(|node| node.name == found.reference)?;
     let since = reference.heard()?.proof.since;
-    Some(digest::digest(&(&found.reference, since, found.lacks)))
+    Some(digest(&(&found.reference, since, found.lacks)))
 }
 
 /// Whether a backup runs for a token that `of` selects.
@@ -282,7 +282,7 @@ impl Replicas<'_, '_> {
                 node.store().map(|store| store.run_id.as_str()),
             )
         });
-        digest::digest(&of.collect::<Vec<_>>())
+        digest(&of.collect::<Vec<_>>())
     }
 
     /// When the last of the replicas started or got its proof.

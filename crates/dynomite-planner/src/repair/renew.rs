@@ -11,13 +11,13 @@
 
 use dynomite_api::contract::{Distrust, NodeReport};
 
-use crate::notice::Notice;
 use crate::plan::Action;
 use crate::repair::comparison;
 use crate::repair::missed_writes::Behind;
 use crate::ring::Node;
 use crate::safety::{self, LeaveRefusal};
 use crate::step::{Pass, Step};
+use crate::wait_notice::Notice;
 use crate::wait_reasons::Wait;
 use crate::warm_up::donors;
 

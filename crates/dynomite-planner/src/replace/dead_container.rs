@@ -6,12 +6,12 @@
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::ContainerStatus;
 
-use crate::notice::Notice;
 use crate::plan::{Action, ObjectKind};
 use crate::pod_status;
 use crate::ring::Node;
 use crate::safety;
 use crate::step::{Pass, Step, delete_seen};
+use crate::wait_notice::Notice;
 
 /// The kubelet's first pause before a restart, seconds. It doubles with each restart.
 const BACKOFF_FIRST: i64 = 10;

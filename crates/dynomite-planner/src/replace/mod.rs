@@ -21,7 +21,6 @@ use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
 use crate::kubectl;
-use crate::notice::Notice;
 use crate::observed::KubernetesNode;
 use crate::plan::{Action, ObjectKind};
 use crate::pod_status;
@@ -29,6 +28,7 @@ use crate::ring::Node;
 use crate::roll::successor_check;
 use crate::safety::{self, Cause, LeaveRefusal};
 use crate::step::{Pass, Step, delete_seen};
+use crate::wait_notice::Notice;
 use crate::wait_reasons::Wait;
 
 /// How old a pod must be before an unlisted Kubernetes node counts as gone: the watches of pods and

@@ -370,7 +370,7 @@ fn wait_or_fail(
 /// Hands the store's credentials to the loading nodes. Missing credentials stop nothing here: staged
 /// data needs no bucket.
 fn hand_credentials(view: &RestoreView<'_>, status: &DynomiteRestoreStatus, step: &mut Step) {
-    let Ok(place) = crate::bucket::place(view.cluster, view.observed, &status.store) else {
+    let Ok(place) = crate::backup_stores::place(view.cluster, view.observed, &status.store) else {
         return;
     };
     let nodes = view.ring.nodes.iter();

@@ -201,7 +201,7 @@ fn order(
 ) -> Option<RestoreOrder> {
     let token = chosen(status, node)?;
     let pinned: Pinned = serde_json::from_str(&token.load).ok()?;
-    let place = crate::bucket::place(view.cluster, view.observed, &status.store);
+    let place = crate::backup_stores::place(view.cluster, view.observed, &status.store);
     Some(RestoreOrder {
         pod_uid: node.pod_uid().to_owned(),
         restore: uid(restore).to_owned(),

@@ -19,7 +19,7 @@ use serde::{Deserialize, Serialize};
 
 use super::take_hash_tag::take_hash_tag;
 use super::{RestoreView, files, outcome};
-use crate::bucket::{NoPlace, place, rings_prefix};
+use crate::backup_stores::{NoPlace, place, rings_prefix};
 use crate::errands::{ErrandProgress, carriers, order, read_manifest};
 use crate::hash_tag;
 use crate::quantity;

@@ -98,7 +98,7 @@ fn limit_staging(
     let (reason, why, failures) = match report.map(|report| &report.state) {
         // The node lacks credentials or a key, and so would the next node.
         Some(RestoreState::Waiting { reason, message }) => {
-            let closed = crate::bucket::place(view.cluster, view.observed, store).err();
+            let closed = crate::backup_stores::place(view.cluster, view.observed, store).err();
             let why = closed.map_or_else(|| message.clone(), |why| why.message());
             (reason.as_str(), why, STAGE_FAILURES)
         }

@@ -9,12 +9,12 @@ use jiff::SignedDuration;
 use k8s_openapi::api::core::v1::{Pod, PodSpec};
 
 use crate::api_replies::CONTEST_LOST;
-use crate::notice::Notice;
 use crate::plan::Action;
 use crate::pod_status;
 use crate::ring::{Node, owned_by};
 use crate::spec_validation::Cluster;
 use crate::step::{Pass, Step, warn_once};
+use crate::wait_notice::Notice;
 use crate::{objects, pod_blockers};
 
 /// How long the pod may take to find a machine and pull its images.

@@ -15,7 +15,6 @@ use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{Container, Pod};
 
 use crate::api_replies::{Trial, TrialVerdict};
-use crate::notice::Notice;
 use crate::objects;
 use crate::plan::{Action, Resources};
 use crate::quantity;
@@ -24,6 +23,7 @@ use crate::ring::Node;
 use crate::roll::image_name;
 use crate::spec_validation::DeclaredRack;
 use crate::step::{Pass, Step, warn_once};
+use crate::wait_notice::Notice;
 
 /// How long a successful trial is valid. Other pods may take the room meanwhile.
 const FRESH: SignedDuration = SignedDuration::from_secs(60);
@@ -212,7 +212,7 @@ fn pod(node: &Node<'_>, fresh_volume: bool) -> Option<Pod> {
 fn trial<'a>(pass: &'a Pass<'_>, node: &Node<'_>, pod: &Pod) -> Option<&'a Trial> {
     let trials = pass.observed.replies.trials.as_ref()?;
     let last = trials.get(&node.name)?;
-    let same = last.pod_uid == node.pod_uid() && last.tried == crate::digest::digest(pod);
+    let same = last.pod_uid == node.pod_uid() && last.tried == crate::digest(pod);
     same.then_some(last)
 }
 

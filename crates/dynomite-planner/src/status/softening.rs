@@ -6,10 +6,10 @@ use dynomite_api::contract::Finding;
 use dynomite_api::crd::{DynomiteClusterStatus, NodeStatus};
 use jiff::{SignedDuration, Timestamp};
 
-use crate::notice::Notice;
 use crate::plan::Waiting;
 use crate::ring::{Node, Ring};
 use crate::status::grace_periods::GracePeriods;
+use crate::wait_notice::Notice;
 use crate::wait_reasons::Wait;
 
 /// Findings about a copy that the node retries, usually with success.

@@ -2,13 +2,13 @@
 
 mod typos;
 
-use crate::calls;
+use crate::rest_calls;
 use crate::step::{Pass, Step};
 
 /// Answers the calls that wait, and names each slip.
 pub(super) fn answer(pass: &Pass<'_>) -> Step {
     let mut step = Step::default();
-    calls::answer(pass.cluster, pass.observed, pass.ring, &mut step);
+    rest_calls::answer(pass.cluster, pass.observed, pass.ring, &mut step);
     for notice in typos::notices(pass.cluster, pass.ring) {
         step.wait(notice);
     }

@@ -6,8 +6,8 @@ use dynomite_api::crd::{DynomiteRestore, DynomiteRestoreStatus, RestorePhase};
 use kube::ResourceExt;
 
 use super::configure;
-use crate::calls;
 use crate::plan::{Action, AsSeen};
+use crate::rest_calls;
 use crate::restore::{self, RestoreView};
 use crate::ring::Node;
 use crate::step::{Pass, Step};
@@ -51,7 +51,7 @@ pub(super) fn restore(pass: &Pass<'_>) -> Step {
         return step;
     };
     // A restore that ended while its request is present would be repeated.
-    let asked = pass.cluster.restore_asked.is_some() || calls::asks_for_restore(pass.ring);
+    let asked = pass.cluster.restore_asked.is_some() || rest_calls::asks_for_restore(pass.ring);
     if asked && restore::phase(active) == RestorePhase::Pending {
         return step;
     }

@@ -152,7 +152,7 @@ fn the_scratch_store_has_room_for_one_that_was_found() {
             .as_ref()?
             .size_limit
             .clone()
-            .filter(|_| v.name == crate::names::CLAIM)
+            .filter(|_| v.name == crate::object_names::CLAIM)
     });
     // Two thousand bytes of data, and the spare room.
     assert_eq!(

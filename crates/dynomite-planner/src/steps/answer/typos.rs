@@ -6,10 +6,10 @@ use dynomite_api::annotations::{
 };
 
 use crate::kubectl;
-use crate::notice::Notice;
 use crate::quantity;
 use crate::ring::{Node, Ring};
 use crate::spec_validation::{Cluster, Violation};
+use crate::wait_notice::Notice;
 
 const CLUSTER: &str = "the DynomiteCluster";
 const POD: &str = "a node's pod";

@@ -2,7 +2,7 @@
 
 use dynomite_api::contract::{AccessFacts, NodeAccess, NodeReport};
 
-use super::record::AccessRecord;
+use super::access_record::AccessRecord;
 use super::sources::SourceName;
 use crate::observed::{Observed, Seen};
 use crate::ring::{Node, Ring};

@@ -8,7 +8,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use serde_json::Value;
 
 use super::sources::{CertificateFacts, SourceName, SourceObject};
-use crate::digest::digest;
+use crate::digest;
 use crate::objects;
 use crate::ownership::{is_ours, obstacle};
 use crate::plan::{Action, AsSeen, ObjectKind};

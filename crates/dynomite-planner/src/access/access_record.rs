@@ -18,7 +18,7 @@ use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::goal::{Goal, ServerCertificate};
-use crate::digest::digest;
+use crate::digest;
 
 /// The number of this format of the record.
 const FORMAT: u32 = 1;
@@ -76,7 +76,7 @@ enum Earlier {
 
 /// What is known of the ring when the record advances.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Progress {
+pub(super) struct AccessProgress {
     /// Every node that may serve follows the record as it is.
     pub(super) nodes_follow: bool,
     /// No such node has a link without TLS.
@@ -179,7 +179,7 @@ impl AccessRecord {
         &self,
         goal: Goal,
         overlap_seconds: u32,
-        progress: Progress,
+        progress: AccessProgress,
         now: Timestamp,
     ) -> Self {
         let mut next = Self {

@@ -15,10 +15,10 @@ use dynomite_snapshot::retention::{Policy, RetentionOrder, RetentionReport};
 use jiff::{SignedDuration, Timestamp};
 use kube::ResourceExt;
 
-use super::summary::last_verified;
+use super::status::last_verified;
 use super::verify::{is_doubtful, is_verified_now};
 use super::{BackupView, imported_directory, is_active, status_of};
-use crate::bucket::{place, sidecar_without, url};
+use crate::backup_stores::{place, sidecar_without, url};
 use crate::errands::ErrandProgress;
 use crate::plan::{Action, ObjectKind};
 use crate::restore;

@@ -3,8 +3,8 @@
 use dynomite_api::crd::{AccessStatus, BindingStatus, ClientTlsMode, PeerTlsMode};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
-use super::nodes::{self, Following, RingAccess};
-use super::record::AccessRecord;
+use super::access_record::AccessRecord;
+use super::node_access::{self, Following, RingAccess};
 use super::sources::SourceName;
 use crate::observed::Observed;
 use crate::ring::Ring;
@@ -18,8 +18,8 @@ pub(crate) fn binding(cluster: &Cluster, observed: &Observed) -> Option<BindingS
     secret.is_ours(cluster).then_some(binding)
 }
 
-/// `status.access`. Its absence marks a ring that is open to all, see [`nodes::was_open`].
-pub(crate) fn status(
+/// `status.access`. Its absence marks a ring that is open to all, see [`node_access::was_open`].
+pub(crate) fn access(
     cluster: &Cluster,
     observed: &Observed,
     ring: &Ring<'_>,
@@ -32,7 +32,8 @@ pub(crate) fn status(
         overlap_until: None,
     };
     let Some(record) = ring.access.record() else {
-        let is_open = matches!(ring.access, RingAccess::Open) || nodes::was_open(cluster, observed);
+        let is_open =
+            matches!(ring.access, RingAccess::Open) || node_access::was_open(cluster, observed);
         return (!is_open).then(|| cluster.status_access.clone().unwrap_or(nothing));
     };
     (!record.is_open()).then(|| AccessStatus {
@@ -61,7 +62,7 @@ pub(crate) fn condition(
     let record = ring.access.record();
     if record.is_none()
         && !matches!(ring.access, RingAccess::Open)
-        && !nodes::was_open(cluster, observed)
+        && !node_access::was_open(cluster, observed)
     {
         let message =
             "the nodes keep what they have, and new nodes wait; the condition Ready says why";
@@ -98,13 +99,13 @@ pub(crate) fn condition(
         };
         let late: Vec<String> = ring.all().filter(lags).map(|it| it.name.clone()).collect();
         if !late.is_empty() {
-            let late = nodes::some_of(&late);
+            let late = node_access::some_of(&late);
             open.push(format!("these nodes do not follow yet: {late}"));
         }
     }
-    let clear = nodes::clear_links(ring);
+    let clear = node_access::clear_links(ring);
     if !clear.is_empty() {
-        let clear = nodes::some_of(&clear);
+        let clear = node_access::some_of(&clear);
         open.push(format!("these links have no TLS: {clear}"));
     }
     if open.is_empty() {

@@ -14,7 +14,7 @@ use kube::{Resource, ResourceExt};
 use serde::Serialize;
 
 use crate::api_replies::CONTEST_LOST;
-use crate::names::CLAIM;
+use crate::object_names::CLAIM;
 use crate::ownership::obstacle;
 use crate::plan::{Action, Object, ObjectKind};
 use crate::provision::drift::{self, FieldDifference};
