@@ -21,16 +21,16 @@ use kube_runtime::events::EventType;
 use serde_json::json;
 
 use crate::api_errors::{describe, is_conflict, is_not_found};
-use crate::certificate_secrets;
 use crate::context::{Context, Memory, Namespaced, post_parameters};
 use crate::dependents;
 use crate::errands::NodeBucket;
 use crate::index::{ClusterKey, Index};
+use crate::issue_certificates;
 use crate::leadership::NotLeader;
 use crate::node_client::{Assigned, NodeClient, NodeError, Target};
 use crate::observe::node_client;
 use crate::write_event::write_event;
-use crate::{access_objects, evict_resize, objects, replacement_check};
+use crate::{access_objects, apply_objects, evict_resize, replacement_check};
 
 /// How many actions of one kind run concurrently for a cluster.
 const UNDER_WAY_MAX: usize = 8;
@@ -101,7 +101,7 @@ pub async fn apply(
     let mut last: Option<(StepName, bool)> = None;
     for group in actions.chunk_by(|a, b| class(&a.action) == class(&b.action)) {
         let results = match class(&group[0].action) {
-            Class::Apply => objects::apply_all(ctx, memory, cluster, group).await,
+            Class::Apply => apply_objects::apply_all(ctx, memory, cluster, group).await,
             Class::Assign => assign_all(ctx, memory, group).await,
             Class::Event => tell_all(ctx, memory, resource, group, last).await,
             Class::Other => one_by_one(ctx, memory, resource, cluster, group).await,
@@ -294,12 +294,19 @@ async fn carry_out(
         // A scratch pod holds no data, and on a dead machine it would block its name for ever.
         Action::DeleteAtOnce { name, uid } | Action::EndScratch { name, uid } => {
             let at_once = only(uid, None).grace_period(0);
-            delete(ctx, namespace, name, at_once, Some(&ctx.world.pods)).await
+            delete(ctx, namespace, name, at_once, Some(&ctx.watches.pods)).await
         }
         Action::Orphan { name, uid } => {
             let mut alone = only(uid, None);
             alone.propagation_policy = Some(PropagationPolicy::Orphan);
-            delete(ctx, namespace, name, alone, Some(&ctx.world.stateful_sets)).await
+            delete(
+                ctx,
+                namespace,
+                name,
+                alone,
+                Some(&ctx.watches.stateful_sets),
+            )
+            .await
         }
         Action::Resize {
             pod,
@@ -319,7 +326,7 @@ async fn carry_out(
             replacement_check::successor(ctx, memory, cluster, (node, uid), pod).await
         }
         Action::IssueCertificates(wanted) => {
-            certificate_secrets::certificates(ctx, memory, resource, wanted).await
+            issue_certificates::certificates(ctx, memory, resource, wanted).await
         }
         Action::WriteAccess(write) => access_objects::write(ctx, memory, write).await,
         Action::SetFinalizer { present } => set_finalizer(ctx, resource, *present).await,
@@ -346,8 +353,8 @@ async fn carry_out(
                 target,
                 place: (**place).clone(),
             };
-            let (world, key) = (Arc::clone(&ctx.world), ClusterKey::of(cluster));
-            let wake = move || world.wake(Some(key.clone()));
+            let (watches, key) = (Arc::clone(&ctx.watches), ClusterKey::of(cluster));
+            let wake = move || watches.wake(Some(key.clone()));
             let errands = &mut memory.errands;
             errands.start(id, (**errand).clone(), bucket, &ctx.leadership, wake);
             Ok(())
@@ -366,7 +373,7 @@ async fn carry_out(
         }
         Action::MakeBackup(backup) => dependents::make(ctx, &**backup).await,
         Action::TakeAnnotation { annotation, value } => {
-            take_annotation(ctx, &ctx.world.clusters, resource, annotation, value).await
+            take_annotation(ctx, &ctx.watches.clusters, resource, annotation, value).await
         }
         Action::TakePodAnnotation {
             pod,
@@ -374,7 +381,7 @@ async fn carry_out(
             annotation,
             value,
         } => {
-            let pods = &ctx.world.pods;
+            let pods = &ctx.watches.pods;
             let seen = pods.get_exactly(namespace, pod, uid);
             let seen = seen.ok_or(ApplyError::Outdated)?;
             take_annotation(ctx, pods, &seen, annotation, value).await
@@ -445,7 +452,7 @@ async fn make_scratch(
     match api.create(&post_parameters(), pod).await {
         Ok(made) => {
             memory.tried.note_refused_pod(None);
-            ctx.world.pods.absorb(made);
+            ctx.watches.pods.absorb(made);
             Ok(())
         }
         Err(kube::Error::Api(status)) if matches!(status.code, 400 | 403 | 422) => {
@@ -477,25 +484,27 @@ pub(crate) async fn delete_kind(
     name: &str,
     seen: DeleteParams,
 ) -> Result<(), ApplyError> {
-    let world = &ctx.world;
+    let watches = &ctx.watches;
     match kind {
         ObjectKind::StatefulSet => {
-            delete(ctx, namespace, name, seen, Some(&world.stateful_sets)).await
+            delete(ctx, namespace, name, seen, Some(&watches.stateful_sets)).await
         }
-        ObjectKind::Service => delete(ctx, namespace, name, seen, Some(&world.services)).await,
-        ObjectKind::ConfigMap => delete(ctx, namespace, name, seen, Some(&world.config_maps)).await,
+        ObjectKind::Service => delete(ctx, namespace, name, seen, Some(&watches.services)).await,
+        ObjectKind::ConfigMap => {
+            delete(ctx, namespace, name, seen, Some(&watches.config_maps)).await
+        }
         ObjectKind::PodDisruptionBudget => {
-            delete(ctx, namespace, name, seen, Some(&world.budgets)).await
+            delete(ctx, namespace, name, seen, Some(&watches.budgets)).await
         }
         ObjectKind::PersistentVolumeClaim => {
-            delete(ctx, namespace, name, seen, Some(&world.claims)).await
+            delete(ctx, namespace, name, seen, Some(&watches.claims)).await
         }
-        ObjectKind::Pod => delete(ctx, namespace, name, seen, Some(&world.pods)).await,
+        ObjectKind::Pod => delete(ctx, namespace, name, seen, Some(&watches.pods)).await,
         ObjectKind::DynomiteBackup => {
-            delete(ctx, namespace, name, seen, Some(&world.backups)).await
+            delete(ctx, namespace, name, seen, Some(&watches.backups)).await
         }
         ObjectKind::DynomiteRestore => {
-            delete(ctx, namespace, name, seen, Some(&world.restores)).await
+            delete(ctx, namespace, name, seen, Some(&watches.restores)).await
         }
         ObjectKind::Secret => {
             memory.secrets = None;
@@ -541,7 +550,7 @@ async fn set_finalizer(
     let api: Api<DynomiteCluster> = ctx.api(&namespace);
     let written = dependents::finalize(&api, resource, (FINALIZER, present), None).await?;
     if let Some(written) = written {
-        ctx.world.clusters.absorb(written);
+        ctx.watches.clusters.absorb(written);
     }
     Ok(())
 }

@@ -6,15 +6,15 @@ use dynomite_planner::{Orphaned, orphaned_backup};
 use jiff::Timestamp;
 use serde::Serialize;
 
+use crate::api_watches::Watches;
 use crate::dependents::Dependent;
 use crate::index::Index;
-use crate::watches::Watches;
 
 impl Dependent for DynomiteBackup {
     const FINALIZER: &'static str = BACKUP_FINALIZER;
 
-    fn index(world: &Watches) -> &Index<Self> {
-        &world.backups
+    fn index(watches: &Watches) -> &Index<Self> {
+        &watches.backups
     }
 
     fn cluster(&self) -> &str {

@@ -19,7 +19,9 @@ use serde::de::DeserializeOwned;
 use tokio::time::Instant;
 
 use crate::api_errors::{DescribedError, describe};
+use crate::api_watches::Watches;
 use crate::backup_credentials::{CachedCredentials, Checked};
+use crate::certificate_cache::Secrets;
 use crate::errands::Errands;
 use crate::index::ClusterKey;
 use crate::leadership::Leadership;
@@ -28,8 +30,6 @@ use crate::node_client::NodeClient;
 use crate::polling::{self, Crowd, Pauses};
 use crate::remotes::Remotes;
 use crate::replacement_check::ApiReplies;
-use crate::secrets::Secrets;
-use crate::watches::Watches;
 
 /// How many reconciles with actions may follow each other without backoff. Provisioning
 /// needs fewer; more means a loop.
@@ -90,7 +90,7 @@ pub struct Context {
     /// The right to write.
     pub leadership: Leadership,
     /// The caches of the watches.
-    pub world: Arc<Watches>,
+    pub watches: Arc<Watches>,
     /// The operator's metrics.
     pub metrics: Arc<Metrics>,
     /// Writes Events.
@@ -108,7 +108,7 @@ impl Context {
         client: Client,
         defaults: Defaults,
         leadership: Leadership,
-        world: Arc<Watches>,
+        watches: Arc<Watches>,
         metrics: Arc<Metrics>,
         recorder: Recorder,
     ) -> Self {
@@ -116,7 +116,7 @@ impl Context {
             client,
             defaults,
             leadership,
-            world,
+            watches,
             metrics,
             recorder,
             memories: Mutex::default(),

@@ -15,10 +15,10 @@ use serde::Serialize;
 use serde_json::json;
 
 use crate::api_errors::is_not_found;
+use crate::api_watches::Watches;
 use crate::apply::ApplyError;
 use crate::context::{Context, Namespaced, post_parameters};
 use crate::index::{ClusterKey, Index};
-use crate::watches::Watches;
 use crate::write_event::write_event;
 
 /// The retry delay for writes to the resources of a deleted cluster.
@@ -30,7 +30,7 @@ pub trait Dependent: Namespaced + Serialize + Send + Sync + 'static {
     const FINALIZER: &'static str;
 
     /// The index that caches this kind.
-    fn index(world: &Watches) -> &Index<Self>;
+    fn index(watches: &Watches) -> &Index<Self>;
 
     /// The name of its cluster.
     fn cluster(&self) -> &str;
@@ -48,7 +48,7 @@ pub trait Dependent: Namespaced + Serialize + Send + Sync + 'static {
 
 /// Stores the result of a write in the cache.
 fn absorb<K: Dependent>(ctx: &Context, written: K) {
-    K::index(&ctx.world).absorb(written);
+    K::index(&ctx.watches).absorb(written);
 }
 
 /// Caches the result of a patch. A resource that is gone or has changed is outdated.
@@ -122,7 +122,7 @@ pub async fn annotate<K: Dependent>(
     annotations: &BTreeMap<String, String>,
 ) -> Result<(), ApplyError> {
     ctx.leadership.check()?;
-    let held = K::index(&ctx.world).get_exactly(namespace, name, uid);
+    let held = K::index(&ctx.watches).get_exactly(namespace, name, uid);
     let held = held.ok_or(ApplyError::Outdated)?;
     let change = json!({"metadata": {
         "resourceVersion": held.resource_version(),
@@ -155,7 +155,7 @@ pub async fn set_finalizer_with<K: Dependent>(
     annotation: Option<(&str, &str)>,
 ) -> Result<(), ApplyError> {
     ctx.leadership.check()?;
-    let held = K::index(&ctx.world).get_exactly(namespace, name, uid);
+    let held = K::index(&ctx.watches).get_exactly(namespace, name, uid);
     let held = held.ok_or(ApplyError::Outdated)?;
     let finalizer = (K::FINALIZER, present);
     let written = finalize(&ctx.api::<K>(namespace), &*held, finalizer, annotation).await?;
@@ -208,11 +208,11 @@ async fn warn<K: Dependent>(ctx: &Context, about: &K, reason: &str, message: &st
 
 /// Fails the unfinished objects of a cluster that does not exist. Returns when to look again.
 pub async fn fail_orphaned<K: Dependent>(ctx: &Context, cluster: &ClusterKey) -> Option<Duration> {
-    if ctx.leadership.check().is_err() || !ctx.world.lacks(cluster) {
+    if ctx.leadership.check().is_err() || !ctx.watches.lacks(cluster) {
         return None;
     }
     let (now, mut pauses) = (ctx.now(), Vec::new());
-    for held in K::index(&ctx.world).of_cluster(cluster) {
+    for held in K::index(&ctx.watches).of_cluster(cluster) {
         match held.orphaned(now) {
             Orphaned::Stays => {}
             Orphaned::Waits(until) => pauses.push(until.duration_since(now).unsigned_abs()),
@@ -229,8 +229,8 @@ pub async fn fail_orphaned<K: Dependent>(ctx: &Context, cluster: &ClusterKey) ->
 }
 
 fn blocked(ctx: &Context, cluster: &ClusterKey, why: &str, now: Timestamp) -> Vec<Action> {
-    let backups = ctx.world.backups.of_cluster(cluster);
-    let restores = ctx.world.restores.of_cluster(cluster);
+    let backups = ctx.watches.backups.of_cluster(cluster);
+    let restores = ctx.watches.restores.of_cluster(cluster);
     let backups = backups.iter().map(AsRef::as_ref);
     blocked_by_spec(backups, restores.iter().map(AsRef::as_ref), why, now)
 }
@@ -263,10 +263,10 @@ pub async fn block(ctx: &Context, cluster: &ClusterKey, violations: &Violations)
 /// Removes the finalizers from the resources of a deleted cluster, so that they never block their
 /// namespace or definition. The resources of an unreadable cluster keep their finalizers.
 pub async fn release_orphaned<K: Dependent>(ctx: &Context, cluster: &ClusterKey) {
-    if ctx.leadership.check().is_err() || !ctx.world.lacks(cluster) {
+    if ctx.leadership.check().is_err() || !ctx.watches.lacks(cluster) {
         return;
     }
-    for held in K::index(&ctx.world).of_cluster(cluster) {
+    for held in K::index(&ctx.watches).of_cluster(cluster) {
         let ours = held.finalizers().iter().any(|name| name == K::FINALIZER);
         if held.is_new() {
             let message = format!(
@@ -286,7 +286,7 @@ pub async fn release_orphaned<K: Dependent>(ctx: &Context, cluster: &ClusterKey)
         if let Err(error) = done {
             tracing::warn!(%cluster, kind = %K::kind(&()), name, %error, "could not remove the finalizer");
             tokio::time::sleep(AGAIN).await;
-            ctx.world.wake(Some(cluster.clone()));
+            ctx.watches.wake(Some(cluster.clone()));
         }
     }
 }

@@ -118,6 +118,6 @@ async fn note_said(
     let patch = Patch::Merge(&change);
     let written = api.patch(pod, &PatchParams::default(), &patch).await;
     let written = written.map_err(ApplyError::of_write)?;
-    ctx.world.pods.absorb(written);
+    ctx.watches.pods.absorb(written);
     Ok(())
 }

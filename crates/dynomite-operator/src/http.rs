@@ -12,13 +12,13 @@ use dynomite_api::exposition;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
+use crate::api_watches::Watches;
 use crate::metrics::Metrics;
-use crate::watches::Watches;
 
 #[derive(Clone)]
 struct Shared {
     metrics: Arc<Metrics>,
-    world: Arc<Watches>,
+    watches: Arc<Watches>,
 }
 
 /// Listens at `address`; where IPv6 is switched off, at the same port of IPv4.
@@ -39,21 +39,21 @@ pub async fn listen(address: SocketAddr) -> std::io::Result<TcpListener> {
 pub async fn serve(
     listener: TcpListener,
     metrics: Arc<Metrics>,
-    world: Arc<Watches>,
+    watches: Arc<Watches>,
     stop: CancellationToken,
 ) -> std::io::Result<()> {
     let router = Router::new()
         .route("/livez", get(|| async { "ok\n" }))
         .route("/readyz", get(readiness))
         .route("/metrics", get(exposition))
-        .with_state(Shared { metrics, world });
+        .with_state(Shared { metrics, watches });
     axum::serve(listener, router)
         .with_graceful_shutdown(stop.cancelled_owned())
         .await
 }
 
 async fn readiness(State(shared): State<Shared>) -> impl IntoResponse {
-    if shared.world.is_synced() {
+    if shared.watches.is_synced() {
         (StatusCode::OK, "ok\n")
     } else {
         (
@@ -64,8 +64,8 @@ async fn readiness(State(shared): State<Shared>) -> impl IntoResponse {
 }
 
 async fn exposition(State(shared): State<Shared>) -> impl IntoResponse {
-    shared.metrics.queued(shared.world.queue.len());
-    shared.metrics.unreadable(shared.world.unreadable());
+    shared.metrics.queued(shared.watches.queue.len());
+    shared.metrics.unreadable(shared.watches.unreadable());
     match shared.metrics.text() {
         Ok(text) => Ok(([(header::CONTENT_TYPE, exposition::MEDIA_TYPE)], text)),
         Err(error) => Err((StatusCode::INTERNAL_SERVER_ERROR, error.to_string())),

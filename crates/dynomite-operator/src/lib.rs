@@ -10,23 +10,25 @@
 //!
 //! In reading order:
 //!
-//! - Start: [`options`], [`run`], [`lease`], [`leadership`], [`queue`]
+//! - Start: [`options`], [`main_loop`], [`lease`], [`leadership`], [`queue`]
 //! - One reconcile: [`reconcile`], [`context`], [`polling`]
-//! - Watches: [`watches`], [`index`], [`decoding`], [`compression`]
-//! - Reading: [`observe`], [`node_client`], [`volumes`], [`remotes`], [`name_conflicts`]
-//! - Writing: [`apply`], [`objects`], [`replacement_check`], [`evict_resize`], [`api_errors`]
-//! - Certificates: [`certificates`], [`secrets`], [`certificate_secrets`]
+//! - Watches: [`api_watches`], [`index`], [`decoding`], [`compression`]
+//! - Reading: [`observe`], [`node_client`], [`volume_hosts`], [`remotes`], [`name_conflicts`]
+//! - Writing: [`apply`], [`apply_objects`], [`replacement_check`], [`evict_resize`], [`api_errors`]
+//! - Certificates: [`certificates`], [`certificate_cache`], [`issue_certificates`]
 //! - Passwords, TLS for clients, the network policy: [`access_objects`]
 //! - Backups and restores: [`dependents`], [`backups`], [`restores`], [`backup_credentials`], [`errands`]
-//! - Reporting: [`publish`], [`events`], [`write_event`], [`metrics`], [`http`], [`telemetry`]
+//! - Reporting: [`write_status`], [`events`], [`write_event`], [`metrics`], [`http`], [`telemetry`]
 //! - Permissions: [`rbac`]
 
 pub mod access_objects;
 pub mod api_errors;
+pub mod api_watches;
 pub mod apply;
+pub mod apply_objects;
 pub mod backup_credentials;
 pub mod backups;
-pub mod certificate_secrets;
+pub mod certificate_cache;
 pub mod certificates;
 pub mod compression;
 pub mod context;
@@ -37,25 +39,23 @@ pub mod events;
 pub mod evict_resize;
 pub mod http;
 pub mod index;
+pub mod issue_certificates;
 pub mod leadership;
 pub mod lease;
+pub mod main_loop;
 pub mod metrics;
 pub mod name_conflicts;
 pub mod node_client;
-pub mod objects;
 pub mod observe;
 pub mod options;
 pub mod polling;
-pub mod publish;
 pub mod queue;
 pub mod rbac;
 pub mod reconcile;
 pub mod remotes;
 pub mod replacement_check;
 pub mod restores;
-pub mod run;
-pub mod secrets;
 pub mod telemetry;
-pub mod volumes;
-pub mod watches;
+pub mod volume_hosts;
 pub mod write_event;
+pub mod write_status;

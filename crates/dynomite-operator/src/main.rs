@@ -4,7 +4,7 @@ use std::process::ExitCode;
 
 use clap::Parser;
 use dynomite_operator::options::Options;
-use dynomite_operator::{run, telemetry};
+use dynomite_operator::{main_loop, telemetry};
 
 fn main() -> ExitCode {
     match start(Options::parse()) {
@@ -24,6 +24,6 @@ fn start(options: Options) -> Result<(), String> {
         .build()
         .map_err(|error| error.to_string())?;
     runtime
-        .block_on(run::run(options))
+        .block_on(main_loop::run(options))
         .map_err(|error| error.to_string())
 }

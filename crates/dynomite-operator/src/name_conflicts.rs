@@ -58,22 +58,22 @@ pub async fn holder(
 
 /// The cached object of this kind and name, of any ring.
 pub fn watched(ctx: &Context, namespace: &str, kind: ObjectKind, name: &str) -> Option<Object> {
-    let world = &ctx.world;
+    let watches = &ctx.watches;
     Some(match kind {
         ObjectKind::StatefulSet => {
-            Object::StatefulSet(world.stateful_sets.get(namespace, name)?.as_ref().clone())
+            Object::StatefulSet(watches.stateful_sets.get(namespace, name)?.as_ref().clone())
         }
         ObjectKind::Service => {
-            Object::Service(world.services.get(namespace, name)?.as_ref().clone())
+            Object::Service(watches.services.get(namespace, name)?.as_ref().clone())
         }
         ObjectKind::ConfigMap => {
-            Object::ConfigMap(world.config_maps.get(namespace, name)?.as_ref().clone())
+            Object::ConfigMap(watches.config_maps.get(namespace, name)?.as_ref().clone())
         }
         ObjectKind::PodDisruptionBudget => {
-            Object::PodDisruptionBudget(world.budgets.get(namespace, name)?.as_ref().clone())
+            Object::PodDisruptionBudget(watches.budgets.get(namespace, name)?.as_ref().clone())
         }
         ObjectKind::PersistentVolumeClaim => {
-            Object::PersistentVolumeClaim(world.claims.get(namespace, name)?.as_ref().clone())
+            Object::PersistentVolumeClaim(watches.claims.get(namespace, name)?.as_ref().clone())
         }
         ObjectKind::Pod
         | ObjectKind::Secret
@@ -147,7 +147,7 @@ fn add_foreign_claims(ctx: &Context, cluster: &Cluster, observed: &mut Observed)
     for rack in &cluster.racks {
         for ordinal in 0..cluster.tokens.len() {
             let name = Cluster::claim_name(&cluster.node_name(&rack.name, ordinal));
-            let claim = ctx.world.claims.get(&cluster.id.namespace, &name);
+            let claim = ctx.watches.claims.get(&cluster.id.namespace, &name);
             if let Some(claim) = claim.filter(|c| other_ring(cluster, &c.metadata).is_some()) {
                 observed.foreign_claims.insert(name, claim.as_ref().clone());
             }

@@ -21,15 +21,15 @@ use tokio::time::Instant;
 
 use crate::access_objects;
 use crate::backup_credentials::{key_ids, look_at_stores};
+use crate::certificate_cache;
+pub use crate::certificate_cache::node_client;
 use crate::context::{Context, Memory, Refusals};
 use crate::index::{ClusterKey, Index};
 use crate::name_conflicts::add_strangers;
 use crate::node_client::{NodeClient, NodeError, Target};
 use crate::polling::Answer;
 use crate::restores::is_open;
-use crate::secrets;
-pub use crate::secrets::node_client;
-use crate::volumes::look_at_volumes;
+use crate::volume_hosts::look_at_volumes;
 
 /// How many nodes of a cluster are asked at once.
 const ASKED_AT_ONCE: usize = 64;
@@ -41,11 +41,11 @@ const WARNINGS_MAX: Duration = Duration::from_mins(5);
 pub async fn observe(ctx: &Context, memory: &mut Memory, cluster: &Cluster) -> Observed {
     let key = ClusterKey::of(cluster);
     let now = Instant::now();
-    let world = &ctx.world;
-    secrets::look(ctx, memory, cluster, now).await;
+    let watches = &ctx.watches;
+    certificate_cache::look(ctx, memory, cluster, now).await;
     let access = access_objects::look(ctx, &mut memory.access, cluster, now).await;
     let (mut pods, mut no_nodes): (BTreeMap<_, _>, BTreeMap<_, _>) =
-        of(&world.pods, &key).into_iter().partition(|(_, pod)| {
+        of(&watches.pods, &key).into_iter().partition(|(_, pod)| {
             pod.labels()
                 .get(LABEL_NAME)
                 .is_none_or(|of| of != APP_SCRATCH)
@@ -64,18 +64,18 @@ pub async fn observe(ctx: &Context, memory: &mut Memory, cluster: &Cluster) -> O
         Some((name.clone(), refusals.lasting()?.to_owned()))
     };
     let documents_refused = memory.refusals.iter().filter_map(refused).collect();
-    let stateful_sets = of(&world.stateful_sets, &key);
+    let stateful_sets = of(&watches.stateful_sets, &key);
     let asked = Instant::now();
     let (reports, scratch) = ask_nodes(memory, cluster, &pods, scratch, asked).await;
     memory.asking = asked.elapsed();
     let warnings = warnings(ctx, memory, &key, &stateful_sets, now).await;
-    let claims = of(&world.claims, &key);
+    let claims = of(&watches.claims, &key);
     let volumes = look_at_volumes(ctx, memory, &pods, &claims, now).await;
-    let backups = of(&world.backups, &key);
-    let restores = of(&world.restores, &key);
+    let backups = of(&watches.backups, &key);
+    let restores = of(&watches.restores, &key);
     let backup = cluster.spec.backup.as_ref();
     let being_restored = if backup.is_some_and(|backup| backup.retention.is_some()) {
-        world.being_restored()
+        watches.being_restored()
     } else {
         BTreeSet::new()
     };
@@ -84,20 +84,20 @@ pub async fn observe(ctx: &Context, memory: &mut Memory, cluster: &Cluster) -> O
     let errands = memory.errands.states(ctx.now());
     let mut observed = Observed {
         stateful_sets,
-        services: of(&world.services, &key),
-        config_maps: of(&world.config_maps, &key),
-        pod_disruption_budgets: of(&world.budgets, &key),
+        services: of(&watches.services, &key),
+        config_maps: of(&watches.config_maps, &key),
+        pod_disruption_budgets: of(&watches.budgets, &key),
         claims,
         foreign_claims: BTreeMap::new(),
         pods,
         scratch,
         image_checks: Some(no_nodes),
-        ca_secret: secrets::seen(memory, |secrets| &secrets.ca),
-        node_secret: secrets::seen(memory, |secrets| &secrets.node),
-        admin_secret: secrets::seen(memory, |secrets| &secrets.admin),
-        secrets: secrets::metadata(memory),
+        ca_secret: certificate_cache::seen(memory, |secrets| &secrets.ca),
+        node_secret: certificate_cache::seen(memory, |secrets| &secrets.node),
+        admin_secret: certificate_cache::seen(memory, |secrets| &secrets.admin),
+        secrets: certificate_cache::metadata(memory),
         access: Some(access),
-        kubernetes_nodes: match world.kubernetes_nodes() {
+        kubernetes_nodes: match watches.kubernetes_nodes() {
             Some(nodes) => Seen::Known(nodes),
             None => {
                 Seen::Unknown("the operator may not or cannot read all Kubernetes nodes".to_owned())

@@ -13,14 +13,14 @@ use jiff::Timestamp;
 use tokio::time::Instant;
 
 use crate::apply::{Applied, apply};
+use crate::certificate_cache;
 use crate::context::{Context, Memory, Went, backoff};
 use crate::dependents;
 use crate::errands::Errands;
 use crate::index::ClusterKey;
 use crate::observe::observe;
-use crate::publish::{self, publish};
 use crate::queue::Priority;
-use crate::secrets;
+use crate::write_status::{self, publish};
 
 /// When a follower looks whether it leads.
 const FOLLOWER_LOOK: Duration = Duration::from_secs(15);
@@ -41,7 +41,7 @@ pub enum ReconcileError {
     NotLeader,
     /// The status could not be written.
     #[error("publishing the status: {0}")]
-    Publish(publish::PublishError),
+    Publish(write_status::PublishError),
     /// A bug. The other clusters do not suffer from it.
     #[error("panicked: {0}")]
     Panicked(String),
@@ -59,10 +59,10 @@ impl ReconcileError {
     }
 }
 
-impl From<publish::PublishError> for ReconcileError {
-    fn from(error: publish::PublishError) -> Self {
+impl From<write_status::PublishError> for ReconcileError {
+    fn from(error: write_status::PublishError) -> Self {
         match error {
-            publish::PublishError::NotLeader(_) => Self::NotLeader,
+            write_status::PublishError::NotLeader(_) => Self::NotLeader,
             error => Self::Publish(error),
         }
     }
@@ -109,7 +109,7 @@ pub async fn reconcile(
 /// deleted. A cluster that is being deleted needs only its namespace's initial lists.
 fn is_seen(ctx: &Context, key: &ClusterKey, resource: &DynomiteCluster) -> bool {
     let leaves = resource.metadata.deletion_timestamp.is_some();
-    ctx.world.has_listed(&key.namespace) && (leaves || !ctx.world.hides(key))
+    ctx.watches.has_listed(&key.namespace) && (leaves || !ctx.watches.hides(key))
 }
 
 /// Turns a panic into an error.
@@ -181,7 +181,7 @@ async fn reconcile_once(
     memory.access.note(&plan, began);
     // client
     let mut applied = apply(ctx, memory, resource, &cluster, &plan.actions).await;
-    secrets::guard(ctx, memory, resource, &cluster, Instant::now()).await;
+    certificate_cache::guard(ctx, memory, resource, &cluster, Instant::now()).await;
     // pure
     memory.patience.note(&observed, &plan, ctx.now());
     applied.outcome.patience = Some(memory.patience.clone());
@@ -199,9 +199,9 @@ async fn reconcile_once(
     } else {
         Priority::Help
     };
-    ctx.world.note_need(key, need);
+    ctx.watches.note_need(key, need);
     let asks = !observed.reports.is_empty();
-    let crowd = ctx.world.crowd(asks);
+    let crowd = ctx.watches.crowd(asks);
     let pause = memory.pace.next(went, changed, crowd, Instant::now());
     if !crowd.keeps_connections(need)
         && let Some((_, client)) = &memory.nodes

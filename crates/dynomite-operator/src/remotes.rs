@@ -60,12 +60,12 @@ impl Remotes {
         now: Instant,
     ) -> BTreeMap<String, Described> {
         for (datacenter, url) in self.due(cluster, now) {
-            let (remotes, world) = (self.clone(), Arc::clone(&ctx.world));
+            let (remotes, watches) = (self.clone(), Arc::clone(&ctx.watches));
             let key = ClusterKey::of(cluster);
             tokio::spawn(async move {
                 let answer = ask(&url, &datacenter, is_unreachable, DEADLINE).await;
                 if remotes.note(&datacenter, &url, answer, Instant::now()) {
-                    world.wake(Some(key));
+                    watches.wake(Some(key));
                 }
             });
         }

@@ -136,7 +136,10 @@ pub async fn successor(
     pod: &Pod,
 ) -> Result<(), ApplyError> {
     ctx.leadership.check()?;
-    let goes = ctx.world.pods.get_exactly(&cluster.id.namespace, node, uid);
+    let goes = ctx
+        .watches
+        .pods
+        .get_exactly(&cluster.id.namespace, node, uid);
     let goes = goes.ok_or(ApplyError::Outdated)?;
     let verdict = verdict(ctx, cluster, &goes, pod).await?;
     let now = ctx.now();
@@ -218,7 +221,7 @@ async fn obstacle(ctx: &Context, cluster: &Cluster, goes: &Pod, comes: &Pod) -> 
         Ok(volumes) => volumes,
         Err(obstacle) => return Some(obstacle),
     };
-    ctx.world.nodes.as_ref()?;
+    ctx.watches.nodes.as_ref()?;
     let selector = spec.node_selector.iter().flatten();
     let labels: Vec<String> = selector
         .map(|(key, value)| format!("{key}={value}"))
@@ -305,7 +308,7 @@ async fn volumes(
             continue;
         };
         let name = &source.claim_name;
-        let claim = match ctx.world.claims.get(namespace, name) {
+        let claim = match ctx.watches.claims.get(namespace, name) {
             Some(claim) => Some(claim.as_ref().clone()),
             None if *name == own => None,
             None => {
@@ -335,7 +338,7 @@ async fn volumes(
             }
         };
         let volume = claim.and_then(|claim| claim.spec?.volume_name);
-        if let Some(volume) = volume.filter(|_| ctx.world.nodes.is_some())
+        if let Some(volume) = volume.filter(|_| ctx.watches.nodes.is_some())
             && let Some(volume) = known(ctx, api.get_opt(&volume).await).flatten()
         {
             found.push(volume);

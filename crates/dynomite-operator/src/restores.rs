@@ -9,15 +9,15 @@ use jiff::Timestamp;
 use kube::ResourceExt;
 use serde::Serialize;
 
+use crate::api_watches::Watches;
 use crate::dependents::Dependent;
 use crate::index::Index;
-use crate::watches::Watches;
 
 impl Dependent for DynomiteRestore {
     const FINALIZER: &'static str = RESTORE_FINALIZER;
 
-    fn index(world: &Watches) -> &Index<Self> {
-        &world.restores
+    fn index(watches: &Watches) -> &Index<Self> {
+        &watches.restores
     }
 
     fn cluster(&self) -> &str {
@@ -45,8 +45,8 @@ pub fn is_open(restore: &DynomiteRestore) -> bool {
 
 /// The directories of all backups that are being restored, into any ring. One ring may
 /// read a backup that another ring's retention would delete.
-pub fn being_restored(world: &Watches) -> BTreeSet<String> {
-    let restores = world.restores.all();
+pub fn being_restored(watches: &Watches) -> BTreeSet<String> {
+    let restores = watches.restores.all();
     let open: Vec<_> = restores.iter().filter(|restore| is_open(restore)).collect();
     if open.is_empty() {
         return BTreeSet::new();
@@ -56,7 +56,7 @@ pub fn being_restored(world: &Watches) -> BTreeSet<String> {
         .filter_map(|restore| Some(restore.status.as_ref()?.directory.clone()));
     // A waiting restore has no directory in its status yet, but its spec may name a
     // backup.
-    let backups = world.backups.all();
+    let backups = watches.backups.all();
     let named = backups.iter().filter_map(|backup| {
         let directory = &backup.status.as_ref()?.directory;
         let wanted = open.iter().any(|restore| names(restore, backup, directory));
@@ -88,7 +88,7 @@ mod tests {
 
     #[test]
     fn what_any_ring_is_being_restored_from_is_seen() {
-        let world = Watches::new(false, Arc::new(Metrics::default()));
+        let watches = Watches::new(false, Arc::new(Metrics::default()));
         for (namespace, phase, directory) in [
             ("staging", "Staging", "shop/ring/uid/monday/"),
             ("staging-2", "Completed", "shop/ring/uid/sunday/"),
@@ -101,9 +101,9 @@ mod tests {
                 "status": {"phase": phase, "directory": directory},
             });
             let restore: DynomiteRestore = serde_json::from_value(restore).expect("a restore");
-            world.restores.handle(&None, Event::Apply(restore));
+            watches.restores.handle(&None, Event::Apply(restore));
         }
-        let read: Vec<String> = being_restored(&world).into_iter().collect();
+        let read: Vec<String> = being_restored(&watches).into_iter().collect();
         assert_eq!(read, ["shop/ring/uid/monday/"]);
 
         // It waits for its pods, and has not chosen yet.
@@ -113,7 +113,7 @@ mod tests {
             "spec": {"cluster": "test", "from": {"id": "tuesday"}},
         });
         let waiting = serde_json::from_value(waiting).expect("a restore");
-        world.restores.handle(&None, Event::Apply(waiting));
+        watches.restores.handle(&None, Event::Apply(waiting));
         for name in ["tuesday", "friday"] {
             let backup = json!({
                 "apiVersion": "dynomite.io/v1alpha1", "kind": "DynomiteBackup",
@@ -122,9 +122,9 @@ mod tests {
                 "status": {"directory": format!("shop/ring/uid/{name}/")},
             });
             let backup = serde_json::from_value(backup).expect("a backup");
-            world.backups.handle(&None, Event::Apply(backup));
+            watches.backups.handle(&None, Event::Apply(backup));
         }
-        let read: Vec<String> = being_restored(&world).into_iter().collect();
+        let read: Vec<String> = being_restored(&watches).into_iter().collect();
         assert_eq!(read, ["shop/ring/uid/monday/", "shop/ring/uid/tuesday/"]);
     }
 }

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use dynomite_api::contract::ConsistencyLevel;
 
+use crate::client_writes::{Delivery, Payload, Write};
 use crate::processes::{Arrival, SimulatedEngine};
 use crate::world::World;
-use crate::writes::{Delivery, Payload, Write};
 
 /// The longest time that a write takes to a replica, milliseconds. The cut of a warm-up waits 200
 /// ms for writes in flight.

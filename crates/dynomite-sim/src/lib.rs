@@ -9,7 +9,7 @@
 //! - `operator`: the passes of the operator
 //! - `api_server`, `kubernetes`: objects; controllers, scheduler and kubelet
 //! - `node`, `processes`: a pod with its lifecycle; its store and engine
-//! - `clients`, `writes`, `write_numbers`, `network`: writes and their way to the replicas
+//! - `clients`, `client_writes`, `write_numbers`, `network`: writes and their way to the replicas
 //! - `random`: seeded random numbers
 //!
 //! ```text
@@ -24,6 +24,7 @@
 //! Time is virtual and all randomness comes from a seed, so the seed of a failed run reproduces it.
 
 pub mod api_server;
+pub mod client_writes;
 mod clients;
 pub mod end_state;
 pub mod kubernetes;
@@ -36,4 +37,3 @@ pub mod random;
 pub mod scenario;
 pub mod world;
 pub mod write_numbers;
-pub mod writes;

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use crate::client_writes::{Delivery, Payload};
 use crate::world::World;
-use crate::writes::{Delivery, Payload};
 
 /// How often a coordinator sends its position to its peers, milliseconds.
 const POSITION_MS: u64 = 1000;

@@ -14,8 +14,8 @@ use dynomite_lifecycle::{
 };
 use jiff::Timestamp;
 
+use crate::client_writes::WriteSet;
 use crate::processes::{SimulatedEngine, SimulatedStore};
-use crate::writes::WriteSet;
 
 /// The content of a node's data volume.
 #[derive(Clone, Debug, Default)]

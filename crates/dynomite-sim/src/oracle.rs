@@ -17,9 +17,9 @@ use dynomite_api::contract::{NodeDesired, ProofKind, SettingsByName};
 use dynomite_api::crd::{DynomiteCluster, DynomiteClusterStatus};
 use dynomite_planner::{Action, Cluster, ObjectKind, Observed, Outcome, Plan, Ring};
 
+use crate::client_writes::{Payload, WriteSet};
 use crate::node::SimulatedNode;
 use crate::world::World;
-use crate::writes::{Payload, WriteSet};
 
 /// Entries of `status.plan`; a plan with more waits is cut there.
 const PLAN_LIMIT: usize = 32;

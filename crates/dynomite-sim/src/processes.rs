@@ -3,8 +3,8 @@
 use dynomite_api::contract::{EngineState, StoreFacts, StoreRole};
 use dynomite_lifecycle::{DonorSight, ReplicaLink, StoreSight};
 
+use crate::client_writes::WriteSet;
 use crate::write_numbers::Numbers;
-use crate::writes::WriteSet;
 
 /// Bytes of the replication stream for one write.
 pub const WRITE_BYTES: u64 = 100;

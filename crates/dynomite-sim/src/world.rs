@@ -8,13 +8,13 @@ use dynomite_planner::{Defaults, KubernetesNode, Planned, Seen};
 use serde_json::json;
 
 use crate::api_server::Server;
+use crate::client_writes::Writes;
 use crate::kubernetes::PodRuntime;
 use crate::node::{Disk, SimulatedNode, Without};
 use crate::operator::SimulatedOperator;
 use crate::oracle::Oracle;
 use crate::processes::{Link, SimulatedEngine};
 use crate::random::Random;
-use crate::writes::Writes;
 
 /// One step of the world, milliseconds.
 pub const STEP_MS: u64 = 50;

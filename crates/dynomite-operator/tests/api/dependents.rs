@@ -68,7 +68,7 @@ async fn a_restore_is_marked_in_the_write_that_holds_it_and_in_the_one_that_lets
     server.put("dynomiterestores", there);
     let ctx = operator(&server, Leadership::unlimited());
     let objects = server.objects();
-    super::show_kind(&objects, "dynomiterestores", &ctx.world.restores, false);
+    super::show_kind(&objects, "dynomiterestores", &ctx.watches.restores, false);
     let uid = seen(&server).uid;
     for (present, mark, finalizers) in [
         (true, "uid", json!(["dynomite.io/restore"])),
@@ -154,7 +154,7 @@ async fn a_mark_is_written_beside_others_and_on_no_successor() {
     server.put("dynomitebackups", backup.clone());
     let ctx = operator(&server, Leadership::unlimited());
     let objects = server.objects();
-    super::show_kind(&objects, "dynomitebackups", &ctx.world.backups, false);
+    super::show_kind(&objects, "dynomitebackups", &ctx.watches.backups, false);
     let uid = held(&server, "dynomitebackups")["metadata"]["uid"].clone();
     let uid = uid.as_str().expect("it has one");
     let mark = [("dynomite.io/ended".to_owned(), "Completed".to_owned())].into();
@@ -187,7 +187,7 @@ async fn what_was_of_a_cluster_that_is_gone_is_let_go() {
     server.put("dynomitebackups", backup);
     let ctx = operator(&server, Leadership::unlimited());
     let objects = server.objects();
-    super::show_kind(&objects, "dynomitebackups", &ctx.world.backups, false);
+    super::show_kind(&objects, "dynomitebackups", &ctx.watches.backups, false);
     let gone = ClusterKey {
         namespace: "db".into(),
         name: "ring".into(),
@@ -238,8 +238,8 @@ async fn what_has_no_cluster_fails_unless_the_cluster_may_still_come() {
         server.put("dynomitebackups", object);
         let ctx = operator(&server, Leadership::unlimited());
         let objects = server.objects();
-        super::show_kind(&objects, "dynomiterestores", &ctx.world.restores, false);
-        super::show_kind(&objects, "dynomitebackups", &ctx.world.backups, false);
+        super::show_kind(&objects, "dynomiterestores", &ctx.watches.restores, false);
+        super::show_kind(&objects, "dynomitebackups", &ctx.watches.backups, false);
         let gone = ClusterKey {
             namespace: "db".into(),
             name: "ring".into(),

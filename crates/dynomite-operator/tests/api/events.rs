@@ -42,7 +42,7 @@ async fn an_event_tells_only_of_what_was_done() {
     let server = server_with(cluster());
     let ctx = operator(&server, Leadership::unlimited());
     show(&server, &ctx);
-    let resource = ctx.world.clusters.get("db", "ring").expect("the cluster");
+    let resource = ctx.watches.clusters.get("db", "ring").expect("the cluster");
     let cluster = Cluster::new(&resource, &ctx.defaults).expect("it is valid");
     let mut record = ConfigMap::default();
     record.metadata.name = Some(cluster.token_record());
@@ -71,7 +71,7 @@ async fn events_of_one_reason_keep_their_own_messages() {
     let server = server_with(cluster());
     let ctx = operator(&server, Leadership::unlimited());
     show(&server, &ctx);
-    let resource = ctx.world.clusters.get("db", "ring").expect("the cluster");
+    let resource = ctx.watches.clusters.get("db", "ring").expect("the cluster");
     let messages = ["node ring-a-0 is lost", "node ring-b-0 is lost"];
     for message in messages {
         write_event(

@@ -14,13 +14,13 @@ use std::time::Duration;
 
 use dynomite_api::annotations::{FIELD_MANAGER, LABEL_MANAGED_BY};
 use dynomite_api::crd::{ClusterPhase, ConditionType, DynomiteCluster, condition};
+use dynomite_operator::api_watches::Watches;
 use dynomite_operator::context::Context;
 use dynomite_operator::index::{ClusterKey, Index};
 use dynomite_operator::leadership::Leadership;
 use dynomite_operator::lease::Election;
 use dynomite_operator::metrics::Metrics;
 use dynomite_operator::reconcile::{ReconcileError, reconcile};
-use dynomite_operator::watches::Watches;
 use dynomite_planner::Defaults;
 use http::StatusCode;
 use k8s_openapi::api::coordination::v1::Lease;
@@ -74,7 +74,7 @@ fn operator(server: &Server, leadership: Leadership) -> Arc<Context> {
 /// Fills the operator's caches as its watches would.
 fn show(server: &Server, ctx: &Context) {
     let objects = server.objects();
-    let world = &ctx.world;
+    let world = &ctx.watches;
     show_kind(&objects, "dynomiteclusters", &world.clusters, false);
     show_kind(&objects, "statefulsets", &world.stateful_sets, true);
     show_kind(&objects, "services", &world.services, true);
@@ -104,7 +104,7 @@ async fn look(server: &Server, ctx: &Arc<Context>) -> Result<(), ReconcileError>
 }
 
 async fn look_at(ctx: &Arc<Context>, name: &str) -> Result<(), ReconcileError> {
-    let found = ctx.world.clusters.get("db", name).expect("the cluster");
+    let found = ctx.watches.clusters.get("db", name).expect("the cluster");
     reconcile(found, Arc::clone(ctx)).await.map(|_| ())
 }
 

@@ -94,7 +94,7 @@ fn with_pod(server: &Server) -> (std::sync::Arc<Context>, Cluster, String) {
     let resource = status(server);
     let cluster = Cluster::new(&resource, &ctx.defaults).expect("a valid resource");
     let seen = ctx
-        .world
+        .watches
         .pods
         .get("db", "ring-dc1-a-0")
         .expect("it is shown");
@@ -109,7 +109,7 @@ fn pod(name: &str, memory: &str) -> Value {
 }
 
 fn replies(memory: &mut Memory, ctx: &Context) -> LatestReplies {
-    let pods = ctx.world.pods.all();
+    let pods = ctx.watches.pods.all();
     let named = |pod: &std::sync::Arc<Pod>| {
         let name = pod.metadata.name.clone().unwrap_or_default();
         (name, pod.as_ref().clone())

@@ -1,7 +1,7 @@
 //! An operator with its own watches, where not everything can or may be read.
 
 use dynomite_operator::index::Scope;
-use dynomite_operator::run::reconcile_all;
+use dynomite_operator::main_loop::reconcile_all;
 use futures::future::join_all;
 
 use super::*;
@@ -13,7 +13,7 @@ const WHILE: Duration = Duration::from_mins(2);
 async fn operate(ctx: &Arc<Context>, namespaces: &[&str], test: impl Future<Output = ()>) {
     let scopes = namespaces.iter().map(|name| Some((*name).to_owned()));
     let scopes: Vec<Scope> = scopes.collect();
-    let watches = ctx.world.watches(&ctx.client, &scopes);
+    let watches = ctx.watches.start(&ctx.client, &scopes);
     tokio::select! {
         _ = join_all(watches) => panic!("the watches have ended"),
         () = reconcile_all(Arc::clone(ctx), CancellationToken::new()) => panic!("it has ended"),
@@ -71,7 +71,7 @@ async fn an_object_that_cannot_be_read_stops_no_other_ring_and_loses_nothing() {
     operate(&ctx, &["db"], sleep(WHILE)).await;
     assert!(has_racks(&server, "db"), "the healthy ring is made");
     assert_eq!(named_like(&server, "db", "broken"), before);
-    let mut counts = ctx.world.unreadable();
+    let mut counts = ctx.watches.unreadable();
     counts.retain(|(_, count)| *count > 0);
     let one = |kind: &str| (kind.to_owned(), 1_usize);
     assert_eq!(counts, [one("DynomiteCluster"), one("DynomiteRestore")]);
@@ -107,7 +107,7 @@ async fn a_namespace_that_may_not_be_read_keeps_no_other_waiting() {
     let ctx = operator(&server, Leadership::unlimited());
     operate(&ctx, &["db", "forbidden"], async {
         sleep(WHILE).await;
-        assert!(ctx.world.is_synced(), "it is ready");
+        assert!(ctx.watches.is_synced(), "it is ready");
         assert!(has_racks(&server, "db"), "the other ring is made");
         assert_eq!(named_like(&server, "forbidden", ""), before);
         server.fail(None);

@@ -1,7 +1,7 @@
 //! The list of scenarios, and how one is configured, run and reported.
 
-mod actions;
 mod changes;
+mod incidents;
 mod network_faults;
 mod node_faults;
 mod total_outage;

@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use dynomite_lifecycle::ProcessName;
 
 use super::SETTLES_MS;
+use crate::client_writes::WriteSet;
 use crate::node::SimulatedNode;
 use crate::world::World;
-use crate::writes::WriteSet;
 
 /// How long a write may take to all replicas, milliseconds.
 const ARRIVES_MS: u64 = 400;

@@ -76,7 +76,7 @@ pub struct Watches {
     hosts: Mutex<BTreeMap<String, KubernetesNode>>,
     /// The cached result of [`being_restored`].
     restored: Mutex<Restored>,
-    scopes: watch::Sender<BTreeMap<Scope, Progress>>,
+    scopes: watch::Sender<BTreeMap<Scope, ListProgress>>,
     metrics: Arc<Metrics>,
 }
 
@@ -89,7 +89,7 @@ struct Restored {
 
 /// The progress of the initial lists of a scope.
 #[derive(Clone, Copy, Debug, Default)]
-struct Progress {
+struct ListProgress {
     /// How many watches have not finished their initial list.
     pending: usize,
     /// Whether a watch was refused, as when a namespace is deleted together with its
@@ -98,7 +98,7 @@ struct Progress {
 }
 
 impl Watches {
-    /// An empty world; `nodes` says whether Kubernetes nodes may be read.
+    /// Empty caches; `nodes` says whether Kubernetes nodes may be read.
     pub fn new(nodes: bool, metrics: Arc<Metrics>) -> Self {
         Self {
             clusters: Index::new(ClusterKey::of_self),
@@ -128,7 +128,7 @@ impl Watches {
     ///
     /// Volume claims and pods are selected by a label of the frozen set, the
     /// others by who made them.
-    pub fn watches(
+    pub fn start(
         self: &Arc<Self>,
         client: &Client,
         scopes: &[Scope],
@@ -136,22 +136,22 @@ impl Watches {
         let ours = format!("{LABEL_MANAGED_BY}={FIELD_MANAGER}");
         let app = format!("{LABEL_NAME}={APP_NAME}");
         let pods = format!("{LABEL_NAME} in ({APP_NAME},{APP_SCRATCH})");
-        let mut watches = Vec::new();
+        let mut running = Vec::new();
         for scope in scopes {
-            watches.push(self.watch(client, scope, "", |world| &world.clusters));
-            watches.push(self.watch(client, scope, "", |world| &world.backups));
-            watches.push(self.watch(client, scope, "", |world| &world.restores));
-            watches.push(self.watch(client, scope, &ours, |world| &world.stateful_sets));
-            watches.push(self.watch(client, scope, &ours, |world| &world.services));
-            watches.push(self.watch(client, scope, &ours, |world| &world.config_maps));
-            watches.push(self.watch(client, scope, &ours, |world| &world.budgets));
-            watches.push(self.watch(client, scope, &app, |world| &world.claims));
-            watches.push(self.watch(client, scope, &pods, |world| &world.pods));
+            running.push(self.watch(client, scope, "", |all| &all.clusters));
+            running.push(self.watch(client, scope, "", |all| &all.backups));
+            running.push(self.watch(client, scope, "", |all| &all.restores));
+            running.push(self.watch(client, scope, &ours, |all| &all.stateful_sets));
+            running.push(self.watch(client, scope, &ours, |all| &all.services));
+            running.push(self.watch(client, scope, &ours, |all| &all.config_maps));
+            running.push(self.watch(client, scope, &ours, |all| &all.budgets));
+            running.push(self.watch(client, scope, &app, |all| &all.claims));
+            running.push(self.watch(client, scope, &pods, |all| &all.pods));
         }
         if self.nodes.is_some() {
-            watches.push(self.watch_nodes(client));
+            running.push(self.watch_nodes(client));
         }
-        watches
+        running
     }
 
     /// Waits until all permitted watches have finished their initial list.
@@ -225,22 +225,22 @@ impl Watches {
             None => Api::all(client.clone()),
         };
         let config = Config::default().labels(labels).page_size(PAGE_SIZE);
-        let (world, scope) = (Arc::clone(self), scope.clone());
+        let (watches, scope) = (Arc::clone(self), scope.clone());
         self.await_list(&scope);
         async move {
             let events = watcher(api, config).default_backoff();
             let mut events = std::pin::pin!(events);
             let mut listed = false;
             while let Some(event) = events.next().await {
-                let Some(event) = world.sort_out(&scope, event) else {
+                let Some(event) = watches.sort_out(&scope, event) else {
                     continue;
                 };
                 let complete = matches!(event, Event::InitDone);
-                for change in world.take_in(index(&world), &scope, event) {
-                    world.note_change(&change);
-                    world.wake(index(&world).cluster_of(change.object()));
+                for change in watches.take_in(index(&watches), &scope, event) {
+                    watches.note_change(&change);
+                    watches.wake(index(&watches).cluster_of(change.object()));
                 }
-                world.note_listed(&scope, complete, &mut listed);
+                watches.note_listed(&scope, complete, &mut listed);
             }
         }
         .boxed()
@@ -249,25 +249,25 @@ impl Watches {
     fn watch_nodes(self: &Arc<Self>, client: &Client) -> BoxFuture<'static, ()> {
         let api: Api<Decoded<Node>> = Api::all(client.clone());
         let config = Config::default().page_size(PAGE_SIZE);
-        let world = Arc::clone(self);
+        let watches = Arc::clone(self);
         self.await_list(&None);
         async move {
             let events = watcher(api, config).default_backoff();
             let mut events = std::pin::pin!(events);
             let mut listed = false;
             while let Some(event) = events.next().await {
-                let (Some(event), Some(nodes)) = (world.sort_out(&None, event), &world.nodes)
+                let (Some(event), Some(nodes)) = (watches.sort_out(&None, event), &watches.nodes)
                 else {
                     continue;
                 };
                 let complete = matches!(event, Event::InitDone);
-                let changes = world.take_in(nodes, &None, event.modify(keep_what_matters));
+                let changes = watches.take_in(nodes, &None, event.modify(keep_what_matters));
                 // Heartbeats change a node all the time; clusters are woken
                 // only by what they are planned from.
-                if world.note_hosts(&changes) {
-                    world.wake_each(&world.clusters);
+                if watches.note_hosts(&changes) {
+                    watches.wake_each(&watches.clusters);
                 }
-                world.note_listed(&None, complete, &mut listed);
+                watches.note_listed(&None, complete, &mut listed);
             }
         }
         .boxed()
@@ -381,7 +381,7 @@ impl Watches {
     }
 
     /// Notes how far a scope is; returns how many of its watches are still awaited.
-    fn progress(&self, scope: &Scope, note: impl FnOnce(&mut Progress)) -> usize {
+    fn progress(&self, scope: &Scope, note: impl FnOnce(&mut ListProgress)) -> usize {
         let mut pending = 0;
         self.scopes.send_modify(|scopes| {
             let progress = scopes.entry(scope.clone()).or_default();
@@ -482,9 +482,9 @@ fn need_of(cluster: &DynomiteCluster) -> Priority {
 
 /// Whether reconciles may begin. A refused scope blocks no other scope, but at least one
 /// scope must be listed.
-fn may_begin(scopes: &BTreeMap<Scope, Progress>) -> bool {
-    let awaited = |scope: &Progress| scope.pending > 0 && !scope.refused;
-    let listed = |scope: &Progress| scope.pending == 0;
+fn may_begin(scopes: &BTreeMap<Scope, ListProgress>) -> bool {
+    let awaited = |scope: &ListProgress| scope.pending > 0 && !scope.refused;
+    let listed = |scope: &ListProgress| scope.pending == 0;
     scopes.is_empty() || (!scopes.values().any(awaited) && scopes.values().any(listed))
 }
 

@@ -23,7 +23,7 @@ pub async fn look_at_volumes(
     now: Instant,
 ) -> BTreeMap<String, Seen<VolumeFacts>> {
     let mut found = BTreeMap::new();
-    if ctx.world.nodes.is_none() {
+    if ctx.watches.nodes.is_none() {
         return found;
     }
     let api: Api<PersistentVolume> = Api::all(ctx.client.clone());

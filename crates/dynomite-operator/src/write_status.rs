@@ -1,4 +1,7 @@
 //! Writes the status if it has changed, then the Events for the change.
+//!
+//! If the status cannot be written, the plan's actions have run already and the nodes keep serving.
+//! No Event is written. The reconcile fails, and `reconcile::error_policy` repeats it with backoff.
 
 use std::time::Duration;
 
@@ -75,7 +78,7 @@ pub async fn publish(
         .await
     {
         Ok(written) => {
-            ctx.world.clusters.absorb(written);
+            ctx.watches.clusters.absorb(written);
         }
         // The resource was deleted or replaced.
         Err(error) if is_not_found(&error) || is_conflict(&error) => return Ok(false),

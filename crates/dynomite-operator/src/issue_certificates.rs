@@ -19,10 +19,10 @@ use kube::{Resource, ResourceExt};
 use serde_json::json;
 
 use crate::apply::{ApplyError, at_once};
+use crate::certificate_cache::CachedSecret;
 use crate::certificates::{self, KEY_CA, KEY_CERTIFICATE};
 use crate::context::{Context, Memory, post_parameters};
 use crate::index::ClusterKey;
-use crate::secrets::CachedSecret;
 
 /// Issues the wanted certificates. After a failed write the Secrets are read again,
 /// because another writer may have come first.
@@ -102,7 +102,7 @@ async fn hurry_kubelets(
     let change =
         Patch::Merge(json!({"metadata": {"annotations": {ANNOTATION_CERTIFICATE_ISSUED: now}}}));
     let (api, change) = (&api, &change);
-    let pods = ctx.world.pods.of_cluster(&key).into_iter();
+    let pods = ctx.watches.pods.of_cluster(&key).into_iter();
     let patches = pods.map(|pod| {
         async move {
             if let Err(error) = api.patch(&pod.name_any(), &PatchParams::default(), change).await {

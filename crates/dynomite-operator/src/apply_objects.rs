@@ -97,13 +97,13 @@ async fn apply_object(
     object: &Object,
     uid: Option<String>,
 ) -> Result<Changed, ApplyError> {
-    let world = &ctx.world;
+    let watches = &ctx.watches;
     match object.clone() {
-        Object::StatefulSet(o) => patch(ctx, namespace, o, uid, &world.stateful_sets).await,
-        Object::Service(o) => patch(ctx, namespace, o, uid, &world.services).await,
-        Object::ConfigMap(o) => patch(ctx, namespace, o, uid, &world.config_maps).await,
-        Object::PodDisruptionBudget(o) => patch(ctx, namespace, o, uid, &world.budgets).await,
-        Object::PersistentVolumeClaim(o) => patch(ctx, namespace, o, uid, &world.claims).await,
+        Object::StatefulSet(o) => patch(ctx, namespace, o, uid, &watches.stateful_sets).await,
+        Object::Service(o) => patch(ctx, namespace, o, uid, &watches.services).await,
+        Object::ConfigMap(o) => patch(ctx, namespace, o, uid, &watches.config_maps).await,
+        Object::PodDisruptionBudget(o) => patch(ctx, namespace, o, uid, &watches.budgets).await,
+        Object::PersistentVolumeClaim(o) => patch(ctx, namespace, o, uid, &watches.claims).await,
     }
 }
 

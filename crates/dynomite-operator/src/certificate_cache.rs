@@ -24,9 +24,9 @@ use tokio::time::Instant;
 
 use crate::api_errors::{is_conflict, is_final};
 use crate::apply::ApplyError;
-use crate::certificate_secrets::own_labels;
 use crate::certificates;
 use crate::context::{Context, Memory};
+use crate::issue_certificates::own_labels;
 use crate::node_client::NodeClient;
 
 /// How often the Secrets are read again, to notice edits.
@@ -111,7 +111,7 @@ enum Guard {
 
 fn guard_of(ctx: &Context, cluster: &Cluster, secrets: &Secrets) -> Guard {
     let name = cluster.certificates_guard();
-    let Some(map) = ctx.world.config_maps.get(&cluster.id.namespace, &name) else {
+    let Some(map) = ctx.watches.config_maps.get(&cluster.id.namespace, &name) else {
         return Guard::Missing;
     };
     let owners = map.owner_references();
@@ -240,10 +240,10 @@ async fn write(
     let (namespace, name) = (resource.namespace().unwrap_or_default(), map.name_any());
     let api: Api<ConfigMap> = ctx.api(&namespace);
     let mut parameters = PatchParams::apply(FIELD_MANAGER);
-    parameters.force = ctx.world.config_maps.get(&namespace, &name).is_some();
+    parameters.force = ctx.watches.config_maps.get(&namespace, &name).is_some();
     match api.patch(&name, &parameters, &Patch::Apply(&map)).await {
         Ok(written) => {
-            ctx.world.config_maps.absorb(written);
+            ctx.watches.config_maps.absorb(written);
             Ok(())
         }
         Err(error) if is_conflict(&error) => match api.get_opt(&name).await? {

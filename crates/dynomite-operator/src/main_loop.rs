@@ -16,6 +16,7 @@ use kube_runtime::events::{Recorder, Reporter};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 
+use crate::api_watches::Watches;
 use crate::context::Context;
 use crate::dependents;
 use crate::http;
@@ -26,7 +27,6 @@ use crate::metrics::Metrics;
 use crate::options::{Options, PullPolicy};
 use crate::queue::Priority;
 use crate::reconcile::{error_policy, reconcile};
-use crate::watches::Watches;
 
 /// The name of the operator in Events.
 const NAME: &str = "dynomite-operator";
@@ -70,8 +70,8 @@ pub async fn run(options: Options) -> Result<(), RunError> {
         names => names.iter().cloned().map(Some).collect(),
     };
     let nodes = options.namespaces.is_empty() && options.watch_nodes;
-    let world = Arc::new(Watches::new(nodes, Arc::clone(&metrics)));
-    let watches = world.watches(&client, &scopes);
+    let watches = Arc::new(Watches::new(nodes, Arc::clone(&metrics)));
+    let running = watches.start(&client, &scopes);
 
     let listener = http::listen(options.metrics_addr)
         .await
@@ -80,11 +80,11 @@ pub async fn run(options: Options) -> Result<(), RunError> {
     let serving = http::serve(
         listener,
         Arc::clone(&metrics),
-        Arc::clone(&world),
+        Arc::clone(&watches),
         http_stop.clone(),
     );
     let serving = tokio::spawn(serving);
-    let watching = tokio::spawn(join_all(watches));
+    let watching = tokio::spawn(join_all(running));
 
     let identity = identity(&options);
     let leadership = if options.leader_elect {
@@ -116,7 +116,7 @@ pub async fn run(options: Options) -> Result<(), RunError> {
         client.clone(),
         defaults(&options, knows_same_zone(&client).await),
         leadership,
-        world,
+        watches,
         metrics,
         Recorder::new(client, reporter),
     ));
@@ -137,7 +137,7 @@ pub async fn run(options: Options) -> Result<(), RunError> {
 /// Reconciles clusters from the queue until `stop`, then finishes running reconciles.
 pub async fn reconcile_all(ctx: Arc<Context>, stop: CancellationToken) {
     tokio::select! {
-        () = ctx.world.synced() => {}
+        () = ctx.watches.synced() => {}
         () = stop.cancelled() => return,
     }
     tracing::info!("the watches have finished their initial lists");
@@ -147,13 +147,13 @@ pub async fn reconcile_all(ctx: Arc<Context>, stop: CancellationToken) {
     loop {
         tokio::select! {
             () = stop.cancelled() => break,
-            cluster = ctx.world.queue.begin() => begun.push(look(&ctx, cluster)),
+            cluster = ctx.watches.queue.begin() => begun.push(look(&ctx, cluster)),
             Some(()) = begun.next() => {}
             Ok(()) = leads.changed() => {
                 let leading = *leads.borrow_and_update();
                 ctx.metrics.leads(leading);
                 if leading {
-                    ctx.world.wake_all();
+                    ctx.watches.wake_all();
                 }
             }
         }
@@ -164,19 +164,19 @@ pub async fn reconcile_all(ctx: Arc<Context>, stop: CancellationToken) {
 /// Reconciles one cluster, or releases the backups and restores of a deleted cluster.
 /// Then schedules the next reconcile.
 async fn look(ctx: &Arc<Context>, cluster: ClusterKey) {
-    let found = ctx.world.clusters.get(&cluster.namespace, &cluster.name);
+    let found = ctx.watches.clusters.get(&cluster.namespace, &cluster.name);
     let Some(resource) = found else {
         ctx.forget(&cluster);
         ctx.succeeded(&cluster);
         ctx.metrics.forget(&cluster);
-        ctx.world.note_need(&cluster, Priority::Nothing);
+        ctx.watches.note_need(&cluster, Priority::Nothing);
         dependents::release_orphaned::<DynomiteBackup>(ctx, &cluster).await;
         dependents::release_orphaned::<DynomiteRestore>(ctx, &cluster).await;
         let backups = dependents::fail_orphaned::<DynomiteBackup>(ctx, &cluster).await;
         let restores = dependents::fail_orphaned::<DynomiteRestore>(ctx, &cluster).await;
         let pause = backups.into_iter().chain(restores).min();
         return ctx
-            .world
+            .watches
             .queue
             .end(cluster, pause.map(|pause| (pause, Priority::Nothing)));
     };
@@ -184,7 +184,7 @@ async fn look(ctx: &Arc<Context>, cluster: ClusterKey) {
         Ok(pause) => Some(pause),
         Err(error) => error_policy(&cluster, &error, ctx),
     };
-    ctx.world.look_again(cluster, pause);
+    ctx.watches.look_again(cluster, pause);
 }
 
 async fn client() -> Result<Client, RunError> {
