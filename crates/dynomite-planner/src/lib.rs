@@ -19,7 +19,7 @@
 //! | the ring | `object_names`, `tokens`, `hash_tag`, `ring`, `pod_status`, `pod_blockers`, `ownership` |
 //! | output | `plan`, `wait_reasons`, `wait_notice`, `status` |
 //! | a pass | `steps/` (the order, and the desired documents in `configure`), `step` |
-//! | may this pod go? | `safety` |
+//! | may this pod go? | `safety/` |
 //! | Kubernetes objects | `objects/` builds them, `provision/` applies and deletes them |
 //! | passwords, TLS, network policy | `access/` |
 //! | a node gets data | `warm_up/` (grants, donors), `recover/` (no replica has a proof) |

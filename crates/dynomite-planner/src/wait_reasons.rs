@@ -2,7 +2,7 @@
 
 use dynomite_api::Token;
 use dynomite_api::annotations::ANNOTATION_UPDATE_IMAGES;
-use dynomite_api::contract::{FINDING_SETTING_REFUSED, FINDING_STORE_FULL};
+use dynomite_api::contract::FINDING_SETTING_REFUSED;
 use jiff::Timestamp;
 
 use crate::kubectl;
@@ -250,7 +250,7 @@ impl Wait {
             Self::NoProvenReplica(_) => "NoProvenReplica",
             Self::MayNotLeave { refusal, .. }
             | Self::RackStays { refusal, .. }
-            | Self::MayNotReplace { refusal, .. } => refused(refusal),
+            | Self::MayNotReplace { refusal, .. } => refusal.reason(),
             Self::Silent { .. } => "NodeSilent",
             Self::Behind { .. } => "NodeBehind",
             Self::CutOff { .. } => "NodeCutOff",
@@ -506,24 +506,6 @@ impl Wait {
                 | Self::NotCompared { .. }
                 | Self::BackingUp { .. }
         )
-    }
-}
-
-fn refused(refusal: &LeaveRefusal) -> &'static str {
-    match refusal {
-        LeaveRefusal::OtherNodeDown { .. } => "OtherNodeDown",
-        LeaveRefusal::PeerWarmingUp { .. } => "PeerWarmingUp",
-        LeaveRefusal::OtherBehind { .. } => "OtherNodeBehind",
-        LeaveRefusal::OtherCutOff { .. } => "OtherNodeCutOff",
-        LeaveRefusal::StoreFull { .. } => FINDING_STORE_FULL,
-        LeaveRefusal::ComparedFirst => "ComparedFirst",
-        LeaveRefusal::NoHeadroom { .. } => "NoHeadroom",
-        LeaveRefusal::WouldLoseData => "WouldLoseData",
-        LeaveRefusal::SettingRefused => FINDING_SETTING_REFUSED,
-        LeaveRefusal::NotOnDisk { .. } => "NotOnDisk",
-        LeaveRefusal::OtherUnknown { .. } => "OtherNodeUnknown",
-        LeaveRefusal::OnlyCopy => "OnlyCopy",
-        LeaveRefusal::StillCounted { .. } => "StillCounted",
     }
 }
 

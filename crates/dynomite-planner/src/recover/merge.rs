@@ -3,7 +3,8 @@
 use dynomite_api::contract::{CompareOrder, Merge};
 use jiff::{SignedDuration, Timestamp};
 
-use super::{GRACE, Pass, clock_lag, write_quorum};
+use super::replica_data::clock_lag;
+use super::{GRACE, Pass, write_quorum};
 use crate::digest;
 use crate::repair::comparison;
 use crate::ring::Node;

@@ -13,6 +13,7 @@
 //! different data would each take writes that the other lacks.
 
 mod freshest;
+mod replica_data;
 
 mod merge;
 
@@ -20,17 +21,16 @@ use std::collections::BTreeSet;
 
 use dynomite_api::Token;
 use dynomite_api::annotations::ANNOTATION_ACCEPT_LOSS;
-use dynomite_api::contract::{
-    Account, CompareOrder, Grant, NodePhase, NodeReport, Permission, StoreRole,
-};
+use dynomite_api::contract::{CompareOrder, Grant, NodePhase, NodeReport, Permission};
 use dynomite_api::crd::Afterwards;
-use jiff::{SignedDuration, Timestamp, Unit};
+use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 
 use crate::kubectl;
 use crate::plan::{Action, EventKind};
 use crate::pod_status;
 use crate::recover::freshest::{Basis, Freshest, Volume, freshest, missing_from};
+use crate::recover::replica_data::{clock_is_off, clock_lag, ended_empty, seconds, volume};
 use crate::restore;
 use crate::ring::{Node, Ring};
 use crate::spec_validation::Cluster;
@@ -42,10 +42,6 @@ use crate::warm_up::{accepted_by_person, may_get_proof};
 
 /// The wait for a missing replica if a majority has every acknowledged write.
 const GRACE: SignedDuration = SignedDuration::from_secs(30);
-/// Clock differences are corrected in steps of this many seconds.
-const CLOCK_STEP: i64 = 10;
-/// The clock difference that messages mention.
-const CLOCK_OFF: SignedDuration = SignedDuration::from_mins(2);
 
 /// Kind, reason and message of an Event.
 type EventText = (EventKind, &'static str, String);
@@ -513,67 +509,6 @@ impl<'r, 'a> Candidates<'r, 'a> {
                 .map_or_else(String::new, |(node, _)| acceptance(pass, node)),
         }
     }
-}
-
-/// A time for people: to the second.
-fn seconds(time: Timestamp) -> Timestamp {
-    time.round(Unit::Second).unwrap_or(time)
-}
-
-fn account(report: &NodeReport) -> Option<&Account> {
-    report.unproven.as_ref()?.account.as_ref()
-}
-
-/// Whether a store that is empty now was empty when the node noted its writes last.
-fn ended_empty(report: &NodeReport) -> bool {
-    account(report).is_some_and(|account| account.since.is_some() && account.keys == 0)
-}
-
-/// The state of a replica's data, by the operator's clock.
-fn volume<'n>(pass: &Pass<'_>, node: &'n str, report: &'n NodeReport) -> Option<Volume<'n>> {
-    // A store that still has a donor may hold half of a copy instead of what its files have.
-    let store = report
-        .store
-        .as_ref()
-        .filter(|store| store.role == StoreRole::Primary)?;
-    let lag = clock_lag(pass, report);
-    let ours = |time: Timestamp| time.checked_add(lag).unwrap_or(time);
-    let Some(account) = account(report) else {
-        // The first release recorded whole minutes only.
-        let until = ours(report.proof.served_until?);
-        return Some(Volume {
-            node,
-            since: None,
-            noted: until,
-            until,
-            exact: false,
-            complete: false,
-            received: None,
-            keys: store.keys,
-        });
-    };
-    Some(Volume {
-        node,
-        since: account.since.map(ours),
-        noted: ours(account.at),
-        until: ours(account.until()),
-        exact: true,
-        complete: account.complete,
-        received: account.received.as_ref(),
-        keys: store.keys,
-    })
-}
-
-/// How far a node's clock is behind the operator's. Every pass fetches fresh reports, so the time
-/// of a report is now. The result is rounded, because messages must not change with each second.
-fn clock_lag(pass: &Pass<'_>, report: &NodeReport) -> SignedDuration {
-    let lag = pass.now.duration_since(report.at).as_secs();
-    SignedDuration::from_secs(lag / CLOCK_STEP * CLOCK_STEP)
-}
-
-/// Whether a node's clock is so wrong that messages mention the correction.
-fn clock_is_off(pass: &Pass<'_>, report: &NodeReport) -> bool {
-    clock_lag(pass, report).abs() > CLOCK_OFF
 }
 
 /// The command that accepts a node's data. A used annotation must be removed first, so that it

@@ -12,13 +12,13 @@
 //! compared with the resources that the operator last gave the pod. The dry run of the next pod
 //! shows which resources a new pod would get.
 
+mod max_memory;
 mod namespace_defaults;
 mod progress;
 
 use std::collections::BTreeMap;
 
 use dynomite_api::annotations::{ANNOTATION_RESOURCES, ANNOTATION_RESTARTED_AT, ANNOTATION_SHAPE};
-use dynomite_api::contract::StoreSettings;
 use jiff::Timestamp;
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{Container, Pod, PodSpec, ResourceRequirements};
@@ -28,14 +28,14 @@ use kube::ResourceExt;
 
 use crate::objects::resizable;
 use crate::plan::{Action, ByContainer, Resources};
-use crate::pod_status;
 use crate::quantity;
-use crate::ring::{Node, Ring};
+use crate::ring::Node;
 use crate::roll::successor_check::{self, Successor};
 use crate::safety;
-use crate::spec_validation::Cluster;
 use crate::step::{Pass, Step};
 use crate::wait_reasons::Wait;
+
+pub(crate) use max_memory::{lacks_memory, store_settings};
 
 /// The label in which the `StatefulSet` controller writes a pod's revision.
 pub(crate) const REVISION: &str = "controller-revision-hash";
@@ -293,76 +293,6 @@ fn shrinks(node: &Node<'_>, wanted: &Resources) -> bool {
     })
 }
 
-/// The `maxmemory` that a store keeps (bytes, 0 for none) if the spec gives its token less memory
-/// than the data needs. Without eviction, all replicas would refuse every write. A silent node is
-/// judged by its replicas.
-pub(crate) fn lacks_memory(cluster: &Cluster, ring: &Ring<'_>, node: &Node<'_>) -> Option<u64> {
-    let mut settings = cluster.store.settings.iter();
-    let evicts = settings.any(|(name, value)| {
-        name.eq_ignore_ascii_case("maxmemory-policy") && !value.eq_ignore_ascii_case("noeviction")
-    });
-    let left = cluster.store.max_memory_bytes;
-    if evicts || left == 0 {
-        return None;
-    }
-    ring.replicas(node.token).find_map(|replica| {
-        let store = replica.store()?;
-        let used = store.used_memory_bytes;
-        let granted = replica.pod.and_then(memory_limit);
-        let granted = granted.map_or(0, |limit| cluster.share_of(limit));
-        let keeps = match store.max_memory_bytes {
-            0 => 0,
-            limit => limit.max(granted),
-        };
-        (used > left && (keeps == 0 || keeps > left)).then_some(keeps)
-    })
-}
-
-/// The store settings of a node. `maxmemory` is a share of the pod's real memory limit. It grows
-/// after the kubelet has granted more, and shrinks before the limit does, as far as the data
-/// allows.
-pub(crate) fn store_settings(cluster: &Cluster, ring: &Ring<'_>, node: &Node<'_>) -> StoreSettings {
-    let mut settings = cluster.store.clone();
-    if let Some(keeps) = lacks_memory(cluster, ring, node) {
-        settings.max_memory_bytes = keeps;
-        return settings;
-    }
-    let mut limit = node.pod.and_then(memory_limit);
-    if crate::one_order::is_wanted(cluster, ring) {
-        // A follower takes all that its leader has, whatever its own `maxmemory` says.
-        let running = ring
-            .replicas(node.token)
-            .filter(|it| it.address().is_some());
-        limit = running
-            .filter_map(|it| memory_limit(it.pod?))
-            .chain(limit)
-            .min();
-    }
-    let share = limit.map(|limit| cluster.share_of(limit));
-    settings.max_memory_bytes = match (share, settings.max_memory_bytes) {
-        (None, declared) => declared,
-        (Some(real), 0) => real,
-        (Some(real), declared) => real.min(declared),
-    };
-    settings
-}
-
-/// The memory limit of a pod's store as the kubelet enforces it, or else as it is asked for.
-fn memory_limit(pod: &Pod) -> Option<u64> {
-    let limit = |resources: Option<&ResourceRequirements>| {
-        let limit = resources?.limits.as_ref()?.get("memory")?;
-        quantity::bytes(&limit.0)
-    };
-    let enforced = pod_status::container(pod, "store");
-    let is_store = |c: &&Container| c.name == "store";
-    let asked = pod
-        .spec
-        .as_ref()
-        .and_then(|s| s.containers.iter().find(is_store));
-    limit(enforced.and_then(|c| c.resources.as_ref()))
-        .or_else(|| limit(asked.and_then(|c| c.resources.as_ref())))
-}
-
 impl Resources {
     /// Without the containers that `ours` does not have: others have added them.
     fn only(&self, ours: &Self) -> Self {
@@ -405,6 +335,7 @@ mod tests {
     use crate::fake_cluster::{FakeCluster, resource, targets};
     use crate::observed::ResizeRefused;
     use crate::plan::StepName;
+    use crate::resize::max_memory::memory_limit;
 
     const GIB: u64 = 1 << 30;
 

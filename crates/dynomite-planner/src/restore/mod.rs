@@ -13,6 +13,7 @@
 
 mod annotation;
 mod files;
+mod hold_ring;
 mod leveling;
 mod limits;
 mod node_data;
@@ -29,12 +30,11 @@ mod take_hash_tag;
 mod token_state;
 
 use dynomite_api::Token;
-use dynomite_api::contract::{EngineState, NodePhase, NodeReport, ProofKind};
 use dynomite_api::crd::{
     BackupPhase, DynomiteBackup, DynomiteRestore, DynomiteRestoreSpec, DynomiteRestoreStatus,
     RESTORE_FINALIZER, RestorePhase, RestoreTokenStatus, missing_finished,
 };
-use jiff::{SignedDuration, Timestamp};
+use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::ResourceExt;
 
@@ -45,7 +45,6 @@ use crate::plan::Action;
 use crate::ring::{Node, Ring};
 use crate::spec_validation::Cluster;
 use crate::step::Step;
-use node_data::{Data, data, proof_now};
 use source::{NoSource, Source, source};
 use token_state::{Stateful, TokenState};
 
@@ -56,8 +55,6 @@ pub(crate) use refresh::{refresh, refresh_status};
 pub(crate) use rest_call::on_call;
 pub(crate) use run_once::{done_before, end_mark};
 
-/// How long the ring may take to come to rest: once for the hold, and again for the commit.
-const HOLD_PATIENCE: SignedDuration = SignedDuration::from_mins(3);
 /// The reasons of a restore that waits for a person's decision.
 const ASKS: [&str; 2] = ["DataLost", "NoWayBack"];
 
@@ -293,7 +290,7 @@ pub(crate) fn advance(
         RestorePhase::Pending => begin(view, restore, &mut status, step),
         RestorePhase::Checking => check(view, restore, &mut status, step),
         RestorePhase::Staging => stage_and_load::stage(view, restore, &mut status),
-        RestorePhase::Holding => hold(view, restore, &mut status),
+        RestorePhase::Holding => hold_ring::hold(view, restore, &mut status),
         RestorePhase::Loading if gives_up => {
             let why = "a person has given it up";
             roll_back::begin(&mut status, "Aborted", why, view.now);
@@ -496,106 +493,6 @@ fn check(
     };
     count(status);
     status.set_phase(RestorePhase::Staging, "", &message, view.now);
-}
-
-/// Waits until no node serves or changes data, then records the proof of every node.
-fn hold(view: &RestoreView<'_>, restore: &DynomiteRestore, status: &mut DynomiteRestoreStatus) {
-    if !stage_and_load::still_staged(view, restore, status) {
-        return status.set_phase(RestorePhase::Staging, "NodeLost", &lost(status), view.now);
-    }
-    let active_nodes = active_nodes(view, restore, status);
-    if active_nodes.is_empty() {
-        for token in &mut status.tokens {
-            // Failures while staging do not count for the load.
-            token.failures = 0;
-            let loader = view.ring.node(&token.node);
-            token.last_copy = loader.is_some_and(|it| node_orders::has_last_copy(view.ring, it));
-        }
-        let nodes = concerned(view, restore, status);
-        status.nodes = nodes.filter_map(proof_now).collect();
-        return status.set_phase(RestorePhase::Loading, "", "", view.now);
-    }
-    let since = status.held_at.get_or_insert(Time(view.now)).0;
-    let message = format!("waits until these are at rest: {}", in_words(&active_nodes));
-    if view.now.duration_since(since) > HOLD_PATIENCE {
-        let message = format!(
-            "these did not come to rest: {}; the ring goes on with its data. Bring them back, or \
-             delete their pods (with --force where the machine is gone), and create another \
-             DynomiteRestore",
-            in_words(&active_nodes)
-        );
-        return status.end(RestorePhase::Failed, "NotAtRest", &message, view.now);
-    }
-    status.set_phase(RestorePhase::Holding, "NotAtRest", &message, view.now);
-}
-
-fn lost(status: &DynomiteRestoreStatus) -> String {
-    let lost = status
-        .tokens
-        .iter()
-        .filter(|token| token.state() != TokenState::Staged);
-    let names: Vec<&str> = lost.map(|token| token.node.as_str()).collect();
-    format!(
-        "these nodes have lost their staged data: {}",
-        names.join(", ")
-    )
-}
-
-/// The nodes that may still serve, write or copy, each with the reason.
-fn active_nodes<'v>(
-    view: &'v RestoreView<'_>,
-    restore: &DynomiteRestore,
-    status: &DynomiteRestoreStatus,
-) -> Vec<(&'v str, String)> {
-    let all = concerned(view, restore, status);
-    all.filter_map(|node| Some((node.name.as_str(), activity(view, status, node)?)))
-        .collect()
-}
-
-fn in_words(active_nodes: &[(&str, String)]) -> String {
-    let nodes = active_nodes
-        .iter()
-        .map(|(name, why)| format!("node {name} ({why})"));
-    nodes.collect::<Vec<_>>().join("; ")
-}
-
-fn activity(
-    view: &RestoreView<'_>,
-    status: &DynomiteRestoreStatus,
-    node: &Node<'_>,
-) -> Option<String> {
-    if node.pod.is_none() || (node.address().is_none() && node.report.is_err()) {
-        // A later pod starts without a proof.
-        return None;
-    }
-    let loads = status.phase == Some(RestorePhase::Loading);
-    let report = match &node.report {
-        // The pod was at rest when the load began. A terminating pod gets no new orders, and its
-        // successor has no proof.
-        Err(_) if loads && node.terminating() => return None,
-        Err(why) => return Some(format!("it does not answer: {why}")),
-        Ok(_) if node.terminating() => return Some("it leaves".to_owned()),
-        Ok(report) => *report,
-    };
-    if !(view.is_told)(node) {
-        return Some("it has not got its new document yet".to_owned());
-    }
-    let proven = report.proof.kind != ProofKind::Unproven;
-    let copies = matches!(report.phase, NodePhase::WarmingUp | NodePhase::CatchingUp);
-    if copies {
-        return Some("it copies".to_owned());
-    }
-    if data(status, node) == Data::Unknown {
-        return Some("it has just started, and has not checked its data yet".to_owned());
-    }
-    // The engine of an unproven node cannot reach its store, in any state.
-    let rests = report.phase == NodePhase::Held && stands_by(report);
-    (proven && !rests).then(|| format!("it is {:?}", report.phase))
-}
-
-fn stands_by(report: &NodeReport) -> bool {
-    let engine = report.engine.as_ref();
-    engine.is_none_or(|engine| engine.state == EngineState::Standby)
 }
 
 /// Sums the progress of the tokens.

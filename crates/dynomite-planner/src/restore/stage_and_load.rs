@@ -6,12 +6,11 @@ use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
 use super::chosen_is;
+use super::hold_ring::{HOLD_PATIENCE, active_nodes, in_words};
 use super::limits::{self, progress};
 use super::node_data::{Data, data, record_as_old};
 use super::token_state::{Stateful, TokenState, all_are};
-use super::{
-    HOLD_PATIENCE, RestoreView, active_nodes, chosen, concerns, count, in_words, roll_back, uid,
-};
+use super::{RestoreView, chosen, concerns, count, roll_back, uid};
 use crate::errands;
 use crate::restore::Phases;
 use crate::ring::Node;

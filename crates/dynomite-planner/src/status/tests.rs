@@ -1,5 +1,7 @@
 //! The status of rings in many states.
 
+use dynomite_api::contract::Remedy;
+use dynomite_api::contract::WarmUpProgress;
 use dynomite_api::contract::{
     ConsistencyLevel, FINDING_STORE_CANNOT_SAVE, FINDING_STORE_FULL, Finding,
 };
@@ -8,6 +10,7 @@ use dynomite_api::crd::condition;
 use super::*;
 use crate::fake_cluster::{FakeCluster, resource};
 use crate::observed::{KubernetesNode, Seen};
+use crate::status::racks_and_nodes::percent;
 
 fn published(world: &mut FakeCluster) -> DynomiteClusterStatus {
     let plan = world.plan();

@@ -1,0 +1,246 @@
+//! Decides the value, the reason and the message of each of a cluster's conditions.
+
+use dynomite_api::crd::{ConditionType, set_condition};
+use jiff::Timestamp;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
+
+use crate::access;
+use crate::remotes::Remote;
+use crate::ring::Node;
+use crate::wait_reasons::Wait;
+
+use super::StatusInput;
+
+/// The content of one condition.
+pub(super) struct ConditionValue {
+    status: Option<bool>,
+    reason: String,
+    message: String,
+}
+
+impl ConditionValue {
+    pub(super) fn new(
+        status: Option<bool>,
+        reason: impl Into<String>,
+        message: impl Into<String>,
+    ) -> Self {
+        Self {
+            status,
+            reason: reason.into(),
+            message: message.into(),
+        }
+    }
+
+    pub(super) fn set(
+        &self,
+        of: ConditionType,
+        all: &mut Vec<Condition>,
+        generation: Option<i64>,
+        now: Timestamp,
+    ) {
+        let (reason, message) = (&self.reason, &self.message);
+        set_condition(all, of, self.status, reason, message, generation, now);
+    }
+}
+
+fn yes(reason: impl Into<String>, message: impl Into<String>) -> ConditionValue {
+    ConditionValue::new(Some(true), reason, message)
+}
+
+fn no(reason: &str, message: impl Into<String>) -> ConditionValue {
+    ConditionValue::new(Some(false), reason, message)
+}
+
+fn unknown(reason: &str, message: impl Into<String>) -> ConditionValue {
+    ConditionValue::new(None, reason, message)
+}
+
+impl StatusInput<'_> {
+    /// The conditions to set. Every other condition keeps its value.
+    pub(super) fn conditions(&self) -> impl Iterator<Item = (ConditionType, ConditionValue)> {
+        let (cluster, observed, ring) = (self.cluster, self.observed, self.ring);
+        let value = |(status, reason, message)| ConditionValue::new(status, reason, message);
+        // A short silence of a replica does not change this condition.
+        let level = (!self.calm.keeps_any()).then(|| self.level());
+        let order = crate::one_order::condition(cluster, ring);
+        let order = order.map(|(status, reason, message)| (Some(status), reason, message));
+        let closed = observed
+            .access
+            .is_some()
+            .then(|| access::status::condition(cluster, observed, ring));
+        let backups = crate::backup::health(cluster, observed, self.now);
+        let all = [
+            (ConditionType::Ready, Some(self.ready())),
+            (ConditionType::Reconciling, Some(self.reconciling())),
+            (ConditionType::Stalled, Some(self.stalled())),
+            (ConditionType::Available, Some(self.availability())),
+            (ConditionType::TokensAssigned, Some(self.tokens_assigned())),
+            (ConditionType::Paused, Some(self.paused())),
+            (ConditionType::ReplicasLevel, level),
+            (ConditionType::OneOrder, order.map(value)),
+            (ConditionType::Closed, closed.map(value)),
+            (ConditionType::BackupHealthy, backups.map(value)),
+            (ConditionType::RemotesKnown, self.remotes_known()),
+        ];
+        all.into_iter().filter_map(|(of, value)| Some((of, value?)))
+    }
+
+    fn ready(&self) -> ConditionValue {
+        let nodes = self.ring.nodes.len();
+        let all = self.all_serve();
+        if self.cluster.paused() && all {
+            let message = format!("all {nodes} nodes are ready, and spec.paused is true");
+            return yes("Paused", message);
+        }
+        if all && self.settled() {
+            return yes("AllNodesReady", format!("all {nodes} nodes are ready"));
+        }
+        let nodes = self.ring.nodes.iter();
+        let down: Vec<&Node<'_>> = nodes.filter(|node| !self.serves(node)).collect();
+        let unheard = |n: &&Node<'_>| n.pod_ready() && n.report.is_err();
+        let only_unheard = !down.is_empty() && down.iter().all(unheard);
+        let status = (!only_unheard).then_some(false);
+        let (reason, message) = self.explanation().unwrap_or_else(|| {
+            let message = down.first().map_or_else(String::new, |node| {
+                format!("node {}: {}", node.name, self.calm.lacks(node))
+            });
+            ("NodesNotReady".to_owned(), message)
+        });
+        ConditionValue::new(status, reason, message)
+    }
+
+    fn reconciling(&self) -> ConditionValue {
+        if self.cluster.paused() && !self.cluster.deleting {
+            return no("Paused", "spec.paused is true");
+        }
+        if let Some(wait) = self.stalling() {
+            return no("Stalled", wait.message());
+        }
+        match self.explanation() {
+            Some((reason, message)) => yes(reason, message),
+            None => no("Settled", "the cluster is as declared"),
+        }
+    }
+
+    fn stalled(&self) -> ConditionValue {
+        match self.stalling() {
+            Some(wait) => yes(wait.reason(), wait.message()),
+            None => no("NotStalled", "nothing waits for a person"),
+        }
+    }
+
+    fn availability(&self) -> ConditionValue {
+        if self.ring.served_since.is_none() {
+            let message = "the ring has not begun to serve";
+            return no("NeverServed", message);
+        }
+        let poor = self.tokens().into_iter().find(|token| token.headroom < 0);
+        let message = poor.map(|token| {
+            format!(
+                "token {}: {} replicas are ready, the consistency needs {}",
+                token.token, token.ready, token.required
+            )
+        });
+        match (self.available(), self.writes_refused()) {
+            (Some(true) | None, Some(refused)) => no("WritesRefused", refused),
+            (Some(true), None) => yes(
+                "EveryTokenServed",
+                "every token can be served at the configured consistency",
+            ),
+            (Some(false), _) => no("TooFewReplicas", message.unwrap_or_default()),
+            (None, None) => unknown("NodeUnknown", message.unwrap_or_default()),
+        }
+    }
+
+    fn level(&self) -> ConditionValue {
+        let levels = &self.ring.levels;
+        if let Some((node, behind)) = levels.all_behind().next() {
+            return no("NodeBehind", behind.describe(node));
+        }
+        if let Some((node, coordinator)) = levels.all_cut_off().next() {
+            let message = levels.describe_cut_off(node, coordinator);
+            return no("NodeCutOff", message);
+        }
+        let differ = |node: &&Node<'_>| crate::repair::comparison::differing_keys(node) > 0;
+        let compared = self.cluster.spec.compare.enabled;
+        if let Some(node) = self.ring.nodes.iter().find(differ).filter(|_| compared) {
+            let keys = crate::repair::comparison::differing_keys(node);
+            let message = format!("{keys} keys of node {} and its replicas differ", node.name);
+            return no("ReplicasDiffer", message);
+        }
+        if let Some(node) = levels.unnumbered() {
+            let message = format!(
+                "the engine of node {node} does not number its writes: missed writes cannot be detected, and a copy may lose or repeat the writes of a moment"
+            );
+            return unknown("NotNumbered", message);
+        }
+        if self.ring.nodes.iter().any(|node| !node.proven()) {
+            let message = "a node is not compared with its replicas before its data is proven";
+            return unknown("NodesNotReady", message);
+        }
+        let mut leaving = self.ring.leaving.iter();
+        if let Some((node, why)) = leaving.find_map(|node| Some((node, node.in_doubt()?))) {
+            let message = format!(
+                "node {} of a rack that leaves may have writes that the others missed, and cannot be asked: {why}",
+                node.name
+            );
+            return unknown("NodeUnknown", message);
+        }
+        if let Some((node, other)) = levels.in_doubt() {
+            let message = levels.describe_doubt(node, other);
+            return unknown("NodeInDoubt", message);
+        }
+        let message = format!(
+            "the nodes of each token in datacenter {} have received the same writes",
+            self.cluster.spec.datacenter
+        );
+        yes("Level", message)
+    }
+
+    /// `None` until every datacenter was requested, so that a restarted operator keeps the
+    /// condition.
+    fn remotes_known(&self) -> Option<ConditionValue> {
+        if let Some(notice) = crate::remotes::unreached(self.cluster, self.observed, self.ring) {
+            return Some(no(notice.reason, notice.message));
+        }
+        let remotes = &self.cluster.remotes;
+        let asked = |remote: &Remote| self.observed.described.contains_key(&remote.name);
+        if remotes.is_empty() && crate::remotes::are_reached(self.cluster, self.ring) {
+            let message = "the nodes of every datacenter elsewhere are reached";
+            return Some(yes("Reached", message));
+        }
+        if remotes.is_empty() || !remotes.iter().all(asked) {
+            return None;
+        }
+        let silent = crate::remotes::waits(self.cluster, self.observed).next();
+        Some(match silent {
+            Some(wait) => no(wait.reason(), wait.message()),
+            None => yes(
+                "Described",
+                "every datacenter elsewhere describes itself, and its nodes are followed",
+            ),
+        })
+    }
+
+    fn tokens_assigned(&self) -> ConditionValue {
+        if let Some(problem) = &self.ring.tokens.problem {
+            return no(problem.reason(), problem.message());
+        }
+        let name = self.cluster.token_record();
+        if self.observed.config_maps.contains_key(&name) {
+            let message =
+                format!("every node has its token; they are recorded in ConfigMap {name}");
+            yes("TokensAssigned", message)
+        } else {
+            no("NotRecorded", "the tokens are not recorded yet")
+        }
+    }
+
+    fn paused(&self) -> ConditionValue {
+        if self.cluster.paused() {
+            yes("Paused", Wait::Paused.message())
+        } else {
+            no("NotPaused", "spec.paused is false")
+        }
+    }
+}
