@@ -9,19 +9,18 @@ use std::sync::Arc;
 use dynomite_api::annotations::{ANNOTATION_BEGUN, FINALIZER};
 use dynomite_api::contract::NodeDesired;
 use dynomite_api::crd::{DynomiteBackup, DynomiteCluster, DynomiteRestore};
-use dynomite_planner::{
-    Action, Cluster, EventKind, Failure, ObjectKind, Outcome, Planned, StepName, told,
-};
+use dynomite_planner::{Action, Cluster, EventKind, Failure, Outcome, Planned, StepName, told};
 use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt, stream};
-use k8s_openapi::api::core::v1::{Pod, Secret};
-use kube::api::{Api, DeleteParams, Patch, PatchParams, Preconditions, PropagationPolicy};
+use k8s_openapi::api::core::v1::Pod;
+use kube::api::{Api, Patch, PatchParams, PropagationPolicy};
 use kube::{Resource, ResourceExt};
 use kube_runtime::events::EventType;
 use serde_json::json;
 
-use crate::api_errors::{describe, is_conflict, is_not_found};
+use crate::api_errors::{describe, is_conflict};
 use crate::context::{Context, Memory, Namespaced, post_parameters};
+use crate::delete_objects::{delete, delete_kind, only};
 use crate::dependents;
 use crate::errands::NodeBucket;
 use crate::index::{ClusterKey, Index};
@@ -466,78 +465,6 @@ async fn make_scratch(
         }
         Err(error) => Err(error.into()),
     }
-}
-
-/// The parameters that delete only the object with this UID and, if given, this version.
-pub(crate) fn only(uid: &str, version: Option<&String>) -> DeleteParams {
-    DeleteParams::default().preconditions(Preconditions {
-        uid: Some(uid.to_owned()),
-        resource_version: version.cloned(),
-    })
-}
-
-pub(crate) async fn delete_kind(
-    ctx: &Context,
-    memory: &mut Memory,
-    namespace: &str,
-    kind: ObjectKind,
-    name: &str,
-    seen: DeleteParams,
-) -> Result<(), ApplyError> {
-    let watches = &ctx.watches;
-    match kind {
-        ObjectKind::StatefulSet => {
-            delete(ctx, namespace, name, seen, Some(&watches.stateful_sets)).await
-        }
-        ObjectKind::Service => delete(ctx, namespace, name, seen, Some(&watches.services)).await,
-        ObjectKind::ConfigMap => {
-            delete(ctx, namespace, name, seen, Some(&watches.config_maps)).await
-        }
-        ObjectKind::PodDisruptionBudget => {
-            delete(ctx, namespace, name, seen, Some(&watches.budgets)).await
-        }
-        ObjectKind::PersistentVolumeClaim => {
-            delete(ctx, namespace, name, seen, Some(&watches.claims)).await
-        }
-        ObjectKind::Pod => delete(ctx, namespace, name, seen, Some(&watches.pods)).await,
-        ObjectKind::DynomiteBackup => {
-            delete(ctx, namespace, name, seen, Some(&watches.backups)).await
-        }
-        ObjectKind::DynomiteRestore => {
-            delete(ctx, namespace, name, seen, Some(&watches.restores)).await
-        }
-        ObjectKind::Secret => {
-            memory.secrets = None;
-            delete::<Secret>(ctx, namespace, name, seen, None).await
-        }
-    }
-}
-
-/// Deletes an object, subject to the preconditions in `parameters`.
-async fn delete<K: Namespaced>(
-    ctx: &Context,
-    namespace: &str,
-    name: &str,
-    parameters: DeleteParams,
-    index: Option<&Index<K>>,
-) -> Result<(), ApplyError> {
-    ctx.leadership.check()?;
-    let api: Api<K> = ctx.api(namespace);
-    let leaving = match api.delete(name, &parameters).await {
-        // If the object is gone already, the answer is a Status or the object's last state.
-        Ok(answer) => answer
-            .left()
-            .filter(|it| it.meta().deletion_timestamp.is_some()),
-        Err(error) if is_not_found(&error) => None,
-        Err(error) => return Err(ApplyError::of_write(error)),
-    };
-    let uid = parameters.preconditions.and_then(|seen| seen.uid);
-    match (index, leaving) {
-        (Some(index), Some(leaving)) => index.absorb(leaving),
-        (Some(index), None) => index.forget(namespace, name, &uid.unwrap_or_default()),
-        (None, _) => {}
-    }
-    Ok(())
 }
 
 async fn set_finalizer(

@@ -27,20 +27,10 @@ use crate::index::ClusterKey;
 use crate::leadership::Leadership;
 use crate::metrics::Metrics;
 use crate::node_client::NodeClient;
-use crate::polling::{self, Crowd, Pauses};
+use crate::pace::Pace;
+use crate::polling::Pauses;
 use crate::remotes::Remotes;
-use crate::replacement_check::ApiReplies;
-
-/// How many reconciles with actions may follow each other without backoff. Provisioning
-/// needs fewer; more means a loop.
-const HURRIED_MAX: u32 = 12;
-/// The pause after a reconcile that acted.
-const HURRY: Duration = Duration::from_millis(20);
-/// The longest pause of a cluster that cannot be reconciled at all.
-const PAUSE_MAX: Duration = Duration::from_secs(30);
-/// The longest pause after a failed action. Nodes are polled at least this often, even
-/// if the API server rejects writes.
-const FAILED_MAX: Duration = Duration::from_secs(5);
+use crate::reply_memory::ApiReplies;
 
 /// How many rejections of a desired document in a row reach the status. One or two only
 /// mean that another write came first.
@@ -247,133 +237,5 @@ impl Refusals {
     /// The reason, once there are so many rejections that a retry will not help.
     pub fn lasting(&self) -> Option<&str> {
         (self.in_a_row >= REFUSED_MAX).then_some(self.why.as_str())
-    }
-}
-
-/// The result of a reconcile, which decides when the next one runs.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Went {
-    /// Actions ran, and their effect must be observed.
-    Acted,
-    /// The only action was to start a comparison of replicas.
-    Compared,
-    /// An action failed.
-    Failed,
-    /// No actions, but the plan waits for something.
-    Waited,
-    /// No actions and no waits.
-    Settled,
-}
-
-/// The reconcile interval of one cluster.
-#[derive(Default)]
-pub struct Pace {
-    hurried: u32,
-    failures: u32,
-    settled: bool,
-    changed_at: Option<Instant>,
-}
-
-impl Pace {
-    /// Records a reconcile's result and returns the pause before the next reconcile.
-    pub fn next(
-        &mut self,
-        went: Went,
-        status_changed: bool,
-        crowd: Crowd,
-        now: Instant,
-    ) -> Duration {
-        if status_changed || self.changed_at.is_none() {
-            self.changed_at = Some(now);
-        }
-        self.settled = matches!(went, Went::Settled | Went::Compared);
-        self.failures = match went {
-            Went::Failed => self.failures.saturating_add(1),
-            _ => 0,
-        };
-        self.hurried = match went {
-            Went::Acted | Went::Compared => self.hurried.saturating_add(1),
-            _ => 0,
-        };
-        match went {
-            Went::Failed => crowd.pause(backoff(self.failures - 1).min(FAILED_MAX)),
-            Went::Acted | Went::Compared if self.hurried <= HURRIED_MAX => HURRY,
-            Went::Acted | Went::Compared => backoff(self.hurried - HURRIED_MAX),
-            Went::Waited | Went::Settled => {
-                polling::next_look(self.settled, self.unchanged_for(now), crowd)
-            }
-        }
-    }
-
-    /// Whether the last reconcile found everything as it should be.
-    pub fn is_settled(&self) -> bool {
-        self.settled
-    }
-
-    /// How long the status has been unchanged.
-    pub fn unchanged_for(&self, now: Instant) -> Duration {
-        self.changed_at
-            .map_or(Duration::ZERO, |at| now.duration_since(at))
-    }
-}
-
-/// The pause after `tries` earlier failures: doubled each time, with a limit.
-pub fn backoff(tries: u32) -> Duration {
-    Duration::from_millis(250)
-        .saturating_mul(1 << tries.min(16))
-        .min(PAUSE_MAX)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    const ALONE: Crowd = Crowd {
-        rings: 1,
-        in_need: 1,
-        asks: true,
-    };
-
-    #[test]
-    fn reconciles_that_keep_acting_back_off() {
-        let (mut pace, now) = (Pace::default(), Instant::now());
-        let pauses: Vec<Duration> = (0..40)
-            .map(|_| pace.next(Went::Acted, false, ALONE, now))
-            .collect();
-        assert_eq!(pauses[0], HURRY);
-        assert!(pauses.windows(2).all(|pair| pair[0] <= pair[1]));
-        assert_eq!(pauses[39], PAUSE_MAX);
-        pace.next(Went::Settled, false, ALONE, now);
-        assert_eq!(pace.next(Went::Acted, false, ALONE, now), HURRY);
-    }
-
-    #[test]
-    fn a_comparison_leaves_a_ring_settled() {
-        let (mut pace, now) = (Pace::default(), Instant::now());
-        assert_eq!(pace.next(Went::Compared, false, ALONE, now), HURRY);
-        assert!(pace.is_settled());
-    }
-
-    #[test]
-    fn failures_back_off_and_a_success_forgives_them() {
-        let (mut pace, now) = (Pace::default(), Instant::now());
-        let pauses: Vec<Duration> = (0..20)
-            .map(|_| pace.next(Went::Failed, false, ALONE, now))
-            .collect();
-        assert!(pauses.windows(2).all(|pair| pair[0] <= pair[1]));
-        assert_eq!((pauses[0], pauses[19]), (backoff(0), FAILED_MAX));
-        pace.next(Went::Waited, false, ALONE, now);
-        assert_eq!(pace.next(Went::Failed, false, ALONE, now), backoff(0));
-    }
-
-    #[test]
-    fn a_cluster_that_does_not_move_is_looked_at_more_rarely() {
-        let (mut pace, now) = (Pace::default(), Instant::now());
-        let moving = pace.next(Went::Waited, true, ALONE, now);
-        let later = now + Duration::from_mins(10);
-        let stuck = pace.next(Went::Waited, false, ALONE, later);
-        assert!(moving < stuck);
-        assert_eq!(pace.next(Went::Waited, true, ALONE, later), moving);
-        assert!(stuck < pace.next(Went::Settled, false, ALONE, later));
     }
 }

@@ -7,8 +7,9 @@ use kube::api::{Api, Patch, PatchParams, PostParams};
 use serde_json::json;
 
 use crate::api_errors::{describe, is_conflict, is_final};
-use crate::apply::{ApplyError, delete_kind, only};
+use crate::apply::ApplyError;
 use crate::context::{Context, Memory, patch_parameters};
+use crate::delete_objects::{delete_kind, only};
 
 /// Evicts the observed pod. A refusal by a disruption budget is recorded, so that the
 /// planner waits.

@@ -11,10 +11,11 @@
 //! In reading order:
 //!
 //! - Start: [`options`], [`main_loop`], [`lease`], [`leadership`], [`queue`]
-//! - One reconcile: [`reconcile`], [`context`], [`polling`]
+//! - One reconcile: [`reconcile`], [`context`], [`pace`], [`polling`]
 //! - Watches: [`api_watches`], [`index`], [`decoding`], [`compression`]
 //! - Reading: [`observe`], [`node_client`], [`volume_hosts`], [`remotes`], [`name_conflicts`]
-//! - Writing: [`apply`], [`apply_objects`], [`replacement_check`], [`evict_resize`], [`api_errors`]
+//! - Writing: [`apply`], [`apply_objects`], [`delete_objects`], [`evict_resize`]
+//! - The API server's answers: [`replacement_check`], [`api_errors`], [`reply_memory`]
 //! - Certificates: [`certificates`], [`certificate_cache`], [`issue_certificates`]
 //! - Passwords, TLS for clients, the network policy: [`access_objects`]
 //! - Backups and restores: [`dependents`], [`backups`], [`restores`], [`backup_credentials`], [`errands`]
@@ -33,6 +34,7 @@ pub mod certificates;
 pub mod compression;
 pub mod context;
 pub mod decoding;
+pub mod delete_objects;
 pub mod dependents;
 pub mod errands;
 pub mod events;
@@ -48,12 +50,14 @@ pub mod name_conflicts;
 pub mod node_client;
 pub mod observe;
 pub mod options;
+pub mod pace;
 pub mod polling;
 pub mod queue;
 pub mod rbac;
 pub mod reconcile;
 pub mod remotes;
 pub mod replacement_check;
+pub mod reply_memory;
 pub mod restores;
 pub mod telemetry;
 pub mod volume_hosts;

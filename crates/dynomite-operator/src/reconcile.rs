@@ -14,11 +14,12 @@ use tokio::time::Instant;
 
 use crate::apply::{Applied, apply};
 use crate::certificate_cache;
-use crate::context::{Context, Memory, Went, backoff};
+use crate::context::{Context, Memory};
 use crate::dependents;
 use crate::errands::Errands;
 use crate::index::ClusterKey;
 use crate::observe::observe;
+use crate::pace::{Went, backoff};
 use crate::queue::Priority;
 use crate::write_status::{self, publish};
 

@@ -3,21 +3,14 @@
 //!
 //! It creates nothing, and reads only while a pod is due for replacement.
 
-use std::collections::BTreeMap;
-
 use dynomite_api::annotations::FIELD_MANAGER;
 use dynomite_planner::pod_status;
 use dynomite_planner::trial::{self, CandidateNode, Judgement, Obstacle, QuotaSeen};
-use dynomite_planner::{
-    CONTEST_LOST, Cluster, Contest, EvictionRefused, FieldDifference, LatestReplies, Resources,
-    Trial, TrialVerdict, digest,
-};
+use dynomite_planner::{Cluster, Resources, Trial, TrialVerdict, digest};
 use futures::FutureExt;
-use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::{
     Event, Node, PersistentVolume, PersistentVolumeClaim, Pod, PodSpec, ResourceQuota,
 };
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::ResourceExt;
 use kube::api::{Api, ListParams, PostParams};
 
@@ -26,106 +19,6 @@ use crate::context::{Context, Memory};
 
 /// How many Kubernetes nodes have their pods listed concurrently.
 const ASKED_AT_ONCE: usize = 4;
-/// How many written Events are remembered.
-const TOLD_MAX: usize = 64;
-/// How long a reverted field is remembered, unless it was reverted so often that the
-/// operator gave it up.
-const CONTEST_KEPT: SignedDuration = SignedDuration::from_mins(10);
-
-/// The API server's answers, kept between reconciles.
-#[derive(Default)]
-pub struct ApiReplies {
-    replies: LatestReplies,
-    /// Evicted pods with their UIDs. The watch may show them as running a moment longer.
-    evicted: BTreeMap<String, String>,
-}
-
-impl ApiReplies {
-    /// Returns the answers about these pods, and marks evicted pods as terminating.
-    pub fn look(&mut self, pods: &mut BTreeMap<String, Pod>, now: Timestamp) -> LatestReplies {
-        let is = |name: &String, uid: &String| {
-            let pod = pods.get(name).and_then(|pod| pod.metadata.uid.as_ref());
-            pod == Some(uid)
-        };
-        self.evicted.retain(|name, uid| is(name, uid));
-        let replies = &mut self.replies;
-        let trials = replies.trials.get_or_insert_default();
-        trials.retain(|name, trial| is(name, &trial.pod_uid));
-        let evictions = &mut replies.evictions;
-        evictions.retain(|name, refused| is(name, &refused.pod_uid));
-        for fields in replies.contested.values_mut() {
-            fields.retain(|_, contest| {
-                contest.times >= CONTEST_LOST || now.duration_since(contest.at) < CONTEST_KEPT
-            });
-        }
-        replies.contested.retain(|_, fields| !fields.is_empty());
-        for name in self.evicted.keys() {
-            if let Some(pod) = pods.get_mut(name) {
-                pod.metadata.deletion_timestamp.get_or_insert(Time(now));
-            }
-        }
-        replies.clone()
-    }
-
-    /// Records an eviction's result: `Err` says why a disruption budget refused it.
-    pub fn note_eviction(
-        &mut self,
-        name: &str,
-        uid: &str,
-        result: Result<(), &str>,
-        now: Timestamp,
-    ) {
-        match result {
-            Ok(()) => {
-                self.replies.evictions.remove(name);
-                self.evicted.insert(name.to_owned(), uid.to_owned());
-            }
-            Err(why) => {
-                let refused = EvictionRefused {
-                    pod_uid: uid.to_owned(),
-                    at: now,
-                    why: why.to_owned(),
-                };
-                self.replies.evictions.insert(name.to_owned(), refused);
-            }
-        }
-    }
-
-    /// Notes which scratch pod the API server refused and why, or that it accepted the pod.
-    pub fn note_refused_pod(&mut self, refusal: Option<(String, String)>) {
-        self.replies.refused_pod = refusal;
-    }
-
-    /// Notes that an Event was written.
-    pub fn note_told(&mut self, event: String) {
-        if self.replies.told.len() >= TOLD_MAX {
-            self.replies.told.clear();
-        }
-        self.replies.told.insert(event);
-    }
-
-    /// Records that others changed fields of our object. `always` means within our own
-    /// write, as an admission policy does.
-    pub fn note_contested(
-        &mut self,
-        object: &str,
-        fields: Vec<FieldDifference>,
-        always: bool,
-        now: Timestamp,
-    ) {
-        if fields.is_empty() {
-            return;
-        }
-        let of = self.replies.contested.entry(object.to_owned()).or_default();
-        for difference in fields {
-            let contest = of
-                .entry(difference.field)
-                .or_insert(Contest { times: 0, at: now });
-            let more = if always { CONTEST_LOST } else { 1 };
-            (contest.times, contest.at) = (contest.times.saturating_add(more), now);
-        }
-    }
-}
 
 /// Tries the pod that would take the place of a node's pod.
 pub async fn successor(
