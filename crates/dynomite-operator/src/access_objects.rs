@@ -22,7 +22,7 @@ use crate::apply::ApplyError;
 use crate::certificates::{self, KEY_CA, KEY_CERTIFICATE, KEY_PRIVATE};
 use crate::context::{Context, Memory, patch_parameters, post_parameters};
 
-/// How often the objects are read for a ring whose spec names any.
+/// How often the objects are read for a ring with a spec that names any.
 const IN_USE: Duration = Duration::from_mins(1);
 /// How often they are read for any other ring.
 const AT_REST: Duration = Duration::from_hours(1);

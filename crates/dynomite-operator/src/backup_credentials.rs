@@ -290,7 +290,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_held_is_never_printed() {
+    fn cached_credentials_are_never_printed() {
         let entries = [("AWS_SECRET_ACCESS_KEY".to_owned(), "canary".to_owned())];
         let credentials = Credentials {
             stores: BTreeMap::from([(

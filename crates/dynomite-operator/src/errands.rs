@@ -188,7 +188,7 @@ mod tests {
 
     use super::*;
 
-    /// What a task does. The channel closes when the task has ended.
+    /// The calls of a task. The channel closes when the task has ended.
     #[derive(Debug, PartialEq)]
     enum Trace {
         Woke,

@@ -265,7 +265,7 @@ fn until_wake(wake_at: Option<Timestamp>, pause: Duration, ctx: &Context) -> Dur
     Duration::try_from(until).map_or(Duration::ZERO, |until| until.min(pause))
 }
 
-/// What happens after an error. An invalid resource waits for a change: trying
+/// Decides the retry after an error. An invalid resource waits for a change: trying
 /// again cannot help. A follower is woken when it becomes the leader; until
 /// then a look now and then costs nothing.
 ///

@@ -87,7 +87,7 @@ mod tests {
     use crate::metrics::Metrics;
 
     #[test]
-    fn what_any_ring_is_being_restored_from_is_seen() {
+    fn the_backups_that_any_ring_restores_are_seen() {
         let watches = Watches::new(false, Arc::new(Metrics::default()));
         for (namespace, phase, directory) in [
             ("staging", "Staging", "shop/ring/uid/monday/"),

@@ -137,7 +137,7 @@ fn the_charts_page_names_every_value_and_no_other() {
 
 /// A webhook that is away keeps everybody from writing.
 #[test]
-fn what_people_write_is_judged_without_a_webhook() {
+fn resources_are_validated_without_a_webhook() {
     let root = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../..");
     for folder in ["charts/dynomite-operator/templates", "crds"] {
         let files = std::fs::read_dir(root.join(folder)).expect("a folder");

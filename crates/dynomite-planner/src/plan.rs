@@ -203,8 +203,8 @@ pub enum Action {
     WriteAccess(Box<crate::AccessWrite>),
     /// Set or remove the finalizer on the `DynomiteCluster`.
     SetFinalizer { present: bool },
-    /// Hand a node what opens the stores of backups, all of them, as the
-    /// operator reads it from Secrets.
+    /// Hand a node the credentials of all backup stores, as the
+    /// operator reads them from Secrets.
     HandCredentials {
         node: String,
         pod_uid: String,
@@ -220,35 +220,35 @@ pub enum Action {
         place: Box<BackupPlace>,
         errand: Box<Errand>,
     },
-    /// Tell a node what became of a call that a person waits at.
+    /// Send a node the answer to a person's waiting REST call.
     AnswerCall {
         node: String,
         pod_uid: String,
         address: String,
         answer: Box<CallAnswer>,
     },
-    /// Write the status of a `DynomiteBackup`, exactly of this one.
+    /// Write the status of a `DynomiteBackup`.
     WriteBackup {
         seen: AsSeen,
         status: Box<DynomiteBackupStatus>,
     },
-    /// Make a `DynomiteBackup`; one of this name that is there already is as good.
+    /// Create a `DynomiteBackup`. An existing backup of this name counts as success.
     MakeBackup(Box<DynomiteBackup>),
     /// Take an annotation off the `DynomiteCluster`, if it still has this value.
     TakeAnnotation {
         annotation: &'static str,
         value: String,
     },
-    /// Take an annotation off a pod, exactly this one, if it still has this value.
+    /// Take an annotation off a pod, if it still has this value.
     TakePodAnnotation {
         pod: String,
         uid: String,
         annotation: &'static str,
         value: String,
     },
-    /// Make a `DynomiteRestore`; one of this name that is there already is as good.
+    /// Create a `DynomiteRestore`. An existing restore of this name counts as success.
     MakeRestore(Box<DynomiteRestore>),
-    /// Write the status of a `DynomiteRestore`, exactly of this one.
+    /// Write the status of a `DynomiteRestore`.
     WriteRestore {
         seen: AsSeen,
         status: Box<DynomiteRestoreStatus>,
@@ -259,7 +259,7 @@ pub enum Action {
         name: String,
         uid: String,
         present: bool,
-        /// What the annotation `dynomite.io/begun` says from now on; `None` leaves it.
+        /// The new value of the annotation `dynomite.io/begun`; `None` leaves it.
         mark: Option<String>,
     },
     /// Set or remove the finalizer on a `DynomiteBackup`.
@@ -268,7 +268,7 @@ pub enum Action {
         uid: String,
         present: bool,
     },
-    /// Write annotations on a `DynomiteBackup`, exactly on this one.
+    /// Write annotations on a `DynomiteBackup`.
     AnnotateBackup {
         name: String,
         uid: String,
@@ -276,7 +276,7 @@ pub enum Action {
     },
     /// Make a scratch pod: it verifies a backup, or checks images.
     MakeScratch(Box<Pod>),
-    /// Delete it, exactly this one. It is no node: nothing of the ring goes with it.
+    /// Delete a scratch pod. It is no node, so the ring loses nothing.
     EndScratch { name: String, uid: String },
     /// An Event on the `DynomiteCluster` about the previous action of the step. It is not written
     /// if that action fails.
@@ -331,7 +331,7 @@ impl Action {
         }
     }
 
-    /// What the action touches, such as `Service ring` or `node ring-dc1-a-0`.
+    /// The object of the action, such as `Service ring` or `node ring-dc1-a-0`.
     pub fn target(&self) -> String {
         match self {
             Self::Apply(object) => format!("{} {}", object.kind().name(), object.name()),

@@ -47,7 +47,7 @@ pub struct Ring<'a> {
     pub levels: Levels,
     /// Which racks count for a quorum.
     pub counted: Counted,
-    /// Who may use the ring.
+    /// The ring's passwords, users and TLS.
     pub(crate) access: RingAccess,
 }
 

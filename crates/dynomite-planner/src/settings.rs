@@ -226,7 +226,7 @@ mod tests {
     use crate::fake_cluster::{FakeCluster, defaults, resource};
 
     #[test]
-    fn what_belongs_to_the_operator_is_a_fault_in_the_words_of_the_sidecar() {
+    fn a_reserved_setting_is_refused_in_the_words_of_the_sidecar() {
         let engine = ENGINE_OWNED.iter().map(|owned| ("dynomite", owned));
         let store = STORE_OWNED.iter().chain(STORE_OWNED_PREFIXES);
         let owned: Vec<_> = engine.chain(store.map(|owned| ("store", owned))).collect();

@@ -77,7 +77,7 @@ pub struct Cluster {
     pub status_quorum_racks: Vec<String>,
     /// The tokens the status holds, by node name.
     pub status_tokens: BTreeMap<String, Token>,
-    /// What the ring demands, from the status.
+    /// The access in the status.
     pub status_access: Option<AccessStatus>,
     /// The hash tag in the status.
     pub status_hash_tag: Option<String>,

@@ -88,7 +88,7 @@ fn a_ring_that_goes_on_while_it_is_held() {
 #[test]
 fn a_process_that_runs_although_a_person_stopped_it() {
     let what = complaint(Scenario::StoppedByHand, Without::HaltedProcesses);
-    assert!(what.contains("what a person stopped"), "{what}");
+    assert!(what.contains("that a person stopped"), "{what}");
 }
 
 #[test]

@@ -96,7 +96,7 @@ async fn a_restore_is_marked_in_the_write_that_holds_it_and_in_the_one_that_lets
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_another_cluster_has_by_that_name_is_no_success() {
+async fn a_name_that_another_cluster_uses_is_no_success() {
     let server = Server::default();
     let ctx = operator(&server, Leadership::unlimited());
     let wanted: DynomiteRestore = serde_json::from_value(restore("ring")).expect("a restore");
@@ -170,7 +170,7 @@ async fn a_mark_is_written_beside_others_and_on_no_successor() {
 
 /// They may be deleted after the operator, and then nothing would remove the finalizer.
 #[tokio::test(start_paused = true)]
-async fn what_was_of_a_cluster_that_is_gone_is_let_go() {
+async fn dependents_of_a_deleted_cluster_lose_their_finalizers() {
     let server = Server::default();
     let mut backup = json!({
         "apiVersion": "dynomite.io/v1alpha1", "kind": "DynomiteBackup",
@@ -218,7 +218,7 @@ async fn what_was_of_a_cluster_that_is_gone_is_let_go() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_has_no_cluster_fails_unless_the_cluster_may_still_come() {
+async fn dependents_without_a_cluster_fail_unless_it_may_still_come() {
     let table = [
         ("2020-01-01T00:00:00Z", Value::Null, Some("NoSuchCluster")),
         ("2999-01-01T00:00:00Z", Value::Null, None),

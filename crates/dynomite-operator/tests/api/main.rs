@@ -284,7 +284,7 @@ async fn a_right_that_is_taken_away_is_named_and_its_return_heals() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_somebody_deleted_comes_back() {
+async fn deleted_objects_come_back() {
     let server = server_with(cluster());
     let ctx = operator(&server, Leadership::unlimited());
     settle(&server, &ctx).await;

@@ -34,9 +34,9 @@ pub(crate) struct AccessRecord {
     salt: Hidden,
     pub(super) goal: Goal,
     pub(super) overlap_seconds: u32,
-    /// What the Secret for applications says.
+    /// The content of the Secret for applications.
     pub(super) published: Binding,
-    /// What applications may still have from before.
+    /// The earlier values that applications may still use.
     overlaps: Vec<Overlap>,
     /// The certificate that the nodes show.
     pub(super) serving: Option<ServerCertificate>,
@@ -44,7 +44,7 @@ pub(crate) struct AccessRecord {
     pub(super) peer_tls_required: bool,
 }
 
-/// What an application needs besides the address.
+/// The values that an application needs besides the address.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Binding {
     pub(super) password: Option<Hidden>,
@@ -74,7 +74,7 @@ enum Earlier {
     Authorities,
 }
 
-/// What is known of the ring when the record advances.
+/// The state of the ring when the record advances.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct AccessProgress {
     /// Every node that may serve follows the record as it is.
@@ -193,7 +193,7 @@ impl AccessRecord {
         next.overlaps = next.overlaps.iter().filter(running).cloned().collect();
         next.take_goal(goal, now);
         next.choose_certificate(now);
-        // The nodes' word is about the record as it was.
+        // The nodes' reports are about the previous record.
         let nodes_follow = progress.nodes_follow && next.for_nodes() == self.for_nodes();
         if nodes_follow && next.is_unpublished() {
             next.publish();
@@ -312,7 +312,7 @@ impl AccessRecord {
             && !self.overlaps_with(&Earlier::NoTls)
     }
 
-    /// What the nodes accept: the goal, the published values, and those in an overlap.
+    /// The nodes accept the goal, the published values, and the values in an overlap.
     pub(super) fn for_nodes(&self) -> NodeAccess {
         let goal = &self.goal;
         let users = self.users();

@@ -1,4 +1,4 @@
-//! The password and the certificate of a ring whose spec names no Secret for them.
+//! The password and the certificate of a ring, if its spec names no Secret for them.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -40,7 +40,7 @@ pub(super) fn generate(
                 step.wait(name_taken(cluster, &name, seen, Weight::Waits));
                 coming.insert(name);
             }
-            // A Secret of that name that a person has made serves as it is.
+            // A person's own Secret of that name is used unchanged.
             _ => {}
         }
     }

@@ -1,4 +1,4 @@
-//! Reads what the spec asks for from its Secrets. A field with a problem keeps its earlier value.
+//! Reads the spec's access from its Secrets. A field with a problem keeps its earlier value.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,7 +16,7 @@ const MAX_PASSWORD: usize = 512;
 /// The most text of one field, bytes. All fields together must fit a Secret and a desired document.
 const MAX_FIELD: usize = 64 * 1024;
 
-/// What the ring is to demand once every overlap has ended. The default demands nothing.
+/// The ring's demands once every overlap has ended. The default demands nothing.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub(super) struct Goal {
@@ -60,8 +60,8 @@ pub(super) fn overlap_seconds(cluster: &Cluster, earlier: Option<u32>) -> u32 {
     given.or(earlier).unwrap_or(DEFAULT_OVERLAP_SECONDS)
 }
 
-/// The goal of the spec, and the problems of fields that stay as in `earlier`. So do the fields whose
-/// Secrets are `coming`. A problem names its field and its remedy, and never quotes the content.
+/// The goal of the spec, and the problems of fields that stay as in `earlier`. Fields with
+/// `coming` Secrets stay too. A problem names its field and its remedy, and never quotes the content.
 pub(super) fn read(
     cluster: &Cluster,
     sources: &AccessSources,

@@ -1,4 +1,4 @@
-//! Who may use a ring: passwords, users, TLS, the Secret for applications, the network policy.
+//! Access to a ring: passwords, users, TLS, the Secret for applications, the network policy.
 //!
 //! ```text
 //! spec, `sources` ──▶ `goal` ──▶ `access_record` ─┬─▶ `node_access`: desired documents

@@ -39,7 +39,7 @@ pub(super) fn keep(cluster: &Cluster, sources: &AccessSources, step: &mut Step) 
     }
 }
 
-/// A rule; none without a party, because Kubernetes reads an empty list as everybody.
+/// A rule; `None` without a party, because Kubernetes reads an empty list as everybody.
 fn rule(direction: &str, parties: &Value, ports: &[u16]) -> Option<Value> {
     let ports: Vec<Value> = ports.iter().map(|port| port_of(*port, "TCP")).collect();
     let has_party = parties.as_array().is_some_and(|list| !list.is_empty());

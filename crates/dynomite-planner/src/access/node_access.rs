@@ -1,4 +1,4 @@
-//! What the nodes are told about access, and how far they follow it.
+//! The access in the nodes' documents, and how far the nodes follow it.
 
 use dynomite_api::contract::{AccessFacts, NodeAccess, NodeReport};
 
@@ -28,13 +28,13 @@ pub(crate) enum RingAccess {
 /// How far a node follows the ring's access.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Following {
-    /// Its engine has it in force.
+    /// The node's engine enforces the access.
     Yes,
-    /// Its engine does not run. It will start with what the sidecar holds by then.
+    /// Its engine does not run. It will start with the sidecar's access of that time.
     Away,
-    /// It is not known to have it yet.
+    /// The node has not confirmed the access yet.
     NotYet,
-    /// It never will as it is, and why.
+    /// It cannot follow without a change, and why.
     Cannot(String),
 }
 

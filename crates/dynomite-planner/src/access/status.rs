@@ -79,7 +79,7 @@ pub(crate) fn condition(
         ),
         (
             record.is_some_and(|record| record.peer_tls_required),
-            "peers need no TLS, so whoever reaches port 8101 can read and write (spec.tls.peers)",
+            "peers need no TLS, so any host that reaches port 8101 can read and write (spec.tls.peers)",
         ),
     ];
     let missing = demands.iter().filter(|(is_made, _)| !is_made);

@@ -302,7 +302,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_edited_or_deleted_comes_back_without_touching_pods() {
+    fn edited_or_deleted_objects_come_back_without_touching_pods() {
         let mut world = FakeCluster::settled(3, 2);
         let pods = world.uids();
         world.observed.services.remove("ring-b");
@@ -334,7 +334,7 @@ mod tests {
     }
 
     #[test]
-    fn what_belongs_to_others_is_left_alone() {
+    fn foreign_objects_are_left_alone() {
         let mut world = FakeCluster::settled(3, 1);
         let service = world
             .observed
@@ -361,7 +361,7 @@ mod tests {
     }
 
     #[test]
-    fn what_belongs_to_another_ring_is_left_alone_whatever_its_kind() {
+    fn objects_of_another_ring_are_left_alone_whatever_their_kind() {
         let labelled = |meta: &mut ObjectMeta| {
             meta.owner_references = None;
             let labels = meta.labels.get_or_insert_default();

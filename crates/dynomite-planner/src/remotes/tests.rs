@@ -186,7 +186,7 @@ fn every_node_is_told_what_the_other_datacenter_says_of_itself_now() {
 }
 
 #[test]
-fn what_was_last_known_stays_while_there_is_no_answer_and_the_operator_is_another() {
+fn the_last_known_nodes_survive_silence_and_a_restart_of_the_operator() {
     let mut world = following();
     answers(&mut world, &[entry("dc2-a", "7", "10.1.0.2")]);
     world.settle();
@@ -352,7 +352,7 @@ fn a_spec_names_seeds_or_a_url_and_the_url_must_be_one() {
 }
 
 #[test]
-fn what_is_not_reached_elsewhere_is_named_by_the_host_that_the_spec_has() {
+fn an_unreached_remote_node_is_named_by_its_host_in_the_spec() {
     let mut world = FakeCluster::settled(3, 1);
     world.edit(|spec| {
         spec.remote_datacenters = vec![RemoteDatacenter {

@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn what_differs_is_told_once_and_what_stays_different_is_a_finding() {
+    fn repaired_keys_give_one_event_and_keys_that_still_differ_a_finding() {
         let mut world = world(3, 1);
         later(&mut world, 61);
         world.pass();

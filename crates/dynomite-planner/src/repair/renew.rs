@@ -433,7 +433,7 @@ mod tests {
     }
 
     #[test]
-    fn what_no_replica_has_whole_is_compared_before_one_copies_another() {
+    fn scattered_writes_are_compared_before_any_replica_is_renewed() {
         let mut world = scattered();
         for _ in 0..5 {
             assert!(distrusted(&world.pass()).is_empty());

@@ -523,7 +523,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_given_in_place_is_given_to_another_pod() {
+    fn resources_that_cannot_be_given_in_place_replace_the_pod() {
         let mut world = grown();
         let plan = world.plan();
         let given = plan.actions.iter().find_map(|p| match &p.action {

@@ -2,7 +2,7 @@
 
 use dynomite_api::crd::{DynomiteRestoreStatus, RestoreTokenStatus};
 
-/// What the node of a token does.
+/// The activity of a token's node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum TokenState {
     Waiting,

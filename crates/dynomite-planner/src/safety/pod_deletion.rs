@@ -73,9 +73,9 @@ pub(crate) enum Cause {
 
 /// Whether a node may be replaced now.
 ///
-/// A node that serves leaves only as any other does. One that does not takes
-/// nothing from the ring, but what it has may be missed later: so every replica
-/// must be there, with the data, except those that are lost for good themselves.
+/// A serving node leaves by the rule of [`may_leave`]. Any other node takes
+/// nothing from the ring, but its data may be missed later. So every replica
+/// must be ready, except replicas that are lost for good themselves.
 pub(crate) fn may_replace(
     cluster: &Cluster,
     ring: &Ring<'_>,
@@ -92,7 +92,7 @@ pub(crate) fn may_replace(
     let whole = |peer: &Node<'_>| peer.ready() && ring.levels.behind(&peer.name).is_none();
     no_peer_copies(ring, node)?;
     if !peers().any(whole) {
-        // What serves is there to be copied, and a replica is about to.
+        // The node still serves, and a replica is about to copy it.
         let comes = peers().find(|peer| node.may_serve() && is_coming(peer));
         return Err(comes.map_or(LeaveRefusal::OnlyCopy, LeaveRefusal::down));
     }

@@ -392,7 +392,7 @@ fn replicas_are_not_called_level_while_that_is_in_doubt() {
 }
 
 #[test]
-fn what_is_wrong_with_a_node_stands_with_the_node() {
+fn a_nodes_problems_are_in_its_findings() {
     let mut world = FakeCluster::settled(3, 1);
     world.blocked.push("ring-a-0".to_owned());
     world.kill("ring-a-0");

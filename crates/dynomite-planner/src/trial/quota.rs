@@ -196,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_old_pod_frees_counts_as_free() {
+    fn the_usage_of_the_old_pod_counts_as_free() {
         let said = |requested: &str, used: &str, hard: &str| {
             format!("exceeded quota: q, requested: {requested}, used: {used}, limited: {hard}")
         };

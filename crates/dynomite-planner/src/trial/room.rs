@@ -272,7 +272,7 @@ mod tests {
     }
 
     #[test]
-    fn what_no_node_can_take_is_told_with_the_field() {
+    fn a_pod_that_no_node_can_take_is_refused_with_the_field() {
         let nodes = [
             node("n1", "zone-a", "8Gi", &json!({})),
             node("n2", "zone-b", "8Gi", &json!({"unschedulable": true})),

@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn one_that_missed_writes_is_no_donor_while_another_has_them() {
+    fn a_replica_that_missed_writes_is_no_donor_while_another_has_them() {
         let mut world = FakeCluster::settled(3, 1);
         for (name, life) in &mut world.lives {
             let missing = if name == "ring-b-0" {
@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn one_that_does_not_hear_a_coordinator_is_the_last_to_be_copied() {
+    fn a_replica_that_does_not_hear_a_coordinator_is_the_last_donor() {
         let mut world = FakeCluster::settled(3, 1);
         let of = format!("{}-engine", world.pod_uid("ring-a-0"));
         for (name, life) in &mut world.lives {

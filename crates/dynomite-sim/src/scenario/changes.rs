@@ -179,7 +179,7 @@ pub(super) fn stopped_by_hand(world: &mut World) -> Result<(), String> {
         for _ in 0..pause / 500 {
             world.steps(500)?;
             if world.nodes[&name].runs(process) {
-                return Err(format!("what a person stopped on {name} runs"));
+                return Err(format!("the process that a person stopped on {name} runs"));
             }
         }
         if world.pod_uids() != before {

@@ -584,7 +584,7 @@ fn said_by(world: &FakeCluster, name: &str) -> Option<BackupPhase> {
     world.observed.backups.get(name)?.status.as_ref()?.phase
 }
 
-/// What the cluster says of its backups: the status of the condition, and its reason.
+/// The status and the reason of the condition `BackupHealthy`.
 fn healthy(world: &FakeCluster) -> (String, String) {
     let status = world.resource.status.clone().expect("it has one");
     let found = condition(&status.conditions, ConditionType::BackupHealthy);

@@ -83,7 +83,7 @@ fn a_call_that_is_seen_again_is_the_same_backup() {
 }
 
 #[test]
-fn what_cannot_be_done_is_said() {
+fn an_impossible_call_is_refused_with_its_reason() {
     let mut world = FakeCluster::settled(3, 1);
     world.call("ring-a-0", UNNAMED);
     let said = world.answers();

@@ -50,7 +50,7 @@ fn behind(world: &FakeCluster) -> Vec<(String, String)> {
 }
 
 #[test]
-fn who_is_behind_whom() {
+fn received_writes_decide_which_replica_is_behind() {
     let whole = || Some(source(9, &[], None));
     let shut = |last, seconds| Some(source(last, &[], Some(seconds)));
     let (a, b) = ("ring-a-0", "ring-b-0");
@@ -219,7 +219,7 @@ fn writes_are_scattered_when_no_copy_would_bring_what_half_of_the_replicas_have(
 }
 
 #[test]
-fn what_a_majority_has_counts_more_than_how_much_one_lacks() {
+fn writes_of_a_majority_count_more_than_the_number_of_missed_writes() {
     let mut world = FakeCluster::settled(3, 1);
     let of = |gaps: &[(&str, (u64, u64))]| {
         let sources = ["side-c", "side-ab"].map(|incarnation| {

@@ -133,7 +133,7 @@ fn a_backup_may_be_named_like_a_time() {
 }
 
 #[test]
-fn what_cannot_be_read_is_refused_and_taken_off() {
+fn an_unreadable_annotation_is_refused_and_removed() {
     let long = "x".repeat(10_000);
     for value in [
         "",
