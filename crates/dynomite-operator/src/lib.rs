@@ -10,7 +10,7 @@
 //!
 //! In reading order:
 //!
-//! - Start: [`options`], [`main_loop`], [`lease`], [`leadership`], [`queue`]
+//! - Start: [`flags`], [`main_loop`], [`lease`], [`leadership`], [`queue`]
 //! - One reconcile: [`reconcile`], [`context`], [`pace`], [`polling`]
 //! - Watches: [`api_watches`], [`index`], [`decoding`], [`compression`]
 //! - Reading: [`observe`], [`node_client`], [`volume_hosts`], [`remotes`], [`name_conflicts`]
@@ -39,6 +39,7 @@ pub mod dependents;
 pub mod errands;
 pub mod events;
 pub mod evict_resize;
+pub mod flags;
 pub mod http;
 pub mod index;
 pub mod issue_certificates;
@@ -49,7 +50,6 @@ pub mod metrics;
 pub mod name_conflicts;
 pub mod node_client;
 pub mod observe;
-pub mod options;
 pub mod pace;
 pub mod polling;
 pub mod queue;

@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 
 use clap::Parser;
-use dynomite_operator::options::Options;
+use dynomite_operator::flags::Options;
 use dynomite_operator::{main_loop, telemetry};
 
 fn main() -> ExitCode {

@@ -19,12 +19,12 @@ use tokio_util::sync::CancellationToken;
 use crate::api_watches::Watches;
 use crate::context::Context;
 use crate::dependents;
+use crate::flags::{Options, PullPolicy};
 use crate::http;
 use crate::index::{ClusterKey, Scope};
 use crate::leadership::Leadership;
 use crate::lease::Election;
 use crate::metrics::Metrics;
-use crate::options::{Options, PullPolicy};
 use crate::queue::Priority;
 use crate::reconcile::{error_policy, reconcile};
 

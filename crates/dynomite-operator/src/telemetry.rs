@@ -4,7 +4,7 @@ use std::io::IsTerminal;
 
 use tracing_subscriber::EnvFilter;
 
-use crate::options::LogFormat;
+use crate::flags::LogFormat;
 
 /// Begins to log. A filter that cannot be read is an error, so that a typing
 /// mistake does not silence the operator.

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use clap::CommandFactory;
-use dynomite_operator::options::Options;
+use dynomite_operator::flags::Options;
 use dynomite_operator::rbac::{RULES, RuleScope};
 use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::rbac::v1::{ClusterRole, PolicyRule, Role};

@@ -12,7 +12,7 @@
 //! copy the restored nodes. A roll-back is the reverse.
 
 mod annotation;
-mod files;
+mod file_source;
 mod hold_ring;
 mod leveling;
 mod limits;

@@ -18,7 +18,7 @@ use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::take_hash_tag::take_hash_tag;
-use super::{RestoreView, files, outcome};
+use super::{RestoreView, file_source, outcome};
 use crate::backup_stores::{NoPlace, place, rings_prefix};
 use crate::errands::{ErrandProgress, carriers, order, read_manifest};
 use crate::hash_tag;
@@ -125,8 +125,8 @@ pub(crate) fn source(
 ) -> Result<Source, NoSource> {
     let store = store_of(view, restore)?;
     let place = place(view.cluster, view.observed, &store)?;
-    if let Some(named) = files::FileSource::of(&restore.spec.from) {
-        return files::source(view, restore, place, &named, step);
+    if let Some(named) = file_source::FileSource::of(&restore.spec.from) {
+        return file_source::source(view, restore, place, &named, step);
     }
     let Choice {
         directory,
