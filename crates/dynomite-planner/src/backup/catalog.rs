@@ -257,8 +257,7 @@ fn object(view: &BackupView<'_>, store: &str, directory: &Directory) -> Dynomite
     let mut backup = new_backup(view.cluster, name);
     backup.spec.store = Some(store.to_owned());
     backup.spec.directory = Some(directory.to_string());
-    backup
-        .labels_mut()
-        .insert(LABEL_FOUND.to_owned(), "true".to_owned());
+    let labels = backup.labels_mut();
+    labels.insert(LABEL_FOUND.to_owned(), "true".to_owned());
     backup
 }

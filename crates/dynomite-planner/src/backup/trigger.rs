@@ -192,10 +192,8 @@ fn of_schedule<'a>(
     observed: &'a Observed,
     schedule: &BackupSchedule,
 ) -> impl Iterator<Item = &'a DynomiteBackup> {
-    observed
-        .backups
-        .values()
-        .filter(move |backup| backup.labels().get(LABEL_SCHEDULE) == Some(&schedule.name))
+    let all = observed.backups.values();
+    all.filter(move |backup| backup.labels().get(LABEL_SCHEDULE) == Some(&schedule.name))
 }
 
 /// The last handled time of a schedule. The status remembers deleted backups, and a new backup may not
@@ -207,11 +205,8 @@ pub(crate) fn last_handled(
 ) -> Option<Timestamp> {
     let known = cluster.schedules_heeded.get(&schedule.name).copied();
     let made_for = of_schedule(observed, schedule).filter_map(|backup| {
-        backup
-            .annotations()
-            .get(ANNOTATION_SCHEDULED_FOR)?
-            .parse()
-            .ok()
+        let text = backup.annotations().get(ANNOTATION_SCHEDULED_FOR)?;
+        text.parse().ok()
     });
     let last = made_for.chain(known).max()?;
     let begun = of_schedule(observed, schedule)

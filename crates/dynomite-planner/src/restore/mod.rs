@@ -249,10 +249,8 @@ pub(crate) fn phase(restore: &DynomiteRestore) -> RestorePhase {
 }
 
 pub(crate) fn has_finalizer(restore: &DynomiteRestore) -> bool {
-    restore
-        .finalizers()
-        .iter()
-        .any(|it| it == RESTORE_FINALIZER)
+    let mut finalizers = restore.finalizers().iter();
+    finalizers.any(|it| it == RESTORE_FINALIZER)
 }
 
 /// The UID of a restore.

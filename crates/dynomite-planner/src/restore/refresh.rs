@@ -135,11 +135,8 @@ fn of_refresh<'a>(cluster: &Cluster, observed: &'a Observed) -> Vec<&'a Dynomite
 
 /// The time that a restore is for.
 fn time_of(restore: &DynomiteRestore) -> Option<Timestamp> {
-    restore
-        .annotations()
-        .get(ANNOTATION_SCHEDULED_FOR)?
-        .parse()
-        .ok()
+    let text = restore.annotations().get(ANNOTATION_SCHEDULED_FOR)?;
+    text.parse().ok()
 }
 
 /// The last handled time.

@@ -13,7 +13,9 @@ pub(crate) fn fault(image: &str) -> Option<&'static str> {
         None => (image, None),
     };
     if digest.is_some_and(|digest| !is_digest(digest)) {
-        return Some("what follows @ is a digest, such as sha256: and 64 hexadecimal digits");
+        return Some(
+            "the text after @ must be a digest, such as sha256: and 64 hexadecimal digits",
+        );
     }
     // A colon before the last slash belongs to a port.
     let path_at = name.rfind('/').map_or(0, |slash| slash + 1);
