@@ -151,8 +151,7 @@ mod tests {
 
     use super::*;
     use crate::fake_cluster::FakeCluster;
-    use crate::observed::KubernetesNode;
-    use crate::observed::Seen;
+    use crate::observed::{KubernetesNode, Seen};
 
     fn found(status: Value, bound: bool, zones: &[&str]) -> Option<Blocker> {
         let mut world = FakeCluster::settled(3, 1);

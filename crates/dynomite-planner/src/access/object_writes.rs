@@ -52,6 +52,7 @@ impl SourceObject {
     pub(super) fn facts(&self) -> Option<&CertificateFacts> {
         self.certificate.as_ref()?.as_ref().ok()
     }
+
     /// Whether the operator may write it.
     pub(super) fn is_ours(&self, cluster: &Cluster) -> bool {
         is_ours(cluster, ObjectKind::Secret, &self.metadata)

@@ -87,6 +87,7 @@ impl<'a> BackupView<'a> {
             moving: false,
         }
     }
+
     /// Orders an errand through the nodes of the ring.
     fn order(&self, place: &BackupPlace, errand: Errand, step: &mut Step) -> ErrandProgress<'a> {
         let carriers = errands::carriers(self.ring);

@@ -12,8 +12,7 @@ use kube::ResourceExt;
 
 use crate::objects::no_prune;
 use crate::plan::Object;
-use crate::provision::drift;
-use crate::provision::volume_size;
+use crate::provision::{drift, volume_size};
 use crate::quantity;
 use crate::step::{Pass, Step};
 use crate::wait_reasons::Wait;

@@ -1,9 +1,8 @@
 //! The status of rings in many states.
 
-use dynomite_api::contract::Remedy;
-use dynomite_api::contract::WarmUpProgress;
 use dynomite_api::contract::{
-    ConsistencyLevel, FINDING_STORE_CANNOT_SAVE, FINDING_STORE_FULL, Finding,
+    ConsistencyLevel, FINDING_STORE_CANNOT_SAVE, FINDING_STORE_FULL, Finding, Remedy,
+    WarmUpProgress,
 };
 use dynomite_api::crd::condition;
 

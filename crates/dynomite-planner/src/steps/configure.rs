@@ -267,8 +267,7 @@ mod tests {
     use super::*;
     use crate::fake_cluster::{FakeCluster, targets};
     use crate::observed::Seen;
-    use crate::plan::Action;
-    use crate::plan::StepName;
+    use crate::plan::{Action, StepName};
     use crate::ring::Ring;
 
     #[test]
