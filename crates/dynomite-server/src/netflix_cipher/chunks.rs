@@ -8,7 +8,7 @@ use aes::cipher::{BlockModeDecrypt as _, BlockModeEncrypt as _, InnerIvInit as _
 use bytes::{BufMut as _, Bytes, BytesMut};
 use dynomite_protocol::resp::ReplyParser;
 
-use super::shared_key::ConnectionKey;
+use super::shared_key::CipherKey;
 use super::uneven_chunks;
 
 /// Bytes of an AES block.
@@ -26,7 +26,7 @@ pub(super) struct ChunkCipher {
 }
 
 impl ChunkCipher {
-    pub(super) fn new(key: &ConnectionKey, mbuf_size: usize) -> Self {
+    pub(super) fn new(key: &CipherKey, mbuf_size: usize) -> Self {
         let key: [u8; BLOCK] = std::array::from_fn(|at| key[at]);
         Self {
             aes: Aes128::new(&key.into()),

@@ -1,6 +1,6 @@
 //! One connection: encrypts the messages that the engine sends, and decrypts the peer's messages.
 
-use std::rc::Rc;
+use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 use dynomite_protocol::dnode::RawHeader;
@@ -16,7 +16,7 @@ const NO_TAG: &[u8] = b"d";
 enum Mode {
     /// The first message of an accepted connection decides.
     Undecided {
-        key: Rc<KeyFile>,
+        key: Arc<KeyFile>,
         mbuf_size: usize,
     },
     /// Bytes pass unread, so a clear link costs nothing.
@@ -73,7 +73,7 @@ impl CipherLayer {
         }
     }
 
-    pub(super) fn accepting(key: Rc<KeyFile>, mbuf_size: usize) -> Self {
+    pub(super) fn accepting(key: Arc<KeyFile>, mbuf_size: usize) -> Self {
         Self::new(Mode::Undecided { key, mbuf_size }, None)
     }
 

@@ -25,7 +25,7 @@ mod layer;
 mod shared_key;
 mod uneven_chunks;
 
-use std::rc::Rc;
+use std::sync::Arc;
 
 use anyhow::Context as _;
 use dynomite_protocol::config::{Config, SecureLinks};
@@ -62,7 +62,7 @@ pub(crate) enum CipherError {
 /// Gives peer connections their layer, as `secure_server_option` asks.
 pub(crate) struct NetflixCipher {
     config: Config,
-    key: Rc<KeyFile>,
+    key: Arc<KeyFile>,
 }
 
 impl NetflixCipher {
@@ -74,7 +74,7 @@ impl NetflixCipher {
             SecureLinks::Datacenter => config.seeds.iter().any(|it| config.encrypts_link_to(it)),
             SecureLinks::Rack | SecureLinks::All => true,
         };
-        let key = Rc::new(KeyFile::new(&config.pem_key_file));
+        let key = Arc::new(KeyFile::new(&config.pem_key_file));
         if is_key_needed {
             key.load().context("cannot encrypt links to peers")?;
         }
@@ -84,7 +84,7 @@ impl NetflixCipher {
 
     /// The layer for a connection that a peer has made. The peer decides whether it is encrypted.
     pub(crate) fn accept(&self) -> CipherLayer {
-        CipherLayer::accepting(Rc::clone(&self.key), self.config.mbuf_size)
+        CipherLayer::accepting(Arc::clone(&self.key), self.config.mbuf_size)
     }
 
     /// The layer for our connection to `peer`; `None` if that link stays clear.

@@ -1,8 +1,8 @@
 //! The RSA key that all nodes share. It encrypts the key of each connection, with OAEP and SHA-1.
 
-use std::cell::OnceCell;
 use std::fs::File;
 use std::io::Read as _;
+use std::sync::OnceLock;
 
 use rsa::pkcs1::DecodeRsaPrivateKey as _;
 use rsa::pkcs8::DecodePrivateKey as _;
@@ -19,19 +19,19 @@ const MAX_KEY_FILE: u64 = 64 * 1024;
 const MAX_KEY_BITS: usize = 4096;
 
 /// The random bytes of one connection. AES uses only the first half.
-pub(super) type ConnectionKey = [u8; 32];
+pub(super) type CipherKey = [u8; 32];
 
 /// The file `pem_key_file`, which is read when its key is first needed.
 pub(super) struct KeyFile {
     path: String,
-    key: OnceCell<SharedKey>,
+    key: OnceLock<SharedKey>,
 }
 
 impl KeyFile {
     pub(super) fn new(path: &str) -> Self {
         Self {
             path: path.to_owned(),
-            key: OnceCell::new(),
+            key: OnceLock::new(),
         }
     }
 
@@ -82,8 +82,8 @@ impl SharedKey {
     }
 
     /// A new key for a connection, and the RSA block that carries the key to the peer.
-    pub(super) fn new_connection_key(&self) -> Result<(ConnectionKey, Vec<u8>), CipherError> {
-        let key = ConnectionKey::try_generate();
+    pub(super) fn new_connection_key(&self) -> Result<(CipherKey, Vec<u8>), CipherError> {
+        let key = CipherKey::try_generate();
         let key = key.map_err(|error| CipherError::NewKey(error.to_string()))?;
         let block = self.0.as_public_key().oaep_encrypt::<Sha1>(&key);
         let block = block.map_err(|error| CipherError::NewKey(error.to_string()))?;
@@ -91,10 +91,7 @@ impl SharedKey {
     }
 
     /// Takes the RSA block from the front of a header's `data`, and decrypts the block.
-    pub(super) fn take_connection_key(
-        &self,
-        data: &mut Vec<u8>,
-    ) -> Result<ConnectionKey, CipherError> {
+    pub(super) fn take_connection_key(&self, data: &mut Vec<u8>) -> Result<CipherKey, CipherError> {
         let block: Vec<u8> = data.drain(..self.0.size().min(data.len())).collect();
         let key = self.0.oaep_decrypt::<Sha1>(&block).ok();
         key.and_then(|key| key.try_into().ok())
