@@ -7,8 +7,8 @@
 //!   tick ───────┘
 //! ```
 //!
-//! One thread serves all requests. A turn reads each ready socket once and then writes, so that all
-//! bytes ready for one connection leave in one write.
+//! A turn reads each ready socket once and then writes, so that all bytes ready for one connection
+//! leave in one write. `threads` runs the turns.
 
 mod ciphered;
 mod connection;
@@ -17,10 +17,12 @@ mod dial;
 mod doors;
 mod links;
 mod listeners;
+mod threads;
+mod transfer;
 
 use std::collections::HashMap;
 use std::io;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use bytes::BytesMut;
 use dynomite_engine::limits::TICK;
@@ -37,22 +39,29 @@ use crate::admin::{self, AdminAnswer, Reply};
 use crate::clock::Clock;
 use crate::event::{ClearLinkTo, DriverEvent, EventSender};
 use crate::handshake::Port;
-use crate::limits::{ACCEPTS_PER_TURN, DRAIN, EVENTS_PER_TURN, MAX_EVENTS, MEET_PEERS, READ_BYTES};
+use crate::limits::{ACCEPTS_PER_TURN, DRAIN, MAX_EVENTS, MEET_PEERS};
 use crate::listen::Listener;
 use crate::netflix_cipher::NetflixCipher;
 use crate::settings::settings;
+use crate::thread_count::ThreadCount;
 use crate::{background, listen, seeds_provider};
 use connection::{Connection, Party};
 use connections::{ConnectionKey, Connections};
 use doors::{Doors, PEER_NEEDS_TLS};
 use links::Links;
 use listeners::{CALLERS, Listeners};
+use transfer::{Reading, Writing};
 
 /// The token by which the background thread wakes the loop; it follows those of the listeners.
 const BACKGROUND: Token = Token(CALLERS.len());
 
 /// Serves until SIGTERM or SIGINT, then until open requests are answered.
-pub(crate) fn run(config: &Config, access: Access, source: AccessSource) -> anyhow::Result<()> {
+pub(crate) fn run(
+    config: &Config,
+    threads: ThreadCount,
+    access: Access,
+    source: AccessSource,
+) -> anyhow::Result<()> {
     let poll = Poll::new()?;
     let (events, incoming) = EventSender::new(Waker::new(poll.registry(), BACKGROUND)?);
     let background = background::start()?;
@@ -72,7 +81,7 @@ pub(crate) fn run(config: &Config, access: Access, source: AccessSource) -> anyh
         links: Links::new(config),
         cipher: NetflixCipher::new(config)?,
         cuts: HashMap::new(),
-        scratch: vec![0; READ_BYTES],
+        next_tick: Instant::now(),
         stop_by: None,
     };
     let peers = listen::bind(&config.dyn_listen, config.backlog)?;
@@ -92,7 +101,7 @@ pub(crate) fn run(config: &Config, access: Access, source: AccessSource) -> anyh
         store = %config.server, datacenter = %config.datacenter, rack = %config.rack,
         token = %config.token, "dynomite {}", env!("CARGO_PKG_VERSION")
     );
-    Ok(driver.serve(poll)?)
+    Ok(threads::serve(driver, poll, threads)?)
 }
 
 struct Driver {
@@ -112,47 +121,27 @@ struct Driver {
     cipher: Option<NetflixCipher>,
     /// Admin requests that wait for a cut.
     cuts: HashMap<CutId, oneshot::Sender<AdminAnswer>>,
-    /// Every read goes through this buffer.
-    scratch: Vec<u8>,
+    next_tick: Instant,
     /// After SIGTERM: when open requests are given up.
     stop_by: Option<Instant>,
 }
 
 impl Driver {
-    fn serve(&mut self, mut poll: Poll) -> io::Result<()> {
-        let mut ready = Events::with_capacity(EVENTS_PER_TURN);
-        let mut next_tick = Instant::now();
-        loop {
-            let now = Instant::now();
-            if now >= next_tick {
-                next_tick = now + TICK;
-                self.tick(now);
+    /// Whether the process ends now, after SIGTERM.
+    fn has_stopped(&self) -> bool {
+        match self.stop_by {
+            Some(_) if self.engine.is_drained() => true,
+            Some(end) if Instant::now() >= end => {
+                tracing::warn!("stopped with requests still open");
+                true
             }
-            self.carry_out();
-            self.let_clients_in()?;
-            match self.stop_by {
-                Some(_) if self.engine.is_drained() => return Ok(()),
-                Some(end) if now >= end => {
-                    tracing::warn!("stopped with requests still open");
-                    return Ok(());
-                }
-                _ => {}
-            }
-            let has_work = self.connections.queued_to_read() > 0 || self.listeners.have_callers();
-            let mut wait = if has_work {
-                Duration::ZERO
-            } else {
-                next_tick - now
-            };
-            while let Err(error) = poll.poll(&mut ready, Some(wait)) {
-                if error.kind() != io::ErrorKind::Interrupted {
-                    return Err(error);
-                }
-                // A process that was stopped reads its sockets before a tick calls anybody silent.
-                wait = Duration::ZERO;
-            }
-            self.take_in(&ready);
+            _ => false,
         }
+    }
+
+    fn has_work(&self) -> bool {
+        self.connections.queued_to_read() + self.connections.queued_to_write() > 0
+            || self.listeners.have_callers()
     }
 
     /// A new engine would refuse requests that it can answer a moment later. Until then, the system
@@ -168,6 +157,7 @@ impl Driver {
     }
 
     fn tick(&mut self, now: Instant) {
+        self.next_tick = now + TICK;
         self.engine.handle_tick(self.clock.now());
         self.listeners.retry();
         self.connections.end_lingering(now);
@@ -175,7 +165,7 @@ impl Driver {
         self.try_tls(now);
     }
 
-    /// Hands everything that has arrived to the engine.
+    /// Takes note of what the system reports.
     fn take_in(&mut self, ready: &Events) {
         for event in ready {
             if event.token() == BACKGROUND {
@@ -190,6 +180,9 @@ impl Driver {
                 self.connections.note(event);
             }
         }
+    }
+
+    fn accept(&mut self) {
         for callers in CALLERS {
             for _ in 0..ACCEPTS_PER_TURN {
                 let Some((socket, address)) = self.listeners.accept(callers) else {
@@ -198,26 +191,12 @@ impl Driver {
                 self.admit(socket, address, callers);
             }
         }
-        for _ in 0..self.connections.queued_to_read().min(EVENTS_PER_TURN) {
-            if let Some(key) = self.connections.next_to_read() {
-                self.read(key);
-            }
-        }
     }
 
-    /// Carries out the engine's outputs. Writing may cause more of them.
+    /// Carries out the engine's outputs. Bytes are only queued.
     fn carry_out(&mut self) {
-        loop {
-            while let Some(output) = self.engine.poll_output() {
-                self.perform(output);
-            }
-            if !self.connections.has_writes() {
-                return;
-            }
-            let now = self.clock.now();
-            while let Some(key) = self.connections.next_to_write() {
-                self.write(now, key);
-            }
+        while let Some(output) = self.engine.poll_output() {
+            self.perform(output);
         }
     }
 
@@ -342,31 +321,27 @@ impl Driver {
         }
     }
 
-    fn read(&mut self, key: ConnectionKey) {
-        let Some(connection) = self.connections.get_mut(key).filter(|it| it.wants_read()) else {
+    fn end_read(&mut self, key: ConnectionKey, reading: Reading) {
+        let is_first = reading.is_first;
+        let (Some(read), Some(connection)) = (
+            self.connections.end_read(key, reading),
+            self.connections.get_mut(key),
+        ) else {
             return;
         };
-        let read = connection.read(&mut self.scratch);
         let Some(owner) = connection.owner else {
             // It lingers: its bytes are dropped.
-            return match read {
-                Ok(arrival) if !arrival.is_last => self.connections.queue_read(key),
-                _ => self.connections.remove(key),
-            };
+            if !read.is_ok_and(|arrival| !arrival.is_last) {
+                self.connections.remove(key);
+            }
+            return;
         };
+        let party = connection.party;
         let arrival = match read {
             Ok(arrival) => arrival,
             Err(error) => return self.broken(owner, &error),
         };
-        let is_first =
-            !arrival.bytes.is_empty() && !std::mem::replace(&mut connection.has_spoken, true);
-        let party = connection.party;
-        // TLS answers some records by itself.
-        if connection.tls().is_some_and(|tls| tls.wants_write()) {
-            self.connections.queue_write(key);
-        }
-        self.connections.queue_read(key);
-        let bytes = if is_first {
+        let bytes = if is_first && !arrival.bytes.is_empty() {
             self.take_first_bytes(key, owner, party, arrival.bytes)
         } else {
             Some(arrival.bytes)
@@ -410,17 +385,19 @@ impl Driver {
         }
     }
 
-    fn write(&mut self, now: Now, key: ConnectionKey) {
+    fn end_write(&mut self, now: Now, key: ConnectionKey, writing: Writing) {
+        let is_last = writing.is_last;
+        let written = self.connections.end_write(key, writing);
         let Some(owner) = self.connections.get_mut(key).and_then(|it| it.owner) else {
             return;
         };
-        match self.connections.write(key) {
+        match written {
             Ok(0) => {}
             Ok(count) => self.engine.handle_sent(now, owner, count),
             Err(error) => return self.broken(owner, &error),
         }
         let connection = self.connections.get_mut(key);
-        if connection.is_some_and(|it| it.is_closing && !it.has_unwritten()) {
+        if is_last && connection.is_some_and(|it| it.has_written_all()) {
             self.connections.linger(key);
             self.end(owner);
         }

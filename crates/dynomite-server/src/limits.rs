@@ -8,6 +8,20 @@ pub(crate) const MAX_EVENTS: usize = 1024;
 /// Sockets read before the outputs are sent. A higher value makes writes larger but later.
 pub(crate) const EVENTS_PER_TURN: usize = 128;
 
+/// Threads that serve requests. The engine runs on one thread at a time and takes about a third of
+/// a request's time, so more threads would only wait.
+pub(crate) const MAX_THREADS: u8 = 4;
+
+/// Ready sockets that one thread serves alone. Sharing fewer sockets costs more than it gains.
+pub(crate) const LEAST_SHARE: usize = 8;
+
+/// How long a thread spins for the driver before it sleeps. Another thread holds the driver for
+/// microseconds, and waking up takes longer.
+pub(crate) const SPIN: Duration = Duration::from_micros(50);
+
+/// The part of its processor that each serving thread must use before another thread joins.
+pub(crate) const BUSY_THREAD: f64 = 0.9;
+
 /// Connections that one listener accepts before the open ones are served again.
 pub(crate) const ACCEPTS_PER_TURN: usize = 64;
 

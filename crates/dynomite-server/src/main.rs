@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `flags`, `logging`, `settings`, `open_files` | the start of the process |
 //! | `driver`, `clock` | the event loop around the engine |
+//! | `driver/threads`, `thread_count` | the threads that run the loop, and how many they are |
 //! | `background`, `event` | the thread for all that may wait |
 //! | `listen`, `socket`, `driver/` | accepting, dialling, reading and writing |
 //! | `access/`, `handshake` | the access file, and TLS with clients and peers |
@@ -28,6 +29,7 @@ mod open_files;
 mod seeds_provider;
 mod settings;
 mod socket;
+mod thread_count;
 
 use std::process::ExitCode;
 
@@ -37,6 +39,7 @@ use dynomite_protocol::config::Config;
 
 use crate::access::AccessSource;
 use crate::flags::Flags;
+use crate::thread_count::ThreadCount;
 
 fn main() -> ExitCode {
     let flags = Flags::parse();
@@ -89,6 +92,7 @@ fn run(flags: &Flags) -> anyhow::Result<()> {
         "-d (daemonize) is not built: let systemd or the container run dynomite in the foreground"
     );
     let config = read_config(flags)?;
+    let threads = ThreadCount::new(settings::threads()?);
     let mut source = AccessSource::new(flags);
     let access = source.first()?;
     logging::init(flags)?;
@@ -99,7 +103,7 @@ fn run(flags: &Flags) -> anyhow::Result<()> {
         std::fs::write(path, format!("{}\n", std::process::id()))
             .with_context(|| format!("cannot write pid file '{}'", path.display()))?;
     }
-    let ended = driver::run(&config, access, source);
+    let ended = driver::run(&config, threads, access, source);
     if let Some(path) = &flags.pid_file {
         // The process ends whether or not the file can be removed.
         let _ = std::fs::remove_file(path);

@@ -8,6 +8,7 @@ use dynomite_protocol::dnode::is_ring;
 use dynomite_protocol::limits::MAX_RING;
 
 use crate::clock::Clock;
+use crate::limits::MAX_THREADS;
 use crate::open_files;
 
 pub(crate) fn settings(config: &Config, clock: Clock) -> anyhow::Result<Settings> {
@@ -53,6 +54,19 @@ fn ring() -> anyhow::Result<Option<String>> {
         );
     }
     Ok(given)
+}
+
+/// A fixed number of threads; a variable for the same reason as the start state.
+pub(crate) fn threads() -> anyhow::Result<Option<u8>> {
+    let given = std::env::var("DYNOMITE_THREADS").unwrap_or_default();
+    let count = given.parse().ok();
+    let count = count.filter(|count| (1..=MAX_THREADS).contains(count));
+    anyhow::ensure!(
+        count.is_some() || given.is_empty(),
+        "DYNOMITE_THREADS is a number from 1 to {MAX_THREADS}, not `{given}`; without the \
+         variable, the load decides"
+    );
+    Ok(count)
 }
 
 /// A random id for this run of the process.

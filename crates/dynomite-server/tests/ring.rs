@@ -372,6 +372,27 @@ fn a_configuration_is_checked_before_anything_is_opened() {
 }
 
 #[test]
+fn a_wrong_number_of_threads_is_refused_at_the_start() {
+    let dir = socket_dir("threads");
+    let path = dir.join("dynomite.yml");
+    let config = rig::config(&dir, "a", "r1", TOKEN, "", &rig::ports());
+    std::fs::write(&path, config).unwrap();
+    for wrong in ["0", "5", "two"] {
+        let mut engine = std::process::Command::new(env!("CARGO_BIN_EXE_dynomite"));
+        let output = engine
+            .arg("-c")
+            .arg(&path)
+            .env(rig::THREADS, wrong)
+            .output();
+        let said = String::from_utf8(output.unwrap().stderr).unwrap();
+        assert!(
+            said.contains(&format!("from 1 to 4, not `{wrong}`")),
+            "{said}"
+        );
+    }
+}
+
+#[test]
 fn a_store_without_pxat_takes_writes_that_expire() {
     let dir = socket_dir("old-store");
     let store = Store::start(&dir.join("a.sock"));

@@ -1,13 +1,15 @@
-//! One socket of the loop: its write queue, and its encryption.
+//! The state of one connection: its write queue, and what its socket is ready for.
 
 use std::collections::VecDeque;
-use std::io::{self, BufRead as _, IoSlice, Read as _, Write};
+use std::io;
+use std::mem::take;
+use std::sync::Arc;
 
-use bytes::{Buf as _, Bytes, BytesMut};
+use bytes::Bytes;
 use dynomite_engine::Conn;
 
+use super::transfer::{Arrival, Reading, Stream, Writing};
 use crate::handshake::{Port, Secured};
-use crate::limits::{FIRST_READ_BYTES, PIECES_PER_WRITE};
 use crate::netflix_cipher::{CipherError, CipherLayer};
 use crate::socket::{Socket, would_block};
 
@@ -23,21 +25,20 @@ pub(super) enum Party {
     Store,
 }
 
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Transport {
     Clear,
-    Tls(Box<rustls::Connection>),
-}
-
-/// The result of one read.
-pub(super) struct Arrival {
-    pub(super) bytes: BytesMut,
-    /// Nothing more comes after these bytes.
-    pub(super) is_last: bool,
+    /// `has_certificate`: the other side has shown a certificate.
+    Tls {
+        has_certificate: bool,
+    },
 }
 
 #[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(super) struct Connection {
-    pub(super) socket: Socket,
+    pub(super) socket: Arc<Socket>,
+    /// `None` while a thread reads or writes. Only one thread at a time does, so bytes keep their order.
+    stream: Option<Stream>,
     pub(super) transport: Transport,
     /// The encryption of Netflix's engine. It authenticates nobody, so the transport counts as clear.
     pub(super) cipher: Option<Box<CipherLayer>>,
@@ -53,7 +54,7 @@ pub(super) struct Connection {
     /// The other side has closed: a short read does not mean that nothing is left to learn.
     pub(super) hung_up: bool,
     /// The end of the stream was read.
-    pub(super) has_ended: bool,
+    has_ended: bool,
     pub(super) is_paused: bool,
     /// The socket takes no bytes until the system reports room.
     pub(super) is_full: bool,
@@ -67,15 +68,33 @@ pub(super) struct Connection {
 
 impl Connection {
     pub(super) fn clear(socket: Socket, party: Party, owner: Conn) -> Self {
+        Self::new(socket, None, party, owner)
+    }
+
+    pub(super) fn secured(secured: Secured, party: Party, owner: Conn) -> Self {
+        Self::new(secured.socket, Some(secured.tls), party, owner)
+    }
+
+    fn new(
+        socket: Socket,
+        tls: Option<Box<rustls::Connection>>,
+        party: Party,
+        owner: Conn,
+    ) -> Self {
+        let socket = Arc::new(socket);
         Self {
-            socket,
-            transport: Transport::Clear,
+            transport: tls.as_ref().map_or(Transport::Clear, |tls| Transport::Tls {
+                has_certificate: tls.peer_certificates().is_some(),
+            }),
+            has_spoken: tls.is_some(),
+            // The first request may have arrived with the end of the handshake.
+            may_read: tls.is_some(),
+            socket: Arc::clone(&socket),
+            stream: Some(Stream { socket, tls }),
             cipher: None,
             party,
             owner: Some(owner),
             unwritten: VecDeque::new(),
-            has_spoken: false,
-            may_read: false,
             hung_up: false,
             has_ended: false,
             is_paused: false,
@@ -87,52 +106,43 @@ impl Connection {
         }
     }
 
-    pub(super) fn secured(secured: Secured, party: Party, owner: Conn) -> Self {
-        Self {
-            transport: Transport::Tls(secured.tls),
-            has_spoken: true,
-            // The first request may have arrived with the end of the handshake.
-            may_read: true,
-            ..Self::clear(secured.socket, party, owner)
+    /// `None` while a thread reads or writes.
+    pub(super) fn into_socket(self) -> Option<Socket> {
+        drop(self.stream);
+        Arc::into_inner(self.socket)
+    }
+
+    /// Closes the socket. If a thread has yet to write to it, that write fails: the engine relies on
+    /// it that nothing leaves through a connection that it has dropped.
+    pub(super) fn close(self) {
+        if self.stream.is_none() {
+            self.socket.shutdown_write();
         }
     }
 
-    pub(super) fn tls(&self) -> Option<&rustls::Connection> {
-        match &self.transport {
-            Transport::Tls(tls) => Some(tls),
-            Transport::Clear => None,
+    /// Ends the writing. All further input is read only to be dropped.
+    pub(super) fn linger(&mut self) {
+        self.socket.shutdown_write();
+        if let Some(stream) = &mut self.stream {
+            stream.tls = None;
         }
+        self.is_paused = false;
+        self.has_ended = false;
+        self.may_read = true;
     }
 
     pub(super) fn wants_read(&self) -> bool {
-        self.may_read && !self.is_paused && !self.has_ended
+        self.stream.is_some() && self.may_read && !self.is_paused && !self.has_ended
     }
 
-    /// Reads once, through `scratch`: thousands of idle connections hold no read buffers.
-    pub(super) fn read(&mut self, scratch: &mut [u8]) -> io::Result<Arrival> {
-        let scratch = if self.has_spoken {
-            scratch
-        } else {
-            &mut scratch[..FIRST_READ_BYTES]
+    pub(super) fn wants_write(&self) -> bool {
+        let Some(stream) = &self.stream else {
+            return false;
         };
-        let (count, is_last) = match (&self.socket).read(scratch) {
-            Ok(count) => (count, count == 0),
-            Err(error) if would_block(&error) => (0, false),
-            Err(error) => return Err(error),
-        };
-        // A short read has emptied the socket; asking again would only cost a system call.
-        self.may_read = count == scratch.len() || (count > 0 && self.hung_up);
-        let wire = &scratch[..count];
-        let mut arrival = match &mut self.transport {
-            Transport::Clear => Arrival {
-                bytes: BytesMut::from(wire),
-                is_last: false,
-            },
-            Transport::Tls(tls) => decrypt(tls, wire)?,
-        };
-        arrival.is_last |= is_last;
-        self.has_ended = arrival.is_last;
-        Ok(arrival)
+        // TLS answers some records without the engine.
+        let has_records = stream.tls.as_ref().is_some_and(|tls| tls.wants_write());
+        let has_work = !self.unwritten.is_empty() || has_records || self.is_closing;
+        has_work && !self.is_full && self.owner.is_some()
     }
 
     pub(super) fn push(&mut self, mut bytes: Bytes) -> Result<(), CipherError> {
@@ -145,88 +155,53 @@ impl Connection {
         Ok(())
     }
 
-    pub(super) fn has_unwritten(&self) -> bool {
-        !self.unwritten.is_empty() || self.tls().is_some_and(|tls| tls.wants_write())
+    pub(super) fn begin_read(&mut self) -> Option<Reading> {
+        let wants_read = self.wants_read();
+        let stream = self.stream.take_if(|_| wants_read)?;
+        // Bytes that arrive during the read set this again.
+        self.may_read = false;
+        Some(Reading {
+            stream,
+            is_first: !self.has_spoken,
+            arrival: Ok(Arrival::default()),
+        })
     }
 
-    /// Writes as much as the socket accepts. Returns how many of the pushed bytes have left.
-    pub(super) fn write(&mut self) -> io::Result<usize> {
-        if self.is_closing {
-            self.socket.hold_back();
-        }
-        let mut total = 0;
-        while !self.is_full {
-            match self.write_once() {
-                Ok(Some(count)) => total += count,
-                Ok(None) => break,
-                Err(error) if would_block(&error) => self.is_full = true,
-                Err(error) => return Err(error),
-            }
-        }
-        Ok(self.cipher.as_mut().map_or(total, |it| it.sent(total)))
+    pub(super) fn end_read(&mut self, reading: Reading) -> io::Result<Arrival> {
+        self.stream = Some(reading.stream);
+        let arrival = reading.arrival?;
+        // A short read has emptied the socket; asking again would only cost a system call.
+        self.may_read |= arrival.was_full || (self.hung_up && !arrival.was_empty);
+        self.has_ended = arrival.is_last;
+        self.has_spoken |= !arrival.bytes.is_empty();
+        Ok(arrival)
     }
 
-    /// `None` when nothing is left. Bytes are encrypted only when the earlier records have left,
-    /// so the engine sees how much a slow reader holds.
-    fn write_once(&mut self) -> io::Result<Option<usize>> {
-        let unwritten = &mut self.unwritten;
-        match &mut self.transport {
-            Transport::Tls(tls) if tls.wants_write() => {
-                tls.write_tls(&mut &self.socket).map(|_| Some(0))
-            }
-            Transport::Tls(tls) if unwritten.is_empty() && self.is_closing => {
-                // Only the first call makes a record.
-                tls.send_close_notify();
-                Ok(tls.wants_write().then_some(0))
-            }
-            _ if unwritten.is_empty() => Ok(None),
-            Transport::Tls(tls) => hand_over(unwritten, tls.writer()).map(Some),
-            Transport::Clear => hand_over(unwritten, &self.socket).map(Some),
-        }
+    pub(super) fn begin_write(&mut self) -> Option<Writing> {
+        let wants_write = self.wants_write();
+        Some(Writing {
+            stream: self.stream.take_if(|_| wants_write)?,
+            unwritten: take(&mut self.unwritten),
+            is_last: self.is_closing,
+            count: 0,
+            outcome: Ok(()),
+        })
     }
-}
 
-/// Writes from the front of `queue`, and removes what was taken.
-fn hand_over(queue: &mut VecDeque<Bytes>, mut to: impl Write) -> io::Result<usize> {
-    let taken = if queue.len() == 1 {
-        to.write(&queue[0])?
-    } else {
-        let mut pieces = [IoSlice::new(&[]); PIECES_PER_WRITE];
-        for (piece, bytes) in pieces.iter_mut().zip(&*queue) {
-            *piece = IoSlice::new(bytes);
+    /// Returns how many of the pushed bytes have left.
+    pub(super) fn end_write(&mut self, mut writing: Writing) -> io::Result<usize> {
+        self.stream = Some(writing.stream);
+        writing.unwritten.append(&mut self.unwritten);
+        self.unwritten = writing.unwritten;
+        match writing.outcome {
+            Err(error) if would_block(&error) => self.is_full = true,
+            outcome => outcome?,
         }
-        to.write_vectored(&pieces[..queue.len().min(PIECES_PER_WRITE)])?
-    };
-    if taken == 0 {
-        return Err(io::ErrorKind::WriteZero.into());
+        let count = writing.count;
+        Ok(self.cipher.as_mut().map_or(count, |it| it.sent(count)))
     }
-    let mut rest = taken;
-    while let Some(front) = queue.front_mut() {
-        if front.len() > rest {
-            front.advance(rest);
-            break;
-        }
-        rest -= front.len();
-        queue.pop_front();
-    }
-    Ok(taken)
-}
 
-fn decrypt(tls: &mut rustls::Connection, mut wire: &[u8]) -> io::Result<Arrival> {
-    let mut bytes = BytesMut::with_capacity(wire.len());
-    loop {
-        let state = tls.process_new_packets();
-        let state = state.map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?;
-        let mut reader = tls.reader();
-        while let Ok(chunk @ [_, ..]) = reader.fill_buf() {
-            let count = chunk.len();
-            bytes.extend_from_slice(chunk);
-            reader.consume(count);
-        }
-        let is_last = state.peer_has_closed();
-        if is_last || wire.is_empty() {
-            return Ok(Arrival { bytes, is_last });
-        }
-        tls.read_tls(&mut wire)?;
+    pub(super) fn has_written_all(&self) -> bool {
+        self.unwritten.is_empty() && !self.is_full
     }
 }

@@ -11,7 +11,8 @@ use mio::unix::SourceFd;
 use mio::{Interest, Registry, Token};
 use slotmap::{Key as _, KeyData, SecondaryMap, SlotMap};
 
-use super::connection::{Connection, Transport};
+use super::connection::Connection;
+use super::transfer::{Arrival, Reading, Writing};
 use crate::limits::LINGER;
 use crate::socket::Socket;
 
@@ -102,13 +103,15 @@ impl Connections {
     /// Closes a connection at once.
     pub(super) fn remove(&mut self, key: ConnectionKey) {
         self.disown(key);
-        self.all.remove(key);
+        if let Some(connection) = self.all.remove(key) {
+            connection.close();
+        }
     }
 
     /// Takes a socket out of the loop, for a handshake.
     pub(super) fn take(&mut self, key: ConnectionKey) -> Option<Socket> {
         self.disown(key);
-        let socket = self.all.remove(key)?.socket;
+        let socket = self.all.remove(key)?.into_socket()?;
         let source = &mut SourceFd(&socket.as_raw_fd());
         self.registry.deregister(source).ok().map(|()| socket)
     }
@@ -120,12 +123,7 @@ impl Connections {
         let Some(connection) = self.all.get_mut(key) else {
             return;
         };
-        connection.socket.shutdown_write();
-        connection.transport = Transport::Clear;
-        connection.is_closing = false;
-        connection.is_paused = false;
-        connection.has_ended = false;
-        connection.may_read = true;
+        connection.linger();
         self.lingering.push_back((Instant::now() + LINGER, key));
         self.queue_read(key);
     }
@@ -163,8 +161,10 @@ impl Connections {
         }
     }
 
+    /// Queues a connection if it has something to write.
     pub(super) fn queue_write(&mut self, key: ConnectionKey) {
         if let Some(connection) = self.all.get_mut(key)
+            && connection.wants_write()
             && !std::mem::replace(&mut connection.is_queued_to_write, true)
         {
             self.to_write.push_back(key);
@@ -175,34 +175,47 @@ impl Connections {
         self.to_read.len()
     }
 
-    pub(super) fn next_to_read(&mut self) -> Option<ConnectionKey> {
+    pub(super) fn queued_to_write(&self) -> usize {
+        self.to_write.len()
+    }
+
+    /// Lends the next connection in the queue to a thread, unless it has nothing to read any more.
+    pub(super) fn begin_read(&mut self) -> Option<(ConnectionKey, Reading)> {
         let key = self.to_read.pop_front()?;
-        if let Some(connection) = self.all.get_mut(key) {
-            connection.is_queued_to_read = false;
-        }
-        Some(key)
+        let connection = self.all.get_mut(key)?;
+        connection.is_queued_to_read = false;
+        Some((key, connection.begin_read()?))
     }
 
-    pub(super) fn has_writes(&self) -> bool {
-        !self.to_write.is_empty()
+    /// `None` if the connection was closed meanwhile.
+    pub(super) fn end_read(
+        &mut self,
+        key: ConnectionKey,
+        reading: Reading,
+    ) -> Option<io::Result<Arrival>> {
+        let arrival = self.all.get_mut(key)?.end_read(reading);
+        self.queue_read(key);
+        self.queue_write(key);
+        Some(arrival)
     }
 
-    pub(super) fn next_to_write(&mut self) -> Option<ConnectionKey> {
+    /// Lends the next connection in the queue to a thread, unless it has nothing to write any more.
+    pub(super) fn begin_write(&mut self) -> Option<(ConnectionKey, Writing)> {
         let key = self.to_write.pop_front()?;
-        if let Some(connection) = self.all.get_mut(key) {
-            connection.is_queued_to_write = false;
-        }
-        Some(key)
+        let connection = self.all.get_mut(key)?;
+        connection.is_queued_to_write = false;
+        Some((key, connection.begin_write()?))
     }
 
-    /// Writes to a connection, and returns how many of its bytes have left. Room is awaited only
-    /// while the socket is full: a Unix socket would report it after every read of the store.
-    pub(super) fn write(&mut self, key: ConnectionKey) -> io::Result<usize> {
+    /// Returns how many of the connection's bytes have left.
+    pub(super) fn end_write(&mut self, key: ConnectionKey, writing: Writing) -> io::Result<usize> {
         let Some(connection) = self.all.get_mut(key) else {
             return Ok(0);
         };
-        let count = connection.write()?;
-        if connection.awaits_room != connection.is_full {
+        let count = connection.end_write(writing)?;
+        // Room is awaited only while the socket is full: a Unix socket would report it after every
+        // read of the store. Asking again also repeats a report that came during the write.
+        if connection.awaits_room || connection.is_full {
             connection.awaits_room = connection.is_full;
             let interest = if connection.is_full {
                 Interest::READABLE | Interest::WRITABLE
@@ -212,6 +225,141 @@ impl Connections {
             let source = &mut SourceFd(&connection.socket.as_raw_fd());
             self.registry.reregister(source, key.token(), interest)?;
         }
+        self.queue_read(key);
+        self.queue_write(key);
         Ok(count)
+    }
+}
+
+/// Events that arrive while a thread has borrowed the connection.
+#[cfg(test)]
+mod tests {
+    use std::io::{Read as _, Write as _};
+    use std::os::unix::net::UnixStream;
+    use std::time::Duration;
+
+    use bytes::Bytes;
+    use dynomite_engine::Attempt;
+    use mio::{Events, Poll};
+
+    use super::super::connection::Party;
+    use super::*;
+    use crate::limits::READ_BYTES;
+
+    struct Pair {
+        poll: Poll,
+        connections: Connections,
+        key: ConnectionKey,
+        other_side: UnixStream,
+    }
+
+    impl Pair {
+        fn new() -> Self {
+            let (ours, other_side) = UnixStream::pair().unwrap();
+            ours.set_nonblocking(true).unwrap();
+            let poll = Poll::new().unwrap();
+            let mut connections = Connections::new(poll.registry().try_clone().unwrap());
+            let owner = Conn::Link(LinkId::STORE, Attempt(1));
+            let connection = Connection::clear(Socket::unix(ours.into()), Party::Store, owner);
+            Self {
+                key: connections.add(connection).unwrap(),
+                poll,
+                connections,
+                other_side,
+            }
+        }
+
+        fn poll(&mut self) {
+            let mut events = Events::with_capacity(8);
+            self.poll.poll(&mut events, Some(Duration::ZERO)).unwrap();
+            events.iter().for_each(|it| self.connections.note(it));
+        }
+
+        fn receive(&mut self, bytes: &[u8]) {
+            self.other_side.write_all(bytes).unwrap();
+            self.poll();
+        }
+
+        fn push(&mut self, bytes: impl Into<Bytes>) {
+            let connection = self.connections.get_mut(self.key).unwrap();
+            connection.push(bytes.into()).unwrap();
+            self.connections.queue_write(self.key);
+        }
+
+        fn read(&mut self) -> Reading {
+            let (_, mut reading) = self.connections.begin_read().expect("a read is due");
+            reading.run(&mut vec![0; READ_BYTES]);
+            reading
+        }
+
+        fn end_read(&mut self, reading: Reading) -> Bytes {
+            let arrival = self.connections.end_read(self.key, reading);
+            arrival.unwrap().unwrap().bytes.freeze()
+        }
+
+        fn write(&mut self) -> Writing {
+            let (_, mut writing) = self.connections.begin_write().expect("a write is due");
+            writing.run();
+            writing
+        }
+
+        fn end_write(&mut self, writing: Writing) -> usize {
+            self.connections.end_write(self.key, writing).unwrap()
+        }
+    }
+
+    #[test]
+    fn bytes_that_arrive_during_a_read_are_read_next() {
+        let mut pair = Pair::new();
+        pair.receive(b"first");
+        let first = pair.read();
+        pair.receive(b"second");
+        assert!(pair.connections.begin_read().is_none());
+        assert_eq!(pair.end_read(first), "first");
+        let second = pair.read();
+        assert_eq!(pair.end_read(second), "second");
+    }
+
+    #[test]
+    fn bytes_that_are_pushed_during_a_read_are_written_next() {
+        let mut pair = Pair::new();
+        pair.receive(b"request");
+        let reading = pair.read();
+        pair.push("answer");
+        assert!(pair.connections.begin_write().is_none());
+        pair.end_read(reading);
+        let writing = pair.write();
+        assert_eq!(pair.end_write(writing), "answer".len());
+    }
+
+    #[test]
+    fn room_and_bytes_that_come_during_a_write_are_used_in_order() {
+        const LARGE: usize = 4 << 20;
+        let mut pair = Pair::new();
+        pair.push(vec![b'a'; LARGE]);
+        let mut received = Vec::new();
+        while received.len() <= LARGE {
+            let writing = pair.write();
+            if received.is_empty() {
+                pair.push("z");
+            }
+            let mut written = (&pair.other_side).take(writing.count as u64);
+            written.read_to_end(&mut received).unwrap();
+            pair.poll();
+            pair.end_write(writing);
+            pair.poll();
+        }
+        assert_eq!(received.iter().position(|it| *it == b'z'), Some(LARGE));
+    }
+
+    #[test]
+    fn nothing_leaves_through_a_connection_that_the_engine_has_dropped() {
+        let mut pair = Pair::new();
+        pair.push("SET late 1");
+        let (key, mut writing) = pair.connections.begin_write().unwrap();
+        pair.connections.remove(key);
+        writing.run();
+        assert_eq!(pair.end_write(writing), 0);
+        assert_eq!(pair.other_side.read(&mut [0; 16]).unwrap(), 0);
     }
 }

@@ -12,7 +12,7 @@ use slotmap::SecondaryMap;
 use tokio::task::AbortHandle;
 
 use super::Driver;
-use super::connection::{Connection, Party};
+use super::connection::{Connection, Party, Transport};
 use super::connections::ConnectionKey;
 use crate::access::{Access, AccessReport, DoorRules, Refusals};
 use crate::event::{DriverEvent, HandshakeEnd};
@@ -63,14 +63,14 @@ impl Doors {
 
     /// Whether the rules allow an open connection. A certificate counts as it did at the handshake.
     fn allow(&self, connection: &Connection) -> bool {
-        match (connection.party, connection.tls()) {
+        match (connection.party, connection.transport) {
             (Party::Local, _) => self.rules.local_socket.is_some(),
-            (Party::At(port), None) => !self.requires_tls(port),
-            (Party::Dialled, None) => !self.requires_tls(Port::Peers),
-            (Party::At(Port::Clients), Some(tls)) => {
+            (Party::At(port), Transport::Clear) => !self.requires_tls(port),
+            (Party::Dialled, Transport::Clear) => !self.requires_tls(Port::Peers),
+            (Party::At(Port::Clients), Transport::Tls { has_certificate }) => {
                 let keys = self.rules.clients.as_ref();
                 let needs_certificate = keys.is_some_and(|keys| keys.certificate_required);
-                !needs_certificate || tls.peer_certificates().is_some()
+                !needs_certificate || has_certificate
             }
             _ => true,
         }
@@ -370,10 +370,9 @@ impl Driver {
                 Party::Dialled => &mut report.outgoing_peers,
                 Party::Local | Party::Store => continue,
             };
-            if connection.tls().is_some() {
-                open.tls += 1;
-            } else {
-                open.clear += 1;
+            match connection.transport {
+                Transport::Clear => open.clear += 1,
+                Transport::Tls { .. } => open.tls += 1,
             }
         }
         report

@@ -7,7 +7,7 @@ use dynomite_engine::{Attempt, Conn, LinkId};
 use dynomite_protocol::config::{Config, Endpoint};
 use tokio::task::AbortHandle;
 
-use super::connection::{Connection, Party};
+use super::connection::{Connection, Party, Transport};
 use super::{Driver, dial};
 use crate::access::PeerKeys;
 use crate::event::{ClearLinkTo, DriverEvent, LinkFailure};
@@ -101,7 +101,7 @@ impl Driver {
     /// Returns whether the engine still wants the link.
     pub(super) fn add_link(&mut self, id: LinkId, attempt: Attempt, link: Connection) -> bool {
         self.links.end_connecting(id, attempt);
-        if link.tls().is_some() {
+        if link.transport != Transport::Clear {
             self.links.logged.remove(&id);
         }
         self.engine.handle_link_up(self.clock.now(), id, attempt) && self.add(link).is_some()

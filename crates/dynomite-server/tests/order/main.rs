@@ -32,4 +32,5 @@ mod load;
 mod measured;
 mod races;
 mod side_by_side;
+mod threads;
 mod tls;

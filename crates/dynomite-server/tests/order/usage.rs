@@ -6,10 +6,20 @@ use rustix::process::Pid;
 
 /// The processor time of all running threads. `stat` counts steps of 10 ms, too coarse for short loads.
 pub fn processor_seconds(pid: Pid) -> f64 {
+    threads(pid).into_iter().filter_map(seconds_of_thread).sum()
+}
+
+pub fn threads(pid: Pid) -> Vec<Pid> {
     let threads = fs::read_dir(format!("/proc/{}/task", pid.as_raw_nonzero())).unwrap();
-    let files = threads.filter_map(|it| fs::read_to_string(it.ok()?.path().join("schedstat")).ok());
-    let nanoseconds = files.map(|text| text.split(' ').next().unwrap().parse::<f64>().unwrap());
-    nanoseconds.sum::<f64>() / 1e9
+    let ids = threads.filter_map(|it| it.ok()?.file_name().to_str()?.parse().ok());
+    ids.filter_map(Pid::from_raw).collect()
+}
+
+/// `None` if the thread has ended.
+pub fn seconds_of_thread(thread: Pid) -> Option<f64> {
+    let id = thread.as_raw_nonzero();
+    let text = fs::read_to_string(format!("/proc/{id}/task/{id}/schedstat")).ok()?;
+    Some(text.split(' ').next()?.parse::<f64>().ok()? / 1e9)
 }
 
 /// A size in `status`, such as `VmRSS`.

@@ -16,6 +16,9 @@ pub use store::{REPLICATION_ID, Store};
 
 pub const PATIENCE: Duration = Duration::from_mins(2);
 
+/// The variable with the engine's number of threads. Measurements set it to nothing.
+pub const THREADS: &str = "DYNOMITE_THREADS";
+
 /// Waits for a condition.
 pub fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
     let start = Instant::now();
@@ -168,6 +171,10 @@ impl Node {
         std::fs::write(&path, config(dir, name, rack, token, extra, &at)).unwrap();
         let log = std::fs::File::create(dir.join(format!("{name}.log"))).unwrap();
         command.arg(&path).stderr(log);
+        // Several threads allow every order of events that one thread does, and more.
+        if std::env::var_os(THREADS).is_none() {
+            command.env(THREADS, "3");
+        }
         if let Some(provider) = provider {
             command.env("DYNOMITE_FLORIDA_PORT", provider.port.to_string());
         }

@@ -125,6 +125,7 @@ pub(super) fn measure<R: DeserializeOwned>(
             .args(test)
             .args(["--", "--nocapture"])
             .env("DYNOMITE_STORES", store)
+            .env("DYNOMITE_THREADS", "")
             .env(variable, wanted.to_string()),
         stage,
     )?;
