@@ -19,6 +19,8 @@ pub struct Candidate {
     pub address: SocketAddr,
     /// The processes between clients and stores.
     pub proxies: Vec<Pid>,
+    /// The store of the node at `address`.
+    pub store: Pid,
     /// The processes and directories; they end with the candidate.
     _running: Box<dyn Any>,
 }
@@ -29,7 +31,7 @@ impl Candidate {
         let dir = socket_dir("bare");
         let store = Server::start(store, &dir, "store", free_port());
         let address = SocketAddr::from(([127, 0, 0, 1], store.port));
-        Self::ready("bare", address, Vec::new(), (store, dir))
+        Self::ready("bare", address, Vec::new(), store.pid(), (store, dir))
     }
 
     /// Our engine. With several racks, clients connect to a follower, which is the slower case.
@@ -38,7 +40,13 @@ impl Candidate {
         let leader = ring.leader();
         let rack = ring.racks_without(leader).pop().unwrap_or(leader);
         let engines = ring.racks().into_iter().map(|it| ring.node(it).pid());
-        Self::ready(name, ring.node(rack).clients, engines.collect(), ring)
+        Self::ready(
+            name,
+            ring.node(rack).clients,
+            engines.collect(),
+            ring.store_pid(rack),
+            ring,
+        )
     }
 
     /// One node of Netflix's engine. `Ring` needs settings and reports that only our engine has.
@@ -50,6 +58,7 @@ impl Candidate {
             "netflix",
             node.clients,
             vec![node.pid()],
+            store.pid(),
             (node, store, dir),
         )
     }
@@ -73,13 +82,20 @@ impl Candidate {
             .spawn();
         let proxy = KilledOnDrop(child.unwrap());
         let pid = Pid::from_child(&proxy.0);
-        Self::ready("nutcracker", clients, vec![pid], (proxy, store, dir))
+        Self::ready(
+            "nutcracker",
+            clients,
+            vec![pid],
+            store.pid(),
+            (proxy, store, dir),
+        )
     }
 
     fn ready(
         name: &'static str,
         address: SocketAddr,
         proxies: Vec<Pid>,
+        store: Pid,
         running: impl Any,
     ) -> Self {
         eventually(&format!("the candidate {name} accepts a write"), || {
@@ -91,6 +107,7 @@ impl Candidate {
             name,
             address,
             proxies,
+            store,
             _running: Box::new(running),
         }
     }

@@ -10,7 +10,7 @@ use std::time::Duration;
 use dynomite_protocol::access::{ACCESS_FILE, AccessFile};
 use dynomite_protocol::order::{FEED_HEADER, ORDER_HEADER, OrderFacts, OrderRole, OrderWish};
 use dynomite_protocol::seeds::QUORUM_RACKS_HEADER;
-use rustix::process::Signal;
+use rustix::process::{Pid, Signal};
 
 use crate::clock;
 use crate::connection::{Connection, Reply};
@@ -190,6 +190,10 @@ impl Ring {
     /// A connection to a rack's store that bypasses the engine.
     pub fn store(&self, rack: usize) -> Connection {
         self.members[rack].store.client()
+    }
+
+    pub fn store_pid(&self, rack: usize) -> Pid {
+        self.members[rack].store.pid()
     }
 
     /// Sets the consistency of reads and writes, for connections that are opened later.

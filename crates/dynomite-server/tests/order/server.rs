@@ -5,6 +5,8 @@ use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
 
+use rustix::process::Pid;
+
 use crate::connection::Connection;
 use crate::rig::eventually;
 
@@ -77,6 +79,10 @@ impl Server {
     }
 
     /// A connection that bypasses the engine.
+    pub fn pid(&self) -> Pid {
+        Pid::from_child(&self.child)
+    }
+
     pub fn client(&self) -> Connection {
         Connection::to_store(&self.socket).unwrap()
     }

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use rustix::process::{Resource, getrlimit, setrlimit};
+use rustix::process::{Pid, Resource, getrlimit, setrlimit};
 use serde_json::{Value, json};
 
 use crate::candidate::Candidate;
@@ -10,10 +10,10 @@ use crate::connection::{Connection, Reply};
 use crate::measured::{BenchmarkLoad, CONNECTIONS, figures_of};
 use crate::ring::Shape;
 use crate::server::programs;
-use crate::{tls, usage};
+use crate::{threads, tls, usage};
 
 /// The variable with the parameters: `benchmark`, `engine`, `nutcracker`, `libyaml` and `netflix`
-/// (paths), `requests`, `clients` and `rounds`.
+/// (paths), `requests`, `clients`, `rounds`, and `threads` (whether to measure them).
 const WANTED: &str = "DYNOMITE_BENCH_ENGINE";
 /// Few keys, so that writing all of them before a `GET` load takes no time.
 pub const KEYS: u32 = 1000;
@@ -62,9 +62,12 @@ fn measure(store: &Path, wanted: &Value) {
             path("benchmark"),
             number("requests") / 2,
         ));
+        let threads = (wanted["threads"] == true)
+            .then(|| threads::rates(store, engine, path("benchmark"), number("requests")));
         // New processes, because a proxy may keep the buffers of earlier loads.
         let round = json!({
             "loads": loads,
+            "threads": threads.unwrap_or_default(),
             "idle_engine": resident_with_idle_clients(one_node(), clients),
             "idle_nutcracker": resident_with_idle_clients(nutcracker(), clients),
             "tls": tls::costs(store, engine, path("benchmark"), number("requests"), clients),
@@ -101,16 +104,20 @@ fn run_loads(candidates: &[Candidate], program: &str, requests: u32) -> Vec<Valu
 }
 
 fn run_load(candidate: &Candidate, load: &BenchmarkLoad) -> Value {
-    let before = processor_seconds(candidate);
-    let rate = figures_of(load.start(candidate.address, 1))[0];
-    let used = processor_seconds(candidate) - before;
+    let of_store = || usage::processor_seconds(candidate.store);
+    let before = (processor_seconds(candidate), of_store());
+    let client = load.start(candidate.address, 1);
+    let of_client = usage::processor_seconds_at_end(Pid::from_child(&client));
+    let rate = figures_of(client)[0];
+    let each = |seconds: f64| seconds * 1e6 / f64::from(load.requests);
     json!({
         "candidate": candidate.name,
         "command": load.command,
         "bytes": load.bytes,
         "pipeline": load.pipeline,
         "rate": rate,
-        "processor": used * 1e6 / f64::from(load.requests),
+        "processor": each(processor_seconds(candidate) - before.0),
+        "store_and_client": each(of_store() - before.1 + of_client),
     })
 }
 

@@ -2,11 +2,21 @@
 
 use std::fs;
 
-use rustix::process::Pid;
+use rustix::process::{Pid, WaitId, WaitIdOptions, waitid};
 
 /// The processor time of all running threads. `stat` counts steps of 10 ms, too coarse for short loads.
 pub fn processor_seconds(pid: Pid) -> f64 {
     threads(pid).into_iter().filter_map(seconds_of_thread).sum()
+}
+
+/// Waits for the end of a child with one thread, and leaves the child to be collected.
+pub fn processor_seconds_at_end(child: Pid) -> f64 {
+    waitid(
+        WaitId::Pid(child),
+        WaitIdOptions::EXITED | WaitIdOptions::NOWAIT,
+    )
+    .unwrap();
+    processor_seconds(child)
 }
 
 pub fn threads(pid: Pid) -> Vec<Pid> {

@@ -51,6 +51,9 @@ pub(crate) struct EngineBenchOptions {
     /// Number of rounds; medians are reported.
     #[arg(long, default_value_t = 3, value_parser = value_parser!(u32).range(1..))]
     rounds: u32,
+    /// Free processors without which threads are not measured. Two are for the engine.
+    #[arg(long, default_value_t = 4)]
+    free_processors: u32,
 }
 
 #[derive(Deserialize, PartialEq)]
@@ -84,6 +87,15 @@ struct CandidateFigures {
     rate: f64,
     /// Microseconds of a processor per request, in the proxies only.
     processor: f64,
+    /// The same in the store and the client.
+    store_and_client: f64,
+}
+
+#[derive(Deserialize)]
+struct ThreadFigures {
+    pipeline: u32,
+    /// Requests per second of a node with one processor, and with two.
+    rates: [f64; 2],
 }
 
 #[derive(Deserialize)]
@@ -93,6 +105,7 @@ struct EngineRound {
     idle_engine: [f64; 2],
     idle_nutcracker: [f64; 2],
     tls: Vec<TlsFigures>,
+    threads: Vec<ThreadFigures>,
 }
 
 #[derive(Deserialize)]
@@ -110,6 +123,12 @@ pub(super) fn run(options: &EngineBenchOptions) -> Result<()> {
     let netflix = env::var_os(NETFLIX_VARIABLE).filter(|path| !path.is_empty());
     let netflix = netflix.map(|path| existing(path.as_ref(), NETFLIX_VARIABLE));
     let netflix = netflix.transpose()?;
+    let processors = std::thread::available_parallelism().map_or(1, usize::from);
+    let processors = f64::from(u32::try_from(processors)?);
+    // Before the builds, which would count as load.
+    let free = (processors - load().parse().unwrap_or(0.0))
+        .max(0.0)
+        .round();
     let mut stages = Stages::new();
     let engine = match &options.engine {
         Some(engine) => existing(engine, "--engine")?,
@@ -127,6 +146,7 @@ pub(super) fn run(options: &EngineBenchOptions) -> Result<()> {
         "requests": options.requests,
         "clients": options.clients,
         "rounds": options.rounds,
+        "threads": free >= f64::from(options.free_processors),
     });
     stages.run("build", |stage| {
         process::run(process::cargo().args(TEST).arg("--no-run"), stage)
@@ -141,13 +161,16 @@ pub(super) fn run(options: &EngineBenchOptions) -> Result<()> {
     } else {
         remark = format!(" Netflix's engine is left out: `{NETFLIX_VARIABLE}` is not set.");
     }
-    let processors = std::thread::available_parallelism().map_or(1, usize::from);
+    let threads = threads(&rounds).unwrap_or_else(|| {
+        let needed = options.free_processors;
+        format!("Threads are not measured: that needs {needed} free processors.\n")
+    });
     let text = format!(
         "{processors} processors for proxies, stores and clients; programs that ran or waited in \
-         the last minute: {}.\nMedians of {} rounds.{remark}\n\n{}\n{}\n{}\n{}\n{}",
+         the last minute: {}.\nMedians of {} rounds.{remark}\n\n{}\n{threads}\n{}\n{}\n{}\n{}",
         load(),
         rounds.len(),
-        goals(&rounds),
+        goals(&rounds, processors),
         rates(&rounds, &proxies),
         processor_times(&rounds, &proxies),
         memory(&rounds, options.clients),
@@ -202,7 +225,7 @@ fn median_of(
     median(&runs.collect::<Vec<_>>(), |run| figure(run))
 }
 
-fn goals(rounds: &[EngineRound]) -> String {
+fn goals(rounds: &[EngineRound], processors: f64) -> String {
     let row = |what: &str, pipeline, baseline, figure: fn(&CandidateFigures) -> f64, goal: &str| {
         let workload = Workload::of_goals(pipeline);
         let of = |candidate| median_of(rounds, candidate, &workload, figure);
@@ -211,13 +234,32 @@ fn goals(rounds: &[EngineRound]) -> String {
     };
     let time = "processor time, to nutcracker's";
     let rate = "throughput, to the bare store's";
+    let of = |candidate, figure| median_of(rounds, candidate, &Workload::of_goals(16), figure);
+    let all_three = of(ONE_NODE, |it| it.processor + it.store_and_client);
+    let most = processors * 1e6 / all_three / of(BARE, |it| it.rate);
     [
         "| one node | measured | goal |\n|---|---|---|\n".to_owned(),
         row(time, 1, NUTCRACKER, |it| it.processor, "at most 0.9"),
         row(time, 16, NUTCRACKER, |it| it.processor, "at most 0.4"),
         row(rate, 16, BARE, |it| it.rate, "at least 0.8"),
+        format!(
+            "| the same if engine, store and client ({all_three:.1} µs a request together) kept \
+             all processors busy | {most:.2} | |\n"
+        ),
     ]
     .concat()
+}
+
+/// `None` if threads were not measured.
+fn threads(rounds: &[EngineRound]) -> Option<String> {
+    let row = |(at, first): (usize, &ThreadFigures)| {
+        let [one, two] = [0, 1].map(|it| median(rounds, |round| round.threads[at].rates[it]) / 1e3);
+        let name = Workload::of_goals(first.pipeline).name();
+        format!("| {name} | {one:.1} | {two:.1} | {:.2} |\n", two / one)
+    };
+    let rows: String = rounds[0].threads.iter().enumerate().map(row).collect();
+    let head = "| thousand requests per second | one processor | two | ratio; goal 1.8 |";
+    (!rows.is_empty()).then(|| format!("{head}\n|---|---|---|---|\n{rows}"))
 }
 
 fn rates(rounds: &[EngineRound], proxies: &[&str]) -> String {
