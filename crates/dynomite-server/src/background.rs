@@ -4,7 +4,7 @@
 use tokio::runtime::{Builder, Handle};
 use tokio::signal::unix::{SignalKind, signal};
 
-use crate::event::{DriverEvent, EventSender};
+use crate::driver_event::{DriverEvent, EventSender};
 
 /// Starts the thread. It ends with the process.
 pub(crate) fn start() -> anyhow::Result<Handle> {

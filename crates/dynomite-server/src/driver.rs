@@ -10,11 +10,11 @@
 //! A turn reads each ready socket once and then writes, so that all bytes ready for one connection
 //! leave in one write. `threads` runs the turns.
 
+mod admission;
 mod ciphered;
 mod connection;
 mod connections;
 mod dial;
-mod doors;
 mod links;
 mod listeners;
 mod threads;
@@ -37,7 +37,7 @@ use tokio::task::AbortHandle;
 use crate::access::{Access, AccessSource};
 use crate::admin::{self, AdminAnswer, Reply};
 use crate::clock::Clock;
-use crate::event::{ClearLinkTo, DriverEvent, EventSender};
+use crate::driver_event::{ClearLinkTo, DriverEvent, EventSender};
 use crate::handshake::Port;
 use crate::limits::{ACCEPTS_PER_TURN, DRAIN, MAX_EVENTS, MEET_PEERS};
 use crate::listen::Listener;
@@ -45,9 +45,9 @@ use crate::netflix_cipher::NetflixCipher;
 use crate::settings::settings;
 use crate::thread_count::ThreadCount;
 use crate::{background, listen, seeds_provider};
+use admission::{Doors, PEER_NEEDS_TLS};
 use connection::{Connection, Party};
 use connections::{ConnectionKey, Connections};
-use doors::{Doors, PEER_NEEDS_TLS};
 use links::Links;
 use listeners::{CALLERS, Listeners};
 use transfer::{Reading, Writing};

@@ -24,7 +24,7 @@ use rustls::{
 use tokio::time::timeout;
 
 use crate::access::{PeerKeys, common_name};
-use crate::event::HandshakeEnd;
+use crate::driver_event::HandshakeEnd;
 use crate::limits::{HANDSHAKE_TIMEOUT, LINGER};
 use crate::socket::{AsyncSocket, Socket, would_block};
 

@@ -5,7 +5,7 @@
 //! | `flags`, `logging`, `settings`, `open_files` | the start of the process |
 //! | `driver`, `clock` | the event loop around the engine |
 //! | `driver/threads`, `thread_count` | the threads that run the loop, and how many they are |
-//! | `background`, `event` | the thread for all that may wait |
+//! | `background`, `driver_event` | the thread for all that may wait |
 //! | `listen`, `socket`, `driver/` | accepting, dialling, reading and writing |
 //! | `access/`, `handshake` | the access file, and TLS with clients and peers |
 //! | `netflix_cipher/` | the encryption of Netflix's engine, for peers without TLS |
@@ -18,7 +18,7 @@ mod admin;
 mod background;
 mod clock;
 mod driver;
-mod event;
+mod driver_event;
 mod flags;
 mod handshake;
 mod limits;

@@ -1,6 +1,6 @@
 //! `access.json`: reading it, checking all of it, and noticing that it has changed.
 
-mod keys;
+mod tls_keys;
 
 use std::io::{self, Read as _};
 use std::path::PathBuf;
@@ -9,10 +9,10 @@ use anyhow::{Context as _, anyhow, ensure};
 use dynomite_protocol::access::{ACCESS_FILE, AccessFacts, AccessFile};
 use dynomite_protocol::acl::{User, parse_users};
 
-use crate::event::{DriverEvent, EventSender};
+use crate::driver_event::{DriverEvent, EventSender};
 use crate::flags::Flags;
 use crate::limits::{ACCESS_INTERVAL, MAX_ACCESS_FILE};
-pub(crate) use keys::{ClientKeys, PeerKeys, common_name};
+pub(crate) use tls_keys::{ClientKeys, PeerKeys, common_name};
 
 /// A checked access file.
 pub(crate) struct Access {

@@ -11,7 +11,7 @@ use std::time::Duration;
 use dynomite_engine::{LinkReport, Now, Report};
 
 use crate::access::AccessReport;
-use crate::admin::info::resident_kilobytes;
+use crate::admin::info_page::resident_kilobytes;
 
 /// Each state's name in the sidecar's metrics, and in the engine.
 const STATES: [(&str, &str); 4] = [

@@ -6,7 +6,7 @@ use dynomite_engine::{CutId, Engine, Now, RunState};
 use hyper::StatusCode;
 
 use crate::access::AccessReport;
-use crate::admin::{cut, info, metrics};
+use crate::admin::{cut, info_page, metrics};
 
 /// A request to the admin port.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -126,7 +126,7 @@ fn get(
     match words {
         ["info"] => {
             let received = engine.received(now).ok();
-            AdminAnswer::text(info::render(
+            AdminAnswer::text(info_page::render(
                 &engine.report(),
                 received.as_ref(),
                 &access.facts,
@@ -135,8 +135,8 @@ fn get(
             ))
         }
         ["help"] => AdminAnswer::text(HELP),
-        ["cluster_describe"] => AdminAnswer::text(info::describe(&engine.report())),
-        ["peers"] => AdminAnswer::text(info::peers(&engine.report())),
+        ["cluster_describe"] => AdminAnswer::text(info_page::describe(&engine.report())),
+        ["peers"] => AdminAnswer::text(info_page::peers(&engine.report())),
         ["metrics"] => AdminAnswer {
             status: StatusCode::OK,
             body: metrics::render(&engine.report(), access, now),

@@ -10,7 +10,7 @@ use dynomite_protocol::resp::ReplyParser;
 use tokio::time::timeout;
 
 use crate::access::PeerKeys;
-use crate::event::{ClearLinkTo, DriverEvent, LinkFailure};
+use crate::driver_event::{ClearLinkTo, DriverEvent, LinkFailure};
 use crate::handshake::{self, HandshakeError, PeerOffers, Secured};
 use crate::limits::{CONNECT_TIMEOUT, READ_BYTES};
 use crate::socket::{AsyncSocket, Socket};

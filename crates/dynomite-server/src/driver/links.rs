@@ -10,7 +10,7 @@ use tokio::task::AbortHandle;
 use super::connection::{Connection, Party, Transport};
 use super::{Driver, dial};
 use crate::access::PeerKeys;
-use crate::event::{ClearLinkTo, DriverEvent, LinkFailure};
+use crate::driver_event::{ClearLinkTo, DriverEvent, LinkFailure};
 use crate::handshake::{HandshakeError, Port};
 use crate::limits::{TLS_RETRY_MAX, TLS_RETRY_MIN};
 use crate::socket::Socket;

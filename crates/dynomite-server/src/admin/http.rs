@@ -13,7 +13,7 @@ use tokio::sync::oneshot;
 use tokio::time::timeout;
 
 use crate::admin::routes::{AdminAnswer, AdminRequest};
-use crate::event::{DriverEvent, EventSender};
+use crate::driver_event::{DriverEvent, EventSender};
 use crate::limits::{ACCEPT_PAUSE, ADMIN_TIMEOUT, MAX_ADMIN_BODY};
 use crate::listen::Listener;
 

@@ -15,7 +15,7 @@ use super::Driver;
 use super::connection::{Connection, Party, Transport};
 use super::connections::ConnectionKey;
 use crate::access::{Access, AccessReport, DoorRules, Refusals};
-use crate::event::{DriverEvent, HandshakeEnd};
+use crate::driver_event::{DriverEvent, HandshakeEnd};
 use crate::handshake::{self, NO_TLS_ALERT, Offer, Port, QUESTION, TLS_BEGINS};
 use crate::limits::{COMPLAINT_INTERVAL, HANDSHAKE_TIMEOUT, MOVE_TO_TLS};
 use crate::listen;
