@@ -35,7 +35,7 @@ pub(crate) fn bind(endpoint: &Endpoint, backlog: u32) -> anyhow::Result<Listener
     listener.with_context(context)
 }
 
-/// Binds the socket whose clients are trusted. It has its mode before anybody can connect.
+/// Binds the socket for trusted clients. It has its mode before anybody can connect.
 pub(crate) fn bind_local(path: &str, backlog: u32) -> anyhow::Result<Listener> {
     let listener = bind_unix(path).and_then(|socket| {
         std::fs::set_permissions(path, Permissions::from_mode(LOCAL_SOCKET_MODE))?;

@@ -1,4 +1,4 @@
-//! Who is let in: new sessions, their first bytes, and changes of the access file.
+//! The admission of connections: new sessions, their first bytes, and changes of the access file.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -33,7 +33,7 @@ pub(super) struct Doors {
     refused: Option<String>,
     pub(super) refusals: Refusals,
     backlog: u32,
-    /// Sessions whose sockets are with the background thread.
+    /// The handshakes that the background thread runs.
     handshakes: SecondaryMap<SessionId, AbortHandle>,
     /// Clear connections that the rules forbid, and when they are ended.
     deadlines: BTreeSet<(Instant, ConnectionKey)>,

@@ -112,8 +112,8 @@ impl Connection {
         Arc::into_inner(self.socket)
     }
 
-    /// Closes the socket. If a thread has yet to write to it, that write fails: the engine relies on
-    /// it that nothing leaves through a connection that it has dropped.
+    /// Closes the socket. If a thread has yet to write to it, that write fails: nothing may leave
+    /// through a connection that the engine has dropped.
     pub(super) fn close(self) {
         if self.stream.is_none() {
             self.socket.shutdown_write();

@@ -11,7 +11,7 @@ use crate::handshake::Port;
 use crate::listen::Listener;
 use crate::socket::{Socket, would_block};
 
-/// Who connects to each listener. The position is the listener's token.
+/// The party that connects to each listener. The position is the listener's token.
 pub(super) const CALLERS: [Party; 4] = [
     Party::At(Port::Clients),
     Party::At(Port::Peers),

@@ -28,7 +28,7 @@ enum Mode {
 #[derive(Default)]
 struct Direction {
     frames: Frames,
-    /// The header whose payload has not arrived.
+    /// The header that waits for its payload.
     header: Option<RawHeader>,
 }
 

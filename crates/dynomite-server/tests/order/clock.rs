@@ -1,4 +1,4 @@
-//! Programs whose wall clock is ahead.
+//! Programs with a wall clock that is ahead.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;

@@ -132,7 +132,7 @@ impl Loads<'_> {
     }
 }
 
-/// One round: a bare store, one node, and three racks whose links have TLS too.
+/// One round: a bare store, one node, and three racks with TLS on their links too.
 pub fn costs(
     store: &Path,
     engine: &'static str,

@@ -16,7 +16,7 @@ pub(super) const CONTENTS: &[(&str, &str)] = &[
         xgroup create KEY g 0; xreadgroup group g c count 2 streams KEY > [; xdel KEY 2-1]"),
 ];
 
-/// The types whose content has no time in it.
+/// The types without a time in their content.
 pub(super) const TIMELESS_TYPES: &[&str] = &["missing", "string", "list", "set", "hash", "zset"];
 
 /// Wrong words. A number of 0 or above could be a timeout that blocks, or an expiry that races.
