@@ -18,6 +18,7 @@ mod dial;
 mod links;
 mod listeners;
 mod threads;
+mod ticks;
 mod transfer;
 
 use std::collections::HashMap;
@@ -25,7 +26,6 @@ use std::io;
 use std::time::Instant;
 
 use bytes::BytesMut;
-use dynomite_engine::limits::TICK;
 use dynomite_engine::{Conn, CutId, Engine, LinkId, Now, Output, SessionId};
 use dynomite_protocol::config::{Config, SeedProvider};
 use mio::{Events, Poll, Token, Waker};
@@ -81,7 +81,6 @@ pub(crate) fn run(
         links: Links::new(config),
         cipher: NetflixCipher::new(config)?,
         cuts: HashMap::new(),
-        next_tick: Instant::now(),
         stop_by: None,
     };
     let peers = listen::bind(&config.dyn_listen, config.backlog)?;
@@ -121,27 +120,23 @@ struct Driver {
     cipher: Option<NetflixCipher>,
     /// Admin requests that wait for a cut.
     cuts: HashMap<CutId, oneshot::Sender<AdminAnswer>>,
-    next_tick: Instant,
     /// After SIGTERM: when open requests are given up.
     stop_by: Option<Instant>,
 }
 
 impl Driver {
-    /// Whether the process ends now, after SIGTERM.
-    fn has_stopped(&self) -> bool {
+    /// Whether the process ends now, after SIGTERM. Copies of acknowledged writes may still wait for
+    /// their links, so all bytes must have been offered to their sockets.
+    fn has_stopped(&self, has_open_work: bool) -> bool {
+        let has_offered_all = !has_open_work && self.connections.queued_to_write() == 0;
         match self.stop_by {
-            Some(_) if self.engine.is_drained() => true,
+            Some(_) if has_offered_all && self.engine.is_drained() => true,
             Some(end) if Instant::now() >= end => {
                 tracing::warn!("stopped with requests still open");
                 true
             }
             _ => false,
         }
-    }
-
-    fn has_work(&self) -> bool {
-        self.connections.queued_to_read() + self.connections.queued_to_write() > 0
-            || self.listeners.have_callers()
     }
 
     /// A new engine would refuse requests that it can answer a moment later. Until then, the system
@@ -157,7 +152,6 @@ impl Driver {
     }
 
     fn tick(&mut self, now: Instant) {
-        self.next_tick = now + TICK;
         self.engine.handle_tick(self.clock.now());
         self.listeners.retry();
         self.connections.end_lingering(now);
@@ -165,7 +159,7 @@ impl Driver {
         self.try_tls(now);
     }
 
-    /// Takes note of what the system reports.
+    /// Takes note of what the system reports, and accepts new connections.
     fn take_in(&mut self, ready: &Events) {
         for event in ready {
             if event.token() == BACKGROUND {
@@ -180,9 +174,6 @@ impl Driver {
                 self.connections.note(event);
             }
         }
-    }
-
-    fn accept(&mut self) {
         for callers in CALLERS {
             for _ in 0..ACCEPTS_PER_TURN {
                 let Some((socket, address)) = self.listeners.accept(callers) else {

@@ -17,6 +17,7 @@ use mio::{Events, Poll};
 
 use super::Driver;
 use super::connections::ConnectionKey;
+use super::ticks::Ticks;
 use super::transfer::{Reading, Writing};
 use crate::limits::{EVENTS_PER_TURN, LEAST_SHARE, READ_BYTES, SPIN};
 use crate::thread_count::ThreadCount;
@@ -29,6 +30,7 @@ pub(super) fn serve(driver: Driver, poll: Poll, count: ThreadCount) -> io::Resul
             driver,
             poll: Some(poll),
             count,
+            ticks: Ticks::new(Instant::now()),
             awake: most,
             is_calling: false,
             has_ended: false,
@@ -66,6 +68,7 @@ struct State {
     /// `None` while a thread polls.
     poll: Option<Poll>,
     count: ThreadCount,
+    ticks: Ticks,
     /// Threads that do not sleep.
     awake: u8,
     /// A sleeping thread was woken, and has not got the lock yet.
@@ -83,33 +86,30 @@ enum End {
 }
 
 impl Shared {
-    /// After a panic the engine's state may be wrong, so no thread goes on with it.
     fn lock(&self) -> Result<Locked<'_>, End> {
-        let mut first_miss = None;
-        let state = loop {
-            match self.state.try_lock() {
-                Ok(state) => break Some(state),
-                Err(TryLockError::WouldBlock)
-                    if first_miss.get_or_insert_with(Instant::now).elapsed() < SPIN =>
-                {
-                    std::hint::spin_loop();
-                }
-                Err(_) => break self.state.lock().ok(),
-            }
-        };
+        let state = lock_soon(&self.state);
         state.filter(|it| !it.has_ended).ok_or(End::Stopped)
     }
 
     /// Runs `work` without the lock. Meanwhile another thread polls, or takes the sockets that are left.
-    fn unlocked(&self, mut state: Locked<'_>, work: impl FnOnce()) -> Result<Locked<'_>, End> {
+    fn transfer(&self, mut state: Locked<'_>, work: impl FnOnce()) -> Result<Locked<'_>, End> {
         let calls = state.awake < state.count.wanted() && !state.is_calling;
         state.is_calling |= calls;
+        self.unlocked(state, || {
+            if calls {
+                self.work.notify_one();
+            }
+            work();
+        })
+    }
+
+    fn unlocked(&self, mut state: Locked<'_>, work: impl FnOnce()) -> Result<Locked<'_>, End> {
+        let open = state.ticks.begin_work();
         drop(state);
-        if calls {
-            self.work.notify_one();
-        }
         work();
-        self.lock()
+        let mut state = self.lock()?;
+        state.ticks.end_work(open);
+        Ok(state)
     }
 
     fn sleep<'a>(&self, mut state: Locked<'a>) -> Result<Locked<'a>, End> {
@@ -119,6 +119,21 @@ impl Shared {
         state.awake += 1;
         state.is_calling = false;
         Ok(state)
+    }
+}
+
+/// Spins before it sleeps. `None` after a panic: the engine's state may be wrong then.
+fn lock_soon<T>(mutex: &Mutex<T>) -> Option<MutexGuard<'_, T>> {
+    let mut first_miss = None;
+    loop {
+        match mutex.try_lock() {
+            Ok(guard) => return Some(guard),
+            Err(TryLockError::Poisoned(_)) => return None,
+            Err(TryLockError::WouldBlock) => std::hint::spin_loop(),
+        }
+        if first_miss.get_or_insert_with(Instant::now).elapsed() >= SPIN {
+            return mutex.lock().ok();
+        }
     }
 }
 
@@ -165,19 +180,24 @@ impl<'a> Worker<'a> {
         state = self.read(state)?;
         // After the reads, so that a process that was stopped does not call its peers silent.
         let now = Instant::now();
-        if now >= state.driver.next_tick {
+        let is_shared = state.count.wanted() > 1;
+        if state.ticks.take(now, is_shared) {
             state.driver.tick(now);
             state.count.review(now);
         }
         state.driver.carry_out();
-        while state.driver.connections.queued_to_write() > 0 {
-            state = self.write(state)?;
+        // Later writes wait for the next turn, or a busy link would never be read.
+        let mut left = state.driver.connections.queued_to_write();
+        while left > 0 {
+            let share = state.share(left);
+            state = self.write(state, share)?;
+            left = (left - share).min(state.driver.connections.queued_to_write());
         }
         state.driver.let_clients_in().map_err(End::Failed)?;
-        if state.driver.has_stopped() {
+        if state.driver.has_stopped(state.ticks.has_open_work()) {
             return Err(End::Stopped);
         }
-        self.wait(state, now)
+        self.wait(state)
     }
 
     fn read(&mut self, mut state: Locked<'a>) -> Result<Locked<'a>, End> {
@@ -185,7 +205,7 @@ impl<'a> Worker<'a> {
             self.reads.extend(state.driver.connections.begin_read());
         }
         if !self.reads.is_empty() {
-            state = self.shared.unlocked(state, || {
+            state = self.shared.transfer(state, || {
                 for (_, reading) in &mut self.reads {
                     reading.run(&mut self.scratch);
                 }
@@ -198,11 +218,11 @@ impl<'a> Worker<'a> {
     }
 
     /// Writing may cause more outputs.
-    fn write(&mut self, mut state: Locked<'a>) -> Result<Locked<'a>, End> {
-        for _ in 0..state.share(state.driver.connections.queued_to_write()) {
+    fn write(&mut self, mut state: Locked<'a>, share: usize) -> Result<Locked<'a>, End> {
+        for _ in 0..share {
             self.writes.extend(state.driver.connections.begin_write());
         }
-        state = self.shared.unlocked(state, || {
+        state = self.shared.transfer(state, || {
             for (_, writing) in &mut self.writes {
                 writing.run();
             }
@@ -216,31 +236,31 @@ impl<'a> Worker<'a> {
     }
 
     /// Polls, or sleeps. Work is never left to a polling thread, which may not return for a tick.
-    fn wait(&mut self, mut state: Locked<'a>, now: Instant) -> Result<Locked<'a>, End> {
-        let has_work = state.driver.has_work();
+    fn wait(&mut self, mut state: Locked<'a>) -> Result<Locked<'a>, End> {
+        let connections = &state.driver.connections;
+        let has_work = connections.queued_to_read() + connections.queued_to_write() > 0;
         let is_spare = state.awake > state.count.wanted();
         let Some(mut poll) = state.poll.take_if(|_| !is_spare) else {
             if has_work && state.poll.is_none() {
-                state.driver.accept();
                 return Ok(state);
             }
             return self.shared.sleep(state);
         };
-        let mut wait = state.driver.next_tick.saturating_duration_since(now);
-        if has_work {
+        let mut wait = state.ticks.next.saturating_duration_since(Instant::now());
+        if has_work || state.driver.listeners.have_callers() {
             wait = Duration::ZERO;
         }
-        drop(state);
-        while let Err(error) = poll.poll(&mut self.ready, Some(wait)) {
-            if error.kind() != io::ErrorKind::Interrupted {
-                return Err(End::Failed(error));
+        let mut polled = Ok(());
+        state = self.shared.unlocked(state, || {
+            polled = poll.poll(&mut self.ready, Some(wait));
+            // A stop of the process interrupts the call.
+            while matches!(&polled, Err(error) if error.kind() == io::ErrorKind::Interrupted) {
+                polled = poll.poll(&mut self.ready, Some(Duration::ZERO));
             }
-            wait = Duration::ZERO;
-        }
-        state = self.shared.lock()?;
+        })?;
+        polled.map_err(End::Failed)?;
         state.poll = Some(poll);
         state.driver.take_in(&self.ready);
-        state.driver.accept();
         Ok(state)
     }
 }
@@ -251,5 +271,22 @@ impl Drop for Worker<'_> {
         let state = self.shared.state.lock();
         state.unwrap_or_else(PoisonError::into_inner).has_ended = true;
         self.shared.work.notify_all();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_thread_goes_on_or_hangs_after_a_panic_under_the_lock() {
+        let mutex = Mutex::new(());
+        assert!(lock_soon(&mutex).is_some());
+        let panicked = std::panic::catch_unwind(|| {
+            let _guard = mutex.lock();
+            panic!("a fault of the engine");
+        });
+        assert!(panicked.is_err());
+        assert!(lock_soon(&mutex).is_none());
     }
 }

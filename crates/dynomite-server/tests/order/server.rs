@@ -79,6 +79,7 @@ impl Server {
     }
 
     /// A connection that bypasses the engine.
+    #[allow(dead_code, reason = "only the measurements use it")]
     pub fn pid(&self) -> Pid {
         Pid::from_child(&self.child)
     }

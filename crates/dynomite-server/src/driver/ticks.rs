@@ -1,0 +1,97 @@
+//! When the engine gets its next tick.
+//!
+//! The engine counts ticks to find silent peers. So ticks must not run ahead of input that has
+//! arrived, and that a stalled thread has not handed over yet.
+
+use std::time::Instant;
+
+use dynomite_engine::limits::TICK;
+
+pub(super) struct Ticks {
+    pub(super) next: Instant,
+    count: u64,
+    /// Threads that have worked without the lock since before the last tick.
+    stalled: usize,
+    /// Threads that began such work after the last tick.
+    working: usize,
+    was_put_off: bool,
+}
+
+/// Stands for one thread's work without the lock; holds the count of ticks at its start.
+pub(super) struct UnlockedWork(u64);
+
+impl Ticks {
+    pub(super) fn new(now: Instant) -> Self {
+        Self {
+            next: now,
+            count: 0,
+            stalled: 0,
+            working: 0,
+            was_put_off: false,
+        }
+    }
+
+    pub(super) fn begin_work(&mut self) -> UnlockedWork {
+        self.working += 1;
+        UnlockedWork(self.count)
+    }
+
+    pub(super) fn end_work(&mut self, UnlockedWork(began): UnlockedWork) {
+        if began == self.count {
+            self.working -= 1;
+        } else {
+            self.stalled -= 1;
+        }
+    }
+
+    /// Whether any thread polls, reads or writes.
+    pub(super) fn has_open_work(&self) -> bool {
+        self.stalled + self.working > 0
+    }
+
+    /// Whether to tick now. `is_shared`: several threads serve.
+    pub(super) fn take(&mut self, now: Instant, is_shared: bool) -> bool {
+        if now < self.next {
+            return false;
+        }
+        // After a pause of the whole process, a thread has read only its share of the sockets.
+        let was_paused = is_shared && now > self.next + TICK && !self.was_put_off;
+        self.was_put_off = was_paused;
+        self.next = now + TICK;
+        if was_paused || self.stalled > 0 {
+            return false;
+        }
+        self.count += 1;
+        self.stalled = std::mem::take(&mut self.working);
+        true
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn at_most_one_tick_overtakes_a_stalled_thread() {
+        let start = Instant::now();
+        let mut ticks = Ticks::new(start);
+        let work = ticks.begin_work();
+        let given = (0..20).filter(|it| ticks.take(start + TICK * *it, true));
+        assert_eq!(given.count(), 1);
+        assert!(ticks.has_open_work());
+        ticks.end_work(work);
+        assert!(!ticks.has_open_work());
+        assert!(ticks.take(start + TICK * 20, true));
+        assert!(!ticks.take(start + TICK * 20, true));
+    }
+
+    #[test]
+    fn several_threads_get_time_to_read_after_a_pause_but_late_ticks_still_come() {
+        let start = Instant::now();
+        for (is_shared, expected) in [(true, [false, true, false, true]), (false, [true; 4])] {
+            let mut ticks = Ticks::new(start);
+            let given = [1, 2, 3, 4].map(|it| ticks.take(start + TICK * 10 * it, is_shared));
+            assert_eq!(given, expected);
+        }
+    }
+}
