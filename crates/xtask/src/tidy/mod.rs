@@ -1,11 +1,17 @@
-//! Checks what compiler and clippy cannot see: the crate table, banned calls, type names,
-//! generated files, links.
+//! Checks what compiler and clippy cannot see.
+//!
+//! - `dependencies`, `banned`, `unsafe_code`: what a crate may use
+//! - `module_names`, `type_names`: one meaning for each name
+//! - `page_links`, `fault_table`, `documented_annotations`: pages agree with the code
+//! - `long_items`: lists long functions and files
+//! - `rust_source`: sources prepared for these checks
 
 mod banned;
 mod dependencies;
 mod documented_annotations;
 mod fault_table;
 mod long_items;
+mod module_names;
 mod page_links;
 pub(crate) mod rust_source;
 mod type_names;
@@ -37,6 +43,9 @@ pub(crate) fn check(stages: &mut Stages) -> Result<()> {
         stages.run("tidy: dependencies", |_| report(&dependencies::check()?)),
         stages.run("tidy: banned calls", |_| report(&banned::check(&sources))),
         stages.run("tidy: type names", |_| report(&type_names::check(&sources))),
+        stages.run("tidy: module names", |_| {
+            report(&module_names::check(&sources))
+        }),
         stages.run("tidy: unsafe code", |_| report(&unsafe_code::check(&root)?)),
         stages.run("tidy: links", |_| {
             report(&page_links::check(&root, &find_files(&root, &["md"])?))

@@ -1,41 +1,83 @@
-//! A public type has a name of its own in the workspace, so that a search finds one meaning.
+//! A search for a type finds one meaning: a public type has a name of its own in the workspace,
+//! and a type that other modules can see has a name of its own in its crate.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 
 use super::Findings;
-use super::rust_source::{Source, is_word, line, words};
+use super::rust_source::{Source, is_word, line, outside_tests, words};
 
-const DECLARATIONS: [&str; 4] = ["pub struct", "pub enum", "pub trait", "pub type"];
+const KEYWORDS: [&str; 4] = ["struct", "enum", "trait", "type"];
 
-/// Both `Token`s are a position on the ring. The API's has a schema, which the engine must not need.
-const SAME_MEANING: [&str; 1] = ["Token"];
+/// The names that several types may share.
+const SAME_MEANING: [&str; 2] = [
+    // The command line of the module's subcommand.
+    "Arguments",
+    // A position on the ring. The API's type has a schema, which the engine must not need.
+    "Token",
+];
 
-/// One finding for each name that several public types share.
+/// A type that other modules can see.
+struct TypeDeclaration<'source> {
+    place: String,
+    /// The `src` folder of its crate.
+    root: Option<&'source Path>,
+    is_public: bool,
+}
+
+/// One finding for each name that several types share.
 pub(crate) fn check(sources: &[Source]) -> Findings {
-    let mut places: BTreeMap<String, Vec<String>> = BTreeMap::new();
-    // Nothing can import the types of a test program, which lies outside `src`.
-    let in_src = |source: &&Source| source.path.iter().any(|part| part == "src");
-    for source in sources.iter().filter(in_src) {
+    let mut findings = Vec::new();
+    for (name, types) in declarations(sources) {
+        let is_ambiguous = |one: &&TypeDeclaration| {
+            let meets = |other: &&TypeDeclaration| {
+                one.root == other.root || one.is_public && other.is_public
+            };
+            types.iter().filter(meets).count() > 1
+        };
+        let places: Vec<_> = types
+            .iter()
+            .filter(is_ambiguous)
+            .map(|it| &*it.place)
+            .collect();
+        if !places.is_empty() && !SAME_MEANING.contains(&name.as_str()) {
+            let places = places.join(", ");
+            findings.push(format!(
+                "{places}: types share the name `{name}`: name each for what it is"
+            ));
+        }
+    }
+    findings
+}
+
+fn declarations(sources: &[Source]) -> BTreeMap<String, Vec<TypeDeclaration<'_>>> {
+    let mut types: BTreeMap<_, Vec<_>> = BTreeMap::new();
+    for source in outside_tests(sources) {
         let code = source.shipped();
-        for declaration in DECLARATIONS {
-            for start in words(&code, declaration) {
-                let rest = code[start + declaration.len()..].trim_start();
-                let name: String = rest.chars().take_while(|&c| is_word(c)).collect();
-                let place = format!("{}:{}", source.path.display(), line(&code, start));
-                places.entry(name).or_default().push(place);
+        for start in words(&code, "pub") {
+            let mut rest = &code[start + "pub".len()..];
+            let is_public = !rest.starts_with('(');
+            if !is_public {
+                rest = rest.split_once(')').unwrap_or_default().1;
+            }
+            let mut item = rest.trim_start().split(|it| !is_word(it));
+            // A macro declares `pub struct $name`, which reads as an empty name.
+            if let (Some(keyword), Some(name)) = (item.next(), item.next())
+                && KEYWORDS.contains(&keyword)
+                && !name.is_empty()
+            {
+                types
+                    .entry(name.to_owned())
+                    .or_default()
+                    .push(TypeDeclaration {
+                        place: format!("{}:{}", source.path.display(), line(&code, start)),
+                        root: source.path.ancestors().find(|it| it.ends_with("src")),
+                        is_public,
+                    });
             }
         }
     }
-    // A macro declares `pub struct $name`, which reads as an empty name.
-    places.remove("");
-    places
-        .into_iter()
-        .filter(|(name, places)| places.len() > 1 && !SAME_MEANING.contains(&name.as_str()))
-        .map(|(name, places)| {
-            let places = places.join(", ");
-            format!("{places}: public types share the name `{name}`: name each for what it is")
-        })
-        .collect()
+    types
 }
 
 #[cfg(test)]
@@ -54,9 +96,18 @@ mod tests {
         assert_eq!(
             beside_a_ring("b/src/lib.rs", "\npub enum Ring {}"),
             [
-                "a/src/lib.rs:1, b/src/lib.rs:2: public types share the name `Ring`: name each for what it is"
+                "a/src/lib.rs:1, b/src/lib.rs:2: types share the name `Ring`: name each for what it is"
             ]
         );
+    }
+
+    #[test]
+    fn a_restricted_type_is_found_within_its_crate() {
+        for visibility in ["pub(crate)", "pub(super)", "pub(in crate::b)"] {
+            let findings = beside_a_ring("a/src/b/c.rs", &format!("{visibility} struct Ring;"));
+            assert_eq!(findings.len(), 1, "{visibility}");
+        }
+        assert!(beside_a_ring("a/src/b/c.rs", "struct Ring;").is_empty());
     }
 
     #[test]
