@@ -48,7 +48,7 @@ enum Command {
     Crds,
     /// Writes the plain manifests from the chart.
     Manifests,
-    /// Checks what compiler and clippy cannot: dependencies, banned calls, generated files, links.
+    /// Checks what compiler and clippy cannot: dependencies, names, wording, generated files, links.
     Tidy,
     /// Counts the Rust lines outside tests of each crate, and the words of docs/.
     Size {

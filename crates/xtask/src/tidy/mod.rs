@@ -2,6 +2,7 @@
 //!
 //! - `dependencies`, `banned`, `unsafe_code`: what a crate may use
 //! - `module_names`, `type_names`: one meaning for each name
+//! - `plain_words`: the wording of comments, messages and pages
 //! - `page_links`, `fault_table`, `documented_annotations`: pages agree with the code
 //! - `long_items`: lists long functions and files
 //! - `rust_source`: sources prepared for these checks
@@ -13,6 +14,7 @@ mod fault_table;
 mod long_items;
 mod module_names;
 mod page_links;
+mod plain_words;
 pub(crate) mod rust_source;
 mod type_names;
 mod unsafe_code;
@@ -45,6 +47,9 @@ pub(crate) fn check(stages: &mut Stages) -> Result<()> {
         stages.run("tidy: type names", |_| report(&type_names::check(&sources))),
         stages.run("tidy: module names", |_| {
             report(&module_names::check(&sources))
+        }),
+        stages.run("tidy: plain words", |_| {
+            report(&plain_words::check(&root, &sources)?)
         }),
         stages.run("tidy: unsafe code", |_| report(&unsafe_code::check(&root)?)),
         stages.run("tidy: links", |_| {
