@@ -192,24 +192,24 @@ impl Driver {
         while !self.ended {
             next_tick = next_tick.min(Instant::now() + self.life.interval());
             tokio::select! {
-                            input = self.received_inputs.recv() => match input {
-                                Some(input) => self.take(input),
-                                None => return,
-                            },
-                            message = self.events.recv() => match message {
-                                Some(mut event) => {
-            self.add_copied(&mut event);
-            self.handle(event);
+                input = self.received_inputs.recv() => match input {
+                    Some(input) => self.take(input),
+                    None => return,
+                },
+                message = self.events.recv() => match message {
+                    Some(mut event) => {
+                        self.add_copied(&mut event);
+                        self.handle(event);
+                    }
+                    None => return,
+                },
+                () = tokio::time::sleep_until(next_tick) => {
+                    next_tick = Instant::now() + self.life.interval();
+                    self.poll_restore_data();
+                    self.refresh_access();
+                    self.handle(Event::Tick);
+                }
             }
-                                None => return,
-                            },
-                            () = tokio::time::sleep_until(next_tick) => {
-                                next_tick = Instant::now() + self.life.interval();
-                                self.poll_restore_data();
-                                self.refresh_access();
-                                self.handle(Event::Tick);
-                            }
-                        }
         }
     }
 
