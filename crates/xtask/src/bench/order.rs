@@ -79,7 +79,10 @@ pub(super) fn run(from: &str, requests: u32, rounds: usize) -> Result<()> {
     );
     println!("\n{section}");
     let page = workspace::root().join("docs/performance.md");
-    replace_section(&page, "order", &section)
+    // The page has the slower case only.
+    let rows = section.split_inclusive('\n');
+    let rows = rows.filter(|row| !row.contains(", all nodes |"));
+    replace_section(&page, "order", &rows.collect::<String>())
 }
 
 /// Builds the engine of an earlier commit, and returns its path.
