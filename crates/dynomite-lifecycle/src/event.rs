@@ -4,7 +4,7 @@
 use dynomite_api::contract::{CutPoint, EngineFacts, NodeDesired, StoreFacts};
 use jiff::Timestamp;
 
-use crate::hold::ProcessCall;
+use crate::held_node::ProcessCall;
 
 /// The two processes of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

@@ -12,10 +12,10 @@
 //! - `warm_up/`: the choice of a donor, the copy, and the cut; acting as a donor
 //! - `restore/`: loading a backup, and reverting
 //! - `store_files/`: when the store's files are moved aside
-//! - `hold`, `drain`: staying out of service, and shutting down
-//! - `keep_running`, `apply_settings`: restarting the processes, and changing their settings
+//! - `held_node`, `drain`: staying out of service, and shutting down
+//! - `restart_after_exit`, `apply_settings`: restarting the processes, and changing their settings
 //! - `health/`: readiness, findings and their remedies, the report
-//! - `comparison`: which value wins when replicas differ
+//! - `comparison/`: which value wins when replicas differ
 //! - `reason`, `time`: reason words, and time arithmetic
 //!
 //! [`Lifecycle::handle`] takes one [`Event`] and returns effects. The sidecar carries them out and
@@ -58,13 +58,13 @@ mod drain;
 mod effect;
 mod event;
 mod health;
-mod hold;
-mod keep_running;
+mod held_node;
 mod lifecycle;
 mod node_record;
 mod orders_in_flight;
 mod proof;
 pub mod reason;
+mod restart_after_exit;
 mod restore;
 mod state;
 mod store_files;
@@ -81,7 +81,7 @@ pub use event::{
     WhichData,
 };
 pub use health::phase_and_reason::Outline;
-pub use hold::{HaltedProcesses, HeldRecord, ProcessCall, Stopped};
+pub use held_node::{HaltedProcesses, HeldRecord, ProcessCall, Stopped};
 pub use lifecycle::{Beginning, Lifecycle};
 pub use node_record::{ProofRecord, Record, Started};
 pub use restore::{LoadRecord, LoadStage, PreviousRecord};

@@ -15,11 +15,11 @@ use crate::event::{
 use crate::health::findings::Findings;
 use crate::health::last_observation::Watched;
 use crate::health::readiness::Withdrawal;
-use crate::hold::HoldStep;
-use crate::keep_running::{Process, ProcessChange};
+use crate::held_node::HoldStep;
 use crate::node_record::{ProofRecord, Record};
 use crate::orders_in_flight::Orders;
 use crate::proof::account::Accounting;
+use crate::restart_after_exit::{Process, ProcessChange};
 use crate::restore::Restore;
 use crate::state::{Failure, OpeningCause, State};
 use crate::store_files::StoreFiles;

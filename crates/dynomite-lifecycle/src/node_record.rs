@@ -10,7 +10,7 @@ use dynomite_api::contract::{Account, EngineSettings, Grant, ProofKind, StoreSet
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use crate::hold::{HaltedProcesses, HeldRecord};
+use crate::held_node::{HaltedProcesses, HeldRecord};
 use crate::lifecycle::Lifecycle;
 use crate::restore::{LoadRecord, PreviousRecord};
 use crate::state::State;

@@ -4,7 +4,7 @@ use dynomite_api::contract::Received;
 use jiff::Timestamp;
 
 use crate::drain::Drain;
-use crate::hold::HoldStep;
+use crate::held_node::HoldStep;
 use crate::node_record::ProofRecord;
 use crate::restore::Load;
 use crate::warm_up::attempt_state::WarmUp;

@@ -4,3 +4,4 @@ pub(crate) mod findings;
 pub(crate) mod last_observation;
 pub(crate) mod phase_and_reason;
 pub(crate) mod readiness;
+mod restart_hung_process;

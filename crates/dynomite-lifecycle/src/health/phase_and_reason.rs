@@ -7,10 +7,10 @@ use dynomite_api::contract::{
 use jiff::Timestamp;
 
 use crate::health::readiness::Why;
-use crate::keep_running::Process;
 use crate::lifecycle::Lifecycle;
 use crate::proof::complains;
 use crate::reason;
+use crate::restart_after_exit::Process;
 use crate::state::State;
 use crate::time::elapsed;
 use crate::warm_up::attempt_state::{WarmUp, WarmUpStep};

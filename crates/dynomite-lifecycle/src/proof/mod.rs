@@ -13,7 +13,7 @@ use jiff::Timestamp;
 
 use crate::effect::Order;
 use crate::event::StoreSight;
-use crate::hold::HoldStep;
+use crate::held_node::HoldStep;
 use crate::lifecycle::Lifecycle;
 use crate::node_record::ProofRecord;
 use crate::reason;

@@ -1,7 +1,5 @@
 //! The state of one warm-up attempt, and its steps.
 
-use std::time::Duration;
-
 use dynomite_api::contract::{CutPoint, Donor, WarmUpStage};
 use jiff::Timestamp;
 
@@ -146,17 +144,4 @@ impl WarmUpStep {
             | Self::Introduce { .. } => None,
         }
     }
-}
-
-/// How long the engine may hold writes in a cut, after `doubled` doublings.
-///
-/// A quarter of a second is enough unless the machine or the network is slow. A client that waits
-/// for this node's vote notices no more than that. The limit is always below the engine's
-/// `timeout`, after which the engine drops held writes.
-pub(crate) fn hold_limit(timeout_ms: u32, doubled: u32) -> Duration {
-    const FIRST: Duration = Duration::from_millis(250);
-    const LONGEST: Duration = Duration::from_secs(2);
-    const SHORTEST: Duration = Duration::from_millis(500);
-    let most = Duration::from_millis(u64::from(timeout_ms) / 2).clamp(SHORTEST, LONGEST);
-    FIRST.saturating_mul(1 << doubled.min(8)).min(most)
 }

@@ -32,7 +32,8 @@ use crate::reason;
 use crate::state::{OpeningCause, State};
 use crate::time::{after, elapsed};
 use crate::warm_up::Turn;
-use crate::warm_up::attempt_state::{WarmUp, WarmUpStep, hold_limit};
+use crate::warm_up::attempt_state::{WarmUp, WarmUpStep};
+use crate::warm_up::held_writes_limit::{CONNECTS, SHORT_CUTS};
 
 /// The wait between holding writes and the last read of the donor. A write that this node still
 /// refused has reached the donor by then.
@@ -40,9 +41,6 @@ pub(crate) const SETTLE: Duration = Duration::from_millis(200);
 /// The pause before the donor is asked for another cut. Coordinators send their position ten times
 /// a second while a node is not NORMAL.
 const AGAIN_PAUSE: Duration = Duration::from_millis(50);
-/// How many cuts use the shortest hold before longer holds are tried. A short peak of load may have
-/// delayed them.
-const SHORT_CUTS: u32 = 5;
 /// The most cuts with one donor when they only time out. The last cut gets the longest hold.
 const CUTS_LIMIT: u32 = SHORT_CUTS + 3;
 /// The most cuts when they fail for a cause that another donor would not remove.
@@ -54,9 +52,6 @@ const CUT_PAUSE: Duration = Duration::from_secs(1);
 const SHORT_CUT_PAUSE: Duration = Duration::from_millis(100);
 /// The longest pause after a failed cut.
 const CUT_PAUSE_LIMIT: Duration = Duration::from_secs(10);
-/// How long Netflix's engine may take to reconnect to the store. It tries once a second, and holds
-/// no writes while it is not connected.
-const CONNECTS: Duration = Duration::from_millis(1500);
 /// This long after its timeout, an engine without numbered writes has surely dropped the writes
 /// that it held in a failed cut.
 const DROPPED: Duration = Duration::from_secs(1);
@@ -82,27 +77,14 @@ impl Lifecycle {
     pub(crate) fn begin_cut(&self, now: Timestamp, copy: &WarmUp) -> WarmUpStep {
         let exact = self.numbers_writes() && !copy.plain;
         if exact || copy.introduced {
-            // The plain cut waits for writes in flight, so it starts with a longer hold. It gets
-            // the longest hold when a failed cut would need a long pause.
-            let doubled = (copy.cuts + 1).saturating_sub(SHORT_CUTS) + u32::from(!exact);
-            let limit = if self.numbers_writes() {
-                self.hold_limit(doubled)
-            } else {
-                CONNECTS + self.hold_limit(u32::MAX)
-            };
             return WarmUpStep::Hold {
-                until: after(now, limit),
+                until: after(now, self.hold_for_cut(copy.cuts, exact)),
             };
         }
         WarmUpStep::Introduce {
             since: now,
             ask_at: now,
         }
-    }
-
-    fn hold_limit(&self, doubled: u32) -> Duration {
-        let timeout = self.desired.as_ref().map_or(0, |d| d.engine.timeout_ms);
-        hold_limit(timeout, doubled)
     }
 
     /// The copy has reached the cut and detaches from its donor. That cannot be undone, so the

@@ -12,6 +12,7 @@ pub(crate) mod donate;
 pub(crate) mod donor_memory;
 mod donor_search;
 mod end_of_copy;
+mod held_writes_limit;
 mod missed_writes;
 
 use std::time::Duration;

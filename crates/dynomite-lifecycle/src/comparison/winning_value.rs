@@ -1,0 +1,96 @@
+//! Which value of a key wins when replicas differ.
+
+use dynomite_api::contract::{KeyVote, Merge};
+
+/// Two expiry times this close count as equal. When engines pass on relative times, each replica
+/// counts from a different moment.
+const EXPIRY_SLACK_MS: u64 = 5_000;
+
+/// Which value of a key wins.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Verdict {
+    /// All replicas agree.
+    Same,
+    /// No decision is possible now.
+    Unclear,
+    /// The replica at `winner` has the winning value. The replicas at `losers` have other values.
+    Differ {
+        /// The winner's index in the votes.
+        winner: usize,
+        /// The losers' indexes in the votes.
+        losers: Vec<usize>,
+    },
+}
+
+/// Decides which value wins. The votes are in order of precedence.
+///
+/// The vote of more than half of the replicas wins, even if it says that the key is absent. Without
+/// a majority, the first value wins. Two replicas cannot tell whether a write or a deletion came
+/// last, and a kept value can be deleted again. A replica that may have evicted the key has no vote
+/// and is not changed.
+pub fn verdict(votes: &[KeyVote]) -> Verdict {
+    if votes.contains(&KeyVote::Unknown) {
+        return Verdict::Unclear;
+    }
+    let counting = |at: &usize| votes[*at] != KeyVote::Abstains;
+    let having: Vec<usize> = (0..votes.len()).filter(counting).collect();
+    let agreeing = |with: usize| {
+        let agree = having.iter().filter(|at| same(&votes[**at], &votes[with]));
+        agree.count()
+    };
+    // Closeness of expiry times is not transitive, so every vote is tried as the reference.
+    if having.is_empty() || having.iter().any(|at| agreeing(*at) == having.len()) {
+        return Verdict::Same;
+    }
+    let majority = having.iter().find(|at| agreeing(**at) * 2 > votes.len());
+    let valued = |at: &&usize| matches!(votes[**at], KeyVote::Value { .. });
+    let winner = majority.or_else(|| having.iter().find(valued));
+    let Some(&winner) = winner else {
+        return Verdict::Unclear;
+    };
+    let differs = |at: &usize| !same(&votes[*at], &votes[winner]);
+    Verdict::Differ {
+        winner,
+        losers: having.iter().copied().filter(differs).collect(),
+    }
+}
+
+/// The replica from which the leader of a merge takes the value, or its absence. The leader has the
+/// first vote.
+///
+/// Without a deciding group the leader keeps its value, because it lacks the fewest writes. It
+/// takes a key that it does not have: a kept value can be deleted again.
+pub fn merge_source(votes: &[KeyVote], merge: Merge) -> Option<usize> {
+    let own = votes.first().filter(|own| **own != KeyVote::Unknown)?;
+    let has_value = |vote: &KeyVote| matches!(vote, KeyVote::Value { .. });
+    let decides = |vote: &KeyVote| {
+        let agreeing = votes.iter().filter(|other| same(vote, other)).count();
+        (has_value(vote) || *vote == KeyVote::Absent) && agreeing >= merge.deciding
+    };
+    let source = match votes.iter().position(decides) {
+        Some(source) => source,
+        None if *own == KeyVote::Absent => votes.iter().position(has_value)?,
+        None => return None,
+    };
+    (!same(own, &votes[source])).then_some(source)
+}
+
+/// Whether two votes agree.
+pub(super) fn same(left: &KeyVote, right: &KeyVote) -> bool {
+    match (left, right) {
+        (
+            KeyVote::Value { digest, expires_at },
+            KeyVote::Value {
+                digest: other,
+                expires_at: at,
+            },
+        ) => {
+            let near = match (expires_at, at) {
+                (Some(left), Some(right)) => left.abs_diff(*right) <= EXPIRY_SLACK_MS,
+                (left, right) => left == right,
+            };
+            digest == other && near
+        }
+        (left, right) => left == right,
+    }
+}

@@ -1,0 +1,38 @@
+//! How long a node may hold writes at the end of a copy. Later tries get longer.
+
+use std::time::Duration;
+
+use crate::lifecycle::Lifecycle;
+
+/// How many cuts use the shortest hold before longer holds are tried. A short peak of load may have
+/// delayed them.
+pub(super) const SHORT_CUTS: u32 = 5;
+/// How long Netflix's engine may take to reconnect to the store. It tries once a second, and holds
+/// no writes while it is not connected.
+pub(super) const CONNECTS: Duration = Duration::from_millis(1500);
+
+impl Lifecycle {
+    /// The limit after `cuts` failed cuts. The plain cut waits for writes in flight, so it starts
+    /// with a longer hold. It gets the longest hold when a failed cut would need a long pause.
+    pub(super) fn hold_for_cut(&self, cuts: u32, exact: bool) -> Duration {
+        if self.numbers_writes() {
+            self.hold_limit((cuts + 1).saturating_sub(SHORT_CUTS) + u32::from(!exact))
+        } else {
+            CONNECTS + self.hold_limit(u32::MAX)
+        }
+    }
+
+    /// How long the engine may hold writes in a cut, after `doubled` doublings.
+    ///
+    /// A quarter of a second is enough unless the machine or the network is slow. A client that waits
+    /// for this node's vote notices no more than that. The limit is always below the engine's
+    /// `timeout`, after which the engine drops held writes.
+    pub(super) fn hold_limit(&self, doubled: u32) -> Duration {
+        const FIRST: Duration = Duration::from_millis(250);
+        const LONGEST: Duration = Duration::from_secs(2);
+        const SHORTEST: Duration = Duration::from_millis(500);
+        let timeout_ms = self.desired.as_ref().map_or(0, |it| it.engine.timeout_ms);
+        let most = Duration::from_millis(u64::from(timeout_ms) / 2).clamp(SHORTEST, LONGEST);
+        FIRST.saturating_mul(1 << doubled.min(8)).min(most)
+    }
+}
