@@ -74,15 +74,49 @@ impl World<'_> {
         })
     }
 
-    fn backup(&self, name: &str) -> Result<()> {
-        self.completes("DynomiteBackup", name, &json!({"cluster": "ring"}))
+    /// Returns the data that the backup must hold.
+    fn backup(&self, name: &str) -> Result<DataDigest> {
+        let held = self.held()?;
+        self.completes("DynomiteBackup", name, &json!({"cluster": "ring"}))?;
+        Ok(held)
     }
 
-    /// Restores the first backup, and compares what the ring has then.
-    fn restore(&self, name: &str, expected: DataDigest) -> Result<()> {
-        let from = json!({"cluster": "ring", "from": {"backup": "first"}});
+    /// Restores a backup, and compares the ring's data afterwards.
+    fn restore(&self, name: &str, backup: &str, expected: DataDigest) -> Result<()> {
+        let from = json!({"cluster": "ring", "from": {"backup": backup}});
         self.completes("DynomiteRestore", name, &from)?;
         ensure!(self.held()? == expected, "{name} brought something else");
+        Ok(())
+    }
+
+    /// Gives a node a new pod and an empty volume. Only a warm-up can bring its data back.
+    fn replace(&self, pod: &str) -> Result<()> {
+        let namespace = self.ring.namespace();
+        let claim = || {
+            let claim = ["get", "pvc", &format!("data-{pod}"), "-n", namespace];
+            self.cluster
+                .json(&claim)
+                .map(|it| it["metadata"]["uid"].clone())
+        };
+        let (held, old_claim, mut pods) = (self.held()?, claim()?, self.ring.pod_uids()?);
+        pods.retain(|name, _| name == pod);
+        let wish = format!("dynomite.io/replace={}", pods[pod]);
+        self.cluster
+            .kubectl(&["annotate", "pod", pod, &wish, "-n", namespace])?;
+        self.renewed(&pods)?;
+        ensure!(claim()? != old_claim, "{pod} has kept its volume");
+        ensure!(self.held()? == held, "the data has changed");
+        Ok(())
+    }
+
+    fn runs_earlier_image(&self) -> Result<()> {
+        let earlier = variable("DYNOMITE_E2E_EARLIER_IMAGE")?;
+        for pod in self.ring.pods()? {
+            let containers = pod["spec"]["containers"].as_array().context("a pod")?;
+            let ours = containers.iter().filter(|it| it["name"] != "store");
+            let images: Vec<_> = ours.map(|it| &it["image"]).collect();
+            ensure!(images == [&json!(earlier); 2], "a pod runs {images:?}");
+        }
         Ok(())
     }
 
@@ -113,11 +147,10 @@ fn a_ring_of_an_earlier_release_goes_on() -> Result<()> {
         ring,
     };
     world.fill("first")?;
-    let first = world.held()?;
-    world.backup("first")?;
+    let first = world.backup("first")?;
     if let Some(folder) = std::env::var_os("DYNOMITE_E2E_RECORD") {
         // Node a then has a proof from a restore, and node b a proof from a warm-up.
-        world.restore("recorded", first)?;
+        world.restore("recorded", "first", first)?;
         let pods = world.ring.pod_uids()?;
         harm::kill_and_see_others(&pods["ring-dc1-b-0"], harm::STORE, DONE_WITHIN)?;
         world.ring.wait_settled(PODS, DONE_WITHIN)?;
@@ -142,13 +175,18 @@ fn a_ring_of_an_earlier_release_goes_on() -> Result<()> {
         world.ring.wait_settled(PODS, DONE_WITHIN)?;
     }
     no_write_is_lost(load)?;
-    world.backup("second")?;
-    world.restore("first-by-old-pods", first)?;
+    world.replace("ring-dc1-c-0")?;
+    let second = world.backup("second")?;
+    ensure!(second.keys > first.keys, "the load has added no keys");
+    world.restore("first-by-old-pods", "first", first)?;
+    world.restore("second-by-old-pods", "second", second)?;
 
     println!("all pods of the earlier release are off at once");
+    let pods = world.ring.pod_uids()?;
     namespace.kubectl(&["delete", "pod", "-l", "app.kubernetes.io/instance=ring"])?;
     world.renewed(&pods)?;
-    ensure!(world.held()? == first, "the volumes have something else");
+    ensure!(world.held()? == second, "the volumes have something else");
+    world.runs_earlier_image()?;
 
     println!("the pods are renewed");
     let pods = world.ring.pod_uids()?;
@@ -160,8 +198,10 @@ fn a_ring_of_an_earlier_release_goes_on() -> Result<()> {
     wait_ordered(&cluster, &world.ring, RENEWED_WITHIN)?;
     world.ring.wait_settled(PODS, DONE_WITHIN)?;
     no_write_is_lost(load)?;
-    world.backup("third")?;
-    world.restore("first-by-new-pods", first)?;
+    let third = world.backup("third")?;
+    world.restore("second-by-new-pods", "second", second)?;
+    world.restore("third-by-new-pods", "third", third)?;
+    world.restore("first-by-new-pods", "first", first)?;
 
     println!("the ring is deleted, and made again on its volumes");
     let pods = world.ring.pod_uids()?;
