@@ -112,8 +112,9 @@ impl World<'_> {
     fn runs_earlier_image(&self) -> Result<()> {
         let earlier = variable("DYNOMITE_E2E_EARLIER_IMAGE")?;
         for pod in self.ring.pods()? {
-            let containers = pod["spec"]["containers"].as_array().context("a pod")?;
-            let ours = containers.iter().filter(|it| it["name"] != "store");
+            let lists = ["initContainers", "containers"].map(|it| pod["spec"][it].as_array());
+            let containers = lists.into_iter().flatten().flatten();
+            let ours = containers.filter(|it| it["name"] != "store");
             let images: Vec<_> = ours.map(|it| &it["image"]).collect();
             ensure!(images == [&json!(earlier); 2], "a pod runs {images:?}");
         }
