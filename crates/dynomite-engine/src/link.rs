@@ -120,7 +120,7 @@ pub(crate) struct Link {
     pub(crate) speaks: Speaks,
     /// The highest write number sent over this connection. `None` until the peer has answered the
     /// first probe; until then it gets no request.
-    pub(crate) told: Option<u64>,
+    pub(crate) highest_sent: Option<u64>,
     /// The peer's last reported clock, and when the report arrived.
     clock: Option<(Duration, Duration)>,
     /// When we last sent the peer our estimate of its clock.
@@ -197,7 +197,7 @@ impl Link {
     /// then know whether it wants write numbers, and it knows our ring. In another datacenter, we
     /// then know that it is a peer, in the datacenter that its seed names.
     pub(crate) fn takes_requests(&self) -> bool {
-        self.is_up() && (self.told.is_some() || self.peer.is_none())
+        self.is_up() && (self.highest_sent.is_some() || self.peer.is_none())
     }
 
     /// Whether the other side may count our writes.
@@ -207,7 +207,7 @@ impl Link {
 
     /// Whether the other side counts our writes.
     pub(crate) fn counts(&self) -> bool {
-        self.is_up() && self.told.is_some() && self.speaks == Speaks::Numbers
+        self.is_up() && self.highest_sent.is_some() && self.speaks == Speaks::Numbers
     }
 
     /// Whether it makes sense to expect an answer soon.
@@ -252,7 +252,7 @@ impl Link {
         if self.peer.is_none() {
             self.away_since = None;
         }
-        self.told = None;
+        self.highest_sent = None;
         self.clients = None;
         self.missing = None;
         self.offered_order = None;
@@ -308,10 +308,10 @@ impl Link {
         if self.peer.is_some() {
             let tag = match message.tag {
                 Some(tag) if self.counts() => {
-                    self.told = Some(tag.number);
+                    self.highest_sent = Some(tag.number);
                     dnode::Tag::Number(tag.number)
                 }
-                _ if self.told.is_some() => dnode::Tag::None,
+                _ if self.highest_sent.is_some() => dnode::Tag::None,
                 _ if self.is_counted() => dnode::Tag::Offer,
                 _ => dnode::Tag::Where,
             };
@@ -332,7 +332,7 @@ impl Link {
 
     /// Sends a control message.
     pub(crate) fn tell(&mut self, id: u64, tag: dnode::Tag, given: u64) {
-        self.told = Some(given);
+        self.highest_sent = Some(given);
         self.write_header(id, Kind::Numbers, tag, 0);
     }
 
@@ -356,7 +356,7 @@ impl Link {
 
     /// The other side has said whether it counts writes.
     fn greet(&mut self, speaks: Speaks) {
-        self.told = Some(0);
+        self.highest_sent = Some(0);
         self.speaks = speaks;
         self.order = self.offered_order;
         self.backoff = PEER_RETRY_MIN;
@@ -365,7 +365,7 @@ impl Link {
 
     /// An error if the other end is not the peer that the seed names.
     fn mistaken(&self, header: Option<&Header>) -> Option<String> {
-        let seed = self.peer.as_ref().filter(|_| self.told.is_none())?;
+        let seed = self.peer.as_ref().filter(|_| self.highest_sent.is_none())?;
         match header.map(|header| &header.tag) {
             Some(dnode::Tag::Here(found)) if **found != seed.datacenter => Some(format!(
                 "a node of datacenter {found} answers there, not of {}",
@@ -420,7 +420,7 @@ impl Link {
                 match header.tag {
                     dnode::Tag::Order(state) => {
                         self.offered_order = Some(state);
-                        if self.told.is_some() {
+                        if self.highest_sent.is_some() {
                             self.order = Some(state);
                             return Ok(Some(Heard::OrderState));
                         }
@@ -436,7 +436,7 @@ impl Link {
                     _ => {}
                 }
                 if matches!(header.kind, Kind::Response | Kind::Order) {
-                    if self.told.is_none() {
+                    if self.highest_sent.is_none() {
                         self.greet(Speaks::Plain);
                     }
                     self.header = Some(header);

@@ -265,11 +265,14 @@ impl Engine {
     /// Tells a peer about numbers it was not sent, so that it knows at once what it misses.
     fn tell_given(&mut self, id: LinkId) {
         let counts = |link: &&Link| link.counts() && !link.is_congested();
-        if let Some(told) = self.link(id).filter(counts).and_then(|link| link.told)
+        if let Some(highest_sent) = self
+            .link(id)
+            .filter(counts)
+            .and_then(|link| link.highest_sent)
             && let Some(token) = self.token_of(id)
         {
             let given = self.numbers.given(token);
-            if given > told && self.protects_by(Protection::Given) {
+            if given > highest_sent && self.protects_by(Protection::Given) {
                 self.tell(id, dnode::Tag::Given(given), given);
             }
         }

@@ -32,7 +32,7 @@ enum Stage {
     Draining {
         probe: InFlight,
         /// The highest write number before the held requests.
-        told: u64,
+        highest_before_held: u64,
     },
     Moved,
 }
@@ -92,8 +92,11 @@ impl Engine {
             link.renewal = None;
             return false;
         };
-        let told = link.told.unwrap_or(0);
-        renewal.stage = Stage::Draining { probe, told };
+        let highest_before_held = link.highest_sent.unwrap_or(0);
+        renewal.stage = Stage::Draining {
+            probe,
+            highest_before_held,
+        };
         let to = Conn::Link(id, link.attempt);
         let last_bytes = std::iter::from_fn(|| link.out.pop());
         self.outputs
@@ -109,7 +112,11 @@ impl Engine {
         };
         let Some(LinkRenewal {
             other,
-            stage: Stage::Draining { probe, told },
+            stage:
+                Stage::Draining {
+                    probe,
+                    highest_before_held,
+                },
         }) = link.renewal
         else {
             return;
@@ -123,16 +130,17 @@ impl Engine {
         });
         // The peer is known, so nothing waits for its greeting. The probe comes first and has the
         // lowest id, as on every new connection.
-        let (mut held, told_in_all) = (std::mem::take(&mut link.out), link.told.take());
+        let (mut held, highest_with_held) =
+            (std::mem::take(&mut link.out), link.highest_sent.take());
         link.send(probe, Kind::Request, &PROBE);
         link.in_flight.rotate_right(1);
-        link.told = Some(told);
+        link.highest_sent = Some(highest_before_held);
         if link.is_counted() && link.speaks == Speaks::Numbers {
-            self.introduce(id, told);
+            self.introduce(id, highest_before_held);
             self.announce_topics(now, id);
         }
         if let Some(link) = self.link_mut(id) {
-            (held.is_held, link.told) = (false, told_in_all);
+            (held.is_held, link.highest_sent) = (false, highest_with_held);
             while let Some(bytes) = held.pop() {
                 link.out.push(&bytes);
             }

@@ -69,9 +69,9 @@ impl Lifecycle {
                 drain.exit |= exit;
                 drain.back = false;
             }
-            State::Stopped { exit: told } => {
-                if exit && !*told {
-                    *told = true;
+            State::Stopped { exit: has_exited } => {
+                if exit && !*has_exited {
+                    *has_exited = true;
                     self.effects.push(NodeEffect::Exit);
                 }
             }

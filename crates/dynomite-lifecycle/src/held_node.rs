@@ -107,9 +107,9 @@ pub(crate) struct HoldRequest {
 impl Lifecycle {
     /// The hold that applies now, if any.
     pub(crate) fn hold_request(&self) -> Option<HoldRequest> {
-        let told = Some(&self.record.told).filter(|told| told.pod_uid == self.pod_uid);
-        let engine = told.and_then(|told| told.engine.as_ref());
-        let store = told.and_then(|told| told.store.as_ref());
+        let halted = Some(&self.record.halted).filter(|halted| halted.pod_uid == self.pod_uid);
+        let engine = halted.and_then(|halted| halted.engine.as_ref());
+        let store = halted.and_then(|halted| halted.store.as_ref());
         let hold = self.desired.as_ref().and_then(|d| d.hold.as_ref());
         let mut words: Vec<String> = Vec::new();
         for (call, undo, stopped) in [
@@ -153,18 +153,18 @@ impl Lifecycle {
 
     /// Saves one of the old REST calls in the record, from where it takes effect.
     pub(crate) fn take_rest_call(&mut self, now: Timestamp, call: ProcessCall, by: String) {
-        if self.record.told.pod_uid != self.pod_uid {
-            self.record.told = HaltedProcesses {
+        if self.record.halted.pod_uid != self.pod_uid {
+            self.record.halted = HaltedProcesses {
                 pod_uid: self.pod_uid.clone(),
                 ..HaltedProcesses::default()
             };
         }
-        let told = &mut self.record.told;
+        let halted = &mut self.record.halted;
         let (place, stopped) = match call {
-            ProcessCall::StopEngine => (&mut told.engine, true),
-            ProcessCall::StartEngine => (&mut told.engine, false),
-            ProcessCall::StopStore => (&mut told.store, true),
-            ProcessCall::StartStore => (&mut told.store, false),
+            ProcessCall::StopEngine => (&mut halted.engine, true),
+            ProcessCall::StartEngine => (&mut halted.engine, false),
+            ProcessCall::StopStore => (&mut halted.store, true),
+            ProcessCall::StartStore => (&mut halted.store, false),
         };
         if place.is_some() == stopped {
             return;

@@ -40,8 +40,9 @@ pub struct Record {
     pub outlived: bool,
     /// The hold, while the proven data is held.
     pub held: Option<HeldRecord>,
-    /// The processes that were stopped with the old REST calls.
-    pub told: HaltedProcesses,
+    /// The processes that were stopped with the old REST calls. Existing volumes have the old key.
+    #[serde(rename = "told")]
+    pub halted: HaltedProcesses,
     /// The last load of a backup.
     pub load: Option<LoadRecord>,
     /// The node's own data, saved before a load.

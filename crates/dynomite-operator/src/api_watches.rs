@@ -496,8 +496,8 @@ fn is_refused(error: &Error) -> bool {
 /// Logs an undecodable object once, with the remedy.
 fn tell_of<K: Resource<DynamicType = ()> + Clone>(index: &Index<K>, object: &Undecodable) {
     let meta = &object.metadata;
-    let told = |known: &Undecodable| known.metadata.uid == meta.uid && known.why == object.why;
-    if index.unread().iter().any(told) {
+    let is_same = |known: &Undecodable| known.metadata.uid == meta.uid && known.why == object.why;
+    if index.unread().iter().any(is_same) {
         return;
     }
     tracing::warn!(

@@ -9,7 +9,9 @@ use std::sync::Arc;
 use dynomite_api::annotations::{ANNOTATION_BEGUN, FINALIZER};
 use dynomite_api::contract::NodeDesired;
 use dynomite_api::crd::{DynomiteBackup, DynomiteCluster, DynomiteRestore};
-use dynomite_planner::{Action, Cluster, EventKind, Failure, Outcome, Planned, StepName, told};
+use dynomite_planner::{
+    Action, Cluster, EventKind, Failure, Outcome, Planned, StepName, event_digest,
+};
 use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt, stream};
 use k8s_openapi::api::core::v1::Pod;
@@ -429,7 +431,9 @@ async fn tell_all(
                 reason,
                 message,
             } if last != Some((planned.step, false)) => {
-                memory.tried.note_told(told(reason, message));
+                memory
+                    .tried
+                    .note_written_event(event_digest(reason, message));
                 tell(ctx, resource, *kind, reason, message).await
             }
             _ => Err(ApplyError::Outdated),

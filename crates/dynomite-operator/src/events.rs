@@ -6,7 +6,7 @@ use dynomite_api::crd::{ConditionType, DynomiteClusterStatus, NodeStatus, condit
 
 /// The limit on node Events in one reconcile. When a whole ring fails, hundreds of
 /// Events say no more than the first few.
-const NODES_TOLD_MAX: usize = 8;
+const NODE_EVENTS_MAX: usize = 8;
 
 /// The Event reasons, apart from the planner's. `docs/events.md` explains each.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -129,8 +129,8 @@ pub struct StatusEvent {
 
 /// The Events for the change from `old` to `new`.
 pub fn changes(old: &DynomiteClusterStatus, new: &DynomiteClusterStatus) -> Vec<StatusEvent> {
-    let mut told = Vec::new();
-    let mut tell = |reason, message: String| told.push(StatusEvent { reason, message });
+    let mut events = Vec::new();
+    let mut tell = |reason, message: String| events.push(StatusEvent { reason, message });
     let is = |status: &DynomiteClusterStatus, of| {
         condition(&status.conditions, of).map(|c| c.status == "True")
     };
@@ -184,11 +184,11 @@ pub fn changes(old: &DynomiteClusterStatus, new: &DynomiteClusterStatus) -> Vec<
         let returns = has_been(old, ConditionType::Ready);
         let news =
             nodes(old, new).filter(|(reason, _)| returns || *reason != EventReason::NodeReturned);
-        for (reason, message) in news.take(NODES_TOLD_MAX) {
+        for (reason, message) in news.take(NODE_EVENTS_MAX) {
             tell(reason, message);
         }
     }
-    told
+    events
 }
 
 /// Whether a condition has been true at least once since the ring serves. Its nodes become ready
@@ -237,15 +237,15 @@ fn findings(was: &NodeStatus, is: &NodeStatus) -> Vec<(EventReason, String)> {
     };
     let fresh = is.findings.iter().filter(|f| lacks(was, &f.reason));
     let over = was.findings.iter().filter(|f| lacks(is, &f.reason));
-    let told = fresh.map(|f| {
+    let begun = fresh.map(|f| {
         let words = format!("node {name}: {}: {}", f.reason, f.message);
         (EventReason::NodeFinding, words)
     });
-    let untold = over.map(|f| {
+    let ended = over.map(|f| {
         let words = format!("node {name}: {} is over", f.reason);
         (EventReason::NodeFindingOver, words)
     });
-    told.chain(untold).collect()
+    begun.chain(ended).collect()
 }
 
 fn node_change(was: &NodeStatus, is: &NodeStatus) -> Option<(EventReason, String)> {

@@ -8,7 +8,7 @@ use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
 /// How many written Events are remembered.
-const TOLD_MAX: usize = 64;
+const WRITTEN_EVENTS_MAX: usize = 64;
 
 /// How long a reverted field is remembered, unless it was reverted so often that the
 /// operator gave it up.
@@ -79,11 +79,11 @@ impl ApiReplies {
     }
 
     /// Notes that an Event was written.
-    pub fn note_told(&mut self, event: String) {
-        if self.replies.told.len() >= TOLD_MAX {
-            self.replies.told.clear();
+    pub fn note_written_event(&mut self, event: String) {
+        if self.replies.written_events.len() >= WRITTEN_EVENTS_MAX {
+            self.replies.written_events.clear();
         }
-        self.replies.told.insert(event);
+        self.replies.written_events.insert(event);
     }
 
     /// Records that others changed fields of our object. `always` means within our own

@@ -1,6 +1,6 @@
 //! Writes one Event about an object.
 
-use dynomite_planner::told;
+use dynomite_planner::event_digest;
 use k8s_openapi::api::core::v1::ObjectReference;
 use kube_runtime::events::{Event, EventType};
 
@@ -36,7 +36,7 @@ pub async fn write_event(
         // Two Events of one reason are counted as one, and only the first message is kept, unless
         // they also name different second objects.
         secondary: Some(ObjectReference {
-            field_path: Some(told(reason, message)),
+            field_path: Some(event_digest(reason, message)),
             ..about.clone()
         }),
     };

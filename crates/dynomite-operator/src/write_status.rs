@@ -84,8 +84,8 @@ pub async fn publish(
         Err(error) if is_not_found(&error) || is_conflict(&error) => return Ok(false),
         Err(error) => return Err(error.into()),
     }
-    for told in events::changes(&old, status) {
-        tell(ctx, resource, &told).await;
+    for event in events::changes(&old, status) {
+        tell(ctx, resource, &event).await;
     }
     Ok(true)
 }
@@ -119,12 +119,12 @@ fn same(a: &DynomiteClusterStatus, b: &DynomiteClusterStatus) -> Result<bool, se
     Ok(a == b || written(a)? == written(b)?)
 }
 
-async fn tell(ctx: &Context, resource: &DynomiteCluster, told: &StatusEvent) {
-    let type_ = if told.warns() {
+async fn tell(ctx: &Context, resource: &DynomiteCluster, event: &StatusEvent) {
+    let type_ = if event.warns() {
         EventType::Warning
     } else {
         EventType::Normal
     };
     let about = resource.object_ref(&());
-    write_event(ctx, &about, type_, told.reason.name(), &told.message).await;
+    write_event(ctx, &about, type_, event.reason.name(), &event.message).await;
 }

@@ -25,7 +25,7 @@ pub struct LatestReplies {
     /// Name of the last scratch pod that the API server refused, and why.
     pub refused_pod: Option<(String, String)>,
     /// Digests of recent Events, for Events that are written only once.
-    pub told: BTreeSet<String>,
+    pub written_events: BTreeSet<String>,
 }
 
 /// The result of a dry run of a node's next pod.

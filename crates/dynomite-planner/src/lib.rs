@@ -106,7 +106,7 @@ pub use short_digest::digest;
 pub use spec_validation::{Cluster, DeclaredRack, Defaults, Violation, Violations};
 pub use status::grace_periods::GracePeriods;
 pub use status::{invalid_status, status};
-pub use step::told;
+pub use step::event_digest;
 pub use steps::{blocked_by_spec, plan};
 pub use tokens::{RECORD_KEY, Tokens};
 pub use wait_notice::{Notice, Weight};

@@ -75,7 +75,7 @@ impl Step {
     pub(crate) fn answer(&mut self, annotation: &'static str, value: &str, event: Action) {
         let value = value.to_owned();
         let take = Action::TakeAnnotation { annotation, value };
-        self.act(take, "it is answered");
+        self.act(take, "an Event answers the annotation");
         self.act(event, format!("a person asked by {annotation}"));
     }
 
@@ -136,13 +136,21 @@ impl Step {
 
 /// Writes a warning about a lasting fact once, and again only after the operator has forgotten it.
 pub(crate) fn warn_once(pass: &Pass<'_>, step: &mut Step, reason: &'static str, message: String) {
-    if !pass.observed.replies.told.contains(&told(reason, &message)) {
-        step.act_once(Action::warning(reason, message), "it is told once");
+    if !pass
+        .observed
+        .replies
+        .written_events
+        .contains(&event_digest(reason, &message))
+    {
+        step.act_once(
+            Action::warning(reason, message),
+            "this warning has not been written yet",
+        );
     }
 }
 
-/// The key of an Event in [`LatestReplies::told`](crate::LatestReplies::told).
-pub fn told(reason: &str, message: &str) -> String {
+/// The key of an Event in [`LatestReplies::written_events`](crate::LatestReplies::written_events).
+pub fn event_digest(reason: &str, message: &str) -> String {
     digest(&(reason, message))
 }
 

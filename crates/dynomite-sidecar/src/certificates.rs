@@ -45,7 +45,7 @@ pub(crate) struct PemFiles {
 pub(crate) struct Certificates {
     current: Arc<RwLock<Option<Configs>>>,
     /// Whether unreadable files were logged already. A standalone node may have none.
-    told: Arc<AtomicBool>,
+    has_warned: Arc<AtomicBool>,
 }
 
 impl Certificates {
@@ -90,13 +90,13 @@ impl Certificates {
         let files = match Files::read(dir) {
             Ok(files) => files,
             Err(error) => {
-                if !self.told.swap(true, Ordering::Relaxed) {
+                if !self.has_warned.swap(true, Ordering::Relaxed) {
                     tracing::warn!(dir = %dir.display(), %error, "cannot read the certificates");
                 }
                 return seen;
             }
         };
-        self.told.store(false, Ordering::Relaxed);
+        self.has_warned.store(false, Ordering::Relaxed);
         let digest = files.digest();
         if seen == Some(digest) {
             return seen;

@@ -34,9 +34,9 @@ impl World {
         for peer in &desired.peers {
             let other = node_of(&peer.host);
             let by_name = || self.nodes.get(other).map(|node| node.address.clone());
-            let told = peer.address.clone().filter(|_| fresh);
+            let given = peer.address.clone().filter(|_| fresh);
             let known = || node.peers.get(other).cloned();
-            if let Some(address) = told.or_else(by_name).or_else(known) {
+            if let Some(address) = given.or_else(by_name).or_else(known) {
                 peers.insert(other.to_owned(), address);
             }
         }

@@ -336,7 +336,7 @@ impl SimulatedNode {
     }
 
     /// Whether the node's document tells it to serve.
-    pub(crate) fn is_told_to_serve(&self) -> bool {
+    pub(crate) fn has_serve_order(&self) -> bool {
         self.disk.desired.as_ref().is_some_and(|it| it.serve)
     }
 
@@ -360,7 +360,7 @@ impl SimulatedNode {
     pub fn sidecar_crashes(&mut self, back_at: u64) {
         self.life = None;
         if self.without == Without::HaltedProcesses {
-            self.disk.record.told = HaltedProcesses::default();
+            self.disk.record.halted = HaltedProcesses::default();
         }
         self.orders.clear();
         self.unsaved = None;

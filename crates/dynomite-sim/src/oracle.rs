@@ -40,7 +40,7 @@ pub struct Oracle {
     /// Stores that were accepted without a proof, and already checked.
     accepted: BTreeSet<String>,
     /// Nodes that were told to serve.
-    told_to_serve: BTreeSet<String>,
+    with_serve_order: BTreeSet<String>,
     /// Pods with data that a person has accepted.
     pub permitted: BTreeSet<String>,
 }
@@ -165,7 +165,7 @@ impl World {
                     "{name} is ready and its proof is of another incarnation"
                 ));
             }
-            if !node.is_told_to_serve() {
+            if !node.has_serve_order() {
                 return Some(format!("{name} is ready and was not told to serve"));
             }
         }
@@ -318,7 +318,7 @@ impl World {
     }
 
     fn check_deletion(&mut self, name: &str) {
-        let began = self.nodes.values().any(SimulatedNode::is_told_to_serve);
+        let began = self.nodes.values().any(SimulatedNode::has_serve_order);
         let counts = |node: &SimulatedNode| node.is_ready() || node.is_proven(self.now);
         if !began || !self.nodes.get(name).is_some_and(counts) {
             return;
@@ -416,8 +416,8 @@ impl World {
                 .fail(format!("{name} is moved back from {old:?} to {new:?}"));
         }
         if given.serve {
-            self.oracle.told_to_serve.insert(name.to_owned());
-        } else if self.oracle.told_to_serve.contains(name) {
+            self.oracle.with_serve_order.insert(name.to_owned());
+        } else if self.oracle.with_serve_order.contains(name) {
             self.oracle
                 .fail(format!("{name} was told to serve and is told not to"));
         }
@@ -442,12 +442,12 @@ impl World {
         made: &DynomiteClusterStatus,
         fresh: bool,
     ) {
-        let told = |reason: &str| {
+        let is_in_status = |reason: &str| {
             let mut entries = made.plan.iter();
             entries.any(|entry| entry.reason == reason && !entry.message.is_empty())
         };
         if made.plan.len() < PLAN_LIMIT
-            && let Some(wait) = plan.waits.iter().find(|w| !told(w.wait.reason()))
+            && let Some(wait) = plan.waits.iter().find(|w| !is_in_status(w.wait.reason()))
         {
             let what = format!(
                 "status does not tell of {}: {}",

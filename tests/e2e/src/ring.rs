@@ -153,8 +153,8 @@ impl<'a> TestRing<'a> {
     pub fn wait_status(&self, words: &[&str], limit: Duration) -> Result<()> {
         wait_for(&format!("the ring to say {words:?}"), limit, || {
             let status = self.get()?["status"].to_string();
-            let told = words.iter().all(|word| status.contains(word));
-            Ok(if told { Ok(()) } else { Err(status) })
+            let is_shown = words.iter().all(|word| status.contains(word));
+            Ok(if is_shown { Ok(()) } else { Err(status) })
         })
     }
 
@@ -214,8 +214,8 @@ impl<'a> TestRing<'a> {
     pub fn wait_unready(&self, reason: &str, word: &str, limit: Duration) -> Result<()> {
         wait_for(&format!("the ring to say {reason}"), limit, || {
             let ready = self.condition("Ready")?;
-            let told = ready.0 != "True" && ready.1 == reason && ready.2.contains(word);
-            Ok(if told {
+            let is_shown = ready.0 != "True" && ready.1 == reason && ready.2.contains(word);
+            Ok(if is_shown {
                 Ok(())
             } else {
                 Err(format!("{ready:?}"))

@@ -48,7 +48,7 @@ pub(super) struct FollowerState {
     /// The last entry that it has in common with the leader, and whether it has confirmed that.
     pub(super) confirmed: u64,
     has_confirmed: bool,
-    told_committed: u64,
+    announced_committed: u64,
     /// Ticks for which it has confirmed nothing although it lags, and ticks since it joined.
     stalled: u32,
     age: u32,
@@ -410,12 +410,13 @@ impl Replica {
                 // With two or three racks, a follower that has an entry knows it to be committed.
                 let counts =
                     peer.votes && peer.status.as_ref().is_some_and(|it| it.stance.admitted);
-                let has_news = (needs_word || !counts) && follower.told_committed < log.committed;
+                let has_news =
+                    (needs_word || !counts) && follower.announced_committed < log.committed;
                 if entries.is_empty() && !has_news {
                     break;
                 }
                 follower.sent = Some(sent + entries.len() as u64);
-                follower.told_committed = log.committed;
+                follower.announced_committed = log.committed;
                 let message = OrderMessage::Append(follower.attempt, log.committed, entries);
                 self.actions.push_back(Action::Send(peer.link, message));
             }

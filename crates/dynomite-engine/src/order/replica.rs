@@ -109,7 +109,7 @@ pub(crate) struct Replica {
     /// Makes attempts and unelected terms unique.
     serial: u64,
     ticks: u32,
-    pub(super) told: Stance,
+    pub(super) announced: Stance,
     /// Whether roles must be looked at again.
     pub(super) review: bool,
     pub(super) actions: VecDeque<Action>,

@@ -54,7 +54,7 @@ impl Replica {
 
     pub(super) fn send_statuses(&mut self) {
         let stance = self.stance();
-        let has_changed = std::mem::replace(&mut self.told, stance) != stance;
+        let has_changed = std::mem::replace(&mut self.announced, stance) != stance;
         let stamp = millis(self.now.since_start);
         let log = self.log.as_ref().filter(|_| !self.log_is_new());
         let outline = log.filter(|_| stance.leads.is_some());

@@ -90,10 +90,10 @@ impl Engine {
         reporter.store.flush(&mut self.outputs);
         let is_open = reporter.store.is_open() && reporter.owed == 0;
         let mut news = Vec::new();
-        for (asker, told) in &mut reporter.askers {
+        for (asker, gets_reports) in &mut reporter.askers {
             let session = asker.and_then(|id| self.sessions.get(id));
             let reports = is_open && session.map_or(0, Session::unread) <= MAX_PEER_MESSAGE_BYTES;
-            if std::mem::replace(told, reports) != reports {
+            if std::mem::replace(gets_reports, reports) != reports {
                 news.push((*asker, reports));
             }
         }
@@ -108,7 +108,11 @@ impl Engine {
             return false;
         }
         while let Some(keys) = self.reporter.next_changes() {
-            let askers = self.reporter.askers.iter().filter(|(_, told)| **told);
+            let askers = self
+                .reporter
+                .askers
+                .iter()
+                .filter(|(_, gets_reports)| **gets_reports);
             for asker in askers.map(|(asker, _)| *asker).collect::<Vec<_>>() {
                 self.notify_back(asker, Notice::Changed(keys.clone()));
             }

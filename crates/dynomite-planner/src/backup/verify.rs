@@ -160,14 +160,14 @@ pub(crate) fn verify(view: &BackupView<'_>, all: &[&DynomiteBackup], step: &mut 
         };
         let before = verification.clone();
         let name = backup.metadata.name.as_deref().unwrap_or_default();
-        let told = match advance_one(view, backup, &status, &mut verification, step) {
+        let event = match advance_one(view, backup, &status, &mut verification, step) {
             Ok(()) => progress(&mut status, &mut verification, name, view.now),
             Err(why) => Some(fail(&mut status, &mut verification, name, why, view.now)),
         };
         if verification != before {
             status.verification = Some(verification);
             if write(backup, status, step)
-                && let Some(event) = told
+                && let Some(event) = event
             {
                 step.act(event, "a backup was loaded to prove it");
             }

@@ -250,8 +250,8 @@ mod tests {
             message.contains(field) && message.contains("100m"),
             "{message}"
         );
-        let digest = crate::told(reason, &message);
-        world.observed.replies.told.insert(digest);
+        let digest = crate::event_digest(reason, &message);
+        world.observed.replies.written_events.insert(digest);
         assert!(world.plan().actions.is_empty(), "it is told once");
         assert!(world.reasons().is_empty(), "the ring is as declared");
         // Another change of the spec arrives all the same.

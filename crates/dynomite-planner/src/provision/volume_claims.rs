@@ -83,8 +83,8 @@ fn marked(
     if let Some(tag) = &pass.ring.tokens.hash_tag {
         annotations.insert(ANNOTATION_HASH_TAG.to_owned(), tag.clone());
     }
-    if let Some(told) = volume_size::note(seen, &size) {
-        annotations.insert(ANNOTATION_SIZE.to_owned(), told.clone());
+    if let Some(noted) = volume_size::note(seen, &size) {
+        annotations.insert(ANNOTATION_SIZE.to_owned(), noted.clone());
     }
     PersistentVolumeClaim {
         metadata: ObjectMeta {

@@ -44,9 +44,9 @@ pub(crate) fn asks(claim: &PersistentVolumeClaim) -> Option<&Quantity> {
 
 /// The size that the operator gave a claim, if the claim still requests it.
 fn recorded_size(claim: &PersistentVolumeClaim) -> Option<&String> {
-    let told = claim.annotations().get(ANNOTATION_SIZE)?;
-    let same = quantity::parse(told) == asks(claim).and_then(|asks| quantity::parse(&asks.0));
-    same.then_some(told)
+    let noted = claim.annotations().get(ANNOTATION_SIZE)?;
+    let same = quantity::parse(noted) == asks(claim).and_then(|asks| quantity::parse(&asks.0));
+    same.then_some(noted)
 }
 
 /// The size annotation for a claim that will request `size`; `None` if a person chose the size.

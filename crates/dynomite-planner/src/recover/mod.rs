@@ -352,8 +352,8 @@ impl<'r, 'a> Candidates<'r, 'a> {
     /// Decides about a token where no person has to be asked first.
     fn outcome(self, pass: &Pass<'_>, holder: Option<&'r Node<'a>>) -> Decision<'r, 'a> {
         if let Some(holder) = holder {
-            let told = (EventKind::Normal, "FreshestServes", String::new());
-            return Decision::Serves(holder, told);
+            let event = (EventKind::Normal, "FreshestServes", String::new());
+            return Decision::Serves(holder, event);
         }
         let Some((node, known)) = self.best else {
             return Decision::Asks(self.lost(pass));
@@ -410,14 +410,15 @@ impl<'r, 'a> Candidates<'r, 'a> {
         // An older sidecar does not say since when the token waits.
         let after = |wait| since.and_then(|since| since.checked_add(wait).ok());
         match (after(GRACE), after(wait)) {
-            (Some(told), Some(limit)) if pass.now < limit => {
+            (Some(notice_at), Some(limit)) if pass.now < limit => {
                 // Pods that were all restarted come back one after the other.
                 let serves = (known.is_some() || in_memory) && may_go_on;
-                let notice = (pass.now >= told).then(|| self.notice(pass, node, limit, serves));
+                let notice =
+                    (pass.now >= notice_at).then(|| self.notice(pass, node, limit, serves));
                 let next = if notice.is_some() {
                     limit
                 } else {
-                    limit.min(told)
+                    limit.min(notice_at)
                 };
                 Decision::Waits(notice, next)
             }

@@ -115,8 +115,8 @@ fn choose(cluster: &Cluster, all: &[Replicas<'_, '_>], now: Timestamp) -> NextCo
         .filter_map(|said| Some(said.last.as_ref()?.round));
     let after = led.max().unwrap_or(0).saturating_add(1);
     // Continue a round that only some nodes have received.
-    let told = of.said.iter().filter_map(|said| said.ordered);
-    of.round(told.fold(after, u64::max))
+    let ordered = of.said.iter().filter_map(|said| said.ordered);
+    of.round(ordered.fold(after, u64::max))
 }
 
 /// Schedules comparisons for tokens with scattered writes. Their nodes stay behind until the

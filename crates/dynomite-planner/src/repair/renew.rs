@@ -103,8 +103,8 @@ fn verdict(pass: &Pass<'_>, node: &Node<'_>) -> Result<(), LeaveRefusal> {
         .filter(|other| other.name != node.name)
         .partition(|other| other.rack.name == node.rack.name);
     // A rack under renewal keeps its turn. If late documents cause two such racks, the first wins.
-    let told = node.is_to_renew();
-    let rivals = |other: &&Node<'_>| match (told, other.is_to_renew()) {
+    let has_order = node.is_to_renew();
+    let rivals = |other: &&Node<'_>| match (has_order, other.is_to_renew()) {
         (true, false) => false,
         (false, true) => true,
         _ => goes_first(other),

@@ -37,8 +37,8 @@ pub(crate) fn on_annotation(cluster: &Cluster, observed: &Observed, step: &mut S
             format!("DynomiteRestore {name} is there, as the annotation asks"),
         ),
         Err(why) => {
-            let told: String = value.chars().take(QUOTE_MAX).collect();
-            let message = format!("annotation {ANNOTATION_RESTORE} is {told:?}: {why}");
+            let quoted: String = value.chars().take(QUOTE_MAX).collect();
+            let message = format!("annotation {ANNOTATION_RESTORE} is {quoted:?}: {why}");
             Action::warning("RestoreRefused", message)
         }
     };

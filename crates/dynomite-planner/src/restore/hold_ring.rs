@@ -96,7 +96,7 @@ fn activity(
         Ok(_) if node.terminating() => return Some("it leaves".to_owned()),
         Ok(report) => *report,
     };
-    if !(view.is_told)(node) {
+    if !(view.holds_desired)(node) {
         return Some("it has not got its new document yet".to_owned());
     }
     let proven = report.proof.kind != ProofKind::Unproven;

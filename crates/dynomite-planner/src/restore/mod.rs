@@ -68,7 +68,7 @@ pub(crate) struct RestoreView<'a> {
     pub(crate) ring: &'a Ring<'a>,
     pub(crate) now: Timestamp,
     /// Whether a node holds its current desired document.
-    pub(crate) is_told: &'a dyn Fn(&Node<'_>) -> bool,
+    pub(crate) holds_desired: &'a dyn Fn(&Node<'_>) -> bool,
     /// Whether it is certain that no node has a token's data.
     pub(crate) is_lost: &'a dyn Fn(Token) -> bool,
 }

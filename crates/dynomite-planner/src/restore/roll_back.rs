@@ -111,7 +111,7 @@ pub(super) fn roll_back(
                 Data::New => node.token == token.token,
                 Data::Unknown => chosen_is(&token, node),
                 Data::Old | Data::None => {
-                    chosen_is(&token, node) && node.report.is_ok() && !(view.is_told)(node)
+                    chosen_is(&token, node) && node.report.is_ok() && !(view.holds_desired)(node)
                 }
             };
             if let Some(node) = view.ring.nodes.iter().find(may_be_new) {
@@ -183,7 +183,7 @@ fn go_back(
     };
     if data(status, node) == Data::Old {
         // A node without the order to stop may be about to load.
-        if (view.is_told)(node) {
+        if (view.holds_desired)(node) {
             token.enter(TokenState::Reverted);
         }
         return;

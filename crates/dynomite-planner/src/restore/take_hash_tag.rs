@@ -33,7 +33,7 @@ pub(super) fn take_hash_tag(
     let lags = |node: &&Node<'_>| {
         node.report.as_ref().is_ok_and(|report| {
             let restarts = report.restart_required.contains(&setting);
-            restarts || tag.is_some() && !(view.is_told)(node)
+            restarts || tag.is_some() && !(view.holds_desired)(node)
         })
     };
     match ring.nodes.iter().find(lags) {

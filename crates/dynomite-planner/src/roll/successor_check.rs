@@ -413,8 +413,8 @@ mod tests {
                 } = planned.action
                 {
                     told += 1;
-                    let digest = crate::told("SuccessorNotTried", &message);
-                    world.observed.replies.told.insert(digest);
+                    let digest = crate::event_digest("SuccessorNotTried", &message);
+                    world.observed.replies.written_events.insert(digest);
                 }
             }
         }

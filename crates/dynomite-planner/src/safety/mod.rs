@@ -33,9 +33,9 @@ pub fn may_leave(cluster: &Cluster, ring: &Ring<'_>, node: &Node<'_>) -> Result<
     }
     no_partition(ring, node)?;
     let mut behind = ring.levels.all_behind().map(|(other, _)| other);
-    let told = others().find(|other| other.is_to_renew());
+    let to_renew = others().find(|other| other.is_to_renew());
     let behind = behind.find(|other| **other != node.name);
-    if let Some(other) = behind.or(told.map(|other| &other.name)) {
+    if let Some(other) = behind.or(to_renew.map(|other| &other.name)) {
         let other = other.clone();
         return Err(LeaveRefusal::OtherBehind { other });
     }

@@ -82,8 +82,8 @@ impl StatusInput<'_> {
                 add(waiting.wait.reason(), waiting.wait.message(), None);
             }
         }
-        let told = node.report.iter().flat_map(|report| &report.findings);
-        for finding in told.filter(|finding| !softening::passes(finding, self.now)) {
+        let reported = node.report.iter().flat_map(|report| &report.findings);
+        for finding in reported.filter(|finding| !softening::passes(finding, self.now)) {
             let since = Some(Time(finding.since));
             add(&finding.reason, finding.message.clone(), since);
         }

@@ -103,17 +103,17 @@ impl<'a> Calm<'a> {
 
     /// The waits as the status shows them.
     pub(super) fn waits(&self, waits: &[Waiting]) -> Vec<Waiting> {
-        let told = waits.iter().filter_map(|waiting| {
-            let wait = self.told(&waiting.wait)?;
+        let shown = waits.iter().filter_map(|waiting| {
+            let wait = self.softened(&waiting.wait)?;
             Some(Waiting {
                 step: waiting.step,
                 wait,
             })
         });
-        told.collect()
+        shown.collect()
     }
 
-    fn told(&self, wait: &Wait) -> Option<Wait> {
+    fn softened(&self, wait: &Wait) -> Option<Wait> {
         let is_new = self.patience.is_some_and(|p| p.is_new(wait, self.now));
         match wait {
             Wait::ReportUnknown { node, .. } if self.kept.contains_key(node) => None,

@@ -144,9 +144,9 @@ pub(super) fn write(backup: &DynomiteBackup, status: DynomiteBackupStatus, step:
     let name = backup.metadata.name.as_deref().unwrap_or_default();
     let before = backup::status_of(backup);
     if status != before {
-        let told = event_for(name, &before, &status);
+        let event = event_for(name, &before, &status);
         step.write_backup(backup, status, "the backup went on");
-        if let Some(event) = told {
+        if let Some(event) = event {
             step.act(event, "a backup began or ended");
         }
     }

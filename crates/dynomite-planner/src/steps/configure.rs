@@ -83,8 +83,8 @@ pub(crate) fn orders(pass: &Pass<'_>, step: &mut Step) {
         }
         let desired = desired(pass, node, report);
         let held = report.desired.as_ref().map(|held| held.digest.as_str());
-        let is_told = held == Some(&desired.digest()) || !holds_undigested(report, &desired);
-        if is_told || !only_order_differs(pass, node, &desired, held) {
+        let is_current = held == Some(&desired.digest()) || !holds_undigested(report, &desired);
+        if is_current || !only_order_differs(pass, node, &desired, held) {
             continue;
         }
         let why = "its order of a snapshot is not what it should be";
@@ -218,14 +218,14 @@ fn restore_terms(pass: &Pass<'_>, node: &Node<'_>, report: &NodeReport) -> Optio
         observed: pass.observed,
         ring: pass.ring,
         now: pass.now,
-        is_told: &|_| false,
+        holds_desired: &|_| false,
         is_lost: &|_| false,
     };
     restore::terms(&view, node, report)
 }
 
 /// Whether a node that answers holds the document that it should have.
-pub(crate) fn is_told(pass: &Pass<'_>, node: &Node<'_>) -> bool {
+pub(crate) fn holds_desired(pass: &Pass<'_>, node: &Node<'_>) -> bool {
     node.heard().is_some_and(|report| {
         is_known(pass, node, report) && holds(pass, node, report, &desired(pass, node, report))
     })

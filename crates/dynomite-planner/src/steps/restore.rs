@@ -60,14 +60,14 @@ pub(super) fn restore(pass: &Pass<'_>) -> Step {
     }
     let name = active.name_any();
     step.poll(pass.now);
-    let is_told = |node: &Node<'_>| configure::is_told(pass, node);
+    let holds_desired = |node: &Node<'_>| configure::holds_desired(pass, node);
     let is_lost = |token| warm_up::is_lost(pass, token);
     let view = RestoreView {
         cluster: pass.cluster,
         observed: pass.observed,
         ring: pass.ring,
         now: pass.now,
-        is_told: &is_told,
+        holds_desired: &holds_desired,
         is_lost: &is_lost,
     };
     let before = active.status.clone().unwrap_or_default();

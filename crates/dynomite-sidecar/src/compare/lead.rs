@@ -121,13 +121,13 @@ impl Comparer {
         let mut rest = &keys[..];
         while !rest.is_empty() {
             let votes = self.own_votes(rest).await?;
-            let told = votes.len().clamp(1, rest.len());
+            let answered = votes.len().clamp(1, rest.len());
             for (key, vote) in rest.iter().zip(votes) {
                 if matches!(vote, KeyVote::Absent | KeyVote::Abstains) {
                     absent.push(key.clone());
                 }
             }
-            rest = &rest[told..];
+            rest = &rest[answered..];
         }
         Ok(absent)
     }

@@ -96,16 +96,16 @@ impl LocalStore {
         for key in keys {
             script.arg(&key.0);
         }
-        let told: Vec<Value> = self.ask(&script).await?;
+        let values: Vec<Value> = self.ask(&script).await?;
 
-        let mut told = told.into_iter();
-        let seconds: i64 = told
+        let mut values = values.into_iter();
+        let seconds: i64 = values
             .next()
             .and_then(|now| text(&now)?.parse().ok())
             .ok_or(StoreError::BadReply)?;
         let now = seconds.saturating_mul(1000);
         let mut votes = Vec::with_capacity(keys.len());
-        while let (Some(digest), Some(expiry)) = (told.next(), told.next()) {
+        while let (Some(digest), Some(expiry)) = (values.next(), values.next()) {
             let digest = text(&digest).ok_or(StoreError::BadReply)?;
             let Value::Int(expiry) = expiry else {
                 return Err(StoreError::BadReply);

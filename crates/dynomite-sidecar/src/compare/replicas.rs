@@ -103,8 +103,8 @@ impl<'a> Replicas<'a> {
     pub(super) async fn votes(&mut self, keys: &[Key]) -> Result<Vec<Vec<KeyVote>>, Broken> {
         let mut votes = vec![Vec::with_capacity(self.count()); keys.len()];
         for at in 0..self.count() {
-            let told = self.votes_of(at, keys).await?;
-            for (of_key, vote) in votes.iter_mut().zip(told) {
+            let of_replica = self.votes_of(at, keys).await?;
+            for (of_key, vote) in votes.iter_mut().zip(of_replica) {
                 of_key.push(vote);
             }
         }

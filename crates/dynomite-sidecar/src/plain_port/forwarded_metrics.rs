@@ -153,18 +153,18 @@ async fn info(socket: &Path) -> Option<String> {
 /// The name of the metric in a comment or sample line.
 fn name(line: &str) -> &str {
     let words = ["# HELP ", "# TYPE "];
-    let told = words.iter().find_map(|word| line.strip_prefix(word));
-    let told = told.unwrap_or(line);
-    told.split([' ', '{']).next().unwrap_or_default()
+    let rest = words.iter().find_map(|word| line.strip_prefix(word));
+    let rest = rest.unwrap_or(line);
+    rest.split([' ', '{']).next().unwrap_or_default()
 }
 
 /// Appends the engine's metrics, except those that the sidecar exports itself. A duplicate metric
 /// makes the whole page invalid.
 fn pass_on(page: &mut String, theirs: &str) {
-    let told: BTreeSet<String> = page.lines().map(|line| name(line).to_owned()).collect();
+    let on_page: BTreeSet<String> = page.lines().map(|line| name(line).to_owned()).collect();
     for line in theirs.lines() {
         let name = name(line);
-        if name.starts_with(ENGINE) && !told.contains(name) {
+        if name.starts_with(ENGINE) && !on_page.contains(name) {
             page.extend([line, "\n"]);
         }
     }

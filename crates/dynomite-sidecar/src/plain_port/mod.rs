@@ -156,8 +156,8 @@ impl PlainServer {
             let remedy = "ask for a probe, /metrics or a path of /REST/v1/admin";
             return failure(StatusCode::NOT_FOUND, "no such path", remedy);
         };
-        let told = route == PlainRoute::Mutating && method == Method::POST;
-        if method != Method::GET && !told {
+        let is_mutating_post = route == PlainRoute::Mutating && method == Method::POST;
+        if method != Method::GET && !is_mutating_post {
             return wrong_method(&Method::GET);
         }
         match route {

@@ -73,10 +73,10 @@ async fn round(view: &watch::Receiver<SidecarView>, known: &RwLock<HashMap<Strin
 
 /// The hosts that have no fresh address from the operator.
 fn wanted(peers: &[Peer], operator_fresh: bool) -> Vec<String> {
-    let untold = peers
+    let to_resolve = peers
         .iter()
         .filter(|peer| !operator_fresh || peer.address.is_none());
-    untold.map(|peer| peer.host.clone()).collect()
+    to_resolve.map(|peer| peer.host.clone()).collect()
 }
 
 /// Resolves one host. After a failure the caller keeps the last known address.
