@@ -1,5 +1,7 @@
 //! The names of a ring's objects and hosts. Existing rings depend on them.
 
+use jiff::Timestamp;
+
 use crate::spec_validation::Cluster;
 
 /// The name of the volume claim template.
@@ -28,12 +30,27 @@ impl Cluster {
 
     /// The name of a node, which is its pod's name.
     pub fn node_name(&self, rack: &str, ordinal: usize) -> String {
-        format!("{}-{rack}-{ordinal}", self.id.name)
+        Self::pod_of_set(&self.rack_name(rack), ordinal)
+    }
+
+    /// The name that a `StatefulSet` gives to a pod.
+    pub(crate) fn pod_of_set(set: &str, ordinal: usize) -> String {
+        format!("{set}-{ordinal}")
+    }
+
+    /// The name under which a node's next pod is tried in a dry run.
+    pub(crate) fn trial_pod(node: &str) -> String {
+        format!("{node}-trial")
     }
 
     /// The name of a node's volume claim.
     pub fn claim_name(node: &str) -> String {
-        format!("{CLAIM}-{node}")
+        Self::claim_of_template(CLAIM, node)
+    }
+
+    /// The name that a `StatefulSet` gives to a node's claim from this template.
+    pub(crate) fn claim_of_template(template: &str, node: &str) -> String {
+        format!("{template}-{node}")
     }
 
     /// The headless Service of the peers.
@@ -105,6 +122,29 @@ impl Cluster {
     /// The pod that loads backups to prove them. There is one at a time.
     pub fn scratch_pod(&self) -> String {
         format!("{}-scratch", self.id.name)
+    }
+
+    /// The backup that a REST call asks for without a name.
+    pub(crate) fn rest_backup(&self, at: Timestamp) -> String {
+        format!("{}-rest-{}", self.id.name, at.strftime("%Y%m%d-%H%M%S"))
+    }
+
+    /// The backup of a schedule, or the restore of the refresh, for one time. Names of clusters and
+    /// schedules have no `.`, so the names of two clusters never collide.
+    pub(crate) fn scheduled_name(&self, schedule: &str, at: Timestamp) -> String {
+        format!("{}.{schedule}-{}", self.id.name, at.strftime("%Y%m%d-%H%M"))
+    }
+
+    /// The restore for `spec.bootstrap`, if the ring has that field.
+    pub(crate) fn bootstrap_restore(&self) -> Option<String> {
+        let name = || format!("{}-bootstrap", self.id.name);
+        self.begins_with_backup().then(name)
+    }
+
+    /// The name of the restores for a value of the annotation, before their number. Names of
+    /// clusters have no `.`, so the names of two clusters never collide.
+    pub(crate) fn annotation_restore_stem(&self, value: &str) -> String {
+        format!("{}.{value}", self.id.name)
     }
 
     /// The domain in which the nodes' host names lie.

@@ -130,8 +130,7 @@ pub(crate) fn on_call(
             if let Some((name, _)) = all.find(|(_, b)| is_taken(b) && of_call(b)) {
                 return there(name);
             }
-            let at = call.at.strftime("%Y%m%d-%H%M%S");
-            format!("{}-rest-{at}", cluster.id.name)
+            cluster.rest_backup(call.at)
         }
     };
     let mut backup = new_backup(cluster, &chosen);
@@ -158,15 +157,9 @@ pub(super) fn new_backup(cluster: &Cluster, name: &str) -> DynomiteBackup {
     backup
 }
 
-/// The backup of a schedule for one time. Its name has both, so it is created once. Names of clusters
-/// and schedules have no `.`, so the names of two clusters never collide.
+/// The backup of a schedule for one time. Its name has both, so it is created once.
 fn scheduled(cluster: &Cluster, schedule: &BackupSchedule, at: Timestamp) -> DynomiteBackup {
-    let name = format!(
-        "{}.{}-{}",
-        cluster.id.name,
-        schedule.name,
-        at.strftime("%Y%m%d-%H%M")
-    );
+    let name = cluster.scheduled_name(&schedule.name, at);
     let mut backup = new_backup(cluster, &name);
     backup.spec.store.clone_from(&schedule.store);
     let labels = backup.metadata.labels.get_or_insert_default();

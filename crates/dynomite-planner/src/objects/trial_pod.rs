@@ -9,6 +9,7 @@ use kube::ResourceExt;
 
 use super::disruption_budgets::LABEL_ORDINAL;
 use crate::ring::Node;
+use crate::spec_validation::Cluster;
 
 /// The label by which a `StatefulSet` names each of its pods.
 const LABEL_POD: &str = "statefulset.kubernetes.io/pod-name";
@@ -20,7 +21,7 @@ pub(crate) fn successor(set: &StatefulSet, node: &Node<'_>, fresh: bool) -> Opti
     let spec = set.spec.as_ref()?;
     let template = spec.template.clone();
     let mut metadata = template.metadata.unwrap_or_default();
-    metadata.name = Some(format!("{}-trial", node.name));
+    metadata.name = Some(Cluster::trial_pod(&node.name));
     metadata.namespace.clone_from(&set.metadata.namespace);
     let labels = metadata.labels.get_or_insert_default();
     labels.insert(LABEL_POD.to_owned(), node.name.clone());
@@ -42,7 +43,7 @@ pub(crate) fn successor(set: &StatefulSet, node: &Node<'_>, fresh: bool) -> Opti
         let name = claim.name_any();
         volumes.retain(|volume| volume.name != name);
         let claim = PersistentVolumeClaimVolumeSource {
-            claim_name: format!("{name}-{}", node.name),
+            claim_name: Cluster::claim_of_template(&name, &node.name),
             ..PersistentVolumeClaimVolumeSource::default()
         };
         volumes.push(Volume {

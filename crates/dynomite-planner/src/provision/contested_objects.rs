@@ -14,7 +14,6 @@ use kube::{Resource, ResourceExt};
 use serde::Serialize;
 
 use crate::api_replies::CONTEST_LOST;
-use crate::object_names::CLAIM;
 use crate::ownership::obstacle;
 use crate::plan::{Action, Object, ObjectKind};
 use crate::provision::drift::{self, FieldDifference};
@@ -149,7 +148,7 @@ fn surplus_claims(cluster: &Cluster, object: &Object, difference: &FieldDifferen
     let (ours, theirs) = (count(&difference.ours), count(&difference.seen));
     // Name at most eight claims.
     let names: Vec<String> = (ours..theirs.min(ours + 8))
-        .map(|ordinal| format!("{CLAIM}-{}-{ordinal}", object.name()))
+        .map(|ordinal| Cluster::claim_name(&Cluster::pod_of_set(object.name(), ordinal)))
         .collect();
     if names.is_empty() || !cluster.has_volumes() {
         return String::new();

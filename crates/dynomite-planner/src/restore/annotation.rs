@@ -135,7 +135,7 @@ fn goes_back(restore: &DynomiteRestore) -> bool {
 }
 
 /// The name of a new restore. It counts the earlier restores of the value, so a request keeps its name
-/// until its restore has ended. Cluster names have no dot, so the names of two clusters never collide.
+/// until its restore has ended.
 fn free_name(cluster: &Cluster, observed: &Observed, text: &str) -> String {
     let fine = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit();
     let lower = text.chars().map(|c| c.to_ascii_lowercase());
@@ -143,7 +143,7 @@ fn free_name(cluster: &Cluster, observed: &Observed, text: &str) -> String {
         .map(|c| if fine(c) { c } else { '-' })
         .take(VALUE_MAX)
         .collect();
-    let base = format!("{}.{text}", cluster.id.name);
+    let base = cluster.annotation_restore_stem(&text);
     let taken = |number: usize| observed.restores.contains_key(&format!("{base}-{number}"));
     let is_earlier = |name: &str| {
         let number = name.strip_prefix(&base).and_then(|n| n.strip_prefix('-'));

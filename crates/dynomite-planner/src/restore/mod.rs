@@ -106,12 +106,6 @@ pub(crate) fn is_new(restore: &DynomiteRestore) -> bool {
         && !run_once::is_copy(restore)
 }
 
-/// The name of the restore for `spec.bootstrap`, if the ring has that field.
-fn first_name(cluster: &Cluster) -> Option<String> {
-    let name = || format!("{}-bootstrap", cluster.id.name);
-    cluster.begins_with_backup().then(name)
-}
-
 /// The restore to create for `spec.bootstrap`. The ring owns it. After a failure it stays until a
 /// person deletes it, and is then created again. A ring that was copied without its data also begins
 /// with it.
@@ -122,7 +116,7 @@ pub(crate) fn first(
     is_blank: impl FnOnce() -> bool,
 ) -> Option<DynomiteRestore> {
     let wish = cluster.spec.bootstrap.as_ref()?.restore_from.as_ref()?;
-    let name = first_name(cluster)?;
+    let name = cluster.bootstrap_restore()?;
     if ring.serves() || cluster.deleting || observed.restores.contains_key(&name) {
         return None;
     }

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 
 use dynomite_api::crd::{DynomiteRestore, DynomiteRestoreStatus, RestorePhase, RestoreTokenStatus};
 
+use super::RestoreView;
 use super::source::Pinned;
-use super::{RestoreView, first_name};
 use crate::backup::is_refuted;
 use crate::observed::Observed;
 use crate::restore::Phases;
@@ -100,7 +100,7 @@ fn advice(
     if older.is_empty() {
         return format!("{damaged}: restore another backup (kubectl get dynb lists them)");
     }
-    let how = if restore.metadata.name == first_name(view.cluster) {
+    let how = if restore.metadata.name == view.cluster.bootstrap_restore() {
         format!(
             "set spec.bootstrap.restoreFrom.from to {{id: {older}}} and delete this DynomiteRestore"
         )

@@ -99,9 +99,7 @@ fn schedule(spec: &RefreshSpec) -> BackupSchedule {
 }
 
 fn scheduled(cluster: &Cluster, spec: &RefreshSpec, at: Timestamp) -> DynomiteRestore {
-    let minute = at.strftime("%Y%m%d-%H%M");
-    // No name of a cluster has a dot.
-    let name = format!("{}.{REFRESH}-{minute}", cluster.id.name);
+    let name = cluster.scheduled_name(REFRESH, at);
     let wish = DynomiteRestoreSpec {
         cluster: cluster.id.name.clone(),
         store: spec.store.clone(),

@@ -15,7 +15,7 @@ use dynomite_api::crd::{DynomiteRestore, DynomiteRestoreStatus, RestorePhase};
 use jiff::Timestamp;
 use kube::ResourceExt;
 
-use super::{first_name, phase, uid};
+use super::{phase, uid};
 use crate::observed::Observed;
 use crate::restore::Phases;
 use crate::spec_validation::Cluster;
@@ -57,7 +57,7 @@ pub(super) fn is_copy(restore: &DynomiteRestore) -> bool {
 /// has no data to lose.
 pub(super) fn was_begun(cluster: &Cluster, observed: &Observed, restore: &DynomiteRestore) -> bool {
     let begins_ring = || {
-        restore.metadata.name == first_name(cluster)
+        restore.metadata.name == cluster.bootstrap_restore()
             && tokens::served_since(cluster, observed).is_none()
     };
     !phase(restore).is_final() && is_copy(restore) && !begins_ring()
