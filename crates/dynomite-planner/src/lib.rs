@@ -16,7 +16,7 @@
 //! | part | files |
 //! |---|---|
 //! | input | `spec_validation`, `settings`, `remotes`, `observed`, `api_replies` |
-//! | the ring | `object_names`, `tokens`, `hash_tag`, `ring`, `pod_status`, `pod_blockers`, `ownership` |
+//! | the ring | `object_names`, `tokens`, `hash_tag`, `ring/` (with missed writes and quorum racks), `pod_status`, `pod_blockers`, `ownership` |
 //! | output | `plan`, `wait_reasons`, `wait_notice`, `status` |
 //! | a pass | `steps/` (the order, and the desired documents in `configure`), `step` |
 //! | may this pod go? | `safety/` |
@@ -95,11 +95,11 @@ pub use plan::{
 };
 pub use provision::certificates::renewal_time;
 pub use provision::drift::{FieldDifference, differences};
-pub use racks::quorum::{Counted, Headroom};
 pub use remotes::{
     DescribeUrl, Described, REMOTE_NODES_MAX, Remote, is_unreachable, read_description,
 };
-pub use repair::missed_writes::{Behind, Levels};
+pub use ring::missed_writes::{Behind, Levels};
+pub use ring::quorum_racks::{Counted, Headroom};
 pub use ring::{Node, Ring};
 pub use settings::InvalidSetting;
 pub use short_digest::digest;

@@ -20,7 +20,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use crate::access;
 use crate::observed::Observed;
 use crate::plan::{Action, Outcome, Plan, StepName, Waiting};
-use crate::racks::quorum::Headroom;
+use crate::ring::quorum_racks::Headroom;
 use crate::ring::{Node, Ring};
 use crate::spec_validation::{Cluster, DeclaredRack, Violations};
 use crate::wait_reasons::Wait;

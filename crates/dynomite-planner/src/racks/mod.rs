@@ -1,4 +1,3 @@
-//! Adds and removes racks while the ring serves.
+//! Removes racks while the ring serves. `ring/quorum_racks` decides when a rack counts.
 
-pub(crate) mod quorum;
 pub(crate) mod retire;

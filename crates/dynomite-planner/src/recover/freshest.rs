@@ -18,7 +18,7 @@ use dynomite_api::contract::{OrderPosition, Received, Source};
 use dynomite_protocol::received::SOURCE_COMPARED;
 use jiff::{SignedDuration, Timestamp};
 
-use crate::repair::missed_writes::missed_of;
+use crate::ring::missed_writes::missed_of;
 
 /// How far the synchronised clocks of two machines may differ.
 const CLOCKS: SignedDuration = SignedDuration::from_secs(1);

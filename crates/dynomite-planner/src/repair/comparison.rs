@@ -26,6 +26,7 @@ use jiff::{SignedDuration, Timestamp};
 
 use crate::digest;
 use crate::observed::Observed;
+use crate::restore::active_restore::in_the_way;
 use crate::ring::{Node, Ring};
 use crate::spec_validation::Cluster;
 
@@ -186,7 +187,7 @@ fn is_quiet(cluster: &Cluster, observed: &Observed, ring: &Ring<'_>) -> bool {
         && levels.all_behind().next().is_none()
         && levels.all_cut_off().next().is_none()
         && !is_taken(observed, |_| true)
-        && crate::restore::in_the_way(cluster, observed).is_none()
+        && in_the_way(cluster, observed).is_none()
 }
 
 /// The replicas of a token, if all of them support comparisons. Leaving replicas are included:
@@ -243,7 +244,7 @@ impl Replicas<'_, '_> {
         nodes.all(|node| node.ready() && !node.refuses_writes())
             && ring.levels.all_cut_off().next().is_none()
             && !is_taken(observed, |token| token == self.token)
-            && crate::restore::in_the_way(cluster, observed).is_none()
+            && in_the_way(cluster, observed).is_none()
     }
 
     /// Whether a renewal may start: a comparison completed after the last missed write, or too many

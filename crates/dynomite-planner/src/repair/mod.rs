@@ -1,7 +1,7 @@
-//! Makes the replicas of a token equal again: finds missed writes, compares keys, and renews nodes.
+//! Makes the replicas of a token equal again: compares keys and renews nodes.
+//!
+//! `ring/missed_writes` finds the nodes that are behind.
 
 pub(crate) mod compare_orders;
 pub(crate) mod comparison;
-pub(crate) mod missed_writes;
-mod positions;
 pub(crate) mod renew;

@@ -13,8 +13,8 @@ use dynomite_api::contract::{Distrust, NodeReport};
 
 use crate::plan::Action;
 use crate::repair::comparison;
-use crate::repair::missed_writes::Behind;
 use crate::ring::Node;
+use crate::ring::missed_writes::Behind;
 use crate::safety::{self, LeaveRefusal};
 use crate::step::{Pass, Step};
 use crate::wait_notice::Notice;

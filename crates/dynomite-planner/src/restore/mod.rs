@@ -11,6 +11,7 @@
 //! `node_data` says which nodes have old and which have new data. After the commit, nodes with old data
 //! copy the restored nodes. A roll-back is the reverse.
 
+pub(crate) mod active_restore;
 mod annotation;
 mod file_source;
 mod hold_ring;
@@ -45,15 +46,17 @@ use crate::plan::Action;
 use crate::ring::{Node, Ring};
 use crate::spec_validation::Cluster;
 use crate::step::Step;
+use active_restore::is_open;
 use source::{NoSource, Source, source};
 use token_state::{Stateful, TokenState};
 
+pub(crate) use active_restore::{active, in_the_way};
 pub(crate) use annotation::on_annotation;
 pub(crate) use node_orders::{Terms, left_held, terms};
-pub(crate) use phases::Phases;
+pub(crate) use phases::{Phases, phase};
 pub(crate) use refresh::{refresh, refresh_status};
 pub(crate) use rest_call::on_call;
-pub(crate) use run_once::{done_before, end_mark};
+pub(crate) use run_once::{done_before, end_mark, uid};
 
 /// The reasons of a restore that waits for a person's decision.
 const ASKS: [&str; 2] = ["DataLost", "NoWayBack"];
@@ -71,32 +74,6 @@ pub(crate) struct RestoreView<'a> {
     pub(crate) holds_desired: &'a dyn Fn(&Node<'_>) -> bool,
     /// Whether it is certain that no node has a token's data.
     pub(crate) is_lost: &'a dyn Fn(Token) -> bool,
-}
-
-/// The ring's current restore: the restore that has begun, or else the oldest.
-pub(crate) fn active<'a>(cluster: &Cluster, observed: &'a Observed) -> Option<&'a DynomiteRestore> {
-    let mut restores: Vec<&DynomiteRestore> = observed.restores.values().collect();
-    restores.retain(|restore| is_open(cluster, observed, restore));
-    restores.sort_by_key(|restore| {
-        let meta = &restore.metadata;
-        let made = meta.creation_timestamp.as_ref().map(|time| time.0);
-        let is_pending = phase(restore) == RestorePhase::Pending;
-        (is_pending, made, meta.name.clone())
-    });
-    restores.first().copied()
-}
-
-/// Whether a restore is of this ring and has not ended.
-fn is_open(cluster: &Cluster, observed: &Observed, restore: &DynomiteRestore) -> bool {
-    let begun = phase(restore) > RestorePhase::Pending;
-    let ours = restore
-        .status
-        .as_ref()
-        .is_none_or(|status| status.cluster_uid.is_empty() || status.cluster_uid == cluster.id.uid);
-    let open = !phase(restore).is_final() && ours;
-    // A restore that is deleted before it has begun needs no work.
-    let wanted = begun || restore.metadata.deletion_timestamp.is_none();
-    open && wanted && !run_once::was_begun(cluster, observed, restore)
 }
 
 /// Whether a restore is wanted and has never begun.
@@ -236,33 +213,15 @@ pub(crate) fn waits_for_backup(cluster: &Cluster, observed: &Observed) -> bool {
     status.is_some_and(|status| status.reason == BACKUP_RUNS)
 }
 
-/// The phase of a restore.
-pub(crate) fn phase(restore: &DynomiteRestore) -> RestorePhase {
-    let phase = restore.status.as_ref().and_then(|status| status.phase);
-    phase.unwrap_or(RestorePhase::Pending)
-}
-
 pub(crate) fn has_finalizer(restore: &DynomiteRestore) -> bool {
     let mut finalizers = restore.finalizers().iter();
     finalizers.any(|it| it == RESTORE_FINALIZER)
-}
-
-/// The UID of a restore.
-pub(crate) fn uid(restore: &DynomiteRestore) -> &str {
-    restore.metadata.uid.as_deref().unwrap_or_default()
 }
 
 /// Whether a running restore needs a person to act on its message.
 pub(crate) fn waits_for_person(status: &DynomiteRestoreStatus, now: Timestamp) -> bool {
     let over = status.phase.is_some_and(RestorePhase::is_final);
     !over && ASKS.contains(&status.reason.as_str()) || limits::is_overdue(status, now)
-}
-
-/// Whether steps that take nodes out must wait for a restore.
-pub(crate) fn in_the_way(cluster: &Cluster, observed: &Observed) -> Option<String> {
-    let restore = active(cluster, observed)?;
-    let begun = phase(restore) >= RestorePhase::Staging;
-    begun.then(|| restore.name_any())
 }
 
 /// The status of the active restore after this pass.

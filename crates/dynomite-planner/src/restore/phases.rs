@@ -1,8 +1,14 @@
 //! Moves the status of a restore from phase to phase.
 
-use dynomite_api::crd::{DynomiteRestoreStatus, RestorePhase, set_outcome};
+use dynomite_api::crd::{DynomiteRestore, DynomiteRestoreStatus, RestorePhase, set_outcome};
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+
+/// The phase of a restore.
+pub(crate) fn phase(restore: &DynomiteRestore) -> RestorePhase {
+    let phase = restore.status.as_ref().and_then(|status| status.phase);
+    phase.unwrap_or(RestorePhase::Pending)
+}
 
 /// The changes of a restore's phase.
 pub(crate) trait Phases {

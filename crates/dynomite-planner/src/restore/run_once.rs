@@ -15,11 +15,15 @@ use dynomite_api::crd::{DynomiteRestore, DynomiteRestoreStatus, RestorePhase};
 use jiff::Timestamp;
 use kube::ResourceExt;
 
-use super::{phase, uid};
+use super::phases::{Phases, phase};
 use crate::observed::Observed;
-use crate::restore::Phases;
 use crate::spec_validation::Cluster;
 use crate::tokens;
+
+/// The UID of a restore.
+pub(crate) fn uid(restore: &DynomiteRestore) -> &str {
+    restore.metadata.uid.as_deref().unwrap_or_default()
+}
 
 /// The annotation: the UID of the object that began the restore, and its final phase.
 struct Mark<'a> {

@@ -1,4 +1,11 @@
 //! The observed ring: each declared node with its pod, claim and report.
+//!
+//! `missed_writes` and `order_positions` add which nodes are behind their replicas, and
+//! `quorum_racks` adds which racks count.
+
+pub(crate) mod missed_writes;
+mod order_positions;
+pub(crate) mod quorum_racks;
 
 use std::borrow::Cow;
 
@@ -23,8 +30,8 @@ use crate::plan::ObjectKind;
 use crate::pod_blockers::{self, Blocker};
 use crate::pod_status;
 use crate::pod_status::may_run;
-use crate::racks::quorum::Counted;
-use crate::repair::missed_writes::Levels;
+use crate::ring::missed_writes::Levels;
+use crate::ring::quorum_racks::Counted;
 use crate::spec_validation::{Cluster, DeclaredRack};
 use crate::tokens::{self, Tokens};
 

@@ -13,8 +13,8 @@ use dynomite_api::contract::{
     EngineFacts, EngineState, NodeReport, OrderFacts, OrderPosition, OrderRole, ProofKind,
 };
 
-use crate::repair::missed_writes::Behind;
 use crate::ring::Node;
+use crate::ring::missed_writes::Behind;
 
 /// How a replica stands to the best leader of its token.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -173,8 +173,8 @@ mod tests {
     use super::*;
     use crate::fake_cluster::FakeCluster;
     use crate::plan::Action;
-    use crate::repair::missed_writes::Levels;
     use crate::ring::Ring;
+    use crate::ring::missed_writes::Levels;
     use crate::safety::{self, LeaveRefusal};
     use crate::warm_up::donors::donors;
 

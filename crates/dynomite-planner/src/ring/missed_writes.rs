@@ -7,7 +7,7 @@
 //! ```
 //!
 //! Only proven nodes are compared. A missing fact never makes a node count as behind, because the
-//! remedy takes the node out of the ring. A token with one order is judged by `positions` instead.
+//! remedy takes the node out of the ring. A token with one order is judged by `order_positions`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,8 +15,8 @@ use dynomite_api::Token;
 use dynomite_api::contract::{NodeReport, ProofKind, Received, Source};
 
 use crate::pod_status::may_run;
-use crate::repair::positions::{self, Judged, Standing};
 use crate::ring::Node;
+use crate::ring::order_positions::{self, Judged, Standing};
 
 /// How long a coordinator must have been silent before what it sent last counts
 /// as all it ever sent: an engine that restarts connects again in that time.
@@ -85,7 +85,7 @@ impl Levels {
         let mut tokens: BTreeMap<_, Vec<Replica<'_>>> = BTreeMap::new();
         let mut classical: BTreeSet<Token> = nodes.iter().map(|node| node.token).collect();
         classical.retain(|token| {
-            let judged = positions::judge(nodes.iter().filter(|node| node.token == *token));
+            let judged = order_positions::judge(nodes.iter().filter(|node| node.token == *token));
             judged.map(|judged| levels.adopt(&judged)).is_none()
         });
         for node in nodes
