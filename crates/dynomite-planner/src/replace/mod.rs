@@ -63,7 +63,10 @@ pub(crate) fn replace(pass: &Pass<'_>) -> Step {
         let cause_of = |peer: &Node<'_>| self::cause(pass, peer);
         match safety::may_replace(pass.cluster, pass.ring, node, &cause, cause_of) {
             Ok(()) if acted => {}
-            Ok(()) if goes_for_another(node, &cause) && !may_go(pass, node, &cause, &mut step) => {
+            Ok(())
+                if goes_for_another(node, &cause)
+                    && !successor_and_budgets_allow(pass, node, &cause, &mut step) =>
+            {
                 acted = true;
             }
             Ok(()) => acted = act(pass, node, &cause, &mut step),
@@ -98,10 +101,15 @@ fn goes_for_another(node: &Node<'_>, cause: &Cause) -> bool {
 }
 
 /// Whether the next pod can be created, and the disruption budgets allow the eviction.
-fn may_go(pass: &Pass<'_>, node: &Node<'_>, cause: &Cause, step: &mut Step) -> bool {
+fn successor_and_budgets_allow(
+    pass: &Pass<'_>,
+    node: &Node<'_>,
+    cause: &Cause,
+    step: &mut Step,
+) -> bool {
     let fresh = !matches!(cause, Cause::HostGone { .. });
     successor_check::comes_with(pass, node, fresh, step)
-        && successor_check::may_evict(pass, step, node)
+        && successor_check::budgets_allow_attempt(pass, step, node)
 }
 
 /// The reason of a temporary refusal. Its message offers no command that loses data.

@@ -10,7 +10,7 @@ use kube::ResourceExt;
 use crate::plan::{Action, ObjectKind};
 use crate::resize::{self, Fit, revision};
 use crate::ring::Node;
-use crate::roll::successor_check::{eviction, may_evict};
+use crate::roll::successor_check::{budgets_allow_attempt, eviction};
 use crate::safety::{self, LeaveRefusal};
 use crate::settings;
 use crate::step::{Pass, Step, delete_seen};
@@ -30,7 +30,9 @@ pub(crate) fn roll(pass: &Pass<'_>) -> Step {
         let Some(set) = node.set else { continue };
         if revision(set).is_none() {
             pending(&mut step, set);
-        } else if let Some(why) = is_outdated(pass, node).filter(|_| !node.held()) {
+        } else if let Some(why) =
+            is_outdated(pass, node).filter(|_| !safety::is_exempt_from_roll(node))
+        {
             outdated.push((node, why));
         }
     }
@@ -113,7 +115,7 @@ fn replace(step: &mut Step, node: &Node<'_>, why: &str) {
 /// Evicts a pod that may serve. The disruption budgets cover a drain that takes a replica at the
 /// same moment.
 fn evict(pass: &Pass<'_>, step: &mut Step, node: &Node<'_>, why: &str) {
-    if may_evict(pass, step, node) {
+    if budgets_allow_attempt(pass, step, node) {
         step.act(eviction(node), why);
         tell(step, node, why);
     }

@@ -186,7 +186,7 @@ pub(crate) fn eviction(node: &Node<'_>) -> Action {
 }
 
 /// Whether the last reply of the disruption budgets allows another attempt to evict the pod.
-pub(crate) fn may_evict(pass: &Pass<'_>, step: &mut Step, node: &Node<'_>) -> bool {
+pub(crate) fn budgets_allow_attempt(pass: &Pass<'_>, step: &mut Step, node: &Node<'_>) -> bool {
     let refused = pass.observed.replies.evictions.get(&node.name);
     let Some(refused) = refused.filter(|refused| refused.pod_uid == node.pod_uid()) else {
         return true;

@@ -1,6 +1,9 @@
 //! Decides whether a node may leave the ring now. A datacenter has one disruption at a time.
 //!
 //! `pod_deletion` and `rack_removal` apply this to pods and racks. No other module answers it.
+//!
+//! Two checks in `roll/successor_check` can delay a deletion that is allowed here: the next pod
+//! must pass its trial, and the disruption budgets must allow the eviction.
 
 mod leave_refusal;
 mod pod_deletion;
@@ -13,7 +16,8 @@ use crate::spec_validation::Cluster;
 
 pub use leave_refusal::LeaveRefusal;
 pub(crate) use pod_deletion::{
-    Cause, is_coming, may_delete_at_once, may_replace, may_roll, risk_of_reviving,
+    Cause, is_coming, is_exempt_from_roll, may_delete_at_once, may_replace, may_roll,
+    risk_of_reviving,
 };
 pub use rack_removal::may_do_without;
 pub(crate) use rack_removal::{do_without, have_all};

@@ -58,6 +58,12 @@ fn store_runs(pod: &Pod) -> bool {
     pod_status::state(pod, "store").is_some_and(|state| state.running.is_some())
 }
 
+/// Whether a roll passes over a node. A held node must stay out of service, and a new pod would
+/// serve.
+pub(crate) fn is_exempt_from_roll(node: &Node<'_>) -> bool {
+    node.held()
+}
+
 /// Why a node is replaced.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Cause {
