@@ -1,5 +1,7 @@
 //! Errors of object storage, each with a reason and a remedy.
 
+use dynomite_api::contract::FAILURE_NO_SUCH_OBJECT;
+
 /// The kind of a failure; one word for status and reports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FailureReason {
@@ -48,7 +50,7 @@ impl FailureReason {
             Self::IdentityRefused => "IdentityRefused",
             Self::Forbidden => "Forbidden",
             Self::NoSuchBucket => "NoSuchBucket",
-            Self::NoSuchObject => "NoSuchObject",
+            Self::NoSuchObject => FAILURE_NO_SUCH_OBJECT,
             Self::Changed => "Changed",
             Self::Full => "StorageFull",
             Self::TooLarge => "TooLarge",

@@ -85,7 +85,7 @@ pub const ENGINE_SLOW_TO_RESUME: &str = "EngineSlowToResume";
 /// The operator says that replicas have writes which this node missed.
 pub const WRITES_MISSED: &str = dynomite_api::contract::FINDING_WRITES_MISSED;
 /// The data is proven, the engine is being opened.
-pub const OPENING: &str = "Opening";
+pub const OPENING: &str = dynomite_api::contract::REASON_OPENING;
 /// The proof is being written.
 pub const RECORDING: &str = "RecordingProof";
 /// A donor's data is being copied.
@@ -95,7 +95,7 @@ pub const AWAITING_SERVE: &str = "AwaitingServe";
 /// The engine has started with another hash tag than the ring's.
 pub const OTHER_HASH_TAG: &str = "OtherHashTag";
 /// The operator holds the node out of service.
-pub const HELD: &str = "Held";
+pub const HELD: &str = dynomite_api::contract::REASON_HELD;
 /// A person has stopped a process of this pod by a REST call.
 pub const STOPPED_BY_REST: &str = "StoppedByRest";
 /// No probe has seen yet that the node was not ready.

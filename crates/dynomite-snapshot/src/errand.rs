@@ -5,7 +5,9 @@
 
 mod search;
 
-use dynomite_api::contract::{BUCKET_REFUSALS, BucketAction, BucketAnswer, ObjectFacts};
+use dynomite_api::contract::{
+    BUCKET_REFUSALS, BucketAction, BucketAnswer, FAILURE_NO_SUCH_OBJECT, ObjectFacts,
+};
 use dynomite_protocol::token::Token;
 use jiff::Timestamp;
 
@@ -333,7 +335,7 @@ async fn inspect(
                     "the store has no object {key}: name the whole key in spec.from, without \
                      the bucket; the store's prefix does not go before it"
                 );
-                return Err(ErrandError::content("NoSuchObject", why));
+                return Err(ErrandError::content(FAILURE_NO_SUCH_OBJECT, why));
             }
             Ok(other) => return Err(ErrandError::unexpected(&other)),
             Err(error) if error.is_transient() || error.is_denial() => return Err(error),

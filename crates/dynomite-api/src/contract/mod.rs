@@ -35,15 +35,17 @@ pub use dynomite_protocol::order::{OrderFacts, OrderPosition, OrderRole};
 pub use dynomite_protocol::received::{Received, Source};
 pub use object_storage::{
     BUCKET_REFUSALS, BackupPlace, BucketAction, BucketAnswer, BucketRequest, Credentials,
-    MAX_LISTED, MAX_SMALL_OBJECT, ObjectFacts, Provider, StoreCredentials, WebIdentity,
+    FAILURE_DAMAGED, FAILURE_DIGEST_DIFFERS, FAILURE_NO_SUCH_OBJECT, FAILURE_NOT_WHOLE, MAX_LISTED,
+    MAX_SMALL_OBJECT, ObjectFacts, Provider, StoreCredentials, WebIdentity,
 };
 pub use paths::*;
 pub use report::{
     Account, Awaiting, DesiredMark, EngineFacts, EngineState, FINDING_ENGINE_CRASHING,
     FINDING_FILES_SPOILT, FINDING_SETTING_REFUSED, FINDING_STORE_CANNOT_SAVE,
     FINDING_STORE_CRASHING, FINDING_STORE_FULL, FINDING_STORE_HANGS, FINDING_WRITES_MISSED,
-    Finding, NodePhase, NodeReport, Permission, ProcessFacts, Proof, ProofKind, Remedy, StoreFacts,
-    StoreMake, StoreRole, Unproven, WarmUpProgress, WarmUpStage,
+    Finding, NodePhase, NodeReport, Permission, ProcessFacts, Proof, ProofKind, REASON_HELD,
+    REASON_OPENING, Remedy, StoreFacts, StoreMake, StoreRole, Unproven, WarmUpProgress,
+    WarmUpStage,
 };
 pub use rest_call::{Call, CallAnswer, CallOutcome, MAX_CALLS, Wish};
 pub use restore::{

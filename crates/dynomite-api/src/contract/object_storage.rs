@@ -239,6 +239,15 @@ pub const BUCKET_REFUSALS: [&str; 4] = [
     "ProxyRefused",
 ];
 
+/// Reason of a failure: an object cannot be unpacked or decrypted.
+pub const FAILURE_DAMAGED: &str = "Damaged";
+/// Reason of a failure: an object has another digest than expected.
+pub const FAILURE_DIGEST_DIFFERS: &str = "DigestDiffers";
+/// Reason of a failure: an object is missing.
+pub const FAILURE_NO_SUCH_OBJECT: &str = "NoSuchObject";
+/// Reason of a failure: the data is no complete RDB file.
+pub const FAILURE_NOT_WHOLE: &str = "NotWhole";
+
 /// The answer to a [`BucketRequest`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(

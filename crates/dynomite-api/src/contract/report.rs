@@ -169,6 +169,11 @@ pub const FINDING_STORE_CANNOT_SAVE: &str = "StoreCannotSave";
 /// Finding: the node has missed writes, and gives up its proof once it has found a donor.
 pub const FINDING_WRITES_MISSED: &str = "WritesMissed";
 
+/// Reason of a phase: the data is proven, and the engine is being opened.
+pub const REASON_OPENING: &str = "Opening";
+/// Reason of a phase: the operator holds the node out of service.
+pub const REASON_HELD: &str = "Held";
+
 /// A current problem of a node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]

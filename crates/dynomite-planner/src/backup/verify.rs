@@ -11,7 +11,10 @@
 
 use std::collections::BTreeMap;
 
-use dynomite_api::contract::{BucketAction, BucketAnswer, RestorePart, TokenRange};
+use dynomite_api::contract::{
+    BucketAction, BucketAnswer, FAILURE_DAMAGED, FAILURE_DIGEST_DIFFERS, FAILURE_NO_SUCH_OBJECT,
+    FAILURE_NOT_WHOLE, RestorePart, TokenRange,
+};
 use dynomite_api::crd::{
     BackupPhase, BackupVerification, CONDITION_VERIFIED, DynomiteBackup, DynomiteBackupStatus,
     VerificationPhase, period, set_verified,
@@ -42,15 +45,15 @@ const LOADING: SignedDuration = SignedDuration::from_hours(8);
 
 /// The reasons that prove damage. Other reasons mean that the verification has no result.
 const REFUTES: [&str; 9] = [
-    "Damaged",
-    "DigestDiffers",
+    FAILURE_DAMAGED,
+    FAILURE_DIGEST_DIFFERS,
     "FunctionsDiffer",
     "KeysDiffer",
     "ManifestChanged",
     "ManifestUnreadable",
-    "NoSuchObject",
+    FAILURE_NO_SUCH_OBJECT,
     "NotLoaded",
-    "NotWhole",
+    FAILURE_NOT_WHOLE,
 ];
 
 /// The reason when either the key is wrong or the backup is damaged.
@@ -296,7 +299,7 @@ fn advance_one(
         }
         // Decryption fails in the same way for a changed object and for a wrong key.
         ErrandProgress::Failing(error, _)
-            if error.reason == "Damaged" && next.encryption.is_some() =>
+            if error.reason == FAILURE_DAMAGED && next.encryption.is_some() =>
         {
             NOT_DECRYPTED.clone_into(&mut error.reason);
         }
@@ -332,7 +335,7 @@ fn wait_or_fail(
             }
         }
         ErrandProgress::Done(ErrandOutput::Answer(BucketAnswer::Missing)) => {
-            return bad("NoSuchObject", format!("{object} is not there"));
+            return bad(FAILURE_NO_SUCH_OBJECT, format!("{object} is not there"));
         }
         ErrandProgress::Done(other) => {
             return bad("UnexpectedAnswer", format!("{object}: {other:?}"));

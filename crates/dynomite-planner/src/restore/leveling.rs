@@ -7,7 +7,7 @@ use kube::ResourceExt;
 use super::node_data::{Data, data};
 use super::stage_and_load::follow;
 use super::token_state::{Stateful, TokenState, all_are};
-use super::{RestoreView, concerned, concerns, count, is_given_up, limits, uid};
+use super::{DATA_LOST, RestoreView, concerned, concerns, count, is_given_up, limits, uid};
 use crate::kubectl;
 use crate::restore::Phases;
 use crate::ring::Node;
@@ -58,7 +58,7 @@ pub(super) fn level(
     let lost: Vec<&str> = lost.map(|token| token.message.as_str()).collect();
     if !lost.is_empty() {
         let message = lost.join("; ");
-        return status.set_phase(RestorePhase::Leveling, "DataLost", &message, view.now);
+        return status.set_phase(RestorePhase::Leveling, DATA_LOST, &message, view.now);
     }
     if behind.is_empty() {
         let message = format!("every node has the data of {}", status.backup);
@@ -99,7 +99,7 @@ fn end_late(
             "it was given up after a token had lost the restored data: {behind}. The volumes of these \
              nodes may hold the old data: create another DynomiteRestore"
         );
-        status.end(RestorePhase::Failed, "DataLost", &message, view.now);
+        status.end(RestorePhase::Failed, DATA_LOST, &message, view.now);
     }
     gives_up
 }

@@ -58,8 +58,14 @@ pub(crate) use refresh::{refresh, refresh_status};
 pub(crate) use rest_call::on_call;
 pub(crate) use run_once::{done_before, end_mark, uid};
 
+/// The reason of a restore if no node has a token's data any more.
+const DATA_LOST: &str = "DataLost";
+
+/// The reason of a restore that cannot be rolled back.
+const NO_WAY_BACK: &str = "NoWayBack";
+
 /// The reasons of a restore that waits for a person's decision.
-const ASKS: [&str; 2] = ["DataLost", "NoWayBack"];
+const NEEDS_PERSON: [&str; 2] = [DATA_LOST, NO_WAY_BACK];
 
 /// The reason of a restore that waits for an earlier backup.
 const BACKUP_RUNS: &str = "BackupRuns";
@@ -221,7 +227,7 @@ pub(crate) fn has_finalizer(restore: &DynomiteRestore) -> bool {
 /// Whether a running restore needs a person to act on its message.
 pub(crate) fn waits_for_person(status: &DynomiteRestoreStatus, now: Timestamp) -> bool {
     let over = status.phase.is_some_and(RestorePhase::is_final);
-    !over && ASKS.contains(&status.reason.as_str()) || limits::is_overdue(status, now)
+    !over && NEEDS_PERSON.contains(&status.reason.as_str()) || limits::is_overdue(status, now)
 }
 
 /// The status of the active restore after this pass.

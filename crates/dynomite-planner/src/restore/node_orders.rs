@@ -2,7 +2,8 @@
 //! donors.
 
 use dynomite_api::contract::{
-    Distrust, Hold, HoldStore, NodePhase, NodeReport, RestoreGoal, RestoreOrder,
+    Distrust, Hold, HoldStore, NodePhase, NodeReport, REASON_HELD, REASON_OPENING, RestoreGoal,
+    RestoreOrder,
 };
 use dynomite_api::crd::{DynomiteRestore, DynomiteRestoreStatus, RestorePhase, RestoreTokenStatus};
 
@@ -99,7 +100,7 @@ pub(crate) fn terms(view: &RestoreView<'_>, node: &Node<'_>, report: &NodeReport
 fn is_reopening(node: &Node<'_>) -> bool {
     node.report
         .as_ref()
-        .is_ok_and(|report| report.phase == NodePhase::Held || report.reason == "Opening")
+        .is_ok_and(|report| report.phase == NodePhase::Held || report.reason == REASON_OPENING)
 }
 
 /// Revokes the proof of a node that is still held while a replica serves. The node has missed writes.
@@ -107,7 +108,7 @@ pub(crate) fn left_held(ring: &Ring<'_>, node: &Node<'_>, report: &NodeReport) -
     let mut others = ring
         .holders(node.token)
         .filter(|other| other.name != node.name);
-    let lacks = node.held() && report.reason == "Held" && others.any(Node::ready);
+    let lacks = node.held() && report.reason == REASON_HELD && others.any(Node::ready);
     Some(Distrust {
         pod_uid: node.pod_uid().to_owned(),
         proof_since: report.proof.since.filter(|_| lacks)?,

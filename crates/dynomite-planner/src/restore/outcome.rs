@@ -3,6 +3,9 @@
 
 use std::collections::BTreeSet;
 
+use dynomite_api::contract::{
+    FAILURE_DAMAGED, FAILURE_DIGEST_DIFFERS, FAILURE_NO_SUCH_OBJECT, FAILURE_NOT_WHOLE,
+};
 use dynomite_api::crd::{DynomiteRestore, DynomiteRestoreStatus, RestorePhase, RestoreTokenStatus};
 
 use super::RestoreView;
@@ -12,7 +15,12 @@ use crate::observed::Observed;
 use crate::restore::Phases;
 
 /// The reasons with which a node rejects the objects of a backup.
-const DAMAGE: [&str; 4] = ["Damaged", "DigestDiffers", "NoSuchObject", "NotWhole"];
+const DAMAGE: [&str; 4] = [
+    FAILURE_DAMAGED,
+    FAILURE_DIGEST_DIFFERS,
+    FAILURE_NO_SUCH_OBJECT,
+    FAILURE_NOT_WHOLE,
+];
 
 /// Completes the status of a restore that has ended in this pass.
 pub(super) fn explain(
@@ -81,7 +89,7 @@ fn damaged_token(status: &DynomiteRestoreStatus) -> Option<&RestoreTokenStatus> 
 fn may_be_wrong_key(token: &RestoreTokenStatus) -> bool {
     let parts = serde_json::from_str::<Pinned>(&token.load).map(|pinned| pinned.parts);
     let mut entries = parts.into_iter().flatten().filter_map(|part| part.entry);
-    token.reason == "Damaged" && entries.any(|entry| entry["encryption"].is_object())
+    token.reason == FAILURE_DAMAGED && entries.any(|entry| entry["encryption"].is_object())
 }
 
 fn advice(

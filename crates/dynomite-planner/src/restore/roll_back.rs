@@ -9,7 +9,7 @@ use jiff::Timestamp;
 use super::node_data::{Data, data, record_as_old};
 use super::stage_and_load::{follow, report_of};
 use super::token_state::{Stateful, TokenState};
-use super::{RestoreView, chosen_is, count, limits, uid};
+use super::{DATA_LOST, NO_WAY_BACK, RestoreView, chosen_is, count, limits, uid};
 use crate::restore::Phases;
 use crate::ring::Node;
 
@@ -49,7 +49,7 @@ pub(super) fn begin_or_wait(
         pods.join(" "),
         view.cluster.id.namespace
     );
-    status.set_phase(RestorePhase::Loading, "NoWayBack", &message, view.now);
+    status.set_phase(RestorePhase::Loading, NO_WAY_BACK, &message, view.now);
 }
 
 /// Whether the old data of a token is available: on a node that answers, or saved by the node that has
@@ -158,7 +158,7 @@ pub(super) fn roll_back(
                  restore it by another DynomiteRestore",
                 lost.join("; ")
             );
-            ("DataLost", message)
+            (DATA_LOST, message)
         };
         return status.end(RestorePhase::RolledBack, reason, &message, view.now);
     }

@@ -13,7 +13,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
-use dynomite_api::contract::RestoreOrder;
+use dynomite_api::contract::{FAILURE_DIGEST_DIFFERS, RestoreOrder};
 use dynomite_protocol::hash::Placement;
 use tokio::io::{AsyncRead, ReadBuf};
 use tokio::sync::mpsc;
@@ -137,7 +137,7 @@ impl Out for Pipe {
         let length = self.filling.len() as u64;
         self.left = self.left.checked_sub(length).ok_or_else(|| {
             let message = "it has more bytes than the manifest says: the object was changed";
-            JobFailure::permanent("DigestDiffers", message)
+            JobFailure::permanent(FAILURE_DIGEST_DIFFERS, message)
         })?;
         let next = self.empty.try_recv().unwrap_or_default();
         let latest = std::mem::replace(&mut self.filling, next);

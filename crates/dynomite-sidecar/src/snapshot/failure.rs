@@ -1,6 +1,9 @@
 //! Why a snapshot, a staging or a bucket request failed, in the form that reports use.
 
-use dynomite_api::contract::{BucketAnswer, RestoreState, SnapshotState};
+use dynomite_api::contract::{
+    BucketAnswer, FAILURE_DAMAGED, FAILURE_DIGEST_DIFFERS, FAILURE_NOT_WHOLE, RestoreState,
+    SnapshotState,
+};
 
 /// A failure on its way to a report.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -78,10 +81,10 @@ impl From<dynomite_snapshot::verified_transfer::TransferError> for JobFailure {
     fn from(error: dynomite_snapshot::verified_transfer::TransferError) -> Self {
         use dynomite_snapshot::verified_transfer::TransferError as Of;
         let reason = match &error {
-            Of::Rdb(_) => "NotWhole",
-            Of::Envelope(_) => "Damaged",
+            Of::Rdb(_) => FAILURE_NOT_WHOLE,
+            Of::Envelope(_) => FAILURE_DAMAGED,
             Of::Key(_) => "EncryptionKeyMissing",
-            Of::Differs { .. } => "DigestDiffers",
+            Of::Differs { .. } => FAILURE_DIGEST_DIFFERS,
         };
         Self::retryable(reason, error.to_string())
     }

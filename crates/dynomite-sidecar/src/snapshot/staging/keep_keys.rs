@@ -1,6 +1,6 @@
 //! Which keys of a backup this node keeps, and whether the old ring placed them as this ring does.
 
-use dynomite_api::contract::TokenRange;
+use dynomite_api::contract::{FAILURE_NOT_WHOLE, TokenRange};
 use dynomite_protocol::hash::Placement;
 use dynomite_protocol::token::Token;
 use dynomite_snapshot::filter::Filter;
@@ -96,5 +96,5 @@ pub(super) fn ownership(range: &TokenRange) -> Ownership {
     reason = "map_err passes the error by value"
 )]
 pub(super) fn unfiltered(error: dynomite_snapshot::filter::FilterError) -> JobFailure {
-    JobFailure::permanent("NotWhole", error.to_string())
+    JobFailure::permanent(FAILURE_NOT_WHOLE, error.to_string())
 }

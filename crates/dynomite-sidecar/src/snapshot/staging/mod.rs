@@ -17,7 +17,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use dynomite_api::contract::{
-    BUCKET_REFUSALS, RestoreOrder, RestorePart, RestoreReport, RestoreState, SettingsByName,
+    BUCKET_REFUSALS, FAILURE_DIGEST_DIFFERS, FAILURE_NO_SUCH_OBJECT, RestoreOrder, RestorePart,
+    RestoreReport, RestoreState, SettingsByName,
 };
 use dynomite_bucket::{Bucket, Throttle};
 use dynomite_protocol::hash::{HashTag, Placement};
@@ -297,7 +298,7 @@ impl Staging {
             let found = ready.bucket.head(&part.ordered.key).await?;
             let Some(found) = found else {
                 let message = format!("there is no object {}", part.ordered.key);
-                return Err(JobFailure::permanent("NoSuchObject", message));
+                return Err(JobFailure::permanent(FAILURE_NO_SUCH_OBJECT, message));
             };
             let (stored, raw) = match &part.entry {
                 Some(entry) => (entry.stored.bytes, entry.raw.bytes),
@@ -308,7 +309,7 @@ impl Staging {
                     "{} has {} bytes, and the manifest says {stored}: it was changed",
                     part.ordered.key, found.bytes
                 );
-                return Err(JobFailure::permanent("DigestDiffers", message));
+                return Err(JobFailure::permanent(FAILURE_DIGEST_DIFFERS, message));
             }
             read = read.saturating_add(stored);
             written = written.saturating_add(self.kept_of(part.ordered, raw));
