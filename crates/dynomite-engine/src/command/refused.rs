@@ -1,6 +1,16 @@
 //! The commands that a ring refuses, and why.
 //!
 //! A command with subcommands lists the allowed ones in `table.rs`; all others are refused.
+//!
+//! Other files decide these refusals:
+//!
+//! - `command/learned`: a command of the store that the table lacks and that a ring cannot route
+//! - `local_commands`: `CONFIG SET`, `CONFIG REWRITE`, and `SELECT` of another database
+//! - `every_token`: `FLUSHALL` and `FLUSHDB` without `allow_flush`
+//! - `decider`: transactions, blocking commands and consumer groups, if no single store decides
+//! - `transaction/`: commands that cannot be part of a transaction
+//! - `after_refusal`: commands that follow a refused `MULTI` or `SELECT`
+//! - `users/`: commands that the client's user may not run
 
 use bytes::Bytes;
 use dynomite_protocol::resp::Request;
