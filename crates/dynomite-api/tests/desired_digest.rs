@@ -2,7 +2,7 @@
 //!
 //! With another digest, the operator would send such a sidecar the same document for ever.
 
-use dynomite_api::contract::{DesiredMark, DesiredOrder, NodeDesired};
+use dynomite_api::contract::{DesiredMark, DesiredWriteOrder, NodeDesired};
 
 /// A document with every top-level field that d68b99e knows, in the order in which it writes them.
 const DOCUMENT: &str = include_str!("desired-document.json");
@@ -36,7 +36,7 @@ fn fields_outside_the_digest_do_not_change_it() {
         it.generation += 1;
         it.compare = None;
         it.quorum_racks = vec!["a".to_owned()];
-        it.order = DesiredOrder::One { wait_seconds: None };
+        it.order = DesiredWriteOrder::One { wait_seconds: None };
         it.cluster.created = None;
         let restore = it.restore.as_mut().expect("a restore order");
         (restore.direct, restore.remove_expiry) = (false, true);
@@ -55,8 +55,11 @@ fn the_mark_repeats_the_order_even_if_it_is_classical() {
         let mark = DesiredMark::of(&document(|it| it.order = order));
         serde_json::to_value(mark).expect("serialises")["order"].to_string()
     };
-    assert_eq!(repeated(DesiredOrder::Classical), r#"{"kind":"classical"}"#);
+    assert_eq!(
+        repeated(DesiredWriteOrder::Classical),
+        r#"{"kind":"classical"}"#
+    );
     let wait_seconds = Some(7);
-    let one = repeated(DesiredOrder::One { wait_seconds });
+    let one = repeated(DesiredWriteOrder::One { wait_seconds });
     assert_eq!(one, r#"{"kind":"one","waitSeconds":7}"#);
 }

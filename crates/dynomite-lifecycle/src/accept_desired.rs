@@ -148,7 +148,7 @@ fn same_identity(held: &NodeDesired, given: &NodeDesired) -> Result<(), DesiredR
 mod tests {
     use dynomite_api::Token;
     use dynomite_api::contract::{
-        DesiredOrder, EngineSettings, HealthSettings, NodeIdentity, ReadWriteConsistency,
+        DesiredWriteOrder, EngineSettings, HealthSettings, NodeIdentity, ReadWriteConsistency,
         StoreSettings,
     };
 
@@ -188,7 +188,7 @@ mod tests {
             serve: true,
             consistency: ReadWriteConsistency::default(),
             quorum_racks: Vec::new(),
-            order: DesiredOrder::Classical,
+            order: DesiredWriteOrder::Classical,
             access: None,
             engine: EngineSettings::default(),
             store: StoreSettings::default(),

@@ -8,8 +8,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use bytes::Bytes;
 use dynomite_api::Token;
 use dynomite_api::contract::{
-    ClusterRef, DesiredOrder, EngineSettings, HealthSettings, NodeDesired, NodeIdentity, NodePhase,
-    NodeReport, Proof, ProofKind, ReadWriteConsistency, StoreSettings,
+    ClusterRef, DesiredWriteOrder, EngineSettings, HealthSettings, NodeDesired, NodeIdentity,
+    NodePhase, NodeReport, Proof, ProofKind, ReadWriteConsistency, StoreSettings,
 };
 use dynomite_operator::certificates;
 use dynomite_operator::node_client::{Assigned, NodeClient, NodeError, Target};
@@ -180,7 +180,7 @@ fn desired() -> NodeDesired {
         serve: false,
         consistency: ReadWriteConsistency::default(),
         quorum_racks: Vec::new(),
-        order: DesiredOrder::Classical,
+        order: DesiredWriteOrder::Classical,
         access: None,
         engine: EngineSettings::default(),
         store: StoreSettings::default(),

@@ -3,7 +3,7 @@
 //! The operator only states the wish in the desired documents. The engines begin and end the order
 //! among themselves.
 
-use dynomite_api::contract::{DesiredOrder, OrderFacts, OrderRole};
+use dynomite_api::contract::{DesiredWriteOrder, OrderFacts, OrderRole};
 use dynomite_api::crd::{Afterwards, WriteOrder};
 
 use crate::pod_status::may_run;
@@ -36,7 +36,7 @@ fn unwanted<'r>(cluster: &Cluster, ring: &'r Ring<'_>) -> Option<Unwanted<'r>> {
     let has_begun = |node: &Node<'_>| facts(node).is_some_and(|it| it.role != OrderRole::Classical);
     let is_classical = |node: &Node<'_>| {
         let held = node.document();
-        node.proven() && held.is_some_and(|held| held.order == Some(DesiredOrder::Classical))
+        node.proven() && held.is_some_and(|held| held.order == Some(DesiredWriteOrder::Classical))
     };
     let is_unheard = |node: &Node<'_>| node.report.is_err() && node.pod.is_some_and(may_run);
     if ring.all().any(is_classical)
@@ -59,12 +59,12 @@ fn is_unaware(node: &Node<'_>) -> bool {
 }
 
 /// The order for the desired documents.
-pub(crate) fn desired(cluster: &Cluster, ring: &Ring<'_>) -> DesiredOrder {
+pub(crate) fn desired(cluster: &Cluster, ring: &Ring<'_>) -> DesiredWriteOrder {
     if !is_wanted(cluster, ring) {
-        return DesiredOrder::Classical;
+        return DesiredWriteOrder::Classical;
     }
     let recovery = &cluster.spec.recovery;
-    DesiredOrder::One {
+    DesiredWriteOrder::One {
         wait_seconds: (recovery.afterwards == Afterwards::Serve).then_some(recovery.wait_seconds),
     }
 }
@@ -181,7 +181,7 @@ mod tests {
     use crate::fake_cluster::{FakeCluster, resource};
     use crate::observed::Seen;
 
-    const ONE: DesiredOrder = DesiredOrder::One {
+    const ONE: DesiredWriteOrder = DesiredWriteOrder::One {
         wait_seconds: Some(300),
     };
 
@@ -192,7 +192,7 @@ mod tests {
         world
     }
 
-    fn held(world: &FakeCluster) -> Vec<DesiredOrder> {
+    fn held(world: &FakeCluster) -> Vec<DesiredWriteOrder> {
         let documents = world.lives.values().flat_map(|life| &life.desired);
         documents.map(|desired| desired.order).collect()
     }
@@ -214,14 +214,17 @@ mod tests {
         assert_eq!(held(&world), [ONE; 3]);
         world.edit(|spec| spec.consistency.order = Some(WriteOrder::Classical));
         world.settle();
-        assert_eq!(held(&world), [DesiredOrder::Classical; 3]);
+        assert_eq!(held(&world), [DesiredWriteOrder::Classical; 3]);
         assert_eq!(said(&world).1, "Classical");
         world.edit(|spec| spec.consistency.order = Some(WriteOrder::One));
         world.settle();
         assert_eq!(held(&world), [ONE; 3]);
         world.edit(|spec| spec.recovery.afterwards = Afterwards::Ask);
         world.settle();
-        assert_eq!(held(&world), [DesiredOrder::One { wait_seconds: None }; 3]);
+        assert_eq!(
+            held(&world),
+            [DesiredWriteOrder::One { wait_seconds: None }; 3]
+        );
         assert_eq!(world.uids(), pods);
     }
 
@@ -230,7 +233,7 @@ mod tests {
         let mut world = FakeCluster::new(resource(3, 1));
         for _ in 0..20 {
             world.pass();
-            assert!(!held(&world).contains(&DesiredOrder::Classical));
+            assert!(!held(&world).contains(&DesiredWriteOrder::Classical));
         }
         assert_eq!(held(&world), [ONE; 3]);
     }
@@ -252,7 +255,7 @@ mod tests {
         world.tick();
         let cluster = world.cluster();
         let wish = desired(&cluster, &Ring::new(&cluster, &world.observed));
-        assert_eq!(wish, DesiredOrder::Classical);
+        assert_eq!(wish, DesiredWriteOrder::Classical);
         world.settle();
         assert_eq!(held(&world), [ONE; 3]);
     }
@@ -266,11 +269,11 @@ mod tests {
         for order in [WriteOrder::Classical, WriteOrder::One] {
             world.edit(|spec| spec.consistency.order = Some(order));
             (0..5).for_each(|_| drop(world.pass()));
-            assert_eq!(held(&world)[..2], [DesiredOrder::Classical; 2]);
+            assert_eq!(held(&world)[..2], [DesiredWriteOrder::Classical; 2]);
         }
         world.mute.clear();
         (0..5).for_each(|_| drop(world.pass()));
-        assert_eq!(held(&world), [DesiredOrder::Classical; 3]);
+        assert_eq!(held(&world), [DesiredWriteOrder::Classical; 3]);
         assert!(said(&world).2.contains("ring-c-0"), "{:?}", said(&world));
         change(&mut world, "ring-c-0", |it| it.role = OrderRole::Classical);
         world.settle();
@@ -280,7 +283,7 @@ mod tests {
     #[test]
     fn one_rack_needs_no_order() {
         let world = asked(1);
-        assert_eq!(held(&world), [DesiredOrder::Classical]);
+        assert_eq!(held(&world), [DesiredWriteOrder::Classical]);
         assert_eq!(said(&world).1, "SingleRack");
     }
 
@@ -303,7 +306,7 @@ mod tests {
                 world.act(&planned.action);
             }
             let held = held(&world);
-            assert_eq!([held[0], held[2]], [DesiredOrder::Classical; 2]);
+            assert_eq!([held[0], held[2]], [DesiredWriteOrder::Classical; 2]);
         }
     }
 

@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicU8, Ordering};
 
 use dynomite_api::Token;
 use dynomite_api::contract::{
-    ClusterRef, DIR_DATA, DIR_RUN, DIR_TLS, DesiredOrder, Donor, EngineFacts, EngineSettings,
+    ClusterRef, DIR_DATA, DIR_RUN, DIR_TLS, DesiredWriteOrder, Donor, EngineFacts, EngineSettings,
     EngineState, HealthSettings, NodeDesired, NodeIdentity, NodePhase, NodeReport, PORT_PEER,
     PORT_SECURE, Peer, ProcessFacts, Proof, ProofKind, ReadWriteConsistency, StoreFacts,
     StoreSettings,
@@ -81,7 +81,7 @@ pub(crate) fn desired() -> NodeDesired {
         serve: true,
         consistency: ReadWriteConsistency::default(),
         quorum_racks: Vec::new(),
-        order: DesiredOrder::Classical,
+        order: DesiredWriteOrder::Classical,
         access: None,
         engine: EngineSettings {
             timeout_ms: 5000,

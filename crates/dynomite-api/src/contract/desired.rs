@@ -63,8 +63,11 @@ pub struct NodeDesired {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub quorum_racks: Vec<String>,
     /// Whether the writes of a token go through one leader. The report repeats this field.
-    #[serde(default, skip_serializing_if = "super::DesiredOrder::is_classical")]
-    pub order: super::DesiredOrder,
+    #[serde(
+        default,
+        skip_serializing_if = "super::DesiredWriteOrder::is_classical"
+    )]
+    pub order: super::DesiredWriteOrder,
     /// The node's users and keys. Without this field the node keeps its access, so that an older
     /// operator does not open it. The report repeats its id.
     #[serde(default, skip_serializing_if = "Option::is_none")]

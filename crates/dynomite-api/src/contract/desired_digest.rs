@@ -8,7 +8,7 @@ use std::fmt::Write as _;
 
 use sha2::{Digest, Sha256};
 
-use super::{ClusterRef, DesiredOrder, NodeDesired, RestoreOrder};
+use super::{ClusterRef, DesiredWriteOrder, NodeDesired, RestoreOrder};
 
 impl NodeDesired {
     /// A digest of the document: two documents with the same digest ask for the same thing.
@@ -36,7 +36,7 @@ impl NodeDesired {
             access: None,
             compare: None,
             quorum_racks: Vec::new(),
-            order: DesiredOrder::Classical,
+            order: DesiredWriteOrder::Classical,
 
             // Partly outside: these parts change only with the UID, or with the restore's attempt.
             cluster: ClusterRef {

@@ -52,4 +52,4 @@ pub use restore::{
     RestoreGoal, RestoreOrder, RestorePart, RestoreReport, RestoreState, TokenRange,
 };
 pub use snapshot::{SnapshotOrder, SnapshotReport, SnapshotSource, SnapshotState};
-pub use write_order::DesiredOrder;
+pub use write_order::DesiredWriteOrder;

@@ -222,7 +222,7 @@ pub struct DesiredMark {
     pub quorum_racks: Option<Vec<String>>,
     /// Its [`order`](super::NodeDesired::order); absent when the sidecar does not know the field.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub order: Option<super::DesiredOrder>,
+    pub order: Option<super::DesiredWriteOrder>,
     /// The id of its [`access`](super::NodeDesired::access), empty for an open node; absent when
     /// the sidecar does not know the field.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
     rename_all = "camelCase",
     rename_all_fields = "camelCase"
 )]
-pub enum DesiredOrder {
+pub enum DesiredWriteOrder {
     /// Each coordinator distributes its own writes.
     #[default]
     Classical,
@@ -24,7 +24,7 @@ pub enum DesiredOrder {
     },
 }
 
-impl DesiredOrder {
+impl DesiredWriteOrder {
     /// Whether coordinators distribute their own writes.
     pub fn is_classical(&self) -> bool {
         *self == Self::Classical

@@ -18,7 +18,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use dynomite_api::Token;
 use dynomite_api::contract::{
-    ClusterRef, DesiredOrder, Donor, EngineSettings, EngineState, Grant, HealthSettings, Hold,
+    ClusterRef, DesiredWriteOrder, Donor, EngineSettings, EngineState, Grant, HealthSettings, Hold,
     HoldStore, NodeDesired, NodeIdentity, NodePhase, OrderPosition, Peer, ReadWriteConsistency,
     Received, StoreRole, StoreSettings,
 };
@@ -238,7 +238,7 @@ pub fn desired() -> NodeDesired {
         serve: true,
         consistency: ReadWriteConsistency::default(),
         quorum_racks: Vec::new(),
-        order: DesiredOrder::Classical,
+        order: DesiredWriteOrder::Classical,
         access: None,
         engine: EngineSettings {
             timeout_ms: 5000,

@@ -31,7 +31,7 @@ pub fn differences(ours: &impl Serialize, seen: &impl Serialize) -> Vec<FieldDif
     // Objects of Kubernetes always serialise.
     let value = |result: serde_json::Result<Value>| result.unwrap_or_default();
     let (ours, seen) = (serde_json::to_value(ours), serde_json::to_value(seen));
-    compare(None, "", &value(ours), Some(&value(seen)), &mut found);
+    collect_differences(None, "", &value(ours), Some(&value(seen)), &mut found);
     found
 }
 
@@ -74,7 +74,7 @@ fn shown(value: &Value) -> String {
     text.chars().take(SHOWN).collect()
 }
 
-fn compare(
+fn collect_differences(
     at: Option<&FieldPath<'_>>,
     field: &str,
     ours: &Value,
@@ -131,7 +131,7 @@ fn object(
         };
         // Within resources the keys are names of resources: the values are quantities.
         let field = if is_quantity(field) { field } else { key };
-        compare(Some(&here), field, value, seen.get(key), found);
+        collect_differences(Some(&here), field, value, seen.get(key), found);
     }
 }
 
@@ -151,7 +151,7 @@ fn list(
             None => (Segment::Index(index), field, seen.get(index)),
         };
         let here = FieldPath { parent: at, name };
-        compare(Some(&here), field, element, other, found);
+        collect_differences(Some(&here), field, element, other, found);
     }
 }
 

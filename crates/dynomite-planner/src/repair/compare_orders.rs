@@ -13,7 +13,7 @@ use crate::steps::configure;
 use crate::wait_reasons::Wait;
 
 /// Hands out and withdraws orders, and reports the results.
-pub(crate) fn compare(pass: &Pass<'_>) -> Step {
+pub(crate) fn order_and_report(pass: &Pass<'_>) -> Step {
     let mut step = Step::default();
     let next = pass.compared;
     if let Some(due) = next.due {

@@ -113,7 +113,7 @@ impl Levels {
         for (token, mut replicas) in tokens {
             replicas.sort_by_key(|replica| (replica.rack, replica.name));
             let declared = nodes.iter().filter(|node| node.token == token).count();
-            levels.compare(token, &replicas, declared, &coordinators);
+            levels.judge_by_numbers(token, &replicas, declared, &coordinators);
         }
         for token in classical {
             levels.find_superseded(nodes, token);
@@ -252,7 +252,7 @@ impl Levels {
         self.unnumbered.first().map(String::as_str)
     }
 
-    fn compare(
+    fn judge_by_numbers(
         &mut self,
         token: Token,
         replicas: &[Replica<'_>],

@@ -52,7 +52,7 @@ const STEPS: &[(StepName, StepFn)] = &[
     (StepName::Resize, resize::resize),
     (StepName::Roll, roll::roll),
     (StepName::Snapshot, backup::snapshot),
-    (StepName::Compare, compare_orders::compare),
+    (StepName::Compare, compare_orders::order_and_report),
 ];
 
 /// Decides what to do now.

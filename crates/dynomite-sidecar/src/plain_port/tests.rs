@@ -2,7 +2,7 @@
 
 use std::net::Ipv4Addr;
 
-use dynomite_api::contract::{DesiredOrder, NodeAccess};
+use dynomite_api::contract::{DesiredWriteOrder, NodeAccess};
 use dynomite_protocol::acl::password_hash;
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -280,9 +280,9 @@ async fn an_old_engine_gets_its_seeds_over_http_1_0() {
 #[tokio::test]
 async fn the_seeds_name_the_feed_and_the_wish_for_one_order() {
     let node = node();
-    let one = |wait_seconds| DesiredOrder::One { wait_seconds };
+    let one = |wait_seconds| DesiredWriteOrder::One { wait_seconds };
     for (order, wish) in [
-        (DesiredOrder::Classical, None),
+        (DesiredWriteOrder::Classical, None),
         (one(None), Some("one")),
         (one(Some(300)), Some("one; wait=300")),
     ] {

@@ -153,7 +153,7 @@ impl Scratch {
         self.begin_store(&expected).await?;
         self.check_format(&expected).await?;
         self.copy(staging.file()).await?;
-        compare(&expected, &self.read_back().await?)
+        check_against_manifest(&expected, &self.read_back().await?)
     }
 
     /// A backup that this store is too old for is not damaged.
@@ -288,7 +288,7 @@ impl Scratch {
 }
 
 /// Checks the store's data against the manifest, and returns the number of keys.
-fn compare(expected: &Entry, found: &Summary) -> Result<u64, JobFailure> {
+fn check_against_manifest(expected: &Entry, found: &Summary) -> Result<u64, JobFailure> {
     let databases = |all: &BTreeMap<u32, Counts>| -> BTreeMap<u32, Counts> {
         let held = all.iter().filter(|(_, counts)| counts.total() > 0);
         held.map(|(number, counts)| {
