@@ -7,8 +7,9 @@
 //! - `crd/`: `DynomiteCluster`, `DynomiteBackup` and `DynomiteRestore`, with their validation
 //! - `annotations`: labels, annotations and finalizers
 //! - `settings`: which settings of store and engine people may give
-//! - `contract/`: the desired document and its digest, the report, routes and ports; orders for
-//!   snapshots, restores and comparisons; requests to object storage
+//! - `contract/`: the desired document and its digest, the report, routes and ports; a node's
+//!   `access` and `write_order`; the `cut` of a warm-up; orders for snapshots, restores and
+//!   comparisons; REST calls; requests to object storage
 //! - `exposition`: the text format of metrics
 //!
 //! This crate does no IO. The custom resources are behind the feature `crd`, so that the sidecar

@@ -1,4 +1,4 @@
-//! The operator's hand: it observes clusters, carries out the planner's plans and publishes what it found.
+//! The operator's IO: it observes clusters, carries out the planner's plans and publishes what it found.
 //!
 //! ```text
 //! watches ------------+                                     +--> API server

@@ -1,9 +1,10 @@
 //! Answers the old REST calls that ask for a backup or a restore.
 //!
 //! ```text
-//!  report: call ──▶ no object of it ──▶ make one ──▶ next pass: it is there ──▶ answer the node
-//!                ├▶ one under way that does the same ───────────────────────▶ answer the node
-//!                └▶ it cannot be done ──────────────────────────────────────▶ answer the node
+//!  a node reports a call
+//!    ├▶ no backup or restore has its id ──▶ create it ──▶ the next pass sees it ──▶ answer the node
+//!    ├▶ a running backup or restore does the same work ───────────────────────────▶ answer the node
+//!    └▶ the call is refused ──────────────────────────────────────────────────────▶ answer the node
 //! ```
 //!
 //! An object carries the id of its call, so a repeated call maps to the same object, even after a

@@ -269,7 +269,7 @@ fn writes_of_other_tools_are_kept() -> Result<()> {
     world.kubectl(&["set", "image", "statefulset/ring-dc1-a", "store=valkey:9"])?;
     world.wait_event("ChangeTakenBack", &["valkey:9", "spec.store.image"])?;
     ring.wait_settled(1, CHANGED_WITHIN)?;
-    assert_eq!(ring.pod_uids()?, before, "hands change no pod");
+    assert_eq!(ring.pod_uids()?, before, "manual edits change no pod");
     world.kubectl(&["rollout", "restart", "statefulset/ring-dc1-a"])?;
     wait_replaced(&ring, &before, "the restart that was asked for")?;
     ring.wait_settled(1, CHANGED_WITHIN)

@@ -1,4 +1,4 @@
-//! Calls that a brain must not make, and marks of unfinished work.
+//! Calls that a crate without IO must not make, and marks of unfinished work.
 
 use super::rust_source::{Source, line, words};
 use super::{Findings, dependencies};
@@ -27,8 +27,8 @@ const IMPURE: [(&str, &str); 24] = [
     ("ToSocketAddrs", "take the addresses as an argument"),
     ("println!", "return what is to be said"),
     ("eprintln!", "return what is to be said"),
-    ("tokio", "leave the runtime to the hand"),
-    ("async", "leave the runtime to the hand"),
+    ("tokio", "leave the runtime to a crate with IO"),
+    ("async", "leave the runtime to a crate with IO"),
 ];
 
 /// Errands are `async` over a trait for a bucket. They have no runtime, so all other bans hold.
@@ -63,7 +63,7 @@ pub(crate) fn check(sources: &[Source]) -> Findings {
 
 fn impure(source: &Source) -> Findings {
     let path = source.path.display();
-    // Programs beside a library, such as an example that prints, are hands.
+    // Programs beside a library, such as an example that prints, may do IO.
     if source.path.iter().nth(2).is_some_and(|part| part != "src") {
         return Vec::new();
     }
@@ -77,7 +77,7 @@ fn impure(source: &Source) -> Findings {
         for offset in words(&code, word) {
             let line = line(&code, offset);
             found.push(format!(
-                "{path}:{line}: `{word}` in a brain or language: {remedy}"
+                "{path}:{line}: `{word}` in a crate without IO: {remedy}"
             ));
         }
     }
@@ -88,7 +88,7 @@ fn impure(source: &Source) -> Findings {
             if words(group, module).next().is_some() {
                 let line = line(&code, offset);
                 found.push(format!(
-                    "{path}:{line}: `std::{module}` in a brain or language"
+                    "{path}:{line}: `std::{module}` in a crate without IO"
                 ));
             }
         }
@@ -124,11 +124,11 @@ mod tests {
         check(&[Source::new(PathBuf::from(path), text)])
     }
 
-    const BRAIN: &str = "crates/dynomite-planner/src/lib.rs";
+    const WITHOUT_IO: &str = "crates/dynomite-planner/src/lib.rs";
 
     #[test]
-    fn brain_that_reads_the_clock_is_found_with_its_line() {
-        let findings = found(BRAIN, "fn f() {\n    let now = Instant::now();\n}");
+    fn reading_the_clock_is_found_with_its_line() {
+        let findings = found(WITHOUT_IO, "fn f() {\n    let now = Instant::now();\n}");
         assert_eq!(findings.len(), 1);
         assert!(findings[0].starts_with("crates/dynomite-planner/src/lib.rs:2:"));
     }
@@ -136,7 +136,11 @@ mod tests {
     #[test]
     fn every_banned_word_is_found() {
         for (word, _) in IMPURE {
-            assert_eq!(found(BRAIN, &format!("use x::{word};")).len(), 1, "{word}");
+            assert_eq!(
+                found(WITHOUT_IO, &format!("use x::{word};")).len(),
+                1,
+                "{word}"
+            );
         }
     }
 
@@ -149,28 +153,34 @@ mod tests {
     #[test]
     fn grouped_import_is_found() {
         assert_eq!(
-            found(BRAIN, "use std::{collections::BTreeMap, fs};").len(),
+            found(WITHOUT_IO, "use std::{collections::BTreeMap, fs};").len(),
             1
         );
         assert_eq!(
-            found(BRAIN, "use std::{collections::BTreeMap, fmt};").len(),
+            found(WITHOUT_IO, "use std::{collections::BTreeMap, fmt};").len(),
             0
         );
     }
 
     #[test]
-    fn hands_tests_and_comments_may() {
+    fn crates_with_io_tests_and_comments_may() {
         assert!(found("crates/dynomite-operator/src/main.rs", "Instant::now()").is_empty());
         assert!(found("crates/dynomite-planner/tests/a.rs", "Instant::now()").is_empty());
         assert!(
             found(
-                BRAIN,
+                WITHOUT_IO,
                 "#[cfg(test)]\nmod tests { fn f() { Instant::now(); } }"
             )
             .is_empty()
         );
-        assert!(found(BRAIN, "// never sleep, never rand\nfn f(operand: u8) {}").is_empty());
-        assert!(found(BRAIN, "use std::net::IpAddr;").is_empty());
+        assert!(
+            found(
+                WITHOUT_IO,
+                "// never sleep, never rand\nfn f(operand: u8) {}"
+            )
+            .is_empty()
+        );
+        assert!(found(WITHOUT_IO, "use std::net::IpAddr;").is_empty());
     }
 
     #[test]

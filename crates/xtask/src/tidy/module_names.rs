@@ -14,7 +14,7 @@ const SAME_MEANING: &[(&str, &str)] = &[
     ("certificates", "mutual TLS between operator and nodes"),
     ("comparison", "of a token's replicas, key by key"),
     ("cut", "where a warm-up takes over from its donor"),
-    ("driver", "the loop that connects a brain to IO"),
+    ("driver", "the loop that does the IO for a crate without IO"),
     ("engine", "the Dynomite engine"),
     ("errands", "procedures in a bucket"),
     ("error", "the errors of the parent module"),
