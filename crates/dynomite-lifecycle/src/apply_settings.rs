@@ -11,7 +11,7 @@ use dynomite_protocol::store::log;
 use jiff::Timestamp;
 
 use crate::effect::Order;
-use crate::event::SettingFault;
+use crate::event::{NotRendered, SettingFault};
 use crate::health::readiness::Why;
 use crate::lifecycle::Lifecycle;
 use crate::reason;
@@ -67,8 +67,8 @@ fn settable(settings: &StoreSettings) -> BTreeMap<&str, String> {
 }
 
 impl Lifecycle {
-    pub(crate) fn rendered(&mut self, outcome: Result<(), String>) {
-        self.settings.invalid = outcome.err();
+    pub(crate) fn rendered(&mut self, outcome: Result<(), NotRendered>) {
+        self.settings.invalid = outcome.err().map(|NotRendered(why)| why);
         if let Some(why) = &self.settings.invalid {
             self.note(true, reason::SETTINGS_INVALID, why.clone());
         } else if let Some(desired) = &self.desired {

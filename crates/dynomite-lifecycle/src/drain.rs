@@ -91,7 +91,7 @@ impl Lifecycle {
                 }
                 self.orders.abandon();
                 self.open_stream();
-                self.warm_ups.renewal = None;
+                self.warm_ups.end_renewal();
                 if self.record.proof.take().is_some() {
                     self.save();
                 }

@@ -266,6 +266,10 @@ pub struct Provided {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct OrderId(pub u64);
 
+/// Why the configuration files could not be written, for people.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NotRendered(pub String);
+
 /// Something that happened to the node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event {
@@ -290,7 +294,7 @@ pub enum Event {
     /// An order to set one setting of the store was refused by the store.
     SettingRefused(OrderId, SettingFault, String),
     /// The configuration files were written, or could not be written.
-    Rendered(Result<(), String>),
+    Rendered(Result<(), NotRendered>),
     /// The donor's sidecar refused the replication or was unreachable. A copy that already follows
     /// the stream tolerates that for a few seconds.
     DonorRefused {

@@ -181,7 +181,7 @@ impl Lifecycle {
     /// The state `Held`, if an open node must be held.
     pub(crate) fn begin_hold(&mut self, now: Timestamp, proof: &ProofRecord) -> Option<State> {
         let request = self.hold_request()?;
-        self.warm_ups.renewal = None;
+        self.warm_ups.end_renewal();
         self.orders.abandon();
         self.note(false, request.why.0, request.why.1);
         Some(State::Held {

@@ -76,9 +76,9 @@ pub use access::{gets_peer_certificate, keep_access};
 pub use comparison::{Comparison, Difference, Verdict, merge_source, repairable, verdict};
 pub use effect::{Addressee, NodeEffect, Note, Order};
 pub use event::{
-    CutSight, DataSight, DonorSight, EngineObservation, EngineSight, Event, OrderId, PingAnswer,
-    ProcessEvent, ProcessName, Provided, ReplicaLink, SettingFault, StoreObservation, StoreSight,
-    WhichData,
+    CutSight, DataSight, DonorSight, EngineObservation, EngineSight, Event, NotRendered, OrderId,
+    PingAnswer, ProcessEvent, ProcessName, Provided, ReplicaLink, SettingFault, StoreObservation,
+    StoreSight, WhichData,
 };
 pub use health::phase_and_reason::Outline;
 pub use held_node::{HaltedProcesses, HeldRecord, ProcessCall, Stopped};

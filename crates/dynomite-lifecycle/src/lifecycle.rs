@@ -332,7 +332,7 @@ impl Lifecycle {
         self.end_account();
         self.withdraw();
         self.open_stream();
-        self.warm_ups.renewal = None;
+        self.warm_ups.end_renewal();
         self.orders.abandon();
         if self.record.proof.take().is_some() {
             self.save();

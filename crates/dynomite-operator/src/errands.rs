@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use dynomite_api::contract::{BackupPlace, BucketAction, BucketAnswer, BucketRequest};
 use dynomite_planner::ErrandState;
-use dynomite_snapshot::errand::{Errand, ErrandBucket, ErrandError, ErrandOutput};
+use dynomite_snapshot::errand::{Errand, ErrandBucket, ErrandError, ErrandOutput, NoAnswer};
 use jiff::Timestamp;
 use tokio::sync::{Semaphore, oneshot, watch};
 use tokio::time::{Instant, timeout};
@@ -134,7 +134,7 @@ struct Guarded<B, W> {
 }
 
 impl<B: ErrandBucket, W: Fn() + Send> ErrandBucket for Guarded<B, W> {
-    async fn call(&mut self, action: BucketAction) -> Result<BucketAnswer, String> {
+    async fn call(&mut self, action: BucketAction) -> Result<BucketAnswer, NoAnswer> {
         if matches!(
             action,
             BucketAction::Delete { .. } | BucketAction::Expire { .. }
@@ -143,10 +143,14 @@ impl<B: ErrandBucket, W: Fn() + Send> ErrandBucket for Guarded<B, W> {
             (self.wake)();
             let confirmed = self.confirmations.wait_for(|began| *began >= now);
             if !matches!(timeout(CONFIRM_DEADLINE, confirmed).await, Ok(Ok(_))) {
-                return Err("no reconcile has confirmed the deletion".to_owned());
+                return Err(NoAnswer(
+                    "no reconcile has confirmed the deletion".to_owned(),
+                ));
             }
         }
-        self.leadership.check().map_err(|error| error.to_string())?;
+        self.leadership
+            .check()
+            .map_err(|error| NoAnswer(error.to_string()))?;
         self.bucket.call(action).await
     }
 }
@@ -162,7 +166,7 @@ pub struct NodeBucket {
 }
 
 impl ErrandBucket for NodeBucket {
-    async fn call(&mut self, action: BucketAction) -> Result<BucketAnswer, String> {
+    async fn call(&mut self, action: BucketAction) -> Result<BucketAnswer, NoAnswer> {
         let deadline = match action {
             BucketAction::Load { .. }
             | BucketAction::Delete { .. }
@@ -172,12 +176,12 @@ impl ErrandBucket for NodeBucket {
         let place = self.place.clone();
         let request = BucketRequest { place, action };
         match timeout(deadline, self.client.ask_bucket(&self.target, &request)).await {
-            Ok(answer) => answer.map_err(|error| error.to_string()),
-            Err(_) => Err(format!(
+            Ok(answer) => answer.map_err(|error| NoAnswer(error.to_string())),
+            Err(_) => Err(NoAnswer(format!(
                 "no answer from store {} within {} s",
                 self.place.store,
                 deadline.as_secs()
-            )),
+            ))),
         }
     }
 }
@@ -201,7 +205,7 @@ mod tests {
     }
 
     impl ErrandBucket for Recorder {
-        async fn call(&mut self, _: BucketAction) -> Result<BucketAnswer, String> {
+        async fn call(&mut self, _: BucketAction) -> Result<BucketAnswer, NoAnswer> {
             self.trace.send(Trace::Called).expect("the test listens");
             if self.hangs {
                 std::future::pending::<()>().await;

@@ -22,13 +22,17 @@ const PAGES: usize = 100;
 /// How many objects one request deletes.
 pub(crate) const KEYS_PER_DELETE: usize = 500;
 
+/// Why a request to a bucket got no answer, for people.
+#[derive(Debug)]
+pub struct NoAnswer(pub String);
+
 /// A bucket, as the route of a node offers it.
 pub trait ErrandBucket: Send {
-    /// Sends one request. An error says why no answer came.
+    /// Sends one request.
     fn call(
         &mut self,
         action: BucketAction,
-    ) -> impl Future<Output = Result<BucketAnswer, String>> + Send;
+    ) -> impl Future<Output = Result<BucketAnswer, NoAnswer>> + Send;
 }
 
 /// A job in a bucket.
@@ -192,7 +196,8 @@ pub(crate) async fn request(
     bucket: &mut impl ErrandBucket,
     action: BucketAction,
 ) -> Result<BucketAnswer, ErrandError> {
-    match bucket.call(action).await.map_err(ErrandError::no_answer)? {
+    let answer = bucket.call(action).await;
+    match answer.map_err(|NoAnswer(why)| ErrandError::no_answer(why))? {
         BucketAnswer::Failed {
             reason,
             message,

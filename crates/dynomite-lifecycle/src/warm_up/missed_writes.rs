@@ -121,7 +121,7 @@ impl Lifecycle {
                 }
                 return true;
             }
-            self.warm_ups.renewal = None;
+            self.warm_ups.end_renewal();
             return false;
         };
         let (step, mut refusals) = match &self.warm_ups.renewal {

@@ -74,7 +74,7 @@ pub(crate) struct WarmUps {
     /// Whether the tunnel may be holding back the donor's stream.
     pub(crate) stream_held: bool,
     /// Present while an open node gives up its proof because it has missed writes.
-    pub(crate) renewal: Option<ProofRenewal>,
+    renewal: Option<ProofRenewal>,
     /// Present while the node waits for a donor.
     search: Option<DonorSearch>,
 }
@@ -83,6 +83,11 @@ impl WarmUps {
     pub(crate) fn reset_failures(&mut self) {
         self.failed = 0;
         self.not_taken = 0;
+    }
+
+    /// Forgets a renewal, whatever step it has reached.
+    pub(crate) fn end_renewal(&mut self) {
+        self.renewal = None;
     }
 }
 

@@ -1,6 +1,6 @@
 //! Changes of settings, and settings that the store rejects.
 
-use dynomite_lifecycle::{Event, NodeEffect, ProcessEvent, ProcessName, reason};
+use dynomite_lifecycle::{Event, NodeEffect, NotRendered, ProcessEvent, ProcessName, reason};
 
 use crate::ordered;
 use crate::world::{World, desired};
@@ -128,9 +128,9 @@ fn an_engine_that_starts_while_its_settings_change_may_have_the_old_ones() {
 fn settings_that_cannot_be_rendered_touch_nothing() {
     let mut world = World::new(desired());
     world.until_ready();
-    world.send(Event::Rendered(
-        Err("store setting \"port\" ...".to_owned()),
-    ));
+    world.send(Event::Rendered(Err(NotRendered(
+        "store setting \"port\" ...".to_owned(),
+    ))));
     assert!(world.life.is_ready());
     assert_eq!(world.outline().reason, reason::SETTINGS_INVALID);
     assert!(

@@ -23,7 +23,7 @@ struct MemoryBucket {
 }
 
 impl ErrandBucket for MemoryBucket {
-    async fn call(&mut self, action: BucketAction) -> Result<BucketAnswer, String> {
+    async fn call(&mut self, action: BucketAction) -> Result<BucketAnswer, NoAnswer> {
         self.calls += 1;
         let cut = self.cut.filter(|(at, _)| *at == self.calls);
         let answer = cut
@@ -31,7 +31,7 @@ impl ErrandBucket for MemoryBucket {
             .then(|| self.answer(action));
         answer
             .filter(|_| cut.is_none())
-            .ok_or_else(|| "cut off".to_owned())
+            .ok_or_else(|| NoAnswer("cut off".to_owned()))
     }
 }
 

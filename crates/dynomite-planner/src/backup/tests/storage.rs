@@ -7,7 +7,7 @@ use dynomite_api::annotations::BACKUP_FINALIZER;
 use dynomite_api::contract::{
     BucketAction, BucketAnswer, ObjectFacts, SnapshotOrder, SnapshotReport, SnapshotState,
 };
-use dynomite_snapshot::errand::ErrandBucket;
+use dynomite_snapshot::errand::{ErrandBucket, NoAnswer};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use serde_json::{Value, json};
 
@@ -56,7 +56,7 @@ pub(crate) struct Storage {
 struct Through<'a>(&'a str, &'a mut Storage);
 
 impl ErrandBucket for Through<'_> {
-    async fn call(&mut self, action: BucketAction) -> Result<BucketAnswer, String> {
+    async fn call(&mut self, action: BucketAction) -> Result<BucketAnswer, NoAnswer> {
         let Self(node, storage) = self;
         if storage.denied.contains(*node) {
             return Ok(failed("Forbidden", false));

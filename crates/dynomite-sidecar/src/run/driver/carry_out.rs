@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use dynomite_api::contract::NodeDesired;
-use dynomite_lifecycle::{Event, NodeEffect, Order, OrderId, ProcessName, Provided, WhichData};
+use dynomite_lifecycle::{
+    Event, NodeEffect, NotRendered, Order, OrderId, ProcessName, Provided, WhichData,
+};
 
 use super::Driver;
 use crate::run::disk::{self, DiskError};
@@ -31,7 +33,8 @@ impl Driver {
                 let rendered = self
                     .write_access()
                     .and_then(|()| disk::render(&self.site, &startable));
-                return Some(Event::Rendered(rendered.map_err(|error| error.to_string())));
+                let outcome = rendered.map_err(|error| NotRendered(error.to_string()));
+                return Some(Event::Rendered(outcome));
             }
             NodeEffect::Start(name) => {
                 let outlived = self.life.has_outlived_files();
