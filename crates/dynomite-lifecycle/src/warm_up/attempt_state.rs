@@ -1,5 +1,7 @@
 //! The state of one warm-up attempt, and its steps.
 
+use std::time::Duration;
+
 use dynomite_api::contract::{CutPoint, Donor, WarmUpStage};
 use jiff::Timestamp;
 
