@@ -30,9 +30,9 @@ pub const NO_SCRIPT: &[u8] = b"-NOSCRIPT No matching script. Please use EVAL.\r\
 /// A script too long to cache: its digest would be useless.
 pub const LONG_SCRIPT: &[u8] =
     b"-ERR Dynomite: Scripts above 256 KiB are not loaded: send them by EVAL\r\n";
-/// A cursor of a scan that began before nodes were added or removed.
+/// A cursor of a scan that no store can go on with.
 pub const OLD_CURSOR: &[u8] =
-    b"-ERR Dynomite: The nodes of the ring have changed since this scan began: begin again with cursor 0\r\n";
+    b"-ERR Dynomite: The nodes of the ring have changed since this scan began, or the scanned store is away or has restarted: begin again with cursor 0\r\n";
 /// A pattern of `SORT` names keys that may be on other nodes.
 pub const SORT_SPANS: &[u8] =
     b"-ERR Dynomite: BY and GET of SORT name keys that may be on other nodes: read them with MGET\r\n";

@@ -185,7 +185,7 @@ fn merged(merge: &Merge, answers: &[Bytes]) -> Option<Bytes> {
         Merge::Info(counts) => ring_info::merged(*counts, answers.first()?, &answers[1..]),
         Merge::Question(question) => question.answer(answers.first()?),
         Merge::Libraries => without_guards(answers.first()?),
-        Merge::Page(continuation) => continuation.apply(answers.first()?)?,
+        Merge::Page(continuation) => continuation.apply(answers)?,
         Merge::Sum => {
             let numbers = answers.iter().map(|answer| reply::integer(answer));
             write::integer_reply(numbers.sum::<Option<i64>>()?)

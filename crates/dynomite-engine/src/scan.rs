@@ -1,11 +1,11 @@
 //! Scans that can continue at any node of the ring.
 //!
-//! A store's cursor means nothing to another store, and the next page may be asked of another node.
-//! So the cursor that a client gets names the node as well:
+//! A store's cursor means nothing to another store, nor to the same store after a restart: each
+//! process orders its keys in its own way. The next page may be asked of another node. So the cursor
+//! that a client gets names the node and the run of its store as well:
 //!
 //! ```text
-//!   bits 52..40   place of the node in its datacenter, from 1 on
-//!   bits 39..32   digest of the ring: in another ring that place is another node's
+//!   bits 52..32   1 + place of the node in its datacenter + places × digest of ring and run
 //!   bits 31..0    cursor of the node's store
 //! ```
 //!
@@ -19,25 +19,61 @@ use crate::command::{Command, Scanned};
 use crate::engine::Engine;
 use crate::error_text::{self, not_for_netflix};
 use crate::job::{JobPart, Merge};
+use crate::link::Link;
 use crate::output::LinkId;
 use crate::routing::{JobOrAnswer, JobPlan, store_question};
+use crate::store_info::StoreInfo;
 
-const PLACE_SHIFT: u32 = 40;
-const DIGEST_SHIFT: u32 = 32;
-const MAX_PLACE: u64 = (1 << 13) - 1;
+const PREFIX_SHIFT: u32 = 32;
+const PREFIXES: u64 = (1 << 21) - 1;
+/// This leaves eight bits for the digest.
+const MAX_PLACES: u64 = PREFIXES >> 8;
+
+const ASK_FOR_RUN: &[u8] = b"*2\r\n$4\r\nINFO\r\n$6\r\nserver\r\n";
+
+/// One node in the order of a scan.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct ScannedNode {
+    place: u32,
+    places: u32,
+    ring_digest: u32,
+}
+
+impl ScannedNode {
+    /// The upper part of a cursor. The run is empty before the store's first page.
+    fn prefix(self, run: &str) -> u64 {
+        let places = u64::from(self.places);
+        let digest = u64::from(digest(self.ring_digest, run.bytes())) % (PREFIXES / places);
+        (1 + u64::from(self.place) + places * digest) << PREFIX_SHIFT
+    }
+}
+
+/// FNV-1a. Engines of all releases must get the same result.
+fn digest(start: u32, bytes: impl IntoIterator<Item = u8>) -> u32 {
+    let add = |digest: u32, byte| (digest ^ u32::from(byte)).wrapping_mul(0x0100_0193);
+    bytes.into_iter().fold(start, add)
+}
 
 /// Translates the cursor in a store's answer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Continuation {
-    /// Place and digest, for a page that is not the store's last.
-    here: u64,
-    /// The cursor after the store's last page: that of the next node, or 0 at the end.
-    next: u64,
+    node: ScannedNode,
+    /// The upper part of the client's cursor; 0 for the store's first page.
+    given: u32,
+    /// Whether the next node follows after the store's last page.
+    has_next: bool,
 }
 
 impl Continuation {
-    /// The answer with the ring's cursor in the place of the store's.
-    pub(crate) fn apply(self, answer: &Bytes) -> Option<Bytes> {
+    /// The page with the ring's cursor in the place of the store's. `answers` are the store's `INFO`,
+    /// if it was asked, and its page.
+    pub(crate) fn apply(self, answers: &[Bytes]) -> Option<Bytes> {
+        let (answer, info) = answers.split_last()?;
+        let info = StoreInfo::new(info.first().map_or(&[], |info| &info[..]));
+        let here = self.node.prefix(info.text("run_id"));
+        if self.given != 0 && u64::from(self.given) != here >> PREFIX_SHIFT {
+            return Some(error_text::reply(error_text::OLD_CURSOR));
+        }
         let elements = reply::elements(answer)?;
         let [cursor, page] = &elements[..] else {
             return None;
@@ -45,8 +81,12 @@ impl Continuation {
         let digits = reply::string(cursor)?;
         let cursor: u64 = std::str::from_utf8(&digits).ok()?.parse().ok()?;
         let cursor = match cursor {
-            0 => self.next,
-            _ => self.here | u64::from(u32::try_from(cursor).ok()?),
+            0 if self.has_next => {
+                let place = self.node.place + 1;
+                ScannedNode { place, ..self.node }.prefix("")
+            }
+            0 => 0,
+            _ => here | u64::from(u32::try_from(cursor).ok()?),
         };
         let mut out = BytesMut::with_capacity(answer.len() + 24);
         write::array(&mut out, 2);
@@ -73,39 +113,43 @@ impl Engine {
         let places: Vec<LinkId> = self.places().collect();
         let cursor = request.number(at).and_then(|n| u64::try_from(n).ok());
         let cursor = cursor.ok_or_else(|| write::error_reply("ERR invalid cursor"))?;
-        let digest = self.ring_digest();
-        let prefix = |place: usize| ((place as u64 + 1) << PLACE_SHIFT) | digest;
-        let (place, store_cursor) = if cursor == 0 {
+        let (given, store_cursor) = (cursor >> PREFIX_SHIFT, cursor & u64::from(u32::MAX));
+        let old_cursor = || error_text::reply(error_text::OLD_CURSOR);
+        let count = places.len() as u64;
+        let place = if cursor == 0 {
             let first = self.first_scanned(scanned, request)?;
             let place = places.iter().position(|&place| place == first);
-            (place.unwrap_or_default(), 0)
+            place.unwrap_or_default()
         } else {
-            let place = usize::try_from(cursor >> PLACE_SHIFT).unwrap_or_default();
-            let known = place.checked_sub(1).filter(|&place| place < places.len());
-            let same_ring =
-                known.filter(|&place| cursor >> DIGEST_SHIFT == prefix(place) >> DIGEST_SHIFT);
-            let place = same_ring.ok_or_else(|| error_text::reply(error_text::OLD_CURSOR))?;
-            (place, cursor & u64::from(u32::MAX))
+            let prefix = given.checked_sub(1).filter(|prefix| *prefix < PREFIXES);
+            usize::try_from(prefix.ok_or_else(old_cursor)? % count).unwrap_or_default()
         };
         let target = places[place];
-        let next = match scanned {
-            Scanned::Ring => self.next_in_rack(target).map(|_| place + 1),
-            Scanned::Key => None,
-        };
         let sent = request.with_arg(at, store_cursor.to_string().as_bytes());
-        if target != LinkId::STORE && !self.may_send(&sent) || places.len() as u64 > MAX_PLACE {
+        if target != LinkId::STORE && !self.may_send(&sent) || count > MAX_PLACES {
             return Err(not_for_netflix(command.name));
         }
-        let part = JobPart::new(
-            sent.raw().clone(),
-            store_question(command),
-            smallvec![target],
-        );
+        let small = |number: u64| u32::try_from(number).unwrap_or_default();
+        let node = ScannedNode {
+            place: small(place as u64),
+            places: small(count),
+            ring_digest: self.ring_digest(),
+        };
+        // No other store can go on with the cursor, but a new scan takes a rack that serves.
+        let is_away = !self.link(target).is_some_and(Link::takes_requests);
+        if cursor != 0 && (is_away || store_cursor == 0 && cursor != node.prefix("")) {
+            return Err(old_cursor());
+        }
+        let part = |payload| JobPart::new(payload, store_question(command), smallvec![target]);
+        // Netflix's engine takes no request without a key from a peer.
+        let run = (!self.settings.netflix_peers).then(|| part(Bytes::from_static(ASK_FOR_RUN)));
+        let parts = run.into_iter().chain([part(sent.raw().clone())]);
         let merge = Merge::Page(Continuation {
-            here: prefix(place),
-            next: next.map_or(0, prefix),
+            node,
+            given: if store_cursor == 0 { 0 } else { small(given) },
+            has_next: scanned == Scanned::Ring && self.next_in_rack(target).is_some(),
         });
-        Ok(JobPlan::new(command, vec![part], merge))
+        Ok(JobPlan::new(command, parts.collect(), merge))
     }
 
     /// The node that answers the first page: of the local rack, unless another rack serves better.
@@ -140,16 +184,15 @@ impl Engine {
         })
     }
 
-    /// Eight bits that differ between most rings, at their place in a cursor.
-    fn ring_digest(&self) -> u64 {
-        let mut digest = 0x811c_9dc5_u32;
-        let mut add = |byte: u8| digest = (digest ^ u32::from(byte)).wrapping_mul(0x0100_0193);
-        for rack in self.topology.racks() {
-            rack.name.bytes().for_each(&mut add);
-            for (token, _) in &rack.nodes {
-                token.0.to_le_bytes().into_iter().for_each(&mut add);
-            }
-        }
-        u64::from(digest >> 24) << DIGEST_SHIFT
+    /// In another ring, a place is another node's.
+    fn ring_digest(&self) -> u32 {
+        let racks = self.topology.racks().iter();
+        racks.fold(0x811c_9dc5, |so_far, rack| {
+            let tokens = rack
+                .nodes
+                .iter()
+                .flat_map(|(token, _)| token.0.to_le_bytes());
+            digest(so_far, rack.name.bytes().chain(tokens))
+        })
     }
 }

@@ -68,6 +68,7 @@ impl Store {
         let name = request.arg(0).to_ascii_lowercase();
         match name.as_slice() {
             b"config" | b"command" => write::error_reply("ERR Unknown subcommand"),
+            b"info" if key == b"server" => write::bulk_reply(b"run_id:1\r\n"),
             b"ping" => write::status_reply("PONG"),
             b"get" => self
                 .data

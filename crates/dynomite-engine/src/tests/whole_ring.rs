@@ -126,6 +126,21 @@ fn a_cursor_of_another_ring_is_refused() {
 }
 
 #[test]
+fn a_scan_of_a_node_that_is_away_is_told_to_begin_again() {
+    let mut world = ring(2, 1);
+    let all = fill(&mut world, 8);
+    let (cursor, _) = page(&world.once(0, "SCAN 0 COUNT 4"));
+    world.kill(0);
+    let refused = world.once(1, &format!("SCAN {cursor}"));
+    assert!(
+        refused.ends_with("begin again with cursor 0\r\n"),
+        "{refused}"
+    );
+    let (_, first) = page(&world.once(1, "SCAN 0 COUNT 4"));
+    assert!(!first.is_empty() && first.is_subset(&all));
+}
+
+#[test]
 fn a_sort_by_keys_of_other_nodes_is_refused() {
     let mut world = ring(1, 2);
     for words in ["SORT ids BY w_*", "SORT_RO ids GET # GET name_*"] {

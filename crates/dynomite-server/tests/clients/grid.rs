@@ -118,6 +118,25 @@ impl Grid {
         self.members[index].store.client()
     }
 
+    /// Replaces a node's store by an empty one. The engines keep running.
+    pub fn restart_store(&mut self, program: &Path, index: usize) {
+        let Member {
+            node,
+            store,
+            provider,
+        } = self.members.remove(index);
+        drop(store);
+        let store = Server::start(program, &self.dir, &format!("n{index}"), 0);
+        self.members.insert(
+            index,
+            Member {
+                node,
+                store,
+                provider,
+            },
+        );
+    }
+
     /// A store that belongs to no ring, and a client of it.
     pub fn bare_store(&self, program: &Path, name: &str) -> (Server, Client) {
         let port = free_port();

@@ -28,6 +28,7 @@ mod flush;
 mod functions;
 mod line_ends;
 mod pubsub;
+mod scan;
 mod script_guard;
 mod small_inputs;
 mod tracking;

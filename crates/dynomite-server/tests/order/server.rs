@@ -78,12 +78,12 @@ impl Server {
         server
     }
 
-    /// A connection that bypasses the engine.
     #[allow(dead_code, reason = "only the measurements use it")]
     pub fn pid(&self) -> Pid {
         Pid::from_child(&self.child)
     }
 
+    /// A connection that bypasses the engine.
     pub fn client(&self) -> Connection {
         Connection::to_store(&self.socket).unwrap()
     }
