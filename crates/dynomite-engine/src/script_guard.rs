@@ -44,7 +44,7 @@ const END: &[u8] = b"--[[end of dynomite guard]]";
 /// A pattern is `bound` if its literal start has the whole hash tag of a declared key. All its matches
 /// are then on this node. `SORT` has only the wildcard `*`, and the last `MATCH` of a `SCAN` counts.
 const OBJECTION: &str = "local c=tostring((...)):upper() \
-    if not (' KEYS SCAN DBSIZE RANDOMKEY FLUSHDB FLUSHALL SWAPDB SORT SORT_RO SELECT MOVE COPY ')\
+    if not (' KEYS SCAN DBSIZE RANDOMKEY FLUSHDB FLUSHALL SWAPDB SORT SORT_RO SELECT MOVE COPY INFO ')\
     :find(' '..c..' ',1,true) then return end \
     local a={...} for i=1,#a do a[i]=tostring(a[i]) end \
     local function bound(p,wild) p=p:match('^[^'..wild..']*') local h=hashed(p) return h~=p and own[h] end \
@@ -52,6 +52,7 @@ const OBJECTION: &str = "local c=tostring((...)):upper() \
     if (w=='BY' or w=='GET') and a[i+1]:find('*',1,true) and not bound(a[i+1],'*') then \
     return 'Dynomite: BY and GET of SORT name keys that may be on other nodes: \
     begin each pattern with the hash tag of a key in KEYS' end end \
+    elseif c=='INFO' and not table.concat(a,' '):upper():find('KEYSPACE',1,true) then return \
     elseif c=='SELECT' or c=='MOVE' or c=='COPY' then \
     local leaves=c=='MOVE' or c=='SELECT' and a[2]~='0' \
     for i=4,#a-1 do leaves=leaves or a[i]:upper()=='DB' and a[i+1]~='0' end \

@@ -354,6 +354,10 @@ impl Engine {
                 AnswerSource::Engine(command, request.copy_from(0))
             }
             Class::Store if command.name == "info" && self.is_spread() => {
+                // An empty section would read as a ring without keys.
+                if (1..request.len()).any(|at| request.arg_is(at, "keyspace")) {
+                    return Err(not_in_transaction(command));
+                }
                 AnswerSource::StoreWithoutCounts
             }
             // In a transaction, a store does not block.

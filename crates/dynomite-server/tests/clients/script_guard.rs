@@ -30,6 +30,7 @@ fn a_script_with_keys_does_not_take_its_node_for_the_ring() {
             "flushdb ASYNC",
             "SWAPDB 0 1",
             "DBSIZE",
+            "INFO keyspace",
             "RANDOMKEY",
             "KEYS *",
             "KEYS {other}*",
@@ -44,6 +45,11 @@ fn a_script_with_keys_does_not_take_its_node_for_the_ring() {
         ] {
             client.expect_error(&format!("{caller} {call}"), "one node of the ring only");
         }
+        assert!(
+            client
+                .ask(&format!("{caller} INFO server"))
+                .contains("run_id")
+        );
         for (call, answer) in [
             ("KEYS {t}:l*", "*[\"{t}:list\"]"),
             ("KEYS other:{t}*", "*[]"),

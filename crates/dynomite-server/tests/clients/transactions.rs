@@ -22,6 +22,7 @@ fn keys_of_several_nodes_are_refused_and_nothing_is_executed() {
             ("SHUTDOWN".to_owned(), "is refused"),
             ("FLUSHALL".to_owned(), "not supported inside MULTI"),
             ("DBSIZE".to_owned(), "not supported inside MULTI"),
+            ("INFO keyspace".to_owned(), "not supported inside MULTI"),
             ("SELECT 1".to_owned(), "one database"),
             (format!("EVALSHA {} 1 {here}", "0".repeat(40)), "NOSCRIPT"),
         ] {
