@@ -262,6 +262,9 @@ impl Engine {
                     _ => error_reply("ERR syntax error"),
                 }
             }
+            (b"kill" | b"pause" | b"unpause", _) => {
+                Refusal::OneNode.reply(&format!("client {}", String::from_utf8_lossy(&word)))
+            }
             _ => unknown_subcommand(command, request),
         }
     }

@@ -15,7 +15,7 @@
 use bytes::Bytes;
 use dynomite_protocol::resp::Request;
 
-use self::Refusal::{Dangerous, Databases, NotBuilt, OneNode};
+use self::Refusal::{Dangerous, Databases, NotBuilt, OneNode, Waiting};
 use super::table::row;
 use super::{Access, Class, Command, is};
 use crate::error_text;
@@ -28,7 +28,7 @@ pub(super) const COMMANDS: &[Command] = &[
     no("bgrewriteaof", OneNode), no("bgsave", OneNode), no("monitor", OneNode), no("save", OneNode),
     no("move", Databases), no("swapdb", Databases),
     no("cluster", NotBuilt), no("pfdebug", Dangerous), no("pfselftest", OneNode),
-    no("role", NotBuilt), no("wait", NotBuilt), no("waitaof", NotBuilt),
+    no("role", OneNode), no("wait", Waiting), no("waitaof", Waiting),
     no("readonly", NotBuilt), no("readwrite", NotBuilt), no("asking", NotBuilt),
 ];
 
@@ -90,6 +90,8 @@ pub enum Refusal {
     StoreSettings,
     /// A ring has one database.
     Databases,
+    /// The level of consistency decides for how many replicas a write waits.
+    Waiting,
     /// Not implemented yet.
     NotBuilt,
 }
@@ -107,6 +109,9 @@ impl Refusal {
                 "is refused: it would change one store of the ring only; use spec.store.settings"
             }
             Self::Databases => "is not supported: a ring has one database, number 0",
+            Self::Waiting => {
+                "is not supported: to wait for replicas, set spec.consistency.write to DC_QUORUM"
+            }
             Self::NotBuilt => "is not supported",
         };
         error_text::about(name, why)

@@ -31,6 +31,8 @@ fn a_node_answers_questions_as_its_store_does_but_keeps_secrets() {
             "CLIENT NO-EVICT on; CLIENT NO-TOUCH off; CLIENT MAINT_NOTIFICATIONS ON moving-endpoint-type none",
             "+OK; +OK; +OK",
         );
+        client.expect_error("WAIT 1 0", "DC_QUORUM");
+        client.expect_error("CLIENT KILL ID 1", "CLIENT KILL is not supported: it would");
         assert_eq!(client.ask("COMMAND INFO"), client.ask("COMMAND"));
         client.send("CLIENT REPLY SKIP; INCR n; INCR n; CLIENT REPLY OFF; INCR n; NOSUCH");
         client.send("CLIENT REPLY SKIP; INCR n; INCR n; CLIENT REPLY ON; GET n");
