@@ -201,6 +201,7 @@ pub struct Engine {
     /// Stores that lack more writes than a serving replica.
     pub(crate) stale: Vec<LinkId>,
     pub(crate) store_lacks_pxat: bool,
+    pub(crate) store_lacks_lmpop: bool,
     pub(crate) learned: LearnedCommands,
     pub(crate) newest: RecentWrites,
     pub(crate) cuts: Cuts,
@@ -283,6 +284,7 @@ impl Engine {
             is_behind: false,
             stale: Vec::new(),
             store_lacks_pxat: false,
+            store_lacks_lmpop: false,
             learned: LearnedCommands::default(),
             newest: RecentWrites::default(),
             cuts: Cuts::default(),

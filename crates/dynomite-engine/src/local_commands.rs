@@ -17,9 +17,6 @@ use crate::routing::RequestPlan;
 use crate::session::{ClientState, ReplyMode};
 use crate::users::Rights;
 
-/// The Redis version shown to clients that ask: the engine passes on the commands of that version.
-const REDIS_VERSION: &str = "7.0.0";
-
 /// Settings that clients ask for, for when the store cannot be asked.
 const CONFIG: &[(&str, &str)] = &[
     ("save", ""),
@@ -126,7 +123,7 @@ impl Engine {
         };
         let mut out = BytesMut::new();
         write::array(&mut out, 14);
-        for word in ["server", "redis", "version", REDIS_VERSION, "proto"] {
+        for word in ["server", "redis", "version", self.redis_version(), "proto"] {
             write::bulk(&mut out, word.as_bytes());
         }
         write::integer(&mut out, if resp3 { 3 } else { 2 });

@@ -31,6 +31,9 @@ fn a_node_answers_questions_as_its_store_does_but_keeps_secrets() {
             "CLIENT NO-EVICT on; CLIENT NO-TOUCH off; CLIENT MAINT_NOTIFICATIONS ON moving-endpoint-type none",
             "+OK; +OK; +OK",
         );
+        let is_six = bare.ask("INFO server").contains("redis_version:6.");
+        let version = if is_six { "6.2.0" } else { "7.0.0" };
+        assert!(client.ask("HELLO").contains(version), "not {version}");
         client.expect_error("WAIT 1 0", "DC_QUORUM");
         client.expect_error("CLIENT KILL ID 1", "CLIENT KILL is not supported: it would");
         assert_eq!(client.ask("COMMAND INFO"), client.ask("COMMAND"));
