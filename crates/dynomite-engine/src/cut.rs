@@ -18,15 +18,15 @@ use dynomite_protocol::received::Received;
 use dynomite_protocol::resp::reply;
 
 use crate::command::Access;
-use crate::coordinate::Message;
 use crate::engine::Engine;
 use crate::error_text;
+use crate::fan_out::Message;
 use crate::limits::MAX_CUTS;
 use crate::link::{InFlight, Link, Purpose, Speaks};
 use crate::now::Now;
 use crate::output::{LinkId, Output};
-use crate::protection::Protection;
 use crate::run_state::RunState;
+use crate::test_only_switches::Protection;
 use crate::write_numbers::{Capture, WriteNumber};
 
 /// Replication id, offset and keys match only within one answer, and stores before Redis 7 accept

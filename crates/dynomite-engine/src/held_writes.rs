@@ -7,9 +7,9 @@ use bytes::Bytes;
 use dynomite_protocol::dnode::Kind;
 
 use crate::command::Access;
-use crate::coordinate::Message;
 use crate::engine::Engine;
 use crate::error_text;
+use crate::fan_out::Message;
 use crate::limits::{MAX_HELD_BYTES, MAX_HELD_WRITES};
 use crate::link::Purpose;
 use crate::now::Now;

@@ -8,13 +8,13 @@ use dynomite_protocol::token::Token;
 use smallvec::SmallVec;
 
 use crate::command::Access;
+use crate::config_get_and_command_docs::StoreQuestion;
 use crate::engine::Engine;
 use crate::error_text;
 use crate::functions::without_guards;
+use crate::info_command::{self, KeyCounts};
 use crate::output::{LinkId, SessionId};
-use crate::ring_info::{self, KeyCounts};
 use crate::scan::Continuation;
-use crate::store_questions::StoreQuestion;
 use crate::transaction::ExecLayout;
 use crate::verdict::{Question, Verdict, Vote, verdict};
 use crate::write_numbers::WriteNumber;
@@ -182,7 +182,7 @@ fn merged(merge: &Merge, answers: &[Bytes]) -> Option<Bytes> {
         Merge::Only | Merge::AllOk | Merge::Transaction(_) | Merge::Attempt(_) => {
             answers.first()?.clone()
         }
-        Merge::Info(counts) => ring_info::merged(*counts, answers.first()?, &answers[1..]),
+        Merge::Info(counts) => info_command::merged(*counts, answers.first()?, &answers[1..]),
         Merge::Question(question) => question.answer(answers.first()?),
         Merge::Libraries => without_guards(answers.first()?),
         Merge::Page(continuation) => continuation.apply(answers)?,

@@ -3,27 +3,27 @@
 //! | files, in reading order | contents |
 //! |---|---|
 //! | `engine`, `inbox`, `output`, `now` | settings, state, and the interface to the driver |
-//! | `session`, `session_events`, `intake`, `parked` | incoming connections, parsing their requests, and making them wait |
+//! | `session`, `session_close`, `request_parsing`, `parked_clients` | incoming connections, parsing their requests, and making them wait |
 //! | `users/` | logins and permissions of clients |
 //! | `command/`, `store_greeting` | each command's keys and routing class; the refused commands; the store's further commands |
-//! | `local_commands`, `after_refusal`, `store_questions` | commands that the engine answers itself, or with its store |
-//! | `routing`, `multi_key`, `whole_ring`, `every_token`, `ring_info`, `scan` | which nodes get a request |
-//! | `scripts`, `functions/`, `script_guard` | scripts by their digest, libraries, and the keys that they may touch |
-//! | `decider`, `transaction/` | requests that one store must decide; `MULTI` and `WATCH` |
+//! | `local_commands`, `after_refused_multi_or_select`, `config_get_and_command_docs` | commands that the engine answers itself, or with its store |
+//! | `routing`, `split_or_crossslot`, `keys_and_dbsize`, `flush_every_token`, `info_command`, `scan` | which nodes get a request |
+//! | `script_cache`, `functions/`, `script_key_guard` | scripts by their digest, libraries, and the keys that they may touch |
+//! | `needs_one_order`, `transaction/` | requests that one store must decide; `MULTI` and `WATCH` |
 //! | `blocking/`, `pubsub/`, `peer_notice` | clients that wait for data, subscribers, and the messages between their engines |
 //! | `tracking/` | invalidations for clients that cache |
-//! | `deterministic`, `pxat_fallback` | making writes deterministic, also for old stores |
-//! | `job`, `coordinate` | sending a request's parts and collecting the replies |
+//! | `deterministic_writes`, `pxat_fallback` | making writes deterministic, also for old stores |
+//! | `job`, `fan_out`, `remote_datacenters`, `request_timeout` | sending a request's parts, and waiting for the replies |
 //! | `order/` | one order for a token's writes: leader, log, election, repair |
-//! | `verdict`, `quorum_racks`, `stale_replicas` | which reply wins, and which racks count |
+//! | `verdict`, `quorum_size`, `read_failover` | which reply wins, which racks count, and which rack answers a read |
 //! | `resp3/`, `error_text` | the form of answers |
-//! | `link`, `link_events`, `link_renewal`, `fence` | connections to the store and to peers |
-//! | `membership`, `peer_control`, `abilities` | the list of peers, and their greetings |
-//! | `side_connection`, `store_value`, `store_info`, `busy_store` | further connections to the store, and its reports |
+//! | `link`, `link_up_and_down`, `silent_peers`, `link_renewal`, `script_error_fence` | connections to the store and to peers |
+//! | `membership`, `accept_or_reject_peer`, `peer_abilities` | the list of peers, and their greetings |
+//! | `side_connection`, `store_value`, `store_info`, `busy_script` | further connections to the store, and its reports |
 //! | `overload`, `client_balance`, `limits` | when clients wait, are refused, or move to another node |
 //! | `run_state`, `held_writes`, `cut` | the engine's part in a warm-up |
-//! | `write_numbers`, `overtaken` | detecting missed and late writes |
-//! | `protection` | the safeguards that tests take out |
+//! | `write_numbers`, `late_writes` | detecting missed and late writes |
+//! | `test_only_switches` | the safeguards that tests take out |
 //! | `admin`, `counters` | reports and settings for the admin port |
 //!
 //! A driver reports events (`handle_*`) and carries out the outputs ([`Engine::poll_output`]). One
@@ -34,7 +34,7 @@
 //!      │ handle_session_bytes                                   Output::Send          ▲
 //!      ▼                                                                              │
 //!  ┌─────────┐ request ┌───────┐ job ┌────────────┐ legs  ┌──────┐ answers ┌─────────┐│
-//!  │ session │────────▶│routing│────▶│ coordinate │──────▶│ link │────────▶│ verdict ├┘
+//!  │ session │────────▶│routing│────▶│  fan_out   │──────▶│ link │────────▶│ verdict ├┘
 //!  │ (slots) │         │ rack, │     │ one vote   │       │ peer,│  votes  │ merge,  │
 //!  └─────────┘         │ parts │     │ per target │       │ store│         │ slot    │
 //!                      └───────┘     └────────────┘       └──────┘         └─────────┘
@@ -47,68 +47,71 @@
 //! * Time, wall clock included, is an argument; nothing here sleeps, reads a clock or uses
 //!   randomness.
 
-mod abilities;
 mod admin;
-mod after_refusal;
+mod after_refused_multi_or_select;
+mod peer_abilities;
+mod remote_datacenters;
+mod request_timeout;
+mod silent_peers;
 
 mod blocking;
-mod busy_store;
+mod busy_script;
 mod client_balance;
 
+mod accept_or_reject_peer;
 mod command;
-mod coordinate;
+mod config_get_and_command_docs;
 mod counters;
 mod cut;
-mod decider;
-mod deterministic;
+mod deterministic_writes;
 mod engine;
 pub mod error_text;
-mod every_token;
-mod fence;
+mod fan_out;
+mod flush_every_token;
 mod functions;
 mod held_writes;
 mod inbox;
-mod intake;
+mod info_command;
 mod job;
+mod keys_and_dbsize;
+mod late_writes;
 pub mod limits;
 mod link;
-mod link_events;
 mod link_renewal;
+mod link_up_and_down;
 mod local_commands;
 mod membership;
-mod multi_key;
+mod needs_one_order;
 mod now;
 mod order;
 mod output;
 mod overload;
-mod overtaken;
-mod parked;
-mod peer_control;
+mod parked_clients;
 mod peer_notice;
-mod protection;
 mod pubsub;
 mod pxat_fallback;
-mod quorum_racks;
+mod quorum_size;
+mod read_failover;
+mod request_parsing;
 mod resp3;
-mod ring_info;
 mod routing;
 mod run_state;
 mod scan;
-mod script_guard;
-mod scripts;
+mod script_cache;
+mod script_error_fence;
+mod script_key_guard;
 mod session;
-mod session_events;
+mod session_close;
 mod side_connection;
-mod stale_replicas;
+mod split_or_crossslot;
 mod store_greeting;
 mod store_info;
-mod store_questions;
 mod store_value;
+mod test_only_switches;
 mod tracking;
 mod transaction;
 mod users;
 mod verdict;
-mod whole_ring;
 mod write_numbers;
 
 pub use admin::{LinkReport, Report, UnknownPeer};

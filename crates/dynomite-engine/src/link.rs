@@ -17,7 +17,6 @@ use dynomite_protocol::resp::ReplyParser;
 use dynomite_protocol::seeds::Seed;
 
 use crate::cut::CutId;
-use crate::fence::Fence;
 use crate::inbox;
 use crate::job::Leg;
 use crate::limits::{PEER_RETRY_MAX, PEER_RETRY_MIN, STORE_RETRY, TICK};
@@ -25,6 +24,7 @@ use crate::link_renewal::LinkRenewal;
 use crate::now::millis;
 use crate::order::OrderMessage;
 use crate::output::{Attempt, LinkId, Outgoing};
+use crate::script_error_fence::Fence;
 use crate::transaction::StorePipe;
 use crate::write_numbers::WriteNumber;
 

@@ -14,9 +14,9 @@ use dynomite_protocol::dnode::Kind;
 
 use crate::engine::Engine;
 use crate::link::{InFlight, Link, Speaks};
-use crate::link_events::PROBE;
 use crate::now::Now;
 use crate::output::{Attempt, Conn, LinkId, Output};
+use crate::silent_peers::PROBE;
 
 /// How far a link has come on its way to a new connection.
 #[derive(Debug, Clone, Copy)]

@@ -13,7 +13,7 @@ use crate::error_text;
 use crate::link::{Link, LinkState};
 use crate::now::Now;
 use crate::output::{Attempt, LinkId, Output};
-use crate::quorum_racks::Voters;
+use crate::quorum_size::Voters;
 
 /// A node's datacenter, rack and token, which outlast its address.
 type RingPosition = (String, String, Token);

@@ -18,15 +18,17 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use crate::engine::Engine;
+use crate::engine::{Engine, Refused, SessionKind};
 use crate::limits::{
-    BUSY_BYTES, BUSY_REQUESTS, MAX_ALL_OUTPUT_BYTES, MAX_IN_FLIGHT, MAX_IN_FLIGHT_BYTES,
-    MAX_KEPT_BYTES, MAX_LINK_IN_FLIGHT, MAX_LINK_UNSENT_BYTES, PARTIAL_BYTES_OF_ALL, STUCK_AFTER,
+    BUSY_BYTES, BUSY_REQUESTS, LARGE_ANSWER, MAX_ALL_OUTPUT_BYTES, MAX_IN_FLIGHT,
+    MAX_IN_FLIGHT_BYTES, MAX_KEPT_BYTES, MAX_LINK_IN_FLIGHT, MAX_LINK_UNSENT_BYTES,
+    MAX_PEER_SESSIONS, MAX_SESSION_IN_FLIGHT, PARTIAL_BYTES_OF_ALL, PAUSE_BEFORE_LOGIN_BYTES,
+    PAUSE_OUTPUT_BYTES, STUCK_AFTER,
 };
 use crate::link::Link;
 use crate::now::Now;
 use crate::output::{LinkId, SessionId};
-use crate::session::Session;
+use crate::session::{ClientState, PeerState, Role, Session};
 
 /// Which links are busy, and which sessions wait.
 #[derive(Debug, Default)]
@@ -199,5 +201,74 @@ impl Engine {
         if !sends || self.partial_bytes < PARTIAL_BYTES_OF_ALL {
             self.pass_turn();
         }
+    }
+
+    /// A connection was accepted.
+    pub fn handle_accept(&mut self, kind: SessionKind) -> Result<SessionId, Refused> {
+        if self.draining && kind != SessionKind::Store {
+            return Err(Refused);
+        }
+        let role = match kind {
+            SessionKind::Client(address) => {
+                if self.outside_clients() >= self.settings.max_clients {
+                    return Err(Refused);
+                }
+                self.clients += 1;
+                self.clients_ever += 1;
+                Role::Client(ClientState {
+                    address,
+                    number: self.first_client_number + self.clients_ever,
+                    rights: self.users.anonymous_rights(),
+                    ..ClientState::default()
+                })
+            }
+            _ if self.sessions.len() - self.clients >= MAX_PEER_SESSIONS => return Err(Refused),
+            SessionKind::Peer => Role::Peer(PeerState::default()),
+            SessionKind::Store => Role::Store,
+        };
+        Ok(self.sessions.insert(Session::new(role)))
+    }
+}
+
+impl Session {
+    /// Adapts the window of open requests to the size of the answers. Sizes are unknown in advance,
+    /// and many large values at once would fill every buffer on their way.
+    pub(crate) fn learn(&mut self, answer: usize) {
+        if answer < LARGE_ANSWER {
+            self.window = (self.window + 1).min(MAX_SESSION_IN_FLIGHT);
+        } else {
+            self.window = self.window.min(PAUSE_OUTPUT_BYTES / answer).max(1);
+        }
+    }
+
+    fn window(&self) -> usize {
+        if self.is_client() {
+            self.window
+        } else {
+            MAX_SESSION_IN_FLIGHT
+        }
+    }
+
+    fn backlog(&self) -> usize {
+        let unparsed = self.parked.as_ref().map_or(0, |_| self.inbox.len());
+        self.out.unsent.saturating_sub(self.notice_bytes) + self.lane.waiting_bytes() + unparsed
+    }
+
+    fn backlog_limit(&self) -> usize {
+        if self.lacks_login() {
+            PAUSE_BEFORE_LOGIN_BYTES
+        } else {
+            PAUSE_OUTPUT_BYTES
+        }
+    }
+
+    /// Whether so many requests or unsent bytes are pending that reading must pause.
+    pub(crate) fn is_full(&self) -> bool {
+        self.counted_requests() >= self.window() || self.backlog() >= self.backlog_limit()
+    }
+
+    /// Whether reading may resume.
+    pub(crate) fn has_room(&self) -> bool {
+        self.counted_requests() <= self.window() / 2 && self.backlog() < self.backlog_limit() / 2
     }
 }

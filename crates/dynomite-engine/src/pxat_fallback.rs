@@ -7,7 +7,7 @@ use bytes::Bytes;
 use dynomite_protocol::limits::Limits;
 use dynomite_protocol::resp::Request;
 
-use crate::deterministic::parse_if_named;
+use crate::deterministic_writes::parse_if_named;
 use crate::now::Now;
 
 /// A `SET ... PXAT` as `SET ... PX`; `None` for every other request.

@@ -9,17 +9,17 @@ use dynomite_protocol::resp::{Request, write};
 use smallvec::{SmallVec, smallvec};
 
 use crate::command::{self, Access, Class, Command, Compare, Keys, Refusal};
-use crate::deterministic;
+use crate::config_get_and_command_docs;
+use crate::deterministic_writes;
 use crate::engine::Engine;
 use crate::error_text::{self, not_for_netflix, shown, wrong_arity};
 use crate::job::{JobPart, Merge, Numbering};
+use crate::late_writes::WriteArrival;
 use crate::now::Now;
 use crate::output::{LinkId, SessionId};
-use crate::overtaken::WriteArrival;
-use crate::protection::Protection;
-use crate::scripts::is_digest;
+use crate::script_cache::is_digest;
 use crate::session::Session;
-use crate::store_questions;
+use crate::test_only_switches::Protection;
 use crate::transaction;
 use crate::verdict::{Question, Rule};
 use crate::write_numbers::WriteNumber;
@@ -191,8 +191,10 @@ impl Engine {
         match command.class {
             Class::Own => {
                 return match self.answer_own(now, id, command, request) {
-                    RequestPlan::Answer(own) if store_questions::is_for_store(command, request) => {
-                        RequestPlan::Ask(store_questions::plan(command, request, own))
+                    RequestPlan::Answer(own)
+                        if config_get_and_command_docs::is_for_store(command, request) =>
+                    {
+                        RequestPlan::Ask(config_get_and_command_docs::plan(command, request, own))
                     }
                     plan => plan,
                 };
@@ -318,7 +320,7 @@ impl Engine {
             self.switch.agreed
         };
         let rewritten = if self.settings.deterministic_writes && !is_decided {
-            deterministic::rewrite(command.name, request, now, &mut self.stream_clock)
+            deterministic_writes::rewrite(command.name, request, now, &mut self.stream_clock)
         } else {
             None
         };
@@ -366,51 +368,6 @@ impl Engine {
             plan.parts[0].needs_decider = true;
         }
         Ok(plan)
-    }
-
-    /// The error for keys of several nodes. It has the code of Redis Cluster, which clients know.
-    pub(crate) fn cross_slot(&self, what: &str) -> Bytes {
-        let advice = match self.settings.placement.hash_tag {
-            Some(tag) => {
-                let (open, close) = (char::from(tag.open), char::from(tag.close));
-                format!("; give them a common hash tag, as in {open}tag{close}:key")
-            }
-            None => ", and this ring has no hash tags to keep them together: a ring gets them \
-                     when it is made, by hash_tag in dynomite.settings"
-                .to_owned(),
-        };
-        write::error_reply(&format!(
-            "CROSSSLOT Dynomite: Keys of {what} are on several nodes{advice}"
-        ))
-    }
-
-    /// Refuses a `SORT` with patterns that may name keys of other nodes.
-    pub(crate) fn check_sort_patterns(
-        &self,
-        command: &Command,
-        request: &Request,
-    ) -> Result<(), Bytes> {
-        let is_sort = command.name.starts_with("sort");
-        if is_sort && self.is_spread() && command::sort_pattern(request).is_some() {
-            return Err(error_text::reply(error_text::SORT_SPANS));
-        }
-        Ok(())
-    }
-
-    /// The segment that holds all these keys, if one does.
-    pub(crate) fn common_segment(
-        &self,
-        request: &Request,
-        keys: &[usize],
-    ) -> Result<Option<usize>, Bytes> {
-        let mut common = None;
-        for &at in keys {
-            let segment = self.segment_of(request.arg(at))?;
-            if *common.get_or_insert(segment) != segment {
-                return Ok(None);
-            }
-        }
-        Ok(common)
     }
 
     pub(crate) fn segment_of(&self, key: &[u8]) -> Result<usize, Bytes> {

@@ -8,12 +8,10 @@ use dynomite_protocol::consistency::Consistency;
 use dynomite_protocol::dnode::{Header, HeaderParser, Kind, Tag};
 use dynomite_protocol::resp::{ReplyParser, Request, RequestParser};
 
-use crate::limits::{
-    FIRST_WINDOW, LARGE_ANSWER, MAX_SESSION_IN_FLIGHT, PAUSE_BEFORE_LOGIN_BYTES, PAUSE_OUTPUT_BYTES,
-};
+use crate::limits::FIRST_WINDOW;
 use crate::order::Lane;
 use crate::output::Outgoing;
-use crate::parked::Parked;
+use crate::parked_clients::Parked;
 use crate::pubsub::Topic;
 use crate::resp3::{self, Shape};
 use crate::tracking::Tracking;
@@ -156,7 +154,7 @@ pub(crate) struct Session {
     /// Sequence number of the first slot.
     first: u64,
     /// How many requests of a client may be open.
-    window: usize,
+    pub(crate) window: usize,
     /// Bytes of answers that wait for an earlier answer.
     waiting: usize,
     /// At most this many unsent bytes are notices. No request of the peer has caused them, so they
@@ -386,50 +384,9 @@ impl Session {
         self.out.clear();
     }
 
-    /// Adapts the window of open requests to the size of the answers. Sizes are unknown in advance,
-    /// and many large values at once would fill every buffer on their way.
-    fn learn(&mut self, answer: usize) {
-        if answer < LARGE_ANSWER {
-            self.window = (self.window + 1).min(MAX_SESSION_IN_FLIGHT);
-        } else {
-            self.window = self.window.min(PAUSE_OUTPUT_BYTES / answer).max(1);
-        }
-    }
-
-    fn window(&self) -> usize {
-        if self.is_client() {
-            self.window
-        } else {
-            MAX_SESSION_IN_FLIGHT
-        }
-    }
-
-    fn backlog(&self) -> usize {
-        let unparsed = self.parked.as_ref().map_or(0, |_| self.inbox.len());
-        self.out.unsent.saturating_sub(self.notice_bytes) + self.lane.waiting_bytes() + unparsed
-    }
-
-    fn backlog_limit(&self) -> usize {
-        if self.lacks_login() {
-            PAUSE_BEFORE_LOGIN_BYTES
-        } else {
-            PAUSE_OUTPUT_BYTES
-        }
-    }
-
     /// The requests that count against the window. A parked request must not pause reading.
-    fn counted_requests(&self) -> usize {
+    pub(crate) fn counted_requests(&self) -> usize {
         let parked = usize::from(self.parked.is_some());
         self.slots.len().saturating_sub(parked)
-    }
-
-    /// Whether so many requests or unsent bytes are pending that reading must pause.
-    pub(crate) fn is_full(&self) -> bool {
-        self.counted_requests() >= self.window() || self.backlog() >= self.backlog_limit()
-    }
-
-    /// Whether reading may resume.
-    pub(crate) fn has_room(&self) -> bool {
-        self.counted_requests() <= self.window() / 2 && self.backlog() < self.backlog_limit() / 2
     }
 }

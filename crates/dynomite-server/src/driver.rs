@@ -8,16 +8,18 @@
 //! ```
 //!
 //! A turn reads each ready socket once and then writes, so that all bytes ready for one connection
-//! leave in one write. `threads` runs the turns.
+//! leave in one write. `thread_turns` runs the turns.
 
-mod admission;
+mod accept_tls_or_clear;
+mod apply_access_file;
 mod ciphered;
 mod connection;
 mod connections;
 mod dial;
-mod links;
+mod links_and_tls_retry;
 mod listeners;
-mod threads;
+mod start_and_stop;
+mod thread_turns;
 mod ticks;
 mod transfer;
 
@@ -34,21 +36,21 @@ use tokio::sync::mpsc::Receiver;
 use tokio::sync::oneshot;
 use tokio::task::AbortHandle;
 
-use crate::access::{Access, AccessSource};
+use crate::access_file::{Access, AccessSource};
 use crate::admin::{self, AdminAnswer, Reply};
+use crate::bind_ports::Listener;
 use crate::clock::Clock;
 use crate::driver_event::{ClearLinkTo, DriverEvent, EventSender};
-use crate::handshake::Port;
-use crate::limits::{ACCEPTS_PER_TURN, DRAIN, MAX_EVENTS, MEET_PEERS};
-use crate::listen::Listener;
+use crate::limits::{ACCEPTS_PER_TURN, DRAIN, MAX_EVENTS};
 use crate::netflix_cipher::NetflixCipher;
 use crate::settings::settings;
 use crate::thread_count::ThreadCount;
-use crate::{background, listen, seeds_provider};
-use admission::{Doors, PEER_NEEDS_TLS};
+use crate::tls_handshake::Port;
+use crate::{background_and_signals, bind_ports, seeds_provider};
+use accept_tls_or_clear::{Doors, PEER_NEEDS_TLS};
 use connection::{Connection, Party};
 use connections::{ConnectionKey, Connections};
-use links::Links;
+use links_and_tls_retry::Links;
 use listeners::{CALLERS, Listeners};
 use transfer::{Reading, Writing};
 
@@ -64,8 +66,8 @@ pub(crate) fn run(
 ) -> anyhow::Result<()> {
     let poll = Poll::new()?;
     let (events, incoming) = EventSender::new(Waker::new(poll.registry(), BACKGROUND)?);
-    let background = background::start()?;
-    background::watch_signals(&background, &events)?;
+    let background = background_and_signals::start()?;
+    background_and_signals::watch_signals(&background, &events)?;
     let clock = Clock::new();
     let mut driver = Driver {
         engine: Engine::new(settings(config, clock)?),
@@ -83,10 +85,10 @@ pub(crate) fn run(
         cuts: HashMap::new(),
         stop_by: None,
     };
-    let peers = listen::bind(&config.dyn_listen, config.backlog)?;
+    let peers = bind_ports::bind(&config.dyn_listen, config.backlog)?;
     driver.listeners.open(Party::At(Port::Peers), peers)?;
-    driver.waiting_clients = Some(listen::bind(&config.listen, config.backlog)?);
-    let stats = listen::bind(&config.stats_listen, config.backlog)?;
+    driver.waiting_clients = Some(bind_ports::bind(&config.listen, config.backlog)?);
+    let stats = bind_ports::bind(&config.stats_listen, config.backlog)?;
     // Nobody is accepted before the loop runs.
     driver.apply_access(access)?;
     background.spawn(admin::serve(stats, events.clone()));
@@ -100,7 +102,7 @@ pub(crate) fn run(
         store = %config.server, datacenter = %config.datacenter, rack = %config.rack,
         token = %config.token, "dynomite {}", env!("CARGO_PKG_VERSION")
     );
-    Ok(threads::serve(driver, poll, threads)?)
+    Ok(thread_turns::serve(driver, poll, threads)?)
 }
 
 struct Driver {
@@ -125,32 +127,6 @@ struct Driver {
 }
 
 impl Driver {
-    /// Whether the process ends now, after SIGTERM. Copies of acknowledged writes may still wait for
-    /// their links, so all bytes must have been offered to their sockets.
-    fn has_stopped(&self, has_open_work: bool) -> bool {
-        let has_offered_all = !has_open_work && self.connections.queued_to_write() == 0;
-        match self.stop_by {
-            Some(_) if has_offered_all && self.engine.is_drained() => true,
-            Some(end) if Instant::now() >= end => {
-                tracing::warn!("stopped with requests still open");
-                true
-            }
-            _ => false,
-        }
-    }
-
-    /// A new engine would refuse requests that it can answer a moment later. Until then, the system
-    /// holds the connections of clients.
-    fn let_clients_in(&mut self) -> io::Result<()> {
-        let due = self.waiting_clients.take_if(|_| {
-            self.engine.has_met_its_peers() || self.clock.now().since_start >= MEET_PEERS
-        });
-        match due {
-            Some(listener) => self.listeners.open(Party::At(Port::Clients), listener),
-            None => Ok(()),
-        }
-    }
-
     fn tick(&mut self, now: Instant) {
         self.engine.handle_tick(self.clock.now());
         self.listeners.retry();

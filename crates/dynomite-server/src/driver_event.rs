@@ -7,13 +7,13 @@ use dynomite_engine::{Attempt, LinkId, SessionId};
 use dynomite_protocol::config::Endpoint;
 use tokio::sync::{mpsc, oneshot};
 
-use crate::access::Access;
+use crate::access_file::Access;
 use crate::admin::{AdminAnswer, AdminRequest};
-use crate::handshake::{HandshakeError, Port, Secured};
+use crate::bind_ports::Listener;
 use crate::limits::MAX_EVENTS;
-use crate::listen::Listener;
 use crate::seeds_provider::ProvidedRing;
 use crate::socket::Socket;
+use crate::tls_handshake::{HandshakeError, Port, Secured};
 
 pub(crate) enum DriverEvent {
     /// The handshake of a session has ended.

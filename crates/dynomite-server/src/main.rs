@@ -2,34 +2,34 @@
 //!
 //! | files, in reading order | contents |
 //! |---|---|
-//! | `flags`, `logging`, `settings`, `open_files` | the start of the process |
-//! | `driver`, `clock` | the event loop around the engine |
-//! | `driver/threads`, `thread_count` | the threads that run the loop, and how many they are |
-//! | `background`, `driver_event` | the thread for all that may wait |
-//! | `listen`, `socket`, `driver/` | accepting, dialling, reading and writing |
-//! | `access/`, `handshake` | the access file, and TLS with clients and peers |
+//! | `flags`, `logging`, `settings`, `open_file_limit` | the start of the process |
+//! | `driver`, `driver/start_and_stop`, `clock` | the event loop around the engine |
+//! | `driver/thread_turns`, `thread_count` | the threads that run the loop, and how many they are |
+//! | `background_and_signals`, `driver_event` | the thread for all that may wait |
+//! | `bind_ports`, `socket`, `driver/` | accepting, dialling, reading and writing |
+//! | `access_file/`, `driver/apply_access_file`, `driver/accept_tls_or_clear`, `tls_handshake` | the access file, and TLS with clients and peers |
 //! | `netflix_cipher/` | the encryption of Netflix's engine, for peers without TLS |
 //! | `seeds_provider` | polling for the list of peers |
 //! | `admin/` | the admin port: routes, `/info` and metrics |
 //! | `limits` | limits and timeouts |
 
-mod access;
+mod access_file;
 mod admin;
-mod background;
+mod background_and_signals;
+mod bind_ports;
 mod clock;
 mod driver;
 mod driver_event;
 mod flags;
-mod handshake;
 mod limits;
-mod listen;
 mod logging;
 mod netflix_cipher;
-mod open_files;
+mod open_file_limit;
 mod seeds_provider;
 mod settings;
 mod socket;
 mod thread_count;
+mod tls_handshake;
 
 use std::process::ExitCode;
 
@@ -37,7 +37,7 @@ use anyhow::Context as _;
 use clap::Parser as _;
 use dynomite_protocol::config::Config;
 
-use crate::access::AccessSource;
+use crate::access_file::AccessSource;
 use crate::flags::Flags;
 use crate::thread_count::ThreadCount;
 

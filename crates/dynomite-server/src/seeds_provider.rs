@@ -12,9 +12,9 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
+use crate::bind_ports;
 use crate::driver_event::{DriverEvent, EventSender};
 use crate::limits::{EMPTY_SEEDS, MAX_HTTP_HEAD, SEEDS_INTERVAL_MIN, SEEDS_TIMEOUT};
-use crate::listen;
 
 const DEFAULT_REQUEST: &str = "GET /REST/v1/admin/get_seeds HTTP/1.0\r\nHost: 127.0.0.1\r\n\
      User-Agent: HTMLGET 1.0\r\n\r\n";
@@ -142,7 +142,7 @@ fn quorum_racks(answer: &[u8]) -> Vec<String> {
 
 /// Listens for the store. Returns the address, or `None` if that fails.
 async fn listen_for_store(feed: (String, u16), events: &EventSender) -> Option<(String, u16)> {
-    let listener = listen::bind(&Endpoint::Tcp(feed.0.clone(), feed.1), 8);
+    let listener = bind_ports::bind(&Endpoint::Tcp(feed.0.clone(), feed.1), 8);
     let listener = listener
         .inspect_err(|error| tracing::warn!("the store's feed: {error:#}"))
         .ok()?;

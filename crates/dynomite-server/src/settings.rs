@@ -9,7 +9,7 @@ use dynomite_protocol::limits::MAX_RING;
 
 use crate::clock::Clock;
 use crate::limits::MAX_THREADS;
-use crate::open_files;
+use crate::open_file_limit;
 
 pub(crate) fn settings(config: &Config, clock: Clock) -> anyhow::Result<Settings> {
     let mut settings = Settings::from_config(config, incarnation(clock));
@@ -20,7 +20,7 @@ pub(crate) fn settings(config: &Config, clock: Clock) -> anyhow::Result<Settings
         settings.start_state = state;
     }
     settings.ring = ring()?;
-    settings.max_clients = open_files::make_room_for(settings.max_clients);
+    settings.max_clients = open_file_limit::make_room_for(settings.max_clients);
     Ok(settings)
 }
 

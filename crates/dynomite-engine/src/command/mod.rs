@@ -1,8 +1,8 @@
 //! Describes each command: where it is routed, where its keys are, how its replies are merged.
 
 mod key_positions;
-mod learned;
-mod netflix;
+mod known_to_netflix;
+mod learned_from_store;
 mod refused;
 mod table;
 
@@ -12,8 +12,8 @@ use dynomite_protocol::resp::Request;
 use smallvec::SmallVec;
 
 pub use key_positions::{all_keys_of, is, key_error, keys_of, sort_pattern, stream_option};
-pub(crate) use learned::{LearnedCommands, name_of};
-pub use netflix::understands as netflix_understands;
+pub use known_to_netflix::understands as netflix_understands;
+pub(crate) use learned_from_store::{LearnedCommands, name_of};
 pub use refused::Refusal;
 pub(crate) use table::row;
 

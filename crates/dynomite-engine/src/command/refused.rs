@@ -4,12 +4,12 @@
 //!
 //! Other files decide these refusals:
 //!
-//! - `command/learned`: a command of the store that the table lacks and that a ring cannot route
+//! - `command/learned_from_store`: a command of the store that the table lacks and that a ring cannot route
 //! - `local_commands`: `CONFIG SET`, `CONFIG REWRITE`, and `SELECT` of another database
-//! - `every_token`: `FLUSHALL` and `FLUSHDB` without `allow_flush`
-//! - `decider`: transactions, blocking commands and consumer groups, if no single store decides
+//! - `flush_every_token`: `FLUSHALL` and `FLUSHDB` without `allow_flush`
+//! - `needs_one_order`: transactions, blocking commands and consumer groups, if no single store decides
 //! - `transaction/`: commands that cannot be part of a transaction
-//! - `after_refusal`: commands that follow a refused `MULTI` or `SELECT`
+//! - `after_refused_multi_or_select`: commands that follow a refused `MULTI` or `SELECT`
 //! - `users/`: commands that the client's user may not run
 
 use bytes::Bytes;

@@ -8,13 +8,13 @@ mod dump;
 use bytes::{Bytes, BytesMut};
 use dynomite_protocol::resp::{Request, reply, write};
 
-use crate::abilities::Ability;
 use crate::command::{Access, Command};
 use crate::engine::Engine;
 use crate::job::Merge;
 use crate::output::SessionId;
+use crate::peer_abilities::Ability;
 use crate::routing::JobOrAnswer;
-use crate::script_guard::{guarded_library, unguarded_library};
+use crate::script_key_guard::{guarded_library, unguarded_library};
 
 const BAD_PAYLOAD: &str = "ERR payload version or checksum are wrong, or its libraries exceed \
     8 MiB: send them by FUNCTION LOAD";

@@ -15,13 +15,13 @@ use dynomite_protocol::order::{EntryId, OrderPosition, Term};
 use super::entry_log::Log;
 use super::follower::Following;
 use super::identify;
+use super::limits::{ALONE, SILENT};
 use super::message::{Stance, Status};
-use super::peer::Peer;
+use super::peer_silence_and_clock::Peer;
 use super::replica::{Duty, Replica};
-use super::timing::{ALONE, SILENT};
 use crate::limits::TICK;
 use crate::output::LinkId;
-use crate::protection::Protection;
+use crate::test_only_switches::Protection;
 
 /// How this replica stands to a leader that it hears.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

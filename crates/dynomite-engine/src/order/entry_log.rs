@@ -6,8 +6,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use dynomite_protocol::order::{EntryId, OrderPosition, Term};
 
+use super::limits::{ENTRY_KEPT, LEVEL_LOG_BYTES, LOG_BYTES, ORIGIN_KEPT};
 use super::message::answers_in;
-use super::timing::ORIGIN_KEPT;
+use super::peer_silence_and_clock::Peer;
+use super::replica::Replica;
 
 /// Bytes that an entry takes beside its contents.
 const OVERHEAD: u64 = 160;
@@ -284,6 +286,23 @@ fn raise(ids: &mut BTreeMap<u64, u64>, origin: u64, id: u64) {
 
 fn note_ids(entry: &Entry, mut note: impl FnMut(u64, u64)) {
     answers_in(&entry.answers).for_each(|(origin, id, _)| note(origin, id));
+}
+
+impl Replica {
+    /// Drops entries that no replica needs, and the oldest ones of a full log.
+    pub(super) fn trim(&mut self) {
+        let needed = self.lowest_followed().min(self.applied);
+        let Some(log) = &mut self.log else { return };
+        let committed = |peer: &Peer| Some(peer.status.as_ref()?.position?.committed);
+        let of_peers = self.peers.iter().map(|peer| committed(peer).unwrap_or(0));
+        let everywhere = of_peers.fold(log.committed, u64::min);
+        // The last entry stays, because it may be the end of the order.
+        let needed = needed.min(log.last().saturating_sub(u64::from(log.has_ended())));
+        log.trim(self.now.since_start, |number, age, bytes| {
+            let is_spare = number <= everywhere && (age >= ENTRY_KEPT || bytes > LEVEL_LOG_BYTES);
+            number <= needed && (is_spare || bytes > LOG_BYTES)
+        });
+    }
 }
 
 #[cfg(test)]

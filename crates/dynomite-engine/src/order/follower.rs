@@ -7,7 +7,7 @@ use dynomite_protocol::order::{EntryId, Term};
 use super::effects;
 use super::entry_log::Entry;
 use super::message::OrderMessage;
-use super::peer::Peer;
+use super::peer_silence_and_clock::Peer;
 use super::replica::{Action, Duty, Replica};
 use crate::output::LinkId;
 
@@ -103,7 +103,7 @@ impl Replica {
             return false;
         };
         // A slice would keep its whole message in memory.
-        let is_small = |bytes: &bytes::Bytes| bytes.len() < super::timing::MESSAGE_BYTES;
+        let is_small = |bytes: &bytes::Bytes| bytes.len() < super::limits::MESSAGE_BYTES;
         for bytes in [&mut entry.effects, &mut entry.answers]
             .into_iter()
             .filter(|it| is_small(it))

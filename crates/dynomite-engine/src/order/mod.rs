@@ -15,42 +15,44 @@
 //!
 //! | files, in reading order | contents |
 //! |---|---|
-//! | `switch` | how the engines of a datacenter begin and end the order |
-//! | `lanes`, `submission` | the coordinator: a connection's requests stay in order, and reach a replica |
+//! | `switch_on_and_off` | how the engines of a datacenter begin and end the order |
+//! | `pipeline_order`, `nearest_replica` | the coordinator: a connection's requests stay in order, and reach a replica |
 //! | `wiring` | between the engine's connections and the replica |
-//! | `replica`, `peer`, `self_report`, `message` | one replica's state, its view of the others, and their messages |
-//! | `election` | the choice of a leader |
-//! | `leader`, `follower` | writing, sending, confirming and committing entries |
-//! | `pending` | requests that wait for their entry |
-//! | `tail_repair` | joining a log with a tail to the leader's |
+//! | `replica`, `peer_silence_and_clock`, `self_report`, `message` | one replica's state, its view of the others, and their messages |
+//! | `election`, `leader_handover` | the choice of a leader, and when it resigns |
+//! | `leader_execute_and_commit`, `follower`, `lagging_reads` | writing, sending, confirming and committing entries; followers that fall behind |
+//! | `resend_to_leader` | requests that wait for their entry |
+//! | `repair_after_partition` | joining a log with a tail to the leader's |
 //! | `entry_log`, `effects` | the entries, and the commands in them |
 //! | `store/` | the local store as a primary or as a replica of this engine |
-//! | `timing` | every wait and size |
+//! | `limits` | every wait and size |
 
 mod effects;
 mod election;
 mod entry_log;
 mod follower;
-mod lanes;
-mod leader;
+mod lagging_reads;
+mod leader_execute_and_commit;
+mod leader_handover;
+mod limits;
 mod message;
-mod peer;
-mod pending;
+mod nearest_replica;
+mod peer_silence_and_clock;
+mod pipeline_order;
+mod repair_after_partition;
 mod replica;
+mod resend_to_leader;
 mod self_report;
 mod store;
-mod submission;
-mod switch;
-mod tail_repair;
-mod timing;
+mod switch_on_and_off;
 mod wiring;
 
-pub(crate) use lanes::Lane;
 pub(crate) use message::OrderMessage;
+pub(crate) use nearest_replica::Routes;
+pub(crate) use pipeline_order::Lane;
 pub(crate) use replica::Replica;
-pub(crate) use submission::Routes;
 
-pub(crate) use switch::Switch;
+pub(crate) use switch_on_and_off::Switch;
 
 use std::hash::{DefaultHasher, Hash, Hasher as _};
 

@@ -9,19 +9,17 @@ use dynomite_protocol::order::{OrderPosition, OrderWish, Term};
 use super::entry_log::Log;
 use super::follower::Following;
 use super::identify;
-use super::leader::Reign;
+use super::leader_execute_and_commit::Reign;
+use super::limits::{ALONE, CLOCK_TOLERANCE_MS, SECOND, STORE_STUCK};
 use super::message::{OrderMessage, Stance};
-use super::peer::Peer;
-use super::pending::{Pending, Waiter};
+use super::peer_silence_and_clock::Peer;
+use super::resend_to_leader::{Pending, Waiter};
 use super::store::{OwnStore, StoreEvent, StorePhase};
-use super::timing::{
-    ALONE, CLOCK_TOLERANCE_MS, ENTRY_KEPT, LAGGING, LEVEL_LOG_BYTES, LOG_BYTES, SECOND, STORE_STUCK,
-};
 use crate::cut::CutId;
-use crate::fence::Fence;
 use crate::now::{Now, millis};
 use crate::output::{LinkId, SessionId};
-use crate::protection::Protection;
+use crate::script_error_fence::Fence;
+use crate::test_only_switches::Protection;
 
 #[derive(Debug, Default)]
 pub(super) enum Duty {
@@ -173,33 +171,6 @@ impl Replica {
 
     pub(super) fn is_fit(&self) -> bool {
         !self.store.cannot_save && !self.is_stuck() && !self.deviates
-    }
-
-    fn is_level(&self) -> bool {
-        match &self.duty {
-            Duty::Leader(_) => true,
-            Duty::Follower(_) => {
-                let since = self
-                    .level_at
-                    .map(|at| self.now.since_start.saturating_sub(at));
-                since.is_some_and(|since| since <= LAGGING)
-            }
-            Duty::None => false,
-        }
-    }
-
-    /// Whether another rack has clearly newer data for reads.
-    pub(crate) fn lags(&self) -> bool {
-        match &self.duty {
-            Duty::Leader(_) => false,
-            Duty::Follower(_) => !self.is_level(),
-            Duty::None => {
-                let is_outside = self.log.is_none() || self.level_at.is_none();
-                let is_outside = is_outside && self.ended.is_none();
-                let has_leader = |peer: &Peer| peer.heard().is_some_and(|it| it.stance.majority);
-                self.lost || self.needs_copy || is_outside && self.peers.iter().any(has_leader)
-            }
-        }
     }
 
     /// Whether the process may end: no follower waits for entries, and the store has all of them.
@@ -508,20 +479,5 @@ impl Replica {
         self.ended = log.map(|log| (log, self.now.since_start));
         (self.lost, self.replaced) = (false, None);
         self.store.release();
-    }
-
-    /// Drops entries that no replica needs, and the oldest ones of a full log.
-    fn trim(&mut self) {
-        let needed = self.lowest_followed().min(self.applied);
-        let Some(log) = &mut self.log else { return };
-        let committed = |peer: &Peer| Some(peer.status.as_ref()?.position?.committed);
-        let of_peers = self.peers.iter().map(|peer| committed(peer).unwrap_or(0));
-        let everywhere = of_peers.fold(log.committed, u64::min);
-        // The last entry stays, because it may be the end of the order.
-        let needed = needed.min(log.last().saturating_sub(u64::from(log.has_ended())));
-        log.trim(self.now.since_start, |number, age, bytes| {
-            let is_spare = number <= everywhere && (age >= ENTRY_KEPT || bytes > LEVEL_LOG_BYTES);
-            number <= needed && (is_spare || bytes > LOG_BYTES)
-        });
     }
 }

@@ -3,10 +3,10 @@
 use dynomite_protocol::order::{OrderFacts, OrderRole};
 
 use super::entry_log::Log;
+use super::limits::SILENT;
 use super::message::{OrderMessage, Stance, Status};
-use super::peer::Peer;
+use super::peer_silence_and_clock::Peer;
 use super::replica::{Action, Duty, Replica};
-use super::timing::SILENT;
 use crate::now::millis;
 
 /// Terms that a status lists. A replica that has missed more elections is copied.

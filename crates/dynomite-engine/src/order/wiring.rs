@@ -5,8 +5,8 @@ use dynomite_protocol::order::OrderPosition;
 use dynomite_protocol::received::{Received, Source};
 
 use super::message::OrderMessage;
-use super::pending::Waiter;
 use super::replica::Action;
+use super::resend_to_leader::Waiter;
 use super::store::StorePhase;
 use crate::cut::{Cut, CutId, CutRefused};
 use crate::engine::Engine;
@@ -188,7 +188,7 @@ impl Engine {
                 let age = now
                     .since_start
                     .saturating_sub(sent.unwrap_or(now.since_start));
-                if age < super::timing::ORIGIN_KEPT / 2 {
+                if age < super::limits::ORIGIN_KEPT / 2 {
                     for operation in operations {
                         self.replica.submit(Waiter::Peer(id), operation);
                     }

@@ -11,13 +11,15 @@
 //!
 //! | files | contents |
 //! |---|---|
-//! | `mod` | the subscribers of a topic, and the way of a message |
-//! | `subscriptions` | the commands of clients |
-//! | `listener`, `glob` | messages from the own store; patterns |
+//! | `mod` | the subscribers of a topic, as the engines announce them |
+//! | `subscribe_and_publish` | the commands of clients |
+//! | `deliver_or_disconnect` | the way of a message, and subscribers that do not read |
+//! | `keyspace_and_script_messages`, `glob` | messages from the own store; patterns |
 
+mod deliver_or_disconnect;
 pub(crate) mod glob;
-mod listener;
-mod subscriptions;
+mod keyspace_and_script_messages;
+mod subscribe_and_publish;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -25,17 +27,13 @@ use bytes::{Bytes, BytesMut};
 use dynomite_protocol::config::Endpoint;
 use dynomite_protocol::resp::write;
 
-use self::listener::Listener;
-use self::subscriptions::Subscribing;
+use self::keyspace_and_script_messages::Listener;
+use self::subscribe_and_publish::Subscribing;
 use crate::engine::Engine;
-use crate::limits::{MAX_PEER_MESSAGE_BYTES, MAX_SUBSCRIBER_BYTES};
 use crate::link::Link;
 use crate::now::Now;
-use crate::output::{Attempt, Conn, LinkId, SessionId};
+use crate::output::{LinkId, SessionId};
 use crate::peer_notice::{Asker, Notice};
-use crate::run_state::RunState;
-use crate::session::Session;
-use crate::side_connection::WireEvent;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum TopicKind {
@@ -224,126 +222,5 @@ impl Engine {
         self.topics.connect_if_needed();
         self.flush_listener();
         self.expire_subscribing(now);
-    }
-
-    /// Counts the subscribers of a topic, without the subscribers of silent peers.
-    ///
-    /// A peer that hangs closes no connection, but its probes stop. It still gets messages, in case
-    /// it comes back.
-    fn count_subscribers(&self, now: Now, topic: &Topic) -> u64 {
-        let Some(audience) = self.topics.audiences.get(topic) else {
-            return 0;
-        };
-        let is_heard = |session: &Session| {
-            let heard = session.peer().map(|peer| peer.heard).unwrap_or_default();
-            session.paused || now.since_start.saturating_sub(heard) < self.silence_max()
-        };
-        let peers = audience.peers.iter();
-        let heard = peers.filter(|(id, _)| self.sessions.get(**id).is_some_and(is_heard));
-        let own = audience.own.len() as u64;
-        heard.fold(own, |sum, (_, count)| sum.saturating_add(*count))
-    }
-
-    /// Sends a client's message. Returns the number of its receivers.
-    fn publish(&mut self, now: Now, topic: Topic, payload: &Bytes) -> u64 {
-        let channel = topic.name.clone();
-        let patterns = self.topics.of_kind(TopicKind::Pattern);
-        let patterns = patterns.map(|(pattern, _)| pattern).filter(|pattern| {
-            topic.kind == TopicKind::Channel && glob::matches(&pattern.name, &channel)
-        });
-        let patterns: Vec<Topic> = patterns.cloned().collect();
-        let mut receivers = 0_u64;
-        for topic in std::iter::once(topic).chain(patterns) {
-            receivers = receivers.saturating_add(self.count_subscribers(now, &topic));
-            let publication = Publication {
-                topic,
-                channel: channel.clone(),
-                payload: payload.clone(),
-            };
-            self.spread(&publication, false);
-        }
-        receivers
-    }
-
-    /// Sends a message to the subscribers at this node, and to the nodes that have subscribers.
-    fn spread(&mut self, publication: &Publication, own_rack_only: bool) {
-        let topic = &publication.topic;
-        let Some(audience) = self.topics.audiences.get(topic) else {
-            return;
-        };
-        let peers = audience.peers.keys().copied();
-        let peers = peers.filter(|peer| !own_rack_only || self.is_of_own_rack(*peer));
-        for peer in peers.collect::<Vec<_>>() {
-            let unread = self.sessions.get(peer).map_or(0, Session::unread);
-            let notice = if unread > MAX_PEER_MESSAGE_BYTES {
-                self.take_listen(peer, topic, 0);
-                Notice::Dropped(topic.clone())
-            } else {
-                Notice::Message(publication.clone())
-            };
-            self.notify_back(Some(peer), notice);
-        }
-        self.deliver_to_clients(publication);
-    }
-
-    fn own_subscribers(&self, topic: &Topic) -> Vec<SessionId> {
-        let audience = self.topics.audiences.get(topic);
-        audience.map_or_else(Vec::new, |audience| audience.own.iter().copied().collect())
-    }
-
-    pub(crate) fn deliver_to_clients(&mut self, publication: &Publication) {
-        // All subscribers with the same protocol share one copy.
-        let mut frames = [None, None];
-        for id in self.own_subscribers(&publication.topic) {
-            let Some(session) = self
-                .sessions
-                .get_mut(id)
-                .filter(|it| !it.closing && !it.is_gone)
-            else {
-                continue;
-            };
-            if session.unread() > MAX_SUBSCRIBER_BYTES {
-                self.give_up_reader(id, MAX_SUBSCRIBER_BYTES);
-                continue;
-            }
-            let resp3 = session.client().is_some_and(|client| client.resp3);
-            let frame = frames[usize::from(resp3)].get_or_insert_with(|| publication.frame(resp3));
-            session.push_message(frame);
-            session.count_unread(&mut self.unread_bytes);
-            self.list(Conn::Session(id));
-        }
-    }
-
-    /// A peer has dropped messages. A closed connection is how a subscriber learns of a gap.
-    pub(crate) fn drop_subscribers(&mut self, topic: &Topic) {
-        for id in self.own_subscribers(topic) {
-            tracing::warn!(
-                topic = %String::from_utf8_lossy(&topic.name),
-                "closing a subscriber's connection: a peer publishes faster than this node reads"
-            );
-            self.abort(id);
-        }
-    }
-
-    /// Returns whether the connection of the event is still wanted.
-    pub(crate) fn handle_listener(&mut self, attempt: Attempt, event: WireEvent) -> bool {
-        let Some(heard) = self.topics.listener.handle(attempt, event) else {
-            return false;
-        };
-        // Each replica of a token has the same messages. With an order the leader passes them on,
-        // and without an order each replica serves its own rack.
-        let leads = self.store_leads();
-        let serves_rack = self.state == RunState::Normal
-            && !self.replica.holds_store()
-            && !self.is_ordered(self.settings.token);
-        for publication in heard.iter().filter(|_| leads || serves_rack) {
-            let is_marker =
-                publication.channel.starts_with(b"dynomite:") && publication.payload == "x";
-            if !is_marker {
-                self.spread(publication, !leads);
-            }
-        }
-        self.flush_listener();
-        true
     }
 }

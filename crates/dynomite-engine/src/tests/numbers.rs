@@ -11,7 +11,7 @@ use dynomite_protocol::resp::Request;
 use super::world::{TIMEOUT, World, ring, settings};
 use crate::RunState::{Normal, Resuming, Standby, WritesOnly};
 use crate::limits::MAX_LINK_UNSENT_BYTES;
-use crate::protection::Protection;
+use crate::test_only_switches::Protection;
 use crate::{
     Conn, Cut, CutRefused, Engine, LinkId, NotCaptured, Now, Output, SessionId, SessionKind,
 };

@@ -17,10 +17,10 @@ use bytes::{Bytes, BytesMut};
 use dynomite_protocol::config::Endpoint;
 use dynomite_protocol::resp::{ProtocolError, reply, write};
 
-use super::block::{Block, BlockContent, Verb, is_block};
 use super::watch_connections::WatchConnections;
-use crate::fence::{AnswerReader, Fence, needs_fence};
+use super::wire_block::{Block, BlockContent, Verb, is_block};
 use crate::output::{Attempt, LinkId, Outgoing, Output};
+use crate::script_error_fence::{AnswerReader, Fence, needs_fence};
 use crate::side_connection::WireEvent;
 
 pub(super) const MULTI: Bytes = Bytes::from_static(b"*1\r\n$5\r\nMULTI\r\n");
@@ -259,7 +259,7 @@ impl StorePipe {
 mod tests {
     use dynomite_protocol::resp::Request;
 
-    use super::super::block::of;
+    use super::super::wire_block::of;
     use super::*;
     use crate::limits::MAX_WATCHES;
 

@@ -10,12 +10,12 @@ use bytes::{Bytes, BytesMut};
 use dynomite_protocol::config::Endpoint;
 use dynomite_protocol::resp::{reply, write};
 
-use super::block::{Block, BlockContent, Verb};
 use super::store_pipe::{EXEC, MULTI, outcome};
+use super::wire_block::{Block, BlockContent, Verb};
 use crate::error_text;
-use crate::fence::{AnswerReader, Fence};
 use crate::limits::{IDLE_WATCH_CONNECTIONS, MAX_WATCHES};
 use crate::output::{Attempt, LinkId, Output};
+use crate::script_error_fence::{AnswerReader, Fence};
 use crate::side_connection::{Wire, WireEvent};
 
 const UNWATCH: Bytes = Bytes::from_static(b"*1\r\n$7\r\nUNWATCH\r\n");

@@ -90,6 +90,16 @@ impl Users {
         }
         Some(Rights::of(account))
     }
+
+    /// The rights of a client that has not authenticated.
+    pub(crate) fn anonymous_rights(&self) -> Rights {
+        let account = self.default_account();
+        if self.allow_anonymous || account.user.is_on() && account.user.takes_any_password() {
+            Rights::of(account)
+        } else {
+            Rights::None
+        }
+    }
 }
 
 impl Engine {

@@ -3,17 +3,18 @@
 //!
 //! | files | contents |
 //! |---|---|
-//! | `mod` | the users, and what a change of them means for connected clients |
+//! | `mod`, `rule_changes` | the users, and what a change of them means for connected clients |
 //! | `login` | `AUTH`, certificates, and clients that have not authenticated |
-//! | `permission`, `key_use` | whether a user may send a request |
-//! | `sandbox` | the same for the calls of a script |
+//! | `permission`, `key_read_or_write` | whether a user may send a request |
+//! | `script_permissions` | the same for the calls of a script |
 //! | `acl_command` | `ACL` |
 
 mod acl_command;
-mod key_use;
+mod key_read_or_write;
 mod login;
 mod permission;
-mod sandbox;
+mod rule_changes;
+mod script_permissions;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
@@ -24,9 +25,7 @@ use dynomite_protocol::acl::{DEFAULT_USER, Selector, User};
 pub(crate) use login::{Login, within_login_limits};
 
 use crate::engine::Engine;
-use crate::now::Now;
 use crate::output::SessionId;
-use crate::session::Session;
 
 /// A user, and what the engine derives from its rules.
 #[derive(Debug)]
@@ -101,55 +100,9 @@ impl Users {
     fn active(&self, name: &[u8]) -> Option<&Arc<UserAccount>> {
         self.by_name.get(name).filter(|it| it.user.is_on())
     }
-
-    /// The rights of a client that has not authenticated.
-    pub(crate) fn anonymous_rights(&self) -> Rights {
-        let account = self.default_account();
-        if self.allow_anonymous || account.user.is_on() && account.user.takes_any_password() {
-            Rights::of(account)
-        } else {
-            Rights::None
-        }
-    }
 }
 
 impl Engine {
-    /// Replaces the users. Connected clients get the new rules at once, and stay through a change of
-    /// passwords. With `allow_anonymous`, a client that has not authenticated is the default user
-    /// although that user has passwords.
-    pub fn set_users(&mut self, now: Now, users: Vec<User>, allow_anonymous: bool) {
-        self.users = Users::new(users, allow_anonymous);
-        let clients = self.sessions.iter().filter(|(_, it)| it.is_client());
-        for id in clients.map(|(id, _)| id).collect::<Vec<_>>() {
-            self.review_client(now, id);
-        }
-        self.settle(now);
-    }
-
-    fn review_client(&mut self, now: Now, id: SessionId) {
-        let Some(client) = self.sessions.get_mut(id).and_then(Session::client_mut) else {
-            return;
-        };
-        let rights = self.users.review(&mut client.login);
-        let before = std::mem::replace(&mut client.rights, rights.clone().unwrap_or(Rights::None));
-        // Such a client would never see `NOAUTH`, or its `AUTH` would have another meaning.
-        let is_bound = client.needs_connection();
-        let must_go = match rights {
-            None => true,
-            Some(Rights::None) => is_bound || self.blocked_request(id).is_some(),
-            Some(Rights::Of(account)) if !before.has_rules_of(&account) => {
-                self.review_transaction(id, &account.user);
-                !self.may_go_on_waiting(id, &account.user)
-            }
-            Some(_) => false,
-        };
-        if must_go {
-            self.end_subscriptions(now, id);
-            self.end_tracking(id);
-            self.close_after_answers(id);
-        }
-    }
-
     pub(crate) fn rights_of(&self, id: SessionId) -> &Rights {
         self.client(id)
             .map_or(&Rights::None, |client| &client.rights)

@@ -5,7 +5,7 @@ use dynomite_protocol::acl::{AclCommand, CATEGORIES, KeyUse, Selector, User};
 use dynomite_protocol::resp::{Request, write};
 
 use super::Rights;
-use super::key_use::used_keys;
+use super::key_read_or_write::used_keys;
 use crate::command::{self, Access, Class, Command};
 use crate::engine::Engine;
 use crate::error_text::shown;

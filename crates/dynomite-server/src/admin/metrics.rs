@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use dynomite_engine::{LinkReport, Now, Report};
 
-use crate::access::AccessReport;
+use crate::access_file::AccessReport;
 use crate::admin::info_page::resident_kilobytes;
 
 /// Each state's name in the sidecar's metrics, and in the engine.

@@ -5,7 +5,7 @@ use std::time::Duration;
 use dynomite_engine::{CutId, Engine, Now, RunState};
 use hyper::StatusCode;
 
-use crate::access::AccessReport;
+use crate::access_file::AccessReport;
 use crate::admin::{cut, info_page, metrics};
 
 /// A request to the admin port.

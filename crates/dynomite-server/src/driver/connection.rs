@@ -9,9 +9,9 @@ use bytes::Bytes;
 use dynomite_engine::Conn;
 
 use super::transfer::{Arrival, Reading, Stream, Writing};
-use crate::handshake::{Port, Secured};
 use crate::netflix_cipher::{CipherError, CipherLayer};
 use crate::socket::{Socket, would_block};
+use crate::tls_handshake::{Port, Secured};
 
 /// The other side of a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -9,11 +9,11 @@ use dynomite_protocol::config::Endpoint;
 use dynomite_protocol::resp::ReplyParser;
 use tokio::time::timeout;
 
-use crate::access::PeerKeys;
+use crate::access_file::PeerKeys;
 use crate::driver_event::{ClearLinkTo, DriverEvent, LinkFailure};
-use crate::handshake::{self, HandshakeError, PeerOffers, Secured};
 use crate::limits::{CONNECT_TIMEOUT, READ_BYTES};
 use crate::socket::{AsyncSocket, Socket};
+use crate::tls_handshake::{self, HandshakeError, PeerOffers, Secured};
 
 /// The longest answer to the greeting that is kept, bytes. A store describes its commands in about 200 KiB.
 const ANSWER_MAX: usize = 4 << 20;
@@ -75,14 +75,14 @@ pub(super) async fn secure(
 ) -> Result<Secured, (HandshakeError, PeerOffers)> {
     let asked = in_time(async {
         let socket = AsyncSocket::new(Socket::connect(endpoint).await?)?;
-        io::Result::Ok((handshake::ask(&socket).await?, socket))
+        io::Result::Ok((tls_handshake::ask(&socket).await?, socket))
     });
     let (offers, socket) = match asked.await {
         Ok((PeerOffers::Clear, _)) => return Err((HandshakeError::NotOffered, PeerOffers::Clear)),
         Ok(offered) => offered,
         Err(error) => return Err((error.into(), PeerOffers::Clear)),
     };
-    let secured = in_time(handshake::connect(socket, keys)).await;
+    let secured = in_time(tls_handshake::connect(socket, keys)).await;
     secured.map_err(|error| (error, offers))
 }
 

@@ -7,9 +7,9 @@ use mio::unix::SourceFd;
 use mio::{Interest, Registry, Token};
 
 use super::connection::Party;
-use crate::handshake::Port;
-use crate::listen::Listener;
+use crate::bind_ports::Listener;
 use crate::socket::{Socket, would_block};
+use crate::tls_handshake::Port;
 
 /// The party that connects to each listener. The position is the listener's token.
 pub(super) const CALLERS: [Party; 4] = [

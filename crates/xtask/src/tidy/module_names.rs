@@ -27,7 +27,6 @@ const SAME_MEANING: &[(&str, &str)] = &[
     ("order", "one order for the writes of a token"),
     ("orphaned_uploads", "uploads that nothing will finish"),
     ("process", "starting child processes"),
-    ("quorum_racks", "the racks that count for a quorum"),
     ("refresh", "a scheduled restore from another ring"),
     ("remotes", "remote datacenters"),
     ("report", "the node report"),

@@ -10,11 +10,11 @@
 //!
 //! Both changes of role happen under `CLIENT PAUSE WRITE`, which also stops expiry and eviction.
 
-mod feed;
+mod follower_feed;
 mod replies;
 
-mod stream;
-mod window;
+mod leader_effects;
+mod request_window;
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -24,17 +24,17 @@ use dynomite_protocol::config::Endpoint;
 use dynomite_protocol::order::OrderPosition;
 use dynomite_protocol::resp::Request;
 
-use self::feed::Feed;
+use self::follower_feed::Feed;
+use self::leader_effects::EffectStream;
 use self::replies::Expected;
-use self::stream::EffectStream;
-use self::window::RequestWindow;
+use self::request_window::RequestWindow;
 use super::effects::LIBRARIES;
+use super::limits::{SECOND, STORE_BYTES};
 use super::message::Operation;
-use super::timing::{SECOND, STORE_BYTES};
 use crate::cut::CutId;
-use crate::fence::Fence;
 use crate::now::Now;
 use crate::output::{Attempt, LinkId, Output, SessionId};
+use crate::script_error_fence::Fence;
 use crate::side_connection::{Wire, WireEvent};
 use crate::transaction::StorePipe;
 

@@ -4,15 +4,15 @@ use bytes::{Bytes, BytesMut};
 use dynomite_protocol::order::OrderPosition;
 use dynomite_protocol::resp::{Request, reply};
 
-use super::stream::{EffectStream, exact};
+use super::leader_effects::{EffectStream, exact};
 use super::{OwnStore, StoreEvent, StorePhase};
 use crate::cut::CutId;
 use crate::error_text;
 use crate::inbox;
 use crate::limits::LARGE_ANSWER;
 use crate::now::Now;
+use crate::order::limits::{ANSWER_BYTES, REPAIR_BYTES};
 use crate::order::message::put_answer;
-use crate::order::timing::{ANSWER_BYTES, REPAIR_BYTES};
 use crate::store_info::StoreInfo;
 
 pub(super) const BUFFER_LIMIT: &str = "client-output-buffer-limit";

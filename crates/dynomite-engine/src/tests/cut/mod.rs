@@ -26,7 +26,7 @@ use world::{NODES, PER_RACK, World, is_counted};
 
 use crate::RunState;
 use crate::link::Purpose;
-use crate::protection::Protection;
+use crate::test_only_switches::Protection;
 
 /// The step of clients, script and trouble.
 const STEP: Duration = Duration::from_millis(5);

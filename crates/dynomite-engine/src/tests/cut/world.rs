@@ -15,7 +15,7 @@ use dynomite_protocol::seeds::Seed;
 
 use super::store::{Store, StoreSession};
 use crate::limits::{MAX_LINK_UNSENT_BYTES, TICK};
-use crate::protection::Protection;
+use crate::test_only_switches::Protection;
 use crate::tests::random::Random;
 use crate::tests::world::{settings, token};
 use crate::{

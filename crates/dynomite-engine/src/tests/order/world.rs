@@ -15,7 +15,7 @@ use super::network::{Network, Part};
 use super::sidecar::Sidecar;
 use super::store::{FEED_PORT, Store};
 use crate::limits::TICK;
-use crate::protection::Protection;
+use crate::test_only_switches::Protection;
 use crate::tests::random::Random;
 use crate::tests::world::{settings, token};
 use crate::{Engine, Now, RunState, Settings};

@@ -1,0 +1,149 @@
+//! Reaches a store that runs a long script.
+//!
+//! The script holds up the connection that all clients share. The store answers only other connections:
+//! with `BUSY`, or by killing the script. So a silent store is asked over a second connection.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use bytes::Bytes;
+use dynomite_protocol::config::Endpoint;
+use dynomite_protocol::resp::Request;
+
+use crate::command::Command;
+use crate::engine::Engine;
+use crate::error_text;
+use crate::job::Leg;
+use crate::limits::{ASK_IF_BUSY_AFTER, MAX_URGENT_REQUESTS};
+use crate::link::Purpose;
+use crate::now::Now;
+use crate::output::{Attempt, LinkId};
+use crate::side_connection::{SideConnection, WireEvent};
+use crate::silent_peers::PROBE;
+use crate::verdict::Vote;
+
+#[derive(Debug)]
+enum UrgentRequest {
+    /// A `PING`, while the shared connection has been silent since this time.
+    Probe(Duration),
+    Request(Leg),
+}
+
+#[derive(Debug)]
+pub(crate) struct BusyStore {
+    store: SideConnection,
+    asked: VecDeque<UrgentRequest>,
+    /// The store's error, and the silence to which it belongs.
+    error: Option<(Bytes, Duration)>,
+}
+
+impl BusyStore {
+    pub(crate) fn new(endpoint: Endpoint) -> Self {
+        Self {
+            store: SideConnection::new(LinkId::URGENT, endpoint),
+            asked: VecDeque::new(),
+            error: None,
+        }
+    }
+}
+
+impl Engine {
+    /// Since when the store has owed an answer on the shared connection without sending anything.
+    fn store_silent_since(&self) -> Option<Duration> {
+        let link = self.link(LinkId::STORE)?;
+        Some(link.in_flight.front()?.sent.max(link.last_received))
+    }
+
+    /// The store's `BUSY`, while its script runs.
+    pub(crate) fn busy_error(&self) -> Option<Bytes> {
+        let (error, since) = self.busy.error.as_ref()?;
+        (self.store_silent_since() == Some(*since)).then(|| error.clone())
+    }
+
+    /// Whether a request must overtake a running script.
+    pub(crate) fn is_urgent(&self, command: &Command, request: &Request) -> bool {
+        let is = |word| request.arg_is(1, word);
+        matches!(command.name, "script" | "function")
+            && (is("kill") || is("stats") && self.busy_error().is_some())
+    }
+
+    pub(crate) fn ask_urgently(&mut self, leg: Leg, payload: &Bytes) -> Vote {
+        if self.busy.asked.len() >= MAX_URGENT_REQUESTS {
+            return Vote::Gone(error_text::reply(error_text::OVERLOADED));
+        }
+        self.ask_busy_store(UrgentRequest::Request(leg), payload);
+        Vote::Pending
+    }
+
+    fn ask_busy_store(&mut self, asked: UrgentRequest, payload: &Bytes) {
+        if !self.busy.store.is_open() {
+            self.busy.store.open();
+        }
+        self.busy.store.send(payload);
+        self.busy.asked.push_back(asked);
+        self.busy.store.flush(&mut self.outputs);
+    }
+
+    pub(crate) fn tick_busy_store(&mut self, now: Now) {
+        if !self.busy.asked.is_empty() {
+            return;
+        }
+        let is_long = |since: &Duration| now.since_start >= *since + ASK_IF_BUSY_AFTER;
+        if let Some(since) = self.store_silent_since().filter(is_long) {
+            self.ask_busy_store(UrgentRequest::Probe(since), &PROBE);
+        } else {
+            self.busy.store.close();
+            self.busy.store.flush(&mut self.outputs);
+        }
+    }
+
+    /// Returns whether the connection of the event is still wanted.
+    pub(crate) fn handle_busy_store(
+        &mut self,
+        now: Now,
+        attempt: Attempt,
+        event: WireEvent,
+    ) -> bool {
+        if !self.busy.store.handle(attempt, event) {
+            return false;
+        }
+        while let Some(answer) = self.busy.store.next_reply() {
+            if let Some(asked) = self.busy.asked.pop_front() {
+                self.take_urgent_answer(now, &asked, &answer);
+            }
+        }
+        if !self.busy.store.is_open() {
+            for asked in std::mem::take(&mut self.busy.asked) {
+                self.take_urgent_answer(now, &asked, &error_text::reply(error_text::STORE_REFUSED));
+            }
+        }
+        self.busy.store.flush(&mut self.outputs);
+        true
+    }
+
+    fn take_urgent_answer(&mut self, now: Now, asked: &UrgentRequest, answer: &Bytes) {
+        match *asked {
+            UrgentRequest::Request(leg) => self.vote(now, leg, Vote::from_reply(answer.clone())),
+            UrgentRequest::Probe(since) => {
+                self.busy.error = answer
+                    .starts_with(b"-BUSY ")
+                    .then(|| (answer.clone(), since));
+                self.refuse_waiting_reads(now);
+            }
+        }
+    }
+
+    /// Gives reads behind the script the store's error. Writes wait: the store will still execute them.
+    fn refuse_waiting_reads(&mut self, now: Now) {
+        let (Some(error), Some(link)) = (self.busy_error(), self.link(LinkId::STORE)) else {
+            return;
+        };
+        // The oldest request may be the script itself.
+        let reads = link.in_flight.iter().skip(1).filter(|it| !it.write);
+        for purpose in reads.map(|it| it.purpose).collect::<Vec<_>>() {
+            if let Purpose::Leg(leg) = purpose {
+                self.vote(now, leg, Vote::Gone(error.clone()));
+            }
+        }
+    }
+}

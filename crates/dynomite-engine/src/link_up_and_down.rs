@@ -1,0 +1,330 @@
+//! Link events: connect, answers, disconnect and retry.
+
+use std::collections::VecDeque;
+
+use bytes::{Bytes, BytesMut};
+use dynomite_protocol::dnode;
+
+use crate::engine::Engine;
+use crate::error_text;
+use crate::inbox;
+use crate::link::{Heard, InFlight, Link, LinkState, Purpose};
+use crate::now::Now;
+use crate::order::OrderMessage;
+use crate::output::{Attempt, Conn, LinkId, Output};
+use crate::peer_notice::Notice;
+use crate::side_connection::WireEvent;
+use crate::test_only_switches::Protection;
+use crate::verdict::Vote;
+
+impl Engine {
+    /// A connection requested by [`Output::Connect`] is up. Returns false if the peer was removed
+    /// meanwhile: the caller must then drop the connection.
+    #[must_use]
+    pub fn handle_link_up(&mut self, now: Now, id: LinkId, attempt: Attempt) -> bool {
+        if id.is_wire() {
+            return self.handle_wire(now, id, attempt, WireEvent::Up);
+        }
+        if self.is_next_connection(id, attempt) {
+            return self.drain_link(now, id);
+        }
+        let fresh = self
+            .link_mut(id)
+            .filter(|link| link.attempt == attempt && link.state == LinkState::Connecting);
+        let wanted = fresh.is_some();
+        if let Some(link) = fresh {
+            link.up(now.since_start);
+            tracing::info!(link = %link.endpoint, "link connected");
+            if id == LinkId::STORE {
+                self.release_held(now);
+                self.touch_order(now);
+                self.review_switch(now);
+            } else {
+                self.probe(now, id);
+            }
+        }
+        self.settle(now);
+        wanted
+    }
+
+    /// Bytes arrived over a link.
+    pub fn handle_link_bytes(&mut self, now: Now, id: LinkId, attempt: Attempt, bytes: BytesMut) {
+        if id.is_wire() {
+            self.handle_wire(now, id, attempt, WireEvent::Bytes(bytes));
+            return;
+        }
+        self.finish_renewal(now, id, attempt);
+        for piece in inbox::pieces(bytes, self.link(id).map_or(0, Link::missing_bytes)) {
+            self.take_link_bytes(now, id, attempt, piece);
+        }
+        if id == LinkId::STORE {
+            self.flush_store_pipe();
+        } else {
+            self.move_if_drained(now, id);
+        }
+        self.relieve(now);
+        self.settle(now);
+    }
+
+    fn take_link_bytes(&mut self, now: Now, id: LinkId, attempt: Attempt, bytes: BytesMut) {
+        let Some(link) = self.link_mut(id).filter(|link| link.reads_from(attempt)) else {
+            return;
+        };
+        link.receive(now.since_start, bytes);
+        while let Some(link) = self.link_mut(id) {
+            match link.next_heard() {
+                Ok(None) => break,
+                Ok(Some(Heard::Greeting)) => {
+                    if let Some(token) = self.token_of(id) {
+                        self.introduce(id, self.numbers.given(token));
+                    }
+                    self.note_order_link(now, id);
+                    self.announce_topics(now, id);
+                    self.announce_tracking(now, id);
+                }
+                Ok(Some(Heard::OrderState)) => self.review_routes(now),
+                Ok(Some(Heard::Order(Some(OrderMessage::Notice(number, strings))))) => {
+                    if let Some(notice) = Notice::read(number, &strings) {
+                        self.take_notice_back(id, notice);
+                    }
+                }
+                Ok(Some(Heard::Order(Some(message)))) => self.take_order_reply(now, id, message),
+                Ok(Some(Heard::Order(None) | Heard::Queued)) => {}
+                Ok(Some(Heard::Answer(message, reply))) => {
+                    if !self.take_answer(now, id, message, reply) {
+                        self.drop_link(now, id, "an answer without a request");
+                        break;
+                    }
+                }
+                Err(why) => {
+                    self.drop_link(now, id, &why);
+                    break;
+                }
+            }
+        }
+    }
+
+    /// A connection ended, or could not be made.
+    pub fn handle_link_down(&mut self, now: Now, id: LinkId, attempt: Attempt) {
+        if id.is_wire() {
+            self.handle_wire(now, id, attempt, WireEvent::Down);
+            return;
+        }
+        let current = self.link(id).is_some_and(|link| {
+            link.attempt == attempt && !matches!(link.state, LinkState::Down { .. })
+        });
+        if current {
+            self.fail_link(now, id);
+            self.relieve(now);
+        } else if self.is_next_connection(id, attempt) {
+            self.end_renewal(now, id);
+        }
+        self.settle(now);
+    }
+
+    /// Reconnects links, probes peers and expires requests. Call it every [`crate::limits::TICK`].
+    pub fn handle_tick(&mut self, now: Now) {
+        let ids: Vec<LinkId> = self.link_ids().collect();
+        for id in ids {
+            self.connect_if_due(now, id);
+            self.watch(now, id);
+            self.tell_given(id);
+        }
+        self.numbers.prune(now.since_start);
+        self.note_stale_stores(now);
+        self.share_clients(now);
+        self.relieve(now);
+        self.watch_turn(now);
+        self.expire(now);
+        self.release_held(now);
+        self.tick_order(now);
+        self.tick_blocked(now);
+        self.tick_topics(now);
+        self.tick_tracking(now);
+        self.tick_busy_store(now);
+        self.tick_logins(now);
+        self.settle(now);
+    }
+
+    pub(crate) fn link_ids(&self) -> impl Iterator<Item = LinkId> + '_ {
+        let present = self
+            .links
+            .iter()
+            .enumerate()
+            .filter(|(_, link)| link.is_some());
+        present.map(|(index, _)| LinkId(u32::try_from(index).unwrap_or(u32::MAX)))
+    }
+
+    fn connect_if_due(&mut self, now: Now, id: LinkId) {
+        let Some(link) = self.link_mut(id) else {
+            return;
+        };
+        if let LinkState::Down { retry_at } = link.state
+            && retry_at <= now.since_start
+        {
+            let attempt = link.connecting();
+            let endpoint = link.endpoint.clone();
+            self.outputs.push_back(Output::Connect {
+                link: id,
+                attempt,
+                endpoint,
+            });
+        }
+    }
+
+    /// Sends our ring name and incarnation over a new connection. `given` is the number of the last
+    /// write before it.
+    pub(crate) fn introduce(&mut self, id: LinkId, given: u64) {
+        let Some(token) = self.token_of(id) else {
+            return;
+        };
+        if let Some(ring) = self.settings.ring.as_deref() {
+            let ring = dnode::Tag::Ring(ring.into());
+            self.tell(id, ring, given);
+        }
+        let incarnation = self.settings.incarnation.clone();
+        let who = dnode::Introduction {
+            token,
+            given,
+            incarnation,
+        };
+        self.tell(id, dnode::Tag::Introduction(Box::new(who)), given);
+    }
+
+    /// Tells a peer about numbers it was not sent, so that it knows at once what it misses.
+    fn tell_given(&mut self, id: LinkId) {
+        let counts = |link: &&Link| link.counts() && !link.is_congested();
+        if let Some(highest_sent) = self
+            .link(id)
+            .filter(counts)
+            .and_then(|link| link.highest_sent)
+            && let Some(token) = self.token_of(id)
+        {
+            let given = self.numbers.given(token);
+            if given > highest_sent && self.protects_by(Protection::Given) {
+                self.tell(id, dnode::Tag::Given(given), given);
+            }
+        }
+    }
+
+    fn tell(&mut self, id: LinkId, tag: dnode::Tag, given: u64) {
+        let message = self.next_message;
+        self.next_message += 1;
+        if let Some(link) = self.link_mut(id) {
+            link.tell(message, tag, given);
+            let attempt = link.attempt;
+            self.list(Conn::Link(id, attempt));
+        }
+    }
+
+    /// Delivers an answer to the message that waits for it. Returns false if the store sent an
+    /// answer without a request.
+    fn take_answer(&mut self, now: Now, id: LinkId, wanted: Option<u64>, reply: Bytes) -> bool {
+        let Some(link) = self.link_mut(id) else {
+            return true;
+        };
+        let Some(wanted) = wanted else {
+            let Some(message) = link.in_flight.pop_front() else {
+                return false;
+            };
+            self.deliver(now, id, &message, reply);
+            return true;
+        };
+        // Peers answer in order, so skipped answers never arrive.
+        let skipped = link
+            .in_flight
+            .iter()
+            .take_while(|it| it.id < wanted)
+            .count();
+        if link.in_flight.get(skipped).is_none_or(|it| it.id != wanted) {
+            link.counters.mismatches += 1;
+            return true;
+        }
+        let passed: VecDeque<InFlight> = link.in_flight.drain(..skipped).collect();
+        link.counters.mismatches += passed.len() as u64;
+        let found = link.in_flight.pop_front();
+        self.fail(now, id, passed);
+        if let Some(message) = found {
+            self.deliver(now, id, &message, reply);
+        }
+        true
+    }
+
+    fn deliver(&mut self, now: Now, id: LinkId, message: &InFlight, answer: Bytes) {
+        self.note_health(id, message, &answer);
+        if message.write && error_text::is_missed_write(&answer) {
+            self.count_missed_write(id);
+        }
+        if message.write && error_text::is_lost_write(&answer) {
+            self.note_lost(id, message);
+        }
+        match message.purpose {
+            Purpose::Leg(leg) => self.vote(now, leg, Vote::from_reply(answer)),
+            Purpose::Cut(cut) => self.finish_cut(cut, &answer),
+            Purpose::Copy | Purpose::Probe => {}
+        }
+    }
+
+    /// Records why a connection failed or is about to end.
+    pub fn note_link_trouble(&mut self, id: LinkId, why: &str) {
+        if let Some(link) = self.link_mut(id) {
+            why.clone_into(&mut link.trouble);
+        }
+    }
+
+    /// Ends a connection from our side.
+    pub(crate) fn drop_link(&mut self, now: Now, id: LinkId, why: &str) {
+        let Some(link) = self.link(id) else { return };
+        // A misconfigured peer fails the same way on every retry: log it once.
+        if link.trouble != why {
+            tracing::warn!(link = %link.endpoint, why, "dropping a connection");
+        }
+        let attempt = link.attempt;
+        self.note_link_trouble(id, why);
+        self.outputs
+            .push_back(Output::Disconnect { link: id, attempt });
+        self.fail_link(now, id);
+    }
+
+    pub(crate) fn fail_link(&mut self, now: Now, id: LinkId) {
+        let is_replica = self.is_replica_link(id);
+        let Some(link) = self.link_mut(id) else {
+            return;
+        };
+        if link.is_up() {
+            tracing::info!(link = %link.endpoint, "link disconnected");
+        }
+        if is_replica {
+            link.keep_trying();
+        }
+        let lost = link.down(now.since_start);
+        self.end_renewal(now, id);
+        self.flush_store_pipe();
+        self.note_order_link(now, id);
+        if id != LinkId::STORE {
+            self.take_reporting(id, false);
+        }
+        self.fail(now, id, lost);
+    }
+
+    fn fail(&mut self, now: Now, id: LinkId, lost: VecDeque<InFlight>) {
+        let text = if id == LinkId::STORE {
+            error_text::STORE_REFUSED
+        } else {
+            error_text::PEER_REFUSED
+        };
+        for message in lost {
+            if message.write {
+                self.count_missed_write(id);
+                self.note_lost(id, &message);
+            }
+            match message.purpose {
+                Purpose::Leg(leg) => {
+                    self.vote(now, leg, Vote::Gone(error_text::reply(text)));
+                }
+                Purpose::Cut(cut) => self.abandon_cut(cut),
+                Purpose::Copy | Purpose::Probe => {}
+            }
+        }
+    }
+}

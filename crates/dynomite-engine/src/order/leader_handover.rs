@@ -1,0 +1,57 @@
+//! When a leader hands over, and to which follower.
+
+use super::leader_execute_and_commit::moving;
+use super::limits::{ALONE, HAND_BACK, SILENT};
+use super::replica::Replica;
+use super::store::StorePhase;
+use crate::limits::TICK;
+
+impl Replica {
+    /// The follower that would lead best: its preference, whether a handover would disturb nothing,
+    /// and its id.
+    pub(super) fn best_successor(&self) -> Option<(u64, bool, u64)> {
+        let base = self.log.as_ref()?.base;
+        let candidates = self
+            .peers
+            .iter()
+            .filter(|peer| peer.votes)
+            .filter_map(|peer| {
+                let (follower, (stance, at)) = (moving(peer)?, peer.with_log()?);
+                let is_calm = follower.age >= HAND_BACK && !stance.copied && at.base == base;
+                let is_able = stance.active && stance.fit && stance.admitted;
+                is_able.then_some((at.base != base, (stance.preference, is_calm, stance.id)))
+            });
+        candidates.min().map(|(_, best)| best)
+    }
+
+    pub(super) fn consider_resigning(&mut self) {
+        let Some(reign) = self.reign() else { return };
+        let successor = self.best_successor();
+        if let Some(ticks) = reign.resigning {
+            let is_drained = matches!(
+                self.store.phase(),
+                StorePhase::Following | StorePhase::Attaching
+            );
+            if is_drained && self.followers_have_all() || ticks >= ALONE || self.is_stuck() {
+                self.stop_duty();
+                self.successor = successor.map_or((0, 0), |(.., id)| (id, SILENT));
+            }
+            return;
+        }
+        // A slow request stalls the next leader too, so a new leader waits until it has timed out.
+        let worked = reign.age.saturating_sub(self.store.silent);
+        let had_time = TICK * worked.max(self.store.silent) >= self.timeout;
+        let is_unfit = !self.is_fit() && (had_time || !self.is_stuck()) || !self.votes;
+        let yields = successor.is_some_and(|(preference, is_calm, _)| {
+            is_unfit || is_calm && !self.store.is_copied && preference < self.stance().preference
+        });
+        if yields
+            || !self.serves
+            || self.store.declines && self.store.phase() == StorePhase::Leading
+        {
+            self.reign_mut()
+                .into_iter()
+                .for_each(|reign| reign.resigning = Some(0));
+        }
+    }
+}

@@ -1,0 +1,101 @@
+//! A replica's view of another replica of its token.
+
+use dynomite_protocol::order::OrderPosition;
+
+use super::leader_execute_and_commit::FollowerState;
+use super::limits::{CLOCK_TOLERANCE_MS, SILENT};
+use super::message::{Stance, Status};
+use crate::now::{Now, millis};
+use crate::output::{LinkId, SessionId};
+
+/// A round trip of this many milliseconds measures a clock well enough.
+const GOOD_ROUND_TRIP: u64 = 250;
+
+#[derive(Debug, Default)]
+pub(super) struct Peer {
+    pub(super) link: LinkId,
+    pub(super) rack: String,
+    /// Whether its rack counts for a majority.
+    pub(super) votes: bool,
+    /// Whether our connection to it takes messages.
+    pub(super) connected: bool,
+    /// Its connection to us.
+    pub(super) session: Option<SessionId>,
+    /// Its last status, and our clock at its arrival.
+    pub(super) status: Option<Status>,
+    pub(super) status_at: u64,
+    /// Ticks since its last bytes.
+    pub(super) silent: u32,
+    /// By how many milliseconds our clock is ahead of its clock, and the round trip that measured it.
+    clock: Option<(i64, u64)>,
+    /// Our last stamp that it has confirmed.
+    pub(super) echo: u64,
+    /// Present while it follows us.
+    pub(super) follower: Option<FollowerState>,
+    /// It needs a status now.
+    pub(super) is_due: bool,
+}
+
+impl Peer {
+    pub(super) fn new(link: LinkId, rack: String) -> Self {
+        Self {
+            link,
+            rack,
+            votes: true,
+            is_due: true,
+            ..Self::default()
+        }
+    }
+
+    /// Its status, if messages go both ways.
+    pub(super) fn heard(&self) -> Option<&Status> {
+        let is_heard = self.connected && self.session.is_some() && self.silent < SILENT;
+        self.status.as_ref().filter(|_| is_heard)
+    }
+
+    /// Its stance and the end of its log, if it is heard and has a log.
+    pub(super) fn with_log(&self) -> Option<(&Stance, &OrderPosition)> {
+        let status = self.heard()?;
+        Some((&status.stance, status.position.as_ref()?))
+    }
+
+    /// Whether it surely executes no write: it is on standby, or its process is gone.
+    pub(super) fn is_away(&self) -> bool {
+        let is_gone = !self.connected && self.session.is_none();
+        is_gone || self.heard().is_some_and(|status| status.stance.away)
+    }
+
+    pub(super) fn take_status(&mut self, now: Now, own_id: u64, status: Status) {
+        if self
+            .status
+            .as_ref()
+            .is_none_or(|old| old.stance.id != status.stance.id)
+        {
+            (self.clock, self.echo, self.follower) = (None, 0, None);
+            self.is_due = true;
+        }
+        self.status_at = millis(now.since_start);
+        if status.echo_of == own_id {
+            self.is_due |= self.clock.is_none();
+            self.echo = self.echo.max(status.echo);
+            let sent = status.echo.saturating_add(status.echo_age);
+            let round_trip = self.status_at.saturating_sub(sent);
+            if self
+                .clock
+                .is_none_or(|(_, known)| round_trip <= known.max(GOOD_ROUND_TRIP))
+            {
+                // The difference includes the way here, so a shifted key never expires early.
+                let ahead = now.unix_millis.wrapping_sub(status.wall).cast_signed();
+                self.clock = Some((ahead, round_trip));
+            }
+        }
+        self.status = Some(status);
+    }
+
+    /// The milliseconds to add to its expiry times; `None` until its clock is measured.
+    pub(super) fn clock_shift(&self) -> Option<i64> {
+        let (ahead, round_trip) = self.clock?;
+        let differs = ahead.unsigned_abs().saturating_sub(round_trip) > CLOCK_TOLERANCE_MS;
+        Some(if differs { ahead } else { 0 })
+    }
+}

@@ -1,0 +1,342 @@
+//! Joins a replica's log to its leader's.
+//!
+//! ```text
+//!   leader    1 2 3 4'5'6'         the replica names entry 3 and the keys of 4 and 5
+//!   replica   1 2 3 4 5            the leader repeats what was acknowledged at DC_ONE, as entry 7',
+//!                                  and sends 4' to 7' with the present values of those keys
+//! ```
+//!
+//! The replica changes log and store only when it has all of that. If it took the entries first,
+//! it could confirm a write without having its value.
+
+use std::collections::BTreeSet;
+
+use bytes::{Bytes, BytesMut};
+
+use super::effects::{self, LIBRARIES, Unit};
+use super::entry_log::{Entry, Log};
+use super::leader_execute_and_commit::FollowerState;
+use super::limits::REPAIR_KEYS;
+use super::message::{Join, OrderMessage, Welcome};
+use super::replica::{Action, Duty, Replica};
+use super::store::StorePhase;
+use crate::now::millis;
+use crate::test_only_switches::Protection;
+
+/// A request to join that needs the leader's store.
+#[derive(Debug)]
+pub(super) struct Repair {
+    join: Join,
+    /// The leader's last entry when the values were asked for.
+    dumped_at: Option<u64>,
+}
+
+fn units<'a>(entries: impl Iterator<Item = &'a Entry>) -> impl Iterator<Item = Unit> {
+    entries.flat_map(|entry| effects::units(&entry.effects))
+}
+
+/// The keys that these entries change; `None` if they are too many, or all.
+fn keys_of<'a>(entries: impl Iterator<Item = &'a Entry>) -> Option<BTreeSet<Bytes>> {
+    let mut keys = BTreeSet::new();
+    for unit in units(entries) {
+        keys.extend(unit.keys);
+        if unit.unbounded || keys.len() > REPAIR_KEYS {
+            return None;
+        }
+    }
+    Some(keys)
+}
+
+/// Calls `intact` for each unit that has no `damaged` key. The other units damage all their keys.
+fn spread(
+    damaged: &mut BTreeSet<Bytes>,
+    units: impl Iterator<Item = Unit>,
+    intact: impl FnMut(Unit),
+) {
+    units.filter(|unit| !unit.spreads(damaged)).for_each(intact);
+}
+
+impl Replica {
+    /// Asks the leader for its entries, once the store is a replica and has executed the own log.
+    pub(super) fn join_leader(&mut self) {
+        let is_due = matches!(&self.duty, Duty::Follower(following) if following.attempt == 0);
+        if !is_due || self.store.phase() != StorePhase::Following || self.applied < self.last() {
+            return;
+        }
+        let status = self.leader().and_then(|peer| peer.heard());
+        let Some(common) = status.and_then(|status| self.common_with(status)) else {
+            return;
+        };
+        let attempt = self.unique();
+        // The leader takes a request only from a replica that says it follows.
+        self.send_statuses();
+        let (Duty::Follower(following), Some(log)) = (&mut self.duty, &self.log) else {
+            return;
+        };
+        let Some(keys) = keys_of(log.after(common.number)) else {
+            (self.unrepairable, self.review) = (Some(following.term), true);
+            return;
+        };
+        let acknowledged = log
+            .acknowledged_after(common.number)
+            .map(|entry| &entry.effects[..]);
+        let join = Join {
+            term: following.term,
+            attempt,
+            common,
+            has_tail: common.number < log.last(),
+            keys: keys.into_iter().collect(),
+            acknowledged: acknowledged.collect::<Vec<_>>().concat().into(),
+            copied_at: self.copied_at,
+        };
+        (following.attempt, following.common) = (attempt, common);
+        following.asked_at = millis(self.now.since_start);
+        self.actions.push_back(Action::Send(
+            following.leader,
+            OrderMessage::Join(Box::new(join)),
+        ));
+    }
+
+    pub(super) fn take_join(&mut self, index: usize, mut join: Join) {
+        let peer = &mut self.peers[index];
+        let (Duty::Leader(reign), Some(log), Some(shift)) =
+            (&mut self.duty, &self.log, peer.clock_shift())
+        else {
+            return;
+        };
+        if join.term != reign.term || !peer.connected || !log.reaches(join.common) {
+            return;
+        }
+        peer.follower = Some(FollowerState::new(join.attempt, join.common.number));
+        if join.keys.is_empty() {
+            let until = if join.has_tail {
+                log.last()
+            } else {
+                join.common.number
+            };
+            self.welcome(&join, until, Some(Bytes::new()));
+        } else {
+            join.acknowledged = effects::shifted(&join.acknowledged, shift);
+            reign.repairs.push_back(Repair {
+                join,
+                dumped_at: None,
+            });
+        }
+    }
+
+    /// Takes the next step of a repair. Returns false while requests must wait for it: it needs a log
+    /// that has all effects of the store.
+    pub(super) fn repair(&mut self) -> bool {
+        let (Duty::Leader(reign), Some(log)) = (&mut self.duty, &self.log) else {
+            return true;
+        };
+        reign.repairs.retain(|repair| {
+            let mut followers = self.peers.iter().filter_map(|peer| peer.follower.as_ref());
+            followers.any(|it| it.attempt == repair.join.attempt)
+        });
+        let Some(repair) = reign.repairs.iter_mut().find(|it| it.dumped_at.is_none()) else {
+            return true;
+        };
+        if !self.store.is_idle() {
+            return false;
+        }
+        let join = &mut repair.join;
+        if !join.acknowledged.is_empty() {
+            let acknowledged = std::mem::take(&mut join.acknowledged);
+            let (repeated, conflicts) = merge(log, join, &acknowledged);
+            if conflicts > 0 {
+                tracing::warn!(
+                    keys = conflicts,
+                    "both sides of a partition wrote these keys: the leader's values stay"
+                );
+            }
+            self.conflicts += conflicts;
+            repeated
+                .iter()
+                .flat_map(|unit| &unit.commands)
+                .for_each(|it| self.store.repeat(it));
+            self.store.end_batch();
+            self.is_merging = !self.store.is_idle();
+            if self.is_merging {
+                return false;
+            }
+        }
+        let mut damaged = join.keys.iter().cloned().collect();
+        spread(&mut damaged, units(log.after(join.common.number)), drop);
+        repair.dumped_at = Some(log.last());
+        self.store.dump(join.attempt, damaged.into_iter());
+        self.repair()
+    }
+
+    pub(super) fn finish_repair(&mut self, attempt: u64, values: Option<Bytes>) {
+        let Some(reign) = self.reign_mut() else {
+            return;
+        };
+        let at = reign
+            .repairs
+            .iter()
+            .position(|it| it.join.attempt == attempt);
+        if let Some(Repair {
+            join,
+            dumped_at: Some(until),
+        }) = at.and_then(|at| reign.repairs.remove(at))
+        {
+            self.welcome(&join, until, values);
+        }
+    }
+
+    /// Sends the entries up to `until`, and the values that the tail's keys have after them.
+    fn welcome(&mut self, join: &Join, until: u64, values: Option<Bytes>) {
+        let asked = |follower: &FollowerState| follower.attempt == join.attempt;
+        let peer = self
+            .peers
+            .iter_mut()
+            .find(|peer| peer.follower.as_ref().is_some_and(asked));
+        let (Some(peer), Some(log)) = (peer, &self.log) else {
+            return;
+        };
+        let mut welcome = Welcome {
+            attempt: join.attempt,
+            history: log.history,
+            ..Welcome::default()
+        };
+        if let Some(values) = values.filter(|_| log.reaches(join.common)) {
+            let entries = log
+                .after(join.common.number)
+                .take_while(|it| it.id.number <= until);
+            (welcome.entries, welcome.values) = (entries.cloned().collect(), values);
+            if join.copied_at > 0 {
+                welcome.origins = log.ids_up_to(join.copied_at).into_iter().collect();
+            }
+            peer.follower
+                .iter_mut()
+                .for_each(|it| it.sent = Some(until));
+        } else {
+            (welcome.too_large, peer.follower) = (true, None);
+        }
+        self.actions.push_back(Action::Send(
+            peer.link,
+            OrderMessage::Welcome(Box::new(welcome)),
+        ));
+    }
+
+    pub(super) fn take_welcome(&mut self, index: usize, welcome: Welcome) {
+        let repairs = self.protects_by(Protection::Repair);
+        let (Duty::Follower(following), Some(log)) = (&mut self.duty, &mut self.log) else {
+            return;
+        };
+        if following.attempt != welcome.attempt || following.is_welcome {
+            return;
+        }
+        if welcome.too_large {
+            (self.unrepairable, self.review) = (Some(following.term), true);
+            return;
+        }
+        following.is_welcome = true;
+        let common = following.common;
+        if log.history != welcome.history {
+            (log.history, self.admitted) = (welcome.history, false);
+        }
+        log.learn_ids(self.now.since_start, &welcome.origins);
+        self.copied_at = 0;
+        self.pending.forward_again();
+        if common.number == log.last() {
+            return;
+        }
+        let mut damaged = keys_of(log.after(common.number))
+            .filter(|_| repairs)
+            .unwrap_or_default();
+        if !damaged.is_empty() {
+            tracing::info!(
+                keys = damaged.len(),
+                "keys of a tail get the leader's values"
+            );
+        }
+        log.truncate(common);
+        self.pending.forget_answers_after(common.number);
+        let shift = self.peers[index].clock_shift().unwrap_or(0);
+        for entry in welcome.entries {
+            self.append(entry, shift);
+        }
+        let mut commands = BytesMut::new();
+        let taken = self.log.iter().flat_map(|log| log.after(common.number));
+        for unit in units(taken) {
+            // The values of damaged keys come below. A flush also concerns all other keys.
+            if unit.spreads(&mut damaged) {
+                unit.write_flushes(&mut commands);
+            } else {
+                unit.write(&mut commands);
+            }
+        }
+        if repairs {
+            commands.extend_from_slice(&effects::shifted(&welcome.values, shift));
+        }
+        self.store.rewind_to(common.number);
+        (self.applied, self.fed) = (common.number, self.last());
+        self.store.feed(vec![commands.freeze()], self.fed);
+    }
+}
+
+/// The acknowledged effects of a tail that the leader repeats, and how many keys lose a write because
+/// the leader has written them too.
+fn merge(log: &Log, join: &Join, acknowledged: &Bytes) -> (Vec<Unit>, u64) {
+    let of_tail: BTreeSet<&Bytes> = join.keys.iter().collect();
+    let mut written = BTreeSet::new();
+    for unit in units(log.after(join.common.number)) {
+        if unit.unbounded {
+            // A flush keeps the functions.
+            written.extend(join.keys.iter().filter(|key| *key != LIBRARIES).cloned());
+        }
+        written.extend(unit.keys.into_iter().filter(|key| of_tail.contains(key)));
+    }
+    let mut repeated = Vec::new();
+    spread(&mut written, effects::units(acknowledged), |unit| {
+        repeated.push(unit);
+    });
+    let keys: BTreeSet<Bytes> = effects::units(acknowledged)
+        .flat_map(|unit| unit.keys)
+        .collect();
+    (repeated, keys.intersection(&written).count() as u64)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use dynomite_protocol::order::{EntryId, OrderPosition, Term};
+    use dynomite_protocol::resp::Request;
+
+    use super::*;
+
+    #[test]
+    fn a_flush_conflicts_with_keys_but_not_with_libraries() {
+        let effect = |words: &[&str]| Request::from_args(words).raw().clone();
+        let load = effect(&["FUNCTION", "LOAD", "code"]);
+        let acknowledged = Bytes::from([load.clone(), effect(&["SET", "a", "1"])].concat());
+        let join = Join {
+            term: Term::default(),
+            attempt: 1,
+            common: EntryId::default(),
+            has_tail: true,
+            keys: effects::units(&acknowledged)
+                .flat_map(|unit| unit.keys)
+                .collect(),
+            acknowledged: Bytes::new(),
+            copied_at: 0,
+        };
+        let mut log = Log::at(&OrderPosition::default());
+        let mut merge_after = |words: &[&str]| {
+            let mut entry = Entry::default();
+            (entry.id.number, entry.effects) = (log.last() + 1, effect(words));
+            log.append(Duration::ZERO, entry);
+            let (repeated, conflicts) = merge(&log, &join, &acknowledged);
+            let mut commands = BytesMut::new();
+            for unit in repeated {
+                unit.write(&mut commands);
+            }
+            (commands.freeze(), conflicts)
+        };
+        assert_eq!(merge_after(&["FLUSHALL"]), (load, 1));
+        assert_eq!(merge_after(&["FUNCTION", "FLUSH"]), (Bytes::new(), 2));
+    }
+}

@@ -1,0 +1,115 @@
+//! Reads the replication stream of the leader's store, and cuts it at the leader's markers.
+
+use std::collections::VecDeque;
+
+use bytes::{Buf as _, Bytes, BytesMut};
+use dynomite_protocol::limits::Limits;
+use dynomite_protocol::resp::{Request, RequestParser};
+
+use crate::deterministic_writes;
+use crate::inbox;
+use crate::now::Now;
+
+/// Every entry begins and ends in database 0.
+pub(super) const SELECT_ZERO: &[u8] = b"*2\r\n$6\r\nSELECT\r\n$1\r\n0\r\n";
+
+#[derive(Debug, Default)]
+pub(super) struct EffectStream {
+    inbox: BytesMut,
+    parser: RequestParser,
+    /// Whether the store has answered `+CONTINUE`.
+    pub(super) flows: bool,
+    /// The store's replication offset after the last whole command.
+    pub(super) offset: u64,
+    /// Stores before Redis 7 write times to live, which would grow with a follower's lag.
+    pub(super) has_relative_times: bool,
+    /// The commands since the last marker.
+    open: Vec<Request>,
+    in_transaction: bool,
+    /// The `SELECT` of a script that has left database 0.
+    database: Option<Request>,
+    /// The effects before each marker that has arrived.
+    pub(super) marked: VecDeque<Bytes>,
+}
+
+impl EffectStream {
+    pub(super) fn read(
+        &mut self,
+        now: Now,
+        bytes: BytesMut,
+        marker: &Request,
+    ) -> Result<(), String> {
+        for piece in inbox::pieces(bytes, self.parser.missing(&self.inbox)) {
+            inbox::append(&mut self.inbox, piece);
+            self.read_inbox(now, marker)?;
+        }
+        Ok(())
+    }
+
+    fn read_inbox(&mut self, now: Now, marker: &Request) -> Result<(), String> {
+        while !self.flows {
+            let Some(end) = self.inbox.iter().position(|&byte| byte == b'\n') else {
+                return Ok(());
+            };
+            self.flows = self.inbox.starts_with(b"+CONTINUE");
+            if !self.flows && end > 0 {
+                let line = String::from_utf8_lossy(&self.inbox[..end]);
+                return Err(format!("the store answered PSYNC with {}", line.trim()));
+            }
+            self.inbox.advance(end + 1);
+        }
+        loop {
+            let before = self.inbox.len();
+            let parsed = self.parser.parse(&mut self.inbox, &Limits::ANY_SIZE);
+            self.offset += (before - self.inbox.len()) as u64;
+            match parsed.map_err(|error| format!("the store's stream is invalid: {error}"))? {
+                Some(command) => self.take(now, command, marker),
+                None if self.inbox.is_empty() => {
+                    self.inbox = BytesMut::new();
+                    return Ok(());
+                }
+                None => return Ok(()),
+            }
+        }
+    }
+
+    fn take(&mut self, now: Now, command: Request, marker: &Request) {
+        if command.arg_is(0, "publish") && command.arg(1) == marker.arg(1) {
+            let effects = self.seal();
+            self.marked.push_back(effects);
+        } else if command.arg_is(0, "select") {
+            let is_zero = command.arg(1) == b"0";
+            if !is_zero || self.database.is_some() {
+                self.open.push(command.clone());
+            }
+            self.database = (!is_zero).then_some(command);
+        } else if !command.arg_is(0, "ping") && !command.arg_is(0, "replconf") {
+            self.in_transaction =
+                command.arg_is(0, "multi") || self.in_transaction && !command.arg_is(0, "exec");
+            let absolute = self
+                .has_relative_times
+                .then(|| deterministic_writes::absolute_times(&command, now));
+            self.open.push(absolute.flatten().unwrap_or(command));
+        }
+    }
+
+    /// Effects that no request of ours caused: expiry and eviction.
+    pub(super) fn take_unmarked(&mut self) -> Option<Bytes> {
+        let prefix = usize::from(self.database.is_some());
+        (self.open.len() != prefix && !self.in_transaction).then(|| self.seal())
+    }
+
+    /// Copies the commands once, into a buffer of their size: the log counts only the bytes.
+    fn seal(&mut self) -> Bytes {
+        let commands = self.open.iter().map(|command| &command.raw()[..]);
+        let end = self.database.as_ref().map(|_| SELECT_ZERO);
+        let effects = commands.chain(end).collect::<Vec<_>>().concat();
+        self.open = Vec::from_iter(self.database.clone());
+        effects.into()
+    }
+}
+
+/// The bytes without the spare capacity of their buffer: the log counts only the bytes.
+pub(super) fn exact(bytes: BytesMut) -> Bytes {
+    Vec::from(bytes).into_boxed_slice().into()
+}

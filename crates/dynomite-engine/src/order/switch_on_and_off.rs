@@ -1,0 +1,281 @@
+//! How the engines of a datacenter begin the order, without a restart and without a lost write.
+//!
+//! ```text
+//!   its sidecar wants the order          ─▶ an engine says "wants", and still distributes
+//!   all engines have said "wants"        ─▶ it says "agreed", and sends requests to one replica
+//!   all have said "agreed", store idle   ─▶ as a replica it begins its log
+//! ```
+//!
+//! Each hello follows the sender's distributed writes on the same connection, so no such write can
+//! arrive after the log has begun. The way back is an entry: see [`Entry::ends`](super::entry_log::Entry).
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use dynomite_protocol::dnode::{OrderState, Tag};
+use dynomite_protocol::order::{OrderFacts, OrderRole, OrderWish};
+
+use super::message::{Hello, OrderMessage};
+use super::peer_silence_and_clock::Peer;
+use crate::engine::Engine;
+use crate::link::Link;
+use crate::now::Now;
+use crate::output::{LinkId, SessionId};
+use crate::run_state::RunState;
+use crate::session::PeerSpeaks;
+
+#[derive(Debug, Default)]
+pub(crate) struct Switch {
+    wish: Option<OrderWish>,
+    /// This engine distributes no writes.
+    pub(crate) agreed: bool,
+    /// Distributed writes have reached the store, or left this engine, since the last order began.
+    pub(crate) has_distributed: bool,
+    /// The store was copied from a classical node while the order was wanted. The node may have been
+    /// in that order before, and have forgotten it.
+    pub(super) is_late_copy: bool,
+    /// The last hello of each connected engine, with a number that grows.
+    pub(super) hellos: BTreeMap<SessionId, (Hello, u64)>,
+    heard: u64,
+    said: (bool, bool),
+    said_state: OrderState,
+    /// The racks that counted before a change that has not settled.
+    pub(crate) former_racks: Vec<String>,
+}
+
+impl Engine {
+    /// Sets whether the ring is to have one order, and the address at which the driver accepts the
+    /// store as a [`SessionKind::Store`](crate::SessionKind::Store). No order begins without it.
+    pub fn set_order(&mut self, now: Now, wish: Option<OrderWish>, feed: Option<(String, u16)>) {
+        self.replica.without = self.without;
+        if feed.is_some() {
+            self.replica.store.feed_at = feed;
+        }
+        self.switch.wish = wish;
+        self.touch_order(now);
+        self.review_switch(now);
+    }
+
+    /// The report on the order of this node's token.
+    pub fn order_facts(&self) -> OrderFacts {
+        let mut facts = self.replica.facts(&self.settings.rack);
+        facts.wanted = self.switch.wish.is_some();
+        if facts.wanted && facts.role == OrderRole::Classical {
+            facts.obstacle = self
+                .own_obstacle()
+                .map(str::to_owned)
+                .or_else(|| self.peer_obstacle())
+                .unwrap_or_default();
+        }
+        facts
+    }
+
+    fn own_obstacle(&self) -> Option<&'static str> {
+        if self.replica.store.feed_at.is_none() {
+            Some("the engine cannot listen for its store: see its log")
+        } else if self.store_lacks_pxat {
+            Some("the store is older than Redis 6.2")
+        } else if !self.topology_known {
+            Some("the engine does not know its peers yet")
+        } else {
+            // A rack that leaves loses its nodes one by one; that does not end the order.
+            let differ = !self.replica.holds_store() && !self.topology.has_equal_racks();
+            differ.then_some("the racks have different tokens")
+        }
+    }
+
+    fn local_links(&self) -> impl Iterator<Item = &Link> {
+        self.links.iter().flatten().filter(|link| link.is_counted())
+    }
+
+    /// The hellos of connected engines of the datacenter; `None` for an engine that has sent no hello.
+    fn words_of_peers(&self) -> impl Iterator<Item = Option<&Hello>> {
+        let of_datacenter = self.sessions.iter().filter(|(_, session)| {
+            session
+                .peer()
+                .is_some_and(|peer| peer.speaks != PeerSpeaks::Unknown)
+        });
+        of_datacenter.map(|(id, _)| self.switch.hellos.get(&id).map(|(hello, _)| hello))
+    }
+
+    /// Why the other engines may still distribute writes.
+    fn peer_obstacle(&self) -> Option<String> {
+        let name = |link: &Link| {
+            let seed = link.peer.as_ref();
+            seed.map_or_else(String::new, |it| {
+                format!("the engine at {} in rack {}", it.host, it.rack)
+            })
+        };
+        if let Some(link) = self.local_links().find(|link| link.is_earlier_engine()) {
+            return Some(format!("{} knows no order", name(link)));
+        }
+        if !self
+            .words_of_peers()
+            .all(|hello| hello.is_some_and(|it| it.wants))
+        {
+            return Some("another engine is not told to use the order, or cannot".to_owned());
+        }
+        // Without the hello of every engine, a ring that distributes could be split into two kinds.
+        let has_spoken = |link: &&Link| {
+            let mut hellos = self.switch.hellos.values();
+            link.peer.as_ref().is_some_and(|seed| {
+                hellos.any(|(it, _)| it.rack == seed.rack && it.token == u64::from(seed.token.0))
+            })
+        };
+        let has_begun = self
+            .local_links()
+            .any(|link| link.order.is_some_and(|it| it != OrderState::Off));
+        let needs_all = self.switch.has_distributed && !has_begun;
+        let missing = self
+            .local_links()
+            .find(|link| needs_all && !has_spoken(link));
+        missing.map(|link| format!("{} is not connected", name(link)))
+    }
+
+    pub(crate) fn own_order_state(&self) -> OrderState {
+        let replica = &self.replica;
+        if replica.log.is_none() && !replica.lost {
+            OrderState::Off
+        } else if replica.is_available() && !replica.is_stuck() {
+            OrderState::Serving
+        } else {
+            OrderState::Unavailable
+        }
+    }
+
+    pub(super) fn take_hello(&mut self, now: Now, id: SessionId, hello: Hello) {
+        self.switch.agreed &= hello.wants;
+        self.switch.heard += 1;
+        self.switch.hellos.insert(id, (hello, self.switch.heard));
+        self.find_sessions_of_replicas();
+        self.review_switch(now);
+    }
+
+    pub(super) fn say_hello(&mut self, now: Now, link: LinkId) {
+        let (wants, agreed) = self.switch.said;
+        let hello = Hello {
+            rack: Bytes::from(self.settings.rack.clone()),
+            token: u64::from(self.settings.token.0),
+            wants,
+            agreed,
+        };
+        self.send_to_link(now, link, &OrderMessage::Hello(hello));
+    }
+
+    /// Takes the next step towards the order, if there is one.
+    pub(crate) fn review_switch(&mut self, now: Now) {
+        let wish = self.switch.wish.filter(|_| self.own_obstacle().is_none());
+        self.replica.review |= std::mem::replace(&mut self.replica.wish, wish) != wish;
+        self.replica.is_opposed = self.switch.hellos.values().any(|(it, _)| !it.wants);
+        self.replica.timeout = self.timeout();
+        let is_leaving = self.draining && self.client_jobs == 0;
+        let serves = matches!(self.state, RunState::Normal | RunState::Resuming);
+        self.replica.set_serving(serves && !is_leaving);
+        self.switch.agreed =
+            wish.is_some() && (self.switch.agreed || self.peer_obstacle().is_none());
+        let words = (wish.is_some(), self.switch.agreed);
+        if std::mem::replace(&mut self.switch.said, words) != words {
+            for link in self.link_ids().collect::<Vec<_>>() {
+                self.say_hello(now, link);
+            }
+        }
+        if !self.replica.serves || self.replica.holds_store() {
+            if wish.is_none() && self.replica.lost {
+                self.replica.leave_order();
+            }
+            return;
+        }
+        let is_idle = |link: &Link| link.is_up() && !link.in_flight.iter().any(|it| it.write);
+        if self.switch.agreed
+            && self.held.len() == 0
+            && self.link(LinkId::STORE).is_some_and(is_idle)
+            && self
+                .words_of_peers()
+                .all(|hello| hello.is_some_and(|it| it.agreed))
+        {
+            let may_differ = std::mem::take(&mut self.switch.has_distributed);
+            self.replica.begin(may_differ);
+            self.replica.began = !std::mem::take(&mut self.switch.is_late_copy);
+            // A store that has missed writes leads only if no other can.
+            self.replica.deviates = may_differ && self.numbers.missing() > 0;
+        } else if self.replica.store.is_left_attached() {
+            self.replica.store.release();
+        }
+    }
+
+    /// Tells the coordinators whether this replica takes their requests.
+    pub(super) fn announce_order_state(&mut self) {
+        let state = self.own_order_state();
+        if std::mem::replace(&mut self.switch.said_state, state) == state {
+            return;
+        }
+        self.routes.is_due = true;
+        for id in self.switch.hellos.keys().copied().collect::<Vec<_>>() {
+            self.tell_peer(id, Tag::Order(state));
+        }
+    }
+
+    /// Gives the replica the other replicas of its token, after a change of the ring or its racks.
+    pub(crate) fn find_replicas(&mut self) {
+        let (token, own_rack) = (self.settings.token, self.topology.local_rack());
+        let counts = |rack: &str| {
+            self.quorum_racks.is_empty() || self.quorum_racks.iter().any(|it| it == rack)
+        };
+        let mut known = std::mem::take(&mut self.replica.peers);
+        let racks = self.topology.racks();
+        for (_, rack) in racks.iter().enumerate().filter(|(at, _)| *at != own_rack) {
+            let Some(&(_, link)) = rack.nodes.iter().find(|(its, _)| *its == token) else {
+                continue;
+            };
+            let old = known
+                .iter()
+                .position(|peer| peer.link == link)
+                .map(|at| known.swap_remove(at));
+            let mut peer = old.unwrap_or_else(|| Peer::new(link, rack.name.clone()));
+            peer.votes = counts(&rack.name);
+            self.replica.peers.push(peer);
+        }
+        let voters = if self.quorum_racks.is_empty() {
+            racks.len()
+        } else {
+            self.quorum_racks.len()
+        };
+        let own_rack_counts = counts(&self.settings.rack);
+        // Each token prefers another rack, which spreads the leaders.
+        let place = racks[own_rack]
+            .nodes
+            .iter()
+            .position(|(its, _)| *its == token)
+            .unwrap_or(0);
+        self.replica.preference =
+            ((own_rack + racks.len() - place % racks.len()) % racks.len()) as u64;
+        (self.replica.voters, self.replica.votes, self.replica.review) =
+            (voters, own_rack_counts, true);
+        self.routes.is_due = true;
+        self.find_sessions_of_replicas();
+    }
+
+    pub(crate) fn note_new_racks(&mut self, former: Vec<String>) {
+        if self.replica.has_settled_racks() {
+            self.switch.former_racks = former;
+        }
+        self.find_replicas();
+        self.replica.note_new_racks();
+    }
+
+    pub(super) fn find_sessions_of_replicas(&mut self) {
+        let token = u64::from(self.settings.token.0);
+        for index in 0..self.replica.peers.len() {
+            let peer = &mut self.replica.peers[index];
+            let its = self
+                .switch
+                .hellos
+                .iter()
+                .filter(|(_, (it, _))| it.token == token && it.rack == peer.rack);
+            let newest = its.max_by_key(|(_, (_, heard))| *heard).map(|(id, _)| *id);
+            if std::mem::replace(&mut peer.session, newest) != newest {
+                self.replica.start_over_with(index);
+            }
+        }
+    }
+}

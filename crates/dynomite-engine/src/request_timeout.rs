@@ -1,0 +1,66 @@
+//! When a request has timed out, and which error its client gets.
+
+use smallvec::SmallVec;
+
+use crate::engine::Engine;
+use crate::error_text;
+use crate::job::JobId;
+use crate::now::Now;
+use crate::output::LinkId;
+use crate::verdict::Vote;
+
+impl Engine {
+    /// Fails the requests that have timed out.
+    pub(crate) fn expire(&mut self, now: Now) {
+        let Some(limit) = now.since_start.checked_sub(self.timeout()) else {
+            return;
+        };
+        self.expire_held(now, limit);
+        while let Some(&(started, job)) = self.jobs_by_age.front() {
+            if started > limit && self.jobs.contains_key(job) {
+                return;
+            }
+            self.jobs_by_age.pop_front();
+            let parts = self.jobs.get(job).map_or(0, |job| job.parts.len());
+            for index in 0..parts {
+                self.expire_part(now, job, index);
+            }
+        }
+    }
+
+    fn expire_part(&mut self, now: Now, job: JobId, index: usize) {
+        let part = self.job_part_mut(job, index);
+        let Some(part) = part.filter(|part| part.answer.is_none()) else {
+            return;
+        };
+        if part.is_submitted {
+            self.counters.peer_timedout_requests += 1;
+            let answer = error_text::reply(error_text::UNKNOWN_OUTCOME);
+            return self.finish_part(now, job, index, answer);
+        }
+        let mut late: SmallVec<[LinkId; 3]> = SmallVec::new();
+        for (vote, &target) in part.votes.iter_mut().zip(&part.targets) {
+            let text = match (&vote, target) {
+                (Vote::Unsent, _) => error_text::PEER_NOT_CONNECTED,
+                (Vote::Pending | Vote::Doubtful, LinkId::STORE) => error_text::STORE_REFUSED,
+                (Vote::Pending | Vote::Doubtful, _) => error_text::PEER_REFUSED,
+                _ => continue,
+            };
+            if *vote != Vote::Unsent {
+                late.push(target);
+            }
+            *vote = Vote::Gone(error_text::reply(text));
+        }
+        for target in late {
+            if target == LinkId::STORE {
+                self.counters.server_timedout_requests += 1;
+            } else {
+                self.counters.peer_timedout_requests += 1;
+            }
+            if let Some(link) = self.link_mut(target) {
+                link.counters.timeouts += 1;
+            }
+        }
+        self.settle_part(now, job, index);
+    }
+}

@@ -1,0 +1,301 @@
+//! TLS handshakes with clients and peers. They run on the background thread.
+//!
+//! Engines without TLS skip a `ClientHello` as garbage and stay silent, so that only a timeout
+//! would tell them from a slow engine. Therefore an engine asks its peer first:
+//!
+//! ```text
+//!   dials                                       accepts
+//!     │ TLS?, then a PING of the peer protocol ──▶│  an engine without TLS skips "TLS?"
+//!     │◀──────── Y (yes), R (required) or N (no) ─│  and answers the PING
+//!     │◀──────────── TLS 1.3, mutual ────────────▶│
+//!     │◀────────────────────── a blank, over TLS ─│  "your certificate is accepted"
+//! ```
+//!
+//! The blank is needed because in TLS 1.3 the dialler finishes before its certificate is checked.
+
+use std::io::{self, Read as _, Write as _};
+use std::net::Ipv4Addr;
+use std::sync::Arc;
+
+use rustls::pki_types::ServerName;
+use rustls::{
+    AlertDescription, CertificateError, ClientConnection, ServerConfig, ServerConnection,
+};
+use tokio::time::timeout;
+
+use crate::access_file::{PeerKeys, common_name};
+use crate::driver_event::HandshakeEnd;
+use crate::limits::{HANDSHAKE_TIMEOUT, LINGER};
+use crate::socket::{AsyncSocket, Socket, would_block};
+
+/// The first byte of every TLS connection. Neither RESP nor the peer protocol begins with it.
+pub(crate) const TLS_BEGINS: u8 = 0x16;
+
+/// The alert `handshake_failure`, for a client that begins TLS at an engine without keys.
+pub(crate) const NO_TLS_ALERT: &[u8] = &[0x15, 3, 3, 0, 2, 2, 40];
+
+/// The PING claims to come from another datacenter, so that it is not taken for a coordinator
+/// that does not number its writes.
+pub(crate) const QUESTION: &[u8] = b"TLS?   $2014$ 1 3 0 1 0 *1 h *14\r\n*1\r\n$4\r\nPING\r\n";
+const YES: u8 = b'Y';
+const REQUIRED: u8 = b'R';
+const NO: u8 = b'N';
+const ACCEPTED: u8 = b' ';
+const WRONG_NAME: u8 = b'!';
+
+/// The ports that take TLS.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Port {
+    Clients,
+    Peers,
+}
+
+/// A connection after its handshake.
+pub(crate) struct Secured {
+    pub(crate) socket: Socket,
+    pub(crate) tls: Box<rustls::Connection>,
+}
+
+impl Secured {
+    fn new(socket: AsyncSocket, tls: rustls::Connection) -> io::Result<Self> {
+        Ok(Self {
+            socket: socket.into_socket()?,
+            tls: Box::new(tls),
+        })
+    }
+}
+
+/// The common name of the other side's certificate.
+pub(crate) fn name_of(tls: &rustls::Connection) -> Option<String> {
+    common_name(tls.peer_certificates()?.first()?)
+}
+
+pub(crate) enum HandshakeError {
+    /// The connection broke; that says nothing about the other side's TLS.
+    Broken(io::Error),
+    /// The other side has no TLS.
+    NotOffered,
+    /// One side refused the other.
+    Refused(String),
+}
+
+impl From<io::Error> for HandshakeError {
+    fn from(error: io::Error) -> Self {
+        Self::Broken(error)
+    }
+}
+
+impl From<rustls::Error> for HandshakeError {
+    fn from(error: rustls::Error) -> Self {
+        use CertificateError::{BadSignature, Expired, ExpiredContext, UnknownIssuer};
+        use rustls::Error::{AlertReceived, InvalidCertificate, NoCertificatesPresented};
+        let why = match &error {
+            InvalidCertificate(UnknownIssuer | BadSignature) => {
+                "its certificate is not from a CA that this engine trusts"
+            }
+            InvalidCertificate(Expired | ExpiredContext { .. }) => "its certificate has expired",
+            NoCertificatesPresented => "it has no certificate",
+            AlertReceived(AlertDescription::UnknownCA | AlertDescription::DecryptError) => {
+                "it does not trust the CA of this engine's certificate"
+            }
+            AlertReceived(AlertDescription::CertificateExpired) => {
+                "it says that this engine's certificate has expired"
+            }
+            _ => return Self::Refused(error.to_string()),
+        };
+        Self::Refused(why.to_owned())
+    }
+}
+
+impl std::fmt::Display for HandshakeError {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Broken(error) => error.fmt(f),
+            Self::NotOffered => f.write_str("it has no TLS for peers"),
+            Self::Refused(why) => f.write_str(why),
+        }
+    }
+}
+
+/// The keys for an incoming handshake.
+pub(crate) enum Offer {
+    ToClient(Arc<ServerConfig>),
+    ToPeer(Option<PeerKeys>),
+}
+
+/// Answers the handshake that begins with the bytes `first`. Only the limit of sessions bounds how
+/// many run at once: with a lower limit, a few stalled handshakes would keep everybody out.
+pub(crate) async fn accept(socket: Socket, first: &[u8], offer: Offer) -> HandshakeEnd {
+    let from = socket.remote();
+    let failed = |why: String| HandshakeEnd::Failed { from, why };
+    let socket = match AsyncSocket::new(socket) {
+        Ok(socket) => socket,
+        Err(error) => return failed(error.to_string()),
+    };
+    let handshake = async {
+        match offer {
+            Offer::ToClient(config) => accept_tls(&socket, first, config).await,
+            Offer::ToPeer(keys) => accept_peer(&socket, first, keys).await,
+        }
+    };
+    match timeout(HANDSHAKE_TIMEOUT, handshake).await {
+        Ok(Ok(tls)) => match Secured::new(socket, tls) {
+            Ok(secured) => HandshakeEnd::Secured(secured),
+            Err(error) => failed(error.to_string()),
+        },
+        Ok(Err(HandshakeError::NotOffered)) => HandshakeEnd::Declined,
+        Ok(Err(error)) => {
+            linger(&socket).await;
+            failed(error.to_string())
+        }
+        Err(_) => failed(format!(
+            "it took more than {} s",
+            HANDSHAKE_TIMEOUT.as_secs()
+        )),
+    }
+}
+
+/// Lets the alert arrive: closing a socket with unread input would reset the connection.
+async fn linger(socket: &AsyncSocket) {
+    if socket.shutdown_write().is_err() {
+        return;
+    }
+    let drained = async { while socket.read(&mut [0; 512]).await.is_ok() {} };
+    // However it ends, the socket is dropped.
+    let _ = timeout(LINGER, drained).await;
+}
+
+async fn accept_tls(
+    socket: &AsyncSocket,
+    mut first: &[u8],
+    config: Arc<ServerConfig>,
+) -> Result<rustls::Connection, HandshakeError> {
+    let mut tls = rustls::Connection::from(ServerConnection::new(config)?);
+    while !first.is_empty() && tls.read_tls(&mut first)? > 0 {
+        process(socket, &mut tls).await?;
+    }
+    complete(socket, &mut tls).await?;
+    Ok(tls)
+}
+
+async fn accept_peer(
+    socket: &AsyncSocket,
+    mut first: &[u8],
+    keys: Option<PeerKeys>,
+) -> Result<rustls::Connection, HandshakeError> {
+    if first.first() != Some(&TLS_BEGINS) {
+        read_question(socket, first).await?;
+        first = &[];
+        let answer = keys
+            .as_ref()
+            .map_or(NO, |keys| if keys.required { REQUIRED } else { YES });
+        socket.write_all(&[answer]).await?;
+    }
+    let keys = keys.ok_or(HandshakeError::NotOffered)?;
+    let mut tls = accept_tls(socket, first, Arc::clone(&keys.accepting)).await?;
+    let named = check_name(&tls, &keys);
+    let verdict = if named.is_ok() { ACCEPTED } else { WRONG_NAME };
+    tls.writer().write_all(&[verdict])?;
+    send(socket, &mut tls).await?;
+    named.map(|()| tls)
+}
+
+async fn read_question(socket: &AsyncSocket, first: &[u8]) -> Result<(), HandshakeError> {
+    let mut heard = first.to_vec();
+    while heard != QUESTION {
+        if !QUESTION.starts_with(&heard) {
+            let why = "it speaks neither TLS nor the peer protocol";
+            return Err(HandshakeError::Refused(why.to_owned()));
+        }
+        let mut rest = vec![0; QUESTION.len() - heard.len()];
+        let count = socket.read(&mut rest).await?;
+        heard.extend_from_slice(&rest[..count]);
+    }
+    Ok(())
+}
+
+/// A dialled peer's answer to the question.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum PeerOffers {
+    Clear,
+    Both,
+    Tls,
+}
+
+/// Asks a peer whether it speaks TLS. After [`PeerOffers::Clear`] the connection is of no use.
+pub(crate) async fn ask(socket: &AsyncSocket) -> io::Result<PeerOffers> {
+    socket.write_all(QUESTION).await?;
+    // Takes all of a longer answer, so that closing does not reset the connection.
+    let mut answer = [0; 512];
+    let count = socket.read(&mut answer).await?;
+    Ok(match answer[..count] {
+        [YES] => PeerOffers::Both,
+        [REQUIRED] => PeerOffers::Tls,
+        _ => PeerOffers::Clear,
+    })
+}
+
+/// The handshake with a peer that has offered TLS.
+pub(crate) async fn connect(
+    socket: AsyncSocket,
+    keys: &PeerKeys,
+) -> Result<Secured, HandshakeError> {
+    let unused = ServerName::from(Ipv4Addr::UNSPECIFIED);
+    let tls = ClientConnection::new(Arc::clone(&keys.dialling), unused)?;
+    let mut tls = rustls::Connection::from(tls);
+    complete(&socket, &mut tls).await?;
+    check_name(&tls, keys)?;
+    let mut verdict = [0];
+    while let Err(error) = tls.reader().read_exact(&mut verdict) {
+        if !would_block(&error) {
+            return Err(error.into());
+        }
+        receive(&socket, &mut tls).await?;
+    }
+    if verdict != [ACCEPTED] {
+        let why = "it expects another common name in this engine's certificate";
+        return Err(HandshakeError::Refused(why.to_owned()));
+    }
+    Ok(Secured::new(socket, tls)?)
+}
+
+fn check_name(tls: &rustls::Connection, keys: &PeerKeys) -> Result<(), HandshakeError> {
+    let (found, wanted) = (name_of(tls).unwrap_or_default(), &*keys.common_name);
+    if found == wanted {
+        return Ok(());
+    }
+    Err(HandshakeError::Refused(format!(
+        "its certificate has the common name {found:?}, not {wanted:?}"
+    )))
+}
+
+async fn complete(
+    socket: &AsyncSocket,
+    tls: &mut rustls::Connection,
+) -> Result<(), HandshakeError> {
+    send(socket, tls).await?;
+    while tls.is_handshaking() {
+        receive(socket, tls).await?;
+    }
+    Ok(())
+}
+
+async fn receive(socket: &AsyncSocket, tls: &mut rustls::Connection) -> Result<(), HandshakeError> {
+    socket.read_by(|mut from| tls.read_tls(&mut from)).await?;
+    process(socket, tls).await
+}
+
+/// Handles the records that have arrived, and sends the next message or an alert.
+async fn process(socket: &AsyncSocket, tls: &mut rustls::Connection) -> Result<(), HandshakeError> {
+    let processed = tls.process_new_packets();
+    let sent = send(socket, tls).await;
+    processed?;
+    Ok(sent?)
+}
+
+async fn send(socket: &AsyncSocket, tls: &mut rustls::Connection) -> io::Result<()> {
+    while tls.wants_write() {
+        socket.write_by(|mut to| tls.write_tls(&mut to)).await?;
+    }
+    Ok(())
+}
