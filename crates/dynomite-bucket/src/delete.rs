@@ -7,8 +7,8 @@ use object_store::path::Path;
 use object_store::{GetOptions, ObjectStoreExt as _};
 
 use crate::error::{BucketError, FailureReason};
+use crate::list_and_abort_uploads::UploadListing;
 use crate::open::Bucket;
-use crate::orphaned_uploads::UploadListing;
 use crate::small_objects::missing;
 
 /// Concurrent deletions.

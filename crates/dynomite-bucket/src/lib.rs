@@ -2,12 +2,13 @@
 //!
 //! | files, in reading order | contents |
 //! |---|---|
-//! | `open`, `identity` | opening a bucket, and choosing its credentials |
+//! | `open`, `keys_or_pod_identity` | opening a bucket, and choosing its credentials |
+//! | `retry_policy` | retries and timeouts |
 //! | `small_objects`, `delete` | small objects, listings and deletions |
-//! | `upload`, `download`, `throttle` | large objects |
-//! | `orphaned_uploads` | aborting the uploads that a killed process left |
-//! | `error`, `explain` | reasons and remedies for the storage's errors |
-//! | `transport`, `trust_roots`, `s3` | HTTP: proxies, TLS, and the special needs of S3 |
+//! | `upload_in_parts`, `download_in_ranges`, `throttle` | large objects |
+//! | `list_and_abort_uploads` | aborting the uploads that a killed process left |
+//! | `error`, `classify_and_redact_errors` | reasons and remedies for the storage's errors |
+//! | `proxy_and_connect_errors`, `trust_roots`, `s3_checksum_and_region` | HTTP: proxies, TLS, and the special needs of S3 |
 //!
 //! ```text
 //! BackupPlace + StoreCredentials ──open──▶ Bucket ──┬─▶ put, get, head, list, delete
@@ -15,24 +16,26 @@
 //!                                                   └─▶ Download  ranges, goes on after a cut
 //! ```
 
+mod classify_and_redact_errors;
 mod delete;
-mod download;
+mod download_in_ranges;
 mod error;
-mod explain;
-mod identity;
+mod keys_or_pod_identity;
+mod list_and_abort_uploads;
 mod open;
-mod orphaned_uploads;
-mod s3;
+mod proxy_and_connect_errors;
+mod retry_policy;
+mod s3_checksum_and_region;
 mod small_objects;
 mod throttle;
-mod transport;
 mod trust_roots;
-mod upload;
+mod upload_in_parts;
 
 pub use delete::Expired;
-pub use download::Download;
+pub use download_in_ranges::Download;
 pub use error::{BucketError, FailureReason};
-pub use identity::{PodIdentity, entry_names};
-pub use open::{Bucket, ENTRY_CA, RetryPolicy};
+pub use keys_or_pod_identity::{PodIdentity, entry_names};
+pub use open::{Bucket, ENTRY_CA};
+pub use retry_policy::RetryPolicy;
 pub use throttle::Throttle;
-pub use upload::Upload;
+pub use upload_in_parts::Upload;

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::path::Path as File;
 use std::sync::Arc;
-use std::time::Duration;
 
 use dynomite_api::contract::{BackupPlace, Provider, StoreCredentials};
 use object_store::StaticCredentialProvider;
@@ -13,75 +12,22 @@ use object_store::azure::MicrosoftAzureBuilder;
 use object_store::client::HttpConnector as _;
 use object_store::gcp::{GcpCredential, GoogleCloudStorageBuilder};
 use object_store::local::LocalFileSystem;
-use object_store::{BackoffConfig, ClientOptions, ObjectStore, RetryConfig};
+use object_store::{ClientOptions, ObjectStore};
 use url::Url;
 
+use crate::classify_and_redact_errors::explain;
 use crate::error::{BucketError, FailureReason};
-use crate::explain::explain;
-use crate::identity::{
+use crate::keys_or_pod_identity::{
     ENTRIES_AZURE, ENTRIES_S3, ENTRY_GOOGLE, IDENTITY_AZURE, IDENTITY_S3, METADATA_AZURE,
     METADATA_S3, PodIdentity, REGION_S3, chosen,
 };
-use crate::orphaned_uploads::UploadListing;
-use crate::s3::{S3Connector, S3State};
-use crate::transport::Connector;
+use crate::list_and_abort_uploads::UploadListing;
+use crate::proxy_and_connect_errors::Connector;
+use crate::retry_policy::RetryPolicy;
+use crate::s3_checksum_and_region::{S3Connector, S3State};
 
 /// The entry of a Secret with certificates in PEM that are trusted besides the public ones.
 pub const ENTRY_CA: &str = "ca.crt";
-
-/// Retries and timeouts of requests to a storage.
-#[derive(Clone, Copy, Debug)]
-pub struct RetryPolicy {
-    /// How often a request is sent again.
-    pub retries: usize,
-    /// The longest pause before a retry.
-    pub pause: Duration,
-    /// How long retries continue; a request's credentials last only some minutes.
-    pub whole: Duration,
-    /// How long the storage may be silent during a request or a read.
-    pub silence: Duration,
-}
-
-impl Default for RetryPolicy {
-    fn default() -> Self {
-        Self {
-            retries: 8,
-            pause: Duration::from_secs(10),
-            whole: Duration::from_mins(2),
-            silence: Duration::from_mins(1),
-        }
-    }
-}
-
-impl RetryPolicy {
-    /// Shortened so that a request fails, with its cause, before `limit` is over.
-    #[must_use]
-    pub fn within(self, limit: Duration) -> Self {
-        // The last try may begin one pause after `whole`, and last for `silence`.
-        Self {
-            retries: self.retries,
-            pause: self.pause.min(limit / 10),
-            whole: self.whole.min(limit / 4),
-            silence: self.silence.min(limit * 3 / 5),
-        }
-    }
-
-    pub(crate) fn first_pause(&self) -> Duration {
-        Duration::from_millis(100).min(self.pause)
-    }
-
-    fn retry(&self) -> RetryConfig {
-        RetryConfig {
-            backoff: BackoffConfig {
-                init_backoff: self.first_pause(),
-                max_backoff: self.pause,
-                base: 2.0,
-            },
-            max_retries: self.retries,
-            retry_timeout: self.whole,
-        }
-    }
-}
 
 /// An open bucket, container or directory. Clones share its connections.
 #[derive(Clone)]
@@ -401,6 +347,8 @@ fn google(
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use object_store::path::Path;
     use object_store::signer::{Method, Signer as _};
 

@@ -22,7 +22,7 @@ use dynomite_api::contract::{EngineState, HoldStore};
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use crate::drain::Quiet;
+use crate::drain_on_shutdown::Quiet;
 use crate::effect::Order;
 use crate::event::ProcessName;
 use crate::health::readiness::Why;

@@ -6,13 +6,13 @@
 //! - `state`, `lifecycle`: the states, and the loop that handles one event
 //! - `orders_in_flight`: effects that get an answer
 //! - `accept_desired`: whether the node accepts a desired document
-//! - `access`: how a ring with passwords or TLS stays closed
+//! - `keep_ring_closed`: how a ring with passwords or TLS stays closed
 //! - `node_record`: the node record on disk
 //! - `proof/`: when the data counts as complete, and when it stops counting
 //! - `warm_up/`: the choice of a donor, the copy, and the cut; acting as a donor
 //! - `restore/`: loading a backup, and reverting
 //! - `store_files/`: when the store's files are moved aside
-//! - `held_node`, `drain`: staying out of service, and shutting down
+//! - `held_node`, `drain_on_shutdown`: staying out of service, and shutting down
 //! - `restart_after_exit`, `apply_settings`: restarting the processes, and changing their settings
 //! - `health/`: readiness, findings and their remedies, the report
 //! - `comparison/`: which value wins when replicas differ
@@ -51,14 +51,14 @@
 //! unproven unless it is the incarnation that the proof names.
 
 mod accept_desired;
-mod access;
 mod apply_settings;
 mod comparison;
-mod drain;
+mod drain_on_shutdown;
 mod effect;
 mod event;
 mod health;
 mod held_node;
+mod keep_ring_closed;
 mod lifecycle;
 mod node_record;
 mod orders_in_flight;
@@ -72,7 +72,6 @@ mod time;
 mod warm_up;
 
 pub use accept_desired::{DesiredRefusal, accept};
-pub use access::{gets_peer_certificate, keep_access};
 pub use comparison::{Comparison, Difference, Verdict, merge_source, repairable, verdict};
 pub use effect::{Addressee, NodeEffect, Note, Order};
 pub use event::{
@@ -82,8 +81,9 @@ pub use event::{
 };
 pub use health::phase_and_reason::Outline;
 pub use held_node::{HaltedProcesses, HeldRecord, ProcessCall, Stopped};
+pub use keep_ring_closed::{gets_peer_certificate, keep_access};
 pub use lifecycle::{Beginning, Lifecycle};
 pub use node_record::{ProofRecord, Record, Started};
 pub use restore::{LoadRecord, LoadStage, PreviousRecord};
-pub use warm_up::donate::CopyRefusal;
 pub use warm_up::donor_memory::{BUFFER_LIMIT, NoRoomForCopy, buffer_limit, room_for_copy};
+pub use warm_up::may_donate::CopyRefusal;

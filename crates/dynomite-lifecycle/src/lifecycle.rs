@@ -5,7 +5,6 @@ use std::time::Duration;
 use dynomite_api::contract::{Donor, EngineState, NodeDesired};
 use jiff::Timestamp;
 
-use crate::access::refuse_open_engine;
 use crate::apply_settings::AppliedSettings;
 use crate::effect::{Addressee, NodeEffect, Note, Order};
 use crate::event::{
@@ -16,9 +15,10 @@ use crate::health::findings::Findings;
 use crate::health::last_observation::Watched;
 use crate::health::readiness::Withdrawal;
 use crate::held_node::HoldStep;
+use crate::keep_ring_closed::refuse_open_engine;
 use crate::node_record::{ProofRecord, Record};
 use crate::orders_in_flight::Orders;
-use crate::proof::account::Accounting;
+use crate::proof::account_of_writes::Accounting;
 use crate::restart_after_exit::{Process, ProcessChange};
 use crate::restore::Restore;
 use crate::state::{Failure, OpeningCause, State};

@@ -3,7 +3,7 @@
 use dynomite_api::contract::Received;
 use jiff::Timestamp;
 
-use crate::drain::Drain;
+use crate::drain_on_shutdown::Drain;
 use crate::held_node::HoldStep;
 use crate::node_record::ProofRecord;
 use crate::restore::Load;

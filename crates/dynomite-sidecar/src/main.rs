@@ -1,30 +1,30 @@
 //! The program in every pod of a ring. Its modules, in reading order:
 //!
-//! - `launch`: PID 1 of each container; starts and stops one process. `heartbeat` detects a hung
-//!   sidecar.
+//! - `launch`: PID 1 of each container; starts and stops one process. `hung_sidecar` has the
+//!   heartbeat.
 //! - `site`: the node's paths and ports. `driver_channels`: the driver's inputs, and its view.
 //! - `run`: the driver, which runs the lifecycle, and its tasks for store, engine, donor and disk.
 //! - `render`: the configuration files of store and engine.
 //! - `store`, `engine_rest`, `peer_client`: the clients of store, engine and other sidecars.
 //! - `plain_port`: probes, metrics, seeds. `secure_port`: the mutual-TLS port. Both use `http`.
-//! - `certificates`: the node's certificate and its ring's CA, reloaded when they change.
+//! - `reload_certificates`: the node's certificate and its ring's CA, reloaded when they change.
 //! - `tunnel`: the replication stream of a warm-up or a restore.
 //! - `compare`: compares replicas and repairs keys.
 //! - `snapshot`: takes, stages and inspects backups.
-//! - `verify`, `export`: the commands that verify a backup and print it as Redis commands.
+//! - `verify_command`, `export`: the commands that verify a backup and print it as Redis commands.
 
-mod certificates;
 mod compare;
 mod driver_channels;
 mod engine_rest;
 mod export;
 #[cfg(test)]
 mod fixture;
-mod heartbeat;
 mod http;
+mod hung_sidecar;
 mod launch;
 mod peer_client;
 mod plain_port;
+mod reload_certificates;
 mod render;
 mod run;
 mod secure_port;
@@ -32,7 +32,7 @@ mod site;
 mod snapshot;
 mod store;
 mod tunnel;
-mod verify;
+mod verify_command;
 
 use std::io::IsTerminal as _;
 use std::process::ExitCode;
@@ -87,7 +87,7 @@ fn main() -> ExitCode {
     let outcome = match arguments.command {
         Command::Launch(arguments) => block_on(launch::main(arguments, run::plain_port)),
         Command::Run(arguments) => block_on(run::main(arguments)),
-        Command::Verify(pod) => block_on(verify::main(pod.site())),
+        Command::Verify(pod) => block_on(verify_command::main(pod.site())),
         Command::Export(arguments) => block_on(export::main(&arguments)),
     };
     match outcome {

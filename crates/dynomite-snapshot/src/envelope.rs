@@ -7,7 +7,7 @@
 //! Both are optional. [`Pack`] goes to the object, [`Unpack`] comes back from it; they hold a few
 //! pieces at most, and digest the object on its way.
 
-mod seal;
+mod encryption;
 
 use std::io;
 
@@ -16,9 +16,9 @@ use zstd::stream::raw::{CParameter, DParameter, Decoder, Encoder, Operation};
 
 use crate::manifest::{Compression, Extent};
 use crate::sha256;
-use seal::{Open, Seal};
+use encryption::{Open, Seal};
 
-pub use seal::{EncryptionKey, OVERHEAD, SALT};
+pub use encryption::{EncryptionKey, OVERHEAD, SALT};
 
 /// The zstd level. Higher levels take several times as long and save only a few percent.
 pub const LEVEL: i32 = 1;

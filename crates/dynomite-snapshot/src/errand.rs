@@ -3,7 +3,7 @@
 //! The planner orders an errand, the operator runs it through a node, and a later pass sees the
 //! result. An errand keeps no state outside of the bucket: after it was cut off, it begins again.
 
-mod search;
+mod choose_latest_or_as_of;
 
 use dynomite_api::contract::{
     BUCKET_REFUSALS, BucketAction, BucketAnswer, FAILURE_NO_SUCH_OBJECT, ObjectFacts,
@@ -15,7 +15,7 @@ use crate::layout::{BackupObject, Directory, Found, find};
 use crate::manager_files::{Wanted, choose};
 use crate::retention::{RetentionOrder, RetentionReport, retain};
 
-pub use search::{BackupChoice, BackupSearch, Choice};
+pub use choose_latest_or_as_of::{BackupChoice, BackupSearch, Choice};
 
 /// The most pages of a listing, of a thousand objects each.
 const PAGES: usize = 100;

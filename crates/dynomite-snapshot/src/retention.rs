@@ -1,8 +1,8 @@
-//! Retention: which backups go (`rules`), and the errand that deletes them and orphaned objects.
+//! The errand that deletes orphaned objects, and the backups that `keep_by_count_and_age` lets go.
 //!
 //! Manifests decide, read again from the bucket: a backup goes only after a newer good backup was seen.
 
-mod rules;
+mod keep_by_count_and_age;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,7 +14,7 @@ use crate::errand::{ErrandBucket, ErrandError, KEYS_PER_DELETE, list, manifest_t
 use crate::layout::{BackupId, BackupObject, Directory, Found, Place, find};
 use crate::manifest::Manifest;
 
-pub use rules::{Policy, RetentionDecision};
+pub use keep_by_count_and_age::{Policy, RetentionDecision};
 
 /// The least age of an orphaned object: an unknown upload may still go on.
 const ORPHAN_GRACE: SignedDuration = SignedDuration::from_hours(24);

@@ -1,10 +1,10 @@
 //! The two cases in which the store's files are moved aside before a copy replaces them.
 
-mod keep_aside;
-mod unloadable;
+mod when_to_keep_aside;
+mod when_to_move_unloadable;
 
-use keep_aside::KeepAside;
-use unloadable::UnloadableFiles;
+use when_to_keep_aside::KeepAside;
+use when_to_move_unloadable::UnloadableFiles;
 
 /// The state of the store's files on the data volume.
 #[derive(Clone, Debug, Default)]

@@ -8,8 +8,8 @@ use jiff::Timestamp;
 use crate::lifecycle::Lifecycle;
 use crate::reason;
 use crate::state::{CopyProgress, State};
-use crate::warm_up::STALL_LIMIT;
 use crate::warm_up::attempt_state::{WarmUp, WarmUpStep};
+use crate::warm_up::give_up_stalled_copy::STALL_LIMIT;
 
 /// The pause after all donors failed once; it doubles with each round.
 const ROUND_PAUSE: Duration = Duration::from_secs(1);

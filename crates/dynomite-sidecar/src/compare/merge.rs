@@ -5,8 +5,8 @@
 use dynomite_api::contract::{Broken, COMPARE_KEYS_MAX, CompareTally, Key, Merge};
 use dynomite_lifecycle::{Verdict, merge_source, verdict};
 
-use super::lead::meet;
-use super::local_store::away;
+use super::lead_and_pace::meet;
+use super::scan_and_skip_keys::away;
 use super::{Assignment, Comparer, Replicas};
 
 /// How often a merge starts over when requests fail.

@@ -13,11 +13,11 @@
 //! therefore make the other nodes check keys, and nothing more. With one order for the token,
 //! a node asks the token's leader to write the key again instead.
 
-mod lead;
-mod local_store;
+mod ask_replicas;
+mod lead_and_pace;
 mod merge;
 mod repair_in_order;
-mod replicas;
+mod scan_and_skip_keys;
 #[cfg(test)]
 mod tests;
 
@@ -38,8 +38,8 @@ use crate::driver_channels::{ReplicationAsk, SidecarView};
 use crate::peer_client::PeerClient;
 use crate::site::Site;
 use crate::store::StoreError;
-use local_store::LocalStore;
-use replicas::Replicas;
+use ask_replicas::Replicas;
+use scan_and_skip_keys::LocalStore;
 
 /// The minimum time between the two checks of a key that differs.
 const SETTLE: Duration = Duration::from_secs(6);
@@ -313,7 +313,8 @@ impl Comparer {
     async fn own_votes(&self, keys: &[Key]) -> Result<Vec<KeyVote>, Broken> {
         let mut lent = self.own().await?;
         let votes = lent.own.votes(keys).await;
-        lent.back(votes).map_err(|why| local_store::away(&why))
+        lent.back(votes)
+            .map_err(|why| scan_and_skip_keys::away(&why))
     }
 }
 

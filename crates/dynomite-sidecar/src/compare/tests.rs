@@ -9,9 +9,9 @@ use tempfile::TempDir;
 use tokio::sync::mpsc;
 
 use super::*;
-use crate::certificates::Certificates;
 use crate::fixture::real_store::Store;
 use crate::fixture::{self, DOMAIN};
+use crate::reload_certificates::Certificates;
 use crate::secure_port;
 use crate::secure_port::tests::Authority;
 use crate::snapshot::SnapshotService;
@@ -159,7 +159,7 @@ impl Replica {
         let client = PeerClient::new(credentials.clone());
         let comparer = Arc::new(Comparer {
             settle: SETTLE,
-            longest_rest: lead::REST_LEAST,
+            longest_rest: lead_and_pace::REST_LEAST,
             ..Comparer::new(Arc::clone(&site), client)
         });
         tokio::spawn(Arc::clone(&comparer).attend(shown.clone()));

@@ -3,7 +3,7 @@
 //! `dynomite-sidecar launch NAME -- PROGRAM ARGS...` starts nothing until the sidecar orders it
 //! over `<run>/launch/NAME.sock`. The launcher reports a crash of the program, but does not restart
 //! it. It also reports SIGTERM, and keeps the program running until the sidecar orders the stop, so
-//! that a node leaves its ring cleanly. [`machine`] has the state diagram.
+//! that a node leaves its ring cleanly. [`start_stop_kill`] has the state diagram.
 //!
 //! Both sides send lines of JSON ([`messages`]):
 //!
@@ -25,12 +25,12 @@
 
 mod launcher;
 mod launcher_client;
-mod machine;
-pub(crate) mod memory_limit;
 pub(crate) mod messages;
 mod process;
 mod program_output;
-mod supervise_sidecar;
+pub(crate) mod read_memory_limit;
+mod restart_sidecar;
+mod start_stop_kill;
 
 use std::ffi::OsString;
 use std::net::SocketAddr;
@@ -44,8 +44,8 @@ use dynomite_api::contract::DIR_RUN;
 pub(crate) use launcher_client::LauncherClient;
 pub(crate) use process::EndSignals;
 #[cfg(test)]
-pub(crate) use supervise_sidecar::ALLOCATOR;
-pub(crate) use supervise_sidecar::prepare;
+pub(crate) use restart_sidecar::ALLOCATOR;
+pub(crate) use restart_sidecar::prepare;
 
 /// The name of the launcher that runs the sidecar. It takes no program.
 const SIDECAR: &str = "sidecar";
@@ -90,7 +90,7 @@ pub(crate) async fn main(
     plain_port: fn(&[OsString]) -> anyhow::Result<SocketAddr>,
 ) -> anyhow::Result<ExitCode> {
     if arguments.name == SIDECAR {
-        return supervise_sidecar::run(&arguments.run_dir, &arguments.program, plain_port).await;
+        return restart_sidecar::run(&arguments.run_dir, &arguments.program, plain_port).await;
     }
     let Some((program, args)) = arguments.program.split_first() else {
         anyhow::bail!("give the program to launch after `--`");

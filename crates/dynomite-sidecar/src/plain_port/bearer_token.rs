@@ -1,14 +1,18 @@
 //! The bearer tokens of `/metrics` and of the REST that describes the ring.
 
+use std::net::SocketAddr;
+
 use dynomite_api::contract::Hidden;
 use dynomite_protocol::acl::password_hash;
 use hyper::header::{AUTHORIZATION, HeaderValue, WWW_AUTHENTICATE};
-use hyper::{HeaderMap, StatusCode};
+use hyper::{HeaderMap, Request, StatusCode};
 
+use super::manager_api::Admin;
+use super::{PlainRoute, PlainServer};
 use crate::http::{Answer, failure};
 
 /// The answer 401, unless the request has the token with this hash.
-pub(super) fn refusal(hash: &Hidden, headers: &HeaderMap) -> Option<Answer> {
+fn refusal(hash: &Hidden, headers: &HeaderMap) -> Option<Answer> {
     let given = headers.get(AUTHORIZATION).map(HeaderValue::as_bytes);
     let given = given.and_then(|given| given.split_at_checked("Bearer ".len()));
     let token = given.filter(|(scheme, _)| scheme.eq_ignore_ascii_case(b"Bearer "));
@@ -21,4 +25,20 @@ pub(super) fn refusal(hash: &Hidden, headers: &HeaderMap) -> Option<Answer> {
     let challenge = HeaderValue::from_static("Bearer");
     answer.headers_mut().insert(WWW_AUTHENTICATE, challenge);
     Some(answer)
+}
+
+impl PlainServer {
+    /// The answer to a request that lacks the token of its route.
+    pub(super) fn refusal<B>(&self, request: &Request<B>, from: SocketAddr) -> Option<Answer> {
+        let view = self.view.borrow();
+        let access = view.desired.as_ref()?.access.as_ref()?;
+        let needed = match PlainRoute::of(request.uri().path())? {
+            PlainRoute::Startup | PlainRoute::Ready | PlainRoute::Live => &None,
+            PlainRoute::Metrics => &access.metrics_token,
+            // The engine has no token.
+            PlainRoute::Admin(Admin::Seeds) if from.ip().to_canonical().is_loopback() => &None,
+            PlainRoute::Admin(_) | PlainRoute::Mutating => &access.description_token,
+        };
+        refusal(needed.as_ref()?, request.headers())
+    }
 }

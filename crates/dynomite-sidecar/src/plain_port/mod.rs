@@ -5,11 +5,11 @@
 //! `/v1/admin/` in upper or lower case. It answers `get_seeds` only on loopback.
 
 mod bearer_token;
+mod dns_lookups;
 mod forwarded_metrics;
 mod manager_api;
 mod metrics;
-mod peer_addresses;
-mod resolve;
+mod operator_or_dns_address;
 #[cfg(test)]
 mod tests;
 
@@ -24,8 +24,8 @@ use tokio::net::TcpListener;
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 
+use self::dns_lookups::Resolver;
 use self::manager_api::{Admin, RingFacts};
-use self::resolve::Resolver;
 use crate::driver_channels::{Input, SidecarView};
 use crate::http::{self, Answer, LimitedListener, failure, wrong_method};
 use crate::site::Site;
@@ -137,20 +137,6 @@ impl PlainServer {
         }
     }
 
-    /// The answer to a request that lacks the token of its route.
-    fn refusal<B>(&self, request: &Request<B>, from: SocketAddr) -> Option<Answer> {
-        let view = self.view.borrow();
-        let access = view.desired.as_ref()?.access.as_ref()?;
-        let needed = match PlainRoute::of(request.uri().path())? {
-            PlainRoute::Startup | PlainRoute::Ready | PlainRoute::Live => &None,
-            PlainRoute::Metrics => &access.metrics_token,
-            // The engine has no token.
-            PlainRoute::Admin(Admin::Seeds) if from.ip().to_canonical().is_loopback() => &None,
-            PlainRoute::Admin(_) | PlainRoute::Mutating => &access.description_token,
-        };
-        bearer_token::refusal(needed.as_ref()?, request.headers())
-    }
-
     async fn route(&self, method: &Method, path: &str, from: SocketAddr) -> Answer {
         let Some(route) = PlainRoute::of(path) else {
             let remedy = "ask for a probe, /metrics or a path of /REST/v1/admin";
@@ -209,11 +195,11 @@ impl PlainServer {
                 remedy,
             );
         };
-        let fresh = peer_addresses::is_operator_fresh(&view);
+        let fresh = operator_or_dns_address::is_operator_fresh(&view);
         let ring = RingFacts {
             desired,
             report: &view.report,
-            seeds: peer_addresses::seeds(&desired.peers, fresh, &self.resolver.known()),
+            seeds: operator_or_dns_address::seeds(&desired.peers, fresh, &self.resolver.known()),
             address: self.address,
             client_port: self.site.ports.client,
             feed: self.site.feed(),

@@ -12,8 +12,8 @@ use dynomite_lifecycle::gets_peer_certificate;
 use dynomite_protocol::access::{AccessFile, PeerTls};
 use tokio::time::Instant;
 
-use super::disk::DiskError;
-use crate::certificates::PemFiles;
+use super::state_and_store_files::DiskError;
+use crate::reload_certificates::PemFiles;
 use crate::site::Site;
 
 /// How long an engine goes on showing its earlier certificate after the CA has changed. Its peers

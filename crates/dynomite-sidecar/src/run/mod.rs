@@ -1,20 +1,22 @@
 //! `dynomite-sidecar run`: starts the driver and the servers of one node.
 //!
 //! - [`driver`] runs the lifecycle. Its tasks are [`store_task`], [`engine_task`], [`donor_task`] and
-//!   [`disk_task`]; [`tasks`] has what they share.
-//! - [`disk`], [`access_files`], [`kept_aside`]: the files that the driver writes and moves.
+//!   [`save_state_task`]; [`tasks`] has what they share.
+//! - [`state_and_store_files`], [`access_files`], [`kept_aside_room_and_expiry`],
+//!   [`limit_unloadable_sets`]: the files that the driver writes, moves and removes.
 //! - [`desired_file`]: the desired document of a node without an operator.
 
 mod access_files;
 mod desired_file;
-pub(crate) mod disk;
-mod disk_task;
 mod donor_task;
 mod driver;
 mod engine_task;
 #[cfg(test)]
 mod fakes;
-mod kept_aside;
+mod kept_aside_room_and_expiry;
+mod limit_unloadable_sets;
+mod save_state_task;
+pub(crate) mod state_and_store_files;
 mod store_task;
 mod tasks;
 #[cfg(test)]
@@ -30,12 +32,12 @@ use anyhow::Context;
 use clap::{Args, Parser};
 use tokio::sync::mpsc;
 
-use crate::certificates::Certificates;
 use crate::driver_channels::{INPUT_QUEUE, Input};
 use crate::launch::EndSignals;
 use crate::peer_client::PeerClient;
+use crate::reload_certificates::Certificates;
 use crate::site::{PodArguments, Ports, Site};
-use crate::{compare, heartbeat, http, plain_port, secure_port, snapshot, tunnel};
+use crate::{compare, http, hung_sidecar, plain_port, secure_port, snapshot, tunnel};
 
 /// `dynomite-sidecar run`
 #[derive(Args, Clone, Debug)]
@@ -89,7 +91,7 @@ impl Arguments {
 /// Runs the sidecar until the node has left the ring.
 pub(crate) async fn main(arguments: Arguments) -> anyhow::Result<ExitCode> {
     let site = Arc::new(arguments.site());
-    disk::prepare(&site).context("cannot prepare the node's directories")?;
+    state_and_store_files::prepare(&site).context("cannot prepare the node's directories")?;
     let (inputs, received_inputs) = mpsc::channel(INPUT_QUEUE);
     let credentials = Certificates::watch(site.tls_dir.clone());
     let gate = Arc::<tunnel::Gate>::default();
@@ -123,8 +125,8 @@ pub(crate) async fn main(arguments: Arguments) -> anyhow::Result<ExitCode> {
     }
     let traffic = Arc::<tunnel::Traffic>::default();
     let listener = if arguments.beneath_launcher {
-        tokio::spawn(heartbeat::beat(heartbeat::heart()?, view.clone()));
-        heartbeat::listener().context("cannot take over the plain port")?
+        tokio::spawn(hung_sidecar::beat(hung_sidecar::heart()?, view.clone()));
+        hung_sidecar::listener().context("cannot take over the plain port")?
     } else {
         http::listen(site.listen, site.ports.plain)?
     };

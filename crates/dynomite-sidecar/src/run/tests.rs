@@ -17,11 +17,11 @@ use super::desired_file::{DesiredFile, ReadOutcome};
 use super::donor_task::PeerAccess;
 use super::driver::{Driver, Services};
 use super::fakes::Fakes;
-use crate::certificates::Certificates;
 use crate::compare::Comparer;
 use crate::driver_channels::{INPUT_QUEUE, Input, ReplicationAsk, SidecarView};
 use crate::fixture;
 use crate::peer_client::PeerClient;
+use crate::reload_certificates::Certificates;
 use crate::site::Site;
 use crate::snapshot::SnapshotService;
 
@@ -36,7 +36,7 @@ pub(crate) fn site_in(directory: &Path) -> Site {
         tls_dir: directory.join("tls"),
         ..fixture::site()
     };
-    super::disk::prepare(&site).expect("directories can be made");
+    super::state_and_store_files::prepare(&site).expect("directories can be made");
     site
 }
 

@@ -15,27 +15,27 @@
 //! A caller without a certificate from the cluster's CA fails the handshake. A caller with another
 //! common name gets 403. Addresses are reused and all nodes share one certificate, so a request for
 //! a copy names the caller, its token and its cluster, and the intended donor, in headers.
-//! The donor then checks back with the caller ([`copy_permission`]).
+//! The donor then checks back with the caller ([`verify_copying_peer`]).
 //!
 //! [`routes`] says who may call which path, and [`handlers`] answers.
 
 mod backup_calls;
-mod common_name;
-mod copy_permission;
+mod caller_role;
 mod handlers;
 mod replication_filter;
 mod routes;
 #[cfg(test)]
 pub(crate) mod tests;
+mod verify_copying_peer;
 
 use std::sync::Arc;
 
 use tokio::sync::{mpsc, watch};
 
-use crate::certificates::Certificates;
 use crate::compare::Comparer;
 use crate::driver_channels::{Input, SidecarView};
 use crate::http;
+use crate::reload_certificates::Certificates;
 use crate::site::Site;
 use crate::snapshot::SnapshotService;
 use crate::tunnel::Traffic;

@@ -8,7 +8,7 @@ use dynomite_lifecycle::ProcessCall;
 use hyper::Method;
 
 use super::backup_calls::{self, ParameterError};
-use super::common_name::CallerRole;
+use super::caller_role::CallerRole;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum SecureRoute {

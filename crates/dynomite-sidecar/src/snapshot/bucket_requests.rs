@@ -10,7 +10,7 @@ use dynomite_api::contract::{
 
 use super::SnapshotService;
 use super::failure::JobFailure;
-use super::inspect::inspect;
+use super::inspect_file_head::inspect;
 
 /// Timeout for a request other than a load.
 const PATIENCE: Duration = Duration::from_secs(50);

@@ -12,8 +12,8 @@ use tokio::sync::{oneshot, watch};
 
 use super::SnapshotService;
 use super::failure::JobFailure;
+use super::fork_and_upload::SnapshotJob;
 use super::staging::{self, Staging};
-use super::take::SnapshotJob;
 use crate::driver_channels::SidecarView;
 
 /// A running job. Dropping this makes the job remove what it has stored, and end.

@@ -2,12 +2,12 @@
 //! thread.
 //!
 //! - [`follow_orders`] follows the orders in the desired document.
-//! - [`take`] uploads a snapshot: store, verify, compress, encrypt, bucket.
+//! - [`fork_and_upload`] uploads a snapshot: store, verify, compress, encrypt, bucket.
 //! - [`staging`] downloads a backup: bucket, decrypt, verify, filter, file or store.
 //! - [`rollback_file`] saves the data that a restore replaces.
 //! - [`volume_room`] decides whether the volume has room for these files.
 //! - [`bucket_requests`] answers `POST /v1/bucket`: list, get, put, delete, inspect.
-//! - [`scratch_store`] verifies a backup: stage, load, compare.
+//! - [`verify_against_manifest`] verifies a backup: stage, load, compare.
 //!
 //! The [`SnapshotService`] has its own threads, because hashing and compression block for milliseconds and
 //! health is checked every few milliseconds. With two threads, verification does not wait for
@@ -16,22 +16,22 @@
 
 mod bgsave;
 mod bucket_requests;
-mod catch_up;
-mod direct;
 mod duplicate_keys;
 mod failure;
 mod file_writer;
 mod follow_orders;
-mod inspect;
-mod orphaned_uploads;
+mod fork_and_upload;
+mod inspect_file_head;
+mod load_without_staging;
 mod psync;
 mod rollback_file;
-mod scratch_store;
 mod staging;
-mod take;
 #[cfg(test)]
 mod tests;
+mod verify_against_manifest;
 mod volume_room;
+mod wait_for_replica_writes;
+mod when_upload_is_orphaned;
 
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
@@ -50,12 +50,12 @@ use tokio::sync::{Semaphore, oneshot, watch};
 
 use crate::peer_client::PeerClient;
 use crate::site::Site;
-use direct::Direct;
 use failure::JobFailure;
-pub(crate) use inspect::APPEND_ONLY_ADVICE;
+pub(crate) use inspect_file_head::APPEND_ONLY_ADVICE;
+use load_without_staging::Direct;
 
 pub(crate) use follow_orders::attend;
-pub(crate) use scratch_store::{Scratch, ScratchProcess};
+pub(crate) use verify_against_manifest::{Scratch, ScratchProcess};
 pub(crate) use volume_room::bytes_below;
 
 /// One thread for verification and one for object storage.

@@ -3,12 +3,12 @@
 //! The store only ever gets `REPLICAOF 127.0.0.1 22122`. The tunnel takes the donor from the
 //! [`SidecarView`], and accepts only a donor that the desired document lists. Outside a warm-up it closes
 //! connections at once. It cuts its streams when the warm-up ends or the donor changes. During a
-//! restore, the tunnel itself acts as the donor (`primary`).
+//! restore, the tunnel itself acts as the donor (`act_as_primary`).
 
-mod gate;
+pub(crate) mod act_as_primary;
 mod join_streams;
-pub(crate) mod primary;
 mod relay;
+mod stop_at_offset;
 mod tap;
 
 use std::sync::Arc;
@@ -18,20 +18,20 @@ use dynomite_api::contract::Donor;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{mpsc, watch};
 
-use crate::certificates::Certificates;
 use crate::driver_channels::{Input, ReplicationAsk, SidecarView};
 use crate::http::{self, LimitedListener};
 use crate::peer_client::PeerClient;
+use crate::reload_certificates::Certificates;
 use crate::site::Site;
 
-pub(crate) use gate::Gate;
+#[cfg(test)]
+pub(crate) use act_as_primary::Ended;
+#[cfg(test)]
+pub(crate) use act_as_primary::play as play_to;
+pub(crate) use act_as_primary::{FileSource, Opened, Play, Source, fresh_history};
 pub(crate) use join_streams::pipe;
-#[cfg(test)]
-pub(crate) use primary::Ended;
-#[cfg(test)]
-pub(crate) use primary::play as play_to;
-pub(crate) use primary::{FileSource, Opened, Play, Source, fresh_history};
 pub(crate) use relay::relay;
+pub(crate) use stop_at_offset::Gate;
 pub(crate) use tap::Tapped;
 
 /// Connections at a time: the store's replication link, an old link that is not closed yet, and the
@@ -125,12 +125,12 @@ impl Tunnel {
     }
 
     async fn play(&self, local: TcpStream, play: &Play) {
-        match primary::play(local, play, &self.gate).await {
+        match act_as_primary::play(local, play, &self.gate).await {
             Ok(()) => {}
-            Err(primary::Ended::Store(error)) => {
+            Err(act_as_primary::Ended::Store(error)) => {
                 tracing::debug!(%error, "the store left the copy it was given");
             }
-            Err(primary::Ended::Source(error)) => {
+            Err(act_as_primary::Ended::Source(error)) => {
                 tracing::warn!(%error, ?play, "the data of the copy cannot be read");
                 let donor = play.history.clone();
                 let why = format!("the data cannot be read: {error}");

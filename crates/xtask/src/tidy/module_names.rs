@@ -23,9 +23,7 @@ const SAME_MEANING: &[(&str, &str)] = &[
     ("limits", "the named limits of the parent module"),
     ("merge", "the freshest replica takes missing values"),
     ("metrics", "figures for Prometheus"),
-    ("missed_writes", "a replica lacks writes of its token"),
     ("order", "one order for the writes of a token"),
-    ("orphaned_uploads", "uploads that nothing will finish"),
     ("process", "starting child processes"),
     ("refresh", "a scheduled restore from another ring"),
     ("remotes", "remote datacenters"),
@@ -39,7 +37,6 @@ const SAME_MEANING: &[(&str, &str)] = &[
     ("status", "the status of a `DynomiteCluster`"),
     ("store", "the Redis or Valkey behind an engine"),
     ("token", "a position on the ring"),
-    ("verify", "proving a backup by loading it"),
     ("warm_up", "a node copies a donor"),
     ("write_numbers", "the numbers of a coordinator's writes"),
 ];

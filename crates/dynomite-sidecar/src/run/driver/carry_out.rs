@@ -8,13 +8,13 @@ use dynomite_lifecycle::{
 };
 
 use super::Driver;
-use crate::run::disk::{self, DiskError};
-use crate::run::disk_task::WriteRequest;
 use crate::run::donor_task::DonorOrder;
 use crate::run::engine_task::EngineOrder;
-use crate::run::kept_aside;
+use crate::run::save_state_task::WriteRequest;
+use crate::run::state_and_store_files::{self, DiskError};
 use crate::run::store_task::StoreOrder;
 use crate::run::tasks::answer;
+use crate::run::{kept_aside_room_and_expiry, limit_unloadable_sets::set_aside};
 use crate::store::sockets;
 use crate::{launch, tunnel};
 
@@ -32,16 +32,16 @@ impl Driver {
                 // An engine that started without its access file would be open to all.
                 let rendered = self
                     .write_access()
-                    .and_then(|()| disk::render(&self.site, &startable));
+                    .and_then(|()| state_and_store_files::render(&self.site, &startable));
                 let outcome = rendered.map_err(|error| NotRendered(error.to_string()));
                 return Some(Event::Rendered(outcome));
             }
             NodeEffect::Start(name) => {
                 let outlived = self.life.has_outlived_files();
                 if name == ProcessName::Store && outlived {
-                    disk::remove_outlived(&self.site);
+                    state_and_store_files::remove_outlived(&self.site);
                 }
-                let written = disk::last_written(&self.site);
+                let written = state_and_store_files::last_written(&self.site);
                 let written = written.filter(|_| name == ProcessName::Store && !outlived);
                 self.launcher(name).start();
                 return written.map(Event::FilesFound);
@@ -83,8 +83,13 @@ impl Driver {
         let passed = match order {
             Order::Expose => return Some(answer(id, sockets::expose(&self.site))),
             // Only quick renames, which must finish before the store can start again.
-            Order::SetAside => return Some(answer(id, disk::set_aside(&self.site, now))),
-            Order::KeepFiles => return Some(answer(id, kept_aside::keep(&self.site, now))),
+            Order::SetAside => return Some(answer(id, set_aside(&self.site, now))),
+            Order::KeepFiles => {
+                return Some(answer(
+                    id,
+                    kept_aside_room_and_expiry::keep(&self.site, now),
+                ));
+            }
             Order::Record(record) => self
                 .disk_requests
                 .try_send(WriteRequest::Record(id, record))

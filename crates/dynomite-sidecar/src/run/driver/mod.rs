@@ -18,16 +18,16 @@ use tokio::time::Instant;
 
 use self::show_view::pace_of;
 use super::access_files::AccessFiles;
-use super::disk::{self, DiskError};
-use super::disk_task::{self, DesiredReply, WriteRequest, reply};
 use super::donor_task::{self, DonorOrder, PeerAccess};
 use super::engine_task::{self, EngineOrder};
+use super::save_state_task::{self, DesiredReply, WriteRequest, reply};
+use super::state_and_store_files::{self, DiskError};
 use super::store_task::{self, StoreOrder};
 use super::tasks::{Inbox, Pace};
-use crate::certificates::Certificates;
 use crate::compare::Comparer;
 use crate::driver_channels::{Input, RefusedDesired, SidecarView};
 use crate::launch;
+use crate::reload_certificates::Certificates;
 use crate::site::Site;
 use crate::snapshot::SnapshotService;
 use crate::store::sockets;
@@ -108,11 +108,11 @@ impl Driver {
         services: Services,
     ) -> Self {
         let clock = Clock::new();
-        let desired = disk::load_desired(&site);
+        let desired = state_and_store_files::load_desired(&site);
         let life = Lifecycle::new(Beginning {
             pod_uid: site.pod_uid.clone(),
             desired: desired.clone(),
-            record: disk::load_record(&site),
+            record: state_and_store_files::load_record(&site),
             exposed: sockets::is_exposed(&site),
         });
         let launcher = |name: ProcessName| {
@@ -137,7 +137,7 @@ impl Driver {
         let view = watch::Sender::new(SidecarView::empty(&site));
         let (disk_requests, to_write) = mpsc::channel(RECORD_QUEUE);
         let shown = view.subscribe();
-        tokio::spawn(disk_task::attend(
+        tokio::spawn(save_state_task::attend(
             Arc::clone(&site),
             shown,
             to_write,
@@ -254,7 +254,7 @@ impl Driver {
 
     /// Checks that the store has enough memory to fork for a peer's copy.
     fn has_room(&self) -> Result<(), CopyRefusal> {
-        let limit = launch::memory_limit::of_store(&self.site);
+        let limit = launch::read_memory_limit::of_store(&self.site);
         let store = self.life.outline(self.clock.now()).store;
         let used = store.map(|store| store.used_memory_bytes);
         if let (Some(limit), Some(used)) = (limit, used) {

@@ -1,12 +1,13 @@
 //! The server of the mutual-TLS port, and its answers to the operator and to people.
 
+mod limits;
 mod peer_requests;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use dynomite_api::contract::{CallOutcome, MAX_SMALL_OBJECT, NodeReport, PATH_COMPARE, Wish};
+use dynomite_api::contract::{CallOutcome, NodeReport, PATH_COMPARE, Wish};
 use dynomite_lifecycle::ProcessCall;
 use hyper::body::Incoming;
 use hyper::{Method, Request, StatusCode};
@@ -17,45 +18,20 @@ use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 
+use self::limits::{
+    ANSWER_LIMIT, BUCKET_LIMIT, CONNECTIONS, CONNECTIONS_EACH, CREDENTIALS_LIMIT, DESIRED_LIMIT,
+    DRIVER_TIMEOUT, HANDSHAKE_TIMEOUT, STREAMS,
+};
 use super::Backends;
 use super::backup_calls::{self, Calls, ParameterError};
-use super::common_name::CallerRole;
-use super::copy_permission::OpenStreams;
+use super::caller_role::CallerRole;
 use super::routes::SecureRoute;
-use crate::certificates::Certificates;
+use super::verify_copying_peer::OpenStreams;
 use crate::driver_channels::{Input, SidecarView};
 use crate::http::{self, Answer, Handled, LimitedListener, failure, refusal, wrong_method};
 use crate::peer_client::PeerClient;
+use crate::reload_certificates::Certificates;
 use crate::tunnel::Traffic;
-
-/// Connections at a time: from the operator and from this token's replicas, with room for
-/// reconnects.
-const CONNECTIONS: usize = 64;
-
-/// Connections at a time from one address.
-const CONNECTIONS_EACH: usize = 8;
-
-/// Copies of the store at a time; each costs the store a child process or a
-/// buffer, so more would only slow each other down.
-const STREAMS: usize = 4;
-
-/// How long a handshake may take.
-const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// How long the driver may take to answer.
-const DRIVER_TIMEOUT: Duration = Duration::from_secs(10);
-
-/// The largest desired document, bytes: a ring of some thousand nodes.
-const DESIRED_LIMIT: usize = 2 * 1024 * 1024;
-
-/// The largest body with credentials, bytes: the size limit of a Secret.
-const CREDENTIALS_LIMIT: usize = 1024 * 1024;
-
-/// The largest answer to a call, bytes: a name, or some sentences.
-const ANSWER_LIMIT: usize = 16 * 1024;
-
-/// The largest request to object storage, bytes: a small object, escaped as JSON.
-const BUCKET_LIMIT: usize = 2 * MAX_SMALL_OBJECT;
 
 /// How often a copying peer must confirm that it still copies.
 const ASKED_AGAIN: Duration = Duration::from_secs(10);

@@ -19,8 +19,8 @@ use crate::driver_channels::{Input, ReplicationAsk};
 use crate::engine_rest::{self as engine, EngineError};
 use crate::http::{self, Answer, Handled, refusal};
 use crate::peer_client::{HEADER_CLUSTER, HEADER_DONOR, HEADER_NODE, HEADER_TOKEN};
-use crate::secure_port::copy_permission::{self, OpenStream};
 use crate::secure_port::replication_filter::guarded;
+use crate::secure_port::verify_copying_peer::{self, OpenStream};
 use crate::tunnel::pipe;
 
 /// The longest value of one of our headers, bytes.
@@ -61,7 +61,8 @@ impl SecureServer {
         granted.map_err(|why| refusal(StatusCode::CONFLICT, why, OTHER_DONOR))?;
         if !begun {
             let desired = self.view.borrow().desired.clone();
-            let confirmed = copy_permission::may_copy(&self.client, desired.as_deref(), &ask).await;
+            let confirmed =
+                verify_copying_peer::may_copy(&self.client, desired.as_deref(), &ask).await;
             confirmed.map_err(|why| refusal(StatusCode::CONFLICT, why, OTHER_DONOR))?;
         }
         Ok(ask)
@@ -168,8 +169,12 @@ impl SecureServer {
         tracing::info!(node = ask.node, "a peer began to copy this node's store");
         let mut view = self.view.clone();
         let desired = view.borrow().desired.clone();
-        let over =
-            copy_permission::until_over(&self.client, desired.as_deref(), &ask, self.asked_again);
+        let over = verify_copying_peer::until_over(
+            &self.client,
+            desired.as_deref(),
+            &ask,
+            self.asked_again,
+        );
         let sent = &self.traffic.sent;
         let before = sent.load(Ordering::Relaxed);
         let end = tokio::select! {

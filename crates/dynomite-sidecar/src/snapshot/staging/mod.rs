@@ -7,9 +7,9 @@
 //!
 //! `ID.rdb` is always complete. `ID.json` records its order, so that a restarted sidecar need not
 //! stage it again. If the store is empty and the manifest gives the size, the data stays in the
-//! bucket until it is loaded ([`direct`](super::direct)).
+//! bucket until it is loaded ([`load_without_staging`](super::load_without_staging)).
 
-mod keep_keys;
+mod own_keys_and_placement;
 mod unpack;
 
 use std::path::{Path, PathBuf};
@@ -32,7 +32,7 @@ use serde::{Deserialize, Serialize};
 use tokio::fs::{self, File};
 use tokio::sync::oneshot;
 
-use self::keep_keys::{Keep, check_placement, ownership, unfiltered};
+use self::own_keys_and_placement::{Keep, check_placement, ownership, unfiltered};
 use self::unpack::Unpacker;
 use super::duplicate_keys::KeyMarks;
 use super::failure::{JobFailure, unwritable};

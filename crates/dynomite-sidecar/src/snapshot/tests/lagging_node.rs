@@ -11,8 +11,8 @@ use super::PATIENCE;
 use crate::fixture;
 use crate::peer_client::PeerClient;
 use crate::secure_port::tests::{Node, Pages, engine};
-use crate::snapshot::catch_up::{CatchUp, Moment};
 use crate::snapshot::failure::JobFailure;
+use crate::snapshot::wait_for_replica_writes::{CatchUp, Moment};
 
 /// This node's engine, and a replica.
 struct ReplicaPair {

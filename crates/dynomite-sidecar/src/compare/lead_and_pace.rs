@@ -7,7 +7,7 @@ use dynomite_lifecycle::{Comparison, Verdict, repairable, verdict};
 use tokio::time::Instant;
 
 use super::repair_in_order::rewrite;
-use super::{Assignment, CompareError, Comparer, Replicas, local_store};
+use super::{Assignment, CompareError, Comparer, Replicas, scan_and_skip_keys};
 
 /// After a step the comparison pauses this many times as long as the step took. It thus uses a
 /// tenth of the time of store and sidecar.
@@ -108,7 +108,9 @@ impl Comparer {
         if replicas.own == Some(at) {
             let mut lent = self.own().await?;
             let keys = lent.own.keys(&cursor).await;
-            return lent.back(keys).map_err(|why| local_store::away(&why));
+            return lent
+                .back(keys)
+                .map_err(|why| scan_and_skip_keys::away(&why));
         }
         let mut found = replicas.keys(at, cursor).await?;
         found.keys = self.absent(found.keys).await?;

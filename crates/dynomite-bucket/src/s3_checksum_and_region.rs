@@ -20,7 +20,7 @@ use object_store::client::{
 };
 
 use crate::error::{BucketError, FailureReason};
-use crate::transport::{Connector, no_retry};
+use crate::proxy_and_connect_errors::{Connector, no_retry};
 
 /// Every signed request to S3 has this header; a request for credentials does not.
 const PAYLOAD_HASH: &str = "x-amz-content-sha256";
@@ -77,7 +77,7 @@ fn may_want_checksum(answer: &Result<HttpResponse, HttpError>) -> bool {
         Ok(answer) => answer.status() == StatusCode::BAD_REQUEST,
         // A server may refuse by the headers and close while the body is still being sent.
         Err(error) => {
-            let cause = crate::explain::diagnosis(error);
+            let cause = crate::classify_and_redact_errors::diagnosis(error);
             cause.is_some_and(|cause| cause.reason.is_passing())
                 && !matches!(
                     error.kind(),

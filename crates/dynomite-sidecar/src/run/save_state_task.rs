@@ -8,7 +8,7 @@ use dynomite_lifecycle::{Event, OrderId, Record};
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::tasks::answer;
-use super::{disk, kept_aside};
+use super::{kept_aside_room_and_expiry, state_and_store_files};
 use crate::driver_channels::{RefusedDesired, SaveResult, SidecarView};
 use crate::site::Site;
 
@@ -42,7 +42,7 @@ pub(super) async fn attend(
         let Some(request) = request else { return };
         let (id, record) = match request {
             WriteRequest::Desired(desired, sender) => {
-                let save = move |site: &Site| disk::save_desired(site, &desired);
+                let save = move |site: &Site| state_and_store_files::save_desired(site, &desired);
                 if let Err(why) = saved(&site, save).await {
                     tracing::warn!(%why, "cannot save the desired document");
                 }
@@ -69,8 +69,8 @@ pub(super) async fn attend(
         };
         let report = view.borrow().report.clone();
         let save = move |site: &Site| {
-            kept_aside::release(site, &report);
-            disk::save_record(site, &record)
+            kept_aside_room_and_expiry::release(site, &report);
+            state_and_store_files::save_record(site, &record)
         };
         let outcome = saved(&site, save).await;
         last.clone_from(&outcome);

@@ -13,12 +13,12 @@ use jiff::Timestamp;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::{mpsc, watch};
 
-use crate::certificates::Certificates;
 use crate::compare::Comparer;
 use crate::driver_channels::{INPUT_QUEUE, Input, ProcessEvent, ProcessName, SidecarView};
 use crate::launch;
 use crate::peer_client::PeerClient;
-use crate::run::disk;
+use crate::reload_certificates::Certificates;
+use crate::run::state_and_store_files;
 use crate::secure_port;
 use crate::site::Site;
 use crate::snapshot::{Scratch, ScratchProcess, SnapshotService};
@@ -32,7 +32,7 @@ pub(crate) async fn main(site: Site) -> anyhow::Result<ExitCode> {
     let mut terminate = signal(SignalKind::terminate())?;
     let binary = std::env::current_exe().context("cannot find this program's own file")?;
     launch::prepare(&site.run_dir, &binary)?;
-    disk::prepare(&site).context("cannot prepare the directories")?;
+    state_and_store_files::prepare(&site).context("cannot prepare the directories")?;
     let site = Arc::new(site);
     let credentials = Certificates::watch(site.tls_dir.clone());
     let (inputs, heard) = mpsc::channel(INPUT_QUEUE);

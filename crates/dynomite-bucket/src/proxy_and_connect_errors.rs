@@ -18,9 +18,9 @@ use object_store::client::{
 use object_store::{ClientConfigKey, ClientOptions};
 use url::Url;
 
+use crate::classify_and_redact_errors::{causes, chain};
 use crate::error::{BucketError, FailureReason};
-use crate::explain::{causes, chain};
-use crate::identity::{CONTAINER_URI, PodIdentity};
+use crate::keys_or_pod_identity::{CONTAINER_URI, PodIdentity};
 use crate::open::ENTRY_CA;
 use crate::trust_roots;
 

@@ -23,9 +23,9 @@ use jiff::Timestamp;
 use rustls::crypto::ring::default_provider;
 use tokio::sync::{oneshot, watch};
 
-use super::catch_up::{self, CatchUp, Moment};
 use super::failure::JobFailure;
-use super::orphaned_uploads::is_orphaned;
+use super::wait_for_replica_writes::{self, CatchUp, Moment};
+use super::when_upload_is_orphaned::is_orphaned;
 use super::{SnapshotService, bgsave, psync, volume_room};
 use crate::driver_channels::SidecarView;
 use crate::launch;
@@ -163,7 +163,7 @@ impl SnapshotJob {
             admin: self.snapshots.site.admin(),
             desired: &self.desired,
             attempt: self.order.attempt,
-            patience: catch_up::PATIENCE,
+            patience: wait_for_replica_writes::PATIENCE,
             waits: &|broken| self.say(broken.into_waiting()),
         };
         let moment = level.reached().await?;
@@ -205,7 +205,7 @@ impl SnapshotJob {
             return Err(JobFailure::retryable("StoreBusy", message));
         }
         let memory = info.number("used_memory");
-        if let Some(limit) = launch::memory_limit::of_store(&self.snapshots.site) {
+        if let Some(limit) = launch::read_memory_limit::of_store(&self.snapshots.site) {
             room_for_copy(memory, limit)
                 .map_err(|why| JobFailure::retryable("NoMemory", why.to_string()))?;
         }

@@ -16,7 +16,7 @@ use dynomite_api::contract::{
 };
 use jiff::Timestamp;
 
-use crate::drain::{Drain, DrainStep};
+use crate::drain_on_shutdown::{Drain, DrainStep};
 use crate::effect::Order;
 use crate::event::StoreSight;
 use crate::lifecycle::Lifecycle;

@@ -28,8 +28,8 @@ use dynomite_protocol::resp::{Request, RequestParser};
 use sha2::{Digest, Sha256};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
-use super::gate::{Gate, Passage};
 use super::join_streams::{DATA_BUFFER, REPLY_BUFFER, garbled};
+use super::stop_at_offset::{Gate, Passage};
 
 /// A replica's handshake requests are short.
 const REQUESTS: Limits = Limits {

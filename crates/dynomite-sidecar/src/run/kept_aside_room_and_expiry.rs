@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use dynomite_api::contract::{NodeReport, SnapshotState};
 use jiff::{SignedDuration, Timestamp};
 
-use super::disk::DiskError;
+use super::state_and_store_files::DiskError;
 use crate::site::Site;
 use crate::snapshot::bytes_below;
 

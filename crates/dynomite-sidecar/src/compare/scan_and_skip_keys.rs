@@ -9,9 +9,18 @@ use redis::{Cmd, ConnectionAddr, FromRedisValue, Value};
 use crate::store::info_reply::Info;
 use crate::store::{self, StoreError};
 
-const VOTES: &str = concat!(include_str!("digest.lua"), include_str!("votes.lua"));
-const VALUE: &str = concat!(include_str!("digest.lua"), include_str!("value.lua"));
-const REPAIR: &str = concat!(include_str!("digest.lua"), include_str!("repair.lua"));
+const VOTES: &str = concat!(
+    include_str!("digest_unless_too_large.lua"),
+    include_str!("votes.lua")
+);
+const VALUE: &str = concat!(
+    include_str!("digest_unless_too_large.lua"),
+    include_str!("value.lua")
+);
+const REPAIR: &str = concat!(
+    include_str!("digest_unless_too_large.lua"),
+    include_str!("repair.lua")
+);
 
 /// Keys that one `SCAN` covers.
 const STEP: usize = 128;

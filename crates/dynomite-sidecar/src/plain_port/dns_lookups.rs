@@ -9,7 +9,7 @@ use dynomite_api::contract::Peer;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-use super::peer_addresses::is_operator_fresh;
+use super::operator_or_dns_address::is_operator_fresh;
 use crate::driver_channels::SidecarView;
 
 /// Pause between two rounds of lookups, and so about the age of an engine's seeds.

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use tokio::sync::watch;
 
-use super::primary::Play;
+use super::act_as_primary::Play;
 
 /// A replication id and an offset in it.
 #[derive(Clone, Debug, PartialEq, Eq)]

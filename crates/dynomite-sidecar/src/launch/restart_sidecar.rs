@@ -14,7 +14,7 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::time::MissedTickBehavior;
 
 use super::{launcher, process, sockets_dir};
-use crate::{heartbeat, http};
+use crate::{http, hung_sidecar};
 
 /// The first pause before a restart. It doubles up to [`LONGEST_PAUSE`], which is shorter than the
 /// time between two readiness probes.
@@ -60,7 +60,7 @@ pub(super) async fn run(
     prepare(run_dir, &binary)?;
     let at = plain_port(args)?;
     let listener = http::listen(at.ip(), at.port()).context("cannot listen at the plain port")?;
-    let launcher = heartbeat::PortHolder::new(listener)?;
+    let launcher = hung_sidecar::PortHolder::new(listener)?;
     let mut command = vec![OsString::from("run"), OsString::from("--beneath-launcher")];
     command.extend_from_slice(args);
     supervise(&binary, &command, &launcher, &mut signals).await
@@ -84,7 +84,7 @@ impl Signals {
 async fn supervise(
     program: &Path,
     args: &[OsString],
-    launcher: &heartbeat::PortHolder,
+    launcher: &hung_sidecar::PortHolder,
     signals: &mut Signals,
 ) -> anyhow::Result<ExitCode> {
     let mut pause = Duration::ZERO;
@@ -94,7 +94,7 @@ async fn supervise(
         let (stdin, stdout, mut beats) = launcher.next()?;
         let pid = process::spawn(program, args, &ALLOCATOR, stdin, stdout)
             .with_context(|| format!("cannot start {}", program.display()))?;
-        let mut look = tokio::time::interval(heartbeat::BEAT);
+        let mut look = tokio::time::interval(hung_sidecar::BEAT);
         look.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut hangs = false;
         let exit = loop {

@@ -15,7 +15,7 @@ use object_store::signer::{Method, SignedUrlOptions, Signer as _};
 
 use crate::error::{BucketError, FailureReason};
 use crate::open::Bucket;
-use crate::s3::S3State;
+use crate::s3_checksum_and_region::S3State;
 
 /// Uploads examined per call; the rest wait for the next call.
 const AT_ONCE: usize = 1000;

@@ -24,7 +24,7 @@ use std::time::Duration;
 use dynomite_api::contract::{Distrust, EngineState};
 use jiff::Timestamp;
 
-use crate::drain::Quiet;
+use crate::drain_on_shutdown::Quiet;
 use crate::effect::Order;
 use crate::health::readiness::Why;
 use crate::lifecycle::Lifecycle;

@@ -1,0 +1,26 @@
+//! How many connections and copies the mutual-TLS port allows, and how large a request may be.
+
+use std::time::Duration;
+
+use dynomite_api::contract::MAX_SMALL_OBJECT;
+
+/// Connections at a time: from the operator and from this token's replicas, with room for
+/// reconnects.
+pub(super) const CONNECTIONS: usize = 64;
+/// Connections at a time from one address.
+pub(super) const CONNECTIONS_EACH: usize = 8;
+/// Copies of the store at a time; each costs the store a child process or a
+/// buffer, so more would only slow each other down.
+pub(super) const STREAMS: usize = 4;
+/// How long a handshake may take.
+pub(super) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long the driver may take to answer.
+pub(super) const DRIVER_TIMEOUT: Duration = Duration::from_secs(10);
+/// The largest desired document, bytes: a ring of some thousand nodes.
+pub(super) const DESIRED_LIMIT: usize = 2 * 1024 * 1024;
+/// The largest body with credentials, bytes: the size limit of a Secret.
+pub(super) const CREDENTIALS_LIMIT: usize = 1024 * 1024;
+/// The largest answer to a call, bytes: a name, or some sentences.
+pub(super) const ANSWER_LIMIT: usize = 16 * 1024;
+/// The largest request to object storage, bytes: a small object, escaped as JSON.
+pub(super) const BUCKET_LIMIT: usize = 2 * MAX_SMALL_OBJECT;
