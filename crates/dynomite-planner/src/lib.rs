@@ -18,16 +18,16 @@
 //! | input | `spec_validation`, `settings`, `remotes`, `observed`, `api_replies` |
 //! | the ring | `object_names`, `tokens`, `hash_tag`, `ring/` (with missed writes and quorum racks), `pod_status`, `pod_blockers`, `ownership` |
 //! | output | `plan`, `wait_reasons`, `wait_notice`, `status` |
-//! | a pass | `steps/` (the order, and the desired documents in `configure`), `step` |
+//! | a pass | `steps/` (the order, and the desired documents in `node_documents`), `step` |
 //! | may this pod go? | `safety/` |
 //! | Kubernetes objects | `objects/` builds them, `provision/` applies and deletes them |
 //! | passwords, TLS, network policy | `access/` |
-//! | a node gets data | `warm_up/` (grants, donors), `recover/` (no replica has a proof) |
+//! | a node gets data | `warm_up/` (grants, donors, the queue of copies), `recover/` (no replica has a proof) |
 //! | one leader for each token | `one_order` |
 //! | replicas differ | `repair/` |
 //! | a change of the spec | `resize/`, `roll/`, `trial/` (dry runs), `racks/` |
 //! | a node is lost | `replace/` |
-//! | backups | `backup/`, `restore/`, `backup_stores`, `errands`, `rest_calls`, `orphaned` |
+//! | backups | `backup/`, `restore/`, `backup_stores`, `errands`, `rest_calls`, `backups_without_cluster` |
 //! | helpers | `short_digest`, `quantity`, `kubectl` (commands in messages) |
 //! | tests | `fake_cluster`, `tests/` |
 
@@ -35,6 +35,7 @@ mod access;
 mod api_replies;
 mod backup;
 mod backup_stores;
+mod backups_without_cluster;
 mod errands;
 #[cfg(test)]
 mod fake_cluster;
@@ -44,7 +45,6 @@ mod object_names;
 mod objects;
 mod observed;
 mod one_order;
-mod orphaned;
 mod ownership;
 mod plan;
 mod pod_blockers;
@@ -82,18 +82,18 @@ pub use access::{
 pub use api_replies::{CONTEST_LOST, Contest, EvictionRefused, LatestReplies, Trial, TrialVerdict};
 pub use backup::{Due, backups_need_stores, due};
 pub use backup_stores::DIR_BACKUPS;
+pub use backups_without_cluster::{Orphaned, orphaned_backup, orphaned_restore};
 pub use errands::ErrandState;
 pub use observed::{
     Claims, HOST_LABELS, KubernetesNode, Observed, ResizeRefused, Scratch, SecretFacts, Seen,
     VolumeFacts,
 };
-pub use orphaned::{Orphaned, orphaned_backup, orphaned_restore};
 pub use ownership::{is_ours, other_ring};
 pub use plan::{
     Action, AsSeen, ByContainer, Certificates, EventKind, Failure, Object, ObjectKind, Outcome,
     Plan, Planned, Resources, StepName, Waiting,
 };
-pub use provision::certificates::renewal_time;
+pub use provision::certificate_renewal::renewal_time;
 pub use provision::drift::{FieldDifference, differences};
 pub use remotes::{
     DescribeUrl, Described, REMOTE_NODES_MAX, Remote, is_unreachable, read_description,

@@ -4,6 +4,8 @@
 //! untrusted: no message quotes it, only plain addresses and names are accepted, and one unreadable
 //! node invalidates the whole answer.
 
+mod refuse_local_addresses;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::str::FromStr;
@@ -20,6 +22,8 @@ use crate::ring::{Node, Ring};
 use crate::spec_validation::Cluster;
 use crate::wait_notice::Notice;
 use crate::wait_reasons::Wait;
+
+pub use refuse_local_addresses::is_unreachable;
 
 /// How many nodes a remote datacenter may have: the same limit as for seeds.
 pub const REMOTE_NODES_MAX: usize = 512;
@@ -343,21 +347,6 @@ fn node(entry: &Value, datacenter: &str) -> Result<Peer, &'static str> {
         },
         token: Token(token.ok_or("token")?),
     })
-}
-
-/// Whether an address cannot belong to another machine. With such an address, a ring would write to
-/// itself.
-pub fn is_unreachable(address: &IpAddr) -> bool {
-    let local = match address {
-        IpAddr::V4(v4) => v4.is_link_local() || v4.is_broadcast(),
-        IpAddr::V6(v6) => {
-            v6.is_unicast_link_local()
-                || v6
-                    .to_ipv4_mapped()
-                    .is_some_and(|v4| is_unreachable(&v4.into()))
-        }
-    };
-    local || address.is_loopback() || address.is_unspecified() || address.is_multicast()
 }
 
 fn is_plain(b: u8) -> bool {

@@ -1,10 +1,11 @@
 //! Builds the status of a cluster from the observed state, the plan and its outcome.
 
+mod brief_disturbances;
+mod cluster_phase;
 mod conditions;
 pub(crate) mod grace_periods;
 mod racks_and_nodes;
 mod refused_writes;
-mod softening;
 
 use std::collections::BTreeMap;
 
@@ -25,9 +26,9 @@ use crate::ring::{Node, Ring};
 use crate::spec_validation::{Cluster, DeclaredRack, Violations};
 use crate::wait_reasons::Wait;
 
+use brief_disturbances::Calm;
 use conditions::ConditionValue;
 use racks_and_nodes::keep_remedies;
-use softening::Calm;
 
 /// How many entries `status.plan` has at most; a ring of many nodes may wait for each.
 const PLAN_LIMIT: usize = 32;
@@ -261,39 +262,6 @@ impl StatusInput<'_> {
             let why = refused_writes::why(&replicas, required)?;
             Some(format!("token {token}: {why}"))
         })
-    }
-
-    fn phase(&self) -> ClusterPhase {
-        let all_ready = self.all_serve();
-        let rolling = |wait: &Wait| {
-            matches!(
-                wait,
-                Wait::MayNotLeave { .. }
-                    | Wait::RackStays { .. }
-                    | Wait::RevisionPending { .. }
-                    | Wait::Resizing { .. }
-            )
-        };
-        if self.cluster.deleting {
-            ClusterPhase::Deleting
-        } else if self.cluster.paused() {
-            ClusterPhase::Paused
-        } else if self.stalling().is_some() {
-            ClusterPhase::Stalled
-        } else if self.ring.served_since.is_none() {
-            ClusterPhase::Provisioning
-        } else if self.available() == Some(false) || self.writes_refused().is_some() {
-            ClusterPhase::Unavailable
-        } else if all_ready && self.settled() {
-            ClusterPhase::Ready
-        } else if all_ready
-            || self.obstacles().any(rolling)
-            || self.changes().any(|p| p.action.disrupts())
-        {
-            ClusterPhase::Updating
-        } else {
-            ClusterPhase::Degraded
-        }
     }
 
     /// The failures, actions and waits. Desired documents are left out, because they take no time.

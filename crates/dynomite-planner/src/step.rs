@@ -8,7 +8,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use crate::digest;
 use crate::observed::Observed;
 use crate::plan::{Action, AsSeen, Object, ObjectKind, Plan, Planned, StepName, Waiting};
-use crate::repair::comparison;
+use crate::repair::when_to_compare;
 use crate::ring::Ring;
 use crate::spec_validation::Cluster;
 use crate::wait_reasons::Wait;
@@ -25,7 +25,7 @@ pub(crate) struct Pass<'a> {
     /// The decisions of the earlier steps of this pass.
     pub(crate) earlier: &'a Plan,
     /// The current comparison. It is costly to compute, and the same for every node.
-    pub(crate) compared: &'a comparison::NextComparison,
+    pub(crate) compared: &'a when_to_compare::NextComparison,
 }
 
 impl Pass<'_> {

@@ -6,7 +6,7 @@ use std::fmt::Write as _;
 use dynomite_api::contract::{Hidden, PORT_CLIENT};
 use dynomite_protocol::acl::DEFAULT_USER;
 
-use super::access_record::Binding;
+use super::rotation_overlap::Binding;
 use crate::spec_validation::Cluster;
 
 /// The Secret's type.

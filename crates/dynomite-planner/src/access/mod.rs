@@ -1,36 +1,37 @@
 //! Access to a ring: passwords, users, TLS, the Secret for applications, the network policy.
 //!
 //! ```text
-//! spec, `sources` ──▶ `goal` ──▶ `access_record` ─┬─▶ `node_access`: desired documents
-//!           ▲                                     ├─▶ `app_secret`
-//!      `generated`                                └─▶ `status`
+//! `generate_secrets` ──▶ spec, `source_objects` ──▶ `validate_secrets`: the goal
+//!   ──▶ `rotation_overlap`: the record ─┬─▶ `node_access`: desired documents
+//!                                       ├─▶ `app_secret`
+//!                                       └─▶ `status`
 //! ```
 //!
 //! Nodes and applications get only the values in the record, and this step advances the record.
 //! `network_policy` stands apart, and `object_writes` has the actions of both.
 
-mod access_record;
 mod app_secret;
-mod generated;
-mod goal;
+mod generate_secrets;
 mod network_policy;
 mod node_access;
 mod object_writes;
-mod sources;
+mod rotation_overlap;
+mod source_objects;
 pub(crate) mod status;
 #[cfg(test)]
 mod tests;
+mod validate_secrets;
 
 use std::collections::BTreeSet;
 
 pub(crate) use node_access::RingAccess;
 pub use object_writes::{AccessWrite, Content};
-pub use sources::{AccessSources, CertificateFacts, SourceKind, SourceName, SourceObject};
+pub use source_objects::{AccessSources, CertificateFacts, SourceKind, SourceName, SourceObject};
 
-use self::access_record::{AccessProgress, AccessRecord, Binding};
-use self::goal::Goal;
 use self::node_access::{Following, RECORD_ENTRY};
 use self::object_writes::write;
+use self::rotation_overlap::{AccessProgress, AccessRecord, Binding};
+use self::validate_secrets::Goal;
 use crate::plan::{Plan, StepName};
 use crate::spec_validation::Cluster;
 use crate::step::{Pass, Step};
@@ -43,7 +44,7 @@ pub(crate) fn access(pass: &Pass<'_>) -> Step {
         return step;
     };
     network_policy::keep(pass.cluster, sources, &mut step);
-    let coming = generated::generate(pass, sources, &mut step);
+    let coming = generate_secrets::generate(pass, sources, &mut step);
     match &pass.ring.access {
         RingAccess::Open => {}
         RingAccess::Unknown(why) => {
@@ -103,7 +104,7 @@ fn read_goal(
     coming: &BTreeSet<SourceName>,
     step: &mut Step,
 ) -> (Goal, bool) {
-    let (goal, problems) = goal::read(pass.cluster, sources, coming, earlier, pass.now);
+    let (goal, problems) = validate_secrets::read(pass.cluster, sources, coming, earlier, pass.now);
     let is_whole = problems.is_empty() && coming.is_empty();
     for problem in problems {
         step.wait(Notice::asks_person("AccessInvalid", problem));
@@ -130,7 +131,7 @@ fn write_record(
 /// Writes the first record.
 fn begin(pass: &Pass<'_>, sources: &AccessSources, coming: &BTreeSet<SourceName>, step: &mut Step) {
     let cluster = pass.cluster;
-    let overlap = goal::overlap_seconds(cluster, None);
+    let overlap = validate_secrets::overlap_seconds(cluster, None);
     let open = AccessRecord::open(sources.random[1].clone(), overlap);
     if node_access::was_open(cluster, pass.observed) {
         return write_record(cluster, sources, &open, step);
@@ -155,7 +156,7 @@ fn advance(
         nodes_follow: nodes_follow(pass, record, step),
         links_have_tls: clear_links.is_empty(),
     };
-    let overlap = goal::overlap_seconds(cluster, Some(record.overlap_seconds));
+    let overlap = validate_secrets::overlap_seconds(cluster, Some(record.overlap_seconds));
     let next = record.advanced(goal, overlap, progress, pass.now);
     if next != *record {
         return write_record(cluster, sources, &next, step);

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use super::name_taken;
 use super::object_writes::{Content, write};
-use super::sources::AccessSources;
+use super::source_objects::AccessSources;
 use crate::objects;
 use crate::spec_validation::Cluster;
 use crate::step::Step;

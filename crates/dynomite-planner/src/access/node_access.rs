@@ -2,8 +2,8 @@
 
 use dynomite_api::contract::{AccessFacts, NodeAccess, NodeReport};
 
-use super::access_record::AccessRecord;
-use super::sources::SourceName;
+use super::rotation_overlap::AccessRecord;
+use super::source_objects::SourceName;
 use crate::observed::{Observed, Seen};
 use crate::ring::{Node, Ring};
 use crate::spec_validation::Cluster;

@@ -7,7 +7,7 @@ use dynomite_api::contract::Hidden;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use serde_json::Value;
 
-use super::sources::{CertificateFacts, SourceName, SourceObject};
+use super::source_objects::{CertificateFacts, SourceName, SourceObject};
 use crate::digest;
 use crate::objects;
 use crate::ownership::{is_ours, obstacle};

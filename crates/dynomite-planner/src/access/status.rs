@@ -3,9 +3,9 @@
 use dynomite_api::crd::{AccessStatus, BindingStatus, ClientTlsMode, PeerTlsMode};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
-use super::access_record::AccessRecord;
 use super::node_access::{self, Following, RingAccess};
-use super::sources::SourceName;
+use super::rotation_overlap::AccessRecord;
+use super::source_objects::SourceName;
 use crate::observed::Observed;
 use crate::ring::Ring;
 use crate::spec_validation::Cluster;

@@ -8,8 +8,8 @@ use dynomite_protocol::acl::{parse_users, password_hash};
 use proptest::prelude::*;
 use serde_json::{Value, json};
 
-use super::access_record::AccessRecord;
 use super::node_access::RECORD_ENTRY;
+use super::rotation_overlap::AccessRecord;
 use super::{SourceKind, SourceName, SourceObject};
 use crate::fake_cluster::{FakeCluster, resource, targets};
 use crate::observed::Seen;

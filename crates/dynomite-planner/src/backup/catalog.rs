@@ -19,7 +19,7 @@ use dynomite_snapshot::sha256::Sha256;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::ResourceExt;
 
-use super::limits::SHORT;
+use super::blocked_time_limits::SHORT;
 use super::trigger::new_backup;
 use super::{BackupView, imported_directory, is_active, set_phase, size, status_of};
 use crate::backup_stores::{NoPlace, named_or_first, place, rings_prefix, url};

@@ -4,7 +4,7 @@
 //!  Pending --id, directory, tokens--> Running --every token Done--> Writing --manifest--> Completed
 //!     |                                  |                             |
 //!     |                                  +------- Failed(why) <--------+
-//!     | waits, within `limits`: no store, no credentials, ring never served
+//!     | waits, within `blocked_time_limits`: no store, no credentials, ring never served
 //!
 //!  a token:  Waiting --node, attempt--> Running --entry--> Done
 //!               ^                          |
@@ -14,13 +14,13 @@
 //! Progress lives only in the status and in the reports. An order goes out after the status has its
 //! attempt, so a restarted or a second operator gives the same order.
 
+mod blocked_time_limits;
 mod catalog;
+mod choose_node_and_retry;
 mod finish_and_delete;
-mod limits;
 mod retention_errand;
 mod schedule;
 mod status;
-mod token_snapshot;
 mod trigger;
 mod verify;
 
@@ -49,10 +49,10 @@ use crate::ring::{Node, Ring};
 use crate::spec_validation::Cluster;
 use crate::step::Step;
 
+pub(crate) use blocked_time_limits::enforce as enforce_limits;
 pub(crate) use catalog::{import, rebuild};
 use finish_and_delete::finish;
 pub(crate) use finish_and_delete::{clean, deletion, settle};
-pub(crate) use limits::enforce as enforce_limits;
 pub(crate) use retention_errand::retain;
 pub(crate) use status::{cluster_status, health};
 pub(crate) use trigger::{on_call, triggers};
@@ -435,7 +435,10 @@ fn begin(
     status.started_at = Some(Time(view.now));
     let mut tokens = view.ring.tokens.by_ordinal.clone();
     tokens.sort_unstable();
-    status.tokens = tokens.into_iter().map(token_snapshot::waiting).collect();
+    status.tokens = tokens
+        .into_iter()
+        .map(choose_node_and_retry::waiting)
+        .collect();
     count(status);
     set_phase(status, BackupPhase::Running, "", "", view.now);
     Ok(())
@@ -462,13 +465,16 @@ fn run(view: &BackupView<'_>, status: &mut DynomiteBackupStatus, busy: &mut Busy
         Err(why) => return fail(status, why.reason(), &why.message(), view.now),
     };
     let id = status.id.clone();
-    let taken = status.tokens.iter().any(token_snapshot::was_taken);
+    let taken = status.tokens.iter().any(choose_node_and_retry::was_taken);
     for token in &mut status.tokens {
-        token_snapshot::follow(view, (&id, taken), token);
+        choose_node_and_retry::follow(view, (&id, taken), token);
     }
     let mut tokens = status.tokens.iter();
     if let Some(given_up) = tokens.find(|token| token.phase == BackupTokenPhase::Failed) {
-        let (reason, message) = (given_up.reason.clone(), token_snapshot::given_up(given_up));
+        let (reason, message) = (
+            given_up.reason.clone(),
+            choose_node_and_retry::given_up(given_up),
+        );
         return fail(status, &reason, &message, view.now);
     }
     if let Some(place) = &place {
@@ -514,11 +520,11 @@ fn assign(
             continue;
         }
         if busy.tokens.contains(&token.token) || busy.nodes >= limit {
-            token_snapshot::wait(token, "Queued", "it waits for its turn");
+            choose_node_and_retry::wait(token, "Queued", "it waits for its turn");
             token.unheard_since = None;
             continue;
         }
-        if token_snapshot::choose(view, token) {
+        if choose_node_and_retry::choose(view, token) {
             busy.nodes += 1;
             busy.tokens.insert(token.token);
         }

@@ -26,7 +26,7 @@ use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::ResourceExt;
 
-use super::limits::{MISCONFIGURED, SHORT, shortens_limit};
+use super::blocked_time_limits::{MISCONFIGURED, SHORT, shortens_limit};
 use super::{BackupView, order_limit, status_of};
 use crate::backup_stores::{NoPlace, place};
 use crate::errands::{Carrier, ErrandProgress, order, read_manifest};

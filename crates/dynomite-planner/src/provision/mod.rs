@@ -1,6 +1,6 @@
 //! Creates and repairs the certificates, token record, Services, disruption budgets and `StatefulSets`.
 
-pub(crate) mod certificates;
+pub(crate) mod certificate_renewal;
 mod contested_objects;
 pub(crate) mod delete_cluster;
 pub(crate) mod drift;
@@ -17,7 +17,7 @@ use crate::objects;
 use crate::ownership::{obstacle, other_ring};
 use crate::plan::{Action, Object, ObjectKind};
 use crate::pod_status;
-use crate::provision::certificates::certificates;
+use crate::provision::certificate_renewal::certificates;
 use crate::provision::contested_objects::ensure;
 use crate::quantity;
 use crate::resize;

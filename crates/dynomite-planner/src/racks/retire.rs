@@ -7,7 +7,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::ResourceExt;
 
 use crate::plan::{Action, ObjectKind};
-use crate::repair::renew::tell_dropped;
+use crate::repair::renew_nodes_behind::tell_dropped;
 use crate::ring::{Node, owned_by};
 use crate::safety;
 use crate::step::{Pass, Step, delete_seen};

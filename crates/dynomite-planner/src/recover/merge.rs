@@ -4,10 +4,11 @@ use dynomite_api::contract::{CompareOrder, Merge};
 use jiff::{SignedDuration, Timestamp};
 
 use super::replica_data::clock_lag;
-use super::{GRACE, Pass, write_quorum};
+use super::wait_serve_or_ask::{GRACE, write_quorum};
 use crate::digest;
-use crate::repair::comparison;
+use crate::repair::when_to_compare;
 use crate::ring::Node;
+use crate::step::Pass;
 use crate::wait_notice::Notice;
 
 /// How far a merge is.
@@ -34,7 +35,7 @@ pub(super) fn progress(
         .chain(others.map(|(node, _)| *node))
         .collect();
     let can_merge =
-        |node: &&Node<'_>| comparison::report_of(node).is_some_and(|said| said.can_merge);
+        |node: &&Node<'_>| when_to_compare::report_of(node).is_some_and(|said| said.can_merge);
     let (Ok(report), true) = (&leader.report, nodes.iter().all(can_merge)) else {
         return MergeProgress::Ended(
             "The missing writes were not merged: a sidecar is too old".to_owned(),
@@ -45,7 +46,7 @@ pub(super) fn progress(
         Some((node.pod_uid(), &store.run_id))
     });
     let basis = digest(&stores.collect::<Vec<_>>());
-    let round = comparison::report_of(leader).and_then(|said| said.merge.as_ref());
+    let round = when_to_compare::report_of(leader).and_then(|said| said.merge.as_ref());
     let round = round.filter(|round| round.basis == basis);
     let wait = time_limit(pass);
     let began = round.and_then(|round| round.started_at.checked_add(clock_lag(pass, report)).ok());

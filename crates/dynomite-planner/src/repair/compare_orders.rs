@@ -6,10 +6,10 @@ use dynomite_api::contract::CompareOrder;
 
 use crate::plan::Action;
 use crate::recover;
-use crate::repair::comparison;
+use crate::repair::when_to_compare;
 use crate::ring::Node;
 use crate::step::{Pass, Step};
-use crate::steps::configure;
+use crate::steps::node_documents;
 use crate::wait_reasons::Wait;
 
 /// Hands out and withdraws orders, and reports the results.
@@ -21,7 +21,7 @@ pub(crate) fn order_and_report(pass: &Pass<'_>) -> Step {
     }
     // The data of leaving nodes counts too, if no replica has all writes.
     for node in pass.ring.all() {
-        let Some(said) = comparison::report_of(node) else {
+        let Some(said) = when_to_compare::report_of(node) else {
             continue;
         };
         let ordered = said.ordered;
@@ -41,12 +41,12 @@ pub(crate) fn order_and_report(pass: &Pass<'_>) -> Step {
 /// The merge or the comparison in which a node takes part.
 pub(crate) fn order(pass: &Pass<'_>, node: &Node<'_>) -> Option<CompareOrder> {
     recover::merge_order(pass, node)
-        .or_else(|| comparison::order(pass.cluster, pass.ring, pass.compared, node))
+        .or_else(|| when_to_compare::order(pass.cluster, pass.ring, pass.compared, node))
 }
 
-/// Sends a node its document if only the order changes. Otherwise `configure` sends the order.
+/// Sends a node its document if only the order changes. Otherwise `node_documents` sends the order.
 fn assign(pass: &Pass<'_>, node: &Node<'_>, step: &mut Step) {
-    if let Some((desired, address)) = configure::if_up_to_date(pass, node) {
+    if let Some((desired, address)) = node_documents::if_up_to_date(pass, node) {
         let why = "its replicas are to be compared, or have been";
         step.assign(address, desired, why);
     }
@@ -54,7 +54,7 @@ fn assign(pass: &Pass<'_>, node: &Node<'_>, step: &mut Step) {
 
 /// Writes an Event about the repairs of the round that has just ended.
 fn tell(node: &Node<'_>, ordered: Option<u64>, step: &mut Step) {
-    let last = comparison::ended(node).filter(|last| Some(last.round) == ordered);
+    let last = when_to_compare::ended(node).filter(|last| Some(last.round) == ordered);
     let Some(found) = last
         .map(|last| last.found)
         .filter(|found| found.repaired > 0)
@@ -73,7 +73,7 @@ fn found(pass: &Pass<'_>, node: &Node<'_>, step: &mut Step) {
     if !pass.cluster.spec.compare.enabled {
         return;
     }
-    let keys = comparison::differing_keys(node);
+    let keys = when_to_compare::differing_keys(node);
     if keys > 0 {
         step.wait(Wait::ReplicasDiffer {
             node: node.name.clone(),
@@ -81,7 +81,7 @@ fn found(pass: &Pass<'_>, node: &Node<'_>, step: &mut Step) {
             repairs: pass.cluster.spec.compare.repair,
         });
     }
-    if let Some(why) = comparison::failed(node) {
+    if let Some(why) = when_to_compare::failed(node) {
         step.wait(Wait::NotCompared {
             node: node.name.clone(),
             why: why.to_owned(),

@@ -3,5 +3,5 @@
 //! `ring/missed_writes` finds the nodes that are behind.
 
 pub(crate) mod compare_orders;
-pub(crate) mod comparison;
-pub(crate) mod renew;
+pub(crate) mod renew_nodes_behind;
+pub(crate) mod when_to_compare;

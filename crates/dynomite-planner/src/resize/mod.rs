@@ -12,29 +12,29 @@
 //! compared with the resources that the operator last gave the pod. The dry run of the next pod
 //! shows which resources a new pod would get.
 
+mod in_place_or_new_pod;
+mod kubelet_progress;
 mod max_memory;
 mod namespace_defaults;
-mod progress;
 
 use std::collections::BTreeMap;
 
-use dynomite_api::annotations::{ANNOTATION_RESOURCES, ANNOTATION_RESTARTED_AT, ANNOTATION_SHAPE};
 use jiff::Timestamp;
 use k8s_openapi::api::apps::v1::StatefulSet;
-use k8s_openapi::api::core::v1::{Container, Pod, PodSpec, ResourceRequirements};
+use k8s_openapi::api::core::v1::{Container, PodSpec, ResourceRequirements};
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
-use kube::ResourceExt;
 
 use crate::objects::resizable;
 use crate::plan::{Action, ByContainer, Resources};
 use crate::quantity;
 use crate::ring::Node;
-use crate::roll::successor_check::{self, Successor};
+use crate::roll::successor_check;
 use crate::safety;
 use crate::step::{Pass, Step};
 use crate::wait_reasons::Wait;
 
+pub(crate) use in_place_or_new_pod::fit;
 pub(crate) use max_memory::{lacks_memory, store_settings};
 
 /// The label in which the `StatefulSet` controller writes a pod's revision.
@@ -130,90 +130,11 @@ fn give(pass: &Pass<'_>, node: &Node<'_>, resources: Resources, said: String, st
     step.act(Action::normal("PodResized", message), why);
 }
 
-/// How a node's pod fits its rack's template. A pod stays as it is while the controller lags, or
-/// while its store needs its present memory.
-pub(crate) fn fit(pass: &Pass<'_>, node: &Node<'_>) -> Fit {
-    let Some((set, pod)) = node.set.zip(node.pod).filter(|_| !node.terminating()) else {
-        return Fit::Same;
-    };
-    if lacks_memory(pass.cluster, pass.ring, node).is_some() {
-        return Fit::Same;
-    }
-    let (Some(revision), Some(label)) = (revision(set), pod.labels().get(REVISION)) else {
-        return Fit::Same;
-    };
-    let older = label != revision;
-    if older && restart_is_asked(set, pod) {
-        let name = set.metadata.name.as_deref().unwrap_or_default();
-        return Fit::Replace(format!("somebody restarts StatefulSet {name}"));
-    }
-    let is_shaped = same_shape(set, pod);
-    let wanted = Resources::of(template(set));
-    let digest = wanted.digest();
-    let last = annotation(Some(&pod.metadata), ANNOTATION_RESOURCES);
-    let was_said = match last {
-        Some(last) => *last == digest,
-        // The pod comes from this template, so any difference comes from others.
-        None => !older,
-    };
-    if was_said && (is_shaped || !older) {
-        // Wait only for the operator's own resizes.
-        return last.map_or(Fit::Same, |_| progress::of(node, pod, pass.now));
-    }
-    if !is_shaped || node.blocker.is_some() || node.address().is_none() {
-        return Fit::Replace("it is of an older revision".to_owned());
-    }
-    let has = Resources::of(pod.spec.as_ref()).only(&wanted);
-    let goal = match successor_check::last_result(pass, node) {
-        Successor::Comes(Some(admitted)) => admitted.only(&wanted),
-        Successor::Comes(None) => namespace_defaults::added_to(&wanted, pod),
-        // The step tries it, and waits with its reason.
-        Successor::Untried | Successor::Refused => return Fit::Resize(wanted, digest),
-    };
-    if !names_all(&goal, &has) {
-        return Fit::Replace("it has resources that cannot be taken away in place".to_owned());
-    }
-    let refused = pass.observed.resizes_refused.get(&node.name);
-    let same = refused.filter(|r| r.pod_uid == node.pod_uid() && r.resources == goal.digest());
-    match same {
-        Some(refused) => Fit::Replace(format!(
-            "it cannot be given other resources in place: {}",
-            refused.why
-        )),
-        None => Fit::Resize(goal, digest),
-    }
-}
-
-/// Whether somebody has asked for a restart with `kubectl rollout restart`, since the pod was made.
-fn restart_is_asked(set: &StatefulSet, pod: &Pod) -> bool {
-    let of_template = set.spec.as_ref().and_then(|s| s.template.metadata.as_ref());
-    let at = |metadata| annotation(metadata, ANNOTATION_RESTARTED_AT);
-    match (at(of_template), at(Some(&pod.metadata))) {
-        (Some(asked), Some(made)) => {
-            let times = (asked.parse::<Timestamp>(), made.parse::<Timestamp>());
-            matches!(times, (Ok(asked), Ok(made)) if asked > made)
-        }
-        (asked, _) => asked.is_some() && same_shape(set, pod),
-    }
-}
-
 /// The revision that pods should have, once the controller has seen the newest spec.
 pub(crate) fn revision(set: &StatefulSet) -> Option<&str> {
     let status = set.status.as_ref()?;
     let current = status.observed_generation >= set.metadata.generation;
     status.update_revision.as_deref().filter(|_| current)
-}
-
-fn template(set: &StatefulSet) -> Option<&PodSpec> {
-    set.spec.as_ref()?.template.spec.as_ref()
-}
-
-/// Whether a pod was made from the template but for resources.
-fn same_shape(set: &StatefulSet, pod: &Pod) -> bool {
-    let shape = |metadata| annotation(metadata, ANNOTATION_SHAPE);
-    let of_template = set.spec.as_ref().and_then(|s| s.template.metadata.as_ref());
-    let wanted = shape(of_template);
-    wanted.is_some() && shape(Some(&pod.metadata)) == wanted
 }
 
 fn annotation<'a>(metadata: Option<&'a ObjectMeta>, key: &str) -> Option<&'a String> {
@@ -335,6 +256,7 @@ mod tests {
     use crate::fake_cluster::{FakeCluster, resource, targets};
     use crate::observed::ResizeRefused;
     use crate::plan::StepName;
+    use crate::resize::in_place_or_new_pod::template;
     use crate::resize::max_memory::memory_limit;
 
     const GIB: u64 = 1 << 30;

@@ -8,26 +8,29 @@
 //! ```
 //!
 //! The status is written before nodes act on it, so a restarted operator gives the same orders.
-//! `node_data` says which nodes have old and which have new data. After the commit, nodes with old data
+//! `old_or_new_data` says which nodes have old and which have new data. After the commit, nodes with old data
 //! copy the restored nodes. A roll-back is the reverse.
 
 pub(crate) mod active_restore;
 mod annotation;
-mod file_source;
-mod hold_ring;
-mod leveling;
-mod limits;
-mod node_data;
+mod choose_node_and_stage;
+mod commit_or_roll_back;
+mod copy_after_commit;
+mod files_without_manifest;
+mod final_message;
+mod follow_roll_back;
+mod hold_ring_or_fail;
+mod named_backup_check;
+mod no_progress_limits;
 mod node_orders;
-mod outcome;
+mod old_or_new_data;
+mod parts_to_load;
 mod phases;
 mod refresh;
 mod rest_call;
-mod roll_back;
 mod run_once;
-mod source;
-mod stage_and_load;
 mod take_hash_tag;
+mod target_ring_and_scope;
 mod token_state;
 
 use dynomite_api::Token;
@@ -47,7 +50,7 @@ use crate::ring::{Node, Ring};
 use crate::spec_validation::Cluster;
 use crate::step::Step;
 use active_restore::is_open;
-use source::{NoSource, Source, source};
+use parts_to_load::{NoSource, Source, source};
 use token_state::{Stateful, TokenState};
 
 pub(crate) use active_restore::{active, in_the_way};
@@ -227,7 +230,8 @@ pub(crate) fn has_finalizer(restore: &DynomiteRestore) -> bool {
 /// Whether a running restore needs a person to act on its message.
 pub(crate) fn waits_for_person(status: &DynomiteRestoreStatus, now: Timestamp) -> bool {
     let over = status.phase.is_some_and(RestorePhase::is_final);
-    !over && NEEDS_PERSON.contains(&status.reason.as_str()) || limits::is_overdue(status, now)
+    !over && NEEDS_PERSON.contains(&status.reason.as_str())
+        || no_progress_limits::is_overdue(status, now)
 }
 
 /// The status of the active restore after this pass.
@@ -246,15 +250,15 @@ pub(crate) fn advance(
     match phase {
         RestorePhase::Pending => begin(view, restore, &mut status, step),
         RestorePhase::Checking => check(view, restore, &mut status, step),
-        RestorePhase::Staging => stage_and_load::stage(view, restore, &mut status),
-        RestorePhase::Holding => hold_ring::hold(view, restore, &mut status),
+        RestorePhase::Staging => choose_node_and_stage::stage(view, restore, &mut status),
+        RestorePhase::Holding => hold_ring_or_fail::hold(view, restore, &mut status),
         RestorePhase::Loading if gives_up => {
             let why = "a person has given it up";
-            roll_back::begin(&mut status, "Aborted", why, view.now);
+            commit_or_roll_back::begin_roll_back(&mut status, "Aborted", why, view.now);
         }
-        RestorePhase::Loading => stage_and_load::load(view, restore, &mut status),
-        RestorePhase::Leveling => leveling::level(view, restore, &mut status),
-        RestorePhase::RollingBack => roll_back::roll_back(view, restore, &mut status),
+        RestorePhase::Loading => commit_or_roll_back::load(view, restore, &mut status),
+        RestorePhase::Leveling => copy_after_commit::level(view, restore, &mut status),
+        RestorePhase::RollingBack => follow_roll_back::roll_back(view, restore, &mut status),
         RestorePhase::Completed
         | RestorePhase::Failed
         | RestorePhase::Aborted
@@ -262,7 +266,7 @@ pub(crate) fn advance(
     }
     if (RestorePhase::Staging..=RestorePhase::RollingBack).contains(&phase) {
         hand_credentials(view, &status, step);
-        outcome::explain(view, restore, &mut status);
+        final_message::explain(view, restore, &mut status);
     }
     status
 }
@@ -308,8 +312,8 @@ fn wait_or_fail(
     reason: &str,
     why: &str,
 ) {
-    let limit = limits::for_ring(view, limits::MISSING);
-    if limits::has_passed(&mut status.waiting_since, limit, view.now) {
+    let limit = no_progress_limits::for_ring(view, no_progress_limits::MISSING);
+    if no_progress_limits::has_passed(&mut status.waiting_since, limit, view.now) {
         let message = format!(
             "gave up after {} min: {why}. Nothing was changed. Correct this, then delete this \
              DynomiteRestore and ask for the restore again",
@@ -418,7 +422,7 @@ fn check(
         let message = format!("waits until DynomiteBackup {name} is done, or deleted");
         return status.set_phase(RestorePhase::Checking, BACKUP_RUNS, &message, view.now);
     }
-    let token = |load: &source::TokenLoad| RestoreTokenStatus {
+    let token = |load: &parts_to_load::TokenLoad| RestoreTokenStatus {
         token: load.token,
         state: TokenState::Waiting.name().to_owned(),
         node: String::new(),

@@ -7,8 +7,8 @@ use dynomite_api::contract::{
 };
 use dynomite_api::crd::{DynomiteRestore, DynomiteRestoreStatus, RestorePhase, RestoreTokenStatus};
 
-use super::node_data::{Data, data, since, written};
-use super::source::Pinned;
+use super::old_or_new_data::{Data, data, since, written};
+use super::parts_to_load::Pinned;
 use super::token_state::{Stateful, TokenState};
 use super::{RestoreView, active, chosen, concerns, phase, uid};
 use crate::ring::{Node, Ring};

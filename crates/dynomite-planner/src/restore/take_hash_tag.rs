@@ -4,7 +4,7 @@
 //! tag at their start: `roll` replaces their pods, which have no data yet.
 
 use super::RestoreView;
-use super::source::NoSource;
+use super::parts_to_load::NoSource;
 use crate::plan::Object;
 use crate::ring::Node;
 use crate::step::Step;

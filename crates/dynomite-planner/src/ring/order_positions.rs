@@ -176,7 +176,7 @@ mod tests {
     use crate::ring::Ring;
     use crate::ring::missed_writes::Levels;
     use crate::safety::{self, LeaveRefusal};
-    use crate::warm_up::donors::donors;
+    use crate::warm_up::rank_donors::donors;
 
     const A: &str = "ring-a-0";
     const B: &str = "ring-b-0";

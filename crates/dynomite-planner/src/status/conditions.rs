@@ -161,10 +161,10 @@ impl StatusInput<'_> {
             let message = levels.describe_cut_off(node, coordinator);
             return no("NodeCutOff", message);
         }
-        let differ = |node: &&Node<'_>| crate::repair::comparison::differing_keys(node) > 0;
+        let differ = |node: &&Node<'_>| crate::repair::when_to_compare::differing_keys(node) > 0;
         let compared = self.cluster.spec.compare.enabled;
         if let Some(node) = self.ring.nodes.iter().find(differ).filter(|_| compared) {
-            let keys = crate::repair::comparison::differing_keys(node);
+            let keys = crate::repair::when_to_compare::differing_keys(node);
             let message = format!("{keys} keys of node {} and its replicas differ", node.name);
             return no("ReplicasDiffer", message);
         }

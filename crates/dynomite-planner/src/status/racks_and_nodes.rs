@@ -12,7 +12,7 @@ use crate::pod_status;
 use crate::ring::{Node, Ring};
 use crate::spec_validation::DeclaredRack;
 
-use super::{StatusInput, softening};
+use super::{StatusInput, brief_disturbances};
 
 /// How many findings a node has in its status at most.
 const FINDINGS_LIMIT: usize = 16;
@@ -83,7 +83,7 @@ impl StatusInput<'_> {
             }
         }
         let reported = node.report.iter().flat_map(|report| &report.findings);
-        for finding in reported.filter(|finding| !softening::passes(finding, self.now)) {
+        for finding in reported.filter(|finding| !brief_disturbances::passes(finding, self.now)) {
             let since = Some(Time(finding.since));
             add(&finding.reason, finding.message.clone(), since);
         }

@@ -1,6 +1,6 @@
 //! Answers people: their old REST calls, and their typing errors.
 
-mod typos;
+mod misspelled_annotations_and_units;
 
 use crate::rest_calls;
 use crate::step::{Pass, Step};
@@ -9,7 +9,7 @@ use crate::step::{Pass, Step};
 pub(super) fn answer(pass: &Pass<'_>) -> Step {
     let mut step = Step::default();
     rest_calls::answer(pass.cluster, pass.observed, pass.ring, &mut step);
-    for notice in typos::notices(pass.cluster, pass.ring) {
+    for notice in misspelled_annotations_and_units::notices(pass.cluster, pass.ring) {
         step.wait(notice);
     }
     step

@@ -1,6 +1,6 @@
 //! The backup step: advances the status of each backup, then retention and verification.
 //!
-//! `configure` reads these statuses and sends the orders to the nodes.
+//! `node_documents` reads these statuses and sends the orders to the nodes.
 
 use dynomite_api::annotations::{APP_NAME, LABEL_NAME};
 use dynomite_api::crd::{BackupPhase, DynomiteBackup, DynomiteBackupStatus, missing_finished};
@@ -37,7 +37,7 @@ pub(super) fn snapshot(pass: &Pass<'_>) -> Step {
         annotate(backup, &mut step);
         set_finalizer(backup, &mut step);
     }
-    super::configure::orders(pass, &mut step);
+    super::node_documents::orders(pass, &mut step);
     step
 }
 

@@ -1,6 +1,6 @@
 //! The steps of a plan, in order.
 //!
-//! Steps that only add or report (`provision`, `access`, `volume_claims`, `configure`, `warm_up`, `renew`)
+//! Steps that only add or report (`provision`, `access`, `volume_claims`, `node_documents`, `warm_up`, `renew_nodes_behind`)
 //! act in the same pass: a node must be able to start while another object waits. Steps that may
 //! delete a pod (`replace`, `dead_container`, `retire`, `resize`, `roll`) come last, yield to earlier
 //! changes of a `StatefulSet`, and do one thing in a pass. Backups begin when nothing
@@ -9,20 +9,21 @@
 
 mod answer;
 mod backup;
-mod blocked;
-pub(crate) mod configure;
+mod blocked_backups_and_restores;
 mod mesh_advice;
+pub(crate) mod node_documents;
 mod restore;
 
 use dynomite_api::crd::RestorePhase;
 use jiff::Timestamp;
 
+use self::blocked_backups_and_restores::behind_restore;
 use crate::backup::BackupView;
 use crate::observed::Observed;
 use crate::plan::{Plan, Planned, StepName, Waiting};
 use crate::provision::{self, delete_cluster, volume_claims};
 use crate::racks::retire;
-use crate::repair::{compare_orders, comparison, renew};
+use crate::repair::{compare_orders, renew_nodes_behind, when_to_compare};
 use crate::replace::{self, dead_container};
 use crate::ring::Ring;
 use crate::spec_validation::Cluster;
@@ -30,7 +31,7 @@ use crate::wait_reasons::Wait;
 use crate::{resize, roll, warm_up};
 
 use crate::step::{Pass, Step};
-pub use blocked::blocked_by_spec;
+pub use blocked_backups_and_restores::blocked_by_spec;
 
 /// A step: it sees everything and what earlier steps of the pass decided.
 type StepFn = fn(&Pass<'_>) -> Step;
@@ -41,11 +42,11 @@ const STEPS: &[(StepName, StepFn)] = &[
     (StepName::Access, crate::access::access),
     (StepName::Bind, crate::access::bind_open_ring),
     (StepName::AssignTokens, volume_claims::assign_tokens),
-    (StepName::Configure, configure::configure),
+    (StepName::Configure, node_documents::configure),
     (StepName::Answer, answer::answer),
     (StepName::Restore, restore::restore),
     (StepName::WarmUp, warm_up::warm_up),
-    (StepName::Renew, renew::renew),
+    (StepName::Renew, renew_nodes_behind::renew),
     (StepName::Replace, replace::replace),
     (StepName::Replace, dead_container::revive),
     (StepName::Retire, retire::retire),
@@ -73,13 +74,13 @@ pub fn plan(cluster: &Cluster, observed: &Observed, now: Timestamp) -> Plan {
         return plan;
     }
     let restore = crate::restore::active(cluster, observed);
-    let compared = comparison::next(cluster, observed, &ring, now);
+    let compared = when_to_compare::next(cluster, observed, &ring, now);
     for (name, step) in STEPS {
         if let Some(restore) = restore
             && yields_to_restore(*name, crate::restore::phase(restore))
         {
             if *name == StepName::Snapshot {
-                record(&mut plan, *name, blocked::behind_restore(&backups, restore));
+                record(&mut plan, *name, behind_restore(&backups, restore));
             }
             continue;
         }
@@ -107,7 +108,8 @@ pub fn plan(cluster: &Cluster, observed: &Observed, now: Timestamp) -> Plan {
 fn block(plan: &mut Plan, observed: &Observed, now: Timestamp) {
     let why = plan.waits.last().map(|waiting| waiting.wait.message());
     let (backups, restores) = (observed.backups.values(), observed.restores.values());
-    let step = blocked::block(backups, restores, &why.unwrap_or_default(), now);
+    let step =
+        blocked_backups_and_restores::block(backups, restores, &why.unwrap_or_default(), now);
     record(plan, StepName::Snapshot, step);
 }
 

@@ -1,11 +1,11 @@
 //! The restore step: advances the active restore, queues the others, and releases ended restores.
 //!
-//! `configure` reads the status and sends the orders to the nodes.
+//! `node_documents` reads the status and sends the orders to the nodes.
 
 use dynomite_api::crd::{DynomiteRestore, DynomiteRestoreStatus, RestorePhase};
 use kube::ResourceExt;
 
-use super::configure;
+use super::node_documents;
 use crate::plan::{Action, AsSeen};
 use crate::rest_calls;
 use crate::restore::{self, RestoreView};
@@ -60,7 +60,7 @@ pub(super) fn restore(pass: &Pass<'_>) -> Step {
     }
     let name = active.name_any();
     step.poll(pass.now);
-    let holds_desired = |node: &Node<'_>| configure::holds_desired(pass, node);
+    let holds_desired = |node: &Node<'_>| node_documents::holds_desired(pass, node);
     let is_lost = |token| warm_up::is_lost(pass, token);
     let view = RestoreView {
         cluster: pass.cluster,

@@ -1,27 +1,26 @@
-//! Grants: when a node may serve its data without a donor. Also reports why nodes are not ready.
+//! The warm-up step: how a node gets the data that it serves.
 //!
 //! ```text
 //! never served: Bootstrap grants -> every node poised -> served-since in the record -> gate open
 //! served:       donors; no proven node of a token left -> `recover`: the freshest -> AcceptLocal
 //! ```
 
-pub(crate) mod donors;
+mod accept_loss_annotation;
+pub(crate) mod parallel_copy_queue;
+pub(crate) mod rank_donors;
 mod serve_gate;
+mod serve_without_donor;
+mod why_not_ready;
 
-use dynomite_api::Token;
-use dynomite_api::annotations::{ANNOTATION_ACCEPT_LOSS, ANNOTATION_SERVED_SINCE};
-use dynomite_api::contract::{Awaiting, Grant, NodePhase, ProofKind};
-use kube::ResourceExt;
-
-use crate::plan::Action;
-use crate::racks::retire::leaving_sets;
+use self::accept_loss_annotation::remove_used_acceptances;
+use self::why_not_ready::progress;
 use crate::recover;
 use crate::restore;
-use crate::ring::{Node, Ring};
 use crate::step::{Pass, Step};
-use crate::tokens;
-use crate::wait_reasons::Wait;
-use crate::warm_up::donors::waits_for_turn;
+
+pub(crate) use accept_loss_annotation::accepted_by_person;
+pub(crate) use serve_gate::gate_is_open;
+pub(crate) use serve_without_donor::{grant, is_lost, may_get_proof};
 
 /// Opens the gate when it is time, and says what every node waits for.
 pub(crate) fn warm_up(pass: &Pass<'_>) -> Step {
@@ -39,205 +38,17 @@ pub(crate) fn warm_up(pass: &Pass<'_>) -> Step {
     step
 }
 
-/// Removes `accept-loss` annotations that have had their effect; a leftover would accept the next
-/// loss unasked. They stay until the ring serves, and during a restore, when a proof may be about
-/// the old data.
-fn remove_used_acceptances(pass: &Pass<'_>, step: &mut Step) {
-    if !gate_is_open(pass) || restore::active(pass.cluster, pass.observed).is_some() {
-        return;
-    }
-    for node in pass.ring.all() {
-        let is_answered = node.proven() || has_proven_peer(pass.ring, node);
-        if accepted_by_person(node) && is_answered && !node.terminating() {
-            let take = Action::TakePodAnnotation {
-                pod: node.name.clone(),
-                uid: node.pod_uid().to_owned(),
-                annotation: ANNOTATION_ACCEPT_LOSS,
-                value: node.pod_uid().to_owned(),
-            };
-            step.act(
-                take,
-                "a replica has proven data, and the annotation must not accept a later loss",
-            );
-        }
-    }
-}
-
-/// Whether the ring may serve. The token record decides, not the status: it is written first, so a
-/// crash between the two writes cannot let a ring serve that still counts as empty. A serving node
-/// overrides a stale record.
-pub(crate) fn gate_is_open(pass: &Pass<'_>) -> bool {
-    if pass.ring.serves() {
-        return true;
-    }
-    let record = pass.observed.config_maps.get(&pass.cluster.token_record());
-    record.is_some_and(|map| map.annotations().contains_key(ANNOTATION_SERVED_SINCE))
-}
-
-/// The permission a node gets now.
-pub(crate) fn grant(pass: &Pass<'_>, node: &Node<'_>) -> Option<Grant> {
-    permission(pass, node).or_else(|| recover::grant(pass, node))
-}
-
-/// The grant that follows from a rule or from a person's annotation, whatever data the replicas
-/// have.
-fn permission(pass: &Pass<'_>, node: &Node<'_>) -> Option<Grant> {
-    let pod_uid = node.pod_uid().to_owned();
-    if is_alone(pass, node) {
-        return Some(Grant::AcceptLocal { pod_uid });
-    }
-    // A node remembers a used grant only while it holds the grant. So the grant stays until the
-    // annotation is removed.
-    let has_used = || {
-        let proof = node.report.as_ref().map(|report| report.proof.kind);
-        proof == Ok(ProofKind::AcceptedLocal)
-    };
-    if accepted_by_person(node) && (!has_proven_peer(pass.ring, node) || has_used()) {
-        // A replica that was just permitted to serve must give that back first.
-        let other = recover::permitted(pass.ring, node.token);
-        let is_free = other.is_none_or(|other| other.name == node.name);
-        return is_free.then_some(Grant::AcceptLocal { pod_uid });
-    }
-    if pass.ring.is_leaving(node) {
-        return None;
-    }
-    if pass.cluster.begins_with_backup() {
-        return None;
-    }
-    let has_record = tokens::has_record(pass.cluster, pass.observed);
-    let never_served = pass.ring.served_since.is_none() && has_record && !pass.ring.serves();
-    // The grant is withdrawn after its use, and before the ring begins without the node.
-    let over = node.poised()
-        || matches!(
-            serve_gate::readiness(pass),
-            serve_gate::Readiness::WithoutMissing
-        );
-    (never_served && !over).then_some(Grant::Bootstrap { pod_uid })
-}
-
-/// Whether the node has no replicas, and its files hold the ring's data. Only a person may accept
-/// an empty volume in a ring that has served. A leaving rack may have newer data, even without
-/// pods.
-fn is_alone(pass: &Pass<'_>, node: &Node<'_>) -> bool {
-    let written_here = node.report.as_ref().is_ok_and(|report| report.proof.before);
-    pass.cluster.racks.len() == 1
-        && pass.cluster.persistent()
-        && written_here
-        && leaving_sets(pass).next().is_none()
-        && recover::undeclared_claims(pass, node.ordinal).is_empty()
-}
-
-/// Whether a person has accepted the data of exactly this pod.
-pub(crate) fn accepted_by_person(node: &Node<'_>) -> bool {
-    let accepted = node.pod_annotation(ANNOTATION_ACCEPT_LOSS);
-    accepted.is_some_and(|uid| uid == node.pod_uid())
-}
-
-fn has_proven_peer(ring: &Ring<'_>, node: &Node<'_>) -> bool {
-    ring.holders(node.token)
-        .any(|holder| holder.name != node.name && holder.proven())
-}
-
-/// Reports why a node is not ready, unless it only waits for the gate.
-fn progress(pass: &Pass<'_>, node: &Node<'_>, step: &mut Step) {
-    if let Some(blocker) = &node.blocker {
-        step.wait(Wait::Blocked {
-            rack: node.rack.name.clone(),
-            node: node.name.clone(),
-            reason: blocker.reason,
-            message: blocker.message.clone(),
-        });
-        return;
-    }
-    let name = node.name.clone();
-    let Ok(report) = &node.report else {
-        // No other step reports a terminating pod.
-        if node.address().is_none() || node.terminating() {
-            step.wait(Wait::Starting {
-                node: name,
-                message: node.lacks(),
-            });
-        }
-        return;
-    };
-    match report.phase {
-        _ if node.ready() => {}
-        NodePhase::WarmingUp | NodePhase::CatchingUp => step.wait(Wait::WarmingUp {
-            node: name,
-            donor: report
-                .warm_up
-                .as_ref()
-                .map(|w| w.donor.clone())
-                .unwrap_or_default(),
-        }),
-        _ if node.held() => step.wait(Wait::NodeHeld {
-            node: name,
-            message: report.message.clone(),
-        }),
-        NodePhase::Failed if node.awaits_donor_since().is_none() => step.wait(Wait::NodeFailed {
-            node: name,
-            message: report.message.clone(),
-        }),
-        _ if pass.ring.served_since.is_none() && node.poised() => {}
-        _ if waits_for_turn(pass, node) => step.wait(Wait::WarmUpQueued {
-            node: name,
-            limit: pass.cluster.max_parallel,
-        }),
-        _ => step.wait(Wait::Starting {
-            node: name,
-            message: node.lacks(),
-        }),
-    }
-    if !report.restart_required.is_empty() {
-        step.wait(Wait::RestartRequired {
-            node: node.name.clone(),
-            settings: report.restart_required.clone(),
-        });
-    }
-}
-
-/// Whether no node of a token has a proof or may get one. A silent node, a store that loads its
-/// files and a node with a grant may still get one.
-pub(crate) fn is_lost(pass: &Pass<'_>, token: Token) -> bool {
-    !pass
-        .ring
-        .holders(token)
-        .any(|node| may_get_proof(pass, node))
-}
-
-/// Whether a node has a proof, or may get a proof without a donor.
-pub(crate) fn may_get_proof(pass: &Pass<'_>, node: &Node<'_>) -> bool {
-    let reads = node.report.as_ref().is_ok_and(|report| {
-        let store = report.store.as_ref();
-        report.proof.remembered.is_some()
-            || store.map_or(!node.store_is_broken(), |store| store.loading)
-    });
-    reads && !node.cannot_start("store") || node.may_be_proven() || may_use_grant(pass, node)
-}
-
-/// Whether a node has a permission that it may still make use of.
-fn may_use_grant(pass: &Pass<'_>, node: &Node<'_>) -> bool {
-    let Ok(report) = node.report else {
-        return false;
-    };
-    match permission(pass, node) {
-        None => false,
-        // A bootstrap is for an empty store only.
-        Some(Grant::Bootstrap { .. }) => report.store.as_ref().is_none_or(|s| s.keys == 0),
-        Some(Grant::AcceptLocal { .. }) if is_alone(pass, node) => !node.store_is_broken(),
-        // A node uses an acceptance once, and then waits for a donor or a grant again.
-        Some(Grant::AcceptLocal { .. }) => report.awaiting != Some(Awaiting::DonorOrGrant),
-    }
-}
-
 #[cfg(test)]
 mod tests {
-    use dynomite_api::contract::ProofKind;
+    use dynomite_api::annotations::ANNOTATION_ACCEPT_LOSS;
+    use dynomite_api::contract::{Grant, ProofKind};
 
     use super::*;
     use crate::fake_cluster::{FakeCluster, resource};
     use crate::observed::Seen;
     use crate::plan::Action;
+    use crate::ring::Ring;
+    use crate::wait_reasons::Wait;
 
     fn grants(world: &FakeCluster) -> Vec<Option<Grant>> {
         let cluster = world.cluster();
@@ -248,7 +59,7 @@ mod tests {
             ring: &ring,
             now: world.now,
             earlier: &crate::plan::Plan::default(),
-            compared: &crate::repair::comparison::NextComparison::default(),
+            compared: &crate::repair::when_to_compare::NextComparison::default(),
         };
         ring.nodes.iter().map(|node| grant(&pass, node)).collect()
     }

@@ -7,15 +7,17 @@
 //! all permissions to begin empty taken back --> served-since in the record --> serve: true
 //! ```
 
+use dynomite_api::annotations::ANNOTATION_SERVED_SINCE;
 use dynomite_api::contract::ProofKind;
 use jiff::{SignedDuration, Timestamp};
+use kube::ResourceExt;
 
 use super::accepted_by_person;
 use crate::objects;
 use crate::plan::{Action, Object};
 use crate::ring::Node;
 use crate::step::{Pass, Step};
-use crate::steps::configure;
+use crate::steps::node_documents;
 use crate::wait_reasons::Wait;
 
 /// How long complete racks wait for the others before the ring begins without them.
@@ -116,7 +118,7 @@ fn may_begin_empty(pass: &Pass<'_>, node: &Node<'_>) -> bool {
     }
     let Ok(report) = node.report else { return true };
     let held = node.document().filter(|it| it.pod_uid == node.pod_uid());
-    held.is_some_and(|held| held.digest != configure::desired(pass, node, report).digest())
+    held.is_some_and(|held| held.digest != node_documents::desired(pass, node, report).digest())
 }
 
 fn complete_racks<'r>(pass: &Pass<'r>) -> Vec<&'r str> {
@@ -128,6 +130,17 @@ fn complete_racks<'r>(pass: &Pass<'r>) -> Vec<&'r str> {
 fn poised_since(node: &Node<'_>) -> Option<Timestamp> {
     let report = node.heard()?;
     Some(report.proof.since.unwrap_or(report.since))
+}
+
+/// Whether the ring may serve. The token record decides, not the status: it is written first, so a
+/// crash between the two writes cannot let a ring serve that still counts as empty. A serving node
+/// overrides a stale record.
+pub(crate) fn gate_is_open(pass: &Pass<'_>) -> bool {
+    if pass.ring.serves() {
+        return true;
+    }
+    let record = pass.observed.config_maps.get(&pass.cluster.token_record());
+    record.is_some_and(|map| map.annotations().contains_key(ANNOTATION_SERVED_SINCE))
 }
 
 #[cfg(test)]

@@ -11,7 +11,6 @@ const SAME_MEANING: &[(&str, &str)] = &[
     ("admin", "the engine's admin port"),
     ("backup", "a `DynomiteBackup`"),
     ("catalog", "the backups that a bucket holds"),
-    ("certificates", "mutual TLS between operator and nodes"),
     ("comparison", "of a token's replicas, key by key"),
     ("cut", "where a warm-up takes over from its donor"),
     ("driver", "the loop that does the IO for a crate without IO"),

@@ -8,7 +8,7 @@ use dynomite_protocol::acl::{DEFAULT_USER, parse_users, password_hash};
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use super::sources::{AccessSources, SourceName, SourceObject};
+use super::source_objects::{AccessSources, SourceName, SourceObject};
 use crate::spec_validation::Cluster;
 
 /// The longest password or token, bytes.

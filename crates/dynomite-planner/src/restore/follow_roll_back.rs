@@ -1,84 +1,17 @@
-//! The roll-back of a restore: when it may begin, and how all nodes return to the old data.
+//! Follows a roll-back that has begun, until all nodes have the old data again.
 
 use dynomite_api::contract::RestoreState;
 use dynomite_api::crd::{
     CONDITION_FINISHED, DynomiteRestore, DynomiteRestoreStatus, RestorePhase, RestoreTokenStatus,
 };
-use jiff::Timestamp;
 
-use super::node_data::{Data, data, record_as_old};
-use super::stage_and_load::{follow, report_of};
+use super::choose_node_and_stage::report_of;
+use super::commit_or_roll_back::follow;
+use super::old_or_new_data::{Data, data, record_as_old};
 use super::token_state::{Stateful, TokenState};
-use super::{DATA_LOST, NO_WAY_BACK, RestoreView, chosen_is, count, limits, uid};
+use super::{DATA_LOST, RestoreView, chosen_is, count, no_progress_limits, uid};
 use crate::restore::Phases;
 use crate::ring::Node;
-
-/// All tokens are loaded, and the wait for the commit has timed out. The ring rolls back, unless a
-/// token would have no data afterwards.
-pub(super) fn begin_or_wait(
-    view: &RestoreView<'_>,
-    status: &mut DynomiteRestoreStatus,
-    (reason, missing): (&str, &str),
-    active_nodes: &[(&str, String)],
-) {
-    let lost = status.tokens.iter();
-    let lost = lost.filter(|token| !has_way_back(view, status, token));
-    let lost: Vec<String> = lost.map(|token| token.token.to_string()).collect();
-    // When every node answers, waiting cannot bring the old data back.
-    let limit = limits::for_ring(view, limits::NODES);
-    if lost.is_empty()
-        || active_nodes.is_empty() && limits::has_passed(&mut status.loaded_at, limit, view.now)
-    {
-        let why = format!("all had loaded, and the ring waited in vain for {missing}");
-        return begin(status, reason, &why, view.now);
-    }
-    let message = format!("waits for {missing}");
-    if active_nodes.is_empty() {
-        let message = format!(
-            "{message}, for at most {} min; set spec.abort to end the restore now",
-            limit.as_mins()
-        );
-        return status.set_phase(RestorePhase::Loading, reason, &message, view.now);
-    }
-    let pods: Vec<&str> = active_nodes.iter().map(|(name, _)| *name).collect();
-    let message = format!(
-        "{message}. No reachable node has the old data of token {}, so the ring does not roll \
-         back. Bring these nodes back, or let the new data take its place without them: \
-         kubectl delete pod {} --namespace {}",
-        lost.join(", "),
-        pods.join(" "),
-        view.cluster.id.namespace
-    );
-    status.set_phase(RestorePhase::Loading, NO_WAY_BACK, &message, view.now);
-}
-
-/// Whether the old data of a token is available: on a node that answers, or saved by the node that has
-/// loaded.
-fn has_way_back(
-    view: &RestoreView<'_>,
-    status: &DynomiteRestoreStatus,
-    token: &RestoreTokenStatus,
-) -> bool {
-    let kept = |node: &Node<'_>| {
-        let answers = node.report.is_ok() && !node.terminating();
-        answers && node.may_be_proven() && data(status, node) == Data::Old
-    };
-    view.ring.holders(token.token).any(kept)
-        || super::node_orders::reverts(view.ring, status, token)
-}
-
-/// Begins the roll-back.
-pub(super) fn begin(status: &mut DynomiteRestoreStatus, reason: &str, why: &str, now: Timestamp) {
-    for token in &mut status.tokens {
-        // A new attempt keeps reports of the load apart from reports of the roll-back.
-        token.attempt += 1;
-        token.not_before = None;
-        token.enter(TokenState::Waiting);
-    }
-    status.loaded_at = None;
-    count(status);
-    status.set_phase(RestorePhase::RollingBack, reason, why, now);
-}
 
 /// Nodes with new data return to the old data: they copy an untouched replica, or load their own saved
 /// data.
@@ -163,8 +96,12 @@ pub(super) fn roll_back(
         return status.end(RestorePhase::RolledBack, reason, &message, view.now);
     }
     let mut message = format!("{why}; goes back: {}", open.join(", "));
-    if limits::has_passed(&mut status.waiting_since, limits::NODES, view.now) {
-        message = format!("{message}. {}", limits::remedy(view));
+    if no_progress_limits::has_passed(
+        &mut status.waiting_since,
+        no_progress_limits::NODES,
+        view.now,
+    ) {
+        message = format!("{message}. {}", no_progress_limits::remedy(view));
     }
     status.message = message;
 }

@@ -17,7 +17,7 @@ use dynomite_protocol::acl::{DEFAULT_USER, password_hash};
 use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
 
-use super::goal::{Goal, ServerCertificate};
+use super::validate_secrets::{Goal, ServerCertificate};
 use crate::digest;
 
 /// The number of this format of the record.
@@ -174,7 +174,7 @@ impl AccessRecord {
         }
     }
 
-    /// The record after the next step towards `goal`.
+    /// The record after the next step towards `validate_secrets`.
     pub(super) fn advanced(
         &self,
         goal: Goal,

@@ -1,37 +1,29 @@
-//! The source of a restore: which backup it names, whether that fits the ring, and the parts that each
-//! token loads.
-
-use std::collections::BTreeSet;
+//! The parts that each token loads. The snapshot crate's errand chooses the backup for a time, an id
+//! or `latest`, and its `fit` judges it.
 
 use dynomite_api::Token;
-use dynomite_api::contract::{BackupPlace, BucketAnswer, RestorePart, StoreFacts, TokenRange};
-use dynomite_api::crd::{BackupPhase, DynomiteRestore, RestoreFileStatus};
+use dynomite_api::contract::{BackupPlace, RestorePart, TokenRange};
+use dynomite_api::crd::{DynomiteRestore, RestoreFileStatus};
 use dynomite_protocol::token::Token as FitToken;
 use dynomite_snapshot::errand::{
     BackupChoice, BackupSearch, Choice, Errand, ErrandOutput, FailureOrigin,
 };
-use dynomite_snapshot::fit::{Misfit, Part, PlannedLoad, Room, TargetRing, fits};
-use dynomite_snapshot::manifest::{Manifest, RingShape};
-use dynomite_snapshot::rdb::Version;
-use dynomite_snapshot::sha256::Sha256;
+use dynomite_snapshot::fit::{Misfit, Part, PlannedLoad, TargetRing, fits};
 use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
 
+use super::named_backup_check::named;
 use super::take_hash_tag::take_hash_tag;
-use super::{RestoreView, file_source, outcome};
+use super::target_ring_and_scope::wish;
+use super::{RestoreView, files_without_manifest, final_message};
 use crate::backup_stores::{NoPlace, place, rings_prefix};
-use crate::errands::{ErrandProgress, carriers, order, read_manifest};
-use crate::hash_tag;
-use crate::quantity;
-use crate::ring::Node;
+use crate::errands::{ErrandProgress, carriers, order};
 use crate::step::Step;
 
 /// How many skipped backups the status names.
 const SKIPPED: usize = 10;
 /// How long rejected credentials are retried. They may be about to be replaced.
 const DENIED: SignedDuration = SignedDuration::from_mins(2);
-/// A smaller volume size is a typing slip, and works only where the provisioner ignores sizes.
-const VOLUME_MIN: u64 = 1 << 20;
 
 /// The data to restore, and the parts that each token loads.
 #[derive(Clone, Debug, PartialEq)]
@@ -125,8 +117,8 @@ pub(crate) fn source(
 ) -> Result<Source, NoSource> {
     let store = store_of(view, restore)?;
     let place = place(view.cluster, view.observed, &store)?;
-    if let Some(named) = file_source::FileSource::of(&restore.spec.from) {
-        return file_source::source(view, restore, place, &named, step);
+    if let Some(named) = files_without_manifest::FileSource::of(&restore.spec.from) {
+        return files_without_manifest::source(view, restore, place, &named, step);
     }
     let Choice {
         directory,
@@ -225,7 +217,7 @@ fn search(
     if let Some(uid) = source.and_then(|source| source.uid.as_ref()) {
         under = format!("{under}{uid}/");
     }
-    let damaged = outcome::known_damage(view.observed).into_iter();
+    let damaged = final_message::known_damage(view.observed).into_iter();
     let search = BackupSearch {
         prefix: place.prefix.clone(),
         under,
@@ -241,48 +233,6 @@ fn search(
         ErrandOutput::Chosen(choice) => Ok((**choice).clone()),
         other => Err(NoSource::unexpected(other)),
     }
-}
-
-/// The backup of a `DynomiteBackup`.
-fn named(
-    view: &RestoreView<'_>,
-    place: &BackupPlace,
-    name: &str,
-    step: &mut Step,
-) -> Result<Choice, NoSource> {
-    let Some(backup) = view.observed.backups.get(name) else {
-        let why = format!("there is no DynomiteBackup {name} of this cluster: name one, or use id");
-        return Err(NoSource::never("NoSuchBackup", why));
-    };
-    let status = backup.status.clone().unwrap_or_default();
-    if status.phase != Some(BackupPhase::Completed) {
-        let why = format!("DynomiteBackup {name} is not Completed: it cannot be restored");
-        return Err(NoSource::never("BackupIncomplete", why));
-    }
-    let text = match run(view, place, read_manifest(&status.directory), step)? {
-        ErrandOutput::Answer(BucketAnswer::Text { text }) => text.as_bytes(),
-        ErrandOutput::Answer(BucketAnswer::Missing) => {
-            let why = format!("the manifest of DynomiteBackup {name} is gone from the store");
-            return Err(NoSource::never("BackupGone", why));
-        }
-        other => return Err(NoSource::unexpected(other)),
-    };
-    let manifest = Manifest::read(text)
-        .map_err(|why| NoSource::never("ManifestUnreadable", why.to_string()))?;
-    let (digest, recorded) = (Sha256::of(text).to_string(), &status.manifest_digest);
-    if !recorded.is_empty() && *recorded != digest {
-        let why = format!(
-            "the manifest of DynomiteBackup {name} was changed: its SHA-256 is {digest}, and \
-             {recorded} is recorded. To restore it anyway, name its directory in from.id"
-        );
-        return Err(NoSource::never("ManifestDiffers", why));
-    }
-    Ok(Choice {
-        directory: status.directory,
-        manifest,
-        skipped: Vec::new(),
-        older: String::new(),
-    })
 }
 
 /// Orders an errand for a restore, and returns its output once it has succeeded.
@@ -303,149 +253,5 @@ pub(super) fn run<'a>(
             }
             _ => NoSource::Pending(error.message),
         }),
-    }
-}
-
-/// The properties of the ring that the data must fit.
-pub(super) fn wish(
-    view: &RestoreView<'_>,
-    restore: &DynomiteRestore,
-) -> Result<TargetRing, NoSource> {
-    let cluster = view.cluster;
-    let shape = RingShape {
-        cluster: String::new(),
-        namespace: String::new(),
-        uid: String::new(),
-        datacenter: String::new(),
-        racks: Vec::new(),
-        nodes_per_rack: 0,
-        tokens: Vec::new(),
-        hash: hash_tag::hash(cluster).to_owned(),
-        hash_tag: view.ring.tokens.hash_tag.clone(),
-    };
-    let placement = shape
-        .placement()
-        .map_err(|flaw| NoSource::never("PlacementUnknown", flaw.to_string()))?;
-    let only = scope(view, restore)?;
-    let stores = || view.ring.nodes.iter().filter_map(Node::store);
-    let reads = stores().map(reads).reduce(read_by_both);
-    // If no store starts, for example with damaged files everywhere, the load itself is the test.
-    let hopeless = |node: &Node<'_>| node.store_is_broken() || node.address().is_none();
-    let nodes = &view.ring.nodes;
-    let none_starts = nodes.iter().all(hopeless) && nodes.iter().any(Node::store_is_broken);
-    if reads.is_none() && !none_starts {
-        let why = "no store of the ring has said its version yet";
-        return Err(NoSource::Pending(why.to_owned()));
-    }
-    let limits = stores().map(|store| store.max_memory_bytes);
-    let memory = limits.filter(|limit| *limit > 0).min();
-    // A provisioner may give more than the spec asks for.
-    let capacities = nodes
-        .iter()
-        .filter_map(|node| crate::provision::volume_size::has(node.claim?));
-    let sizes = capacities.chain([&cluster.spec.storage.size]);
-    let size = sizes.filter_map(|size| quantity::bytes(&size.0)).max();
-    let disk = size.filter(|size| cluster.persistent() && *size >= VOLUME_MIN);
-    let tokens = &view.ring.tokens.by_ordinal;
-    Ok(TargetRing {
-        tokens: tokens.iter().map(|token| FitToken(token.0)).collect(),
-        placement,
-        // Sidecars of rings with a declared tag may be too old to place keys again.
-        takes_untagged: hash_tag::declared(cluster).is_none(),
-        reads,
-        stores: stores().map(StoreFacts::release).collect(),
-        only: only.iter().map(|token| FitToken(token.0)).collect(),
-        memory: memory.map_or(Room::Unlimited, Room::Bytes),
-        disk: disk.map_or(Room::Unlimited, Room::Bytes),
-        key_ids: view.observed.encryption_keys.clone(),
-    })
-}
-
-/// The tokens to restore; empty for all tokens.
-fn scope(view: &RestoreView<'_>, restore: &DynomiteRestore) -> Result<BTreeSet<Token>, NoSource> {
-    let spec = &restore.spec;
-    let mut tokens: BTreeSet<Token> = spec.tokens.iter().copied().collect();
-    for name in &spec.nodes {
-        let Some(node) = view.ring.node(name) else {
-            let why = format!(
-                "spec.nodes names {name:?}, which is no node of the ring: name pods of it, as \
-                 status.racks of the DynomiteCluster has them"
-            );
-            return Err(NoSource::never("NoSuchNode", why));
-        };
-        tokens.insert(node.token);
-    }
-    if !tokens.is_empty() && view.ring.served_since.is_none() {
-        let why = "spec.tokens and spec.nodes take back a part of a ring that has data, and this \
-                   ring has never served: leave them out";
-        return Err(NoSource::never("NeverServed", why.to_owned()));
-    }
-    Ok(tokens)
-}
-
-/// The newest format that a store is known to read. If it reads less, it refuses the data and the ring
-/// rolls back.
-fn reads(store: &StoreFacts) -> Version {
-    store.release().format()
-}
-
-/// The newest format that both stores read. Their vendors differ while a ring changes its store.
-fn read_by_both(one: Version, other: Version) -> Version {
-    if one.covers(other) {
-        other
-    } else if other.covers(one) {
-        one
-    } else {
-        Version::COMMON
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use dynomite_api::contract::StoreMake;
-
-    use super::*;
-
-    #[test]
-    fn each_store_version_has_its_rdb_format() {
-        let (redis, valkey) = (Some(StoreMake::Redis), Some(StoreMake::Valkey));
-        let table = [
-            (redis, "6.2.14", Version::Redis(9)),
-            (redis, "7.0.15", Version::Redis(10)),
-            (redis, "7.2.4", Version::Redis(11)),
-            (redis, "7.4.1", Version::Redis(12)),
-            (redis, "8.0.1", Version::Redis(12)),
-            (redis, "8.6.2", Version::Redis(13)),
-            (redis, "9.0.0", Version::Redis(14)),
-            (redis, "", Version::Redis(9)),
-            (valkey, "7.2.5", Version::Redis(11)),
-            (valkey, "8.1.3", Version::Redis(11)),
-            (valkey, "9.0.0", Version::Valkey(80)),
-            (None, "7.4.1", Version::Redis(12)),
-            (None, "8.0.1", Version::Redis(11)),
-            (None, "9.0.0", Version::Valkey(80)),
-            (None, "", Version::Redis(9)),
-        ];
-        for (make, version, expected) in table {
-            let store = StoreFacts {
-                make,
-                version: version.to_owned(),
-                ..StoreFacts::default()
-            };
-            assert_eq!(reads(&store), expected, "{make:?} {version}");
-        }
-    }
-
-    #[test]
-    fn a_ring_reads_what_all_of_its_stores_read() {
-        let table = [
-            (Version::Redis(10), Version::Redis(12), Version::Redis(10)),
-            (Version::Valkey(80), Version::Redis(11), Version::Redis(11)),
-            (Version::Valkey(80), Version::Redis(12), Version::Redis(11)),
-        ];
-        for (one, other, expected) in table {
-            assert_eq!(read_by_both(one, other), expected);
-            assert_eq!(read_by_both(other, one), expected);
-        }
     }
 }

@@ -4,10 +4,12 @@ use dynomite_api::annotations::{ANNOTATION_ACCEPT_LOSS, ANNOTATION_LOAD_AGAIN};
 use dynomite_api::crd::{DynomiteRestore, DynomiteRestoreStatus, RestorePhase, RestoreTokenStatus};
 use kube::ResourceExt;
 
-use super::node_data::{Data, data};
-use super::stage_and_load::follow;
+use super::commit_or_roll_back::follow;
+use super::old_or_new_data::{Data, data};
 use super::token_state::{Stateful, TokenState, all_are};
-use super::{DATA_LOST, RestoreView, concerned, concerns, count, is_given_up, limits, uid};
+use super::{
+    DATA_LOST, RestoreView, concerned, concerns, count, is_given_up, no_progress_limits, uid,
+};
 use crate::kubectl;
 use crate::restore::Phases;
 use crate::ring::Node;
@@ -47,7 +49,12 @@ pub(super) fn level(
     if goes_well {
         status.waiting_since = None;
     }
-    let late = !goes_well && limits::has_passed(&mut status.waiting_since, limits::NODES, view.now);
+    let late = !goes_well
+        && no_progress_limits::has_passed(
+            &mut status.waiting_since,
+            no_progress_limits::NODES,
+            view.now,
+        );
     if late && !behind.is_empty() && end_late(view, restore, status, &behind.join("; ")) {
         return;
     }
@@ -68,7 +75,7 @@ pub(super) fn level(
     if late && !all_are(status, TokenState::Loaded) {
         message.push_str(". The backup could not be loaded again: see status.tokens, or end the restore with spec.abort");
     } else if late {
-        message = format!("{message}. {}", limits::remedy(view));
+        message = format!("{message}. {}", no_progress_limits::remedy(view));
     }
     status.set_phase(RestorePhase::Leveling, "", &message, view.now);
 }

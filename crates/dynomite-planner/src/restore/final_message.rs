@@ -9,7 +9,7 @@ use dynomite_api::contract::{
 use dynomite_api::crd::{DynomiteRestore, DynomiteRestoreStatus, RestorePhase, RestoreTokenStatus};
 
 use super::RestoreView;
-use super::source::Pinned;
+use super::parts_to_load::Pinned;
 use crate::backup::is_refuted;
 use crate::observed::Observed;
 use crate::restore::Phases;

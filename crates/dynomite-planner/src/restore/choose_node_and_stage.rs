@@ -1,26 +1,19 @@
-//! Staging and loading, token by token: choosing the node, following its reports, and committing.
+//! Staging, token by token: chooses the node that downloads, follows its reports, and retries.
 
 use dynomite_api::contract::{NodeReport, RestoreReport, RestoreState};
 use dynomite_api::crd::{DynomiteRestore, DynomiteRestoreStatus, RestorePhase, RestoreTokenStatus};
-use jiff::{SignedDuration, Timestamp};
+use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
-use super::chosen_is;
-use super::hold_ring::{HOLD_PATIENCE, active_nodes, in_words};
-use super::limits::{self, progress};
-use super::node_data::{Data, data, record_as_old};
+use super::no_progress_limits::progress;
 use super::token_state::{Stateful, TokenState, all_are};
-use super::{RestoreView, chosen, concerns, count, roll_back, uid};
+use super::{RestoreView, chosen_is, no_progress_limits, uid};
 use crate::errands;
 use crate::restore::Phases;
 use crate::ring::Node;
 
 /// How often a token may fail to be staged before the restore is given up.
-const STAGE_FAILURES: u32 = 6;
-/// How often a token may fail to be loaded.
-const LOAD_FAILURES: u32 = 3;
-/// How long a node that loads may be silent, or without a store.
-const SILENCE: SignedDuration = SignedDuration::from_mins(2);
+pub(super) const STAGE_FAILURES: u32 = 6;
 
 /// Nodes download and verify. The ring is held when all tokens are staged.
 pub(super) fn stage(
@@ -53,8 +46,8 @@ pub(super) fn stage(
             Loader::New => token.waiting_since = None,
             Loader::None => {
                 reason = "NoNode";
-                let limit = limits::for_ring(view, limits::NODES);
-                if limits::has_passed(&mut token.waiting_since, limit, view.now) {
+                let limit = no_progress_limits::for_ring(view, no_progress_limits::NODES);
+                if no_progress_limits::has_passed(&mut token.waiting_since, limit, view.now) {
                     let message = format!(
                         "gave up after {} min: token {} {}. Bring these nodes back or replace them, \
                          then create another DynomiteRestore",
@@ -91,7 +84,7 @@ fn limit_staging(
     if token.state() == TokenState::Staged || token.not_before.is_some() {
         return;
     }
-    let Some(stalled) = limits::stalled(token, view.now) else {
+    let Some(stalled) = no_progress_limits::stalled(token, view.now) else {
         return;
     };
     let (reason, why, failures) = match report.map(|report| &report.state) {
@@ -113,12 +106,12 @@ fn limit_staging(
 }
 
 /// A message that names its token and node.
-fn about(token: &RestoreTokenStatus, message: &str) -> String {
+pub(super) fn about(token: &RestoreTokenStatus, message: &str) -> String {
     format!("token {} on node {}: {message}", token.token, token.node)
 }
 
 /// The messages of the tokens, with equal messages merged.
-fn token_messages(status: &DynomiteRestoreStatus) -> String {
+pub(super) fn token_messages(status: &DynomiteRestoreStatus) -> String {
     let mut all: Vec<(&str, Vec<String>)> = Vec::new();
     for token in status.tokens.iter().filter(|t| !t.message.is_empty()) {
         let number = token.token.to_string();
@@ -154,7 +147,7 @@ fn loader<'a>(view: &RestoreView<'a>, token: &RestoreTokenStatus) -> Option<&'a 
 
 /// Counts a download that starts over. Each new start resets the time limit, so only the count ends a
 /// sidecar that crashes at every download.
-fn started_over(token: &mut RestoreTokenStatus) {
+pub(super) fn started_over(token: &mut RestoreTokenStatus) {
     token.failures += 1;
     "the download started over: look for restarts of the node's sidecar"
         .clone_into(&mut token.message);
@@ -294,7 +287,7 @@ fn again(token: &mut RestoreTokenStatus, reason: &str, message: &str, now: Times
 }
 
 /// The end of the pause after `failures + 1` failures.
-fn pause(failures: u32, now: Timestamp) -> Time {
+pub(super) fn pause(failures: u32, now: Timestamp) -> Time {
     let pause = errands::transfer_pause(failures);
     Time(now.checked_add(pause).unwrap_or(now))
 }
@@ -330,196 +323,4 @@ pub(super) fn still_staged(
         }
     }
     all
-}
-
-/// One node of each token loads. The restore commits when all tokens are loaded.
-pub(super) fn load(
-    view: &RestoreView<'_>,
-    restore: &DynomiteRestore,
-    status: &mut DynomiteRestoreStatus,
-) {
-    let id = uid(restore).to_owned();
-    // A new ring may download only now, and has no clients yet.
-    let failures = match view.ring.served_since {
-        Some(_) => LOAD_FAILURES,
-        None => STAGE_FAILURES,
-    };
-    for index in 0..status.tokens.len() {
-        let mut token = status.tokens[index].clone();
-        let outcome = follow(view, &id, &mut token, failures);
-        status.tokens[index] = token;
-        if let Err(why) = outcome {
-            return roll_back::begin(status, "NotLoaded", &why, view.now);
-        }
-    }
-    count(status);
-    let active_nodes = active_nodes(view, restore, status);
-    let loaded = all_are(status, TokenState::Loaded);
-    // The proof decides, not the report of the load.
-    let is_new = |token: &&RestoreTokenStatus| {
-        let mut nodes = view.ring.nodes.iter();
-        nodes.any(|node| chosen_is(token, node) && data(status, node) == Data::New)
-    };
-    let unproven = status.tokens.iter().filter(|token| !is_new(token));
-    let unproven: Vec<&str> = unproven.map(|token| token.node.as_str()).collect();
-    if loaded && unproven.is_empty() && active_nodes.is_empty() {
-        // Every proof of a node that has not loaded is a proof of old data.
-        for node in view.ring.all() {
-            if concerns(restore, status, node) && chosen(status, node).is_none() {
-                record_as_old(status, node);
-            }
-        }
-        status.loaded_at = None;
-        status.committed_at = Some(Time(view.now));
-        return status.set_phase(RestorePhase::Leveling, "", "", view.now);
-    }
-    if !loaded {
-        status.loaded_at = None;
-        let message = token_messages(status);
-        return status.set_phase(RestorePhase::Loading, "", &message, view.now);
-    }
-    let (reason, missing) = if active_nodes.is_empty() {
-        let proofs = format!("the proof of {}", unproven.join(", "));
-        ("NotProven", proofs)
-    } else {
-        ("NotAtRest", in_words(&active_nodes))
-    };
-    let since = status.loaded_at.get_or_insert(Time(view.now)).0;
-    if view.now.duration_since(since) > HOLD_PATIENCE {
-        return roll_back::begin_or_wait(view, status, (reason, &missing), &active_nodes);
-    }
-    let message = format!("waits for {missing}");
-    status.set_phase(RestorePhase::Loading, reason, &message, view.now);
-}
-
-/// Waits for a node that cannot begin its load. Returns an error after [`SILENCE`].
-fn wait_for_loader(
-    token: &mut RestoreTokenStatus,
-    why: String,
-    now: Timestamp,
-) -> Result<(), String> {
-    let limit = now.checked_add(SILENCE).unwrap_or(Timestamp::MAX);
-    let limit = token.not_before.get_or_insert(Time(limit)).0;
-    token.message = why;
-    if limit > now {
-        return Ok(());
-    }
-    let (node, why) = (&token.node, &token.message);
-    Err(format!("node {node} did not come to its load: {why}"))
-}
-
-/// Follows the load of one token. An error says why the token is given up.
-pub(super) fn follow(
-    view: &RestoreView<'_>,
-    restore: &str,
-    token: &mut RestoreTokenStatus,
-    failures: u32,
-) -> Result<(), String> {
-    let node = view.ring.nodes.iter().find(|node| chosen_is(token, node));
-    let Some(node) = node.filter(|node| !node.terminating()) else {
-        return Err(format!("node {} went away while it loaded", token.node));
-    };
-    let report = match &node.report {
-        Ok(report) => report,
-        Err(why) => return wait_for_loader(token, format!("it does not answer: {why}"), view.now),
-    };
-    let has_store = report.store.is_some() && !node.store_is_stuck();
-    let of_this =
-        |report: &&RestoreReport| report.restore == restore && report.attempt == token.attempt;
-    let report = report.restore.as_ref().filter(of_this);
-    let begins = report.is_some_and(|report| matches!(report.state, RestoreState::Staged { .. }));
-    if begins && !has_store {
-        // The ring is held meanwhile.
-        return wait_for_loader(token, node.lacks(), view.now);
-    }
-    let failed = report.is_some_and(|report| matches!(report.state, RestoreState::Failed { .. }));
-    // A store that crashes or hangs again and again gets no extra time.
-    if !failed && !begins {
-        token.not_before = None;
-    }
-    if let Some(report) = report {
-        loading(view, token, report, failures)?;
-    }
-    if failed || matches!(token.state(), TokenState::Loaded | TokenState::Reverted) {
-        return Ok(());
-    }
-    let Some(stalled) = limits::stalled(token, view.now) else {
-        return Ok(());
-    };
-    let why = match report.map(|report| &report.state) {
-        Some(RestoreState::Waiting { message, .. }) => message.clone(),
-        _ => node.lacks(),
-    };
-    Err(about(token, &format!("{stalled}: {why}")))
-}
-
-/// Copies a node's report of its load into the status; an error says why the token is given up.
-fn loading(
-    view: &RestoreView<'_>,
-    token: &mut RestoreTokenStatus,
-    report: &RestoreReport,
-    failures: u32,
-) -> Result<(), String> {
-    match &report.state {
-        RestoreState::Failed {
-            reason,
-            message,
-            retry,
-            ..
-        } => {
-            token.reason.clone_from(reason);
-            token.waiting_since = None;
-            let message = about(token, message);
-            token.message.clone_from(&message);
-            if !retry || token.failures + 1 >= failures {
-                token.failures += 1;
-                token.enter(TokenState::Failed);
-                return Err(message);
-            }
-            token.enter(TokenState::Waiting);
-            // The bucket may recover, so a new ring pauses. A held ring cannot wait.
-            let due = token
-                .not_before
-                .get_or_insert(pause(token.failures, view.now));
-            if view.ring.served_since.is_some() || due.0 <= view.now {
-                (token.failures, token.attempt) = (token.failures + 1, token.attempt + 1);
-                token.not_before = None;
-            }
-        }
-        RestoreState::Loaded { keys } => {
-            token.expired_keys = report.expired.or(token.expired_keys);
-            token.reason.clear();
-            token.enter(TokenState::Loaded);
-            token.keys = Some(*keys);
-            token.message.clear();
-        }
-        RestoreState::Reverted => {
-            token.enter(TokenState::Reverted);
-            token.message.clear();
-        }
-        RestoreState::Saving => {
-            token.enter(TokenState::Saving);
-            progress(token, report, view.now);
-        }
-        RestoreState::Loading => {
-            token.enter(TokenState::Loading);
-            progress(token, report, view.now);
-        }
-        RestoreState::Waiting { message, .. } => token.message.clone_from(message),
-        RestoreState::Downloading => {
-            token.enter(TokenState::Downloading);
-            token.message.clear();
-            if progress(token, report, view.now) {
-                started_over(token);
-                if token.failures >= failures {
-                    return Err(about(token, &token.message));
-                }
-            }
-        }
-        RestoreState::Staged { .. } if token.state() == TokenState::Downloading => {
-            token.enter(TokenState::Staged);
-        }
-        RestoreState::Staged { .. } => {}
-    }
-    Ok(())
 }

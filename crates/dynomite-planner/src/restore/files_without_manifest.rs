@@ -19,7 +19,8 @@ use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
 use super::RestoreView;
-use super::source::{NoSource, Source, does_not_fit, range, run, token_load, wish};
+use super::parts_to_load::{NoSource, Source, does_not_fit, range, run, token_load};
+use super::target_ring_and_scope::wish;
 use crate::step::Step;
 
 /// The files that a restore names.

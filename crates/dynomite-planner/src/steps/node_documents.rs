@@ -4,14 +4,15 @@ use dynomite_api::contract::{NodeDesired, NodeIdentity, NodeReport, Peer};
 
 use crate::one_order;
 use crate::remotes;
-use crate::repair::renew;
+use crate::repair::renew_nodes_behind;
 use crate::restore::{self, Terms};
 use crate::ring::Node;
 use crate::settings::InvalidSetting;
 use crate::step::{Pass, Step};
 use crate::wait_reasons::Wait;
-use crate::warm_up::donors::{donors, turn};
 use crate::warm_up::grant;
+use crate::warm_up::parallel_copy_queue::turn;
+use crate::warm_up::rank_donors::donors;
 
 /// Sends documents. A silent node gets none, because its current document is unknown.
 pub(crate) fn configure(pass: &Pass<'_>) -> Step {
@@ -61,11 +62,11 @@ pub(crate) fn configure(pass: &Pass<'_>) -> Step {
                 command: format!("kubectl delete pod {} --namespace {namespace}", node.name),
             });
         }
-        let renews =
-            desired.distrust.is_some() && desired.distrust == renew::distrust(pass, node, report);
+        let renews = desired.distrust.is_some()
+            && desired.distrust == renew_nodes_behind::distrust(pass, node, report);
         step.assign(address, desired, "its document is not what it should be");
         if renews {
-            renew::tell(pass, node, &mut step);
+            renew_nodes_behind::tell(pass, node, &mut step);
         }
     }
     step
@@ -160,7 +161,7 @@ pub(crate) fn desired(pass: &Pass<'_>, node: &Node<'_>, report: &NodeReport) -> 
         let accepted = terms.may_accept.then(|| grant(pass, node)).flatten();
         (accepted, terms.distrust)
     } else {
-        let behind = renew::distrust(pass, node, report);
+        let behind = renew_nodes_behind::distrust(pass, node, report);
         let left = || restore::left_held(pass.ring, node, report);
         (grant(pass, node), behind.or_else(left))
     };
@@ -447,7 +448,7 @@ mod tests {
             ring: &ring,
             now: world.now,
             earlier: &crate::plan::Plan::default(),
-            compared: &crate::repair::comparison::NextComparison::default(),
+            compared: &crate::repair::when_to_compare::NextComparison::default(),
         };
         let peers = peers(&pass, &ring.nodes[1]);
         let away = peers

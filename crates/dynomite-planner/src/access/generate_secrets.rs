@@ -8,9 +8,9 @@ use serde_json::json;
 
 use super::name_taken;
 use super::object_writes::{Content, write};
-use super::sources::{AccessSources, SourceName, SourceObject};
+use super::source_objects::{AccessSources, SourceName, SourceObject};
 use crate::observed::SecretFacts;
-use crate::provision::certificates::renewal_time;
+use crate::provision::certificate_renewal::renewal_time;
 use crate::spec_validation::Cluster;
 use crate::step::{Pass, Step};
 use crate::wait_notice::{Notice, Weight};

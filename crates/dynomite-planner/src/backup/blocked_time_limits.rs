@@ -7,7 +7,7 @@ use jiff::SignedDuration;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
 use super::finish_and_delete::{MANIFEST_PATIENCE, MANIFEST_WAITS};
-use super::{BackupView, fail, imported_directory, token_snapshot};
+use super::{BackupView, choose_node_and_retry, fail, imported_directory};
 use crate::restore;
 
 /// How long a backup waits for a store, a Secret or a key, and how long it may block a restore.
@@ -75,7 +75,10 @@ fn obstacle(status: &DynomiteBackupStatus) -> Option<(String, String)> {
         return Some((status.reason.clone(), status.message.clone()));
     }
     let blocked = status.tokens.iter().find(|token| blocks(&token.reason))?;
-    Some((blocked.reason.clone(), token_snapshot::given_up(blocked)))
+    Some((
+        blocked.reason.clone(),
+        choose_node_and_retry::given_up(blocked),
+    ))
 }
 
 fn limit(

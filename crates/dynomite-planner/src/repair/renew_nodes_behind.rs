@@ -7,19 +7,19 @@
 //! If no replica of a token has all writes, a copy would lose writes for good. So the keys are
 //! compared first.
 //!
-//! `configure` sends the document and writes the Event; this step reports the waits.
+//! `node_documents` sends the document and writes the Event; this step reports the waits.
 
 use dynomite_api::contract::{Distrust, NodeReport};
 
 use crate::plan::Action;
-use crate::repair::comparison;
+use crate::repair::when_to_compare;
 use crate::ring::Node;
 use crate::ring::missed_writes::Behind;
 use crate::safety::{self, LeaveRefusal};
 use crate::step::{Pass, Step};
 use crate::wait_notice::Notice;
 use crate::wait_reasons::Wait;
-use crate::warm_up::donors;
+use crate::warm_up::parallel_copy_queue::is_to_copy;
 
 /// Waits for nodes that are behind or cut off.
 pub(crate) fn renew(pass: &Pass<'_>) -> Step {
@@ -114,7 +114,7 @@ fn verdict(pass: &Pass<'_>, node: &Node<'_>) -> Result<(), LeaveRefusal> {
     }
     // A node that gave up its proof and then queued for a copy would serve nobody meanwhile.
     let copies = |other: &Node<'_>| {
-        other.warming_up() || other.is_to_renew() || donors::is_to_copy(pass.ring, other)
+        other.warming_up() || other.is_to_renew() || is_to_copy(pass.ring, other)
     };
     let mut before = beside.iter().filter(|it| copies(it) || goes_first(it));
     let last_place = pass.cluster.max_parallel.saturating_sub(1);
@@ -158,7 +158,7 @@ pub(crate) fn tell(pass: &Pass<'_>, node: &Node<'_>, step: &mut Step) {
 
 /// The Event about writes that are lost with a node's data, unless the keys were compared before.
 pub(crate) fn tell_dropped(pass: &Pass<'_>, node: &Node<'_>, behind: &Behind, step: &mut Step) {
-    if behind.drops == 0 || comparison::has_gone_first(pass.ring, node.token) {
+    if behind.drops == 0 || when_to_compare::has_gone_first(pass.ring, node.token) {
         return;
     }
     let (name, reference) = (&node.name, &behind.reference);

@@ -5,9 +5,9 @@ use dynomite_api::crd::{DynomiteRestore, DynomiteRestoreStatus, RestorePhase};
 use jiff::SignedDuration;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
-use super::node_data::{Data, data, proof_now};
+use super::old_or_new_data::{Data, data, proof_now};
 use super::token_state::{Stateful, TokenState};
-use super::{Phases, RestoreView, concerned, node_orders, stage_and_load};
+use super::{Phases, RestoreView, choose_node_and_stage, concerned, node_orders};
 use crate::ring::Node;
 
 /// How long the ring may take to come to rest: once for the hold, and again for the commit.
@@ -19,7 +19,7 @@ pub(super) fn hold(
     restore: &DynomiteRestore,
     status: &mut DynomiteRestoreStatus,
 ) {
-    if !stage_and_load::still_staged(view, restore, status) {
+    if !choose_node_and_stage::still_staged(view, restore, status) {
         return status.set_phase(RestorePhase::Staging, "NodeLost", &lost(status), view.now);
     }
     let active_nodes = active_nodes(view, restore, status);
