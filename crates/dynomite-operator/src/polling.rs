@@ -1,5 +1,7 @@
-//! When nodes are polled and clusters are reconciled. A node that answers or refuses is
-//! polled in every reconcile; a node that times out is polled with backoff.
+//! When nodes are polled. A node that answers or refuses is polled in every reconcile; a node
+//! that times out is polled with backoff.
+
+mod reconcile_interval;
 
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -9,30 +11,12 @@ use dynomite_api::contract::NodeReport;
 use dynomite_planner::Seen;
 use tokio::time::Instant;
 
-use crate::queue::Priority;
+pub use reconcile_interval::{Crowd, next_look};
 
 /// The pause after the first time a node did not answer.
 const PAUSE_MIN: Duration = Duration::from_millis(250);
 /// The longest pause between two tries.
 const PAUSE_MAX: Duration = Duration::from_secs(5);
-
-/// The reconcile interval of a cluster that is changing.
-const LOOK_MOVING: Duration = Duration::from_millis(300);
-/// The reconcile interval of an unsettled cluster without a change for [`PATIENCE`].
-const LOOK_STUCK: Duration = Duration::from_secs(2);
-/// The reconcile interval of a settled cluster.
-const LOOK_SETTLED: Duration = Duration::from_secs(5);
-/// The reconcile interval of a cluster without a node to poll. The watches report all
-/// other changes.
-const LOOK_UNHEARD: Duration = Duration::from_secs(20);
-/// The limit on periodic reconciles a second. With more clusters the intervals grow, so
-/// the idle cost stays constant.
-const LOOKS_A_SECOND: u32 = 10;
-/// How many rings keep their connections open. A connection takes more memory than the rest of its
-/// node, and after an outage all rings are in need at once.
-const CONNECTED_RINGS_MAX: usize = 50;
-/// After this long without a change, an unsettled cluster is reconciled less often.
-const PATIENCE: Duration = Duration::from_mins(1);
 
 /// The result of polling a node.
 #[derive(Debug)]
@@ -111,54 +95,13 @@ pub fn pause(tries: u32) -> Duration {
     PAUSE_MIN.saturating_mul(1 << tries.min(16)).min(PAUSE_MAX)
 }
 
-/// The operator's load, which stretches a cluster's intervals.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Crowd {
-    /// The number of clusters.
-    pub rings: usize,
-    /// The number of clusters that are not as declared.
-    pub in_need: usize,
-    /// Whether a node of this cluster can be asked.
-    pub asks: bool,
-}
-
-impl Crowd {
-    /// Whether the connections to a ring's nodes stay open until the next reconcile.
-    pub fn keeps_connections(self, need: Priority) -> bool {
-        let rings = match need {
-            Priority::Nothing => self.rings,
-            Priority::Change | Priority::Help => self.in_need,
-        };
-        rings <= CONNECTED_RINGS_MAX
-    }
-
-    /// Stretches the pause of an unhealthy cluster to leave time for the others.
-    pub fn pause(self, pause: Duration) -> Duration {
-        pause.max(share(self.in_need))
-    }
-}
-
-/// The shortest interval for each of so many clusters.
-fn share(clusters: usize) -> Duration {
-    Duration::from_secs(1) * u32::try_from(clusters).unwrap_or(u32::MAX) / LOOKS_A_SECOND
-}
-
-/// The pause before a cluster's next periodic reconcile.
-pub fn next_look(settled: bool, unchanged_for: Duration, crowd: Crowd) -> Duration {
-    match (settled, unchanged_for > PATIENCE) {
-        (true, _) => LOOK_SETTLED.max(share(crowd.rings)),
-        (false, _) if !crowd.asks => crowd.pause(LOOK_UNHEARD),
-        // A node that copies or starts is asked often, within a limit for the processor.
-        (false, false) => LOOK_MOVING.max(share(crowd.in_need) / 4),
-        (false, true) => crowd.pause(LOOK_STUCK),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use std::net::Ipv4Addr;
 
     use super::*;
+    use crate::polling::reconcile_interval::{LOOK_STUCK, LOOKS_A_SECOND};
+    use crate::queue::Priority;
 
     const HERE: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
 

@@ -1,58 +1,15 @@
 //! Classifies store and engine settings: applied live, needing a restart, or invalid.
 
+mod live_or_restart;
+
 use dynomite_api::contract::{Persistence, SettingsByName, check_directive};
 use dynomite_api::crd::DynomiteClusterSpec;
 use dynomite_api::settings::{engine_value, store_lines};
-use serde::Serialize;
 use serde_json::Value;
 
-use crate::digest;
-use crate::spec_validation::{Cluster, Defaults};
+use crate::spec_validation::Defaults;
 
-/// Lines of a store's configuration that Redis and Valkey read only when they
-/// start. A line that is missing here is still not lost: the node reports it as
-/// waiting for a restart.
-const STORE_RESTART: &[&str] = &[
-    "aclfile",
-    "always-show-logo",
-    "aof_rewrite_cpulist",
-    "aof-rewrite-cpulist",
-    "appenddirname",
-    "appendfilename",
-    "bgsave_cpulist",
-    "bgsave-cpulist",
-    "bio_cpulist",
-    "bio-cpulist",
-    "databases",
-    "disable-thp",
-    "enable-debug-command",
-    "enable-module-command",
-    "enable-protected-configs",
-    "io-threads",
-    "io-threads-do-reads",
-    "server_cpulist",
-    "server-cpulist",
-    "set-proc-title",
-    "socket-mark-id",
-    "syslog-enabled",
-    "syslog-facility",
-    "syslog-ident",
-    "tcp-backlog",
-];
-
-/// Whether a change of this setting changes the pod's revision. A new pod that reports such a
-/// setting as pending started with the old document on its volume.
-pub(crate) fn restart_is_decided(reported: &str) -> bool {
-    match reported.split_once('.') {
-        Some(("dynomite", _)) => true,
-        Some(("store", key)) => key == "persistence" || is_read_at_start(key),
-        _ => false,
-    }
-}
-
-fn is_read_at_start(key: &str) -> bool {
-    STORE_RESTART.contains(&key.to_ascii_lowercase().as_str())
-}
+pub(crate) use live_or_restart::{restart_digest, restart_is_decided};
 
 /// The value formats of settings that a store reads only at its start. A running store cannot
 /// validate them.
@@ -176,45 +133,6 @@ pub(crate) fn without(
     let wrong = |name: &String| faults.iter().any(|f| f.of == of && f.name == *name);
     let right = settings.iter().filter(|(name, _)| !wrong(name));
     right.map(|(k, v)| (k.clone(), v.clone())).collect()
-}
-
-/// The digest's value for a timeout that is applied live. It equals the default, so that digests of
-/// earlier operators still match.
-const UNCHANGED_TIMEOUT_MS: u32 = 5000;
-
-/// The settings that change the pod's revision.
-#[derive(Serialize)]
-struct NeedsRestart<'a> {
-    engine_timeout_ms: u32,
-    engine: &'a SettingsByName,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    netflix: Option<&'a dynomite_api::crd::NetflixSpec>,
-    store: SettingsByName,
-}
-
-/// A digest of the settings that need a restart: all engine settings, and the store settings in
-/// [`STORE_RESTART`]. Our engine takes its timeout live.
-pub(crate) fn restart_digest(cluster: &Cluster) -> String {
-    let store = &cluster.store.settings;
-    let live = runs_our_engine(&cluster.spec, &cluster.defaults);
-    digest(&NeedsRestart {
-        engine_timeout_ms: if live {
-            UNCHANGED_TIMEOUT_MS
-        } else {
-            cluster.engine.timeout_ms
-        },
-        engine: &cluster.engine.settings,
-        netflix: cluster
-            .spec
-            .tls
-            .as_ref()
-            .and_then(|tls| tls.netflix.as_ref()),
-        store: store
-            .iter()
-            .filter(|(key, _)| is_read_at_start(key))
-            .map(|(key, value)| (key.clone(), value.clone()))
-            .collect(),
-    })
 }
 
 #[cfg(test)]

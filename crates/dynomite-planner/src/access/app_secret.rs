@@ -6,8 +6,12 @@ use std::fmt::Write as _;
 use dynomite_api::contract::{Hidden, PORT_CLIENT};
 use dynomite_protocol::acl::DEFAULT_USER;
 
+use super::object_writes::write;
 use super::rotation_overlap::Binding;
+use super::{AccessSources, Content, SourceName, name_taken};
 use crate::spec_validation::Cluster;
+use crate::step::Step;
+use crate::wait_notice::{Notice, Weight};
 
 /// The Secret's type.
 pub(super) const TYPE: &str = "servicebinding.io/redis";
@@ -51,4 +55,37 @@ fn percent_encoded(text: &str) -> String {
         }
     }
     encoded
+}
+
+/// Writes the Secret for applications. Returns whether nothing is left to write.
+pub(super) fn publish(
+    cluster: &Cluster,
+    sources: &AccessSources,
+    binding: &Binding,
+    step: &mut Step,
+) -> bool {
+    let name = SourceName::secret(cluster.app_secret());
+    // An open ring can do without the Secret, and its name may have been taken for years.
+    let is_open = !cluster.has_access();
+    let weight = |usual| if is_open { Weight::Informs } else { usual };
+    let planned = step.actions.len();
+    match sources.get(&name) {
+        Ok(Some(seen)) if !seen.is_ours(cluster) => {
+            step.wait(name_taken(cluster, &name, seen, weight(Weight::AsksPerson)));
+            is_open
+        }
+        Ok(seen) => {
+            let content = Content::Entries {
+                kind: TYPE,
+                entries: entries(cluster, binding),
+            };
+            let why = "applications connect by it";
+            write(cluster, step, (&name, seen), content, why);
+            step.actions.len() == planned
+        }
+        Err(why) => {
+            step.wait(Notice::new(weight(Weight::Waits), "AccessUnknown", why));
+            false
+        }
+    }
 }

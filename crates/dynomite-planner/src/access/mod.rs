@@ -11,6 +11,7 @@
 //! `network_policy` stands apart, and `object_writes` has the actions of both.
 
 mod app_secret;
+mod certificate_lacks_name;
 mod generate_secrets;
 mod network_policy;
 mod node_access;
@@ -24,11 +25,9 @@ mod validate_secrets;
 
 use std::collections::BTreeSet;
 
-pub(crate) use node_access::RingAccess;
-pub use object_writes::{AccessWrite, Content};
-pub use source_objects::{AccessSources, CertificateFacts, SourceKind, SourceName, SourceObject};
-
-use self::node_access::{Following, RECORD_ENTRY};
+use self::app_secret::publish;
+use self::certificate_lacks_name::check_host_name;
+use self::node_access::{RECORD_ENTRY, nodes_follow};
 use self::object_writes::write;
 use self::rotation_overlap::{AccessProgress, AccessRecord, Binding};
 use self::validate_secrets::Goal;
@@ -36,6 +35,10 @@ use crate::plan::{Plan, StepName};
 use crate::spec_validation::Cluster;
 use crate::step::{Pass, Step};
 use crate::wait_notice::{Notice, Weight};
+
+pub(crate) use node_access::RingAccess;
+pub use object_writes::{AccessWrite, Content};
+pub use source_objects::{AccessSources, CertificateFacts, SourceKind, SourceName, SourceObject};
 
 /// Takes the ring one step towards the access that its spec asks for.
 pub(crate) fn access(pass: &Pass<'_>) -> Step {
@@ -179,85 +182,4 @@ fn advance(
         step.wait(Notice::informs("AccessOverlap", message));
     }
     check_host_name(cluster, sources, step);
-}
-
-/// Writes the Secret for applications. Returns whether nothing is left to write.
-fn publish(cluster: &Cluster, sources: &AccessSources, binding: &Binding, step: &mut Step) -> bool {
-    let name = SourceName::secret(cluster.app_secret());
-    // An open ring can do without the Secret, and its name may have been taken for years.
-    let is_open = !cluster.has_access();
-    let weight = |usual| if is_open { Weight::Informs } else { usual };
-    let planned = step.actions.len();
-    match sources.get(&name) {
-        Ok(Some(seen)) if !seen.is_ours(cluster) => {
-            step.wait(name_taken(cluster, &name, seen, weight(Weight::AsksPerson)));
-            is_open
-        }
-        Ok(seen) => {
-            let content = Content::Entries {
-                kind: app_secret::TYPE,
-                entries: app_secret::entries(cluster, binding),
-            };
-            let why = "applications connect by it";
-            write(cluster, step, (&name, seen), content, why);
-            step.actions.len() == planned
-        }
-        Err(why) => {
-            step.wait(Notice::new(weight(Weight::Waits), "AccessUnknown", why));
-            false
-        }
-    }
-}
-
-/// Whether every node that may serve follows the record. Names the others.
-fn nodes_follow(pass: &Pass<'_>, record: &AccessRecord, step: &mut Step) -> bool {
-    let (mut late, mut all_can) = (Vec::new(), true);
-    for node in pass.ring.all() {
-        match pass.ring.access.following(node) {
-            Following::Yes | Following::Away => {}
-            Following::NotYet => late.push(node),
-            Following::Cannot(why) => {
-                all_can = false;
-                let name = &node.name;
-                let message =
-                    format!("node {name} does not follow spec.access and spec.tls: {why}");
-                step.wait(Notice::asks_person("AccessNotEnforced", message).about(name));
-            }
-        }
-    }
-    let follow = all_can && late.is_empty();
-    // A silent node has a wait of its own, and matters here only if the next step needs it.
-    let is_needed =
-        record.is_unpublished() || record.goal.peer_tls_required != record.peer_tls_required;
-    late.retain(|node| is_needed || node.report.is_ok());
-    if !late.is_empty() {
-        let names: Vec<String> = late.iter().map(|node| node.name.clone()).collect();
-        let message = format!(
-            "passwords and certificates are on their way to {}",
-            node_access::some_of(&names)
-        );
-        step.wait(Notice::waits("AccessChanging", message));
-    }
-    follow
-}
-
-/// Warns if clients that use the Secret for applications would refuse the certificate.
-fn check_host_name(cluster: &Cluster, sources: &AccessSources, step: &mut Step) {
-    let host = cluster.client_host();
-    let wildcard = host
-        .split_once('.')
-        .map(|(_, domain)| format!("*.{domain}"));
-    let Some(name) = cluster.certificate_source() else {
-        return;
-    };
-    let secret = sources.get(&name).ok().flatten();
-    let facts = secret.and_then(SourceObject::facts);
-    let covers = |name: &String| *name == host || Some(name) == wildcard.as_ref();
-    if facts.is_some_and(|facts| !facts.names.iter().any(covers)) {
-        let message = format!(
-            "the certificate in {name} lacks the name {host}: add it, or clients must connect by another host than that in Secret {}",
-            cluster.app_secret()
-        );
-        step.wait(Notice::informs("CertificateLacksName", message));
-    }
 }

@@ -7,6 +7,8 @@ use super::source_objects::SourceName;
 use crate::observed::{Observed, Seen};
 use crate::ring::{Node, Ring};
 use crate::spec_validation::Cluster;
+use crate::step::{Pass, Step};
+use crate::wait_notice::Notice;
 
 /// The entry of the record in its Secret.
 pub(super) const RECORD_ENTRY: &str = "record.json";
@@ -188,4 +190,36 @@ pub(super) fn some_of(names: &[String]) -> String {
         }
         _ => names.join(", "),
     }
+}
+
+/// Whether every node that may serve follows the record. Names the others.
+pub(super) fn nodes_follow(pass: &Pass<'_>, record: &AccessRecord, step: &mut Step) -> bool {
+    let (mut late, mut all_can) = (Vec::new(), true);
+    for node in pass.ring.all() {
+        match pass.ring.access.following(node) {
+            Following::Yes | Following::Away => {}
+            Following::NotYet => late.push(node),
+            Following::Cannot(why) => {
+                all_can = false;
+                let name = &node.name;
+                let message =
+                    format!("node {name} does not follow spec.access and spec.tls: {why}");
+                step.wait(Notice::asks_person("AccessNotEnforced", message).about(name));
+            }
+        }
+    }
+    let follow = all_can && late.is_empty();
+    // A silent node has a wait of its own, and matters here only if the next step needs it.
+    let is_needed =
+        record.is_unpublished() || record.goal.peer_tls_required != record.peer_tls_required;
+    late.retain(|node| is_needed || node.report.is_ok());
+    if !late.is_empty() {
+        let names: Vec<String> = late.iter().map(|node| node.name.clone()).collect();
+        let message = format!(
+            "passwords and certificates are on their way to {}",
+            some_of(&names)
+        );
+        step.wait(Notice::waits("AccessChanging", message));
+    }
+    follow
 }

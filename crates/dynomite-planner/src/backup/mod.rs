@@ -18,6 +18,7 @@ mod blocked_time_limits;
 mod catalog;
 mod choose_node_and_retry;
 mod finish_and_delete;
+mod parallel_tokens;
 mod retention_errand;
 mod schedule;
 mod status;
@@ -40,18 +41,19 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::ResourceExt;
 use sha2::{Digest, Sha256};
 
+use self::parallel_tokens::assign;
 use crate::backup_stores::{NoPlace, named_or_first, place, place_with, url};
-use crate::errands::{self, Carrier, ErrandProgress};
+use crate::errands::{self, ErrandProgress};
 use crate::objects::{Pairs, pairs};
 use crate::observed::Observed;
 use crate::quantity;
 use crate::ring::{Node, Ring};
 use crate::spec_validation::Cluster;
 use crate::step::Step;
+use finish_and_delete::finish;
 
 pub(crate) use blocked_time_limits::enforce as enforce_limits;
 pub(crate) use catalog::{import, rebuild};
-use finish_and_delete::finish;
 pub(crate) use finish_and_delete::{clean, deletion, settle};
 pub(crate) use retention_errand::retain;
 pub(crate) use status::{cluster_status, health};
@@ -488,46 +490,6 @@ fn run(view: &BackupView<'_>, status: &mut DynomiteBackupStatus, busy: &mut Busy
     let mut tokens = status.tokens.iter();
     if tokens.all(|token| token.phase == BackupTokenPhase::Done) {
         set_phase(status, BackupPhase::Writing, "", "", view.now);
-    }
-}
-
-/// Assigns waiting tokens to nodes, within the limits.
-fn assign(
-    view: &BackupView<'_>,
-    status: &mut DynomiteBackupStatus,
-    busy: &mut Busy,
-    step: &mut Step,
-    place: &BackupPlace,
-) {
-    let spec = view.cluster.spec.backup.as_ref();
-    let limit = spec.map_or(1, |spec| spec.parallelism as usize);
-    let running = |token: &&BackupTokenStatus| token.phase == BackupTokenPhase::Running;
-    for token in status.tokens.iter().filter(running) {
-        busy.nodes += 1;
-        busy.tokens.insert(token.token);
-        if let Some(carrier) = view.ring.node(&token.node).and_then(Carrier::of) {
-            carrier.hand_credentials(step, place);
-        }
-    }
-    for token in &mut status.tokens {
-        if token.phase != BackupTokenPhase::Waiting {
-            continue;
-        }
-        if let Some(at) = token.not_before.as_ref().map(|at| at.0)
-            && at > view.now
-        {
-            step.wake(at);
-            continue;
-        }
-        if busy.tokens.contains(&token.token) || busy.nodes >= limit {
-            choose_node_and_retry::wait(token, "Queued", "it waits for its turn");
-            token.unheard_since = None;
-            continue;
-        }
-        if choose_node_and_retry::choose(view, token) {
-            busy.nodes += 1;
-            busy.tokens.insert(token.token);
-        }
     }
 }
 

@@ -83,6 +83,20 @@ fn volumes_are_gone(pass: &Pass<'_>, step: &mut Step) -> bool {
     gone
 }
 
+/// The finalizer exists only while volumes must be deleted, so that it does not block the deletion
+/// of a namespace needlessly.
+pub(super) fn finalizer(pass: &Pass<'_>, step: &mut Step) {
+    let wanted = clears_volumes(pass.cluster);
+    if wanted != pass.cluster.has_finalizer {
+        let why = if wanted {
+            "storage.retention is Delete: volumes are cleared when the cluster goes"
+        } else {
+            "storage.retention is Retain: nothing is to be cleared"
+        };
+        step.act(Action::SetFinalizer { present: wanted }, why);
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use dynomite_api::crd::Retention;

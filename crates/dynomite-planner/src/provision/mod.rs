@@ -3,26 +3,30 @@
 pub(crate) mod certificate_renewal;
 mod contested_objects;
 pub(crate) mod delete_cluster;
+mod delete_unbound_claims;
 pub(crate) mod drift;
+mod foreign_record_or_volume;
+mod recreate_statefulset;
+mod stale_spec;
 pub(crate) mod volume_claims;
 pub(crate) mod volume_size;
 
 use std::collections::BTreeSet;
 
-use k8s_openapi::api::core::v1::PersistentVolumeClaim;
-use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use kube::ResourceExt;
 
+use self::delete_cluster::finalizer;
+use self::delete_unbound_claims::clear_unbound;
+use self::foreign_record_or_volume::{foreign_record, foreign_volume};
+use self::recreate_statefulset::orphan_if_outdated;
+use self::stale_spec::nodes_with_newer_spec;
 use crate::objects;
-use crate::ownership::{obstacle, other_ring};
-use crate::plan::{Action, Object, ObjectKind};
-use crate::pod_status;
+use crate::ownership::obstacle;
+use crate::plan::{Object, ObjectKind};
 use crate::provision::certificate_renewal::certificates;
 use crate::provision::contested_objects::ensure;
-use crate::quantity;
 use crate::resize;
-use crate::ring::Node;
-use crate::spec_validation::{Cluster, DeclaredRack};
+use crate::spec_validation::DeclaredRack;
 use crate::step::{Pass, Step, delete_seen};
 use crate::tokens;
 use crate::wait_reasons::Wait;
@@ -120,108 +124,6 @@ pub(crate) fn provision(pass: &Pass<'_>) -> Step {
     step
 }
 
-/// The nodes that know a newer generation of the resource. Then our view is stale, and acting on it
-/// could undo the newer spec.
-fn nodes_with_newer_spec<'p>(pass: &'p Pass<'_>) -> impl Iterator<Item = &'p Node<'p>> {
-    pass.ring.all().filter(|node| {
-        node.document().is_some_and(|held| {
-            held.cluster_uid == pass.cluster.id.uid
-                && held.cluster_generation > pass.cluster.generation
-        })
-    })
-}
-
-/// A wait if a foreign ConfigMap has the name of the token record.
-fn foreign_record(pass: &Pass<'_>) -> Option<Wait> {
-    let name = pass.cluster.token_record();
-    let seen = pass.observed.config_maps.get(&name)?;
-    obstacle(pass.cluster, ObjectKind::ConfigMap, &seen.metadata)
-}
-
-/// A wait if another ring's claim has a name that this rack needs. A `StatefulSet` adopts claims by
-/// name alone.
-fn foreign_volume(pass: &Pass<'_>, rack: &DeclaredRack) -> Option<Wait> {
-    let cluster = pass.cluster;
-    let mut nodes = pass
-        .ring
-        .of_rack(&rack.name)
-        .filter(|_| cluster.has_volumes());
-    nodes.find_map(|node| {
-        let name = Cluster::claim_name(&node.name);
-        let claim = pass.observed.foreign_claims.get(&name)?;
-        let ring = other_ring(cluster, &claim.metadata)?;
-        Some(Wait::NameTaken {
-            kind: ObjectKind::PersistentVolumeClaim,
-            name,
-            owner: format!("it holds data of ring {ring}"),
-        })
-    })
-}
-
-/// Deletes claims that never got a volume, and returns whether there were any. A new `StatefulSet`
-/// would adopt them, with their old class and size.
-fn clear_unbound(pass: &Pass<'_>, rack: &DeclaredRack, step: &mut Step) -> bool {
-    let never_bound = |claim: &&PersistentVolumeClaim| {
-        let volume = claim.spec.as_ref().and_then(|s| s.volume_name.as_ref());
-        pod_status::claim_phase(claim) == Some("Pending") && volume.is_none()
-    };
-    let claims = pass.ring.of_rack(&rack.name).filter_map(|node| node.claim);
-    let mut any = false;
-    for claim in claims.filter(never_bound) {
-        any = true;
-        let kind = ObjectKind::PersistentVolumeClaim;
-        if claim.metadata.deletion_timestamp.is_some() {
-            let name = claim.name_any();
-            step.wait(Wait::PreviousOwner { kind, name });
-        } else {
-            let why = "it never got a volume, and the next one asks for what is declared now";
-            step.delete(kind, &claim.metadata, true, why);
-        }
-    }
-    any
-}
-
-/// Orphans a `StatefulSet` if its immutable claim template differs from the spec, so that it is
-/// recreated. If the template is only too small, all existing claims must have grown first.
-fn orphan_if_outdated(pass: &Pass<'_>, rack: &DeclaredRack) -> Option<(Action, &'static str)> {
-    let (cluster, kind) = (pass.cluster, ObjectKind::StatefulSet);
-    let set = pass
-        .observed
-        .stateful_sets
-        .get(&cluster.rack_name(&rack.name))?;
-    let metadata = &set.metadata;
-    if metadata.deletion_timestamp.is_some() || obstacle(cluster, kind, metadata).is_some() {
-        return None;
-    }
-    let declared = quantity::parse(&cluster.storage.size.0)?;
-    let small = |size: &Quantity| quantity::parse(&size.0).is_some_and(|size| size < declared);
-    let mut nodes = pass.ring.of_rack(&rack.name);
-    let grown = nodes.all(|node| {
-        let size = node.claim.and_then(volume_size::asks);
-        size.is_some_and(|size| !small(size))
-    });
-    let template = objects::template_size(set);
-    let large = |size: &Quantity| quantity::parse(&size.0).is_some_and(|size| size > declared);
-    let why = if cluster.has_volumes() == template.is_none() {
-        "it was made for another storage.medium, which cannot be changed: it is recreated, and its pods stay"
-    } else if cluster.has_volumes()
-        && objects::template_class(set) != cluster.storage.class_name.as_deref()
-    {
-        "its claim template names another StorageClass than declared, and cannot be changed: it is recreated, and its pods stay"
-    } else if template.as_ref().is_some_and(large) {
-        "its claim template asks for larger volumes than declared, and cannot be changed: it is recreated, and its pods stay"
-    } else if grown && template.as_ref().is_some_and(small) {
-        "its claim template asks for smaller volumes than declared, and cannot be changed: it is recreated, and its pods stay"
-    } else {
-        return None;
-    };
-    let action = Action::Orphan {
-        name: metadata.name.clone().unwrap_or_default(),
-        uid: metadata.uid.clone().unwrap_or_default(),
-    };
-    Some((action, why))
-}
-
 /// Creates the wanted budgets before it deletes others. Two budgets for a pod only block its
 /// eviction, while no budget would allow every eviction.
 fn disruption_budgets(pass: &Pass<'_>, step: &mut Step) {
@@ -256,29 +158,17 @@ fn disruption_budgets(pass: &Pass<'_>, step: &mut Step) {
     }
 }
 
-/// The finalizer exists only while volumes must be deleted, so that it does not block the deletion
-/// of a namespace needlessly.
-fn finalizer(pass: &Pass<'_>, step: &mut Step) {
-    let wanted = crate::provision::delete_cluster::clears_volumes(pass.cluster);
-    if wanted != pass.cluster.has_finalizer {
-        let why = if wanted {
-            "storage.retention is Delete: volumes are cleared when the cluster goes"
-        } else {
-            "storage.retention is Retain: nothing is to be cleared"
-        };
-        step.act(Action::SetFinalizer { present: wanted }, why);
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use jiff::SignedDuration;
+    use k8s_openapi::api::core::v1::PersistentVolumeClaim;
+    use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
     use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 
     use super::*;
     use crate::fake_cluster::{FakeCluster, resource, targets};
     use crate::observed::Seen;
-    use crate::plan::StepName;
+    use crate::plan::{Action, StepName};
 
     #[test]
     fn everything_is_made_in_one_pass_certificates_first() {

@@ -13,17 +13,19 @@
 //! gone, so a restarted operator finds a terminating claim and continues. The `StatefulSet`
 //! recreates both.
 
+mod ask_about_silent_node;
 pub(crate) mod dead_container;
+mod force_delete_pod;
+mod lost_machine_or_volume;
 
 use dynomite_api::annotations::ANNOTATION_REPLACE;
-use jiff::{SignedDuration, Timestamp};
-use k8s_openapi::api::core::v1::Pod;
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use jiff::SignedDuration;
 
+use self::ask_about_silent_node::ask_about_silence;
+use self::force_delete_pod::pod_goes;
+use self::lost_machine_or_volume::{claim_is_gone, lost_host, volume_loss};
 use crate::kubectl;
-use crate::observed::KubernetesNode;
 use crate::plan::{Action, ObjectKind};
-use crate::pod_status;
 use crate::ring::Node;
 use crate::roll::successor_check;
 use crate::safety::{self, Cause, LeaveRefusal};
@@ -34,8 +36,6 @@ use crate::wait_reasons::Wait;
 /// How old a pod must be before an unlisted Kubernetes node counts as gone: the watches of pods and
 /// nodes may lag. Also how long a deleted pod may be overdue.
 const HOST_GRACE: SignedDuration = SignedDuration::from_secs(60);
-/// How long a node may be silent before a person is asked.
-const SILENCE: SignedDuration = SignedDuration::from_mins(5);
 /// The suffix of the annotation's value that accepts any loss.
 const FORCE: &str = ",force";
 
@@ -158,67 +158,6 @@ fn request(node: &Node<'_>) -> Option<bool> {
     (!uid.is_empty() && named == uid).then_some(forced)
 }
 
-/// The Kubernetes node a pod ran on, if that is gone for good and nobody hears the pod.
-fn lost_host(pass: &Pass<'_>, node: &Node<'_>) -> Option<String> {
-    let pod = node.pod?;
-    let host = pod_status::host(pod)?;
-    let nodes = pass.observed.kubernetes_nodes.known()?;
-    if nodes.get(host).is_some_and(|seen| !seen.out_of_service) {
-        return None;
-    }
-    let age = age(pod, pass.now).unwrap_or_default();
-    let unheard = node.report.is_err() && !node.pod_ready();
-    (unheard && age >= HOST_GRACE).then(|| host.clone())
-}
-
-/// Whether a pod that was deleted should have ended by now, and nobody hears it.
-fn hangs(pass: &Pass<'_>, node: &Node<'_>) -> bool {
-    let metadata = node.pod.map(|pod| &pod.metadata);
-    // `deletionTimestamp` is the end of the grace period.
-    let until = metadata.and_then(|metadata| metadata.deletion_timestamp.as_ref());
-    let late = |until: &Time| pass.now.duration_since(until.0) >= HOST_GRACE;
-    node.report.is_err() && until.is_some_and(late)
-}
-
-fn age(pod: &Pod, now: Timestamp) -> Option<SignedDuration> {
-    let created = pod.metadata.creation_timestamp.as_ref()?.0;
-    Some(now.duration_since(created))
-}
-
-/// How a node's volume was lost, if it was.
-fn volume_loss(pass: &Pass<'_>, node: &Node<'_>) -> Option<String> {
-    let claim = node.claim?;
-    if claim.metadata.deletion_timestamp.is_some() {
-        return None;
-    }
-    if pod_status::claim_phase(claim) == Some("Lost") {
-        return Some("its persistent volume is gone".to_owned());
-    }
-    let name = claim.metadata.name.as_ref()?;
-    let volume = pass.observed.volumes.get(name)?.known()?;
-    let nodes = pass.observed.kubernetes_nodes.known()?;
-    let reaches = |seen: &KubernetesNode| {
-        let mut hosts = volume.hosts.iter();
-        !seen.out_of_service
-            && hosts.any(|(label, value)| seen.host_labels.get(label) == Some(value))
-    };
-    let (_, host) = volume.hosts.first()?;
-    let lost = !nodes.is_empty() && !nodes.values().any(reaches);
-    lost.then(|| format!("its volume is on Kubernetes node {host}, which is gone"))
-}
-
-/// Whether a pod that is not scheduled waits for a claim that nobody makes, or
-/// runs on one that is being deleted.
-fn claim_is_gone(pass: &Pass<'_>, node: &Node<'_>, pod: &Pod) -> bool {
-    if !pass.cluster.has_volumes() {
-        return false;
-    }
-    if let Some(claim) = node.claim {
-        return claim.metadata.deletion_timestamp.is_some();
-    }
-    pod_status::host(pod).is_none() && age(pod, pass.now).is_some_and(|age| age >= HOST_GRACE)
-}
-
 /// Deletes the claim and the pod as needed; returns whether anything was deleted.
 fn act(pass: &Pass<'_>, node: &Node<'_>, cause: &Cause, step: &mut Step) -> bool {
     let why = cause.words();
@@ -246,54 +185,6 @@ fn act(pass: &Pass<'_>, node: &Node<'_>, cause: &Cause, step: &mut Step) -> bool
     acted
 }
 
-/// The deletion of a node's pod, forced if no kubelet can end the pod.
-fn pod_goes(pass: &Pass<'_>, node: &Node<'_>, cause: &Cause) -> Option<Action> {
-    let pod = node.pod?;
-    let asked = matches!(cause, Cause::Asked { .. });
-    if lost_host(pass, node).is_some() || (asked && hangs(pass, node)) {
-        return Some(Action::DeleteAtOnce {
-            name: node.name.clone(),
-            uid: node.pod_uid().to_owned(),
-        });
-    }
-    if node.terminating() {
-        return None;
-    }
-    if goes_for_another(node, cause) {
-        return Some(successor_check::eviction(node));
-    }
-    delete_seen(ObjectKind::Pod, &pod.metadata, true)
-}
-
-/// Asks a person about a node that has been silent for long.
-fn ask_about_silence(pass: &Pass<'_>, node: &Node<'_>, step: &mut Step) {
-    let Some(pod) = node.pod.filter(|_| node.report.is_err()) else {
-        return;
-    };
-    let host = pod_status::host(pod).cloned();
-    let (Some(host), Some(since)) = (host, not_ready_since(pod)) else {
-        return;
-    };
-    match since.checked_add(SILENCE) {
-        Ok(at) if at <= pass.now => step.wait(Wait::Silent {
-            node: node.name.clone(),
-            host,
-            command: if pass.ring.is_leaving(node) {
-                safety::do_without(pass.cluster, node)
-            } else {
-                command(pass, node, false)
-            },
-        }),
-        Ok(at) => step.wake(at),
-        Err(_) => {}
-    }
-}
-
-fn not_ready_since(pod: &Pod) -> Option<Timestamp> {
-    let ready = pod_status::condition(pod, "Ready").filter(|it| it.status != "True")?;
-    Some(ready.last_transition_time.as_ref()?.0)
-}
-
 /// The command by which a person has a node replaced.
 fn command(pass: &Pass<'_>, node: &Node<'_>, forced: bool) -> String {
     let value = format!("{}{}", node.pod_uid(), if forced { FORCE } else { "" });
@@ -303,10 +194,13 @@ fn command(pass: &Pass<'_>, node: &Node<'_>, forced: bool) -> String {
 
 #[cfg(test)]
 mod tests {
+    use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+
     use super::*;
     use crate::fake_cluster::{FakeCluster, resource, targets};
-    use crate::observed::{Seen, VolumeFacts};
+    use crate::observed::{KubernetesNode, Seen, VolumeFacts};
     use crate::plan::StepName;
+    use crate::replace::ask_about_silent_node::SILENCE;
 
     const FRESH: [&str; 3] = [
         "PersistentVolumeClaim data-ring-a-0",

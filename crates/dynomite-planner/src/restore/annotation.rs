@@ -10,7 +10,8 @@ use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::ResourceExt;
 
-use super::{is_given_up, is_open, new_restore, phase};
+use super::active_restore::is_open;
+use super::{is_given_up, new_restore, phase};
 use crate::observed::Observed;
 use crate::plan::Action;
 use crate::spec_validation::Cluster;

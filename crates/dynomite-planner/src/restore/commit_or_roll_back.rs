@@ -18,6 +18,7 @@ use crate::ring::Node;
 
 /// How often a token may fail to be loaded.
 const LOAD_FAILURES: u32 = 3;
+
 /// How long a node that loads may be silent, or without a store.
 const SILENCE: SignedDuration = SignedDuration::from_mins(2);
 

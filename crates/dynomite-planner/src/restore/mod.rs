@@ -13,6 +13,8 @@
 
 pub(crate) mod active_restore;
 mod annotation;
+mod bootstrap_restore;
+mod check_before_staging;
 mod choose_node_and_stage;
 mod commit_or_roll_back;
 mod copy_after_commit;
@@ -28,6 +30,7 @@ mod parts_to_load;
 mod phases;
 mod refresh;
 mod rest_call;
+mod restore_queue;
 mod run_once;
 mod take_hash_tag;
 mod target_ring_and_scope;
@@ -35,30 +38,30 @@ mod token_state;
 
 use dynomite_api::Token;
 use dynomite_api::crd::{
-    BackupPhase, DynomiteBackup, DynomiteRestore, DynomiteRestoreSpec, DynomiteRestoreStatus,
-    RESTORE_FINALIZER, RestorePhase, RestoreTokenStatus, missing_finished,
+    DynomiteBackup, DynomiteRestore, DynomiteRestoreSpec, DynomiteRestoreStatus, RESTORE_FINALIZER,
+    RestorePhase, RestoreTokenStatus, missing_finished,
 };
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::ResourceExt;
 
-use crate::backup;
+use self::check_before_staging::check;
 use crate::errands::Carrier;
 use crate::observed::Observed;
 use crate::plan::Action;
 use crate::ring::{Node, Ring};
 use crate::spec_validation::Cluster;
 use crate::step::Step;
-use active_restore::is_open;
-use parts_to_load::{NoSource, Source, source};
 use token_state::{Stateful, TokenState};
 
 pub(crate) use active_restore::{active, in_the_way};
 pub(crate) use annotation::on_annotation;
+pub(crate) use bootstrap_restore::first;
 pub(crate) use node_orders::{Terms, left_held, terms};
 pub(crate) use phases::{Phases, phase};
 pub(crate) use refresh::{refresh, refresh_status};
 pub(crate) use rest_call::on_call;
+pub(crate) use restore_queue::{goes_before, queued};
 pub(crate) use run_once::{done_before, end_mark, uid};
 
 /// The reason of a restore if no node has a token's data any more.
@@ -92,34 +95,6 @@ pub(crate) fn is_new(restore: &DynomiteRestore) -> bool {
         && !run_once::is_copy(restore)
 }
 
-/// The restore to create for `spec.bootstrap`. The ring owns it. After a failure it stays until a
-/// person deletes it, and is then created again. A ring that was copied without its data also begins
-/// with it.
-pub(crate) fn first(
-    cluster: &Cluster,
-    observed: &Observed,
-    ring: &Ring<'_>,
-    is_blank: impl FnOnce() -> bool,
-) -> Option<DynomiteRestore> {
-    let wish = cluster.spec.bootstrap.as_ref()?.restore_from.as_ref()?;
-    let name = cluster.bootstrap_restore()?;
-    if ring.serves() || cluster.deleting || observed.restores.contains_key(&name) {
-        return None;
-    }
-    if ring.served_since.is_some() && !is_blank() {
-        return None;
-    }
-    let spec = DynomiteRestoreSpec {
-        cluster: cluster.id.name.clone(),
-        store: wish.store.clone(),
-        from: wish.from.clone(),
-        source_cluster: wish.source_cluster.clone(),
-        remove_expiry: wish.remove_expiry,
-        ..DynomiteRestoreSpec::default()
-    };
-    Some(new_restore(cluster, name, spec))
-}
-
 /// A restore that the cluster owns.
 fn new_restore(cluster: &Cluster, name: String, spec: DynomiteRestoreSpec) -> DynomiteRestore {
     let mut restore = DynomiteRestore::new(&name, spec);
@@ -130,48 +105,6 @@ fn new_restore(cluster: &Cluster, name: String, spec: DynomiteRestoreSpec) -> Dy
 /// Whether a restore was asked for before a backup.
 fn is_older(restore: &DynomiteRestore, backup: &DynomiteBackup) -> bool {
     restore.metadata.creation_timestamp < backup.metadata.creation_timestamp
-}
-
-/// The earlier restore that a pending backup waits for. Otherwise a schedule could starve the restore.
-pub(crate) fn goes_before<'a>(
-    cluster: &Cluster,
-    observed: &'a Observed,
-    backup: &DynomiteBackup,
-) -> Option<&'a str> {
-    let begun = backup::phase(backup).is_some_and(|phase| phase != BackupPhase::Pending);
-    let restore = active(cluster, observed).filter(|restore| is_older(restore, backup) && !begun);
-    restore?.metadata.name.as_deref()
-}
-
-/// The restores that wait for the active restore, with their new statuses.
-pub(crate) fn queued<'a>(
-    cluster: &Cluster,
-    observed: &'a Observed,
-    active: &DynomiteRestore,
-    now: Timestamp,
-) -> Vec<(&'a DynomiteRestore, DynomiteRestoreStatus)> {
-    let name = active.metadata.name.as_deref().unwrap_or_default();
-    let message = format!("waits until DynomiteRestore {name} has ended");
-    let waits = |restore: &&DynomiteRestore| {
-        let said = restore.status.as_ref().map(|status| &status.message);
-        restore.metadata.name != active.metadata.name
-            && phase(restore) == RestorePhase::Pending
-            && is_open(cluster, observed, restore)
-            && (restore.spec.abort || said != Some(&message))
-    };
-    let waiting = observed.restores.values().filter(waits);
-    waiting
-        .map(|restore| {
-            let mut status = restore.status.clone().unwrap_or_default();
-            if restore.spec.abort {
-                abort(&mut status, now);
-            } else {
-                status.set_phase(RestorePhase::Pending, "Queued", &message, now);
-                status.waiting_since = None;
-            }
-            (restore, status)
-        })
-        .collect()
 }
 
 /// Ends a restore that has not changed any data.
@@ -271,60 +204,6 @@ pub(crate) fn advance(
     status
 }
 
-/// Finds the source of a restore, or writes the obstacle into the status.
-fn found(
-    view: &RestoreView<'_>,
-    restore: &DynomiteRestore,
-    status: &mut DynomiteRestoreStatus,
-    step: &mut Step,
-) -> Option<Source> {
-    match source(view, restore, step) {
-        Ok(source) => {
-            status.waiting_since = None;
-            Some(source)
-        }
-        // After a restart of the operator the last error stays in the status.
-        Err(NoSource::Pending(why)) if why.is_empty() && status.waiting_since.is_some() => None,
-        Err(NoSource::Pending(why)) if why.is_empty() => {
-            let (reason, message) = ("StoreUnavailable", "the store of backups is being asked");
-            status.set_phase(RestorePhase::Checking, reason, message, view.now);
-            None
-        }
-        Err(NoSource::Pending(why)) => {
-            wait_or_fail(view, status, "StoreUnavailable", &why);
-            None
-        }
-        Err(NoSource::TakesHashTag(why)) => {
-            wait_or_fail(view, status, "TakingHashTag", &why);
-            None
-        }
-        Err(NoSource::Never(reason, message)) => {
-            status.end(RestorePhase::Failed, &reason, &message, view.now);
-            None
-        }
-    }
-}
-
-/// Says what the check waits for, and ends the restore if that has lasted too long.
-fn wait_or_fail(
-    view: &RestoreView<'_>,
-    status: &mut DynomiteRestoreStatus,
-    reason: &str,
-    why: &str,
-) {
-    let limit = no_progress_limits::for_ring(view, no_progress_limits::MISSING);
-    if no_progress_limits::has_passed(&mut status.waiting_since, limit, view.now) {
-        let message = format!(
-            "gave up after {} min: {why}. Nothing was changed. Correct this, then delete this \
-             DynomiteRestore and ask for the restore again",
-            limit.as_mins()
-        );
-        status.end(RestorePhase::Failed, reason, &message, view.now);
-    } else {
-        status.set_phase(RestorePhase::Checking, reason, why, view.now);
-    }
-}
-
 /// Hands the store's credentials to the loading nodes. Missing credentials stop nothing here: staged
 /// data needs no bucket.
 fn hand_credentials(view: &RestoreView<'_>, status: &DynomiteRestoreStatus, step: &mut Step) {
@@ -398,62 +277,6 @@ fn begin(
     status.cluster_uid.clone_from(&view.cluster.id.uid);
     status.started_at = Some(Time(view.now));
     status.set_phase(RestorePhase::Checking, "", "", view.now);
-}
-
-fn check(
-    view: &RestoreView<'_>,
-    restore: &DynomiteRestore,
-    status: &mut DynomiteRestoreStatus,
-    step: &mut Step,
-) {
-    let Some(source) = found(view, restore, status, step) else {
-        return;
-    };
-    let runs = |phase| matches!(phase, BackupPhase::Running | BackupPhase::Writing);
-    let mut backups = view.observed.backups.values();
-    // An earlier pending backup must get the data from before the restore.
-    let served = view.ring.served_since.is_some();
-    let goes_first = |backup: &&DynomiteBackup| {
-        let waits = || served && backup::is_taken(backup) && !is_older(restore, backup);
-        backup::phase(backup).is_some_and(runs) || waits()
-    };
-    if let Some(backup) = backups.find(goes_first) {
-        let name = backup.metadata.name.as_deref().unwrap_or_default();
-        let message = format!("waits until DynomiteBackup {name} is done, or deleted");
-        return status.set_phase(RestorePhase::Checking, BACKUP_RUNS, &message, view.now);
-    }
-    let token = |load: &parts_to_load::TokenLoad| RestoreTokenStatus {
-        token: load.token,
-        state: TokenState::Waiting.name().to_owned(),
-        node: String::new(),
-        pod_uid: String::new(),
-        attempt: 0,
-        failures: 0,
-        not_before: None,
-        bytes: 0,
-        bytes_total: None,
-        keys: None,
-        expired_keys: None,
-        waiting_since: None,
-        last_copy: false,
-        reason: String::new(),
-        message: String::new(),
-        load: source.pin(load),
-    };
-    status.tokens = source.loads.iter().map(token).collect();
-    status.store.clone_from(&source.place.store);
-    status.backup.clone_from(&source.id);
-    status.directory.clone_from(&source.directory);
-    status.files.clone_from(&source.files);
-    status.older_backup = source.older;
-    status.skipped_backups = source.skipped;
-    status.as_of = source.as_of.map(Time);
-    let message = match source.unreachable {
-        0 => String::new(),
-        keys => format!("{keys} keys lie outside of database 0, where no client finds them"),
-    };
-    count(status);
-    status.set_phase(RestorePhase::Staging, "", &message, view.now);
 }
 
 /// Sums the progress of the tokens.

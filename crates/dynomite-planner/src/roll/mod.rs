@@ -2,17 +2,18 @@
 
 pub(crate) mod image_check;
 pub(crate) mod image_name;
+mod outdated_pod;
 pub(crate) mod successor_check;
 
 use k8s_openapi::api::apps::v1::StatefulSet;
 use kube::ResourceExt;
 
+use self::outdated_pod::is_outdated;
 use crate::plan::{Action, ObjectKind};
-use crate::resize::{self, Fit, revision};
+use crate::resize::revision;
 use crate::ring::Node;
 use crate::roll::successor_check::{budgets_allow_attempt, eviction};
 use crate::safety::{self, LeaveRefusal};
-use crate::settings;
 use crate::step::{Pass, Step, delete_seen};
 use crate::wait_reasons::Wait;
 
@@ -80,27 +81,6 @@ fn pending(step: &mut Step, set: &StatefulSet) {
     if !step.waits.contains(&wait) {
         step.wait(wait);
     }
-}
-
-/// Why a pod must be replaced, if it must.
-fn is_outdated(pass: &Pass<'_>, node: &Node<'_>) -> Option<String> {
-    node.pod.filter(|_| !node.terminating())?;
-    match resize::fit(pass, node) {
-        Fit::Replace(why) => Some(why),
-        _ if runs_older_settings(node) => Some("it runs with older settings".to_owned()),
-        Fit::Same | Fit::Resize(..) | Fit::Underway(..) => None,
-    }
-}
-
-/// Whether a pod of the newest revision runs with older settings, because it started with the
-/// document on its volume.
-fn runs_older_settings(node: &Node<'_>) -> bool {
-    node.report.as_ref().is_ok_and(|report| {
-        // For a stopped process, the report describes its run in an earlier pod.
-        let runs = report.store_process.running && report.engine_process.running;
-        let mut names = report.restart_required.iter();
-        runs && names.any(|name| settings::restart_is_decided(name))
-    })
 }
 
 /// Deletes a pod that serves nobody.

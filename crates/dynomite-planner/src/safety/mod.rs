@@ -1,4 +1,4 @@
-//! Decides whether a node may leave the ring now. A datacenter has one disruption at a time.
+//! Whether the ring can spare a node: `may_node_leave` and `may_node_renew` decide it.
 //!
 //! `pod_deletion` and `rack_removal` apply this to pods and racks. No other module answers it.
 //!
@@ -6,142 +6,20 @@
 //! must pass its trial, and the disruption budgets must allow the eviction.
 
 mod leave_refusal;
+mod may_node_leave;
+mod may_node_renew;
 mod pod_deletion;
 mod rack_removal;
 
-use dynomite_api::annotations::ANNOTATION_PERSISTENCE;
-
-use crate::ring::{Node, Ring};
-use crate::spec_validation::Cluster;
-
 pub use leave_refusal::LeaveRefusal;
+pub use may_node_leave::may_leave;
+pub use may_node_renew::may_renew;
 pub(crate) use pod_deletion::{
     Cause, is_coming, is_exempt_from_roll, may_delete_at_once, may_replace, may_roll,
     risk_of_reviving,
 };
 pub use rack_removal::may_do_without;
 pub(crate) use rack_removal::{do_without, have_all};
-
-/// Whether a node may leave now.
-///
-/// Every other node of the datacenter must be ready, and enough replicas of the token must stay.
-/// Silent, terminating and unproven nodes count as down. In a ring of one rack every roll is a
-/// partial outage. It is allowed if the volume keeps the data, because there is no other way to
-/// apply a change.
-pub fn may_leave(cluster: &Cluster, ring: &Ring<'_>, node: &Node<'_>) -> Result<(), LeaveRefusal> {
-    let others = || ring.nodes.iter().filter(|other| other.name != node.name);
-    no_peer_copies(ring, node)?;
-    let matters = |other: &&Node<'_>| !other.ready() && !ring.counted.is_dispensable(other);
-    if let Some(other) = others().find(matters) {
-        return Err(LeaveRefusal::down(other));
-    }
-    no_partition(ring, node)?;
-    let mut behind = ring.levels.all_behind().map(|(other, _)| other);
-    let to_renew = others().find(|other| other.is_to_renew());
-    let behind = behind.find(|other| **other != node.name);
-    if let Some(other) = behind.or(to_renew.map(|other| &other.name)) {
-        let other = other.clone();
-        return Err(LeaveRefusal::OtherBehind { other });
-    }
-    if cluster.racks.len() == 1 {
-        return if cluster.persistent() && !changes_persistence(cluster, node) {
-            Ok(())
-        } else {
-            Err(LeaveRefusal::WouldLoseData)
-        };
-    }
-    has_headroom(cluster, ring, node)
-}
-
-/// Whether enough replicas of a node's token stay that count for a quorum.
-fn has_headroom(cluster: &Cluster, ring: &Ring<'_>, node: &Node<'_>) -> Result<(), LeaveRefusal> {
-    let left = ring.headroom(cluster, node.token, Some(&node.name));
-    let (ready, required) = (left.ready, left.required);
-    if ready < required {
-        return Err(LeaveRefusal::NoHeadroom { ready, required });
-    }
-    Ok(())
-}
-
-/// Whether a node that missed writes may leave the endpoints now to copy them.
-///
-/// The node serves stale data, so the rule is weaker than [`may_leave`]. A stopped node of another
-/// token does not block it; a node of another rack that copies or terminates does. Nodes of one
-/// rack are renewed together, because each token loses only one replica.
-///
-/// Every running replica must be ready. Between two attempts to copy, a renewed node looks like any
-/// other node that is down, and a silent node may be under renewal.
-pub fn may_renew(cluster: &Cluster, ring: &Ring<'_>, node: &Node<'_>) -> Result<(), LeaveRefusal> {
-    let others = || ring.nodes.iter().filter(|other| other.name != node.name);
-    let peers = || others().filter(|other| other.token == node.token);
-    no_peer_copies(ring, node)?;
-    // That peer leaves once it has a donor, even if its order was withdrawn: documents may be late.
-    if let Some(peer) = peers().find(|peer| peer.is_to_renew()) {
-        let other = peer.name.clone();
-        return Err(LeaveRefusal::OtherBehind { other });
-    }
-    if let Some(peer) = peers().find(|peer| peer.address().is_some() && !peer.ready()) {
-        return Err(LeaveRefusal::down(peer));
-    }
-    no_partition(ring, node)?;
-    has_room(ring, node)?;
-    let moves = |other: &&Node<'_>| other.warming_up() || other.terminating();
-    let mut elsewhere = others().filter(|other| other.rack.name != node.rack.name);
-    if let Some(other) = elsewhere.find(moves) {
-        return Err(LeaveRefusal::down(other));
-    }
-    // Leaving racks serve until this node has their data, even if the engines have no list of
-    // quorum racks.
-    let serves = |holder: &&Node<'_>| holder.name != node.name && holder.ready();
-    let ready = ring.holders(node.token).filter(serves).count();
-    if ring.counted.in_use.is_empty() && ready >= cluster.required() {
-        return Ok(());
-    }
-    has_headroom(cluster, ring, node)
-}
-
-/// Refuses if the node or its reference is full. Replicas fill up together, so a full store misses
-/// writes again after each copy.
-fn has_room(ring: &Ring<'_>, node: &Node<'_>) -> Result<(), LeaveRefusal> {
-    let behind = ring.levels.behind(&node.name);
-    let copied = |other: &Node<'_>| behind.is_some_and(|b| b.reference == other.name);
-    let mut holders = ring.holders(node.token);
-    match holders.find(|o| (o.name == node.name || copied(o)) && o.is_full()) {
-        Some(full) => Err(LeaveRefusal::StoreFull {
-            other: full.name.clone(),
-        }),
-        None => Ok(()),
-    }
-}
-
-fn no_peer_copies(ring: &Ring<'_>, node: &Node<'_>) -> Result<(), LeaveRefusal> {
-    let mut replicas = ring.replicas(node.token);
-    let copying = replicas.find(|peer| peer.name != node.name && peer.warming_up());
-    let peer = copying.map(|peer| peer.name.clone());
-    peer.map_or(Ok(()), |peer| Err(LeaveRefusal::PeerWarmingUp { peer }))
-}
-
-/// During a partition, a replica on the other side is of no use, and it is unknown which side has
-/// which writes.
-fn no_partition(ring: &Ring<'_>, node: &Node<'_>) -> Result<(), LeaveRefusal> {
-    let mut cut_off = ring.levels.all_cut_off();
-    match cut_off.find(|(other, _)| **other != node.name) {
-        Some((other, _)) => Err(LeaveRefusal::OtherCutOff {
-            other: other.clone(),
-        }),
-        None => Ok(()),
-    }
-}
-
-/// Whether the store would restart with another persistence, and so ignore its present files.
-fn changes_persistence(cluster: &Cluster, node: &Node<'_>) -> bool {
-    let made_with = node.pod_annotation(ANNOTATION_PERSISTENCE);
-    if made_with.is_some_and(|made_with| made_with != cluster.store.persistence.name()) {
-        return true;
-    }
-    let waiting = node.report.as_ref().map(|report| &report.restart_required);
-    waiting.is_ok_and(|names| names.iter().any(|name| name == "store.persistence"))
-}
 
 #[cfg(test)]
 mod tests {
@@ -150,6 +28,7 @@ mod tests {
     use super::*;
     use crate::fake_cluster::FakeCluster;
     use crate::observed::Seen;
+    use crate::ring::Ring;
 
     fn verdict(world: &FakeCluster, name: &str) -> Result<(), LeaveRefusal> {
         let cluster = world.cluster();

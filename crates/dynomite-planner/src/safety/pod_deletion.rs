@@ -3,7 +3,8 @@
 use dynomite_api::contract::{NodePhase, ProofKind};
 use k8s_openapi::api::core::v1::{Container, Pod};
 
-use super::{LeaveRefusal, may_leave, no_peer_copies};
+use super::may_node_leave::no_peer_copies;
+use super::{LeaveRefusal, may_leave};
 use crate::pod_status;
 use crate::ring::{Node, Ring};
 use crate::spec_validation::Cluster;

@@ -13,11 +13,11 @@ mod blocked_backups_and_restores;
 mod mesh_advice;
 pub(crate) mod node_documents;
 mod restore;
+mod yield_to_restore;
 
-use dynomite_api::crd::RestorePhase;
 use jiff::Timestamp;
 
-use self::blocked_backups_and_restores::behind_restore;
+use self::yield_to_restore::yields_to_restore;
 use crate::backup::BackupView;
 use crate::observed::Observed;
 use crate::plan::{Plan, Planned, StepName, Waiting};
@@ -25,12 +25,14 @@ use crate::provision::{self, delete_cluster, volume_claims};
 use crate::racks::retire;
 use crate::repair::{compare_orders, renew_nodes_behind, when_to_compare};
 use crate::replace::{self, dead_container};
+use crate::resize;
 use crate::ring::Ring;
+use crate::roll;
 use crate::spec_validation::Cluster;
-use crate::wait_reasons::Wait;
-use crate::{resize, roll, warm_up};
-
 use crate::step::{Pass, Step};
+use crate::wait_reasons::Wait;
+use crate::warm_up;
+
 pub use blocked_backups_and_restores::blocked_by_spec;
 
 /// A step: it sees everything and what earlier steps of the pass decided.
@@ -80,7 +82,11 @@ pub fn plan(cluster: &Cluster, observed: &Observed, now: Timestamp) -> Plan {
             && yields_to_restore(*name, crate::restore::phase(restore))
         {
             if *name == StepName::Snapshot {
-                record(&mut plan, *name, behind_restore(&backups, restore));
+                record(
+                    &mut plan,
+                    *name,
+                    blocked_backups_and_restores::behind_restore(&backups, restore),
+                );
             }
             continue;
         }
@@ -111,21 +117,6 @@ fn block(plan: &mut Plan, observed: &Observed, now: Timestamp) {
     let step =
         blocked_backups_and_restores::block(backups, restores, &why.unwrap_or_default(), now);
     record(plan, StepName::Snapshot, step);
-}
-
-/// Whether a step waits for a restore. While the ring's data is exchanged, no other step takes
-/// nodes out or decides which data counts. Until the ring is held, lost nodes are still replaced:
-/// the restore may wait for that.
-fn yields_to_restore(step: StepName, phase: RestorePhase) -> bool {
-    match step {
-        StepName::WarmUp | StepName::Replace => phase >= RestorePhase::Holding,
-        StepName::Renew
-        | StepName::Retire
-        | StepName::Resize
-        | StepName::Roll
-        | StepName::Snapshot => phase >= RestorePhase::Staging,
-        _ => false,
-    }
 }
 
 /// Adds the decisions of a step to the plan.

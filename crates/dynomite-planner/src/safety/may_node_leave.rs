@@ -1,0 +1,81 @@
+//! Decides whether a node may leave the ring now. A datacenter has one disruption at a time.
+
+use dynomite_api::annotations::ANNOTATION_PERSISTENCE;
+
+use super::LeaveRefusal;
+use crate::ring::{Node, Ring};
+use crate::spec_validation::Cluster;
+
+/// Whether a node may leave now.
+///
+/// Every other node of the datacenter must be ready, and enough replicas of the token must stay.
+/// Silent, terminating and unproven nodes count as down. In a ring of one rack every roll is a
+/// partial outage. It is allowed if the volume keeps the data, because there is no other way to
+/// apply a change.
+pub fn may_leave(cluster: &Cluster, ring: &Ring<'_>, node: &Node<'_>) -> Result<(), LeaveRefusal> {
+    let others = || ring.nodes.iter().filter(|other| other.name != node.name);
+    no_peer_copies(ring, node)?;
+    let matters = |other: &&Node<'_>| !other.ready() && !ring.counted.is_dispensable(other);
+    if let Some(other) = others().find(matters) {
+        return Err(LeaveRefusal::down(other));
+    }
+    no_partition(ring, node)?;
+    let mut behind = ring.levels.all_behind().map(|(other, _)| other);
+    let to_renew = others().find(|other| other.is_to_renew());
+    let behind = behind.find(|other| **other != node.name);
+    if let Some(other) = behind.or(to_renew.map(|other| &other.name)) {
+        let other = other.clone();
+        return Err(LeaveRefusal::OtherBehind { other });
+    }
+    if cluster.racks.len() == 1 {
+        return if cluster.persistent() && !changes_persistence(cluster, node) {
+            Ok(())
+        } else {
+            Err(LeaveRefusal::WouldLoseData)
+        };
+    }
+    has_headroom(cluster, ring, node)
+}
+
+/// Whether enough replicas of a node's token stay that count for a quorum.
+pub(super) fn has_headroom(
+    cluster: &Cluster,
+    ring: &Ring<'_>,
+    node: &Node<'_>,
+) -> Result<(), LeaveRefusal> {
+    let left = ring.headroom(cluster, node.token, Some(&node.name));
+    let (ready, required) = (left.ready, left.required);
+    if ready < required {
+        return Err(LeaveRefusal::NoHeadroom { ready, required });
+    }
+    Ok(())
+}
+
+pub(super) fn no_peer_copies(ring: &Ring<'_>, node: &Node<'_>) -> Result<(), LeaveRefusal> {
+    let mut replicas = ring.replicas(node.token);
+    let copying = replicas.find(|peer| peer.name != node.name && peer.warming_up());
+    let peer = copying.map(|peer| peer.name.clone());
+    peer.map_or(Ok(()), |peer| Err(LeaveRefusal::PeerWarmingUp { peer }))
+}
+
+/// During a partition, a replica on the other side is of no use, and it is unknown which side has
+/// which writes.
+pub(super) fn no_partition(ring: &Ring<'_>, node: &Node<'_>) -> Result<(), LeaveRefusal> {
+    let mut cut_off = ring.levels.all_cut_off();
+    match cut_off.find(|(other, _)| **other != node.name) {
+        Some((other, _)) => Err(LeaveRefusal::OtherCutOff {
+            other: other.clone(),
+        }),
+        None => Ok(()),
+    }
+}
+
+/// Whether the store would restart with another persistence, and so ignore its present files.
+fn changes_persistence(cluster: &Cluster, node: &Node<'_>) -> bool {
+    let made_with = node.pod_annotation(ANNOTATION_PERSISTENCE);
+    if made_with.is_some_and(|made_with| made_with != cluster.store.persistence.name()) {
+        return true;
+    }
+    let waiting = node.report.as_ref().map(|report| &report.restart_required);
+    waiting.is_ok_and(|names| names.iter().any(|name| name == "store.persistence"))
+}
