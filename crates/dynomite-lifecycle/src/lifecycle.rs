@@ -11,8 +11,8 @@ use crate::event::{
     EngineObservation, EngineSight, Event, PingAnswer, ProcessEvent, ProcessName, StoreObservation,
     StoreSight,
 };
+use crate::health::failed_or_stale_checks::Watched;
 use crate::health::findings::Findings;
-use crate::health::last_observation::Watched;
 use crate::health::readiness::Withdrawal;
 use crate::held_node::HoldStep;
 use crate::keep_ring_closed::refuse_open_engine;

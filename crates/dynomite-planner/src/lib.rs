@@ -23,7 +23,7 @@
 //! | Kubernetes objects | `objects/` builds them, `provision/` applies and deletes them |
 //! | passwords, TLS, network policy | `access/` |
 //! | a node gets data | `warm_up/` (grants, donors, the queue of copies), `recover/` (no replica has a proof) |
-//! | one leader for each token | `one_order` |
+//! | one leader for each token | `ask_for_one_order` |
 //! | replicas differ | `repair/` |
 //! | a change of the spec | `resize/`, `roll/`, `trial/` (dry runs), `racks/` |
 //! | a node is lost | `replace/` |
@@ -33,6 +33,7 @@
 
 mod access;
 mod api_replies;
+mod ask_for_one_order;
 mod backup;
 mod backup_stores;
 mod backups_without_cluster;
@@ -44,7 +45,6 @@ mod kubectl;
 mod object_names;
 mod objects;
 mod observed;
-mod one_order;
 mod ownership;
 mod plan;
 mod pod_blockers;

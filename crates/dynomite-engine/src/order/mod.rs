@@ -15,11 +15,11 @@
 //!
 //! | files, in reading order | contents |
 //! |---|---|
-//! | `switch_on_and_off` | how the engines of a datacenter begin and end the order |
+//! | `switch_on_and_off`, `why_still_classical` | how the engines of a datacenter begin and end the order |
 //! | `pipeline_order`, `nearest_replica` | the coordinator: a connection's requests stay in order, and reach a replica |
 //! | `wiring` | between the engine's connections and the replica |
 //! | `replica`, `peer_silence_and_clock`, `self_report`, `message` | one replica's state, its view of the others, and their messages |
-//! | `election`, `leader_handover` | the choice of a leader, and when it resigns |
+//! | `voters_and_preferred_leader`, `election`, `leader_handover` | the choice of a leader, and when it resigns |
 //! | `leader_execute_and_commit`, `follower`, `lagging_reads` | writing, sending, confirming and committing entries; followers that fall behind |
 //! | `resend_to_leader` | requests that wait for their entry |
 //! | `repair_after_partition` | joining a log with a tail to the leader's |
@@ -45,6 +45,8 @@ mod resend_to_leader;
 mod self_report;
 mod store;
 mod switch_on_and_off;
+mod voters_and_preferred_leader;
+mod why_still_classical;
 mod wiring;
 
 pub(crate) use message::OrderMessage;

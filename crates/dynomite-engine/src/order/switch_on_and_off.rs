@@ -16,13 +16,11 @@ use dynomite_protocol::dnode::{OrderState, Tag};
 use dynomite_protocol::order::{OrderFacts, OrderRole, OrderWish};
 
 use super::message::{Hello, OrderMessage};
-use super::peer_silence_and_clock::Peer;
 use crate::engine::Engine;
 use crate::link::Link;
 use crate::now::Now;
 use crate::output::{LinkId, SessionId};
 use crate::run_state::RunState;
-use crate::session::PeerSpeaks;
 
 #[derive(Debug, Default)]
 pub(crate) struct Switch {
@@ -68,68 +66,6 @@ impl Engine {
                 .unwrap_or_default();
         }
         facts
-    }
-
-    fn own_obstacle(&self) -> Option<&'static str> {
-        if self.replica.store.feed_at.is_none() {
-            Some("the engine cannot listen for its store: see its log")
-        } else if self.store_lacks_pxat {
-            Some("the store is older than Redis 6.2")
-        } else if !self.topology_known {
-            Some("the engine does not know its peers yet")
-        } else {
-            // A rack that leaves loses its nodes one by one; that does not end the order.
-            let differ = !self.replica.holds_store() && !self.topology.has_equal_racks();
-            differ.then_some("the racks have different tokens")
-        }
-    }
-
-    fn local_links(&self) -> impl Iterator<Item = &Link> {
-        self.links.iter().flatten().filter(|link| link.is_counted())
-    }
-
-    /// The hellos of connected engines of the datacenter; `None` for an engine that has sent no hello.
-    fn words_of_peers(&self) -> impl Iterator<Item = Option<&Hello>> {
-        let of_datacenter = self.sessions.iter().filter(|(_, session)| {
-            session
-                .peer()
-                .is_some_and(|peer| peer.speaks != PeerSpeaks::Unknown)
-        });
-        of_datacenter.map(|(id, _)| self.switch.hellos.get(&id).map(|(hello, _)| hello))
-    }
-
-    /// Why the other engines may still distribute writes.
-    fn peer_obstacle(&self) -> Option<String> {
-        let name = |link: &Link| {
-            let seed = link.peer.as_ref();
-            seed.map_or_else(String::new, |it| {
-                format!("the engine at {} in rack {}", it.host, it.rack)
-            })
-        };
-        if let Some(link) = self.local_links().find(|link| link.is_earlier_engine()) {
-            return Some(format!("{} knows no order", name(link)));
-        }
-        if !self
-            .words_of_peers()
-            .all(|hello| hello.is_some_and(|it| it.wants))
-        {
-            return Some("another engine is not told to use the order, or cannot".to_owned());
-        }
-        // Without the hello of every engine, a ring that distributes could be split into two kinds.
-        let has_spoken = |link: &&Link| {
-            let mut hellos = self.switch.hellos.values();
-            link.peer.as_ref().is_some_and(|seed| {
-                hellos.any(|(it, _)| it.rack == seed.rack && it.token == u64::from(seed.token.0))
-            })
-        };
-        let has_begun = self
-            .local_links()
-            .any(|link| link.order.is_some_and(|it| it != OrderState::Off));
-        let needs_all = self.switch.has_distributed && !has_begun;
-        let missing = self
-            .local_links()
-            .find(|link| needs_all && !has_spoken(link));
-        missing.map(|link| format!("{} is not connected", name(link)))
     }
 
     pub(crate) fn own_order_state(&self) -> OrderState {
@@ -190,7 +126,7 @@ impl Engine {
             && self.held.len() == 0
             && self.link(LinkId::STORE).is_some_and(is_idle)
             && self
-                .words_of_peers()
+                .hellos_of_peers()
                 .all(|hello| hello.is_some_and(|it| it.agreed))
         {
             let may_differ = std::mem::take(&mut self.switch.has_distributed);
@@ -212,70 +148,6 @@ impl Engine {
         self.routes.is_due = true;
         for id in self.switch.hellos.keys().copied().collect::<Vec<_>>() {
             self.tell_peer(id, Tag::Order(state));
-        }
-    }
-
-    /// Gives the replica the other replicas of its token, after a change of the ring or its racks.
-    pub(crate) fn find_replicas(&mut self) {
-        let (token, own_rack) = (self.settings.token, self.topology.local_rack());
-        let counts = |rack: &str| {
-            self.quorum_racks.is_empty() || self.quorum_racks.iter().any(|it| it == rack)
-        };
-        let mut known = std::mem::take(&mut self.replica.peers);
-        let racks = self.topology.racks();
-        for (_, rack) in racks.iter().enumerate().filter(|(at, _)| *at != own_rack) {
-            let Some(&(_, link)) = rack.nodes.iter().find(|(its, _)| *its == token) else {
-                continue;
-            };
-            let old = known
-                .iter()
-                .position(|peer| peer.link == link)
-                .map(|at| known.swap_remove(at));
-            let mut peer = old.unwrap_or_else(|| Peer::new(link, rack.name.clone()));
-            peer.votes = counts(&rack.name);
-            self.replica.peers.push(peer);
-        }
-        let voters = if self.quorum_racks.is_empty() {
-            racks.len()
-        } else {
-            self.quorum_racks.len()
-        };
-        let own_rack_counts = counts(&self.settings.rack);
-        // Each token prefers another rack, which spreads the leaders.
-        let place = racks[own_rack]
-            .nodes
-            .iter()
-            .position(|(its, _)| *its == token)
-            .unwrap_or(0);
-        self.replica.preference =
-            ((own_rack + racks.len() - place % racks.len()) % racks.len()) as u64;
-        (self.replica.voters, self.replica.votes, self.replica.review) =
-            (voters, own_rack_counts, true);
-        self.routes.is_due = true;
-        self.find_sessions_of_replicas();
-    }
-
-    pub(crate) fn note_new_racks(&mut self, former: Vec<String>) {
-        if self.replica.has_settled_racks() {
-            self.switch.former_racks = former;
-        }
-        self.find_replicas();
-        self.replica.note_new_racks();
-    }
-
-    pub(super) fn find_sessions_of_replicas(&mut self) {
-        let token = u64::from(self.settings.token.0);
-        for index in 0..self.replica.peers.len() {
-            let peer = &mut self.replica.peers[index];
-            let its = self
-                .switch
-                .hellos
-                .iter()
-                .filter(|(_, (it, _))| it.token == token && it.rack == peer.rack);
-            let newest = its.max_by_key(|(_, (_, heard))| *heard).map(|(id, _)| *id);
-            if std::mem::replace(&mut peer.session, newest) != newest {
-                self.replica.start_over_with(index);
-            }
         }
     }
 }

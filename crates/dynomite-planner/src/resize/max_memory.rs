@@ -43,7 +43,7 @@ pub(crate) fn store_settings(cluster: &Cluster, ring: &Ring<'_>, node: &Node<'_>
         return settings;
     }
     let mut limit = node.pod.and_then(memory_limit);
-    if crate::one_order::is_wanted(cluster, ring) {
+    if crate::ask_for_one_order::is_wanted(cluster, ring) {
         // A follower takes all that its leader has, whatever its own `maxmemory` says.
         let running = ring
             .replicas(node.token)

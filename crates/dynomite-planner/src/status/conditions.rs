@@ -62,7 +62,7 @@ impl StatusInput<'_> {
         let value = |(status, reason, message)| ConditionValue::new(status, reason, message);
         // A short silence of a replica does not change this condition.
         let level = (!self.calm.keeps_any()).then(|| self.level());
-        let order = crate::one_order::condition(cluster, ring);
+        let order = crate::ask_for_one_order::condition(cluster, ring);
         let order = order.map(|(status, reason, message)| (Some(status), reason, message));
         let closed = observed
             .access

@@ -1,6 +1,6 @@
 //! Whether full stores keep a token from taking writes.
 
-use crate::one_order;
+use crate::ask_for_one_order;
 use crate::ring::Node;
 
 /// The end of both messages.
@@ -8,7 +8,10 @@ const FINDINGS: &str = "memory or room on its volume, stands in status.racks[].n
 
 /// Why the replicas of a token take no writes, if their stores are the cause.
 pub(super) fn why(replicas: &[&Node<'_>], required: usize) -> Option<String> {
-    let mut leaders = replicas.iter().filter(|it| one_order::leads(it)).peekable();
+    let mut leaders = replicas
+        .iter()
+        .filter(|it| ask_for_one_order::leads(it))
+        .peekable();
     if let Some(name) = leaders.peek().map(|leader| &leader.name) {
         return leaders.all(|it| it.refuses_writes()).then(|| {
             format!("the store of its leader {name} refuses writes: what it needs, {FINDINGS}")

@@ -2,7 +2,7 @@
 
 use dynomite_api::contract::{NodeDesired, NodeIdentity, NodeReport, Peer};
 
-use crate::one_order;
+use crate::ask_for_one_order;
 use crate::remotes;
 use crate::repair::renew_nodes_behind;
 use crate::restore::{self, Terms};
@@ -24,7 +24,7 @@ pub(crate) fn configure(pass: &Pass<'_>) -> Step {
     let notices = unreached
         .into_iter()
         .chain(pass.ring.counted.notice(pass.cluster, pass.ring))
-        .chain(one_order::notices(pass.ring));
+        .chain(ask_for_one_order::notices(pass.ring));
     for notice in notices {
         step.wait(notice);
     }
@@ -190,7 +190,7 @@ pub(crate) fn desired(pass: &Pass<'_>, node: &Node<'_>, report: &NodeReport) -> 
         serve: crate::warm_up::gate_is_open(pass),
         consistency: cluster.consistency,
         quorum_racks: pass.ring.counted.wanted.clone(),
-        order: one_order::desired(cluster, pass.ring),
+        order: ask_for_one_order::desired(cluster, pass.ring),
         access: pass.ring.access.for_node(report),
         engine: crate::hash_tag::engine_settings(cluster, pass.ring),
         store: crate::resize::store_settings(cluster, pass.ring, node),
