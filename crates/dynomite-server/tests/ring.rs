@@ -324,6 +324,9 @@ fn clients_leave_files_for_the_store_and_the_admin_port() {
     for (files, served) in [("-Sn 256", 300), ("-n 256", 128)] {
         let node = Node::start_with_files(&dir, "a", "r1", TOKEN, files);
         node.wait_until_it_serves();
+        eventually("the first client's place is free again", || {
+            node.info()["dyn_o_mite"]["client_connections"] == 0
+        });
         let mut clients: Vec<_> = (1..=served).map(|_| node.client()).collect();
         assert_eq!(clients[served - 1].ask(&["PING"]), "+PONG\r\n");
         assert_eq!(node.info()["dyn_o_mite"]["client_connections"], served);
