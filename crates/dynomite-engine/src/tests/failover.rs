@@ -288,13 +288,13 @@ fn a_write_that_all_stores_lack_leaves_reads_in_their_rack() {
 
 #[test]
 fn another_replica_answers_info_while_the_own_store_is_away() {
-    // The simulated store has no `INFO`, so a store's answer is an error too.
+    // The simulated store has only `INFO server`, so its answer to `INFO` is an error too.
     const OF_A_STORE: &str = "-ERR unknown command\r\n";
     let mut world = ring(2, 2);
     world.stop_store(0);
     assert_eq!(world.once(0, "INFO"), OF_A_STORE);
     world.set_state(1, RunState::Standby);
-    assert_eq!(world.once(1, "INFO server"), OF_A_STORE);
+    assert_eq!(world.once(1, "INFO server"), "$10\r\nrun_id:1\r\n\r\n");
     world.stop_store(2);
     assert_eq!(
         world.once(0, "INFO"),
