@@ -15,6 +15,9 @@
 //! This crate does no IO. The custom resources are behind the feature `crd`, so that the sidecar
 //! carries no Kubernetes types.
 
+// Doc comments here become the descriptions in the schema, and explain the contract to other tools.
+#![warn(missing_docs)]
+
 pub mod annotations;
 pub mod contract;
 #[cfg(feature = "crd")]

@@ -88,7 +88,6 @@ impl Drop for Prefetch {
 }
 
 impl Bucket {
-    /// Begins to read an object.
     pub async fn download(&self, key: &str) -> Result<Download, BucketError> {
         let mut first = Range {
             bucket: self.clone(),
@@ -111,7 +110,6 @@ impl Bucket {
     }
 }
 
-/// The body of a response, in pieces.
 fn pieces(found: GetResult) -> BoxStream<'static, object_store::Result<Bytes>> {
     let (file, range) = match found.payload {
         GetResultPayload::Stream(stream) => return stream,
@@ -239,7 +237,6 @@ impl Download {
 }
 
 impl Range {
-    /// Another range of the same object.
     fn another(&self, at: u64, end: u64) -> Self {
         Self {
             bucket: self.bucket.clone(),

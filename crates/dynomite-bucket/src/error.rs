@@ -7,7 +7,6 @@ use dynomite_api::contract::FAILURE_NO_SUCH_OBJECT;
 pub enum FailureReason {
     /// No Secret was handed over, or the pod has no identity.
     CredentialsMissing,
-    /// The credentials cannot be parsed.
     CredentialsInvalid,
     /// The cloud rejects the pod's identity.
     IdentityRefused,
@@ -15,11 +14,9 @@ pub enum FailureReason {
     Forbidden,
     /// There is no such bucket, container or directory.
     NoSuchBucket,
-    /// There is no such object.
     NoSuchObject,
     /// The object was replaced.
     Changed,
-    /// The storage has no room.
     Full,
     /// The object exceeds the caller's limit.
     TooLarge,
@@ -27,9 +24,7 @@ pub enum FailureReason {
     Unavailable,
     /// An invalid key, endpoint or proxy address.
     Invalid,
-    /// The bucket is in another region.
     WrongRegion,
-    /// The server's TLS certificate is not trusted.
     CertificateRefused,
     /// The proxy wants another login.
     ProxyRefused,
@@ -118,7 +113,6 @@ impl FailureReason {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{what}: {remedy}")]
 pub struct BucketError {
-    /// The kind of failure.
     pub reason: FailureReason,
     /// The operation, its object, and the storage's answer.
     pub what: String,
@@ -129,7 +123,6 @@ pub struct BucketError {
 }
 
 impl BucketError {
-    /// An error with the default remedy of its reason.
     pub fn new(reason: FailureReason, what: impl Into<String>) -> Self {
         Self {
             reason,

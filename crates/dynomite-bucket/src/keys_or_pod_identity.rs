@@ -76,7 +76,6 @@ pub(crate) const IDENTITY_AZURE: [(&str, AzureConfigKey); 4] = [
 pub struct PodIdentity(BTreeMap<String, String>);
 
 impl PodIdentity {
-    /// The identity of this process.
     pub fn of_environment() -> Self {
         let s3 = IDENTITY_S3.iter().map(|(name, _)| *name);
         let names = s3.chain(IDENTITY_AZURE.iter().map(|(name, _)| *name));

@@ -36,7 +36,6 @@ pub(crate) enum UploadListing {
     Hidden,
 }
 
-/// An incomplete upload.
 struct IncompleteUpload {
     key: String,
     begun: Timestamp,

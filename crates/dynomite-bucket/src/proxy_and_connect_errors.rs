@@ -24,7 +24,6 @@ use crate::keys_or_pod_identity::{CONTAINER_URI, PodIdentity};
 use crate::open::ENTRY_CA;
 use crate::trust_roots;
 
-/// The timeout of a new connection.
 const CONNECT: Duration = Duration::from_secs(5);
 /// The connect timeout of a metadata service, which is on the same machine if it exists.
 const METADATA_CONNECT: Duration = Duration::from_secs(1);
@@ -38,7 +37,6 @@ const METADATA_HEADERS: [&str; 4] = [
     "metadata",
 ];
 
-/// Makes the HTTP clients of one bucket.
 #[derive(Clone)]
 pub(crate) struct Connector {
     tls: rustls::ClientConfig,

@@ -4,10 +4,8 @@ use std::time::Duration;
 
 use object_store::{BackoffConfig, RetryConfig};
 
-/// Retries and timeouts of requests to a storage.
 #[derive(Clone, Copy, Debug)]
 pub struct RetryPolicy {
-    /// How often a request is sent again.
     pub retries: usize,
     /// The longest pause before a retry.
     pub pause: Duration,

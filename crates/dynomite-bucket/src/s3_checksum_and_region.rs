@@ -25,7 +25,6 @@ use crate::proxy_and_connect_errors::{Connector, no_retry};
 /// Every signed request to S3 has this header; a request for credentials does not.
 const PAYLOAD_HASH: &str = "x-amz-content-sha256";
 
-/// State shared by the requests to one bucket.
 #[derive(Debug, Default)]
 pub(crate) struct S3State {
     pub(crate) region: String,
@@ -36,7 +35,6 @@ pub(crate) struct S3State {
     pub(crate) keeps_versions: AtomicBool,
 }
 
-/// Makes the HTTP clients of one S3 bucket.
 #[derive(Clone, Debug)]
 pub(crate) struct S3Connector(pub(crate) Connector, pub(crate) Arc<S3State>);
 

@@ -7,7 +7,6 @@ use tokio::time::Instant;
 /// Unused budget that may be spent later. It is small, so that no burst follows a pause.
 const SAVED: Duration = Duration::from_millis(200);
 
-/// A throttle for a stream of bytes.
 #[derive(Debug)]
 pub struct Throttle {
     per_second: Option<u64>,

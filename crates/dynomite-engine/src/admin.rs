@@ -15,19 +15,15 @@ use crate::now::Now;
 use crate::output::LinkId;
 use crate::run_state::RunState;
 
-/// No peer has this name.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("no peer is called `{0}`")]
 pub struct UnknownPeer(pub String);
 
-/// The current state of one link.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LinkReport {
-    /// The link's number, as the topology names it.
     pub id: LinkId,
     /// The peer; `None` for the store.
     pub peer: Option<Seed>,
-    /// Where it connects to.
     pub endpoint: Endpoint,
     /// Whether the connection accepts requests.
     pub connected: bool,
@@ -37,40 +33,29 @@ pub struct LinkReport {
     pub away_since: Option<Duration>,
     /// Why the last connection ended or failed; empty if unknown.
     pub trouble: String,
-    /// Messages without an answer.
     pub in_flight: usize,
-    /// Bytes that wait to be sent.
     pub unsent_bytes: usize,
     /// Counters since the start.
     pub counters: LinkCounters,
 }
 
-/// The state of the engine at one moment.
 #[derive(Debug)]
 pub struct Report<'a> {
     /// The settings at start.
     pub settings: &'a Settings,
-    /// Run state.
     pub state: RunState,
-    /// Level of reads.
     pub read_consistency: Consistency,
-    /// Level of writes.
     pub write_consistency: Consistency,
     /// The racks that count for a quorum; empty means all.
     pub quorum_racks: &'a [String],
     /// The order of this node's token.
     pub order: OrderFacts,
-    /// The multiplier of `timeout`.
     pub timeout_factor: u32,
-    /// Connected clients.
     pub clients: usize,
-    /// Connected peers.
     pub peer_sessions: usize,
-    /// Unanswered requests of clients.
     pub client_in_flight: usize,
     /// Unanswered requests of clients and peers.
     pub in_flight: usize,
-    /// Bytes of all unanswered requests.
     pub in_flight_bytes: usize,
     /// Writes held back by `WRITES_ONLY`.
     pub held_writes: usize,
@@ -78,7 +63,6 @@ pub struct Report<'a> {
     pub topology_known: bool,
     /// Store and peers.
     pub links: Vec<LinkReport>,
-    /// The ring.
     pub datacenters: &'a [Datacenter<LinkId>],
     /// Numbered writes that did not arrive here, as far as they are remembered.
     pub missing_writes: u64,
@@ -86,7 +70,6 @@ pub struct Report<'a> {
     pub sources: usize,
     /// Counters since the start.
     pub counters: &'a Counters,
-    /// Requests to the local store.
     pub store_requests: &'a StoreRequests,
     /// Latency of requests in microseconds.
     pub latency: &'a Histogram,
@@ -151,7 +134,6 @@ impl Engine {
         })
     }
 
-    /// The run state.
     pub fn state(&self) -> RunState {
         self.state
     }
@@ -193,12 +175,10 @@ impl Engine {
         self.settings.timeout = timeout;
     }
 
-    /// How long a request may take now.
     pub fn current_timeout(&self) -> Duration {
         self.timeout()
     }
 
-    /// Clears the histograms.
     pub fn reset_histograms(&mut self) {
         self.latency.reset();
         self.payload.reset();

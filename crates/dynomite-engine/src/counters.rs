@@ -4,10 +4,6 @@ use std::time::Duration;
 
 /// Counters since the start, named as in Netflix's `/info` where possible.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-#[allow(
-    missing_docs,
-    reason = "the names are those of `/info` and say what they count"
-)]
 pub struct Counters {
     pub client_eof: u64,
     pub client_err: u64,
@@ -39,10 +35,6 @@ pub struct Counters {
 
 /// Requests to the local store by kind, under the names of Netflix's `/info`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-#[allow(
-    missing_docs,
-    reason = "the names are those of `/info` and say what they count"
-)]
 pub struct StoreRequests {
     pub read_requests: u64,
     pub write_requests: u64,
@@ -94,7 +86,6 @@ fn upper_end(index: usize) -> u64 {
 }
 
 impl Histogram {
-    /// Counts a value.
     pub fn record(&mut self, value: u64) {
         self.buckets[bucket(value)] += 1;
         self.count += 1;
@@ -107,7 +98,6 @@ impl Histogram {
         self.record(u64::try_from(time.as_micros()).unwrap_or(u64::MAX));
     }
 
-    /// Clears the histogram.
     pub fn reset(&mut self) {
         *self = Self::default();
     }
@@ -125,7 +115,6 @@ impl Histogram {
         self.max
     }
 
-    /// The largest value.
     pub fn max(&self) -> u64 {
         self.max
     }
@@ -135,12 +124,10 @@ impl Histogram {
         self.sum.checked_div(self.count).unwrap_or(0)
     }
 
-    /// How many values there were.
     pub fn count(&self) -> u64 {
         self.count
     }
 
-    /// The sum of all values.
     pub fn sum(&self) -> u64 {
         self.sum
     }

@@ -33,14 +33,12 @@ use crate::write_numbers::{Capture, WriteNumber};
 /// one section or all.
 const WHERE: &[u8] = b"*1\r\n$4\r\nINFO\r\n";
 
-/// Identifies a requested cut.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct CutId(pub u64);
 
 /// A moment of the donor's store between two writes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Cut {
-    /// The store's replication id.
     pub replication_id: String,
     /// Its replication offset, bytes.
     pub offset: u64,
@@ -65,7 +63,6 @@ pub enum CutRefused {
     /// An engine does not number its writes.
     #[error("{0}")]
     NotCounted(NotCounted),
-    /// Too many at a time.
     #[error("{MAX_CUTS} cuts are being made already: try again")]
     Busy,
     /// The store did not report its replication offset.
@@ -104,7 +101,6 @@ pub enum NotCaptured {
          again; if this lasts, that coordinator has no connection to this node"
     )]
     NotCovered(String),
-    /// An engine does not number its writes.
     #[error("{0}")]
     NotCounted(NotCounted),
 }
@@ -163,7 +159,6 @@ impl Engine {
         Ok(id)
     }
 
-    /// Handles the store's answer to the `INFO` of a cut.
     pub(crate) fn finish_cut(&mut self, id: CutId, answer: &[u8]) {
         let Some(received) = self.take_cut(id) else {
             return;

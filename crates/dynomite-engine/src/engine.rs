@@ -38,44 +38,32 @@ use crate::tracking::{Reporter, Tracker};
 use crate::users::Users;
 use crate::write_numbers::Numbers;
 
-/// The settings of an engine at start.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[expect(clippy::struct_excessive_bools, reason = "independent settings")]
 pub struct Settings {
-    /// Own datacenter.
     pub datacenter: String,
-    /// Own rack.
     pub rack: String,
-    /// Own token.
     pub token: Token,
     /// This node's name for display: the host of `dyn_listen`.
     pub host: String,
     /// Own peer port.
     pub port: u16,
-    /// The local store.
     pub store: Endpoint,
-    /// How keys are placed.
     pub placement: Placement,
     /// How long a request may take, before the timeout factor.
     pub timeout: Duration,
-    /// Level of reads.
     pub read_consistency: Consistency,
-    /// Level of writes.
     pub write_consistency: Consistency,
-    /// State at start.
     pub start_state: RunState,
     /// Whether writes are given absolute times before they fan out.
     pub deterministic_writes: bool,
     /// Whether the ring has nodes of Netflix's engine, which must get only requests that they
     /// understand.
     pub netflix_peers: bool,
-    /// Bytes of one request.
     pub max_request_bytes: usize,
-    /// Clients at a time.
     pub max_clients: usize,
     /// Whether clients leave for another node of the rack that has clearly fewer.
     pub share_clients: bool,
-    /// Whether clients may send `FLUSHDB` and `FLUSHALL`.
     pub allow_flush: bool,
     /// Peers known at start; `None` if a provider must name them first. Until then, requests with
     /// keys are refused: a node that believes it is the whole ring would acknowledge writes that no
@@ -90,7 +78,6 @@ pub struct Settings {
 }
 
 impl Settings {
-    /// The settings a configuration file asks for.
     pub fn from_config(config: &Config, incarnation: String) -> Self {
         let (host, port) = match &config.dyn_listen {
             Endpoint::Tcp(host, port) => (host.clone(), *port),
@@ -124,7 +111,6 @@ impl Settings {
         }
     }
 
-    /// This node as a member of its ring.
     pub(crate) fn member(&self) -> Member<LinkId> {
         Member {
             datacenter: self.datacenter.clone(),
@@ -135,18 +121,15 @@ impl Settings {
     }
 }
 
-/// The kind of an incoming connection.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum SessionKind {
     /// A client, from this address (for `CLIENT LIST`).
     Client(String),
-    /// Another node of the ring.
     Peer,
     /// The local store, at the address of [`Engine::set_order`].
     Store,
 }
 
-/// The engine takes no more connections of this kind.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("too many connections")]
 pub struct Refused;
@@ -391,7 +374,6 @@ impl Engine {
         self.links.get_mut(id.0 as usize)?.as_mut()
     }
 
-    /// How long a request may take now.
     pub(crate) fn timeout(&self) -> Duration {
         self.settings.timeout * self.timeout_factor
     }

@@ -17,7 +17,6 @@ pub const UNKNOWN_OUTCOME: &[u8] =
 /// The leader's store has executed a request, and its answer does not fit into an entry.
 pub const ANSWER_TOO_LARGE: &[u8] =
     b"-ERR Dynomite: The request was executed, but the answers in flight exceed 256 MiB: ask for less at a time\r\n";
-/// There is no connection to the peer.
 pub const PEER_NOT_CONNECTED: &[u8] = b"-ERR Peer: Peer Node is not connected\r\n";
 /// The connection to the peer broke, or it did not answer in time.
 pub const PEER_REFUSED: &[u8] = b"-ERR Peer: Peer Node refused connection\r\n";
@@ -47,7 +46,6 @@ pub const ONE_DATABASE: &str = "ERR DB index is out of range: a ring has one dat
     set the client's database to 0";
 /// The node has reached one of its limits.
 pub const OVERLOADED: &[u8] = b"-ERR Dynomite: Too many requests in flight\r\n";
-/// The clients of this node have reached the limit of subscriptions.
 pub const TOO_MANY_SUBSCRIPTIONS: &[u8] =
     b"-ERR Dynomite: Too many subscriptions at this node: use patterns, or more nodes\r\n";
 /// A peer connected to the client port.
@@ -92,7 +90,6 @@ pub fn is_lost_write(reply: &[u8]) -> bool {
     is_missed_write(reply) || reply.starts_with(b"-NOSCRIPT")
 }
 
-/// A static text as a reply.
 pub fn reply(text: &'static [u8]) -> Bytes {
     Bytes::from_static(text)
 }

@@ -20,14 +20,12 @@ use crate::transaction::is_block;
 use crate::verdict::{Rule, Verdict, Vote};
 use crate::write_numbers::WriteNumber;
 
-/// One message to be sent.
 #[derive(Clone, Copy)]
 pub(crate) struct Message<'a> {
     pub(crate) purpose: Purpose,
     pub(crate) access: Access,
     pub(crate) kind: Kind,
     pub(crate) payload: &'a Bytes,
-    /// The number of a write.
     pub(crate) tag: Option<WriteNumber>,
 }
 
@@ -102,7 +100,6 @@ impl Engine {
         }
     }
 
-    /// Drops finished jobs from the front of the list by age.
     fn forget_finished_jobs(&mut self) {
         while let Some((_, job)) = self.jobs_by_age.front()
             && !self.jobs.contains_key(*job)

@@ -18,7 +18,6 @@ use crate::run_state::Admission;
 use crate::verdict::Vote;
 use crate::write_numbers::WriteNumber;
 
-/// A write that waits for the store.
 #[derive(Debug)]
 pub(crate) struct HeldWrite {
     pub(crate) purpose: Purpose,
@@ -58,7 +57,6 @@ impl HeldWrites {
         if due { self.pop() } else { None }
     }
 
-    /// Takes out the writes for which `keep` says no.
     pub(crate) fn take_unless(&mut self, keep: impl Fn(&HeldWrite) -> bool) -> Vec<HeldWrite> {
         let (kept, taken): (VecDeque<_>, VecDeque<_>) =
             std::mem::take(&mut self.queue).into_iter().partition(keep);
@@ -123,7 +121,6 @@ impl Engine {
         }
     }
 
-    /// Refuses every held write.
     pub(crate) fn refuse_held(&mut self, now: Now) {
         while let Some(write) = self.held.pop() {
             self.refuse_held_write(now, &write);

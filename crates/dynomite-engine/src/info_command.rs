@@ -19,7 +19,6 @@ use crate::store_info::StoreInfo;
 
 const HEADING: &str = "# Keyspace\r\n";
 
-/// Where the key counts of an answer come from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum KeyCounts {
     /// The own store has all keys, or the client asks for no counts.

@@ -20,7 +20,6 @@ use crate::verdict::{Question, Verdict, Vote, verdict};
 use crate::write_numbers::WriteNumber;
 
 slotmap::new_key_type! {
-    /// One request in flight.
     pub(crate) struct JobId;
 }
 
@@ -56,7 +55,6 @@ pub(crate) struct JobPart {
     pub(crate) if_silent: Option<&'static [u8]>,
 }
 
-/// Which number a write has.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Numbering {
     /// No number: a read, or a write from an engine that does not number.
@@ -109,7 +107,6 @@ pub(crate) enum Merge {
     Any(usize),
     /// A page of a scan.
     Page(Continuation),
-    /// The sum of all.
     Sum,
     /// All give the same answer, such as `+OK`.
     AllOk,
@@ -135,7 +132,6 @@ impl Engine {
     }
 }
 
-/// A request in flight.
 #[derive(Debug)]
 pub(crate) struct Job {
     pub(crate) session: SessionId,

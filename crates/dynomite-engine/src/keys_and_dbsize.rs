@@ -13,7 +13,6 @@ use crate::output::LinkId;
 use crate::routing::{JobOrAnswer, JobPlan, Reach, store_question};
 
 impl Engine {
-    /// Asks every node of a rack and merges the answers.
     pub(crate) fn plan_whole_ring(
         &mut self,
         command: &'static Command,

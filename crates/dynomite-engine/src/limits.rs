@@ -51,16 +51,12 @@ pub const MAX_LINK_UNSENT_BYTES: usize = 64 * 1024 * 1024;
 /// Requests on one link without an answer; beyond, it counts as unreachable.
 pub const MAX_LINK_IN_FLIGHT: usize = 100_000;
 
-/// Writes held back while the state is `WRITES_ONLY`.
 pub const MAX_HELD_WRITES: usize = 100_000;
 
-/// Bytes of the writes held back.
 pub const MAX_HELD_BYTES: usize = 256 * 1024 * 1024;
 
-/// First wait before a peer is tried again.
 pub const PEER_RETRY_MIN: Duration = Duration::from_millis(100);
 
-/// Longest wait before a peer is tried again.
 pub const PEER_RETRY_MAX: Duration = Duration::from_secs(2);
 
 /// Wait before the store is tried again: its socket appears and goes by design, so this is short.
@@ -78,7 +74,6 @@ pub const SHARE_MIN: u64 = 4;
 /// How long a client must be idle before sharing may close its connection without a request.
 pub const SHARE_IDLE: Duration = Duration::from_secs(10);
 
-/// How often a peer is probed.
 pub const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Longest silence of a link with unanswered requests before reads go elsewhere.
@@ -93,19 +88,15 @@ pub const SILENCE_MIN: Duration = Duration::from_secs(2);
 /// How often to call [`crate::Engine::handle_tick`].
 pub const TICK: Duration = Duration::from_millis(50);
 
-/// Bytes of a connection's name (`CLIENT SETNAME`).
 pub const MAX_CLIENT_NAME: usize = 256;
 
-/// Peers that may be connected to this node.
 pub const MAX_PEER_SESSIONS: usize = 8192;
 
 /// Pending cuts; a donor serves a few newcomers at a time.
 pub const MAX_CUTS: usize = 8;
 
-/// Cached scripts.
 pub const MAX_SCRIPTS: usize = 1024;
 
-/// Bytes of all cached scripts.
 pub const MAX_SCRIPTS_BYTES: usize = 8 * 1024 * 1024;
 
 /// Bytes of one cached script; a longer script cannot be called by its digest.
@@ -163,7 +154,6 @@ pub const MAX_REPORT_BYTES: usize = 1024 * 1024;
 /// How long clients may cache while a node answers reads, but does not report its changes.
 pub const UNREPORTED_CACHE: Duration = Duration::from_secs(1);
 
-/// Commands that the engine learns from its store.
 pub const MAX_LEARNED_COMMANDS: usize = 2048;
 
 /// Silence of the store after which it is asked whether it runs a long script.

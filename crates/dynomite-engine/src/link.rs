@@ -28,20 +28,17 @@ use crate::script_error_fence::Fence;
 use crate::transaction::StorePipe;
 use crate::write_numbers::WriteNumber;
 
-/// Why a message was sent on a link.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Purpose {
     /// A vote in a request.
     Leg(Leg),
     /// A write for another datacenter; no request waits for the answer.
     Copy,
-    /// A health probe.
     Probe,
     /// The `INFO` that asks for the store's offset; the moment it is sent is a cut.
     Cut(CutId),
 }
 
-/// One message without an answer.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct InFlight {
     pub(crate) purpose: Purpose,
@@ -52,7 +49,6 @@ pub(crate) struct InFlight {
     pub(crate) tag: Option<WriteNumber>,
 }
 
-/// Whether there is a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum LinkState {
     Down { retry_at: Duration },
@@ -71,19 +67,13 @@ impl Default for LinkState {
 /// Counters of one link since the start.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct LinkCounters {
-    /// Messages sent.
     pub requests: u64,
-    /// Bytes sent.
     pub request_bytes: u64,
-    /// Answers received.
     pub responses: u64,
-    /// Bytes received.
     pub response_bytes: u64,
-    /// Connections that ended.
     pub disconnects: u64,
     /// Writes that this node is not known to have executed.
     pub missed_writes: u64,
-    /// Requests that timed out here.
     pub timeouts: u64,
     /// Answers that came in the wrong order.
     pub mismatches: u64,
@@ -127,7 +117,6 @@ pub(crate) struct Link {
     timed: Duration,
     /// Since when the link has accepted no requests; `None` while it does.
     pub(crate) away_since: Option<Duration>,
-    /// Why its last connection ended, or could not be made.
     pub(crate) trouble: String,
     /// The peer's client count, if it reports one.
     pub(crate) clients: Option<u64>,
@@ -154,7 +143,6 @@ pub(crate) enum Speaks {
     Plain,
 }
 
-/// A message received over a link.
 pub(crate) enum Heard {
     /// An answer, and the id of its message; no id from the store, which answers in order.
     Answer(Option<u64>, Bytes),

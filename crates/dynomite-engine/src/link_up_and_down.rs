@@ -47,7 +47,6 @@ impl Engine {
         wanted
     }
 
-    /// Bytes arrived over a link.
     pub fn handle_link_bytes(&mut self, now: Now, id: LinkId, attempt: Attempt, bytes: BytesMut) {
         if id.is_wire() {
             self.handle_wire(now, id, attempt, WireEvent::Bytes(bytes));
@@ -265,7 +264,6 @@ impl Engine {
         }
     }
 
-    /// Records why a connection failed or is about to end.
     pub fn note_link_trouble(&mut self, id: LinkId, why: &str) {
         if let Some(link) = self.link_mut(id) {
             why.clone_into(&mut link.trouble);

@@ -19,7 +19,6 @@ slotmap::new_key_type! {
 pub struct LinkId(pub u32);
 
 impl LinkId {
-    /// The link to the local store.
     pub const STORE: Self = Self(0);
     /// A second link to the local store, over which the order executes requests and sets its role.
     pub const COMMANDS: Self = Self(u32::MAX);
@@ -53,12 +52,9 @@ impl LinkId {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub struct Attempt(pub u32);
 
-/// Where bytes go.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Conn {
-    /// To a client or a connected peer.
     Session(SessionId),
-    /// To the store or a peer.
     Link(LinkId, Attempt),
 }
 
@@ -67,14 +63,10 @@ pub enum Conn {
 pub enum Output {
     /// Send these bytes, and report by `handle_sent` when the system has taken them.
     Send {
-        /// The destination.
         to: Conn,
-        /// The data.
         bytes: Bytes,
     },
-    /// Read no more from this session.
     PauseRead(SessionId),
-    /// Read again.
     ResumeRead(SessionId),
     /// Close after all earlier bytes are sent.
     Close(SessionId),
@@ -82,23 +74,17 @@ pub enum Output {
     Abort(SessionId),
     /// Connect, and report by `handle_link_up` or `handle_link_down`.
     Connect {
-        /// The link.
         link: LinkId,
         /// Pass this with every event of the connection.
         attempt: Attempt,
-        /// The address.
         endpoint: Endpoint,
     },
-    /// A requested cut has succeeded or failed.
     Cut {
-        /// The cut.
         id: CutId,
-        /// Its result.
         outcome: Result<Box<Cut>, CutRefused>,
     },
     /// Drop a connection; its end need not be reported.
     Disconnect {
-        /// The link.
         link: LinkId,
         /// The connection of that link.
         attempt: Attempt,
@@ -112,7 +98,6 @@ const COPY_BELOW: usize = 16 * 1024;
 /// Bytes of one piece of copies. A buffer that grows beyond would be moved again and again.
 const PIECE_BYTES: usize = 64 * 1024;
 
-/// Bytes on their way to one connection.
 #[derive(Debug, Default)]
 pub(crate) struct Outgoing {
     whole: VecDeque<Bytes>,
@@ -141,7 +126,6 @@ impl Outgoing {
         }
     }
 
-    /// Appends what `write` writes.
     pub(crate) fn write(&mut self, write: impl FnOnce(&mut BytesMut)) {
         let before = self.tail.len();
         write(self.tail());

@@ -12,7 +12,6 @@ use crate::now::Now;
 use crate::output::SessionId;
 use crate::routing::RequestPlan;
 
-/// The event that a parked client waits for.
 #[derive(Debug)]
 pub(crate) enum Parked {
     /// The answers to all its requests.

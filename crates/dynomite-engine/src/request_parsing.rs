@@ -15,11 +15,9 @@ use crate::peer_notice::Notice;
 use crate::session::{Role, Session};
 use crate::users::within_login_limits;
 
-/// The next item in a session's input.
 enum Next {
     Nothing,
     Request(Request, Option<Header>),
-    /// A control message from a peer.
     Control(Tag),
     /// A message of the order; `None` for one of a later release.
     Order(Option<OrderMessage>),
@@ -153,7 +151,6 @@ impl Engine {
         self.follow(now, id, sequence, plan);
     }
 
-    /// Gives a session an answer.
     pub(crate) fn answer(&mut self, id: SessionId, sequence: u64, answer: bytes::Bytes) {
         let open = self.sessions.get_mut(id).filter(|session| !session.closed);
         let Some(session) = open else {
@@ -174,7 +171,6 @@ impl Engine {
         }
     }
 
-    /// Bytes arrived from a client or a connected peer.
     pub fn handle_session_bytes(&mut self, now: Now, id: SessionId, bytes: BytesMut) {
         let Some(session) = self.sessions.get_mut(id) else {
             return;

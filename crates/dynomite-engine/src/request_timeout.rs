@@ -10,7 +10,6 @@ use crate::output::LinkId;
 use crate::verdict::Vote;
 
 impl Engine {
-    /// Fails the requests that have timed out.
     pub(crate) fn expire(&mut self, now: Now) {
         let Some(limit) = now.since_start.checked_sub(self.timeout()) else {
             return;

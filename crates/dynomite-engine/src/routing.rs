@@ -24,11 +24,8 @@ use crate::transaction;
 use crate::verdict::{Question, Rule};
 use crate::write_numbers::WriteNumber;
 
-/// The routing decision for a request.
 pub(crate) enum RequestPlan {
-    /// This is the answer.
     Answer(Bytes),
-    /// Answer, then close the connection.
     AnswerAndClose(Bytes),
     /// Ask stores or peers.
     Ask(JobPlan),
@@ -36,7 +33,6 @@ pub(crate) enum RequestPlan {
     Later,
 }
 
-/// The parts to send, and how to merge their answers.
 #[derive(Debug)]
 pub(crate) struct JobPlan {
     pub(crate) access: Access,
@@ -79,7 +75,6 @@ impl Reach {
     };
 }
 
-/// A job, or an immediate answer.
 pub(crate) type JobOrAnswer = Result<JobPlan, Bytes>;
 
 impl From<JobOrAnswer> for RequestPlan {
@@ -221,7 +216,6 @@ impl Engine {
         self.plan_by_keys(now, command, request, reach).into()
     }
 
-    /// The reach of a client's request.
     pub(crate) fn reach_of(&self, id: SessionId, access: Access) -> Reach {
         let own_level = self.client(id).and_then(|client| client.consistency);
         let ring_level = match access {

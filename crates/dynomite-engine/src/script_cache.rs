@@ -36,7 +36,6 @@ struct Script {
     used: u64,
 }
 
-/// The scripts that this engine has seen.
 #[derive(Debug, Default)]
 pub(crate) struct Scripts {
     by_name: HashMap<Name, Script>,

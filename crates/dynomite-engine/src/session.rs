@@ -19,12 +19,9 @@ use crate::transaction::{Queued, Watch};
 use crate::users::{Login, Rights};
 use crate::write_numbers::SourceId;
 
-/// A client or a peer, with its state.
 #[derive(Debug, Default)]
 pub(crate) enum Role {
-    /// A client.
     Client(ClientState),
-    /// Another node of the ring.
     Peer(PeerState),
     /// The local store, as a replica of this engine.
     #[default]
@@ -40,7 +37,6 @@ pub(crate) enum ReplyMode {
     SkipNext,
 }
 
-/// The state of a client's connection.
 #[derive(Debug, Default)]
 #[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(crate) struct ClientState {
@@ -50,7 +46,6 @@ pub(crate) struct ClientState {
     pub(crate) login: Login,
     /// Derived from `login` and the users.
     pub(crate) rights: Rights,
-    /// The consistency level that the client chose, if any.
     pub(crate) consistency: Option<Consistency>,
     /// Its `MULTI` was refused, and neither `EXEC` nor `DISCARD` has come.
     pub(crate) transaction_refused: bool,
@@ -64,9 +59,7 @@ pub(crate) struct ClientState {
     pub(crate) replies: ReplyMode,
     /// Its last `SELECT` was refused.
     pub(crate) database_refused: bool,
-    /// It asked for RESP3.
     pub(crate) resp3: bool,
-    /// When it last sent something.
     pub(crate) heard: Duration,
     /// It sends requests while earlier ones have no answer yet.
     pub(crate) overlaps: bool,
@@ -109,7 +102,6 @@ pub(crate) struct PeerState {
     /// The earliest send time of the next messages, by our clock; `None` if the peer does not
     /// report it.
     pub(crate) sent: Option<Duration>,
-    /// When it last sent something.
     pub(crate) heard: Duration,
 }
 
@@ -139,7 +131,6 @@ struct Slot {
     is_muted: bool,
 }
 
-/// One accepted connection.
 #[derive(Debug, Default)]
 #[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(crate) struct Session {
@@ -211,7 +202,6 @@ impl Session {
         }
     }
 
-    /// Records that a client or peer sent bytes.
     pub(crate) fn note_arrival(&mut self, now: Duration) {
         let waits = self.in_flight() > 0;
         if let Some(client) = self.client_mut() {
@@ -226,7 +216,6 @@ impl Session {
         matches!(self.role, Role::Client(_))
     }
 
-    /// Whether it is a client that must authenticate first.
     pub(crate) fn lacks_login(&self) -> bool {
         self.client()
             .is_some_and(|it| matches!(it.rights, Rights::None))
@@ -245,7 +234,6 @@ impl Session {
         }
     }
 
-    /// Requests without an answer.
     pub(crate) fn in_flight(&self) -> usize {
         self.slots.len()
     }
@@ -364,7 +352,6 @@ impl Session {
         }
     }
 
-    /// Bytes of answers that the other side has not read.
     pub(crate) fn unread(&self) -> usize {
         self.out.unsent + self.waiting
     }

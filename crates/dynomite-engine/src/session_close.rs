@@ -93,7 +93,6 @@ impl Engine {
         self.settle(now);
     }
 
-    /// Whether all sessions have closed.
     pub fn is_drained(&self) -> bool {
         self.sessions.is_empty()
     }

@@ -134,7 +134,6 @@ impl SideConnection {
         parsed.inspect_err(|_| self.close()).ok()?
     }
 
-    /// The next value in RESP3.
     pub(crate) fn next_value(&mut self) -> Option<StoreValue> {
         let mut rest = &self.inbox[..];
         let value = value(&mut rest)?;

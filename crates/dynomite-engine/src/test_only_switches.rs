@@ -2,7 +2,6 @@
 
 use crate::engine::Engine;
 
-/// One protection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Protection {
     /// A write is refused if its number was given up before it arrived.

@@ -15,12 +15,9 @@ use dynomite_protocol::resp::{reply, write};
 use crate::command::{Access, Compare};
 use crate::error_text;
 
-/// One node's response to a request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Vote {
-    /// It has not been asked.
     Unsent,
-    /// It has been asked.
     Pending,
     /// It has been asked, but it seems not to answer.
     Doubtful,
@@ -33,7 +30,6 @@ pub(crate) enum Vote {
 }
 
 impl Vote {
-    /// Classifies a reply.
     pub(crate) fn from_reply(reply: Bytes) -> Self {
         if !reply::is_error(&reply) {
             Self::Good(reply)
@@ -63,9 +59,7 @@ pub(crate) enum Rule {
 pub(crate) enum Verdict {
     /// Nothing: answers are missing.
     Wait,
-    /// This is the answer.
     Done(Bytes),
-    /// Ask one more node.
     AskAnother,
 }
 
@@ -76,11 +70,9 @@ pub(crate) struct Question {
     pub(crate) access: Access,
     /// Position of the local rack's owner among the votes.
     pub(crate) own: usize,
-    /// How answers are compared.
     pub(crate) compare: Compare,
     /// How many votes, from the first on, count for a quorum.
     pub(crate) voters: usize,
-    /// How many votes make a quorum.
     pub(crate) needed: usize,
 }
 

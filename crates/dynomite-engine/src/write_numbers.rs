@@ -24,7 +24,6 @@ slotmap::new_key_type! {
     pub(crate) struct SourceId;
 }
 
-/// A write's number and its coordinator.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct WriteNumber {
     pub(crate) source: SourceId,
@@ -45,7 +44,6 @@ impl Closed {
     }
 }
 
-/// The state of one coordinator.
 #[derive(Debug)]
 struct Coordinator {
     name: Arc<str>,
@@ -198,7 +196,6 @@ impl Numbers {
             .map_or("", |known| known.name.as_ref())
     }
 
-    /// The writes that have arrived here.
     pub(crate) fn received(&self, now: Duration) -> Received {
         let sources = self.sources.values().map(|known| {
             let mut source = known.source.clone();
@@ -214,7 +211,6 @@ impl Numbers {
         sources.map(|known| known.source.missed()).sum()
     }
 
-    /// Coordinators known.
     pub(crate) fn sources(&self) -> usize {
         self.sources.len()
     }

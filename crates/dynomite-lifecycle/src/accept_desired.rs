@@ -6,7 +6,6 @@ use std::cmp::Ordering;
 use dynomite_api::contract::{ClusterRef, NodeDesired};
 use thiserror::Error;
 
-/// Why a desired document was rejected.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum DesiredRefusal {
     /// The document is for another pod.
@@ -14,7 +13,6 @@ pub enum DesiredRefusal {
     Pod {
         /// This pod's UID.
         own: String,
-        /// The UID in the document.
         given: String,
     },
     /// The document is for another cluster, or for an earlier cluster of the same name.
@@ -24,7 +22,6 @@ pub enum DesiredRefusal {
     Cluster {
         /// UID of the cluster the node belongs to.
         held: String,
-        /// The UID in the document.
         given: String,
     },
     /// The document's generation is not the next one.
@@ -32,25 +29,17 @@ pub enum DesiredRefusal {
     Generation {
         /// The only generation that the node accepts now.
         expected: u64,
-        /// The generation in the document.
         given: u64,
     },
     /// The document comes from an older version of the resource than the current document.
     #[error("the node holds a document of cluster generation {held}, this one is of {given}")]
-    ClusterGeneration {
-        /// The cluster generation the node holds.
-        held: i64,
-        /// The cluster generation in the document.
-        given: i64,
-    },
+    ClusterGeneration { held: i64, given: i64 },
     /// The document changes the node's identity, but the node's data belongs to its token.
     #[error("{what} is {held} for life, the document says {given}")]
     Identity {
         /// Which part of the identity.
         what: &'static str,
-        /// The current value.
         held: String,
-        /// The value in the document.
         given: String,
     },
 }

@@ -17,7 +17,6 @@ use crate::lifecycle::Lifecycle;
 use crate::reason;
 use crate::warm_up::donor_memory::{BUFFER_LIMIT, buffer_limit};
 
-/// A setting that the store has rejected.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct RejectedSetting {
     value: String,

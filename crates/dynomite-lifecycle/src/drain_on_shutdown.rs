@@ -27,7 +27,6 @@ const ENGINE_GRACE: Duration = Duration::from_secs(3);
 /// period.
 const STORE_GRACE: Duration = Duration::from_mins(2);
 
-/// The progress of a shutdown.
 #[derive(Clone, Debug)]
 pub(crate) struct Drain {
     /// Whether the sidecar itself ends afterwards.

@@ -18,9 +18,7 @@ pub enum NodeEffect {
     Start(ProcessName),
     /// Have the launcher stop the process: SIGTERM, and SIGKILL after `grace`.
     Stop {
-        /// The process to stop.
         process: ProcessName,
-        /// How long the process may take to exit.
         grace: Duration,
     },
     /// Move the store's socket away from the path that the engine connects to.
@@ -36,7 +34,6 @@ pub enum NodeEffect {
     /// [`Introduced`](crate::Event::Introduced) or [`Failed`](crate::Event::Failed)
     /// with this id.
     Order(OrderId, Order),
-    /// Write a log line.
     Note(Note),
     /// Everything is stopped: the sidecar may end.
     Exit,
@@ -72,7 +69,6 @@ pub enum Order {
     /// From now on, serve this data to the store through the tunnel, under a new replication id.
     /// Answered by [`Provided`](crate::Event::Provided).
     Provide {
-        /// UID of the restore.
         restore: String,
         /// The data to serve.
         which: WhichData,
@@ -101,17 +97,13 @@ pub enum Order {
     /// Have the engine count these writes as received, drop them from its capture, and send the
     /// rest to the store. The engine is then RESUMING.
     CommitCapture(Box<Received>),
-    /// Set the engine's state.
     EngineState(EngineState),
-    /// Set the engine's consistency.
     Consistency(ReadWriteConsistency),
     /// Set how long a request may take in the engine, milliseconds.
     Timeout(u32),
     /// Set one setting of the store while it runs.
     StoreSetting {
-        /// Its name.
         name: String,
-        /// Its value.
         value: String,
     },
 }
@@ -119,11 +111,8 @@ pub enum Order {
 /// The part that carries out an order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Addressee {
-    /// The file system.
     Files,
-    /// The store.
     Store,
-    /// The engine.
     Engine,
     /// The donor, or other nodes.
     Donor,
@@ -132,7 +121,6 @@ pub enum Addressee {
 }
 
 impl Order {
-    /// The part that carries out this order.
     pub fn addressee(&self) -> Addressee {
         match self {
             Self::Record(_)
@@ -154,13 +142,11 @@ impl Order {
     }
 }
 
-/// A line for the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Note {
     /// Whether a person should look.
     pub warning: bool,
     /// The reason, one `CamelCase` word.
     pub reason: &'static str,
-    /// The text for people.
     pub message: String,
 }

@@ -6,12 +6,10 @@ use jiff::Timestamp;
 
 use crate::held_node::ProcessCall;
 
-/// The two processes of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum ProcessName {
     /// The store, `redis-server` or another like it.
     Store,
-    /// The engine, `dynomite`.
     Engine,
 }
 
@@ -28,13 +26,11 @@ impl ProcessName {
 /// A message of a launcher about its process.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ProcessEvent {
-    /// The launcher is connected.
     LauncherUp {
         /// Whether the process already runs; then `Started` follows at once. Otherwise the launcher
         /// waits for the order to start it.
         running: bool,
     },
-    /// The process runs.
     Started {
         /// Its process id, in its own container.
         pid: u32,
@@ -56,17 +52,13 @@ pub enum ProcessEvent {
     LauncherGone,
 }
 
-/// The result of one check of the store.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StoreObservation {
-    /// It answered.
     Facts(Box<StoreSight>),
     /// Nothing listens at the store's socket.
     Unreachable {
-        /// Why, in words.
         why: String,
     },
-    /// It did not answer in time.
     Slow,
 }
 
@@ -77,11 +69,9 @@ pub enum StoreObservation {
     reason = "each answers a question of its own"
 )]
 pub struct StoreSight {
-    /// The facts for the report.
     pub facts: StoreFacts,
     /// Whether no database holds a key.
     pub empty: bool,
-    /// Keys of all databases.
     pub all_keys: u64,
     /// Whether the store's files hold the data that it has copied. A store rewrites its log after a
     /// copy. If it ends before that, it loads the older data.
@@ -94,7 +84,6 @@ pub struct StoreSight {
     pub saved_at: Option<u64>,
     /// Whether the last rewrite of its log failed.
     pub log_failed: bool,
-    /// The id of the replication history it is in.
     pub replication_id: String,
     /// The link to its donor, while it is a replica.
     pub link: Option<ReplicaLink>,
@@ -120,24 +109,19 @@ pub struct ReplicaLink {
     pub offset: u64,
 }
 
-/// The result of one check of the engine.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum EngineObservation {
-    /// It answered.
     Facts(Box<EngineSight>),
     /// Nothing listens at the engine's REST port.
     Unreachable {
-        /// Why, in words.
         why: String,
     },
-    /// It did not answer in time.
     Slow,
 }
 
 /// The answers of the engine's REST interface and client port.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EngineSight {
-    /// The facts for the report.
     pub facts: EngineFacts,
     /// The answer to `PING` at its client port.
     pub ping: PingAnswer,
@@ -150,16 +134,12 @@ pub struct EngineSight {
 /// The result of a `PING` through the engine's client port.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PingAnswer {
-    /// `PONG`.
     Pong,
-    /// No `PING` was sent.
     NotAsked,
     /// An error, or a closed connection.
     Refused {
-        /// In words.
         why: String,
     },
-    /// No answer in time.
     Slow,
 }
 
@@ -168,13 +148,11 @@ pub enum PingAnswer {
 pub struct DonorSight {
     /// Its incarnation.
     pub run_id: String,
-    /// The id of its replication history.
     pub replication_id: String,
     /// Its `master_repl_offset`, bytes.
     pub offset: u64,
     /// Keys in database 0.
     pub keys: u64,
-    /// Whether it is a primary.
     pub primary: bool,
     /// Memory that its data takes, bytes; 0 when it does not say.
     pub data_bytes: u64,
@@ -187,11 +165,9 @@ pub struct DonorSight {
 /// The donor's answer to a request for a cut.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum CutSight {
-    /// The cut.
     Cut(Box<CutPoint>),
     /// The donor's engine cannot say which writes it has received.
     Unnumbered {
-        /// Why, in words.
         why: String,
     },
 }
@@ -226,7 +202,6 @@ pub enum WhichData {
 /// The progress of staged or saved data.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum DataSight {
-    /// There is no such data.
     Missing,
     /// The data is being written.
     Coming {
@@ -248,7 +223,6 @@ pub enum DataSight {
     Failed {
         /// UID of the restore.
         restore: String,
-        /// Why, in words.
         why: String,
     },
 }
@@ -270,22 +244,16 @@ pub struct OrderId(pub u64);
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NotRendered(pub String);
 
-/// Something that happened to the node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event {
     /// A desired document that passed [`accept`](crate::accept).
     Desired(Box<NodeDesired>),
     /// A message of a launcher.
     Process(ProcessName, ProcessEvent),
-    /// The store was checked.
     Store(StoreObservation),
-    /// The engine was checked.
     Engine(EngineObservation),
-    /// An order was carried out.
     Done(OrderId),
-    /// The donor's store was read.
     Donor(OrderId, DonorSight),
-    /// The donor's cut was read.
     Cut(OrderId, CutSight),
     /// The names of the nodes that do not know this node's address, or did not answer.
     Introduced(OrderId, Vec<String>),
@@ -300,12 +268,10 @@ pub enum Event {
     DonorRefused {
         /// The donor's node name.
         donor: String,
-        /// Why, in words.
         why: String,
     },
     /// A person stops or starts a process with one of the old REST calls.
     ProcessCall {
-        /// The call.
         call: ProcessCall,
         /// The common name of the caller's certificate.
         by: String,

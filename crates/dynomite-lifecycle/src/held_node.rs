@@ -55,19 +55,15 @@ pub enum ProcessCall {
 pub struct HaltedProcesses {
     /// The pod that got the calls. Its successor starts as usual.
     pub pod_uid: String,
-    /// The stop of the engine.
     pub engine: Option<Stopped>,
-    /// The stop of the store.
     pub store: Option<Stopped>,
 }
 
-/// The caller and the time of a stop.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Stopped {
     /// The common name of the client's certificate.
     pub by: String,
-    /// The time of the call.
     pub at: Timestamp,
 }
 
@@ -105,7 +101,6 @@ pub(crate) struct HoldRequest {
 }
 
 impl Lifecycle {
-    /// The hold that applies now, if any.
     pub(crate) fn hold_request(&self) -> Option<HoldRequest> {
         let halted = Some(&self.record.halted).filter(|halted| halted.pod_uid == self.pod_uid);
         let engine = halted.and_then(|halted| halted.engine.as_ref());
@@ -140,7 +135,6 @@ impl Lifecycle {
         })
     }
 
-    /// Why the node is held, if it is.
     pub(crate) fn hold_why(&self) -> Option<Why> {
         self.hold_request().map(|request| request.why)
     }

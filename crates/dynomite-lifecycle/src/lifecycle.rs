@@ -29,7 +29,6 @@ use crate::warm_up::WarmUps;
 /// The most state changes in one call. More would mean a loop.
 const STEPS_LIMIT: usize = 16;
 
-/// The inputs of a new [`Lifecycle`].
 #[derive(Clone, Debug)]
 pub struct Beginning {
     /// The pod's UID; empty outside Kubernetes.
@@ -98,7 +97,6 @@ impl Lifecycle {
         }
     }
 
-    /// Takes in one event and returns the effects to carry out.
     pub fn handle(&mut self, now: Timestamp, event: Event) -> Vec<NodeEffect> {
         self.absorb(now, event);
         self.expire_order(now);
@@ -119,7 +117,6 @@ impl Lifecycle {
         std::mem::take(&mut self.effects)
     }
 
-    /// The desired document the node holds.
     pub fn desired(&self) -> Option<&NodeDesired> {
         self.desired.as_deref()
     }

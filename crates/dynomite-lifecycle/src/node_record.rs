@@ -22,7 +22,6 @@ use crate::state::State;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Record {
-    /// The proof, if the data is proven.
     pub proof: Option<ProofRecord>,
     /// Grants that have been used and are no longer valid.
     pub used: Vec<Grant>,
@@ -86,9 +85,7 @@ pub struct ProofRecord {
     pub run_id: String,
     /// The engine's incarnation: with another one, writes may have been missed.
     pub engine: String,
-    /// How the data was proven.
     pub kind: ProofKind,
-    /// When the data was proven.
     pub since: Timestamp,
     /// Whether a copy took over exactly; absent where nothing was copied.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -98,12 +95,10 @@ pub struct ProofRecord {
     pub restore: Option<String>,
 }
 
-/// The settings that a process was started with.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Started<S> {
     /// The incarnation the launcher gave it.
     pub incarnation: String,
-    /// The settings that were rendered for it.
     pub settings: S,
 }

@@ -17,7 +17,6 @@ pub(crate) const ORDER_LIMIT: Duration = Duration::from_secs(10);
 /// The pause before a failed write of the proof is retried.
 const RECORD_PAUSE: Duration = Duration::from_secs(1);
 
-/// An order that waits for its answer.
 #[derive(Clone, Debug)]
 struct InFlight {
     id: OrderId,

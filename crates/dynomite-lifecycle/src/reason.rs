@@ -1,32 +1,24 @@
 //! The reasons for a node's phase. Every wait has a reason.
 
-/// No desired document yet.
 pub const AWAITING_DESIRED: &str = "AwaitingDesired";
 /// The launcher of a process is not connected.
 pub const LAUNCHER_MISSING: &str = "LauncherMissing";
-/// A process is being started.
 pub const PROCESS_STARTING: &str = "ProcessStarting";
-/// A process does not stay up.
 pub const PROCESS_CRASHING: &str = "ProcessCrashing";
 /// The store reads its files.
 pub const STORE_LOADING: &str = "StoreLoading";
 /// The store cannot be used: it wants a password, or its disk is full.
 pub const STORE_COMPLAINS: &str = "StoreComplains";
-/// The store does not answer.
 pub const STORE_UNRESPONSIVE: &str = "StoreUnresponsive";
-/// The engine does not answer.
 pub const ENGINE_UNRESPONSIVE: &str = "EngineUnresponsive";
 /// A new node must be empty, and this one is not.
 pub const BOOTSTRAP_NOT_EMPTY: &str = "BootstrapNotEmpty";
 /// There is no donor, and no grant to serve without one.
 pub const AWAITING_DONOR: &str = "AwaitingDonor";
-/// The proof could not be written to disk.
 pub const RECORD_FAILED: &str = "RecordFailed";
-/// A donor could not be reached or refused.
 pub const DONOR_UNAVAILABLE: &str = "DonorUnavailable";
 /// The donor became another store during the copy.
 pub const DONOR_CHANGED: &str = "DonorChanged";
-/// A copy made no progress.
 pub const COPY_STALLED: &str = "CopyStalled";
 /// The store does not finish loading a copy, for example because it has no room.
 pub const COPY_NOT_TAKEN: &str = "CopyNotTaken";
@@ -70,7 +62,6 @@ pub const STORE_LOADING_LONG: &str = "StoreLoadingLong";
 pub const PEERS_LOST: &str = "PeersLost";
 /// Donors were tried and failed; they are tried again, with pauses.
 pub const WARM_UP_FAILS: &str = "WarmUpFails";
-/// The store ended.
 pub const STORE_ENDED: &str = "StoreEnded";
 /// The store is another incarnation than the proven one.
 pub const STORE_CHANGED: &str = "StoreChanged";
@@ -86,9 +77,7 @@ pub const ENGINE_SLOW_TO_RESUME: &str = "EngineSlowToResume";
 pub const WRITES_MISSED: &str = dynomite_api::contract::FINDING_WRITES_MISSED;
 /// The data is proven, the engine is being opened.
 pub const OPENING: &str = dynomite_api::contract::REASON_OPENING;
-/// The proof is being written.
 pub const RECORDING: &str = "RecordingProof";
-/// A donor's data is being copied.
 pub const COPYING: &str = "CopyingDonor";
 /// The node is ready except for the operator's `serve`.
 pub const AWAITING_SERVE: &str = "AwaitingServe";
@@ -109,17 +98,13 @@ pub const SETTING_REFUSED: &str = dynomite_api::contract::FINDING_SETTING_REFUSE
 pub const SETTINGS_INVALID: &str = "SettingsInvalid";
 /// Files that may hold more than the copy that replaces them are kept.
 pub const FILES_KEPT: &str = "FilesKept";
-/// The data was proven.
 pub const PROVEN: &str = "Proven";
-/// A backup is being loaded.
 pub const LOADING: &str = "LoadingBackup";
 /// A backup is being staged, or waits to be loaded.
 pub const STAGING: &str = "StagingBackup";
 /// The order to load was withdrawn.
 pub const LOAD_ABORTED: &str = "LoadAborted";
-/// A load made no progress.
 pub const LOAD_STALLED: &str = "LoadStalled";
-/// A load could not be carried out.
 pub const LOAD_FAILED: &str = "LoadFailed";
 /// The store's keys do not match the loaded data.
 pub const LOAD_DIFFERS: &str = "LoadDiffers";

@@ -23,7 +23,6 @@ use crate::time::{after, elapsed};
 
 /// The pause before the second restart in a row; the first comes at once.
 const PAUSE_FIRST: Duration = Duration::from_millis(100);
-/// The longest pause between restarts.
 const PAUSE_LIMIT: Duration = Duration::from_secs(10);
 /// A process that ran this long has recovered: its next restart comes at once.
 const HEALTHY_AFTER: Duration = Duration::from_mins(1);
@@ -35,7 +34,6 @@ const STOP_SLACK: Duration = Duration::from_secs(5);
 /// This many exits in a row count as a crash loop.
 const CRASHING: u32 = 3;
 
-/// The state of a process.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum ProcessState {
     NoLauncher,
@@ -69,7 +67,6 @@ pub(crate) struct Process {
 /// The meaning of a launcher's event for the node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ProcessChange {
-    /// Nothing that matters to the node.
     Nothing,
     /// The launcher is connected, and its process runs.
     Attached,
@@ -77,7 +74,6 @@ pub(crate) enum ProcessChange {
     AttachedIdle,
     /// The process runs, as [`Process::incarnation`].
     Started,
-    /// The process has ended.
     Ended,
     /// The container was told to end.
     Terminating,
@@ -221,7 +217,6 @@ impl Process {
         matches!(self.state, ProcessState::Starting { .. })
     }
 
-    /// Whether the process is in a crash loop.
     pub(crate) fn is_crashing(&self) -> bool {
         self.ends >= CRASHING
     }

@@ -14,7 +14,6 @@ use crate::warm_up::attempt_state::WarmUp;
 pub(crate) enum State {
     /// The data is not known to be whole.
     Unproven,
-    /// A donor's data is being copied.
     WarmUp(Box<WarmUp>),
     /// The proof is being written to disk.
     Recording {
@@ -27,7 +26,9 @@ pub(crate) enum State {
         entry: OpeningCause,
     },
     /// The data is proven and the engine is NORMAL.
-    Open { proof: Box<ProofRecord> },
+    Open {
+        proof: Box<ProofRecord>,
+    },
     /// The data is proven, and the node is told to stay out of service.
     Held {
         proof: Box<ProofRecord>,
@@ -37,10 +38,11 @@ pub(crate) enum State {
     },
     /// A backup is being loaded; there is a proof until the load begins.
     Loading(Box<Load>),
-    /// The node shuts down.
     Draining(Drain),
     /// Both processes have ended.
-    Stopped { exit: bool },
+    Stopped {
+        exit: bool,
+    },
 }
 
 /// How a node came to `Opening`. That decides which engine states are acceptable.

@@ -12,7 +12,6 @@ pub struct DescribedError {
     pub message: String,
 }
 
-/// Describes an error of the API client.
 pub fn describe(error: &kube::Error) -> DescribedError {
     let (reason, message) = match error {
         kube::Error::Api(status) if status.code == 403 && is_quota(&status.message) => {
@@ -86,7 +85,6 @@ pub fn is_final(error: &kube::Error) -> bool {
     matches!(status.code, 400 | 403 | 404 | 405 | 422) && !is_quota(&status.message)
 }
 
-/// Whether the object does not exist.
 pub fn is_not_found(error: &kube::Error) -> bool {
     matches!(error, kube::Error::Api(status) if status.code == 404)
 }

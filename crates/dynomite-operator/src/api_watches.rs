@@ -45,25 +45,18 @@ const TAINTS_NOT_READY: [&str; 2] = [
     "node.kubernetes.io/unreachable",
 ];
 
-/// Everything the operator watches.
 pub struct Watches {
     /// The resources people write.
     pub clusters: Index<DynomiteCluster>,
-    /// Racks.
     pub stateful_sets: Index<StatefulSet>,
-    /// Services.
     pub services: Index<Service>,
     /// Token records.
     pub config_maps: Index<ConfigMap>,
-    /// Disruption budgets.
     pub budgets: Index<PodDisruptionBudget>,
-    /// Volume claims.
     pub claims: Index<PersistentVolumeClaim>,
     /// The pods of nodes, and scratch pods.
     pub pods: Index<Pod>,
-    /// Backups.
     pub backups: Index<DynomiteBackup>,
-    /// Restores.
     pub restores: Index<DynomiteRestore>,
     /// Kubernetes nodes; `None` when the operator may not read them.
     pub nodes: Option<Index<Node>>,
@@ -161,7 +154,6 @@ impl Watches {
         let _ = scopes.wait_for(may_begin).await;
     }
 
-    /// Whether all permitted watches have finished their initial list.
     pub fn is_synced(&self) -> bool {
         may_begin(&self.scopes.borrow())
     }

@@ -36,13 +36,10 @@ use crate::{access_objects, apply_objects, evict_resize, replacement_check};
 /// How many actions of one kind run concurrently for a cluster.
 const UNDER_WAY_MAX: usize = 8;
 
-/// Why an action was not carried out.
 #[derive(Debug, thiserror::Error)]
 pub enum ApplyError {
-    /// This operator does not lead.
     #[error(transparent)]
     NotLeader(#[from] NotLeader),
-    /// The API server refused.
     #[error("{0}")]
     Api(#[from] kube::Error),
     /// The node refused or could not be reached.
@@ -51,7 +48,6 @@ pub enum ApplyError {
     /// There is no client or no valid address for the node.
     #[error("{0}")]
     NoClient(String),
-    /// A certificate could not be made.
     #[error("{0}")]
     Certificate(#[from] crate::certificates::CertificateError),
     /// The node rejected its desired document, usually because it already holds another.
@@ -77,7 +73,6 @@ impl ApplyError {
     }
 }
 
-/// The result of applying a plan.
 #[derive(Debug, Default)]
 pub struct Applied {
     /// The input for the status.

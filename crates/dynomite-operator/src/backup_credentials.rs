@@ -34,7 +34,6 @@ pub struct Checked {
     closed: BTreeMap<String, Seen<String>>,
 }
 
-/// The cached credentials of a cluster's backup stores.
 pub struct CachedCredentials {
     at: Instant,
     /// The spec that named the Secrets.

@@ -42,13 +42,11 @@ const REFUSED: Duration = Duration::from_mins(10);
 /// whole plan.
 #[derive(Clone, Debug)]
 pub struct CachedSecret {
-    /// The Secret.
     pub secret: Secret,
     facts: SecretFacts,
 }
 
 impl CachedSecret {
-    /// The Secret of the CA.
     pub fn ca(secret: Secret) -> Self {
         let facts = certificates::ca_facts(&secret);
         Self::new(secret, facts)
@@ -76,11 +74,8 @@ pub type Read = Result<Option<CachedSecret>, String>;
 /// The Secrets of a cluster as they were last read.
 #[derive(Debug)]
 pub struct Secrets {
-    /// The CA's Secret.
     pub ca: Read,
-    /// The nodes' Secret.
     pub node: Read,
-    /// The admin Secret.
     pub admin: Read,
     /// When they were read.
     pub at: Instant,
@@ -103,7 +98,6 @@ impl Secrets {
 enum Guard {
     /// All Secrets are owners.
     Stands,
-    /// The `ConfigMap` does not exist.
     Missing,
     /// A Secret is no owner: it was deleted, or it is new.
     Differs,

@@ -52,7 +52,6 @@ pub const KEY_CA_PRIVATE: &str = "ca.key";
 /// Why certificates could not be made. Never holds key material.
 #[derive(Debug, thiserror::Error)]
 pub enum CertificateError {
-    /// The library refused.
     #[error("making a certificate: {0}")]
     Make(#[from] rcgen::Error),
     /// The CA's Secret does not hold a usable CA.
@@ -63,7 +62,6 @@ pub enum CertificateError {
     Calendar(#[from] jiff::Error),
 }
 
-/// The entries of a Secret.
 type SecretData = BTreeMap<String, ByteString>;
 
 /// A certificate and its key, PEM.
@@ -240,7 +238,6 @@ pub fn renewal_is_due(pem: Option<&[u8]>, now: Timestamp) -> bool {
     renewal.is_none_or(|at| at <= now)
 }
 
-/// The value of a key of a Secret.
 pub fn value<'a>(secret: &'a Secret, key: &str) -> Option<&'a [u8]> {
     secret
         .data
@@ -256,7 +253,6 @@ pub fn certificates(pem: &[u8]) -> Vec<CertificateDer<'static>> {
         .collect()
 }
 
-/// The common name of a certificate's subject.
 pub fn common_name(der: &CertificateDer<'_>) -> Option<String> {
     let (_, certificate) = X509Certificate::from_der(der).ok()?;
     let name = certificate.subject().iter_common_name().next()?;

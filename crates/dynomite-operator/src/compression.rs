@@ -49,7 +49,6 @@ impl Dictionary {
     }
 }
 
-/// Packs objects of one kind.
 #[derive(Debug, Default)]
 pub struct Packer {
     samples: usize,
@@ -58,7 +57,6 @@ pub struct Packer {
 }
 
 impl Packer {
-    /// Packs a text.
     pub fn pack(&mut self, text: Vec<u8>) -> Packed {
         let length = text.len();
         if let Some(dictionary) = &self.dictionary {

@@ -36,7 +36,6 @@ use crate::reply_memory::ApiReplies;
 /// mean that another write came first.
 const REFUSED_MAX: u32 = 3;
 
-/// A kind of object that lives in a namespace.
 pub trait Namespaced:
     Resource<DynamicType = (), Scope = NamespaceResourceScope> + Clone + Debug + DeserializeOwned
 {
@@ -73,7 +72,6 @@ pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 /// The state that all reconciles share.
 pub struct Context {
-    /// The client of the API server.
     pub client: Client,
     /// The installation's defaults.
     pub defaults: Defaults,
@@ -81,7 +79,6 @@ pub struct Context {
     pub leadership: Leadership,
     /// The caches of the watches.
     pub watches: Arc<Watches>,
-    /// The operator's metrics.
     pub metrics: Arc<Metrics>,
     /// Writes Events.
     pub recorder: Recorder,
@@ -93,7 +90,6 @@ pub struct Context {
 }
 
 impl Context {
-    /// A context that remembers nothing yet.
     pub fn new(
         client: Client,
         defaults: Defaults,
@@ -115,7 +111,6 @@ impl Context {
         }
     }
 
-    /// The API of a kind in a namespace.
     pub fn api<K: Namespaced>(&self, namespace: &str) -> Api<K> {
         Api::namespaced(self.client.clone(), namespace)
     }
@@ -156,7 +151,6 @@ impl Context {
         lock(&self.failures).remove(key);
     }
 
-    /// The time.
     pub fn now(&self) -> Timestamp {
         Timestamp::now()
     }
@@ -168,7 +162,6 @@ impl Context {
 pub struct Memory {
     /// The cluster's UID. A different UID resets this state.
     pub uid: String,
-    /// The cluster's Secrets.
     pub secrets: Option<Secrets>,
     /// The objects that access is made from.
     pub access: crate::access_objects::AccessCache,

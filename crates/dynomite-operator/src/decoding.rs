@@ -33,7 +33,6 @@ pub struct Undecodable {
     /// Whether it is a backup or restore that has not begun. The cluster can then be
     /// reconciled without it.
     pub wish: bool,
-    /// Why it cannot be read.
     pub why: String,
 }
 

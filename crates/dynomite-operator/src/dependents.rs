@@ -26,13 +26,10 @@ const AGAIN: Duration = Duration::from_secs(5);
 
 /// A watched resource that names a cluster and carries our finalizer.
 pub trait Dependent: Namespaced + Serialize + Send + Sync + 'static {
-    /// The finalizer.
     const FINALIZER: &'static str;
 
-    /// The index that caches this kind.
     fn index(watches: &Watches) -> &Index<Self>;
 
-    /// The name of its cluster.
     fn cluster(&self) -> &str;
 
     /// Whether the resource has no status yet.

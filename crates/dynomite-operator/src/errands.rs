@@ -159,7 +159,6 @@ impl<B: ErrandBucket, W: Fn() + Send> ErrandBucket for Guarded<B, W> {
 pub struct NodeBucket {
     /// The client for the nodes of the cluster.
     pub client: Arc<NodeClient>,
-    /// The node.
     pub target: Target,
     /// The bucket.
     pub place: BackupPlace,

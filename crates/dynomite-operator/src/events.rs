@@ -11,17 +11,13 @@ const NODE_EVENTS_MAX: usize = 8;
 /// The Event reasons, apart from the planner's. `docs/events.md` explains each.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum EventReason {
-    /// Every node has its token.
     TokensAssigned,
     /// Every node is ready.
     Ready,
     /// A node that was ready is not.
     NodeLost,
-    /// A node is ready again.
     NodeReturned,
-    /// A node copies its data.
     WarmingUp,
-    /// A node could not do what it should.
     NodeFailed,
     /// A node has a problem; the message names its reason.
     NodeFinding,
@@ -39,7 +35,6 @@ pub enum EventReason {
     GoesOn,
     /// A remote datacenter does not answer the request for its description.
     RemoteUnanswered,
-    /// A remote datacenter answers again.
     RemoteAnswers,
     /// `spec.paused` was set.
     Paused,
@@ -92,7 +87,6 @@ impl EventReason {
         }
     }
 
-    /// Whether the Event is a warning.
     pub fn warns(self) -> bool {
         matches!(
             self,
@@ -111,23 +105,18 @@ impl EventReason {
 const LEAVES: &str = "its pod is terminating";
 
 impl StatusEvent {
-    /// Whether the Event is a warning.
     pub fn warns(&self) -> bool {
         let planned = self.reason == EventReason::NodeLost && self.message.ends_with(LEAVES);
         self.reason.warns() && !planned
     }
 }
 
-/// An Event to write.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StatusEvent {
-    /// The Event's reason.
     pub reason: EventReason,
-    /// The Event's message.
     pub message: String,
 }
 
-/// The Events for the change from `old` to `new`.
 pub fn changes(old: &DynomiteClusterStatus, new: &DynomiteClusterStatus) -> Vec<StatusEvent> {
     let mut events = Vec::new();
     let mut tell = |reason, message: String| events.push(StatusEvent { reason, message });

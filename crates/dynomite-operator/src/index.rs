@@ -24,12 +24,10 @@ const DELETED_UIDS_MAX: usize = 1024;
 pub struct ClusterKey {
     /// The namespace of the cluster and of everything that belongs to it.
     pub namespace: String,
-    /// The cluster's name.
     pub name: String,
 }
 
 impl ClusterKey {
-    /// The key of a validated cluster.
     pub fn of(cluster: &Cluster) -> Self {
         Self {
             namespace: cluster.id.namespace.clone(),
@@ -72,7 +70,6 @@ impl std::fmt::Display for ClusterKey {
 pub enum Change<K> {
     /// The object is new or different.
     Applied(Arc<K>),
-    /// The object is gone.
     Deleted(Arc<K>),
 }
 
@@ -135,7 +132,6 @@ impl<K: Resource<DynamicType = ()> + Clone> Index<K> {
         }
     }
 
-    /// The object of this name, if it is there.
     pub fn get(&self, namespace: &str, name: &str) -> Option<Arc<K>> {
         let key = (namespace.to_owned(), name.to_owned());
         let held = self.read().objects.get(&key).cloned();
@@ -176,17 +172,14 @@ impl<K: Resource<DynamicType = ()> + Clone> Index<K> {
         inner.by_cluster.keys().map(|key| (**key).clone()).collect()
     }
 
-    /// How many objects there are.
     pub fn len(&self) -> usize {
         self.read().objects.len()
     }
 
-    /// Whether there is no object.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// Which cluster an object belongs to.
     pub fn cluster_of(&self, object: &K) -> Option<ClusterKey> {
         (self.cluster_of)(object)
     }
@@ -258,7 +251,6 @@ impl<K: Resource<DynamicType = ()> + Clone> Index<K> {
         }
     }
 
-    /// The undecodable objects.
     pub fn unread(&self) -> Vec<Undecodable> {
         self.read().unread.values().cloned().collect()
     }
@@ -416,7 +408,6 @@ fn key_of(meta: &ObjectMeta) -> ObjectKey {
     )
 }
 
-/// UID and resource version of an object.
 type Version<'a> = (&'a Option<String>, &'a Option<String>);
 
 /// Whether `incoming` is newer than `held`.

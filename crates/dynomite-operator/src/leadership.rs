@@ -60,7 +60,6 @@ impl Leadership {
         }
     }
 
-    /// Leads no longer.
     pub fn end(&self) {
         *lock(&self.until) = Term::None;
         self.changed

@@ -53,7 +53,6 @@ struct SeenLease {
     since: Instant,
 }
 
-/// The next action on the lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum LeaseAction {
     /// It does not exist.

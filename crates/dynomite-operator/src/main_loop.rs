@@ -33,13 +33,11 @@ const NAME: &str = "dynomite-operator";
 /// How long the API server may take for an answer to anything but a watch.
 const API_DEADLINE: Duration = Duration::from_secs(20);
 
-/// Why the operator could not run.
 #[derive(Debug, thiserror::Error)]
 pub enum RunError {
     /// No way to the API server is configured.
     #[error("no way to a Kubernetes API server is configured: {0}")]
     Config(String),
-    /// The client could not be made.
     #[error("cannot make the API client: {0}")]
     Client(#[from] kube::Error),
     /// The metrics address cannot be listened at.

@@ -18,7 +18,6 @@ use prometheus_client::registry::{Metric, Registry, Unit};
 use crate::context::lock;
 use crate::index::ClusterKey;
 
-/// All metrics of the operator.
 pub struct Metrics {
     registry: Registry,
     reconciles: Family<Outcome, Counter>,
@@ -239,7 +238,6 @@ impl Default for Metrics {
 }
 
 impl Metrics {
-    /// Counts a reconcile.
     pub fn reconciled(&self, outcome: &'static str, took: Duration) {
         self.reconciles.get_or_create(&Outcome { outcome }).inc();
         self.duration.observe(took.as_secs_f64());
@@ -261,7 +259,6 @@ impl Metrics {
         }
     }
 
-    /// Counts a call that failed.
     pub fn call_failed(&self, step: &'static str, reason: &str) {
         let reason = reason.to_owned();
         self.api_errors
@@ -269,7 +266,6 @@ impl Metrics {
             .inc();
     }
 
-    /// Counts a watch that failed.
     pub fn watch_failed(&self, kind: String) {
         self.watch_errors.get_or_create(&Watch { kind }).inc();
     }
@@ -282,7 +278,6 @@ impl Metrics {
         }
     }
 
-    /// Counts an action that was carried out.
     pub fn acted(&self, step: &'static str) {
         self.writes.get_or_create(&Write { step }).inc();
     }

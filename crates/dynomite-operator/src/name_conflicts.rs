@@ -20,7 +20,6 @@ const NAMED: [ObjectKind; 4] = [
 
 /// The owner of a name.
 pub enum Holder {
-    /// Nobody.
     Nobody,
     /// This cluster, with the object of this UID.
     Us(Option<String>),

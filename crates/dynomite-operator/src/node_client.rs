@@ -48,25 +48,20 @@ static PROVIDER: LazyLock<Arc<CryptoProvider>> =
 /// Why a request to a node failed. The messages stay the same across retries.
 #[derive(Debug, thiserror::Error)]
 pub enum NodeError {
-    /// It did not answer in time.
     #[error("no answer within {}", seconds(.0))]
     Deadline(Duration),
-    /// No connection could be made.
     #[error("cannot connect: {0}")]
     Connect(std::io::ErrorKind),
-    /// The TLS handshake failed.
     #[error("TLS handshake failed: {0}")]
     Handshake(String),
     /// The peer's certificate is not a node's.
     #[error("the certificate there is of {0:?}, not of a node")]
     NotANode(String),
-    /// The connection broke.
     #[error("the connection broke")]
     Broken,
     /// The node answered with an unexpected status.
     #[error("it answered {0}: {1}")]
     Status(StatusCode, String),
-    /// The answer cannot be decoded.
     #[error("its answer cannot be read: {0}")]
     Unreadable(String),
     /// Another pod answered at this address.
@@ -94,9 +89,7 @@ pub enum Assigned {
 /// The identity and address of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Target {
-    /// The pod's UID.
     pub pod_uid: String,
-    /// The pod's address.
     pub address: IpAddr,
     /// The host name its certificate is checked against.
     pub host: String,

@@ -28,7 +28,6 @@ pub enum Went {
     Acted,
     /// The only action was to start a comparison of replicas.
     Compared,
-    /// An action failed.
     Failed,
     /// No actions, but the plan waits for something.
     Waited,

@@ -21,7 +21,6 @@ const PAUSE_MAX: Duration = Duration::from_secs(5);
 /// The result of polling a node.
 #[derive(Debug)]
 pub enum Answer {
-    /// Its report.
     Report(Box<NodeReport>),
     /// The request failed at once. A starting pod refuses connections until its sidecar
     /// listens.

@@ -115,7 +115,6 @@ impl Order {
     }
 }
 
-/// The shared work queue.
 #[derive(Debug, Default)]
 pub struct Queue {
     order: Mutex<Order>,
@@ -163,7 +162,6 @@ impl Queue {
         self.lock().due(Instant::now())
     }
 
-    /// Whether no cluster waits.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }

@@ -15,15 +15,11 @@ pub enum RuleScope {
 /// A rule of a Role, with why it is needed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Rule {
-    /// Where the rule applies.
     pub place: RuleScope,
     /// API group; empty for the core group.
     pub group: &'static str,
-    /// Resources.
     pub resources: &'static [&'static str],
-    /// Verbs.
     pub verbs: &'static [&'static str],
-    /// Why the rule is needed.
     pub why: &'static str,
 }
 

@@ -31,7 +31,6 @@ const HIDDEN_LOOK: Duration = Duration::from_secs(15);
 /// When the backups and restores of an invalid cluster are checked again.
 const BLOCKED_LOOK: Duration = Duration::from_mins(1);
 
-/// Why a reconcile did not come to its end.
 #[derive(Debug, thiserror::Error)]
 pub enum ReconcileError {
     /// The spec is invalid. Only a change of the spec helps.
@@ -40,7 +39,6 @@ pub enum ReconcileError {
     /// This operator does not lead; the leader reconciles the cluster.
     #[error("this operator does not lead")]
     NotLeader,
-    /// The status could not be written.
     #[error("publishing the status: {0}")]
     Publish(write_status::PublishError),
     /// A bug. The other clusters do not suffer from it.
@@ -49,7 +47,6 @@ pub enum ReconcileError {
 }
 
 impl ReconcileError {
-    /// The error as a metric label.
     pub fn label(&self) -> &'static str {
         match self {
             Self::Invalid(_) => "invalid",

@@ -7,7 +7,6 @@ use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
-/// How many written Events are remembered.
 const WRITTEN_EVENTS_MAX: usize = 64;
 
 /// How long a reverted field is remembered, unless it was reverted so often that the
@@ -78,7 +77,6 @@ impl ApiReplies {
         self.replies.refused_pod = refusal;
     }
 
-    /// Notes that an Event was written.
     pub fn note_written_event(&mut self, event: String) {
         if self.replies.written_events.len() >= WRITTEN_EVENTS_MAX {
             self.replies.written_events.clear();

@@ -20,16 +20,12 @@ use crate::index::ClusterKey;
 use crate::leadership::NotLeader;
 use crate::write_event::write_event;
 
-/// Why the status could not be written.
 #[derive(Debug, thiserror::Error)]
 pub enum PublishError {
-    /// This operator does not lead.
     #[error(transparent)]
     NotLeader(#[from] NotLeader),
-    /// The API server refused.
     #[error("{0}")]
     Api(#[from] kube::Error),
-    /// The status is no JSON.
     #[error("the status cannot be written as JSON: {0}")]
     Json(#[from] serde_json::Error),
 }

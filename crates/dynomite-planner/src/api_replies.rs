@@ -12,7 +12,6 @@ use jiff::Timestamp;
 
 use crate::plan::Resources;
 
-/// The latest replies of the API server.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct LatestReplies {
     /// The trials by node; `None` in simulations without dry runs.
@@ -35,11 +34,9 @@ pub struct Trial {
     pub pod_uid: String,
     /// A digest of the pod that was tried.
     pub tried: String,
-    /// When.
     pub at: Timestamp,
     /// Since when the node's next pod has been refused.
     pub refused_since: Option<Timestamp>,
-    /// The result.
     pub verdict: TrialVerdict,
 }
 
@@ -49,9 +46,7 @@ pub enum TrialVerdict {
     /// It can, and would get these resources, defaults of the namespace included; `None` where
     /// the API server did not name them.
     Comes(Option<Resources>),
-    /// It cannot.
     Refused {
-        /// The reason.
         why: String,
         /// The field to change, or what else helps.
         remedy: String,
@@ -63,11 +58,8 @@ pub enum TrialVerdict {
 /// An eviction that a disruption budget has refused.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EvictionRefused {
-    /// UID of the pod.
     pub pod_uid: String,
-    /// When.
     pub at: Timestamp,
-    /// Why, in words.
     pub why: String,
 }
 
@@ -76,7 +68,6 @@ pub struct EvictionRefused {
 pub struct Contest {
     /// How often it was changed back.
     pub times: u32,
-    /// When last.
     pub at: Timestamp,
 }
 

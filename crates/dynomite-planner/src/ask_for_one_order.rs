@@ -69,7 +69,6 @@ pub(crate) fn desired(cluster: &Cluster, ring: &Ring<'_>) -> DesiredWriteOrder {
     }
 }
 
-/// Whether the nodes are asked for one order.
 pub(crate) fn is_wanted(cluster: &Cluster, ring: &Ring<'_>) -> bool {
     unwanted(cluster, ring).is_none()
 }

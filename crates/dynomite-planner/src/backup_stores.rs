@@ -91,14 +91,12 @@ pub(crate) fn place_with(
 pub(crate) enum NoPlace {
     /// `spec.backup` is absent.
     NoStores,
-    /// The spec has no store with this name.
     NoSuchStore(String),
     /// The credentials are unknown.
     Credentials(String),
 }
 
 impl NoPlace {
-    /// The reason for a status.
     pub(crate) fn reason(&self) -> &'static str {
         match self {
             Self::NoStores => "NoStores",
@@ -107,7 +105,6 @@ impl NoPlace {
         }
     }
 
-    /// The message for a status.
     pub(crate) fn message(&self) -> String {
         match self {
             Self::NoStores => {

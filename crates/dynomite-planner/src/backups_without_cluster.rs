@@ -15,7 +15,6 @@ const GRACE: SignedDuration = SignedDuration::from_mins(5);
 /// The decision about a backup or a restore without a cluster.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Orphaned<Status> {
-    /// It stays as it is.
     Stays,
     /// The cluster may still be created until this time.
     Waits(Timestamp),
@@ -36,7 +35,6 @@ pub fn orphaned_backup(object: &DynomiteBackup, now: Timestamp) -> Orphaned<Dyno
     })
 }
 
-/// Decides about a restore without a cluster.
 pub fn orphaned_restore(
     object: &DynomiteRestore,
     now: Timestamp,

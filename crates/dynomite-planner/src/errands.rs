@@ -27,11 +27,9 @@ const RETRY_REFUSED: SignedDuration = SignedDuration::from_mins(1);
 /// The state of an errand in the operator's memory.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ErrandState {
-    /// Whether an attempt runs now.
     pub running: bool,
     /// The result of the last attempt.
     result: Option<Result<ErrandOutput, ErrandError>>,
-    /// When the last attempt ended.
     ended_at: Timestamp,
     /// Failed attempts in a row. Each leads to the next node, which may have newer credentials.
     failures: usize,
@@ -39,7 +37,6 @@ pub struct ErrandState {
 }
 
 impl ErrandState {
-    /// Records the result of an attempt.
     pub fn end(&mut self, result: Result<ErrandOutput, ErrandError>, now: Timestamp) {
         if result.is_err() {
             self.failures += 1;
@@ -49,7 +46,6 @@ impl ErrandState {
     }
 }
 
-/// How far an errand is.
 pub(crate) enum ErrandProgress<'a> {
     /// The first attempt has not ended.
     Running,
@@ -102,7 +98,6 @@ pub(crate) fn transfer_pause(doublings: u32) -> SignedDuration {
     SignedDuration::from_secs(5 << doublings.min(10)).min(SignedDuration::from_mins(5))
 }
 
-/// The errand that reads the manifest in a directory.
 pub(crate) fn read_manifest(directory: &str) -> Errand {
     let key = format!("{directory}{}", BackupObject::Manifest);
     Errand::Request(BucketAction::Get { key })

@@ -1,6 +1,5 @@
 //! The commands that messages offer to people, ready to paste.
 
-/// The command that sets an annotation on an object.
 pub(crate) fn annotate(kind: &str, name: &str, namespace: &str, key: &str, value: &str) -> String {
     format!("kubectl annotate {kind} {name} --namespace {namespace} --overwrite {key}={value}")
 }

@@ -8,7 +8,6 @@ use crate::spec_validation::Cluster;
 pub(crate) const CLAIM: &str = "data";
 
 impl Cluster {
-    /// The name of the Service for clients.
     pub(crate) fn client_service(&self) -> String {
         self.id.name.clone()
     }
@@ -43,7 +42,6 @@ impl Cluster {
         format!("{node}-trial")
     }
 
-    /// The name of a node's volume claim.
     pub fn claim_name(node: &str) -> String {
         Self::claim_of_template(CLAIM, node)
     }
@@ -63,12 +61,10 @@ impl Cluster {
         format!("{}-tokens", self.id.name)
     }
 
-    /// The Secret of the CA.
     pub fn ca_secret(&self) -> String {
         format!("{}-ca", self.id.name)
     }
 
-    /// The Secret of the nodes' certificate.
     pub fn node_secret(&self) -> String {
         format!("{}-node-tls", self.id.name)
     }
@@ -88,7 +84,6 @@ impl Cluster {
         format!("{}-app", self.id.name)
     }
 
-    /// The Secret of the access record.
     pub(crate) fn access_record(&self) -> String {
         format!("{}-access-record", self.id.name)
     }
@@ -157,7 +152,6 @@ impl Cluster {
         )
     }
 
-    /// The host name of a node.
     pub fn host(&self, node: &str) -> String {
         format!("{node}.{}", self.nodes_domain())
     }

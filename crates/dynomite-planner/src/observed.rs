@@ -18,14 +18,12 @@ use crate::remotes::Described;
 /// unsafe case.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Seen<T> {
-    /// It was read.
     Known(T),
     /// It could not be read, and why.
     Unknown(String),
 }
 
 impl<T> Seen<T> {
-    /// The fact, if it was read.
     pub fn known(&self) -> Option<&T> {
         match self {
             Self::Known(fact) => Some(fact),
@@ -45,13 +43,10 @@ pub type Claims = BTreeMap<String, PersistentVolumeClaim>;
 /// a foreign object on such a name must be seen to be left alone.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Observed {
-    /// `StatefulSet`s.
     pub stateful_sets: BTreeMap<String, StatefulSet>,
-    /// Services.
     pub services: BTreeMap<String, Service>,
     /// `ConfigMap`s, among them the token record.
     pub config_maps: BTreeMap<String, ConfigMap>,
-    /// `PodDisruptionBudget`s.
     pub pod_disruption_budgets: BTreeMap<String, PodDisruptionBudget>,
     /// Volume claims; those of removed racks and of a deleted cluster of the
     /// same name too.
@@ -59,7 +54,6 @@ pub struct Observed {
     /// Claims of other rings that have the name a claim of this one would get:
     /// a `StatefulSet` would take over the data on them.
     pub foreign_claims: Claims,
-    /// Pods.
     pub pods: BTreeMap<String, Pod>,
     /// The pod that loads backups to prove them, which is no node, if there is one.
     pub scratch: Option<Scratch>,
@@ -113,7 +107,6 @@ pub struct Observed {
 /// The pod that loads backups to prove them.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Scratch {
-    /// The pod.
     pub pod: Pod,
     /// Its sidecar's report.
     pub report: Seen<NodeReport>,
@@ -122,11 +115,9 @@ pub struct Scratch {
 /// Resources that a pod could not be given in place.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ResizeRefused {
-    /// UID of the pod.
     pub pod_uid: String,
     /// [`Resources::digest`](crate::Resources::digest) of what was refused.
     pub resources: String,
-    /// Why, in words.
     pub why: String,
 }
 
@@ -169,7 +160,6 @@ impl Default for Observed {
 /// Facts about a Secret, without its content.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SecretFacts {
-    /// Its UID.
     pub uid: String,
     /// UID of the controlling owner, if it has one.
     pub owner_uid: Option<String>,
@@ -185,7 +175,6 @@ pub struct SecretFacts {
     pub dns_names: Vec<String>,
 }
 
-/// The relevant facts of a Kubernetes node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct KubernetesNode {
     /// The value of `topology.kubernetes.io/zone`.
@@ -209,7 +198,6 @@ pub const HOST_LABELS: &[&str] = &[
     "openebs.io/nodename",
 ];
 
-/// The relevant facts of a persistent volume.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct VolumeFacts {
     /// Label and value of each Kubernetes node it can be used on; empty when it

@@ -27,7 +27,6 @@ pub struct Plan {
     /// The actions, in order. They are independent: if an action fails, the others are still right,
     /// and the next pass decides again.
     pub actions: Vec<Planned>,
-    /// The waits.
     pub waits: Vec<Waiting>,
     /// When to plan again although nothing is seen to change.
     pub wake_at: Option<Timestamp>,
@@ -69,7 +68,6 @@ impl Plan {
 pub struct Planned {
     /// The step that decided it.
     pub step: StepName,
-    /// The action.
     pub action: Action,
     /// Why, for people.
     pub why: String,
@@ -78,9 +76,7 @@ pub struct Planned {
 /// A wait and where it comes from.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Waiting {
-    /// The step that waits.
     pub step: StepName,
-    /// The wait.
     pub wait: Wait,
 }
 
@@ -113,11 +109,9 @@ pub enum StepName {
     Roll,
     /// Calls of people by the old REST.
     Answer,
-    /// Restores.
     Restore,
     /// Backups.
     Snapshot,
-    /// Comparisons of replicas.
     Compare,
 }
 
@@ -148,13 +142,11 @@ impl StepName {
 /// One thing to do. Names are in the cluster's namespace, and a node has the name of its pod. A
 /// `uid`, `resource_version` or `value` is the observed value, and a precondition of the action.
 #[derive(Clone, Debug, PartialEq)]
-#[expect(missing_docs, reason = "the variant explains its fields")]
 pub enum Action {
     /// Server-side apply with [`FIELD_MANAGER`](dynomite_api::annotations::FIELD_MANAGER), forced
     /// on the operator's own objects ([`is_ours`](crate::is_ours)). An object with `metadata.uid`
     /// must exist with that UID.
     Apply(Box<Object>),
-    /// Delete an object.
     Delete {
         kind: ObjectKind,
         name: String,
@@ -163,7 +155,10 @@ pub enum Action {
         resource_version: Option<String>,
     },
     /// Force-delete a pod on a Kubernetes node that is gone, with the UID as a precondition.
-    DeleteAtOnce { name: String, uid: String },
+    DeleteAtOnce {
+        name: String,
+        uid: String,
+    },
     /// Evict a pod that may serve, exactly as it was seen: the disruption budgets are asked, so
     /// that a drain and a change never take two replicas.
     Evict {
@@ -182,7 +177,10 @@ pub enum Action {
     },
     /// Delete a `StatefulSet` and orphan its pods. It is recreated with other immutable fields, and
     /// adopts the pods.
-    Orphan { name: String, uid: String },
+    Orphan {
+        name: String,
+        uid: String,
+    },
     /// `PUT` a desired document to a node's sidecar.
     Assign {
         node: String,
@@ -197,12 +195,12 @@ pub enum Action {
         /// A digest of the template's resources, for an annotation on the pod.
         said: String,
     },
-    /// Make certificates and write their Secrets.
     IssueCertificates(Certificates),
     /// Write or delete an object that access is made from.
     WriteAccess(Box<crate::AccessWrite>),
-    /// Set or remove the finalizer on the `DynomiteCluster`.
-    SetFinalizer { present: bool },
+    SetFinalizer {
+        present: bool,
+    },
     /// Hand a node the credentials of all backup stores, as the
     /// operator reads them from Secrets.
     HandCredentials {
@@ -227,7 +225,6 @@ pub enum Action {
         address: String,
         answer: Box<CallAnswer>,
     },
-    /// Write the status of a `DynomiteBackup`.
     WriteBackup {
         seen: AsSeen,
         status: Box<DynomiteBackupStatus>,
@@ -248,7 +245,6 @@ pub enum Action {
     },
     /// Create a `DynomiteRestore`. An existing restore of this name counts as success.
     MakeRestore(Box<DynomiteRestore>),
-    /// Write the status of a `DynomiteRestore`.
     WriteRestore {
         seen: AsSeen,
         status: Box<DynomiteRestoreStatus>,
@@ -262,13 +258,11 @@ pub enum Action {
         /// The new value of the annotation `dynomite.io/begun`; `None` leaves it.
         mark: Option<String>,
     },
-    /// Set or remove the finalizer on a `DynomiteBackup`.
     SetBackupFinalizer {
         name: String,
         uid: String,
         present: bool,
     },
-    /// Write annotations on a `DynomiteBackup`.
     AnnotateBackup {
         name: String,
         uid: String,
@@ -277,7 +271,10 @@ pub enum Action {
     /// Make a scratch pod: it verifies a backup, or checks images.
     MakeScratch(Box<Pod>),
     /// Delete a scratch pod. It is no node, so the ring loses nothing.
-    EndScratch { name: String, uid: String },
+    EndScratch {
+        name: String,
+        uid: String,
+    },
     /// An Event on the `DynomiteCluster` about the previous action of the step. It is not written
     /// if that action fails.
     Event {
@@ -294,14 +291,11 @@ pub enum Action {
 pub struct AsSeen {
     /// Its name, in the cluster's namespace.
     pub name: String,
-    /// Its UID.
     pub uid: String,
-    /// Its `resourceVersion`.
     pub version: String,
 }
 
 impl AsSeen {
-    /// The object with these metadata.
     pub fn of(metadata: &ObjectMeta) -> Self {
         Self {
             name: metadata.name.clone().unwrap_or_default(),
@@ -312,12 +306,10 @@ impl AsSeen {
 }
 
 impl Action {
-    /// A normal Event.
     pub(crate) fn normal(reason: &'static str, message: impl Into<String>) -> Self {
         Self::event(EventKind::Normal, reason, message)
     }
 
-    /// A warning Event.
     pub(crate) fn warning(reason: &'static str, message: impl Into<String>) -> Self {
         Self::event(EventKind::Warning, reason, message)
     }
@@ -405,7 +397,6 @@ pub type ByContainer = Vec<(String, ResourceRequirements)>;
 pub struct Resources {
     /// The init containers, native sidecars among them.
     pub init: ByContainer,
-    /// The others.
     pub main: ByContainer,
 }
 
@@ -423,7 +414,6 @@ pub struct Certificates {
     pub ca_secret: String,
     /// Whether to make a new CA; else the one in the Secret signs.
     pub new_ca: bool,
-    /// The Secret of the nodes' certificate.
     pub node_secret: String,
     /// Whether to issue a new certificate for the nodes.
     pub new_node: bool,
@@ -438,9 +428,7 @@ pub struct Certificates {
 /// How an Event is shown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum EventKind {
-    /// Something was done.
     Normal,
-    /// Something needs attention.
     Warning,
 }
 
@@ -453,7 +441,6 @@ pub enum EventKind {
 pub enum Object {
     /// A rack.
     StatefulSet(StatefulSet),
-    /// A way to reach nodes.
     Service(Service),
     /// The token record.
     ConfigMap(ConfigMap),
@@ -487,7 +474,6 @@ pub enum ObjectKind {
 }
 
 impl ObjectKind {
-    /// The kind as Kubernetes writes it.
     pub fn name(self) -> &'static str {
         match self {
             Self::StatefulSet => "StatefulSet",
@@ -504,7 +490,6 @@ impl ObjectKind {
 }
 
 impl Object {
-    /// Its kind.
     pub fn kind(&self) -> ObjectKind {
         match self {
             Self::StatefulSet(_) => ObjectKind::StatefulSet,
@@ -515,7 +500,6 @@ impl Object {
         }
     }
 
-    /// Its metadata.
     pub fn metadata(&self) -> &ObjectMeta {
         match self {
             Self::StatefulSet(o) => &o.metadata,
@@ -526,7 +510,6 @@ impl Object {
         }
     }
 
-    /// Its name.
     pub fn name(&self) -> &str {
         self.metadata().name.as_deref().unwrap_or_default()
     }
@@ -535,16 +518,13 @@ impl Object {
 /// The results of a plan's actions.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Outcome {
-    /// The actions that failed.
     pub failures: Vec<Failure>,
     /// The grace periods of silences and waits. Without them, everything is reported at once.
     pub patience: Option<GracePeriods>,
 }
 
-/// An action that failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Failure {
-    /// The step it belongs to.
     pub step: StepName,
     /// Its [`Action::target`].
     pub target: String,

@@ -4,13 +4,11 @@ use k8s_openapi::api::core::v1::{
     Container, ContainerState, ContainerStatus, PersistentVolumeClaim, Pod, PodCondition, PodSpec,
 };
 
-/// The pod's condition of this type.
 pub fn condition<'a>(pod: &'a Pod, kind: &str) -> Option<&'a PodCondition> {
     let conditions = pod.status.as_ref()?.conditions.as_ref()?;
     conditions.iter().find(|it| it.type_ == kind)
 }
 
-/// Whether the pod's condition of this type is true.
 pub fn is(pod: &Pod, kind: &str) -> bool {
     condition(pod, kind).is_some_and(|it| it.status == "True")
 }

@@ -33,7 +33,6 @@ const PATH_END: &str = "/admin/cluster_describe";
 /// A remote datacenter with a `describe` URL.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Remote {
-    /// Its name.
     pub name: String,
     /// The URL from the spec.
     pub url: DescribeUrl,
@@ -55,7 +54,6 @@ pub struct Described {
 pub struct DescribeUrl {
     /// A name, or an address without brackets.
     pub host: String,
-    /// The port.
     pub port: u16,
     /// The path, from its `/`.
     pub path: String,
@@ -234,7 +232,6 @@ pub(crate) fn unreached(cluster: &Cluster, observed: &Observed, ring: &Ring<'_>)
     })
 }
 
-/// The status of the remote datacenters.
 pub(crate) fn statuses(cluster: &Cluster, observed: &Observed) -> Vec<RemoteDatacenterStatus> {
     let node = |peer: &Peer| RemoteNodeStatus {
         host: peer.host.clone(),

@@ -22,18 +22,14 @@ use crate::ring::{Node, Ring};
 use crate::spec_validation::Cluster;
 use crate::step::Step;
 
-/// The reaction to a call.
 pub(crate) enum Reply {
     /// Create the object, and answer in a later pass.
     Make(Action),
     /// Answer with this object.
     There {
-        /// Its kind.
         object: &'static str,
-        /// Its name.
         name: String,
     },
-    /// Refuse, with the reason.
     Refused(String),
 }
 

@@ -35,9 +35,7 @@ enum Shape {
 pub struct InvalidSetting {
     /// `dynomite.settings` or `store.settings`.
     pub of: &'static str,
-    /// The setting's name.
     pub name: String,
-    /// The error.
     pub why: String,
 }
 

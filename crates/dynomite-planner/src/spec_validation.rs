@@ -45,11 +45,8 @@ pub struct Cluster {
     pub id: ClusterRef,
     /// Its `metadata.generation`.
     pub generation: i64,
-    /// When it was made.
     pub created: Option<Timestamp>,
-    /// Whether it is being deleted.
     pub deleting: bool,
-    /// Whether it carries our finalizer.
     pub has_finalizer: bool,
     /// The value of `kubectl.kubernetes.io/restartedAt`, if set.
     pub restarted_at: Option<String>,
@@ -77,9 +74,7 @@ pub struct Cluster {
     pub status_quorum_racks: Vec<String>,
     /// The tokens the status holds, by node name.
     pub status_tokens: BTreeMap<String, Token>,
-    /// The access in the status.
     pub status_access: Option<AccessStatus>,
-    /// The hash tag in the status.
     pub status_hash_tag: Option<String>,
     /// The last address of each node, from the status. An absent node keeps its place on the ring
     /// with it.
@@ -96,15 +91,12 @@ pub struct Cluster {
     pub remotes: Vec<Remote>,
     /// How many replicas must agree.
     pub consistency: ReadWriteConsistency,
-    /// How the engine runs.
     pub engine: EngineSettings,
-    /// How the store runs.
     pub store: StoreSettings,
     /// Engine and store settings that are dropped, because no process would start with them.
     pub faults: Vec<InvalidSetting>,
     /// Wrong fields that the ring runs without.
     pub left_out: Vec<Violation>,
-    /// How health is checked.
     pub health: HealthSettings,
     /// How many nodes may copy at once.
     pub max_parallel: usize,
@@ -116,10 +108,8 @@ pub struct Cluster {
     pub spec: DynomiteClusterSpec,
 }
 
-/// A rack.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct DeclaredRack {
-    /// Its name.
     pub name: String,
     /// The zone it lies in, if it is bound to one.
     pub zone: Option<String>,
@@ -281,7 +271,6 @@ impl Cluster {
         }
     }
 
-    /// Whether `spec.paused` is set.
     pub fn paused(&self) -> bool {
         self.spec.paused
     }
@@ -334,7 +323,6 @@ impl Cluster {
         self.storage.medium == StorageMedium::Volume
     }
 
-    /// The spec of a rack.
     pub(crate) fn rack_spec(&self, rack: &str) -> Option<&RackSpec> {
         self.spec.racks.iter().find(|r| r.name == rack)
     }

@@ -127,7 +127,6 @@ pub fn invalid_status(
     status
 }
 
-/// Everything a status is made from.
 struct StatusInput<'a> {
     cluster: &'a Cluster,
     observed: &'a Observed,

@@ -79,7 +79,6 @@ impl Step {
         self.act(event, format!("a person asked by {annotation}"));
     }
 
-    /// Whether it writes the status of that backup already.
     pub(crate) fn writes_backup(&self, backup: &str) -> bool {
         self.actions.iter().any(
             |(action, _)| matches!(action, Action::WriteBackup { seen, .. } if seen.name == backup),

@@ -34,7 +34,6 @@ pub(crate) fn entry<'a>(cluster: &Cluster, observed: &'a Observed, key: &str) ->
     Some(map.data.as_ref()?.get(key)?)
 }
 
-/// Whether the token record exists.
 pub(crate) fn has_record(cluster: &Cluster, observed: &Observed) -> bool {
     observed.config_maps.contains_key(&cluster.token_record())
 }

@@ -12,11 +12,9 @@ pub struct Notice {
     pub message: String,
     /// The node that has the problem.
     pub node: Option<String>,
-    /// How much it matters.
     pub weight: Weight,
 }
 
-/// How much a notice matters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Weight {
     /// The ring still matches its spec.

@@ -10,16 +10,15 @@ use crate::plan::ObjectKind;
 use crate::safety::LeaveRefusal;
 use crate::wait_notice::{Notice, Weight};
 
-/// Why the operator waits.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[expect(missing_docs, reason = "the variant explains its fields")]
 pub enum Wait {
     /// A wait with the step's own reason and message.
     Notice(Notice),
     /// `spec.paused`.
     Paused,
-    /// A backup is being taken.
-    BackingUp { backup: String },
+    BackingUp {
+        backup: String,
+    },
     /// A restore exchanges the ring's data.
     Restoring {
         restore: String,
@@ -36,10 +35,13 @@ pub enum Wait {
         owner: String,
     },
     /// An object of a deleted cluster of the same name is still being collected.
-    PreviousOwner { kind: ObjectKind, name: String },
-    /// The certificates could not be read.
-    CertificatesUnknown { why: String },
-    /// The token record cannot be read.
+    PreviousOwner {
+        kind: ObjectKind,
+        name: String,
+    },
+    CertificatesUnknown {
+        why: String,
+    },
     TokenRecordUnreadable {
         /// Name of the `ConfigMap`.
         name: String,
@@ -50,7 +52,6 @@ pub enum Wait {
         node: String,
         /// The recorded token and its source.
         recorded: String,
-        /// The expected token.
         wanted: String,
     },
     /// The spec places keys otherwise than the ring's data is placed.
@@ -61,9 +62,14 @@ pub enum Wait {
         recorded: Option<String>,
     },
     /// A node could not be asked.
-    ReportUnknown { node: String, why: String },
+    ReportUnknown {
+        node: String,
+        why: String,
+    },
     /// A node holds a document that was decided from a newer resource than this one.
-    NewerDocument { node: String },
+    NewerDocument {
+        node: String,
+    },
     /// A node refuses the document that it should have.
     DocumentRefused {
         node: String,
@@ -119,7 +125,10 @@ pub enum Wait {
     /// No replica of a token has proven data, and a person decides.
     NoProvenReplica(Box<Lost>),
     /// A node may not leave, and why.
-    MayNotLeave { node: String, refusal: LeaveRefusal },
+    MayNotLeave {
+        node: String,
+        refusal: LeaveRefusal,
+    },
     /// A rack left the spec, and the others cannot do without it yet.
     RackStays {
         /// Its `StatefulSet`.
@@ -159,9 +168,15 @@ pub enum Wait {
         repairs: bool,
     },
     /// A node could not be compared with its replicas.
-    NotCompared { node: String, why: String },
+    NotCompared {
+        node: String,
+        why: String,
+    },
     /// A node does not hear a coordinator that its replicas hear.
-    CutOff { node: String, coordinator: String },
+    CutOff {
+        node: String,
+        coordinator: String,
+    },
     /// The `describe` request to a remote datacenter fails.
     RemoteUnanswered {
         datacenter: String,
@@ -171,13 +186,11 @@ pub enum Wait {
     },
     /// The `StatefulSet` controller has not yet seen the newest spec.
     RevisionPending {
-        /// The `StatefulSet`.
         name: String,
     },
     /// Settings are held that take effect only at a restart nobody asked for.
     RestartRequired {
         node: String,
-        /// Their names.
         settings: Vec<String>,
     },
     /// Settings of the spec are left out, because processes would not start
@@ -203,9 +216,7 @@ pub enum Wait {
     VolumeGrowing {
         /// Its claim.
         claim: String,
-        /// The size it has.
         from: String,
-        /// The size it is to have.
         to: String,
         /// Kubernetes' message; may be empty.
         message: String,
@@ -220,7 +231,9 @@ pub enum Wait {
         image: String,
     },
     /// Pods of a deleted cluster, or of a removed rack, are still leaving.
-    PodsLeaving { pods: Vec<String> },
+    PodsLeaving {
+        pods: Vec<String>,
+    },
 }
 
 impl Wait {
@@ -512,7 +525,6 @@ impl Wait {
 /// A token without a proven replica, and the facts that a person needs to decide.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Lost {
-    /// The token.
     pub token: Token,
     /// The node with the freshest data, and its pod's UID.
     pub proposal: Option<(String, String)>,

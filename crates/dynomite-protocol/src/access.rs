@@ -18,10 +18,8 @@ pub struct AccessFile {
     /// Whether a client that has not authenticated is the default user although that user has
     /// passwords. It lets applications learn a first password one by one.
     pub allow_anonymous: bool,
-    /// TLS on the port for clients.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub clients: Option<ClientTls>,
-    /// TLS between engines.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub peers: Option<PeerTls>,
     /// The path of a Unix socket for the node's own programs. Its clients need neither TLS nor a
@@ -30,7 +28,6 @@ pub struct AccessFile {
     pub local_socket: Option<String>,
 }
 
-/// TLS on the port for clients.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct ClientTls {
@@ -38,14 +35,12 @@ pub struct ClientTls {
     pub certificate: String,
     /// The certificate's key, PEM.
     pub key: Hidden,
-    /// Whether clients without TLS are refused.
     #[serde(default)]
     pub required: bool,
     /// The CAs of clients' certificates, PEM; empty if the engine asks for none. A client with
     /// such a certificate is the user that its common name names.
     #[serde(default)]
     pub trusted: String,
-    /// Whether clients without a certificate are refused.
     #[serde(default)]
     pub certificate_required: bool,
 }
@@ -63,7 +58,6 @@ pub struct PeerTls {
     /// The common name that a peer's certificate must have. Host names are not compared, because
     /// peers are dialled by address.
     pub common_name: String,
-    /// Whether peers without TLS are refused.
     #[serde(default)]
     pub required: bool,
 }
@@ -88,7 +82,6 @@ pub struct AccessFacts {
 pub struct Hidden(String);
 
 impl Hidden {
-    /// The text itself.
     pub fn reveal(&self) -> &str {
         &self.0
     }

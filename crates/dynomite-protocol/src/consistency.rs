@@ -15,7 +15,6 @@ pub enum Consistency {
     DcSafeQuorum,
 }
 
-/// Why a text names no usable level.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("unknown consistency `{0}`: use DC_ONE, DC_QUORUM or DC_SAFE_QUORUM")]
 pub struct UnknownConsistency(String);

@@ -51,7 +51,6 @@ const ORDER: u8 = 15;
 const LONGEST_LINE: usize = 128 + MAX_RING;
 const _: () = assert!(MAX_INCARNATION <= MAX_RING);
 
-/// The type of a peer message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
     /// Execute in the local store, without checking who owns the key.
@@ -214,16 +213,12 @@ impl Introduction {
     }
 }
 
-/// The header of a peer message.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Header {
     /// Unique per sending process; a response echoes it.
     pub id: u64,
-    /// The message type.
     pub kind: Kind,
-    /// Whether the payload is encrypted.
     pub encrypted: bool,
-    /// Whether sender and receiver are in one datacenter.
     pub same_dc: bool,
     /// Extra information between our engines.
     pub tag: Tag,
@@ -234,20 +229,15 @@ pub struct Header {
 pub struct RawHeader {
     /// As in [`Header`].
     pub id: u64,
-    /// The message type.
     pub kind: Kind,
-    /// Whether the payload is encrypted.
     pub encrypted: bool,
-    /// Whether sender and receiver are in one datacenter.
     pub same_dc: bool,
-    /// The `data` field.
     pub data: Vec<u8>,
     /// The length of the payload. It is reliable only in encrypted messages.
     pub payload: u64,
 }
 
 impl RawHeader {
-    /// Appends the header.
     pub fn write(&self, out: &mut BytesMut) {
         let mut line = HeaderLine::begin(self.id, self.kind, self.encrypted, self.same_dc);
         line.number(self.data.len() as u64);

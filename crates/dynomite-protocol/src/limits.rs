@@ -52,12 +52,10 @@ pub const MAX_USERS: usize = 1024;
 /// Words in the line of one user.
 pub const MAX_USER_WORDS: usize = 1024;
 
-/// The size limits of a request parser.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Limits {
     /// Bytes of one whole message; also the largest bulk string.
     pub max_bytes: usize,
-    /// Arguments.
     pub max_args: usize,
 }
 

@@ -34,7 +34,6 @@ impl Term {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct EntryId {
-    /// The term in which the entry was written.
     pub term: Term,
     /// The entry's number, from 1; 0 stands for the data before the first entry.
     pub number: u64,
@@ -49,7 +48,6 @@ pub struct OrderPosition {
     /// Identifies the data before the first entry. Stores with the same base and the same last entry
     /// are equal.
     pub base: u64,
-    /// The term of the last entry.
     pub term: Term,
     /// The number of the last entry.
     pub last: u64,
@@ -65,7 +63,6 @@ pub struct OrderPosition {
 }
 
 impl OrderPosition {
-    /// The last entry.
     pub fn entry(&self) -> EntryId {
         EntryId {
             term: self.term,
@@ -84,7 +81,6 @@ impl OrderPosition {
     }
 }
 
-/// A replica's part in the order of its token.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum OrderRole {
@@ -112,7 +108,6 @@ pub struct OrderFacts {
     pub wanted: bool,
     /// Why the order is wanted and cannot begin; empty otherwise.
     pub obstacle: String,
-    /// The replica's role.
     pub role: OrderRole,
     /// The rack of its leader, which may be its own; empty without a leader.
     pub leader: String,
@@ -134,7 +129,6 @@ pub struct OrderFacts {
     pub conflicts: u64,
 }
 
-/// The wish for one order, with its settings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OrderWish {
     /// If restarts leave no majority that remembers its votes, the replicas wait until all of them

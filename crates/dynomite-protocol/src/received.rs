@@ -74,7 +74,6 @@ pub struct Source {
 }
 
 impl Source {
-    /// A write with this number arrived.
     pub fn arrived(&mut self, number: u64) {
         if number > self.last {
             self.given(number - 1);
@@ -130,7 +129,6 @@ impl Source {
         }
     }
 
-    /// How many writes did not arrive.
     pub fn missed(&self) -> u64 {
         self.missing
             .iter()

@@ -39,21 +39,17 @@ pub const EOF_MARK: usize = 40;
 /// Why the bytes of a connection cannot be parsed. The start of the stream is then unknown.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ReplicationError {
-    /// A line without end.
     #[error("a line of the handshake is longer than {MAX_HANDSHAKE_LINE} bytes")]
     LineTooLong,
-    /// An unexpected line.
     #[error("the donor answered {0:?}")]
     Unexpected(String),
     /// `+CONTINUE` to a replica that did not ask to continue.
     #[error("the donor answered +CONTINUE, but the replica did not ask to continue")]
     NothingToContinue,
-    /// The replica sent an invalid request.
     #[error("the replica's request: {0}")]
     Request(#[from] ProtocolError),
 }
 
-/// A replica's `PSYNC` request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Psync {
     /// Its replication id and applied offset in bytes; `None` if it has nothing to continue.
@@ -140,13 +136,10 @@ fn psync(request: &Request) -> Psync {
 /// Some of the donor's bytes, with their meaning.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Piece {
-    /// The bytes, exactly as they came.
     pub raw: Bytes,
-    /// Their meaning.
     pub what: What,
 }
 
-/// The kind of a piece.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum What {
     /// A handshake reply, or a part of a longer reply; it carries no data.
@@ -155,7 +148,6 @@ pub enum What {
     KeepAlive,
     /// A snapshot follows, and then the stream of this history from this offset on.
     FullResync {
-        /// The replication id.
         id: String,
         /// The snapshot's offset, bytes.
         offset: u64,
@@ -167,7 +159,6 @@ pub enum What {
         /// The replica's offset, bytes.
         offset: u64,
     },
-    /// The snapshot begins.
     SnapshotHead {
         /// Its length, bytes; unknown if the donor streams it while writing it.
         length: Option<u64>,
@@ -217,7 +208,6 @@ impl Replies {
         self.at.as_ref().map(|(id, offset)| (id.as_str(), *offset))
     }
 
-    /// Whether the next bytes belong to the stream.
     pub fn is_in_stream(&self) -> bool {
         matches!(self.phase, Phase::Stream)
     }

@@ -18,9 +18,7 @@ pub struct Seed {
     pub host: String,
     /// Peer port.
     pub port: u16,
-    /// Rack.
     pub rack: String,
-    /// Datacenter.
     pub datacenter: String,
     /// The one token of the node.
     pub token: Token,
@@ -43,23 +41,15 @@ pub enum InvalidSeed {
     Name(String),
     /// Several tokens, or none.
     #[error("seed `{seed}`: {why} (a node has exactly one token)")]
-    Token {
-        /// The whole seed.
-        seed: String,
-        /// The problem with the token.
-        why: InvalidToken,
-    },
+    Token { seed: String, why: InvalidToken },
     /// The list is larger than any ring.
     #[error("seeds list has more than {MAX_SEEDS} entries or {MAX_SEEDS_LIST} bytes")]
     TooMany,
     /// Two nodes with the same datacenter, rack and token.
     #[error("seeds list has two nodes with token {token} in rack {rack} of {datacenter}")]
     Duplicate {
-        /// Their datacenter.
         datacenter: String,
-        /// Their rack.
         rack: String,
-        /// Their token.
         token: Token,
     },
 }

@@ -14,9 +14,7 @@ pub use format::Format;
 /// The vendor of a store. Each vendor counts its own versions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Vendor {
-    /// Redis.
     Redis,
-    /// Valkey.
     Valkey,
 }
 

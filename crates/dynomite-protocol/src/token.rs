@@ -7,7 +7,6 @@ use std::str::FromStr;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct Token(pub u32);
 
-/// Why a text is not a token.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("token `{text}` is not a whole number from 0 to 4294967295")]
 pub struct InvalidToken {

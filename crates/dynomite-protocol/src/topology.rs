@@ -17,11 +17,8 @@ use crate::token::Token;
 /// A node's position in the ring, and the caller's name for it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Member<N> {
-    /// Datacenter.
     pub datacenter: String,
-    /// Rack.
     pub rack: String,
-    /// Token.
     pub token: Token,
     /// The caller's name for the node.
     pub node: N,
@@ -30,14 +27,12 @@ pub struct Member<N> {
 /// A rack and its ring, sorted by token.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Rack<N> {
-    /// Name.
     pub name: String,
     /// Nodes by ascending token. Never empty.
     pub nodes: Vec<(Token, N)>,
 }
 
 impl<N: Copy> Rack<N> {
-    /// The owner of a token in this rack.
     pub fn owner(&self, token: Token) -> N {
         let at = self.nodes.partition_point(|(own, _)| *own < token);
         self.nodes.get(at).unwrap_or(&self.nodes[0]).1
@@ -48,7 +43,6 @@ impl<N: Copy> Rack<N> {
 /// by their bytes, so that `rack9` comes before `rack10`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Datacenter<N> {
-    /// Name.
     pub name: String,
     /// Racks. Never empty.
     pub racks: Vec<Rack<N>>,
@@ -57,7 +51,6 @@ pub struct Datacenter<N> {
 /// A part of the ring within which all keys have the same owners.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Segment<N> {
-    /// Last token of the segment.
     pub last: Token,
     /// The token of the local datacenter that these keys belong to. In a rack without that token,
     /// the next node covers for it.
@@ -112,7 +105,6 @@ impl<N: Copy> Topology<N> {
         }
     }
 
-    /// The number of the segment that holds `token`.
     pub fn segment_of(&self, token: Token) -> usize {
         let at = self
             .segments
@@ -125,7 +117,6 @@ impl<N: Copy> Topology<N> {
         &self.segments[number]
     }
 
-    /// How many segments there are.
     pub fn segments(&self) -> usize {
         self.segments.len()
     }
@@ -152,7 +143,6 @@ impl<N: Copy> Topology<N> {
         self.racks().iter().map(|rack| rack.name.as_str()).collect()
     }
 
-    /// All datacenters with their racks and nodes.
     pub fn datacenters(&self) -> &[Datacenter<N>] {
         &self.datacenters
     }

@@ -16,25 +16,19 @@ use crate::socket::Socket;
 use crate::tls_handshake::{HandshakeError, Port, Secured};
 
 pub(crate) enum DriverEvent {
-    /// The handshake of a session has ended.
     Handshake(SessionId, Port, HandshakeEnd),
     /// The store is connected, and has answered the greeting.
     StoreUp(Attempt, Socket, Bytes),
-    /// A link is connected without TLS.
     ClearLinkUp(LinkId, Attempt, Socket, ClearLinkTo),
-    /// A peer is connected with TLS.
     SecuredLinkUp(LinkId, Attempt, Secured),
-    /// A link could not be made, and why.
     LinkFailed(LinkId, Attempt, LinkFailure),
     /// Whether the peer of a clear link speaks TLS by now.
     TlsTried(LinkId, Attempt, bool),
     /// The store is to be fed at this listener.
     Feed(Listener),
-    /// The seeds provider answered.
     Seeds(ProvidedRing),
     /// The access file has changed.
     Access(anyhow::Result<Box<Access>>),
-    /// A request to the admin port.
     Admin(AdminRequest, oneshot::Sender<AdminAnswer>),
     /// SIGTERM or SIGINT.
     Stop,

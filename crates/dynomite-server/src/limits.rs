@@ -25,7 +25,6 @@ pub(crate) const BUSY_THREAD: f64 = 0.9;
 /// Connections that one listener accepts before the open ones are served again.
 pub(crate) const ACCEPTS_PER_TURN: usize = 64;
 
-/// Bytes read from a socket at once.
 pub(crate) const READ_BYTES: usize = 64 * 1024;
 
 /// Bytes of a connection's first read. A handshake that waits for its turn holds them.
@@ -41,13 +40,10 @@ pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long after the start clients wait for the engine to meet its store and its peers.
 pub(crate) const MEET_PEERS: Duration = Duration::from_secs(2);
 
-/// How long an incoming TLS handshake may take.
 pub(crate) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// First wait before TLS is tried again beside a clear link.
 pub(crate) const TLS_RETRY_MIN: Duration = Duration::from_millis(500);
 
-/// Longest wait before TLS is tried again beside a clear link.
 pub(crate) const TLS_RETRY_MAX: Duration = Duration::from_secs(30);
 
 /// How long the clear links of both directions may take to move when TLS becomes required.
@@ -56,10 +52,8 @@ pub(crate) const MOVE_TO_TLS: Duration = Duration::from_secs(3);
 /// Shortest interval between warnings about refused connections at one port.
 pub(crate) const COMPLAINT_INTERVAL: Duration = Duration::from_secs(10);
 
-/// How often the access file is read.
 pub(crate) const ACCESS_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Bytes of the access file.
 pub(crate) const MAX_ACCESS_FILE: usize = 4 * 1024 * 1024;
 
 /// How long a closed connection waits for the client to close its side.
@@ -77,10 +71,8 @@ pub(crate) const KEEP_ALIVE: Duration = Duration::from_secs(15);
 /// Open files that clients do not get: they are for the store, the peers and the admin port.
 pub(crate) const RESERVED_FILES: usize = 128;
 
-/// Shortest interval between requests to the seeds provider.
 pub(crate) const SEEDS_INTERVAL_MIN: Duration = Duration::from_millis(250);
 
-/// How long the seeds provider may take.
 pub(crate) const SEEDS_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Empty lists in a row before they are believed: a provider that has just started may not know
@@ -99,5 +91,4 @@ pub(crate) const UNREACHED_AFTER: Duration = Duration::from_secs(5);
 /// How many unreachable nodes `/info` names.
 pub(crate) const MAX_UNREACHED: usize = 8;
 
-/// How long one admin request may take.
 pub(crate) const ADMIN_TIMEOUT: Duration = Duration::from_secs(10);

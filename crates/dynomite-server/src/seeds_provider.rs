@@ -23,7 +23,6 @@ const DEFAULT_REQUEST: &str = "GET /REST/v1/admin/get_seeds HTTP/1.0\r\nHost: 12
 /// peers without knowing which racks count.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct ProvidedRing {
-    /// The peers.
     pub(crate) seeds: Vec<Seed>,
     /// The racks that count for a quorum; all when the provider names none.
     pub(crate) quorum_racks: Vec<String>,

@@ -67,7 +67,6 @@ impl Socket {
         }
     }
 
-    /// Tells the other side that nothing more comes.
     pub(crate) fn shutdown_write(&self) {
         if let Err(error) = self.0.shutdown(Shutdown::Write) {
             tracing::trace!(%error, "cannot shut down a connection");

@@ -73,7 +73,6 @@ pub(crate) fn name_of(tls: &rustls::Connection) -> Option<String> {
 pub(crate) enum HandshakeError {
     /// The connection broke; that says nothing about the other side's TLS.
     Broken(io::Error),
-    /// The other side has no TLS.
     NotOffered,
     /// One side refused the other.
     Refused(String),

@@ -49,7 +49,6 @@ pub(crate) enum Input {
     ProcessCall(ProcessCall, String, oneshot::Sender<SaveResult>),
     /// A readiness probe was answered with "not ready".
     NotReadySeen,
-    /// The sidecar was told to end.
     Terminate,
 }
 
@@ -98,7 +97,6 @@ pub(crate) struct SidecarView {
 }
 
 impl SidecarView {
-    /// The view of a pod that knows nothing yet.
     pub(crate) fn empty(site: &Site) -> Self {
         let version = env!("CARGO_PKG_VERSION");
         Self {

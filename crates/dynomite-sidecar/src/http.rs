@@ -41,7 +41,6 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// The error of a body with a size limit.
 pub(crate) type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
-/// A complete response.
 pub(crate) type Answer = Response<Full<Bytes>>;
 
 /// The result of a handler. The error is the response to send.

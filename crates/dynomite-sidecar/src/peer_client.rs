@@ -41,7 +41,6 @@ pub(crate) const HEADER_DONOR: &str = "dynomite-donor";
 /// Timeout for opening a replication stream, from the first packet to the donor's answer.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// How long one address may take to accept.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Timeout for a cut. It is short, because writes are held meanwhile.
@@ -63,7 +62,6 @@ const REFUSAL_LIMIT: usize = 64 * 1024;
 /// A byte stream to a donor's store.
 pub(crate) type ReplicationStream = TokioIo<Upgraded>;
 
-/// Why a request to another node's sidecar failed.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum PeerError {
     #[error("this node has no certificate yet")]
@@ -260,7 +258,6 @@ pub(crate) struct CompareLink {
 }
 
 impl CompareLink {
-    /// Sends one question of a comparison.
     pub(crate) async fn ask(&mut self, question: Bytes) -> Result<Bytes, PeerError> {
         let asked = within(COMPARE_TIMEOUT, "it", self.answer(question)).await;
         if asked.is_err() {
@@ -289,7 +286,6 @@ impl CompareLink {
     }
 }
 
-/// Where a node's sidecar is.
 struct Endpoint<'a> {
     host: &'a str,
     address: Option<&'a str>,

@@ -25,9 +25,7 @@ const FILE_LIMIT: u64 = 256 * 1024;
 /// The TLS configurations of both directions.
 #[derive(Clone, Debug)]
 pub(crate) struct Configs {
-    /// For connections that come in.
     pub(crate) server: Arc<ServerConfig>,
-    /// For connections that go out.
     pub(crate) client: Arc<ClientConfig>,
     identity: Arc<PemFiles>,
 }

@@ -144,7 +144,6 @@ impl Site {
         self.data_dir.join(".dynomite/restore")
     }
 
-    /// The socket of a process' launcher.
     pub(crate) fn launcher_socket(&self, process: ProcessName) -> PathBuf {
         self.run_dir
             .join("launch")

@@ -24,7 +24,6 @@ use crate::site::Site;
 use crate::snapshot::{Scratch, ScratchProcess, SnapshotService};
 use crate::tunnel;
 
-/// How often the report is refreshed.
 const REPORT_EVERY: Duration = Duration::from_millis(500);
 
 /// Runs until the pod is told to end.

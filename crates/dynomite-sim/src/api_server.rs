@@ -10,12 +10,10 @@ use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time};
 
-/// Why a call failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CallRefused {
     /// The named object is gone or was replaced.
     Conflict,
-    /// It is not there.
     NotFound,
 }
 
@@ -23,14 +21,12 @@ pub enum CallRefused {
 pub struct Server {
     /// The objects; its reports stay empty.
     pub objects: Observed,
-    /// The `DynomiteCluster`.
     pub resource: DynomiteCluster,
     /// Counts every change.
     pub version: u64,
 }
 
 impl Server {
-    /// A namespace with nothing but the resource.
     pub fn new(resource: DynomiteCluster) -> Self {
         Self {
             objects: Observed::default(),
@@ -50,7 +46,6 @@ impl Server {
         format!("{what}-{}", self.bump())
     }
 
-    /// Whether an object of this kind and name is there.
     pub fn holds(&self, kind: ObjectKind, name: &str) -> bool {
         self.metadata(kind, name).is_some()
     }
@@ -252,7 +247,6 @@ impl Server {
         self.objects.ca_secret = Seen::Known(Some(ca));
     }
 
-    /// Writes the status of the resource.
     pub fn publish(&mut self, status: DynomiteClusterStatus) {
         self.resource.metadata.resource_version = Some(self.bump());
         self.resource.status = Some(status);

@@ -9,7 +9,6 @@ use dynomite_api::Token;
 pub struct WriteSet(Vec<u64>);
 
 impl WriteSet {
-    /// Adds a write.
     pub fn insert(&mut self, write: usize) {
         let (word, bit) = (write / 64, write % 64);
         if self.0.len() <= word {
@@ -18,26 +17,22 @@ impl WriteSet {
         self.0[word] |= 1 << bit;
     }
 
-    /// Takes a write out.
     pub fn remove(&mut self, write: usize) {
         if let Some(word) = self.0.get_mut(write / 64) {
             *word &= !(1 << (write % 64));
         }
     }
 
-    /// Whether a write is in it.
     pub fn contains(&self, write: usize) -> bool {
         self.0
             .get(write / 64)
             .is_some_and(|word| word & (1 << (write % 64)) != 0)
     }
 
-    /// How many writes are in it.
     pub fn len(&self) -> u64 {
         self.0.iter().map(|word| u64::from(word.count_ones())).sum()
     }
 
-    /// Whether none is in it.
     pub fn is_empty(&self) -> bool {
         self.0.iter().all(|word| *word == 0)
     }
@@ -57,7 +52,6 @@ impl WriteSet {
     }
 }
 
-/// One write of a client.
 #[derive(Clone, Debug)]
 pub struct Write {
     /// The token of its key.
@@ -87,7 +81,6 @@ pub struct Write {
 /// A message from a coordinator to a replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Payload {
-    /// A write.
     Write(usize),
     /// How many numbers it has given for the replica's token.
     Position(u64),
@@ -98,7 +91,6 @@ pub enum Payload {
 pub struct Delivery {
     /// When it arrives, milliseconds.
     pub due: u64,
-    /// The message.
     pub what: Payload,
     /// The sender's node and engine incarnation.
     pub from: (String, String),
@@ -108,7 +100,6 @@ pub struct Delivery {
     pub address: String,
 }
 
-/// Everything that clients have written.
 #[derive(Clone, Debug, Default)]
 pub struct Writes {
     /// All writes, by number.

@@ -504,7 +504,6 @@ fn container(name: &str, runs: bool) -> ContainerStatus {
     }
 }
 
-/// The revision name of a `StatefulSet`'s pod template.
 fn revision_of(set: &StatefulSet) -> String {
     let text = set
         .spec

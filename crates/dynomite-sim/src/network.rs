@@ -13,7 +13,6 @@ const POSITION_LATENCY_MS: u64 = 10;
 const SENT_AGAIN_MS: (u64, u64) = (200, 5000);
 
 impl World {
-    /// Whether the network between two nodes is cut.
     pub fn is_cut(&self, one: &str, other: &str) -> bool {
         let pair = |a: &str, b: &str| (a.to_owned(), b.to_owned());
         self.cuts.contains(&pair(one, other)) || self.cuts.contains(&pair(other, one))
@@ -32,7 +31,6 @@ impl World {
         self.say(format!("rack dc1-{letter} is cut off"));
     }
 
-    /// Whether a packet that is sent now is lost.
     pub(crate) fn is_lost(&mut self) -> bool {
         let percent = self.config.loss_percent;
         percent > 0 && self.random.below(100) < percent

@@ -31,7 +31,6 @@ pub struct Disk {
 /// A protection that is removed from a world, to check that its oracles notice.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Without {
-    /// Nothing.
     #[default]
     Nothing,
     /// The engine reaches the store even without a proof.
@@ -73,17 +72,13 @@ type Orders = VecDeque<(u64, OrderId, Order)>;
 pub struct SimulatedNode {
     /// The pod's name.
     pub name: String,
-    /// The pod's UID.
     pub uid: String,
-    /// Its address.
     pub address: String,
     /// Its lifecycle; `None` while the sidecar starts.
     pub life: Option<Box<Lifecycle>>,
     /// When a sidecar that is down comes back, milliseconds.
     pub sidecar_at: u64,
-    /// The store's process.
     pub store: Option<SimulatedStore>,
-    /// The engine's process.
     pub engine: Option<SimulatedEngine>,
     /// Whether each launcher runs, store first.
     pub launchers: [bool; 2],
@@ -340,7 +335,6 @@ impl SimulatedNode {
         self.disk.desired.as_ref().is_some_and(|it| it.serve)
     }
 
-    /// Whether a process runs.
     pub fn runs(&self, name: ProcessName) -> bool {
         match name {
             ProcessName::Store => self.store.is_some(),
@@ -569,12 +563,10 @@ impl SimulatedNode {
         normal && self.exposed && self.store.is_some()
     }
 
-    /// Whether the node says that it is ready.
     pub fn is_ready(&self) -> bool {
         self.life.as_ref().is_some_and(|life| life.is_ready())
     }
 
-    /// Whether the node says that its data is proven.
     pub fn is_proven(&self, now: u64) -> bool {
         let outline = self.outline(now);
         outline.is_some_and(|outline| outline.proof.kind != ProofKind::Unproven)

@@ -22,7 +22,6 @@ const AWAY_MS: u64 = 2000;
 /// For this long, a pass is skipped if nothing has changed, milliseconds.
 const UNCHANGED_MS: u64 = 2000;
 
-/// The operator.
 #[derive(Default)]
 pub struct SimulatedOperator {
     /// When it looks next, milliseconds.
@@ -31,7 +30,6 @@ pub struct SimulatedOperator {
     pub mute: BTreeMap<String, u64>,
     /// After how many actions it dies.
     pub dies_after: Option<usize>,
-    /// How many actions it has carried out.
     pub actions: usize,
     /// Passes in a row with nothing to do, nothing to wait for, and no new status.
     pub quiet: u32,
@@ -39,9 +37,7 @@ pub struct SimulatedOperator {
     pub failed: bool,
     /// How far its clock is off, milliseconds.
     pub clock_ms: i64,
-    /// How many passes it has made.
     pub passes: u64,
-    /// The last plan.
     pub last: Plan,
     history: VecDeque<(u64, Observed, DynomiteCluster)>,
     /// The time and the inputs of the last pass.
@@ -75,7 +71,6 @@ fn without_counters(mut report: NodeReport) -> NodeReport {
     report
 }
 
-/// The inputs of one pass.
 struct PassInput {
     resource: DynomiteCluster,
     observed: Observed,
@@ -83,7 +78,6 @@ struct PassInput {
 }
 
 impl World {
-    /// The operator's share of one step.
     pub(crate) fn operate(&mut self) {
         self.keep_history();
         if self.now < self.operator.pass_at {
@@ -258,7 +252,6 @@ impl World {
         }
     }
 
-    /// The node at an address.
     fn at_address(&self, address: &str) -> Option<String> {
         let mut nodes = self.nodes.values();
         nodes

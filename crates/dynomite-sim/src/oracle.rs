@@ -27,7 +27,6 @@ const PLAN_LIMIT: usize = 32;
 /// The history that the invariants need, and the first violation.
 #[derive(Default)]
 pub struct Oracle {
-    /// The first violation.
     pub violation: Option<String>,
     tokens: BTreeMap<String, Token>,
     /// Newest document of each node: the resource's generation, the pod, the document's own.
@@ -255,7 +254,6 @@ impl World {
             .collect()
     }
 
-    /// Checks the invariants of a plan.
     pub(crate) fn check_plan(&mut self, cluster: &Cluster, observed: &Observed, plan: &Plan) {
         let disruptive = plan.disruptions();
         if disruptive > 1 && !cluster.deleting {
@@ -434,7 +432,6 @@ impl World {
         }
     }
 
-    /// Checks the invariants of a status.
     pub(crate) fn check_status(
         &mut self,
         plan: &Plan,

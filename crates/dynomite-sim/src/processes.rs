@@ -74,7 +74,6 @@ impl SimulatedStore {
         }
     }
 
-    /// The content of its files.
     pub fn files(&self, now: u64) -> &WriteSet {
         match &self.old_files {
             Some((old, until)) if now < *until => old,
@@ -196,13 +195,10 @@ impl SimulatedStore {
 pub struct SimulatedEngine {
     /// Its name.
     pub incarnation: String,
-    /// Its state.
     pub state: EngineState,
     /// The writes it holds, and since when, milliseconds.
     pub held: Vec<(u64, usize)>,
-    /// Requests it got.
     pub requests: u64,
-    /// Its write numbers.
     pub numbers: Numbers,
 }
 
@@ -211,9 +207,7 @@ pub struct SimulatedEngine {
 pub enum Arrival {
     /// It goes to the store.
     Pass,
-    /// It is held.
     Held,
-    /// It is refused.
     Refused,
 }
 

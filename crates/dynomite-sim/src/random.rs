@@ -5,12 +5,10 @@
 pub struct Random(u64);
 
 impl Random {
-    /// A source that begins at `seed`.
     pub fn new(seed: u64) -> Self {
         Self(seed)
     }
 
-    /// The next number.
     fn next(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut z = self.0;
@@ -29,7 +27,6 @@ impl Random {
         low + self.below(high.saturating_sub(low) + 1)
     }
 
-    /// True once in `n` times.
     pub fn one_in(&mut self, n: u64) -> bool {
         self.below(n.max(1)) == 0
     }
@@ -40,7 +37,6 @@ impl Random {
         list.get(index)
     }
 
-    /// Puts a list into another order.
     pub fn shuffle<T>(&mut self, list: &mut [T]) {
         for last in (1..list.len()).rev() {
             let other = usize::try_from(self.below(last as u64 + 1)).unwrap_or(0);

@@ -25,14 +25,12 @@ const WRITES_MS: u64 = 10_000;
 /// Lines of the transcript that are kept.
 const LOG_LIMIT: usize = 4000;
 
-/// The configuration of a world.
 #[derive(Clone, Debug)]
 #[expect(
     clippy::struct_excessive_bools,
     reason = "each answers a question of its own"
 )]
 pub struct WorldConfig {
-    /// Racks of the ring.
     pub racks: usize,
     /// Nodes in each.
     pub nodes: u32,
@@ -101,19 +99,14 @@ impl Default for WorldConfig {
 pub struct World {
     /// The time since the world began, milliseconds.
     pub now: u64,
-    /// The configuration.
     pub config: WorldConfig,
-    /// The source of randomness.
     pub random: Random,
-    /// The API server.
     pub server: Server,
     /// Pods with running containers, by name.
     pub nodes: BTreeMap<String, SimulatedNode>,
     /// The volumes of pods that do not run, by pod name.
     pub disks: BTreeMap<String, Disk>,
-    /// The clients' writes.
     pub writes: Writes,
-    /// The operator.
     pub operator: SimulatedOperator,
     /// The invariants.
     pub oracle: Oracle,
@@ -217,7 +210,6 @@ impl World {
         }
     }
 
-    /// A change of the spec.
     pub fn edit(&mut self, change: impl FnOnce(&mut DynomiteClusterSpec)) {
         change(&mut self.server.resource.spec);
         *self.server.resource.metadata.generation.get_or_insert(1) += 1;

@@ -23,7 +23,6 @@ impl Numbers {
         *last
     }
 
-    /// How many numbers of a token have been given.
     pub fn given(&self, token: Token) -> u64 {
         self.given.get(&token).copied().unwrap_or(0)
     }

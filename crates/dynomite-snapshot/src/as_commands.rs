@@ -19,10 +19,8 @@ use crate::rdb::{self, RdbEvent, RdbKey, Reader, RecordKind, Version, crc64_of};
 /// Maximum elements in one command, so that no command blocks a store for long.
 const BATCH: usize = 64;
 
-/// Why a snapshot cannot be written as commands.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum CommandsError {
-    /// It is broken.
     #[error(transparent)]
     Rdb(#[from] rdb::RdbError),
     /// A value or library is larger than may be held.

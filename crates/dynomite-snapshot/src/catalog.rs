@@ -25,20 +25,16 @@ use crate::manifest::Manifest;
 
 pub use crate::retention::{Policy, RetentionDecision};
 
-/// The result of requesting a manifest.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ManifestLookup {
-    /// It was read.
     Read(Box<Manifest>),
     /// It exists but cannot be parsed; holds the reason.
     Unreadable(String),
-    /// The storage reports that it does not exist.
     Absent,
     /// The storage did not answer; holds the reason.
     Unknown(String),
 }
 
-/// The known facts about a bucket.
 #[derive(Debug, Clone, Default)]
 pub struct BucketFacts {
     /// Objects under the prefix.
@@ -63,7 +59,6 @@ pub struct Catalog {
 /// A backup in any state, including running and failed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CatalogEntry {
-    /// Where it is.
     pub directory: Directory,
     /// Whether it can be restored.
     pub state: BackupState,
@@ -82,7 +77,6 @@ pub enum BackupState {
     Good(Box<Manifest>),
     /// It cannot, and why.
     Bad(String),
-    /// It is being taken.
     Running,
     /// It has no manifest, and no upload is running.
     Failed,
@@ -97,16 +91,13 @@ pub enum BackupState {
 pub struct ManagerDay {
     /// The midnight before.
     pub day: Timestamp,
-    /// Datacenter.
     pub datacenter: String,
-    /// Rack.
     pub rack: String,
     /// Keys of the files.
     pub files: BTreeMap<Token, String>,
 }
 
 impl Catalog {
-    /// Builds the catalog of the objects under `prefix`.
     pub fn new(prefix: &str, facts: &BucketFacts) -> Self {
         let mut objects: BTreeMap<Directory, BTreeMap<String, (u64, Timestamp)>> = BTreeMap::new();
         let mut days: BTreeMap<(Timestamp, String, String), BTreeMap<Token, String>> =
@@ -222,7 +213,6 @@ impl CatalogEntry {
         entry
     }
 
-    /// Whether the listing shows its manifest.
     pub(crate) fn lists_manifest(&self) -> bool {
         let key = self.directory.key(BackupObject::Manifest);
         self.objects.contains_key(&key)

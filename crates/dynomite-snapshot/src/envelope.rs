@@ -34,10 +34,8 @@ const WINDOW: u32 = 23;
 /// Bytes that are asked of the compressor at once.
 const STEP: usize = 64 << 10;
 
-/// Why an object cannot be made or unpacked.
 #[derive(Debug, thiserror::Error)]
 pub enum EnvelopeError {
-    /// The compressor failed.
     #[error("compression failed: {0}")]
     Compress(#[source] io::Error),
     /// Not zstd, or damaged.
@@ -55,10 +53,8 @@ pub enum EnvelopeError {
     /// The piece counter overflowed.
     #[error("no object can be larger than 256 TiB")]
     TooLong,
-    /// It ends in the middle.
     #[error("the object ends in the middle")]
     Truncated,
-    /// Bytes follow its end.
     #[error("bytes follow the end of the compressed data")]
     Trailing,
 }
@@ -122,7 +118,6 @@ pub struct Secret<'a> {
 }
 
 impl Pack {
-    /// Begins an object.
     pub fn new(
         compression: Compression,
         secret: Option<&Secret<'_>>,

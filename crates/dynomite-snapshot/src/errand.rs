@@ -19,7 +19,6 @@ pub use choose_latest_or_as_of::{BackupChoice, BackupSearch, Choice};
 
 /// The most pages of a listing, of a thousand objects each.
 const PAGES: usize = 100;
-/// How many objects one request deletes.
 pub(crate) const KEYS_PER_DELETE: usize = 500;
 
 /// Why a request to a bucket got no answer, for people.
@@ -28,7 +27,6 @@ pub struct NoAnswer(pub String);
 
 /// A bucket, as the route of a node offers it.
 pub trait ErrandBucket: Send {
-    /// Sends one request.
     fn call(
         &mut self,
         action: BucketAction,
@@ -42,9 +40,7 @@ pub enum Errand {
     Request(BucketAction),
     /// Delete the objects of a backup, its manifest first. Gives [`ErrandOutput::Removed`].
     Remove {
-        /// The directory of the backup.
         directory: String,
-        /// The keys that stay.
         keep: Vec<String>,
     },
     /// List the backups that have a manifest. Gives [`ErrandOutput::Backups`].
@@ -69,12 +65,10 @@ pub enum Errand {
     Retain(Box<RetentionOrder>),
 }
 
-/// The result of an errand that has succeeded.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ErrandOutput {
     /// The answer to a single request; never [`BucketAnswer::Failed`].
     Answer(BucketAnswer),
-    /// The objects are deleted.
     Removed,
     /// Directories with a manifest, newest first.
     Backups(Vec<Directory>),
@@ -82,18 +76,15 @@ pub enum ErrandOutput {
     Chosen(Box<Choice>),
     /// The files to restore.
     Files(Vec<FileHead>),
-    /// The result of retention.
     Retained(RetentionReport),
 }
 
 /// An RDB file without a manifest, as its head describes it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FileHead {
-    /// The key of the file.
     pub key: String,
     /// The token, for a file of Dynomite-manager.
     pub token: Option<Token>,
-    /// The size of the file.
     pub bytes: u64,
     /// The format, such as `REDIS0009`.
     pub rdb: String,
@@ -103,10 +94,8 @@ pub struct FileHead {
     pub memory_bytes: Option<u64>,
 }
 
-/// Why an errand has failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ErrandError {
-    /// Where the failure comes from.
     pub origin: FailureOrigin,
     /// One word, for a status.
     pub reason: String,
@@ -114,10 +103,8 @@ pub struct ErrandError {
     pub message: String,
 }
 
-/// Where a failure comes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FailureOrigin {
-    /// The node gave no answer.
     NoAnswer,
     /// The bucket has a fault that may pass.
     Outage,
@@ -128,7 +115,6 @@ pub enum FailureOrigin {
 }
 
 impl ErrandError {
-    /// The node gave no answer.
     pub fn no_answer(message: impl Into<String>) -> Self {
         Self {
             origin: FailureOrigin::NoAnswer,
@@ -145,7 +131,6 @@ impl ErrandError {
         }
     }
 
-    /// The answer does not belong to the request.
     pub fn unexpected(answer: &BucketAnswer) -> Self {
         Self::content(
             "UnexpectedAnswer",

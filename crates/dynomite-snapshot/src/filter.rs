@@ -19,10 +19,8 @@ use crate::limits::MAX_HELD;
 use crate::rdb::{self, Counts, RdbEvent, RdbKey, Reader, RecordKind, Version, crc64};
 use crate::token_ranges::Ownership;
 
-/// Why an RDB cannot be copied.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum FilterError {
-    /// The source is broken.
     #[error(transparent)]
     Rdb(#[from] rdb::RdbError),
     /// The key is too long to hold, so its owner is unknown.
@@ -134,7 +132,6 @@ impl Filter {
         self.marks.as_mut().map(std::mem::take).unwrap_or_default()
     }
 
-    /// Statistics of the copy so far.
     pub fn so_far(&self) -> &Filtered {
         &self.output.filtered
     }

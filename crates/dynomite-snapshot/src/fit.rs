@@ -23,12 +23,10 @@ use crate::token_ranges::Ownership;
 /// data may exceed the limit by 1/`FULL`.
 const FULL: u64 = 8;
 
-/// The target ring of a restore.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TargetRing {
     /// Tokens of each of its racks.
     pub tokens: Vec<Token>,
-    /// How it places keys.
     pub placement: Placement,
     /// Whether it places the keys of a backup without a hash tag again, by its own tag.
     pub takes_untagged: bool,
@@ -50,9 +48,7 @@ pub struct TargetRing {
 /// How much room there is.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Room {
-    /// So many bytes.
     Bytes(u64),
-    /// No limit is set.
     Unlimited,
     /// Unknown, with the reason. Counts as no room.
     Unknown(String),
@@ -72,7 +68,6 @@ pub struct LoadPlan {
 /// The data that the nodes of one token load.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PlannedLoad {
-    /// The token.
     pub token: Token,
     /// Objects to read, in this order.
     pub parts: Vec<Part>,
@@ -102,9 +97,7 @@ pub struct File {
     pub object: String,
     /// The token of its node, if it is from a ring.
     pub token: Option<Token>,
-    /// Its bytes.
     pub bytes: u64,
-    /// Its format.
     pub rdb: Version,
     /// The memory that the store reported for it.
     pub memory_bytes: Option<u64>,
@@ -124,20 +117,16 @@ pub enum Misfit {
     },
     /// The stores cannot read it.
     Format {
-        /// The object.
         object: String,
-        /// Its format.
         rdb: Version,
         /// The newest format that the stores read.
         reads: Version,
         /// The version of the store that wrote the object, if a manifest names it.
         writer: Option<String>,
-        /// The ring's stores.
         stores: BTreeSet<Release>,
     },
     /// Files must be merged, but no format among them covers all others.
     Mixed {
-        /// The newest format.
         newest: Version,
         /// A format that the newest does not cover.
         other: Version,
@@ -156,16 +145,13 @@ pub enum Misfit {
         what: &'static str,
         /// For the node of this token.
         token: Token,
-        /// Bytes needed.
         needed: u64,
-        /// Bytes available.
         has: u64,
     },
     /// The available room is unknown.
     Unknown {
         /// Memory or disk.
         what: &'static str,
-        /// The reason.
         why: String,
     },
 }

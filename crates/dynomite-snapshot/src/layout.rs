@@ -25,7 +25,6 @@ const START: &str = "%Y%m%dT%H%M%SZ";
 /// Name of the manifest in the directory of its backup.
 const MANIFEST: &str = "manifest.json";
 
-/// Why no key can be made.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum LayoutError {
     /// A name that could not be parsed from a key again.
@@ -36,7 +35,6 @@ pub enum LayoutError {
     Name {
         /// The kind of name.
         what: &'static str,
-        /// The text.
         text: String,
     },
     /// Stores read such prefixes differently.
@@ -71,24 +69,19 @@ pub struct BackupId {
 pub struct Directory {
     /// The location of the ring's backups.
     pub place: Place,
-    /// The backup.
     pub id: BackupId,
 }
 
-/// An object within a backup.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum BackupObject {
     /// The manifest, which makes the backup complete.
     Manifest,
     /// The data of one token.
     Snapshot {
-        /// The token.
         token: Token,
         /// Counts the attempts, from 0.
         attempt: u32,
-        /// Whether it is compressed.
         compressed: bool,
-        /// Whether it is encrypted.
         encrypted: bool,
     },
 }
@@ -109,11 +102,8 @@ pub enum Found {
 /// midnight.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ManagerFile {
-    /// Datacenter.
     pub datacenter: String,
-    /// Rack.
     pub rack: String,
-    /// Token.
     pub token: Token,
     /// The midnight.
     pub day: Timestamp,
@@ -207,7 +197,6 @@ impl BackupId {
         &self.name
     }
 
-    /// Reads what [`Display`](fmt::Display) wrote.
     pub fn parse(text: &str) -> Option<Self> {
         let mut parts = text.splitn(3, '-');
         let (start, suffix, name) = (parts.next()?, parts.next()?, parts.next()?);
@@ -247,7 +236,6 @@ impl fmt::Display for BackupObject {
 }
 
 impl BackupObject {
-    /// Reads what [`Display`](fmt::Display) wrote.
     pub fn parse(text: &str) -> Option<Self> {
         if text == MANIFEST {
             return Some(Self::Manifest);
@@ -278,7 +266,6 @@ impl fmt::Display for Directory {
 }
 
 impl Directory {
-    /// The key of one of its objects.
     pub fn key(&self, object: BackupObject) -> String {
         format!("{self}{object}")
     }

@@ -26,10 +26,8 @@ const APART: SignedDuration = SignedDuration::from_hours(25);
 /// How many tokens a message names.
 const NAMED: usize = 5;
 
-/// Selects files.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Wanted {
-    /// The datacenter.
     pub datacenter: String,
     /// The rack; any rack if absent.
     pub rack: Option<String>,
@@ -47,12 +45,9 @@ impl Wanted {
     }
 }
 
-/// A file that was chosen.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Chosen {
-    /// Its key.
     pub key: String,
-    /// Its datacenter, rack, token and day.
     pub file: ManagerFile,
 }
 
@@ -74,7 +69,6 @@ pub enum NoFiles {
          from.manager.tokens the tokens that the old ring had"
     )]
     Missing {
-        /// The tokens.
         tokens: String,
         /// The day.
         when: String,
@@ -85,7 +79,6 @@ pub enum NoFiles {
          from.manager.date, or in from.manager.tokens the tokens that the old ring had"
     )]
     Apart {
-        /// Tokens.
         old: String,
         /// The day of the oldest.
         from: Date,
@@ -160,7 +153,6 @@ pub fn choose<'k>(
     Ok(chosen)
 }
 
-/// Checks that the files are from about the same time.
 fn check_same_time(chosen: &[Chosen]) -> Result<(), NoFiles> {
     let Some(newest) = chosen.iter().max_by_key(|chosen| chosen.file.day) else {
         return Ok(());

@@ -56,11 +56,8 @@ pub struct Backup {
 pub struct RingShape {
     /// Name of the `DynomiteCluster`.
     pub cluster: String,
-    /// Its namespace.
     pub namespace: String,
-    /// Its UID.
     pub uid: String,
-    /// Datacenter.
     pub datacenter: String,
     /// Racks; each holds all the data.
     pub racks: Vec<String>,
@@ -80,7 +77,6 @@ pub struct RingShape {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct Snapshot {
-    /// The token.
     #[serde(with = "as_number")]
     pub token: Token,
     /// Its object, beside the manifest.
@@ -102,24 +98,19 @@ pub struct Snapshot {
     pub memory_bytes: Option<u64>,
     /// The node that it was taken from.
     pub source: SourceNode,
-    /// How it was compressed.
     pub compression: Compression,
     /// How it was encrypted after that, if it was.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub encryption: Option<Encryption>,
-    /// When it began.
     pub started_at: Timestamp,
     /// When its object was complete.
     pub finished_at: Timestamp,
 }
 
-/// Size and digest of some bytes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct Extent {
-    /// The size.
     pub bytes: u64,
-    /// The digest.
     pub sha256: Sha256,
 }
 
@@ -127,15 +118,11 @@ pub struct Extent {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct SourceNode {
-    /// Name of the node.
     pub node: String,
-    /// Its rack.
     pub rack: String,
-    /// Replication id of its store.
     pub replication_id: String,
     /// Replication offset at which the snapshot was taken.
     pub offset: u64,
-    /// Version of the store.
     pub store_version: String,
     /// Why it may lack writes that were acknowledged before the snapshot began, in words; absent
     /// when it had what a majority of the replicas had.
@@ -143,13 +130,10 @@ pub struct SourceNode {
     pub doubt: Option<String>,
 }
 
-/// How an object is compressed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum Compression {
-    /// Uncompressed.
     None,
-    /// Zstandard.
     Zstd,
 }
 
@@ -157,7 +141,6 @@ pub enum Compression {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct Encryption {
-    /// The construction.
     pub cipher: Cipher,
     /// The key's id, chosen by its owner.
     pub key_id: String,
@@ -171,10 +154,8 @@ pub enum Cipher {
     Aes256GcmStream,
 }
 
-/// Why a manifest cannot be used.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ManifestError {
-    /// It exceeds the size limit.
     #[error("it has {0} bytes, more than the {MAX_MANIFEST} that a manifest may have: {DAMAGED}")]
     TooLarge(usize),
     /// A newer version wrote it.
@@ -188,7 +169,6 @@ pub enum ManifestError {
     Field {
         /// Where, as in `snapshots[0].raw.sha256`.
         field: String,
-        /// The problem.
         why: String,
     },
     /// All contradictions between its fields.
@@ -207,7 +187,6 @@ struct VersionOnly {
 }
 
 impl Manifest {
-    /// Reads a manifest.
     pub fn read(bytes: &[u8]) -> Result<Self, ManifestError> {
         if bytes.len() > MAX_MANIFEST {
             return Err(ManifestError::TooLarge(bytes.len()));
@@ -270,7 +249,6 @@ fn strict<T: for<'de> Deserialize<'de>>(bytes: &[u8]) -> Result<T, ManifestError
 }
 
 impl RingShape {
-    /// How it places keys.
     pub fn placement(&self) -> Result<Placement, Flaw> {
         let hash: Hash = self
             .hash
@@ -306,7 +284,6 @@ impl From<&Summary> for Extent {
     }
 }
 
-/// A token as the number it is.
 mod as_number {
     use super::{Deserialize, Token};
     use serde::{Deserializer, Serializer};
@@ -321,7 +298,6 @@ mod as_number {
     }
 }
 
-/// Tokens as the numbers they are.
 mod as_numbers {
     use super::{Deserialize, Token};
     use serde::{Deserializer, Serializer};

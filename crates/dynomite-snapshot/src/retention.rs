@@ -47,7 +47,6 @@ pub struct RetentionOrder {
     pub can_expire: bool,
 }
 
-/// The result of retention.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RetentionReport {
     /// The backups that no longer exist.

@@ -30,7 +30,6 @@ impl Ownership {
         Self::new(&[], Token(0))
     }
 
-    /// Whether the node owns keys of this token.
     pub fn owns(&self, token: Token) -> bool {
         let within = |(first, last): &(u32, u32)| (*first..=*last).contains(&token.0);
         self.ranges.iter().any(within)

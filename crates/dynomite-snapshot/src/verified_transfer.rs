@@ -6,7 +6,6 @@ use crate::envelope::{self, EncryptionKey, Pack, Secret, Unpack};
 use crate::manifest::{Compression, Extent, Manifest, Snapshot};
 use crate::rdb::{self, Summary, Verifier};
 
-/// Why a transfer fails.
 #[derive(Debug, thiserror::Error)]
 pub enum TransferError {
     /// The RDB is broken or incomplete.
@@ -21,7 +20,6 @@ pub enum TransferError {
     /// The object does not match the manifest.
     #[error("{what} is {found}, and the manifest says {expected}: the object was changed")]
     Differs {
-        /// The property that differs.
         what: &'static str,
         /// In the object.
         found: String,

@@ -55,13 +55,11 @@ pub struct ClusterOptions {
 
 /// Passes the cluster's name to child programs.
 pub const NAME_VARIABLE: &str = "DYNOMITE_CLUSTER";
-/// The environment variable that selects the provider.
 pub const PROVIDER_VARIABLE: &str = "DYNOMITE_PROVIDER";
 /// The environment variable that says which Kubernetes the embedded cluster runs.
 pub const KUBERNETES_VARIABLE: &str = "DYNOMITE_KUBERNETES";
 
 impl ClusterOptions {
-    /// The name of the cluster to make.
     pub fn name(&self) -> &str {
         self.name.as_deref().unwrap_or("dynomite")
     }
@@ -192,14 +190,12 @@ enum Action {
     Volumes,
 }
 
-/// A cluster that is up.
 #[derive(Clone, Debug)]
 pub struct RunningCluster {
     /// A self-contained kubeconfig.
     pub kubeconfig: PathBuf,
     /// A compatible kubectl.
     pub kubectl: PathBuf,
-    /// How the cluster was created.
     pub origin: ClusterOrigin,
 }
 
@@ -214,7 +210,6 @@ pub enum ClusterOrigin {
     Named,
 }
 
-/// Runs one cluster command.
 pub fn run(command: ClusterCommand) -> Result<()> {
     let ClusterCommand { options, action } = command;
     match action {
@@ -272,7 +267,6 @@ pub fn run(command: ClusterCommand) -> Result<()> {
     }
 }
 
-/// Starts the selected cluster, unless it is up.
 pub fn ensure_up(options: &ClusterOptions, stages: &mut Stages) -> Result<RunningCluster> {
     if options.is_existing() {
         return find(options);
@@ -360,7 +354,6 @@ pub fn load(cluster: &RunningCluster, archives: &[PathBuf], stages: &mut Stages)
 }
 
 impl RunningCluster {
-    /// A kubectl command for this cluster.
     pub fn kubectl(&self) -> Process {
         let mut command = Process::new(&self.kubectl);
         command.env("KUBECONFIG", &self.kubeconfig);
@@ -389,12 +382,10 @@ impl RunningCluster {
         )
     }
 
-    /// Does something to a node.
     pub fn node(&self, node: &str, action: NodeAction) -> Result<()> {
         control::ask(&self.layout()?, &Request::Node(node.to_owned(), action)).map(drop)
     }
 
-    /// Does something to a component.
     pub fn component(&self, component: &str, action: ComponentAction) -> Result<()> {
         let request = Request::Component(component.to_owned(), action);
         control::ask(&self.layout()?, &request).map(drop)

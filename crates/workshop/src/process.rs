@@ -17,11 +17,9 @@ const TAIL_LINES: usize = 120;
 /// The prefix of cargo's JSON messages.
 const FOR_PROGRAMS: &str = "{\"reason\":";
 
-/// A program's output and exit status.
 pub struct ProgramOutput {
     /// Standard output and standard error, as they came.
     pub text: String,
-    /// Whether the exit status was zero.
     pub success: bool,
 }
 
@@ -128,7 +126,6 @@ impl BackgroundProcess {
         Ok(Self(child.with_context(|| format!("starting {program}"))?))
     }
 
-    /// Whether the program has exited.
     pub fn has_ended(&mut self) -> Result<bool> {
         Ok(self.0.try_wait()?.is_some())
     }

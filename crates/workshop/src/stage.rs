@@ -29,14 +29,12 @@ pub struct Stages {
     ended: Vec<Ended>,
 }
 
-/// One stage that is over.
 struct Ended {
     name: String,
     took: Duration,
     outcome: Outcome,
 }
 
-/// How a stage ended.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Outcome {
     Done,
@@ -142,7 +140,6 @@ impl Stages {
     }
 }
 
-/// A stage under way.
 pub struct Stage {
     name: String,
     bar: ProgressBar,

@@ -29,7 +29,6 @@ const HELM_ONLY: [&str; 3] = [
     "app.kubernetes.io/managed-by: Helm",
 ];
 
-/// The file that is generated.
 pub(crate) fn path() -> PathBuf {
     workspace::root().join("deploy/operator.yaml")
 }

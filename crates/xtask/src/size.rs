@@ -11,7 +11,6 @@ use crate::tidy::find_files;
 use crate::tidy::rust_source::{self, Source};
 use crate::{filesystem, image, process, workspace};
 
-/// The size of one version of the repository.
 struct RepositorySize {
     /// By crate.
     lines: BTreeMap<String, usize>,

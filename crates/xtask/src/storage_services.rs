@@ -44,14 +44,12 @@ impl Drop for Service {
 }
 
 impl Service {
-    /// The value of one of the service's environment variables.
     pub(crate) fn variable(&self, name: &str) -> Option<&str> {
         let found = self.environment.iter().find(|(key, _)| *key == name);
         found.map(|(_, value)| value.as_str())
     }
 }
 
-/// How a service is started.
 type Start = fn(&Stage) -> Result<Service>;
 
 /// A tool that this machine lacks. The service is then skipped, not failed.

@@ -29,7 +29,6 @@ const GROUP: &[u8] = b"g";
 /// A unique name follows: every reader gets each entry, so no reader stands behind another.
 const READER: &[u8] = b"r";
 
-/// A client's blocking command.
 #[derive(Debug)]
 pub(super) struct BlockingCommand {
     pub(super) command: &'static Command,
@@ -43,7 +42,6 @@ pub(super) struct BlockingCommand {
     last_ids: Option<Request>,
 }
 
-/// The meaning of the answer to an attempt.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum AttemptOutcome {
     /// This is the client's answer.
@@ -154,7 +152,6 @@ impl BlockingCommand {
         })
     }
 
-    /// The next request for the store.
     pub(super) fn payload(&self) -> Bytes {
         let next = self.last_ids.as_ref().unwrap_or(&self.attempt);
         next.raw().clone()

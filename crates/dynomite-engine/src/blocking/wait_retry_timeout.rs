@@ -60,7 +60,6 @@ impl Blocked {
     }
 }
 
-/// The blocked clients of this node.
 #[derive(Debug, Default)]
 pub(crate) struct BlockedClients {
     by_ticket: BTreeMap<u64, Blocked>,
@@ -124,7 +123,6 @@ impl Engine {
         Ok(RequestPlan::Ask(plan))
     }
 
-    /// The request that blocks a client.
     pub(crate) fn blocked_request(&self, id: SessionId) -> Option<&(&'static Command, Request)> {
         match self.sessions.get(id)?.parked.as_deref()? {
             Parked::Blocked(ticket) => Some(&self.blocked.by_ticket.get(ticket)?.request),

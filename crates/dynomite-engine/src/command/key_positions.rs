@@ -115,7 +115,6 @@ pub fn sort_pattern(request: &Request) -> Option<&'static str> {
     })
 }
 
-/// Whether a `SET` has an expiry time and no other option.
 pub(super) fn is_set_with_expiry(request: &Request) -> bool {
     let words: [&[u8]; 4] = [b"pxat", b"exat", b"px", b"ex"];
     request.len() == 5 && words.iter().any(|word| is(request, 3, word))

@@ -17,12 +17,10 @@ pub(crate) use learned_from_store::{LearnedCommands, name_of};
 pub use refused::Refusal;
 pub(crate) use table::row;
 
-/// Whether a command changes data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Access {
     /// Sent to one rack, or to as many as the consistency level needs.
     Read,
-    /// Sent to every rack.
     Write,
 }
 
@@ -60,7 +58,6 @@ pub enum Keys {
 pub enum Split {
     /// One element per key, in the order of the keys.
     Array,
-    /// A number per part; the sum.
     Sum,
     /// Pairs of key and value; every part must be `+OK`.
     Pairs,
@@ -69,7 +66,6 @@ pub enum Split {
 /// How the answers of several nodes to one request are compared.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Compare {
-    /// Byte for byte.
     Bytes,
     /// As sets: two nodes may return the same set in different orders.
     AsSets,
@@ -84,16 +80,13 @@ pub enum Compare {
 pub enum Gather {
     /// One list with the elements of all.
     Lists,
-    /// The sum of all numbers.
     Sum,
     /// A non-null reply, if there is one.
     Any,
 }
 
-/// The scope of a scan.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Scanned {
-    /// All keys of the ring.
     Ring,
     /// The elements of one key.
     Key,
@@ -110,7 +103,6 @@ pub enum Effect {
     Changes,
 }
 
-/// How a command is routed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Class {
     /// Sent to the one node that has all its keys.
@@ -139,20 +131,16 @@ pub enum Class {
     Transaction,
     /// Publish and subscribe, between the engines.
     PubSub,
-    /// Refused with a reason.
     Refused(Refusal),
 }
 
-/// One command.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Command {
     /// Name in lower case.
     pub name: &'static str,
     /// Arguments, the name included; negative: at least that many. As `COMMAND` shows it.
     pub arity: i16,
-    /// Whether it writes.
     pub access: Access,
-    /// How it is routed.
     pub class: Class,
     /// How the answers of two nodes are compared.
     pub compare: Compare,
@@ -208,7 +196,6 @@ impl Command {
     }
 }
 
-/// Longest name of a command.
 const MAX_NAME: usize = 32;
 
 /// Places for the commands of the table; few names share one.
@@ -235,7 +222,6 @@ pub fn lookup(name: &[u8]) -> Option<&'static Command> {
     commands.find(|command| command.name.as_bytes().eq_ignore_ascii_case(name))
 }
 
-/// Every command: first the supported commands, then the refused.
 pub fn all() -> impl Iterator<Item = &'static Command> {
     table::COMMANDS.iter().chain(refused::COMMANDS)
 }

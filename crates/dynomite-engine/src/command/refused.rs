@@ -77,7 +77,6 @@ fn subcommand(command: &Command, word: &[u8]) -> String {
     format!("ERR Dynomite: {name} {word} is not supported: of {name} a ring knows {known}")
 }
 
-/// Why a command is refused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Refusal {
     /// It would wipe, stop or re-wire one store behind the back of its replicas.
@@ -92,12 +91,10 @@ pub enum Refusal {
     Databases,
     /// The level of consistency decides for how many replicas a write waits.
     Waiting,
-    /// Not implemented yet.
     NotBuilt,
 }
 
 impl Refusal {
-    /// The error for the client.
     pub fn reply(self, name: &str) -> Bytes {
         let why = match self {
             Self::Dangerous => {

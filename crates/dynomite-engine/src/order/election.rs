@@ -54,7 +54,6 @@ impl Replica {
         self.peers.iter().filter_map(Peer::with_log)
     }
 
-    /// The stance of each replica that is heard.
     fn stances(&self) -> impl Iterator<Item = &Stance> {
         let heard = self.peers.iter().filter_map(Peer::heard);
         heard.map(|it| &it.stance)

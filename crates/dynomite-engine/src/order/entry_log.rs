@@ -126,7 +126,6 @@ impl Log {
         (self.first..=self.last()).contains(&id.number) && self.term_at(id.number) == id.term
     }
 
-    /// Whether the last entry ends the order.
     pub(super) fn has_ended(&self) -> bool {
         self.entries.back().is_some_and(|kept| kept.entry.ends)
     }
@@ -210,7 +209,6 @@ impl Log {
         });
     }
 
-    /// Removes the entries after `common`.
     pub(super) fn truncate(&mut self, common: EntryId) {
         self.entries.truncate(self.index_after(common.number));
         self.terms.retain(|run| run.number < common.number);

@@ -38,7 +38,6 @@ pub(super) struct Reign {
     racks_changed_at: u64,
 }
 
-/// A follower, as its leader sees it.
 #[derive(Debug, Default)]
 pub(super) struct FollowerState {
     pub(super) attempt: u64,
@@ -147,7 +146,6 @@ impl Replica {
         }
     }
 
-    /// The list of racks that count has changed.
     pub(super) fn note_new_racks(&mut self) {
         if self.reign().is_some_and(|reign| reign.term.is_elected()) {
             let number = self.write_empty_entry();

@@ -11,7 +11,6 @@ use dynomite_protocol::resp::{reply, write};
 use super::entry_log::Entry;
 use crate::output::Outgoing;
 
-/// A client's request on its way to the leader.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Operation {
     /// The coordinator.
@@ -83,7 +82,6 @@ pub(crate) struct Status {
     pub(super) echo_age: u64,
 }
 
-/// A replica asks to follow a leader.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Join {
     pub(super) term: Term,
@@ -150,7 +148,6 @@ pub(crate) enum OrderMessage {
     Notice(u64, Vec<Bytes>),
 }
 
-/// A message under construction. Large strings are not copied.
 #[derive(Default)]
 struct Writer(Outgoing);
 
@@ -326,7 +323,6 @@ impl OrderMessage {
     }
 }
 
-/// Appends one answer to the answers of an entry.
 pub(super) fn put_answer(answers: &mut BytesMut, origin: u64, id: u64, reply: &[u8]) {
     answers.put_u64_le(origin);
     answers.put_u64_le(id);

@@ -169,7 +169,6 @@ impl Engine {
             .map(|(_, replica)| replica)
     }
 
-    /// Sends what the routes' targets have not been sent.
     pub(super) fn send_submitted(&mut self, now: Now) {
         if !std::mem::take(&mut self.routes.is_due) {
             return;

@@ -32,7 +32,6 @@ pub(super) struct Peer {
     pub(super) echo: u64,
     /// Present while it follows us.
     pub(super) follower: Option<FollowerState>,
-    /// It needs a status now.
     pub(super) is_due: bool,
 }
 

@@ -28,7 +28,6 @@ pub(crate) struct Lane {
 }
 
 impl Lane {
-    /// Bytes of the requests that have not started.
     pub(crate) fn waiting_bytes(&self) -> usize {
         self.waiting_bytes
     }
@@ -74,7 +73,6 @@ impl Engine {
         }
     }
 
-    /// Starts the jobs that have waited for earlier answers.
     pub(crate) fn start_waiting(&mut self, now: Now, id: SessionId) {
         while let Some((_, plan)) = self.sessions.get(id).and_then(|it| it.lane.waiting.front()) {
             let (through_leader, true) = self.way_of(id, plan) else {

@@ -29,7 +29,6 @@ pub(super) enum Duty {
     Leader(Box<Reign>),
 }
 
-/// An action that the engine carries out for the replica.
 #[derive(Debug)]
 pub(super) enum Action {
     Send(LinkId, OrderMessage),
@@ -146,7 +145,6 @@ impl Replica {
         self.log.is_some() || self.lost || self.store.phase() != StorePhase::Detached
     }
 
-    /// Whether it takes requests.
     pub(super) fn is_available(&self) -> bool {
         self.serves && !self.lost && !self.needs_copy
     }

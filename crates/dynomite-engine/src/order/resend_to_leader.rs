@@ -14,7 +14,6 @@ use crate::error_text;
 use crate::limits::TICK;
 use crate::output::{LinkId, SessionId};
 
-/// The coordinator that waits for an answer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Waiter {
     Own,

@@ -82,7 +82,6 @@ impl Replica {
         }
     }
 
-    /// The report; `rack` is the own rack.
     pub(super) fn facts(&self, rack: &str) -> OrderFacts {
         let leader = self.leader();
         let (role, leader_rack) = match &self.duty {

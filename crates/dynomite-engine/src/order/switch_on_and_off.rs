@@ -54,7 +54,6 @@ impl Engine {
         self.review_switch(now);
     }
 
-    /// The report on the order of this node's token.
     pub fn order_facts(&self) -> OrderFacts {
         let mut facts = self.replica.facts(&self.settings.rack);
         facts.wanted = self.switch.wish.is_some();

@@ -108,7 +108,6 @@ impl Engine {
         self.replica.store.feed_at.is_some()
     }
 
-    /// Asks the replica for a cut.
     pub(crate) fn cut_in_order(&mut self, now: Now, id: CutId) -> Result<CutId, CutRefused> {
         if self.replica.position().is_none() {
             return Err(CutRefused::Store);

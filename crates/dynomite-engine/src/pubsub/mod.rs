@@ -57,7 +57,6 @@ impl TopicKind {
     }
 }
 
-/// The subject of a subscription.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Topic {
     pub(crate) kind: TopicKind,
@@ -72,7 +71,6 @@ impl Topic {
     }
 }
 
-/// A message for the subscribers of one topic.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Publication {
     pub(crate) topic: Topic,
@@ -96,10 +94,8 @@ impl Publication {
     }
 }
 
-/// The subscribers of a topic.
 #[derive(Debug, Default)]
 struct Audience {
-    /// Clients of this node.
     own: BTreeSet<SessionId>,
     /// The sessions of peers, each with the number of its clients.
     peers: BTreeMap<SessionId, u64>,

@@ -48,7 +48,6 @@ static DOCS: Form = Map(&Record(&[
 ]));
 static ARGUMENTS: Form = List(&Record(&[("flags", &SET), ("arguments", &ARGUMENTS)]));
 
-/// The RESP3 type of the answer to a request.
 pub(crate) fn shape_of(request: &Request) -> Shape {
     let name = request.arg(0).to_ascii_lowercase();
     if name == b"exec" || name.ends_with(b"subscribe") {

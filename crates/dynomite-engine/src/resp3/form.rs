@@ -9,13 +9,10 @@ use dynomite_protocol::resp::{reply, write};
 pub(crate) enum Form {
     /// Unchanged, except for nulls.
     Plain,
-    /// A number in a string becomes a double.
     Double,
     /// A string becomes a verbatim string.
     Text,
-    /// A list with elements of one form.
     List(&'static Form),
-    /// A list becomes a set.
     Set(&'static Form),
     /// A list becomes a set if it is empty, as the subcommands in `COMMAND INFO` do.
     ListOrEmptySet(&'static Form),

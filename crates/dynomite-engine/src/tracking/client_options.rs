@@ -159,7 +159,6 @@ impl Engine {
         write::error_reply(wrong)
     }
 
-    /// The answer to `CLIENT GETREDIR`.
     pub(crate) fn redirection(&self, id: SessionId) -> i64 {
         let number = |it: &Tracking| it.redirect.map_or(0, |(_, number)| number.cast_signed());
         self.tracking_of(id).map_or(-1, number)

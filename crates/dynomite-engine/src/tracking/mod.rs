@@ -40,7 +40,6 @@ enum TrackingMode {
     Broadcast,
 }
 
-/// The options of a client's `CLIENT TRACKING ON`.
 #[derive(Debug)]
 pub(crate) struct Tracking {
     mode: TrackingMode,
@@ -53,7 +52,6 @@ pub(crate) struct Tracking {
     caching: bool,
 }
 
-/// The tracking clients of this node.
 #[derive(Debug, Default)]
 pub(crate) struct Tracker {
     clients: BTreeSet<SessionId>,

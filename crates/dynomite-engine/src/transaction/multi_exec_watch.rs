@@ -25,7 +25,6 @@ const WATCH_REFUSED: &str =
     "EXECABORT Transaction discarded because the WATCH before it was refused.";
 const TOO_LARGE: &str = "ERR Dynomite: not executed, because the answer to EXEC is too large";
 
-/// Where the answer to a queued command comes from.
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum AnswerSource {
     Store,

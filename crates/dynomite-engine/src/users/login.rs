@@ -16,7 +16,6 @@ const WRONG_PASSWORD: &str = "WRONGPASS invalid username-password pair or user i
 const NO_PASSWORD: &str = "ERR AUTH <password> called without any password configured for the \
     default user. Are you sure your configuration is correct?";
 
-/// A client's credentials.
 #[derive(Default)]
 pub(crate) struct Login {
     /// The user that it has authenticated as.
@@ -91,7 +90,6 @@ impl Users {
         Some(Rights::of(account))
     }
 
-    /// The rights of a client that has not authenticated.
     pub(crate) fn anonymous_rights(&self) -> Rights {
         let account = self.default_account();
         if self.allow_anonymous || account.user.is_on() && account.user.takes_any_password() {
@@ -140,7 +138,6 @@ impl Engine {
         }
     }
 
-    /// `AUTH`.
     pub(crate) fn answer_auth(&mut self, id: SessionId, request: &Request) -> Bytes {
         let result = match request.len() {
             2 if self.users.default_account().user.takes_any_password() => {

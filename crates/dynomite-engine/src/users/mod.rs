@@ -35,7 +35,6 @@ pub(crate) struct UserAccount {
     sandbox: OnceLock<String>,
 }
 
-/// A client's present rights.
 #[derive(Debug, Clone, Default)]
 pub(crate) enum Rights {
     /// Its requests need no check.

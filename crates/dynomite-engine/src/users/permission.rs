@@ -17,7 +17,6 @@ pub(super) const NO_LOGIN: &str = "NOAUTH Authentication required.";
 const NO_FUNCTIONS: &str = "NOPERM Dynomite: only a user with `~* &* +@all` may call or change \
     functions, because they run with all rights: use EVAL, or such a user";
 
-/// The right that a user lacks for a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Denial<'a> {
     Command(&'static str),

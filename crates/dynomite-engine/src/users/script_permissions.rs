@@ -104,7 +104,6 @@ const OLD_STORE: &str = "NOPERM Dynomite: scripts cannot be held to the rules of
 const TOO_LARGE: &str = "ERR Dynomite: the script and the rules of its user are larger than \
     max_request_bytes: raise it in dynomite.settings, or send less";
 
-/// A string in Lua.
 fn quoted(bytes: &[u8]) -> String {
     let mut out = String::from("'");
     for &byte in bytes {

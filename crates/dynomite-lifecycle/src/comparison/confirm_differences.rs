@@ -50,7 +50,6 @@ pub fn repairable(now: &[KeyVote], before: &[KeyVote]) -> bool {
 /// A key that differed in the same way at both looks.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Difference {
-    /// The key.
     pub key: Key,
     /// The vote of each replica.
     pub votes: Vec<KeyVote>,
@@ -147,7 +146,6 @@ impl Comparison {
         self.tally.left += left;
     }
 
-    /// The counts so far.
     pub fn tally(&self) -> CompareTally {
         self.tally
     }

@@ -9,7 +9,6 @@ const EXPIRY_SLACK_MS: u64 = 5_000;
 /// Which value of a key wins.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// All replicas agree.
     Same,
     /// No decision is possible now.
     Unclear,
@@ -75,7 +74,6 @@ pub fn merge_source(votes: &[KeyVote], merge: Merge) -> Option<usize> {
     (!same(own, &votes[source])).then_some(source)
 }
 
-/// Whether two votes agree.
 pub(super) fn same(left: &KeyVote, right: &KeyVote) -> bool {
     match (left, right) {
         (

@@ -84,12 +84,10 @@ impl<T> Watched<T> {
         self.last.as_ref().filter(|_| self.fresh)
     }
 
-    /// When it was last seen.
     pub(crate) fn seen_at(&self) -> Timestamp {
         self.at
     }
 
-    /// Whether the process is unreachable.
     pub(crate) fn is_gone(&self) -> bool {
         self.down.is_some()
     }

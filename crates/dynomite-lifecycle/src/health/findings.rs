@@ -19,7 +19,6 @@ const LOADING_LONG: Duration = Duration::from_mins(10);
 const PEERS_AWAY: Duration = Duration::from_secs(30);
 /// How long a resolved finding keeps its count of remedies, in case it comes back.
 const REMEMBERED_FOR: Duration = Duration::from_hours(1);
-/// How many remedies the report lists.
 const REMEDIES_REPORTED: usize = 4;
 
 /// A problem that is observed right now.
@@ -50,7 +49,6 @@ struct TrackedFinding {
     since: Timestamp,
     after: Duration,
     remedies: u32,
-    /// When it was last seen.
     seen: Timestamp,
     gone: bool,
 }
@@ -66,7 +64,6 @@ pub(crate) struct Findings {
 }
 
 impl Lifecycle {
-    /// The current findings, for the report.
     pub(crate) fn findings(&self, now: Timestamp) -> Vec<Finding> {
         let mut findings = Vec::new();
         for (reason, tracked) in &self.findings.by_reason {

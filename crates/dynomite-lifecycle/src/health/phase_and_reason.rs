@@ -19,11 +19,9 @@ use crate::warm_up::attempt_state::{WarmUp, WarmUpStep};
 /// machine knows.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Outline {
-    /// The node's phase.
     pub phase: NodePhase,
     /// The reason for the phase, one word; empty when there is nothing to explain.
     pub reason: &'static str,
-    /// The reason for people.
     pub message: String,
     /// The input that the node needs from the operator.
     pub awaiting: Option<Awaiting>,
@@ -37,14 +35,11 @@ pub struct Outline {
     pub store: Option<StoreFacts>,
     /// The engine's facts, while it answers.
     pub engine: Option<EngineFacts>,
-    /// The store's process.
     pub store_process: ProcessFacts,
-    /// The engine's process.
     pub engine_process: ProcessFacts,
     /// The progress of a load. It is reported even when the order says only to stage, because that
     /// order does not undo a load.
     pub restore: Option<dynomite_api::contract::RestoreReport>,
-    /// The node's current problems.
     pub findings: Vec<Finding>,
     /// The remedies that the node has tried.
     pub remedies: Vec<Remedy>,
@@ -317,7 +312,6 @@ fn copy_estimate(done: u64, own: u64, donor: u64) -> Option<u64> {
     u64::try_from(total).ok()
 }
 
-/// The reason and message of a node that copies.
 fn copying(copy: &WarmUp) -> Why {
     let donor = &copy.donor.name;
     if let WarmUpStep::Introduce { .. } = copy.step {

@@ -85,7 +85,6 @@ impl Lifecycle {
         Ok(())
     }
 
-    /// Why the node is not ready, if it is not.
     pub(crate) fn readiness(&self, now: Timestamp) -> Result<(), Why> {
         if let State::Held { .. } = &self.state {
             let release_hold = || (reason::OPENING, "the hold is being released".to_owned());
@@ -118,7 +117,6 @@ impl Lifecycle {
         Ok(())
     }
 
-    /// Updates the readiness at the end of an event.
     pub(crate) fn note_readiness(&mut self, now: Timestamp) {
         let readiness = self.readiness(now);
         let ready = readiness.is_ok();

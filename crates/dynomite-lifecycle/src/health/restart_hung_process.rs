@@ -21,12 +21,9 @@ use crate::time::after;
 const HANG: Duration = Duration::from_secs(10);
 /// The wait before the first restart of a hung process. It doubles each time.
 const RESTART_FIRST: Duration = Duration::from_mins(1);
-/// The most restarts of a hung process.
 pub(super) const RESTARTS: u32 = 5;
-/// The time that a hung process gets to exit.
 const RESTART_GRACE: Duration = Duration::from_secs(5);
 
-/// A restart that may help.
 #[derive(Clone, Copy)]
 pub(super) struct Restart {
     process: ProcessName,
@@ -57,7 +54,6 @@ impl Lifecycle {
         true
     }
 
-    /// Processes that run but do not answer.
     pub(super) fn hung(&self) -> Vec<Symptom> {
         let patience = self.health_settings();
         let (store, engine) = (ProcessName::Store, ProcessName::Engine);
@@ -127,7 +123,6 @@ impl Lifecycle {
     }
 }
 
-/// A process that runs but does not answer.
 fn hangs(
     process: ProcessName,
     reason: &'static str,

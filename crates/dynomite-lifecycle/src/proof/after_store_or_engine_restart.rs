@@ -10,7 +10,6 @@ use crate::reason;
 use crate::state::{OpeningCause, State};
 
 impl Lifecycle {
-    /// A launcher is connected again.
     pub(crate) fn launcher_is_back(&mut self) {
         // Only one container was terminated, and it has restarted in the same pod. The node
         // continues, at the latest when its store has saved.

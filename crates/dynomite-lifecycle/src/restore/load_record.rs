@@ -14,9 +14,7 @@ pub struct LoadRecord {
     pub attempt: u32,
     /// [`RestoreOrder::goal`](dynomite_api::contract::RestoreOrder::goal).
     pub goal: RestoreGoal,
-    /// When it began.
     pub began: Timestamp,
-    /// The result of the load.
     pub stage: LoadStage,
 }
 
@@ -35,11 +33,9 @@ pub enum LoadStage {
         /// Keys in the store then.
         keys: u64,
     },
-    /// The load failed.
     Failed {
         /// The reason, one word.
         reason: String,
-        /// The reason for people.
         message: String,
         /// Whether another attempt may succeed.
         retry: bool,
@@ -52,9 +48,7 @@ pub enum LoadStage {
 pub struct PreviousRecord {
     /// [`RestoreOrder::restore`](dynomite_api::contract::RestoreOrder::restore) of the load.
     pub restore: String,
-    /// Keys in it.
     pub keys: u64,
-    /// How many of the keys have an expiry.
     pub expiring: u64,
     /// Whether the data had no proof while a replica might have newer data. A revert to it then
     /// gives no proof either.

@@ -37,13 +37,11 @@ pub use load_record::{LoadRecord, LoadStage, PreviousRecord};
 /// The facts about a restore that outlast one load.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Restore {
-    /// The staged data of a backup.
     staged: Option<DataSight>,
     /// The report of a load that ended before it changed any data.
     refused: Option<RestoreReport>,
 }
 
-/// One load.
 #[derive(Clone, Debug)]
 pub(crate) struct Load {
     restore: String,
@@ -94,7 +92,6 @@ impl LoadStep {
     }
 }
 
-/// Why a load ended.
 struct Fault {
     reason: &'static str,
     message: String,
@@ -296,7 +293,6 @@ impl Lifecycle {
         None
     }
 
-    /// An order of a load was carried out.
     pub(crate) fn load_order_done(&mut self, now: Timestamp, order: &Order) {
         let State::Loading(load) = &mut self.state else {
             return;
@@ -347,7 +343,6 @@ impl Lifecycle {
         }
     }
 
-    /// The staged or saved data has changed.
     pub(crate) fn saw_data(&mut self, now: Timestamp, which: WhichData, sight: DataSight) {
         match which {
             WhichData::Staged => self.restore.staged = Some(sight),
@@ -392,7 +387,6 @@ impl Lifecycle {
         }
     }
 
-    /// The store ended while it loaded.
     pub(crate) fn store_left_the_load(&mut self, now: Timestamp) {
         let State::Loading(load) = &self.state else {
             return;

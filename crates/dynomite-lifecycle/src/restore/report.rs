@@ -94,7 +94,6 @@ impl Lifecycle {
         }
     }
 
-    /// The reason and message of a node that loads.
     pub(crate) fn load_why(&self) -> Option<Why> {
         let State::Loading(load) = &self.state else {
             return None;

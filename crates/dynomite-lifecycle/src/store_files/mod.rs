@@ -6,7 +6,6 @@ mod when_to_move_unloadable;
 use when_to_keep_aside::KeepAside;
 use when_to_move_unloadable::UnloadableFiles;
 
-/// The state of the store's files on the data volume.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct StoreFiles {
     /// Present while the store cannot load its files.

@@ -18,10 +18,8 @@ use crate::event::ProcessName;
 use crate::lifecycle::Lifecycle;
 use crate::reason;
 
-/// The store's time to exit.
 const STORE_GRACE: Duration = Duration::from_secs(20);
 
-/// The steps of keeping the files aside.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum KeepAside {
     /// There is no reason to keep the files.

@@ -19,7 +19,6 @@ use crate::time::after;
 /// The pause before a failed move is retried.
 const PAUSE: std::time::Duration = std::time::Duration::from_secs(30);
 
-/// The facts about files that the store could not load.
 #[derive(Clone, Debug)]
 pub(crate) struct UnloadableFiles {
     /// The store's error message.

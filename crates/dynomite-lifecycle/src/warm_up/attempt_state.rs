@@ -37,7 +37,6 @@ pub(crate) struct WarmUp {
     pub(crate) followed: bool,
     /// Since when the store's socket is exposed in the current cut.
     pub(crate) exposed_at: Option<Timestamp>,
-    /// The number of failed cuts.
     pub(crate) cuts: u32,
     /// Why the last cut failed, unless it only timed out.
     pub(crate) trouble: Option<(&'static str, String)>,
@@ -110,7 +109,6 @@ pub(crate) enum WarmUpStep {
 }
 
 impl WarmUpStep {
-    /// The stage in the report.
     pub(crate) fn stage(&self) -> WarmUpStage {
         match self {
             Self::Connect | Self::Attach => WarmUpStage::Connecting,

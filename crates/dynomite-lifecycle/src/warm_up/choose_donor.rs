@@ -13,7 +13,6 @@ use crate::warm_up::give_up_stalled_copy::STALL_LIMIT;
 
 /// The pause after all donors failed once; it doubles with each round.
 const ROUND_PAUSE: Duration = Duration::from_secs(1);
-/// The longest pause between rounds.
 const ROUND_PAUSE_LIMIT: Duration = Duration::from_secs(10);
 /// The pause after an attempt with too many restarts, which cost the donor several forks. It
 /// doubles.

@@ -251,7 +251,6 @@ impl Lifecycle {
         Some(next)
     }
 
-    /// Lets the donor's stream pass again.
     pub(crate) fn open_stream(&mut self) {
         if self.warm_ups.stream_held {
             self.warm_ups.stream_held = false;
@@ -316,7 +315,6 @@ impl Lifecycle {
         }
     }
 
-    /// An order of the cut was carried out.
     pub(crate) fn cut_order_done(&mut self, now: Timestamp, order: &Order) {
         self.turn_copy(now, |copy| match (copy.step.clone(), order) {
             (WarmUpStep::Pause { until }, Order::PauseStream) => {
@@ -332,7 +330,6 @@ impl Lifecycle {
         });
     }
 
-    /// An order of the cut failed.
     pub(crate) fn cut_order_failed(&mut self, now: Timestamp, order: &Order, why: &str) {
         let mut again = false;
         self.turn_copy(now, |copy| {

@@ -78,7 +78,6 @@ impl Lifecycle {
         Turn::Stay
     }
 
-    /// An order of the warm-up failed.
     pub(crate) fn warm_up_order_failed(&mut self, now: Timestamp, order: &Order, why: &str) {
         let State::WarmUp(copy) = &mut self.state else {
             return;

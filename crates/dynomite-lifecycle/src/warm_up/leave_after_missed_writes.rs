@@ -41,7 +41,6 @@ const STANDBY_LIMIT: Duration = Duration::from_secs(1);
 /// The progress of a serving node that gives up its proof.
 #[derive(Clone, Debug)]
 pub(crate) struct ProofRenewal {
-    /// The cause, for people.
     why: String,
     step: RenewalStep,
     /// How many donors refused before one agreed.
@@ -75,7 +74,6 @@ impl Lifecycle {
         renewal.is_some_and(|renewal| !matches!(renewal.step, RenewalStep::Ask))
     }
 
-    /// Why the node is not trusted, while it is not.
     pub(crate) fn renewal_why(&self) -> Option<Why> {
         let State::Open { .. } = &self.state else {
             return None;

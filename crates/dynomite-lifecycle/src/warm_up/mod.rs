@@ -36,7 +36,6 @@ use crate::warm_up::no_wipe_without_donor::DonorSearch;
 /// The pause between two reads of the donor while its stream is followed.
 const FOLLOW_PAUSE: Duration = Duration::from_millis(100);
 
-/// The result of one step.
 pub(crate) enum Turn {
     Stay,
     Advance(WarmUpStep),
@@ -194,7 +193,6 @@ impl Lifecycle {
         }
     }
 
-    /// An order of the warm-up was carried out.
     pub(crate) fn warm_up_order_done(&mut self, now: Timestamp, order: &Order) {
         if let State::WarmUp(copy) = &mut self.state
             && copy.step == WarmUpStep::Attach

@@ -24,7 +24,6 @@ pub(crate) struct DonorSearch {
     asked: Option<(OrderId, Timestamp)>,
     /// When the next donor is asked.
     at: Timestamp,
-    /// How many times a donor has refused.
     refusals: u32,
     /// The last refusal.
     refusal: String,

@@ -20,7 +20,6 @@ const CUT_PAUSE: Duration = Duration::from_secs(1);
 /// The pause after a short cut. All short cuts together take no longer than one pause and a long
 /// cut.
 const SHORT_CUT_PAUSE: Duration = Duration::from_millis(100);
-/// The longest pause after a failed cut.
 const CUT_PAUSE_LIMIT: Duration = Duration::from_secs(10);
 /// This long after its timeout, an engine without numbered writes has surely dropped the writes
 /// that it held in a failed cut.

@@ -13,10 +13,8 @@ use crate::spec_validation::Cluster;
 use crate::step::Step;
 use crate::wait_notice::{Notice, Weight};
 
-/// The Secret's type.
 pub(super) const TYPE: &str = "servicebinding.io/redis";
 
-/// The Secret's entries.
 pub(super) fn entries(cluster: &Cluster, binding: &Binding) -> BTreeMap<String, Hidden> {
     let host = cluster.client_host();
     let has_tls = binding.authorities.is_some();

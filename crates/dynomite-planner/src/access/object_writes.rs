@@ -19,7 +19,6 @@ use crate::wait_reasons::Wait;
 /// A write to one object. It fails if the object is not as it was seen.
 #[derive(Clone, Debug, PartialEq)]
 pub struct AccessWrite {
-    /// The object.
     pub name: SourceName,
     /// Its version; `None` if it did not exist.
     pub seen: Option<AsSeen>,
@@ -34,14 +33,11 @@ pub struct AccessWrite {
 pub enum Content {
     /// A Secret with exactly these entries.
     Entries {
-        /// The Secret's type.
         kind: &'static str,
-        /// The entries.
         entries: BTreeMap<String, Hidden>,
     },
     /// A Secret with a new certificate by the ring's CA, for these host names and addresses.
     Certificate(Vec<String>),
-    /// An object with this `spec`.
     Spec(Value),
     /// The object is deleted.
     Nothing,

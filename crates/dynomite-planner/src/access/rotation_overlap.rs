@@ -298,14 +298,12 @@ impl AccessRecord {
         file
     }
 
-    /// Whether clients must authenticate.
     pub(super) fn requires_password(&self) -> bool {
         self.goal.password.is_some()
             && self.published.password.is_some()
             && !self.overlaps_with(&Earlier::NoPassword)
     }
 
-    /// Whether clients must speak TLS.
     pub(super) fn requires_client_tls(&self) -> bool {
         self.goal.client_tls_required
             && self.published.authorities.is_some()

@@ -27,14 +27,11 @@ pub enum SourceKind {
 /// An object in the cluster's namespace.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct SourceName {
-    /// Its kind.
     pub kind: SourceKind,
-    /// Its name.
     pub name: String,
 }
 
 impl SourceName {
-    /// The Secret of this name.
     pub fn secret(name: impl Into<String>) -> Self {
         Self::new(SourceKind::Secret, name)
     }
@@ -69,9 +66,7 @@ pub struct SourceObject {
 /// The facts of a certificate that matches its key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CertificateFacts {
-    /// When it begins.
     pub not_before: Timestamp,
-    /// When it expires.
     pub not_after: Timestamp,
     /// Its host names and addresses.
     pub names: BTreeSet<String>,
@@ -87,7 +82,6 @@ pub struct AccessSources {
     pub objects: BTreeMap<SourceName, Seen<Option<SourceObject>>>,
     /// Random letters and digits, new in each pass, for a generated password or a salt.
     pub random: [Hidden; 2],
-    /// The namespace of the operator's pods.
     pub operator_namespace: String,
 }
 

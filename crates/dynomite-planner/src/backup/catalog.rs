@@ -33,7 +33,6 @@ const OWN: &str = "rebuild";
 const OBJECTS: usize = 500;
 /// How many objects one pass creates.
 const AT_ONCE: usize = 50;
-/// The longest name of an object.
 const NAME_MAX: usize = 253;
 
 /// The next status of an imported backup.

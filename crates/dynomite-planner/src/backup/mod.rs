@@ -493,7 +493,6 @@ fn run(view: &BackupView<'_>, status: &mut DynomiteBackupStatus, busy: &mut Busy
     }
 }
 
-/// Sums the progress of the tokens.
 fn count(status: &mut DynomiteBackupStatus) {
     let tokens = &status.tokens;
     let done = tokens

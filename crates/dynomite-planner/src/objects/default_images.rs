@@ -13,7 +13,6 @@ use crate::spec_validation::Cluster;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Images {
-    /// The sidecar's.
     pub(crate) sidecar: String,
     /// The engine's, where the spec names none.
     pub(crate) engine: String,

@@ -42,7 +42,6 @@ use crate::spec_validation::Cluster;
 /// Labels or annotations.
 pub(crate) type Pairs = BTreeMap<String, String>;
 
-/// Pairs from literals.
 pub(crate) fn pairs<const N: usize>(list: [(&str, &str); N]) -> Pairs {
     list.into_iter()
         .map(|(key, value)| (key.to_owned(), value.to_owned()))
@@ -58,7 +57,6 @@ pub(crate) fn selector(cluster: &Cluster, rack: Option<&str>) -> Pairs {
     labels
 }
 
-/// The labels of an object.
 pub(crate) fn labels(cluster: &Cluster, rack: Option<&str>) -> Pairs {
     let mut labels = selector(cluster, rack);
     labels.insert(LABEL_MANAGED_BY.to_owned(), FIELD_MANAGER.to_owned());

@@ -49,7 +49,6 @@ pub(super) const IDENTITY: &str = "identity";
 pub(super) const BACKUPS: &str = "backups-";
 const ZONE: &str = "topology.kubernetes.io/zone";
 
-/// The template of a rack's pods.
 pub(crate) fn template(cluster: &Cluster, rack: &DeclaredRack, images: &Images) -> PodTemplateSpec {
     let mut template = PodTemplateSpec {
         metadata: Some(ObjectMeta {

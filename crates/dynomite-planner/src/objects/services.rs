@@ -13,7 +13,6 @@ use crate::ring::Ring;
 use crate::spec_validation::Cluster;
 use crate::wait_notice::Notice;
 
-/// All Services of a cluster.
 pub(crate) fn services(cluster: &Cluster) -> Vec<Service> {
     let mut list = vec![everyone(cluster), peers(cluster)];
     list.extend(

@@ -60,7 +60,6 @@ impl<'a> Volume<'a> {
     }
 }
 
-/// The replica with the freshest data, and why.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Freshest<'a> {
     pub(crate) node: &'a str,

@@ -11,7 +11,6 @@ use crate::ring::Node;
 use crate::step::Pass;
 use crate::wait_notice::Notice;
 
-/// How far a merge is.
 pub(super) enum MergeProgress {
     /// The replicas hold this order, at most until this time.
     Running(CompareOrder, Timestamp),

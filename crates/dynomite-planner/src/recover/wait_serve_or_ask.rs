@@ -137,7 +137,6 @@ pub(crate) fn permitted<'r, 'a>(ring: &'r Ring<'a>, token: Token) -> Option<&'r 
     replicas.find(|node| permission(node) == Some(Permission::Open))
 }
 
-/// The permission that a node holds.
 fn permission(node: &Node<'_>) -> Option<Permission> {
     node.heard()?.unproven.as_ref()?.permission
 }

@@ -184,7 +184,6 @@ fn list_of(of: &ResourceRequirements, list: List) -> Option<&BTreeMap<String, Qu
     }
 }
 
-/// The resources of a container.
 fn given<'a>(list: &'a ByContainer, container: &str) -> Option<&'a ResourceRequirements> {
     let found = list.iter().find(|(name, _)| name == container)?;
     Some(&found.1)

@@ -46,7 +46,6 @@ pub(crate) fn on_annotation(cluster: &Cluster, observed: &Observed, step: &mut S
     step.answer(ANNOTATION_RESTORE, value, event);
 }
 
-/// The response to a request for a restore.
 pub(super) enum Response {
     Make(Box<DynomiteRestore>),
     /// The name of an open restore that matches the request.

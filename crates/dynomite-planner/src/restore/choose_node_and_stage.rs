@@ -129,11 +129,9 @@ pub(super) fn token_messages(status: &DynomiteRestoreStatus) -> String {
 
 /// The node that is to load a token.
 enum Loader {
-    /// The node answers.
     Answers,
     /// The node does not answer at the moment.
     Silent,
-    /// The node was chosen in this pass.
     New,
     /// No node is suitable.
     None,

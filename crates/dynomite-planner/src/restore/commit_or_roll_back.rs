@@ -269,7 +269,6 @@ fn has_way_back(
         || super::node_orders::reverts(view.ring, status, token)
 }
 
-/// Begins the roll-back.
 pub(super) fn begin_roll_back(
     status: &mut DynomiteRestoreStatus,
     reason: &str,

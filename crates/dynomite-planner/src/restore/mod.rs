@@ -279,7 +279,6 @@ fn begin(
     status.set_phase(RestorePhase::Checking, "", "", view.now);
 }
 
-/// Sums the progress of the tokens.
 fn count(status: &mut DynomiteRestoreStatus) {
     let loaded = status
         .tokens

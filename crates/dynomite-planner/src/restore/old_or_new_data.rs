@@ -24,7 +24,6 @@ use jiff::Timestamp;
 
 use crate::ring::Node;
 
-/// The data that a node has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Data {
     /// The data from before the restore.
@@ -37,7 +36,6 @@ pub(super) enum Data {
     Unknown,
 }
 
-/// Classifies the data of a node.
 pub(super) fn data(status: &DynomiteRestoreStatus, node: &Node<'_>) -> Data {
     let is_written = proof_now(node).is_some_and(|proof| status.nodes.contains(&proof));
     let report = node.heard();

@@ -46,7 +46,6 @@ pub(crate) struct Source {
     pub(crate) older: String,
 }
 
-/// The parts that one token loads.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct TokenLoad {
     pub(crate) token: Token,
@@ -78,7 +77,6 @@ impl Source {
     }
 }
 
-/// Why there is no source.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum NoSource {
     /// The search goes on. The text is its last error, or empty.

@@ -4,7 +4,6 @@ use dynomite_api::crd::{DynomiteRestore, DynomiteRestoreStatus, RestorePhase, se
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
-/// The phase of a restore.
 pub(crate) fn phase(restore: &DynomiteRestore) -> RestorePhase {
     let phase = restore.status.as_ref().and_then(|status| status.phase);
     phase.unwrap_or(RestorePhase::Pending)
@@ -15,7 +14,6 @@ pub(crate) trait Phases {
     /// Sets phase, reason, message and the conditions. A new phase restarts all time limits.
     fn set_phase(&mut self, phase: RestorePhase, reason: &str, message: &str, now: Timestamp);
 
-    /// Ends the restore.
     fn end(&mut self, phase: RestorePhase, reason: &str, message: &str, now: Timestamp);
 }
 

@@ -20,7 +20,6 @@ use crate::observed::Observed;
 use crate::spec_validation::Cluster;
 use crate::tokens;
 
-/// The UID of a restore.
 pub(crate) fn uid(restore: &DynomiteRestore) -> &str {
     restore.metadata.uid.as_deref().unwrap_or_default()
 }

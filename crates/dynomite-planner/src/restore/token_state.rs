@@ -60,7 +60,6 @@ impl Stateful for RestoreTokenStatus {
     }
 }
 
-/// Whether every token is in this state.
 pub(super) fn all_are(status: &DynomiteRestoreStatus, state: TokenState) -> bool {
     status.tokens.iter().all(|token| token.state() == state)
 }

@@ -41,7 +41,6 @@ const DONORS_START_WITHIN: SignedDuration = SignedDuration::from_mins(1);
 
 /// A ring: all declared nodes, rack by rack, in order of their ordinals.
 pub struct Ring<'a> {
-    /// The nodes.
     pub nodes: Vec<Node<'a>>,
     /// Nodes of racks that left the spec and still have pods. They serve, take writes and act as
     /// donors until the other racks have their data.
@@ -62,19 +61,14 @@ pub struct Ring<'a> {
 pub struct Node<'a> {
     /// Its name, which is its pod's.
     pub name: String,
-    /// Its rack.
     pub rack: Cow<'a, DeclaredRack>,
     /// Its number within the rack.
     pub ordinal: usize,
-    /// Its token.
     pub token: Token,
-    /// Its host name.
     pub host: String,
     /// Its rack's `StatefulSet`.
     pub set: Option<&'a StatefulSet>,
-    /// Its pod.
     pub pod: Option<&'a Pod>,
-    /// Its volume claim.
     pub claim: Option<&'a PersistentVolumeClaim>,
     /// Its report, or why there is none. A report of another pod with the same name does not count.
     pub report: Result<&'a NodeReport, String>,
@@ -123,7 +117,6 @@ impl<'a> Ring<'a> {
         self.nodes.iter().find(|node| node.name == name)
     }
 
-    /// The nodes of a token.
     pub fn replicas(&self, token: Token) -> impl Iterator<Item = &Node<'a>> {
         self.nodes.iter().filter(move |node| node.token == token)
     }
@@ -146,7 +139,6 @@ impl<'a> Ring<'a> {
         self.leaving.iter().any(|leaving| leaving.name == node.name)
     }
 
-    /// The nodes of a rack.
     pub fn of_rack<'r>(&'r self, rack: &'r str) -> impl Iterator<Item = &'r Node<'a>> {
         self.nodes.iter().filter(move |node| node.rack.name == rack)
     }
@@ -509,7 +501,6 @@ pub(crate) fn owned_by(metadata: &ObjectMeta, uid: &str) -> bool {
     controller_uid(metadata) == Some(uid)
 }
 
-/// The UID of the controlling owner.
 pub(crate) fn controller_uid(metadata: &ObjectMeta) -> Option<&str> {
     let mut owners = metadata.owner_references.iter().flatten();
     let owner = owners.find(|owner| owner.controller == Some(true))?;

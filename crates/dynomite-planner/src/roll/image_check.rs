@@ -23,7 +23,6 @@ const LIMIT: SignedDuration = SignedDuration::from_mins(2);
 /// The newest format of the stores that a sidecar without features can copy and back up.
 const OLD_SIDECAR_FORMAT: Format = Format::Redis(12);
 
-/// The result of the check.
 enum CheckResult {
     Pending,
     Store(Release),

@@ -42,7 +42,6 @@ pub(crate) enum Successor<'a> {
     Comes(Option<&'a Resources>),
     /// It was not tried yet, or too long ago.
     Untried,
-    /// The pod cannot be created.
     Refused,
 }
 

@@ -5,9 +5,7 @@ use std::fmt;
 use crate::ring::Node;
 use dynomite_api::contract::{FINDING_SETTING_REFUSED, FINDING_STORE_FULL};
 
-/// Why a node may not leave.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[expect(missing_docs, reason = "the variant explains its fields")]
 pub enum LeaveRefusal {
     /// Another node is not ready: one at a time.
     OtherNodeDown {

@@ -85,7 +85,6 @@ impl<'a> Calm<'a> {
         self.kept.get(&node.name).copied()
     }
 
-    /// Whether the status of any node is kept.
     pub(super) fn keeps_any(&self) -> bool {
         !self.kept.is_empty()
     }

@@ -11,7 +11,6 @@ use crate::wait_reasons::Wait;
 
 use super::StatusInput;
 
-/// The content of one condition.
 pub(super) struct ConditionValue {
     status: Option<bool>,
     reason: String,

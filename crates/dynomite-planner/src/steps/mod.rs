@@ -119,7 +119,6 @@ fn block(plan: &mut Plan, observed: &Observed, now: Timestamp) {
     record(plan, StepName::Snapshot, step);
 }
 
-/// Adds the decisions of a step to the plan.
 fn record(plan: &mut Plan, step: StepName, decided: Step) {
     let planned = |(action, why)| Planned { step, action, why };
     plan.actions

@@ -148,7 +148,6 @@ fn refused_settings(pass: &Pass<'_>) -> Vec<String> {
     messages
 }
 
-/// The desired document of a node.
 pub(crate) fn desired(pass: &Pass<'_>, node: &Node<'_>, report: &NodeReport) -> NodeDesired {
     let cluster = pass.cluster;
     let held = report.desired.as_ref().map_or(0, |held| held.generation);

@@ -13,7 +13,6 @@ use crate::quantity::NANO;
 /// The relevant facts of a `ResourceQuota`.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct QuotaSeen {
-    /// Its name.
     pub name: String,
     /// Its limits.
     pub hard: BTreeMap<String, Quantity>,

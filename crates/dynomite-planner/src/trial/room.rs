@@ -20,7 +20,6 @@ const ZONE: &str = "topology.kubernetes.io/zone";
 /// A Kubernetes node that could take a pod, if there is room.
 #[derive(Clone, Debug)]
 pub struct CandidateNode<'a> {
-    /// Its name.
     pub name: &'a str,
     allocatable: Amounts,
 }

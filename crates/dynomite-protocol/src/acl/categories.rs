@@ -166,7 +166,6 @@ static BY_NAME: LazyLock<BTreeMap<&[u8], AclCommand>> = LazyLock::new(|| {
     all
 });
 
-/// The place of a category in [`CATEGORIES`].
 pub fn find_category(name: &str) -> Option<usize> {
     let mut all = CATEGORIES.iter();
     all.position(|category| category.eq_ignore_ascii_case(name))

@@ -43,13 +43,10 @@ pub struct AclError {
     pub line: usize,
     /// Counted from 1.
     pub word: usize,
-    /// The mistake at that word.
     pub mistake: AclMistake,
 }
 
-/// A mistake in an `aclfile`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[expect(missing_docs, reason = "the messages say it")]
 pub enum AclMistake {
     #[error("a line must begin with `user` and a name without spaces")]
     NoUser,

@@ -11,14 +11,11 @@ pub enum KeyUse {
     Touch,
     /// Shows or copies the value.
     Read,
-    /// Changes the value.
     Write,
-    /// Both.
     ReadWrite,
 }
 
 impl KeyUse {
-    /// Whether this right is enough for that use.
     pub fn covers(self, wanted: Self) -> bool {
         self == wanted || self == Self::ReadWrite || wanted == Self::Touch
     }
@@ -29,7 +26,6 @@ impl KeyUse {
 pub struct KeyPattern {
     /// As for `KEYS`.
     pub pattern: String,
-    /// The use that it allows.
     pub right: KeyUse,
 }
 
@@ -87,7 +83,6 @@ fn is_or_is_below(name: &str, command: &str) -> bool {
 /// The rights outside of parentheses, or within one pair of them.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Selector {
-    /// Whether the rules begin with `+@all`.
     begins_with_all: bool,
     /// Each with whether it allows. The last rule that includes a command decides.
     commands: Vec<(bool, Named)>,
@@ -151,17 +146,14 @@ impl Selector {
         matches!(&self.keys[..], [only] if only.pattern == "*" && only.right == KeyUse::ReadWrite)
     }
 
-    /// Whether it may use every channel.
     pub fn has_all_channels(&self) -> bool {
         self.channels == ["*"]
     }
 
-    /// Its key patterns.
     pub fn keys(&self) -> &[KeyPattern] {
         &self.keys
     }
 
-    /// Its channel patterns.
     pub fn channels(&self) -> &[String] {
         &self.channels
     }

@@ -7,7 +7,6 @@ use serde_yaml::Value;
 
 use super::parse::ConfigError;
 
-/// A key and its value.
 pub(super) struct Directive<'a> {
     pub(super) key: &'a str,
     pub(super) value: &'a Value,
@@ -62,7 +61,6 @@ impl Directive<'_> {
             })
     }
 
-    /// A list of scalars.
     pub(super) fn list(&self) -> Result<Vec<String>, ConfigError> {
         let Value::Sequence(items) = self.value else {
             return Err(self.wrong("must be a list, one `- entry` a line"));

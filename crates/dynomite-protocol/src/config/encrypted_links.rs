@@ -6,14 +6,12 @@ use crate::seeds::Seed;
 /// The links that a node encrypts when it connects.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum SecureLinks {
-    /// No link.
     #[default]
     None,
     /// Links to other datacenters.
     Datacenter,
     /// Links to other racks and to other datacenters.
     Rack,
-    /// Links to all peers.
     All,
 }
 

@@ -14,12 +14,10 @@ use crate::token::Token;
 pub use encrypted_links::SecureLinks;
 pub use parse::{ConfigError, check_directive};
 
-/// An address to listen on or to connect to.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Endpoint {
     /// Host (without brackets) and port.
     Tcp(String, u16),
-    /// A Unix socket.
     Unix(String),
 }
 
@@ -39,7 +37,6 @@ impl std::fmt::Display for Endpoint {
     }
 }
 
-/// Where the list of peers comes from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum SeedProvider {
     /// `dyn_seeds` of the file, and nothing later.
@@ -65,33 +62,25 @@ pub enum StartState {
 pub struct Config {
     /// The root key; `/info` shows the pool's counters under this name.
     pub pool_name: String,
-    /// Where clients connect.
     pub listen: Endpoint,
     /// Where peers connect, and the name of this node for them.
     pub dyn_listen: Endpoint,
-    /// Where the admin port listens.
     pub stats_listen: Endpoint,
     /// The local store. Of several entries the last counts, as in the C engine.
     pub server: Endpoint,
-    /// The local token.
     pub token: Token,
-    /// The local datacenter.
     pub datacenter: String,
-    /// The local rack.
     pub rack: String,
     /// Peers named in the file.
     pub seeds: Vec<Seed>,
     /// Where later lists come from.
     pub seed_provider: SeedProvider,
-    /// Hash and hash tag.
     pub placement: Placement,
     /// How long a request may take.
     pub timeout: Duration,
     /// How often the seeds provider is asked.
     pub gos_interval: Duration,
-    /// Level of reads.
     pub read_consistency: Consistency,
-    /// Level of writes.
     pub write_consistency: Consistency,
     /// Pending connections a listener keeps.
     pub backlog: u32,

@@ -13,7 +13,6 @@ use crate::limits::{DEFAULT_MAX_REQUEST, MAX_CONFIG_FILE};
 use crate::seeds::{self, InvalidSeed, Seed};
 use crate::token::Token;
 
-/// Why a file is not a usable configuration.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ConfigError {
     /// Not YAML.
@@ -22,21 +21,12 @@ pub enum ConfigError {
     /// Not one root key with directives beneath it.
     #[error("expected one root key, such as `dyn_o_mite:`, with all directives beneath it")]
     Shape,
-    /// An unknown directive.
     #[error("directive \"{0}\" is unknown")]
     Unknown(String),
-    /// A directive that must be there.
     #[error("directive \"{0}\" is missing")]
     Missing(&'static str),
-    /// A value that cannot be used.
     #[error("directive \"{key}\" {why}")]
-    Value {
-        /// The directive.
-        key: String,
-        /// The problem with its value.
-        why: String,
-    },
-    /// The seeds do not make a ring.
+    Value { key: String, why: String },
     #[error("directive \"dyn_seeds\": {0}")]
     Seeds(InvalidSeed),
 }

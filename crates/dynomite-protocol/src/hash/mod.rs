@@ -14,7 +14,6 @@ use crate::token::Token;
 /// A hash function by its name in `dynomite.yml`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Hash {
-    /// `one_at_a_time`
     OneAtATime,
     /// `md5`: the first four bytes of the digest
     Md5,
@@ -28,20 +27,15 @@ pub enum Hash {
     Fnv1_64,
     /// `fnv1a_64`, computed in 32 bits
     Fnv1a64,
-    /// `fnv1_32`
     Fnv1_32,
-    /// `fnv1a_32`
     Fnv1a32,
-    /// `hsieh`
     Hsieh,
     /// `murmur`: the default
     #[default]
     Murmur,
-    /// `jenkins`
     Jenkins,
 }
 
-/// Why a text names no usable hash function.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum UnknownHash {
     /// The C engine accepts the name but leaves the token undefined, so there is nothing to be
@@ -50,7 +44,6 @@ pub enum UnknownHash {
         "hash `murmur3` places keys at random in Netflix's engine and is refused: use `murmur`"
     )]
     Murmur3,
-    /// No such function.
     #[error(
         "hash `{0}` is unknown: use murmur, one_at_a_time, md5, crc16, crc32, crc32a, fnv1_64, \
          fnv1a_64, fnv1_32, fnv1a_32, hsieh or jenkins"
@@ -82,7 +75,6 @@ impl FromStr for Hash {
 }
 
 impl Hash {
-    /// The token of these bytes.
     pub fn token(self, key: &[u8]) -> Token {
         Token(match self {
             Self::OneAtATime => additive::one_at_a_time(key),
@@ -107,9 +99,7 @@ impl Hash {
 /// The two characters that enclose the hashed part of a key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct HashTag {
-    /// Opens the tag.
     pub open: u8,
-    /// Closes it.
     pub close: u8,
 }
 
@@ -134,9 +124,7 @@ impl HashTag {
 /// How a ring places keys; all its nodes must agree on both fields.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Placement {
-    /// The hash function.
     pub hash: Hash,
-    /// The hash tag, if the ring uses one.
     pub hash_tag: Option<HashTag>,
 }
 

@@ -30,7 +30,6 @@ pub enum ProtocolError {
     /// A length line without end.
     #[error("too big mbulk count string")]
     LengthLine,
-    /// An inline command without end.
     #[error("too big inline request")]
     LineTooLong,
     /// A bulk string that is not followed by CR LF, or a line with a bare CR.

@@ -186,12 +186,10 @@ fn head(kind: u8, bytes: &[u8]) -> Result<Option<ElementHead>, ProtocolError> {
     Ok(Some(head))
 }
 
-/// Whether a reply is an error.
 pub fn is_error(reply: &[u8]) -> bool {
     reply.first() == Some(&b'-')
 }
 
-/// The number of an integer reply.
 pub fn integer(reply: &[u8]) -> Option<i64> {
     line::number(reply.strip_prefix(b":")?.strip_suffix(b"\r\n")?)
 }

@@ -31,7 +31,6 @@ pub struct Request {
 }
 
 impl Request {
-    /// Builds a request from its arguments.
     pub fn from_args<A: AsRef<[u8]>>(args: &[A]) -> Self {
         let mut out = BytesMut::new();
         write::array(&mut out, args.len());
@@ -47,7 +46,6 @@ impl Request {
         }
     }
 
-    /// A copy with another argument at `index`.
     #[must_use]
     pub fn with_arg(&self, index: usize, arg: &[u8]) -> Self {
         let mut args: Vec<&[u8]> = self.args_from(0).collect();
@@ -92,12 +90,10 @@ impl Request {
         self.arg(index).eq_ignore_ascii_case(word.as_bytes())
     }
 
-    /// All arguments from `index` on.
     pub fn args_from(&self, index: usize) -> impl Iterator<Item = &[u8]> {
         (index..self.args.len()).map(|index| self.arg(index))
     }
 
-    /// Argument `index` as a whole number.
     pub fn number(&self, index: usize) -> Option<i64> {
         line::number(self.arg(index))
     }
@@ -119,7 +115,6 @@ pub struct RequestParser {
 /// How far the skipping of a request has come.
 #[derive(Debug, Default)]
 struct Skipped {
-    /// Arguments skipped so far.
     arguments: usize,
     /// Remaining bytes of the current argument, CR LF included.
     left: usize,

@@ -2,7 +2,6 @@
 
 use bytes::{BufMut, Bytes, BytesMut};
 
-/// The reply `+OK`.
 pub const OK: Bytes = Bytes::from_static(b"+OK\r\n");
 
 fn header(out: &mut BytesMut, kind: u8, number: i64) {
@@ -29,7 +28,6 @@ fn count(length: usize) -> i64 {
     i64::try_from(length).unwrap_or(i64::MAX)
 }
 
-/// Appends the head of an array of `length` elements.
 pub fn array(out: &mut BytesMut, length: usize) {
     header(out, b'*', count(length));
 }
@@ -39,7 +37,6 @@ pub fn aggregate(out: &mut BytesMut, kind: u8, length: usize) {
     header(out, kind, count(length));
 }
 
-/// Appends an array of bulk strings.
 pub fn strings<T: AsRef<[u8]>>(out: &mut BytesMut, strings: impl IntoIterator<Item = T>) {
     let strings: Vec<T> = strings.into_iter().collect();
     array(out, strings.len());
@@ -48,7 +45,6 @@ pub fn strings<T: AsRef<[u8]>>(out: &mut BytesMut, strings: impl IntoIterator<It
     }
 }
 
-/// A reply that is an array of bulk strings.
 pub fn strings_reply<T: AsRef<[u8]>>(elements: impl IntoIterator<Item = T>) -> Bytes {
     let mut out = BytesMut::new();
     strings(&mut out, elements);
@@ -60,26 +56,22 @@ pub fn bulk_head(out: &mut BytesMut, length: usize) {
     header(out, b'$', count(length));
 }
 
-/// Appends a bulk string.
 pub fn bulk(out: &mut BytesMut, bytes: &[u8]) {
     bulk_head(out, bytes.len());
     out.put_slice(bytes);
     out.put_slice(b"\r\n");
 }
 
-/// Appends an integer.
 pub fn integer(out: &mut BytesMut, number: i64) {
     header(out, b':', number);
 }
 
-/// An integer reply.
 pub fn integer_reply(number: i64) -> Bytes {
     let mut out = BytesMut::with_capacity(16);
     integer(&mut out, number);
     out.freeze()
 }
 
-/// A bulk string reply.
 pub fn bulk_reply(bytes: &[u8]) -> Bytes {
     let mut out = BytesMut::with_capacity(bytes.len() + 16);
     bulk(&mut out, bytes);

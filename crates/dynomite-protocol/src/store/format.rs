@@ -15,7 +15,6 @@ pub enum Format {
 }
 
 impl Format {
-    /// How long the text is.
     pub const LENGTH: usize = 9;
 
     /// The last format that Redis and Valkey share.

@@ -26,17 +26,14 @@ const BAD_LINE: &str = ">>> '";
 /// Messages about a rejected setting that do not quote it, and the setting.
 const BAD_SETTINGS: &[(&str, &str)] = &[("Failed to configure LOCALE", "locale-collate")];
 
-/// Whether the line says that the store cannot load its files.
 pub fn cannot_load(line: &str) -> bool {
     is_newer_format(line) || DAMAGED.iter().any(|words| line.contains(words))
 }
 
-/// Whether the line says that a newer store wrote the files.
 pub fn is_newer_format(line: &str) -> bool {
     line.contains(NEWER_FORMAT)
 }
 
-/// The name of the setting that the line rejects.
 pub fn rejected_setting(line: &str) -> Option<&str> {
     if let Some((_, quoted)) = line.split_once(BAD_LINE) {
         return quoted.split([' ', '\'']).next();

@@ -40,7 +40,6 @@ impl DoorRules {
     }
 }
 
-/// What the admin port says about access.
 #[derive(Debug, Default)]
 pub(crate) struct AccessReport {
     pub(crate) facts: AccessFacts,

@@ -18,7 +18,6 @@ use rustls::{
     SupportedProtocolVersion,
 };
 
-/// TLS on the port for clients.
 #[derive(Clone)]
 pub(crate) struct ClientKeys {
     pub(crate) accepting: Arc<ServerConfig>,
@@ -94,7 +93,6 @@ impl PeerKeys {
     }
 }
 
-/// The common name of a certificate's subject.
 pub(crate) fn common_name(certificate: &CertificateDer<'_>) -> Option<String> {
     let (_, parsed) = x509_parser::parse_x509_certificate(certificate).ok()?;
     let name = parsed.subject().iter_common_name().next()?;

@@ -8,7 +8,6 @@ use serde_json::json;
 
 use crate::admin::routes::{AdminAnswer, pretty};
 
-/// A cut as JSON.
 pub(crate) fn cut_json(cut: &Cut) -> AdminAnswer {
     AdminAnswer::text(pretty(&json!({
         "replicationId": cut.replication_id,
@@ -18,7 +17,6 @@ pub(crate) fn cut_json(cut: &Cut) -> AdminAnswer {
     })))
 }
 
-/// The answer to a refused cut.
 pub(crate) fn refused(why: &CutRefused) -> AdminAnswer {
     conflict(why)
 }

@@ -248,7 +248,6 @@ fn labels(link: &LinkReport) -> String {
     }
 }
 
-/// The text of `/metrics`.
 pub(super) fn render(report: &Report<'_>, access: &AccessReport, now: Now) -> String {
     let mut page = Page(String::new());
     let uptime = now.since_start.as_secs();

@@ -8,7 +8,6 @@ use hyper::StatusCode;
 use crate::access_file::AccessReport;
 use crate::admin::{cut, info_page, metrics};
 
-/// A request to the admin port.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct AdminRequest {
     pub(crate) path: String,
@@ -16,7 +15,6 @@ pub(crate) struct AdminRequest {
     pub(crate) posted: Option<Vec<u8>>,
 }
 
-/// An answer, now or later.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Reply {
     Now(AdminAnswer),
@@ -24,7 +22,6 @@ pub(crate) enum Reply {
     WhenCut(CutId),
 }
 
-/// An answer of the admin port.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct AdminAnswer {
     pub(crate) status: StatusCode,
@@ -42,7 +39,6 @@ impl AdminAnswer {
         }
     }
 
-    /// Plain text for people.
     pub(crate) fn plain(body: String) -> Self {
         Self {
             status: StatusCode::OK,
@@ -86,7 +82,6 @@ fn ok() -> AdminAnswer {
     AdminAnswer::text("OK\r\n")
 }
 
-/// Answers one request.
 pub(crate) fn answer(
     engine: &mut Engine,
     now: Now,
@@ -209,7 +204,6 @@ fn set_state(engine: &mut Engine, now: Now, name: &str) -> AdminAnswer {
     ok()
 }
 
-/// Pretty-prints JSON.
 pub(super) fn pretty(value: &serde_json::Value) -> String {
     format!("{value:#}\n")
 }

@@ -13,14 +13,11 @@ use crate::netflix_cipher::{CipherError, CipherLayer};
 use crate::socket::{Socket, would_block};
 use crate::tls_handshake::{Port, Secured};
 
-/// The other side of a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Party {
     /// A client, or a peer that has connected to us.
     At(Port),
-    /// A program at the local socket.
     Local,
-    /// A peer that we have dialled.
     Dialled,
     Store,
 }
@@ -53,7 +50,6 @@ pub(super) struct Connection {
     pub(super) may_read: bool,
     /// The other side has closed: a short read does not mean that nothing is left to learn.
     pub(super) hung_up: bool,
-    /// The end of the stream was read.
     has_ended: bool,
     pub(super) is_paused: bool,
     /// The socket takes no bytes until the system reports room.

@@ -151,7 +151,6 @@ impl Connections {
         self.queue_read(key);
     }
 
-    /// Queues a connection if it has something to read.
     pub(super) fn queue_read(&mut self, key: ConnectionKey) {
         if let Some(connection) = self.all.get_mut(key)
             && connection.wants_read()
@@ -161,7 +160,6 @@ impl Connections {
         }
     }
 
-    /// Queues a connection if it has something to write.
     pub(super) fn queue_write(&mut self, key: ConnectionKey) {
         if let Some(connection) = self.all.get_mut(key)
             && connection.wants_write()

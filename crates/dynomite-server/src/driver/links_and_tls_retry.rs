@@ -27,7 +27,6 @@ pub(super) struct Links {
     logged_key: Option<String>,
 }
 
-/// A link to a peer without TLS.
 struct ClearLink {
     endpoint: Endpoint,
     /// When TLS is tried on a second connection.

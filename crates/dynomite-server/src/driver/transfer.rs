@@ -16,18 +16,15 @@ pub(super) struct Stream {
     pub(super) tls: Option<Box<rustls::Connection>>,
 }
 
-/// One read of a socket.
 pub(super) struct Reading {
     pub(super) stream: Stream,
     pub(super) is_first: bool,
     pub(super) arrival: io::Result<Arrival>,
 }
 
-/// The result of one read.
 #[derive(Default)]
 pub(super) struct Arrival {
     pub(super) bytes: BytesMut,
-    /// The socket had no bytes.
     pub(super) was_empty: bool,
     /// The read filled its buffer, so the socket may hold more.
     pub(super) was_full: bool,

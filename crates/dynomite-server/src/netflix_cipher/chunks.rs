@@ -11,7 +11,6 @@ use dynomite_protocol::resp::ReplyParser;
 use super::shared_key::CipherKey;
 use super::uneven_chunks;
 
-/// Bytes of an AES block.
 pub(super) const BLOCK: usize = 16;
 
 /// Bytes of `mbuf_size` that Netflix's engine keeps for itself, on a 64-bit machine.
@@ -39,7 +38,6 @@ impl ChunkCipher {
         clear.chunks(self.full).map(padded_length).sum()
     }
 
-    /// Appends the encrypted payload.
     pub(super) fn encrypt(&self, clear: &[u8], out: &mut BytesMut) {
         out.reserve(self.encrypted_length(clear));
         for chunk in clear.chunks(self.full) {

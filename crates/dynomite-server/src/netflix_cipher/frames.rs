@@ -28,7 +28,6 @@ impl Frames {
         self.buffer.extend_from_slice(bytes);
     }
 
-    /// Takes the bytes that have not been parsed.
     pub(super) fn take_rest(&mut self) -> BytesMut {
         std::mem::take(&mut self.buffer)
     }

@@ -10,7 +10,6 @@ use super::{Assignment, Comparer, broken};
 use crate::driver_channels::ReplicationAsk;
 use crate::peer_client::CompareLink;
 
-/// The replicas of a round.
 pub(super) struct Replicas<'a> {
     comparer: &'a Comparer,
     round: u64,
@@ -79,7 +78,6 @@ impl<'a> Replicas<'a> {
         self.hear(at, CompareAsk::Keys { cursor }).await
     }
 
-    /// One replica's votes on these keys.
     async fn votes_of(&mut self, at: usize, keys: &[Key]) -> Result<Vec<KeyVote>, Broken> {
         let mut votes = Vec::with_capacity(keys.len());
         while votes.len() < keys.len() {

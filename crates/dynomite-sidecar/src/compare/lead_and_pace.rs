@@ -24,7 +24,6 @@ const MEETING_LOOK: Duration = Duration::from_millis(200);
 /// How often a replica is asked to repair the same keys.
 const LEVEL_TRIES: u32 = 3;
 
-/// Pause between those attempts.
 const LEVEL_PAUSE: Duration = Duration::from_secs(1);
 
 /// Keys that are rechecked in one batch.

@@ -118,7 +118,6 @@ impl From<Broken> for CompareError {
     }
 }
 
-/// An answer to another replica.
 pub(crate) enum CompareReply {
     Json(Bytes),
     /// A value as the store dumps it.
@@ -126,7 +125,6 @@ pub(crate) enum CompareReply {
 }
 
 impl Comparer {
-    /// A comparer that reaches the other replicas through `client`.
     pub(crate) fn new(site: Arc<Site>, client: PeerClient) -> Self {
         Self {
             site,
@@ -142,7 +140,6 @@ impl Comparer {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Adds the state of comparisons to a report.
     pub(crate) fn add_to(&self, report: &mut NodeReport, desired: Option<&NodeDesired>) {
         let state = self.state();
         report.compare = Some(CompareReport {

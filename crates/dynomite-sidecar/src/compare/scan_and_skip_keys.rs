@@ -86,7 +86,6 @@ impl LocalStore {
         Ok(())
     }
 
-    /// The next batch of keys after `cursor`.
     pub(super) async fn keys(&mut self, cursor: &str) -> Result<CompareKeys, StoreError> {
         let mut scan = redis::cmd("SCAN");
         scan.arg(cursor).arg("COUNT").arg(STEP);

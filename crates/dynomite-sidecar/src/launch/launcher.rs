@@ -37,7 +37,6 @@ struct Counters {
     last_exit: String,
 }
 
-/// A message from a connection's task to the main loop.
 enum Received {
     Command(Command),
     Gone,

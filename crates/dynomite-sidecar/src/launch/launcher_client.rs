@@ -18,7 +18,6 @@ const RETRY: Duration = Duration::from_millis(100);
 /// Commands that may queue for a launcher that does not read.
 const COMMAND_QUEUE: usize = 16;
 
-/// Sends commands to one launcher.
 #[derive(Clone, Debug)]
 pub(crate) struct LauncherClient {
     process: ProcessName,
@@ -57,7 +56,6 @@ impl LauncherClient {
     }
 }
 
-/// Why a connection to a launcher is over.
 enum Disconnect {
     /// The launcher is gone; another may come.
     Lost,

@@ -14,8 +14,9 @@ pub(crate) enum Command {
     /// Start the program, unless it runs.
     Start,
     /// SIGTERM, and SIGKILL when it has not ended after the grace.
-    Stop { grace_ms: u64 },
-    /// Request a [`Message::Status`].
+    Stop {
+        grace_ms: u64,
+    },
     Status,
 }
 
@@ -28,7 +29,6 @@ impl Command {
     }
 }
 
-/// A message from a launcher to the sidecar.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "event", rename_all = "lowercase")]
 pub(crate) enum Message {
@@ -51,7 +51,6 @@ pub(crate) enum Message {
     },
 }
 
-/// The state of a launcher's program.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Status {
     /// The process id and the incarnation, while it runs.
@@ -84,7 +83,6 @@ pub(crate) struct Lines {
     buffer: Vec<u8>,
 }
 
-/// The other side sent a line above [`LINE_LIMIT`].
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error("a line is longer than {LINE_LIMIT} bytes")]
 pub(crate) struct LineTooLong;

@@ -24,7 +24,6 @@ struct Tail {
     ended: bool,
 }
 
-/// The output of one run of a program.
 #[derive(Clone, Debug, Default)]
 pub(super) struct ProgramOutput {
     tail: Arc<(Mutex<Tail>, Condvar)>,

@@ -27,13 +27,10 @@ pub(super) const ORPHAN_AFTER: Duration = Duration::from_secs(5);
 /// Time between SIGTERM and SIGKILL when the launcher stops a program without an order.
 pub(super) const KILL_AFTER: Duration = Duration::from_secs(10);
 
-/// Something that happened to a launcher.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Event {
     Command(Command),
-    /// A sidecar has connected.
     Connected,
-    /// A sidecar's connection has ended.
     Disconnected,
     /// The program was started, as [`Effect::Spawn`] asked. `incarnation` is unique to this run.
     Spawned {
@@ -52,7 +49,6 @@ pub(super) enum Event {
     Tick,
 }
 
-/// Something a launcher must do.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Effect {
     /// Start the program and report [`Event::Spawned`] or [`Event::SpawnFailed`].

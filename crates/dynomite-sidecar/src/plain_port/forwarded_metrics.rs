@@ -150,7 +150,6 @@ async fn info(socket: &Path) -> Option<String> {
     redis::cmd("INFO").query_async(&mut connection).await.ok()
 }
 
-/// The name of the metric in a comment or sample line.
 fn name(line: &str) -> &str {
     let words = ["# HELP ", "# TYPE "];
     let rest = words.iter().find_map(|word| line.strip_prefix(word));

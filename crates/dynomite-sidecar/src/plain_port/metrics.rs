@@ -53,7 +53,6 @@ pub(super) fn text(view: &SidecarView, traffic: &Traffic, now: Instant) -> Strin
     exposition::classic(&text)
 }
 
-/// Builds the page for one response.
 struct Page(Registry);
 
 impl Page {

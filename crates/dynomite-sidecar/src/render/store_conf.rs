@@ -13,7 +13,6 @@ use crate::site::Site;
 struct Directive {
     /// Its name, in lower case.
     name: String,
-    /// Its arguments, unquoted.
     arguments: Vec<String>,
 }
 

@@ -12,7 +12,6 @@ use tokio::sync::{mpsc, oneshot, watch};
 use crate::driver_channels::{Input, SidecarView};
 use crate::site::Site;
 
-/// Pause between two reads of the file.
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// Watches the file and sends its document to the driver.
@@ -28,7 +27,6 @@ pub(super) struct DesiredFile {
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum ReadOutcome {
     Same,
-    /// The node follows the new document.
     Taken,
     /// The node keeps its old document, for this reason.
     Refused(String),

@@ -20,10 +20,8 @@ use crate::tunnel::{self, Gate};
 /// Peers that are queried at a time.
 const PEERS_AT_A_TIME: usize = 32;
 
-/// Timeout for one peer.
 const PEER_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Timeout for all peers together.
 const PEERS_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// Timeout for the donor's report, which says how its data was proven.
@@ -39,14 +37,16 @@ pub(crate) struct PeerAccess {
 
 #[derive(Clone, Debug)]
 pub(super) enum DonorOrder {
-    /// Read the donor's store.
     Read,
     /// Read a cut: the donor's offset, with the writes that its engine had received.
     Cut,
     /// Ask the peers whether they know this node's address.
     Peers,
     /// Let the donor's stream through up to an offset.
-    LetThrough { history: String, offset: u64 },
+    LetThrough {
+        history: String,
+        offset: u64,
+    },
 }
 
 /// Carries orders out one after the other, until the driver ends.

@@ -37,7 +37,6 @@ pub(super) enum DiskError {
     Setting(#[from] SettingError),
 }
 
-/// Makes the directories that are not there yet.
 pub(crate) fn prepare(site: &Site) -> io::Result<()> {
     let directories = [
         memory(site),

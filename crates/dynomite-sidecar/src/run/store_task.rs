@@ -219,7 +219,6 @@ async fn own_release(site: &Site) -> Option<Release> {
     Info::parse(&text).release()
 }
 
-/// Why a donor cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum DonorError {
     #[error("the donor cannot be read: {}", describe(.0))]

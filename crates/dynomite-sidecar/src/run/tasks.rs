@@ -7,13 +7,11 @@ use dynomite_lifecycle::{Event, OrderId};
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 
-/// How long an order may take.
 pub(super) const ORDER_LIMIT: Duration = Duration::from_secs(4);
 
 /// How often a task polls, and how long it waits for an answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Pace {
-    /// Time between two polls.
     pub(super) interval: Duration,
     /// Timeout for one answer.
     pub(super) timeout: Duration,
@@ -34,7 +32,6 @@ pub(super) fn answer<T>(id: OrderId, outcome: Result<T, impl Display>) -> Event 
 pub(super) struct Inbox<T> {
     orders: mpsc::Receiver<(OrderId, T)>,
     pace: watch::Receiver<Pace>,
-    /// The time of the next poll.
     next: Instant,
 }
 

@@ -19,7 +19,6 @@ pub(super) const PATIENCE: Duration = Duration::from_secs(30);
 /// The longest parameter value, bytes. The operator reads no more.
 const VALUE_LIMIT: usize = 300;
 
-/// The last second of a day.
 const DAY_END: (i8, i8, i8) = (23, 59, 59);
 
 /// The pending calls; clones share them.
@@ -30,7 +29,6 @@ pub(super) struct Calls {
 
 #[derive(Debug, Default)]
 struct Waiting {
-    /// The number of calls so far.
     count: u64,
     calls: Vec<(Call, oneshot::Sender<CallOutcome>)>,
 }

@@ -10,7 +10,6 @@ use crate::tunnel::Tapped;
 /// The longest line of a request, bytes; replication needs far less.
 const LINE_LIMIT: usize = 512;
 
-/// The most arguments of a request.
 const ARGUMENTS_LIMIT: u64 = 16;
 
 /// The longest argument, bytes.

@@ -19,7 +19,6 @@ const SILENCES: u32 = 3;
 /// The peer's name, for one of its open streams. The stream counts until this is dropped.
 pub(super) type OpenStream = Arc<str>;
 
-/// The streams that peers have open.
 #[derive(Clone, Debug, Default)]
 pub(super) struct OpenStreams(Arc<Mutex<Vec<Weak<str>>>>);
 
@@ -39,7 +38,6 @@ impl OpenStreams {
     }
 }
 
-/// Finds a replica by name in the desired document.
 fn replica(desired: &NodeDesired, name: &str) -> Option<Donor> {
     if let Some(known) = desired.donors.iter().find(|donor| donor.name == name) {
         return Some(known.clone());
@@ -65,7 +63,6 @@ async fn copies(client: &PeerClient, replica: &Donor, own: &str) -> Result<bool,
     Ok(report.node == replica.name && report.copies.as_deref() == Some(own))
 }
 
-/// Why a peer may not copy this node.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum CopyDenied {
     #[error("this node has no desired document")]

@@ -17,7 +17,6 @@ pub(super) struct JobFailure {
 }
 
 impl JobFailure {
-    /// A failure that a retry may overcome.
     pub(super) fn retryable(reason: &'static str, message: impl Into<String>) -> Self {
         Self {
             reason,

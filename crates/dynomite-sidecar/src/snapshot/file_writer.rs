@@ -28,7 +28,6 @@ const SYNC: usize = 32 << 20;
 /// A buffer is handed over when it has at least this many bytes.
 pub(super) const BUFFER: usize = 256 << 10;
 
-/// Where the data goes.
 pub(super) trait Out: Send {
     /// Append data to this buffer, then call [`pass`](Self::pass).
     fn buffer(&mut self) -> &mut Vec<u8>;

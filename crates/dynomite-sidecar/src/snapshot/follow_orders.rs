@@ -141,7 +141,6 @@ impl Ordered {
     }
 }
 
-/// The current staging and its order.
 #[derive(Default)]
 struct Staged {
     of: Option<Ordered>,

@@ -37,7 +37,6 @@ const LOOK: Duration = Duration::from_millis(500);
 /// How long the cleanup of orphaned uploads may delay a snapshot.
 const SWEEP: Duration = Duration::from_secs(10);
 
-/// The job for one snapshot order.
 pub(super) struct SnapshotJob {
     pub(super) snapshots: Arc<SnapshotService>,
     pub(super) order: SnapshotOrder,
@@ -45,7 +44,6 @@ pub(super) struct SnapshotJob {
     pub(super) view: watch::Receiver<SidecarView>,
 }
 
-/// The inputs that a snapshot needs before it can start.
 struct SnapshotInputs {
     bucket: Bucket,
     key: Option<EncryptionKey>,
@@ -418,7 +416,6 @@ impl Pipeline<'_> {
     }
 }
 
-/// Converts the API's token type to the protocol's.
 fn token_of(desired: &NodeDesired) -> Token {
     Token(desired.node.token.0)
 }

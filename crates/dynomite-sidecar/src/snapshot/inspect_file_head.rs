@@ -16,7 +16,6 @@ pub(crate) const APPEND_ONLY_ADVICE: &str = "is an append-only file, not an RDB 
     redis-server load it, run `redis-cli SAVE`, and use its dump.rdb. Do not pipe an append-only \
     file into a ring: that silently loses keys with an extended expiry";
 
-/// The metadata of an RDB file.
 #[derive(Default)]
 struct Head {
     saved_at: Option<Timestamp>,

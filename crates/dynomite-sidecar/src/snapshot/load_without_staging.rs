@@ -146,7 +146,6 @@ impl Out for Pipe {
     }
 }
 
-/// The reading end of a [`Pipe`].
 struct Pieces {
     full: mpsc::Receiver<io::Result<Vec<u8>>>,
     piece: Vec<u8>,

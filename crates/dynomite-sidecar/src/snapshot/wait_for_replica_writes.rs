@@ -35,7 +35,6 @@ const AGAIN: Duration = Duration::from_secs(1);
 /// a ring that has lost its majority needs its backups most.
 const INSISTS: u32 = 2;
 
-/// The wait for one snapshot.
 pub(super) struct CatchUp<'a> {
     /// The client of the other replicas; `None` outside a ring.
     pub(super) client: Option<&'a PeerClient>,

@@ -51,7 +51,6 @@ pub(crate) struct Opened {
 
 /// Where the data of a copy comes from.
 pub(crate) trait Source: fmt::Debug + Send + Sync {
-    /// Opens the data at its beginning.
     fn open(&self) -> Pin<Box<dyn Future<Output = io::Result<Opened>> + Send + '_>>;
 }
 
@@ -88,7 +87,6 @@ pub(crate) fn fresh_history(once: &str) -> String {
     history
 }
 
-/// Why a copy ended early.
 #[derive(Debug)]
 pub(crate) enum Ended {
     /// The store disconnected. That is harmless: it reconnects.

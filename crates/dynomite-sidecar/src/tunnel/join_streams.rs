@@ -14,7 +14,6 @@ pub(super) const DATA_BUFFER: usize = 256 * 1024;
 /// The buffer of the other direction, bytes: it carries acknowledgements.
 pub(super) const REPLY_BUFFER: usize = 8 * 1024;
 
-/// The error of a stream with invalid bytes.
 pub(super) fn garbled(error: impl std::error::Error + Send + Sync + 'static) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, error)
 }

@@ -25,7 +25,6 @@ struct GateState {
     copied: Copied,
 }
 
-/// The progress of the full copy.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Copied {
     /// Bytes so far.
@@ -36,7 +35,6 @@ pub(crate) struct Copied {
     pub(crate) begun: u64,
 }
 
-/// Why the gate refuses an order or a stream.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum GateError {
     #[error("no stream comes from the donor")]

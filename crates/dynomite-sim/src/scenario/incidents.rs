@@ -47,7 +47,6 @@ impl World {
         }
     }
 
-    /// Something dies.
     pub(super) fn kill_something(&mut self) {
         let names = self.running();
         let Some(name) = self.random.pick(&names).cloned() else {

@@ -66,7 +66,6 @@ pub enum Scenario {
     VolumesFill,
 }
 
-/// All scenarios with their names.
 pub const SCENARIOS: &[(&str, Scenario)] = &[
     ("provision", Scenario::Provision),
     ("crash_after_every_action", Scenario::CrashAfterEveryAction),
@@ -100,14 +99,12 @@ impl Scenario {
         found.map_or("", |(name, _)| name)
     }
 
-    /// The scenario of a name.
     pub fn by_name(name: &str) -> Option<Self> {
         let found = SCENARIOS.iter().find(|(known, _)| *known == name);
         found.map(|(_, scenario)| *scenario)
     }
 }
 
-/// The result of a successful run.
 #[derive(Clone, Debug)]
 pub struct FinishedRun {
     /// The transcript.
@@ -126,9 +123,7 @@ pub struct FinishedRun {
 /// A run that violated an invariant.
 #[derive(Clone, Debug)]
 pub struct FailedRun {
-    /// The scenario.
     pub scenario: &'static str,
-    /// The seed.
     pub seed: u64,
     /// The violation.
     pub what: String,

@@ -15,7 +15,6 @@ use ring::hkdf::{HKDF_SHA256, Salt};
 
 use super::{EnvelopeError, Secret};
 
-/// Bytes of a salt.
 pub const SALT: usize = 32;
 
 /// "Encrypted snapshot, construction 1".
@@ -30,7 +29,6 @@ const TAG: usize = MAX_TAG_LEN;
 /// Bytes before the first piece, and with each.
 pub const OVERHEAD: (usize, usize) = (MAGIC.len() + SALT, TAG);
 
-/// A secret key of 32 bytes.
 pub struct EncryptionKey([u8; 32]);
 
 impl EncryptionKey {
@@ -76,7 +74,6 @@ impl Pieces {
     }
 }
 
-/// Seals a stream.
 pub(super) struct Seal {
     pieces: Option<Pieces>,
     /// Magic and salt, until they are written.
@@ -127,7 +124,6 @@ impl Seal {
     }
 }
 
-/// Opens a stream.
 pub(super) struct Open {
     key: EncryptionKey,
     context: Vec<u8>,

@@ -12,7 +12,6 @@ use crate::manifest::Manifest;
 /// How many backups are tried. A restore of an older backup has to name it.
 const CANDIDATES: usize = 200;
 
-/// The search for a backup.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BackupSearch {
     /// The prefix of the store.
@@ -21,7 +20,6 @@ pub struct BackupSearch {
     pub under: String,
     /// The UID of the ring that is restored. Its own backups come first.
     pub own_uid: String,
-    /// The wanted backup.
     pub selector: BackupChoice,
     /// The directories of backups that are known to be damaged.
     pub damaged: BTreeSet<String>,
@@ -38,12 +36,9 @@ pub enum BackupChoice {
     Latest,
 }
 
-/// The backup that a search has chosen.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Choice {
-    /// The directory of the backup.
     pub directory: String,
-    /// The manifest of the backup.
     pub manifest: Manifest,
     /// The ids of newer backups that are damaged or incomplete.
     pub skipped: Vec<String>,

@@ -11,7 +11,6 @@ use crate::layout::{BackupId, BackupObject};
 pub struct Flaw {
     /// Where, as in `snapshots[0].object`.
     pub field: String,
-    /// The problem.
     pub why: String,
 }
 
@@ -24,7 +23,6 @@ impl Flaw {
     }
 }
 
-/// All invalid fields.
 pub(super) fn flaws(manifest: &Manifest) -> Vec<Flaw> {
     let mut flaws = Vec::new();
     let mut check = |fine: bool, field: &str, why: &str| {

@@ -1,16 +1,13 @@
 //! Errors in an RDB.
 
-/// A fault and where it is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("RDB is broken at byte {at}: {fault}")]
 pub struct RdbError {
     /// How many bytes before it were in order.
     pub at: u64,
-    /// The fault.
     pub fault: RdbFault,
 }
 
-/// A fault in an RDB.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum RdbFault {
     /// The header is missing.
@@ -22,13 +19,10 @@ pub enum RdbFault {
          a store that docs/compatibility.md lists"
     )]
     Newer(super::Version),
-    /// The file is truncated.
     #[error("the bytes end here, in the middle")]
     Truncated,
-    /// Bytes follow the end.
     #[error("bytes follow the end")]
     Trailing,
-    /// The checksum does not match.
     #[error("the checksum {stored:016x} does not fit, the bytes have {computed:016x}")]
     Checksum {
         /// As written at the end.

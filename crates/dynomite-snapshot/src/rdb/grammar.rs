@@ -11,17 +11,12 @@ use super::packed::PackedForm;
 pub enum ValueType {
     /// A string, `HyperLogLog` and bitmap included.
     String,
-    /// A list.
     List,
-    /// A set.
     Set,
     /// A sorted set, geographic ones included.
     SortedSet,
-    /// A hash.
     Hash,
-    /// A stream.
     Stream,
-    /// A value of a module.
     Module,
     /// A sparse array of Redis 8.8.
     Array,
@@ -57,7 +52,6 @@ pub(super) enum Item {
 /// The purpose of a string.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Use {
-    /// It is skipped.
     Skip,
     /// It is the name of a key.
     Name,

@@ -27,7 +27,6 @@ enum LzfState {
     },
 }
 
-/// An unpacking in progress.
 #[derive(Debug, Clone)]
 pub(super) struct Lzf {
     state: LzfState,

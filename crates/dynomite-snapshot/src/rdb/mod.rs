@@ -33,7 +33,6 @@ pub(crate) fn crc64() -> Digest {
     Digest::new(CrcAlgorithm::Crc64Redis)
 }
 
-/// The checksum of a complete input.
 pub(crate) fn crc64_of(bytes: &[u8]) -> u64 {
     crc_fast::checksum(CrcAlgorithm::Crc64Redis, bytes)
 }

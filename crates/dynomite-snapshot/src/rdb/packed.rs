@@ -11,14 +11,12 @@
 
 use super::RdbFault;
 
-/// How a value is packed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum PackedForm {
     /// Since Redis 7.
     Listpack,
     /// Before Redis 7.
     Ziplist,
-    /// Sets of integers.
     Intset,
     /// Hashes before Redis 2.6. Only its end mark is looked at.
     Zipmap,
@@ -81,7 +79,6 @@ impl Packed {
         }
     }
 
-    /// Takes the next bytes of the string.
     pub(super) fn push(&mut self, mut bytes: &[u8]) -> Result<(), RdbFault> {
         while let Some((&byte, rest)) = bytes.split_first() {
             if let PackedState::Payload { left } = self.state {

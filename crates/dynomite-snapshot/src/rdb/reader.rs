@@ -75,7 +75,6 @@ enum Signal {
 enum Prelude {
     /// Nothing read yet: a length or a special form follows.
     Form,
-    /// The string is compressed.
     Compressed,
     /// Its compressed length.
     Length(u64),
@@ -94,7 +93,6 @@ impl Default for Reader {
 }
 
 impl Reader {
-    /// A reader that expects the first byte.
     pub fn new() -> Self {
         Self {
             at: 0,
@@ -125,17 +123,14 @@ impl Reader {
         }
     }
 
-    /// How many bytes were read.
     pub fn offset(&self) -> u64 {
         self.at
     }
 
-    /// The version, once it was read.
     pub fn version(&self) -> Option<Version> {
         self.version
     }
 
-    /// Whether the whole RDB was read.
     pub fn is_finished(&self) -> bool {
         self.state == ReaderState::Ended
     }

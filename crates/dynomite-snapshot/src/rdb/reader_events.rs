@@ -2,7 +2,6 @@
 
 use super::{Checksum, ValueType, Version};
 
-/// The kind of a record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RecordKind {
     /// A field about the file.
@@ -23,12 +22,9 @@ pub enum RecordKind {
     End,
 }
 
-/// A key and where it is.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RdbKey {
-    /// Its database.
     pub database: u32,
-    /// The type of its value.
     pub kind: ValueType,
     /// How the value is written: the type byte.
     pub encoding: u8,
@@ -61,12 +57,7 @@ pub enum RdbEvent<'a> {
     /// The keys that follow are in this database.
     Database(u32),
     /// About as many keys follow.
-    Resize {
-        /// All keys.
-        keys: u64,
-        /// Keys that expire.
-        expiring: u64,
-    },
+    Resize { keys: u64, expiring: u64 },
     /// All of a key but its value was read.
     Key(&'a RdbKey),
     /// A value ended, and with it a key.

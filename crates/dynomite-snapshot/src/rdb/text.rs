@@ -25,7 +25,6 @@ enum TextSource {
     Compressed { left: u64, lzf: Lzf },
 }
 
-/// A string in progress.
 #[derive(Debug)]
 pub(super) struct Text {
     source: TextSource,

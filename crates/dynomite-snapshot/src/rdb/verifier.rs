@@ -12,11 +12,8 @@ use crate::limits::{MAX_AUX_FIELDS, MAX_DATABASES};
 /// The contents of a verified RDB.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Summary {
-    /// Its format.
     pub version: Version,
-    /// All its bytes.
     pub bytes: u64,
-    /// Their digest.
     pub sha256: [u8; 32],
     /// Whether the store had written a checksum.
     pub checksum: Checksum,
@@ -41,14 +38,12 @@ pub struct Counts {
 }
 
 impl Counts {
-    /// All keys.
     pub fn total(&self) -> u64 {
         // Counts also come from manifests, which may say anything.
         let keys = self.keys.values();
         keys.fold(0, |sum, count| sum.saturating_add(*count))
     }
 
-    /// The sum of several counts.
     pub fn sum<'a>(parts: impl IntoIterator<Item = &'a Self>) -> Self {
         let mut all = Self::default();
         parts.into_iter().for_each(|counts| all.extend(counts));
@@ -69,7 +64,6 @@ impl Counts {
         }
     }
 
-    /// Adds what another count has.
     pub fn extend(&mut self, other: &Self) {
         for (kind, count) in &other.keys {
             let sum = self.keys.entry(*kind).or_default();
@@ -101,7 +95,6 @@ pub struct Verifier {
     found: Tally,
 }
 
-/// The counts so far.
 struct Tally {
     now: Timestamp,
     checksum: Option<Checksum>,

@@ -14,19 +14,13 @@ pub struct Policy {
     pub age: Option<SignedDuration>,
 }
 
-/// The decision of retention.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum RetentionDecision {
     /// Delete these backups, oldest first.
     Delete(Vec<Directory>),
     /// Delete nothing while the newest backup is not good: an older backup may be the last good
     /// one.
-    Wait {
-        /// The newest backup.
-        newest: Directory,
-        /// Its problem.
-        why: String,
-    },
+    Wait { newest: Directory, why: String },
 }
 
 impl Catalog {

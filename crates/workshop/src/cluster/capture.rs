@@ -31,7 +31,6 @@ const PACKET_HEADER: usize = 16;
 /// tcpdump discards buffered packets when it ends. So each node sends this text to its own
 /// loopback last, and tcpdump is stopped only after the text has arrived.
 const END_MARK: &str = "end of the capture";
-/// The port of the end mark. Nothing listens there.
 const END_PORT: u16 = 9;
 /// How long the end mark may take to arrive.
 const END_WITHIN: Duration = Duration::from_mins(1);
@@ -84,7 +83,6 @@ pub(super) fn run(cluster: &RunningCluster, path: &Path) -> Result<()> {
     Ok(())
 }
 
-/// The tcpdump of one node.
 struct Recorder {
     child: Child,
     messages: BufReader<ChildStderr>,

@@ -149,7 +149,6 @@ impl Hierarchies {
         Ok(())
     }
 
-    /// Whether any trace of `group` exists.
     pub(super) fn exists(&self, group: &str) -> bool {
         self.everywhere().any(|root| root.join(group).exists())
     }

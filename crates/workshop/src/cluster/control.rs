@@ -47,16 +47,12 @@ pub enum PolicyEnforcement {
     Off,
 }
 
-/// A request on the control socket.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Request {
     /// Lists nodes and components with their states.
     Status,
-    /// Do something to a node.
     Node(String, NodeAction),
-    /// Do something to a component.
     Component(String, ComponentAction),
-    /// Switch the enforcement of network policies.
     Policies(PolicyEnforcement),
 }
 
@@ -93,7 +89,6 @@ fn value<T: clap::ValueEnum>(word: &str) -> Result<T> {
     T::from_str(word, false).map_err(anyhow::Error::msg)
 }
 
-/// Sends a request to a running cluster and returns the answer.
 pub(super) fn ask(layout: &Layout, request: &Request) -> Result<String> {
     let path = layout.control();
     let mut stream = UnixStream::connect(&path)

@@ -18,7 +18,6 @@ const AUDIT_POLICY: &str = include_str!("../../../../tests/cluster/config/audit-
 
 /// The component that makes volumes, and its user at the API server.
 pub(super) const VOLUMES: &str = "local-volumes";
-/// The name of the API server's component.
 pub(super) const API_SERVER: &str = "kube-apiserver";
 
 /// Writes every certificate and kubeconfig. The user's kubeconfig points to `port` on

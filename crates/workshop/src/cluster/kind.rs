@@ -55,7 +55,6 @@ pub(super) fn down(name: &str) -> Result<bool> {
     Ok(found)
 }
 
-/// Whether kind knows the cluster.
 pub(super) fn exists(name: &str) -> Result<bool> {
     ensure!(
         usable(),

@@ -34,9 +34,7 @@ const CONTAINERD_START: Duration = Duration::from_secs(20);
 /// Starts and stops nodes.
 #[derive(Clone)]
 pub(super) struct Host {
-    /// The cluster's files.
     pub(super) layout: Layout,
-    /// The built programs.
     pub(super) programs: Programs,
     /// Runs the node's components.
     pub(super) supervisor: Supervisor,

@@ -43,7 +43,6 @@ pub(super) const API_SERVICE: Ipv4Addr = Ipv4Addr::new(198, 18, 64, 1);
 pub(super) const DNS_SERVICE: Ipv4Addr = Ipv4Addr::new(198, 18, 64, 10);
 /// The range of pods; each node has a part of it.
 pub(super) const PODS: &str = "198.19.0.0/16";
-/// The API server's port.
 pub(super) const API_PORT: u16 = 6443;
 
 /// One machine of the cluster, played by a network namespace and a control group.
@@ -58,7 +57,6 @@ pub(super) struct Node {
 }
 
 impl Node {
-    /// Finds a node by its name.
     pub(super) fn named(name: &str) -> Result<Self> {
         NODES
             .into_iter()
@@ -102,7 +100,6 @@ pub(super) struct Layout {
 }
 
 impl Layout {
-    /// The files of the cluster `name`.
     pub(super) fn new(name: &str) -> Result<Self> {
         ensure!(
             !name.is_empty()
@@ -117,7 +114,6 @@ impl Layout {
         })
     }
 
-    /// The cluster's name.
     pub(super) fn name(&self) -> &str {
         &self.name
     }
@@ -172,12 +168,10 @@ impl Layout {
         self.state().join("nodes")
     }
 
-    /// The directory of one node.
     pub(super) fn node(&self, node: Node) -> PathBuf {
         self.nodes().join(node.name)
     }
 
-    /// The socket of a node's containerd.
     pub(super) fn containerd(&self, node: Node) -> PathBuf {
         self.node(node).join("containerd.sock")
     }

@@ -20,7 +20,6 @@ pub(super) struct Authority {
     issuer: Issuer<'static, KeyPair>,
 }
 
-/// The identity in a certificate.
 #[derive(Default)]
 pub(super) struct Subject<'a> {
     /// The user, for Kubernetes.

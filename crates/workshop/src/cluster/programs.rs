@@ -152,7 +152,6 @@ impl KubernetesRelease {
 pub(super) struct Programs {
     /// Holds the control plane's programs, kubelet and kubectl, each by its name.
     kubernetes: PathBuf,
-    /// The program etcd.
     pub(super) etcd: PathBuf,
     /// The program `CoreDNS`, static.
     pub(super) coredns: PathBuf,
@@ -210,7 +209,6 @@ impl Programs {
         })
     }
 
-    /// One of Kubernetes' programs.
     pub(super) fn kubernetes(&self, name: &str) -> PathBuf {
         self.kubernetes.join(name)
     }
@@ -239,7 +237,6 @@ pub(super) fn build_enforcer(stages: &mut Stages) -> Result<()> {
     ensure_built(&POLICIES, stages).map(drop)
 }
 
-/// The path of the program that [`build_enforcer`] builds.
 pub(super) fn enforcer() -> Result<PathBuf> {
     Ok(destination(&POLICIES, &flags(&POLICIES)?)?.join(POLICIES.name))
 }

@@ -43,7 +43,6 @@ pub(super) struct Running {
     enforces_policies: AtomicBool,
 }
 
-/// The state of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Power {
     On,

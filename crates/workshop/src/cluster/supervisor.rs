@@ -35,9 +35,7 @@ const TAIL_LINES: usize = 12;
 pub(super) struct Component {
     /// Its name, and its log's.
     pub(super) name: String,
-    /// The program.
     pub(super) program: PathBuf,
-    /// The program's arguments.
     pub(super) arguments: Vec<String>,
     /// The network namespace it runs in, when not the cluster's own.
     pub(super) network: Option<PathBuf>,
@@ -48,7 +46,6 @@ pub(super) struct Component {
     pub(super) group: String,
 }
 
-/// The state of a component.
 enum Phase {
     Running(Child),
     Waiting { since: Instant },
@@ -75,7 +72,6 @@ pub(super) struct Supervisor {
 }
 
 impl Supervisor {
-    /// Starts a supervisor that writes the logs of components to `logs`.
     pub(super) fn new(logs: &Path) -> Result<Self> {
         fs::create_dir_all(logs)?;
         let supervisor = Self {
@@ -285,7 +281,6 @@ impl Supervisor {
     }
 }
 
-/// The last lines of a log.
 pub(super) fn tail(path: &Path) -> String {
     let read = || -> std::io::Result<String> {
         let mut file = File::open(path)?;

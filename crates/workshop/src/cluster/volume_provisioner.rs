@@ -171,7 +171,6 @@ fn release(api: &Api, layout: &Layout, volume: &Value) -> Result<()> {
     api.ask("DELETE", &volume, Some(&seen)).map(drop)
 }
 
-/// The directory of a volume.
 fn directory(layout: &Layout, node: &str, volume: &str) -> Result<PathBuf> {
     ensure!(!volume.contains('/'), "{volume} is no name of a volume");
     Ok(layout.node(Node::named(node)?).join("volumes").join(volume))

@@ -67,7 +67,6 @@ impl DebianPackages {
         Ok(library_packages(&field("Depends")?))
     }
 
-    /// The version of `package`.
     pub fn version(&self, package: &str) -> Option<&str> {
         self.versions.get(package).map(String::as_str)
     }

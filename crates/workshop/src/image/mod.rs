@@ -73,7 +73,6 @@ pub struct Arguments {
     pub fresh: bool,
 }
 
-/// The metadata of an image archive.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ImageRecord {
     /// All names of the image; the first is the one tests use.
@@ -200,12 +199,10 @@ pub fn digest(name: &str) -> Option<String> {
     Some(record(name)?.digest)
 }
 
-/// Where image archives are written.
 fn directory() -> PathBuf {
     workspace::target().join("images")
 }
 
-/// The archive of the image `name`.
 pub fn archive(name: &str) -> PathBuf {
     directory().join(format!("{name}.tar"))
 }

@@ -12,7 +12,6 @@ use sha2::{Digest as _, Sha256};
 
 use super::tree::{LayerEntry, Tree};
 
-/// The contents and configuration of an image.
 pub struct ImageSpec {
     /// Full references with registry and tag, for example `localhost/redis:7`.
     pub references: Vec<String>,
@@ -28,7 +27,6 @@ pub struct ImageSpec {
     pub labels: BTreeMap<String, String>,
 }
 
-/// The digest and size of a written image.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Written {
     /// Digest of the image's manifest, `sha256:…`: the same input gives the same digest.

@@ -89,7 +89,6 @@ fn triple() -> String {
     format!("{}-unknown-linux-gnu", std::env::consts::ARCH)
 }
 
-/// The compiler's output for `arguments`.
 pub fn rustc(arguments: &[&str]) -> Result<String> {
     let compiler = std::env::var_os("RUSTC").unwrap_or_else(|| "rustc".into());
     let printed = process::read(Command::new(compiler).args(arguments))?;

@@ -8,14 +8,10 @@ use std::path::Path;
 use crate::filesystem;
 use anyhow::{Context, Result, ensure};
 
-/// One entry of a layer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LayerEntry {
-    /// A directory with its permission bits.
     Directory { mode: u32 },
-    /// A regular file with its permission bits.
     File { mode: u32, content: Vec<u8> },
-    /// A symbolic link to `target`.
     Link { target: String },
 }
 
@@ -26,7 +22,6 @@ pub struct Tree {
 }
 
 impl Tree {
-    /// An empty tree.
     pub fn new() -> Self {
         Self::default()
     }

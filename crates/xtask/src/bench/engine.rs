@@ -23,7 +23,6 @@ const TEST: [&str; 6] = [
     "side_by_side::",
 ];
 
-/// The variable with the path of Netflix's engine.
 const NETFLIX_VARIABLE: &str = "DYNOMITE_C";
 
 // The names of the candidates in the test's output.

@@ -11,7 +11,6 @@ use crate::cluster::{self, ComponentAction, RunningCluster};
 use crate::stage::{Stage, Stages};
 use crate::{image, process, suite, workspace};
 
-/// The namespace of the rings.
 const NAMESPACE: &str = "bench-rings";
 /// `dynomite-rings` replaces these components, which would see pods that no kubelet
 /// runs.
@@ -21,7 +20,6 @@ const PROXIES: [&str; 3] = ["node1-kube-proxy", "node2-kube-proxy", "node3-kube-
 /// A dedicated cluster: removing it is faster than deleting its rings.
 const CLUSTER: &str = "bench-rings";
 
-/// One round of `dynomite-rings`.
 #[derive(Clone, Copy, Deserialize)]
 struct RingsRound {
     rush: f64,

@@ -17,10 +17,8 @@ use crate::{image, process, suite, workspace};
 /// The program with the measurement, and its name there.
 const PACKAGE: &str = "dynomite-sidecar";
 const TEST: &str = "a_large_snapshot_is_measured";
-/// The bucket for the snapshots.
 const BUCKET: &str = "backups";
 
-/// The resources that one operation used.
 #[derive(Clone, Copy, Deserialize)]
 struct Cost {
     seconds: f64,

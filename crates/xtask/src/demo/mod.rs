@@ -22,7 +22,6 @@ use sample_data::Client;
 const OPERATOR_NAMESPACE: &str = "dynomite-system";
 const RELEASE: &str = "dynomite-operator";
 
-/// Where the ring is made.
 const NAMESPACE: &str = "demo";
 
 /// The ring, and its name there.
@@ -214,7 +213,6 @@ fn apply_example(cluster: &RunningCluster, stage: &Stage) -> Result<()> {
     process::run(&mut command, stage).map(drop)
 }
 
-/// The zones that a cluster's nodes are in.
 fn zones(cluster: &RunningCluster) -> Result<BTreeSet<String>> {
     let label = r"jsonpath={.items[*].metadata.labels.topology\.kubernetes\.io/zone}";
     let said = process::read(cluster.kubectl().args(["get", "nodes", "-o", label]))?;

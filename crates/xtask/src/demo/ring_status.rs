@@ -19,7 +19,6 @@ pub(crate) struct Ring {
     pub(crate) nodes: Vec<Node>,
 }
 
-/// One node.
 #[derive(Debug)]
 pub(crate) struct Node {
     pub(crate) rack: String,
@@ -31,7 +30,6 @@ pub(crate) struct Node {
 }
 
 impl Ring {
-    /// Reads the resource.
     pub(crate) fn read(cluster: &RunningCluster, namespace: &str, name: &str) -> Result<Self> {
         let get = ["--namespace", namespace, "get", "dyn", name];
         let printed = process::read(cluster.kubectl().args(get).args(["--output", "json"]))?;

@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 /// A test's name, and how many earlier tests of the unit have that name.
 pub(super) type TestName = (String, usize);
 
-/// Why a test has not passed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Loss {
     /// The ring refused a command with this error.

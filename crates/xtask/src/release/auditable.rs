@@ -14,7 +14,6 @@ const PROGRAM: &str = "cargo-auditable";
 /// [`wrap`] depends on how this version calls itself.
 const VERSION: &str = "0.7.7";
 
-/// A crate in a binary's list.
 #[derive(Deserialize)]
 pub(super) struct ListedCrate {
     pub(super) name: String,

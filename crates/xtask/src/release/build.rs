@@ -27,7 +27,6 @@ pub(super) struct ReleaseRecipe {
     pub(super) scratch: PathBuf,
 }
 
-/// The files that one build made.
 struct Built {
     binaries: Vec<PathBuf>,
     archive: PathBuf,

@@ -8,7 +8,6 @@ use anyhow::{Context, Result, ensure};
 use crate::filesystem;
 use crate::image::sha256_digits;
 
-/// The list's name.
 pub(super) const FILE: &str = "SHA256SUMS";
 
 /// Lists `files`, which are in `directory`.

@@ -70,7 +70,6 @@ enum ReleaseStep {
     Push(signature::SigningKey),
 }
 
-/// Runs one step.
 pub(crate) fn run(arguments: &ReleaseArguments) -> Result<()> {
     let directory = match &arguments.directory {
         Some(directory) => std::path::absolute(directory)?,

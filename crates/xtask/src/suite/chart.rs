@@ -13,7 +13,6 @@ const CASES: &str = "ci";
 /// The longest name that every kind of object may have; helm does not look.
 const NAME_MAX: usize = 63;
 
-/// Every chart of the repository.
 pub(crate) fn all() -> Vec<PathBuf> {
     let Ok(entries) = std::fs::read_dir(workspace::root().join("charts")) else {
         return Vec::new();

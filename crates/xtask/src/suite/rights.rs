@@ -18,7 +18,6 @@ const PAGE: &str = "docs/security.md";
 /// The head of the table of rights that an ordinary run may leave unused.
 const EXCUSED: &str = "| right | used only |";
 
-/// The rights that the operator has used.
 pub(super) fn used(audit_log: &Path) -> Result<Rights> {
     let log = File::open(audit_log).with_context(|| audit_log.display().to_string())?;
     let lines = BufReader::new(log).lines().map_while(Result::ok);

@@ -2,7 +2,6 @@
 
 use std::fmt;
 
-/// How many tests passed and failed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Tally {
     pub(crate) passed: u64,
@@ -10,7 +9,6 @@ pub(crate) struct Tally {
 }
 
 impl Tally {
-    /// Adds what was counted elsewhere.
     pub(crate) fn absorb(&mut self, other: &Self) {
         self.passed += other.passed;
         self.failed += other.failed;

@@ -32,7 +32,6 @@ pub(crate) enum Level {
     EndToEnd,
 }
 
-/// One test program.
 #[derive(Clone, Debug)]
 pub(crate) struct Program {
     /// Package and target, for people.

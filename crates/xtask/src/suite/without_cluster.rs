@@ -160,7 +160,6 @@ impl Run<'_> {
     }
 }
 
-/// Whether a program needs the third-party services.
 fn needs_services(program: &Program) -> bool {
     program.name.ends_with(" services")
 }

@@ -47,7 +47,6 @@ const LEFTOVERS: [&str; 3] = ["todo!", "unimplemented!", "dbg!"];
 /// Words in comments that mark unfinished work.
 const MARKS: [&str; 3] = ["TODO", "FIXME", "XXX"];
 
-/// Everything banned that `sources` contain.
 pub(crate) fn check(sources: &[Source]) -> Findings {
     sources
         .iter()

@@ -9,11 +9,9 @@ use crate::filesystem;
 
 const ONLY_IN_TESTS: &str = "#[cfg(test)]";
 
-/// One source file.
 pub(crate) struct Source {
     /// Path relative to the root of the repository.
     pub(crate) path: PathBuf,
-    /// The content of the file.
     pub(crate) text: String,
     /// The code with comments and literals replaced by spaces; lines and columns are kept.
     pub(crate) code: String,
@@ -21,7 +19,6 @@ pub(crate) struct Source {
     pub(crate) comments: String,
 }
 
-/// A `mod` item.
 pub(crate) struct ModuleItem<'source> {
     pub(crate) name: &'source str,
     /// The bytes of the item; for a test module, from its `cfg` attribute on.
@@ -43,7 +40,6 @@ enum State {
 }
 
 impl Source {
-    /// Prepares `text`, which lies at `path`.
     pub(crate) fn new(path: PathBuf, text: &str) -> Self {
         let (code, comments) = blank(text);
         Self {
@@ -81,7 +77,6 @@ impl Source {
         code
     }
 
-    /// The modules that the file declares.
     pub(crate) fn modules(&self) -> impl Iterator<Item = ModuleItem<'_>> {
         let code = &self.code;
         words(code, "mod").filter_map(|keyword| {
@@ -151,7 +146,6 @@ fn item_end(code: &str, start: usize) -> usize {
     code.len()
 }
 
-/// `text` with everything but line ends replaced by spaces.
 fn spaces(text: &str) -> String {
     text.bytes()
         .map(|byte| if byte == b'\n' { '\n' } else { ' ' })
@@ -246,7 +240,6 @@ fn character(rest: &str) -> usize {
     }
 }
 
-/// Whether `character` can be part of a name.
 pub(crate) fn is_word(character: char) -> bool {
     character.is_alphanumeric() || character == '_'
 }

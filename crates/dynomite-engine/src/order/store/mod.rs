@@ -71,7 +71,6 @@ pub(super) enum StoreEvent {
     NotRepeated(String),
     /// The store may have changed outside the log.
     Deviated(&'static str),
-    /// The store's data is unknown.
     Lost {
         why: String,
         overrun: bool,

@@ -20,7 +20,6 @@ pub(super) const BUFFER_LIMIT: &str = "client-output-buffer-limit";
 #[derive(Debug)]
 pub(super) enum Expected {
     Anything,
-    /// Any reply but an error.
     Success,
     /// The answer to a client's request.
     Answer {

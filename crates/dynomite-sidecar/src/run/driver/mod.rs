@@ -70,7 +70,6 @@ pub(super) struct Services {
     pub(super) credentials: Certificates,
 }
 
-/// Runs the lifecycle of one node.
 pub(super) struct Driver {
     site: Arc<Site>,
     clock: Clock,
@@ -181,7 +180,6 @@ impl Driver {
         driver
     }
 
-    /// Subscribes to the view that the driver publishes.
     pub(super) fn view(&self) -> watch::Receiver<SidecarView> {
         self.view.subscribe()
     }

@@ -12,9 +12,7 @@ pub(super) const CONNECTIONS_EACH: usize = 8;
 /// Copies of the store at a time; each costs the store a child process or a
 /// buffer, so more would only slow each other down.
 pub(super) const STREAMS: usize = 4;
-/// How long a handshake may take.
 pub(super) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long the driver may take to answer.
 pub(super) const DRIVER_TIMEOUT: Duration = Duration::from_secs(10);
 /// The largest desired document, bytes: a ring of some thousand nodes.
 pub(super) const DESIRED_LIMIT: usize = 2 * 1024 * 1024;

@@ -258,7 +258,6 @@ impl SecureServer {
         }
     }
 
-    /// Receives the operator's answer to a call.
     async fn answer_call(self, request: Request<Incoming>) -> Handled {
         let body = http::body(request, ANSWER_LIMIT).await?;
         let answer = http::parse(&body, "send an answer of this version")?;

@@ -45,7 +45,6 @@ const LOOK: std::time::Duration = std::time::Duration::from_millis(500);
 /// Bytes of an object that are unpacked at once.
 const PIECE: usize = 256 << 10;
 
-/// The job for one restore order.
 pub(super) struct Staging {
     pub(super) snapshots: Arc<SnapshotService>,
     pub(super) order: RestoreOrder,
@@ -74,7 +73,6 @@ struct Part<'a> {
     key: Option<EncryptionKey>,
 }
 
-/// The inputs that a staging needs before it can start.
 pub(super) struct StagingInputs<'a> {
     bucket: Bucket,
     parts: Vec<Part<'a>>,

@@ -14,7 +14,6 @@ use crate::snapshot::failure::JobFailure;
 /// leftovers of earlier tokens.
 const STRAYS_PART: u64 = 4;
 
-/// Selects the keys to keep.
 pub(super) struct Keep {
     pub(super) placement: Placement,
     /// `None` keeps every key.
