@@ -13,7 +13,7 @@ use tokio::task::JoinSet;
 use super::store_task;
 use super::tasks::{ORDER_LIMIT, answer};
 use crate::driver_channels::SidecarView;
-use crate::peer_client::PeerClient;
+use crate::peer_client::{PeerClient, PeerError};
 use crate::site::Site;
 use crate::tunnel::{self, Gate};
 
@@ -96,30 +96,37 @@ async fn read(
         Err(error) => return Event::Failed(id, error.to_string()),
     };
     match tokio::time::timeout(REPORT_TIMEOUT, accepted(client, view)).await {
-        Ok(accepted) => Event::Donor(id, DonorSight { accepted, ..sight }),
-        // Without the answer the copy could replace files that must be kept.
+        Ok(Ok(accepted)) => Event::Donor(id, DonorSight { accepted, ..sight }),
+        // Without the report the copy could replace files that must be kept.
+        Ok(Err(error)) => Event::Failed(id, format!("its report could not be read: {error}")),
         Err(_) => Event::Failed(id, "the donor's sidecar did not answer".to_owned()),
     }
 }
 
 /// When the donor's unproven data was accepted, if it was. Asked only before the copy begins.
-async fn accepted(client: &PeerClient, view: &watch::Receiver<SidecarView>) -> Option<Timestamp> {
+async fn accepted(
+    client: &PeerClient,
+    view: &watch::Receiver<SidecarView>,
+) -> Result<Option<Timestamp>, PeerError> {
     let donor = {
         let view = view.borrow();
         let copy = view.report.warm_up.as_ref();
         let connects = copy.is_some_and(|copy| copy.stage == WarmUpStage::Connecting);
-        view.donor.clone().filter(|_| connects)?
+        view.donor.clone().filter(|_| connects)
+    };
+    let Some(donor) = donor else {
+        return Ok(None);
     };
     // The donor has just answered at the same port, so a failure is most likely one lost connection.
     let proof = match client.report(&donor).await {
         Ok(report) => report.proof,
-        Err(_) => client.report(&donor).await.ok()?.proof,
+        Err(_) => client.report(&donor).await?.proof,
     };
     // Older sidecars report only their own acceptance.
     let own = proof
         .since
         .filter(|_| proof.kind == ProofKind::AcceptedLocal);
-    proof.accepted.or(own)
+    Ok(proof.accepted.or(own))
 }
 
 /// The hosts in this datacenter that are unreachable, or have an engine that lacks this node's

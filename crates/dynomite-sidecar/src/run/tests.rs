@@ -5,7 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use dynomite_api::contract::{
-    FINDING_SETTING_REFUSED, Grant, NodeAccess, NodeDesired, NodePhase, Persistence, ProofKind,
+    Donor, FINDING_SETTING_REFUSED, Grant, NodeAccess, NodeDesired, NodePhase, Persistence,
+    ProofKind,
 };
 use dynomite_lifecycle::{DesiredRefusal, ProcessCall};
 use dynomite_protocol::access::AccessFile;
@@ -22,6 +23,7 @@ use crate::driver_channels::{INPUT_QUEUE, Input, ReplicationAsk, SidecarView};
 use crate::fixture;
 use crate::peer_client::PeerClient;
 use crate::reload_certificates::Certificates;
+use crate::secure_port::tests::Node;
 use crate::site::Site;
 use crate::snapshot::SnapshotService;
 
@@ -110,16 +112,45 @@ fn bootstrap() -> NodeDesired {
     }
 }
 
+/// As [`bootstrap`], with a donor that has a sidecar. Call it before the node starts.
+fn with_donor(site: &Site) -> (Node, NodeDesired) {
+    let sidecar = Node::new();
+    sidecar.certify(&site.tls_dir);
+    let mut desired = bootstrap();
+    desired.donors[0] = Donor {
+        name: desired.donors[0].name.clone(),
+        ..sidecar.donor()
+    };
+    (sidecar, desired)
+}
+
+/// The report says whether this node's files must be kept aside before the copy replaces them.
+#[tokio::test]
+async fn no_copy_begins_without_the_donors_report() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let mut site = site_in(directory.path());
+    let fakes = Fakes::start(&mut site).await;
+    let mut node = DrivenNode::start(&site);
+    // The donor's store answers, but without a certificate its sidecar cannot be asked.
+    node.desire(&fixture::desired()).await.expect("is taken");
+    let refused = |view: &SidecarView| view.report.message.contains("report could not be read");
+    let decided = |view: &SidecarView| refused(view) || view.ready;
+    let view = node.until("decided", decided).await;
+    assert!(refused(&view), "{:?}", view.report);
+    assert!(!fakes.pod().replica && fakes.pod().keys == 0);
+    node.driver.abort();
+}
+
 #[tokio::test]
 async fn a_node_lives() {
     let directory = tempfile::tempdir().expect("a directory");
     let mut site = site_in(directory.path());
     let fakes = Fakes::start(&mut site).await;
+    let (_donor, desired) = with_donor(&site);
     let mut node = DrivenNode::start(&site);
     let view = node.until("shown", |_| true).await;
     assert!(!view.started && !view.ready);
 
-    let desired = bootstrap();
     assert_eq!(node.desire(&desired).await, Ok(NodePhase::Starting));
     assert!(site.store_conf().exists() && site.engine_conf().exists());
     let again = node.desire(&desired).await;
@@ -242,8 +273,9 @@ async fn a_process_that_a_person_stopped_stays_stopped_through_a_crash_of_the_si
     let directory = tempfile::tempdir().expect("a directory");
     let mut site = site_in(directory.path());
     let fakes = Fakes::start(&mut site).await;
+    let (_donor, desired) = with_donor(&site);
     let mut node = DrivenNode::start(&site);
-    node.desire(&bootstrap()).await.expect("the first");
+    node.desire(&desired).await.expect("the first");
     node.until("ready", |view| view.ready).await;
     let tell = async |node: &DrivenNode, word| {
         let (answer, answered) = oneshot::channel();
@@ -372,8 +404,9 @@ async fn a_store_that_cannot_save_is_read_until_another_takes_writes() {
     let directory = tempfile::tempdir().expect("a directory");
     let mut site = site_in(directory.path());
     let fakes = Fakes::start(&mut site).await;
+    let (_donor, desired) = with_donor(&site);
     let mut node = DrivenNode::start(&site);
-    node.desire(&bootstrap()).await.expect("is taken");
+    node.desire(&desired).await.expect("is taken");
     node.until("ready", |view| view.ready).await;
 
     FULL.clone_into(&mut fakes.pod().donor_complaint);

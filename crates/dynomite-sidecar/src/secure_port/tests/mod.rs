@@ -231,6 +231,12 @@ impl Node {
         }
     }
 
+    /// Gives another node of the ring its certificate.
+    pub(crate) fn certify(&self, dir: &Path) {
+        fs::create_dir_all(dir).unwrap();
+        self.authority.files(dir, CN_NODE);
+    }
+
     pub(crate) fn donor(&self) -> Donor {
         Donor {
             name: NODE.to_owned(),
