@@ -20,6 +20,8 @@ use crate::step::Step;
 
 /// The longest name that an annotation may give: a directory contains it.
 const NAME_MAX: usize = 200;
+const NAME_RULE: &str = "lower-case letters, digits, '-' and '.', with a letter or digit at both \
+                         ends and on both sides of each '.'";
 
 /// Makes the backups that the annotation and the schedules ask for.
 pub(crate) fn triggers(view: &BackupView<'_>, step: &mut Step) {
@@ -56,7 +58,7 @@ pub(crate) fn triggers(view: &BackupView<'_>, step: &mut Step) {
 fn on_annotation(view: &BackupView<'_>, name: &str, step: &mut Step) {
     let event = if !is_name(name) {
         let message = format!(
-            "annotation {ANNOTATION_BACKUP} is {name:?}: give the new backup a name of lower-case letters, digits, '-' and '.'"
+            "annotation {ANNOTATION_BACKUP} is {name:?}: give the new backup a name of {NAME_RULE}"
         );
         Action::warning("BackupRefused", message)
     } else if let Some(there) = view.observed.backups.get(name) {
@@ -115,9 +117,7 @@ pub(crate) fn on_call(
     }
     let chosen = match name {
         Some(name) if !is_name(name) => {
-            return Reply::Refused(format!(
-                "{name:?} cannot be a name: take lower-case letters, digits, '-' and '.'"
-            ));
+            return Reply::Refused(format!("{name:?} cannot be a name: take {NAME_RULE}"));
         }
         Some(name) => match observed.backups.get(name) {
             Some(backup) if is_taken(backup) => return there(name),
@@ -138,10 +138,13 @@ pub(crate) fn on_call(
     Reply::Make(Action::MakeBackup(Box::new(backup)))
 }
 
+/// Kubernetes' rule for names: each part between dots begins and ends with a letter or a digit.
 fn is_name(text: &str) -> bool {
-    let fine = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit();
-    let ends = text.bytes().next().is_some_and(fine) && text.bytes().last().is_some_and(fine);
-    ends && text.len() <= NAME_MAX && text.bytes().all(|b| fine(b) || b == b'-' || b == b'.')
+    let fine = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit();
+    let is_part = |part: &str| {
+        part.starts_with(fine) && part.ends_with(fine) && part.chars().all(|c| fine(c) || c == '-')
+    };
+    text.len() <= NAME_MAX && text.split('.').all(is_part)
 }
 
 pub(super) fn new_backup(cluster: &Cluster, name: &str) -> DynomiteBackup {

@@ -626,8 +626,10 @@ fn an_annotation_asked_twice_makes_one_backup_and_is_taken_off() {
     assert_eq!(world.observed.backups.len(), 1);
     let status = until_ended(&mut world, "before-upgrade");
     assert_eq!(status.phase, Some(BackupPhase::Completed));
-    annotate(&mut world, "Before Upgrade");
-    assert_eq!(told(&mut world), ["Event BackupRefused"]);
+    for wrong in ["Before Upgrade", "a..b", "a.-b", "a-.b", ".a", "a-"] {
+        annotate(&mut world, wrong);
+        assert_eq!(told(&mut world), ["Event BackupRefused"], "{wrong}");
+    }
     assert_eq!(world.observed.backups.len(), 1);
 }
 
