@@ -273,7 +273,7 @@ fn sidecar_mounts(cluster: &Cluster) -> Vec<VolumeMount> {
     let local = local_stores(cluster);
     mounts.extend(local.map(|(store, _)| {
         mount(
-            &backup_volume(store),
+            &backup_volume(cluster, store),
             &format!("{DIR_BACKUPS}/{}", store.name),
         )
     }));
@@ -323,10 +323,19 @@ fn local_stores(cluster: &Cluster) -> impl Iterator<Item = (&BackupStore, &str)>
     stores.filter_map(|store| Some((store, store.local.as_ref()?.claim_name.as_str())))
 }
 
-fn backup_volume(store: &BackupStore) -> String {
-    // Names of volumes end at 63 characters, those of stores too.
-    let name: String = store.name.chars().take(48).collect();
-    format!("{BACKUPS}{}", name.trim_end_matches('-'))
+/// Names of volumes end at 63 characters, those of stores too. If two names are cut to the same
+/// text, the later store adds a digest.
+fn backup_volume(cluster: &Cluster, store: &BackupStore) -> String {
+    let cut = |store: &BackupStore| {
+        let name = format!("{BACKUPS}{:.48}", store.name);
+        name.trim_end_matches('-').to_owned()
+    };
+    let mut earlier = local_stores(cluster).take_while(|(other, _)| other.name != store.name);
+    if earlier.any(|(other, _)| cut(other) == cut(store)) {
+        format!("{}-{:.6}", cut(store), digest(&store.name))
+    } else {
+        cut(store)
+    }
 }
 
 pub(super) fn store(cluster: &Cluster) -> Container {
@@ -495,7 +504,7 @@ pub(super) fn volumes(cluster: &Cluster) -> Vec<Volume> {
         });
     }
     list.extend(local_stores(cluster).map(|(store, claim)| Volume {
-        name: backup_volume(store),
+        name: backup_volume(cluster, store),
         persistent_volume_claim: Some(PersistentVolumeClaimVolumeSource {
             claim_name: claim.to_owned(),
             ..PersistentVolumeClaimVolumeSource::default()

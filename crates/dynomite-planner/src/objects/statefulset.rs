@@ -198,6 +198,25 @@ mod tests {
     }
 
     #[test]
+    fn local_stores_with_long_similar_names_get_a_volume_each() {
+        let stem = "a".repeat(48);
+        let store = |end| json!({"name": format!("{stem}-{end}"), "local": {"claimName": end}});
+        let stores = json!({"stores": [store("one"), store("two")]});
+        let mut world = FakeCluster::new(resource(3, 2));
+        world.edit(|spec| spec.backup = serde_json::from_value(stores).expect("a spec"));
+        let pod = &rendered(&world)["spec"]["template"]["spec"];
+        let name_of = |claim: &str| {
+            let mut volumes = pod["volumes"].as_array().expect("volumes").iter();
+            let found = volumes.find(|it| it["persistentVolumeClaim"]["claimName"] == claim);
+            found.and_then(|it| it["name"].as_str()).expect("a volume")
+        };
+        // Existing rings have this name.
+        assert_eq!(name_of("one"), format!("backups-{stem}"));
+        assert_ne!(name_of("two"), name_of("one"));
+        assert!(name_of("two").len() <= 63);
+    }
+
+    #[test]
     fn pods_mount_local_stores_and_get_the_account_of_backups() {
         let mut world = FakeCluster::new(resource(3, 2));
         world.edit(|spec| {
