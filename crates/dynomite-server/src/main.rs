@@ -70,7 +70,10 @@ fn read_config(flags: &Flags) -> anyhow::Result<Config> {
 fn test_config(flags: &Flags) -> ExitCode {
     let path = flags.conf_file.display();
     match read_config(flags) {
-        Ok(_) => {
+        Ok(config) => {
+            for remark in &config.remarks {
+                eprintln!("dynomite: {remark}");
+            }
             if let Err(error) = AccessSource::new(flags).first() {
                 eprintln!("dynomite: {error:#}");
                 return ExitCode::FAILURE;

@@ -375,6 +375,18 @@ fn a_configuration_is_checked_before_anything_is_opened() {
 }
 
 #[test]
+fn the_check_of_a_configuration_names_keys_without_effect() {
+    let dir = socket_dir("no-effect");
+    let path = dir.join("dynomite.yml");
+    let extra = "  preconnect: true\n";
+    let config = rig::config(&dir, "a", "r1", TOKEN, extra, &rig::ports());
+    std::fs::write(&path, config).unwrap();
+    let (code, said) = rig::test_config(&path);
+    assert_eq!(code, Some(0), "{said}");
+    assert!(said.contains("\"preconnect\" has no effect"), "{said}");
+}
+
+#[test]
 fn a_wrong_number_of_threads_is_refused_at_the_start() {
     let dir = socket_dir("threads");
     let path = dir.join("dynomite.yml");
