@@ -1,6 +1,7 @@
 //! Finds external causes that keep a pod from running, and their remedies.
 
 use k8s_openapi::api::core::v1::{ContainerStatus, PersistentVolumeClaim, Pod};
+use kube::ResourceExt;
 
 use crate::observed::Observed;
 use crate::pod_status;
@@ -31,6 +32,21 @@ pub fn of_pod(
         return None;
     }
     unschedulable(rack, pod, claim, observed).or_else(|| container(pod))
+}
+
+/// How far a pod has come that does not run. The scheduler reports nothing while it waits for a
+/// volume to be made, so a provisioner that does not work shows only here.
+pub(crate) fn why_not_running(pod: &Pod, claim: Option<&PersistentVolumeClaim>) -> String {
+    let unbound = claim.filter(|claim| pod_status::claim_phase(claim) != Some("Bound"));
+    match (pod_status::host(pod), unbound) {
+        _ if pod_status::has_ended(pod) => "its pod has ended, and Kubernetes makes another".into(),
+        (Some(_), _) => "its pod has no address yet".into(),
+        (None, None) => "its pod waits for the scheduler".into(),
+        (None, Some(claim)) => format!(
+            "its pod waits, and volume claim {} is not bound yet: if this lasts, see the claim's Events",
+            claim.name_any()
+        ),
+    }
 }
 
 /// Why a rack's pods are not even created, if an event said so.

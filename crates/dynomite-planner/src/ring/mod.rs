@@ -160,7 +160,7 @@ impl<'a> Node<'a> {
             .filter(|set| is_ours(cluster, ObjectKind::StatefulSet, &set.metadata));
         let pod = observed.pods.get(&name).filter(|pod| of_set(pod, set));
         let claim = observed.claims.get(&Cluster::claim_name(&name));
-        let report = report(observed, &name, pod);
+        let report = report(observed, &name, pod, claim);
         let blocker = match pod {
             Some(pod) => pod_blockers::of_pod(&rack, pod, claim, observed),
             None => pod_blockers::of_set(&set_name, observed),
@@ -477,13 +477,14 @@ fn report<'a>(
     observed: &'a Observed,
     name: &str,
     pod: Option<&Pod>,
+    claim: Option<&PersistentVolumeClaim>,
 ) -> Result<&'a NodeReport, String> {
     let Some(pod) = pod else {
         return Err("there is no pod".to_owned());
     };
     match observed.reports.get(name) {
         // Only running pods are asked.
-        None => Err("its pod has ended, and Kubernetes makes another".to_owned()),
+        None => Err(pod_blockers::why_not_running(pod, claim)),
         Some(Seen::Unknown(why)) => Err(why.clone()),
         Some(Seen::Known(report)) => {
             let uid = pod.metadata.uid.as_deref().unwrap_or_default();
@@ -515,5 +516,35 @@ fn of_set(pod: &Pod, set: Option<&StatefulSet>) -> bool {
         (None, _) => true,
         (Some(owner), Some(set)) => owner == set,
         (Some(_), None) => false,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::fake_cluster::FakeCluster;
+
+    #[test]
+    fn a_pod_without_a_report_says_how_far_it_has_come() {
+        for (phase, host, claim_is_bound, expected) in [
+            ("Pending", None, false, "claim data-ring-a-0 is not bound"),
+            ("Pending", None, true, "waits for the scheduler"),
+            ("Pending", Some("node1"), true, "has no address yet"),
+            ("Failed", Some("node1"), true, "has ended"),
+        ] {
+            let mut world = FakeCluster::settled(3, 1);
+            let observed = &mut world.observed;
+            observed.reports.remove("ring-a-0");
+            let pod = observed.pods.get_mut("ring-a-0").expect("a pod");
+            pod.status = serde_json::from_value(json!({"phase": phase})).expect("a status");
+            pod.spec.get_or_insert_default().node_name = host.map(str::to_owned);
+            let claim = observed.claims.get_mut("data-ring-a-0").expect("a claim");
+            claim.status.take_if(|_| !claim_is_bound);
+            let cluster = world.cluster();
+            let lacks = Ring::new(&cluster, &world.observed).nodes[0].lacks();
+            assert!(lacks.contains(expected), "{lacks}");
+        }
     }
 }
