@@ -42,7 +42,7 @@ pub(super) fn explain(
         }
     } else if let Some(token) = damaged_token(status) {
         sentences.push(advice(view, restore, status, token));
-    } else if !status.backup.is_empty() && !status.message.contains(&status.backup) {
+    } else if !status.backup.is_empty() {
         sentences.push(format!("Not restored: {}", status.backup));
     }
     if !status.skipped_backups.is_empty() {
