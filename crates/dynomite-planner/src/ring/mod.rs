@@ -1,11 +1,12 @@
 //! The observed ring: each declared node with its pod, claim and report.
 //!
 //! `missed_writes` and `order_positions` add which nodes are behind their replicas, and
-//! `quorum_racks` adds which racks count.
+//! `quorum_racks` adds which racks count. `remaining_racks_have_data` looks at racks that leave.
 
 pub(crate) mod missed_writes;
 mod order_positions;
 pub(crate) mod quorum_racks;
+pub(crate) mod remaining_racks_have_data;
 
 use std::borrow::Cow;
 

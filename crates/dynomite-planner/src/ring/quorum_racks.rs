@@ -19,8 +19,8 @@ use std::collections::BTreeSet;
 use dynomite_api::contract::ReadWriteConsistency;
 
 use crate::pod_status::may_run;
+use crate::ring::remaining_racks_have_data::have_all;
 use crate::ring::{Node, Ring};
-use crate::safety;
 use crate::spec_validation::Cluster;
 use crate::wait_notice::Notice;
 
@@ -209,7 +209,7 @@ fn next(cluster: &Cluster, ring: &Ring<'_>, present: &[String]) -> Option<Racks>
         return without(rack);
     }
     let leaves = present.iter().find(|rack| !is_declared(rack))?;
-    safety::have_all(cluster, ring).ok()?;
+    have_all(cluster, ring).ok()?;
     without(leaves)
 }
 
@@ -387,7 +387,10 @@ mod tests {
         );
         let cluster = world.cluster();
         let ring = Ring::new(&cluster, &world.observed);
-        assert_eq!(safety::may_leave(&cluster, &ring, &ring.nodes[0]), Ok(()));
+        assert_eq!(
+            crate::safety::may_leave(&cluster, &ring, &ring.nodes[0]),
+            Ok(())
+        );
         // Two of them come, and count once they hold the data.
         world.blocked.truncate(1);
         for node in ["ring-e-0", "ring-f-0"] {

@@ -18,8 +18,8 @@ pub(crate) use pod_deletion::{
     Cause, is_coming, is_exempt_from_roll, may_delete_at_once, may_replace, may_roll,
     risk_of_reviving,
 };
+pub(crate) use rack_removal::do_without;
 pub use rack_removal::may_do_without;
-pub(crate) use rack_removal::{do_without, have_all};
 
 #[cfg(test)]
 mod tests {

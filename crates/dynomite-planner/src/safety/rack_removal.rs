@@ -1,6 +1,7 @@
 //! Decides whether the declared racks can do without the racks that left the spec.
 
 use super::LeaveRefusal;
+use crate::ring::remaining_racks_have_data::{Gap, have_all};
 use crate::ring::{Node, Ring};
 use crate::spec_validation::Cluster;
 
@@ -12,7 +13,7 @@ pub fn may_do_without(cluster: &Cluster, ring: &Ring<'_>) -> Result<(), LeaveRef
     if ring.served_since.is_none() {
         return Ok(());
     }
-    have_all(cluster, ring)?;
+    have_all(cluster, ring).map_err(|gap| refusal(cluster, &gap))?;
     let mut racks = ring.leaving.iter().map(|node| &node.rack.name);
     match racks.find(|rack| ring.counted.counts(rack)) {
         Some(rack) => Err(LeaveRefusal::StillCounted { rack: rack.clone() }),
@@ -20,43 +21,20 @@ pub fn may_do_without(cluster: &Cluster, ring: &Ring<'_>) -> Result<(), LeaveRef
     }
 }
 
-/// Whether every declared node is ready, has all writes of the leaving racks, and has them on disk.
-pub(crate) fn have_all(cluster: &Cluster, ring: &Ring<'_>) -> Result<(), LeaveRefusal> {
-    if let Some(other) = ring.nodes.iter().find(|node| !node.ready()) {
-        return Err(LeaveRefusal::down(other));
-    }
-    // A silent node would look as if it had no further writes.
-    let mut leaving = ring.leaving.iter();
-    if let Some((other, why)) = leaving.find_map(|node| Some((node, node.in_doubt()?))) {
-        return Err(LeaveRefusal::OtherUnknown {
-            other: other.name.clone(),
+fn refusal(cluster: &Cluster, gap: &Gap<'_>) -> LeaveRefusal {
+    let name = |node: &Node<'_>| node.name.clone();
+    match *gap {
+        Gap::NotReady(node) => LeaveRefusal::down(node),
+        Gap::InDoubt(node, why) => LeaveRefusal::OtherUnknown {
+            other: name(node),
             why: why.to_owned(),
-            command: do_without(cluster, other),
-        });
+            command: do_without(cluster, node),
+        },
+        Gap::Behind(node) => LeaveRefusal::OtherBehind { other: name(node) },
+        Gap::CutOff(node) => LeaveRefusal::OtherCutOff { other: name(node) },
+        Gap::NotOnDisk(node) => LeaveRefusal::NotOnDisk { other: name(node) },
+        Gap::TooFew { ready, required } => LeaveRefusal::NoHeadroom { ready, required },
     }
-    for node in &ring.nodes {
-        let other = node.name.clone();
-        if ring.levels.behind(&other).is_some() || node.is_to_renew() {
-            return Err(LeaveRefusal::OtherBehind { other });
-        }
-        let mut leaving = ring.leaving.iter().filter(|o| o.token == node.token);
-        let may_lack = leaving.any(|leaving| ring.levels.may_lack(&other, &leaving.name));
-        if may_lack || ring.levels.cut_off_from(&other).is_some() {
-            return Err(LeaveRefusal::OtherCutOff { other });
-        }
-        let kept = node.report.as_ref().is_ok_and(|report| report.proof.before);
-        if cluster.persistent() && !kept {
-            return Err(LeaveRefusal::NotOnDisk { other });
-        }
-    }
-    let required = cluster.required();
-    for token in &ring.tokens.by_ordinal {
-        let ready = ring.replicas(*token).filter(|node| node.ready()).count();
-        if ready < required {
-            return Err(LeaveRefusal::NoHeadroom { ready, required });
-        }
-    }
-    Ok(())
 }
 
 /// The command that deletes a leaving rack and gives up the writes that only it has. The volumes
