@@ -24,8 +24,11 @@ use crate::api_replies::TrialVerdict;
 use crate::backup::tests::storage;
 use crate::observed::Observed;
 use crate::plan::{Outcome, Plan, Resources, StepName};
+use crate::repair::when_to_compare::NextComparison;
+use crate::ring::Ring;
 use crate::spec_validation::{Cluster, Defaults};
 use crate::status::status;
+use crate::step::Pass;
 use crate::steps::plan;
 use crate::wait_reasons::Wait;
 
@@ -197,6 +200,19 @@ impl FakeCluster {
 
     pub(crate) fn plan(&self) -> Plan {
         plan(&self.cluster(), &self.observed, self.now)
+    }
+
+    /// Calls a part of the planner with the input of a first step.
+    pub(crate) fn in_pass<T>(&self, part: impl FnOnce(&Pass<'_>) -> T) -> T {
+        let cluster = self.cluster();
+        part(&Pass {
+            cluster: &cluster,
+            observed: &self.observed,
+            ring: &Ring::new(&cluster, &self.observed),
+            now: self.now,
+            earlier: &Plan::default(),
+            compared: &NextComparison::default(),
+        })
     }
 
     /// Plans, acts, publishes and lets everything move; what was planned is returned.

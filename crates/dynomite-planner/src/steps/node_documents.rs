@@ -268,7 +268,6 @@ mod tests {
     use crate::fake_cluster::{FakeCluster, targets};
     use crate::observed::Seen;
     use crate::plan::{Action, StepName};
-    use crate::ring::Ring;
 
     #[test]
     fn a_silent_node_is_not_written_to_and_does_not_stop_the_others() {
@@ -439,17 +438,7 @@ mod tests {
         let mut world = FakeCluster::settled(3, 1);
         let pod = world.observed.pods.remove("ring-a-0").expect("it is there");
         let address = pod.status.and_then(|s| s.pod_ip);
-        let cluster = world.cluster();
-        let ring = Ring::new(&cluster, &world.observed);
-        let pass = Pass {
-            cluster: &cluster,
-            observed: &world.observed,
-            ring: &ring,
-            now: world.now,
-            earlier: &crate::plan::Plan::default(),
-            compared: &crate::repair::when_to_compare::NextComparison::default(),
-        };
-        let peers = peers(&pass, &ring.nodes[1]);
+        let peers = world.in_pass(|pass| peers(pass, &pass.ring.nodes[1]));
         let away = peers
             .iter()
             .find(|peer| peer.rack == "a")

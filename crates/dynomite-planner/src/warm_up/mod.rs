@@ -47,21 +47,16 @@ mod tests {
     use crate::fake_cluster::{FakeCluster, resource};
     use crate::observed::Seen;
     use crate::plan::Action;
-    use crate::ring::Ring;
     use crate::wait_reasons::Wait;
 
     fn grants(world: &FakeCluster) -> Vec<Option<Grant>> {
-        let cluster = world.cluster();
-        let ring = Ring::new(&cluster, &world.observed);
-        let pass = Pass {
-            cluster: &cluster,
-            observed: &world.observed,
-            ring: &ring,
-            now: world.now,
-            earlier: &crate::plan::Plan::default(),
-            compared: &crate::repair::when_to_compare::NextComparison::default(),
-        };
-        ring.nodes.iter().map(|node| grant(&pass, node)).collect()
+        world.in_pass(|pass| {
+            pass.ring
+                .nodes
+                .iter()
+                .map(|node| grant(pass, node))
+                .collect()
+        })
     }
 
     #[test]
