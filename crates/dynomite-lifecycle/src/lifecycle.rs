@@ -6,22 +6,17 @@ use dynomite_api::contract::{Donor, EngineState, NodeDesired};
 use jiff::Timestamp;
 
 use crate::apply_settings::AppliedSettings;
-use crate::effect::{Addressee, NodeEffect, Note, Order};
-use crate::event::{
-    EngineObservation, EngineSight, Event, PingAnswer, ProcessEvent, ProcessName, StoreObservation,
-    StoreSight,
-};
-use crate::health::failed_or_stale_checks::Watched;
+use crate::effect::{NodeEffect, Note, Order};
+use crate::event::{EngineSight, Event, ProcessEvent, ProcessName, StoreSight};
+use crate::health::check_interval_and_failures::Watched;
 use crate::health::findings::Findings;
 use crate::health::readiness::Withdrawal;
-use crate::held_node::HoldStep;
-use crate::keep_ring_closed::refuse_open_engine;
 use crate::node_record::{ProofRecord, Record};
 use crate::orders_in_flight::Orders;
 use crate::proof::account_of_writes::Accounting;
 use crate::restart_after_exit::{Process, ProcessChange};
 use crate::restore::Restore;
-use crate::state::{Failure, OpeningCause, State};
+use crate::state::{Failure, State};
 use crate::store_files::StoreFiles;
 use crate::time::after;
 use crate::warm_up::WarmUps;
@@ -225,54 +220,6 @@ impl Lifecycle {
         }
     }
 
-    fn saw_store(&mut self, now: Timestamp, observation: StoreObservation) {
-        let settled = self.orders.is_settled(Addressee::Store);
-        match observation {
-            StoreObservation::Facts(sight) => {
-                if !sight.facts.loading {
-                    self.files.unloadable = None;
-                }
-                self.store.saw(now, *sight, settled);
-                self.note_written();
-                self.note_snapshots();
-            }
-            StoreObservation::Slow => self.store.was_slow(),
-            StoreObservation::Unreachable { why } => self.store.saw_unreachable(why),
-        }
-    }
-
-    /// Records that the store's files now hold the copied data.
-    fn note_written(&mut self) {
-        // An order in flight may be writing the old record.
-        if self.record.before || self.orders.is_busy() {
-            return;
-        }
-        let (State::Open { proof } | State::Held { proof, .. }) = &self.state else {
-            return;
-        };
-        let written = |sight: &StoreSight| sight.durable && sight.facts.run_id == proof.run_id;
-        if self.store.fresh().is_some_and(written) {
-            self.record.before = true;
-            self.save();
-        }
-    }
-
-    fn saw_engine(&mut self, now: Timestamp, observation: EngineObservation) {
-        let settled = self.orders.is_settled(Addressee::Engine);
-        match refuse_open_engine(self.desired(), observation) {
-            EngineObservation::Facts(sight) => match sight.ping.clone() {
-                PingAnswer::Slow => self.engine.saw_slow_port(now, *sight, settled),
-                PingAnswer::Refused { why } => {
-                    self.engine.saw(now, *sight, settled);
-                    self.engine.port_is_closed(why);
-                }
-                PingAnswer::Pong | PingAnswer::NotAsked => self.engine.saw(now, *sight, settled),
-            },
-            EngineObservation::Slow => self.engine.was_slow(),
-            EngineObservation::Unreachable { why } => self.engine.saw_unreachable(why),
-        }
-    }
-
     fn keep_processes(&mut self, now: Timestamp) {
         if self.desired.is_some() && !self.settings.render_asked {
             self.settings.render_asked = true;
@@ -433,49 +380,6 @@ impl Lifecycle {
             State::WarmUp(warm_up) => Some(&warm_up.donor),
             _ => self.sought_donor(),
         }
-    }
-
-    /// How soon store and engine should be checked again.
-    pub fn interval(&self) -> Duration {
-        /// While each check can advance the state.
-        const BUSY: Duration = Duration::from_millis(50);
-        /// While the node waits for something outside the pod.
-        const IDLE: Duration = Duration::from_millis(200);
-        /// While the engine holds writes, and clients wait for them.
-        const CUT: Duration = Duration::from_millis(10);
-        match &self.state {
-            State::WarmUp(copy) if copy.step.cut_until().is_some() => CUT,
-            State::Recording { entry, .. } | State::Opening { entry, .. }
-                if matches!(entry, OpeningCause::Copy { .. }) =>
-            {
-                CUT
-            }
-            State::Open { .. } => {
-                Duration::from_millis(u64::from(self.health_settings().interval_ms)).max(BUSY)
-            }
-            State::Stopped { .. }
-            | State::Held {
-                step: HoldStep::Held,
-                ..
-            } => IDLE,
-            State::Unproven if self.failure.is_some() => IDLE,
-            _ => BUSY,
-        }
-    }
-
-    /// Whether a health check sends `PING` through the engine's client port. The engine would
-    /// refuse it while the node is not open, or while other racks answer reads. During a drain it
-    /// would count as a client.
-    pub fn asks_client_port(&self) -> bool {
-        matches!(self.state, State::Opening { .. } | State::Open { .. })
-            && !self.is_leaving_to_renew()
-    }
-
-    pub(crate) fn health_settings(&self) -> dynomite_api::contract::HealthSettings {
-        self.desired
-            .as_ref()
-            .map(|desired| desired.health.clone())
-            .unwrap_or_default()
     }
 
     /// Puts the engine on standby, so that it does not touch unproven data.

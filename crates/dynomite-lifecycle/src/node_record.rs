@@ -11,9 +11,7 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use crate::held_node::{HaltedProcesses, HeldRecord};
-use crate::lifecycle::Lifecycle;
 use crate::restore::{LoadRecord, PreviousRecord};
-use crate::state::State;
 
 /// The node record.
 ///
@@ -54,22 +52,6 @@ pub struct Record {
     pub account: Option<Account>,
     /// When this data, or the data that it was copied from, was last accepted without a proof.
     pub accepted: Option<Timestamp>,
-}
-
-impl Lifecycle {
-    /// Records once a minute that the data serves. Without numbered writes, this identifies the
-    /// replica that served last.
-    pub(crate) fn note_service(&mut self, now: Timestamp) {
-        let State::Open { .. } = self.state else {
-            return;
-        };
-        let second = now.as_second();
-        let minute = Timestamp::from_second(second - second.rem_euclid(60)).ok();
-        if minute.is_some() && self.record.served_until != minute {
-            self.record.served_until = minute;
-            self.save();
-        }
-    }
 }
 
 /// The proof of one store's data.

@@ -3,18 +3,17 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use dynomite_api::contract::{Finding, Peer, Remedy, StoreFacts};
+use dynomite_api::contract::{Finding, Peer, Remedy};
 use jiff::Timestamp;
 
 use super::restart_hung_process::{RESTARTS, Restart, restart_is_due};
+use super::store_oom_or_errors::complaint;
 use crate::lifecycle::Lifecycle;
 use crate::reason;
 use crate::restart_after_exit::Process;
 use crate::state::State;
 use crate::time::elapsed;
 
-/// How long a store may load its files before that is a finding.
-const LOADING_LONG: Duration = Duration::from_mins(10);
 /// How long peers may be disconnected before that is a finding. Peers restart too.
 const PEERS_AWAY: Duration = Duration::from_secs(30);
 /// How long a resolved finding keeps its count of remedies, in case it comes back.
@@ -202,30 +201,4 @@ fn crashing(process: &Process) -> Option<String> {
         let (_, message) = process.why_down();
         format!("{message}; it is started again every 10 s: look at its log and its settings")
     })
-}
-
-/// The problem that the store itself reports.
-fn complaint(facts: &StoreFacts) -> Option<Symptom> {
-    if facts.loading {
-        let message = "the store is still reading its files; a large volume or a slow disk needs \
-                       its time, and a copy of a replica may be faster: delete the pod's volume"
-            .to_owned();
-        return Some(Symptom {
-            after: LOADING_LONG,
-            ..Symptom::new(reason::STORE_LOADING_LONG, message)
-        });
-    }
-    let text = facts.complaint.as_deref().filter(|text| !text.is_empty())?;
-    let (reason, remedy) = if text.starts_with("OOM") {
-        let remedy = "give it more memory, let keys expire, or set maxmemory-policy";
-        (reason::STORE_FULL, remedy)
-    } else if text.starts_with("MISCONF") {
-        let remedy = "it cannot save: check that the data volume has space and can be written";
-        (reason::STORE_CANNOT_SAVE, remedy)
-    } else if text.starts_with("LOADING") {
-        return None;
-    } else {
-        (reason::STORE_COMPLAINS, "look at the store's log")
-    };
-    Some(Symptom::new(reason, format!("{text}; {remedy}")))
 }

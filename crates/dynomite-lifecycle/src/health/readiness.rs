@@ -5,8 +5,8 @@ use std::time::Duration;
 use dynomite_api::contract::EngineState;
 use jiff::Timestamp;
 
+use crate::health::store_oom_or_errors::{complains, only_reads};
 use crate::lifecycle::Lifecycle;
-use crate::proof::{complains, only_reads};
 use crate::reason;
 use crate::state::State;
 use crate::time::elapsed;

@@ -252,6 +252,36 @@ impl Lifecycle {
         let started = self.record.store.as_ref();
         started.map_or(Persistence::Aof, |store| store.settings.persistence)
     }
+
+    /// Records that the store's files now hold the copied data.
+    pub(crate) fn note_written(&mut self) {
+        // An order in flight may be writing the old record.
+        if self.record.before || self.orders.is_busy() {
+            return;
+        }
+        let (State::Open { proof } | State::Held { proof, .. }) = &self.state else {
+            return;
+        };
+        let written = |sight: &StoreSight| sight.durable && sight.facts.run_id == proof.run_id;
+        if self.store.fresh().is_some_and(written) {
+            self.record.before = true;
+            self.save();
+        }
+    }
+
+    /// Records once a minute that the data serves. Without numbered writes, this identifies the
+    /// replica that served last.
+    pub(crate) fn note_service(&mut self, now: Timestamp) {
+        let State::Open { .. } = self.state else {
+            return;
+        };
+        let second = now.as_second();
+        let minute = Timestamp::from_second(second - second.rem_euclid(60)).ok();
+        if minute.is_some() && self.record.served_until != minute {
+            self.record.served_until = minute;
+            self.save();
+        }
+    }
 }
 
 /// Whether two accounts describe the same writes. The time since a coordinator disconnected changes

@@ -5,9 +5,9 @@ use jiff::Timestamp;
 
 use crate::effect::Order;
 use crate::event::PingAnswer;
+use crate::health::store_oom_or_errors::complains;
 use crate::lifecycle::Lifecycle;
 use crate::node_record::ProofRecord;
-use crate::proof::complains;
 use crate::proof::lose_while_serving::STATE_CHANGED;
 use crate::reason;
 use crate::state::{OpeningCause, State};

@@ -14,7 +14,7 @@ use dynomite_api::contract::ProofKind;
 use jiff::Timestamp;
 
 use crate::effect::Order;
-use crate::event::StoreSight;
+use crate::health::store_oom_or_errors::complains;
 use crate::held_node::HoldStep;
 use crate::lifecycle::Lifecycle;
 use crate::node_record::ProofRecord;
@@ -118,17 +118,4 @@ impl Lifecycle {
             self.state = State::Opening { proof, entry };
         }
     }
-}
-
-/// Whether the store refuses writes because it cannot save, but answers reads.
-pub(crate) fn only_reads(store: &StoreSight) -> bool {
-    let text = store.facts.complaint.as_deref().unwrap_or_default();
-    text.starts_with("MISCONF")
-}
-
-/// Whether the store reports that it cannot work. Full memory does not count: the replicas are just
-/// as full, so only a person can help.
-pub(crate) fn complains(store: &StoreSight) -> bool {
-    let text = store.facts.complaint.as_deref().unwrap_or_default();
-    !text.is_empty() && !text.starts_with("OOM") && !text.starts_with("LOADING")
 }

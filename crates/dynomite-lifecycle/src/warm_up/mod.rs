@@ -1,7 +1,7 @@
 //! A warm-up copies a donor. This file advances its steps.
 //!
 //! - `choose_donor`: which donor is copied next, and when
-//! - `attempt_state`: the state of one attempt
+//! - `attempt_state`, `progress_and_size_estimate`: the state of one attempt, and its report
 //! - `continue_or_start_over`, `give_up_stalled_copy`: whether a copy goes on
 //! - `lag_before_cut`, `exact_or_plain_cut`, `held_writes_limit`, `retry_failed_cut`: the cut
 //! - `no_wipe_without_donor`, `leave_after_missed_writes`: finding a donor before data is given up
@@ -18,6 +18,7 @@ mod lag_before_cut;
 mod leave_after_missed_writes;
 pub(crate) mod may_donate;
 mod no_wipe_without_donor;
+mod progress_and_size_estimate;
 mod retry_failed_cut;
 
 use std::time::Duration;

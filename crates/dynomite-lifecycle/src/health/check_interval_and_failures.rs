@@ -1,10 +1,16 @@
-//! The last observation of a process, and whether it is good and recent enough.
+//! How often store and engine are checked, and when failed or stale checks count against them.
 
 use std::time::Duration;
 
 use dynomite_api::contract::HealthSettings;
 use jiff::Timestamp;
 
+use crate::effect::Addressee;
+use crate::event::{EngineObservation, PingAnswer, StoreObservation};
+use crate::held_node::HoldStep;
+use crate::keep_ring_closed::refuse_open_engine;
+use crate::lifecycle::Lifecycle;
+use crate::state::{OpeningCause, State};
 use crate::time::elapsed;
 
 /// Extra age that an observation may have because of scheduling delays.
@@ -122,5 +128,82 @@ impl<T> Watched<T> {
             return Err(format!("was last seen {} s ago", age.as_secs()));
         }
         Ok(())
+    }
+}
+
+impl Lifecycle {
+    /// How soon store and engine should be checked again.
+    pub fn interval(&self) -> Duration {
+        /// While each check can advance the state.
+        const BUSY: Duration = Duration::from_millis(50);
+        /// While the node waits for something outside the pod.
+        const IDLE: Duration = Duration::from_millis(200);
+        /// While the engine holds writes, and clients wait for them.
+        const CUT: Duration = Duration::from_millis(10);
+        match &self.state {
+            State::WarmUp(copy) if copy.step.cut_until().is_some() => CUT,
+            State::Recording { entry, .. } | State::Opening { entry, .. }
+                if matches!(entry, OpeningCause::Copy { .. }) =>
+            {
+                CUT
+            }
+            State::Open { .. } => {
+                Duration::from_millis(u64::from(self.health_settings().interval_ms)).max(BUSY)
+            }
+            State::Stopped { .. }
+            | State::Held {
+                step: HoldStep::Held,
+                ..
+            } => IDLE,
+            State::Unproven if self.failure.is_some() => IDLE,
+            _ => BUSY,
+        }
+    }
+
+    /// Whether a health check sends `PING` through the engine's client port. The engine would
+    /// refuse it while the node is not open, or while other racks answer reads. During a drain it
+    /// would count as a client.
+    pub fn asks_client_port(&self) -> bool {
+        matches!(self.state, State::Opening { .. } | State::Open { .. })
+            && !self.is_leaving_to_renew()
+    }
+
+    pub(crate) fn health_settings(&self) -> HealthSettings {
+        self.desired
+            .as_ref()
+            .map(|desired| desired.health.clone())
+            .unwrap_or_default()
+    }
+
+    pub(crate) fn saw_store(&mut self, now: Timestamp, observation: StoreObservation) {
+        let settled = self.orders.is_settled(Addressee::Store);
+        match observation {
+            StoreObservation::Facts(sight) => {
+                if !sight.facts.loading {
+                    self.files.unloadable = None;
+                }
+                self.store.saw(now, *sight, settled);
+                self.note_written();
+                self.note_snapshots();
+            }
+            StoreObservation::Slow => self.store.was_slow(),
+            StoreObservation::Unreachable { why } => self.store.saw_unreachable(why),
+        }
+    }
+
+    pub(crate) fn saw_engine(&mut self, now: Timestamp, observation: EngineObservation) {
+        let settled = self.orders.is_settled(Addressee::Engine);
+        match refuse_open_engine(self.desired(), observation) {
+            EngineObservation::Facts(sight) => match sight.ping.clone() {
+                PingAnswer::Slow => self.engine.saw_slow_port(now, *sight, settled),
+                PingAnswer::Refused { why } => {
+                    self.engine.saw(now, *sight, settled);
+                    self.engine.port_is_closed(why);
+                }
+                PingAnswer::Pong | PingAnswer::NotAsked => self.engine.saw(now, *sight, settled),
+            },
+            EngineObservation::Slow => self.engine.was_slow(),
+            EngineObservation::Unreachable { why } => self.engine.saw_unreachable(why),
+        }
     }
 }
