@@ -6,7 +6,9 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
-use dynomite_api::contract::{EngineSettings, Persistence, ReadWriteConsistency, StoreSettings};
+use dynomite_api::contract::{
+    EngineSettings, NodeDesired, Persistence, ReadWriteConsistency, StoreSettings,
+};
 use dynomite_protocol::store::log;
 use jiff::Timestamp;
 
@@ -306,6 +308,17 @@ impl Lifecycle {
         names.sort();
         names.dedup();
         names
+    }
+
+    /// Other settings may end a rejection or a crash loop, so they are tried at once.
+    pub(crate) fn retry_with_new_settings(&mut self, now: Timestamp, before: &NodeDesired) {
+        let differs =
+            |after: &NodeDesired| before.store != after.store || before.engine != after.engine;
+        if self.desired().is_some_and(differs) {
+            self.settings.refused.clear();
+            self.store_process.reset_backoff(now);
+            self.engine_process.reset_backoff(now);
+        }
     }
 }
 

@@ -179,20 +179,9 @@ impl Lifecycle {
     fn take_desired(&mut self, now: Timestamp, desired: Box<NodeDesired>) {
         let before = self.desired.replace(desired);
         self.settings.render_asked = false;
-        let (Some(before), Some(after)) = (before, &self.desired) else {
-            return;
-        };
-        if before.store != after.store || before.engine != after.engine {
-            self.settings.refused.clear();
-            self.store_process.reset_backoff(now);
-            self.engine_process.reset_backoff(now);
-        }
-        // New donors or a new grant may end the failure, so retry at once.
-        if before.donors != after.donors || before.grant != after.grant {
-            if let Some(failure) = &mut self.failure {
-                failure.retry_at = now;
-            }
-            self.forget_used_grant();
+        if let Some(before) = before {
+            self.retry_with_new_settings(now, &before);
+            self.retry_with_new_donors(now, &before);
         }
     }
 
@@ -322,17 +311,6 @@ impl Lifecycle {
             reason,
             message,
         }));
-    }
-
-    /// Whether another node of this datacenter has the same token.
-    pub(crate) fn has_replicas(&self) -> bool {
-        self.desired.as_ref().is_none_or(|desired| {
-            let own = &desired.node;
-            desired
-                .peers
-                .iter()
-                .any(|peer| peer.token == own.token && peer.datacenter == own.datacenter)
-        })
     }
 
     /// The donors in the desired document, the best first.

@@ -34,6 +34,7 @@ use crate::time::{after, elapsed};
 use crate::warm_up::Turn;
 use crate::warm_up::attempt_state::{WarmUp, WarmUpStep};
 use crate::warm_up::held_writes_limit::CONNECTS;
+use crate::warm_up::wait_until_address_known::INTRODUCE_PAUSE;
 
 /// The wait between holding writes and the last read of the donor. A write that this node still
 /// refused has reached the donor by then.
@@ -44,12 +45,6 @@ const AGAIN_PAUSE: Duration = Duration::from_millis(50);
 /// The extra time that the engine gets to resume after the cut. It keeps the captured writes, or
 /// reports their loss.
 const COMMIT_LIMIT: Duration = Duration::from_secs(5);
-
-/// How long engines without numbered writes get to learn this node's address. Netflix's engines
-/// read their seeds every 30 s.
-const INTRODUCE_LIMIT: Duration = Duration::from_secs(45);
-/// The pause between two checks whether the peers know this node's address.
-const INTRODUCE_PAUSE: Duration = Duration::from_secs(1);
 
 impl Lifecycle {
     /// Whether this node's engine tracks the numbers of the writes it receives.
@@ -71,13 +66,6 @@ impl Lifecycle {
             since: now,
             ask_at: now,
         }
-    }
-
-    /// The copy has reached the cut and detaches from its donor. That cannot be undone, so the
-    /// deadline is extended: a longer hold costs less than a new copy.
-    fn leave(&self, until: Timestamp, cut: Option<Box<CutPoint>>) -> Turn {
-        let until = after(until, self.hold_limit(u32::MAX) / 2);
-        Turn::Advance(WarmUpStep::Detach { until, cut })
     }
 
     /// One step of the cut.
@@ -135,13 +123,6 @@ impl Lifecycle {
             }),
             Some(_) => self.ask(now, Order::EngineState(EngineState::WritesOnly)),
         }
-    }
-
-    /// `false` if a fresh observation shows that the engine does not hold writes.
-    pub(crate) fn engine_may_hold(&self) -> bool {
-        self.engine
-            .fresh()
-            .is_none_or(|sight| sight.facts.state == EngineState::WritesOnly)
     }
 
     fn level(&self, until: Timestamp, cut: Box<CutPoint>) -> Turn {
@@ -282,39 +263,6 @@ impl Lifecycle {
         });
     }
 
-    /// Takes in the names of the nodes that do not know this node's address.
-    pub(crate) fn introduced(&mut self, now: Timestamp, unaware: Vec<String>) {
-        let (mut waited, mut names) = (false, String::new());
-        self.turn_copy(now, |copy| {
-            let WarmUpStep::Introduce { since, .. } = copy.step else {
-                return Turn::Stay;
-            };
-            waited = !unaware.is_empty() && elapsed(now, since) >= INTRODUCE_LIMIT;
-            names = unaware.join(", ");
-            copy.introduced = waited || unaware.is_empty();
-            copy.unaware = unaware;
-            if copy.introduced {
-                // The donor has taken more writes meanwhile.
-                return Turn::Advance(WarmUpStep::Follow {
-                    since: now,
-                    read_at: now,
-                });
-            }
-            Turn::Advance(WarmUpStep::Introduce {
-                since,
-                ask_at: after(now, INTRODUCE_PAUSE),
-            })
-        });
-        if waited {
-            let message = format!(
-                "{names} did not learn this node's address within {} s; \
-                 their writes during that time may be missing here",
-                INTRODUCE_LIMIT.as_secs()
-            );
-            self.note(true, reason::NOT_INTRODUCED, message);
-        }
-    }
-
     pub(crate) fn cut_order_done(&mut self, now: Timestamp, order: &Order) {
         self.turn_copy(now, |copy| match (copy.step.clone(), order) {
             (WarmUpStep::Pause { until }, Order::PauseStream) => {
@@ -362,13 +310,5 @@ impl Lifecycle {
         if again {
             self.open_stream();
         }
-    }
-
-    /// The engine ended and lost the writes that it held, so a running cut fails.
-    pub(crate) fn engine_left_the_cut(&mut self, now: Timestamp) {
-        self.turn_copy(now, |copy| match copy.step.cut_until() {
-            Some(_) => Turn::CutFailed,
-            None => Turn::Stay,
-        });
     }
 }

@@ -1,8 +1,14 @@
-//! How long a node may hold writes at the end of a copy. Later tries get longer.
+//! How long a node may hold writes at the end of a copy, and when that hold has failed.
 
 use std::time::Duration;
 
+use dynomite_api::contract::{CutPoint, EngineState};
+use jiff::Timestamp;
+
+use super::Turn;
+use super::attempt_state::WarmUpStep;
 use crate::lifecycle::Lifecycle;
+use crate::time::after;
 
 /// How many cuts use the shortest hold before longer holds are tried. A short peak of load may have
 /// delayed them.
@@ -34,5 +40,28 @@ impl Lifecycle {
         let timeout_ms = self.desired.as_ref().map_or(0, |it| it.engine.timeout_ms);
         let most = Duration::from_millis(u64::from(timeout_ms) / 2).clamp(SHORTEST, LONGEST);
         FIRST.saturating_mul(1 << doubled.min(8)).min(most)
+    }
+
+    /// The copy has reached the cut and detaches from its donor. That cannot be undone, so the
+    /// deadline is extended: a longer hold costs less than a new copy.
+    pub(super) fn leave(&self, until: Timestamp, cut: Option<Box<CutPoint>>) -> Turn {
+        let until = after(until, self.hold_limit(u32::MAX) / 2);
+        Turn::Advance(WarmUpStep::Detach { until, cut })
+    }
+
+    /// The engine ended and lost the writes that it held, so a running cut fails.
+    pub(crate) fn engine_left_the_cut(&mut self, now: Timestamp) {
+        self.turn_copy(now, |copy| match copy.step.cut_until() {
+            Some(_) => Turn::CutFailed,
+            None => Turn::Stay,
+        });
+    }
+
+    /// Whether a cut has failed because its time is over, or the engine has stopped holding writes.
+    pub(super) fn hold_has_ended(&self, now: Timestamp, step: &WarmUpStep) -> bool {
+        let released = self
+            .engine_state()
+            .is_some_and(|state| state != EngineState::WritesOnly);
+        step.cut_until().is_some_and(|until| until <= now) || (step.holds_writes() && released)
     }
 }

@@ -1,14 +1,15 @@
 //! A warm-up copies a donor. This file advances its steps.
 //!
-//! - `choose_donor`: which donor is copied next, and when
+//! - `choose_donor_and_retry`: which donor is copied next, and when
 //! - `attempt_state`, `progress_and_size_estimate`: the state of one attempt, and its report
 //! - `continue_or_start_over`, `give_up_stalled_copy`: whether a copy goes on
+//! - `wait_until_address_known`: the wait for engines without numbered writes
 //! - `lag_before_cut`, `exact_or_plain_cut`, `held_writes_limit`, `retry_failed_cut`: the cut
 //! - `no_wipe_without_donor`, `leave_after_missed_writes`: finding a donor before data is given up
 //! - `may_donate`, `donor_memory`: this node as a donor
 
 pub(crate) mod attempt_state;
-mod choose_donor;
+mod choose_donor_and_retry;
 mod continue_or_start_over;
 pub(crate) mod donor_memory;
 mod exact_or_plain_cut;
@@ -20,6 +21,7 @@ pub(crate) mod may_donate;
 mod no_wipe_without_donor;
 mod progress_and_size_estimate;
 mod retry_failed_cut;
+mod wait_until_address_known;
 
 use std::time::Duration;
 
@@ -133,10 +135,7 @@ impl Lifecycle {
     }
 
     fn turn(&mut self, now: Timestamp, copy: &mut WarmUp) -> Turn {
-        if copy.step.cut_until().is_some_and(|until| until <= now) {
-            return Turn::CutFailed;
-        }
-        if copy.step.holds_writes() && !self.engine_may_hold() {
+        if self.hold_has_ended(now, &copy.step) {
             return Turn::CutFailed;
         }
         if self.orders.is_busy() {

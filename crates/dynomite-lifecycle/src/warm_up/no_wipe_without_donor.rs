@@ -15,7 +15,7 @@ use crate::event::{DonorSight, OrderId};
 use crate::lifecycle::Lifecycle;
 use crate::orders_in_flight::ORDER_LIMIT;
 use crate::time::{after, elapsed};
-use crate::warm_up::choose_donor::round_pause;
+use crate::warm_up::choose_donor_and_retry::round_pause;
 
 /// The state of the search, while the node waits for a donor.
 #[derive(Clone, Debug)]
@@ -154,5 +154,16 @@ impl Lifecycle {
                 self.warm_ups.search = None;
             }
         }
+    }
+
+    /// Whether another node of this datacenter has the same token.
+    pub(crate) fn has_replicas(&self) -> bool {
+        self.desired.as_ref().is_none_or(|desired| {
+            let own = &desired.node;
+            desired
+                .peers
+                .iter()
+                .any(|peer| peer.token == own.token && peer.datacenter == own.datacenter)
+        })
     }
 }

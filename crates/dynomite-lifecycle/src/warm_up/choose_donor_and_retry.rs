@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use dynomite_api::contract::Donor;
+use dynomite_api::contract::{Donor, NodeDesired};
 use jiff::Timestamp;
 
 use crate::lifecycle::Lifecycle;
@@ -85,6 +85,18 @@ impl Lifecycle {
             Duration::ZERO
         };
         self.unprove_for(now, pause, reason, message);
+    }
+
+    /// New donors or a new grant may end the failure, so the pause ends at once.
+    pub(crate) fn retry_with_new_donors(&mut self, now: Timestamp, before: &NodeDesired) {
+        let differs =
+            |after: &NodeDesired| before.donors != after.donors || before.grant != after.grant;
+        if self.desired().is_some_and(differs) {
+            if let Some(failure) = &mut self.failure {
+                failure.retry_at = now;
+            }
+            self.forget_used_grant();
+        }
     }
 }
 
