@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use dynomite_api::contract::EngineState;
+use dynomite_api::contract::{Account, EngineState};
 use jiff::Timestamp;
 
 use crate::effect::{NodeEffect, Order};
@@ -111,20 +111,8 @@ impl Lifecycle {
             return None;
         };
         let drain = drain.clone();
-        let Drain {
-            exit,
-            proven_since,
-            back,
-            ..
-        } = drain;
-        let at_step = |step| {
-            State::Draining(Drain {
-                exit,
-                proven_since,
-                back,
-                step,
-            })
-        };
+        let (exit, proven_since, back) = (drain.exit, drain.proven_since, drain.back);
+        let at_step = |step| State::Draining(Drain { step, ..drain });
         let go_on = |step| Some(at_step(step));
         match drain.step {
             DrainStep::Quiet { proof, .. } if self.breach(&proof).is_some() => {
@@ -210,6 +198,33 @@ impl Lifecycle {
             Some((_, at)) if elapsed(now, at) >= QUIET => Quiet::Yes,
             Some(_) => Quiet::No(still),
             None => Quiet::No(Some((sight.client_requests, now))),
+        }
+    }
+
+    /// Saves the last account of a draining node after its store has ended. Returns whether there
+    /// is such an account.
+    fn order_last_account(&mut self, now: Timestamp) -> bool {
+        let Some(account) = self.accounting.leaving.take() else {
+            return false;
+        };
+        // A killed store has not finished writing its files.
+        let killed = self.store_process.last_exit().contains("signal");
+        self.record.account = Some(Account {
+            complete: account.complete && !killed,
+            ..account
+        });
+        self.record.served_until = Some(now);
+        self.order(now, Order::Record(Box::new(self.record.clone())));
+        true
+    }
+
+    pub(crate) fn launcher_is_back(&mut self) {
+        // Only one container was terminated, and it has restarted in the same pod. The node
+        // continues, at the latest when its store has saved.
+        match &mut self.state {
+            State::Stopped { exit: false } => self.state = State::Unproven,
+            State::Draining(drain) => drain.back = true,
+            _ => {}
         }
     }
 }

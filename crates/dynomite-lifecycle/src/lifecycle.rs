@@ -209,35 +209,6 @@ impl Lifecycle {
         }
     }
 
-    fn keep_processes(&mut self, now: Timestamp) {
-        if self.desired.is_some() && !self.settings.render_asked {
-            self.settings.render_asked = true;
-            self.effects.push(NodeEffect::Render);
-        }
-        let leaves = matches!(self.state, State::Draining(_) | State::Stopped { .. });
-        if self.settings.rendered.is_none() || leaves {
-            return;
-        }
-        let (store_stopped, engine_stopped) = self.stopped();
-        if store_stopped {
-            self.keep_down(now, ProcessName::Store);
-        } else if !self.keep_files(now) && !self.rescue_files(now) {
-            let effects = self.store_process.keep_up(now);
-            self.effects.extend(effects);
-        }
-        if engine_stopped {
-            self.keep_down(now, ProcessName::Engine);
-            return;
-        }
-        let effects = self.engine_process.keep_up(now);
-        if !effects.is_empty() {
-            // Netflix's engine starts in NORMAL. It must not reach the store while it is unknown
-            // which writes the node has missed.
-            self.withdraw();
-        }
-        self.effects.extend(effects);
-    }
-
     /// The next state; `None` when the state stays.
     fn step(&mut self, now: Timestamp) -> Option<State> {
         match &self.state {
@@ -321,19 +292,6 @@ impl Lifecycle {
     /// The engine's state, if it was observed after the last order to the engine.
     pub(crate) fn engine_state(&self) -> Option<EngineState> {
         self.engine.fresh().map(|sight| sight.facts.state)
-    }
-
-    /// Stops a process. Returns whether it has ended.
-    pub(crate) fn stop(&mut self, now: Timestamp, name: ProcessName, grace: Duration) -> bool {
-        let process = match name {
-            ProcessName::Store => &mut self.store_process,
-            ProcessName::Engine => &mut self.engine_process,
-        };
-        let Some(effects) = process.bring_down(now, grace) else {
-            return true;
-        };
-        self.effects.extend(effects);
-        false
     }
 
     /// Whether the pause after the last failure still lasts.

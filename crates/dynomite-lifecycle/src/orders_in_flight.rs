@@ -8,14 +8,10 @@ use crate::effect::{Addressee, NodeEffect, Order};
 use crate::event::{OrderId, SettingFault};
 use crate::lifecycle::Lifecycle;
 use crate::reason;
-use crate::state::State;
 use crate::time::elapsed;
 
 /// An order without an answer after this time has failed. The sidecar's own timeouts are shorter.
 pub(crate) const ORDER_LIMIT: Duration = Duration::from_secs(10);
-
-/// The pause before a failed write of the proof is retried.
-const RECORD_PAUSE: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Debug)]
 struct InFlight {
@@ -140,16 +136,7 @@ impl Lifecycle {
         match order {
             // A failed order for the engine's state does not end a load: it is repeated.
             _ if !matches!(order, Order::EngineState(_)) && self.load_order_failed(now, &why) => {}
-            Order::Record(_) => {
-                let message = format!(
-                    "the proof could not be written to disk ({why}); check that the data volume has space"
-                );
-                if let State::Recording { .. } = self.state {
-                    self.unprove_for(now, RECORD_PAUSE, reason::RECORD_FAILED, message);
-                } else {
-                    self.note(true, reason::RECORD_FAILED, message);
-                }
-            }
+            Order::Record(_) => self.record_failed(now, &why),
             Order::Expose => self.exposed_failed(now, &why),
             Order::SetAside => self.files_not_set_aside(now, &why),
             Order::KeepFiles => self.files_not_kept(&why),
@@ -173,14 +160,6 @@ impl Lifecycle {
             Order::EngineState(_) | Order::Consistency(_) | Order::Timeout(_) => {
                 self.note(false, reason::ENGINE_UNRESPONSIVE, why);
             }
-        }
-    }
-
-    fn exposed_failed(&mut self, now: Timestamp, why: &str) {
-        self.withdraw();
-        if let State::Opening { .. } | State::WarmUp(_) = self.state {
-            let message = format!("the store's socket could not be opened to the engine: {why}");
-            self.unprove(now, reason::STORE_UNRESPONSIVE, message);
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Keeps one process running: starts it again at once, then with a growing pause while it does not stay up.
+//! Keeps store and engine running: restarts each at once, then with a growing pause.
 //!
 //! ```text
 //!                 LauncherUp{running}
@@ -18,7 +18,9 @@ use jiff::Timestamp;
 
 use crate::effect::NodeEffect;
 use crate::event::{ProcessEvent, ProcessName};
+use crate::lifecycle::Lifecycle;
 use crate::reason;
+use crate::state::State;
 use crate::time::{after, elapsed};
 
 /// The pause before the second restart in a row; the first comes at once.
@@ -259,6 +261,50 @@ fn pause(ends: u32) -> Duration {
         more => PAUSE_FIRST
             .saturating_mul(1 << (more - 2).min(10))
             .min(PAUSE_LIMIT),
+    }
+}
+
+impl Lifecycle {
+    pub(crate) fn keep_processes(&mut self, now: Timestamp) {
+        if self.desired.is_some() && !self.settings.render_asked {
+            self.settings.render_asked = true;
+            self.effects.push(NodeEffect::Render);
+        }
+        let leaves = matches!(self.state, State::Draining(_) | State::Stopped { .. });
+        if self.settings.rendered.is_none() || leaves {
+            return;
+        }
+        let (store_stopped, engine_stopped) = self.stopped();
+        if store_stopped {
+            self.keep_down(now, ProcessName::Store);
+        } else if !self.keep_files(now) && !self.rescue_files(now) {
+            let effects = self.store_process.keep_up(now);
+            self.effects.extend(effects);
+        }
+        if engine_stopped {
+            self.keep_down(now, ProcessName::Engine);
+            return;
+        }
+        let effects = self.engine_process.keep_up(now);
+        if !effects.is_empty() {
+            // Netflix's engine starts in NORMAL. It must not reach the store while it is unknown
+            // which writes the node has missed.
+            self.withdraw();
+        }
+        self.effects.extend(effects);
+    }
+
+    /// Stops a process. Returns whether it has ended.
+    pub(crate) fn stop(&mut self, now: Timestamp, name: ProcessName, grace: Duration) -> bool {
+        let process = match name {
+            ProcessName::Store => &mut self.store_process,
+            ProcessName::Engine => &mut self.engine_process,
+        };
+        let Some(effects) = process.bring_down(now, grace) else {
+            return true;
+        };
+        self.effects.extend(effects);
+        false
     }
 }
 

@@ -17,7 +17,6 @@ use dynomite_api::contract::{
 use jiff::Timestamp;
 
 use crate::drain_on_shutdown::{Drain, DrainStep};
-use crate::effect::Order;
 use crate::event::StoreSight;
 use crate::lifecycle::Lifecycle;
 use crate::state::State;
@@ -40,7 +39,7 @@ pub(crate) struct Accounting {
     /// [`StoreSight::saved_at`] at the last check.
     saved_at: Option<u64>,
     /// The last account of a draining node, kept until its store has ended.
-    leaving: Option<Account>,
+    pub(crate) leaving: Option<Account>,
     /// Since when the data has been unproven; `None` while it is proven.
     pub(crate) unproven_since: Option<Timestamp>,
 }
@@ -167,23 +166,6 @@ impl Lifecycle {
             complete: standby,
             ..account
         });
-    }
-
-    /// Saves the last account of a draining node after its store has ended. Returns whether there
-    /// is such an account.
-    pub(crate) fn order_last_account(&mut self, now: Timestamp) -> bool {
-        let Some(account) = self.accounting.leaving.take() else {
-            return false;
-        };
-        // A killed store has not finished writing its files.
-        let killed = self.store_process.last_exit().contains("signal");
-        self.record.account = Some(Account {
-            complete: account.complete && !killed,
-            ..account
-        });
-        self.record.served_until = Some(now);
-        self.order(now, Order::Record(Box::new(self.record.clone())));
-        true
     }
 
     /// Takes in the modification time of the files, just before a store starts. After a crash, the

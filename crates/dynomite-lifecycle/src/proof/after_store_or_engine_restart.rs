@@ -10,16 +10,6 @@ use crate::reason;
 use crate::state::{OpeningCause, State};
 
 impl Lifecycle {
-    pub(crate) fn launcher_is_back(&mut self) {
-        // Only one container was terminated, and it has restarted in the same pod. The node
-        // continues, at the latest when its store has saved.
-        match &mut self.state {
-            State::Stopped { exit: false } => self.state = State::Unproven,
-            State::Draining(drain) => drain.back = true,
-            _ => {}
-        }
-    }
-
     /// Whether the store's files are older than the last proven data. A store that starts now must
     /// not load them.
     pub fn has_outlived_files(&self) -> bool {

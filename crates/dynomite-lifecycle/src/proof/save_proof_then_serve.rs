@@ -1,6 +1,8 @@
-//! A proven node: brings the engine to NORMAL, and then opens.
+//! A newly proven node: saves the proof, brings the engine to NORMAL, and then opens.
 
-use dynomite_api::contract::EngineState;
+use std::time::Duration;
+
+use dynomite_api::contract::{EngineState, ProofKind};
 use jiff::Timestamp;
 
 use crate::effect::Order;
@@ -11,6 +13,9 @@ use crate::node_record::ProofRecord;
 use crate::proof::lose_while_serving::STATE_CHANGED;
 use crate::reason;
 use crate::state::{OpeningCause, State};
+
+/// The pause before a failed write of the proof is retried.
+const RECORD_PAUSE: Duration = Duration::from_secs(1);
 
 impl Lifecycle {
     /// The next state of a node that is proven and not open yet.
@@ -141,5 +146,69 @@ impl Lifecycle {
                 EngineState::Resuming | EngineState::Normal
             )
         })
+    }
+
+    /// Saves the proof. The node opens when it is on disk.
+    pub(crate) fn prove(
+        &mut self,
+        now: Timestamp,
+        proof: ProofRecord,
+        entry: OpeningCause,
+    ) -> Option<State> {
+        if self.orders.is_busy() {
+            return None;
+        }
+        self.record.proof = Some(proof.clone());
+        self.record.outlived = self.writes_no_files();
+        self.record.before = match (&entry, proof.kind) {
+            _ if self.record.outlived => false,
+            // Copied data is only in memory until the store has rewritten its files.
+            (OpeningCause::Copy { .. }, _) => false,
+            (_, ProofKind::WarmUp) => self.record.before,
+            _ => true,
+        };
+        self.begin_account(proof.since);
+        let mut record = self.record.clone();
+        record.set_aside = false;
+        if proof.kind != ProofKind::Bootstrap {
+            // Saved together with the proof, so the node needs no second write before it serves.
+            record.used.extend(self.spent_bootstrap());
+        }
+        self.order(now, Order::Record(Box::new(record)));
+        Some(State::Recording {
+            proof: Box::new(proof),
+            entry,
+        })
+    }
+
+    /// The proof is on disk.
+    pub(crate) fn recorded(&mut self) {
+        self.record.set_aside = false;
+        if let State::Recording { proof, entry } = &self.state {
+            let (proof, entry) = (proof.clone(), entry.clone());
+            let message = format!("the data is proven by {:?}", proof.kind);
+            self.note(false, reason::PROVEN, message);
+            self.state = State::Opening { proof, entry };
+        }
+    }
+
+    /// A node that cannot save its new proof stays unproven, and tries again after a pause.
+    pub(crate) fn record_failed(&mut self, now: Timestamp, why: &str) {
+        let message = format!(
+            "the proof could not be written to disk ({why}); check that the data volume has space"
+        );
+        if let State::Recording { .. } = self.state {
+            self.unprove_for(now, RECORD_PAUSE, reason::RECORD_FAILED, message);
+        } else {
+            self.note(true, reason::RECORD_FAILED, message);
+        }
+    }
+
+    pub(crate) fn exposed_failed(&mut self, now: Timestamp, why: &str) {
+        self.withdraw();
+        if let State::Opening { .. } | State::WarmUp(_) = self.state {
+            let message = format!("the store's socket could not be opened to the engine: {why}");
+            self.unprove(now, reason::STORE_UNRESPONSIVE, message);
+        }
     }
 }
