@@ -12,8 +12,8 @@ use jiff::Timestamp;
 use super::findings::Symptom;
 use crate::event::ProcessName;
 use crate::lifecycle::Lifecycle;
+use crate::node_record::LoadStage;
 use crate::reason;
-use crate::restore::LoadStage;
 use crate::state::State;
 use crate::time::after;
 

@@ -1,9 +1,9 @@
 //! When a load may begin, and whether the node saves its own data first.
 
-use dynomite_api::contract::{Persistence, RestoreGoal, RestoreOrder};
+use dynomite_api::contract::{RestoreGoal, RestoreOrder};
 use jiff::Timestamp;
 
-use super::{Fault, Load, LoadStep, PreviousRecord};
+use super::{Fault, Load, LoadStep};
 use crate::event::DataSight;
 use crate::lifecycle::Lifecycle;
 use crate::node_record::ProofRecord;
@@ -56,20 +56,6 @@ impl Lifecycle {
         }
     }
 
-    /// The node's own data that it saved before this restore.
-    fn saved_before(&self, restore: &str) -> Option<&PreviousRecord> {
-        let previous = self.record.previous.as_ref();
-        previous.filter(|previous| previous.restore == restore)
-    }
-
-    /// Whether a load reverts to data that had no proof.
-    pub(super) fn reverts_unproven(&self, restore: &str, goal: RestoreGoal) -> bool {
-        goal == RestoreGoal::Revert
-            && self
-                .saved_before(restore)
-                .is_some_and(|saved| saved.unproven)
-    }
-
     /// The state `Loading`, if a load is due.
     pub(crate) fn begin_load(
         &mut self,
@@ -114,30 +100,5 @@ impl Lifecycle {
                 LoadStep::Mark
             },
         })))
-    }
-
-    /// Whether the store still has the node's data from before the restore. That data is proven, or
-    /// a restarted store has read it from files that no load has touched.
-    fn has_own_data(&self, had: Option<&ProofRecord>, restore: &str) -> bool {
-        match had {
-            Some(proof) => proof.restore.as_deref() != Some(restore),
-            None => self.has_kept_data() && !self.is_touched(restore),
-        }
-    }
-
-    /// Whether an unproven store still has the node's data. A store without persistence has it only
-    /// until it restarts. A new volume has no data.
-    fn has_kept_data(&self) -> bool {
-        let desired = self.desired.as_ref();
-        if desired.is_some_and(|desired| desired.store.persistence == Persistence::None) {
-            return self.store.last().is_some_and(|sight| !sight.empty);
-        }
-        self.record.before
-    }
-
-    /// Whether a load of the restore has begun to replace the store's data.
-    fn is_touched(&self, restore: &str) -> bool {
-        let load = self.record.load.as_ref();
-        load.is_some_and(|load| load.restore == restore)
     }
 }

@@ -18,9 +18,9 @@
 //! A revert is the same procedure with the data that the node saved before the load.
 
 mod begin_load;
-mod load_record;
+mod failed_or_stalled_load;
 mod report;
-mod stalled_or_wrong_load;
+mod save_and_roll_back;
 
 use dynomite_api::contract::{ProofKind, RestoreGoal, RestoreReport, RestoreState, StoreRole};
 use jiff::Timestamp;
@@ -28,11 +28,9 @@ use jiff::Timestamp;
 use crate::effect::{NodeEffect, Order};
 use crate::event::{DataSight, Provided, WhichData};
 use crate::lifecycle::Lifecycle;
-use crate::node_record::{ProofRecord, Record};
+use crate::node_record::{LoadRecord, LoadStage, ProofRecord, Record};
 use crate::reason;
 use crate::state::{CopyProgress, OpeningCause, State};
-
-pub use load_record::{LoadRecord, LoadStage, PreviousRecord};
 
 /// The facts about a restore that outlast one load.
 #[derive(Clone, Debug, Default)]
@@ -239,11 +237,7 @@ impl Lifecycle {
             record.stage = LoadStage::Done { keys };
         }
         if self.reverts_unproven(&load.restore, load.goal) {
-            self.record.before = !self.writes_no_files();
-            self.save();
-            self.effects.push(NodeEffect::EndProviding);
-            let message = "the node has its old data again, without a proof as before".to_owned();
-            self.unprove(now, reason::LOAD_ABORTED, message);
+            self.end_unproven_revert(now);
             return Ok(None);
         }
         let next = self.prove(now, proof, OpeningCause::Grant);
@@ -253,44 +247,6 @@ impl Lifecycle {
             self.warm_ups.reset_failures();
         }
         Ok(next)
-    }
-
-    /// Ends a failed load. Before the mark, the data is unchanged.
-    fn end_load(&mut self, now: Timestamp, load: &Load, fault: Fault) -> Option<State> {
-        self.orders.abandon();
-        self.effects.push(NodeEffect::EndProviding);
-        if load.step.is_before() {
-            // The mark may already be on disk without a proof, so the old record is saved again.
-            self.record.proof = load.had.as_deref().cloned();
-            self.record.before = load.before;
-            self.record.load.clone_from(&load.earlier);
-            self.save();
-            self.restore.refused =
-                Some(fault.report(&load.restore, load.attempt, load.began, false));
-            let (reason, message) = (fault.reason, fault.message);
-            match &load.had {
-                Some(proof) if self.breach(proof).is_none() => {
-                    self.note(true, reason, message);
-                    return Some(State::Opening {
-                        proof: proof.clone(),
-                        entry: OpeningCause::Grant,
-                    });
-                }
-                _ => self.unprove(now, reason, message),
-            }
-            return None;
-        }
-        if let Some(record) = &mut self.record.load {
-            record.stage = LoadStage::Failed {
-                reason: fault.reason.to_owned(),
-                message: fault.message.clone(),
-                retry: fault.retry,
-            };
-        }
-        self.save();
-        let message = format!("the load failed: {}", fault.message);
-        self.unprove(now, fault.reason, message);
-        None
     }
 
     pub(crate) fn load_order_done(&mut self, now: Timestamp, order: &Order) {
@@ -313,18 +269,6 @@ impl Lifecycle {
         }
     }
 
-    /// Ends a running load because an order failed. Returns whether a load was running.
-    pub(crate) fn load_order_failed(&mut self, now: Timestamp, why: &str) -> bool {
-        let State::Loading(load) = &self.state else {
-            return false;
-        };
-        let load = load.clone();
-        if let Some(next) = self.end_load(now, &load, Fault::new(reason::LOAD_FAILED, why)) {
-            self.state = next;
-        }
-        true
-    }
-
     /// The tunnel is ready to serve the data.
     pub(crate) fn provided(&mut self, provided: Provided) {
         if let State::Loading(load) = &mut self.state
@@ -336,67 +280,10 @@ impl Lifecycle {
         }
     }
 
-    /// The tunnel can no longer read the data that it serves.
-    pub(crate) fn source_failed(&mut self, now: Timestamp, history: &str, why: &str) {
-        if matches!(&self.state, State::Loading(load) if load.history == history) {
-            self.load_order_failed(now, why);
-        }
-    }
-
     pub(crate) fn saw_data(&mut self, now: Timestamp, which: WhichData, sight: DataSight) {
         match which {
             WhichData::Staged => self.restore.staged = Some(sight),
             WhichData::Previous => self.saw_previous(now, sight),
-        }
-    }
-
-    fn saw_previous(&mut self, now: Timestamp, sight: DataSight) {
-        let has_replicas = self.has_replicas();
-        let State::Loading(load) = &mut self.state else {
-            return;
-        };
-        if load.step != (LoadStep::Save { ordered: true }) {
-            return;
-        }
-        match sight {
-            DataSight::Coming { restore, bytes } if restore == load.restore => {
-                load.bytes = (bytes, None);
-            }
-            DataSight::Ready {
-                restore,
-                keys,
-                expiring,
-            } if restore == load.restore => {
-                self.record.previous = Some(PreviousRecord {
-                    restore,
-                    keys,
-                    expiring,
-                    unproven: has_replicas && load.had.is_none(),
-                });
-                load.step = LoadStep::Mark;
-            }
-            DataSight::Failed { restore, why } if restore == load.restore => {
-                let message = format!("the node's own data could not be saved: {why}");
-                let load = load.clone();
-                let fault = Fault::new(reason::NOT_SAVED, message);
-                if let Some(next) = self.end_load(now, &load, fault) {
-                    self.state = next;
-                }
-            }
-            _ => {}
-        }
-    }
-
-    pub(crate) fn store_left_the_load(&mut self, now: Timestamp) {
-        let State::Loading(load) = &self.state else {
-            return;
-        };
-        let load = load.clone();
-        let ended = format!("the store ended ({})", self.store_process.last_exit());
-        let fault = Fault::new(reason::STORE_ENDED, format!("{ended} while it loaded"));
-        if let Some(State::Opening { .. }) = self.end_load(now, &load, fault) {
-            // The store's data ended with the store.
-            self.unprove(now, reason::STORE_ENDED, ended);
         }
     }
 }
