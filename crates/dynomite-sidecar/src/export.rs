@@ -14,17 +14,13 @@ use bytes::BytesMut;
 use clap::Args;
 use dynomite_api::contract::{BackupPlace, MAX_SMALL_OBJECT, Provider, StoreCredentials};
 use dynomite_bucket::{Bucket, ENTRY_CA, entry_names};
-use dynomite_snapshot::as_commands::Commands;
+use dynomite_snapshot::as_commands::{Commands, LARGEST};
 use dynomite_snapshot::envelope::EncryptionKey;
 use dynomite_snapshot::manifest::{Manifest, Snapshot};
 use dynomite_snapshot::verified_transfer::SnapshotDecoder;
 use jiff::Timestamp;
 
 use crate::snapshot::APPEND_ONLY_ADVICE;
-
-/// The largest value or function library that is exported, bytes. Exporting it needs several times
-/// as much memory.
-const LARGEST: usize = 512 << 20;
 
 /// Bytes that are unpacked at once.
 const PIECE: usize = 256 << 10;
@@ -252,9 +248,9 @@ mod tests {
     use std::io::{Read as _, Write as _};
     use std::os::unix::net::UnixStream;
 
-    use dynomite_snapshot::envelope::{SALT, Secret};
+    use dynomite_snapshot::envelope::{SALT, Secret, context};
     use dynomite_snapshot::manifest::{Compression, Extent};
-    use dynomite_snapshot::verified_transfer::{SnapshotEncoder, context};
+    use dynomite_snapshot::verified_transfer::SnapshotEncoder;
     use serde_json::json;
 
     use super::*;

@@ -9,15 +9,20 @@
 //! does anything in an encoding that is not decoded here. A store takes all of it by
 //! `redis-cli --pipe`.
 
-mod value;
+mod decode_rdb_value;
 
 use bytes::BytesMut;
 use dynomite_protocol::resp::write;
 
+use self::decode_rdb_value::Value;
 use crate::rdb::{self, RdbEvent, RdbKey, Reader, RecordKind, Version, crc64_of};
 
 /// Maximum elements in one command, so that no command blocks a store for long.
 const BATCH: usize = 64;
+
+/// The largest value or function library that is exported, bytes. Exporting it needs several times
+/// as much memory.
+pub const LARGEST: usize = 512 << 20;
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum CommandsError {
@@ -80,7 +85,7 @@ impl Commands {
                     self.is_holding = true;
                 }
                 RdbEvent::Ended(RecordKind::Function) => {
-                    if let Some(code) = value::text(&self.held, self.limit) {
+                    if let Some(code) = decode_rdb_value::text(&self.held, self.limit) {
                         // The snapshot of every token has the same libraries.
                         command(out, &[b"FUNCTION", b"LOAD", b"REPLACE", &code]);
                     }
@@ -122,10 +127,10 @@ fn command(out: &mut BytesMut, arguments: &[&[u8]]) {
 }
 
 fn entry(version: Option<Version>, key: &RdbKey, bytes: &[u8], limit: usize, out: &mut BytesMut) {
-    let decoded = value::decode(key.encoding, bytes, limit);
+    let decoded = decode_rdb_value::decode(key.encoding, bytes, limit);
     match decoded {
-        Some(value::Value::String(text)) => command(out, &[b"SET", &key.name, &text]),
-        Some(value::Value::Elements { verb, width, all }) => {
+        Some(Value::String(text)) => command(out, &[b"SET", &key.name, &text]),
+        Some(Value::Elements { verb, width, all }) => {
             for batch in all.chunks(BATCH * width) {
                 let mut arguments: Vec<&[u8]> = vec![verb, &key.name];
                 arguments.extend(batch.iter().map(Vec::as_slice));

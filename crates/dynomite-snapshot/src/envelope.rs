@@ -18,7 +18,7 @@ use crate::manifest::{Compression, Extent};
 use crate::sha256;
 use encryption::{Open, Seal};
 
-pub use encryption::{EncryptionKey, OVERHEAD, SALT};
+pub use encryption::{EncryptionKey, OVERHEAD, SALT, context};
 
 /// The zstd level. Higher levels take several times as long and save only a few percent.
 pub const LEVEL: i32 = 1;

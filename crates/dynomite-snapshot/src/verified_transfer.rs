@@ -2,7 +2,7 @@
 
 use jiff::Timestamp;
 
-use crate::envelope::{self, EncryptionKey, Pack, Secret, Unpack};
+use crate::envelope::{self, EncryptionKey, Pack, Secret, Unpack, context};
 use crate::manifest::{Compression, Extent, Manifest, Snapshot};
 use crate::rdb::{self, Summary, Verifier};
 
@@ -26,11 +26,6 @@ pub enum TransferError {
         /// In the manifest.
         expected: String,
     },
-}
-
-/// The encryption context of an object: it decrypts only as the data of this backup and token.
-pub fn context(uid: &str, backup: &str, token: dynomite_protocol::token::Token) -> Vec<u8> {
-    format!("{uid}/{backup}/{token}").into_bytes()
 }
 
 impl Manifest {

@@ -14,11 +14,11 @@ use dynomite_api::contract::{
 use dynomite_bucket::{Bucket, Throttle, Upload};
 use dynomite_lifecycle::room_for_copy;
 use dynomite_protocol::token::Token;
-use dynomite_snapshot::envelope::{EncryptionKey, SALT, Secret};
+use dynomite_snapshot::envelope::{self, EncryptionKey, SALT, Secret};
 use dynomite_snapshot::layout::{BackupId, BackupObject, Directory, Place};
 use dynomite_snapshot::manifest::{Cipher, Compression, Encryption, Extent, Snapshot, SourceNode};
 use dynomite_snapshot::rdb::Summary;
-use dynomite_snapshot::verified_transfer::{self, SnapshotEncoder};
+use dynomite_snapshot::verified_transfer::SnapshotEncoder;
 use jiff::Timestamp;
 use rustls::crypto::ring::default_provider;
 use tokio::sync::{oneshot, watch};
@@ -141,7 +141,7 @@ impl SnapshotJob {
             key: directory.key(object),
             directory,
             name: object.to_string(),
-            context: verified_transfer::context(&cluster.uid, &self.order.backup, token),
+            context: envelope::context(&cluster.uid, &self.order.backup, token),
         })
     }
 

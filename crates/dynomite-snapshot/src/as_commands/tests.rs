@@ -144,7 +144,7 @@ fn integers_of_every_width_are_signed() {
     bytes.push(0xff);
     let mut stored = vec![u8::try_from(bytes.len()).expect("small")];
     stored.append(&mut bytes);
-    let decoded = value::decode(20, &stored, LIMIT);
+    let decoded = decode_rdb_value::decode(20, &stored, LIMIT);
     let expected = [
         "127",
         "-1",
@@ -154,7 +154,7 @@ fn integers_of_every_width_are_signed() {
         "-2147483648",
         "-1",
     ];
-    let Some(value::Value::Elements { all, .. }) = decoded else {
+    let Some(decode_rdb_value::Value::Elements { all, .. }) = decoded else {
         panic!("{decoded:?}");
     };
     assert_eq!(all, expected.map(|text| text.as_bytes().to_vec()));
@@ -169,9 +169,9 @@ proptest! {
 
     #[test]
     fn any_bytes_decode_or_do_not(encoding in 0_u8..30, bytes in prop::collection::vec(any::<u8>(), 0..60)) {
-        let _ = value::decode(encoding, &bytes, LIMIT);
+        let _ = decode_rdb_value::decode(encoding, &bytes, LIMIT);
         let with_length = [vec![u8::try_from(bytes.len()).expect("small")], bytes].concat();
-        if let Some(value::Value::Elements { width, all, .. }) = value::decode(encoding, &with_length, LIMIT) {
+        if let Some(decode_rdb_value::Value::Elements { width, all, .. }) = decode_rdb_value::decode(encoding, &with_length, LIMIT) {
             prop_assert!(all.len().is_multiple_of(width) && !all.is_empty());
         }
     }

@@ -196,3 +196,8 @@ impl Open {
         if last { Ok(()) } else { pieces.next() }
     }
 }
+
+/// The encryption context of an object: it decrypts only as the data of this backup and token.
+pub fn context(uid: &str, backup: &str, token: dynomite_protocol::token::Token) -> Vec<u8> {
+    format!("{uid}/{backup}/{token}").into_bytes()
+}

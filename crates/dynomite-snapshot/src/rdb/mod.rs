@@ -7,6 +7,8 @@
 //! [`Reader`] follows the format and says where each record begins and ends; [`Verifier`] counts
 //! and digests what passes. Neither holds a value, and neither allocates by a declared length.
 
+mod checksum;
+mod count_keys_and_digest;
 mod error;
 mod grammar;
 mod lzf;
@@ -14,8 +16,10 @@ mod packed;
 mod reader;
 mod reader_events;
 mod text;
-mod verifier;
 
+pub use checksum::Checksum;
+pub(crate) use checksum::{crc64, crc64_of};
+pub use count_keys_and_digest::{Counts, Summary, Verifier};
 pub use dynomite_protocol::store::Format as Version;
 pub use error::{RdbError, RdbFault};
 pub use grammar::ValueType;
@@ -23,29 +27,6 @@ pub(crate) use lzf::unpack;
 pub(crate) use packed::{length_behind, listpack_head, ziplist_encoding};
 pub use reader::Reader;
 pub use reader_events::{RdbEvent, RdbKey, RecordKind};
-pub use verifier::{Counts, Summary, Verifier};
-
-use crc_fast::{CrcAlgorithm, Digest};
-use serde::{Deserialize, Serialize};
-
-/// Begins the checksum at the end of a file (the "Jones" polynomial).
-pub(crate) fn crc64() -> Digest {
-    Digest::new(CrcAlgorithm::Crc64Redis)
-}
-
-pub(crate) fn crc64_of(bytes: &[u8]) -> u64 {
-    crc_fast::checksum(CrcAlgorithm::Crc64Redis, bytes)
-}
-
-/// Whether a file has a checksum. A wrong checksum is an [`RdbError`].
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub enum Checksum {
-    /// It was written and fits.
-    Right,
-    /// The store does not write it (`rdbchecksum no`), or the format is older than it.
-    NotWritten,
-}
 
 #[cfg(test)]
 mod tests;

@@ -283,14 +283,8 @@ impl Reader {
         }
         let stored = if written { self.little(8) } else { 0 };
         self.next(ReaderState::Ended);
-        if stored == 0 {
-            return Ok(Some(Signal::Finished(Checksum::NotWritten)));
-        }
-        let computed = self.digest.finalize();
-        if stored != computed {
-            return Err(RdbFault::Checksum { stored, computed });
-        }
-        Ok(Some(Signal::Finished(Checksum::Right)))
+        let checksum = Checksum::check(stored, self.digest.finalize())?;
+        Ok(Some(Signal::Finished(checksum)))
     }
 
     /// Begins the record of an opcode or type.

@@ -494,7 +494,7 @@ pub(super) fn unpack(
     object: &[u8],
 ) -> Result<Vec<u8>, verified_transfer::TransferError> {
     let key = EncryptionKey::new(*b"canary-canary-canary-canary-0000");
-    let context = verified_transfer::context("cluster", BACKUP, entry.token);
+    let context = dynomite_snapshot::envelope::context("cluster", BACKUP, entry.token);
     let now = Timestamp::now();
     let mut download = SnapshotDecoder::of(entry, &context, Some(&key), now)?;
     let (mut raw, mut rest) = (Vec::new(), object);
