@@ -1,4 +1,4 @@
-//! The backups in a bucket, their states, and orphaned objects.
+//! The backups in a bucket, and their states.
 //!
 //! Manifests decide, never the order or completeness of a listing: an object is orphaned only after
 //! its manifest was requested by key, and is missing or does not name it.
@@ -14,16 +14,18 @@
 //!  not asked, no answer                 Unknown    no        waits while it is the newest
 //! ```
 
+mod good_or_bad_backup;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use dynomite_api::contract::ObjectFacts;
 use dynomite_protocol::token::Token;
-use jiff::{SignedDuration, Timestamp};
+use jiff::Timestamp;
 
-use crate::layout::{BackupId, BackupObject, Directory, Found, find};
+use crate::layout::{BackupObject, Directory, Found, find};
 use crate::manifest::Manifest;
 
-pub use crate::retention::{Policy, RetentionDecision};
+pub use good_or_bad_backup::lacks;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ManifestLookup {
@@ -157,62 +159,9 @@ impl Catalog {
     pub fn manager_days(&self) -> &[ManagerDay] {
         &self.days
     }
-
-    /// Keys of orphaned objects: leftovers of failed or abandoned uploads, older than `grace`.
-    pub fn orphans(&self, grace: SignedDuration, now: Timestamp) -> Vec<String> {
-        let old = |modified: &Timestamp| now.duration_since(*modified) > grace;
-        let mut orphans = Vec::new();
-        for entry in &self.entries {
-            if entry.in_use || entry.running {
-                continue;
-            }
-            let ours: BTreeSet<String> = match &entry.state {
-                BackupState::Good(manifest) => entry.keys_of(manifest).collect(),
-                BackupState::Failed => BTreeSet::new(),
-                BackupState::Bad(_)
-                | BackupState::Running
-                | BackupState::Unread
-                | BackupState::Unknown(_) => continue,
-            };
-            // A recent object may belong to an upload that we do not know about.
-            let objects = || entry.objects.iter().filter(|(key, _)| !ours.contains(*key));
-            if objects().all(|(_, (_, modified))| old(modified)) {
-                orphans.extend(objects().map(|(key, _)| key.clone()));
-            }
-        }
-        orphans
-    }
 }
 
 impl CatalogEntry {
-    fn new(
-        directory: Directory,
-        objects: BTreeMap<String, (u64, Timestamp)>,
-        facts: &BucketFacts,
-    ) -> Self {
-        let running = facts.running.contains(&directory);
-        let mut entry = Self {
-            in_use: facts.in_use.contains(&directory),
-            state: BackupState::Failed,
-            running,
-            directory,
-            objects,
-        };
-        entry.state = match facts.manifests.get(&entry.directory) {
-            Some(ManifestLookup::Read(manifest)) => match entry.obstacle(manifest, facts) {
-                Some(why) => BackupState::Bad(why),
-                None => BackupState::Good(manifest.clone()),
-            },
-            Some(ManifestLookup::Unreadable(why)) => BackupState::Bad(why.clone()),
-            Some(ManifestLookup::Unknown(why)) => BackupState::Unknown(why.clone()),
-            _ if running => BackupState::Running,
-            Some(ManifestLookup::Absent) => BackupState::Failed,
-            None if entry.lists_manifest() => BackupState::Unread,
-            None => BackupState::Unknown("its manifest was not asked for".to_owned()),
-        };
-        entry
-    }
-
     pub(crate) fn lists_manifest(&self) -> bool {
         let key = self.directory.key(BackupObject::Manifest);
         self.objects.contains_key(&key)
@@ -222,28 +171,6 @@ impl CatalogEntry {
     fn exists(&self, facts: &BucketFacts) -> bool {
         let absent = facts.manifests.get(&self.directory) == Some(&ManifestLookup::Absent);
         self.running || !self.objects.is_empty() || !absent
-    }
-
-    /// Why the backup cannot be restored, if it cannot.
-    fn obstacle(&self, manifest: &Manifest, facts: &BucketFacts) -> Option<String> {
-        let Directory { place, id } = &self.directory;
-        if BackupId::parse(&manifest.backup.id).as_ref() != Some(id)
-            || manifest.ring.uid != place.uid()
-        {
-            return Some("its manifest is of another backup".to_owned());
-        }
-        if facts.refuted.contains(&self.directory) {
-            return Some("it did not load when it was verified".to_owned());
-        }
-        lacks(&self.directory, manifest, |key| {
-            self.objects.get(key).map(|(bytes, _)| *bytes)
-        })
-    }
-
-    fn keys_of<'a>(&'a self, manifest: &'a Manifest) -> impl Iterator<Item = String> + 'a {
-        let snapshots = manifest.snapshots.iter();
-        let snapshots = snapshots.map(|snapshot| format!("{}{}", self.directory, snapshot.object));
-        snapshots.chain([self.directory.key(BackupObject::Manifest)])
     }
 
     /// Its manifest, if it can be restored.
@@ -261,25 +188,6 @@ impl CatalogEntry {
         let others: Vec<String> = others.collect();
         [vec![manifest], others].concat()
     }
-}
-
-/// Describes the first object of a backup that is missing or has the wrong size. A manifest can
-/// reach another region before its data. `bytes` returns the size of an object.
-pub fn lacks(
-    directory: &Directory,
-    manifest: &Manifest,
-    bytes: impl Fn(&str) -> Option<u64>,
-) -> Option<String> {
-    manifest.snapshots.iter().find_map(|snapshot| {
-        match bytes(&format!("{directory}{}", snapshot.object)) {
-            None => Some(format!("{} is missing", snapshot.object)),
-            Some(bytes) if bytes != snapshot.stored.bytes => Some(format!(
-                "{} has {bytes} bytes, and {} were written",
-                snapshot.object, snapshot.stored.bytes
-            )),
-            Some(_) => None,
-        }
-    })
 }
 
 #[cfg(test)]

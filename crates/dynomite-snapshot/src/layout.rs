@@ -151,16 +151,6 @@ impl Place {
     pub fn uid(&self) -> &str {
         &self.uid
     }
-
-    /// The namespace of the ring.
-    pub fn namespace(&self) -> &str {
-        &self.namespace
-    }
-
-    /// The name of the ring.
-    pub fn cluster(&self) -> &str {
-        &self.cluster
-    }
 }
 
 impl fmt::Display for Place {

@@ -1,25 +1,23 @@
-//! The errand that deletes orphaned objects, and the backups that `keep_by_count_and_age` lets go.
+//! The errand that deletes `orphaned_objects`, and the backups that `keep_by_count_and_age` lets go.
 //!
 //! Manifests decide, read again from the bucket: a backup goes only after a newer good backup was seen.
 
 mod keep_by_count_and_age;
+mod orphaned_objects;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use dynomite_api::contract::{BucketAction, BucketAnswer};
-use jiff::{SignedDuration, Timestamp};
+use jiff::Timestamp;
 
+use self::orphaned_objects::{ORPHAN_GRACE, window_start};
 use crate::catalog::{BucketFacts, Catalog, CatalogEntry, ManifestLookup};
 use crate::errand::{ErrandBucket, ErrandError, KEYS_PER_DELETE, list, manifest_text, request};
-use crate::layout::{BackupId, BackupObject, Directory, Found, Place, find};
+use crate::layout::{BackupObject, Directory, Found, Place, find};
 use crate::manifest::Manifest;
 
 pub use keep_by_count_and_age::{Policy, RetentionDecision};
 
-/// The least age of an orphaned object: an unknown upload may still go on.
-const ORPHAN_GRACE: SignedDuration = SignedDuration::from_hours(24);
-/// How far back orphans are looked for without a policy. The full listing would grow for ever.
-const ORPHAN_WINDOW: SignedDuration = SignedDuration::from_hours(30 * 24);
 /// How many of the newest and of the oldest manifests one round reads. Later rounds reach the others.
 const NEWEST: usize = 50;
 const OLDEST: usize = 100;
@@ -160,16 +158,6 @@ async fn read_manifest(
         Err(error) if error.is_transient() => return Err(error),
         Err(error) => ManifestLookup::Unknown(error.message),
     })
-}
-
-/// A key before all backups that began within [`ORPHAN_WINDOW`].
-fn window_start(order: &RetentionOrder) -> Option<String> {
-    let began = order.now.checked_sub(ORPHAN_WINDOW).ok()?;
-    let directory = Directory {
-        place: order.ring.clone(),
-        id: BackupId::new(began, 0, "0").ok()?,
-    };
-    Some(directory.to_string())
 }
 
 /// Deletes objects, and reports what the bucket keeps.

@@ -1,8 +1,10 @@
+use jiff::SignedDuration;
 use proptest::prelude::*;
 
 use super::*;
-use crate::layout::Place;
+use crate::layout::{BackupId, Place};
 use crate::manifest::tests::{at, manifest};
+use crate::retention::{Policy, RetentionDecision};
 
 const HOUR: i64 = 3600;
 const BEGIN: i64 = 1_795_132_800;
