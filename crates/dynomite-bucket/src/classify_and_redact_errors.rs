@@ -1,9 +1,14 @@
 //! Turns an error of `object_store` into a reason, a remedy and a message without secrets.
 
+use std::collections::BTreeMap;
 use std::error::Error as StdError;
 use std::io::ErrorKind;
+use std::sync::Arc;
+
+use dynomite_api::contract::{MAX_LISTED, StoreCredentials};
 
 use crate::error::{BucketError, FailureReason};
+use crate::open::{Bucket, ENTRY_CA};
 
 /// Characters of a storage's message that are kept.
 const MAX_WORDS: usize = 300;
@@ -265,6 +270,50 @@ fn without_tokens(words: &str) -> String {
     }
     clean.push_str(rest);
     clean
+}
+
+impl Bucket {
+    /// Explains a failed read. Without the right to list the whole bucket, storages answer 403
+    /// for a missing object. A listing of its directory may still be allowed, and settles it.
+    pub(crate) async fn explain_read(
+        &self,
+        doing: &str,
+        key: &str,
+        error: &object_store::Error,
+    ) -> BucketError {
+        let error = self.explain(doing, key, error);
+        if !error.denied {
+            return error;
+        }
+        let key = key.trim_matches('/');
+        let directory = key.rsplit_once('/').map_or("", |(directory, _)| directory);
+        match self.list(directory, None, MAX_LISTED).await {
+            Ok((found, _)) if found.iter().any(|object| object.key == key) => error.with_remedy(
+                "the object exists: allow the credentials to read it, and to use its KMS key",
+            ),
+            Ok((_, false)) => {
+                self.failure(FailureReason::NoSuchObject, doing, key, "it does not exist")
+            }
+            Err(listing) if !listing.denied => error,
+            // Never reported as missing: retention deletes a backup that has no manifest.
+            _ => error.with_remedy(
+                "the object does not exist, or may not be read; the storage says which only with \
+                 the right to list (s3:ListBucket, storage.objects.list), so check the name and \
+                 grant that right",
+            ),
+        }
+    }
+}
+
+/// The values of a Secret that no message may quote. Redacting a value of under six bytes
+/// would garble every message.
+pub(crate) fn secrets(entries: &BTreeMap<String, String>) -> Arc<[String]> {
+    let public = [ENTRY_CA, StoreCredentials::PROXY_USERNAME];
+    let hidden = entries
+        .iter()
+        .filter(|(key, _)| !public.contains(&key.as_str()));
+    let values = hidden.map(|(_, value)| value.trim().to_owned());
+    values.filter(|value| value.len() >= 6).collect()
 }
 
 #[cfg(test)]

@@ -1,10 +1,13 @@
 //! Where credentials come from: the entries of a Secret, or the pod's environment.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use dynomite_api::contract::{Provider, WebIdentity};
+use object_store::StaticCredentialProvider;
 use object_store::aws::AmazonS3ConfigKey;
 use object_store::azure::AzureConfigKey;
+use object_store::gcp::{GcpCredential, GoogleCloudStorageBuilder};
 
 /// The names of a Secret's entries that open storage, of whatever kind.
 pub fn entry_names() -> impl Iterator<Item = &'static str> {
@@ -50,7 +53,7 @@ const METADATA_OFF_GOOGLE: &str = "NO_GCE_CHECK";
 /// The region of the pod, set by Amazon's webhook.
 pub(crate) const REGION_S3: &str = "AWS_REGION";
 /// The entry of a Secret for Google: a service account's key, JSON.
-pub(crate) const ENTRY_GOOGLE: &str = "GOOGLE_SERVICE_ACCOUNT_KEY";
+const ENTRY_GOOGLE: &str = "GOOGLE_SERVICE_ACCOUNT_KEY";
 /// Entries of a Secret for Azure: a key, a shared access signature, or a service principal.
 pub(crate) const ENTRIES_AZURE: [(&str, AzureConfigKey); 5] = [
     ("AZURE_STORAGE_KEY", AzureConfigKey::AccessKey),
@@ -145,4 +148,21 @@ pub(crate) fn chosen<K: Copy>(
         .iter()
         .filter_map(|(name, key)| Some((*key, identity.0.get(*name)?.clone())));
     of_pod.collect()
+}
+
+/// Gives Google the Secret's key. Without a key, requests to a self-hosted service go unsigned,
+/// because that service has no Google identities.
+pub(crate) fn with_google_key(
+    builder: GoogleCloudStorageBuilder,
+    entries: &BTreeMap<String, String>,
+    is_self_hosted: bool,
+) -> GoogleCloudStorageBuilder {
+    match entries.get(ENTRY_GOOGLE) {
+        Some(key) => builder.with_service_account_key(key.trim()),
+        None if is_self_hosted => builder
+.with_skip_signature(true)
+// Writes still ask for a token, and no service would issue it.
+.with_credentials(Arc::new(StaticCredentialProvider::new(GcpCredential { bearer: String::new(), }))),
+        None => builder,
+    }
 }

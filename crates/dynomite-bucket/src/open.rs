@@ -6,20 +6,19 @@ use std::path::Path as File;
 use std::sync::Arc;
 
 use dynomite_api::contract::{BackupPlace, Provider, StoreCredentials};
-use object_store::StaticCredentialProvider;
 use object_store::aws::AmazonS3Builder;
 use object_store::azure::MicrosoftAzureBuilder;
 use object_store::client::HttpConnector as _;
-use object_store::gcp::{GcpCredential, GoogleCloudStorageBuilder};
+use object_store::gcp::GoogleCloudStorageBuilder;
 use object_store::local::LocalFileSystem;
 use object_store::{ClientOptions, ObjectStore};
 use url::Url;
 
-use crate::classify_and_redact_errors::explain;
+use crate::classify_and_redact_errors::{explain, secrets};
 use crate::error::{BucketError, FailureReason};
 use crate::keys_or_pod_identity::{
-    ENTRIES_AZURE, ENTRIES_S3, ENTRY_GOOGLE, IDENTITY_AZURE, IDENTITY_S3, METADATA_AZURE,
-    METADATA_S3, PodIdentity, REGION_S3, chosen,
+    ENTRIES_AZURE, ENTRIES_S3, IDENTITY_AZURE, IDENTITY_S3, METADATA_AZURE, METADATA_S3,
+    PodIdentity, REGION_S3, chosen, with_google_key,
 };
 use crate::list_and_abort_uploads::UploadListing;
 use crate::proxy_and_connect_errors::Connector;
@@ -98,15 +97,7 @@ impl Bucket {
             Some(proxy) => format!("{} (through proxy {proxy})", name_of(&place.provider)),
             None => name_of(&place.provider),
         };
-        // Redacting a shorter value would garble every message.
-        let secrets: Arc<[String]> = entries
-            .iter()
-            .filter(|(key, value)| {
-                ![ENTRY_CA, StoreCredentials::PROXY_USERNAME].contains(&key.as_str())
-                    && value.trim().len() >= 6
-            })
-            .map(|(_, value)| value.trim().to_owned())
-            .collect();
+        let secrets = secrets(entries);
         let opened = match &place.provider {
             Provider::S3 {
                 bucket,
@@ -331,17 +322,7 @@ fn google(
     if let Some(endpoint) = endpoint {
         builder = builder.with_base_url(endpoint);
     }
-    if let Some(key) = entries.get(ENTRY_GOOGLE) {
-        builder = builder.with_service_account_key(key.trim());
-    } else if endpoint.is_some() {
-        // A self-hosted service has no Google identities.
-        builder = builder
-            .with_skip_signature(true)
-            // Writes still ask for a token, and no service would issue it.
-            .with_credentials(Arc::new(StaticCredentialProvider::new(GcpCredential {
-                bearer: String::new(),
-            })));
-    }
+    let builder = with_google_key(builder, entries, endpoint.is_some());
     builder.build().map(shared)
 }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::{Bytes, BytesMut};
-use dynomite_api::contract::{MAX_LISTED, ObjectFacts};
+use dynomite_api::contract::ObjectFacts;
 use futures::StreamExt as _;
 use jiff::Timestamp;
 use object_store::path::Path;
@@ -107,37 +107,6 @@ impl Bucket {
         }
         let more = found.len() > limit;
         Ok((found.into_values().take(limit).collect(), more))
-    }
-
-    /// Explains a failed read. Without the right to list the whole bucket, storages answer 403
-    /// for a missing object. A listing of its directory may still be allowed, and settles it.
-    pub(crate) async fn explain_read(
-        &self,
-        doing: &str,
-        key: &str,
-        error: &object_store::Error,
-    ) -> BucketError {
-        let error = self.explain(doing, key, error);
-        if !error.denied {
-            return error;
-        }
-        let key = key.trim_matches('/');
-        let directory = key.rsplit_once('/').map_or("", |(directory, _)| directory);
-        match self.list(directory, None, MAX_LISTED).await {
-            Ok((found, _)) if found.iter().any(|object| object.key == key) => error.with_remedy(
-                "the object exists: allow the credentials to read it, and to use its KMS key",
-            ),
-            Ok((_, false)) => {
-                self.failure(FailureReason::NoSuchObject, doing, key, "it does not exist")
-            }
-            Err(listing) if !listing.denied => error,
-            // Never reported as missing: retention deletes a backup that has no manifest.
-            _ => error.with_remedy(
-                "the object does not exist, or may not be read; the storage says which only with \
-                 the right to list (s3:ListBucket, storage.objects.list), so check the name and \
-                 grant that right",
-            ),
-        }
     }
 }
 
