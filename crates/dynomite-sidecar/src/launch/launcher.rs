@@ -15,9 +15,9 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
+use super::explain_exit::ProgramOutput;
 use super::messages::{Command, Lines, Message, encode};
 use super::process;
-use super::program_output::ProgramOutput;
 use super::read_memory_limit;
 use super::start_stop_kill::{Effect, Event, Machine};
 

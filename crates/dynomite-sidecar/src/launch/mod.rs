@@ -23,11 +23,11 @@
 //! sidecar itself and has no socket. It prepares the shared volume, runs `dynomite-sidecar run`,
 //! and restarts it after a crash.
 
+mod explain_exit;
 mod launcher;
 mod launcher_client;
 pub(crate) mod messages;
 mod process;
-mod program_output;
 pub(crate) mod read_memory_limit;
 mod restart_sidecar;
 mod start_stop_kill;

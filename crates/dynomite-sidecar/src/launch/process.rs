@@ -7,10 +7,10 @@ use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::Stdio;
 
-use rustix::process::{Pid, Signal, WaitOptions, WaitStatus};
+use rustix::process::{Pid, Signal, WaitOptions};
 use tokio::signal::unix::{self, SignalKind};
 
-use super::program_output::ProgramOutput;
+use super::explain_exit::{Exit, ProgramOutput};
 
 /// Starts a program with the launcher's environment plus `environment`. The program gets its own
 /// process group, so that [`kill`] also reaches its children.
@@ -74,41 +74,6 @@ pub(super) fn reap(pid: Option<i32>) -> Option<Exit> {
         }
     }
     found
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Exit {
-    Code(i32),
-    Signal(i32),
-}
-
-impl Exit {
-    fn of(status: WaitStatus) -> Self {
-        match (status.exit_status(), status.terminating_signal()) {
-            (Some(code), _) => Self::Code(code),
-            (None, signal) => Self::Signal(signal.unwrap_or_default()),
-        }
-    }
-
-    /// The code a shell would give.
-    pub(super) fn code(self) -> u8 {
-        let code = match self {
-            Self::Code(code) => code,
-            Self::Signal(signal) => 128 + signal,
-        };
-        u8::try_from(code).unwrap_or(u8::MAX)
-    }
-
-    /// Describes the exit. Adds the most likely cause of a SIGKILL that was not `ordered`.
-    pub(super) fn words(self, ordered: bool) -> String {
-        match self {
-            Self::Code(code) => format!("exit status {code}"),
-            Self::Signal(9) if !ordered => {
-                "killed by signal 9; out of memory is the usual cause".to_owned()
-            }
-            Self::Signal(signal) => format!("killed by signal {signal}"),
-        }
-    }
 }
 
 /// SIGTERM and SIGINT, which both ask this process to end.

@@ -54,7 +54,8 @@ pub(super) async fn run(
     args: &[OsString],
     plain_port: fn(&[OsString]) -> anyhow::Result<SocketAddr>,
 ) -> anyhow::Result<ExitCode> {
-    let mut signals = Signals::listen()?;
+    let children = signal(SignalKind::child())?;
+    let ends = process::EndSignals::listen()?;
     process::adopt_orphans();
     let binary = std::env::current_exe().context("cannot find this program's own file")?;
     prepare(run_dir, &binary)?;
@@ -63,21 +64,7 @@ pub(super) async fn run(
     let launcher = hung_sidecar::PortHolder::new(listener)?;
     let mut command = vec![OsString::from("run"), OsString::from("--beneath-launcher")];
     command.extend_from_slice(args);
-    supervise(&binary, &command, &launcher, &mut signals).await
-}
-
-struct Signals {
-    children: Signal,
-    ends: process::EndSignals,
-}
-
-impl Signals {
-    fn listen() -> std::io::Result<Self> {
-        Ok(Self {
-            children: signal(SignalKind::child())?,
-            ends: process::EndSignals::listen()?,
-        })
-    }
+    supervise(&binary, &command, &launcher, children, ends).await
 }
 
 /// Restarts a program whenever it ends, until it ends after SIGTERM.
@@ -85,7 +72,8 @@ async fn supervise(
     program: &Path,
     args: &[OsString],
     launcher: &hung_sidecar::PortHolder,
-    signals: &mut Signals,
+    mut children: Signal,
+    mut ends: process::EndSignals,
 ) -> anyhow::Result<ExitCode> {
     let mut pause = Duration::ZERO;
     let mut terminating = false;
@@ -99,7 +87,7 @@ async fn supervise(
         let mut hangs = false;
         let exit = loop {
             tokio::select! {
-                _ = signals.children.recv() => if let Some(exit) = process::reap(Some(pid)) {
+                _ = children.recv() => if let Some(exit) = process::reap(Some(pid)) {
                     break exit;
                 },
                 _ = look.tick(), if !hangs => if beats.look() {
@@ -107,7 +95,7 @@ async fn supervise(
                     hangs = true;
                     process::kill(pid);
                 },
-                () = signals.ends.next() => {
+                () = ends.next() => {
                     terminating = true;
                     process::terminate(pid);
                 }
@@ -120,7 +108,7 @@ async fn supervise(
         pause = next_pause(pause, begun.elapsed());
         tokio::select! {
             () = tokio::time::sleep(pause) => {}
-            () = signals.ends.next() => return Ok(ExitCode::from(exit.code())),
+            () = ends.next() => return Ok(ExitCode::from(exit.code())),
         }
     }
 }

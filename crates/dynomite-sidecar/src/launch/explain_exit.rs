@@ -1,5 +1,5 @@
-//! A program's output: forwarded to the launcher's output, with the last lines kept to explain an
-//! exit.
+//! How a program's exit is explained: its status or signal, and the line of its output that tells
+//! the cause. All output is forwarded to the launcher's output.
 
 use std::collections::VecDeque;
 use std::io::{self, BufRead, BufReader, PipeReader, PipeWriter, Write};
@@ -7,6 +7,7 @@ use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::time::Duration;
 
 use dynomite_protocol::store::log;
+use rustix::process::WaitStatus;
 
 /// How many of the last lines are kept.
 const LINES: usize = 64;
@@ -89,6 +90,41 @@ impl ProgramOutput {
             Some(bad) => format!("{bad} {last}"),
             None => last.clone(),
         })
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Exit {
+    Code(i32),
+    Signal(i32),
+}
+
+impl Exit {
+    pub(super) fn of(status: WaitStatus) -> Self {
+        match (status.exit_status(), status.terminating_signal()) {
+            (Some(code), _) => Self::Code(code),
+            (None, signal) => Self::Signal(signal.unwrap_or_default()),
+        }
+    }
+
+    /// The code a shell would give.
+    pub(super) fn code(self) -> u8 {
+        let code = match self {
+            Self::Code(code) => code,
+            Self::Signal(signal) => 128 + signal,
+        };
+        u8::try_from(code).unwrap_or(u8::MAX)
+    }
+
+    /// Describes the exit. Adds the most likely cause of a SIGKILL that was not `ordered`.
+    pub(super) fn words(self, ordered: bool) -> String {
+        match self {
+            Self::Code(code) => format!("exit status {code}"),
+            Self::Signal(9) if !ordered => {
+                "killed by signal 9; out of memory is the usual cause".to_owned()
+            }
+            Self::Signal(signal) => format!("killed by signal {signal}"),
+        }
     }
 }
 
