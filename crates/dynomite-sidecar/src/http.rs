@@ -1,12 +1,10 @@
-//! Shared by the plain and the mutual-TLS server: listening, connection limits, responses.
+//! Shared by the plain and the mutual-TLS server: listening, requests, responses.
 
-use std::collections::HashMap;
 use std::convert::Infallible;
 use std::fmt::Display;
 use std::future::Future;
 use std::io;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -20,7 +18,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use socket2::{Domain, Protocol, Socket, Type};
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpListener;
 
 /// Timeout for the head of a request, and for an idle connection.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(30);
@@ -33,10 +31,6 @@ const HEAD_LIMIT: usize = 16 * 1024;
 
 /// Connections that the kernel queues until they are accepted.
 const BACKLOG: i32 = 128;
-
-/// Pause after a failed accept. File descriptors have run out, so an immediate retry would only
-/// burn processor time.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// The error of a body with a size limit.
 pub(crate) type BoxError = Box<dyn std::error::Error + Send + Sync>;
@@ -140,97 +134,6 @@ fn bind(address: SocketAddr) -> io::Result<TcpListener> {
     TcpListener::from_std(socket.into())
 }
 
-/// A listener that limits open connections, in total and per address, so that one client cannot
-/// lock out the probes.
-#[derive(Debug)]
-pub(crate) struct LimitedListener {
-    listener: TcpListener,
-    limit: usize,
-    limit_per_address: usize,
-    taken: Arc<Mutex<HashMap<IpAddr, usize>>>,
-}
-
-/// Counts one connection against the limits of its [`LimitedListener`] until it is dropped.
-#[derive(Debug)]
-struct ConnectionSlot {
-    taken: Arc<Mutex<HashMap<IpAddr, usize>>>,
-    from: IpAddr,
-}
-
-impl Drop for ConnectionSlot {
-    fn drop(&mut self) {
-        let mut taken = self.taken.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(count) = taken.get_mut(&self.from) {
-            *count -= 1;
-            if *count == 0 {
-                taken.remove(&self.from);
-            }
-        }
-    }
-}
-
-impl LimitedListener {
-    /// Allows `limit` connections in total, and `limit_per_address` from one address.
-    pub(crate) fn new(listener: TcpListener, limit: usize, limit_per_address: usize) -> Self {
-        Self {
-            listener,
-            limit,
-            limit_per_address,
-            taken: Arc::default(),
-        }
-    }
-
-    /// Runs `serve` for every connection, each in its own task, for as long as this task lives.
-    pub(crate) async fn run<F>(self, serve: impl Fn(TcpStream, SocketAddr) -> F)
-    where
-        F: Future<Output = ()> + Send + 'static,
-    {
-        loop {
-            let (stream, from, slot) = self.next().await;
-            // Answers are small, and their readers wait for them.
-            let _ = stream.set_nodelay(true);
-            // Boxed, because the task would hold room for this large future twice.
-            let served = Box::pin(serve(stream, from));
-            tokio::spawn(async move {
-                served.await;
-                drop(slot);
-            });
-        }
-    }
-
-    /// Accepts the next connection within the limits. Other connections are closed at once, so that
-    /// their clients can go elsewhere. Keep the slot as long as the connection.
-    async fn next(&self) -> (TcpStream, SocketAddr, ConnectionSlot) {
-        loop {
-            match self.listener.accept().await {
-                Ok((stream, from)) => {
-                    if let Some(slot) = self.slot(from.ip()) {
-                        return (stream, from, slot);
-                    }
-                    tracing::warn!(%from, "too many connections; one was closed");
-                }
-                Err(error) => {
-                    tracing::warn!(%error, "a connection was not accepted");
-                    tokio::time::sleep(ACCEPT_PAUSE).await;
-                }
-            }
-        }
-    }
-
-    fn slot(&self, from: IpAddr) -> Option<ConnectionSlot> {
-        let mut taken = self.taken.lock().unwrap_or_else(PoisonError::into_inner);
-        let here = taken.get(&from).copied().unwrap_or_default();
-        if taken.values().sum::<usize>() >= self.limit || here >= self.limit_per_address {
-            return None;
-        }
-        taken.insert(from, here + 1);
-        Some(ConnectionSlot {
-            taken: Arc::clone(&self.taken),
-            from,
-        })
-    }
-}
-
 /// Serves one connection until it ends, and calls `answer` for every request.
 pub(crate) async fn serve<S, F, A>(stream: S, answer: F)
 where
@@ -258,46 +161,9 @@ where
 mod tests {
     use std::net::Ipv4Addr;
 
-    use tokio::io::AsyncReadExt;
+    use tokio::net::TcpStream;
 
     use super::*;
-
-    #[tokio::test]
-    async fn the_listener_limits_open_connections() {
-        let listener = listen(IpAddr::V4(Ipv4Addr::LOCALHOST), 0).unwrap();
-        let address = listener.local_addr().unwrap();
-        let listener = LimitedListener::new(listener, 1, 1);
-        let mut first = TcpStream::connect(address).await.unwrap();
-        let (inside, _, slot) = listener.next().await;
-        let mut second = TcpStream::connect(address).await.unwrap();
-        let mut buffer = [0; 1];
-        tokio::select! {
-            _ = listener.next() => panic!("there was no place"),
-            read = second.read(&mut buffer) => assert!(matches!(read, Ok(0) | Err(_))),
-        }
-        drop((inside, slot));
-        assert_eq!(first.read(&mut buffer).await.unwrap(), 0);
-        let third = TcpStream::connect(address).await.unwrap();
-        let (_, from, _) = listener.next().await;
-        assert_eq!(from, third.local_addr().unwrap());
-    }
-
-    #[tokio::test]
-    async fn one_address_cannot_take_all_connections() {
-        let listener = listen(IpAddr::V4(Ipv4Addr::LOCALHOST), 0).unwrap();
-        let listener = LimitedListener::new(listener, 3, 2);
-        let [one, other, third] = [1, 2, 3].map(|last| IpAddr::from([10, 0, 0, last]));
-        let (first, second) = (listener.slot(one), listener.slot(one));
-        assert!(first.is_some() && second.is_some());
-        assert!(listener.slot(one).is_none(), "two are its share");
-        let last = listener.slot(other);
-        assert!(last.is_some());
-        assert!(listener.slot(third).is_none(), "three are all there are");
-        drop(first);
-        assert!(listener.slot(one).is_some());
-        drop((second, last));
-        assert!(listener.taken.lock().unwrap().is_empty());
-    }
 
     #[tokio::test]
     async fn an_unspecified_address_means_ipv4_too() {

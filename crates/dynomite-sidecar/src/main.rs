@@ -6,7 +6,8 @@
 //! - `run`: the driver, which runs the lifecycle, and its tasks for store, engine, donor and disk.
 //! - `render`: the configuration files of store and engine.
 //! - `store`, `engine_rest`, `peer_client`: the clients of store, engine and other sidecars.
-//! - `plain_port`: probes, metrics, seeds. `secure_port`: the mutual-TLS port. Both use `http`.
+//! - `plain_port`: probes, metrics, seeds. `secure_port`: the mutual-TLS port. Both use `http`
+//!   and `connection_limits`.
 //! - `reload_certificates`: the node's certificate and its ring's CA, reloaded when they change.
 //! - `tunnel`: the replication stream of a warm-up or a restore.
 //! - `compare`: compares replicas and repairs keys.
@@ -14,6 +15,7 @@
 //! - `verify_command`, `export`: the commands that verify a backup and print it as Redis commands.
 
 mod compare;
+mod connection_limits;
 mod driver_channels;
 mod engine_rest;
 mod export;

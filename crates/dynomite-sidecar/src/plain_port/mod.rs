@@ -26,17 +26,11 @@ use tokio::time::Instant;
 
 use self::dns_lookups::Resolver;
 use self::manager_api::{Admin, RingFacts};
+use crate::connection_limits::{LimitedListener, PLAIN, PLAIN_EACH};
 use crate::driver_channels::{Input, SidecarView};
-use crate::http::{self, Answer, LimitedListener, failure, wrong_method};
+use crate::http::{self, Answer, failure, wrong_method};
 use crate::site::Site;
 use crate::tunnel::Traffic;
-
-/// Connections at a time: the engine, kubelet, a scraper, and Dyno clients that
-/// read the ring.
-const CONNECTIONS: usize = 128;
-
-/// Connections at a time from one address.
-const CONNECTIONS_EACH: usize = 16;
 
 /// Where the old REST paths begin, in lower case.
 const ADMIN_PREFIXES: [&str; 2] = ["/rest/v1/admin/", "/v1/admin/"];
@@ -110,7 +104,7 @@ impl PlainServer {
 
     /// Serves for as long as the task lives.
     pub(crate) async fn run(self, listener: TcpListener) {
-        let listener = LimitedListener::new(listener, CONNECTIONS, CONNECTIONS_EACH);
+        let listener = LimitedListener::new(listener, PLAIN, PLAIN_EACH);
         let serve = |stream, from| {
             let server = self.clone();
             http::serve(stream, move |request| server.clone().answer(request, from))

@@ -18,8 +18,9 @@ use dynomite_api::contract::Donor;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{mpsc, watch};
 
+use crate::connection_limits::{LimitedListener, TUNNEL};
 use crate::driver_channels::{Input, ReplicationAsk, SidecarView};
-use crate::http::{self, LimitedListener};
+use crate::http;
 use crate::peer_client::PeerClient;
 use crate::reload_certificates::Certificates;
 use crate::site::Site;
@@ -33,10 +34,6 @@ pub(crate) use join_streams::pipe;
 pub(crate) use relay::relay;
 pub(crate) use stop_at_offset::Gate;
 pub(crate) use tap::Tapped;
-
-/// Connections at a time: the store's replication link, an old link that is not closed yet, and the
-/// sidecar's queries to the donor.
-const CONNECTIONS: usize = 8;
 
 /// Bytes of replication since the sidecar began.
 #[derive(Debug, Default)]
@@ -93,7 +90,7 @@ impl Tunnel {
 
     /// Serves for as long as the task lives; `listener` must be on loopback.
     pub(crate) async fn run(self, listener: TcpListener) {
-        let listener = LimitedListener::new(listener, CONNECTIONS, CONNECTIONS);
+        let listener = LimitedListener::new(listener, TUNNEL, TUNNEL);
         listener
             .run(|stream, _| self.clone().connection(stream))
             .await;

@@ -1,14 +1,9 @@
-//! How many connections and copies the mutual-TLS port allows, and how large a request may be.
+//! How many copies the mutual-TLS port allows, and how large and slow a request may be.
 
 use std::time::Duration;
 
 use dynomite_api::contract::MAX_SMALL_OBJECT;
 
-/// Connections at a time: from the operator and from this token's replicas, with room for
-/// reconnects.
-pub(super) const CONNECTIONS: usize = 64;
-/// Connections at a time from one address.
-pub(super) const CONNECTIONS_EACH: usize = 8;
 /// Copies of the store at a time; each costs the store a child process or a
 /// buffer, so more would only slow each other down.
 pub(super) const STREAMS: usize = 4;

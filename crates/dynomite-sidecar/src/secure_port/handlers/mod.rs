@@ -19,16 +19,17 @@ use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 
 use self::limits::{
-    ANSWER_LIMIT, BUCKET_LIMIT, CONNECTIONS, CONNECTIONS_EACH, CREDENTIALS_LIMIT, DESIRED_LIMIT,
-    DRIVER_TIMEOUT, HANDSHAKE_TIMEOUT, STREAMS,
+    ANSWER_LIMIT, BUCKET_LIMIT, CREDENTIALS_LIMIT, DESIRED_LIMIT, DRIVER_TIMEOUT,
+    HANDSHAKE_TIMEOUT, STREAMS,
 };
 use super::Backends;
 use super::backup_calls::{self, Calls, ParameterError};
 use super::caller_role::CallerRole;
 use super::routes::SecureRoute;
 use super::verify_copying_peer::OpenStreams;
+use crate::connection_limits::{LimitedListener, SECURE, SECURE_EACH};
 use crate::driver_channels::{Input, SidecarView};
-use crate::http::{self, Answer, Handled, LimitedListener, failure, refusal, wrong_method};
+use crate::http::{self, Answer, Handled, failure, refusal, wrong_method};
 use crate::peer_client::PeerClient;
 use crate::reload_certificates::Certificates;
 use crate::tunnel::Traffic;
@@ -91,7 +92,7 @@ impl SecureServer {
 
     /// Serves for as long as the task lives.
     pub(crate) async fn run(self, listener: TcpListener) {
-        let listener = LimitedListener::new(listener, CONNECTIONS, CONNECTIONS_EACH);
+        let listener = LimitedListener::new(listener, SECURE, SECURE_EACH);
         let serve = |stream, from| self.clone().connection(stream, from);
         listener.run(serve).await;
     }

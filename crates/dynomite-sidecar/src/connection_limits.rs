@@ -1,0 +1,163 @@
+//! How many connections each port allows, in total and from one address.
+
+use std::collections::HashMap;
+use std::future::Future;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use tokio::net::{TcpListener, TcpStream};
+
+/// Pause after a failed accept. File descriptors have run out, so an immediate retry would only
+/// burn processor time.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+
+/// The port of probes and metrics: the engine, kubelet, a scraper, and Dyno clients.
+pub(crate) const PLAIN: usize = 128;
+/// Connections at a time from one address.
+pub(crate) const PLAIN_EACH: usize = 16;
+/// The mutual-TLS port: the operator and this token's replicas, with room for reconnects.
+pub(crate) const SECURE: usize = 64;
+/// Connections at a time from one address.
+pub(crate) const SECURE_EACH: usize = 8;
+/// The tunnel: the store's replication link, an old link that is not closed yet, and the
+/// sidecar's queries to the donor.
+pub(crate) const TUNNEL: usize = 8;
+
+/// A listener that limits open connections, in total and per address, so that one client cannot
+/// lock out the probes.
+#[derive(Debug)]
+pub(crate) struct LimitedListener {
+    listener: TcpListener,
+    limit: usize,
+    limit_per_address: usize,
+    taken: Arc<Mutex<HashMap<IpAddr, usize>>>,
+}
+
+/// Counts one connection against the limits of its [`LimitedListener`] until it is dropped.
+#[derive(Debug)]
+struct ConnectionSlot {
+    taken: Arc<Mutex<HashMap<IpAddr, usize>>>,
+    from: IpAddr,
+}
+
+impl Drop for ConnectionSlot {
+    fn drop(&mut self) {
+        let mut taken = self.taken.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(count) = taken.get_mut(&self.from) {
+            *count -= 1;
+            if *count == 0 {
+                taken.remove(&self.from);
+            }
+        }
+    }
+}
+
+impl LimitedListener {
+    /// Allows `limit` connections in total, and `limit_per_address` from one address.
+    pub(crate) fn new(listener: TcpListener, limit: usize, limit_per_address: usize) -> Self {
+        Self {
+            listener,
+            limit,
+            limit_per_address,
+            taken: Arc::default(),
+        }
+    }
+
+    /// Runs `serve` for every connection, each in its own task, for as long as this task lives.
+    pub(crate) async fn run<F>(self, serve: impl Fn(TcpStream, SocketAddr) -> F)
+    where
+        F: Future<Output = ()> + Send + 'static,
+    {
+        loop {
+            let (stream, from, slot) = self.next().await;
+            // Answers are small, and their readers wait for them.
+            let _ = stream.set_nodelay(true);
+            // Boxed, because the task would hold room for this large future twice.
+            let served = Box::pin(serve(stream, from));
+            tokio::spawn(async move {
+                served.await;
+                drop(slot);
+            });
+        }
+    }
+
+    /// Accepts the next connection within the limits. Other connections are closed at once, so that
+    /// their clients can go elsewhere. Keep the slot as long as the connection.
+    async fn next(&self) -> (TcpStream, SocketAddr, ConnectionSlot) {
+        loop {
+            match self.listener.accept().await {
+                Ok((stream, from)) => {
+                    if let Some(slot) = self.slot(from.ip()) {
+                        return (stream, from, slot);
+                    }
+                    tracing::warn!(%from, "too many connections; one was closed");
+                }
+                Err(error) => {
+                    tracing::warn!(%error, "a connection was not accepted");
+                    tokio::time::sleep(ACCEPT_PAUSE).await;
+                }
+            }
+        }
+    }
+
+    fn slot(&self, from: IpAddr) -> Option<ConnectionSlot> {
+        let mut taken = self.taken.lock().unwrap_or_else(PoisonError::into_inner);
+        let here = taken.get(&from).copied().unwrap_or_default();
+        if taken.values().sum::<usize>() >= self.limit || here >= self.limit_per_address {
+            return None;
+        }
+        taken.insert(from, here + 1);
+        Some(ConnectionSlot {
+            taken: Arc::clone(&self.taken),
+            from,
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::Ipv4Addr;
+
+    use tokio::io::AsyncReadExt;
+
+    use super::*;
+    use crate::http::listen;
+
+    #[tokio::test]
+    async fn the_listener_limits_open_connections() {
+        let listener = listen(IpAddr::V4(Ipv4Addr::LOCALHOST), 0).unwrap();
+        let address = listener.local_addr().unwrap();
+        let listener = LimitedListener::new(listener, 1, 1);
+        let mut first = TcpStream::connect(address).await.unwrap();
+        let (inside, _, slot) = listener.next().await;
+        let mut second = TcpStream::connect(address).await.unwrap();
+        let mut buffer = [0; 1];
+        tokio::select! {
+            _ = listener.next() => panic!("there was no place"),
+            read = second.read(&mut buffer) => assert!(matches!(read, Ok(0) | Err(_))),
+        }
+        drop((inside, slot));
+        assert_eq!(first.read(&mut buffer).await.unwrap(), 0);
+        let third = TcpStream::connect(address).await.unwrap();
+        let (_, from, _) = listener.next().await;
+        assert_eq!(from, third.local_addr().unwrap());
+    }
+
+    #[tokio::test]
+    async fn one_address_cannot_take_all_connections() {
+        let listener = listen(IpAddr::V4(Ipv4Addr::LOCALHOST), 0).unwrap();
+        let listener = LimitedListener::new(listener, 3, 2);
+        let [one, other, third] = [1, 2, 3].map(|last| IpAddr::from([10, 0, 0, last]));
+        let (first, second) = (listener.slot(one), listener.slot(one));
+        assert!(first.is_some() && second.is_some());
+        assert!(listener.slot(one).is_none(), "two are its share");
+        let last = listener.slot(other);
+        assert!(last.is_some());
+        assert!(listener.slot(third).is_none(), "three are all there are");
+        drop(first);
+        assert!(listener.slot(one).is_some());
+        drop((second, last));
+        assert!(listener.taken.lock().unwrap().is_empty());
+    }
+}
