@@ -12,6 +12,7 @@ use hyper::header::HeaderValue;
 use serde::Serialize;
 use serde_json::{Value, json};
 
+use super::PlainRoute;
 use crate::driver_channels::SidecarView;
 use crate::http::{self, Answer, failure};
 
@@ -51,6 +52,9 @@ pub(super) const PATHS: [(&str, Admin); 7] = [
     ("info", Admin::Info),
 ];
 
+/// Where the old REST paths begin, in lower case.
+const ADMIN_PREFIXES: [&str; 2] = ["/rest/v1/admin/", "/v1/admin/"];
+
 pub(super) struct RingFacts<'a> {
     pub(super) desired: &'a NodeDesired,
     pub(super) report: &'a NodeReport,
@@ -82,11 +86,6 @@ struct Described {
 }
 
 impl Admin {
-    pub(super) fn of(name: &str) -> Option<Self> {
-        let found = PATHS.iter().find(|(path, _)| *path == name);
-        found.map(|&(_, admin)| admin)
-    }
-
     /// Answers a request; `loopback` says whether it comes from this machine.
     pub(super) fn answer(self, ring: &RingFacts<'_>, loopback: bool) -> Answer {
         let value = match self {
@@ -226,4 +225,17 @@ fn warm_up(report: &NodeReport) -> &'static str {
     } else {
         "not started"
     }
+}
+
+/// Like the manager, this accepts a path in any letter case, with or without `/REST`.
+pub(super) fn route(path: &str) -> Option<PlainRoute> {
+    let path = path.to_ascii_lowercase();
+    let name = ADMIN_PREFIXES
+        .iter()
+        .find_map(|prefix| path.strip_prefix(prefix))?;
+    if MUTATING.contains(&name) {
+        return Some(PlainRoute::Mutating);
+    }
+    let found = PATHS.iter().find(|(path, _)| *path == name);
+    found.map(|&(_, admin)| PlainRoute::Admin(admin))
 }

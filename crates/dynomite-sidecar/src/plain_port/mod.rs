@@ -1,8 +1,7 @@
 //! The plain port: probes, metrics, seeds, and the read-only part of Dynomite-manager's REST API.
 //!
 //! This port has no TLS, and its bearer tokens are optional. So it changes nothing: it allows only
-//! GET and refuses the manager's mutating paths. Like the manager, it accepts `/REST/v1/admin/` and
-//! `/v1/admin/` in upper or lower case. It answers `get_seeds` only on loopback.
+//! GET and refuses the manager's mutating paths. It answers `get_seeds` only on loopback.
 
 mod bearer_token;
 mod dns_lookups;
@@ -10,12 +9,12 @@ mod forwarded_metrics;
 mod manager_api;
 mod metrics;
 mod operator_or_dns_address;
+mod probes;
 #[cfg(test)]
 mod tests;
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
-use std::time::Duration;
 
 use dynomite_api::contract::{PATH_LIVE, PATH_READY, PATH_STARTUP};
 use hyper::body::Incoming;
@@ -26,14 +25,12 @@ use tokio::time::Instant;
 
 use self::dns_lookups::Resolver;
 use self::manager_api::{Admin, RingFacts};
+use self::probes::TAKE_UP;
 use crate::connection_limits::{LimitedListener, PLAIN, PLAIN_EACH};
 use crate::driver_channels::{Input, SidecarView};
 use crate::http::{self, Answer, failure, wrong_method};
 use crate::site::Site;
 use crate::tunnel::Traffic;
-
-/// Where the old REST paths begin, in lower case.
-const ADMIN_PREFIXES: [&str; 2] = ["/rest/v1/admin/", "/v1/admin/"];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum PlainRoute {
@@ -49,20 +46,12 @@ enum PlainRoute {
 impl PlainRoute {
     fn of(path: &str) -> Option<Self> {
         match path {
-            PATH_STARTUP => return Some(Self::Startup),
-            PATH_READY => return Some(Self::Ready),
-            PATH_LIVE => return Some(Self::Live),
-            "/metrics" => return Some(Self::Metrics),
-            _ => {}
+            PATH_STARTUP => Some(Self::Startup),
+            PATH_READY => Some(Self::Ready),
+            PATH_LIVE => Some(Self::Live),
+            "/metrics" => Some(Self::Metrics),
+            _ => manager_api::route(path),
         }
-        let path = path.to_ascii_lowercase();
-        let name = ADMIN_PREFIXES
-            .iter()
-            .find_map(|prefix| path.strip_prefix(prefix))?;
-        if manager_api::MUTATING.contains(&name) {
-            return Some(Self::Mutating);
-        }
-        Admin::of(name).map(Self::Admin)
     }
 }
 
@@ -79,10 +68,6 @@ pub(crate) struct PlainServer {
     /// Until this time, a readiness probe waits for the node to become ready.
     taken_up: Instant,
 }
-
-/// How long a restarted sidecar delays a "not ready" answer, because the node may have been ready
-/// all along. This plus the time to detect a hung sidecar is less than the probe's timeout.
-const TAKE_UP: Duration = Duration::from_millis(900);
 
 impl PlainServer {
     pub(crate) fn new(
@@ -121,16 +106,6 @@ impl PlainServer {
         }
     }
 
-    /// Delays a readiness probe while a restarted sidecar takes over the node.
-    async fn take_up(&self, path: &str) {
-        if path == PATH_READY {
-            let mut view = self.view.clone();
-            let ready = view.wait_for(|view| view.ready);
-            // The caller reads the view again for its answer.
-            let _ = tokio::time::timeout_at(self.taken_up, ready).await;
-        }
-    }
-
     async fn route(&self, method: &Method, path: &str, from: SocketAddr) -> Answer {
         let Some(route) = PlainRoute::of(path) else {
             let remedy = "ask for a probe, /metrics or a path of /REST/v1/admin";
@@ -142,34 +117,12 @@ impl PlainServer {
         }
         match route {
             PlainRoute::Startup => self.probe(self.view.borrow().started),
-            PlainRoute::Ready => {
-                let ready = self.view.borrow().ready;
-                if !ready {
-                    // The driver waits until kubelet has seen "not ready". If the queue is full,
-                    // the next probe tells it.
-                    let _ = self.inputs.try_send(Input::NotReadySeen);
-                }
-                self.probe(ready)
-            }
-            PlainRoute::Live => {
-                // Without a driver the view never changes, so its `live` would be stale.
-                let driven = self.view.has_changed().is_ok();
-                self.probe(driven && self.view.borrow().live)
-            }
+            PlainRoute::Ready => self.readiness(),
+            PlainRoute::Live => self.liveness(),
             PlainRoute::Metrics => self.metrics().await,
             PlainRoute::Admin(admin) => self.admin(admin, from),
             PlainRoute::Mutating => manager_api::refuse_mutating(&self.view.borrow()),
         }
-    }
-
-    fn probe(&self, good: bool) -> Answer {
-        if good {
-            return http::line(StatusCode::OK, "ok");
-        }
-        let view = self.view.borrow();
-        let report = &view.report;
-        let why = format!("{:?}: {} {}", report.phase, report.reason, report.message);
-        http::line(StatusCode::SERVICE_UNAVAILABLE, why.trim_end())
     }
 
     async fn metrics(&self) -> Answer {

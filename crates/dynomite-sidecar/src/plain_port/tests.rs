@@ -1,6 +1,7 @@
 //! Every path of the plain port: what it answers, to whom, and that none of them changes anything.
 
 use std::net::Ipv4Addr;
+use std::time::Duration;
 
 use dynomite_api::contract::{DesiredWriteOrder, NodeAccess};
 use dynomite_protocol::acl::password_hash;
