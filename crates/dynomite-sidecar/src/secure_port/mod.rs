@@ -15,18 +15,18 @@
 //! A caller without a certificate from the cluster's CA fails the handshake. A caller with another
 //! common name gets 403. Addresses are reused and all nodes share one certificate, so a request for
 //! a copy names the caller, its token and its cluster, and the intended donor, in headers.
-//! The donor then checks back with the caller ([`verify_copying_peer`]).
+//! The donor then checks back with the caller ([`admit_or_end_copy`]).
 //!
 //! [`routes`] says who may call which path, and [`handlers`] answers.
 
-mod backup_calls;
+mod admit_or_end_copy;
 mod caller_role;
 mod handlers;
 mod replication_filter;
 mod routes;
+mod start_stop_backup_calls;
 #[cfg(test)]
 pub(crate) mod tests;
-mod verify_copying_peer;
 
 use std::sync::Arc;
 

@@ -1,4 +1,6 @@
-//! The paths of the mutual-TLS port, and which certificate may call each.
+//! The paths of the mutual-TLS port, which certificate may call each, and which calls are logged.
+
+use std::net::SocketAddr;
 
 use dynomite_api::contract::{
     PATH_BUCKET, PATH_CALLS, PATH_COMPARE, PATH_CREDENTIALS, PATH_CUT, PATH_DESIRED, PATH_RECEIVED,
@@ -7,8 +9,8 @@ use dynomite_api::contract::{
 use dynomite_lifecycle::ProcessCall;
 use hyper::Method;
 
-use super::backup_calls::{self, ParameterError};
 use super::caller_role::CallerRole;
+use super::start_stop_backup_calls::{self, ParameterError};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum SecureRoute {
@@ -59,7 +61,7 @@ impl SecureRoute {
         let found = WORDS.iter().find(|(word, _)| *word == name);
         found
             .map(|&(_, word)| Self::ProcessCall(word))
-            .or_else(|| backup_calls::wish(name, query).map(Self::BackupCall))
+            .or_else(|| start_stop_backup_calls::wish(name, query).map(Self::BackupCall))
     }
 
     pub(super) fn methods(&self) -> &'static [Method] {
@@ -86,5 +88,21 @@ impl SecureRoute {
                 matches!(identity, CallerRole::Operator | CallerRole::Admin)
             }
         }
+    }
+}
+
+pub(super) fn log_call(
+    identity: &CallerRole,
+    from: SocketAddr,
+    method: &Method,
+    path: &str,
+    status: u16,
+) {
+    if (method == Method::GET || path == PATH_COMPARE) && status == 200 {
+        // Too frequent for the info level: the operator polls every few seconds, a comparison more
+        // often.
+        tracing::debug!(%identity, %from, %method, path, status, "answered a request");
+    } else {
+        tracing::info!(%identity, %from, %method, path, status, "answered a request");
     }
 }

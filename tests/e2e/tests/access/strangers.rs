@@ -15,14 +15,15 @@ use serde_json::Value;
 use crate::scene::{DATA, Scene};
 
 /// Where routes are defined. Their quoted paths and words are all tried, so a new route is too.
-const SOURCES: [&str; 10] = [
+const SOURCES: [&str; 11] = [
     "crates/dynomite-api/src/contract/paths.rs",
     "crates/dynomite-sidecar/src/plain_port/mod.rs",
     "crates/dynomite-sidecar/src/plain_port/manager_api.rs",
     "crates/dynomite-sidecar/src/secure_port/routes.rs",
     "crates/dynomite-sidecar/src/secure_port/handlers/mod.rs",
     "crates/dynomite-sidecar/src/secure_port/handlers/peer_requests.rs",
-    "crates/dynomite-sidecar/src/secure_port/backup_calls.rs",
+    "crates/dynomite-sidecar/src/secure_port/start_stop_backup_calls.rs",
+    "crates/dynomite-sidecar/src/secure_port/admit_or_end_copy.rs",
     "crates/dynomite-operator/src/http.rs",
     "crates/dynomite-server/src/admin/routes.rs",
     "docs/security.md",

@@ -7,11 +7,9 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use dynomite_api::contract::{CallOutcome, NodeReport, PATH_COMPARE, Wish};
-use dynomite_lifecycle::ProcessCall;
+use dynomite_api::contract::NodeReport;
 use hyper::body::Incoming;
-use hyper::{Method, Request, StatusCode};
-use jiff::Timestamp;
+use hyper::{Request, StatusCode};
 use serde::Serialize;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Semaphore, mpsc, oneshot, watch};
@@ -23,10 +21,10 @@ use self::limits::{
     HANDSHAKE_TIMEOUT, STREAMS,
 };
 use super::Backends;
-use super::backup_calls::{self, Calls, ParameterError};
+use super::admit_or_end_copy::{ASKED_AGAIN, OpenStreams};
 use super::caller_role::CallerRole;
-use super::routes::SecureRoute;
-use super::verify_copying_peer::OpenStreams;
+use super::routes::{SecureRoute, log_call};
+use super::start_stop_backup_calls::Calls;
 use crate::connection_limits::{LimitedListener, SECURE, SECURE_EACH};
 use crate::driver_channels::{Input, SidecarView};
 use crate::http::{self, Answer, Handled, failure, refusal, wrong_method};
@@ -34,22 +32,19 @@ use crate::peer_client::PeerClient;
 use crate::reload_certificates::Certificates;
 use crate::tunnel::Traffic;
 
-/// How often a copying peer must confirm that it still copies.
-const ASKED_AGAIN: Duration = Duration::from_secs(10);
-
 /// Serves the mutual-TLS port; clones serve the same node.
 #[derive(Clone, Debug)]
 pub(super) struct SecureServer {
     credentials: Certificates,
     inputs: mpsc::Sender<Input>,
-    view: watch::Receiver<SidecarView>,
-    traffic: Arc<Traffic>,
+    pub(super) view: watch::Receiver<SidecarView>,
+    pub(super) traffic: Arc<Traffic>,
     streams: Arc<Semaphore>,
     /// The engine's REST.
     admin: SocketAddr,
     backends: Backends,
-    calls: Calls,
-    client: PeerClient,
+    pub(super) calls: Calls,
+    pub(super) client: PeerClient,
     open_streams: OpenStreams,
     /// See [`ASKED_AGAIN`]; tests shorten it.
     pub(super) asked_again: Duration,
@@ -129,14 +124,7 @@ impl SecureServer {
     ) -> Answer {
         let (method, path) = (request.method().clone(), request.uri().path().to_owned());
         let answer = self.answer(request, &identity).await;
-        let status = answer.status().as_u16();
-        if (method == Method::GET || path == PATH_COMPARE) && status == 200 {
-            // Too frequent for the info level: the operator polls every few seconds, a comparison
-            // more often.
-            tracing::debug!(%identity, %from, %method, path, status, "answered a request");
-        } else {
-            tracing::info!(%identity, %from, %method, path, status, "answered a request");
-        }
+        log_call(&identity, from, &method, &path, answer.status().as_u16());
         answer
     }
 
@@ -197,68 +185,6 @@ impl SecureServer {
         )
     }
 
-    async fn process_call(self, word: ProcessCall, identity: &CallerRole) -> Handled {
-        let by = identity.to_string();
-        if let Err(why) = self
-            .ask(|reply| Input::ProcessCall(word, by, reply))
-            .await?
-        {
-            let error = format!(
-                "the call was carried out, but not saved, so a restart of the sidecar undoes it: {why}"
-            );
-            let remedy = "see that the data volume has space, and call again";
-            return Err(refusal(StatusCode::SERVICE_UNAVAILABLE, error, remedy));
-        }
-        Ok(http::json(StatusCode::OK, &["ok"]))
-    }
-
-    /// Asks the operator for a backup or a restore of the ring, and waits for its answer.
-    async fn backup_call(
-        self,
-        wish: Result<Wish, ParameterError>,
-        identity: &CallerRole,
-    ) -> Answer {
-        let wish = match wish {
-            Ok(wish) => wish,
-            Err(why) => {
-                let remedy = "backup and takesnapshot take name; restore takes from or date";
-                return failure(StatusCode::BAD_REQUEST, why.to_string(), remedy);
-            }
-        };
-        let (node, by) = (self.view.borrow().report.node.clone(), identity.to_string());
-        let Some(pending) = self.calls.ask(&node, wish, by, Timestamp::now()) else {
-            let error = "too many calls wait for the operator";
-            return failure(StatusCode::SERVICE_UNAVAILABLE, error, "try again later");
-        };
-        match pending.outcome().await {
-            Some(CallOutcome::Made {
-                object,
-                namespace,
-                name,
-            }) => {
-                let what = format!("{object} {name}");
-                let kind = object.to_ascii_lowercase();
-                let follow = format!(
-                    "kubectl -n {namespace} wait {kind}/{name} --for=condition=Finished --timeout=1h"
-                );
-                // Callers of the manager's API read only the first element.
-                http::json(StatusCode::OK, &["ok".to_owned(), what, follow])
-            }
-            Some(CallOutcome::Refused { why }) => failure(
-                StatusCode::CONFLICT,
-                why,
-                "see what it says, and call again",
-            ),
-            None => {
-                let within = backup_calls::PATIENCE.as_secs();
-                let error = format!("the operator has not answered within {within} seconds");
-                let remedy = "see whether it runs and the cluster is not paused; `kubectl get \
-                              dynb,dynr` shows what it has made; then call again";
-                failure(StatusCode::GATEWAY_TIMEOUT, error, remedy)
-            }
-        }
-    }
-
     async fn answer_call(self, request: Request<Incoming>) -> Handled {
         let body = http::body(request, ANSWER_LIMIT).await?;
         let answer = http::parse(&body, "send an answer of this version")?;
@@ -304,7 +230,10 @@ impl SecureServer {
     }
 
     /// Asks the driver and waits for its answer.
-    async fn ask<T>(&self, input: impl FnOnce(oneshot::Sender<T>) -> Input) -> Handled<T> {
+    pub(super) async fn ask<T>(
+        &self,
+        input: impl FnOnce(oneshot::Sender<T>) -> Input,
+    ) -> Handled<T> {
         let (reply, answer) = oneshot::channel();
         let asked = async {
             self.inputs.send(input(reply)).await.ok()?;

@@ -1,17 +1,12 @@
 //! The answers to other nodes: copies of the store, cuts, comparisons, and the engine's facts.
 
-use std::sync::atomic::Ordering;
-
 use dynomite_api::contract::{COMPARE_BODY_MAX, UPGRADE_REPLICATION};
 use dynomite_lifecycle::CutSight;
 use hyper::body::Incoming;
 use hyper::header::{CONNECTION, HeaderName, HeaderValue, UPGRADE};
-use hyper::upgrade::OnUpgrade;
 use hyper::{HeaderMap, Request, StatusCode};
-use hyper_util::rt::TokioIo;
 use serde::Serialize;
 use tokio::net::UnixStream;
-use tokio::sync::OwnedSemaphorePermit;
 
 use super::{STREAMS, SecureServer};
 use crate::compare::CompareReply;
@@ -19,9 +14,7 @@ use crate::driver_channels::{Input, ReplicationAsk};
 use crate::engine_rest::{self as engine, EngineError};
 use crate::http::{self, Answer, Handled, refusal};
 use crate::peer_client::{HEADER_CLUSTER, HEADER_DONOR, HEADER_NODE, HEADER_TOKEN};
-use crate::secure_port::replication_filter::guarded;
-use crate::secure_port::verify_copying_peer::{self, OpenStream};
-use crate::tunnel::pipe;
+use crate::secure_port::admit_or_end_copy;
 
 /// The longest value of one of our headers, bytes.
 const HEADER_LIMIT: usize = 253;
@@ -62,7 +55,7 @@ impl SecureServer {
         if !begun {
             let desired = self.view.borrow().desired.clone();
             let confirmed =
-                verify_copying_peer::may_copy(&self.client, desired.as_deref(), &ask).await;
+                admit_or_end_copy::may_copy(&self.client, desired.as_deref(), &ask).await;
             confirmed.map_err(|why| refusal(StatusCode::CONFLICT, why, OTHER_DONOR))?;
         }
         Ok(ask)
@@ -152,47 +145,6 @@ impl SecureServer {
         let guest = self.open_streams.enter(&ask.node);
         tokio::spawn(self.donate(upgrade, store, ask, (guest, slot)));
         Ok(switching(&own))
-    }
-
-    /// Copies bytes both ways until one end closes, this node loses its proof, or the peer's
-    /// warm-up ends.
-    async fn donate(
-        self,
-        upgrade: OnUpgrade,
-        store: UnixStream,
-        ask: ReplicationAsk,
-        held: (OpenStream, OwnedSemaphorePermit),
-    ) {
-        let Ok(peer) = upgrade.await else {
-            return;
-        };
-        tracing::info!(node = ask.node, "a peer began to copy this node's store");
-        let mut view = self.view.clone();
-        let desired = view.borrow().desired.clone();
-        let over = verify_copying_peer::until_over(
-            &self.client,
-            desired.as_deref(),
-            &ask,
-            self.asked_again,
-        );
-        let sent = &self.traffic.sent;
-        let before = sent.load(Ordering::Relaxed);
-        let end = tokio::select! {
-            ended = pipe(store, guarded(TokioIo::new(peer)), sent) => match ended {
-                Ok(()) => "closed by the peer".to_owned(),
-                Err(error) => error.to_string(),
-            },
-            _ = view.wait_for(|view| !view.donates) => "the data is not proven any more".to_owned(),
-            () = over => "the peer does not copy this node any more".to_owned(),
-        };
-        drop(held);
-        let bytes = sent.load(Ordering::Relaxed).wrapping_sub(before);
-        tracing::info!(
-            node = ask.node,
-            bytes,
-            end,
-            "the copy of this node's store ended"
-        );
     }
 }
 

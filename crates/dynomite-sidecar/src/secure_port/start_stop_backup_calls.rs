@@ -1,20 +1,27 @@
-//! The manager's REST calls `backup`, `takesnapshot` and `restore`. The operator reads them from
-//! the report and answers them.
+//! The manager's REST calls that start and stop processes, and `backup`, `takesnapshot` and
+//! `restore`. The operator reads the last three from the report and answers them.
 //!
-//! A call exists only in memory, and only while its caller waits. A caller that disconnects cancels
-//! its call, so that the operator does not act on it later.
+//! Those calls exist only in memory, and only while their caller waits. A caller that disconnects
+//! cancels its call, so that the operator does not act on it later.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use dynomite_api::contract::{Call, CallAnswer, CallOutcome, MAX_CALLS, Wish};
+use dynomite_lifecycle::ProcessCall;
+use hyper::StatusCode;
 use jiff::Timestamp;
 use jiff::civil::Date;
 use tokio::sync::oneshot;
 
+use super::caller_role::CallerRole;
+use super::handlers::SecureServer;
+use crate::driver_channels::Input;
+use crate::http::{self, Answer, Handled, failure, refusal};
+
 /// How long a caller waits. The operator polls a settled ring every five seconds, and creates the
 /// resource before it answers.
-pub(super) const PATIENCE: Duration = Duration::from_secs(30);
+const PATIENCE: Duration = Duration::from_secs(30);
 
 /// The longest parameter value, bytes. The operator reads no more.
 const VALUE_LIMIT: usize = 300;
@@ -174,6 +181,70 @@ fn parameters<const N: usize>(
         values[place] = Some(value.into_owned());
     }
     Ok(values)
+}
+
+impl SecureServer {
+    pub(super) async fn process_call(self, word: ProcessCall, identity: &CallerRole) -> Handled {
+        let by = identity.to_string();
+        if let Err(why) = self
+            .ask(|reply| Input::ProcessCall(word, by, reply))
+            .await?
+        {
+            let error = format!(
+                "the call was carried out, but not saved, so a restart of the sidecar undoes it: {why}"
+            );
+            let remedy = "see that the data volume has space, and call again";
+            return Err(refusal(StatusCode::SERVICE_UNAVAILABLE, error, remedy));
+        }
+        Ok(http::json(StatusCode::OK, &["ok"]))
+    }
+
+    /// Asks the operator for a backup or a restore of the ring, and waits for its answer.
+    pub(super) async fn backup_call(
+        self,
+        wish: Result<Wish, ParameterError>,
+        identity: &CallerRole,
+    ) -> Answer {
+        let wish = match wish {
+            Ok(wish) => wish,
+            Err(why) => {
+                let remedy = "backup and takesnapshot take name; restore takes from or date";
+                return failure(StatusCode::BAD_REQUEST, why.to_string(), remedy);
+            }
+        };
+        let (node, by) = (self.view.borrow().report.node.clone(), identity.to_string());
+        let Some(pending) = self.calls.ask(&node, wish, by, Timestamp::now()) else {
+            let error = "too many calls wait for the operator";
+            return failure(StatusCode::SERVICE_UNAVAILABLE, error, "try again later");
+        };
+        match pending.outcome().await {
+            Some(CallOutcome::Made {
+                object,
+                namespace,
+                name,
+            }) => {
+                let what = format!("{object} {name}");
+                let kind = object.to_ascii_lowercase();
+                let follow = format!(
+                    "kubectl -n {namespace} wait {kind}/{name} --for=condition=Finished --timeout=1h"
+                );
+                // Callers of the manager's API read only the first element.
+                http::json(StatusCode::OK, &["ok".to_owned(), what, follow])
+            }
+            Some(CallOutcome::Refused { why }) => failure(
+                StatusCode::CONFLICT,
+                why,
+                "see what it says, and call again",
+            ),
+            None => {
+                let within = PATIENCE.as_secs();
+                let error = format!("the operator has not answered within {within} seconds");
+                let remedy = "see whether it runs and the cluster is not paused; `kubectl get \
+                              dynb,dynr` shows what it has made; then call again";
+                failure(StatusCode::GATEWAY_TIMEOUT, error, remedy)
+            }
+        }
+    }
 }
 
 #[cfg(test)]

@@ -1,20 +1,31 @@
-//! Decides whether a peer may copy this node, and counts the peers' open streams.
+//! Whether a peer may copy this node, and when its running copy is cut off.
 //!
 //! All nodes of a cluster share one certificate, so it does not identify the peer. A peer may copy
 //! only if the desired document lists it as a replica, and if the node at that address confirms
 //! that it copies this node now. Neither check needs the operator. The second check repeats while
 //! the stream is open, so the permission ends with the warm-up.
 
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 
 use dynomite_api::contract::{Donor, NodeDesired, PORT_SECURE};
+use hyper::upgrade::OnUpgrade;
+use hyper_util::rt::TokioIo;
+use tokio::net::UnixStream;
+use tokio::sync::OwnedSemaphorePermit;
 
+use super::handlers::SecureServer;
+use super::replication_filter::guarded;
 use crate::driver_channels::ReplicationAsk;
 use crate::peer_client::{PeerClient, PeerError};
+use crate::tunnel::pipe;
 
 /// Failed checks in a row that end a stream. The peer's sidecar may only be restarting.
 const SILENCES: u32 = 3;
+
+/// How often a copying peer must confirm that it still copies.
+pub(super) const ASKED_AGAIN: Duration = Duration::from_secs(10);
 
 /// The peer's name, for one of its open streams. The stream counts until this is dropped.
 pub(super) type OpenStream = Arc<str>;
@@ -101,7 +112,7 @@ pub(super) async fn may_copy(
 }
 
 /// Returns when the peer reports that it no longer copies this node, or stays unreachable.
-pub(super) async fn until_over(
+async fn until_over(
     client: &PeerClient,
     desired: Option<&NodeDesired>,
     ask: &ReplicationAsk,
@@ -122,5 +133,43 @@ pub(super) async fn until_over(
             Ok(false) => return,
             Err(_) => silences += 1,
         }
+    }
+}
+
+impl SecureServer {
+    /// Copies bytes both ways until one end closes, this node loses its proof, or the peer's
+    /// warm-up ends.
+    pub(super) async fn donate(
+        self,
+        upgrade: OnUpgrade,
+        store: UnixStream,
+        ask: ReplicationAsk,
+        held: (OpenStream, OwnedSemaphorePermit),
+    ) {
+        let Ok(peer) = upgrade.await else {
+            return;
+        };
+        tracing::info!(node = ask.node, "a peer began to copy this node's store");
+        let mut view = self.view.clone();
+        let desired = view.borrow().desired.clone();
+        let over = until_over(&self.client, desired.as_deref(), &ask, self.asked_again);
+        let sent = &self.traffic.sent;
+        let before = sent.load(Ordering::Relaxed);
+        let end = tokio::select! {
+            ended = pipe(store, guarded(TokioIo::new(peer)), sent) => match ended {
+                Ok(()) => "closed by the peer".to_owned(),
+                Err(error) => error.to_string(),
+            },
+            _ = view.wait_for(|view| !view.donates) => "the data is not proven any more".to_owned(),
+            () = over => "the peer does not copy this node any more".to_owned(),
+        };
+        drop(held);
+        let bytes = sent.load(Ordering::Relaxed).wrapping_sub(before);
+        tracing::info!(
+            node = ask.node,
+            bytes,
+            end,
+            "the copy of this node's store ended"
+        );
     }
 }
