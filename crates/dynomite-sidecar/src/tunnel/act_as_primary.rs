@@ -16,7 +16,7 @@
 //! afterwards. At startup, in contrast, the settings decide which kind of file a store loads. Each
 //! connection gets the full copy, because there is no backlog to resume from.
 
-use std::fmt::{self, Write as _};
+use std::fmt;
 use std::io;
 use std::path::PathBuf;
 use std::pin::Pin;
@@ -25,7 +25,7 @@ use std::time::Duration;
 use bytes::BytesMut;
 use dynomite_protocol::limits::Limits;
 use dynomite_protocol::resp::{Request, RequestParser};
-use sha2::{Digest, Sha256};
+use dynomite_snapshot::sha256::Sha256;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 use super::join_streams::{DATA_BUFFER, REPLY_BUFFER, garbled};
@@ -78,13 +78,7 @@ pub(crate) struct Play {
 
 /// Derives a new replication id from a unique text.
 pub(crate) fn fresh_history(once: &str) -> String {
-    let digest = Sha256::digest(once.as_bytes());
-    let mut history = String::with_capacity(40);
-    for byte in digest.iter().take(20) {
-        // Writing to a string cannot fail.
-        let _ = write!(history, "{byte:02x}");
-    }
-    history
+    Sha256::of(once.as_bytes()).to_string()[..40].to_owned()
 }
 
 #[derive(Debug)]
