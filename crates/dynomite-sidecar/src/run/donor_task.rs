@@ -10,7 +10,7 @@ use jiff::Timestamp;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
-use super::store_task;
+use super::refuse_newer_donor;
 use super::tasks::{ORDER_LIMIT, answer};
 use crate::driver_channels::SidecarView;
 use crate::peer_client::{PeerClient, PeerError};
@@ -91,7 +91,7 @@ async fn read(
     client: &PeerClient,
     view: &watch::Receiver<SidecarView>,
 ) -> Event {
-    let sight = match store_task::read_donor(site).await {
+    let sight = match refuse_newer_donor::read_donor(site).await {
         Ok(sight) => sight,
         Err(error) => return Event::Failed(id, error.to_string()),
     };

@@ -4,10 +4,11 @@
 //!   [`save_state_task`]; [`tasks`] has what they share.
 //! - [`state_and_store_files`], [`access_files`], [`kept_aside_room_and_expiry`],
 //!   [`limit_unloadable_sets`]: the files that the driver writes, moves and removes.
-//! - [`desired_file`]: the desired document of a node without an operator.
+//! - [`refuse_newer_donor`]: the check of a donor's version.
+//! - [`desired_without_operator`]: the desired document of a node without an operator.
 
 mod access_files;
-mod desired_file;
+mod desired_without_operator;
 mod donor_task;
 mod driver;
 mod engine_task;
@@ -15,6 +16,7 @@ mod engine_task;
 mod fakes;
 mod kept_aside_room_and_expiry;
 mod limit_unloadable_sets;
+mod refuse_newer_donor;
 mod save_state_task;
 pub(crate) mod state_and_store_files;
 mod store_task;
@@ -114,7 +116,7 @@ pub(crate) async fn main(arguments: Arguments) -> anyhow::Result<ExitCode> {
     tokio::spawn(Arc::clone(&comparer).attend(view.clone()));
     tokio::spawn(pass_on_signals(EndSignals::listen()?, inputs.clone()));
     if let Some(path) = arguments.desired {
-        let file = desired_file::DesiredFile {
+        let file = desired_without_operator::DesiredFile {
             path,
             site: Arc::clone(&site),
             view: view.clone(),

@@ -123,7 +123,7 @@ fn save<T: Serialize>(path: &Path, value: &T) -> io::Result<()> {
 
 /// The last modification of the files that a store loads. For a killed store, this is the time of
 /// its last write.
-pub(super) fn last_written(site: &Site) -> Option<Timestamp> {
+fn last_written(site: &Site) -> Option<Timestamp> {
     let store = site.store_dir();
     let log = fs::read_dir(store.join("appendonlydir"));
     let log = log
@@ -142,7 +142,7 @@ pub(super) fn last_written(site: &Site) -> Option<Timestamp> {
 }
 
 /// Removes all files that a store loads at startup.
-pub(super) fn remove_outlived(site: &Site) {
+fn remove_outlived(site: &Site) {
     let store = site.store_dir();
     for name in ["dump.rdb", "appendonly.aof", "appendonlydir"] {
         let path = store.join(name);
@@ -172,6 +172,16 @@ pub(super) fn render(site: &Site, desired: &NodeDesired) -> Result<(), DiskError
             .map_err(|source| DiskError::Write { path, source })?;
     }
     Ok(())
+}
+
+/// Removes `outlived` files: those that were left on the volume while the store ran without
+/// persistence. Otherwise returns when the files were last written.
+pub(super) fn before_store_starts(site: &Site, outlived: bool) -> Option<Timestamp> {
+    if outlived {
+        remove_outlived(site);
+        return None;
+    }
+    last_written(site)
 }
 
 #[cfg(test)]

@@ -1,12 +1,10 @@
-//! The task that polls the store and sends it orders. Also reads the donor's store through the
-//! tunnel.
+//! The task that polls the store and sends it orders.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use dynomite_lifecycle::{DonorSight, Event, OrderId, SettingFault, StoreObservation};
-use dynomite_protocol::store::{Release, Unreadable};
+use dynomite_lifecycle::{Event, OrderId, SettingFault, StoreObservation};
 use redis::aio::MultiplexedConnection;
 use redis::{Cmd, ConnectionAddr, RedisError, RedisResult};
 use tokio::sync::mpsc;
@@ -15,9 +13,6 @@ use super::tasks::{Inbox, ORDER_LIMIT, TaskAction, answer};
 use crate::site::Site;
 use crate::store::info_reply::Info;
 use crate::store::{StoreError, connect, describe, is_reply};
-
-/// How long a busy store may delay the reading of its donor.
-const RELEASE_LIMIT: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Debug)]
 pub(super) enum StoreOrder {
@@ -200,61 +195,11 @@ fn replica_of(host: &str, port: &str) -> Cmd {
 }
 
 /// Connects to this node's store, whether its socket is private or exposed.
-async fn connect_own(site: &Site) -> RedisResult<MultiplexedConnection> {
+pub(super) async fn connect_own(site: &Site) -> RedisResult<MultiplexedConnection> {
     match connect(ConnectionAddr::Unix(site.store_private_socket())).await {
         Ok(connection) => Ok(connection),
         Err(_) => connect(ConnectionAddr::Unix(site.store_socket())).await,
     }
-}
-
-/// The release of this node's store; `None` while the store is down or busy.
-async fn own_release(site: &Site) -> Option<Release> {
-    let ask = async {
-        let mut connection = connect_own(site).await?;
-        redis::cmd("INFO")
-            .query_async::<String>(&mut connection)
-            .await
-    };
-    let text = tokio::time::timeout(RELEASE_LIMIT, ask).await.ok()?.ok()?;
-    Info::parse(&text).release()
-}
-
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum DonorError {
-    #[error("the donor cannot be read: {}", describe(.0))]
-    Redis(#[from] RedisError),
-    #[error("the donor did not answer")]
-    Timeout,
-    #[error("{0} as spec.store.image")]
-    Format(#[from] Unreadable),
-    #[error("the donor's INFO says nothing of its replication")]
-    NoReplication,
-}
-
-/// Reads the donor over a new stream, so that the donor's sidecar decides each time.
-pub(crate) async fn read_donor(site: &Site) -> Result<DonorSight, DonorError> {
-    let tunnel = site.replication();
-    let read = async {
-        let address = ConnectionAddr::Tcp(tunnel.ip().to_string(), tunnel.port());
-        let mut connection = connect(address).await?;
-        let mut beside = connection.clone();
-        let (ping, info) = (redis::cmd("PING"), redis::cmd("INFO"));
-        let (ping, info) = tokio::join!(
-            ping.query_async::<redis::Value>(&mut beside),
-            info.query_async::<String>(&mut connection),
-        );
-        // A store that refuses writes also replies to PING with an error.
-        let refuses = ping.err().filter(is_reply).map(|error| describe(&error));
-        info.map(|text| (text, refuses))
-    };
-    let read = tokio::time::timeout(ORDER_LIMIT, read).await;
-    let (text, refuses) = read.map_err(|_| DonorError::Timeout)??;
-    let info = Info::parse(&text);
-    // A store drops its data before it finds out that it cannot read the copy.
-    if let (Some(own), Some(donor)) = (own_release(site).await, info.release()) {
-        own.reads(donor)?;
-    }
-    info.donor(refuses).ok_or(DonorError::NoReplication)
 }
 
 /// The observation of a store that gave no reply.

@@ -14,7 +14,7 @@ use rustix::fs::{Mode, OFlags};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinHandle;
 
-use super::desired_file::{DesiredFile, ReadOutcome};
+use super::desired_without_operator::{DesiredFile, ReadOutcome};
 use super::donor_task::PeerAccess;
 use super::driver::{Driver, Services};
 use super::fakes::Fakes;

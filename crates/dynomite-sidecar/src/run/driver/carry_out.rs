@@ -38,11 +38,8 @@ impl Driver {
             }
             NodeEffect::Start(name) => {
                 let outlived = self.life.has_outlived_files();
-                if name == ProcessName::Store && outlived {
-                    state_and_store_files::remove_outlived(&self.site);
-                }
-                let written = state_and_store_files::last_written(&self.site);
-                let written = written.filter(|_| name == ProcessName::Store && !outlived);
+                let prepare = || state_and_store_files::before_store_starts(&self.site, outlived);
+                let written = (name == ProcessName::Store).then(prepare).flatten();
                 self.launcher(name).start();
                 return written.map(Event::FilesFound);
             }
@@ -80,6 +77,9 @@ impl Driver {
     fn pass_on(&self, id: OrderId, order: Order) -> Option<Event> {
         tracing::debug!(?id, ?order, "order from the lifecycle");
         let now = self.clock.now();
+        let store = |order| self.store_orders.try_send((id, order)).is_ok();
+        let engine = |order| self.engine_orders.try_send((id, order)).is_ok();
+        let donor = |order| self.donor_orders.try_send((id, order)).is_ok();
         let passed = match order {
             Order::Expose => return Some(answer(id, sockets::expose(&self.site))),
             // Only quick renames, which must finish before the store can start again.
@@ -94,20 +94,18 @@ impl Driver {
                 .disk_requests
                 .try_send(WriteRequest::Record(id, record))
                 .is_ok(),
-            Order::CopyDonor => self.order_store(id, StoreOrder::CopyDonor),
-            Order::Detach => self.order_store(id, StoreOrder::Detach),
-            Order::FollowFeed => self.order_store(id, StoreOrder::FollowFeed),
-            Order::StoreSetting { name, value } => {
-                self.order_store(id, StoreOrder::Setting { name, value })
-            }
-            Order::EngineState(state) => self.order_engine(id, EngineOrder::State(state)),
-            Order::Consistency(levels) => self.order_engine(id, EngineOrder::Consistency(levels)),
-            Order::Timeout(timeout_ms) => self.order_engine(id, EngineOrder::Timeout(timeout_ms)),
-            Order::CheckCapture(upto) => self.order_engine(id, EngineOrder::CheckCapture(upto)),
-            Order::CommitCapture(upto) => self.order_engine(id, EngineOrder::CommitCapture(upto)),
+            Order::CopyDonor => store(StoreOrder::CopyDonor),
+            Order::Detach => store(StoreOrder::Detach),
+            Order::FollowFeed => store(StoreOrder::FollowFeed),
+            Order::StoreSetting { name, value } => store(StoreOrder::Setting { name, value }),
+            Order::EngineState(state) => engine(EngineOrder::State(state)),
+            Order::Consistency(levels) => engine(EngineOrder::Consistency(levels)),
+            Order::Timeout(timeout_ms) => engine(EngineOrder::Timeout(timeout_ms)),
+            Order::CheckCapture(upto) => engine(EngineOrder::CheckCapture(upto)),
+            Order::CommitCapture(upto) => engine(EngineOrder::CommitCapture(upto)),
             Order::PauseStream => return Some(answer(id, self.gate.pause())),
             Order::LetThrough { history, offset } => {
-                self.order_donor(id, DonorOrder::LetThrough { history, offset })
+                donor(DonorOrder::LetThrough { history, offset })
             }
             Order::Provide { restore, which } => {
                 return Some(match self.provide(&restore, which) {
@@ -119,9 +117,9 @@ impl Driver {
                 self.services.snapshots.save_previous(restore);
                 return Some(Event::Done(id));
             }
-            Order::ReadDonor => self.order_donor(id, DonorOrder::Read),
-            Order::ReadCut => self.order_donor(id, DonorOrder::Cut),
-            Order::AskPeers => self.order_donor(id, DonorOrder::Peers),
+            Order::ReadDonor => donor(DonorOrder::Read),
+            Order::ReadCut => donor(DonorOrder::Cut),
+            Order::AskPeers => donor(DonorOrder::Peers),
         };
         (!passed).then(|| Event::Failed(id, "too many orders wait already".to_owned()))
     }
@@ -150,18 +148,6 @@ impl Driver {
             source,
         })));
         Ok(Provided { history, bytes })
-    }
-
-    fn order_store(&self, id: OrderId, order: StoreOrder) -> bool {
-        self.store_orders.try_send((id, order)).is_ok()
-    }
-
-    fn order_engine(&self, id: OrderId, order: EngineOrder) -> bool {
-        self.engine_orders.try_send((id, order)).is_ok()
-    }
-
-    fn order_donor(&self, id: OrderId, order: DonorOrder) -> bool {
-        self.donor_orders.try_send((id, order)).is_ok()
     }
 
     fn launcher(&self, name: ProcessName) -> &launch::LauncherClient {

@@ -1,7 +1,9 @@
 //! The driver: feeds events to the lifecycle and owns its tasks. [`carry_out`] carries out what the
 //! lifecycle decides, and [`show_view`] shows the result to the servers.
+//! [`follow_and_save_desired`] takes in new desired documents.
 
 mod carry_out;
+mod follow_and_save_desired;
 mod show_view;
 
 use std::collections::VecDeque;
@@ -10,7 +12,7 @@ use std::sync::Arc;
 use dynomite_api::contract::{DesiredMark, NodeDesired, NodePhase};
 use dynomite_lifecycle::{
     Beginning, CopyRefusal, DataSight, Event, Lifecycle, OrderId, ProcessName, StoreObservation,
-    WhichData, accept, keep_access, room_for_copy,
+    WhichData, room_for_copy,
 };
 use jiff::Timestamp;
 use tokio::sync::{mpsc, watch};
@@ -20,12 +22,12 @@ use self::show_view::pace_of;
 use super::access_files::AccessFiles;
 use super::donor_task::{self, DonorOrder, PeerAccess};
 use super::engine_task::{self, EngineOrder};
-use super::save_state_task::{self, DesiredReply, WriteRequest, reply};
+use super::save_state_task::{self, WriteRequest};
 use super::state_and_store_files::{self, DiskError};
 use super::store_task::{self, StoreOrder};
 use super::tasks::{Inbox, Pace};
 use crate::compare::Comparer;
-use crate::driver_channels::{Input, RefusedDesired, SidecarView};
+use crate::driver_channels::{Input, SidecarView};
 use crate::launch;
 use crate::reload_certificates::Certificates;
 use crate::site::Site;
@@ -259,42 +261,6 @@ impl Driver {
             room_for_copy(used, limit)?;
         }
         Ok(())
-    }
-
-    /// Follows a new document at once, because a stalled disk must not hide a crash. The sender
-    /// gets its reply after the save. If the save fails, the node still follows the document: after
-    /// a restart it reports the older one, and the operator sends the newest again.
-    fn take_desired(&mut self, mut desired: Box<NodeDesired>, sender: DesiredReply) {
-        let held = self.desired.as_deref();
-        if let Err(why) = accept(&self.site.pod_uid, held, &desired) {
-            let report = self.view.borrow().report.clone();
-            reply(sender, Err(RefusedDesired { why, report }));
-            return;
-        }
-        keep_access(held, &mut desired);
-        // Queue the document before any record that results from it.
-        let unkept = match self.disk_requests.try_reserve() {
-            Ok(place) => {
-                place.send(WriteRequest::Desired(desired.clone(), sender));
-                None
-            }
-            Err(_) => Some(sender),
-        };
-        self.mark = Some(DesiredMark::of(&desired));
-        self.desired = Some(Arc::new((*desired).clone()));
-        self.operator_heard_at = Some(Instant::now());
-        tracing::info!(
-            generation = desired.generation,
-            "accepted a desired document"
-        );
-        self.refresh_access();
-        // A direct load that was prepared for another attempt is no longer valid.
-        self.poll_restore_data();
-        self.handle(Event::Desired(desired));
-        if let Some(sender) = unkept {
-            tracing::warn!("the disk is too slow to save the desired document");
-            reply(sender, Ok(self.view.borrow().report.clone()));
-        }
     }
 
     fn write_access(&mut self) -> Result<(), DiskError> {
