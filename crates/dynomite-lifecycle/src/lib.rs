@@ -72,7 +72,9 @@ mod time;
 mod warm_up;
 
 pub use accept_desired::{DesiredRefusal, accept};
-pub use comparison::{Comparison, Difference, Verdict, merge_source, repairable, verdict};
+pub use comparison::{
+    Comparison, Difference, SETTLE, Verdict, merge_source, repairable, settle_time, verdict,
+};
 pub use effect::{Addressee, NodeEffect, Note, Order};
 pub use event::{
     CutSight, DataSight, DonorSight, EngineObservation, EngineSight, Event, NotRendered, OrderId,

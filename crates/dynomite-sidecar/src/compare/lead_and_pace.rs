@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use dynomite_api::contract::{Broken, COMPARE_LEVEL_MAX, CompareKeys, Key, KeyVote, Leveled};
-use dynomite_lifecycle::{Comparison, Verdict, repairable, verdict};
+use dynomite_api::contract::{Broken, CompareKeys, Key, KeyVote};
+use dynomite_lifecycle::Comparison;
 use tokio::time::Instant;
 
-use super::repair_in_order::rewrite;
-use super::{Assignment, CompareError, Comparer, Replicas, scan_and_skip_keys};
+use super::ask_and_answer_replicas::Replicas;
+use super::{Assignment, Comparer, scan_and_skip_keys};
 
 /// After a step the comparison pauses this many times as long as the step took. It thus uses a
 /// tenth of the time of store and sidecar.
@@ -21,13 +21,11 @@ const MEETING: Duration = Duration::from_secs(30);
 /// Pause between two checks whether a replica has the order.
 const MEETING_LOOK: Duration = Duration::from_millis(200);
 
-/// How often a replica is asked to repair the same keys.
-const LEVEL_TRIES: u32 = 3;
-
-const LEVEL_PAUSE: Duration = Duration::from_secs(1);
-
 /// Keys that are rechecked in one batch.
 const SECOND_LOOKS: usize = 64;
+
+/// The longest pause between two steps. A very slow step was waiting, not working.
+pub(super) const LONGEST_REST: Duration = Duration::from_secs(1);
 
 impl Comparer {
     pub(super) async fn lead(&self, work: &Assignment) -> Result<(), Broken> {
@@ -72,7 +70,7 @@ impl Comparer {
         Ok(())
     }
 
-    fn tell(&self, round: &Comparison) {
+    pub(super) fn tell(&self, round: &Comparison) {
         if let Some(last) = &mut self.state().last {
             last.found = round.tally();
         }
@@ -155,137 +153,6 @@ impl Comparer {
             }
             tokio::time::sleep(REST_LEAST).await;
         }
-    }
-
-    /// Asks each replica to repair its own store.
-    async fn repair(
-        &self,
-        replicas: &mut Replicas<'_>,
-        round: &mut Comparison,
-        work: &Assignment,
-    ) -> Result<(), Broken> {
-        let found = round.differences().to_vec();
-        for at in 0..replicas.count() {
-            let of_this = found.iter().filter(|found| found.losers.contains(&at));
-            let keys: Vec<_> = of_this.map(|d| (d.key.clone(), d.votes.clone())).collect();
-            if !work.order.repair {
-                round.leveled(0, keys.len() as u64);
-                continue;
-            }
-            for keys in keys.chunks(COMPARE_LEVEL_MAX) {
-                let mut leveled = self.level_at(replicas, at, keys).await;
-                // Retry, so that a briefly busy store does not keep a difference until the next
-                // comparison. Keys that are already repaired stay unchanged.
-                for _ in 1..LEVEL_TRIES {
-                    if leveled.left == 0 {
-                        break;
-                    }
-                    tokio::time::sleep(LEVEL_PAUSE).await;
-                    let repaired = leveled.repaired;
-                    leveled = self.level_at(replicas, at, keys).await;
-                    leveled.repaired += repaired;
-                }
-                if leveled.left > 0 {
-                    tracing::warn!(left = leveled.left, why = leveled.why, "keys still differ");
-                }
-                round.leveled(leveled.repaired, leveled.left);
-                self.tell(round);
-                tokio::time::sleep(REST_LEAST).await;
-            }
-        }
-        Ok(())
-    }
-
-    /// Asks one replica to repair these keys in its own store.
-    async fn level_at(
-        &self,
-        replicas: &mut Replicas<'_>,
-        at: usize,
-        keys: &[(Key, Vec<KeyVote>)],
-    ) -> Leveled {
-        if replicas.own == Some(at) {
-            return self.level(replicas, keys.to_vec()).await;
-        }
-        let asked = replicas.level(at, keys.to_vec()).await;
-        asked.unwrap_or_else(|broken| Leveled {
-            repaired: 0,
-            left: keys.len() as u64,
-            why: broken.message,
-        })
-    }
-
-    /// Repairs these keys in the local store, unless a replica's value has changed since the vote.
-    pub(super) async fn level(
-        &self,
-        replicas: &mut Replicas<'_>,
-        keys: Vec<(Key, Vec<KeyVote>)>,
-    ) -> Leveled {
-        let mut done = Leveled::default();
-        for (key, before) in keys {
-            match self.level_key(replicas, &key, &before).await {
-                Ok(true) => done.repaired += 1,
-                Ok(false) => {}
-                Err(why) => {
-                    done.left += 1;
-                    done.why = why.to_string();
-                }
-            }
-        }
-        self.state().repaired_here += done.repaired;
-        done
-    }
-
-    /// Whether the key was repaired. An error means that a needed repair did not happen.
-    async fn level_key(
-        &self,
-        replicas: &mut Replicas<'_>,
-        key: &Key,
-        before: &[KeyVote],
-    ) -> Result<bool, CompareError> {
-        let own = replicas.own.ok_or(CompareError::NoReplica)?;
-        let votes = replicas.votes(std::slice::from_ref(key)).await?;
-        let votes = votes.into_iter().next().unwrap_or_default();
-        // A rewrite cannot undo a write, so it needs no unchanged votes.
-        if !replicas.are_ordered && !repairable(&votes, before) {
-            return Err(CompareError::WrittenMeanwhile);
-        }
-        let Verdict::Differ { winner, losers } = verdict(&votes) else {
-            return Ok(false);
-        };
-        if !losers.contains(&own) {
-            return Ok(false);
-        }
-        if replicas.are_ordered {
-            rewrite(self.site.engine_socket(), self.site.client(), key).await?;
-            return Ok(true);
-        }
-        let taken = self.take_value(replicas, key, &votes[own], (winner, &votes[winner]));
-        taken
-            .await?
-            .then_some(true)
-            .ok_or(CompareError::WrittenMeanwhile)
-    }
-
-    /// Copies another replica's value into the local store; `false` if the key was written
-    /// meanwhile.
-    pub(super) async fn take_value(
-        &self,
-        replicas: &mut Replicas<'_>,
-        key: &Key,
-        own: &KeyVote,
-        (source, theirs): (usize, &KeyVote),
-    ) -> Result<bool, CompareError> {
-        let value = match theirs {
-            KeyVote::Value { expires_at, .. } => {
-                let value = replicas.value(source, key, theirs).await;
-                Some((value?, *expires_at))
-            }
-            _ => None,
-        };
-        let becomes = value.as_ref().map(|(dump, at)| (&dump[..], *at));
-        let mut lent = self.own().await?;
-        let leveled = lent.own.level(key, own, becomes).await;
-        Ok(lent.back(leveled)?)
     }
 }
 

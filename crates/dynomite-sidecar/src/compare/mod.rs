@@ -13,11 +13,12 @@
 //! therefore make the other nodes check keys, and nothing more. With one order for the token,
 //! a node asks the token's leader to write the key again instead.
 
-mod ask_replicas;
+mod ask_and_answer_replicas;
 mod lead_and_pace;
 mod merge;
-mod repair_in_order;
+mod repair_by_copy_or_leader;
 mod scan_and_skip_keys;
+mod start_or_withdraw;
 #[cfg(test)]
 mod tests;
 
@@ -26,26 +27,15 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use dynomite_api::contract::{
-    Broken, COMPARE_KEYS_MAX, COMPARE_LEVEL_MAX, CompareAsk, CompareOrder, CompareQuestion,
-    CompareReport, CompareRound, CompareTally, Key, KeyVote, NodeDesired, NodeReport, OrderRole,
-    ProofKind,
+    Broken, CompareOrder, CompareReport, CompareRound, Key, KeyVote, NodeDesired, NodeReport,
 };
-use jiff::Timestamp;
-use serde::Serialize;
-use tokio::sync::watch;
+use dynomite_lifecycle::SETTLE;
 
-use crate::driver_channels::{ReplicationAsk, SidecarView};
+use self::lead_and_pace::LONGEST_REST;
 use crate::peer_client::PeerClient;
 use crate::site::Site;
 use crate::store::StoreError;
-use ask_replicas::Replicas;
 use scan_and_skip_keys::LocalStore;
-
-/// The minimum time between the two checks of a key that differs.
-const SETTLE: Duration = Duration::from_secs(6);
-
-/// The longest pause between two steps. A very slow step was waiting, not working.
-const LONGEST_REST: Duration = Duration::from_secs(1);
 
 /// Compares this node with the other replicas of its token.
 #[derive(Debug)]
@@ -152,151 +142,6 @@ impl Comparer {
         });
     }
 
-    fn order<'a>(&self, desired: Option<&'a NodeDesired>) -> Option<&'a CompareOrder> {
-        let order = desired?.compare.as_ref()?;
-        (order.pod_uid == self.site.pod_uid).then_some(order)
-    }
-
-    /// The node's current work: a comparison while it serves, a merge while it has no proof.
-    fn work(&self, view: &SidecarView) -> Option<Assignment> {
-        let desired = view.desired.as_deref()?;
-        let order = self.order(Some(desired))?;
-        let takes_part = match order.merge {
-            Some(_) => view.report.proof.kind == ProofKind::Unproven,
-            None => view.donates && view.ready,
-        };
-        if !takes_part {
-            return None;
-        }
-        let timeout = Duration::from_millis(u64::from(desired.engine.timeout_ms));
-        let facts = view.report.engine.as_ref().and_then(|it| it.order.as_ref());
-        let has_role = facts.is_some_and(|facts| facts.role != OrderRole::Classical);
-        Some(Assignment {
-            is_ordered: has_role && order.merge.is_none(),
-            order: order.clone(),
-            own: desired.node.name.clone(),
-            cluster_uid: desired.cluster.uid.clone(),
-            token: desired.node.token,
-            // A write can be in flight for this long.
-            settle: self.settle.max(timeout + timeout / 5),
-        })
-    }
-
-    /// Follows the orders in the desired document until the driver ends.
-    pub(crate) async fn attend(self: Arc<Self>, mut view: watch::Receiver<SidecarView>) {
-        loop {
-            let work = self.work(&view.borrow_and_update());
-            let led = |order: &CompareOrder| {
-                let mut state = self.state();
-                let last = state
-                    .round(order)
-                    .as_ref()
-                    .filter(|last| last.round == order.round);
-                last.is_some_and(|last| last.finished_at.is_some())
-            };
-            match work {
-                Some(work) if work.order.leader == work.own && !led(&work.order) => {
-                    let goes_on = |view: &SidecarView| self.work(view).as_ref() == Some(&work);
-                    let withdrawn = async {
-                        // An error means that the driver has ended.
-                        let _ = view.wait_for(|view| !goes_on(view)).await;
-                    };
-                    self.begins(&work);
-                    let ended = tokio::select! {
-                        ended = self.lead(&work) => ended,
-                        () = withdrawn => match work.order.merge {
-                            // The operator repeats the order when it reaches all replicas again.
-                            Some(_) => continue,
-                            None => Err(broken("Withdrawn", "the ring is not settled any more")),
-                        },
-                    };
-                    self.ends(&work.order, ended);
-                }
-                other => {
-                    if other.is_none() {
-                        *self.own.lock().await = None;
-                    }
-                    if view.changed().await.is_err() {
-                        return;
-                    }
-                }
-            }
-        }
-    }
-
-    fn begins(&self, work: &Assignment) {
-        tracing::info!(round = work.order.round, "comparison of replicas started");
-        let mut state = self.state();
-        let last = state.round(&work.order);
-        if work.order.merge.is_some()
-            && last
-                .as_ref()
-                .is_some_and(|last| last.round == work.order.round)
-        {
-            return;
-        }
-        *last = Some(CompareRound {
-            round: work.order.round,
-            basis: work.order.basis.clone(),
-            started_at: Timestamp::now(),
-            finished_at: None,
-            broken: None,
-            found: CompareTally::default(),
-        });
-    }
-
-    fn ends(&self, order: &CompareOrder, ended: Result<(), Broken>) {
-        let state = &mut *self.state();
-        if let Some(last) = state.round(order) {
-            last.finished_at = Some(Timestamp::now());
-            last.broken = ended.err();
-            tracing::info!(round = last.round, found = ?last.found, broken = ?last.broken, "comparison of replicas ended");
-            if last.broken.is_none() && order.merge.is_none() {
-                state.left = last.found.left;
-            }
-        }
-    }
-
-    /// Answers another replica's question.
-    pub(crate) async fn answer(
-        &self,
-        view: &watch::Receiver<SidecarView>,
-        from: &ReplicationAsk,
-        question: CompareQuestion,
-    ) -> Result<CompareReply, CompareError> {
-        let work = self.work(&view.borrow()).filter(|work| {
-            (work.order.round, &work.cluster_uid, work.token)
-                == (question.round, &from.cluster_uid, from.token)
-        });
-        let Some(work) = work else {
-            return Err(CompareError::NoOrder);
-        };
-        match question.ask {
-            CompareAsk::Keys { cursor } => {
-                let mut lent = self.own().await?;
-                let keys = lent.own.keys(&cursor).await;
-                json(&lent.back(keys)?)
-            }
-            CompareAsk::Votes { keys } if keys.len() <= COMPARE_KEYS_MAX && !keys.is_empty() => {
-                let mut lent = self.own().await?;
-                let votes = lent.own.votes(&keys).await;
-                json(&lent.back(votes)?)
-            }
-            CompareAsk::Value { key, is } => {
-                let mut lent = self.own().await?;
-                let value = lent.own.value(&key, &is).await;
-                let value = lent.back(value)?;
-                let value = value.ok_or(CompareError::ValueChanged)?;
-                Ok(CompareReply::Value(value.into()))
-            }
-            CompareAsk::Level { keys } if keys.len() <= COMPARE_LEVEL_MAX && work.order.repair => {
-                let mut replicas = Replicas::new(self, &work);
-                json(&self.level(&mut replicas, keys).await)
-            }
-            _ => Err(CompareError::NotAllowed),
-        }
-    }
-
     /// Borrows the connection to the local store for one request.
     async fn own(&self) -> Result<BorrowedStore<'_>, Broken> {
         let mut place = self.own.lock().await;
@@ -329,11 +174,6 @@ impl BorrowedStore<'_> {
         }
         answer
     }
-}
-
-fn json(value: &impl Serialize) -> Result<CompareReply, CompareError> {
-    let body = serde_json::to_vec(value)?;
-    Ok(CompareReply::Json(body.into()))
 }
 
 fn broken(reason: &str, message: impl Into<String>) -> Broken {

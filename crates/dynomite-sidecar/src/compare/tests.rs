@@ -4,11 +4,15 @@ use std::net::IpAddr;
 use std::path::Path;
 use std::time::Instant;
 
-use dynomite_api::contract::{CN_NODE, Donor, Merge, PORT_SECURE, PORT_STORE_FEED};
+use dynomite_api::contract::{
+    CN_NODE, COMPARE_KEYS_MAX, CompareAsk, CompareQuestion, CompareTally, Donor, Merge,
+    PORT_SECURE, PORT_STORE_FEED, ProofKind,
+};
 use tempfile::TempDir;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 
 use super::*;
+use crate::driver_channels::{ReplicationAsk, SidecarView};
 use crate::fixture::real_store::Store;
 use crate::fixture::{self, DOMAIN};
 use crate::reload_certificates::Certificates;

@@ -30,6 +30,9 @@ const DIFFERENT_MAX: usize = 1024;
 /// The most bytes of differing keys.
 const DIFFERENT_BYTES_MAX: usize = 256 << 10;
 
+/// The minimum time between the two looks at a key that differs.
+pub const SETTLE: Duration = Duration::from_secs(6);
+
 /// Whether no replica's vote has changed. An expiry that is computed from the remaining time can
 /// differ by a millisecond.
 fn unchanged(now: &[KeyVote], before: &[KeyVote]) -> bool {
@@ -149,6 +152,11 @@ impl Comparison {
     pub fn tally(&self) -> CompareTally {
         self.tally
     }
+}
+
+/// The time between the two looks: `least`, or as long as a write can be in flight.
+pub fn settle_time(least: Duration, engine_timeout: Duration) -> Duration {
+    least.max(engine_timeout + engine_timeout / 5)
 }
 
 #[cfg(test)]
