@@ -12,7 +12,7 @@
 //! - `tunnel`: the replication stream of a warm-up or a restore.
 //! - `compare`: compares replicas and repairs keys.
 //! - `snapshot`: takes, stages and inspects backups.
-//! - `verify_command`, `export`: the commands that verify a backup and print it as Redis commands.
+//! - `verify_pod_main`, `export`: the commands that verify a backup and print it as Redis commands.
 
 mod compare;
 mod connection_limits;
@@ -34,7 +34,7 @@ mod site;
 mod snapshot;
 mod store;
 mod tunnel;
-mod verify_command;
+mod verify_pod_main;
 
 use std::io::IsTerminal as _;
 use std::process::ExitCode;
@@ -89,7 +89,7 @@ fn main() -> ExitCode {
     let outcome = match arguments.command {
         Command::Launch(arguments) => block_on(launch::main(arguments, run::plain_port)),
         Command::Run(arguments) => block_on(run::main(arguments)),
-        Command::Verify(pod) => block_on(verify_command::main(pod.site())),
+        Command::Verify(pod) => block_on(verify_pod_main::main(pod.site())),
         Command::Export(arguments) => block_on(export::main(&arguments)),
     };
     match outcome {

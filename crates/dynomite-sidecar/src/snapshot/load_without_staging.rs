@@ -36,15 +36,6 @@ pub(crate) struct Direct {
 }
 
 impl Direct {
-    /// The data of `order`, which has `length` bytes according to the manifest.
-    pub(super) fn new(snapshots: Arc<SnapshotService>, order: RestoreOrder, length: u64) -> Self {
-        Self {
-            snapshots,
-            order,
-            length,
-        }
-    }
-
     /// Bytes of the copy.
     pub(crate) fn length(&self) -> u64 {
         self.length
@@ -175,6 +166,20 @@ impl AsyncRead for Pieces {
         buffer.put_slice(&rest[..length]);
         self.at += length;
         Poll::Ready(Ok(()))
+    }
+}
+
+impl SnapshotService {
+    /// The data of a restore, if it is to go from the bucket straight into the store.
+    pub(crate) fn direct(self: &Arc<Self>, restore: &str) -> Option<Direct> {
+        let results = self.results();
+        let left = results.direct.as_ref();
+        let (order, length) = left.filter(|(order, _)| order.restore == restore)?;
+        Some(Direct {
+            snapshots: Arc::clone(self),
+            order: order.clone(),
+            length: *length,
+        })
     }
 }
 

@@ -4,10 +4,10 @@
 //! - [`follow_orders`] follows the orders in the desired document.
 //! - [`fork_and_upload`] uploads a snapshot: store, verify, compress, encrypt, bucket.
 //! - [`staging`] downloads a backup: bucket, decrypt, verify, filter, file or store.
-//! - [`rollback_file`] saves the data that a restore replaces.
+//! - [`write_rollback_file`] saves the data that a restore replaces.
 //! - [`volume_room`] decides whether the volume has room for these files.
 //! - [`bucket_requests`] answers `POST /v1/bucket`: list, get, put, delete, inspect.
-//! - [`verify_against_manifest`] verifies a backup: stage, load, compare.
+//! - [`verify_by_test_load`] verifies a backup: stage, load, compare.
 //!
 //! The [`SnapshotService`] has its own threads, because hashing and compression block for milliseconds and
 //! health is checked every few milliseconds. With two threads, verification does not wait for
@@ -24,14 +24,14 @@ mod fork_and_upload;
 mod inspect_file_head;
 mod load_without_staging;
 mod psync;
-mod rollback_file;
 mod staging;
 #[cfg(test)]
 mod tests;
-mod verify_against_manifest;
+mod verify_by_test_load;
 mod volume_room;
 mod wait_for_replica_writes;
 mod when_upload_is_orphaned;
+mod write_rollback_file;
 
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
@@ -51,11 +51,11 @@ use tokio::sync::{Semaphore, oneshot, watch};
 use crate::peer_client::PeerClient;
 use crate::site::Site;
 use failure::JobFailure;
+
 pub(crate) use inspect_file_head::APPEND_ONLY_ADVICE;
-use load_without_staging::Direct;
 
 pub(crate) use follow_orders::attend;
-pub(crate) use verify_against_manifest::{Scratch, ScratchProcess};
+pub(crate) use verify_by_test_load::{Scratch, ScratchProcess};
 pub(crate) use volume_room::bytes_below;
 
 /// One thread for verification and one for object storage.
@@ -182,14 +182,6 @@ impl SnapshotService {
             },
             _ => DataSight::Missing,
         }
-    }
-
-    /// The data of a restore, if it is to go from the bucket straight into the store.
-    pub(crate) fn direct(self: &Arc<Self>, restore: &str) -> Option<Direct> {
-        let results = self.results();
-        let left = results.direct.as_ref();
-        let (order, length) = left.filter(|(order, _)| order.restore == restore)?;
-        Some(Direct::new(Arc::clone(self), order.clone(), *length))
     }
 
     /// The state of the rollback file, which has the store's data from before a restore.

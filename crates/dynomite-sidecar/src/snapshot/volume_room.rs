@@ -2,9 +2,11 @@
 
 use std::path::Path;
 
-use dynomite_api::contract::RestoreOrder;
+use dynomite_api::contract::{RestoreOrder, RestorePart};
+use dynomite_snapshot::token_ranges::Ownership;
 
 use super::failure::{JobFailure, unwritable};
+use super::staging::ownership;
 use crate::site::Site;
 
 /// Bytes of the volume that the store may need meanwhile.
@@ -74,4 +76,20 @@ pub(super) fn for_bgsave(site: &Site, memory: u64) -> Result<(), JobFailure> {
          make it larger, or take backups with source: Replication, which need no room"
     );
     Err(JobFailure::retryable("NoRoom", message))
+}
+
+/// Estimates this node's share of a part's bytes. Adds a margin, because keys are not spread
+/// quite evenly.
+pub(super) fn kept_of(order: &RestoreOrder, part: &RestorePart, bytes: u64) -> u64 {
+    let Some(keep) = &order.keep else {
+        return bytes;
+    };
+
+    let owned = part
+        .owned
+        .as_ref()
+        .map_or_else(Ownership::everything, ownership);
+    let (shared, all) = (owned.shared(&ownership(keep)), owned.shared(&owned).max(1));
+    let kept = u128::from(bytes) * u128::from(shared) / u128::from(all) * 5 / 4;
+    u64::try_from(kept).unwrap_or(bytes).min(bytes)
 }

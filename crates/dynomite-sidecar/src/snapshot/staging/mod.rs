@@ -9,35 +9,36 @@
 //! stage it again. If the store is empty and the manifest gives the size, the data stays in the
 //! bucket until it is loaded ([`load_without_staging`](super::load_without_staging)).
 
+mod check_size_and_digest;
 mod own_keys_and_placement;
-mod unpack;
+mod reuse_or_remove_files;
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use dynomite_api::contract::{
-    BUCKET_REFUSALS, FAILURE_DIGEST_DIFFERS, FAILURE_NO_SUCH_OBJECT, RestoreOrder, RestorePart,
-    RestoreReport, RestoreState, SettingsByName,
+    BUCKET_REFUSALS, RestoreOrder, RestorePart, RestoreReport, RestoreState,
 };
 use dynomite_bucket::{Bucket, Throttle};
-use dynomite_protocol::hash::{HashTag, Placement};
+use dynomite_protocol::hash::Placement;
 use dynomite_snapshot::envelope::EncryptionKey;
 use dynomite_snapshot::manifest::Snapshot;
 use dynomite_snapshot::rdb::Counts;
-use dynomite_snapshot::sha256::Sha256;
-use dynomite_snapshot::token_ranges::Ownership;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use tokio::fs::{self, File};
 use tokio::sync::oneshot;
 
-use self::own_keys_and_placement::{Keep, check_placement, ownership, unfiltered};
-use self::unpack::Unpacker;
+use self::check_size_and_digest::Unpacker;
+use self::own_keys_and_placement::{Keep, check_placement, unfiltered};
 use super::duplicate_keys::KeyMarks;
 use super::failure::{JobFailure, unwritable};
 use super::file_writer::{FileWriter, Out};
 use super::{SnapshotService, volume_room};
+
+pub(super) use own_keys_and_placement::{ownership, placement};
+pub(super) use reuse_or_remove_files::{digest, tidy};
 
 /// Pause between two checks for missing credentials or keys.
 const LOOK: std::time::Duration = std::time::Duration::from_millis(500);
@@ -76,40 +77,6 @@ struct Part<'a> {
 pub(super) struct StagingInputs<'a> {
     bucket: Bucket,
     parts: Vec<Part<'a>>,
-}
-
-/// A digest of the fields that determine the staged data. A new attempt with the same digest reuses
-/// the file.
-pub(super) fn digest(order: &RestoreOrder) -> String {
-    // Only the store's name counts: another endpoint or credential leads to the same objects.
-    let content = (&order.place.store, &order.parts, &order.keep, order.direct);
-    // Structs and strings always serialise.
-    let mut bytes = serde_json::to_vec(&content).unwrap_or_default();
-    // Appended, so that files staged by an older sidecar keep their digest.
-    if order.remove_expiry {
-        bytes.extend_from_slice(b"removeExpiry");
-    }
-    Sha256::of(&bytes).to_string()
-}
-
-/// Removes the files of all other restores. An empty `restore` removes all files.
-pub(super) fn tidy(directory: &Path, restore: &str) {
-    let Ok(files) = std::fs::read_dir(directory) else {
-        return;
-    };
-    for file in files.flatten() {
-        let name = file.file_name();
-        let of = name.to_str().and_then(|name| name.split('.').next());
-        if !restore.is_empty() && of == Some(restore) {
-            continue;
-        }
-        match std::fs::remove_file(file.path()) {
-            Ok(()) => tracing::info!(file = %file.path().display(), "a restore's file is removed"),
-            Err(error) => {
-                tracing::warn!(file = %file.path().display(), %error, "cannot remove a restore's file");
-            }
-        }
-    }
 }
 
 impl Staging {
@@ -229,13 +196,6 @@ impl Staging {
         }
     }
 
-    async fn staged_before(&self) -> Option<StagedFile> {
-        let note = fs::read(self.note_file()).await.ok()?;
-        let note: StagedFile = serde_json::from_slice(&note).ok()?;
-        let facts = fs::metadata(self.file()).await.ok()?;
-        (note.digest == digest(&self.order) && facts.len() == note.bytes).then_some(note)
-    }
-
     /// Waits until all inputs are available. Fails on a permanent error.
     async fn ready(&self) -> Result<StagingInputs<'_>, JobFailure> {
         loop {
@@ -287,60 +247,6 @@ impl Staging {
         let newer = (place != self.order.place).then_some(place);
         let opened = newer.and_then(|place| self.snapshots.open(&place).ok());
         opened.unwrap_or_else(|| ready.bucket.clone())
-    }
-
-    /// Estimates the bytes to write, and reports the bytes to read.
-    async fn total(&self, ready: &StagingInputs<'_>) -> Result<u64, JobFailure> {
-        let (mut read, mut written) = (0_u64, 0_u64);
-        for part in &ready.parts {
-            let found = ready.bucket.head(&part.ordered.key).await?;
-            let Some(found) = found else {
-                let message = format!("there is no object {}", part.ordered.key);
-                return Err(JobFailure::permanent(FAILURE_NO_SUCH_OBJECT, message));
-            };
-            let (stored, raw) = match &part.entry {
-                Some(entry) => (entry.stored.bytes, entry.raw.bytes),
-                None => (found.bytes, found.bytes),
-            };
-            if stored != found.bytes {
-                let message = format!(
-                    "{} has {} bytes, and the manifest says {stored}: it was changed",
-                    part.ordered.key, found.bytes
-                );
-                return Err(JobFailure::permanent(FAILURE_DIGEST_DIFFERS, message));
-            }
-            read = read.saturating_add(stored);
-            written = written.saturating_add(self.kept_of(part.ordered, raw));
-        }
-        self.tell(|report| report.bytes_total = Some(read));
-        Ok(written)
-    }
-
-    /// Estimates this node's share of a part's bytes. Adds a margin, because keys are not spread
-    /// quite evenly.
-    fn kept_of(&self, part: &RestorePart, bytes: u64) -> u64 {
-        let Some(keep) = &self.order.keep else {
-            return bytes;
-        };
-
-        let owned = part
-            .owned
-            .as_ref()
-            .map_or_else(Ownership::everything, ownership);
-        let (shared, all) = (owned.shared(&ownership(keep)), owned.shared(&owned).max(1));
-        let kept = u128::from(bytes) * u128::from(shared) / u128::from(all) * 5 / 4;
-        u64::try_from(kept).unwrap_or(bytes).min(bytes)
-    }
-
-    /// The filter for the keys, unless the object is loaded as it is.
-    fn keep(&self) -> Option<Keep> {
-        let order = &self.order;
-        (order.keep.is_some() || order.remove_expiry).then(|| Keep {
-            placement: self.placement,
-            target: order.keep.as_ref().map(ownership),
-            remove_expiry: order.remove_expiry,
-            filter: None,
-        })
     }
 
     /// Writes the kept keys of all parts. Returns their counts, and the number of keys outside
@@ -477,16 +383,4 @@ pub(super) fn read_entry(entry: &serde_json::Value) -> Result<Snapshot, JobFailu
         let message = format!("the manifest's entry cannot be read: {error}");
         JobFailure::permanent("Invalid", message)
     })
-}
-
-/// How the ring places keys, by the settings of its engine.
-pub(super) fn placement(settings: &SettingsByName) -> Placement {
-    let mut placement = Placement::default();
-    if let Some(hash) = settings.get("hash").and_then(|text| text.parse().ok()) {
-        placement.hash = hash;
-    }
-    if let Some(&[open, close]) = settings.get("hash_tag").map(String::as_bytes) {
-        placement.hash_tag = Some(HashTag { open, close });
-    }
-    placement
 }

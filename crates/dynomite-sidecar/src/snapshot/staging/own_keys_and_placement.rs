@@ -1,13 +1,13 @@
 //! Which keys of a backup this node keeps, and whether the old ring placed them as this ring does.
 
-use dynomite_api::contract::{FAILURE_NOT_WHOLE, TokenRange};
-use dynomite_protocol::hash::Placement;
+use dynomite_api::contract::{FAILURE_NOT_WHOLE, SettingsByName, TokenRange};
+use dynomite_protocol::hash::{HashTag, Placement};
 use dynomite_protocol::token::Token;
 use dynomite_snapshot::filter::Filter;
 use dynomite_snapshot::token_ranges::Ownership;
 use jiff::Timestamp;
 
-use super::Part;
+use super::{Part, Staging};
 use crate::snapshot::failure::JobFailure;
 
 /// If more than one key in this many lies outside its file's token range, those keys are not just
@@ -85,7 +85,7 @@ pub(super) fn check_placement(
     Err(JobFailure::permanent("PlacedOtherwise", message))
 }
 
-pub(super) fn ownership(range: &TokenRange) -> Ownership {
+pub(crate) fn ownership(range: &TokenRange) -> Ownership {
     let tokens: Vec<Token> = range.tokens.iter().map(|token| Token(token.0)).collect();
     Ownership::new(&tokens, Token(range.own.0))
 }
@@ -96,4 +96,29 @@ pub(super) fn ownership(range: &TokenRange) -> Ownership {
 )]
 pub(super) fn unfiltered(error: dynomite_snapshot::filter::FilterError) -> JobFailure {
     JobFailure::permanent(FAILURE_NOT_WHOLE, error.to_string())
+}
+
+impl Staging {
+    /// The filter for the keys, unless the object is loaded as it is.
+    pub(super) fn keep(&self) -> Option<Keep> {
+        let order = &self.order;
+        (order.keep.is_some() || order.remove_expiry).then(|| Keep {
+            placement: self.placement,
+            target: order.keep.as_ref().map(ownership),
+            remove_expiry: order.remove_expiry,
+            filter: None,
+        })
+    }
+}
+
+/// How the ring places keys, by the settings of its engine.
+pub(crate) fn placement(settings: &SettingsByName) -> Placement {
+    let mut placement = Placement::default();
+    if let Some(hash) = settings.get("hash").and_then(|text| text.parse().ok()) {
+        placement.hash = hash;
+    }
+    if let Some(&[open, close]) = settings.get("hash_tag").map(String::as_bytes) {
+        placement.hash_tag = Some(HashTag { open, close });
+    }
+    placement
 }

@@ -106,7 +106,7 @@ impl ScratchPod {
         snapshots.take_credentials(bench::credentials(true));
         let (inputs, heard) = mpsc::channel(INPUT_QUEUE);
         let gate = Arc::<Gate>::default();
-        crate::verify_command::scratch(&site, &gate, &snapshots, &inputs, heard);
+        crate::verify_pod_main::scratch(&site, &gate, &snapshots, &inputs, heard);
         let view = watch::Sender::new(fixture::view());
         let client = PeerClient::new(Certificates::default());
         let traffic = Arc::default();

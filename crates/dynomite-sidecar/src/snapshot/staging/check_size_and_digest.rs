@@ -1,11 +1,13 @@
-//! Turns an object of a restore into a verified RDB.
+//! Checks an object of a restore: its size before the download, and its content while it is unpacked.
 
+use dynomite_api::contract::{FAILURE_DIGEST_DIFFERS, FAILURE_NO_SUCH_OBJECT};
 use dynomite_snapshot::rdb::{Summary, Verifier};
 use dynomite_snapshot::verified_transfer::{self, SnapshotDecoder};
 use jiff::Timestamp;
 
-use super::Part;
+use super::{Part, Staging, StagingInputs};
 use crate::snapshot::failure::JobFailure;
+use crate::snapshot::volume_room;
 
 /// Unpacks and verifies one object.
 pub(super) enum Unpacker {
@@ -55,5 +57,34 @@ fn damaged(error: verified_transfer::TransferError) -> JobFailure {
     JobFailure {
         retry: false,
         ..JobFailure::from(error)
+    }
+}
+
+impl Staging {
+    /// Estimates the bytes to write, and reports the bytes to read.
+    pub(super) async fn total(&self, ready: &StagingInputs<'_>) -> Result<u64, JobFailure> {
+        let (mut read, mut written) = (0_u64, 0_u64);
+        for part in &ready.parts {
+            let found = ready.bucket.head(&part.ordered.key).await?;
+            let Some(found) = found else {
+                let message = format!("there is no object {}", part.ordered.key);
+                return Err(JobFailure::permanent(FAILURE_NO_SUCH_OBJECT, message));
+            };
+            let (stored, raw) = match &part.entry {
+                Some(entry) => (entry.stored.bytes, entry.raw.bytes),
+                None => (found.bytes, found.bytes),
+            };
+            if stored != found.bytes {
+                let message = format!(
+                    "{} has {} bytes, and the manifest says {stored}: it was changed",
+                    part.ordered.key, found.bytes
+                );
+                return Err(JobFailure::permanent(FAILURE_DIGEST_DIFFERS, message));
+            }
+            read = read.saturating_add(stored);
+            written = written.saturating_add(volume_room::kept_of(&self.order, part.ordered, raw));
+        }
+        self.tell(|report| report.bytes_total = Some(read));
+        Ok(written)
     }
 }
