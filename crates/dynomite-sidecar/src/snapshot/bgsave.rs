@@ -10,7 +10,7 @@ use redis::{Client, ConnectionAddr, IntoConnectionInfo as _, RedisError, Value};
 use tokio::fs::File;
 use tokio::io::AsyncReadExt as _;
 
-use super::failure::JobFailure;
+use super::failure_reasons::JobFailure;
 
 use crate::site::Site;
 use crate::store::info_reply::Info;

@@ -9,7 +9,7 @@ use dynomite_api::contract::{
 };
 
 use super::SnapshotService;
-use super::failure::JobFailure;
+use super::failure_reasons::JobFailure;
 use super::inspect_file_head::inspect;
 
 /// Timeout for a request other than a load.
@@ -18,10 +18,10 @@ const PATIENCE: Duration = Duration::from_secs(50);
 /// Timeout for a load: enough for some hundred gigabytes.
 const PATIENCE_LOAD: Duration = Duration::from_hours(6);
 
-pub(super) async fn answer(
-    snapshots: &Arc<SnapshotService>,
-    request: BucketRequest,
-) -> BucketAnswer {
+/// Bucket requests at a time; further requests wait.
+pub(super) const SMALL_REQUESTS: usize = 4;
+
+async fn answer(snapshots: &Arc<SnapshotService>, request: BucketRequest) -> BucketAnswer {
     let patience = match &request.action {
         BucketAction::Load { .. } => PATIENCE_LOAD,
         _ => PATIENCE,
@@ -101,4 +101,22 @@ async fn act(
                 .await
         }
     })
+}
+
+impl SnapshotService {
+    /// Runs one bucket request of the operator.
+    pub(crate) async fn answer_request(self: Arc<Self>, request: BucketRequest) -> BucketAnswer {
+        let snapshots = Arc::clone(&self);
+        let done = self.worker.spawn(async move {
+            // The semaphore is never closed. A load takes long and has its own lock.
+            let _turn = match request.action {
+                BucketAction::Load { .. } => None,
+                _ => snapshots.small.acquire().await.ok(),
+            };
+            answer(&snapshots, request).await
+        });
+        done.await.unwrap_or_else(|error| {
+            JobFailure::retryable("Interrupted", error.to_string()).into_answer()
+        })
+    }
 }

@@ -11,7 +11,7 @@ use jiff::Timestamp;
 use tokio::sync::{oneshot, watch};
 
 use super::SnapshotService;
-use super::failure::JobFailure;
+use super::failure_reasons::JobFailure;
 use super::fork_and_upload::SnapshotJob;
 use super::staging::{self, Staging};
 use crate::driver_channels::SidecarView;

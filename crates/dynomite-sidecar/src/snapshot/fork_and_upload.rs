@@ -12,7 +12,6 @@ use dynomite_api::contract::{
     BackupPlace, NodeDesired, SnapshotOrder, SnapshotReport, SnapshotSource, SnapshotState,
 };
 use dynomite_bucket::{Bucket, Throttle, Upload};
-use dynomite_lifecycle::room_for_copy;
 use dynomite_protocol::token::Token;
 use dynomite_snapshot::envelope::{self, EncryptionKey, SALT, Secret};
 use dynomite_snapshot::layout::{BackupId, BackupObject, Directory, Place};
@@ -23,19 +22,15 @@ use jiff::Timestamp;
 use rustls::crypto::ring::default_provider;
 use tokio::sync::{oneshot, watch};
 
-use super::failure::JobFailure;
+use super::failure_reasons::JobFailure;
 use super::wait_for_replica_writes::{self, CatchUp, Moment};
-use super::when_upload_is_orphaned::is_orphaned;
-use super::{SnapshotService, bgsave, psync, volume_room};
+use super::wait_while_store_busy::StoreBefore;
+use super::when_upload_is_orphaned::sweep;
+use super::{SnapshotService, bgsave, psync};
 use crate::driver_channels::SidecarView;
-use crate::launch;
-use crate::store::info_reply::Info;
 
 /// Pause between two checks whether the snapshot can start.
 const LOOK: Duration = Duration::from_millis(500);
-
-/// How long the cleanup of orphaned uploads may delay a snapshot.
-const SWEEP: Duration = Duration::from_secs(10);
 
 pub(super) struct SnapshotJob {
     pub(super) snapshots: Arc<SnapshotService>,
@@ -49,14 +44,6 @@ struct SnapshotInputs {
     key: Option<EncryptionKey>,
     store: StoreBefore,
     moment: Moment,
-}
-
-/// The store's state just before the snapshot.
-struct StoreBefore {
-    version: String,
-    memory: u64,
-    /// Replication id and offset.
-    history: (String, u64),
 }
 
 /// The object's location, and the context that binds its encryption to that location.
@@ -193,33 +180,6 @@ impl SnapshotJob {
         order.unwrap_or(&self.order).place.clone()
     }
 
-    /// Asks the store whether it may fork now.
-    async fn ask_store(&self) -> Result<StoreBefore, JobFailure> {
-        let socket = self.view.borrow().store_socket.clone();
-        let text = bgsave::ask(&socket, &["INFO"]).await?;
-        let info = Info::parse(&text);
-        if let Some(busy) = info.forks() {
-            let message = format!("{busy}; the snapshot waits until that has ended");
-            return Err(JobFailure::retryable("StoreBusy", message));
-        }
-        let memory = info.number("used_memory");
-        if let Some(limit) = launch::read_memory_limit::of_store(&self.snapshots.site) {
-            room_for_copy(memory, limit)
-                .map_err(|why| JobFailure::retryable("NoMemory", why.to_string()))?;
-        }
-        if self.order.source == SnapshotSource::File {
-            volume_room::for_bgsave(&self.snapshots.site, memory)?;
-        }
-        Ok(StoreBefore {
-            version: info.version().to_owned(),
-            memory,
-            history: (
-                info.text("master_replid").to_owned(),
-                info.number("master_repl_offset"),
-            ),
-        })
-    }
-
     async fn proof_lost(&self) -> JobFailure {
         let mut view = self.view.clone();
         // An error means that the sidecar is shutting down.
@@ -245,7 +205,8 @@ impl SnapshotJob {
             Compression::None
         };
         let pack = SnapshotEncoder::new(compression, secret.as_ref(), started)?;
-        self.sweep(ready, target).await;
+        let attempt = (token_of(&self.desired), self.order.attempt);
+        sweep(&ready.bucket, &target.directory, attempt).await;
         // Start the upload first, so that a failure there costs the store no fork.
         let object = ready.bucket.upload(&target.key, ready.store.memory).await?;
         let sent = match self.order.source {
@@ -273,22 +234,6 @@ impl SnapshotJob {
             started_at: started,
             finished_at: Timestamp::now(),
         })
-    }
-
-    /// Aborts the orphaned uploads of killed sidecars. They use space, but no listing shows them. A
-    /// failure here does not stop the snapshot.
-    async fn sweep(&self, ready: &SnapshotInputs, target: &Target) {
-        let now = Timestamp::now();
-        let place = target.directory.place.to_string();
-        let attempt = (token_of(&self.desired), self.order.attempt);
-        let left = |key: &str, begun| is_orphaned(&target.directory, attempt, key, begun, now);
-        let swept = ready.bucket.end_uploads(&place, left);
-        match tokio::time::timeout(SWEEP, swept).await {
-            Ok(Ok(0)) => {}
-            Ok(Ok(uploads)) => tracing::info!(uploads, place, "aborted orphaned uploads"),
-            Ok(Err(error)) => tracing::info!(%error, "cannot abort orphaned uploads"),
-            Err(_) => tracing::info!(place, "the search for orphaned uploads timed out"),
-        }
     }
 
     async fn send_stream(&self, pack: SnapshotEncoder, object: Upload) -> Result<Sent, JobFailure> {

@@ -19,7 +19,7 @@ use tokio::io::{AsyncRead, ReadBuf};
 use tokio::sync::mpsc;
 
 use super::SnapshotService;
-use super::failure::JobFailure;
+use super::failure_reasons::JobFailure;
 use super::file_writer::Out;
 use super::staging::Staging;
 use crate::tunnel::{Opened, Source};

@@ -3,6 +3,8 @@
 //!
 //! - [`follow_orders`] follows the orders in the desired document.
 //! - [`fork_and_upload`] uploads a snapshot: store, verify, compress, encrypt, bucket.
+//! - [`wait_while_store_busy`] and [`wait_for_replica_writes`] decide when it begins.
+//! - [`credentials_and_encryption_key`] decides what a missing or refused secret means.
 //! - [`staging`] downloads a backup: bucket, decrypt, verify, filter, file or store.
 //! - [`write_rollback_file`] saves the data that a restore replaces.
 //! - [`volume_room`] decides whether the volume has room for these files.
@@ -16,8 +18,9 @@
 
 mod bgsave;
 mod bucket_requests;
+mod credentials_and_encryption_key;
 mod duplicate_keys;
-mod failure;
+mod failure_reasons;
 mod file_writer;
 mod follow_orders;
 mod fork_and_upload;
@@ -30,27 +33,24 @@ mod tests;
 mod verify_by_test_load;
 mod volume_room;
 mod wait_for_replica_writes;
+mod wait_while_store_busy;
 mod when_upload_is_orphaned;
 mod write_rollback_file;
 
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
 use dynomite_api::contract::{
-    BackupPlace, BucketAction, BucketAnswer, BucketRequest, Credentials, NodeReport, RestoreOrder,
-    RestoreReport, RestoreState, SnapshotReport,
+    Credentials, NodeReport, RestoreOrder, RestoreReport, RestoreState, SnapshotReport,
 };
-use dynomite_bucket::{Bucket, RetryPolicy};
+use dynomite_bucket::RetryPolicy;
 use dynomite_lifecycle::DataSight;
-use dynomite_snapshot::envelope::EncryptionKey;
 use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, oneshot, watch};
 
+use self::bucket_requests::SMALL_REQUESTS;
 use crate::peer_client::PeerClient;
 use crate::site::Site;
-use failure::JobFailure;
 
 pub(crate) use inspect_file_head::APPEND_ONLY_ADVICE;
 
@@ -60,8 +60,6 @@ pub(crate) use volume_room::bytes_below;
 
 /// One thread for verification and one for object storage.
 const WORKERS: usize = 2;
-/// Bucket requests at a time; further requests wait.
-const SMALL_REQUESTS: usize = 4;
 
 /// Runs all work with object storage, and keeps the results.
 #[derive(Debug)]
@@ -137,11 +135,6 @@ impl SnapshotService {
         let _ = self.client.set(client);
     }
 
-    pub(crate) fn take_credentials(&self, credentials: Credentials) {
-        tracing::info!(?credentials, "received credentials for object storage");
-        self.credentials.send_replace(Arc::new(credentials));
-    }
-
     /// Adds the results and the ids of the held credentials to a report.
     pub(crate) fn add_to(&self, report: &mut NodeReport) {
         let results = self.results();
@@ -188,59 +181,5 @@ impl SnapshotService {
     pub(crate) fn previous(&self) -> DataSight {
         let results = self.results();
         results.previous.clone().unwrap_or(DataSight::Missing)
-    }
-
-    /// The place with the newest credentials. A Secret usually changes because its old keys expire.
-    fn with_current_credentials(&self, place: &BackupPlace) -> BackupPlace {
-        let mut place = place.clone();
-        let held = self.credentials.borrow();
-        // An empty id means that the pod's own identity is used.
-        if let Some(store) = held.stores.get(&place.store)
-            && !place.credentials.is_empty()
-        {
-            place.credentials.clone_from(&store.id);
-        }
-        place
-    }
-
-    /// Opens a place with the credentials that the operator sent for it.
-    fn open(&self, place: &BackupPlace) -> Result<Bucket, JobFailure> {
-        self.open_with(place, self.patience)
-    }
-
-    fn open_with(&self, place: &BackupPlace, patience: RetryPolicy) -> Result<Bucket, JobFailure> {
-        let held = self.credentials.borrow().clone();
-        let store = held.stores.get(&place.store);
-        Ok(Bucket::open_with(place, store, patience)?)
-    }
-
-    fn key(&self, id: &str) -> Result<EncryptionKey, JobFailure> {
-        let held = self.credentials.borrow().clone();
-        let Some(text) = held.encryption_keys.get(id) else {
-            let what = format!("the key of encryption `{id}` is not at hand");
-            return Err(JobFailure::retryable("EncryptionKeyMissing", what));
-        };
-        let bytes = STANDARD.decode(text.trim()).ok();
-        let bytes: Option<[u8; 32]> = bytes.and_then(|bytes| bytes.try_into().ok());
-        bytes.map(EncryptionKey::new).ok_or_else(|| {
-            let what = format!("the key of encryption `{id}` is not 32 bytes in Base64");
-            JobFailure::permanent("EncryptionKeyInvalid", what)
-        })
-    }
-
-    /// Runs one bucket request of the operator.
-    pub(crate) async fn answer_request(self: Arc<Self>, request: BucketRequest) -> BucketAnswer {
-        let snapshots = Arc::clone(&self);
-        let done = self.worker.spawn(async move {
-            // The semaphore is never closed. A load takes long and has its own lock.
-            let _turn = match request.action {
-                BucketAction::Load { .. } => None,
-                _ => snapshots.small.acquire().await.ok(),
-            };
-            bucket_requests::answer(&snapshots, request).await
-        });
-        done.await.unwrap_or_else(|error| {
-            JobFailure::retryable("Interrupted", error.to_string()).into_answer()
-        })
     }
 }

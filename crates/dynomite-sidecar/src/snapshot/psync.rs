@@ -10,7 +10,7 @@ use dynomite_protocol::store::Vendor;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::UnixStream;
 
-use super::failure::JobFailure;
+use super::failure_reasons::JobFailure;
 
 /// How long the store may be silent. It sends newlines while it prepares the snapshot.
 const SILENCE: Duration = Duration::from_mins(1);

@@ -25,7 +25,7 @@ use redis::ConnectionAddr;
 use tokio::sync::{Mutex, watch};
 
 use super::SnapshotService;
-use super::failure::JobFailure;
+use super::failure_reasons::JobFailure;
 use super::psync;
 use super::staging::{self, Staging};
 use crate::launch;

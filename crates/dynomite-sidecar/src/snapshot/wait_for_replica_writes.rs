@@ -18,7 +18,7 @@ use jiff::Timestamp;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use super::failure::JobFailure;
+use super::failure_reasons::JobFailure;
 use crate::engine_rest::{self, EngineError};
 use crate::peer_client::PeerClient;
 

@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use dynomite_bucket::Bucket;
 use dynomite_protocol::token::Token;
 use dynomite_snapshot::layout::{BackupObject, Directory, Found, find};
 use jiff::Timestamp;
@@ -10,10 +11,13 @@ use jiff::Timestamp;
 /// The age at which another backup's unfinished upload counts as orphaned.
 const LEFT_AFTER: Duration = Duration::from_hours(24);
 
+/// How long the cleanup of orphaned uploads may delay a snapshot.
+const SWEEP: Duration = Duration::from_secs(10);
+
 /// Whether the upload to `key` is orphaned, seen from a node that starts `attempt` in `directory`.
 /// That is true for an earlier attempt of the same token, which the operator has abandoned, and for
 /// an upload of another backup of this ring that is over a day old.
-pub(super) fn is_orphaned(
+fn is_orphaned(
     directory: &Directory,
     attempt: (Token, u32),
     key: &str,
@@ -32,6 +36,21 @@ pub(super) fn is_orphaned(
     }
     let (own, this) = attempt;
     matches!(object, BackupObject::Snapshot { token, attempt, .. } if token == own && attempt < this)
+}
+
+/// Aborts the orphaned uploads of killed sidecars. They use space, but no listing shows them. A
+/// failure here does not stop the snapshot.
+pub(super) async fn sweep(bucket: &Bucket, directory: &Directory, attempt: (Token, u32)) {
+    let now = Timestamp::now();
+    let place = directory.place.to_string();
+    let left = |key: &str, begun| is_orphaned(directory, attempt, key, begun, now);
+    let swept = bucket.end_uploads(&place, left);
+    match tokio::time::timeout(SWEEP, swept).await {
+        Ok(Ok(0)) => {}
+        Ok(Ok(uploads)) => tracing::info!(uploads, place, "aborted orphaned uploads"),
+        Ok(Err(error)) => tracing::info!(%error, "cannot abort orphaned uploads"),
+        Err(_) => tracing::info!(place, "the search for orphaned uploads timed out"),
+    }
 }
 
 #[cfg(test)]

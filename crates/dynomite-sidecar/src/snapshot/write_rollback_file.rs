@@ -12,7 +12,7 @@ use tokio::io::AsyncWriteExt as _;
 
 use super::SnapshotService;
 use super::bgsave::ask;
-use super::failure::{JobFailure, unwritable};
+use super::failure_reasons::{JobFailure, unwritable};
 use super::psync::SnapshotStream;
 
 use crate::store::info_reply::Info;

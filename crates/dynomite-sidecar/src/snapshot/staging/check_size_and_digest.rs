@@ -6,7 +6,7 @@ use dynomite_snapshot::verified_transfer::{self, SnapshotDecoder};
 use jiff::Timestamp;
 
 use super::{Part, Staging, StagingInputs};
-use crate::snapshot::failure::JobFailure;
+use crate::snapshot::failure_reasons::JobFailure;
 use crate::snapshot::volume_room;
 
 /// Unpacks and verifies one object.

@@ -17,9 +17,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use dynomite_api::contract::{
-    BUCKET_REFUSALS, RestoreOrder, RestorePart, RestoreReport, RestoreState,
-};
+use dynomite_api::contract::{RestoreOrder, RestorePart, RestoreReport, RestoreState};
 use dynomite_bucket::{Bucket, Throttle};
 use dynomite_protocol::hash::Placement;
 use dynomite_snapshot::envelope::EncryptionKey;
@@ -33,7 +31,7 @@ use tokio::sync::oneshot;
 use self::check_size_and_digest::Unpacker;
 use self::own_keys_and_placement::{Keep, check_placement, unfiltered};
 use super::duplicate_keys::KeyMarks;
-use super::failure::{JobFailure, unwritable};
+use super::failure_reasons::{JobFailure, unwritable};
 use super::file_writer::{FileWriter, Out};
 use super::{SnapshotService, volume_room};
 
@@ -92,12 +90,9 @@ impl Staging {
                 expiring: note.expiring,
                 elsewhere: note.elsewhere,
             },
-            Err(mut broken) => {
+            Err(broken) => {
                 let _ = fs::remove_file(self.part_file()).await;
-                // The operator has read the manifest with the same credentials. So they were
-                // rotated since, and the new ones will arrive.
-                broken.retry |= BUCKET_REFUSALS.contains(&broken.reason);
-                broken.into_restore()
+                broken.retry_if_refused().into_restore()
             }
         };
         tracing::info!(restore = self.order.restore, ?state, "the staging ended");

@@ -8,7 +8,7 @@ use dynomite_snapshot::token_ranges::Ownership;
 use jiff::Timestamp;
 
 use super::{Part, Staging};
-use crate::snapshot::failure::JobFailure;
+use crate::snapshot::failure_reasons::JobFailure;
 
 /// If more than one key in this many lies outside its file's token range, those keys are not just
 /// leftovers of earlier tokens.

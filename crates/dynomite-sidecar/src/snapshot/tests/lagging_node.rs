@@ -11,7 +11,7 @@ use super::PATIENCE;
 use crate::fixture;
 use crate::peer_client::PeerClient;
 use crate::secure_port::tests::{Node, Pages, engine};
-use crate::snapshot::failure::JobFailure;
+use crate::snapshot::failure_reasons::JobFailure;
 use crate::snapshot::wait_for_replica_writes::{CatchUp, Moment};
 
 /// This node's engine, and a replica.
