@@ -9,7 +9,7 @@ use dynomite_api::contract::{BackupPlace, Provider, StoreCredentials};
 use object_store::aws::AmazonS3Builder;
 use object_store::azure::MicrosoftAzureBuilder;
 use object_store::client::HttpConnector as _;
-use object_store::gcp::GoogleCloudStorageBuilder;
+use object_store::gcp::{GoogleCloudStorage, GoogleCloudStorageBuilder};
 use object_store::local::LocalFileSystem;
 use object_store::{ClientOptions, ObjectStore};
 use url::Url;
@@ -142,13 +142,13 @@ impl Bucket {
                 for (key, value) in chosen(&ENTRIES_AZURE, entries, &IDENTITY_AZURE, identity) {
                     builder = builder.with_config(key, value);
                 }
-                builder.build().map(|store| hidden(shared(store)))
+                builder.build().map(hidden)
             }
             Provider::Local { path, volume } => {
                 ensure_directory(path, volume.as_deref())?;
                 LocalFileSystem::new_with_prefix(path).map(|store| {
                     let store = store.with_fsync(true).with_automatic_cleanup(true);
-                    (shared(store), UploadListing::Local(path.into()))
+                    (Arc::new(store) as _, UploadListing::Local(path.into()))
                 })
             }
         };
@@ -205,12 +205,8 @@ fn ensure_directory(path: &str, volume: Option<&str>) -> Result<(), BucketError>
     Err(BucketError::new(FailureReason::NoSuchBucket, what))
 }
 
-fn shared(store: impl ObjectStore) -> Arc<dyn ObjectStore> {
-    Arc::new(store)
-}
-
-fn hidden(store: Arc<dyn ObjectStore>) -> (Arc<dyn ObjectStore>, UploadListing) {
-    (store, UploadListing::Hidden)
+fn hidden(store: impl ObjectStore) -> (Arc<dyn ObjectStore>, UploadListing) {
+    (Arc::new(store), UploadListing::Hidden)
 }
 
 fn name_of(provider: &Provider) -> String {
@@ -313,7 +309,7 @@ fn google(
     client: ClientOptions,
     connector: Connector,
     patience: RetryPolicy,
-) -> object_store::Result<Arc<dyn ObjectStore>> {
+) -> object_store::Result<GoogleCloudStorage> {
     let mut builder = GoogleCloudStorageBuilder::new()
         .with_bucket_name(bucket)
         .with_client_options(client)
@@ -323,7 +319,7 @@ fn google(
         builder = builder.with_base_url(endpoint);
     }
     let builder = with_google_key(builder, entries, endpoint.is_some());
-    builder.build().map(shared)
+    builder.build()
 }
 
 #[cfg(test)]

@@ -106,7 +106,10 @@ impl Upload {
                 self.send().await?;
             }
         }
-        self.collect()
+        while let Some(landed) = self.flying.try_join_next() {
+            self.landed(landed)?;
+        }
+        Ok(())
     }
 
     /// Waits for all parts and completes the object.
@@ -172,13 +175,6 @@ impl Upload {
             .spawn(async move { sending.await.map(|()| part) });
         self.parts += 1;
         self.part = next_size(self.part, self.parts);
-        Ok(())
-    }
-
-    fn collect(&mut self) -> Result<(), BucketError> {
-        while let Some(landed) = self.flying.try_join_next() {
-            self.landed(landed)?;
-        }
         Ok(())
     }
 

@@ -22,7 +22,7 @@ const QUIET_LIMIT: Duration = Duration::from_secs(6);
 /// After this long, an engine that does not go to standby is stopped anyway.
 const STANDBY_LIMIT: Duration = Duration::from_secs(1);
 /// The engine's time to exit. It has nothing to save.
-const ENGINE_GRACE: Duration = Duration::from_secs(3);
+pub(crate) const ENGINE_GRACE: Duration = Duration::from_secs(3);
 /// The store's time to save its data. Its launcher shortens it to the rest of the pod's grace
 /// period.
 const STORE_GRACE: Duration = Duration::from_mins(2);

@@ -22,7 +22,7 @@ use dynomite_api::contract::{EngineState, HoldStore};
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use crate::drain_on_shutdown::Quiet;
+use crate::drain_on_shutdown::{ENGINE_GRACE, Quiet};
 use crate::effect::Order;
 use crate::event::ProcessName;
 use crate::health::readiness::Why;
@@ -31,8 +31,6 @@ use crate::node_record::ProofRecord;
 use crate::reason;
 use crate::state::{OpeningCause, State};
 
-/// The engine's time to exit. It has nothing to save.
-const ENGINE_GRACE: Duration = Duration::from_secs(3);
 /// The store's time to save its data.
 const STORE_GRACE: Duration = Duration::from_secs(20);
 

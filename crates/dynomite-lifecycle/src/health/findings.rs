@@ -141,6 +141,7 @@ impl Lifecycle {
     }
 
     fn symptoms(&self) -> Vec<Symptom> {
+        let plain = |(reason, message)| Symptom::new(reason, message);
         let mut symptoms = Vec::new();
         if let Some((reason, message)) = self.spoilt_why() {
             symptoms.push(Symptom::new(reason, message));
@@ -150,18 +151,14 @@ impl Lifecycle {
         if let Some(message) = crashing(&self.engine_process) {
             symptoms.push(Symptom::new(reason::ENGINE_CRASHING, message));
         }
-        if let Some((reason, message)) = self.refused_why() {
-            symptoms.push(Symptom::new(reason, message));
-        }
+        symptoms.extend(self.refused_why().map(plain));
         symptoms.extend(self.hung());
         let facts = self.store.last().map(|sight| &sight.facts);
         if let Some(facts) = facts.filter(|_| self.store_process.is_up()) {
             symptoms.extend(complaint(facts));
         }
         symptoms.extend(self.peers_lost());
-        if let Some((reason, message)) = self.renewal_why() {
-            symptoms.push(Symptom::new(reason, message));
-        }
+        symptoms.extend(self.renewal_why().map(plain));
         if let Some(failure) = &self.failure
             && self.warm_ups.failed > 0
         {

@@ -150,8 +150,7 @@ impl Lifecycle {
                 }
             }
             RenewalStep::Standby { since } => {
-                let stands = self.engine_state() == Some(EngineState::Standby);
-                if stands || elapsed(now, since) >= STANDBY_LIMIT || !self.engine_process.is_up() {
+                if self.stands_by() || elapsed(now, since) >= STANDBY_LIMIT {
                     self.give_up_proof(now, refusals, &why);
                     return true;
                 }

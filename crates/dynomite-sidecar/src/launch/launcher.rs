@@ -264,10 +264,6 @@ async fn receive(id: u64, stream: Arc<UnixStream>, sender: mpsc::Sender<(u64, Re
     let _ = sender.send((id, Received::Gone)).await;
 }
 
-pub(super) fn socket_path(sockets: &Path, name: &str) -> PathBuf {
-    sockets.join(format!("{name}.sock"))
-}
-
 fn record_path(options: &Options) -> PathBuf {
     options.sockets.join(format!("{}.json", options.name))
 }
@@ -281,7 +277,7 @@ fn read_record(path: &Path) -> Counters {
 
 /// Binds a temporary name and renames it, to replace an earlier launcher's socket atomically.
 fn listen(options: &Options) -> anyhow::Result<UnixListener> {
-    let path = socket_path(&options.sockets, &options.name);
+    let path = options.sockets.join(format!("{}.sock", options.name));
     make_private_dir(&options.sockets)?;
     let fresh = options
         .sockets

@@ -188,9 +188,8 @@ fn cluster_describe(ring: &RingFacts<'_>) -> Vec<Described> {
 
 fn status(ring: &RingFacts<'_>) -> Value {
     let report = ring.report;
-    let alive = |running: bool, answers: bool| running && answers;
-    let dynomite = alive(report.engine_process.running, report.engine.is_some());
-    let storage = alive(report.store_process.running, report.store.is_some());
+    let dynomite = report.engine_process.running && report.engine.is_some();
+    let storage = report.store_process.running && report.store.is_some();
     let never = json!({"status": "not started", "time": ""});
     let mut status = json!({
         "warmup": {"status": warm_up(report), "time": report.since.to_string()},

@@ -116,6 +116,7 @@ fn replication(max_memory: u64, persistence: Persistence) -> Vec<Directive> {
         0 => BACKLOG_UNLIMITED,
         bytes => (bytes / BACKLOG_SHARE).clamp(BACKLOG_LEAST, BACKLOG_MOST),
     };
+    let limit = buffer_limit(max_memory);
     vec![
         Directive::new("repl-backlog-size", &[&backlog.to_string()]),
         Directive::new("repl-backlog-ttl", &["600"]),
@@ -124,13 +125,7 @@ fn replication(max_memory: u64, persistence: Persistence) -> Vec<Directive> {
         Directive::new("repl-diskless-load", &[load]),
         Directive::new("replica-lazy-flush", &["yes"]),
         Directive::new("replica-read-only", &["yes"]),
-        Directive {
-            name: BUFFER_LIMIT.to_owned(),
-            arguments: buffer_limit(max_memory)
-                .split_whitespace()
-                .map(str::to_owned)
-                .collect(),
-        },
+        Directive::new(BUFFER_LIMIT, &limit.split_whitespace().collect::<Vec<_>>()),
     ]
 }
 

@@ -56,10 +56,6 @@ impl<'a> Info<'a> {
         }
     }
 
-    fn is_empty(&self) -> bool {
-        self.all_keys() == 0
-    }
-
     fn all_keys(&self) -> u64 {
         let databases = self.0.iter().filter(|(name, _)| {
             let number = name.strip_prefix("db");
@@ -120,7 +116,7 @@ impl<'a> Info<'a> {
         };
         Some(StoreSight {
             facts,
-            empty: self.is_empty(),
+            empty: self.all_keys() == 0,
             all_keys: self.all_keys(),
             durable: self.is_durable(),
             changes: self.number("rdb_changes_since_last_save"),

@@ -24,9 +24,7 @@ use crate::reload_certificates::Certificates;
 use crate::site::Site;
 
 #[cfg(test)]
-pub(crate) use act_as_primary::Ended;
-#[cfg(test)]
-pub(crate) use act_as_primary::play as play_to;
+pub(crate) use act_as_primary::{Ended, play as play_to};
 pub(crate) use act_as_primary::{FileSource, Opened, Play, Source, fresh_history};
 pub(crate) use join_streams::{Tapped, pipe};
 pub(crate) use only_listed_donor::wanted;

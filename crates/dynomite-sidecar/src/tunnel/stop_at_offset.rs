@@ -163,6 +163,19 @@ impl GateState {
         });
         Ok(())
     }
+
+    fn claim(&mut self, id: u64, length: usize) -> Result<usize, GateError> {
+        let Some((_, position)) = self.stream.as_mut().filter(|(carrier, _)| *carrier == id) else {
+            return Err(GateError::Replaced);
+        };
+        let free = match &self.limit {
+            None => u64::MAX,
+            Some(limit) => limit.offset.saturating_sub(position.offset),
+        };
+        let count = usize::try_from(free).map_or(length, |free| free.min(length));
+        position.offset += count as u64;
+        Ok(count)
+    }
 }
 
 /// One connection through the gate.
@@ -240,21 +253,6 @@ impl Passage<'_> {
                 return Err(GateError::Gone);
             }
         }
-    }
-}
-
-impl GateState {
-    fn claim(&mut self, id: u64, length: usize) -> Result<usize, GateError> {
-        let Some((_, position)) = self.stream.as_mut().filter(|(carrier, _)| *carrier == id) else {
-            return Err(GateError::Replaced);
-        };
-        let free = match &self.limit {
-            None => u64::MAX,
-            Some(limit) => limit.offset.saturating_sub(position.offset),
-        };
-        let count = usize::try_from(free).map_or(length, |free| free.min(length));
-        position.offset += count as u64;
-        Ok(count)
     }
 }
 

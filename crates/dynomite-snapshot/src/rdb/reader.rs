@@ -131,10 +131,6 @@ impl Reader {
         self.version
     }
 
-    pub fn is_finished(&self) -> bool {
-        self.state == ReaderState::Ended
-    }
-
     /// Reads up to the next event and says how many bytes of `input` that took. Without an event
     /// all of it was read.
     pub fn read(&mut self, input: &[u8]) -> Result<(usize, Option<RdbEvent<'_>>), RdbError> {
@@ -195,7 +191,7 @@ impl Reader {
 
     /// After the last byte: an error unless the RDB is whole.
     pub fn finish(&self) -> Result<(), RdbError> {
-        if self.is_finished() {
+        if self.state == ReaderState::Ended {
             return Ok(());
         }
         Err(RdbError {

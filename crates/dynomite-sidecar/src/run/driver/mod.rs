@@ -66,9 +66,7 @@ impl Clock {
 #[derive(Clone, Debug)]
 pub(super) struct Services {
     pub(super) snapshots: Arc<SnapshotService>,
-
     pub(super) comparer: Arc<Comparer>,
-
     pub(super) credentials: Certificates,
 }
 

@@ -156,9 +156,7 @@ impl Staging {
         fs::write(self.note_file(), text)
             .await
             .map_err(unwritable)?;
-        fs::rename(self.part_file(), self.file())
-            .await
-            .map_err(unwritable)?;
+        fs::rename(part, self.file()).await.map_err(unwritable)?;
         // The new name is on disk only once its directory is.
         let directory = File::open(&directory).await.map_err(unwritable)?;
         directory.sync_all().await.map_err(unwritable)?;
