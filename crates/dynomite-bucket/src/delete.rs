@@ -11,7 +11,6 @@ use crate::list_and_abort_uploads::UploadListing;
 use crate::open::Bucket;
 use crate::small_objects::missing;
 
-/// Concurrent deletions.
 const DELETIONS: usize = 16;
 
 /// The data that remains after [`Bucket::expire`].

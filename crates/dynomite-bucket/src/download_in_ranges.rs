@@ -174,7 +174,6 @@ impl Drop for FilePiece {
 }
 
 impl Download {
-    /// Bytes of the object.
     pub fn length(&self) -> u64 {
         self.first.length
     }

@@ -15,7 +15,6 @@ pub enum FailureReason {
     /// There is no such bucket, container or directory.
     NoSuchBucket,
     NoSuchObject,
-    /// The object was replaced.
     Changed,
     Full,
     /// The object exceeds the caller's limit.
@@ -32,7 +31,6 @@ pub enum FailureReason {
     ObjectLocked,
     /// The object is in an archive tier, where it cannot be read.
     ObjectArchived,
-    /// The storage rejects the request itself.
     RequestRejected,
 }
 
@@ -116,7 +114,6 @@ pub struct BucketError {
     pub reason: FailureReason,
     /// The operation, its object, and the storage's answer.
     pub what: String,
-    /// The advice for a person.
     remedy: &'static str,
     /// Whether the storage denied access without finding fault with the credentials.
     pub(crate) denied: bool,

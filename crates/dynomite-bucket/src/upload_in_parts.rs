@@ -90,9 +90,6 @@ impl Upload {
     }
 
     /// Adds bytes; waits while too many parts are in flight.
-    ///
-    /// # Errors
-    /// When a part still fails after its retries.
     pub async fn push(&mut self, mut bytes: &[u8]) -> Result<(), BucketError> {
         while !bytes.is_empty() {
             if self.buffer.capacity() == 0 {

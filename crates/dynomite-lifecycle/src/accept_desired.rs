@@ -8,23 +8,13 @@ use thiserror::Error;
 
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum DesiredRefusal {
-    /// The document is for another pod.
     #[error("this is pod {own:?}, the document is for pod {given:?}")]
-    Pod {
-        /// This pod's UID.
-        own: String,
-        given: String,
-    },
+    Pod { own: String, given: String },
     /// The document is for another cluster, or for an earlier cluster of the same name.
     #[error(
         "this pod belongs to cluster {held:?}, the document is of cluster {given:?}, which is not known to be a later one of the same name"
     )]
-    Cluster {
-        /// UID of the cluster the node belongs to.
-        held: String,
-        given: String,
-    },
-    /// The document's generation is not the next one.
+    Cluster { held: String, given: String },
     #[error("the document that follows must have generation {expected}, this one has {given}")]
     Generation {
         /// The only generation that the node accepts now.
@@ -37,7 +27,6 @@ pub enum DesiredRefusal {
     /// The document changes the node's identity, but the node's data belongs to its token.
     #[error("{what} is {held} for life, the document says {given}")]
     Identity {
-        /// Which part of the identity.
         what: &'static str,
         held: String,
         given: String,

@@ -23,7 +23,6 @@ use crate::warm_up::donor_memory::{BUFFER_LIMIT, buffer_limit};
 pub(crate) struct RejectedSetting {
     value: String,
     fault: SettingFault,
-    /// The store's error message.
     why: String,
 }
 

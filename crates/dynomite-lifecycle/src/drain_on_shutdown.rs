@@ -51,10 +51,10 @@ pub(crate) enum DrainStep {
         proof: Box<ProofRecord>,
     },
     /// The engine is ordered to standby.
-    Standby { since: Timestamp },
-    /// The engine ends.
+    Standby {
+        since: Timestamp,
+    },
     Engine,
-    /// The store ends.
     Store,
     /// The last account of its files is written to disk.
     Account,

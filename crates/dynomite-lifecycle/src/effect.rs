@@ -70,7 +70,6 @@ pub enum Order {
     /// Answered by [`Provided`](crate::Event::Provided).
     Provide {
         restore: String,
-        /// The data to serve.
         which: WhichData,
     },
     /// Read the donor's facts through the tunnel.

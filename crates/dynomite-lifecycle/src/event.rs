@@ -37,7 +37,6 @@ pub enum ProcessEvent {
         /// Differs for every start of the process, also across restarts of launcher and container.
         /// A new sidecar gets the same value for a process that kept running.
         incarnation: String,
-        /// How often the launcher has started it.
         starts: u64,
     },
     /// The process ended, or could not be started at all.
@@ -78,7 +77,6 @@ pub struct StoreSight {
     pub durable: bool,
     /// Changes since the last snapshot. The count grows while writes arrive.
     pub changes: u64,
-    /// Whether it saves a snapshot now.
     pub saving: bool,
     /// When it last saved a snapshot, seconds by its own clock.
     pub saved_at: Option<u64>,
@@ -175,11 +173,8 @@ pub enum CutSight {
 /// Why the running store rejected a setting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SettingFault {
-    /// The store reads the setting only at its start.
     AtStart,
-    /// The store does not know the setting.
     Unknown,
-    /// The store rejects the value.
     Value,
 }
 
@@ -203,23 +198,19 @@ pub enum WhichData {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum DataSight {
     Missing,
-    /// The data is being written.
     Coming {
         /// UID of the restore.
         restore: String,
-        /// Bytes so far.
         bytes: u64,
     },
     /// The data is complete and verified.
     Ready {
         /// UID of the restore.
         restore: String,
-        /// Keys in it.
         keys: u64,
         /// How many of the keys have an expiry.
         expiring: u64,
     },
-    /// The data could not be written.
     Failed {
         /// UID of the restore.
         restore: String,
@@ -248,7 +239,6 @@ pub struct NotRendered(pub String);
 pub enum Event {
     /// A desired document that passed [`accept`](crate::accept).
     Desired(Box<NodeDesired>),
-    /// A message of a launcher.
     Process(ProcessName, ProcessEvent),
     Store(StoreObservation),
     Engine(EngineObservation),
@@ -257,16 +247,13 @@ pub enum Event {
     Cut(OrderId, CutSight),
     /// The names of the nodes that do not know this node's address, or did not answer.
     Introduced(OrderId, Vec<String>),
-    /// An order failed.
     Failed(OrderId, String),
-    /// An order to set one setting of the store was refused by the store.
     SettingRefused(OrderId, SettingFault, String),
     /// The configuration files were written, or could not be written.
     Rendered(Result<(), NotRendered>),
     /// The donor's sidecar refused the replication or was unreachable. A copy that already follows
     /// the stream tolerates that for a few seconds.
     DonorRefused {
-        /// The donor's node name.
         donor: String,
         why: String,
     },

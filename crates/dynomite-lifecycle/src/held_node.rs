@@ -85,7 +85,6 @@ pub(crate) enum HoldStep {
     },
     /// The engine is ordered to standby.
     Standby,
-    /// The engine is on standby.
     Held,
 }
 
@@ -310,7 +309,6 @@ impl Lifecycle {
         (!request.store_runs, !request.engine_runs)
     }
 
-    /// Stops a process for the hold.
     pub(crate) fn keep_down(&mut self, now: Timestamp, name: ProcessName) {
         let grace = match name {
             ProcessName::Store => STORE_GRACE,

@@ -28,9 +28,7 @@ const STEPS_LIMIT: usize = 16;
 pub struct Beginning {
     /// The pod's UID; empty outside Kubernetes.
     pub pod_uid: String,
-    /// The desired document from disk.
     pub desired: Option<NodeDesired>,
-    /// The record from disk.
     pub record: Record,
     /// Whether the store's socket is at the path that the engine connects to.
     pub exposed: bool,

@@ -41,7 +41,6 @@ pub struct Record {
     /// The processes that were stopped with the old REST calls. Existing volumes have the old key.
     #[serde(rename = "told")]
     pub halted: HaltedProcesses,
-    /// The last load of a backup.
     pub load: Option<LoadRecord>,
     /// The node's own data, saved before a load.
     pub previous: Option<PreviousRecord>,
@@ -62,9 +61,7 @@ pub struct Record {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ProofRecord {
-    /// The pod in which it was proven.
     pub pod_uid: String,
-    /// The store's `run_id`.
     pub run_id: String,
     /// The engine's incarnation: with another one, writes may have been missed.
     pub engine: String,
@@ -86,7 +83,6 @@ pub struct Started<S> {
     pub settings: S,
 }
 
-/// The record of the last load.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct LoadRecord {
@@ -116,10 +112,8 @@ pub enum LoadStage {
         keys: u64,
     },
     Failed {
-        /// The reason, one word.
         reason: String,
         message: String,
-        /// Whether another attempt may succeed.
         retry: bool,
     },
 }

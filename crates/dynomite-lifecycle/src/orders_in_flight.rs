@@ -20,7 +20,6 @@ struct InFlight {
     since: Timestamp,
 }
 
-/// The order in flight, and the counter for order ids.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Orders {
     in_flight: Option<InFlight>,

@@ -1,11 +1,9 @@
 //! The reasons for a node's phase. Every wait has a reason.
 
 pub const AWAITING_DESIRED: &str = "AwaitingDesired";
-/// The launcher of a process is not connected.
 pub const LAUNCHER_MISSING: &str = "LauncherMissing";
 pub const PROCESS_STARTING: &str = "ProcessStarting";
 pub const PROCESS_CRASHING: &str = "ProcessCrashing";
-/// The store reads its files.
 pub const STORE_LOADING: &str = "StoreLoading";
 /// The store cannot be used: it wants a password, or its disk is full.
 pub const STORE_COMPLAINS: &str = "StoreComplains";
@@ -24,11 +22,9 @@ pub const COPY_STALLED: &str = "CopyStalled";
 pub const COPY_NOT_TAKEN: &str = "CopyNotTaken";
 /// The copy was never close enough to the donor.
 pub const COPY_OUTRUN: &str = "CopyOutrun";
-/// The copy is empty and the donor is not.
 pub const COPY_EMPTY: &str = "CopyEmpty";
 /// The copy differs from its donor at the same offset.
 pub const COPY_DIFFERS: &str = "CopyDiffers";
-/// The donor provides no cut.
 pub const CUT_REFUSED: &str = "CutRefused";
 /// A coordinator has no connection to this node, or has not sent its position.
 pub const CUT_NOT_COVERED: &str = "CutNotCovered";
@@ -36,7 +32,6 @@ pub const CUT_NOT_COVERED: &str = "CutNotCovered";
 pub const CUT_NOT_EXACT: &str = "CutNotExact";
 /// The engine lost some of the writes that it held during the cut.
 pub const CAPTURE_LOST: &str = "CaptureLost";
-/// The donor's stream broke off during the cut.
 pub const STREAM_BROKEN: &str = "StreamBroken";
 /// Other nodes must learn this node's address first.
 pub const INTRODUCING: &str = "AwaitingIntroduction";
@@ -65,7 +60,6 @@ pub const WARM_UP_FAILS: &str = "WarmUpFails";
 pub const STORE_ENDED: &str = "StoreEnded";
 /// The store is another incarnation than the proven one.
 pub const STORE_CHANGED: &str = "StoreChanged";
-/// Somebody made the store a replica.
 pub const STORE_REPLICA: &str = "StoreBecameReplica";
 /// The engine ended, so writes were missed.
 pub const ENGINE_ENDED: &str = "EngineEnded";
@@ -83,13 +77,10 @@ pub const COPYING: &str = "CopyingDonor";
 pub const AWAITING_SERVE: &str = "AwaitingServe";
 /// The engine has started with another hash tag than the ring's.
 pub const OTHER_HASH_TAG: &str = "OtherHashTag";
-/// The operator holds the node out of service.
 pub const HELD: &str = dynomite_api::contract::REASON_HELD;
-/// A person has stopped a process of this pod by a REST call.
 pub const STOPPED_BY_REST: &str = "StoppedByRest";
 /// No probe has seen yet that the node was not ready.
 pub const WITHDRAWAL_UNSEEN: &str = "WithdrawalUnseen";
-/// The node was told to end.
 pub const TERMINATING: &str = "Terminating";
 /// A setting was rejected. If the store would not start with it, it is left out. A person corrects
 /// the resource.
@@ -110,11 +101,7 @@ pub const LOAD_FAILED: &str = "LoadFailed";
 pub const LOAD_DIFFERS: &str = "LoadDiffers";
 /// The node started again in the middle of a load.
 pub const LOAD_INTERRUPTED: &str = "LoadInterrupted";
-/// The proof from a load has since been lost.
 pub const PROOF_LOST: &str = "ProofLost";
-/// The node's own data could not be saved before a load.
 pub const NOT_SAVED: &str = "NotSaved";
-/// There is no saved data to revert to.
 pub const NOTHING_SAVED: &str = "NothingSaved";
-/// The node gets client traffic.
 pub const READY: &str = "Ready";

@@ -146,7 +146,6 @@ impl Process {
         ProcessChange::Ended
     }
 
-    /// The effects that keep the process running.
     pub(crate) fn keep_up(&mut self, now: Timestamp) -> Vec<NodeEffect> {
         let due = match &self.state {
             ProcessState::Down { restart_at } => *restart_at <= now,

@@ -31,9 +31,7 @@ use crate::reload_certificates::Certificates;
 
 /// The name of the node that requests a copy.
 pub(crate) const HEADER_NODE: &str = "dynomite-node";
-/// Its token.
 pub(crate) const HEADER_TOKEN: &str = "dynomite-token";
-/// The UID of its cluster.
 pub(crate) const HEADER_CLUSTER: &str = "dynomite-cluster-uid";
 /// The donor's node name: intended in the request, actual in the response.
 pub(crate) const HEADER_DONOR: &str = "dynomite-donor";
@@ -227,7 +225,6 @@ impl PeerClient {
         }
     }
 
-    /// A connection to another node's sidecar.
     async fn reach<B>(&self, endpoint: &Endpoint<'_>) -> Result<SendRequest<B>, PeerError>
     where
         B: Body<Data = Bytes, Error = Infallible> + Send + 'static,

@@ -28,14 +28,8 @@ pub const LARGEST: usize = 512 << 20;
 pub enum CommandsError {
     #[error(transparent)]
     Rdb(#[from] rdb::RdbError),
-    /// A value or library is larger than may be held.
     #[error("the record at byte {at} is larger than {limit} bytes: allow more, or load the file")]
-    TooLarge {
-        /// Where it begins.
-        at: u64,
-        /// The limit, bytes.
-        limit: usize,
-    },
+    TooLarge { at: u64, limit: usize },
 }
 
 /// Writes an RDB as commands.

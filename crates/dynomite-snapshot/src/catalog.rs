@@ -51,7 +51,6 @@ pub struct BucketFacts {
     pub running: BTreeSet<Directory>,
 }
 
-/// The backups of a bucket.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Catalog {
     entries: Vec<CatalogEntry>,
@@ -62,13 +61,11 @@ pub struct Catalog {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CatalogEntry {
     pub directory: Directory,
-    /// Whether it can be restored.
     pub state: BackupState,
     /// Whether it must stay whatever its age.
     pub in_use: bool,
     /// Whether an upload into it is running.
     pub running: bool,
-    /// Its objects, by key.
     pub objects: BTreeMap<String, (u64, Timestamp)>,
 }
 
@@ -95,7 +92,6 @@ pub struct ManagerDay {
     pub day: Timestamp,
     pub datacenter: String,
     pub rack: String,
-    /// Keys of the files.
     pub files: BTreeMap<Token, String>,
 }
 

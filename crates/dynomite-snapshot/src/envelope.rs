@@ -38,10 +38,8 @@ const STEP: usize = 64 << 10;
 pub enum EnvelopeError {
     #[error("compression failed: {0}")]
     Compress(#[source] io::Error),
-    /// Not zstd, or damaged.
     #[error("compressed data is damaged: {0}")]
     Damaged(#[source] io::Error),
-    /// The encryption magic is missing.
     #[error("the object is not encrypted as the manifest says")]
     NotEncrypted,
     /// Another key, another place, or bytes that were changed, moved or cut off.

@@ -44,23 +44,13 @@ pub enum Errand {
         keep: Vec<String>,
     },
     /// List the backups that have a manifest. Gives [`ErrandOutput::Backups`].
-    ListBackups {
-        /// The prefix of the store.
-        prefix: String,
-        /// The prefix to list.
-        under: String,
-    },
+    ListBackups { prefix: String, under: String },
     /// Find the backup for a restore. Gives [`ErrandOutput::Chosen`].
     Search(BackupSearch),
     /// Read the heads of the RDB files with these keys. Gives [`ErrandOutput::Files`].
     InspectFiles(Vec<String>),
     /// Choose files of Dynomite-manager, and read their heads. Gives [`ErrandOutput::Files`].
-    FindManagerFiles {
-        /// The manager's base directory.
-        base: String,
-        /// The files to choose.
-        wanted: Wanted,
-    },
+    FindManagerFiles { base: String, wanted: Wanted },
     /// Delete expired backups and orphaned objects. Gives [`ErrandOutput::Retained`].
     Retain(Box<RetentionOrder>),
 }
@@ -72,9 +62,7 @@ pub enum ErrandOutput {
     Removed,
     /// Directories with a manifest, newest first.
     Backups(Vec<Directory>),
-    /// The backup to restore.
     Chosen(Box<Choice>),
-    /// The files to restore.
     Files(Vec<FileHead>),
     Retained(RetentionReport),
 }
@@ -99,7 +87,6 @@ pub struct ErrandError {
     pub origin: FailureOrigin,
     /// One word, for a status.
     pub reason: String,
-    /// For people.
     pub message: String,
 }
 

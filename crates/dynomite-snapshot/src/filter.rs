@@ -25,24 +25,14 @@ pub enum FilterError {
     Rdb(#[from] rdb::RdbError),
     /// The key is too long to hold, so its owner is unknown.
     #[error("the key at byte {at} is longer than {MAX_HELD} bytes: delete it and back up again")]
-    KeyTooLong {
-        /// Where the key begins.
-        at: u64,
-    },
+    KeyTooLong { at: u64 },
     /// The copy's header is already written, and does not cover a later source.
     #[error("a source is written as {later}, the first one as {first}: give the newest one first")]
-    Newer {
-        /// The format of the first source.
-        first: Version,
-        /// The format of this source.
-        later: Version,
-    },
+    Newer { first: Version, later: Version },
 }
 
-/// Statistics of a copy.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Filtered {
-    /// Bytes of the copy.
     pub bytes: u64,
     /// Keys in the copy.
     pub kept: Counts,
@@ -332,7 +322,6 @@ fn scale(hint: (u64, u64), target: &Ownership, source: Option<&Ownership>) -> (u
     (scaled(hint.0), scaled(hint.1))
 }
 
-/// The copy.
 struct RdbWriter {
     version: Option<Version>,
     digest: crc_fast::Digest,

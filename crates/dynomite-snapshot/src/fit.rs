@@ -44,11 +44,9 @@ pub struct TargetRing {
     /// Room on the disk of one node beside the live data. A node without disk stages nothing:
     /// [`Room::Unlimited`].
     pub disk: Room,
-    /// The ids of the available encryption keys.
     pub key_ids: BTreeSet<String>,
 }
 
-/// How much room there is.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Room {
     Bytes(u64),
@@ -84,7 +82,6 @@ pub struct PlannedLoad {
     pub memory: u64,
 }
 
-/// An object to read.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Part {
     /// Its name, as the source of the data calls it.
@@ -96,7 +93,6 @@ pub struct Part {
 /// A verified data file without a manifest, from Dynomite-manager or from any store.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct File {
-    /// Its key.
     pub object: String,
     /// The token of its node, if it is from a ring.
     pub token: Option<Token>,
@@ -113,12 +109,9 @@ pub struct File {
 pub enum Misfit {
     /// Data and ring place keys differently, so clients would not find them.
     Placement {
-        /// Hash function and hash tag of the data.
         data: String,
-        /// Hash function and hash tag of the ring.
         ring: String,
     },
-    /// The stores cannot read it.
     Format {
         object: String,
         rdb: Version,
@@ -134,24 +127,19 @@ pub enum Misfit {
         /// A format that the newest does not cover.
         other: Version,
     },
-    /// The ring has no node with this token.
     Token(Token),
     /// There is nothing to restore, or no ring.
     Empty(&'static str),
     /// A token occurs twice, or files with and without tokens are mixed.
     Ambiguous(String),
-    /// The encryption key is missing.
     Key(String),
-    /// Not enough room.
     Room {
         /// Memory or disk.
         what: &'static str,
-        /// For the node of this token.
         token: Token,
         needed: u64,
         has: u64,
     },
-    /// The available room is unknown.
     Unknown {
         /// Memory or disk.
         what: &'static str,

@@ -32,11 +32,7 @@ pub enum LayoutError {
         "{what} `{text}` cannot be part of an object's key: use 1 to 253 letters, digits, `-`, `.` \
          and `_`, not only dots"
     )]
-    Name {
-        /// The kind of name.
-        what: &'static str,
-        text: String,
-    },
+    Name { what: &'static str, text: String },
     /// Stores read such prefixes differently.
     #[error(
         "prefix `{0}` cannot begin an object's key: use names with `/` between, as in `team/backups`"
@@ -67,7 +63,6 @@ pub struct BackupId {
 /// The location of one backup.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Directory {
-    /// The location of the ring's backups.
     pub place: Place,
     pub id: BackupId,
 }
@@ -89,9 +84,7 @@ pub enum BackupObject {
 /// The meaning of a key in a bucket.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Found {
-    /// A part of a backup.
     Ours(Directory, BackupObject),
-    /// A file of Dynomite-manager.
     Manager(ManagerFile),
     /// Any other object; it is left alone.
     Foreign,
@@ -147,7 +140,6 @@ impl Place {
         &self.prefix
     }
 
-    /// The UID of the ring.
     pub fn uid(&self) -> &str {
         &self.uid
     }

@@ -54,37 +54,21 @@ pub struct Chosen {
 /// Why no set of files can be chosen. The messages name the fields of a restore's `from.manager`.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum NoFiles {
-    /// No file was found.
     #[error(
         "nothing under {under} is a file of Dynomite-manager: see base, datacenter and rack of \
          from.manager; keys are BASE/DATACENTER/RACK/TOKEN/MILLISECONDS"
     )]
-    None {
-        /// The prefix that was searched.
-        under: String,
-    },
-    /// Some tokens have no file.
+    None { under: String },
     #[error(
         "there is no file of {tokens} {when}: name another day in from.manager.date, or in \
          from.manager.tokens the tokens that the old ring had"
     )]
-    Missing {
-        tokens: String,
-        /// The day.
-        when: String,
-    },
-    /// The newest files are of different times.
+    Missing { tokens: String, when: String },
     #[error(
         "the newest file of {old} is of {from}, and that of others of {to}: name a day in \
          from.manager.date, or in from.manager.tokens the tokens that the old ring had"
     )]
-    Apart {
-        old: String,
-        /// The day of the oldest.
-        from: Date,
-        /// The newest day.
-        to: Date,
-    },
+    Apart { old: String, from: Date, to: Date },
 }
 
 /// The day that a file is named after. The machines used their local midnight, in zones from UTC-11
@@ -98,9 +82,6 @@ pub fn day(file: &ManagerFile) -> Date {
 
 /// One file of each token, by ascending token. Among equally new files, the first rack wins: every
 /// rack holds all the data.
-///
-/// # Errors
-/// When the files that are there cannot be one state of a ring.
 pub fn choose<'k>(
     base: &str,
     keys: impl IntoIterator<Item = &'k str>,
@@ -170,7 +151,6 @@ fn check_same_time(chosen: &[Chosen]) -> Result<(), NoFiles> {
     })
 }
 
-/// Tokens for people.
 fn names(tokens: &[Token]) -> String {
     let named: Vec<String> = tokens.iter().take(NAMED).map(ToString::to_string).collect();
     let more = match tokens.len().saturating_sub(NAMED) {

@@ -28,15 +28,12 @@ pub const FORMAT_VERSION: u32 = 1;
 pub struct Manifest {
     /// The writer's [`FORMAT_VERSION`].
     pub format_version: u32,
-    /// Id and times of the backup.
     pub backup: Backup,
-    /// The ring that was backed up.
     pub ring: RingShape,
     /// One for each token, by ascending token.
     pub snapshots: Vec<Snapshot>,
 }
 
-/// Id and times of a backup.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct Backup {
@@ -46,7 +43,6 @@ pub struct Backup {
     pub started_at: Timestamp,
     /// When its last snapshot was complete.
     pub finished_at: Timestamp,
-    /// The version of the operator that wrote the manifest.
     pub operator_version: String,
 }
 
@@ -87,7 +83,6 @@ pub struct Snapshot {
     pub raw: Extent,
     /// Whether the store had written a checksum of its own.
     pub checksum: Checksum,
-    /// Format of the RDB.
     pub rdb: Version,
     /// Keys by database.
     pub keys: BTreeMap<u32, Counts>,
@@ -96,10 +91,8 @@ pub struct Snapshot {
     /// Bytes of memory that the store reported for it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub memory_bytes: Option<u64>,
-    /// The node that it was taken from.
     pub source: SourceNode,
     pub compression: Compression,
-    /// How it was encrypted after that, if it was.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub encryption: Option<Encryption>,
     pub started_at: Timestamp,
@@ -158,7 +151,6 @@ pub enum Cipher {
 pub enum ManifestError {
     #[error("it has {0} bytes, more than the {MAX_MANIFEST} that a manifest may have: {DAMAGED}")]
     TooLarge(usize),
-    /// A newer version wrote it.
     #[error(
         "formatVersion is {0}, and this version reads up to {FORMAT_VERSION}: update the operator \
          to the version that wrote it, or a later one"

@@ -14,16 +14,12 @@ pub enum TransferError {
     /// The object cannot be made or unpacked.
     #[error(transparent)]
     Envelope(#[from] envelope::EnvelopeError),
-    /// It is encrypted and no key was given.
     #[error("the object is encrypted with key `{0}`, which is not at hand")]
     Key(String),
-    /// The object does not match the manifest.
     #[error("{what} is {found}, and the manifest says {expected}: the object was changed")]
     Differs {
         what: &'static str,
-        /// In the object.
         found: String,
-        /// In the manifest.
         expected: String,
     },
 }

@@ -21,13 +21,11 @@ use super::winning_value::{Verdict, same, verdict};
 /// The most keys that wait for their second look. At this limit the scan pauses.
 const SUSPECTS_MAX: usize = 1024;
 
-/// The most bytes of suspect keys.
 const SUSPECT_BYTES_MAX: usize = 256 << 10;
 
 /// The most differences that one round repairs. Then the round ends, and another follows.
 const DIFFERENT_MAX: usize = 1024;
 
-/// The most bytes of differing keys.
 const DIFFERENT_BYTES_MAX: usize = 256 << 10;
 
 /// The minimum time between the two looks at a key that differs.
@@ -54,7 +52,6 @@ pub fn repairable(now: &[KeyVote], before: &[KeyVote]) -> bool {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Difference {
     pub key: Key,
-    /// The vote of each replica.
     pub votes: Vec<KeyVote>,
     /// The indexes of the replicas that do not have the winning value.
     pub losers: Vec<usize>,
@@ -138,12 +135,10 @@ impl Comparison {
         });
     }
 
-    /// The keys that differed at both looks.
     pub fn differences(&self) -> &[Difference] {
         &self.differences
     }
 
-    /// Adds the results of repairs to the tally.
     pub fn leveled(&mut self, repaired: u64, left: u64) {
         self.tally.repaired += repaired;
         self.tally.left += left;

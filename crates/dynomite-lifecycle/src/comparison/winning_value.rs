@@ -14,9 +14,7 @@ pub enum Verdict {
     Unclear,
     /// The replica at `winner` has the winning value. The replicas at `losers` have other values.
     Differ {
-        /// The winner's index in the votes.
         winner: usize,
-        /// The losers' indexes in the votes.
         losers: Vec<usize>,
     },
 }

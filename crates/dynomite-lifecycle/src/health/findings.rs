@@ -26,7 +26,6 @@ pub(super) struct Symptom {
     pub(super) message: String,
     /// How long it must last before it is a finding.
     pub(super) after: Duration,
-    /// The restart that may help.
     pub(super) restart: Option<Restart>,
 }
 
@@ -52,7 +51,6 @@ struct TrackedFinding {
     gone: bool,
 }
 
-/// The symptoms of the node, and the remedies that it has tried.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Findings {
     by_reason: BTreeMap<&'static str, TrackedFinding>,

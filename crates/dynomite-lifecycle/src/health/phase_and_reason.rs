@@ -24,11 +24,8 @@ pub struct Outline {
     pub message: String,
     /// The input that the node needs from the operator.
     pub awaiting: Option<Awaiting>,
-    /// Whether the data is whole.
     pub proof: Proof,
-    /// The facts about the data while it is unproven.
     pub unproven: Option<Unproven>,
-    /// The warm-up that is going on.
     pub warm_up: Option<WarmUpProgress>,
     /// The store's facts, while it answers.
     pub store: Option<StoreFacts>,
@@ -40,7 +37,6 @@ pub struct Outline {
     /// order does not undo a load.
     pub restore: Option<dynomite_api::contract::RestoreReport>,
     pub findings: Vec<Finding>,
-    /// The remedies that the node has tried.
     pub remedies: Vec<Remedy>,
 }
 

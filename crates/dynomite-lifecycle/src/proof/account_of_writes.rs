@@ -229,7 +229,6 @@ impl Lifecycle {
         })
     }
 
-    /// The persistence mode of the running store.
     fn persistence(&self) -> Persistence {
         let started = self.record.store.as_ref();
         started.map_or(Persistence::Aof, |store| store.settings.persistence)

@@ -21,7 +21,6 @@ const PAUSE: std::time::Duration = std::time::Duration::from_secs(30);
 
 #[derive(Clone, Debug)]
 pub(crate) struct UnloadableFiles {
-    /// The store's error message.
     said: String,
     /// Why the move failed, if it was tried.
     stuck: Option<String>,
@@ -84,7 +83,6 @@ impl Lifecycle {
         !self.all_donors_refused()
     }
 
-    /// The files are out of the way.
     pub(crate) fn files_set_aside(&mut self, now: Timestamp) {
         self.files.unloadable = None;
         // The volume now holds no data of this node. A node without replicas must not accept it as

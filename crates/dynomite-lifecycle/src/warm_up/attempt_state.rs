@@ -16,7 +16,6 @@ pub(crate) struct WarmUp {
     pub(crate) began: Timestamp,
     /// The donor's incarnation, once it has been read.
     pub(crate) donor_run: String,
-    /// The id of its replication history.
     pub(crate) donor_history: String,
     /// Keys the donor had when it was last read.
     pub(crate) donor_keys: u64,
@@ -65,20 +64,30 @@ pub(crate) enum WarmUpStep {
     },
     /// The other nodes must learn this node's address. Their engines do not notice writes that they
     /// send to the old address.
-    Introduce { since: Timestamp, ask_at: Timestamp },
+    Introduce {
+        since: Timestamp,
+        ask_at: Timestamp,
+    },
     /// The engine is told to hold writes.
-    Hold { until: Timestamp },
-    /// The stream is stopped.
-    Pause { until: Timestamp },
-    /// The donor is asked for a cut.
-    ReadCut { until: Timestamp },
+    Hold {
+        until: Timestamp,
+    },
+    Pause {
+        until: Timestamp,
+    },
+    ReadCut {
+        until: Timestamp,
+    },
     /// The engine's captured writes must follow the cut without a gap.
     Check {
         until: Timestamp,
         cut: Box<CutPoint>,
     },
     /// There is still a gap, so another cut is requested at `at`.
-    Again { until: Timestamp, at: Timestamp },
+    Again {
+        until: Timestamp,
+        at: Timestamp,
+    },
     /// The stream passes up to the cut.
     LetThrough {
         until: Timestamp,
@@ -99,8 +108,10 @@ pub(crate) enum WarmUpStep {
         until: Timestamp,
         read_at: Timestamp,
     },
-    /// The replica has to reach `target`.
-    Reach { until: Timestamp, target: u64 },
+    Reach {
+        until: Timestamp,
+        target: u64,
+    },
     /// The store becomes a primary. `cut` is where it left the donor, if that is known.
     Detach {
         until: Timestamp,

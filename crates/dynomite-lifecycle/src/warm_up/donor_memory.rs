@@ -32,7 +32,6 @@ pub fn buffer_limit(max_memory: u64) -> String {
     format!("replica {most} 0 0")
 }
 
-/// A store lacks the memory to fork for a copy.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "a copy could take this node's store over its memory: it uses {used} of {limit} bytes, and \

@@ -68,7 +68,6 @@ impl Lifecycle {
         }
     }
 
-    /// One step of the cut.
     pub(crate) fn cut_turn(&mut self, now: Timestamp, copy: &mut WarmUp) -> Turn {
         match copy.step.clone() {
             WarmUpStep::Introduce { ask_at, .. } if ask_at <= now => self.ask(now, Order::AskPeers),

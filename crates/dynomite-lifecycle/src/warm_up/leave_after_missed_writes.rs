@@ -49,7 +49,6 @@ pub(crate) struct ProofRenewal {
 
 #[derive(Clone, Debug)]
 enum RenewalStep {
-    /// The donors are asked.
     Ask,
     /// Clients go elsewhere and open requests finish. Other racks answer reads.
     Quiet {
@@ -57,7 +56,9 @@ enum RenewalStep {
         still: Option<(u64, Timestamp)>,
     },
     /// The engine is ordered to standby.
-    Standby { since: Timestamp },
+    Standby {
+        since: Timestamp,
+    },
 }
 
 impl Lifecycle {

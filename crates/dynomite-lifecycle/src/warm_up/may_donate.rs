@@ -10,31 +10,24 @@ use crate::warm_up::donor_memory::NoRoomForCopy;
 /// Why a peer may not copy this node. The peer then tries the next donor.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CopyRefusal {
-    /// The node does not know its ring yet.
     #[error("this node has no desired document")]
     NoDocument,
     /// The node belongs to the cluster with this UID, and the peer does not.
     #[error("this node belongs to cluster {0:?}")]
     OtherCluster(String),
-    /// The node has this token, and the peer does not.
     #[error("this node has token {0}")]
     OtherToken(Token),
     /// The operator has not let the node serve.
     #[error("this node does not serve")]
     NotServing,
-    /// A restore replaces the data.
     #[error("the ring's data is being exchanged, so no node may copy it")]
     Exchanged,
-    /// The other nodes take writes while this node is held.
     #[error("this node is held alone, and misses the writes of the other nodes")]
     HeldAlone,
-    /// The node is giving up its proof.
     #[error("this node has missed writes and is about to warm up again")]
     MissedWrites,
-    /// The node is not healthy, with this reason and message.
     #[error("this node does not serve: {0}: {1}")]
     Unhealthy(&'static str, String),
-    /// The store has no room to fork.
     #[error(transparent)]
     Memory(#[from] NoRoomForCopy),
 }

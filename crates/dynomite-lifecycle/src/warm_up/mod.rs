@@ -92,7 +92,6 @@ impl Lifecycle {
         self.finish_turn(now, copy, turn)
     }
 
-    /// Advances the running warm-up with `turn`.
     pub(crate) fn turn_copy(&mut self, now: Timestamp, turn: impl FnOnce(&mut WarmUp) -> Turn) {
         let State::WarmUp(copy) = &self.state else {
             return;

@@ -25,7 +25,6 @@ pub(crate) struct DonorSearch {
     /// When the next donor is asked.
     at: Timestamp,
     refusals: u32,
-    /// The last refusal.
     refusal: String,
     /// How many donors have agreed since the last refusal.
     grants: u32,

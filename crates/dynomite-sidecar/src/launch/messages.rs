@@ -93,9 +93,6 @@ impl Lines {
     }
 
     /// The next whole line without its newline, if one has arrived.
-    ///
-    /// # Errors
-    /// [`LineTooLong`] when more than [`LINE_LIMIT`] bytes hold no newline.
     pub(crate) fn next_line(&mut self) -> Result<Option<Vec<u8>>, LineTooLong> {
         match self.buffer.iter().position(|&byte| byte == b'\n') {
             Some(end) if end <= LINE_LIMIT => {

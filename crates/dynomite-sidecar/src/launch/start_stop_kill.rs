@@ -140,7 +140,6 @@ impl Machine {
         Some(grace_ends.min(self.alone_since.max(since) + ORPHAN_AFTER))
     }
 
-    /// Handles one event and returns the effects, in order.
     pub(super) fn handle(&mut self, now: Duration, event: Event) -> Vec<Effect> {
         match event {
             Event::Command(Command::Start) => self.start(),

@@ -11,7 +11,6 @@ use crate::site::Site;
 /// One line of the file: a name and its arguments.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Directive {
-    /// Its name, in lower case.
     name: String,
     arguments: Vec<String>,
 }

@@ -56,7 +56,6 @@ impl AccessFiles {
         Ok(())
     }
 
-    /// Writes the files unless they have this content already.
     fn write(
         &mut self,
         site: &Site,

@@ -17,7 +17,6 @@ use crate::peer_client::{PeerClient, PeerError};
 use crate::site::Site;
 use crate::tunnel::{self, Gate};
 
-/// Peers that are queried at a time.
 const PEERS_AT_A_TIME: usize = 32;
 
 const PEER_TIMEOUT: Duration = Duration::from_secs(1);
@@ -27,7 +26,6 @@ const PEERS_TIMEOUT: Duration = Duration::from_secs(8);
 /// Timeout for the donor's report, which says how its data was proven.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(4);
 
-/// The connections to other nodes.
 #[derive(Clone, Debug)]
 pub(crate) struct PeerAccess {
     pub(crate) client: PeerClient,

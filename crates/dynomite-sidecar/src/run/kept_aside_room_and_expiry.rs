@@ -15,7 +15,6 @@ use crate::snapshot::bytes_below;
 
 /// How long they are kept.
 const KEPT: SignedDuration = SignedDuration::from_hours(7 * 24);
-/// How a set is named.
 const NAME: &str = "%Y%m%dT%H%M%SZ";
 
 fn directory(site: &Site) -> PathBuf {

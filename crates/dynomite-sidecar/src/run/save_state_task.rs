@@ -12,7 +12,6 @@ use super::{kept_aside_room_and_expiry, state_and_store_files};
 use crate::driver_channels::{RefusedDesired, SaveResult, SidecarView};
 use crate::site::Site;
 
-/// The reply channel to the sender of a desired document.
 pub(super) type DesiredReply = oneshot::Sender<Result<NodeReport, RefusedDesired>>;
 
 pub(super) enum WriteRequest {
@@ -85,7 +84,6 @@ pub(super) async fn attend(
     }
 }
 
-/// Runs a write on a blocking thread.
 async fn saved(
     site: &Arc<Site>,
     save: impl FnOnce(&Site) -> io::Result<()> + Send + 'static,

@@ -18,7 +18,6 @@ use crate::store::{StoreError, connect, describe, is_reply};
 pub(super) enum StoreOrder {
     /// Become a replica of the tunnel's port.
     CopyDonor,
-    /// Be a primary.
     Detach,
     /// Become a replica of the engine's feed, and keep the data.
     FollowFeed,
@@ -152,7 +151,6 @@ impl StoreTask {
         Ok(Some((fault(known, &why), why)))
     }
 
-    /// Runs one command with a timeout.
     async fn command(&mut self, command: Cmd) -> Result<redis::Value, StoreError> {
         let Ok(reply) = tokio::time::timeout(ORDER_LIMIT, self.ask(command)).await else {
             self.connection = None;

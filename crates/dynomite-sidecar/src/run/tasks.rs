@@ -39,9 +39,7 @@ pub(super) struct Inbox<T> {
 pub(super) enum TaskAction<T> {
     /// Carry out an order, then poll at once.
     Order(OrderId, T),
-    /// Poll.
     Look(Pace),
-    /// The driver has ended.
     End,
 }
 

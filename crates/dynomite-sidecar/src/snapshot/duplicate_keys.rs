@@ -39,7 +39,6 @@ impl KeyMarks {
         Ok(())
     }
 
-    /// Whether any mark was added twice.
     pub(super) async fn any_twice(mut self) -> io::Result<bool> {
         self.file.flush().await?;
         let passes = self.count.div_ceil(AT_ONCE).max(1);

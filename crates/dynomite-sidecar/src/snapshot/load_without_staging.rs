@@ -36,7 +36,6 @@ pub(crate) struct Direct {
 }
 
 impl Direct {
-    /// Bytes of the copy.
     pub(crate) fn length(&self) -> u64 {
         self.length
     }

@@ -78,19 +78,16 @@ pub(crate) struct SnapshotService {
     patience: RetryPolicy,
 }
 
-/// The results that go into the report.
 #[derive(Debug, Default)]
 struct Results {
     snapshot: Option<SnapshotReport>,
     restore: Option<RestoreReport>,
     /// The order that is loaded without staging, and its size in bytes.
     direct: Option<(RestoreOrder, u64)>,
-    /// The state of the rollback file.
     previous: Option<DataSight>,
 }
 
 impl SnapshotService {
-    /// Starts the worker threads.
     pub(crate) fn new(site: Arc<Site>) -> io::Result<Self> {
         Self::with_patience(site, RetryPolicy::default())
     }

@@ -38,9 +38,7 @@ pub(super) struct SnapshotStream {
     socket: UnixStream,
     replies: Replies,
     buffer: BytesMut,
-    /// The replication id of the snapshot.
     pub(super) id: String,
-    /// Its replication offset.
     pub(super) offset: u64,
     begun: bool,
 }
@@ -82,9 +80,6 @@ impl SnapshotStream {
     }
 
     /// The next bytes of the snapshot; `None` after its last.
-    ///
-    /// # Errors
-    /// When the store gives up, goes away or falls silent.
     pub(super) async fn next(&mut self) -> Result<Option<Bytes>, JobFailure> {
         loop {
             let (what, raw) = self.piece().await?;

@@ -39,7 +39,6 @@ pub(super) fn for_restore(
     Err(JobFailure::retryable("NoRoom", message))
 }
 
-/// Bytes that are free on the volume of a directory.
 fn free(directory: &Path) -> Result<u64, JobFailure> {
     let facts = rustix::fs::statvfs(directory);
     let facts = facts.map_err(|error| unwritable(error.into()))?;
@@ -52,7 +51,6 @@ fn load_bytes(data: u64, own: u64) -> u64 {
     data.saturating_mul(if own > EMPTY { 2 } else { 1 })
 }
 
-/// Bytes of all files below a directory.
 pub(crate) fn bytes_below(directory: &Path) -> u64 {
     let files = std::fs::read_dir(directory).into_iter().flatten().flatten();
     let bytes = files.map(|file| match file.metadata() {

@@ -38,7 +38,6 @@ const INSISTS: u32 = 2;
 pub(super) struct CatchUp<'a> {
     /// The client of the other replicas; `None` outside a ring.
     pub(super) client: Option<&'a PeerClient>,
-    /// This node's engine.
     pub(super) admin: SocketAddr,
     pub(super) desired: &'a NodeDesired,
     pub(super) attempt: u32,

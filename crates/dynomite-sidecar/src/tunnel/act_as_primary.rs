@@ -85,7 +85,6 @@ pub(crate) fn fresh_history(once: &str) -> String {
 pub(crate) enum Ended {
     /// The store disconnected. That is harmless: it reconnects.
     Store(io::Error),
-    /// The data cannot be read.
     Source(io::Error),
 }
 

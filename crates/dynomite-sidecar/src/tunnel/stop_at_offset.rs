@@ -27,7 +27,6 @@ struct GateState {
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Copied {
-    /// Bytes so far.
     pub(crate) done: u64,
     /// Bytes in all, where the donor knows it beforehand.
     pub(crate) total: Option<u64>,
@@ -81,9 +80,6 @@ impl Gate {
     }
 
     /// Lets nothing more through, from where the stream is now.
-    ///
-    /// # Errors
-    /// When there is no stream.
     pub(crate) fn pause(&self) -> Result<(), GateError> {
         let mut outcome = Err(GateError::NoStream);
         self.state.send_modify(|state| {

@@ -3,7 +3,6 @@
 
 use crate::rdb::{length_behind, listpack_head, unpack, ziplist_encoding};
 
-/// A value in parts.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Value {
     String(Vec<u8>),

@@ -14,9 +14,7 @@ const CANDIDATES: usize = 200;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BackupSearch {
-    /// The prefix of the store.
     pub prefix: String,
-    /// The prefix to list.
     pub under: String,
     /// The UID of the ring that is restored. Its own backups come first.
     pub own_uid: String,

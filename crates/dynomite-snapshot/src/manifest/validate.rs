@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use super::{Compression, FORMAT_VERSION, Manifest, Snapshot};
 use crate::layout::{BackupId, BackupObject};
 
-/// An invalid field.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{field}: {why}")]
 pub struct Flaw {

@@ -31,7 +31,6 @@ pub struct Summary {
 pub struct Counts {
     /// All keys, by type.
     pub keys: BTreeMap<ValueType, u64>,
-    /// Keys with an expiry.
     pub expiring: u64,
     /// Keys that had expired: a store drops them when it loads the file.
     pub expired: u64,

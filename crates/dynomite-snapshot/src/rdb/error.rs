@@ -10,7 +10,6 @@ pub struct RdbError {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum RdbFault {
-    /// The header is missing.
     #[error("it does not begin with REDIS or VALKEY and a version: it is no RDB")]
     Version,
     /// A store wrote it that is newer than all known releases.
@@ -24,46 +23,31 @@ pub enum RdbFault {
     #[error("bytes follow the end")]
     Trailing,
     #[error("the checksum {stored:016x} does not fit, the bytes have {computed:016x}")]
-    Checksum {
-        /// As written at the end.
-        stored: u64,
-        /// As computed from the bytes before it.
-        computed: u64,
-    },
-    /// Neither a type nor an opcode.
+    Checksum { stored: u64, computed: u64 },
     #[error("{0} is no type or opcode that is known here")]
     Opcode(u8),
     /// Expiry, idle time or frequency, but no key behind it.
     #[error("an expiry without a key")]
     NoKey,
-    /// A length in a form that does not exist.
     #[error("a length cannot begin with byte {0}")]
     Length(u8),
-    /// A string in a form that does not exist, or that is not allowed here.
     #[error("string encoding {0} is not allowed here")]
     Encoding(u8),
-    /// A number larger than it can be.
     #[error("{0} is too large a number here")]
     Number(u64),
-    /// The text of a score.
     #[error("a score is not a number")]
     Score,
     /// Compressed bytes that do not match their declared length, or are invalid.
     #[error("compressed string: {0}")]
     Compressed(&'static str),
-    /// An invalid listpack, ziplist or intset.
     #[error("packed value: {0}")]
     Packed(&'static str),
-    /// An unknown part in a module's value.
     #[error("module value has an unknown part {0}")]
     Module(u64),
-    /// A node of a list that is neither plain nor packed.
     #[error("list node of unknown form {0}")]
     Node(u64),
-    /// A tag inside a value that selects no known form.
     #[error("a value has the unknown tag {0}")]
     Tag(u64),
-    /// More databases than are counted.
     #[error("more databases than {0}")]
     Databases(usize),
 }

@@ -6,7 +6,6 @@ use super::{Checksum, ValueType, Version};
 pub enum RecordKind {
     /// A field about the file.
     Aux,
-    /// A library of functions.
     Function,
     /// A module's data outside of keys.
     ModuleAux,
@@ -43,7 +42,6 @@ pub struct RdbKey {
 /// The item that the reader has just completed.
 #[derive(Debug, PartialEq, Eq)]
 pub enum RdbEvent<'a> {
-    /// The version is known.
     Header(Version),
     /// The first byte of a record was read.
     Began(RecordKind),
@@ -57,12 +55,14 @@ pub enum RdbEvent<'a> {
     /// The keys that follow are in this database.
     Database(u32),
     /// About as many keys follow.
-    Resize { keys: u64, expiring: u64 },
+    Resize {
+        keys: u64,
+        expiring: u64,
+    },
     /// All of a key but its value was read.
     Key(&'a RdbKey),
     /// A value ended, and with it a key.
     KeyEnded(&'a RdbKey),
-    /// Another record ended.
     Ended(RecordKind),
     /// The RDB ended. No byte may follow.
     Finished(Checksum),

@@ -53,9 +53,7 @@ pub(super) struct Staging {
 /// The content of `ID.json`.
 #[derive(Serialize, Deserialize)]
 pub(super) struct StagedFile {
-    /// The digest of the order.
     digest: String,
-    /// The size of the staged file.
     bytes: u64,
     keys: u64,
     expiring: u64,
