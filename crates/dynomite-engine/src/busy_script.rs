@@ -18,7 +18,7 @@ use crate::limits::{ASK_IF_BUSY_AFTER, MAX_URGENT_REQUESTS};
 use crate::link::Purpose;
 use crate::now::Now;
 use crate::output::{Attempt, LinkId};
-use crate::side_connection::{SideConnection, WireEvent};
+use crate::side_connection::{SideConnection, SideEvent};
 use crate::silent_peers::PROBE;
 use crate::verdict::Vote;
 
@@ -102,7 +102,7 @@ impl Engine {
         &mut self,
         now: Now,
         attempt: Attempt,
-        event: WireEvent,
+        event: SideEvent,
     ) -> bool {
         if !self.busy.store.handle(attempt, event) {
             return false;

@@ -13,7 +13,7 @@ use crate::now::Now;
 use crate::order::OrderMessage;
 use crate::output::{Attempt, Conn, LinkId, Output};
 use crate::peer_notice::Notice;
-use crate::side_connection::WireEvent;
+use crate::side_connection::SideEvent;
 use crate::test_only_switches::Protection;
 use crate::verdict::Vote;
 
@@ -22,8 +22,8 @@ impl Engine {
     /// meanwhile: the caller must then drop the connection.
     #[must_use]
     pub fn handle_link_up(&mut self, now: Now, id: LinkId, attempt: Attempt) -> bool {
-        if id.is_wire() {
-            return self.handle_wire(now, id, attempt, WireEvent::Up);
+        if id.is_side_link() {
+            return self.handle_side_link(now, id, attempt, SideEvent::Up);
         }
         if self.is_next_connection(id, attempt) {
             return self.drain_link(now, id);
@@ -48,8 +48,8 @@ impl Engine {
     }
 
     pub fn handle_link_bytes(&mut self, now: Now, id: LinkId, attempt: Attempt, bytes: BytesMut) {
-        if id.is_wire() {
-            self.handle_wire(now, id, attempt, WireEvent::Bytes(bytes));
+        if id.is_side_link() {
+            self.handle_side_link(now, id, attempt, SideEvent::Bytes(bytes));
             return;
         }
         self.finish_renewal(now, id, attempt);
@@ -105,8 +105,8 @@ impl Engine {
 
     /// A connection ended, or could not be made.
     pub fn handle_link_down(&mut self, now: Now, id: LinkId, attempt: Attempt) {
-        if id.is_wire() {
-            self.handle_wire(now, id, attempt, WireEvent::Down);
+        if id.is_side_link() {
+            self.handle_side_link(now, id, attempt, SideEvent::Down);
             return;
         }
         let current = self.link(id).is_some_and(|link| {

@@ -38,7 +38,7 @@ impl LinkId {
     pub(crate) const URGENT: Self = Self(Self::REPORTER.0 - 1);
 
     /// Whether it is a further link to the local store.
-    pub(crate) fn is_wire(self) -> bool {
+    pub(crate) fn is_side_link(self) -> bool {
         self >= Self::URGENT
     }
 

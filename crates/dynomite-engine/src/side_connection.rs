@@ -14,7 +14,7 @@ use crate::store_value::{StoreValue, value};
 
 /// The driver's report about a connection.
 #[derive(Debug)]
-pub(crate) enum WireEvent {
+pub(crate) enum SideEvent {
     Up,
     Bytes(BytesMut),
     Down,
@@ -22,25 +22,25 @@ pub(crate) enum WireEvent {
 
 /// A connection to the store's socket, beside the link that all clients share.
 #[derive(Debug, Default)]
-pub(crate) struct Wire {
-    link: LinkId,
+pub(crate) struct SideLink {
+    id: LinkId,
     attempt: Attempt,
     /// `None` without a connection, `Some(false)` while it is made.
     pub(crate) up: Option<bool>,
     pub(crate) out: Outgoing,
 }
 
-impl Wire {
-    pub(crate) fn new(link: LinkId) -> Self {
+impl SideLink {
+    pub(crate) fn new(id: LinkId) -> Self {
         Self {
-            link,
+            id,
             ..Self::default()
         }
     }
 
     /// Whether an event belongs to the present connection.
     pub(crate) fn is(&self, link: LinkId, attempt: Attempt) -> bool {
-        self.up.is_some() && (self.link, self.attempt) == (link, attempt)
+        self.up.is_some() && (self.id, self.attempt) == (link, attempt)
     }
 
     pub(crate) fn connect(&mut self, endpoint: &Endpoint, outputs: &mut Vec<Output>) {
@@ -48,7 +48,7 @@ impl Wire {
         self.attempt = Attempt(self.attempt.0.wrapping_add(1));
         self.up = Some(false);
         outputs.push(Output::Connect {
-            link: self.link,
+            link: self.id,
             attempt: self.attempt,
             endpoint: endpoint.clone(),
         });
@@ -57,14 +57,14 @@ impl Wire {
     pub(crate) fn disconnect(&mut self, outputs: &mut Vec<Output>) {
         self.out.clear();
         if self.up.take().is_some() {
-            let (link, attempt) = (self.link, self.attempt);
+            let (link, attempt) = (self.id, self.attempt);
             outputs.push(Output::Disconnect { link, attempt });
         }
     }
 
     pub(crate) fn flush(&mut self, outputs: &mut Vec<Output>) {
         if self.up == Some(true) {
-            let to = Conn::Link(self.link, self.attempt);
+            let to = Conn::Link(self.id, self.attempt);
             let pieces = std::iter::from_fn(|| self.out.pop());
             outputs.extend(pieces.map(|bytes| Output::Send { to, bytes }));
             self.out.unsent = 0;
@@ -72,11 +72,11 @@ impl Wire {
     }
 }
 
-/// A [`Wire`] that belongs to one reader, with its input and its outputs.
+/// A [`SideLink`] that belongs to one reader, with its input and its outputs.
 #[derive(Debug)]
 pub(crate) struct SideConnection {
     endpoint: Endpoint,
-    wire: Wire,
+    link: SideLink,
     pub(crate) inbox: BytesMut,
     replies: ReplyParser,
     outputs: Vec<Output>,
@@ -86,7 +86,7 @@ impl SideConnection {
     pub(crate) fn new(link: LinkId, endpoint: Endpoint) -> Self {
         Self {
             endpoint,
-            wire: Wire::new(link),
+            link: SideLink::new(link),
             inbox: BytesMut::new(),
             replies: ReplyParser::default(),
             outputs: Vec::new(),
@@ -94,36 +94,36 @@ impl SideConnection {
     }
 
     pub(crate) fn is_open(&self) -> bool {
-        self.wire.up.is_some()
+        self.link.up.is_some()
     }
 
     pub(crate) fn open(&mut self) {
-        self.wire.connect(&self.endpoint, &mut self.outputs);
+        self.link.connect(&self.endpoint, &mut self.outputs);
     }
 
     pub(crate) fn close(&mut self) {
-        self.wire.disconnect(&mut self.outputs);
+        self.link.disconnect(&mut self.outputs);
         (self.inbox, self.replies) = Default::default();
     }
 
     pub(crate) fn send(&mut self, request: &Bytes) {
-        self.wire.out.push(request);
+        self.link.out.push(request);
     }
 
     pub(crate) fn flush(&mut self, outputs: &mut VecDeque<Output>) {
-        self.wire.flush(&mut self.outputs);
+        self.link.flush(&mut self.outputs);
         outputs.extend(self.outputs.drain(..));
     }
 
     /// Returns false for an event of an earlier connection.
-    pub(crate) fn handle(&mut self, attempt: Attempt, event: WireEvent) -> bool {
-        if !self.wire.is(self.wire.link, attempt) {
+    pub(crate) fn handle(&mut self, attempt: Attempt, event: SideEvent) -> bool {
+        if !self.link.is(self.link.id, attempt) {
             return false;
         }
         match event {
-            WireEvent::Up => self.wire.up = Some(true),
-            WireEvent::Down => self.close(),
-            WireEvent::Bytes(bytes) => self.inbox.extend_from_slice(&bytes),
+            SideEvent::Up => self.link.up = Some(true),
+            SideEvent::Down => self.close(),
+            SideEvent::Bytes(bytes) => self.inbox.extend_from_slice(&bytes),
         }
         true
     }
@@ -143,19 +143,19 @@ impl SideConnection {
 }
 
 impl Engine {
-    /// An event on a link for which [`LinkId::is_wire`] holds. Returns whether it is still wanted.
-    pub(crate) fn handle_wire(
+    /// Returns whether the connection of the event is still wanted.
+    pub(crate) fn handle_side_link(
         &mut self,
         now: Now,
         id: LinkId,
         attempt: Attempt,
-        event: WireEvent,
+        event: SideEvent,
     ) -> bool {
         if id.belongs_to_order() {
-            return self.handle_order_wire(now, id, attempt, event);
+            return self.handle_order_link(now, id, attempt, event);
         }
         let is_wanted = if id >= LinkId::FIRST_ORDER_WATCH {
-            self.handle_order_wire(now, id, attempt, event)
+            self.handle_order_link(now, id, attempt, event)
         } else if id == LinkId::SENSOR {
             self.handle_sensor(now, attempt, event)
         } else if id == LinkId::LISTENER {

@@ -13,7 +13,7 @@ use super::nonblocking_form::{LIST, SORTED_SET};
 use super::wake_order::LineId;
 use crate::limits::TRACKED_KEYS;
 use crate::output::{Attempt, LinkId};
-use crate::side_connection::{SideConnection, WireEvent};
+use crate::side_connection::{SideConnection, SideEvent};
 use crate::store_value::StoreValue;
 
 /// A report of the store.
@@ -74,7 +74,7 @@ impl Sensor {
     }
 
     /// Returns `None` for an event of an earlier connection.
-    pub(super) fn handle(&mut self, attempt: Attempt, event: WireEvent) -> Option<Vec<Sensed>> {
+    pub(super) fn handle(&mut self, attempt: Attempt, event: SideEvent) -> Option<Vec<Sensed>> {
         if !self.store.handle(attempt, event) {
             return None;
         }
@@ -131,7 +131,7 @@ mod tests {
         sensor.ask(line.clone());
         let said = "%2\r\n$1\r\na\r\n:3\r\n$1\r\nb\r\n*0\r\n+OK\r\n-ERR no\r\n\
             >2\r\n$10\r\ninvalidate\r\n*1\r\n$2\r\nk\n\r\n:4\r\n>2\r\n$10\r\ninvalidate\r\n_\r\n";
-        let take = |byte: u8| sensor.handle(Attempt(1), WireEvent::Bytes([byte][..].into()));
+        let take = |byte: u8| sensor.handle(Attempt(1), SideEvent::Bytes([byte][..].into()));
         let sensed: Vec<Sensed> = said.bytes().filter_map(take).flatten().collect();
         let changed = Sensed::Changed(line.key.clone());
         assert_eq!(

@@ -14,7 +14,7 @@ use crate::limits::{BOOKKEEPING_BYTES, MAX_LINES_BYTES, SILENT_COORDINATOR};
 use crate::now::Now;
 use crate::output::Attempt;
 use crate::peer_notice::{Asker, Notice};
-use crate::side_connection::WireEvent;
+use crate::side_connection::SideEvent;
 
 /// A blocked client: its coordinator, and its ticket there.
 type LineMember = (Asker, u64);
@@ -172,7 +172,7 @@ impl Engine {
     }
 
     /// Returns whether the connection of the event is still wanted.
-    pub(crate) fn handle_sensor(&mut self, now: Now, attempt: Attempt, event: WireEvent) -> bool {
+    pub(crate) fn handle_sensor(&mut self, now: Now, attempt: Attempt, event: SideEvent) -> bool {
         let Some(all) = self.lines.sensor.handle(attempt, event) else {
             return false;
         };

@@ -14,7 +14,7 @@ use crate::link::Link;
 use crate::now::Now;
 use crate::output::{Attempt, Conn, LinkId, Output, SessionId};
 use crate::session::Session;
-use crate::side_connection::WireEvent;
+use crate::side_connection::SideEvent;
 
 impl Engine {
     /// Something has happened that the order must look at before the next output.
@@ -249,12 +249,12 @@ impl Engine {
         self.watch_routes(now);
     }
 
-    pub(crate) fn handle_order_wire(
+    pub(crate) fn handle_order_link(
         &mut self,
         now: Now,
         id: LinkId,
         attempt: Attempt,
-        event: WireEvent,
+        event: SideEvent,
     ) -> bool {
         self.touch_order(now);
         self.replica.store.handle(now, id, attempt, event)

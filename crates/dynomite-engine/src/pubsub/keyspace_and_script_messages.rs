@@ -12,7 +12,7 @@ use crate::limits::MAX_LINK_IN_FLIGHT;
 use crate::output::{Attempt, LinkId};
 use crate::peer_notice::Asker;
 use crate::run_state::RunState;
-use crate::side_connection::{SideConnection, WireEvent};
+use crate::side_connection::{SideConnection, SideEvent};
 
 #[derive(Debug)]
 pub(super) struct Listener {
@@ -89,7 +89,7 @@ impl Listener {
     pub(super) fn handle(
         &mut self,
         attempt: Attempt,
-        event: WireEvent,
+        event: SideEvent,
     ) -> Option<Vec<Publication>> {
         if !self.store.handle(attempt, event) {
             return None;
@@ -117,7 +117,7 @@ impl Listener {
 
 impl Engine {
     /// Returns whether the connection of the event is still wanted.
-    pub(crate) fn handle_listener(&mut self, attempt: Attempt, event: WireEvent) -> bool {
+    pub(crate) fn handle_listener(&mut self, attempt: Attempt, event: SideEvent) -> bool {
         let Some(heard) = self.topics.listener.handle(attempt, event) else {
             return false;
         };

@@ -13,7 +13,7 @@ use crate::limits::{MAX_PEER_MESSAGE_BYTES, MAX_REPORT_BYTES};
 use crate::output::{Attempt, LinkId};
 use crate::peer_notice::{Asker, Notice};
 use crate::session::Session;
-use crate::side_connection::{SideConnection, WireEvent};
+use crate::side_connection::{SideConnection, SideEvent};
 use crate::store_value::StoreValue;
 
 const OPENING: [&[&str]; 2] = [&["HELLO", "3"], &["CLIENT", "TRACKING", "ON", "BCAST"]];
@@ -103,7 +103,7 @@ impl Engine {
     }
 
     /// Returns whether the connection of the event is still wanted.
-    pub(crate) fn handle_reporter(&mut self, attempt: Attempt, event: WireEvent) -> bool {
+    pub(crate) fn handle_reporter(&mut self, attempt: Attempt, event: SideEvent) -> bool {
         if !self.reporter.store.handle(attempt, event) {
             return false;
         }

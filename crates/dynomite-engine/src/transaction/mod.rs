@@ -8,14 +8,14 @@
 //! | files | contents |
 //! |---|---|
 //! | `multi_exec_watch` | the coordinator: a client's queue and watch |
-//! | `wire_block` | a transaction or a watch as one request between engines |
+//! | `block_format` | a transaction or a watch as one request between engines |
 //! | `store_pipe`, `watch_connections` | executing blocks over a connection that all clients share |
 
+mod block_format;
 mod multi_exec_watch;
 mod store_pipe;
 mod watch_connections;
-mod wire_block;
 
+pub(crate) use block_format::{command_of_block, is_block};
 pub(crate) use multi_exec_watch::{ABORTED, ExecLayout, Queued, Watch};
 pub(crate) use store_pipe::StorePipe;
-pub(crate) use wire_block::{command_of_block, is_block};

@@ -5,7 +5,7 @@ use dynomite_protocol::limits::Limits;
 use dynomite_protocol::resp::{Request, RequestParser, reply, write};
 use dynomite_protocol::token::Token;
 
-use super::wire_block::{self, Block, Verb};
+use super::block_format::{Block, READS, Verb, WRITES};
 use crate::command::{self, Access, Class, Command, Keys};
 use crate::engine::Engine;
 use crate::error_text;
@@ -288,7 +288,7 @@ impl Engine {
             count,
             requests: request.raw().clone(),
         };
-        let plan = self.plan_decided(id, &wire_block::READS, block.write(), segment, Merge::Only);
+        let plan = self.plan_decided(id, &READS, block.write(), segment, Merge::Only);
         Ok(RequestPlan::Ask(plan))
     }
 
@@ -305,7 +305,7 @@ impl Engine {
             requests: Bytes::new(),
         };
         let segment = self.topology.segment_of(token);
-        let plan = self.plan_decided(id, &wire_block::READS, block.write(), segment, Merge::Only);
+        let plan = self.plan_decided(id, &READS, block.write(), segment, Merge::Only);
         // In the client's lane it cannot overtake its `WATCH`. No slot has this sequence number.
         self.start_in_lane(now, id, u64::MAX, plan);
     }
@@ -441,10 +441,10 @@ impl Engine {
         };
         let command = if queued.writes {
             self.counters.client_write_requests += 1;
-            &wire_block::WRITES
+            &WRITES
         } else {
             self.counters.client_read_requests += 1;
-            &wire_block::READS
+            &READS
         };
         if queued.layout.has_own_commands() {
             self.park(id, Parked::Answers);

@@ -17,11 +17,11 @@ use bytes::{Bytes, BytesMut};
 use dynomite_protocol::config::Endpoint;
 use dynomite_protocol::resp::{ProtocolError, reply, write};
 
+use super::block_format::{Block, BlockContent, Verb, is_block};
 use super::watch_connections::WatchConnections;
-use super::wire_block::{Block, BlockContent, Verb, is_block};
 use crate::output::{Attempt, LinkId, Outgoing, Output};
 use crate::script_error_fence::{AnswerReader, Fence, needs_fence};
-use crate::side_connection::WireEvent;
+use crate::side_connection::SideEvent;
 
 pub(super) const MULTI: Bytes = Bytes::from_static(b"*1\r\n$5\r\nMULTI\r\n");
 pub(super) const EXEC: Bytes = Bytes::from_static(b"*1\r\n$4\r\nEXEC\r\n");
@@ -242,7 +242,7 @@ impl StorePipe {
         &mut self,
         link: LinkId,
         attempt: Attempt,
-        event: WireEvent,
+        event: SideEvent,
         out: &mut Outgoing,
     ) -> bool {
         let is_wanted = self.watches.handle(link, attempt, event);
@@ -259,7 +259,7 @@ impl StorePipe {
 mod tests {
     use dynomite_protocol::resp::Request;
 
-    use super::super::wire_block::of;
+    use super::super::block_format::of;
     use super::*;
     use crate::limits::MAX_WATCHES;
 
@@ -309,16 +309,16 @@ mod tests {
             String::from_utf8(passed).unwrap().replace("\r\n", ";")
         }
 
-        fn event(&mut self, event: WireEvent) {
+        fn event(&mut self, event: SideEvent) {
             assert!(self.0.handle(LINK, Attempt(1), event, &mut self.1));
         }
 
         fn watching() -> Self {
             let mut rig = Self::new();
             rig.push(Verb::Watch, "w", 1, &["WATCH k"]);
-            rig.event(WireEvent::Up);
+            rig.event(SideEvent::Up);
             assert_eq!(rig.aside(), "WATCH");
-            rig.event(WireEvent::Bytes("+OK\r\n".into()));
+            rig.event(SideEvent::Bytes("+OK\r\n".into()));
             assert_eq!((&*rig.shared(), &*rig.answer("+PONG")), ("PING", "+OK;"));
             rig
         }
@@ -347,7 +347,7 @@ mod tests {
         assert_eq!((&*rig.shared(), &*rig.aside()), ("GET", ""));
         assert_eq!(rig.answer(":1"), ":1;");
         assert_eq!((&*rig.shared(), &*rig.aside()), ("", "MULTI INCR EXEC"));
-        rig.event(WireEvent::Bytes("+OK\r\n+QUEUED\r\n*1\r\n:2\r\n".into()));
+        rig.event(SideEvent::Bytes("+OK\r\n+QUEUED\r\n*1\r\n:2\r\n".into()));
         assert_eq!(rig.shared(), "PING GET");
         assert_eq!(rig.answer("+PONG :2"), "*1;:2;:2;");
     }
@@ -357,7 +357,7 @@ mod tests {
         type Harm = fn(&mut Rig);
         let harms: [(u64, Harm); 4] = [
             (2, |_| {}),
-            (1, |rig| rig.event(WireEvent::Down)),
+            (1, |rig| rig.event(SideEvent::Down)),
             (1, |rig| rig.0.reset()),
             (1, |rig| {
                 for other in 0..MAX_WATCHES {
@@ -366,7 +366,7 @@ mod tests {
                         Some(Output::Connect { link, attempt, .. }) => (link, attempt),
                         _ => (LINK, Attempt(1)),
                     };
-                    for event in [WireEvent::Up, WireEvent::Bytes("+OK\r\n".into())] {
+                    for event in [SideEvent::Up, SideEvent::Bytes("+OK\r\n".into())] {
                         rig.0.handle(link, attempt, event, &mut rig.1);
                     }
                     assert_eq!(rig.answer("+PONG"), "+OK;");
@@ -388,7 +388,7 @@ mod tests {
         let mut rig = Rig::watching();
         rig.push(Verb::Exec, "w", 1, &["INCR k"]);
         rig.get();
-        rig.event(WireEvent::Down);
+        rig.event(SideEvent::Down);
         let answers = rig.answer("+PONG :1");
         assert!(
             answers.ends_with("may not have been executed;:1;"),

@@ -10,13 +10,13 @@ use bytes::{Bytes, BytesMut};
 use dynomite_protocol::config::Endpoint;
 use dynomite_protocol::resp::{reply, write};
 
+use super::block_format::{Block, BlockContent, Verb};
 use super::store_pipe::{EXEC, MULTI, outcome};
-use super::wire_block::{Block, BlockContent, Verb};
 use crate::error_text;
 use crate::limits::{IDLE_WATCH_CONNECTIONS, MAX_WATCHES};
 use crate::output::{Attempt, LinkId, Output};
 use crate::script_error_fence::{AnswerReader, Fence};
-use crate::side_connection::{Wire, WireEvent};
+use crate::side_connection::{SideEvent, SideLink};
 
 const UNWATCH: Bytes = Bytes::from_static(b"*1\r\n$7\r\nUNWATCH\r\n");
 const KEY_HAS_CHANGED: Bytes = Bytes::from_static(b"*-1\r\n");
@@ -25,7 +25,7 @@ const NO_CONNECTION: &str = "ERR Dynomite: WATCH needs a further connection to t
 
 #[derive(Debug, Default)]
 struct Connection {
-    wire: Wire,
+    link: SideLink,
     inbox: BytesMut,
     replies: AnswerReader,
     /// Answers that the store owes.
@@ -87,7 +87,7 @@ impl WatchConnections {
         self.forget_watch(place);
         self.idle.retain(|idle| *idle != place);
         let connection = &mut self.connections[place];
-        connection.wire.disconnect(&mut self.outputs);
+        connection.link.disconnect(&mut self.outputs);
         (connection.inbox, connection.replies) = Default::default();
         connection.owed = 0;
     }
@@ -113,9 +113,9 @@ impl WatchConnections {
         self.uses += 1;
         let connection = &mut self.connections[place];
         for piece in pieces {
-            connection.wire.out.push(piece);
+            connection.link.out.push(piece);
         }
-        connection.wire.flush(&mut self.outputs);
+        connection.link.flush(&mut self.outputs);
         (connection.owed, connection.used) = (connection.owed + answers, self.uses);
     }
 
@@ -125,21 +125,21 @@ impl WatchConnections {
             return place;
         }
         let count = self.connections.len();
-        let is_closed = |place: &usize| self.connections[*place].wire.up.is_none();
+        let is_closed = |place: &usize| self.connections[*place].link.up.is_none();
         let oldest = (0..count).min_by_key(|place| self.connections[*place].used);
         let reused = (0..count).find(is_closed);
         let place = reused.or(oldest.filter(|_| count >= MAX_WATCHES as usize));
         let place = place.unwrap_or_else(|| {
             let link = LinkId(self.first_link.0 + u32::try_from(count).unwrap_or(0));
             self.connections.push(Connection {
-                wire: Wire::new(link),
+                link: SideLink::new(link),
                 ..Connection::default()
             });
             count
         });
         self.close(place);
-        let wire = &mut self.connections[place].wire;
-        wire.connect(&self.endpoint, &mut self.outputs);
+        let link = &mut self.connections[place].link;
+        link.connect(&self.endpoint, &mut self.outputs);
         place
     }
 
@@ -193,22 +193,22 @@ impl WatchConnections {
     }
 
     /// Returns whether the connection of the event is a present connection.
-    pub(super) fn handle(&mut self, link: LinkId, attempt: Attempt, event: WireEvent) -> bool {
+    pub(super) fn handle(&mut self, link: LinkId, attempt: Attempt, event: SideEvent) -> bool {
         let place = link.0.wrapping_sub(self.first_link.0) as usize;
         let connection = self.connections.get_mut(place);
-        let Some(connection) = connection.filter(|it| it.wire.is(link, attempt)) else {
+        let Some(connection) = connection.filter(|it| it.link.is(link, attempt)) else {
             return false;
         };
         match event {
-            WireEvent::Up => {
-                connection.wire.up = Some(true);
-                connection.wire.flush(&mut self.outputs);
+            SideEvent::Up => {
+                connection.link.up = Some(true);
+                connection.link.flush(&mut self.outputs);
             }
-            WireEvent::Bytes(bytes) => {
+            SideEvent::Bytes(bytes) => {
                 connection.inbox.extend_from_slice(&bytes);
                 self.read(place);
             }
-            WireEvent::Down => self.fail(place),
+            SideEvent::Down => self.fail(place),
         }
         true
     }

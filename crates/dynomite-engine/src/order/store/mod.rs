@@ -35,7 +35,7 @@ use crate::cut::CutId;
 use crate::now::Now;
 use crate::output::{Attempt, LinkId, Output, SessionId};
 use crate::script_error_fence::Fence;
-use crate::side_connection::{Wire, WireEvent};
+use crate::side_connection::{SideEvent, SideLink};
 use crate::transaction::StorePipe;
 
 /// How long a change of role may take. The pause ends by then even if this engine has died.
@@ -86,10 +86,10 @@ pub(super) struct OwnStore {
     /// Where the store connects to this engine.
     pub(super) feed_at: Option<(String, u16)>,
     phase: StorePhase,
-    commands: Wire,
+    commands: SideLink,
     /// All requests on `commands` go through it.
     pipe: StorePipe,
-    effects: Wire,
+    effects: SideLink,
     inbox: BytesMut,
     expected: VecDeque<Expected>,
     feed: Feed,
@@ -139,8 +139,8 @@ impl OwnStore {
         Self {
             pipe: StorePipe::new(endpoint.clone(), LinkId::FIRST_ORDER_WATCH, fence),
             endpoint,
-            commands: Wire::new(LinkId::COMMANDS),
-            effects: Wire::new(LinkId::EFFECTS),
+            commands: SideLink::new(LinkId::COMMANDS),
+            effects: SideLink::new(LinkId::EFFECTS),
             marker: Request::from_args(&["PUBLISH", &format!("dynomite:{id:x}"), "x"]),
             ..Self::default()
         }
@@ -450,9 +450,9 @@ impl OwnStore {
         now: Now,
         link: LinkId,
         attempt: Attempt,
-        event: WireEvent,
+        event: SideEvent,
     ) -> bool {
-        let wire = match link {
+        let side = match link {
             LinkId::COMMANDS => &mut self.commands,
             LinkId::EFFECTS => &mut self.effects,
             _ => {
@@ -461,18 +461,18 @@ impl OwnStore {
                     .handle(link, attempt, event, &mut self.commands.out);
             }
         };
-        if !wire.is(link, attempt) {
+        if !side.is(link, attempt) {
             return false;
         }
         match event {
-            WireEvent::Up => wire.up = Some(true),
-            WireEvent::Bytes(bytes) => self.take_bytes(now, link, bytes),
-            WireEvent::Down if link == LinkId::EFFECTS => {
+            SideEvent::Up => side.up = Some(true),
+            SideEvent::Bytes(bytes) => self.take_bytes(now, link, bytes),
+            SideEvent::Down if link == LinkId::EFFECTS => {
                 // A store that has died closes both connections. Only a living store answers.
                 self.effects.disconnect(&mut self.outputs);
                 self.ask(&["PING"], Expected::Overrun);
             }
-            WireEvent::Down => self.lose("the store has closed its connection".to_owned(), false),
+            SideEvent::Down => self.lose("the store has closed its connection".to_owned(), false),
         }
         true
     }
