@@ -33,6 +33,7 @@ use crate::run_state::RunState;
 use crate::script_cache::Scripts;
 use crate::script_error_fence::Fence;
 use crate::session::{ClientState, Session};
+use crate::store_greeting::StoreRelease;
 use crate::test_only_switches::Protection;
 use crate::tracking::{Reporter, Tracker};
 use crate::users::Users;
@@ -183,8 +184,7 @@ pub struct Engine {
     pub(crate) is_behind: bool,
     /// Stores that lack more writes than a serving replica.
     pub(crate) stale: Vec<LinkId>,
-    pub(crate) store_lacks_pxat: bool,
-    pub(crate) store_lacks_lmpop: bool,
+    pub(crate) store_release: StoreRelease,
     pub(crate) learned: LearnedCommands,
     pub(crate) newest: RecentWrites,
     pub(crate) cuts: Cuts,
@@ -266,8 +266,7 @@ impl Engine {
             lacks: (0, Duration::ZERO),
             is_behind: false,
             stale: Vec::new(),
-            store_lacks_pxat: false,
-            store_lacks_lmpop: false,
+            store_release: StoreRelease::Since7,
             learned: LearnedCommands::default(),
             newest: RecentWrites::default(),
             cuts: Cuts::default(),

@@ -16,6 +16,7 @@ use crate::pxat_fallback::without_pxat;
 use crate::routing::{JobPlan, RequestPlan};
 use crate::run_state::Admission;
 use crate::session::Session;
+use crate::store_greeting::StoreRelease;
 use crate::transaction::is_block;
 use crate::verdict::{Rule, Verdict, Vote};
 use crate::write_numbers::WriteNumber;
@@ -300,7 +301,7 @@ impl Engine {
 
     pub(crate) fn transmit(&mut self, now: Now, target: LinkId, message: Message<'_>) -> Vote {
         let (purpose, access, payload) = (message.purpose, message.access, message.payload);
-        let translated = (self.store_lacks_pxat && target == LinkId::STORE)
+        let translated = (self.store_release < StoreRelease::Redis6_2 && target == LinkId::STORE)
             .then(|| without_pxat(payload, &self.peer_limits, now))
             .flatten();
         let payload = translated.as_ref().unwrap_or(payload);

@@ -15,6 +15,7 @@ use crate::now::Now;
 use crate::output::SessionId;
 use crate::routing::RequestPlan;
 use crate::session::{ClientState, ReplyMode};
+use crate::store_greeting::StoreRelease;
 use crate::users::Rights;
 
 /// Settings that clients ask for, for when the store cannot be asked.
@@ -263,6 +264,16 @@ impl Engine {
                 Refusal::OneNode.reply(&format!("client {}", String::from_utf8_lossy(&word)))
             }
             _ => unknown_subcommand(command, request),
+        }
+    }
+
+    /// The version in the answer to `HELLO`. Clients choose their commands by it, so it is never
+    /// above the store's.
+    fn redis_version(&self) -> &'static str {
+        match self.store_release {
+            StoreRelease::Before6_2 => "6.0.0",
+            StoreRelease::Redis6_2 => "6.2.0",
+            StoreRelease::Since7 => "7.0.0",
         }
     }
 }

@@ -9,29 +9,32 @@ use crate::engine::Engine;
 /// The first request over a new connection to the store. A store answers it even while it loads.
 pub const STORE_GREETING: &[u8] = b"*1\r\n$7\r\nCOMMAND\r\n";
 
+/// The release of the local store, as far as the engine tells releases apart.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum StoreRelease {
+    /// Has neither `GETEX` nor `SET ... PXAT`.
+    Before6_2,
+    /// Has no `LMPOP`.
+    Redis6_2,
+    Since7,
+}
+
 impl Engine {
     /// Takes the store's answer to [`STORE_GREETING`].
     pub fn handle_store_greeting(&mut self, answer: &[u8]) {
         let Some(commands) = reply::elements(&Bytes::copy_from_slice(answer)) else {
-            (self.store_lacks_pxat, self.store_lacks_lmpop) = (false, false);
+            self.store_release = StoreRelease::Since7;
             return;
         };
         self.learned.learn(&commands);
         let lacks = |name| !commands.iter().filter_map(name_of).any(|it| it == name);
-        // `GETEX` came with `PXAT`.
-        (self.store_lacks_pxat, self.store_lacks_lmpop) = (lacks("getex"), lacks("lmpop"));
-        if self.store_lacks_pxat {
+        self.store_release = if lacks("getex") {
             tracing::warn!("the store is older than Redis 6.2: it gets relative expiry times");
-        }
-    }
-
-    /// The version in the answer to `HELLO`. Clients choose their commands by it, so it is never
-    /// above the store's.
-    pub(crate) fn redis_version(&self) -> &'static str {
-        match (self.store_lacks_pxat, self.store_lacks_lmpop) {
-            (true, _) => "6.0.0",
-            (false, true) => "6.2.0",
-            (false, false) => "7.0.0",
-        }
+            StoreRelease::Before6_2
+        } else if lacks("lmpop") {
+            StoreRelease::Redis6_2
+        } else {
+            StoreRelease::Since7
+        };
     }
 }

@@ -6,12 +6,13 @@ use super::message::Hello;
 use crate::engine::Engine;
 use crate::link::Link;
 use crate::session::PeerSpeaks;
+use crate::store_greeting::StoreRelease;
 
 impl Engine {
     pub(super) fn own_obstacle(&self) -> Option<&'static str> {
         if self.replica.store.feed_at.is_none() {
             Some("the engine cannot listen for its store: see its log")
-        } else if self.store_lacks_pxat {
+        } else if self.store_release < StoreRelease::Redis6_2 {
             Some("the store is older than Redis 6.2")
         } else if !self.topology_known {
             Some("the engine does not know its peers yet")
