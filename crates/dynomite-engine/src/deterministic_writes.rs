@@ -8,6 +8,8 @@ use bytes::BytesMut;
 use dynomite_protocol::limits::Limits;
 use dynomite_protocol::resp::{Request, RequestParser};
 
+use crate::command::Command;
+use crate::engine::Engine;
 use crate::now::Now;
 
 /// The last stream id given out, so that ids of one coordinator only grow.
@@ -36,12 +38,7 @@ const REWRITTEN: &[&str] = &[
 
 /// The deterministic form of a write, or `None` when it already has it. A time that the store
 /// would refuse is left to it: its error is the same in every rack.
-pub(crate) fn rewrite(
-    name: &str,
-    request: &Request,
-    now: Now,
-    streams: &mut StreamClock,
-) -> Option<Request> {
+fn rewrite(name: &str, request: &Request, now: Now, streams: &mut StreamClock) -> Option<Request> {
     match name {
         "expire" => expire(request, now, 1000),
         "pexpire" => expire(request, now, 1),
@@ -156,6 +153,28 @@ fn add_to_stream(request: &Request, now: Now, streams: &mut StreamClock) -> Opti
     }
     let id = streams.next(now);
     Some(request.with_arg(at, id.as_bytes()))
+}
+
+impl Engine {
+    /// The request in the form that all racks get; `None` if it goes as it is.
+    pub(crate) fn made_deterministic(
+        &mut self,
+        now: Now,
+        command: &Command,
+        request: &Request,
+    ) -> Option<Request> {
+        // With one order, the leader's store decides. But a stream entry must have the same id in
+        // every datacenter, and each has its own leaders. An only replica gives ids too, as it does
+        // in transactions and scripts.
+        let is_decided = if command.name == "xadd" {
+            let has_decider = self.switch.agreed || self.topology.racks().len() == 1;
+            has_decider && self.topology.datacenters().len() == 1
+        } else {
+            self.switch.agreed
+        };
+        let rewrites = self.settings.deterministic_writes && !is_decided;
+        rewrites.then(|| rewrite(command.name, request, now, &mut self.stream_clock))?
+    }
 }
 
 #[cfg(test)]

@@ -9,7 +9,6 @@ use crate::engine::Engine;
 use crate::error_text::not_for_netflix;
 use crate::job::{JobPart, Merge};
 use crate::order::identify;
-use crate::output::LinkId;
 use crate::routing::{JobOrAnswer, JobPlan, Reach, store_question};
 
 impl Engine {
@@ -50,11 +49,5 @@ impl Engine {
             }
         };
         Ok(JobPlan::new(command, parts, merge))
-    }
-
-    /// The nodes of the local datacenter, in an order that all nodes agree on.
-    pub(crate) fn places(&self) -> impl Iterator<Item = LinkId> + '_ {
-        let racks = self.topology.racks().iter();
-        racks.flat_map(|rack| rack.nodes.iter().map(|(_, node)| *node))
     }
 }

@@ -1,4 +1,4 @@
-//! Writes that arrive after a later one to the same key, through another coordinator.
+//! Takes a coordinator's request, unless it is a write that arrives after a later write to its key.
 //!
 //! ```text
 //!   coordinator a    SET k 1 ─── lost on the way, sent again by TCP ───────▶ arrives last
@@ -17,9 +17,14 @@ use std::time::Duration;
 use dynomite_protocol::resp::Request;
 use smallvec::SmallVec;
 
-use crate::command::{self, Command, Effect};
+use crate::command::{self, Access, Command, Effect};
 use crate::engine::Engine;
+use crate::error_text;
+use crate::job::Numbering;
 use crate::now::Now;
+use crate::routing::RequestPlan;
+use crate::test_only_switches::Protection;
+use crate::write_numbers::WriteNumber;
 
 /// By how much a write must have been overtaken to be refused. Two clients that write one key at the
 /// same moment are in no known order, and a busy ring delivers late.
@@ -33,7 +38,7 @@ const UNIT_MILLIS: u128 = 16;
 
 /// How a write relates to later writes of its keys.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum WriteArrival {
+enum WriteArrival {
     /// No later write is known.
     InOrder,
     /// A later write has overwritten the key.
@@ -128,12 +133,7 @@ impl Engine {
 
     /// Classifies a write that another coordinator sent at this time, by our clock. Records the
     /// write if it is in order.
-    pub(crate) fn arrival(
-        &mut self,
-        sent: Duration,
-        command: &Command,
-        request: &Request,
-    ) -> WriteArrival {
+    fn arrival(&mut self, sent: Duration, command: &Command, request: &Request) -> WriteArrival {
         let effect = command.effect(request);
         let keys = self.keys_here(command, request);
         let arrivals = keys
@@ -165,6 +165,58 @@ impl Engine {
             self.topology.segment(segment).home == self.settings.token
         });
         here.map(KeyDigest::of).collect()
+    }
+
+    /// Plans a coordinator's request for the local store, without checking who owns the keys.
+    /// `sent` is the send time by our clock.
+    pub(crate) fn plan_for_peer(
+        &mut self,
+        request: &Request,
+        tag: Option<WriteNumber>,
+        sent: Duration,
+    ) -> RequestPlan {
+        let Some(tag) = tag else {
+            let planned = self.command_of_peer(request);
+            return planned
+                .and_then(|command| self.plan_own_store(command, request))
+                .into();
+        };
+        if self.numbers.is_late(tag) && self.protects_by(Protection::LateNumbers) {
+            self.counters.late_writes += 1;
+            return RequestPlan::Answer(error_text::reply(error_text::PAST));
+        }
+        let command = match self.command_of_peer(request) {
+            Ok(command) => command,
+            Err(answer) => {
+                self.numbers.passed(tag);
+                return RequestPlan::Answer(answer);
+            }
+        };
+        let arrival = self.arrival(sent, command, request);
+        if arrival != WriteArrival::InOrder && self.protects_by(Protection::Overtaken) {
+            self.counters.late_writes += 1;
+            if arrival == WriteArrival::Replaced {
+                self.numbers.arrived(tag);
+            } else {
+                self.numbers.passed(tag);
+            }
+            return RequestPlan::Answer(error_text::reply(error_text::PAST));
+        }
+        match self.plan_own_store(command, request) {
+            Ok(mut job) => {
+                // A numbered request is a write, even if this version classifies it as a read.
+                job.access = Access::Write;
+                for part in &mut job.parts {
+                    part.question.access = Access::Write;
+                    part.numbering = Numbering::Given(tag);
+                }
+                RequestPlan::Ask(job)
+            }
+            Err(answer) => {
+                self.numbers.passed(tag);
+                RequestPlan::Answer(answer)
+            }
+        }
     }
 }
 

@@ -47,18 +47,12 @@
 //! * Time, wall clock included, is an argument; nothing here sleeps, reads a clock or uses
 //!   randomness.
 
+mod accept_or_reject_peer;
 mod admin;
 mod after_refused_multi_or_select;
-mod peer_abilities;
-mod remote_datacenters;
-mod request_timeout;
-mod silent_peers;
-
 mod blocking;
 mod busy_script;
 mod client_balance;
-
-mod accept_or_reject_peer;
 mod command;
 mod config_get_and_command_docs;
 mod counters;
@@ -87,12 +81,15 @@ mod order;
 mod output;
 mod overload;
 mod parked_clients;
+mod peer_abilities;
 mod peer_notice;
 mod pubsub;
 mod pxat_fallback;
 mod quorum_size;
 mod read_failover;
+mod remote_datacenters;
 mod request_parsing;
+mod request_timeout;
 mod resp3;
 mod routing;
 mod run_state;
@@ -103,6 +100,7 @@ mod script_key_guard;
 mod session;
 mod session_close;
 mod side_connection;
+mod silent_peers;
 mod split_or_crossslot;
 mod store_greeting;
 mod store_info;

@@ -1,10 +1,10 @@
-//! Which node of another datacenter gets the copy of a write, and when the copy is dropped.
+//! Writes between datacenters: which node gets the copy, when it is dropped, and how it is applied.
 
 use dynomite_protocol::dnode::Kind;
 use dynomite_protocol::resp::Request;
 use smallvec::SmallVec;
 
-use crate::command::Access;
+use crate::command::{Access, Class, Command};
 use crate::deterministic_writes;
 use crate::engine::Engine;
 use crate::fan_out::Message;
@@ -12,6 +12,7 @@ use crate::job::JobPart;
 use crate::link::Purpose;
 use crate::now::Now;
 use crate::output::LinkId;
+use crate::routing::{Reach, RequestPlan};
 
 impl Engine {
     /// Sends one copy to each other datacenter, to the owner in one rack. That node distributes it.
@@ -58,5 +59,26 @@ impl Engine {
                 self.transmit(now, racks[rack], message);
             }
         }
+    }
+
+    /// Plans a request that another datacenter forwarded, for all racks of this datacenter.
+    pub(crate) fn plan_for_forward(&mut self, now: Now, request: &Request) -> RequestPlan {
+        let planned = self
+            .command_to_pass_on(request)
+            .and_then(|command| match command.class {
+                Class::Store | Class::Own | Class::WholeRing(_) | Class::Scan(_) => {
+                    self.plan_own_store(command, request)
+                }
+                _ => self.plan_by_keys(now, command, request, Reach::LOCAL),
+            });
+        planned.into()
+    }
+}
+
+pub(crate) fn copies(command: &Command, reach: Reach, segments: &[usize]) -> SmallVec<[usize; 1]> {
+    if reach.client.is_some() && command.access == Access::Write {
+        SmallVec::from_slice(segments)
+    } else {
+        SmallVec::new()
     }
 }

@@ -1,11 +1,12 @@
 //! Parses the bytes of a session into requests, and gives the session its answers.
 
-use bytes::BytesMut;
-use dynomite_protocol::dnode::{Header, Kind, Tag};
+use bytes::{Bytes, BytesMut};
+use dynomite_protocol::dnode::{Header, Kind, MAGIC as PEER_MAGIC, Tag};
 use dynomite_protocol::limits::MAX_REPLY;
 use dynomite_protocol::resp::{ProtocolError, Request, write};
 
 use crate::engine::Engine;
+use crate::error_text;
 use crate::inbox;
 use crate::limits::{BEFORE_LOGIN, MAX_OUTPUT_BYTES, MAX_PARTIAL_BYTES};
 use crate::now::Now;
@@ -71,7 +72,7 @@ impl Engine {
                 Next::Nothing => {
                     if session.inbox.is_empty() {
                         // An idle connection holds no buffer.
-                        session.inbox = bytes::BytesMut::new();
+                        session.inbox = BytesMut::new();
                     } else if session.is_client() && !self.may_arrive(id) {
                         self.pause(id);
                     }
@@ -151,7 +152,7 @@ impl Engine {
         self.follow(now, id, sequence, plan);
     }
 
-    pub(crate) fn answer(&mut self, id: SessionId, sequence: u64, answer: bytes::Bytes) {
+    pub(crate) fn answer(&mut self, id: SessionId, sequence: u64, answer: Bytes) {
         let open = self.sessions.get_mut(id).filter(|session| !session.closed);
         let Some(session) = open else {
             return;
@@ -190,6 +191,24 @@ impl Engine {
         if self.partial_bytes > MAX_PARTIAL_BYTES {
             self.abort(id);
         }
+    }
+
+    /// The last answer for a connection that speaks HTTP or the peer protocol at the port for clients.
+    pub(crate) fn refuse_other_protocol(&self, id: SessionId, request: &Request) -> Option<Bytes> {
+        // A web page can make a browser send commands in a body, so the connection closes before that.
+        if request.arg_is(0, "post") || request.arg_is(0, "host:") {
+            return Some(write::error_reply("ERR HTTP is not spoken here"));
+        }
+        // Treated as a client's, a peer's write would go to other datacenters and return to this one.
+        if request.arg(0) == PEER_MAGIC {
+            let from = self.sessions.get(id).map(Session::name);
+            tracing::warn!(
+                from,
+                "a peer connects to the port for clients: its seeds are wrong"
+            );
+            return Some(error_text::reply(error_text::CLIENTS_ONLY));
+        }
+        None
     }
 }
 

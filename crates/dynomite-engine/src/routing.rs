@@ -1,28 +1,21 @@
 //! Routes a request: answers it at once, or splits it into parts and picks their nodes.
 
-use std::time::Duration;
-
 use bytes::Bytes;
 use dynomite_protocol::consistency::Consistency;
-use dynomite_protocol::dnode::MAGIC as PEER_MAGIC;
-use dynomite_protocol::resp::{Request, write};
+use dynomite_protocol::resp::Request;
 use smallvec::{SmallVec, smallvec};
 
-use crate::command::{self, Access, Class, Command, Compare, Keys, Refusal};
+use crate::command::{self, Access, Class, Command, Compare, Keys};
 use crate::config_get_and_command_docs;
-use crate::deterministic_writes;
 use crate::engine::Engine;
-use crate::error_text::{self, not_for_netflix, shown, wrong_arity};
+use crate::error_text::{not_for_netflix, wrong_arity};
 use crate::job::{JobPart, Merge, Numbering};
-use crate::late_writes::WriteArrival;
 use crate::now::Now;
 use crate::output::{LinkId, SessionId};
+use crate::remote_datacenters::copies;
 use crate::script_cache::is_digest;
-use crate::session::Session;
-use crate::test_only_switches::Protection;
 use crate::transaction;
 use crate::verdict::{Question, Rule};
-use crate::write_numbers::WriteNumber;
 
 pub(crate) enum RequestPlan {
     Answer(Bytes),
@@ -83,51 +76,13 @@ impl From<JobOrAnswer> for RequestPlan {
     }
 }
 
-/// Arguments that an error message repeats.
-const SHOWN_ARGS: usize = 4;
-
-fn unknown(request: &Request) -> Bytes {
-    let name = shown(request.arg(0));
-    let mut text = format!("ERR unknown command '{name}', with args beginning with: ");
-    for arg in request.args_from(1).take(SHOWN_ARGS) {
-        text.push('\'');
-        text.push_str(&shown(arg));
-        text.push_str("' ");
-    }
-    write::error_reply(&text)
-}
-
 impl Engine {
-    /// The command of a request, or the error reply.
-    fn command_of(&self, request: &Request) -> Result<&'static Command, Bytes> {
-        let Some(command) = self.learned.find(request.arg(0)) else {
-            return Err(unknown(request));
-        };
-        let command = command.for_request(request);
-        if !command.accepts(request.len()) {
-            return Err(wrong_arity(command.name));
-        }
-        match command.objection(request) {
-            Some(why) => Err(write::error_reply(&why)),
-            None => Ok(command),
-        }
-    }
-
     /// The command of a request from a coordinator of this datacenter.
-    fn command_of_peer(&self, request: &Request) -> Result<&'static Command, Bytes> {
+    pub(crate) fn command_of_peer(&self, request: &Request) -> Result<&'static Command, Bytes> {
         if transaction::is_block(request.raw()) {
             return Ok(transaction::command_of_block(request));
         }
         self.command_to_pass_on(request)
-    }
-
-    /// The command of a request that reaches a store as it is.
-    fn command_to_pass_on(&self, request: &Request) -> Result<&'static Command, Bytes> {
-        let command = self.command_of(request)?;
-        if command.blocks(request) {
-            return Err(Refusal::Blocking.reply(command.name));
-        }
-        Ok(command)
     }
 
     pub(crate) fn plan_for_client(
@@ -136,18 +91,8 @@ impl Engine {
         id: SessionId,
         request: &Request,
     ) -> RequestPlan {
-        if is_http(request) {
-            return RequestPlan::AnswerAndClose(write::error_reply("ERR HTTP is not spoken here"));
-        }
-        if request.arg(0) == PEER_MAGIC {
-            // Treated as a client's, its write would go to other datacenters and return to this
-            // one.
-            let from = self.sessions.get(id).map(Session::name);
-            tracing::warn!(
-                from,
-                "a peer connects to the port for clients: its seeds are wrong"
-            );
-            return RequestPlan::AnswerAndClose(error_text::reply(error_text::CLIENTS_ONLY));
+        if let Some(error) = self.refuse_other_protocol(id, request) {
+            return RequestPlan::AnswerAndClose(error);
         }
         let command = match self.command_of(request) {
             Ok(command) => command,
@@ -172,11 +117,7 @@ impl Engine {
             }
             self.track_request(id, command, request);
         }
-        // A message often announces the writes before it.
-        if command.class == Class::PubSub
-            && command.name.ends_with("publish")
-            && let Some(plan) = self.wait_for_turn(id, request)
-        {
+        if let Some(plan) = self.wait_before_publish(id, command, request) {
             return plan;
         }
         match command.access {
@@ -228,72 +169,7 @@ impl Engine {
         }
     }
 
-    /// Plans a request that another datacenter forwarded, for all racks of this datacenter.
-    pub(crate) fn plan_for_forward(&mut self, now: Now, request: &Request) -> RequestPlan {
-        let planned = self
-            .command_to_pass_on(request)
-            .and_then(|command| match command.class {
-                Class::Store | Class::Own | Class::WholeRing(_) | Class::Scan(_) => {
-                    self.plan_own_store(command, request)
-                }
-                _ => self.plan_by_keys(now, command, request, Reach::LOCAL),
-            });
-        planned.into()
-    }
-
-    /// Plans a coordinator's request for the local store, without checking who owns the keys.
-    /// `sent` is the send time by our clock.
-    pub(crate) fn plan_for_peer(
-        &mut self,
-        request: &Request,
-        tag: Option<WriteNumber>,
-        sent: Duration,
-    ) -> RequestPlan {
-        let Some(tag) = tag else {
-            let planned = self.command_of_peer(request);
-            return planned
-                .and_then(|command| self.plan_own_store(command, request))
-                .into();
-        };
-        if self.numbers.is_late(tag) && self.protects_by(Protection::LateNumbers) {
-            self.counters.late_writes += 1;
-            return RequestPlan::Answer(error_text::reply(error_text::PAST));
-        }
-        let command = match self.command_of_peer(request) {
-            Ok(command) => command,
-            Err(answer) => {
-                self.numbers.passed(tag);
-                return RequestPlan::Answer(answer);
-            }
-        };
-        let arrival = self.arrival(sent, command, request);
-        if arrival != WriteArrival::InOrder && self.protects_by(Protection::Overtaken) {
-            self.counters.late_writes += 1;
-            if arrival == WriteArrival::Replaced {
-                self.numbers.arrived(tag);
-            } else {
-                self.numbers.passed(tag);
-            }
-            return RequestPlan::Answer(error_text::reply(error_text::PAST));
-        }
-        match self.plan_own_store(command, request) {
-            Ok(mut job) => {
-                // A numbered request is a write, even if this version classifies it as a read.
-                job.access = Access::Write;
-                for part in &mut job.parts {
-                    part.question.access = Access::Write;
-                    part.numbering = Numbering::Given(tag);
-                }
-                RequestPlan::Ask(job)
-            }
-            Err(answer) => {
-                self.numbers.passed(tag);
-                RequestPlan::Answer(answer)
-            }
-        }
-    }
-
-    fn plan_by_keys(
+    pub(crate) fn plan_by_keys(
         &mut self,
         now: Now,
         command: &'static Command,
@@ -304,20 +180,7 @@ impl Engine {
             return Err(reason.reply(command.name));
         }
         self.check_topology()?;
-        // With one order, the leader's store decides. But a stream entry must have the same id in
-        // every datacenter, and each has its own leaders. An only replica gives ids too, as it does
-        // in transactions and scripts.
-        let is_decided = if command.name == "xadd" {
-            let has_decider = self.switch.agreed || self.topology.racks().len() == 1;
-            has_decider && self.topology.datacenters().len() == 1
-        } else {
-            self.switch.agreed
-        };
-        let rewritten = if self.settings.deterministic_writes && !is_decided {
-            deterministic_writes::rewrite(command.name, request, now, &mut self.stream_clock)
-        } else {
-            None
-        };
+        let rewritten = self.made_deterministic(now, command, request);
         let request = match &rewritten {
             Some(rewritten) if self.may_send(rewritten) => rewritten,
             _ if self.may_send(request) => request,
@@ -328,17 +191,12 @@ impl Engine {
             Class::Script => self.plan_script(command, request, reach),
             Class::Split(split) => self.plan_split(command, split, request, reach),
             Class::Everywhere => self.plan_everywhere(command, request),
-            _ => Err(unknown(request)),
+            _ => Err(command::unknown(request)),
         }?;
         if command.access == Access::Write && !self.switch.agreed {
             self.note_own_write(now, command, request);
         }
         Ok(job)
-    }
-
-    /// Whether every peer understands a request.
-    pub(crate) fn may_send(&self, request: &Request) -> bool {
-        !self.settings.netflix_peers || command::netflix_understands(request)
     }
 
     fn plan_keyed(
@@ -362,13 +220,6 @@ impl Engine {
             plan.parts[0].needs_decider = true;
         }
         Ok(plan)
-    }
-
-    pub(crate) fn segment_of(&self, key: &[u8]) -> Result<usize, Bytes> {
-        if key.is_empty() {
-            return Err(error_text::reply(error_text::EMPTY_KEY));
-        }
-        Ok(self.topology.segment_of(self.settings.placement.token(key)))
     }
 
     pub(crate) fn part(
@@ -426,10 +277,10 @@ impl Engine {
         JobPlan::new(command, vec![part], Merge::Only)
     }
 
-    fn plan_own_store(&mut self, command: &'static Command, request: &Request) -> JobOrAnswer {
+    pub(crate) fn plan_own_store(&mut self, command: &Command, request: &Request) -> JobOrAnswer {
         match command.class {
             Class::Refused(reason) => Err(reason.reply(command.name)),
-            Class::Own | Class::Transaction | Class::PubSub => Err(unknown(request)),
+            Class::Own | Class::Transaction | Class::PubSub => Err(command::unknown(request)),
             Class::Flush => self
                 .check_flush(command)
                 .map(|()| store_only(command, request)),
@@ -453,20 +304,6 @@ impl Engine {
             }
             _ => Ok(store_only(command, request)),
         }
-    }
-}
-
-/// Detects HTTP. A web page can make a browser send commands in a request body, so the connection
-/// must close before the body.
-fn is_http(request: &Request) -> bool {
-    request.arg_is(0, "post") || request.arg_is(0, "host:")
-}
-
-pub(crate) fn copies(command: &Command, reach: Reach, segments: &[usize]) -> SmallVec<[usize; 1]> {
-    if reach.client.is_some() && command.access == Access::Write {
-        SmallVec::from_slice(segments)
-    } else {
-        SmallVec::new()
     }
 }
 

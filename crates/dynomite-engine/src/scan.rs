@@ -195,4 +195,10 @@ impl Engine {
             digest(so_far, rack.name.bytes().chain(tokens))
         })
     }
+
+    /// The nodes of the local datacenter, in an order that all nodes agree on.
+    fn places(&self) -> impl Iterator<Item = LinkId> + '_ {
+        let racks = self.topology.racks().iter();
+        racks.flat_map(|rack| rack.nodes.iter().map(|(_, node)| *node))
+    }
 }

@@ -8,7 +8,8 @@ use crate::command::{self, Command, Split};
 use crate::engine::Engine;
 use crate::error_text::{self, wrong_arity};
 use crate::job::Merge;
-use crate::routing::{JobOrAnswer, JobPlan, Reach, copies};
+use crate::remote_datacenters::copies;
+use crate::routing::{JobOrAnswer, JobPlan, Reach};
 
 impl Engine {
     /// Splits a request by the segments of its keys, unless they all share one segment.

@@ -1,10 +1,13 @@
-//! Finds the keys in a request.
+//! Finds the keys in a request, and refuses a request with missing or empty keys.
 
 use bytes::Bytes;
 use dynomite_protocol::resp::{Request, write};
+use dynomite_protocol::token::Token;
 use smallvec::SmallVec;
 
 use super::{Class, Command, Keys, Scanned, Split};
+use crate::engine::Engine;
+use crate::error_text;
 
 /// The positions of the keys, in order; `None` when the request does not have the shape of its
 /// command (a count that is not there, a `STORE` without a name).
@@ -140,4 +143,17 @@ fn streams(request: &Request) -> Option<SmallVec<[usize; 4]>> {
     let start = 1 + stream_option(request, b"streams")?;
     let rest = request.len() - start;
     (rest > 0 && rest.is_multiple_of(2)).then(|| (start..start + rest / 2).collect())
+}
+
+impl Engine {
+    pub(crate) fn token_of_key(&self, key: &[u8]) -> Result<Token, Bytes> {
+        if key.is_empty() {
+            return Err(error_text::reply(error_text::EMPTY_KEY));
+        }
+        Ok(self.settings.placement.token(key))
+    }
+
+    pub(crate) fn segment_of(&self, key: &[u8]) -> Result<usize, Bytes> {
+        Ok(self.topology.segment_of(self.token_of_key(key)?))
+    }
 }

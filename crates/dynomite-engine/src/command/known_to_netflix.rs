@@ -3,6 +3,8 @@
 
 use dynomite_protocol::resp::Request;
 
+use crate::engine::Engine;
+
 /// The number of arguments after the command's name.
 enum ArgCount {
     Exactly(usize),
@@ -39,13 +41,20 @@ fn wanted(name: &[u8]) -> Option<ArgCount> {
 }
 
 /// Whether Netflix's engine takes this request from a peer.
-pub fn understands(request: &Request) -> bool {
+fn understands(request: &Request) -> bool {
     let name = request.arg(0).to_ascii_lowercase();
     let count = request.len().saturating_sub(1);
     match wanted(&name) {
         Some(ArgCount::Exactly(wanted)) => count == wanted,
         Some(ArgCount::AtLeast(wanted)) => count >= wanted,
         None => false,
+    }
+}
+
+impl Engine {
+    /// Whether every peer understands a request.
+    pub(crate) fn may_send(&self, request: &Request) -> bool {
+        !self.settings.netflix_peers || understands(request)
     }
 }
 

@@ -12,9 +12,9 @@ use dynomite_protocol::resp::Request;
 use smallvec::SmallVec;
 
 pub use key_positions::{all_keys_of, is, key_error, keys_of, sort_pattern, stream_option};
-pub use known_to_netflix::understands as netflix_understands;
 pub(crate) use learned_from_store::{LearnedCommands, name_of};
 pub use refused::Refusal;
+pub(crate) use refused::unknown;
 pub(crate) use table::row;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -1,4 +1,4 @@
-//! The commands that a ring refuses, and why.
+//! The commands that a ring refuses, and why; also unknown commands, and wrong numbers of arguments.
 //!
 //! A command with subcommands lists the allowed ones in `table.rs`; all others are refused.
 //!
@@ -13,12 +13,13 @@
 //! - `users/`: commands that the client's user may not run
 
 use bytes::Bytes;
-use dynomite_protocol::resp::Request;
+use dynomite_protocol::resp::{Request, write};
 
 use self::Refusal::{Dangerous, Databases, NotBuilt, OneNode, Waiting};
 use super::table::row;
 use super::{Access, Class, Command, is};
-use crate::error_text;
+use crate::engine::Engine;
+use crate::error_text::{self, shown, wrong_arity};
 
 #[rustfmt::skip]
 pub(super) const COMMANDS: &[Command] = &[
@@ -35,6 +36,9 @@ pub(super) const COMMANDS: &[Command] = &[
 const fn no(name: &'static str, reason: Refusal) -> Command {
     row(name, -1, Access::Write, Class::Refused(reason))
 }
+
+/// Arguments that an error message repeats.
+const SHOWN_ARGS: usize = 4;
 
 impl Command {
     /// Why a request must not reach a store, from a client or a peer. All requests share one
@@ -112,5 +116,42 @@ impl Refusal {
             Self::NotBuilt => "is not supported",
         };
         error_text::about(name, why)
+    }
+}
+
+pub(crate) fn unknown(request: &Request) -> Bytes {
+    let name = shown(request.arg(0));
+    let mut text = format!("ERR unknown command '{name}', with args beginning with: ");
+    for arg in request.args_from(1).take(SHOWN_ARGS) {
+        text.push('\'');
+        text.push_str(&shown(arg));
+        text.push_str("' ");
+    }
+    write::error_reply(&text)
+}
+
+impl Engine {
+    /// The command of a request, or the error reply.
+    pub(crate) fn command_of(&self, request: &Request) -> Result<&'static Command, Bytes> {
+        let Some(command) = self.learned.find(request.arg(0)) else {
+            return Err(unknown(request));
+        };
+        let command = command.for_request(request);
+        if !command.accepts(request.len()) {
+            return Err(wrong_arity(command.name));
+        }
+        match command.objection(request) {
+            Some(why) => Err(write::error_reply(&why)),
+            None => Ok(command),
+        }
+    }
+
+    /// The command of a request that reaches a store as it is.
+    pub(crate) fn command_to_pass_on(&self, request: &Request) -> Result<&'static Command, Bytes> {
+        let command = self.command_of(request)?;
+        if command.blocks(request) {
+            return Err(Refusal::Blocking.reply(command.name));
+        }
+        Ok(command)
     }
 }

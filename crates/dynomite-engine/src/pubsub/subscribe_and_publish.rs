@@ -6,7 +6,7 @@ use bytes::{Bytes, BytesMut};
 use dynomite_protocol::resp::{Request, write};
 
 use super::{Publication, Topic, TopicKind, glob, push_head};
-use crate::command::Command;
+use crate::command::{Class, Command};
 use crate::engine::Engine;
 use crate::error_text::{self, wrong_arity};
 use crate::limits::{BOOKKEEPING_BYTES, MAX_TOPIC_BYTES, SUBSCRIBE_PATIENCE};
@@ -318,5 +318,16 @@ impl Engine {
             self.spread(&publication, false);
         }
         receivers
+    }
+
+    /// A message often announces the writes before it, so it waits for their answers.
+    pub(crate) fn wait_before_publish(
+        &mut self,
+        id: SessionId,
+        command: &Command,
+        request: &Request,
+    ) -> Option<RequestPlan> {
+        let is_publish = command.class == Class::PubSub && command.name.ends_with("publish");
+        is_publish.then(|| self.wait_for_turn(id, request))?
     }
 }

@@ -239,10 +239,7 @@ impl Engine {
     }
 
     fn tokens_of(&self, request: &Request, keys: &[usize]) -> Result<Vec<Token>, Bytes> {
-        let token = |at: &usize| match request.arg(*at) {
-            [] => Err(error_text::reply(error_text::EMPTY_KEY)),
-            key => Ok(self.settings.placement.token(key)),
-        };
+        let token = |at: &usize| self.token_of_key(request.arg(*at));
         keys.iter().map(token).collect()
     }
 
