@@ -13,7 +13,7 @@ use dynomite_protocol::resp::Request;
 use crate::command::Command;
 use crate::engine::Engine;
 use crate::error_text;
-use crate::job::Leg;
+use crate::job_and_merge::Leg;
 use crate::limits::{ASK_IF_BUSY_AFTER, MAX_URGENT_REQUESTS};
 use crate::link::Purpose;
 use crate::now::Now;

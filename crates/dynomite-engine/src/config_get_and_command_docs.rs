@@ -7,7 +7,8 @@ use dynomite_protocol::resp::{Request, reply, write};
 
 use crate::command::Command;
 use crate::error_text;
-use crate::job::Merge;
+use crate::job_and_merge::Merge;
+use crate::read_failover::is_refusal;
 use crate::routing::{JobPlan, store_only};
 
 /// Settings in which a ring differs from its store. A follower's store is a replica of its engine.
@@ -55,7 +56,7 @@ impl StoreQuestion {
         let is_unknown = of_store
             .get(..23)
             .is_some_and(|it| it.eq_ignore_ascii_case(b"-ERR unknown subcommand"));
-        if is_unknown || error_text::is_refusal(of_store) {
+        if is_unknown || is_refusal(of_store) {
             self.without_store.clone()
         } else if self.are_settings && !reply::is_error(of_store) {
             public_settings(of_store)

@@ -8,13 +8,12 @@ use dynomite_protocol::token::Token;
 use crate::command::Access;
 use crate::engine::Engine;
 use crate::error_text;
-use crate::job::{Job, JobId, Leg, Merge, Numbering};
+use crate::job_and_merge::{Job, JobId, Leg, Merge, Numbering};
 use crate::link::{InFlight, Purpose};
 use crate::now::Now;
 use crate::output::{Conn, LinkId, SessionId};
 use crate::pxat_fallback::without_pxat;
 use crate::routing::{JobPlan, RequestPlan};
-use crate::run_state::Admission;
 use crate::session::Session;
 use crate::store_greeting::StoreRelease;
 use crate::transaction::is_block;
@@ -121,11 +120,7 @@ impl Engine {
         part.is_submitted = false;
         let one_by_one = part.question.access == Access::Read
             && part.question.rule == Rule::Level(Consistency::DcOne);
-        // Racks outside the quorum need every write, but no read.
-        let votes = match part.question.access {
-            Access::Read => part.question.voters,
-            Access::Write => part.votes.len(),
-        };
+        let votes = part.racks_asked();
         let numbering = part.numbering;
         match numbering {
             _ if one_by_one => {}
@@ -144,36 +139,6 @@ impl Engine {
         self.settle_part(now, job, index);
     }
 
-    /// Sends a write with the next number of the token `home` to every node with that token. A node
-    /// that covers for a missing node gets no number. If no node accepts the write, the number is
-    /// reused.
-    fn ask_numbered(&mut self, now: Now, job: JobId, index: usize, home: Token) {
-        let Some(part) = self.job_part(job, index) else {
-            return;
-        };
-        let targets = part.targets.clone();
-        let tag = WriteNumber {
-            source: self.numbers.own(),
-            number: self.numbers.given(home) + 1,
-        };
-        let mut taken = false;
-        for (vote, target) in targets.into_iter().enumerate() {
-            if self.token_of(target) == Some(home) {
-                taken |= self.ask(now, job, index, vote, Some(tag));
-            } else {
-                self.ask(now, job, index, vote, None);
-            }
-        }
-        if taken {
-            self.switch.has_distributed = true;
-            self.numbers.give(home, tag.number);
-            if home == self.settings.token {
-                // If the local store refused the write, this node now misses it.
-                self.numbers.passed(tag);
-            }
-        }
-    }
-
     /// The token of a node in the local datacenter.
     pub(crate) fn token_of(&self, target: LinkId) -> Option<Token> {
         if target == LinkId::STORE {
@@ -185,7 +150,7 @@ impl Engine {
 
     /// Sends one node its part of a request and records the vote. Returns whether the message was
     /// accepted.
-    fn ask(
+    pub(crate) fn ask(
         &mut self,
         now: Now,
         job: JobId,
@@ -212,8 +177,10 @@ impl Engine {
         };
         let outcome = if part.is_urgent && target == LinkId::STORE {
             self.ask_urgently(leg, &payload)
+        } else if target == LinkId::STORE {
+            self.admit_to_store(now, message)
         } else {
-            self.send(now, target, message)
+            self.transmit(now, target, message)
         };
         let taken = !matches!(outcome, Vote::Gone(_));
         if let Some(part) = self.job_part_mut(job, index) {
@@ -244,61 +211,7 @@ impl Engine {
         }
     }
 
-    /// Sends a message over a link. The vote says what to expect: an answer, perhaps an answer,
-    /// or none.
-    pub(crate) fn send(&mut self, now: Now, target: LinkId, message: Message<'_>) -> Vote {
-        if target != LinkId::STORE {
-            return self.transmit(now, target, message);
-        }
-        if let Some(error) = self.busy_error().filter(|_| message.access == Access::Read) {
-            return Vote::Gone(error);
-        }
-        let vote = match self.state.admission(message.access) {
-            Admission::Refuse => self.refused(target, message.access, error_text::STATE),
-            Admission::Hold => self.hold(now, message),
-            // Held writes go first. A write that is distributed waits for the end of the order.
-            Admission::Send
-                if message.access == Access::Write
-                    && (self.held.len() > 0 || self.replica.holds_store()) =>
-            {
-                self.hold(now, message)
-            }
-            Admission::Send
-                if message.access == Access::Read
-                    && self.replica.lags()
-                    && self.reads_keys(message.purpose) =>
-            {
-                self.refused(target, message.access, error_text::STATE)
-            }
-            Admission::Send => {
-                match message.access {
-                    Access::Read => self.store_requests.read_requests += 1,
-                    Access::Write => self.store_requests.write_requests += 1,
-                }
-                self.switch.has_distributed |= message.access == Access::Write;
-                self.transmit(now, target, message)
-            }
-        };
-        match (message.tag, &vote) {
-            // For a local write, `ask_numbered` records the loss once the number is used.
-            (Some(tag), Vote::Gone(_)) if tag.source != self.numbers.own() => {
-                self.numbers.passed(tag);
-            }
-            (Some(tag), Vote::Pending | Vote::Doubtful) => self.numbers.arrived(tag),
-            _ => {}
-        }
-        vote
-    }
-
-    /// Whether a message asks for data, and not for the state of the store.
-    fn reads_keys(&self, purpose: Purpose) -> bool {
-        let Purpose::Leg(leg) = purpose else {
-            return false;
-        };
-        let part = self.job_part(leg.job, leg.part as usize);
-        part.is_some_and(|part| part.reads_keys)
-    }
-
+    /// Sends a message over a link. The vote says whether to expect an answer.
     pub(crate) fn transmit(&mut self, now: Now, target: LinkId, message: Message<'_>) -> Vote {
         let (purpose, access, payload) = (message.purpose, message.access, message.payload);
         let translated = (self.store_release < StoreRelease::Redis6_2 && target == LinkId::STORE)

@@ -9,7 +9,7 @@ use dynomite_protocol::resp::Request;
 use crate::command::Command;
 use crate::engine::Engine;
 use crate::error_text;
-use crate::job::{JobPart, Merge};
+use crate::job_and_merge::{JobPart, Merge};
 use crate::output::SessionId;
 use crate::peer_abilities::Ability;
 use crate::routing::{JobOrAnswer, JobPlan};

@@ -9,7 +9,7 @@ use dynomite_protocol::resp::{Request, reply, write};
 use crate::command::{Command, Gather};
 use crate::engine::Engine;
 use crate::error_text;
-use crate::job::{JobPart, Merge};
+use crate::job_and_merge::{JobPart, Merge};
 use crate::link::Link;
 use crate::output::LinkId;
 use crate::pubsub::TopicKind;

@@ -7,7 +7,7 @@ use smallvec::smallvec;
 use crate::command::{Command, Gather};
 use crate::engine::Engine;
 use crate::error_text::not_for_netflix;
-use crate::job::{JobPart, Merge};
+use crate::job_and_merge::{JobPart, Merge};
 use crate::order::identify;
 use crate::routing::{JobOrAnswer, JobPlan, Reach, store_question};
 

@@ -20,7 +20,7 @@ use smallvec::SmallVec;
 use crate::command::{self, Access, Command, Effect};
 use crate::engine::Engine;
 use crate::error_text;
-use crate::job::Numbering;
+use crate::job_and_merge::Numbering;
 use crate::now::Now;
 use crate::routing::RequestPlan;
 use crate::test_only_switches::Protection;

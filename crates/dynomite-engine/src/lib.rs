@@ -8,12 +8,12 @@
 //! | `command/`, `store_greeting` | each command's keys and routing class; the refused commands; the store's further commands |
 //! | `local_commands`, `after_refused_multi_or_select`, `config_get_and_command_docs` | commands that the engine answers itself, or with its store |
 //! | `routing`, `split_or_crossslot`, `keys_and_dbsize`, `flush_every_token`, `info_command`, `scan` | which nodes get a request |
-//! | `script_cache`, `functions/`, `script_key_guard` | scripts by their digest, libraries, and the keys that they may touch |
+//! | `script_routing_and_cache`, `functions/`, `script_key_guard` | scripts by their digest, libraries, and the keys that they may touch |
 //! | `needs_one_order`, `transaction/` | requests that one store must decide; `MULTI` and `WATCH` |
 //! | `blocking/`, `pubsub/`, `peer_notice` | clients that wait for data, subscribers, and the messages between their engines |
 //! | `tracking/` | invalidations for clients that cache |
 //! | `deterministic_writes`, `pxat_fallback` | making writes deterministic, also for old stores |
-//! | `job`, `fan_out`, `remote_datacenters`, `request_timeout` | sending a request's parts, and waiting for the replies |
+//! | `job_and_merge`, `fan_out`, `remote_datacenters`, `request_timeout` | sending a request's parts, and waiting for the replies |
 //! | `order/` | one order for a token's writes: leader, log, election, repair |
 //! | `verdict`, `quorum_size`, `read_failover` | which reply wins, which racks count, and which rack answers a read |
 //! | `resp3/`, `error_text` | the form of answers |
@@ -21,7 +21,7 @@
 //! | `membership`, `accept_or_reject_peer`, `peer_abilities` | the list of peers, and their greetings |
 //! | `side_connection`, `store_value`, `store_info`, `busy_script` | further connections to the store, and its reports |
 //! | `overload`, `client_balance`, `limits` | when clients wait, are refused, or move to another node |
-//! | `run_state`, `held_writes`, `cut` | the engine's part in a warm-up |
+//! | `run_state`, `hold_during_warm_up`, `cut` | the engine's part in a warm-up |
 //! | `write_numbers`, `late_writes` | detecting missed and late writes |
 //! | `test_only_switches` | the safeguards that tests take out |
 //! | `admin`, `counters` | reports and settings for the admin port |
@@ -63,10 +63,10 @@ pub mod error_text;
 mod fan_out;
 mod flush_every_token;
 mod functions;
-mod held_writes;
+mod hold_during_warm_up;
 mod inbox;
 mod info_command;
-mod job;
+mod job_and_merge;
 mod keys_and_dbsize;
 mod late_writes;
 pub mod limits;
@@ -94,9 +94,9 @@ mod resp3;
 mod routing;
 mod run_state;
 mod scan;
-mod script_cache;
 mod script_error_fence;
 mod script_key_guard;
+mod script_routing_and_cache;
 mod session;
 mod session_close;
 mod side_connection;

@@ -18,7 +18,7 @@ use dynomite_protocol::seeds::Seed;
 
 use crate::cut::CutId;
 use crate::inbox;
-use crate::job::Leg;
+use crate::job_and_merge::Leg;
 use crate::limits::{PEER_RETRY_MAX, PEER_RETRY_MIN, STORE_RETRY, TICK};
 use crate::link_renewal::LinkRenewal;
 use crate::now::millis;

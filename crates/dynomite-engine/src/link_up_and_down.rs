@@ -16,6 +16,7 @@ use crate::peer_notice::Notice;
 use crate::side_connection::SideEvent;
 use crate::test_only_switches::Protection;
 use crate::verdict::Vote;
+use crate::write_numbers::{is_lost_write, is_missed_write};
 
 impl Engine {
     /// A connection requested by [`Output::Connect`] is up. Returns false if the peer was removed
@@ -251,10 +252,10 @@ impl Engine {
 
     fn deliver(&mut self, now: Now, id: LinkId, message: &InFlight, answer: Bytes) {
         self.note_health(id, message, &answer);
-        if message.write && error_text::is_missed_write(&answer) {
+        if message.write && is_missed_write(&answer) {
             self.count_missed_write(id);
         }
-        if message.write && error_text::is_lost_write(&answer) {
+        if message.write && is_lost_write(&answer) {
             self.note_lost(id, message);
         }
         match message.purpose {

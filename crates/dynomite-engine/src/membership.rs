@@ -87,19 +87,6 @@ impl Engine {
         self.topology_known.then_some(()).ok_or_else(unknown)
     }
 
-    /// Sets the racks that count for a quorum, in any order; empty means all. Requests in flight
-    /// keep their old quorum.
-    pub fn set_quorum_racks(&mut self, mut racks: Vec<String>) {
-        racks.sort_unstable();
-        racks.dedup();
-        if racks != self.quorum_racks {
-            tracing::info!(?racks, "quorum racks changed");
-            self.voters = Voters::new(&self.topology, &racks);
-            let former = std::mem::replace(&mut self.quorum_racks, racks);
-            self.note_new_racks(former);
-        }
-    }
-
     /// Whether the store and every peer of the datacenter have answered or have failed once. Until
     /// then a new engine would refuse requests that it can answer a moment later, so the driver
     /// lets clients wait.

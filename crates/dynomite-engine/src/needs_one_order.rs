@@ -8,7 +8,7 @@ use dynomite_protocol::resp::write;
 
 use crate::command::Command;
 use crate::engine::Engine;
-use crate::job::{JobPart, Merge};
+use crate::job_and_merge::{JobPart, Merge};
 use crate::link::Link;
 use crate::output::{LinkId, SessionId};
 use crate::routing::JobPlan;

@@ -14,6 +14,9 @@
 use dynomite_protocol::topology::Topology;
 use smallvec::SmallVec;
 
+use crate::command::Access;
+use crate::engine::Engine;
+use crate::job_and_merge::JobPart;
 use crate::output::LinkId;
 
 /// The racks in the order in which they are asked; racks that count come first.
@@ -59,5 +62,30 @@ impl Voters {
     /// The owners of a segment, in the order in which their racks are asked.
     pub(crate) fn arrange(&self, owners: &[LinkId]) -> SmallVec<[LinkId; 3]> {
         self.order.iter().map(|&rack| owners[rack]).collect()
+    }
+}
+
+impl JobPart {
+    /// How many racks get it. Racks outside the quorum need every write, but no read.
+    pub(crate) fn racks_asked(&self) -> usize {
+        match self.question.access {
+            Access::Read => self.question.voters,
+            Access::Write => self.votes.len(),
+        }
+    }
+}
+
+impl Engine {
+    /// Sets the racks that count for a quorum, in any order; empty means all. Requests in flight
+    /// keep their old quorum.
+    pub fn set_quorum_racks(&mut self, mut racks: Vec<String>) {
+        racks.sort_unstable();
+        racks.dedup();
+        if racks != self.quorum_racks {
+            tracing::info!(?racks, "quorum racks changed");
+            self.voters = Voters::new(&self.topology, &racks);
+            let former = std::mem::replace(&mut self.quorum_racks, racks);
+            self.note_new_racks(former);
+        }
     }
 }

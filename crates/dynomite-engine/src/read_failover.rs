@@ -6,13 +6,28 @@
 use std::collections::BTreeMap;
 
 use crate::engine::Engine;
-use crate::job::{JobId, JobPart};
+use crate::job_and_merge::{JobId, JobPart};
 use crate::limits::BEHIND_MAX;
 use crate::link::Link;
 use crate::now::Now;
 use crate::output::LinkId;
 use crate::run_state::RunState;
 use crate::verdict::Vote;
+
+/// Prefixes of errors that mean: this node did not execute the request, and another node may.
+const ELSEWHERE: &[&[u8]] = &[
+    b"-ERR Dynomite: Dynomite's current state",
+    b"-ERR Dynomite: Too many requests in flight",
+    b"-ERR Peer: ",
+    b"-ERR Storage: ",
+    b"-LOADING",
+    b"-MASTERDOWN",
+    b"-NOAUTH",
+    b"-NOPERM",
+    b"-READONLY",
+    b"-BUSY ",
+    b"-TRYAGAIN",
+];
 
 impl Engine {
     /// How many writes the local store lacks. With one order, its leader sends them.
@@ -88,4 +103,9 @@ impl Engine {
         let serves = target != LinkId::STORE || own_serves;
         serves && self.link(target).is_some_and(Link::is_trusted)
     }
+}
+
+/// Whether a reply says that the node did not execute the request and another one may.
+pub(crate) fn is_refusal(reply: &[u8]) -> bool {
+    reply.first() == Some(&b'-') && ELSEWHERE.iter().any(|text| reply.starts_with(text))
 }

@@ -8,7 +8,7 @@ use crate::command::{Access, Class, Command};
 use crate::deterministic_writes;
 use crate::engine::Engine;
 use crate::fan_out::Message;
-use crate::job::JobPart;
+use crate::job_and_merge::JobPart;
 use crate::link::Purpose;
 use crate::now::Now;
 use crate::output::LinkId;

@@ -4,7 +4,7 @@ use smallvec::SmallVec;
 
 use crate::engine::Engine;
 use crate::error_text;
-use crate::job::JobId;
+use crate::job_and_merge::JobId;
 use crate::now::Now;
 use crate::output::LinkId;
 use crate::verdict::Vote;

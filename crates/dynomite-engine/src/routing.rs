@@ -9,11 +9,11 @@ use crate::command::{self, Access, Class, Command, Compare, Keys};
 use crate::config_get_and_command_docs;
 use crate::engine::Engine;
 use crate::error_text::{not_for_netflix, wrong_arity};
-use crate::job::{JobPart, Merge, Numbering};
+use crate::job_and_merge::{JobPart, Merge, Numbering};
 use crate::now::Now;
 use crate::output::{LinkId, SessionId};
 use crate::remote_datacenters::copies;
-use crate::script_cache::is_digest;
+use crate::script_routing_and_cache::is_digest;
 use crate::transaction;
 use crate::verdict::{Question, Rule};
 

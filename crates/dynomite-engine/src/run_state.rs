@@ -13,6 +13,13 @@
 use std::fmt;
 
 use crate::command::Access;
+use crate::engine::Engine;
+use crate::error_text;
+use crate::fan_out::Message;
+use crate::link::Purpose;
+use crate::now::Now;
+use crate::output::LinkId;
+use crate::verdict::Vote;
 
 /// How a node treats requests for its own store.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -58,4 +65,58 @@ pub(crate) enum Admission {
     Send,
     Hold,
     Refuse,
+}
+
+impl Engine {
+    /// Sends a message to the local store, holds it back, or refuses it.
+    pub(crate) fn admit_to_store(&mut self, now: Now, message: Message<'_>) -> Vote {
+        let target = LinkId::STORE;
+        if let Some(error) = self.busy_error().filter(|_| message.access == Access::Read) {
+            return Vote::Gone(error);
+        }
+        let vote = match self.state.admission(message.access) {
+            Admission::Refuse => self.refused(target, message.access, error_text::STATE),
+            Admission::Hold => self.hold(now, message),
+            // Held writes go first. A write that is distributed waits for the end of the order.
+            Admission::Send
+                if message.access == Access::Write
+                    && (self.held.len() > 0 || self.replica.holds_store()) =>
+            {
+                self.hold(now, message)
+            }
+            Admission::Send
+                if message.access == Access::Read
+                    && self.replica.lags()
+                    && self.reads_keys(message.purpose) =>
+            {
+                self.refused(target, message.access, error_text::STATE)
+            }
+            Admission::Send => {
+                match message.access {
+                    Access::Read => self.store_requests.read_requests += 1,
+                    Access::Write => self.store_requests.write_requests += 1,
+                }
+                self.switch.has_distributed |= message.access == Access::Write;
+                self.transmit(now, target, message)
+            }
+        };
+        match (message.tag, &vote) {
+            // For a local write, `ask_numbered` records the loss once the number is used.
+            (Some(tag), Vote::Gone(_)) if tag.source != self.numbers.own() => {
+                self.numbers.passed(tag);
+            }
+            (Some(tag), Vote::Pending | Vote::Doubtful) => self.numbers.arrived(tag),
+            _ => {}
+        }
+        vote
+    }
+
+    /// Whether a message asks for data, and not for the state of the store.
+    fn reads_keys(&self, purpose: Purpose) -> bool {
+        let Purpose::Leg(leg) = purpose else {
+            return false;
+        };
+        let part = self.job_part(leg.job, leg.part as usize);
+        part.is_some_and(|part| part.reads_keys)
+    }
 }

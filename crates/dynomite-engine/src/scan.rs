@@ -18,7 +18,7 @@ use smallvec::smallvec;
 use crate::command::{Command, Scanned};
 use crate::engine::Engine;
 use crate::error_text::{self, not_for_netflix};
-use crate::job::{JobPart, Merge};
+use crate::job_and_merge::{JobPart, Merge};
 use crate::link::Link;
 use crate::output::LinkId;
 use crate::routing::{JobOrAnswer, JobPlan, store_question};

@@ -14,6 +14,7 @@ use crate::limits::{PROBE_INTERVAL, SILENCE_MIN, SUSPECT_AFTER_MAX, SUSPECT_AFTE
 use crate::link::{InFlight, Purpose};
 use crate::now::Now;
 use crate::output::LinkId;
+use crate::read_failover::is_refusal;
 use crate::verdict::Vote;
 
 /// The health probe. A peer answers it like any read of its own store, so the answer also shows its
@@ -86,7 +87,7 @@ impl Engine {
 
     /// Updates from an answer whether the peer serves.
     pub(crate) fn note_health(&mut self, id: LinkId, message: &InFlight, answer: &Bytes) {
-        let refusal = error_text::is_refusal(answer) && answer != error_text::PAST;
+        let refusal = is_refusal(answer) && answer != error_text::PAST;
         let Some(link) = self.link_mut(id).filter(|link| link.peer.is_some()) else {
             return;
         };

@@ -7,7 +7,7 @@ use smallvec::SmallVec;
 use crate::command::{self, Command, Split};
 use crate::engine::Engine;
 use crate::error_text::{self, wrong_arity};
-use crate::job::Merge;
+use crate::job_and_merge::Merge;
 use crate::remote_datacenters::copies;
 use crate::routing::{JobOrAnswer, JobPlan, Reach};
 

@@ -14,6 +14,7 @@ use dynomite_protocol::resp::{reply, write};
 
 use crate::command::{Access, Compare};
 use crate::error_text;
+use crate::read_failover::is_refusal;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Vote {
@@ -33,7 +34,7 @@ impl Vote {
     pub(crate) fn from_reply(reply: Bytes) -> Self {
         if !reply::is_error(&reply) {
             Self::Good(reply)
-        } else if error_text::is_refusal(&reply) {
+        } else if is_refusal(&reply) {
             Self::Gone(reply)
         } else {
             Self::Bad(reply)

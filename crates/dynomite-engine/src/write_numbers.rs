@@ -17,12 +17,21 @@ use dynomite_protocol::received::{MAX_SOURCES, Received, SOURCE_KEPT, Source};
 use dynomite_protocol::token::Token;
 use slotmap::SlotMap;
 
+use crate::engine::Engine;
+use crate::error_text;
+use crate::job_and_merge::JobId;
+use crate::now::Now;
 use crate::output::SessionId;
+use crate::read_failover::is_refusal;
 
 slotmap::new_key_type! {
     /// A coordinator that sends writes to this node, possibly the local engine.
     pub(crate) struct SourceId;
 }
+
+/// Prefixes of errors by which a store refuses writes for lack of memory, disk or replicas. The
+/// client sees them, and the write is not on that node.
+const NOT_WRITTEN: &[&[u8]] = &[b"-OOM", b"-MISCONF", b"-NOREPLICAS"];
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct WriteNumber {
@@ -308,6 +317,50 @@ impl Numbers {
             }
         }
     }
+}
+
+impl Engine {
+    /// Sends a write with the next number of the token `home` to every node with that token. A node
+    /// that covers for a missing node gets no number. If no node accepts the write, the number is
+    /// reused.
+    pub(crate) fn ask_numbered(&mut self, now: Now, job: JobId, index: usize, home: Token) {
+        let Some(part) = self.job_part(job, index) else {
+            return;
+        };
+        let targets = part.targets.clone();
+        let tag = WriteNumber {
+            source: self.numbers.own(),
+            number: self.numbers.given(home) + 1,
+        };
+        let mut taken = false;
+        for (vote, target) in targets.into_iter().enumerate() {
+            if self.token_of(target) == Some(home) {
+                taken |= self.ask(now, job, index, vote, Some(tag));
+            } else {
+                self.ask(now, job, index, vote, None);
+            }
+        }
+        if taken {
+            self.switch.has_distributed = true;
+            self.numbers.give(home, tag.number);
+            if home == self.settings.token {
+                // If the local store refused the write, this node now misses it.
+                self.numbers.passed(tag);
+            }
+        }
+    }
+}
+
+/// Whether a reply to a write says that the write is not on that node though it should be.
+pub(crate) fn is_missed_write(reply: &[u8]) -> bool {
+    (is_refusal(reply) && reply != error_text::PAST)
+        || (reply.first() == Some(&b'-') && NOT_WRITTEN.iter().any(|text| reply.starts_with(text)))
+}
+
+/// Whether the store did not execute a write that another rack may have executed. `NOSCRIPT` counts
+/// only by the write's number: a script that no rack has loaded is no reason for a warm-up.
+pub(crate) fn is_lost_write(reply: &[u8]) -> bool {
+    is_missed_write(reply) || reply.starts_with(b"-NOSCRIPT")
 }
 
 #[cfg(test)]

@@ -12,7 +12,7 @@ use super::nonblocking_form::{AttemptOutcome, BlockingCommand};
 use crate::command::{self, Command};
 use crate::engine::Engine;
 use crate::error_text;
-use crate::job::Merge;
+use crate::job_and_merge::Merge;
 use crate::limits::{BLOCKED_RETRY, BOOKKEEPING_BYTES};
 use crate::now::Now;
 use crate::output::{Attempt, LinkId, SessionId};

@@ -10,7 +10,7 @@ use dynomite_protocol::resp::{Request, reply, write};
 
 use crate::command::{Access, Command};
 use crate::engine::Engine;
-use crate::job::Merge;
+use crate::job_and_merge::Merge;
 use crate::output::SessionId;
 use crate::peer_abilities::Ability;
 use crate::routing::JobOrAnswer;

@@ -16,7 +16,7 @@ use crate::command::Access;
 use crate::engine::Engine;
 
 use crate::error_text;
-use crate::job::JobId;
+use crate::job_and_merge::JobId;
 use crate::limits::{BUSY_BYTES, STUCK_AFTER};
 use crate::now::Now;
 use crate::output::LinkId;

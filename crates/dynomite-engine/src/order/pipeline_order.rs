@@ -9,7 +9,7 @@ use dynomite_protocol::consistency::Consistency;
 
 use crate::command::Access;
 use crate::engine::Engine;
-use crate::job::{JobId, JobPart};
+use crate::job_and_merge::{JobId, JobPart};
 use crate::now::Now;
 use crate::output::SessionId;
 use crate::routing::JobPlan;

@@ -257,8 +257,10 @@ fn a_number_that_was_given_up_is_refused_and_costs_no_missed_write() {
         (8, &[(1, 2), (4, 5), (7, 8)][..])
     );
     assert_eq!(world.nodes[0].engine.report().counters.late_writes, 3);
-    assert!(!crate::error_text::is_missed_write(crate::error_text::PAST));
-    assert!(crate::error_text::is_refusal(crate::error_text::PAST));
+    assert!(!crate::write_numbers::is_missed_write(
+        crate::error_text::PAST
+    ));
+    assert!(crate::read_failover::is_refusal(crate::error_text::PAST));
 }
 
 #[test]

@@ -10,7 +10,7 @@ use crate::command::{self, Access, Class, Command, Keys};
 use crate::engine::Engine;
 use crate::error_text;
 use crate::info_command;
-use crate::job::Merge;
+use crate::job_and_merge::Merge;
 use crate::limits::{BOOKKEEPING_BYTES, MAX_OUTPUT_BYTES};
 use crate::now::Now;
 use crate::output::SessionId;

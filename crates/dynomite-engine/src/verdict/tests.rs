@@ -143,7 +143,7 @@ fn replies_are_sorted_by_what_they_say_about_the_request() {
     assert!(matches!(sort("-OOM x\r\n"), Vote::Bad(_)));
     let too_large = Bytes::from_static(reply::TOO_LARGE);
     assert!(matches!(Vote::from_reply(too_large), Vote::Bad(_)));
-    assert!(!error_text::is_lost_write(reply::TOO_LARGE));
+    assert!(!crate::write_numbers::is_lost_write(reply::TOO_LARGE));
     for refusal in [
         "-ERR Peer: Peer Node is down\r\n",
         "-ERR Storage: Datastore refused connection\r\n",

@@ -1,4 +1,4 @@
-//! One request in flight: its parts, their target nodes and their replies.
+//! One request in flight: its parts, their target nodes, and how their replies are merged.
 
 use std::time::Duration;
 
