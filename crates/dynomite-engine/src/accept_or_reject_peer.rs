@@ -1,4 +1,4 @@
-//! The control messages of peers that connect to this node: greeting, ring, introduction, clock.
+//! Whether the other end is the expected peer, and its control messages: greeting, ring, clock.
 
 use std::time::Duration;
 
@@ -6,6 +6,7 @@ use dynomite_protocol::dnode::{Header, Introduction, Tag, is_ring};
 use dynomite_protocol::resp::Request;
 
 use crate::engine::Engine;
+use crate::link::Link;
 use crate::now::{Now, millis};
 use crate::output::{Conn, SessionId};
 use crate::session::{PeerSpeaks, Session};
@@ -132,5 +133,24 @@ impl Engine {
     pub(crate) fn reject_peer(&mut self, id: SessionId) {
         self.counters.dnode_client_err += 1;
         self.abort(id);
+    }
+}
+
+impl Link {
+    /// An error if the other end is not the peer that the seed names.
+    pub(crate) fn mistaken(&self, header: Option<&Header>) -> Option<String> {
+        let seed = self.peer.as_ref().filter(|_| self.highest_sent.is_none())?;
+        match header.map(|header| &header.tag) {
+            Some(Tag::Here(found)) if **found != seed.datacenter => Some(format!(
+                "a node of datacenter {found} answers there, not of {}",
+                seed.datacenter
+            )),
+            // A peer's messages begin with spaces.
+            None if matches!(self.inbox.first(), Some(b'-' | b'+')) => Some(
+                "a port for clients answers there; peers are at another one, 8101 by default"
+                    .to_owned(),
+            ),
+            _ => None,
+        }
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use dynomite_protocol::config::{Config, Endpoint, SeedProvider, StartState};
+use dynomite_protocol::config::{Config, Endpoint, StartState};
 use dynomite_protocol::consistency::Consistency;
 use dynomite_protocol::hash::Placement;
 use dynomite_protocol::limits::{Limits, MAX_ARGS};
@@ -12,6 +12,7 @@ use dynomite_protocol::token::Token;
 use dynomite_protocol::topology::{Member, Topology};
 use slotmap::SlotMap;
 
+use crate::await_and_apply_seeds::seeds_at_start;
 use crate::blocking::{BlockedClients, WaitingLines};
 use crate::busy_script::BusyStore;
 use crate::command::LearnedCommands;
@@ -84,7 +85,7 @@ impl Settings {
             Endpoint::Tcp(host, port) => (host.clone(), *port),
             Endpoint::Unix(path) => (path.clone(), 0),
         };
-        let must_ask = config.seed_provider == SeedProvider::Florida && config.seeds.is_empty();
+
         Self {
             datacenter: config.datacenter.clone(),
             rack: config.rack.clone(),
@@ -106,7 +107,7 @@ impl Settings {
             max_clients: config.max_client_connections,
             share_clients: config.share_clients,
             allow_flush: config.allow_flush,
-            seeds: (!must_ask).then(|| config.seeds.clone()),
+            seeds: seeds_at_start(config),
             ring: None,
             incarnation,
         }
@@ -121,19 +122,6 @@ impl Settings {
         }
     }
 }
-
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum SessionKind {
-    /// A client, from this address (for `CLIENT LIST`).
-    Client(String),
-    Peer,
-    /// The local store, at the address of [`Engine::set_order`].
-    Store,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("too many connections")]
-pub struct Refused;
 
 /// The proxy. See the crate's page for the path of a request.
 #[derive(Debug)]
@@ -391,5 +379,38 @@ impl Engine {
             out.listed = true;
             self.listed.push(to);
         }
+    }
+
+    /// Reconnects links, probes peers and expires requests. Call it every [`crate::limits::TICK`].
+    pub fn handle_tick(&mut self, now: Now) {
+        let ids: Vec<LinkId> = self.link_ids().collect();
+        for id in ids {
+            self.connect_if_due(now, id);
+            self.watch(now, id);
+            self.tell_given(id);
+        }
+        self.numbers.prune(now.since_start);
+        self.note_stale_stores(now);
+        self.share_clients(now);
+        self.relieve(now);
+        self.watch_turn(now);
+        self.expire(now);
+        self.release_held(now);
+        self.tick_order(now);
+        self.tick_blocked(now);
+        self.tick_topics(now);
+        self.tick_tracking(now);
+        self.tick_busy_store(now);
+        self.tick_logins(now);
+        self.settle(now);
+    }
+
+    pub(crate) fn link_ids(&self) -> impl Iterator<Item = LinkId> + '_ {
+        let present = self
+            .links
+            .iter()
+            .enumerate()
+            .filter(|(_, link)| link.is_some());
+        present.map(|(index, _)| LinkId(u32::try_from(index).unwrap_or(u32::MAX)))
     }
 }

@@ -18,9 +18,9 @@
 //! | `verdict`, `quorum_size`, `read_failover` | which reply wins, which racks count, and which rack answers a read |
 //! | `resp3/`, `error_text` | the form of answers |
 //! | `link`, `link_up_and_down`, `silent_peers`, `link_renewal`, `script_error_fence` | connections to the store and to peers |
-//! | `membership`, `accept_or_reject_peer`, `peer_abilities` | the list of peers, and their greetings |
+//! | `await_and_apply_seeds`, `accept_or_reject_peer`, `peer_abilities` | the list of peers, and their greetings |
 //! | `side_connection`, `store_value`, `store_info`, `busy_script` | further connections to the store, and its reports |
-//! | `overload`, `client_balance`, `limits` | when clients wait, are refused, or move to another node |
+//! | `max_connections`, `overload`, `client_balance`, `limits` | when clients wait, are refused, or move to another node |
 //! | `run_state`, `hold_during_warm_up`, `cut` | the engine's part in a warm-up |
 //! | `write_numbers`, `late_writes` | detecting missed and late writes |
 //! | `test_only_switches` | the safeguards that tests take out |
@@ -50,6 +50,7 @@
 mod accept_or_reject_peer;
 mod admin;
 mod after_refused_multi_or_select;
+mod await_and_apply_seeds;
 mod blocking;
 mod busy_script;
 mod client_balance;
@@ -74,7 +75,7 @@ mod link;
 mod link_renewal;
 mod link_up_and_down;
 mod local_commands;
-mod membership;
+mod max_connections;
 mod needs_one_order;
 mod now;
 mod order;
@@ -115,8 +116,9 @@ mod write_numbers;
 pub use admin::{LinkReport, Report, UnknownPeer};
 pub use counters::{Counters, Histogram, StoreRequests};
 pub use cut::{Committed, Cut, CutId, CutRefused, NotCaptured};
-pub use engine::{Engine, Refused, SessionKind, Settings};
+pub use engine::{Engine, Settings};
 pub use link::LinkCounters;
+pub use max_connections::{Refused, SessionKind};
 pub use now::Now;
 pub use output::{Attempt, Conn, LinkId, Output, SessionId};
 pub use run_state::RunState;

@@ -19,7 +19,7 @@ use dynomite_protocol::seeds::Seed;
 use crate::cut::CutId;
 use crate::inbox;
 use crate::job_and_merge::Leg;
-use crate::limits::{PEER_RETRY_MAX, PEER_RETRY_MIN, STORE_RETRY, TICK};
+use crate::limits::{PEER_RETRY_MIN, TICK};
 use crate::link_renewal::LinkRenewal;
 use crate::now::millis;
 use crate::order::OrderMessage;
@@ -89,12 +89,12 @@ pub(crate) struct Link {
     pub(crate) attempt: Attempt,
     last_attempt: Attempt,
     pub(crate) renewal: Option<LinkRenewal>,
-    backoff: Duration,
+    pub(crate) backoff: Duration,
     pub(crate) in_flight: VecDeque<InFlight>,
     pub(crate) out: Outgoing,
     /// Unpacks transactions and reads answers; only the link to the store has it.
     pub(crate) pipe: Option<Box<StorePipe>>,
-    inbox: BytesMut,
+    pub(crate) inbox: BytesMut,
     replies: ReplyParser,
     headers: HeaderParser,
     header: Option<Header>,
@@ -112,9 +112,9 @@ pub(crate) struct Link {
     /// first probe; until then it gets no request.
     pub(crate) highest_sent: Option<u64>,
     /// The peer's last reported clock, and when the report arrived.
-    clock: Option<(Duration, Duration)>,
+    pub(crate) clock: Option<(Duration, Duration)>,
     /// When we last sent the peer our estimate of its clock.
-    timed: Duration,
+    pub(crate) timed: Duration,
     /// Since when the link has accepted no requests; `None` while it does.
     pub(crate) away_since: Option<Duration>,
     pub(crate) trouble: String,
@@ -125,7 +125,7 @@ pub(crate) struct Link {
     /// The last state of the peer's order; `None` for an engine that knows no order.
     pub(crate) order: Option<OrderState>,
     /// The same over the present connection, until its greeting is complete.
-    offered_order: Option<OrderState>,
+    pub(crate) offered_order: Option<OrderState>,
     /// The bits of the abilities that the peer has named over the present connection.
     pub(crate) abilities: u64,
     pub(crate) counters: LinkCounters,
@@ -229,65 +229,12 @@ impl Link {
         self.last_attempt
     }
 
-    pub(crate) fn connecting(&mut self) -> Attempt {
-        self.attempt = self.new_attempt();
-        self.state = LinkState::Connecting;
-        self.attempt
-    }
-
-    pub(crate) fn up(&mut self, now: Duration) {
-        self.state = LinkState::Up;
-        if self.peer.is_none() {
-            self.away_since = None;
-        }
-        self.highest_sent = None;
-        self.clients = None;
-        self.missing = None;
-        self.offered_order = None;
-        self.abilities = 0;
-        self.clock = None;
-        self.timed = Duration::ZERO;
-        self.last_received = now;
-        self.last_sent = now;
-        // The first probe leaves with the next tick.
-        self.last_probe = Duration::ZERO;
-    }
-
-    /// Ends the connection and returns the unanswered messages.
-    pub(crate) fn down(&mut self, now: Duration) -> VecDeque<InFlight> {
-        let wait = if self.peer.is_none() {
-            STORE_RETRY
-        } else {
-            let wait = self.backoff;
-            self.backoff = (self.backoff * 2).min(PEER_RETRY_MAX);
-            wait
-        };
-        if self.is_up() {
-            self.counters.disconnects += 1;
-        }
-        self.away_since.get_or_insert(now);
-        self.state = LinkState::Down {
-            retry_at: now + wait,
-        };
-        self.out.clear();
-        if let Some(pipe) = &mut self.pipe {
-            pipe.reset();
-        }
-        self.forget_input();
-        std::mem::take(&mut self.in_flight)
-    }
-
     /// Drops what a connection has left incomplete.
     pub(crate) fn forget_input(&mut self) {
         self.inbox = BytesMut::new();
         self.replies = ReplyParser::default();
         self.headers = HeaderParser::default();
         self.header = None;
-    }
-
-    /// Retries soon: the replicas of a token must find each other at once after a partition.
-    pub(crate) fn keep_trying(&mut self) {
-        self.backoff = self.backoff.min(2 * PEER_RETRY_MIN);
     }
 
     /// Sends a message. `id` and `kind` concern peers only.
@@ -349,23 +296,6 @@ impl Link {
         self.order = self.offered_order;
         self.backoff = PEER_RETRY_MIN;
         self.away_since = None;
-    }
-
-    /// An error if the other end is not the peer that the seed names.
-    fn mistaken(&self, header: Option<&Header>) -> Option<String> {
-        let seed = self.peer.as_ref().filter(|_| self.highest_sent.is_none())?;
-        match header.map(|header| &header.tag) {
-            Some(dnode::Tag::Here(found)) if **found != seed.datacenter => Some(format!(
-                "a node of datacenter {found} answers there, not of {}",
-                seed.datacenter
-            )),
-            // A peer's messages begin with spaces.
-            None if matches!(self.inbox.first(), Some(b'-' | b'+')) => Some(
-                "a port for clients answers there; peers are at another one, 8101 by default"
-                    .to_owned(),
-            ),
-            _ => None,
-        }
     }
 
     /// Bytes that are missing of a string in the next message.

@@ -1,6 +1,7 @@
-//! Link events: connect, answers, disconnect and retry.
+//! Link events: connect, answers, disconnect, and the wait before a retry.
 
 use std::collections::VecDeque;
+use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use dynomite_protocol::dnode;
@@ -8,6 +9,7 @@ use dynomite_protocol::dnode;
 use crate::engine::Engine;
 use crate::error_text;
 use crate::inbox;
+use crate::limits::{PEER_RETRY_MAX, PEER_RETRY_MIN, STORE_RETRY};
 use crate::link::{Heard, InFlight, Link, LinkState, Purpose};
 use crate::now::Now;
 use crate::order::OrderMessage;
@@ -17,6 +19,61 @@ use crate::side_connection::SideEvent;
 use crate::test_only_switches::Protection;
 use crate::verdict::Vote;
 use crate::write_numbers::{is_lost_write, is_missed_write};
+
+impl Link {
+    fn connecting(&mut self) -> Attempt {
+        self.attempt = self.new_attempt();
+        self.state = LinkState::Connecting;
+        self.attempt
+    }
+
+    fn up(&mut self, now: Duration) {
+        self.state = LinkState::Up;
+        if self.peer.is_none() {
+            self.away_since = None;
+        }
+        self.highest_sent = None;
+        self.clients = None;
+        self.missing = None;
+        self.offered_order = None;
+        self.abilities = 0;
+        self.clock = None;
+        self.timed = Duration::ZERO;
+        self.last_received = now;
+        self.last_sent = now;
+        // The first probe leaves with the next tick.
+        self.last_probe = Duration::ZERO;
+    }
+
+    /// Ends the connection and returns the unanswered messages.
+    fn down(&mut self, now: Duration) -> VecDeque<InFlight> {
+        let wait = if self.peer.is_none() {
+            STORE_RETRY
+        } else {
+            let wait = self.backoff;
+            self.backoff = (self.backoff * 2).min(PEER_RETRY_MAX);
+            wait
+        };
+        if self.is_up() {
+            self.counters.disconnects += 1;
+        }
+        self.away_since.get_or_insert(now);
+        self.state = LinkState::Down {
+            retry_at: now + wait,
+        };
+        self.out.clear();
+        if let Some(pipe) = &mut self.pipe {
+            pipe.reset();
+        }
+        self.forget_input();
+        std::mem::take(&mut self.in_flight)
+    }
+
+    /// Retries soon: the replicas of a token must find each other at once after a partition.
+    fn keep_trying(&mut self) {
+        self.backoff = self.backoff.min(2 * PEER_RETRY_MIN);
+    }
+}
 
 impl Engine {
     /// A connection requested by [`Output::Connect`] is up. Returns false if the peer was removed
@@ -122,40 +179,7 @@ impl Engine {
         self.settle(now);
     }
 
-    /// Reconnects links, probes peers and expires requests. Call it every [`crate::limits::TICK`].
-    pub fn handle_tick(&mut self, now: Now) {
-        let ids: Vec<LinkId> = self.link_ids().collect();
-        for id in ids {
-            self.connect_if_due(now, id);
-            self.watch(now, id);
-            self.tell_given(id);
-        }
-        self.numbers.prune(now.since_start);
-        self.note_stale_stores(now);
-        self.share_clients(now);
-        self.relieve(now);
-        self.watch_turn(now);
-        self.expire(now);
-        self.release_held(now);
-        self.tick_order(now);
-        self.tick_blocked(now);
-        self.tick_topics(now);
-        self.tick_tracking(now);
-        self.tick_busy_store(now);
-        self.tick_logins(now);
-        self.settle(now);
-    }
-
-    pub(crate) fn link_ids(&self) -> impl Iterator<Item = LinkId> + '_ {
-        let present = self
-            .links
-            .iter()
-            .enumerate()
-            .filter(|(_, link)| link.is_some());
-        present.map(|(index, _)| LinkId(u32::try_from(index).unwrap_or(u32::MAX)))
-    }
-
-    fn connect_if_due(&mut self, now: Now, id: LinkId) {
+    pub(crate) fn connect_if_due(&mut self, now: Now, id: LinkId) {
         let Some(link) = self.link_mut(id) else {
             return;
         };
@@ -192,7 +216,7 @@ impl Engine {
     }
 
     /// Tells a peer about numbers it was not sent, so that it knows at once what it misses.
-    fn tell_given(&mut self, id: LinkId) {
+    pub(crate) fn tell_given(&mut self, id: LinkId) {
         let counts = |link: &&Link| link.counts() && !link.is_congested();
         if let Some(highest_sent) = self
             .link(id)

@@ -18,17 +18,17 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use crate::engine::{Engine, Refused, SessionKind};
+use crate::engine::Engine;
 use crate::limits::{
     BUSY_BYTES, BUSY_REQUESTS, LARGE_ANSWER, MAX_ALL_OUTPUT_BYTES, MAX_IN_FLIGHT,
     MAX_IN_FLIGHT_BYTES, MAX_KEPT_BYTES, MAX_LINK_IN_FLIGHT, MAX_LINK_UNSENT_BYTES,
-    MAX_PEER_SESSIONS, MAX_SESSION_IN_FLIGHT, PARTIAL_BYTES_OF_ALL, PAUSE_BEFORE_LOGIN_BYTES,
-    PAUSE_OUTPUT_BYTES, STUCK_AFTER,
+    MAX_SESSION_IN_FLIGHT, PARTIAL_BYTES_OF_ALL, PAUSE_BEFORE_LOGIN_BYTES, PAUSE_OUTPUT_BYTES,
+    STUCK_AFTER,
 };
 use crate::link::Link;
 use crate::now::Now;
 use crate::output::{LinkId, SessionId};
-use crate::session::{ClientState, PeerState, Role, Session};
+use crate::session::Session;
 
 /// Which links are busy, and which sessions wait.
 #[derive(Debug, Default)]
@@ -201,32 +201,6 @@ impl Engine {
         if !sends || self.partial_bytes < PARTIAL_BYTES_OF_ALL {
             self.pass_turn();
         }
-    }
-
-    /// A connection was accepted.
-    pub fn handle_accept(&mut self, kind: SessionKind) -> Result<SessionId, Refused> {
-        if self.draining && kind != SessionKind::Store {
-            return Err(Refused);
-        }
-        let role = match kind {
-            SessionKind::Client(address) => {
-                if self.outside_clients() >= self.settings.max_clients {
-                    return Err(Refused);
-                }
-                self.clients += 1;
-                self.clients_ever += 1;
-                Role::Client(ClientState {
-                    address,
-                    number: self.first_client_number + self.clients_ever,
-                    rights: self.users.anonymous_rights(),
-                    ..ClientState::default()
-                })
-            }
-            _ if self.sessions.len() - self.clients >= MAX_PEER_SESSIONS => return Err(Refused),
-            SessionKind::Peer => Role::Peer(PeerState::default()),
-            SessionKind::Store => Role::Store,
-        };
-        Ok(self.sessions.insert(Session::new(role)))
     }
 }
 

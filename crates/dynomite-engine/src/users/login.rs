@@ -120,11 +120,6 @@ impl Engine {
         self.change_login(id, |login| login.is_trusted = true);
     }
 
-    /// The clients without those of [`trust_session`](Self::trust_session).
-    pub(crate) fn outside_clients(&self) -> usize {
-        self.clients - self.trusted_clients
-    }
-
     pub(crate) fn reset_login(&mut self, id: SessionId) {
         self.change_login(id, |login| {
             (login.user, login.unchecked) = (login.certified.clone(), None);

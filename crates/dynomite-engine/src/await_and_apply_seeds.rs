@@ -1,9 +1,9 @@
-//! Applies a new list of peers or quorum racks at run time.
+//! Serves no keys until the peers are known, and applies each new list of them.
 
 use std::collections::HashMap;
 
 use bytes::Bytes;
-use dynomite_protocol::config::Endpoint;
+use dynomite_protocol::config::{Config, Endpoint, SeedProvider};
 use dynomite_protocol::seeds::Seed;
 use dynomite_protocol::token::Token;
 use dynomite_protocol::topology::{Member, Topology};
@@ -17,6 +17,12 @@ use crate::quorum_size::Voters;
 
 /// A node's datacenter, rack and token, which outlast its address.
 type RingPosition = (String, String, Token);
+
+/// The peers of the file; `None` if it has none, and a provider must name them first.
+pub(crate) fn seeds_at_start(config: &Config) -> Option<Vec<Seed>> {
+    let must_ask = config.seed_provider == SeedProvider::Florida && config.seeds.is_empty();
+    (!must_ask).then(|| config.seeds.clone())
+}
 
 fn place(seed: &Seed) -> RingPosition {
     (seed.datacenter.clone(), seed.rack.clone(), seed.token)
