@@ -1,9 +1,14 @@
-//! How each command uses its keys, for rules with `%R~` and `%W~`.
+//! How each command uses its keys, and whether a rule with `~`, `%R~` or `%W~` allows that use.
 
 use dynomite_protocol::acl::KeyUse::{self, Read, ReadWrite, Touch, Write};
+use dynomite_protocol::acl::Selector;
 use dynomite_protocol::resp::Request;
 
+use super::Rights;
 use crate::command::{self, Access, Command, Keys};
+use crate::engine::Engine;
+use crate::output::SessionId;
+use crate::pubsub::glob;
 
 /// The keys of a request, each with its use. A request without the shape of its command has no
 /// keys, and no store executes it.
@@ -52,4 +57,28 @@ fn uses(command: &Command, request: &Request) -> (KeyUse, KeyUse) {
         _ => ReadWrite,
     };
     (all, all)
+}
+
+pub(super) fn allows_key(selector: &Selector, key: &[u8], wanted: KeyUse) -> bool {
+    let mut rules = selector.keys().iter();
+    rules.any(|it| it.right.covers(wanted) && glob::matches(it.pattern.as_bytes(), key))
+}
+
+pub(super) fn reads_all_keys(selector: &Selector) -> bool {
+    let mut rules = selector.keys().iter();
+    rules.any(|it| it.pattern == "*" && it.right.covers(KeyUse::Read))
+}
+
+impl Engine {
+    /// Whether a client may learn that this key has changed.
+    pub(crate) fn may_see_key(&self, id: SessionId, key: &[u8]) -> bool {
+        match self.rights_of(id) {
+            Rights::All => true,
+            Rights::Of(account) => {
+                let mut selectors = account.user.selectors();
+                selectors.any(|selector| allows_key(selector, key, KeyUse::Touch))
+            }
+            Rights::None => false,
+        }
+    }
 }

@@ -19,10 +19,10 @@ const NO_PASSWORD: &str = "ERR AUTH <password> called without any password confi
 #[derive(Default)]
 pub(crate) struct Login {
     /// The user that it has authenticated as.
-    user: Option<String>,
+    pub(super) user: Option<String>,
     /// The hash of its password, if the user took any password then. A stranger must not keep
     /// its connection when the user gets a first password.
-    unchecked: Option<String>,
+    pub(super) unchecked: Option<String>,
     /// The user that its certificate names. `RESET` returns to that user.
     certified: Option<String>,
     pub(crate) is_trusted: bool,
@@ -42,7 +42,7 @@ impl Login {
     }
 }
 
-fn has_password(user: &User, hash: &str) -> bool {
+pub(super) fn has_password(user: &User, hash: &str) -> bool {
     let is_equal = |known: &String| known.as_bytes().ct_eq(hash.as_bytes());
     let all = user.passwords.iter().map(is_equal);
     all.fold(Choice::from(0), |any, it| any | it).into()
@@ -71,25 +71,6 @@ pub(crate) fn within_login_limits(
 }
 
 impl Users {
-    /// A client's rights among these users; `None` if its user is gone or off.
-    pub(super) fn review(&self, login: &mut Login) -> Option<Rights> {
-        if login.is_trusted {
-            return Some(Rights::All);
-        }
-        let Some(name) = &login.user else {
-            return Some(self.anonymous_rights());
-        };
-        let account = self.active(name.as_bytes())?;
-        let needs_password = !account.user.takes_any_password();
-        if let Some(hash) = login.unchecked.take_if(|_| needs_password)
-            && !has_password(&account.user, &hash)
-        {
-            login.user = None;
-            return Some(self.anonymous_rights());
-        }
-        Some(Rights::of(account))
-    }
-
     pub(crate) fn anonymous_rights(&self) -> Rights {
         let account = self.default_account();
         if self.allow_anonymous || account.user.is_on() && account.user.takes_any_password() {

@@ -1,12 +1,13 @@
 //! Whether a user may send a request.
 
 use bytes::Bytes;
-use dynomite_protocol::acl::{AclCommand, CATEGORIES, KeyUse, Selector, User};
+use dynomite_protocol::acl::{AclCommand, CATEGORIES, Selector, User};
 use dynomite_protocol::resp::{Request, write};
 
 use super::Rights;
-use super::key_read_or_write::used_keys;
-use crate::command::{self, Access, Class, Command};
+use super::key_read_or_write::{allows_key, reads_all_keys, used_keys};
+use super::script_permissions::function_objection;
+use crate::command::{self, Access, Command};
 use crate::engine::Engine;
 use crate::error_text::shown;
 use crate::now::Now;
@@ -14,8 +15,6 @@ use crate::output::SessionId;
 use crate::pubsub::{TopicKind, glob};
 
 pub(super) const NO_LOGIN: &str = "NOAUTH Authentication required.";
-const NO_FUNCTIONS: &str = "NOPERM Dynomite: only a user with `~* &* +@all` may call or change \
-    functions, because they run with all rights: use EVAL, or such a user";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Denial<'a> {
@@ -82,23 +81,13 @@ fn possible_categories(command: &Command) -> Vec<usize> {
         .collect()
 }
 
-fn allows_key(selector: &Selector, key: &[u8], wanted: KeyUse) -> bool {
-    let mut rules = selector.keys().iter();
-    rules.any(|it| it.right.covers(wanted) && glob::matches(it.pattern.as_bytes(), key))
-}
-
 /// A pattern to subscribe to must be a rule itself, as in Redis.
-fn allows_topic(selector: &Selector, kind: TopicKind, name: &[u8]) -> bool {
+pub(super) fn allows_topic(selector: &Selector, kind: TopicKind, name: &[u8]) -> bool {
     let allows = |rule: &String| match kind {
         TopicKind::Pattern => rule.as_bytes() == name,
         _ => glob::matches(rule.as_bytes(), name),
     };
     selector.has_all_channels() || selector.channels().iter().any(allows)
-}
-
-pub(super) fn reads_all_keys(selector: &Selector) -> bool {
-    let mut rules = selector.keys().iter();
-    rules.any(|it| it.pattern == "*" && it.right.covers(KeyUse::Read))
 }
 
 /// The right that a user lacks; `None` if one selector allows the whole request.
@@ -137,13 +126,11 @@ pub(super) fn denial<'a>(
 }
 
 /// The error for a user's request; `None` if it may run.
-fn objection(user: &User, command: &Command, request: &Request) -> Option<String> {
+pub(super) fn objection(user: &User, command: &Command, request: &Request) -> Option<String> {
     if let Some(denial) = denial(user, command, request) {
         return Some(denial.error(user));
     }
     match command.name {
-        "fcall" | "fcall_ro" => Some(NO_FUNCTIONS.to_owned()),
-        "function" if command.access == Access::Write => Some(NO_FUNCTIONS.to_owned()),
         "sort" | "sort_ro" => {
             let (option, named) = (command::sort_pattern(request)?, named(command, request)?);
             let allows = |it: &Selector| it.allows(named, request.arg(1)) && reads_all_keys(it);
@@ -151,7 +138,7 @@ fn objection(user: &User, command: &Command, request: &Request) -> Option<String
                 format!("ERR {option} option of SORT denied due to insufficient ACL permissions.");
             (!user.selectors().any(allows)).then_some(text)
         }
-        _ => None,
+        _ => function_objection(command),
     }
 }
 
@@ -192,42 +179,5 @@ impl Engine {
             _ => {}
         }
         Some(write::error_reply(&text))
-    }
-
-    /// Fails an open transaction that changed rules do not allow. Its scripts have the old rules in
-    /// their text.
-    pub(super) fn review_transaction(&mut self, id: SessionId, user: &User) {
-        let is_refused = |request: &Request| {
-            self.learned.find(request.arg(0)).is_none_or(|command| {
-                let command = command.for_request(request);
-                command.class == Class::Script || objection(user, command, request).is_some()
-            })
-        };
-        if self.queued_requests(id).iter().any(is_refused) {
-            self.fail_transaction(id);
-        }
-    }
-
-    /// Whether changed rules allow a client's subscriptions, and the command that blocks it.
-    pub(super) fn may_go_on_waiting(&self, id: SessionId, user: &User) -> bool {
-        let client = self.client(id);
-        let mut topics = client.into_iter().flat_map(|it| &it.subscriptions);
-        let blocked = self.blocked_request(id);
-        topics.all(|topic| {
-            user.selectors()
-                .any(|it| allows_topic(it, topic.kind, &topic.name))
-        }) && blocked.is_none_or(|(command, request)| denial(user, command, request).is_none())
-    }
-
-    /// Whether a client may learn that this key has changed.
-    pub(crate) fn may_see_key(&self, id: SessionId, key: &[u8]) -> bool {
-        match self.rights_of(id) {
-            Rights::All => true,
-            Rights::Of(account) => {
-                let mut selectors = account.user.selectors();
-                selectors.any(|selector| allows_key(selector, key, KeyUse::Touch))
-            }
-            Rights::None => false,
-        }
     }
 }

@@ -19,7 +19,9 @@ use dynomite_protocol::acl::{KeyUse, Selector, User};
 use dynomite_protocol::resp::{Request, write};
 
 use super::Rights;
-use super::permission::{NO_LOGIN, reads_all_keys};
+use super::key_read_or_write::reads_all_keys;
+use super::permission::NO_LOGIN;
+use crate::command::{Access, Command};
 use crate::engine::Engine;
 use crate::output::SessionId;
 use crate::pubsub::glob;
@@ -103,6 +105,15 @@ const OLD_STORE: &str = "NOPERM Dynomite: scripts cannot be held to the rules of
 
 const TOO_LARGE: &str = "ERR Dynomite: the script and the rules of its user are larger than \
     max_request_bytes: raise it in dynomite.settings, or send less";
+
+const NO_FUNCTIONS: &str = "NOPERM Dynomite: only a user with `~* &* +@all` may call or change \
+    functions, because they run with all rights: use EVAL, or such a user";
+
+/// The error for a command that calls or changes functions: no sandbox can hold them.
+pub(super) fn function_objection(command: &Command) -> Option<String> {
+    let changes = command.name == "function" && command.access == Access::Write;
+    (changes || matches!(command.name, "fcall" | "fcall_ro")).then(|| NO_FUNCTIONS.to_owned())
+}
 
 fn quoted(bytes: &[u8]) -> String {
     let mut out = String::from("'");
