@@ -329,20 +329,7 @@ impl Session {
         sends
     }
 
-    /// Sends a subscriber a message, behind the answers to its requests. It does not wait for a
-    /// parked request, which may block for ever.
-    pub(crate) fn push_message(&mut self, message: &Bytes) {
-        self.push_behind(self.counted_requests() as u64, message);
-    }
-
-    /// Sends an invalidation behind all answers that the client may cache.
-    pub(crate) fn push_invalidation(&mut self, message: &Bytes) {
-        let blocked = matches!(self.parked.as_deref(), Some(Parked::Blocked(_)));
-        let earlier = self.slots.len().saturating_sub(blocked.into());
-        self.push_behind(earlier as u64, message);
-    }
-
-    fn push_behind(&mut self, earlier: u64, message: &Bytes) {
+    pub(crate) fn push_behind(&mut self, earlier: u64, message: &Bytes) {
         if earlier == 0 && self.messages.is_empty() {
             self.out.push(message);
         } else {

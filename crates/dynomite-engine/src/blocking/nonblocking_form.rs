@@ -157,13 +157,6 @@ impl BlockingCommand {
         next.raw().clone()
     }
 
-    /// Whether a client that waits goes on waiting after this answer. As in Redis, a key that gets
-    /// another type ends no wait. With several keys, it would hide the other keys from every attempt.
-    pub(super) fn outlasts(&self, answer: &[u8]) -> bool {
-        let ends = matches!(self.command.name, "blmove" | "brpoplpush" | "xreadgroup");
-        answer.starts_with(b"-WRONGTYPE") && self.keys.len() == 1 && !ends
-    }
-
     pub(super) fn take(&mut self, answer: Bytes) -> AttemptOutcome {
         if matches!(&answer[..], b"$-1\r\n" | b"*-1\r\n") {
             return AttemptOutcome::Empty;

@@ -277,3 +277,12 @@ impl Engine {
         }
     }
 }
+
+impl BlockingCommand {
+    /// Whether a client that waits goes on waiting after this answer. As in Redis, a key that gets
+    /// another type ends no wait. With several keys, it would hide the other keys from every attempt.
+    fn outlasts(&self, answer: &[u8]) -> bool {
+        let ends = matches!(self.command.name, "blmove" | "brpoplpush" | "xreadgroup");
+        answer.starts_with(b"-WRONGTYPE") && self.keys.len() == 1 && !ends
+    }
+}

@@ -1,5 +1,7 @@
 //! Delivers a message, or disconnects a subscriber that does not read fast enough.
 
+use bytes::Bytes;
+
 use super::{Publication, Topic};
 use crate::engine::Engine;
 use crate::limits::{MAX_PEER_MESSAGE_BYTES, MAX_SUBSCRIBER_BYTES};
@@ -66,5 +68,13 @@ impl Engine {
             );
             self.abort(id);
         }
+    }
+}
+
+impl Session {
+    /// Sends a subscriber a message, behind the answers to its requests. It does not wait for a
+    /// parked request, which may block for ever.
+    fn push_message(&mut self, message: &Bytes) {
+        self.push_behind(self.counted_requests() as u64, message);
     }
 }

@@ -5,8 +5,8 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use dynomite_protocol::resp::{Request, write};
 
-use super::{Tracking, TrackingMode, read_keys};
-use crate::command::Command;
+use super::{Tracking, TrackingMode};
+use crate::command::{self, Access, Class, Command};
 use crate::engine::Engine;
 use crate::limits::{
     BOOKKEEPING_BYTES, MAX_OUTPUT_BYTES, MAX_TRACKED_BYTES, SUBSCRIBE_PATIENCE, UNREPORTED_CACHE,
@@ -17,6 +17,16 @@ use crate::output::{Conn, LinkId, SessionId};
 use crate::parked_clients::Parked;
 use crate::peer_notice::Notice;
 use crate::routing::RequestPlan;
+use crate::session::Session;
+
+/// The keys that a client may cache after this request. Any script may read its keys.
+pub(crate) fn read_keys(command: &Command, request: &Request) -> Vec<Bytes> {
+    let reads = command.access == Access::Read || command.class == Class::Script;
+    let keys = command::all_keys_of(command, request).filter(|_| reads);
+    // Copies, because a slice would keep the whole receive buffer alive.
+    let copy = |at| Bytes::copy_from_slice(request.arg(at));
+    keys.into_iter().flatten().map(copy).collect()
+}
 
 /// An invalidation of these keys; without keys, of all.
 fn invalidation(keys: &[Bytes], resp3: bool) -> Bytes {
@@ -248,5 +258,14 @@ impl Engine {
             self.take_changed(&[]);
         }
         self.confirm_tracking(now.since_start);
+    }
+}
+
+impl Session {
+    /// Sends an invalidation behind all answers that the client may cache.
+    fn push_invalidation(&mut self, message: &Bytes) {
+        let blocked = matches!(self.parked.as_deref(), Some(Parked::Blocked(_)));
+        let earlier = self.in_flight().saturating_sub(blocked.into());
+        self.push_behind(earlier as u64, message);
     }
 }

@@ -24,11 +24,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
-use dynomite_protocol::resp::Request;
 
+pub(crate) use invalidations::read_keys;
 pub(crate) use report_changed_keys::Reporter;
 
-use crate::command::{self, Access, Class, Command};
 use crate::limits::BOOKKEEPING_BYTES;
 use crate::output::{LinkId, SessionId};
 
@@ -79,13 +78,4 @@ impl Tracker {
             self.bytes -= read.0.len() + BOOKKEEPING_BYTES;
         }
     }
-}
-
-/// The keys that a client may cache after this request. Any script may read its keys.
-pub(crate) fn read_keys(command: &Command, request: &Request) -> Vec<Bytes> {
-    let reads = command.access == Access::Read || command.class == Class::Script;
-    let keys = command::all_keys_of(command, request).filter(|_| reads);
-    // Copies, because a slice would keep the whole receive buffer alive.
-    let copy = |at| Bytes::copy_from_slice(request.arg(at));
-    keys.into_iter().flatten().map(copy).collect()
 }

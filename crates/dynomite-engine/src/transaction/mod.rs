@@ -9,12 +9,12 @@
 //! |---|---|
 //! | `multi_exec_watch` | the coordinator: a client's queue and watch |
 //! | `block_format` | a transaction or a watch as one request between engines |
-//! | `store_pipe`, `watch_connections` | executing blocks over a connection that all clients share |
+//! | `store_pipe`, `keep_or_lose_watches` | executing blocks over a connection that all clients share |
 
 mod block_format;
+mod keep_or_lose_watches;
 mod multi_exec_watch;
 mod store_pipe;
-mod watch_connections;
 
 pub(crate) use block_format::{command_of_block, is_block};
 pub(crate) use multi_exec_watch::{ABORTED, ExecLayout, Queued, Watch};

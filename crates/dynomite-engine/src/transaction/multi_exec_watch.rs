@@ -25,6 +25,13 @@ const WATCH_REFUSED: &str =
     "EXECABORT Transaction discarded because the WATCH before it was refused.";
 const TOO_LARGE: &str = "ERR Dynomite: not executed, because the answer to EXEC is too large";
 
+/// The answer to a transaction. `EXECABORT` gives no reason, so the first error stands for it.
+pub(super) fn outcome(last: Bytes, first_error: Option<Bytes>) -> Bytes {
+    first_error
+        .filter(|_| last.starts_with(b"-EXECABORT"))
+        .unwrap_or(last)
+}
+
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum AnswerSource {
     Store,

@@ -18,7 +18,8 @@ use dynomite_protocol::config::Endpoint;
 use dynomite_protocol::resp::{ProtocolError, reply, write};
 
 use super::block_format::{Block, BlockContent, Verb, is_block};
-use super::watch_connections::WatchConnections;
+use super::keep_or_lose_watches::WatchConnections;
+use super::multi_exec_watch::outcome;
 use crate::output::{Attempt, LinkId, Outgoing, Output};
 use crate::script_error_fence::{AnswerReader, Fence, needs_fence};
 use crate::side_connection::SideEvent;
@@ -61,13 +62,6 @@ pub(crate) struct StorePipe {
     waiting: VecDeque<(Bytes, bool)>,
     waiting_bytes: usize,
     watches: WatchConnections,
-}
-
-/// The answer to a transaction. `EXECABORT` gives no reason, so the first error stands for it.
-pub(super) fn outcome(last: Bytes, first_error: Option<Bytes>) -> Bytes {
-    first_error
-        .filter(|_| last.starts_with(b"-EXECABORT"))
-        .unwrap_or(last)
 }
 
 impl StorePipe {

@@ -11,7 +11,8 @@ use dynomite_protocol::config::Endpoint;
 use dynomite_protocol::resp::{reply, write};
 
 use super::block_format::{Block, BlockContent, Verb};
-use super::store_pipe::{EXEC, MULTI, outcome};
+use super::multi_exec_watch::outcome;
+use super::store_pipe::{EXEC, MULTI};
 use crate::error_text;
 use crate::limits::{IDLE_WATCH_CONNECTIONS, MAX_WATCHES};
 use crate::output::{Attempt, LinkId, Output};
@@ -32,7 +33,7 @@ struct Connection {
     owed: u64,
     /// The name of its watch, and how many `WATCH` commands that has had.
     watch: Option<(Bytes, u64)>,
-    /// The value of `Watches::uses` at its last use.
+    /// The value of `WatchConnections::uses` at its last use.
     used: u64,
 }
 
