@@ -8,7 +8,7 @@ use dynomite_protocol::token::Token;
 use smallvec::SmallVec;
 
 use crate::command::Access;
-use crate::config_get_and_command_docs::StoreQuestion;
+use crate::config_and_command_info::StoreQuestion;
 use crate::engine::Engine;
 use crate::error_text;
 use crate::functions::without_guards;

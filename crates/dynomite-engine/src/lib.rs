@@ -6,7 +6,7 @@
 //! | `session`, `session_close`, `request_parsing`, `parked_clients` | incoming connections, parsing their requests, and making them wait |
 //! | `users/` | logins and permissions of clients |
 //! | `command/`, `store_greeting` | each command's keys and routing class; the refused commands; the store's further commands |
-//! | `local_commands`, `after_refused_multi_or_select`, `config_get_and_command_docs` | commands that the engine answers itself, or with its store |
+//! | `local_commands`, `after_refused_multi_or_select`, `config_and_command_info` | commands that the engine answers itself, or with its store |
 //! | `routing`, `split_or_crossslot`, `keys_and_dbsize`, `flush_every_token`, `info_command`, `scan` | which nodes get a request |
 //! | `script_routing_and_cache`, `functions/`, `script_key_guard` | scripts by their digest, libraries, and the keys that they may touch |
 //! | `needs_one_order`, `transaction/` | requests that one store must decide; `MULTI` and `WATCH` |
@@ -55,7 +55,7 @@ mod blocking;
 mod busy_script;
 mod client_balance;
 mod command;
-mod config_get_and_command_docs;
+mod config_and_command_info;
 mod counters;
 mod cut;
 mod deterministic_writes;

@@ -8,7 +8,7 @@ use dynomite_protocol::resp::write::error_reply;
 use dynomite_protocol::resp::{Request, write};
 
 use crate::command::{Command, Refusal};
-use crate::config_get_and_command_docs::{config, describe_commands};
+use crate::config_and_command_info::{config, describe_commands};
 use crate::engine::Engine;
 use crate::error_text::{self, wrong_arity};
 use crate::limits::MAX_CLIENT_NAME;

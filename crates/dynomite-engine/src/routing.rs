@@ -6,7 +6,7 @@ use dynomite_protocol::resp::Request;
 use smallvec::{SmallVec, smallvec};
 
 use crate::command::{self, Access, Class, Command, Compare, Keys};
-use crate::config_get_and_command_docs;
+use crate::config_and_command_info;
 use crate::engine::Engine;
 use crate::error_text::{not_for_netflix, wrong_arity};
 use crate::job_and_merge::{JobPart, Merge, Numbering};
@@ -128,9 +128,9 @@ impl Engine {
             Class::Own => {
                 return match self.answer_own(now, id, command, request) {
                     RequestPlan::Answer(own)
-                        if config_get_and_command_docs::is_for_store(command, request) =>
+                        if config_and_command_info::is_for_store(command, request) =>
                     {
-                        RequestPlan::Ask(config_get_and_command_docs::plan(command, request, own))
+                        RequestPlan::Ask(config_and_command_info::plan(command, request, own))
                     }
                     plan => plan,
                 };

@@ -5,7 +5,7 @@
 //! Other files decide these refusals:
 //!
 //! - `command/learned_from_store`: a command of the store that the table lacks and that a ring cannot route
-//! - `local_commands`, `config_get_and_command_docs`: `SELECT` of another database; `CONFIG SET` and `REWRITE`
+//! - `local_commands`, `config_and_command_info`: `SELECT` of another database; `CONFIG SET` and `REWRITE`
 //! - `flush_every_token`: `FLUSHALL` and `FLUSHDB` without `allow_flush`
 //! - `needs_one_order`: transactions, blocking commands and consumer groups, if no single store decides
 //! - `transaction/`: commands that cannot be part of a transaction
