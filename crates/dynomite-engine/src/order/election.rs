@@ -1,40 +1,22 @@
-//! Chooses the leader, and the leader that each replica follows.
-//! Everything is decided from the statuses of the other replicas.
+//! Elects the leader. Everything is decided from the statuses of the other replicas.
 //!
 //! ```text
 //!   a majority hears no leader ─▶ the best of them stands ─▶ the others promise ─▶ it leads
-//!   no leader for a second     ─▶ the best of those that hear each other leads unelected
 //! ```
 //!
 //! A replica stands only if it would win, so a replica that was cut off disturbs no leader.
 
 use std::cmp::Reverse;
 
-use dynomite_protocol::order::{EntryId, OrderPosition, Term};
+use dynomite_protocol::order::{OrderPosition, Term};
 
-use super::entry_log::Log;
-use super::follower::Following;
+use super::entry_log_and_trim::Log;
 use super::identify;
 use super::limits::{ALONE, SILENT};
-use super::message::{Stance, Status};
+use super::message::Stance;
 use super::peer_silence_and_clock::Peer;
 use super::replica::{Duty, Replica};
-use crate::limits::TICK;
-use crate::output::LinkId;
 use crate::test_only_switches::Protection;
-
-/// How this replica stands to a leader that it hears.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Relation {
-    /// It can follow.
-    Joinable,
-    /// It must follow, and the logs cannot be joined.
-    TooFar,
-    /// The logs cannot be joined, and nothing says which one counts.
-    Apart,
-    /// That leader will step down.
-    Superseded,
-}
 
 /// Orders replicas by how well they would lead.
 fn merit(stance: &Stance, position: &OrderPosition) -> impl Ord + use<> {
@@ -128,11 +110,6 @@ impl Replica {
                 .all(|it| is_empty(it) || self.is_given_up(it))
     }
 
-    fn is_given_up(&self, peer: &Peer) -> bool {
-        let wait = self.wish.and_then(|wish| wish.wait);
-        peer.heard().is_none() && wait.is_some_and(|wait| TICK * peer.silent >= wait)
-    }
-
     /// Whether a replica at `voter` may vote for a replica at `candidate`: the candidate then has
     /// every entry that the voter has confirmed.
     fn may_vote(&self, voter: &OrderPosition, candidate: &OrderPosition) -> bool {
@@ -163,35 +140,6 @@ impl Replica {
         if term.is_elected() && term < limit && self.protects_by(Protection::Promise) {
             self.stop_duty();
         }
-    }
-
-    /// Whether a replica counts for the majority of this history.
-    pub(super) fn counts(&self, peer: &Peer) -> bool {
-        let history = self.log.as_ref().map(|log| log.history);
-        let known = peer.status.as_ref();
-        let is_admitted =
-            |it: &Status| it.stance.admitted && it.position.map(|at| at.history) == history;
-        peer.votes && known.is_some_and(is_admitted)
-    }
-
-    /// Whether the replicas for which `agrees` holds, with this one, know of every acknowledged
-    /// write and of every vote. They do if the admitted replicas among them overlap with every
-    /// majority. If too few are admitted, it is enough that all replicas are heard.
-    pub(super) fn are_enough(&self, agrees: impl Fn(&Peer) -> bool) -> bool {
-        let history = self.log.as_ref().map(|log| log.history);
-        let voters = || self.peers.iter().filter(|peer| peer.votes);
-        let remember = voters()
-            .filter(|peer| agrees(peer) && self.counts(peer))
-            .count();
-        let has_committed = self.log.as_ref().is_some_and(|log| log.committed > 0);
-        let knows_nothing = |peer: &Peer| {
-            let theirs = peer.heard().map(|it| it.position.map(|at| at.history));
-            // Until the own history has committed, every other history may be the true one.
-            theirs.is_some_and(|it| it != history && (it.is_none() || has_committed))
-        };
-        remember + usize::from(self.votes && self.admitted) + self.majority() > self.voters
-            || voters().all(|peer| agrees(peer) || knows_nothing(peer) || self.is_given_up(peer))
-            || !self.protects_by(Protection::Admission)
     }
 
     fn would_elect(&self, agrees: impl Fn(&Peer) -> bool) -> bool {
@@ -227,7 +175,7 @@ impl Replica {
     }
 
     /// Whether no replica for which `competes` holds would lead better.
-    fn is_best(&self, competes: impl Fn(&Peer) -> bool) -> bool {
+    pub(super) fn is_best(&self, competes: impl Fn(&Peer) -> bool) -> bool {
         let Some(own) = self.log.as_ref().map(Log::position) else {
             return false;
         };
@@ -278,124 +226,6 @@ impl Replica {
         }
         (self.standing, self.admitted) = (None, true);
         self.lead(self.promised, founders);
-    }
-
-    fn go_alone(&mut self) {
-        if !matches!(self.duty, Duty::None)
-            || !self.is_active()
-            || self.needs_copy
-            || self.is_stuck()
-        {
-            return;
-        }
-        let patience = if self.is_best(|_| true) {
-            ALONE
-        } else {
-            ALONE + SILENT
-        };
-        // Of two racks no other can be elected, so the leader's silence counts as waiting.
-        let is_silent = |peer: &Peer| peer.silent >= ALONE - 2;
-        let is_left =
-            self.voters == 2 && self.leaderless >= SILENT - 2 && self.peers.iter().all(is_silent);
-        if self.leaderless >= patience || is_left || self.peers.iter().all(Peer::is_away) {
-            let leader = self.unique();
-            self.lead(Term { counter: 0, leader }, Vec::new());
-        }
-    }
-
-    /// The last entry that the own log has in common with a leader's.
-    pub(super) fn common_with(&self, leader: &Status) -> Option<EntryId> {
-        let (log, term) = (self.log.as_ref()?, leader.stance.leads?);
-        let common = log.common_with(leader.first, &leader.terms, term)?;
-        // Every history begins at entry 0, each with other data.
-        let is_same = leader.position?.history == log.history || log.committed == 0;
-        (is_same && self.unrepairable != Some(term)).then_some(common)
-    }
-
-    fn relation(&self, log: &Log, leader: &Status, term: Term, at: &OrderPosition) -> Relation {
-        let own = log.position();
-        let is_related = at.history == own.history
-            || own.history == 0
-            || own.committed == 0 && term.is_elected() && at.elected > own.elected;
-        let leads = self.reign().map(|reign| reign.term);
-        let outranks = if term.is_elected() {
-            term >= self.promised || !self.protects_by(Protection::Promise) && leads.is_none()
-        } else {
-            // An unelected leader with this position has all entries that this replica confirmed.
-            let rank = |at: &OrderPosition, term: Term| (at.elected, at.history != 0, term);
-            let is_better = |ours: Term| !ours.is_elected() && rank(at, term) > rank(&own, ours);
-            at.elected >= own.elected && leads.is_none_or(is_better)
-        };
-        let has_common = self.common_with(leader).is_some();
-        let majority = leader.stance.majority;
-        // A leader from before the first election joins any log that still has all its entries.
-        let will_join =
-            at.history == 0 && own.history != 0 && leader.first == 0 && log.first() == 0;
-        if has_common && outranks && (is_related || majority) {
-            Relation::Joinable
-        } else if at.history == own.history && !outranks || has_common && is_related || will_join {
-            Relation::Superseded
-        } else if majority
-            || at.history == own.history && own.history != 0 && log.unconfirmed() == 0
-        {
-            Relation::TooFar
-        } else {
-            Relation::Apart
-        }
-    }
-
-    fn choose_leader(&mut self) {
-        let Some(log) = &self.log else { return };
-        let followed = match &self.duty {
-            Duty::Follower(following) => {
-                Some((following.leader, following.term, following.is_welcome))
-            }
-            _ => None,
-        };
-        let (mut best, mut too_far, mut apart): (Option<(Term, EntryId, LinkId)>, _, _) =
-            (None, false, false);
-        for peer in &self.peers {
-            let Some(status) = peer.heard().filter(|_| peer.clock_shift().is_some()) else {
-                continue;
-            };
-            let (Some(term), Some(at)) = (status.stance.leads, &status.position) else {
-                continue;
-            };
-            // A status is older than the entries that followed it.
-            let relation = if followed == Some((peer.link, term, true)) {
-                Relation::Joinable
-            } else {
-                self.relation(log, status, term, at)
-            };
-            too_far |= relation == Relation::TooFar;
-            apart |= relation == Relation::Apart;
-            let rank = |(term, elected, _): (Term, EntryId, LinkId)| (term.counter, elected, term);
-            let found = (term, at.elected, peer.link);
-            if relation == Relation::Joinable && best.is_none_or(|best| rank(found) > rank(best)) {
-                best = Some(found);
-            }
-        }
-        let is_active = self.is_active();
-        let best = best.filter(|(term, ..)| is_active && (term.is_elected() || !too_far));
-        let needs_copy = too_far && best.is_none() && !self.is_followed_by_majority();
-        if needs_copy && !self.needs_copy {
-            tracing::warn!(
-                "the leader no longer has the entries that this store lacks: it needs a copy"
-            );
-        }
-        // Beside a majority, only the other side needs a copy.
-        (self.needs_copy, self.apart) = (needs_copy, apart && !self.has_quorum());
-        match best {
-            Some((term, _, link)) if followed.is_none_or(|it| (it.0, it.1) != (link, term)) => {
-                self.stop_duty();
-                if term.is_elected() {
-                    (self.promised, self.standing) = (self.promised.max(term), None);
-                }
-                self.duty = Duty::Follower(Following::new(link, term));
-            }
-            None if followed.is_some() || needs_copy => self.stop_duty(),
-            _ => {}
-        }
     }
 
     /// Neither leads nor follows from now on.

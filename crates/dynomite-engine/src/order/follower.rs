@@ -5,7 +5,7 @@ use std::time::Duration;
 use dynomite_protocol::order::{EntryId, Term};
 
 use super::effects;
-use super::entry_log::Entry;
+use super::entry_log_and_trim::Entry;
 use super::message::OrderMessage;
 use super::peer_silence_and_clock::Peer;
 use super::replica::{Action, Duty, Replica};

@@ -6,14 +6,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use dynomite_protocol::order::{EntryId, Term};
 
-use super::entry_log::Entry;
-use super::limits::{ALONE, MESSAGE_BYTES, RECENTLY_HEARD, WINDOW_BYTES};
+use super::entry_log_and_trim::{Entry, Log};
+use super::limits::{ALONE, MESSAGE_BYTES, WINDOW_BYTES};
 use super::message::{Operation, OrderMessage};
 use super::peer_silence_and_clock::Peer;
 use super::repair_after_partition::Repair;
 use super::replica::{Action, Duty, Replica};
 use super::store::StorePhase;
-use crate::now::millis;
 use crate::output::LinkId;
 use crate::test_only_switches::Protection;
 
@@ -25,13 +24,13 @@ pub(super) struct Reign {
     /// Its first entry. Earlier entries commit only together with it.
     start: u64,
     /// The engines that were there at the first election: they have no votes to forget.
-    founders: Vec<u64>,
+    pub(super) founders: Vec<u64>,
     /// Requests that wait for the store, each with the follower that sent it and its arrival.
     pub(super) queue: VecDeque<(Option<LinkId>, Duration, Operation)>,
     pub(super) repairs: VecDeque<Repair>,
 
     /// Ticks since a majority last heard it.
-    unheard: u32,
+    pub(super) unheard: u32,
     /// Ticks since it stopped executing requests, in order to hand over.
     pub(super) resigning: Option<u32>,
     /// The entry that must commit before a new list of racks is safe.
@@ -45,13 +44,13 @@ pub(super) struct FollowerState {
     pub(super) sent: Option<u64>,
     /// The last entry that it has in common with the leader, and whether it has confirmed that.
     pub(super) confirmed: u64,
-    has_confirmed: bool,
+    pub(super) has_confirmed: bool,
     announced_committed: u64,
     /// Ticks for which it has confirmed nothing although it lags, and ticks since it joined.
     stalled: u32,
     pub(super) age: u32,
     /// An entry from after its restart. It is admitted once enough others have this entry.
-    admission: Option<u64>,
+    pub(super) admission: Option<u64>,
     pub(super) is_admitted: bool,
 }
 
@@ -64,7 +63,7 @@ impl FollowerState {
         }
     }
 
-    fn has(&self, number: u64) -> bool {
+    pub(super) fn has(&self, number: u64) -> bool {
         self.has_confirmed && self.confirmed >= number
     }
 }
@@ -92,7 +91,7 @@ impl Replica {
     }
 
     pub(super) fn last(&self) -> u64 {
-        self.log.as_ref().map_or(0, super::entry_log::Log::last)
+        self.log.as_ref().map_or(0, Log::last)
     }
 
     pub(super) fn lead(&mut self, term: Term, founders: Vec<u64>) {
@@ -116,7 +115,7 @@ impl Replica {
         }
     }
 
-    fn write_empty_entry(&mut self) -> u64 {
+    pub(super) fn write_empty_entry(&mut self) -> u64 {
         self.write_entry(Bytes::new(), Bytes::new(), false);
         self.last()
     }
@@ -179,26 +178,6 @@ impl Replica {
             .filter(follows)
             .filter(|peer| self.counts(peer));
         followers.count() + usize::from(self.votes) >= self.majority()
-    }
-
-    /// Whether so many replicas have just heard this leader that no other can lead yet.
-    fn is_recently_heard(&self) -> bool {
-        let since = millis(self.now.since_start.saturating_sub(RECENTLY_HEARD));
-        let has_heard = |peer: &&Peer| {
-            let follows = peer.follower.as_ref().is_some_and(|it| it.has_confirmed);
-            peer.votes && follows && peer.echo >= since
-        };
-        let count = self.peers.iter().filter(has_heard).count() + usize::from(self.votes);
-        count >= self.majority()
-    }
-
-    /// Whether it executes requests, and answers those at `DC_ONE` without a confirmation.
-    pub(super) fn may_act_alone(&self) -> bool {
-        self.reign().is_some_and(|reign| {
-            reign.unheard >= ALONE
-                || self.is_recently_heard()
-                || self.peers.iter().all(Peer::is_away)
-        })
     }
 
     pub(super) fn count_leader_ticks(&mut self) {
@@ -321,7 +300,7 @@ impl Replica {
                 break;
             };
             let taken = self.taken.entry(operation.origin).or_default();
-            if operation.id > log.last_id(operation.origin).max(*taken) || !checks {
+            if operation.is_new(log, *taken) || !checks {
                 *taken = operation.id;
                 self.store.execute(&operation);
             }
@@ -356,31 +335,6 @@ impl Replica {
         }
         for index in 0..self.peers.len() {
             self.admit(index);
-        }
-    }
-
-    /// A restarted replica may have voted for a leader that the others do not know. That leader can
-    /// get no majority once enough others have confirmed an entry from after the restart.
-    fn admit(&mut self, index: usize) {
-        let peer = &self.peers[index];
-        let (Some(follower), Some(status)) = (&peer.follower, &peer.status) else {
-            return;
-        };
-        if status.stance.admitted || follower.is_admitted || !follower.has_confirmed {
-            return;
-        }
-        let is_founder = self
-            .reign()
-            .is_some_and(|it| it.founders.contains(&status.stance.id));
-        let number = follower
-            .admission
-            .unwrap_or_else(|| self.write_empty_entry());
-        let has = |peer: &Peer| peer.follower.as_ref().is_some_and(|it| it.has(number));
-        let is_admitted = has(&self.peers[index]) && (is_founder || self.are_enough(has));
-        let peer = &mut self.peers[index];
-        peer.is_due |= is_admitted;
-        if let Some(follower) = &mut peer.follower {
-            (follower.admission, follower.is_admitted) = (Some(number), is_admitted);
         }
     }
 

@@ -1,10 +1,14 @@
-//! When a leader hands over, and to which follower.
+//! When a leader hands over, to which follower, and what a stopping leader keeps open until then.
 
 use super::leader_execute_and_commit::moving;
 use super::limits::{ALONE, HAND_BACK, SILENT};
-use super::replica::Replica;
+use super::replica::{Duty, Replica};
 use super::store::StorePhase;
+use crate::engine::Engine;
 use crate::limits::TICK;
+use crate::now::Now;
+use crate::output::SessionId;
+use crate::session::Session;
 
 impl Replica {
     /// The follower that would lead best: its preference, whether a handover would disturb nothing,
@@ -52,6 +56,41 @@ impl Replica {
             self.reign_mut()
                 .into_iter()
                 .for_each(|reign| reign.resigning = Some(0));
+        }
+    }
+
+    /// Whether the process may end: no follower waits for entries, and the store has all of them.
+    fn is_at_rest(&self) -> bool {
+        let is_done = self
+            .log
+            .as_ref()
+            .is_none_or(|log| self.applied == log.last());
+        !matches!(self.duty, Duty::Leader(_)) && is_done || self.is_stuck()
+    }
+
+    pub(super) fn is_fit(&self) -> bool {
+        !self.store.cannot_save && !self.is_stuck() && !self.deviates
+    }
+}
+
+impl Engine {
+    /// Whether a session must outlast the clients of a draining engine.
+    pub(crate) fn is_needed_to_hand_over(&self, id: SessionId) -> bool {
+        let is_store = self.sessions.get(id).is_some_and(Session::is_store);
+        self.replica.holds_store() && (is_store || self.switch.hellos.contains_key(&id))
+    }
+
+    pub(super) fn close_when_handed_over(&mut self, now: Now) {
+        if !self.draining || self.client_jobs > 0 {
+            return;
+        }
+        if self.replica.serves {
+            self.review_switch(now);
+            self.order_is_due = true;
+        } else if self.replica.is_at_rest() {
+            for id in self.sessions.keys().collect::<Vec<_>>() {
+                self.close_after_answers(id);
+            }
         }
     }
 }

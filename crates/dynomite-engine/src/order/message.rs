@@ -8,7 +8,7 @@ use dynomite_protocol::dnode::{Kind, Tag};
 use dynomite_protocol::order::{EntryId, OrderPosition, Term};
 use dynomite_protocol::resp::{reply, write};
 
-use super::entry_log::Entry;
+use super::entry_log_and_trim::Entry;
 use crate::output::Outgoing;
 
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -19,19 +19,23 @@
 //! | `pipeline_order`, `nearest_replica` | the coordinator: a connection's requests stay in order, and reach a replica |
 //! | `wiring` | between the engine's connections and the replica |
 //! | `replica`, `peer_silence_and_clock`, `self_report`, `message` | one replica's state, its view of the others, and their messages |
-//! | `voters_and_preferred_leader`, `election`, `leader_handover` | the choice of a leader, and when it resigns |
+//! | `voters_and_preferred_leader`, `admit_after_restart` | which replicas count |
+//! | `election`, `lead_without_majority`, `leader_handover` | the choice of a leader, and when it resigns |
 //! | `leader_execute_and_commit`, `follower`, `lagging_reads` | writing, sending, confirming and committing entries; followers that fall behind |
 //! | `resend_to_leader` | requests that wait for their entry |
-//! | `repair_after_partition` | joining a log with a tail to the leader's |
-//! | `entry_log`, `effects` | the entries, and the commands in them |
+//! | `catch_up_or_full_copy`, `repair_after_partition` | joining a log to the leader's, also with a tail |
+//! | `entry_log_and_trim`, `effects` | the entries, and the commands in them |
 //! | `store/` | the local store as a primary or as a replica of this engine |
 //! | `limits` | every wait and size |
 
+mod admit_after_restart;
+mod catch_up_or_full_copy;
 mod effects;
 mod election;
-mod entry_log;
+mod entry_log_and_trim;
 mod follower;
 mod lagging_reads;
+mod lead_without_majority;
 mod leader_execute_and_commit;
 mod leader_handover;
 mod limits;

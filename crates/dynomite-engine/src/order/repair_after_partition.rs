@@ -14,7 +14,7 @@ use std::collections::BTreeSet;
 use bytes::{Bytes, BytesMut};
 
 use super::effects::{self, LIBRARIES, Unit};
-use super::entry_log::{Entry, Log};
+use super::entry_log_and_trim::{Entry, Log};
 use super::leader_execute_and_commit::FollowerState;
 use super::limits::REPAIR_KEYS;
 use super::message::{Join, OrderMessage, Welcome};

@@ -6,11 +6,11 @@ use std::time::Duration;
 use dynomite_protocol::config::Endpoint;
 use dynomite_protocol::order::{OrderPosition, OrderWish, Term};
 
-use super::entry_log::Log;
+use super::entry_log_and_trim::Log;
 use super::follower::Following;
 use super::identify;
 use super::leader_execute_and_commit::Reign;
-use super::limits::{ALONE, CLOCK_TOLERANCE_MS, SECOND, STORE_STUCK};
+use super::limits::{CLOCK_TOLERANCE_MS, SECOND, STORE_STUCK};
 use super::message::{OrderMessage, Stance};
 use super::peer_silence_and_clock::Peer;
 use super::resend_to_leader::{Pending, Waiter};
@@ -69,7 +69,7 @@ pub(crate) struct Replica {
     /// See [`Stance::began`].
     pub(super) began: bool,
     /// The position of an admitted replica before its data was replaced.
-    replaced: Option<OrderPosition>,
+    pub(super) replaced: Option<OrderPosition>,
     /// The entry at which the store was copied, until the request ids before it are known.
     pub(super) copied_at: u64,
     pub(super) copied_when: Duration,
@@ -167,19 +167,6 @@ impl Replica {
         self.log.as_ref().is_some_and(|log| log.base == 0)
     }
 
-    pub(super) fn is_fit(&self) -> bool {
-        !self.store.cannot_save && !self.is_stuck() && !self.deviates
-    }
-
-    /// Whether the process may end: no follower waits for entries, and the store has all of them.
-    pub(crate) fn is_at_rest(&self) -> bool {
-        let is_done = self
-            .log
-            .as_ref()
-            .is_none_or(|log| self.applied == log.last());
-        !matches!(self.duty, Duty::Leader(_)) && is_done || self.is_stuck()
-    }
-
     /// The entries that the store has executed.
     pub(crate) fn position(&self) -> Option<OrderPosition> {
         let log = self.log.as_ref().filter(|_| !self.log_is_new())?;
@@ -190,31 +177,7 @@ impl Replica {
         })
     }
 
-    /// Begins the order with the store's data as it is. `may_differ` says that other replicas may
-    /// have other data although they have as many keys.
-    pub(super) fn begin(&mut self, may_differ: bool) {
-        let base = if may_differ { self.unique() } else { 0 };
-        tracing::info!("one order of writes begins");
-        self.start_at(&OrderPosition {
-            base,
-            ..OrderPosition::default()
-        });
-        self.began = true;
-    }
-
-    /// The store is now a copy with the entries up to `position`.
-    pub(crate) fn adopt(&mut self, position: &OrderPosition) {
-        self.drop_log();
-        let covers =
-            |old: OrderPosition| old.history == position.history && old.elected <= position.elected;
-        let covered = self.replaced.is_some_and(covers);
-        self.start_at(position);
-        (self.admitted, self.began) = (covered, false);
-        (self.copied_at, self.copied_when) = (position.last, self.now.since_start);
-        self.promised = self.promised.max(position.elected.term);
-    }
-
-    fn start_at(&mut self, position: &OrderPosition) {
+    pub(super) fn start_at(&mut self, position: &OrderPosition) {
         self.log = Some(Log::at(position));
         (self.fed, self.applied) = (position.last, position.last);
         (self.ended, self.replaced, self.copied_at) = (None, None, 0);
@@ -452,30 +415,5 @@ impl Replica {
             StorePhase::Demoting(_) => self.store.finish_demotion(self.now, log.last()),
             _ => {}
         }
-    }
-
-    /// Leaves the order once the last entry is executed, and has reached the others or cannot.
-    fn finish_order(&mut self) {
-        self.confirm();
-        self.commit();
-        let Some(log) = &self.log else { return };
-        let is_safe = log.committed == log.last() || self.without_majority > 0;
-        let is_done = is_safe && self.followers_have_all() || self.ending >= ALONE;
-        if self.applied < log.last() || !is_done {
-            return;
-        }
-        self.send_entries();
-        self.answer_pending();
-        self.leave_order();
-    }
-
-    pub(super) fn leave_order(&mut self) {
-        tracing::info!("one order of writes has ended");
-        let log = self.drop_log();
-        let position = log.as_ref().map(Log::position).unwrap_or_default();
-        self.actions.push_back(Action::Ended(position));
-        self.ended = log.map(|log| (log, self.now.since_start));
-        (self.lost, self.replaced) = (false, None);
-        self.store.release();
     }
 }

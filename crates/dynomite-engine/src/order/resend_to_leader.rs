@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::entry_log::{Entry, Log};
+use super::entry_log_and_trim::{Entry, Log};
 use super::limits::{ALONE, MESSAGE_BYTES, SILENT};
 use super::message::{Operation, OrderMessage, answers_in};
 use super::replica::{Action, Duty, Replica};
@@ -314,4 +314,12 @@ pub(super) fn in_messages(operations: Vec<Operation>) -> impl Iterator<Item = Ve
         }
         (!some.is_empty()).then_some(some)
     })
+}
+
+impl Operation {
+    /// Whether the leader executes it. A request that is sent again is executed once: its id is in
+    /// the log, or not above the last id that the store has `taken`.
+    pub(super) fn is_new(&self, log: &Log, taken: u64) -> bool {
+        self.id > log.last_id(self.origin).max(taken)
+    }
 }

@@ -2,7 +2,7 @@
 
 use dynomite_protocol::order::{OrderFacts, OrderRole};
 
-use super::entry_log::Log;
+use super::entry_log_and_trim::Log;
 use super::limits::SILENT;
 use super::message::{OrderMessage, Stance, Status};
 use super::peer_silence_and_clock::Peer;

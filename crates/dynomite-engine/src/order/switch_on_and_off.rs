@@ -1,4 +1,4 @@
-//! How the engines of a datacenter begin the order, without a restart and without a lost write.
+//! How the engines of a datacenter begin and end the order, without a restart or a lost write.
 //!
 //! ```text
 //!   its sidecar wants the order          ─▶ an engine says "wants", and still distributes
@@ -7,15 +7,19 @@
 //! ```
 //!
 //! Each hello follows the sender's distributed writes on the same connection, so no such write can
-//! arrive after the log has begun. The way back is an entry: see [`Entry::ends`](super::entry_log::Entry).
+//! arrive after the log has begun. The way back is an entry: see [`Entry::ends`](super::entry_log_and_trim::Entry).
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use dynomite_protocol::dnode::{OrderState, Tag};
-use dynomite_protocol::order::{OrderFacts, OrderRole, OrderWish};
+use dynomite_protocol::order::{OrderFacts, OrderPosition, OrderRole, OrderWish};
+use dynomite_protocol::received::Source;
 
+use super::entry_log_and_trim::Log;
+use super::limits::ALONE;
 use super::message::{Hello, OrderMessage};
+use super::replica::{Action, Replica};
 use crate::engine::Engine;
 use crate::link::Link;
 use crate::now::Now;
@@ -148,5 +152,59 @@ impl Engine {
         for id in self.switch.hellos.keys().copied().collect::<Vec<_>>() {
             self.tell_peer(id, Tag::Order(state));
         }
+    }
+
+    /// Puts the order's entries into the account of received writes, as a coordinator that is gone.
+    /// A replica that has left the order elsewhere then counts as behind.
+    pub(super) fn note_end(&mut self, now: Now, position: &OrderPosition) {
+        let name = format!(
+            "order-{:x}",
+            super::identify((position.base, position.term))
+        );
+        let source = Source {
+            last: position.last,
+            ..Source::default()
+        };
+        self.numbers.restart_account(now.since_start, &name, source);
+        self.switch.has_distributed = true;
+    }
+}
+
+impl Replica {
+    /// Begins the order with the store's data as it is. `may_differ` says that other replicas may
+    /// have other data although they have as many keys.
+    pub(super) fn begin(&mut self, may_differ: bool) {
+        let base = if may_differ { self.unique() } else { 0 };
+        tracing::info!("one order of writes begins");
+        self.start_at(&OrderPosition {
+            base,
+            ..OrderPosition::default()
+        });
+        self.began = true;
+    }
+
+    /// Leaves the order once the last entry is executed, and has reached the others or cannot.
+    pub(super) fn finish_order(&mut self) {
+        self.confirm();
+        self.commit();
+        let Some(log) = &self.log else { return };
+        let is_safe = log.committed == log.last() || self.without_majority > 0;
+        let is_done = is_safe && self.followers_have_all() || self.ending >= ALONE;
+        if self.applied < log.last() || !is_done {
+            return;
+        }
+        self.send_entries();
+        self.answer_pending();
+        self.leave_order();
+    }
+
+    pub(super) fn leave_order(&mut self) {
+        tracing::info!("one order of writes has ended");
+        let log = self.drop_log();
+        let position = log.as_ref().map(Log::position).unwrap_or_default();
+        self.actions.push_back(Action::Ended(position));
+        self.ended = log.map(|log| (log, self.now.since_start));
+        (self.lost, self.replaced) = (false, None);
+        self.store.release();
     }
 }

@@ -1,8 +1,6 @@
 //! Connects the replica to the engine's links and sessions.
 
 use dynomite_protocol::dnode::Tag;
-use dynomite_protocol::order::OrderPosition;
-use dynomite_protocol::received::{Received, Source};
 
 use super::message::OrderMessage;
 use super::replica::Action;
@@ -73,39 +71,6 @@ impl Engine {
             }
             Action::Ended(position) => self.note_end(now, &position),
         }
-    }
-
-    /// Puts the order's entries into the account of received writes, as a coordinator that is gone.
-    /// A replica that has left the order elsewhere then counts as behind.
-    fn note_end(&mut self, now: Now, position: &OrderPosition) {
-        let name = format!(
-            "order-{:x}",
-            super::identify((position.base, position.term))
-        );
-        let source = Source {
-            last: position.last,
-            ..Source::default()
-        };
-        self.numbers.restart_account(now.since_start, &name, source);
-        self.switch.has_distributed = true;
-    }
-
-    /// Takes the position of a copy, which has none if its donor had no order.
-    pub(crate) fn adopt_position(&mut self, now: Now, donor: &Received) {
-        self.touch_order(now);
-        if let Some(position) = &donor.position {
-            self.switch.has_distributed = false;
-            self.replica.adopt(position);
-        } else {
-            self.replica.drop_log();
-            self.switch.is_late_copy = self.replica.wish.is_some();
-            self.switch.has_distributed |= donor.sources().values().any(|source| source.last > 0);
-        }
-    }
-
-    /// Whether the store can be given entries after a copy.
-    pub(crate) fn can_follow(&self) -> bool {
-        self.replica.store.feed_at.is_some()
     }
 
     pub(crate) fn cut_in_order(&mut self, now: Now, id: CutId) -> Result<CutId, CutRefused> {
@@ -219,26 +184,6 @@ impl Engine {
         } else if self.sessions.get(id).is_some_and(Session::is_store) {
             self.touch_order(now);
             self.replica.store.feed_closed(id);
-        }
-    }
-
-    /// Whether a session must outlast the clients of a draining engine.
-    pub(crate) fn is_needed_to_hand_over(&self, id: SessionId) -> bool {
-        let is_store = self.sessions.get(id).is_some_and(Session::is_store);
-        self.replica.holds_store() && (is_store || self.switch.hellos.contains_key(&id))
-    }
-
-    fn close_when_handed_over(&mut self, now: Now) {
-        if !self.draining || self.client_jobs > 0 {
-            return;
-        }
-        if self.replica.serves {
-            self.review_switch(now);
-            self.order_is_due = true;
-        } else if self.replica.is_at_rest() {
-            for id in self.sessions.keys().collect::<Vec<_>>() {
-                self.close_after_answers(id);
-            }
         }
     }
 
