@@ -1,8 +1,8 @@
 //! When a replica counts for a majority: a restart has erased its votes, so it must be admitted.
 
 use super::message::Status;
-use super::peer_silence_and_clock::Peer;
 use super::replica::Replica;
+use super::replica_silence::Peer;
 use crate::limits::TICK;
 use crate::test_only_switches::Protection;
 

@@ -14,8 +14,8 @@ use super::entry_log_and_trim::Log;
 use super::identify;
 use super::limits::{ALONE, SILENT};
 use super::message::Stance;
-use super::peer_silence_and_clock::Peer;
 use super::replica::{Duty, Replica};
+use super::replica_silence::Peer;
 use crate::test_only_switches::Protection;
 
 /// Orders replicas by how well they would lead.

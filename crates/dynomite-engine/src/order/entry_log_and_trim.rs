@@ -8,8 +8,8 @@ use dynomite_protocol::order::{EntryId, OrderPosition, Term};
 
 use super::limits::{ENTRY_KEPT, LEVEL_LOG_BYTES, LOG_BYTES, ORIGIN_KEPT};
 use super::message::answers_in;
-use super::peer_silence_and_clock::Peer;
 use super::replica::Replica;
+use super::replica_silence::Peer;
 
 /// Bytes that an entry takes beside its contents.
 const OVERHEAD: u64 = 160;

@@ -7,8 +7,8 @@ use dynomite_protocol::order::{EntryId, Term};
 use super::effects;
 use super::entry_log_and_trim::Entry;
 use super::message::OrderMessage;
-use super::peer_silence_and_clock::Peer;
 use super::replica::{Action, Duty, Replica};
+use super::replica_silence::Peer;
 use crate::output::LinkId;
 
 #[derive(Debug, Default)]

@@ -1,8 +1,8 @@
 //! When a replica is too far behind its leader to answer reads.
 
 use super::limits::LAGGING;
-use super::peer_silence_and_clock::Peer;
 use super::replica::{Duty, Replica};
+use super::replica_silence::Peer;
 
 impl Replica {
     pub(super) fn is_level(&self) -> bool {

@@ -4,8 +4,8 @@
 use dynomite_protocol::order::Term;
 
 use super::limits::{ALONE, RECENTLY_HEARD, SILENT};
-use super::peer_silence_and_clock::Peer;
 use super::replica::{Duty, Replica};
+use super::replica_silence::Peer;
 use crate::now::millis;
 
 impl Replica {

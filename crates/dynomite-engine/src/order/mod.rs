@@ -18,7 +18,7 @@
 //! | `switch_on_and_off`, `why_still_classical` | how the engines of a datacenter begin and end the order |
 //! | `pipeline_order`, `nearest_replica` | the coordinator: a connection's requests stay in order, and reach a replica |
 //! | `wiring` | between the engine's connections and the replica |
-//! | `replica`, `peer_silence_and_clock`, `self_report`, `message` | one replica's state, its view of the others, and their messages |
+//! | `replica`, `replica_silence`, `clock_skew`, `self_report`, `message` | one replica's state, its view of the others, and their messages |
 //! | `voters_and_preferred_leader`, `admit_after_restart` | which replicas count |
 //! | `election`, `lead_without_majority`, `leader_handover` | the choice of a leader, and when it resigns |
 //! | `leader_execute_and_commit`, `follower`, `lagging_reads` | writing, sending, confirming and committing entries; followers that fall behind |
@@ -30,6 +30,7 @@
 
 mod admit_after_restart;
 mod catch_up_or_full_copy;
+mod clock_skew;
 mod effects;
 mod election;
 mod entry_log_and_trim;
@@ -41,10 +42,10 @@ mod leader_handover;
 mod limits;
 mod message;
 mod nearest_replica;
-mod peer_silence_and_clock;
 mod pipeline_order;
 mod repair_after_partition;
 mod replica;
+mod replica_silence;
 mod resend_to_leader;
 mod self_report;
 mod store;

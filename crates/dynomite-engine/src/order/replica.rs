@@ -10,13 +10,13 @@ use super::entry_log_and_trim::Log;
 use super::follower::Following;
 use super::identify;
 use super::leader_execute_and_commit::Reign;
-use super::limits::{CLOCK_TOLERANCE_MS, SECOND, STORE_STUCK};
+use super::limits::{SECOND, STORE_STUCK};
 use super::message::{OrderMessage, Stance};
-use super::peer_silence_and_clock::Peer;
+use super::replica_silence::Peer;
 use super::resend_to_leader::{Pending, Waiter};
 use super::store::{OwnStore, StoreEvent, StorePhase};
 use crate::cut::CutId;
-use crate::now::{Now, millis};
+use crate::now::Now;
 use crate::output::{LinkId, SessionId};
 use crate::script_error_fence::Fence;
 use crate::test_only_switches::Protection;
@@ -221,7 +221,7 @@ impl Replica {
     }
 
     /// Marks the store as one that must be copied to be exactly equal again.
-    fn deviate(&mut self, why: &str) {
+    pub(super) fn deviate(&mut self, why: &str) {
         let base = self.unique();
         if let Some(log) = &mut self.log {
             tracing::warn!(why, "the store may differ from its replicas");
@@ -300,16 +300,6 @@ impl Replica {
             log.forget_origins(now.since_start);
         }
         self.review = true;
-    }
-
-    pub(super) fn set_time(&mut self, now: Now) {
-        let passed = millis(now.since_start.saturating_sub(self.now.since_start));
-        let has_jumped =
-            (self.now.unix_millis + passed).abs_diff(now.unix_millis) > CLOCK_TOLERANCE_MS;
-        self.now = now;
-        if has_jumped {
-            self.deviate("its clock has jumped, so its expiry times are wrong");
-        }
     }
 
     /// Does all that the last events have made possible.

@@ -5,26 +5,14 @@ use dynomite_protocol::order::{OrderFacts, OrderRole};
 use super::entry_log_and_trim::Log;
 use super::limits::SILENT;
 use super::message::{OrderMessage, Stance, Status};
-use super::peer_silence_and_clock::Peer;
 use super::replica::{Action, Duty, Replica};
+use super::replica_silence::Peer;
 use crate::now::millis;
 
 /// Terms that a status lists. A replica that has missed more elections is copied.
 const MAX_TERMS: usize = 64;
 
 impl Replica {
-    /// By how many milliseconds the own clock is ahead of most other replicas.
-    fn clock_ahead(&self) -> i64 {
-        let heard = || self.peers.iter().filter(|peer| peer.heard().is_some());
-        let shifts = || heard().filter_map(Peer::clock_shift);
-        let differing = shifts().filter(|shift| *shift != 0);
-        let most = differing.clone().count() * 2 > shifts().count();
-        differing
-            .min_by_key(|shift| shift.abs())
-            .filter(|_| most)
-            .unwrap_or(0)
-    }
-
     pub(super) fn stance(&self) -> Stance {
         let reign = self.reign();
         Stance {
@@ -39,8 +27,7 @@ impl Replica {
             copied: self.store.is_copied,
             orphaned: !self.knows_majority(),
             overrun: self.overrun,
-            // The leader's clock interprets the absolute times that clients send.
-            preference: self.preference + if self.clock_ahead() == 0 { 0 } else { 1 << 16 },
+            preference: self.preference_by_clock(),
             leads: reign.map(|reign| reign.term),
             majority: self.is_followed_by_majority(),
             just_elected: reign.is_some_and(|reign| reign.term.is_elected() && reign.age < SILENT),

@@ -1,6 +1,6 @@
 //! The replicas of this node's token: which of them vote, and which rack is preferred as the leader.
 
-use super::peer_silence_and_clock::Peer;
+use super::replica_silence::Peer;
 use crate::engine::Engine;
 
 impl Engine {

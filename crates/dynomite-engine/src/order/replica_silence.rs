@@ -1,15 +1,12 @@
-//! A replica's view of another replica of its token.
+//! A replica's view of another replica of its token: whether it is heard, silent or away.
 
 use dynomite_protocol::order::OrderPosition;
 
 use super::leader_execute_and_commit::FollowerState;
-use super::limits::{CLOCK_TOLERANCE_MS, SILENT};
+use super::limits::SILENT;
 use super::message::{Stance, Status};
 use crate::now::{Now, millis};
 use crate::output::{LinkId, SessionId};
-
-/// A round trip of this many milliseconds measures a clock well enough.
-const GOOD_ROUND_TRIP: u64 = 250;
 
 #[derive(Debug, Default)]
 pub(super) struct Peer {
@@ -27,7 +24,7 @@ pub(super) struct Peer {
     /// Ticks since its last bytes.
     pub(super) silent: u32,
     /// By how many milliseconds our clock is ahead of its clock, and the round trip that measured it.
-    clock: Option<(i64, u64)>,
+    pub(super) clock: Option<(i64, u64)>,
     /// Our last stamp that it has confirmed.
     pub(super) echo: u64,
     /// Present while it follows us.
@@ -77,24 +74,8 @@ impl Peer {
         if status.echo_of == own_id {
             self.is_due |= self.clock.is_none();
             self.echo = self.echo.max(status.echo);
-            let sent = status.echo.saturating_add(status.echo_age);
-            let round_trip = self.status_at.saturating_sub(sent);
-            if self
-                .clock
-                .is_none_or(|(_, known)| round_trip <= known.max(GOOD_ROUND_TRIP))
-            {
-                // The difference includes the way here, so a shifted key never expires early.
-                let ahead = now.unix_millis.wrapping_sub(status.wall).cast_signed();
-                self.clock = Some((ahead, round_trip));
-            }
+            self.measure_clock(now, &status);
         }
         self.status = Some(status);
-    }
-
-    /// The milliseconds to add to its expiry times; `None` until its clock is measured.
-    pub(super) fn clock_shift(&self) -> Option<i64> {
-        let (ahead, round_trip) = self.clock?;
-        let differs = ahead.unsigned_abs().saturating_sub(round_trip) > CLOCK_TOLERANCE_MS;
-        Some(if differs { ahead } else { 0 })
     }
 }
