@@ -3,7 +3,7 @@
 use super::leader_execute_and_commit::moving;
 use super::limits::{ALONE, HAND_BACK, SILENT};
 use super::replica::{Duty, Replica};
-use super::store::StorePhase;
+use super::store::{OwnStore, StorePhase};
 use crate::engine::Engine;
 use crate::limits::TICK;
 use crate::now::Now;
@@ -92,5 +92,16 @@ impl Engine {
                 self.close_after_answers(id);
             }
         }
+    }
+}
+
+impl OwnStore {
+    /// Whether an answer goes into its entry. Once the store refuses a write because it cannot save,
+    /// requests without an effect get no answer here, and go to the next leader.
+    pub(super) fn answers_itself(&mut self, write: bool, answer: &[u8]) -> bool {
+        let is_refused = answer.starts_with(b"-MISCONF");
+        self.cannot_save |= is_refused;
+        self.declines |= is_refused && self.has_substitute;
+        !self.declines || write && !is_refused
     }
 }

@@ -10,6 +10,8 @@ use dynomite_protocol::limits::Limits;
 use dynomite_protocol::resp::{Request, RequestParser};
 
 use super::leader_effects::SELECT_ZERO;
+use super::replies::Expected;
+use super::{OwnStore, StorePhase};
 use crate::output::{Conn, Output, SessionId};
 
 const ASK_OFFSET: &[u8] = b"*3\r\n$8\r\nREPLCONF\r\n$6\r\nGETACK\r\n$1\r\n*\r\n";
@@ -207,5 +209,29 @@ fn to(session: SessionId, bytes: Bytes) -> Output {
     Output::Send {
         to: Conn::Session(session),
         bytes,
+    }
+}
+
+impl OwnStore {
+    /// Makes the store a replica of this engine. It has the entries up to `applied`.
+    pub(in crate::order) fn attach(&mut self, applied: u64) {
+        self.reset();
+        self.attached_at = applied;
+        self.commands.connect(&self.endpoint, &mut self.outputs);
+        // By default a replica with a full disk ends itself. Redis 6.2 has no such setting.
+        let setting = ["CONFIG", "SET", "replica-ignore-disk-write-errors", "yes"];
+        self.ask(&setting, Expected::Anything);
+        // Whatever the store's settings say, only the leader evicts, and a follower answers reads.
+        for name in ["replica-ignore-maxmemory", "replica-serve-stale-data"] {
+            self.ask(&["CONFIG", "SET", name, "yes"], Expected::Anything);
+        }
+        self.follow_engine();
+        self.ask(&["INFO"], Expected::Attached);
+    }
+
+    pub(super) fn follow_engine(&mut self) {
+        let (host, port) = self.feed_at.clone().unwrap_or_default();
+        self.phase = StorePhase::Attaching;
+        self.ask(&["REPLICAOF", &host, &port.to_string()], Expected::Success);
     }
 }

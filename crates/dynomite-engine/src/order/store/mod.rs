@@ -7,13 +7,12 @@
 //!      │            └────────────┼──────── Demoting ◀─────┤
 //!      └──────── Releasing ◀─────┴────────────────────────┘
 //! ```
-//!
-//! Both changes of role happen under `CLIENT PAUSE WRITE`, which also stops expiry and eviction.
 
 mod follower_feed;
-mod replies;
-
 mod leader_effects;
+mod output_buffer_limit;
+mod promote_and_demote;
+mod replies;
 mod request_window;
 
 use std::collections::VecDeque;
@@ -37,9 +36,6 @@ use crate::output::{Attempt, LinkId, Output, SessionId};
 use crate::script_error_fence::Fence;
 use crate::side_connection::{SideEvent, SideLink};
 use crate::transaction::StorePipe;
-
-/// How long a change of role may take. The pause ends by then even if this engine has died.
-const PAUSE: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(super) enum StorePhase {
@@ -166,84 +162,6 @@ impl OwnStore {
         self.expected.push_back(expected);
     }
 
-    fn pause(&mut self, now: Now) {
-        self.paused_at = now.since_start;
-        let millis = PAUSE.as_millis().to_string();
-        self.ask(&["CLIENT", "PAUSE", &millis, "WRITE"], Expected::Success);
-    }
-
-    fn unpause(&mut self, now: Now) {
-        if now.since_start.saturating_sub(self.paused_at) >= PAUSE {
-            self.events
-                .push_back(StoreEvent::Deviated("its change of role took too long"));
-        }
-        self.ask(&["CLIENT", "UNPAUSE"], Expected::Success);
-    }
-
-    fn follow_engine(&mut self) {
-        let (host, port) = self.feed_at.clone().unwrap_or_default();
-        self.phase = StorePhase::Attaching;
-        self.ask(&["REPLICAOF", &host, &port.to_string()], Expected::Success);
-    }
-
-    /// Makes the store a replica of this engine. It has the entries up to `applied`.
-    pub(super) fn attach(&mut self, applied: u64) {
-        self.reset();
-        self.attached_at = applied;
-        self.commands.connect(&self.endpoint, &mut self.outputs);
-        // By default a replica with a full disk ends itself. Redis 6.2 has no such setting.
-        let setting = ["CONFIG", "SET", "replica-ignore-disk-write-errors", "yes"];
-        self.ask(&setting, Expected::Anything);
-        // Whatever the store's settings say, only the leader evicts, and a follower answers reads.
-        for name in ["replica-ignore-maxmemory", "replica-serve-stale-data"] {
-            self.ask(&["CONFIG", "SET", name, "yes"], Expected::Anything);
-        }
-        self.follow_engine();
-        self.ask(&["INFO"], Expected::Attached);
-    }
-
-    pub(super) fn promote(&mut self, now: Now) {
-        self.phase = StorePhase::Promoting;
-        self.declines = false;
-        self.pause(now);
-        self.ask(&["REPLICAOF", "NO", "ONE"], Expected::Success);
-        self.ask_for_limit();
-        self.ask(&["INFO"], Expected::Promoted);
-    }
-
-    pub(super) fn demote(&mut self) {
-        self.end_batch();
-        self.put_limit_back();
-        self.phase = StorePhase::Demoting(None);
-        // A stuck store would begin its pause long after the pause's time has begun to count.
-        self.ask(&["PING"], Expected::Awake);
-    }
-
-    /// Ends a demotion once the log, which ends at `last`, has all effects.
-    pub(super) fn finish_demotion(&mut self, now: Now, last: u64) {
-        let StorePhase::Demoting(Some(offset)) = self.phase else {
-            return;
-        };
-        if self.stream.offset >= offset && self.batches.is_empty() && self.events.is_empty() {
-            self.effects.disconnect(&mut self.outputs);
-            self.pipe.end_watches();
-            self.attached_at = last;
-            self.follow_engine();
-            self.unpause(now);
-            self.ask(&["INFO"], Expected::Attached);
-        }
-    }
-
-    /// Makes the store a primary for writes that coordinators distribute.
-    pub(super) fn release(&mut self) {
-        if self.commands.up.is_none() {
-            self.commands.connect(&self.endpoint, &mut self.outputs);
-        }
-        self.effects.disconnect(&mut self.outputs);
-        self.phase = StorePhase::Releasing;
-        self.ask(&["REPLICAOF", "NO", "ONE"], Expected::Released);
-    }
-
     /// Whether the store still waits for the feed of an earlier engine.
     pub(super) fn is_left_attached(&self) -> bool {
         self.phase == StorePhase::Detached && self.feed.has_stray_caller()
@@ -308,39 +226,10 @@ impl OwnStore {
     }
 
     fn add_to_batch(&mut self, payload: &Bytes, level: Option<bool>) {
-        // The store would close the effects' connection rather than buffer a value above its limit.
-        let needed = 2 * (payload.len() + STORE_BYTES) as u64;
-        if self.buffer_limit > 0 && needed > self.buffer_limit {
-            self.limit_is_raised = true;
-            self.buffer_limit = needed;
-            let limit = format!("replica {needed} 0 0");
-            self.ask(
-                &["CONFIG", "SET", replies::BUFFER_LIMIT, &limit],
-                Expected::Anything,
-            );
-        }
+        self.raise_limit_for(payload);
         let (bytes, open_level) = self.open.get_or_insert_default();
         *bytes += payload.len();
         *open_level = level.or(*open_level);
-    }
-
-    fn ask_for_limit(&mut self) {
-        self.ask(&["CONFIG", "GET", replies::BUFFER_LIMIT], Expected::Limit);
-    }
-
-    fn put_limit_back(&mut self) {
-        if std::mem::take(&mut self.limit_is_raised)
-            && let Some(usual) = self.usual_limit.clone()
-        {
-            let words = [
-                &b"CONFIG"[..],
-                b"SET",
-                replies::BUFFER_LIMIT.as_bytes(),
-                &usual,
-            ];
-            self.ask(&words, Expected::Anything);
-            self.buffer_limit = replies::replica_limit(&usual);
-        }
     }
 
     pub(super) fn end_batch(&mut self) {

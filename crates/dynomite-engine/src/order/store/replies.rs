@@ -4,7 +4,7 @@ use bytes::{Bytes, BytesMut};
 use dynomite_protocol::order::OrderPosition;
 use dynomite_protocol::resp::{Request, reply};
 
-use super::leader_effects::{EffectStream, exact};
+use super::leader_effects::exact;
 use super::{OwnStore, StoreEvent, StorePhase};
 use crate::cut::CutId;
 use crate::error_text;
@@ -14,8 +14,6 @@ use crate::now::Now;
 use crate::order::limits::{ANSWER_BYTES, REPAIR_BYTES};
 use crate::order::message::put_answer;
 use crate::store_info::StoreInfo;
-
-pub(super) const BUFFER_LIMIT: &str = "client-output-buffer-limit";
 
 #[derive(Debug)]
 pub(super) enum Expected {
@@ -52,18 +50,6 @@ pub(super) enum Expected {
     Value(Bytes, i64),
     Libraries,
     Dumped(u64),
-}
-
-/// The hard limit for replicas in a value of [`BUFFER_LIMIT`]; 0 for none.
-pub(super) fn replica_limit(setting: &[u8]) -> u64 {
-    let text = String::from_utf8_lossy(setting);
-    let mut words = text
-        .split(' ')
-        .skip_while(|word| !matches!(*word, "slave" | "replica"));
-    words
-        .nth(1)
-        .and_then(|limit| limit.parse().ok())
-        .unwrap_or(0)
 }
 
 fn refusal(answer: &[u8]) -> String {
@@ -141,14 +127,7 @@ impl OwnStore {
             // A store that runs a long script answers BUSY.
             Expected::Check { .. } if reply::is_error(answer) => {}
             Expected::Check { leads } => self.checked(&StoreInfo::new(answer), leads)?,
-            Expected::Limit if !self.limit_is_raised => {
-                let pair = reply::elements(answer).unwrap_or_default();
-                self.usual_limit = pair
-                    .get(1)
-                    .and_then(reply::string)
-                    .map(|it| it.to_vec().into());
-                self.buffer_limit = self.usual_limit.as_deref().map_or(0, replica_limit);
-            }
+            Expected::Limit if !self.limit_is_raised => self.note_limit(answer),
             Expected::Anything | Expected::Repeated | Expected::Success | Expected::Limit => {}
             Expected::Overrun => {
                 let why = "the store has closed its replication stream: a request or script wrote \
@@ -190,10 +169,7 @@ impl OwnStore {
 
     fn take_answer(&mut self, origin: u64, id: u64, write: bool, answer: &[u8]) {
         self.window.note_answer(answer.len());
-        let is_refused = answer.starts_with(b"-MISCONF");
-        self.cannot_save |= is_refused;
-        self.declines |= is_refused && self.has_substitute;
-        if !self.declines || write && !is_refused {
+        if self.answers_itself(write, answer) {
             let fits =
                 answer.len() <= LARGE_ANSWER || self.answers.len() + answer.len() <= ANSWER_BYTES;
             let answer = if fits {
@@ -261,24 +237,6 @@ impl OwnStore {
         self.feed.expect(id, self.attached_at, &mut self.outputs);
         let keys = (!info.deletes_keys()).then(|| info.count("keys"));
         self.events.push_back(StoreEvent::Attached { keys });
-        Ok(())
-    }
-
-    fn promoted(&mut self, info: &StoreInfo) -> Result<(), String> {
-        let former = info.text("master_replid2");
-        if !info.is_primary() || !former.is_empty() && former != self.replication_id {
-            return Err("the store was given other data".to_owned());
-        }
-        self.feed.stop(&mut self.outputs);
-        info.text("master_replid")
-            .clone_into(&mut self.replication_id);
-        let next = info.number("second_repl_offset");
-        self.stream = EffectStream::default();
-        self.stream.offset = next.saturating_sub(1);
-        self.stream.has_relative_times = info.text("redis_version").starts_with("6.");
-        self.effects.connect(&self.endpoint, &mut self.outputs);
-        let psync = Request::from_args(&["PSYNC", &self.replication_id, &next.to_string()]);
-        self.effects.out.push(psync.raw());
         Ok(())
     }
 
