@@ -15,9 +15,9 @@ mod apply_access_file;
 mod ciphered;
 mod connection;
 mod connections;
-mod dial;
-mod links_and_tls_retry;
+mod dial_tls_or_clear;
 mod listeners;
+mod move_links_to_tls;
 mod start_and_stop;
 mod thread_turns;
 mod ticks;
@@ -41,7 +41,7 @@ use crate::admin::{self, AdminAnswer, Reply};
 use crate::bind_ports::Listener;
 use crate::clock::Clock;
 use crate::driver_event::{ClearLinkTo, DriverEvent, EventSender};
-use crate::limits::{ACCEPTS_PER_TURN, DRAIN, MAX_EVENTS};
+use crate::limits::{ACCEPTS_PER_TURN, MAX_EVENTS};
 use crate::netflix_cipher::NetflixCipher;
 use crate::settings::settings;
 use crate::thread_count::ThreadCount;
@@ -50,8 +50,8 @@ use crate::{background_and_signals, bind_ports, seeds_provider};
 use accept_tls_or_clear::{Doors, PEER_NEEDS_TLS};
 use connection::{Connection, Party};
 use connections::{ConnectionKey, Connections};
-use links_and_tls_retry::Links;
 use listeners::{CALLERS, Listeners};
+use move_links_to_tls::Links;
 use transfer::{Reading, Writing};
 
 /// The token by which the background thread wakes the loop; it follows those of the listeners.
@@ -205,15 +205,7 @@ impl Driver {
                 }
             }
             DriverEvent::Stop if self.stop_by.is_some() => {}
-            DriverEvent::Stop => {
-                tracing::info!("stopping: open requests are finished first");
-                self.stop_by = Some(Instant::now() + DRAIN);
-                for callers in CALLERS.into_iter().filter(|it| *it != Party::Store) {
-                    self.listeners.close(callers);
-                }
-                self.waiting_clients = None;
-                self.engine.handle_drain(now);
-            }
+            DriverEvent::Stop => self.begin_stop(now),
         }
     }
 

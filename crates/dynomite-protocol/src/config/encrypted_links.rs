@@ -26,4 +26,13 @@ impl Config {
             SecureLinks::All => true,
         }
     }
+
+    /// With `datacenter`, `pem_key_file` may be missing until a node of another datacenter is known.
+    pub fn needs_key_at_start(&self) -> bool {
+        match self.secure_links {
+            SecureLinks::None => false,
+            SecureLinks::Datacenter => self.seeds.iter().any(|it| self.encrypts_link_to(it)),
+            SecureLinks::Rack | SecureLinks::All => true,
+        }
+    }
 }

@@ -12,7 +12,7 @@ use dynomite_protocol::acl::{User, parse_users};
 use crate::driver_event::{DriverEvent, EventSender};
 use crate::flags::Flags;
 use crate::limits::{ACCESS_INTERVAL, MAX_ACCESS_FILE};
-pub(crate) use tls_keys::{ClientKeys, PeerKeys, common_name};
+pub(crate) use tls_keys::{ClientKeys, PeerKeys, common_name, has_expired};
 
 /// A checked access file.
 pub(crate) struct Access {
@@ -28,16 +28,6 @@ pub(crate) struct DoorRules {
     pub(crate) clients: Option<ClientKeys>,
     pub(crate) peers: Option<PeerKeys>,
     pub(crate) local_socket: Option<String>,
-}
-
-impl DoorRules {
-    /// When the certificates for clients and for peers expire, in seconds since 1970.
-    pub(crate) fn expiries(&self) -> [(&'static str, Option<i64>); 2] {
-        [
-            ("clients", self.clients.as_ref().map(|keys| keys.expires)),
-            ("peers", self.peers.as_ref().map(|keys| keys.expires)),
-        ]
-    }
 }
 
 #[derive(Debug, Default)]

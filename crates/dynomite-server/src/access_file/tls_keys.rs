@@ -1,8 +1,9 @@
-//! Certificates and keys of the access file, made ready for handshakes.
+//! Certificates and keys of the access file, made ready for handshakes, and their expiry.
 
 use std::sync::Arc;
 
 use anyhow::{Context as _, anyhow, ensure};
+use dynomite_engine::Now;
 use dynomite_protocol::access::{ClientTls, Hidden, PeerTls};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{Resumption, verify_server_cert_signed_by_trust_anchor};
@@ -17,6 +18,8 @@ use rustls::{
     CipherSuite, ClientConfig, DigitallySignedStruct, RootCertStore, ServerConfig, SignatureScheme,
     SupportedProtocolVersion,
 };
+
+use super::DoorRules;
 
 #[derive(Clone)]
 pub(crate) struct ClientKeys {
@@ -204,4 +207,30 @@ impl ServerCertVerifier for AnyHost {
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
         self.algorithms.supported_schemes()
     }
+}
+
+impl DoorRules {
+    /// When the certificates for clients and for peers expire, in seconds since 1970.
+    pub(crate) fn expiries(&self) -> [(&'static str, Option<i64>); 2] {
+        [
+            ("clients", self.clients.as_ref().map(|keys| keys.expires)),
+            ("peers", self.peers.as_ref().map(|keys| keys.expires)),
+        ]
+    }
+
+    /// An expired certificate replaces no other. It may stay, or passwords could not be changed.
+    pub(crate) fn check_expiry(&self, in_force: &Self, now: Now) -> anyhow::Result<()> {
+        for ((section, new), (_, old)) in self.expiries().into_iter().zip(in_force.expiries()) {
+            ensure!(
+                new == old || !has_expired(new, now),
+                "{section}.certificate has expired"
+            );
+        }
+        Ok(())
+    }
+}
+
+pub(crate) fn has_expired(unix_seconds: Option<i64>, now: Now) -> bool {
+    let now = i64::try_from(now.unix_millis / 1000).unwrap_or(i64::MAX);
+    unix_seconds.is_some_and(|time| time < now)
 }

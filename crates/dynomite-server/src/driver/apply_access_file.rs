@@ -1,12 +1,11 @@
 //! Puts a changed access file in force or refuses it, and ends the connections that it forbids.
 
-use anyhow::ensure;
 use dynomite_engine::Conn;
 
 use super::Driver;
 use super::accept_tls_or_clear::remove_socket_file;
 use super::connection::Party;
-use crate::access_file::{Access, DoorRules};
+use crate::access_file::{Access, has_expired};
 use crate::bind_ports;
 use crate::limits::MOVE_TO_TLS;
 use crate::tls_handshake::Port;
@@ -14,7 +13,8 @@ use crate::tls_handshake::Port;
 impl Driver {
     pub(super) fn change_access(&mut self, access: anyhow::Result<Box<Access>>) {
         let applied = access.and_then(|access| {
-            self.check_expiry(&access.doors)?;
+            let now = self.clock.now();
+            access.doors.check_expiry(&self.doors.rules, now)?;
             self.apply_access(*access)
         });
         self.doors.refused = applied.err().map(|error| format!("{error:#}"));
@@ -24,23 +24,6 @@ impl Driver {
         } else {
             tracing::info!(id, "the access file is in force");
         }
-    }
-
-    /// An expired certificate replaces no other. It may stay, or passwords could not be changed.
-    fn check_expiry(&self, new: &DoorRules) -> anyhow::Result<()> {
-        let in_force = self.doors.rules.expiries();
-        for ((section, new), (_, old)) in new.expiries().into_iter().zip(in_force) {
-            ensure!(
-                new == old || !self.has_passed(new),
-                "{section}.certificate has expired"
-            );
-        }
-        Ok(())
-    }
-
-    fn has_passed(&self, unix_seconds: Option<i64>) -> bool {
-        let now = i64::try_from(self.clock.now().unix_millis / 1000).unwrap_or(i64::MAX);
-        unix_seconds.is_some_and(|time| time < now)
     }
 
     /// Puts a file in force, or changes nothing.
@@ -58,7 +41,7 @@ impl Driver {
         }
         self.doors.rules = access.doors;
         for (section, expires) in self.doors.rules.expiries() {
-            if self.has_passed(expires) {
+            if has_expired(expires, self.clock.now()) {
                 tracing::warn!("{section}.certificate of the access file has expired");
             }
         }

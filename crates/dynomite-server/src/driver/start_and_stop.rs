@@ -1,11 +1,14 @@
-//! When a new engine lets clients in, and when a stopping engine ends.
+//! When a new engine lets clients in, and how a stopping engine ends.
 
 use std::io;
 use std::time::Instant;
 
+use dynomite_engine::Now;
+
 use super::Driver;
 use super::connection::Party;
-use crate::limits::MEET_PEERS;
+use super::listeners::CALLERS;
+use crate::limits::{DRAIN, MEET_PEERS};
 use crate::tls_handshake::Port;
 
 impl Driver {
@@ -33,5 +36,16 @@ impl Driver {
             Some(listener) => self.listeners.open(Party::At(Port::Clients), listener),
             None => Ok(()),
         }
+    }
+
+    /// Takes no new clients or peers. The store may still connect: a leader needs it to hand over.
+    pub(super) fn begin_stop(&mut self, now: Now) {
+        tracing::info!("stopping: open requests are finished first");
+        self.stop_by = Some(Instant::now() + DRAIN);
+        for callers in CALLERS.into_iter().filter(|it| *it != Party::Store) {
+            self.listeners.close(callers);
+        }
+        self.waiting_clients = None;
+        self.engine.handle_drain(now);
     }
 }

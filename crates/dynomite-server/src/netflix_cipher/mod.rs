@@ -66,16 +66,13 @@ pub(crate) struct NetflixCipher {
 }
 
 impl NetflixCipher {
-    /// `None` if nothing is encrypted. With `datacenter`, the key may be missing until a node of
-    /// another datacenter is known.
+    /// `None` if nothing is encrypted.
     pub(crate) fn new(config: &Config) -> anyhow::Result<Option<Self>> {
-        let is_key_needed = match config.secure_links {
-            SecureLinks::None => return Ok(None),
-            SecureLinks::Datacenter => config.seeds.iter().any(|it| config.encrypts_link_to(it)),
-            SecureLinks::Rack | SecureLinks::All => true,
-        };
+        if config.secure_links == SecureLinks::None {
+            return Ok(None);
+        }
         let key = Arc::new(KeyFile::new(&config.pem_key_file));
-        if is_key_needed {
+        if config.needs_key_at_start() {
             key.load().context("cannot encrypt links to peers")?;
         }
         let config = config.clone();

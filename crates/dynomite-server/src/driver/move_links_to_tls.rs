@@ -8,7 +8,7 @@ use dynomite_protocol::config::{Config, Endpoint};
 use tokio::task::AbortHandle;
 
 use super::connection::{Connection, Party, Transport};
-use super::{Driver, dial};
+use super::{Driver, dial_tls_or_clear};
 use crate::access_file::PeerKeys;
 use crate::driver_event::{ClearLinkTo, DriverEvent, LinkFailure};
 use crate::limits::{TLS_RETRY_MAX, TLS_RETRY_MIN};
@@ -89,10 +89,10 @@ impl Driver {
 
     pub(super) fn connect(&mut self, id: LinkId, attempt: Attempt, endpoint: Endpoint) {
         let task = if endpoint == self.links.store {
-            self.in_background(dial::store(id, attempt, endpoint))
+            self.in_background(dial_tls_or_clear::store(id, attempt, endpoint))
         } else {
             let keys = self.dialling_keys().cloned();
-            self.in_background(dial::peer(id, attempt, endpoint, keys))
+            self.in_background(dial_tls_or_clear::peer(id, attempt, endpoint, keys))
         };
         self.links.connecting.insert(id, (attempt, task));
     }
@@ -202,7 +202,7 @@ impl Driver {
         for (id, attempt, endpoint) in due {
             let keys = keys.clone();
             self.in_background(async move {
-                let works = dial::secure(&endpoint, &keys).await.is_ok();
+                let works = dial_tls_or_clear::secure(&endpoint, &keys).await.is_ok();
                 DriverEvent::TlsTried(id, attempt, works)
             });
         }
