@@ -9,7 +9,7 @@ pub mod log;
 
 use std::fmt;
 
-pub use format::Format;
+pub use format::{Format, Unreadable};
 
 /// The vendor of a store. Each vendor counts its own versions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -109,44 +109,12 @@ impl Release {
     pub fn is_unknown(self) -> bool {
         self.series > self.vendor.newest()
     }
-
-    /// Checks that this store can load the data of `writer`.
-    ///
-    /// # Errors
-    /// When it cannot, or is not known to.
-    pub fn reads(self, writer: Self) -> Result<(), Unreadable> {
-        let is_upgrade = self.vendor == writer.vendor && self.series >= writer.series;
-        if is_upgrade || !writer.is_unknown() && self.format().covers(writer.format()) {
-            return Ok(());
-        }
-        Err(Unreadable {
-            reader: self,
-            writer,
-        })
-    }
 }
 
 impl fmt::Display for Release {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (major, minor) = self.series;
         write!(f, "{} {major}.{minor}.{}", self.vendor, self.patch)
-    }
-}
-
-/// A store cannot load the data of another store.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("{reader} cannot read the data of {writer}: use {}", self.readers())]
-pub struct Unreadable {
-    reader: Release,
-    writer: Release,
-}
-
-impl Unreadable {
-    fn readers(&self) -> String {
-        if self.writer.is_unknown() {
-            return format!("{} or later", self.writer);
-        }
-        self.writer.format().readers()
     }
 }
 

@@ -1,5 +1,6 @@
 //! `dynomite.yml`: every key of Netflix's engine, with its checks, and a few of our own.
 
+mod defaults;
 mod directive;
 mod encrypted_links;
 mod parse;

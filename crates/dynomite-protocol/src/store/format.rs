@@ -3,7 +3,7 @@
 #[cfg(feature = "serde")]
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
-use super::{RELEASES, Vendor};
+use super::{RELEASES, Release, Vendor};
 
 /// The first nine bytes: the header of an RDB file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -103,5 +103,39 @@ impl<'de> Deserialize<'de> for Format {
         Self::parse(text.as_bytes()).ok_or_else(|| {
             de::Error::custom(format!("`{text}` is no RDB version that is known here"))
         })
+    }
+}
+
+impl Release {
+    /// Checks that this store can load the data of `writer`.
+    ///
+    /// # Errors
+    /// When it cannot, or is not known to.
+    pub fn reads(self, writer: Self) -> Result<(), Unreadable> {
+        let is_upgrade = self.vendor == writer.vendor && self.series >= writer.series;
+        if is_upgrade || !writer.is_unknown() && self.format().covers(writer.format()) {
+            return Ok(());
+        }
+        Err(Unreadable {
+            reader: self,
+            writer,
+        })
+    }
+}
+
+/// A store cannot load the data of another store.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[error("{reader} cannot read the data of {writer}: use {}", self.readers())]
+pub struct Unreadable {
+    reader: Release,
+    writer: Release,
+}
+
+impl Unreadable {
+    fn readers(&self) -> String {
+        if self.writer.is_unknown() {
+            return format!("{} or later", self.writer);
+        }
+        self.writer.format().readers()
     }
 }
