@@ -8,7 +8,7 @@ use dynomite_protocol::order::OrderFacts;
 use dynomite_protocol::seeds::Seed;
 use dynomite_protocol::topology::Datacenter;
 
-use crate::counters::{Counters, Histogram, StoreRequests};
+use crate::counters::{Counters, Histogram};
 use crate::engine::{Engine, Settings};
 use crate::link::LinkCounters;
 use crate::now::Now;
@@ -70,7 +70,6 @@ pub struct Report<'a> {
     pub sources: usize,
     /// Counters since the start.
     pub counters: &'a Counters,
-    pub store_requests: &'a StoreRequests,
     /// Latency of requests in microseconds.
     pub latency: &'a Histogram,
     /// Size of requests in bytes.
@@ -112,7 +111,6 @@ impl Engine {
             missing_writes: self.missing_writes(),
             sources: self.numbers.sources(),
             counters: &self.counters,
-            store_requests: &self.store_requests,
             latency: &self.latency,
             payload: &self.payload,
         }
@@ -147,7 +145,7 @@ impl Engine {
         self.note_capture(self.state, state);
         self.state = state;
         if state == RunState::Standby {
-            self.refuse_held(now);
+            self.expire_held(now, Duration::MAX);
         }
         self.release_held(now);
         self.touch_order(now);
@@ -175,13 +173,8 @@ impl Engine {
         self.settings.timeout = timeout;
     }
 
-    pub fn current_timeout(&self) -> Duration {
-        self.timeout()
-    }
-
     pub fn reset_histograms(&mut self) {
-        self.latency.reset();
-        self.payload.reset();
+        (self.latency, self.payload) = Default::default();
     }
 
     /// Reconnects the peer with this host name, or `all` peers.

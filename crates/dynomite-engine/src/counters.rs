@@ -21,6 +21,8 @@ pub struct Counters {
     pub fragments: u64,
     pub server_timedout_requests: u64,
     pub server_dropped_requests: u64,
+    pub store_reads: u64,
+    pub store_writes: u64,
     pub read_failover_requests: u64,
     pub held_writes_expired: u64,
     pub late_writes: u64,
@@ -31,13 +33,6 @@ pub struct Counters {
     pub refused_anonymous: u64,
     /// Answers with `NOPERM`, without those within scripts.
     pub refused_permissions: u64,
-}
-
-/// Requests to the local store by kind, under the names of Netflix's `/info`.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct StoreRequests {
-    pub read_requests: u64,
-    pub write_requests: u64,
 }
 
 /// A histogram of fixed size with eight buckets per power of two, so a quantile is at most an
@@ -96,10 +91,6 @@ impl Histogram {
     /// Counts a time in microseconds.
     pub fn record_time(&mut self, time: Duration) {
         self.record(u64::try_from(time.as_micros()).unwrap_or(u64::MAX));
-    }
-
-    pub fn reset(&mut self) {
-        *self = Self::default();
     }
 
     /// The value that `per_mille` of 1000 values do not exceed; 0 without values.

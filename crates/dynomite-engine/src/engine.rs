@@ -16,7 +16,7 @@ use crate::await_and_apply_seeds::seeds_at_start;
 use crate::blocking::{BlockedClients, WaitingLines};
 use crate::busy_script::BusyStore;
 use crate::command::LearnedCommands;
-use crate::counters::{Counters, Histogram, StoreRequests};
+use crate::counters::{Counters, Histogram};
 use crate::cut::Cuts;
 use crate::deterministic_writes::StreamClock;
 use crate::hold_during_warm_up::HeldWrites;
@@ -196,7 +196,6 @@ pub struct Engine {
     pub(crate) stream_clock: StreamClock,
     pub(crate) scripts: Scripts,
     pub(crate) counters: Counters,
-    pub(crate) store_requests: StoreRequests,
     pub(crate) latency: Histogram,
     pub(crate) payload: Histogram,
     pub(crate) draining: bool,
@@ -278,7 +277,6 @@ impl Engine {
             stream_clock: StreamClock::default(),
             scripts: Scripts::default(),
             counters: Counters::default(),
-            store_requests: StoreRequests::default(),
             latency: Histogram::default(),
             payload: Histogram::default(),
             draining: false,
@@ -328,9 +326,7 @@ impl Engine {
             let out = match to {
                 Conn::Session(id) => self.sessions.get_mut(id).map(|session| &mut session.out),
                 Conn::Link(id, attempt) => self
-                    .links
-                    .get_mut(id.0 as usize)
-                    .and_then(Option::as_mut)
+                    .link_mut(id)
                     .filter(|link| link.attempt == attempt)
                     .map(|link| &mut link.out),
             };
@@ -361,7 +357,7 @@ impl Engine {
         self.links.get_mut(id.0 as usize)?.as_mut()
     }
 
-    pub(crate) fn timeout(&self) -> Duration {
+    pub fn timeout(&self) -> Duration {
         self.settings.timeout * self.timeout_factor
     }
 
@@ -369,11 +365,7 @@ impl Engine {
     pub(crate) fn list(&mut self, to: Conn) {
         let out = match to {
             Conn::Session(id) => self.sessions.get_mut(id).map(|session| &mut session.out),
-            Conn::Link(id, _) => self
-                .links
-                .get_mut(id.0 as usize)
-                .and_then(Option::as_mut)
-                .map(|link| &mut link.out),
+            Conn::Link(id, _) => self.link_mut(id).map(|link| &mut link.out),
         };
         if let Some(out) = out.filter(|out| !out.listed) {
             out.listed = true;

@@ -95,7 +95,7 @@ impl Engine {
             let Some(write) = self.held.pop() else {
                 return;
             };
-            self.store_requests.write_requests += 1;
+            self.counters.store_writes += 1;
             self.switch.has_distributed = true;
             let message = Message {
                 purpose: write.purpose,
@@ -117,12 +117,6 @@ impl Engine {
 
     pub(crate) fn expire_held(&mut self, now: Now, limit: Duration) {
         while let Some(write) = self.held.pop_older_than(limit) {
-            self.refuse_held_write(now, &write);
-        }
-    }
-
-    pub(crate) fn refuse_held(&mut self, now: Now) {
-        while let Some(write) = self.held.pop() {
             self.refuse_held_write(now, &write);
         }
     }

@@ -114,7 +114,7 @@ mod verdict;
 mod write_numbers;
 
 pub use admin::{LinkReport, Report, UnknownPeer};
-pub use counters::{Counters, Histogram, StoreRequests};
+pub use counters::{Counters, Histogram};
 pub use cut::{Committed, Cut, CutId, CutRefused, NotCaptured};
 pub use engine::{Engine, Settings};
 pub use link::LinkCounters;

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use dynomite_protocol::config::Endpoint;
-use dynomite_protocol::dnode::{self, Header, HeaderParser, Kind, OrderState};
+use dynomite_protocol::dnode::{Header, HeaderParser, Kind, OrderState, Tag};
 use dynomite_protocol::limits::MAX_REPLY;
 use dynomite_protocol::resp::ReplyParser;
 use dynomite_protocol::seeds::Seed;
@@ -244,13 +244,14 @@ impl Link {
             let tag = match message.tag {
                 Some(tag) if self.counts() => {
                     self.highest_sent = Some(tag.number);
-                    dnode::Tag::Number(tag.number)
+                    Tag::Number(tag.number)
                 }
-                _ if self.highest_sent.is_some() => dnode::Tag::None,
-                _ if self.is_counted() => dnode::Tag::Offer,
-                _ => dnode::Tag::Where,
+                _ if self.highest_sent.is_some() => Tag::None,
+                _ if self.is_counted() => Tag::Offer,
+                _ => Tag::Where,
             };
-            self.write_header(message.id, kind, tag, payload.len());
+            self.out
+                .header(message.id, kind, self.same_dc, tag, payload.len());
         }
         match &mut self.pipe {
             Some(pipe) => pipe.push(payload, &mut self.out),
@@ -261,14 +262,10 @@ impl Link {
         self.in_flight.push_back(message);
     }
 
-    fn write_header(&mut self, id: u64, kind: Kind, tag: dnode::Tag, payload: usize) {
-        self.out.header(id, kind, self.same_dc, tag, payload);
-    }
-
     /// Sends a control message.
-    pub(crate) fn tell(&mut self, id: u64, tag: dnode::Tag, given: u64) {
+    pub(crate) fn tell(&mut self, id: u64, tag: Tag, given: u64) {
         self.highest_sent = Some(given);
-        self.write_header(id, Kind::Numbers, tag, 0);
+        self.out.header(id, Kind::Numbers, self.same_dc, tag, 0);
     }
 
     /// A lower bound of the peer's clock. Every report is late by its travel time, so the least
@@ -285,7 +282,8 @@ impl Link {
         let is_due = self.counts() && now.saturating_sub(self.timed) >= TICK;
         if let Some(time) = self.their_time(now).filter(|_| is_due) {
             self.timed = now;
-            self.write_header(0, Kind::Numbers, dnode::Tag::Sent(millis(time)), 0);
+            let sent = Tag::Sent(millis(time));
+            self.out.header(0, Kind::Numbers, self.same_dc, sent, 0);
         }
     }
 
@@ -331,21 +329,21 @@ impl Link {
                 if let Some(why) = self.mistaken(Some(&header)) {
                     return Err(why);
                 }
-                if header.kind == Kind::Numbers && header.tag == dnode::Tag::Offer {
+                if header.kind == Kind::Numbers && header.tag == Tag::Offer {
                     self.greet(Speaks::Numbers);
                     return Ok(Some(Heard::Greeting));
                 }
                 match header.tag {
-                    dnode::Tag::Order(state) => {
+                    Tag::Order(state) => {
                         self.offered_order = Some(state);
                         if self.highest_sent.is_some() {
                             self.order = Some(state);
                             return Ok(Some(Heard::OrderState));
                         }
                     }
-                    dnode::Tag::Clients(count) => self.clients = Some(count),
-                    dnode::Tag::Missing(count) => self.missing = Some(count),
-                    dnode::Tag::Clock(millis) => {
+                    Tag::Clients(count) => self.clients = Some(count),
+                    Tag::Missing(count) => self.missing = Some(count),
+                    Tag::Clock(millis) => {
                         let now = self.last_received;
                         let said = Duration::from_millis(millis);
                         let known = self.their_time(now).unwrap_or_default();
@@ -419,10 +417,10 @@ mod tests {
                 kind: Kind::Numbers,
                 encrypted: false,
                 same_dc: true,
-                tag: dnode::Tag::Clock(said),
+                tag: Tag::Clock(said),
             };
             let mut word = BytesMut::new();
-            dnode::write_header(&mut word, &header, 0);
+            dynomite_protocol::dnode::write_header(&mut word, &header, 0);
             link.receive(seconds(heard), word);
             assert!(matches!(link.next_heard(), Ok(None)));
             let time = link.their_time(seconds(heard));

@@ -36,10 +36,10 @@ impl Voters {
     /// The racks of the local datacenter, of which `counted` count; all if it is empty. A rack on
     /// the list that the ring does not have counts as one that is down.
     pub(crate) fn new(topology: &Topology<LinkId>, counted: &[String]) -> Self {
-        let names = topology.local_rack_names();
+        let racks = topology.racks();
         let counts = |name: &str| counted.is_empty() || counted.iter().any(|rack| rack == name);
         let (mut order, others): (Vec<usize>, Vec<usize>) =
-            (0..names.len()).partition(|&rack| counts(names[rack]));
+            (0..racks.len()).partition(|&rack| counts(&racks[rack].name));
         let count = order.len();
         order.extend(others);
         let own = order
@@ -47,7 +47,7 @@ impl Voters {
             .position(|&rack| rack == topology.local_rack())
             .unwrap_or(0);
         let listed = if counted.is_empty() {
-            names.len()
+            racks.len()
         } else {
             counted.len()
         };

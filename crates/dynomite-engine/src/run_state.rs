@@ -93,8 +93,8 @@ impl Engine {
             }
             Admission::Send => {
                 match message.access {
-                    Access::Read => self.store_requests.read_requests += 1,
-                    Access::Write => self.store_requests.write_requests += 1,
+                    Access::Read => self.counters.store_reads += 1,
+                    Access::Write => self.counters.store_writes += 1,
                 }
                 self.switch.has_distributed |= message.access == Access::Write;
                 self.transmit(now, target, message)
@@ -102,7 +102,7 @@ impl Engine {
         };
         match (message.tag, &vote) {
             // For a local write, `ask_numbered` records the loss once the number is used.
-            (Some(tag), Vote::Gone(_)) if tag.source != self.numbers.own() => {
+            (Some(tag), Vote::Gone(_)) if tag.source != self.numbers.own => {
                 self.numbers.passed(tag);
             }
             (Some(tag), Vote::Pending | Vote::Doubtful) => self.numbers.arrived(tag),

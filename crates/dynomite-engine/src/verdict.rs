@@ -41,6 +41,13 @@ impl Vote {
         }
     }
 
+    fn good(&self) -> Option<&Bytes> {
+        match self {
+            Self::Good(reply) => Some(reply),
+            _ => None,
+        }
+    }
+
     pub(crate) fn is_open(&self) -> bool {
         matches!(self, Self::Unsent | Self::Pending | Self::Doubtful)
     }
@@ -88,10 +95,7 @@ pub(crate) fn verdict(question: &Question, votes: &[Vote]) -> Verdict {
 }
 
 fn first_good(votes: &[Vote]) -> Option<Bytes> {
-    votes.iter().find_map(|vote| match vote {
-        Vote::Good(reply) => Some(reply.clone()),
-        _ => None,
-    })
+    votes.iter().find_map(Vote::good).cloned()
 }
 
 fn first_bad(votes: &[Vote]) -> Option<Bytes> {
@@ -152,13 +156,7 @@ fn one_write(question: &Question, votes: &[Vote]) -> Verdict {
 fn quorum(question: &Question, votes: &[Vote], must_agree: bool) -> Verdict {
     let needed = question.needed;
     let votes = &votes[..question.voters.min(votes.len())];
-    let good: Vec<&Bytes> = votes
-        .iter()
-        .filter_map(|vote| match vote {
-            Vote::Good(reply) => Some(reply),
-            _ => None,
-        })
-        .collect();
+    let good: Vec<&Bytes> = votes.iter().filter_map(Vote::good).collect();
     let open = votes.iter().filter(|vote| vote.is_open()).count();
     if good.len() >= needed {
         let agreed = good.iter().find(|reply| {
@@ -177,10 +175,7 @@ fn quorum(question: &Question, votes: &[Vote], must_agree: bool) -> Verdict {
     if open > 0 {
         return Verdict::Wait;
     }
-    let own = match votes.get(question.own) {
-        Some(Vote::Good(reply)) => Some(reply),
-        _ => None,
-    };
+    let own = votes.get(question.own).and_then(Vote::good);
     let fallback = if must_agree {
         None
     } else {

@@ -81,7 +81,8 @@ pub(crate) struct Numbers {
     given: BTreeMap<Token, u64>,
     sources: SlotMap<SourceId, Coordinator>,
     by_name: HashMap<Arc<str>, SourceId>,
-    own: SourceId,
+    /// The local engine as a source.
+    pub(crate) own: SourceId,
     pub(crate) capture: Capture,
 }
 
@@ -115,19 +116,9 @@ impl Numbers {
         id
     }
 
-    /// The local engine as a source.
-    pub(crate) fn own(&self) -> SourceId {
-        self.own
-    }
-
     /// The highest number given for a token.
     pub(crate) fn given(&self, token: Token) -> u64 {
         self.given.get(&token).copied().unwrap_or(0)
-    }
-
-    /// A number was used.
-    pub(crate) fn give(&mut self, token: Token, number: u64) {
-        self.given.insert(token, number);
     }
 
     /// A coordinator introduces itself on a connection. Returns the source, and the connection it
@@ -329,7 +320,7 @@ impl Engine {
         };
         let targets = part.targets.clone();
         let tag = WriteNumber {
-            source: self.numbers.own(),
+            source: self.numbers.own,
             number: self.numbers.given(home) + 1,
         };
         let mut taken = false;
@@ -342,7 +333,7 @@ impl Engine {
         }
         if taken {
             self.switch.has_distributed = true;
-            self.numbers.give(home, tag.number);
+            self.numbers.given.insert(home, tag.number);
             if home == self.settings.token {
                 // If the local store refused the write, this node now misses it.
                 self.numbers.passed(tag);

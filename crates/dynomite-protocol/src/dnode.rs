@@ -37,6 +37,7 @@ use std::ops::Range;
 use bytes::{Buf, BufMut, BytesMut};
 
 use crate::limits::{MAX_INCARNATION, MAX_PEER_DATA, MAX_PEER_GARBAGE, MAX_PEER_HEADER, MAX_RING};
+use crate::resp::write;
 use crate::token::Token;
 
 /// The first word of every message between peers.
@@ -301,18 +302,7 @@ impl HeaderLine {
     }
 
     fn number(&mut self, number: u64) {
-        let mut digits = [0; 20];
-        let mut at = digits.len();
-        let mut rest = number;
-        loop {
-            at -= 1;
-            digits[at] = b'0' + (rest % 10) as u8;
-            rest /= 10;
-            if rest == 0 {
-                break;
-            }
-        }
-        self.put(&digits[at..]);
+        self.put(write::digits(number, &mut [0; 20]));
     }
 
     /// Length and text of a `data` field: a letter and a number.

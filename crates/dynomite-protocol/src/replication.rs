@@ -208,10 +208,6 @@ impl Replies {
         self.at.as_ref().map(|(id, offset)| (id.as_str(), *offset))
     }
 
-    pub fn is_in_stream(&self) -> bool {
-        matches!(self.phase, Phase::Stream)
-    }
-
     /// Takes one piece from the front of `buffer`, or `None` when more bytes are needed. It
     /// leaves at most [`MAX_HANDSHAKE_LINE`] bytes there.
     ///
@@ -221,7 +217,7 @@ impl Replies {
         match self.phase {
             Phase::Sized(0) => {
                 self.phase = Phase::Stream;
-                return Ok(piece(Bytes::new(), What::SnapshotEnd));
+                return Ok(Some(piece(Bytes::new(), What::SnapshotEnd)));
             }
             _ if buffer.is_empty() => return Ok(None),
             Phase::Handshake | Phase::Head => {}
@@ -233,18 +229,18 @@ impl Replies {
                 } else {
                     Phase::Bulk(left)
                 };
-                return Ok(piece(raw, What::Reply));
+                return Ok(Some(piece(raw, What::Reply)));
             }
             Phase::Sized(left) => {
                 let raw = take(buffer, left);
                 self.phase = Phase::Sized(left - raw.len() as u64);
-                return Ok(piece(raw, What::Snapshot));
+                return Ok(Some(piece(raw, What::Snapshot)));
             }
             Phase::Marked(mark) => return Ok(self.marked(buffer, &mark)),
             Phase::Stream => return Ok(self.stream(buffer)),
         }
         if buffer[0] == b'\n' {
-            return Ok(piece(buffer.split_to(1).freeze(), What::KeepAlive));
+            return Ok(Some(piece(buffer.split_to(1).freeze(), What::KeepAlive)));
         }
         let window = &buffer[..buffer.len().min(MAX_HANDSHAKE_LINE)];
         let Some(end) = memchr(b'\n', window) else {
@@ -258,7 +254,7 @@ impl Replies {
             Phase::Head => self.head(&raw)?,
             _ => self.line(&raw)?,
         };
-        Ok(piece(raw, what))
+        Ok(Some(piece(raw, what)))
     }
 
     fn line(&mut self, raw: &[u8]) -> Result<What, ReplicationError> {
@@ -321,14 +317,12 @@ impl Replies {
         let end = match memmem::find(buffer, mark) {
             Some(0) => {
                 self.phase = Phase::Stream;
-                return piece(buffer.split_to(EOF_MARK).freeze(), What::SnapshotEnd);
+                return Some(piece(buffer.split_to(EOF_MARK).freeze(), What::SnapshotEnd));
             }
             Some(at) => at,
             None => buffer.len() - begun(buffer, mark),
         };
-        (end > 0)
-            .then(|| piece(buffer.split_to(end).freeze(), What::Snapshot))
-            .flatten()
+        (end > 0).then(|| piece(buffer.split_to(end).freeze(), What::Snapshot))
     }
 
     fn stream(&mut self, buffer: &mut BytesMut) -> Option<Piece> {
@@ -336,16 +330,12 @@ impl Replies {
         let (_, offset) = self.at.as_mut()?;
         let from = *offset;
         *offset = offset.saturating_add(raw.len() as u64);
-        piece(raw, What::Stream { from })
+        Some(piece(raw, What::Stream { from }))
     }
 }
 
-#[expect(
-    clippy::unnecessary_wraps,
-    reason = "every caller returns it as it comes"
-)]
-fn piece(raw: Bytes, what: What) -> Option<Piece> {
-    Some(Piece { raw, what })
+fn piece(raw: Bytes, what: What) -> Piece {
+    Piece { raw, what }
 }
 
 fn take(buffer: &mut BytesMut, most: u64) -> Bytes {
@@ -376,6 +366,12 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+
+    impl Replies {
+        fn is_in_stream(&self) -> bool {
+            matches!(self.phase, Phase::Stream)
+        }
+    }
 
     const ID: &str = "8c0e2c7b2f9f5f0a6d3f2b1c4d5e6f708192a3b4";
     const MARK: &str = "0132f4a9c7700be18d5f6a2b3c4d9e8f7a6b5c4d";

@@ -161,15 +161,15 @@ pub fn check_list(seeds: &[Seed]) -> Result<(), InvalidSeed> {
     Ok(())
 }
 
-/// Writes a list as seeds providers give it.
-pub fn print_list(seeds: &[Seed]) -> String {
-    let entries: Vec<String> = seeds.iter().map(Seed::to_string).collect();
-    entries.join("|")
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// Writes a list as seeds providers give it.
+    fn print_list(seeds: &[Seed]) -> String {
+        let entries: Vec<String> = seeds.iter().map(Seed::to_string).collect();
+        entries.join("|")
+    }
 
     #[test]
     fn seeds_are_read_by_address_and_by_name() {

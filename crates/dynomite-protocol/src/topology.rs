@@ -138,11 +138,6 @@ impl<N: Copy> Topology<N> {
         (1..racks.len()).all(|rack| tokens(rack).eq(tokens(0)))
     }
 
-    /// The names of the local racks, in the order of [`Segment::local`].
-    pub fn local_rack_names(&self) -> Vec<&str> {
-        self.racks().iter().map(|rack| rack.name.as_str()).collect()
-    }
-
     pub fn datacenters(&self) -> &[Datacenter<N>] {
         &self.datacenters
     }

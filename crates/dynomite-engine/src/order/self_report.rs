@@ -6,7 +6,6 @@ use super::entry_log_and_trim::Log;
 use super::limits::SILENT;
 use super::message::{OrderMessage, Stance, Status};
 use super::replica::{Action, Duty, Replica};
-use super::replica_silence::Peer;
 use crate::now::millis;
 
 /// Terms that a status lists. A replica that has missed more elections is copied.
@@ -80,15 +79,13 @@ impl Replica {
             Duty::None if self.log.is_some() || self.lost => (OrderRole::Waiting, ""),
             Duty::None => (OrderRole::Classical, ""),
         };
-        let of_leader = leader
-            .and_then(Peer::heard)
-            .is_some_and(|it| it.stance.majority);
+
         OrderFacts {
             wanted: self.wish.is_some(),
             obstacle: String::new(),
             role,
             leader: leader_rack.to_owned(),
-            majority: of_leader || self.is_followed_by_majority(),
+            majority: self.has_quorum(),
             admitted: self.admitted,
             position: self.position(),
             needs_copy: self.needs_copy || self.lost,

@@ -278,14 +278,12 @@ impl Engine {
         };
         let segment = self.segment_of_all(tokens.into_iter().chain([token]))?;
         self.check_decider("watch", segment)?;
-        self.set_watch(
-            id,
-            Some(Watch::Sent(SentWatch {
-                number,
-                count,
-                token,
-            })),
-        );
+        let sent = SentWatch {
+            number,
+            count,
+            token,
+        };
+        self.set_watch(id, Some(Watch::Sent(sent)));
         let block = Block {
             verb: Verb::Watch,
             watch: self.watch_name(number),

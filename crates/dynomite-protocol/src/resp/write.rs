@@ -4,23 +4,25 @@ use bytes::{BufMut, Bytes, BytesMut};
 
 pub const OK: Bytes = Bytes::from_static(b"+OK\r\n");
 
-fn header(out: &mut BytesMut, kind: u8, number: i64) {
-    let mut digits = [0_u8; 20];
-    let mut at = digits.len();
-    let mut rest = number.unsigned_abs();
+/// A number in decimal, written at the end of `buffer`.
+pub(crate) fn digits(mut number: u64, buffer: &mut [u8; 20]) -> &[u8] {
+    let mut at = buffer.len();
     loop {
         at -= 1;
-        digits[at] = b'0' + u8::try_from(rest % 10).unwrap_or(0);
-        rest /= 10;
-        if rest == 0 {
-            break;
+        buffer[at] = b'0' + (number % 10) as u8;
+        number /= 10;
+        if number == 0 {
+            return &buffer[at..];
         }
     }
+}
+
+fn header(out: &mut BytesMut, kind: u8, number: i64) {
     out.put_u8(kind);
     if number < 0 {
         out.put_u8(b'-');
     }
-    out.put_slice(&digits[at..]);
+    out.put_slice(digits(number.unsigned_abs(), &mut [0; 20]));
     out.put_slice(b"\r\n");
 }
 

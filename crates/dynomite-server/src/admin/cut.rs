@@ -1,7 +1,9 @@
 //! `/cut` and `/capture`: the routes that the sidecars of donor and newcomer call at the end of a
 //! copy.
 
-use dynomite_engine::{Cut, CutRefused, Engine, NotCaptured, Now};
+use std::fmt::Display;
+
+use dynomite_engine::{Cut, Engine, NotCaptured, Now};
 use dynomite_protocol::received::Received;
 use hyper::StatusCode;
 use serde_json::json;
@@ -17,15 +19,8 @@ pub(crate) fn cut_json(cut: &Cut) -> AdminAnswer {
     })))
 }
 
-pub(crate) fn refused(why: &CutRefused) -> AdminAnswer {
-    conflict(why)
-}
-
-fn conflict(why: &impl ToString) -> AdminAnswer {
-    AdminAnswer {
-        status: StatusCode::CONFLICT,
-        ..AdminAnswer::plain(format!("{}\n", why.to_string()))
-    }
+pub(crate) fn refused(why: &impl Display) -> AdminAnswer {
+    AdminAnswer::plain(StatusCode::CONFLICT, format!("{why}\n"))
 }
 
 /// Answers `/capture/check` and `/capture/commit`. The body is the `received` of a cut.
@@ -33,12 +28,8 @@ pub(super) fn capture(engine: &mut Engine, now: Now, commit: bool, body: &[u8]) 
     let received: Received = match serde_json::from_slice(body) {
         Ok(received) => received,
         Err(error) => {
-            return AdminAnswer {
-                status: StatusCode::BAD_REQUEST,
-                ..AdminAnswer::plain(format!(
-                    "the body is not the `received` of a cut: {error}\n"
-                ))
-            };
+            let why = format!("the body is not the `received` of a cut: {error}\n");
+            return AdminAnswer::plain(StatusCode::BAD_REQUEST, why);
         }
     };
     let outcome: Result<_, NotCaptured> = if commit {
@@ -51,7 +42,7 @@ pub(super) fn capture(engine: &mut Engine, now: Now, commit: bool, body: &[u8]) 
             .map(|()| json!({"covered": true}))
     };
     outcome.map_or_else(
-        |why| conflict(&why),
+        |why| refused(&why),
         |value| AdminAnswer::text(pretty(&value)),
     )
 }

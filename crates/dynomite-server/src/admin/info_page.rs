@@ -1,10 +1,10 @@
 //! `/info`, `/cluster_describe` and `/peers`.
 
-use std::time::{SystemTime, UNIX_EPOCH};
-
 use dynomite_engine::{LinkId, LinkReport, Now, Report};
 use dynomite_protocol::access::AccessFacts;
 use dynomite_protocol::received::Received;
+use dynomite_protocol::token::Token;
+use dynomite_protocol::topology::Rack;
 use serde_json::{Map, Value, json};
 
 use crate::admin::routes::pretty;
@@ -45,12 +45,6 @@ unreached                     nodes of other datacenters that get nothing, and w
 missing_writes                numbered writes that did not reach this node
 late_writes                   numbered writes refused because they came too late: given up, or overtaken by a later one
 ";
-
-fn unix_seconds() -> u64 {
-    SystemTime::now()
-        .duration_since(UNIX_EPOCH)
-        .map_or(0, |time| time.as_secs())
-}
 
 /// Resident memory in kilobytes, 0 where the system does not say.
 pub(super) fn resident_kilobytes() -> u64 {
@@ -116,7 +110,7 @@ pub(super) fn render(
     put("source", json!(host_name()));
     put("version", json!(env!("CARGO_PKG_VERSION")));
     put("uptime", json!(now.since_start.as_secs()));
-    put("timestamp", json!(unix_seconds()));
+    put("timestamp", json!(now.unix_millis / 1000));
     put("rack", json!(report.settings.rack));
     put("dc", json!(report.settings.datacenter));
     for (name, histogram) in [
@@ -151,11 +145,8 @@ pub(super) fn render(
     );
     put("seeds_applied", json!(report.counters.seeds_applied));
     put("token", json!(report.settings.token.0));
-    let peers = report
-        .links
-        .iter()
-        .filter(|link| link.peer.is_some() && link.connected);
-    put("peers_connected", json!(peers.count()));
+    let peers = sum(report.links.iter().filter(|link| link.peer.is_some()));
+    put("peers_connected", json!(peers.connected));
     put("peers", peers_value(report));
     put("unreached", unreached(report, now));
     put(
@@ -201,6 +192,7 @@ fn pool_value(report: &Report<'_>) -> Value {
     let is_remote = |link: &&LinkReport| link.peer.is_some() && !is_local(link);
     let local = sum(report.links.iter().filter(is_local));
     let remote = sum(report.links.iter().filter(is_remote));
+    let peers = sum(report.links.iter().filter(|link| link.peer.is_some()));
     let counters = report.counters;
     let counted: &[(&str, u64)] = &[
         ("client_eof", counters.client_eof),
@@ -236,22 +228,16 @@ fn pool_value(report: &Report<'_>) -> Value {
             "remote_peer_failover_requests",
             counters.remote_peer_failover_requests,
         ),
-        ("peer_eof", local.disconnects + remote.disconnects),
+        ("peer_eof", peers.disconnects),
         ("peer_err", 0),
         ("peer_timedout", local.timeouts),
         ("remote_peer_timedout", remote.timeouts),
-        ("peer_connections", local.connected + remote.connected),
+        ("peer_connections", peers.connected),
         ("peer_forward_error", counters.forward_error),
-        ("peer_requests", local.requests + remote.requests),
-        (
-            "peer_request_bytes",
-            local.request_bytes + remote.request_bytes,
-        ),
-        ("peer_responses", local.responses + remote.responses),
-        (
-            "peer_response_bytes",
-            local.response_bytes + remote.response_bytes,
-        ),
+        ("peer_requests", peers.requests),
+        ("peer_request_bytes", peers.request_bytes),
+        ("peer_responses", peers.responses),
+        ("peer_response_bytes", peers.response_bytes),
         ("peer_ejected_at", 0),
         ("peer_ejects", 0),
         ("peer_in_queue", 0),
@@ -262,10 +248,7 @@ fn pool_value(report: &Report<'_>) -> Value {
         ("remote_peer_out_queue", remote.in_flight as u64),
         ("peer_out_queue_bytes", 0),
         ("remote_peer_out_queue_bytes", 0),
-        (
-            "peer_mismatch_requests",
-            local.mismatches + remote.mismatches,
-        ),
+        ("peer_mismatch_requests", peers.mismatches),
         ("forward_error", counters.forward_error),
         ("fragments", counters.fragments),
         ("stats_count", 0),
@@ -294,9 +277,9 @@ fn store_value(report: &Report<'_>, store: &LinkReport) -> Value {
         "server_ejected_at": 0,
         "server_dropped_requests": report.counters.server_dropped_requests,
         "server_timedout_requests": report.counters.server_timedout_requests,
-        "read_requests": report.store_requests.read_requests,
+        "read_requests": report.counters.store_reads,
         "read_request_bytes": 0,
-        "write_requests": report.store_requests.write_requests,
+        "write_requests": report.counters.store_writes,
         "write_request_bytes": store.counters.request_bytes,
         "read_responses": store.counters.responses,
         "read_response_bytes": store.counters.response_bytes,
@@ -374,7 +357,7 @@ pub(super) fn peers(report: &Report<'_>) -> String {
 
 /// The JSON of `/cluster_describe`, in the shape of Netflix's engine.
 pub(super) fn describe(report: &Report<'_>) -> String {
-    let server = |token: u32, id: LinkId| {
+    let server = |&(Token(token), id): &(Token, LinkId)| {
         let peer = report.links.iter().find(|link| link.id == id);
         let peer = peer.and_then(|link| link.peer.as_ref());
         let (host, port) = match peer {
@@ -383,24 +366,13 @@ pub(super) fn describe(report: &Report<'_>) -> String {
         };
         json!({"name": host, "host": host, "port": port, "token": token})
     };
-    let datacenters: Vec<Value> = report
-        .datacenters
-        .iter()
-        .map(|datacenter| {
-            let racks: Vec<Value> = datacenter
-                .racks
-                .iter()
-                .map(|rack| {
-                    let servers: Vec<Value> = rack
-                        .nodes
-                        .iter()
-                        .map(|(token, id)| server(token.0, *id))
-                        .collect();
-                    json!({"name": rack.name, "servers": servers})
-                })
-                .collect();
-            json!({"name": datacenter.name, "racks": racks})
-        })
-        .collect();
-    pretty(&json!({"dcs": datacenters}))
+    let rack = |rack: &Rack<LinkId>| {
+        let servers: Value = rack.nodes.iter().map(server).collect();
+        json!({"name": rack.name, "servers": servers})
+    };
+    let datacenters = report.datacenters.iter().map(|datacenter| {
+        let racks: Value = datacenter.racks.iter().map(rack).collect();
+        json!({"name": datacenter.name, "racks": racks})
+    });
+    pretty(&json!({"dcs": datacenters.collect::<Value>()}))
 }

@@ -39,9 +39,9 @@ impl AdminAnswer {
         }
     }
 
-    pub(crate) fn plain(body: String) -> Self {
+    pub(crate) fn plain(status: StatusCode, body: String) -> Self {
         Self {
-            status: StatusCode::OK,
+            status,
             body,
             content_type: "text/plain; charset=utf-8",
         }
@@ -102,10 +102,10 @@ pub(crate) fn answer(
         (["capture", "check"], Some(body)) => Reply::Now(cut::capture(engine, now, false, body)),
         (["capture", "commit"], Some(body)) => Reply::Now(cut::capture(engine, now, true, body)),
         // A wrong method must not look like success here.
-        (["capture", ..], None) => Reply::Now(AdminAnswer {
-            status: StatusCode::METHOD_NOT_ALLOWED,
-            ..AdminAnswer::plain("POST the `received` of a cut\n".to_owned())
-        }),
+        (["capture", ..], None) => Reply::Now(AdminAnswer::plain(
+            StatusCode::METHOD_NOT_ALLOWED,
+            "POST the `received` of a cut\n".to_owned(),
+        )),
         (_, Some(_)) => Reply::Now(ok()),
         (words, None) => Reply::Now(get(engine, now, pool, access, words)),
     }
@@ -145,10 +145,9 @@ fn get(
             ))
         }
         ["set_consistency", which, level] => set_consistency(engine, which, level),
-        ["get_timeout"] => AdminAnswer::text(format!(
-            "Timeout: {} ms\n",
-            engine.current_timeout().as_millis()
-        )),
+        ["get_timeout"] => {
+            AdminAnswer::text(format!("Timeout: {} ms\n", engine.timeout().as_millis()))
+        }
         ["set_timeout", milliseconds] => {
             if let Ok(milliseconds @ 1..) = milliseconds.parse::<u32>() {
                 engine.set_timeout(Duration::from_millis(milliseconds.into()));
