@@ -41,14 +41,12 @@ pub struct LinkReport {
 
 #[derive(Debug)]
 pub struct Report<'a> {
-    /// The settings at start.
     pub settings: &'a Settings,
     pub state: RunState,
     pub read_consistency: Consistency,
     pub write_consistency: Consistency,
     /// The racks that count for a quorum; empty means all.
     pub quorum_racks: &'a [String],
-    /// The order of this node's token.
     pub order: OrderFacts,
     pub timeout_factor: u32,
     pub clients: usize,
@@ -57,7 +55,6 @@ pub struct Report<'a> {
     /// Unanswered requests of clients and peers.
     pub in_flight: usize,
     pub in_flight_bytes: usize,
-    /// Writes held back by `WRITES_ONLY`.
     pub held_writes: usize,
     /// Whether the ring is known, from the file or from a seeds provider.
     pub topology_known: bool,

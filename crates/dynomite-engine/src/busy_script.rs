@@ -54,7 +54,6 @@ impl Engine {
         Some(link.in_flight.front()?.sent.max(link.last_received))
     }
 
-    /// The store's `BUSY`, while its script runs.
     pub(crate) fn busy_error(&self) -> Option<Bytes> {
         let (error, since) = self.busy.error.as_ref()?;
         (self.store_silent_since() == Some(*since)).then(|| error.clone())

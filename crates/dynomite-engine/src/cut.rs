@@ -54,18 +54,14 @@ pub enum CutRefused {
     /// The node is in a warm-up: its store may lack held writes.
     #[error("this node is {0}, not NORMAL: take another donor, or wait until it serves")]
     State(RunState),
-    /// Its store is away.
     #[error("the store is not connected, or takes no more: wait for it, or take another donor")]
     Store,
-    /// It still has writes that are to be released.
     #[error("writes that were held back are still on their way to the store: try again")]
     Held,
-    /// An engine does not number its writes.
     #[error("{0}")]
     NotCounted(NotCounted),
     #[error("{MAX_CUTS} cuts are being made already: try again")]
     Busy,
-    /// The store did not report its replication offset.
     #[error("the store's answer to INFO tells no replication offset of a primary: {0}")]
     Answer(String),
 }
@@ -81,10 +77,8 @@ pub struct NotCounted(pub String);
 /// Why the held writes cannot be applied on top of a copy.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum NotCaptured {
-    /// Nothing is held back.
     #[error("this node is {0}: only in WRITES_ONLY are writes captured")]
     State(RunState),
-    /// Writes were refused.
     #[error(
         "writes were refused since WRITES_ONLY began (they waited for longer than the timeout, \
          or were too many): go back to STANDBY and begin again"
@@ -105,7 +99,6 @@ pub enum NotCaptured {
     NotCounted(NotCounted),
 }
 
-/// The fate of the held writes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Committed {
     /// Writes released, in order.
@@ -114,7 +107,6 @@ pub struct Committed {
     pub dropped: usize,
 }
 
-/// Cuts that wait for the store's answer.
 #[derive(Debug, Default)]
 pub(crate) struct Cuts {
     pending: Vec<(CutId, Received)>,
@@ -285,7 +277,6 @@ impl Engine {
         }
     }
 
-    /// Captures begin and end with `WRITES_ONLY`.
     pub(crate) fn note_capture(&mut self, from: RunState, to: RunState) {
         match (from, to) {
             (RunState::WritesOnly, RunState::WritesOnly) => {}

@@ -22,7 +22,6 @@ pub const PEER_NOT_CONNECTED: &[u8] = b"-ERR Peer: Peer Node is not connected\r\
 pub const PEER_REFUSED: &[u8] = b"-ERR Peer: Peer Node refused connection\r\n";
 /// The store is away, or it did not answer in time.
 pub const STORE_REFUSED: &[u8] = b"-ERR Storage: Datastore refused connection\r\n";
-/// A script names keys of several nodes.
 pub const SCRIPT_SPANS: &[u8] = b"-ERR Dynomite: Keys in the script cannot span multiple nodes\r\n";
 /// An unknown script digest. The text is that of Redis, so that clients then send the script.
 pub const NO_SCRIPT: &[u8] = b"-NOSCRIPT No matching script. Please use EVAL.\r\n";
@@ -32,7 +31,6 @@ pub const LONG_SCRIPT: &[u8] =
 /// A cursor of a scan that no store can go on with.
 pub const OLD_CURSOR: &[u8] =
     b"-ERR Dynomite: The nodes of the ring have changed since this scan began, or the scanned store is away or has restarted: begin again with cursor 0\r\n";
-/// A pattern of `SORT` names keys that may be on other nodes.
 pub const SORT_SPANS: &[u8] =
     b"-ERR Dynomite: BY and GET of SORT name keys that may be on other nodes: read them with MGET\r\n";
 /// The order ended, or an engine was replaced, while a request was on its way.
@@ -48,7 +46,6 @@ pub const ONE_DATABASE: &str = "ERR DB index is out of range: a ring has one dat
 pub const OVERLOADED: &[u8] = b"-ERR Dynomite: Too many requests in flight\r\n";
 pub const TOO_MANY_SUBSCRIPTIONS: &[u8] =
     b"-ERR Dynomite: Too many subscriptions at this node: use patterns, or more nodes\r\n";
-/// A peer connected to the client port.
 pub const CLIENTS_ONLY: &[u8] =
     b"-ERR Dynomite: This port is for clients; peers connect to that of dyn_listen, 8101 by default\r\n";
 /// An empty key: Netflix's engine closes the connection when it sees one.

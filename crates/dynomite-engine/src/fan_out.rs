@@ -30,7 +30,6 @@ pub(crate) struct Message<'a> {
 }
 
 impl Engine {
-    /// Carries out the plan for a request.
     pub(crate) fn follow(&mut self, now: Now, id: SessionId, sequence: u64, plan: RequestPlan) {
         match plan {
             RequestPlan::Answer(answer) => self.answer(id, sequence, answer),

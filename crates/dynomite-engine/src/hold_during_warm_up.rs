@@ -51,7 +51,6 @@ impl HeldWrites {
         Some(write)
     }
 
-    /// Takes the oldest write if it was there before `limit`.
     pub(crate) fn pop_older_than(&mut self, limit: Duration) -> Option<HeldWrite> {
         let due = self.queue.front().is_some_and(|write| write.since <= limit);
         if due { self.pop() } else { None }

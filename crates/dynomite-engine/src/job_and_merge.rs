@@ -61,7 +61,6 @@ pub(crate) enum Numbering {
     None,
     /// The next number of this token, for the nodes with the token.
     Home(Token),
-    /// The number from its coordinator.
     Given(WriteNumber),
 }
 
@@ -105,7 +104,6 @@ pub(crate) enum Merge {
     Lists,
     /// The first non-null answer, starting at this index.
     Any(usize),
-    /// A page of a scan.
     Page(Continuation),
     Sum,
     /// All give the same answer, such as `+OK`.
@@ -116,7 +114,6 @@ pub(crate) enum Merge {
     Question(Box<StoreQuestion>),
     /// An answer that may show libraries of functions.
     Libraries,
-    /// The answers to the commands of a transaction.
     Transaction(Box<ExecLayout>),
     /// One part, for the blocked client with this ticket.
     Attempt(u64),

@@ -36,7 +36,6 @@ const PLACES: usize = 16 * 1024;
 /// A time is kept in units of so many milliseconds, so that four bytes are enough for two years.
 const UNIT_MILLIS: u128 = 16;
 
-/// How a write relates to later writes of its keys.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum WriteArrival {
     /// No later write is known.
@@ -74,7 +73,6 @@ struct Written {
     changed: u32,
 }
 
-/// The last writes.
 #[derive(Debug)]
 pub(crate) struct RecentWrites(Vec<Written>);
 
@@ -89,7 +87,6 @@ fn units(time: Duration) -> u32 {
 }
 
 impl RecentWrites {
-    /// A write to this key was sent at this time.
     fn note(&mut self, key: KeyDigest, sent: Duration, effect: Effect) {
         let written = &mut self.0[key.place()];
         if written.key != key {
@@ -106,7 +103,6 @@ impl RecentWrites {
         *last = units(sent).max(*last);
     }
 
-    /// Classifies a write that was sent at this time.
     fn arrival(&self, key: KeyDigest, sent: Duration, effect: Effect) -> WriteArrival {
         let limit = units(sent + OVERTAKEN);
         let written = self.0[key.place()];
@@ -156,7 +152,6 @@ impl Engine {
         arrival
     }
 
-    /// The keys of a write that belong to this node.
     fn keys_here(&self, command: &Command, request: &Request) -> SmallVec<[KeyDigest; 4]> {
         let places = command::all_keys_of(command, request).unwrap_or_default();
         let keys = places.iter().map(|&at| request.arg(at));

@@ -106,7 +106,6 @@ pub(crate) struct Link {
     pub(crate) serving: bool,
     /// An answer is overdue.
     pub(crate) suspect: bool,
-    /// Whether the other engine numbers writes.
     pub(crate) speaks: Speaks,
     /// The highest write number sent over this connection. `None` until the peer has answered the
     /// first probe; until then it gets no request.
@@ -203,7 +202,6 @@ impl Link {
         self.takes_requests() && self.serving && !self.suspect
     }
 
-    /// Whether the peer takes messages of the order, and notices.
     pub(crate) fn takes_order_messages(&self) -> bool {
         self.takes_requests() && self.order.is_some()
     }
@@ -262,7 +260,6 @@ impl Link {
         self.in_flight.push_back(message);
     }
 
-    /// Sends a control message.
     pub(crate) fn tell(&mut self, id: u64, tag: Tag, given: u64) {
         self.highest_sent = Some(given);
         self.out.header(id, Kind::Numbers, self.same_dc, tag, 0);

@@ -31,7 +31,6 @@ enum Stage {
     Dialling,
     Draining {
         probe: InFlight,
-        /// The highest write number before the held requests.
         highest_before_held: u64,
     },
     Moved,

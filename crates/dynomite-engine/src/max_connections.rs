@@ -19,7 +19,6 @@ pub enum SessionKind {
 }
 
 impl Engine {
-    /// A connection was accepted.
     pub fn handle_accept(&mut self, kind: SessionKind) -> Result<SessionId, Refused> {
         if self.draining && kind != SessionKind::Store {
             return Err(Refused);
@@ -45,7 +44,6 @@ impl Engine {
         Ok(self.sessions.insert(Session::new(role)))
     }
 
-    /// The clients without those of [`trust_session`](Self::trust_session).
     pub(crate) fn outside_clients(&self) -> usize {
         self.clients - self.trusted_clients
     }

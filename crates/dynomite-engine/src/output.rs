@@ -37,7 +37,6 @@ impl LinkId {
     /// The link to a store that runs a long script.
     pub(crate) const URGENT: Self = Self(Self::REPORTER.0 - 1);
 
-    /// Whether it is a further link to the local store.
     pub(crate) fn is_side_link(self) -> bool {
         self >= Self::URGENT
     }
@@ -86,7 +85,6 @@ pub enum Output {
     /// Drop a connection; its end need not be reported.
     Disconnect {
         link: LinkId,
-        /// The connection of that link.
         attempt: Attempt,
     },
 }

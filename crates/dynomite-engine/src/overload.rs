@@ -72,7 +72,6 @@ impl Engine {
         self.kept_bytes + bytes <= MAX_KEPT_BYTES
     }
 
-    /// Closes a session that does not read its answers.
     pub(crate) fn give_up_reader(&mut self, id: SessionId, limit: usize) {
         if let Some(session) = self.sessions.get(id) {
             tracing::warn!(
@@ -241,7 +240,6 @@ impl Session {
         self.counted_requests() >= self.window() || self.backlog() >= self.backlog_limit()
     }
 
-    /// Whether reading may resume.
     pub(crate) fn has_room(&self) -> bool {
         self.counted_requests() <= self.window() / 2 && self.backlog() < self.backlog_limit() / 2
     }

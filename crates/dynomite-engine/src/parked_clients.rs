@@ -97,7 +97,6 @@ impl Engine {
         has_requests
     }
 
-    /// The session of a client ends.
     pub(crate) fn abandon_parked(&mut self, now: Now, id: SessionId) {
         if let Some(Parked::Blocked(ticket)) = self.unpark(id) {
             self.unblock(now, ticket, Bytes::new());

@@ -92,7 +92,6 @@ impl Engine {
         Some(best)
     }
 
-    /// Whether each part has a replica in service.
     pub(crate) fn are_served(&self, parts: &[JobPart]) -> bool {
         let is_served = |part: &JobPart| part.targets.iter().any(|id| self.is_trusted(*id));
         parts.iter().all(is_served)

@@ -117,7 +117,6 @@ impl Engine {
         }
     }
 
-    /// Reads no more from a session until it is woken.
     fn pause(&mut self, id: SessionId) {
         if let Some(session) = self.sessions.get_mut(id) {
             session.paused = true;

@@ -77,7 +77,6 @@ impl From<JobOrAnswer> for RequestPlan {
 }
 
 impl Engine {
-    /// The command of a request from a coordinator of this datacenter.
     pub(crate) fn command_of_peer(&self, request: &Request) -> Result<&'static Command, Bytes> {
         if transaction::is_block(request.raw()) {
             return Ok(transaction::command_of_block(request));
@@ -307,7 +306,6 @@ impl Engine {
     }
 }
 
-/// A question to one node.
 pub(crate) fn store_question(command: &Command) -> Question {
     Question {
         rule: Rule::Level(Consistency::DcOne),
@@ -319,7 +317,6 @@ pub(crate) fn store_question(command: &Command) -> Question {
     }
 }
 
-/// A job for the local store only.
 pub(crate) fn store_only(command: &Command, request: &Request) -> JobPlan {
     let targets = smallvec![LinkId::STORE];
     let mut part = JobPart::new(request.raw().clone(), store_question(command), targets);

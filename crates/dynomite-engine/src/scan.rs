@@ -31,7 +31,6 @@ const MAX_PLACES: u64 = PREFIXES >> 8;
 
 const ASK_FOR_RUN: &[u8] = b"*2\r\n$4\r\nINFO\r\n$6\r\nserver\r\n";
 
-/// One node in the order of a scan.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct ScannedNode {
     place: u32,
@@ -176,7 +175,6 @@ impl Engine {
         Ok(racks[rack].nodes[0].1)
     }
 
-    /// The next node in the same rack.
     fn next_in_rack(&self, node: LinkId) -> Option<LinkId> {
         self.topology.racks().iter().find_map(|rack| {
             let place = rack.nodes.iter().position(|(_, other)| *other == node)?;

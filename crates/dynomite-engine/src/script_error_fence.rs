@@ -97,7 +97,6 @@ impl AnswerReader {
         }
     }
 
-    /// See [`ReplyParser::missing`].
     pub(crate) fn missing(&self) -> usize {
         self.parser.missing()
     }

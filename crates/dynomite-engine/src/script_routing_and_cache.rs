@@ -214,7 +214,6 @@ impl Engine {
     }
 }
 
-/// Whether a script is called by its digest.
 pub(crate) fn is_digest(command: &Command) -> bool {
     command.name.starts_with("evalsha")
 }

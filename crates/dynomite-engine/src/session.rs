@@ -127,7 +127,6 @@ struct Slot {
     /// The answer's RESP3 type, for RESP3 clients.
     shape: Option<Shape>,
     answer: Option<Bytes>,
-    /// The client wants no answer.
     is_muted: bool,
 }
 
@@ -225,7 +224,6 @@ impl Session {
         matches!(self.role, Role::Store)
     }
 
-    /// A name for the log.
     pub(crate) fn name(&self) -> &str {
         match &self.role {
             Role::Client(client) => &client.address,

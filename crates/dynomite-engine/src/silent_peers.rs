@@ -85,7 +85,6 @@ impl Engine {
         self.transmit(now, id, probe);
     }
 
-    /// Updates from an answer whether the peer serves.
     pub(crate) fn note_health(&mut self, id: LinkId, message: &InFlight, answer: &Bytes) {
         let refusal = is_refusal(answer) && answer != error_text::PAST;
         let Some(link) = self.link_mut(id).filter(|link| link.peer.is_some()) else {

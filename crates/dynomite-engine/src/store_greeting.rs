@@ -20,7 +20,6 @@ pub(crate) enum StoreRelease {
 }
 
 impl Engine {
-    /// Takes the store's answer to [`STORE_GREETING`].
     pub fn handle_store_greeting(&mut self, answer: &[u8]) {
         let Some(commands) = reply::elements(&Bytes::copy_from_slice(answer)) else {
             self.store_release = StoreRelease::Since7;

@@ -58,11 +58,9 @@ impl Vote {
 pub(crate) enum Rule {
     /// A consistency level over the racks of the datacenter.
     Level(Consistency),
-    /// Every node must answer.
     Everyone,
 }
 
-/// The next action for a part.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Verdict {
     /// Nothing: answers are missing.

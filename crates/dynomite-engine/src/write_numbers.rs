@@ -116,7 +116,6 @@ impl Numbers {
         id
     }
 
-    /// The highest number given for a token.
     pub(crate) fn given(&self, token: Token) -> u64 {
         self.given.get(&token).copied().unwrap_or(0)
     }
@@ -288,7 +287,6 @@ impl Numbers {
         }
     }
 
-    /// Forgets coordinators that have long been gone.
     pub(crate) fn prune(&mut self, now: Duration) {
         let age = |known: &Coordinator| known.closed.map(|closed| closed.age(now));
         let surplus = self.sources.len().saturating_sub(MAX_SOURCES);

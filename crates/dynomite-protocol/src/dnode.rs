@@ -107,7 +107,6 @@ pub enum Tag {
     Ring(Box<str>),
     /// Identifies the coordinator; sent before the first number.
     Introduction(Box<Introduction>),
-    /// The number of this write.
     Number(u64),
     /// Numbers up to this one have been given; writes that have not arrived never will.
     Given(u64),
@@ -136,7 +135,6 @@ pub enum OrderState {
     Off,
     /// It is part of the order, and another rack should be asked.
     Unavailable,
-    /// It takes requests.
     Serving,
 }
 
@@ -186,7 +184,6 @@ fn ring(text: &[u8]) -> Option<&str> {
     std::str::from_utf8(text).ok().filter(|name| is_ring(name))
 }
 
-/// Parses a text of digits only.
 fn number(digits: &[u8]) -> Option<u64> {
     let add = |sum: u64, digit: &u8| {
         let digit = digit.is_ascii_digit().then(|| u64::from(digit - b'0'))?;
@@ -221,14 +218,12 @@ pub struct Header {
     pub kind: Kind,
     pub encrypted: bool,
     pub same_dc: bool,
-    /// Extra information between our engines.
     pub tag: Tag,
 }
 
 /// A header with its `data` as bytes, for code that passes messages on without reading their tags.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RawHeader {
-    /// As in [`Header`].
     pub id: u64,
     pub kind: Kind,
     pub encrypted: bool,
@@ -253,7 +248,6 @@ impl RawHeader {
 /// Bytes that are not the peer protocol; the connection cannot be used any longer.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum PeerProtocolError {
-    /// More than [`MAX_PEER_GARBAGE`] bytes without a message.
     #[error("no message in {MAX_PEER_GARBAGE} bytes")]
     Garbage,
 }

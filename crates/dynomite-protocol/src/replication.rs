@@ -43,7 +43,6 @@ pub enum ReplicationError {
     LineTooLong,
     #[error("the donor answered {0:?}")]
     Unexpected(String),
-    /// `+CONTINUE` to a replica that did not ask to continue.
     #[error("the donor answered +CONTINUE, but the replica did not ask to continue")]
     NothingToContinue,
     #[error("the replica's request: {0}")]

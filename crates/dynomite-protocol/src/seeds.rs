@@ -16,36 +16,26 @@ pub const QUORUM_RACKS_HEADER: &str = "dynomite-quorum-racks";
 pub struct Seed {
     /// Address or host name, an IPv6 address without its brackets.
     pub host: String,
-    /// Peer port.
     pub port: u16,
     pub rack: String,
     pub datacenter: String,
-    /// The one token of the node.
     pub token: Token,
 }
 
-/// Why a text is not a seed or a list of them.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidSeed {
-    /// Fields are missing.
     #[error("seed `{0}` is not host:port:rack:datacenter:token")]
     Shape(String),
-    /// The host has characters that no host has.
     #[error("seed `{0}` has no usable host; IPv6 addresses stand in brackets")]
     Host(String),
-    /// The port is not from 1 to 65535.
     #[error("seed `{0}` has no usable port")]
     Port(String),
-    /// Rack or datacenter is empty or has a blank.
     #[error("seed `{0}` has no usable rack or datacenter name")]
     Name(String),
-    /// Several tokens, or none.
     #[error("seed `{seed}`: {why} (a node has exactly one token)")]
     Token { seed: String, why: InvalidToken },
-    /// The list is larger than any ring.
     #[error("seeds list has more than {MAX_SEEDS} entries or {MAX_SEEDS_LIST} bytes")]
     TooMany,
-    /// Two nodes with the same datacenter, rack and token.
     #[error("seeds list has two nodes with token {token} in rack {rack} of {datacenter}")]
     Duplicate {
         datacenter: String,

@@ -62,7 +62,6 @@ impl fmt::Display for Vendor {
     }
 }
 
-/// Vendor and version of a store.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Release {
     vendor: Vendor,

@@ -20,7 +20,6 @@ pub struct Member<N> {
     pub datacenter: String,
     pub rack: String,
     pub token: Token,
-    /// The caller's name for the node.
     pub node: N,
 }
 

@@ -120,7 +120,6 @@ struct Driver {
     links: Links,
     /// `None` without a `secure_server_option`.
     cipher: Option<NetflixCipher>,
-    /// Admin requests that wait for a cut.
     cuts: HashMap<CutId, oneshot::Sender<AdminAnswer>>,
     /// After SIGTERM: when open requests are given up.
     stop_by: Option<Instant>,

@@ -60,7 +60,6 @@ pub(crate) enum LinkFailure {
     NoTls(String),
 }
 
-/// Sends events and wakes the loop.
 #[derive(Clone)]
 pub(crate) struct EventSender {
     queue: mpsc::Sender<DriverEvent>,

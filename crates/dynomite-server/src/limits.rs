@@ -30,7 +30,6 @@ pub(crate) const READ_BYTES: usize = 64 * 1024;
 /// Bytes of a connection's first read. A handshake that waits for its turn holds them.
 pub(crate) const FIRST_READ_BYTES: usize = 2 * 1024;
 
-/// Pieces handed to the system in one write.
 pub(crate) const PIECES_PER_WRITE: usize = 64;
 
 /// How long connecting to a peer or the store may take, name lookup included. The TLS

@@ -26,7 +26,6 @@ pub(crate) struct ProvidedRing {
     pub(crate) seeds: Vec<Seed>,
     /// The racks that count for a quorum; all when the provider names none.
     pub(crate) quorum_racks: Vec<String>,
-    /// The wish for one order of writes.
     pub(crate) order: Option<OrderWish>,
     /// The loopback address at which the store is fed.
     pub(crate) feed: Option<(String, u16)>,
@@ -112,7 +111,6 @@ fn body(answer: &[u8], ended: bool) -> anyhow::Result<Option<String>> {
     Ok(complete.map(|body| String::from_utf8_lossy(body).into_owned()))
 }
 
-/// A header of a complete answer.
 fn header(answer: &[u8], wanted: &str) -> Option<String> {
     let head = String::from_utf8_lossy(answer);
     let head = head.lines().take_while(|line| !line.is_empty());

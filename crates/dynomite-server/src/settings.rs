@@ -69,7 +69,6 @@ pub(crate) fn threads() -> anyhow::Result<Option<u8>> {
     Ok(count)
 }
 
-/// A random id for this run of the process.
 fn incarnation(clock: Clock) -> String {
     let random = RandomState::new().hash_one((std::process::id(), clock.now().unix_millis));
     format!("{random:016x}")

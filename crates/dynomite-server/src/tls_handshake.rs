@@ -43,14 +43,12 @@ const NO: u8 = b'N';
 const ACCEPTED: u8 = b' ';
 const WRONG_NAME: u8 = b'!';
 
-/// The ports that take TLS.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Port {
     Clients,
     Peers,
 }
 
-/// A connection after its handshake.
 pub(crate) struct Secured {
     pub(crate) socket: Socket,
     pub(crate) tls: Box<rustls::Connection>,
@@ -65,7 +63,6 @@ impl Secured {
     }
 }
 
-/// The common name of the other side's certificate.
 pub(crate) fn name_of(tls: &rustls::Connection) -> Option<String> {
     common_name(tls.peer_certificates()?.first()?)
 }
@@ -74,7 +71,6 @@ pub(crate) enum HandshakeError {
     /// The connection broke; that says nothing about the other side's TLS.
     Broken(io::Error),
     NotOffered,
-    /// One side refused the other.
     Refused(String),
 }
 
@@ -213,7 +209,6 @@ async fn read_question(socket: &AsyncSocket, first: &[u8]) -> Result<(), Handsha
     Ok(())
 }
 
-/// A dialled peer's answer to the question.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum PeerOffers {
     Clear,
@@ -234,7 +229,6 @@ pub(crate) async fn ask(socket: &AsyncSocket) -> io::Result<PeerOffers> {
     })
 }
 
-/// The handshake with a peer that has offered TLS.
 pub(crate) async fn connect(
     socket: AsyncSocket,
     keys: &PeerKeys,

@@ -16,7 +16,6 @@ use crate::output::{Attempt, LinkId};
 use crate::side_connection::{SideConnection, SideEvent};
 use crate::store_value::StoreValue;
 
-/// A report of the store.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Sensed {
     /// So many clients of this line may find something.

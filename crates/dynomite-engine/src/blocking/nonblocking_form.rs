@@ -79,7 +79,6 @@ fn script(text: &str, keys: &[Bytes], argument: &[u8]) -> Request {
     Request::from_args(&args)
 }
 
-/// A read of streams without its `BLOCK`, and the timeout.
 fn without_block(request: &Request) -> Result<(Request, Duration), Bytes> {
     let at = stream_option(request, b"block").unwrap_or_default();
     let timeout = milliseconds(request.number(at + 1))?;

@@ -40,7 +40,6 @@ fn wanted(name: &[u8]) -> Option<ArgCount> {
     })
 }
 
-/// Whether Netflix's engine takes this request from a peer.
 fn understands(request: &Request) -> bool {
     let name = request.arg(0).to_ascii_lowercase();
     let count = request.len().saturating_sub(1);

@@ -23,7 +23,6 @@ pub(crate) fn name_of(description: &Bytes) -> Option<String> {
     String::from_utf8(name.to_ascii_lowercase()).ok()
 }
 
-/// The command for a description, without its name.
 fn described(description: &Bytes) -> Option<Command> {
     let [_, arity, flags, first, last, step, ..] = &reply::elements(description)?[..] else {
         return None;

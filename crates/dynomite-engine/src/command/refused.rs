@@ -54,7 +54,6 @@ impl Command {
     }
 }
 
-/// Whether a `COPY` names another database than 0.
 fn copies_to_other_database(request: &Request) -> bool {
     (3..request.len().saturating_sub(1)).any(|at| {
         is(request, at, b"db") && request.number(at + 1).is_some_and(|number| number != 0)
@@ -131,7 +130,6 @@ pub(crate) fn unknown(request: &Request) -> Bytes {
 }
 
 impl Engine {
-    /// The command of a request, or the error reply.
     pub(crate) fn command_of(&self, request: &Request) -> Result<&'static Command, Bytes> {
         let Some(command) = self.learned.find(request.arg(0)) else {
             return Err(unknown(request));
@@ -146,7 +144,6 @@ impl Engine {
         }
     }
 
-    /// The command of a request that reaches a store as it is.
     pub(crate) fn command_to_pass_on(&self, request: &Request) -> Result<&'static Command, Bytes> {
         let command = self.command_of(request)?;
         if command.blocks(request) {

@@ -112,7 +112,6 @@ impl Replica {
         }
     }
 
-    /// The last entry that the own log has in common with a leader's.
     pub(super) fn common_with(&self, leader: &Status) -> Option<EntryId> {
         let (log, term) = (self.log.as_ref()?, leader.stance.leads?);
         let common = log.common_with(leader.first, &leader.terms, term)?;

@@ -265,7 +265,6 @@ impl Log {
         }
     }
 
-    /// Forgets coordinators that have long been silent.
     pub(super) fn forget_origins(&mut self, now: Duration) {
         self.dropped_ids.retain(|origin, (id, at)| {
             let is_old = now.saturating_sub(*at) >= ORIGIN_KEPT;

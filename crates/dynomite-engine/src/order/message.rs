@@ -52,7 +52,6 @@ pub(super) struct Stance {
     /// The lowest number leads, among equal replicas.
     pub(super) preference: u64,
     pub(super) leads: Option<Term>,
-    /// A majority follows it.
     pub(super) majority: bool,
     /// It was elected a moment ago, and its voters are joining.
     pub(super) just_elected: bool,
@@ -273,7 +272,6 @@ fields! {
 }
 
 impl OrderMessage {
-    /// Appends the message with its peer header.
     pub(crate) fn write(&self, out: &mut Outgoing) {
         let mut body = Writer::default();
         match self {

@@ -35,7 +35,6 @@ pub(super) enum Action {
     Reply(Waiter, OrderMessage),
     /// The position, replication id, offset and keys of a cut; `None` if it has failed.
     Cut(CutId, Option<(OrderPosition, String, u64, u64)>),
-    /// The order has ended at this position.
     Ended(OrderPosition),
 }
 

@@ -49,7 +49,6 @@ impl Peer {
         self.status.as_ref().filter(|_| is_heard)
     }
 
-    /// Its stance and the end of its log, if it is heard and has a log.
     pub(super) fn with_log(&self) -> Option<(&Stance, &OrderPosition)> {
         let status = self.heard()?;
         Some((&status.stance, status.position.as_ref()?))

@@ -163,7 +163,6 @@ fn push_head(out: &mut BytesMut, length: usize, resp3: bool) {
 }
 
 impl Engine {
-    /// The peers that take notices now.
     fn listening_peers(&self) -> Vec<LinkId> {
         let takes = |id: &LinkId| self.link(*id).is_some_and(Link::takes_order_messages);
         self.link_ids().filter(takes).collect()

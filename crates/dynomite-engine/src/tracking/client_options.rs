@@ -60,7 +60,6 @@ fn add_prefixes(known: &mut Vec<Bytes>, more: Vec<Bytes>) -> Result<(), String> 
 }
 
 impl Engine {
-    /// The state that the options of `CLIENT TRACKING` ask for.
     fn tracking_options(&self, request: &Request) -> Result<Tracking, &'static str> {
         let (mut bcast, mut optin, mut optout, mut no_loop) = (false, false, false, false);
         let (mut prefixes, mut redirect) = (Vec::new(), None);

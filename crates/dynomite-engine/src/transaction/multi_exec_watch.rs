@@ -62,9 +62,7 @@ pub(crate) struct Queued {
     /// The requests for the store, one after the other.
     requests: BytesMut,
     layout: ExecLayout,
-    /// The tokens of their keys.
     tokens: Vec<Token>,
-    /// The keys that a tracking client reads.
     read_keys: Vec<Bytes>,
     writes: bool,
     /// Its share of [`MAX_KEPT_BYTES`](crate::limits::MAX_KEPT_BYTES).
@@ -84,7 +82,6 @@ pub(crate) enum Watch {
     Sent(SentWatch),
 }
 
-/// A watch that a store has.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct SentWatch {
     number: u64,
@@ -223,7 +220,6 @@ impl Engine {
         }
     }
 
-    /// Forgets a client's queue and watch.
     pub(crate) fn end_transaction(&mut self, now: Now, id: SessionId) {
         self.take_queued(id);
         self.unwatch(now, id);

@@ -95,7 +95,6 @@ impl StorePipe {
         self.waiting_bytes
     }
 
-    /// The outputs for the connections of watches.
     pub(crate) fn outputs(&mut self) -> &mut Vec<Output> {
         &mut self.watches.outputs
     }

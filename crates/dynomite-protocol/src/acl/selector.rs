@@ -141,7 +141,6 @@ impl Selector {
         self.begins_with_all && self.commands.iter().all(|(allows, _)| *allows)
     }
 
-    /// Whether it may read and write every key.
     pub fn has_all_keys(&self) -> bool {
         matches!(&self.keys[..], [only] if only.pattern == "*" && only.right == KeyUse::ReadWrite)
     }

@@ -3,7 +3,6 @@
 use super::Config;
 use crate::seeds::Seed;
 
-/// The links that a node encrypts when it connects.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum SecureLinks {
     #[default]

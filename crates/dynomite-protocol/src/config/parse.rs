@@ -14,10 +14,8 @@ use crate::token::Token;
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ConfigError {
-    /// Not YAML.
     #[error("not YAML: {0}")]
     Yaml(String),
-    /// Not one root key with directives beneath it.
     #[error("expected one root key, such as `dyn_o_mite:`, with all directives beneath it")]
     Shape,
     #[error("directive \"{0}\" is unknown")]

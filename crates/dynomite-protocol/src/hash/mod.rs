@@ -30,7 +30,6 @@ pub enum Hash {
     Fnv1_32,
     Fnv1a32,
     Hsieh,
-    /// `murmur`: the default
     #[default]
     Murmur,
     Jenkins,
@@ -129,7 +128,6 @@ pub struct Placement {
 }
 
 impl Placement {
-    /// The token of a key, its hash tag considered.
     pub fn token(&self, key: &[u8]) -> Token {
         let part = self.hash_tag.map_or(key, |tag| tag.hashed_part(key));
         self.hash.token(part)

@@ -18,10 +18,8 @@ pub enum ProtocolError {
     /// The length behind `$` is not a number or above the limit.
     #[error("invalid bulk length")]
     BulkLength,
-    /// Too many arguments for a client that has not authenticated.
     #[error("unauthenticated multibulk length")]
     ArrayLengthBeforeLogin,
-    /// Too many bytes for a client that has not authenticated.
     #[error("unauthenticated bulk length")]
     BulkLengthBeforeLogin,
     /// Something other than `$` begins an argument.
@@ -41,7 +39,6 @@ pub enum ProtocolError {
     /// A quote in an inline command that is not closed, or is not followed by a blank.
     #[error("unbalanced quotes in request")]
     Quotes,
-    /// A reply of no known type.
     #[error("unknown reply type '{0}'")]
     ReplyType(char),
 }

@@ -59,7 +59,6 @@ impl Request {
         Self::from_args(&self.args_from(index).collect::<Vec<_>>())
     }
 
-    /// The request as RESP.
     pub fn raw(&self) -> &Bytes {
         &self.raw
     }
@@ -70,7 +69,6 @@ impl Request {
         self.args.len()
     }
 
-    /// Whether there is not even a name.
     pub fn is_empty(&self) -> bool {
         self.args.is_empty()
     }
@@ -112,7 +110,6 @@ pub struct RequestParser {
     skipped: Option<Skipped>,
 }
 
-/// How far the skipping of a request has come.
 #[derive(Debug, Default)]
 struct Skipped {
     arguments: usize,

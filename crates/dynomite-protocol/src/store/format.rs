@@ -123,7 +123,6 @@ impl Release {
     }
 }
 
-/// A store cannot load the data of another store.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("{reader} cannot read the data of {writer}: use {}", self.readers())]
 pub struct Unreadable {

@@ -4,7 +4,6 @@
 
 use super::{Release, Vendor};
 
-/// The store's files are damaged.
 const DAMAGED: &[&str] = &[
     "RDB ERROR DETECTED",
     "Internal error in RDB",
@@ -17,7 +16,6 @@ const DAMAGED: &[&str] = &[
     "Unable to obtain the AOF file",
 ];
 
-/// The store's files were written by a newer store.
 const NEWER_FORMAT: &str = "Can't handle RDB format version";
 
 /// Precedes a rejected line of the configuration.
@@ -45,7 +43,6 @@ pub fn rejected_setting(line: &str) -> Option<&str> {
 /// Arguments with which a store logs its release and exits, because it has nowhere to listen.
 pub const LOG_AND_EXIT: [&str; 2] = ["--port", "0"];
 
-/// The release that a starting store logs.
 pub fn release(log: &str) -> Option<Release> {
     [Vendor::Valkey, Vendor::Redis]
         .into_iter()

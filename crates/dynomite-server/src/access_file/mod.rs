@@ -14,7 +14,6 @@ use crate::flags::Flags;
 use crate::limits::{ACCESS_INTERVAL, MAX_ACCESS_FILE};
 pub(crate) use tls_keys::{ClientKeys, PeerKeys, common_name, has_expired};
 
-/// A checked access file.
 pub(crate) struct Access {
     pub(crate) users: Vec<User>,
     pub(crate) allow_anonymous: bool,

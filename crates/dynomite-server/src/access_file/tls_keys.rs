@@ -30,7 +30,6 @@ pub(crate) struct ClientKeys {
     pub(crate) expires: i64,
 }
 
-/// Mutual TLS between engines.
 #[derive(Clone)]
 pub(crate) struct PeerKeys {
     pub(crate) accepting: Arc<ServerConfig>,

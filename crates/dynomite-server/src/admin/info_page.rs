@@ -62,7 +62,6 @@ fn host_name() -> String {
         .unwrap_or_default()
 }
 
-/// Links of one kind, added up.
 #[derive(Default)]
 struct Sum {
     connected: u64,
@@ -339,7 +338,6 @@ fn peers_value(report: &Report<'_>) -> Value {
     Value::Array(peers.collect())
 }
 
-/// The JSON of `/peers`.
 pub(super) fn peers(report: &Report<'_>) -> String {
     let store = store(report);
     pretty(&json!({

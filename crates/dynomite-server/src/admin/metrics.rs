@@ -21,7 +21,6 @@ const STATES: [(&str, &str); 4] = [
     ("Normal", "NORMAL"),
 ];
 
-/// The text, family by family.
 struct Page(String);
 
 impl Page {
@@ -45,7 +44,6 @@ impl Page {
         self.family(name, "counter", help, &[(String::new(), value)]);
     }
 
-    /// A counter of reads, and of writes.
     fn by_access(&mut self, name: &str, help: &str, reads: u64, writes: u64) {
         let label = |access: &str| format!("{{access=\"{access}\"}}");
         let samples = [(label("read"), reads), (label("write"), writes)];

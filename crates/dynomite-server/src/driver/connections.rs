@@ -34,7 +34,6 @@ pub(super) struct Connections {
     registry: Registry,
     all: SlotMap<ConnectionKey, Connection>,
     sessions: SecondaryMap<SessionId, ConnectionKey>,
-    /// By link and attempt.
     links: BTreeMap<(LinkId, u32), ConnectionKey>,
     to_read: VecDeque<ConnectionKey>,
     to_write: VecDeque<ConnectionKey>,
@@ -100,7 +99,6 @@ impl Connections {
         };
     }
 
-    /// Closes a connection at once.
     pub(super) fn remove(&mut self, key: ConnectionKey) {
         self.disown(key);
         if let Some(connection) = self.all.remove(key) {
@@ -134,7 +132,6 @@ impl Connections {
         }
     }
 
-    /// Takes note of what the system reports.
     pub(super) fn note(&mut self, event: &Event) {
         let key = ConnectionKey::from(KeyData::from_ffi(event.token().0 as u64));
         let Some(connection) = self.all.get_mut(key) else {

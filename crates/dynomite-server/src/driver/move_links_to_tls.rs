@@ -81,7 +81,6 @@ impl Links {
 }
 
 impl Driver {
-    /// The keys to dial with, if TLS is to be tried.
     fn dialling_keys(&self) -> Option<&PeerKeys> {
         let keys = self.doors.rules.peers.as_ref();
         keys.filter(|keys| keys.required || !self.links.has_netflix_peers)
@@ -167,7 +166,6 @@ impl Driver {
         self.end(Conn::Link(id, attempt));
     }
 
-    /// A peer has answered a clear link by saying that it requires TLS.
     pub(super) fn note_peer_needs_tls(&mut self, id: LinkId, attempt: Attempt) {
         let link = self.links.clear.get(&(id, attempt.0));
         let endpoint = link.map(|it| it.endpoint.to_string()).unwrap_or_default();

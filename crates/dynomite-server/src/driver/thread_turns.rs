@@ -22,7 +22,6 @@ use super::transfer::{Reading, Writing};
 use crate::limits::{EVENTS_PER_TURN, LEAST_SHARE, READ_BYTES, SPIN};
 use crate::thread_count::ThreadCount;
 
-/// Serves until the driver has stopped.
 pub(super) fn serve(driver: Driver, poll: Poll, count: ThreadCount) -> io::Result<()> {
     let most = count.most();
     let shared = &Shared {
@@ -78,7 +77,6 @@ struct State {
 
 type Locked<'a> = MutexGuard<'a, State>;
 
-/// Why a thread ends.
 enum End {
     /// The driver has stopped, or another thread has ended.
     Stopped,
@@ -145,7 +143,6 @@ impl State {
     }
 }
 
-/// One thread, with its buffers.
 struct Worker<'a> {
     shared: &'a Shared,
     ready: Events,

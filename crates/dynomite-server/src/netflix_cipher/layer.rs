@@ -24,7 +24,6 @@ enum Mode {
     Encrypted(Box<ChunkCipher>),
 }
 
-/// The messages of one direction.
 #[derive(Default)]
 struct Direction {
     frames: Frames,
