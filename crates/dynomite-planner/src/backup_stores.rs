@@ -1,7 +1,7 @@
 //! The stores of `spec.backup`: where each lies, and whether its credentials are known.
 
 use dynomite_api::contract::{BackupPlace, DIR_IDENTITY, Provider, WebIdentity};
-use dynomite_api::crd::BackupStore;
+use dynomite_api::crd::{BackupStore, DynomiteBackupStatus};
 
 use crate::observed::{Observed, Seen};
 use crate::spec_validation::Cluster;
@@ -166,4 +166,42 @@ pub(crate) fn url(place: &BackupPlace, key: &str) -> String {
         } => format!("azure://{account}/{container}/{key}"),
         Provider::Local { path, .. } => format!("file://{path}/{key}"),
     }
+}
+
+/// The place in which a backup began. It is recorded until the backup has ended and is cleaned up.
+pub(crate) fn begun_in(status: &DynomiteBackupStatus) -> Option<BackupPlace> {
+    serde_json::from_str(&status.place).ok()
+}
+
+/// The place of a backup. Until the cleanup has ended it is the place where the backup began.
+/// Afterwards it follows the spec, because people move their backups.
+pub(crate) fn place_of(
+    cluster: &Cluster,
+    observed: &Observed,
+    status: &DynomiteBackupStatus,
+) -> Result<BackupPlace, NoPlace> {
+    let now = place(cluster, observed, &status.store)?;
+    Ok(match begun_in(status) {
+        Some(begun) => BackupPlace {
+            credentials: now.credentials,
+            proxy: now.proxy,
+            ..begun
+        },
+        None => now,
+    })
+}
+
+/// The error for a backup that began in another place than its store has now. It would be split over
+/// both.
+pub(crate) fn moved(cluster: &Cluster, status: &DynomiteBackupStatus) -> Option<String> {
+    let begun = begun_in(status)?;
+    let now = place_with(cluster, &status.store, String::new()).ok()?;
+    // Another proxy is another way to the same place.
+    ((now.provider, now.prefix) != (begun.provider, begun.prefix)).then(|| {
+        format!(
+            "store {} of spec.backup.stores was changed since the backup began in {}: create \
+             another DynomiteBackup",
+            status.store, status.location
+        )
+    })
 }

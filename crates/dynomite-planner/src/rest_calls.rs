@@ -12,17 +12,20 @@
 
 use dynomite_api::annotations::ANNOTATION_CALL;
 use dynomite_api::contract::{Call, CallAnswer, CallOutcome, Wish};
+use dynomite_api::crd::{DynomiteBackup, DynomiteRestore};
 use kube::ResourceExt;
 
-use crate::backup;
+use crate::backup::backup_annotation::{NAME_RULE, is_name, name_taken};
+use crate::backup::{is_taken, new_backup};
 use crate::observed::Observed;
 use crate::plan::Action;
-use crate::restore;
+use crate::restore::annotation;
+use crate::restore::annotation::Response;
 use crate::ring::{Node, Ring};
 use crate::spec_validation::Cluster;
 use crate::step::Step;
 
-pub(crate) enum Reply {
+enum Reply {
     /// Create the object, and answer in a later pass.
     Make(Action),
     /// Answer with this object.
@@ -42,10 +45,8 @@ pub(crate) fn answer(cluster: &Cluster, observed: &Observed, ring: &Ring<'_>, st
             _ if cluster.spec.backup.is_none() => Reply::Refused(
                 "the cluster has no spec.backup, which says where backups lie".to_owned(),
             ),
-            Wish::Backup { name } => {
-                backup::on_call(cluster, observed, ring, call, name.as_deref())
-            }
-            Wish::Restore { from } => restore::on_call(cluster, observed, call, from),
+            Wish::Backup { name } => on_backup_call(cluster, observed, ring, call, name.as_deref()),
+            Wish::Restore { from } => on_restore_call(cluster, observed, call, from),
         };
         match reply {
             // One object per pass: the same object may answer the next call too.
@@ -82,12 +83,12 @@ pub(crate) fn asks_for_restore(ring: &Ring<'_>) -> bool {
 }
 
 /// Whether an object was made for this call.
-pub(crate) fn is_of(object: &impl ResourceExt, call: &Call) -> bool {
+fn is_of(object: &impl ResourceExt, call: &Call) -> bool {
     object.annotations().get(ANNOTATION_CALL) == Some(&call.id)
 }
 
 /// Marks an object as made for this call.
-pub(crate) fn mark(object: &mut impl ResourceExt, call: &Call) {
+fn mark(object: &mut impl ResourceExt, call: &Call) {
     let annotations = object.annotations_mut();
     annotations.insert(ANNOTATION_CALL.to_owned(), call.id.clone());
 }
@@ -117,4 +118,74 @@ fn say(node: &Node<'_>, call: &Call, outcome: CallOutcome, step: &mut Step) {
         }),
     };
     step.act(answer, "a person waits for it");
+}
+
+/// Handles a REST call for a backup. A call without a name joins the running backup of an earlier call:
+/// scripts for Dynomite-manager call every node of a ring in turn.
+fn on_backup_call(
+    cluster: &Cluster,
+    observed: &Observed,
+    ring: &Ring<'_>,
+    call: &Call,
+    name: Option<&str>,
+) -> Reply {
+    let there = |name: &str| Reply::There {
+        object: "DynomiteBackup",
+        name: name.to_owned(),
+    };
+    let by_call = |(_, backup): &(&String, &DynomiteBackup)| is_of(*backup, call);
+    if let Some((name, _)) = observed.backups.iter().find(by_call) {
+        return there(name);
+    }
+    if let Some(restore) = crate::restore::in_the_way(cluster, observed) {
+        return Reply::Refused(format!(
+            "DynomiteRestore {restore} is under way: call again when it has ended"
+        ));
+    }
+    if ring.served_since.is_none() {
+        let why = "the ring has not served yet: there is nothing to back up";
+        return Reply::Refused(why.to_owned());
+    }
+    let chosen = match name {
+        Some(name) if !is_name(name) => {
+            return Reply::Refused(format!("{name:?} cannot be a name: take {NAME_RULE}"));
+        }
+        Some(name) => match observed.backups.get(name) {
+            Some(backup) if is_taken(backup) => return there(name),
+            Some(backup) => return Reply::Refused(name_taken(name, backup)),
+            None => name.to_owned(),
+        },
+        None => {
+            let of_call = |it: &DynomiteBackup| it.annotations().contains_key(ANNOTATION_CALL);
+            let mut all = observed.backups.iter();
+            if let Some((name, _)) = all.find(|(_, b)| is_taken(b) && of_call(b)) {
+                return there(name);
+            }
+            cluster.rest_backup(call.at)
+        }
+    };
+    let mut backup = new_backup(cluster, &chosen);
+    mark(&mut backup, call);
+    Reply::Make(Action::MakeBackup(Box::new(backup)))
+}
+
+/// Handles a REST call for a restore, by the rules of the annotation.
+/// If the call's restore has ended already, it is not repeated.
+fn on_restore_call(cluster: &Cluster, observed: &Observed, call: &Call, from: &str) -> Reply {
+    let there = |name: &str| Reply::There {
+        object: "DynomiteRestore",
+        name: name.to_owned(),
+    };
+    let by_call = |(_, made): &(&String, &DynomiteRestore)| is_of(*made, call);
+    if let Some((name, _)) = observed.restores.iter().find(by_call) {
+        return there(name);
+    }
+    match annotation::answer(cluster, observed, from) {
+        Ok(Response::There(name)) => there(&name),
+        Ok(Response::Make(mut restore)) => {
+            mark(&mut *restore, call);
+            Reply::Make(Action::MakeRestore(restore))
+        }
+        Err(why) => Reply::Refused(why),
+    }
 }

@@ -1,13 +1,16 @@
-//! Time limits of a backup that cannot go on: it fails with its reason, and frees its place.
+//! Time limits of a backup and of its snapshots. A blocked backup fails with its reason, and frees its place.
 
+use dynomite_api::Token;
 use dynomite_api::crd::{
     BackupPhase, BackupTokenPhase, BackupTokenStatus, DynomiteBackup, DynomiteBackupStatus,
 };
-use jiff::SignedDuration;
+use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
+use super::catalog::imported_directory;
 use super::finish_and_delete::{MANIFEST_PATIENCE, MANIFEST_WAITS};
-use super::{BackupView, choose_node_and_retry, fail, imported_directory};
+use super::status_and_size::fail;
+use super::{BackupView, choose_node_and_retry};
 use crate::restore;
 
 /// How long a backup waits for a store, a Secret or a key, and how long it may block a restore.
@@ -26,6 +29,16 @@ pub(super) const MISCONFIGURED: [&str; 6] = [
 ];
 /// Reasons that a healthy ring has while it does other work.
 const BUSY: [&str; 4] = ["NeverServed", "RingMoving", "StoreBusy", "WarmUpFirst"];
+/// How long a node may not report its snapshot before the next attempt begins.
+pub(super) const SILENCE: SignedDuration = SignedDuration::from_secs(60);
+/// How long a node may wait before it begins. Then the next node is tried.
+pub(super) const BEGIN: SignedDuration = SignedDuration::from_mins(10);
+/// How long a token may have no suitable node.
+pub(super) const NO_NODE: SignedDuration = SignedDuration::from_hours(1);
+/// How long a snapshot yields to copies and restarts. They may be stuck, so it begins afterwards.
+const YIELD: SignedDuration = SignedDuration::from_mins(30);
+/// How long a running snapshot may read no byte. A large store saves its file for a long time.
+pub(super) const STALL: SignedDuration = SignedDuration::from_hours(1);
 
 /// Notes since when a backup is blocked, and fails the backup after its time limit.
 pub(crate) fn enforce(
@@ -105,4 +118,22 @@ fn limit(
     } else {
         LONG
     })
+}
+
+/// The reason and message of the work that goes before a token's snapshot, for at most [`YIELD`].
+pub(super) fn yields_to(
+    view: &BackupView<'_>,
+    token: Token,
+    since: Timestamp,
+) -> Option<(&'static str, String)> {
+    if view.now.duration_since(since) > YIELD {
+        return None;
+    }
+    if view.moving {
+        let message = "a node of the ring is being taken out: the snapshot begins afterwards";
+        return Some(("RingMoving", message.to_owned()));
+    }
+    let name = &view.ring.replicas(token).find(|it| it.warming_up())?.name;
+    let message = format!("node {name} copies the data of the token: it goes first");
+    Some(("WarmUpFirst", message))
 }

@@ -9,21 +9,24 @@
 
 use std::collections::BTreeSet;
 
-use dynomite_api::annotations::{ANNOTATION_CATALOG, LABEL_FOUND};
+use dynomite_api::annotations::{
+    ANNOTATION_CATALOG, ANNOTATION_DIRECTORY, ANNOTATION_ENDED, LABEL_FOUND,
+};
 use dynomite_api::contract::{BackupPlace, BucketAnswer};
 use dynomite_api::crd::{BackupPhase, DynomiteBackup, DynomiteBackupStatus};
 use dynomite_snapshot::errand::{Errand, ErrandOutput};
-use dynomite_snapshot::layout::{BackupObject, Directory, Found, find};
+use dynomite_snapshot::layout::{BackupId, BackupObject, Directory, Found, find};
 use dynomite_snapshot::manifest::Manifest;
 use dynomite_snapshot::sha256::Sha256;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::ResourceExt;
 
 use super::blocked_time_limits::SHORT;
-use super::trigger::new_backup;
-use super::{BackupView, imported_directory, is_active, set_phase, size, status_of};
+use super::status_and_size::{set_phase, size};
+use super::{BackupView, is_active, new_backup, status_of, suffix_of};
 use crate::backup_stores::{NoPlace, named_or_first, place, rings_prefix, url};
 use crate::errands::{ErrandProgress, read_manifest};
+use crate::objects::{Pairs, pairs};
 use crate::plan::Action;
 use crate::step::Step;
 
@@ -259,4 +262,36 @@ fn object(view: &BackupView<'_>, store: &str, directory: &Directory) -> Dynomite
     let labels = backup.labels_mut();
     labels.insert(LABEL_FOUND.to_owned(), "true".to_owned());
     backup
+}
+
+/// The directory of an imported backup: an object that describes a stored backup and takes no new
+/// backup. Either its spec names the directory, or an earlier object with this name took it. Tools that
+/// restore objects drop the status and the UID, and a restored `monday` must not get today's data.
+pub(crate) fn imported_directory(backup: &DynomiteBackup) -> Option<&str> {
+    if let Some(directory) = &backup.spec.directory {
+        return Some(directory);
+    }
+    let directory = backup.annotations().get(ANNOTATION_DIRECTORY)?.as_str();
+    let id = BackupId::parse(directory.trim_end_matches('/').rsplit('/').next()?)?;
+    let name = backup.metadata.name.as_deref().unwrap_or_default();
+    let own = BackupId::new(id.started(), suffix_of(backup), name).ok();
+    // A copy under another name asks for a new backup.
+    (id.name() == name && own != Some(id)).then_some(directory)
+}
+
+/// The annotations that an ended backup still lacks.
+pub(crate) fn missing_annotations(backup: &DynomiteBackup) -> Option<Pairs> {
+    let status = backup.status.as_ref()?;
+    let phase = status.phase.filter(|phase| phase.is_final())?;
+    if status.directory.is_empty() || imported_directory(backup).is_some() {
+        return None;
+    }
+    let phase = format!("{phase:?}");
+    let wanted = pairs([
+        (ANNOTATION_ENDED, &phase),
+        (ANNOTATION_DIRECTORY, &status.directory),
+    ]);
+    let held = backup.annotations();
+    let stands = wanted.iter().all(|(key, of)| held.get(key) == Some(of));
+    (!stands).then_some(wanted)
 }

@@ -9,21 +9,12 @@ use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
 use super::BackupView;
+use super::blocked_time_limits::{BEGIN, NO_NODE, SILENCE, STALL, yields_to};
 use crate::errands;
 use crate::ring::Node;
 
 /// How many attempts of a token may fail before the backup does.
 const FAILURES_MAX: u32 = 6;
-/// How long a node may not report its snapshot before the next attempt begins.
-const SILENCE: SignedDuration = SignedDuration::from_secs(60);
-/// How long a node may wait before it begins. Then the next node is tried.
-const BEGIN: SignedDuration = SignedDuration::from_mins(10);
-/// How long a token may have no suitable node.
-const NO_NODE: SignedDuration = SignedDuration::from_hours(1);
-/// How long a snapshot yields to copies and restarts. They may be stuck, so it begins afterwards.
-const YIELD: SignedDuration = SignedDuration::from_mins(30);
-/// How long a running snapshot may read no byte. A large store saves its file for a long time.
-const STALL: SignedDuration = SignedDuration::from_hours(1);
 /// How often progress goes into the status. Each update costs a write.
 const PROGRESS_PAUSE: SignedDuration = SignedDuration::from_secs(5);
 
@@ -236,18 +227,8 @@ fn again(
 pub(super) fn choose(view: &BackupView<'_>, token: &mut BackupTokenStatus) -> bool {
     let of_token = || view.ring.replicas(token.token);
     let since = token.unheard_since.get_or_insert(Time(view.now)).0;
-    let yields = view.now.duration_since(since) <= YIELD;
-    if yields && view.moving {
-        let message = "a node of the ring is being taken out: the snapshot begins afterwards";
-        wait(token, "RingMoving", message);
-        return false;
-    }
-    if let Some(copying) = of_token().find(|node| yields && node.warming_up()) {
-        let message = format!(
-            "node {} copies the data of the token: it goes first",
-            copying.name
-        );
-        wait(token, "WarmUpFirst", &message);
+    if let Some((reason, message)) = yields_to(view, token.token, since) {
+        wait(token, reason, &message);
         return false;
     }
     let racks = &view.cluster.racks;

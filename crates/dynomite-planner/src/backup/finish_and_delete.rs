@@ -1,7 +1,8 @@
-//! The end of a backup: writing its manifest, removing failed attempts, and deleting the backup.
+//! The end of a backup: its manifest, the removal of failed attempts, its finalizer and its deletion.
 
 use std::fmt::Write as _;
 
+use dynomite_api::annotations::BACKUP_FINALIZER;
 use dynomite_api::contract::{BucketAction, BucketAnswer};
 use dynomite_api::crd::{BackupDeletionPolicy, BackupPhase, DynomiteBackup, DynomiteBackupStatus};
 use dynomite_snapshot::errand::{Errand, ErrandError, ErrandOutput};
@@ -10,9 +11,13 @@ use dynomite_snapshot::manifest::{Backup, FORMAT_VERSION, Manifest, RingShape, S
 use dynomite_snapshot::sha256::Sha256;
 use jiff::SignedDuration;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use kube::ResourceExt;
 
-use super::{BackupView, fail, has_finalizer, imported_directory, place_of, set_phase, status_of};
-use crate::backup_stores::NoPlace;
+use super::catalog::imported_directory;
+use super::status_and_size::{fail, set_phase};
+use super::{BackupView, is_active, status_of};
+use crate::backup;
+use crate::backup_stores::{NoPlace, place_of};
 use crate::errands::ErrandProgress;
 use crate::plan::Action;
 use crate::step::Step;
@@ -39,7 +44,7 @@ pub(crate) fn finish(view: &BackupView<'_>, status: &mut DynomiteBackupStatus, s
         Ok(Err(_)) => return,
         Err(why) => return fail(status, "ManifestUnwritable", &why.to_string(), now),
     };
-    let place = match place_of(view, status) {
+    let place = match place_of(view.cluster, view.observed, status) {
         Ok(place) => place,
         // A missing Secret may come back.
         Err(why @ NoPlace::Credentials(_)) => {
@@ -161,7 +166,7 @@ fn remove(
     keep: Vec<String>,
     step: &mut Step,
 ) -> Result<(), String> {
-    let place = place_of(view, status).map_err(|why| why.message())?;
+    let place = place_of(view.cluster, view.observed, status).map_err(|why| why.message())?;
     let directory = status.directory.clone();
     match view.order(&place, Errand::Remove { directory, keep }, step) {
         ErrandProgress::Done(_) => Ok(()),
@@ -205,4 +210,42 @@ pub(crate) fn deletion(view: &BackupView<'_>, backup: &DynomiteBackup, step: &mu
         present: false,
     };
     step.act(release, "nothing is left to do for the backup");
+}
+
+pub(super) fn needs_cleaning(backup: &DynomiteBackup) -> bool {
+    backup.status.as_ref().is_some_and(|status| status.cleaning)
+}
+
+pub(crate) fn has_finalizer(backup: &DynomiteBackup) -> bool {
+    backup.finalizers().iter().any(|it| it == BACKUP_FINALIZER)
+}
+
+/// Whether a backup needs the finalizer: only while its deletion has work in the store. Without an
+/// operator, a finalizer blocks the deletion of the CRD and of the namespace.
+pub(crate) fn needs_finalizer(backup: &DynomiteBackup) -> bool {
+    let goes_along = backup.spec.deletion_policy == BackupDeletionPolicy::Delete;
+    // An imported backup does not own its objects.
+    (goes_along || needs_cleaning(backup) || is_active(backup))
+        && imported_directory(backup).is_none()
+}
+
+/// Sets the finalizer of a backup, or takes it off.
+pub(crate) fn set_finalizer(backup: &DynomiteBackup, step: &mut Step) {
+    let name = backup.name_any();
+    let present = backup::needs_finalizer(backup);
+    // Another change would make this pass's status write conflict.
+    if backup::has_finalizer(backup) == present || step.writes_backup(&name) {
+        return;
+    }
+    let set = Action::SetBackupFinalizer {
+        name,
+        uid: backup.metadata.uid.clone().unwrap_or_default(),
+        present,
+    };
+    let why = if present {
+        "its deletion has objects to remove"
+    } else {
+        "its deletion has nothing to wait for"
+    };
+    step.act(set, why);
 }

@@ -14,50 +14,54 @@
 //! Progress lives only in the status and in the reports. An order goes out after the status has its
 //! attempt, so a restarted or a second operator gives the same order.
 
+pub(crate) mod backup_annotation;
+mod begin_or_stay_pending;
 mod blocked_time_limits;
 mod catalog;
 mod choose_node_and_retry;
-mod finish_and_delete;
+pub(crate) mod finish_and_delete;
+mod health_condition;
 mod parallel_tokens;
 mod retention_errand;
 mod schedule;
-mod status;
-mod trigger;
+pub(crate) mod snapshot_orders;
+mod status_and_size;
 mod verify;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use dynomite_api::Token;
-use dynomite_api::annotations::{ANNOTATION_DIRECTORY, ANNOTATION_ENDED, BACKUP_FINALIZER};
-use dynomite_api::contract::{BackupPlace, SnapshotOrder};
+use dynomite_api::annotations::{APP_NAME, LABEL_INSTANCE, LABEL_NAME};
+use dynomite_api::contract::BackupPlace;
 use dynomite_api::crd::{
-    BackupCompression, BackupDeletionPolicy, BackupPhase, BackupSpec, BackupTokenPhase,
-    BackupTokenStatus, DynomiteBackup, DynomiteBackupStatus, set_outcome,
+    BackupPhase, BackupTokenPhase, DynomiteBackup, DynomiteBackupSpec, DynomiteBackupStatus,
 };
 use dynomite_snapshot::errand::Errand;
-use dynomite_snapshot::layout::{BackupId, Directory, Place};
 use jiff::Timestamp;
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
-use kube::ResourceExt;
 use sha2::{Digest, Sha256};
 
+use self::backup_annotation::on_annotation;
+use self::begin_or_stay_pending::begin;
+use self::finish_and_delete::needs_cleaning;
 use self::parallel_tokens::assign;
-use crate::backup_stores::{NoPlace, named_or_first, place, place_with, url};
+use self::schedule::on_schedules;
+use self::status_and_size::count;
+use crate::backup_stores::{NoPlace, moved, place};
 use crate::errands::{self, ErrandProgress};
-use crate::objects::{Pairs, pairs};
+use crate::objects::{no_prune, pairs};
 use crate::observed::Observed;
-use crate::quantity;
-use crate::ring::{Node, Ring};
+use crate::ring::Ring;
 use crate::spec_validation::Cluster;
 use crate::step::Step;
 use finish_and_delete::finish;
 
+pub(crate) use begin_or_stay_pending::queued_behind;
 pub(crate) use blocked_time_limits::enforce as enforce_limits;
-pub(crate) use catalog::{import, rebuild};
-pub(crate) use finish_and_delete::{clean, deletion, settle};
+pub(crate) use catalog::{import, imported_directory, missing_annotations, rebuild};
+pub(crate) use finish_and_delete::{clean, deletion, has_finalizer, needs_finalizer, settle};
+pub(crate) use health_condition::{cluster_status, health};
 pub(crate) use retention_errand::retain;
-pub(crate) use status::{cluster_status, health};
-pub(crate) use trigger::{on_call, triggers};
+pub(crate) use status_and_size::{fail, set_phase};
 pub(crate) use verify::{end as end_scratch, is_refuted, verify};
 
 pub(crate) use schedule::for_status;
@@ -146,72 +150,10 @@ pub(crate) fn is_new(backup: &DynomiteBackup) -> bool {
     is_taken(backup) && matches!(phase(backup), None | Some(BackupPhase::Pending))
 }
 
-/// The status of a new backup that waits for a restore.
-pub(crate) fn queued_behind(
-    backup: &DynomiteBackup,
-    restore: &str,
-    now: Timestamp,
-) -> DynomiteBackupStatus {
-    let mut status = status_of(backup);
-    let why = format!("waits until DynomiteRestore {restore} has ended");
-    set_phase(&mut status, BackupPhase::Pending, "RestoreRuns", &why, now);
-    status.waiting_since = None;
-    status
-}
-
-/// The directory of an imported backup: an object that describes a stored backup and takes no new
-/// backup. Either its spec names the directory, or an earlier object with this name took it. Tools that
-/// restore objects drop the status and the UID, and a restored `monday` must not get today's data.
-pub(crate) fn imported_directory(backup: &DynomiteBackup) -> Option<&str> {
-    if let Some(directory) = &backup.spec.directory {
-        return Some(directory);
-    }
-    let directory = backup.annotations().get(ANNOTATION_DIRECTORY)?.as_str();
-    let id = BackupId::parse(directory.trim_end_matches('/').rsplit('/').next()?)?;
-    let name = backup.metadata.name.as_deref().unwrap_or_default();
-    let own = BackupId::new(id.started(), suffix_of(backup), name).ok();
-    // A copy under another name asks for a new backup.
-    (id.name() == name && own != Some(id)).then_some(directory)
-}
-
-/// The annotations that an ended backup still lacks.
-pub(crate) fn missing_annotations(backup: &DynomiteBackup) -> Option<Pairs> {
-    let status = backup.status.as_ref()?;
-    let phase = status.phase.filter(|phase| phase.is_final())?;
-    if status.directory.is_empty() || imported_directory(backup).is_some() {
-        return None;
-    }
-    let phase = format!("{phase:?}");
-    let wanted = pairs([
-        (ANNOTATION_ENDED, &phase),
-        (ANNOTATION_DIRECTORY, &status.directory),
-    ]);
-    let held = backup.annotations();
-    let stands = wanted.iter().all(|(key, of)| held.get(key) == Some(of));
-    (!stands).then_some(wanted)
-}
-
 /// Whether anything is left to do for a backup.
 pub(crate) fn is_unsettled(backup: &DynomiteBackup) -> bool {
     let leaving = backup.metadata.deletion_timestamp.is_some() && has_finalizer(backup);
     leaving || needs_cleaning(backup) || is_active(backup)
-}
-
-fn needs_cleaning(backup: &DynomiteBackup) -> bool {
-    backup.status.as_ref().is_some_and(|status| status.cleaning)
-}
-
-pub(crate) fn has_finalizer(backup: &DynomiteBackup) -> bool {
-    backup.finalizers().iter().any(|it| it == BACKUP_FINALIZER)
-}
-
-/// Whether a backup needs the finalizer: only while its deletion has work in the store. Without an
-/// operator, a finalizer blocks the deletion of the CRD and of the namespace.
-pub(crate) fn needs_finalizer(backup: &DynomiteBackup) -> bool {
-    let goes_along = backup.spec.deletion_policy == BackupDeletionPolicy::Delete;
-    // An imported backup does not own its objects.
-    (goes_along || needs_cleaning(backup) || is_active(backup))
-        && imported_directory(backup).is_none()
 }
 
 /// Whether anything is left to do for one of a cluster's backups, so that the
@@ -223,121 +165,6 @@ pub fn backups_need_stores(cluster: &Cluster, backups: &BTreeMap<String, Dynomit
             .values()
             .any(|backup| is_unsettled(backup) || verified(backup))
         || retention_errand::is_wanted(&sorted(backups))
-}
-
-/// The snapshot order of a node, from the statuses of the backups.
-pub(crate) fn order(
-    cluster: &Cluster,
-    observed: &Observed,
-    node: &Node<'_>,
-) -> Option<SnapshotOrder> {
-    let spec = cluster.spec.backup.as_ref()?;
-    for backup in in_order(observed).into_iter().filter(|b| is_active(b)) {
-        let Some(status) = &backup.status else {
-            continue;
-        };
-        let ordered = |token: &&BackupTokenStatus| {
-            token.phase == BackupTokenPhase::Running
-                && token.node == node.name
-                && token.pod_uid == node.pod_uid()
-        };
-        let Some(token) = status.tokens.iter().find(ordered) else {
-            continue;
-        };
-        if status.cluster_uid == cluster.id.uid {
-            return order_of(cluster, spec, status, (&token.pod_uid, token.attempt));
-        }
-    }
-    None
-}
-
-/// The orders of ended snapshots that a node may still hold.
-pub(crate) fn earlier_orders(
-    cluster: &Cluster,
-    observed: &Observed,
-    node: &Node<'_>,
-) -> Vec<SnapshotOrder> {
-    let Some(spec) = cluster.spec.backup.as_ref() else {
-        return Vec::new();
-    };
-    let Some(report) = node.heard().and_then(|r| r.snapshot.as_ref()) else {
-        return Vec::new();
-    };
-    let statuses = observed.backups.values().filter_map(|b| b.status.as_ref());
-    let of_report = statuses.filter(|status| status.id == report.backup);
-    let work = (node.pod_uid(), report.attempt);
-    of_report
-        .filter_map(|status| order_of(cluster, spec, status, work))
-        .collect()
-}
-
-fn order_of(
-    cluster: &Cluster,
-    spec: &BackupSpec,
-    status: &DynomiteBackupStatus,
-    (pod_uid, attempt): (&str, u32),
-) -> Option<SnapshotOrder> {
-    // The id comes from the status, so that an unreadable Secret stops no snapshot.
-    let credentials = status.credentials.clone();
-    let now = place_with(cluster, &status.store, credentials.clone()).ok();
-    let place = match begun_in(status) {
-        Some(place) => BackupPlace {
-            credentials,
-            proxy: now.map_or(place.proxy, |now| now.proxy),
-            ..place
-        },
-        None => now?,
-    };
-    Some(SnapshotOrder {
-        pod_uid: pod_uid.to_owned(),
-        backup: status.id.clone(),
-        attempt,
-        place,
-        source: spec.source,
-        compress: spec.compression == BackupCompression::Zstd,
-        encryption_key: spec.encryption.as_ref().map(|with| with.key_id.clone()),
-        bytes_per_second: order_limit(cluster),
-    })
-}
-
-/// The bandwidth limit of a node, in bytes per second.
-pub(crate) fn order_limit(cluster: &Cluster) -> Option<u64> {
-    let limit = cluster.spec.backup.as_ref()?.bandwidth_limit.as_ref()?;
-    quantity::bytes(&limit.0).filter(|bytes| *bytes > 0)
-}
-
-/// The place in which a backup began. It is recorded until the backup has ended and is cleaned up.
-fn begun_in(status: &DynomiteBackupStatus) -> Option<BackupPlace> {
-    serde_json::from_str(&status.place).ok()
-}
-
-/// The place of a backup. Until the cleanup has ended it is the place where the backup began.
-/// Afterwards it follows the spec, because people move their backups.
-fn place_of(view: &BackupView<'_>, status: &DynomiteBackupStatus) -> Result<BackupPlace, NoPlace> {
-    let now = place(view.cluster, view.observed, &status.store)?;
-    Ok(match begun_in(status) {
-        Some(begun) => BackupPlace {
-            credentials: now.credentials,
-            proxy: now.proxy,
-            ..begun
-        },
-        None => now,
-    })
-}
-
-/// The error for a backup that began in another place than its store has now. It would be split over
-/// both.
-fn moved(view: &BackupView<'_>, status: &DynomiteBackupStatus) -> Option<String> {
-    let begun = begun_in(status)?;
-    let now = place_with(view.cluster, &status.store, String::new()).ok()?;
-    // Another proxy is another way to the same place.
-    ((now.provider, now.prefix) != (begun.provider, begun.prefix)).then(|| {
-        format!(
-            "store {} of spec.backup.stores was changed since the backup began in {}: create \
-             another DynomiteBackup",
-            status.store, status.location
-        )
-    })
 }
 
 /// The status of a backup after this pass.
@@ -360,7 +187,7 @@ pub(crate) fn advance(
         fail(&mut status, "ClusterReplaced", message, view.now);
         return status;
     }
-    if let Some(why) = moved(view, &status) {
+    if let Some(why) = moved(view.cluster, &status) {
         fail(&mut status, "StoreChanged", &why, view.now);
         return status;
     }
@@ -371,79 +198,6 @@ pub(crate) fn advance(
         finish(view, &mut status, step);
     }
     status
-}
-
-/// Sets phase, reason, message and the conditions.
-pub(crate) fn set_phase(
-    status: &mut DynomiteBackupStatus,
-    phase: BackupPhase,
-    reason: &str,
-    message: &str,
-    now: Timestamp,
-) {
-    status.phase = Some(phase);
-    reason.clone_into(&mut status.reason);
-    message.clone_into(&mut status.message);
-    let completed = phase == BackupPhase::Completed;
-    let failed = phase == BackupPhase::Failed;
-    let conditions = &mut status.conditions;
-    set_outcome(conditions, completed, failed, (reason, message), now);
-}
-
-/// Fails a backup. Its stored objects are removed afterwards.
-pub(crate) fn fail(status: &mut DynomiteBackupStatus, reason: &str, message: &str, now: Timestamp) {
-    set_phase(status, BackupPhase::Failed, reason, message, now);
-    status.cleaning = !status.directory.is_empty();
-    status.waiting_since = None;
-    for token in &mut status.tokens {
-        if token.phase != BackupTokenPhase::Done {
-            token.phase = BackupTokenPhase::Failed;
-        }
-    }
-}
-
-/// Chooses the place of a backup and names its tokens.
-fn begin(
-    view: &BackupView<'_>,
-    backup: &DynomiteBackup,
-    status: &mut DynomiteBackupStatus,
-) -> Result<(), (&'static str, String)> {
-    let cluster = view.cluster;
-    let place = named_or_first(cluster, view.observed, backup.spec.store.as_deref())
-        .map_err(|why| (why.reason(), why.message()))?;
-    if view.ring.served_since.is_none() {
-        let message = "the ring has not served yet: there is nothing to back up";
-        return Err(("NeverServed", message.to_owned()));
-    }
-    let name = backup.metadata.name.as_deref().unwrap_or_default();
-    let unnameable = |why: dynomite_snapshot::layout::LayoutError| ("Unnameable", why.to_string());
-    let id = &cluster.id;
-    let directory = Directory {
-        place: Place::new(&place.prefix, &id.namespace, &id.name, &id.uid).map_err(unnameable)?,
-        id: BackupId::new(view.now, suffix_of(backup), name).map_err(unnameable)?,
-    };
-    status.cluster_uid.clone_from(&id.uid);
-    status.store.clone_from(&place.store);
-    status.credentials.clone_from(&place.credentials);
-    status.id = directory.id.to_string();
-    status.directory = directory.to_string();
-    status.location = url(&place, &status.directory);
-    let place = BackupPlace {
-        credentials: String::new(),
-        ..place
-    };
-    // Structs and strings always serialise.
-    status.place = serde_json::to_string(&place).unwrap_or_default();
-    status.started_at = Some(Time(view.now));
-    let mut tokens = view.ring.tokens.by_ordinal.clone();
-    tokens.sort_unstable();
-    status.tokens = tokens
-        .into_iter()
-        .map(choose_node_and_retry::waiting)
-        .collect();
-    count(status);
-    set_phase(status, BackupPhase::Running, "", "", view.now);
-    Ok(())
 }
 
 /// The suffix that keeps directories apart. It comes from the UID, which is random and unique.
@@ -493,38 +247,25 @@ fn run(view: &BackupView<'_>, status: &mut DynomiteBackupStatus, busy: &mut Busy
     }
 }
 
-fn count(status: &mut DynomiteBackupStatus) {
-    let tokens = &status.tokens;
-    let done = tokens
-        .iter()
-        .filter(|token| token.phase == BackupTokenPhase::Done);
-    status.progress = format!("{}/{}", done.count(), tokens.len());
-    let sum = |of: fn(&BackupTokenStatus) -> u64| {
-        let all = tokens.iter().map(of);
-        all.fold(0_u64, u64::saturating_add)
-    };
-    status.bytes = Some(sum(|token| token.bytes));
-    let stored = sum(|token| token.stored_bytes);
-    status.stored_bytes = Some(stored);
-    status.size = size(stored);
+/// Makes the backups that the annotation and the schedules ask for.
+pub(crate) fn triggers(view: &BackupView<'_>, step: &mut Step) {
+    if let Some(name) = &view.cluster.backup_asked {
+        on_annotation(view, name, step);
+    }
+    on_schedules(view, step);
 }
 
-/// Bytes for people, such as `1.5Gi`.
-fn size(bytes: u64) -> String {
-    const UNITS: [&str; 5] = ["Ki", "Mi", "Gi", "Ti", "Pi"];
-    let (mut tenths, mut unit) = (u128::from(bytes) * 10, "");
-    for next in UNITS {
-        if tenths < 10 * 1024 {
-            break;
-        }
-        tenths /= 1024;
-        unit = next;
-    }
-    if unit.is_empty() || tenths >= 1000 {
-        format!("{}{unit}", tenths / 10)
-    } else {
-        format!("{}.{}{unit}", tenths / 10, tenths % 10)
-    }
+pub(crate) fn new_backup(cluster: &Cluster, name: &str) -> DynomiteBackup {
+    let spec = DynomiteBackupSpec {
+        cluster: cluster.id.name.clone(),
+        ..DynomiteBackupSpec::default()
+    };
+    let mut backup = DynomiteBackup::new(name, spec);
+    backup.metadata.namespace = Some(cluster.id.namespace.clone());
+    let labels = pairs([(LABEL_NAME, APP_NAME), (LABEL_INSTANCE, &cluster.id.name)]);
+    backup.metadata.labels = Some(labels);
+    backup.metadata.annotations = Some(no_prune::annotations());
+    backup
 }
 
 #[cfg(test)]

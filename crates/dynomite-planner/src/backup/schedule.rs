@@ -1,12 +1,21 @@
-//! When a schedule is due: a pure function of the schedule, its last handled time, and now.
+//! Scheduled backups: when a schedule is due, whether it makes a backup, and how many failed backups stay.
 
 use std::str::FromStr;
 
 use croner::Cron;
-use dynomite_api::crd::{BackupSchedule, cron_fields};
+use dynomite_api::annotations::{ANNOTATION_SCHEDULED_FOR, LABEL_SCHEDULE};
+use dynomite_api::crd::{BackupPhase, BackupSchedule, DynomiteBackup, cron_fields};
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use kube::ResourceExt;
+
+use super::retention_errand::remove_object;
+use super::{BackupView, is_taken, new_backup};
+use crate::observed::Observed;
+use crate::plan::Action;
+use crate::spec_validation::Cluster;
+use crate::step::Step;
 
 /// The next action of a schedule.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -27,6 +36,8 @@ const FIELDS: [(&str, &str); 5] = [
     ("month", "1 to 12, or JAN to DEC"),
     ("day of the week", "0 to 7, or SUN to SAT"),
 ];
+/// How many failed scheduled backups stay, so that people can read why they failed.
+const FAILED: usize = 3;
 
 /// The next action of a schedule. `last` is its last handled time. One backup makes up for all missed
 /// times, unless the newest missed time is past the deadline. An error describes an invalid schedule.
@@ -114,6 +125,112 @@ fn zone(schedule: &BackupSchedule) -> Result<TimeZone, String> {
             schedule.name
         )
     })
+}
+
+/// Makes the backups that are due. A schedule has one unfinished backup at most.
+pub(super) fn on_schedules(view: &BackupView<'_>, step: &mut Step) {
+    let spec = view.cluster.spec.backup.iter();
+    for schedule in spec.flat_map(|spec| &spec.schedules) {
+        let Some(last) = last_handled(view.cluster, view.observed, schedule) else {
+            continue;
+        };
+        // A waiting backup makes up for all missed times. Many backups of one moment would make
+        // retention delete the older states.
+        if of_schedule(view.observed, schedule).any(is_taken) {
+            continue;
+        }
+        match due_of(view.cluster, schedule, last, view.now) {
+            // A ring that never served has nothing to keep.
+            Ok(Due::Now(at)) if view.ring.served_since.is_some() => {
+                let why = format!("schedule {} wants it", schedule.name);
+                step.act(
+                    Action::MakeBackup(Box::new(scheduled(view.cluster, schedule, at))),
+                    why,
+                );
+            }
+            Ok(Due::Later(at)) => step.wake(at),
+            _ => {}
+        }
+    }
+}
+
+/// The backup of a schedule for one time. Its name has both, so it is created once.
+fn scheduled(cluster: &Cluster, schedule: &BackupSchedule, at: Timestamp) -> DynomiteBackup {
+    let name = cluster.scheduled_name(&schedule.name, at);
+    let mut backup = new_backup(cluster, &name);
+    backup.spec.store.clone_from(&schedule.store);
+    let labels = backup.metadata.labels.get_or_insert_default();
+    labels.insert(LABEL_SCHEDULE.to_owned(), schedule.name.clone());
+    let annotations = backup.metadata.annotations.get_or_insert_default();
+    annotations.insert(ANNOTATION_SCHEDULED_FOR.to_owned(), at.to_string());
+    backup
+}
+
+/// Like [`due`], but the cluster may have suspended all schedules.
+pub(super) fn due_of(
+    cluster: &Cluster,
+    schedule: &BackupSchedule,
+    last: Timestamp,
+    now: Timestamp,
+) -> Result<Due, String> {
+    let due = due(schedule, last, now)?;
+    let suspended = cluster.spec.backup.as_ref().is_some_and(|of| of.suspend);
+    Ok(if suspended { Due::Never } else { due })
+}
+
+fn of_schedule<'a>(
+    observed: &'a Observed,
+    schedule: &BackupSchedule,
+) -> impl Iterator<Item = &'a DynomiteBackup> {
+    let all = observed.backups.values();
+    all.filter(move |backup| backup.labels().get(LABEL_SCHEDULE) == Some(&schedule.name))
+}
+
+/// The last handled time of a schedule. The status remembers deleted backups, and a new backup may not
+/// be in the status yet.
+pub(crate) fn last_handled(
+    cluster: &Cluster,
+    observed: &Observed,
+    schedule: &BackupSchedule,
+) -> Option<Timestamp> {
+    let known = cluster.schedules_heeded.get(&schedule.name).copied();
+    let made_for = of_schedule(observed, schedule).filter_map(|backup| {
+        let text = backup.annotations().get(ANNOTATION_SCHEDULED_FOR)?;
+        text.parse().ok()
+    });
+    let last = made_for.chain(known).max()?;
+    let begun = of_schedule(observed, schedule)
+        .filter_map(|backup| Some(backup.status.as_ref()?.started_at.as_ref()?.0));
+    // A delayed backup also covers the times that were missed before its start.
+    match begun.max().map(|begun| due(schedule, last, begun)) {
+        Some(Ok(Due::Now(missed))) => Some(missed),
+        _ => Some(last),
+    }
+}
+
+/// Deletes failed scheduled backups that are older than `completed`, except the last few. They have no
+/// objects in the store, so the errand never finds them.
+pub(super) fn forget_failed(
+    backups: &[&DynomiteBackup],
+    completed: &DynomiteBackup,
+    step: &mut Step,
+) {
+    let before = backups
+        .iter()
+        .take_while(|backup| backup.metadata.uid != completed.metadata.uid);
+    let failed: Vec<_> = before.filter(|backup| has_failed(backup)).collect();
+    let surplus = failed.len().saturating_sub(FAILED);
+    for backup in &failed[..surplus] {
+        remove_object(backup, "newer scheduled backups have ended since", step);
+    }
+}
+
+/// Whether a scheduled backup has failed and is cleaned up.
+fn has_failed(backup: &DynomiteBackup) -> bool {
+    let scheduled = backup.labels().contains_key(LABEL_SCHEDULE);
+    let status = backup.status.as_ref();
+    let failed = status.is_some_and(|of| of.phase == Some(BackupPhase::Failed) && !of.cleaning);
+    scheduled && failed && !backup.spec.keep && backup.metadata.deletion_timestamp.is_none()
 }
 
 #[cfg(test)]

@@ -27,16 +27,16 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::ResourceExt;
 
 use super::blocked_time_limits::{MISCONFIGURED, SHORT, shortens_limit};
-use super::{BackupView, order_limit, status_of};
+use super::snapshot_orders::order_limit;
+use super::{BackupView, status_of};
 use crate::backup_stores::{NoPlace, place};
 use crate::errands::{Carrier, ErrandProgress, order, read_manifest};
 use crate::objects::{Images, scratch};
 use crate::observed::{Scratch, Seen};
 use crate::plan::Action;
-use crate::pod_blockers;
-use crate::pod_status;
 use crate::spec_validation::Cluster;
 use crate::step::Step;
+use crate::{pod_blockers, pod_status};
 
 /// How long the scratch pod may be missing, or the bucket may fail.
 const MISSING: SignedDuration = SignedDuration::from_mins(30);

@@ -46,14 +46,14 @@ pub(crate) fn on_annotation(cluster: &Cluster, observed: &Observed, step: &mut S
     step.answer(ANNOTATION_RESTORE, value, event);
 }
 
-pub(super) enum Response {
+pub(crate) enum Response {
     Make(Box<DynomiteRestore>),
     /// The name of an open restore that matches the request.
     There(String),
 }
 
 /// Responds to a request to restore `value`. An error is the refusal.
-pub(super) fn answer(
+pub(crate) fn answer(
     cluster: &Cluster,
     observed: &Observed,
     value: &str,

@@ -12,7 +12,7 @@
 //! copy the restored nodes. A roll-back is the reverse.
 
 pub(crate) mod active_restore;
-mod annotation;
+pub(crate) mod annotation;
 mod bootstrap_restore;
 mod check_before_staging;
 mod choose_node_and_stage;
@@ -29,7 +29,6 @@ mod old_or_new_data;
 mod parts_to_load;
 mod phases;
 mod refresh;
-mod rest_call;
 mod restore_queue;
 mod run_once;
 mod take_hash_tag;
@@ -60,7 +59,7 @@ pub(crate) use bootstrap_restore::first;
 pub(crate) use node_orders::{Terms, left_held, terms};
 pub(crate) use phases::{Phases, phase};
 pub(crate) use refresh::{refresh, refresh_status};
-pub(crate) use rest_call::on_call;
+
 pub(crate) use restore_queue::{goes_before, queued};
 pub(crate) use run_once::{done_before, end_mark, uid};
 

@@ -6,6 +6,7 @@ use dynomite_api::annotations::{APP_NAME, LABEL_NAME};
 use dynomite_api::crd::{BackupPhase, DynomiteBackup, DynomiteBackupStatus, missing_finished};
 use kube::ResourceExt;
 
+use crate::backup::finish_and_delete::set_finalizer;
 use crate::backup::{self, BackupView, Busy};
 use crate::objects::no_prune;
 use crate::plan::Action;
@@ -41,20 +42,6 @@ pub(super) fn snapshot(pass: &Pass<'_>) -> Step {
     step
 }
 
-/// Handles deleted backups. A person or a whole namespace waits for the deletion, so neither a pause
-/// nor a restore delays it.
-pub(super) fn deletions(view: &BackupView<'_>) -> Step {
-    let mut step = Step::default();
-    let leaves = |backup: &&DynomiteBackup| backup.metadata.deletion_timestamp.is_some();
-    for backup in backup::in_order(view.observed).into_iter().filter(leaves) {
-        if backup::has_finalizer(backup) {
-            step.poll(view.now);
-        }
-        backup::deletion(view, backup, &mut step);
-    }
-    step
-}
-
 /// Adds the condition Finished to a backup that an older operator has ended.
 fn add_finished(backup: &DynomiteBackup, step: &mut Step) {
     let name = backup.metadata.name.as_deref().unwrap_or_default();
@@ -87,27 +74,6 @@ fn annotate(backup: &DynomiteBackup, step: &mut Step) {
         annotations,
     };
     step.act(mark, "it lacks annotations of the operator");
-}
-
-/// Sets the finalizer of a backup, or takes it off.
-fn set_finalizer(backup: &DynomiteBackup, step: &mut Step) {
-    let name = backup.name_any();
-    let present = backup::needs_finalizer(backup);
-    // Another change would make this pass's status write conflict.
-    if backup::has_finalizer(backup) == present || step.writes_backup(&name) {
-        return;
-    }
-    let set = Action::SetBackupFinalizer {
-        name,
-        uid: backup.metadata.uid.clone().unwrap_or_default(),
-        present,
-    };
-    let why = if present {
-        "its deletion has objects to remove"
-    } else {
-        "its deletion has nothing to wait for"
-    };
-    step.act(set, why);
 }
 
 fn advance_one(view: &BackupView<'_>, backup: &DynomiteBackup, busy: &mut Busy, step: &mut Step) {

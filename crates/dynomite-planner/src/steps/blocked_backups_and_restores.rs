@@ -1,14 +1,16 @@
-//! New backups and restores while their own steps do not run: they say why they wait, and fail after an hour.
+//! Backups and restores while their own steps do not run, as in a paused ring: deletions go on, and new
+//! objects say why they wait, and fail after an hour.
 
 use dynomite_api::crd::{BackupPhase, DynomiteBackup, DynomiteRestore, RestorePhase};
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
-use crate::backup::BackupView;
-use crate::plan::Action;
-use crate::restore::Phases;
+use super::record;
+use crate::backup::{self, BackupView};
+use crate::observed::Observed;
+use crate::plan::{Action, Plan, StepName};
+use crate::restore::{self, Phases};
 use crate::step::Step;
-use crate::{backup, restore};
 
 /// How long a backup or a restore waits for a blocked ring.
 const LIMIT: SignedDuration = SignedDuration::from_hours(1);
@@ -83,4 +85,26 @@ fn overdue(since: &mut Option<Time>, why: &str, now: Timestamp) -> Option<String
     (waited > LIMIT).then(|| {
         format!("gave up after {minutes} min: {why}. Correct this, then delete this object and create it again")
     })
+}
+
+/// Handles deleted backups. A person or a whole namespace waits for the deletion, so neither a pause
+/// nor a restore delays it.
+pub(super) fn deletions(view: &BackupView<'_>) -> Step {
+    let mut step = Step::default();
+    let leaves = |backup: &&DynomiteBackup| backup.metadata.deletion_timestamp.is_some();
+    for backup in backup::in_order(view.observed).into_iter().filter(leaves) {
+        if backup::has_finalizer(backup) {
+            step.poll(view.now);
+        }
+        backup::deletion(view, backup, &mut step);
+    }
+    step
+}
+
+/// Tells new backups and restores the wait that has ended the pass.
+pub(super) fn tell_last_wait(plan: &mut Plan, observed: &Observed, now: Timestamp) {
+    let why = plan.waits.last().map(|waiting| waiting.wait.message());
+    let (backups, restores) = (observed.backups.values(), observed.restores.values());
+    let step = block(backups, restores, &why.unwrap_or_default(), now);
+    record(plan, StepName::Snapshot, step);
 }

@@ -17,6 +17,7 @@ mod yield_to_restore;
 
 use jiff::Timestamp;
 
+use self::blocked_backups_and_restores::tell_last_wait;
 use self::yield_to_restore::yields_to_restore;
 use crate::backup::BackupView;
 use crate::observed::Observed;
@@ -25,13 +26,11 @@ use crate::provision::{self, delete_cluster, volume_claims};
 use crate::racks::retire;
 use crate::repair::{compare_orders, renew_nodes_behind, when_to_compare};
 use crate::replace::{self, dead_container};
-use crate::resize;
 use crate::ring::Ring;
-use crate::roll;
 use crate::spec_validation::Cluster;
 use crate::step::{Pass, Step};
 use crate::wait_reasons::Wait;
-use crate::warm_up;
+use crate::{resize, roll, warm_up};
 
 pub use blocked_backups_and_restores::blocked_by_spec;
 
@@ -66,13 +65,17 @@ pub fn plan(cluster: &Cluster, observed: &Observed, now: Timestamp) -> Plan {
     let ring = Ring::new(cluster, observed);
     let mut plan = Plan::default();
     let backups = BackupView::new(cluster, observed, &ring, now);
-    record(&mut plan, StepName::Snapshot, backup::deletions(&backups));
+    record(
+        &mut plan,
+        StepName::Snapshot,
+        blocked_backups_and_restores::deletions(&backups),
+    );
     if cluster.paused() && !cluster.deleting {
         plan.waits.push(Waiting {
             step: StepName::Provision,
             wait: Wait::Paused,
         });
-        block(&mut plan, observed, now);
+        tell_last_wait(&mut plan, observed, now);
         return plan;
     }
     let restore = crate::restore::active(cluster, observed);
@@ -102,21 +105,12 @@ pub fn plan(cluster: &Cluster, observed: &Observed, now: Timestamp) -> Plan {
         record(&mut plan, *name, decided);
         if stop {
             if !cluster.deleting {
-                block(&mut plan, observed, now);
+                tell_last_wait(&mut plan, observed, now);
             }
             break;
         }
     }
     plan
-}
-
-/// Tells new backups and restores the wait that has ended the pass.
-fn block(plan: &mut Plan, observed: &Observed, now: Timestamp) {
-    let why = plan.waits.last().map(|waiting| waiting.wait.message());
-    let (backups, restores) = (observed.backups.values(), observed.restores.values());
-    let step =
-        blocked_backups_and_restores::block(backups, restores, &why.unwrap_or_default(), now);
-    record(plan, StepName::Snapshot, step);
 }
 
 fn record(plan: &mut Plan, step: StepName, decided: Step) {

@@ -27,7 +27,6 @@ const SAME_MEANING: &[(&str, &str)] = &[
     ("refresh", "a scheduled restore from another ring"),
     ("remotes", "remote datacenters"),
     ("report", "the node report"),
-    ("rest_call", "a call of Dynomite-manager's REST"),
     ("restore", "loading a backup into a ring"),
     ("routes", "the paths of an HTTP port"),
     ("schedule", "a cron schedule"),

@@ -1,8 +1,8 @@
 //! Backups in the made-up world: tables of what goes well and what does not.
 
 use dynomite_api::crd::{
-    BackupPhase, CONDITION_COMPLETED, CONDITION_FAILED, ConditionType, DynomiteBackup,
-    DynomiteBackupStatus, DynomiteRestore, condition,
+    BackupPhase, BackupTokenStatus, CONDITION_COMPLETED, CONDITION_FAILED, ConditionType,
+    DynomiteBackup, DynomiteBackupStatus, DynomiteRestore, condition,
 };
 use dynomite_snapshot::manifest::Manifest;
 use jiff::SignedDuration;
@@ -10,6 +10,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use serde_json::json;
 
 use super::*;
+use crate::backup::status_and_size::size;
 use crate::fake_cluster::FakeCluster;
 use crate::plan::{Action, Plan};
 

@@ -6,9 +6,10 @@ use dynomite_api::crd::{
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
-use super::trigger::{due_of, last_handled};
+use super::catalog::imported_directory;
+use super::schedule::{due_of, last_handled};
 use super::verify::verified;
-use super::{for_status, imported_directory, in_order, is_taken, phase};
+use super::{for_status, in_order, is_taken, phase};
 use crate::observed::{Observed, Seen};
 use crate::spec_validation::Cluster;
 
