@@ -27,7 +27,7 @@
 //! | replicas differ | `repair/` |
 //! | a change of the spec | `resize/`, `roll/`, `trial/` (dry runs), `racks/` |
 //! | a node is lost | `replace/` |
-//! | backups | `backup/`, `restore/`, `backup_stores`, `errands`, `rest_calls`, `backups_without_cluster` |
+//! | backups | `backup/`, `restore/`, `choose_backup_store`, `errands`, `rest_calls`, `backups_without_cluster` |
 //! | helpers | `short_digest`, `quantity`, `kubectl` (commands in messages) |
 //! | tests | `fake_cluster`, `tests/` |
 
@@ -35,8 +35,8 @@ mod access;
 mod api_replies;
 mod ask_for_one_order;
 mod backup;
-mod backup_stores;
 mod backups_without_cluster;
+mod choose_backup_store;
 mod errands;
 #[cfg(test)]
 mod fake_cluster;
@@ -81,8 +81,8 @@ pub use access::{
 };
 pub use api_replies::{CONTEST_LOST, Contest, EvictionRefused, LatestReplies, Trial, TrialVerdict};
 pub use backup::{Due, backups_need_stores, due};
-pub use backup_stores::DIR_BACKUPS;
 pub use backups_without_cluster::{Orphaned, orphaned_backup, orphaned_restore};
+pub use choose_backup_store::DIR_BACKUPS;
 pub use errands::ErrandState;
 pub use observed::{
     Claims, HOST_LABELS, KubernetesNode, Observed, ResizeRefused, Scratch, SecretFacts, Seen,

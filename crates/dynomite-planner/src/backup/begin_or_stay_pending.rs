@@ -8,7 +8,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
 use super::status_and_size::{count, set_phase};
 use super::{BackupView, choose_node_and_retry, status_of, suffix_of};
-use crate::backup_stores::{named_or_first, url};
+use crate::choose_backup_store::{named_or_first, url};
 
 /// Chooses the place of a backup and names its tokens.
 pub(super) fn begin(

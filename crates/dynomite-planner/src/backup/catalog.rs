@@ -24,7 +24,7 @@ use kube::ResourceExt;
 use super::blocked_time_limits::SHORT;
 use super::status_and_size::{set_phase, size};
 use super::{BackupView, is_active, new_backup, status_of, suffix_of};
-use crate::backup_stores::{NoPlace, named_or_first, place, rings_prefix, url};
+use crate::choose_backup_store::{NoPlace, named_or_first, place, rings_prefix, url};
 use crate::errands::{ErrandProgress, read_manifest};
 use crate::objects::{Pairs, pairs};
 use crate::plan::Action;

@@ -17,7 +17,7 @@ use super::catalog::imported_directory;
 use super::status_and_size::{fail, set_phase};
 use super::{BackupView, is_active, status_of};
 use crate::backup;
-use crate::backup_stores::{NoPlace, place_of};
+use crate::choose_backup_store::{NoPlace, place_of};
 use crate::errands::ErrandProgress;
 use crate::plan::Action;
 use crate::step::Step;

@@ -46,7 +46,7 @@ use self::finish_and_delete::needs_cleaning;
 use self::parallel_tokens::assign;
 use self::schedule::on_schedules;
 use self::status_and_size::count;
-use crate::backup_stores::{NoPlace, moved, place};
+use crate::choose_backup_store::{NoPlace, moved, place};
 use crate::errands::{self, ErrandProgress};
 use crate::objects::{no_prune, pairs};
 use crate::observed::Observed;

@@ -18,7 +18,7 @@ use super::health_condition::last_verified;
 use super::schedule::forget_failed;
 use super::verify::{is_doubtful, is_verified_now};
 use super::{BackupView, is_active, status_of};
-use crate::backup_stores::{place, sidecar_without, url};
+use crate::choose_backup_store::{place, sidecar_without, url};
 use crate::errands::ErrandProgress;
 use crate::plan::{Action, ObjectKind};
 use crate::restore;

@@ -6,7 +6,7 @@ use dynomite_api::crd::{
 };
 
 use super::{in_order, is_active};
-use crate::backup_stores::{begun_in, place_with};
+use crate::choose_backup_store::{begun_in, place_with};
 use crate::observed::Observed;
 use crate::quantity;
 use crate::ring::Node;

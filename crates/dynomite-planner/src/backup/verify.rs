@@ -29,7 +29,7 @@ use kube::ResourceExt;
 use super::blocked_time_limits::{MISCONFIGURED, SHORT, shortens_limit};
 use super::snapshot_orders::order_limit;
 use super::{BackupView, status_of};
-use crate::backup_stores::{NoPlace, place};
+use crate::choose_backup_store::{NoPlace, place};
 use crate::errands::{Carrier, ErrandProgress, order, read_manifest};
 use crate::objects::{Images, scratch};
 use crate::observed::{Scratch, Seen};

@@ -24,11 +24,10 @@ use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 
 use super::affinity::affinity;
 use super::{Images, Pairs, no_prune, selector};
-use crate::backup_stores::DIR_BACKUPS;
-use crate::digest;
+use crate::choose_backup_store::DIR_BACKUPS;
 use crate::object_names::CLAIM;
-use crate::settings;
 use crate::spec_validation::{Cluster, DeclaredRack};
+use crate::{digest, settings};
 
 /// The user and group of our image, and the default for all containers.
 const USER: i64 = 65_532;

@@ -284,7 +284,8 @@ mod tests {
         };
         let who: Vec<&Value> = containers.filter(sees).map(|c| &c["name"]).collect();
         assert_eq!(who, ["sidecar"]);
-        let place = crate::backup_stores::place_with(&world.cluster(), "minio", String::new());
+        let place =
+            crate::choose_backup_store::place_with(&world.cluster(), "minio", String::new());
         let place = serde_json::to_value(place.expect("it is known")).expect("it serialises");
         let identity = &place["provider"]["s3"]["identity"];
         assert_eq!(identity["tokenFile"], "/etc/dynomite/identity/minio");

@@ -10,8 +10,9 @@ use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::ResourceExt;
 
+use super::abort_by_person::is_given_up;
 use super::active_restore::is_open;
-use super::{is_given_up, new_restore, phase};
+use super::{new_restore, phase};
 use crate::observed::Observed;
 use crate::plan::Action;
 use crate::spec_validation::Cluster;

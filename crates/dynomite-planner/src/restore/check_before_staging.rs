@@ -6,9 +6,10 @@ use dynomite_api::crd::{
 };
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
-use super::parts_to_load::{NoSource, Source, source};
+use super::parts_to_load::{self, NoSource, Source, source};
+use super::restore_queue::{BACKUP_RUNS, is_older};
 use super::token_state::TokenState;
-use super::{BACKUP_RUNS, Phases, RestoreView, count, is_older, no_progress_limits, parts_to_load};
+use super::{Phases, RestoreView, count, no_progress_limits};
 use crate::backup;
 use crate::step::Step;
 

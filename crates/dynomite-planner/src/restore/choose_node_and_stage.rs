@@ -90,7 +90,8 @@ fn limit_staging(
     let (reason, why, failures) = match report.map(|report| &report.state) {
         // The node lacks credentials or a key, and so would the next node.
         Some(RestoreState::Waiting { reason, message }) => {
-            let closed = crate::backup_stores::place(view.cluster, view.observed, store).err();
+            let closed =
+                crate::choose_backup_store::place(view.cluster, view.observed, store).err();
             let why = closed.map_or_else(|| message.clone(), |why| why.message());
             (reason.as_str(), why, STAGE_FAILURES)
         }

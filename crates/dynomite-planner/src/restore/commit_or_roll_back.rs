@@ -7,12 +7,12 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
 use super::choose_node_and_stage::{STAGE_FAILURES, about, pause, started_over, token_messages};
 use super::hold_ring_or_fail::{HOLD_PATIENCE, active_nodes, in_words};
-use super::no_progress_limits::progress;
+use super::keep_old_data_aside::reverts;
+use super::no_progress_limits::{self, progress};
 use super::old_or_new_data::{Data, data, record_as_old};
+use super::target_ring_and_scope::concerns;
 use super::token_state::{Stateful, TokenState, all_are};
-use super::{
-    NO_WAY_BACK, RestoreView, chosen, chosen_is, concerns, count, no_progress_limits, uid,
-};
+use super::{NO_WAY_BACK, RestoreView, chosen, chosen_is, count, uid};
 use crate::restore::Phases;
 use crate::ring::Node;
 
@@ -265,8 +265,7 @@ fn has_way_back(
         let answers = node.report.is_ok() && !node.terminating();
         answers && node.may_be_proven() && data(status, node) == Data::Old
     };
-    view.ring.holders(token.token).any(kept)
-        || super::node_orders::reverts(view.ring, status, token)
+    view.ring.holders(token.token).any(kept) || reverts(view.ring, status, token)
 }
 
 pub(super) fn begin_roll_back(

@@ -4,12 +4,12 @@ use dynomite_api::annotations::{ANNOTATION_ACCEPT_LOSS, ANNOTATION_LOAD_AGAIN};
 use dynomite_api::crd::{DynomiteRestore, DynomiteRestoreStatus, RestorePhase, RestoreTokenStatus};
 use kube::ResourceExt;
 
+use super::abort_by_person::is_given_up;
 use super::commit_or_roll_back::follow;
 use super::old_or_new_data::{Data, data};
+use super::target_ring_and_scope::{concerned, concerns};
 use super::token_state::{Stateful, TokenState, all_are};
-use super::{
-    DATA_LOST, RestoreView, concerned, concerns, count, is_given_up, no_progress_limits, uid,
-};
+use super::{DATA_LOST, RestoreView, count, no_progress_limits, uid};
 use crate::kubectl;
 use crate::restore::Phases;
 use crate::ring::Node;

@@ -7,6 +7,7 @@ use dynomite_api::crd::{
 
 use super::choose_node_and_stage::report_of;
 use super::commit_or_roll_back::follow;
+use super::keep_old_data_aside::reverts;
 use super::old_or_new_data::{Data, data, record_as_old};
 use super::token_state::{Stateful, TokenState};
 use super::{DATA_LOST, RestoreView, chosen_is, count, no_progress_limits, uid};
@@ -24,7 +25,7 @@ pub(super) fn roll_back(
     let (mut open, mut lost) = (Vec::new(), Vec::new());
     for index in 0..status.tokens.len() {
         let mut token = status.tokens[index].clone();
-        if super::node_orders::reverts(view.ring, status, &token) {
+        if reverts(view.ring, status, &token) {
             go_back(view, &id, status, &mut token);
             if token.state() == TokenState::Failed {
                 lost.push(token.message.clone());

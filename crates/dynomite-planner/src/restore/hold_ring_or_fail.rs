@@ -6,8 +6,9 @@ use jiff::SignedDuration;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
 use super::old_or_new_data::{Data, data, proof_now};
+use super::target_ring_and_scope::concerned;
 use super::token_state::{Stateful, TokenState};
-use super::{Phases, RestoreView, choose_node_and_stage, concerned, node_orders};
+use super::{Phases, RestoreView, choose_node_and_stage, keep_old_data_aside};
 use crate::ring::Node;
 
 /// How long the ring may take to come to rest: once for the hold, and again for the commit.
@@ -28,7 +29,8 @@ pub(super) fn hold(
             // Failures while staging do not count for the load.
             token.failures = 0;
             let loader = view.ring.node(&token.node);
-            token.last_copy = loader.is_some_and(|it| node_orders::has_last_copy(view.ring, it));
+            token.last_copy =
+                loader.is_some_and(|it| keep_old_data_aside::has_last_copy(view.ring, it));
         }
         let nodes = concerned(view, restore, status);
         status.nodes = nodes.filter_map(proof_now).collect();

@@ -8,8 +8,8 @@ use dynomite_api::crd::{DynomiteRestoreStatus, RestorePhase, RestoreTokenStatus}
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
-use super::RestoreView;
 use super::token_state::{Stateful, TokenState};
+use super::{DATA_LOST, NO_WAY_BACK, RestoreView};
 
 /// How long a Secret, a key, the bucket or the answer of a node may be missing.
 pub(super) const MISSING: SignedDuration = SignedDuration::from_mins(5);
@@ -25,6 +25,10 @@ const NEW_RING: SignedDuration = SignedDuration::from_hours(1);
 const PROGRESS_STEPS: u128 = 20;
 /// How often slower progress is written.
 const PROGRESS_PAUSE: SignedDuration = SignedDuration::from_mins(1);
+/// The reasons of a restore that waits for a person's decision.
+const NEEDS_PERSON: [&str; 2] = [DATA_LOST, NO_WAY_BACK];
+/// How long rejected credentials are retried. They may be about to be replaced.
+pub(super) const DENIED: SignedDuration = SignedDuration::from_mins(2);
 
 /// `limit`, or the longer limit of a ring that has never served.
 pub(super) fn for_ring(view: &RestoreView<'_>, limit: SignedDuration) -> SignedDuration {
@@ -93,4 +97,10 @@ pub(super) fn remedy(view: &RestoreView<'_>) -> String {
          where the volume is gone",
         view.cluster.id.namespace
     )
+}
+
+/// Whether a running restore needs a person to act on its message.
+pub(crate) fn waits_for_person(status: &DynomiteRestoreStatus, now: Timestamp) -> bool {
+    let over = status.phase.is_some_and(RestorePhase::is_final);
+    !over && NEEDS_PERSON.contains(&status.reason.as_str()) || is_overdue(status, now)
 }

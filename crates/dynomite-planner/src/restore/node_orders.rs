@@ -7,10 +7,12 @@ use dynomite_api::contract::{
 };
 use dynomite_api::crd::{DynomiteRestore, DynomiteRestoreStatus, RestorePhase, RestoreTokenStatus};
 
+use super::keep_old_data_aside::{reverts, saves};
 use super::old_or_new_data::{Data, data, since, written};
 use super::parts_to_load::Pinned;
+use super::target_ring_and_scope::concerns;
 use super::token_state::{Stateful, TokenState};
-use super::{RestoreView, active, chosen, concerns, phase, uid};
+use super::{RestoreView, active, chosen, phase, uid};
 use crate::ring::{Node, Ring};
 
 /// The settings that a restore puts into a node's desired document.
@@ -140,34 +142,6 @@ fn goal(
     }
 }
 
-/// Whether the node of a token rolls back to its saved data, because no replica had the data when the
-/// restore began.
-pub(super) fn reverts(
-    ring: &Ring<'_>,
-    status: &DynomiteRestoreStatus,
-    token: &RestoreTokenStatus,
-) -> bool {
-    let had = |name: &str| status.nodes.iter().any(|known| known.node == name);
-    let others = ring.holders(token.token);
-    let kept_elsewhere = others
-        .filter(|node| node.name != token.node)
-        .any(|node| had(&node.name));
-    (had(&token.node) || token.last_copy) && !kept_elsewhere
-}
-
-/// Whether a node without a proof is the only node known to have keys of its token.
-pub(super) fn has_last_copy(ring: &Ring<'_>, node: &Node<'_>) -> bool {
-    // Keys that the node has never served may be half of a copy.
-    let has_served = |node: &Node<'_>| node.report.as_ref().is_ok_and(|report| report.proof.before);
-    let has_copy =
-        |other: &Node<'_>| other.name != node.name && other.keys() > 0 && has_served(other);
-    ring.served_since.is_some()
-        && node.keys() > 0
-        && !ring
-            .holders(node.token)
-            .any(|other| other.may_be_proven() || has_copy(other))
-}
-
 /// Whether a node stays out of service.
 fn stays_out(
     view: &RestoreView<'_>,
@@ -202,7 +176,7 @@ fn order(
 ) -> Option<RestoreOrder> {
     let token = chosen(status, node)?;
     let pinned: Pinned = serde_json::from_str(&token.load).ok()?;
-    let place = crate::backup_stores::place(view.cluster, view.observed, &status.store);
+    let place = crate::choose_backup_store::place(view.cluster, view.observed, &status.store);
     Some(RestoreOrder {
         pod_uid: node.pod_uid().to_owned(),
         restore: uid(restore).to_owned(),
@@ -217,25 +191,4 @@ fn order(
         direct: view.ring.served_since.is_none() && token.attempt == 0,
         remove_expiry: restore.spec.remove_expiry,
     })
-}
-
-/// Whether a node saves its data before it loads. A staging node gets the forecast, so that it can
-/// check for room.
-fn saves(
-    view: &RestoreView<'_>,
-    status: &DynomiteRestoreStatus,
-    token: &RestoreTokenStatus,
-    node: &Node<'_>,
-    goal: RestoreGoal,
-) -> bool {
-    let served = view.ring.served_since.is_some();
-    if goal != RestoreGoal::Stage {
-        return served && reverts(view.ring, status, token);
-    }
-    let mut others = view
-        .ring
-        .holders(node.token)
-        .filter(|other| other.name != node.name);
-    served && node.may_be_proven() && !others.any(Node::may_be_proven)
-        || has_last_copy(view.ring, node)
 }

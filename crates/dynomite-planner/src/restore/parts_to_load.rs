@@ -9,21 +9,20 @@ use dynomite_snapshot::errand::{
     BackupChoice, BackupSearch, Choice, Errand, ErrandOutput, FailureOrigin,
 };
 use dynomite_snapshot::fit::{Misfit, Part, PlannedLoad, TargetRing, fits};
-use jiff::{SignedDuration, Timestamp};
+use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::named_backup_check::named;
+use super::no_progress_limits::DENIED;
 use super::take_hash_tag::take_hash_tag;
 use super::target_ring_and_scope::wish;
 use super::{RestoreView, files_without_manifest, final_message};
-use crate::backup_stores::{NoPlace, place, rings_prefix};
+use crate::choose_backup_store::{NoPlace, place, rings_prefix, store_of};
 use crate::errands::{ErrandProgress, carriers, order};
 use crate::step::Step;
 
 /// How many skipped backups the status names.
 const SKIPPED: usize = 10;
-/// How long rejected credentials are retried. They may be about to be replaced.
-const DENIED: SignedDuration = SignedDuration::from_mins(2);
 
 /// The data to restore, and the parts that each token loads.
 #[derive(Clone, Debug, PartialEq)]
@@ -113,7 +112,7 @@ pub(crate) fn source(
     restore: &DynomiteRestore,
     step: &mut Step,
 ) -> Result<Source, NoSource> {
-    let store = store_of(view, restore)?;
+    let store = store_of(view.cluster, view.observed, restore)?;
     let place = place(view.cluster, view.observed, &store)?;
     if let Some(named) = files_without_manifest::FileSource::of(&restore.spec.from) {
         return files_without_manifest::source(view, restore, place, &named, step);
@@ -182,22 +181,6 @@ pub(super) fn token_load(
         parts: load.parts.iter().map(part).collect(),
         keep: load.keep.is_some().then(|| range(load.token, &wish.tokens)),
     }
-}
-
-/// The store that the data lies in.
-fn store_of(view: &RestoreView<'_>, restore: &DynomiteRestore) -> Result<String, NoSource> {
-    let spec = &restore.spec;
-    if let Some(store) = &spec.store {
-        return Ok(store.clone());
-    }
-    let named = spec.from.backup.as_ref();
-    let named = named.and_then(|name| view.observed.backups.get(name)?.status.as_ref());
-    if let Some(status) = named.filter(|status| !status.store.is_empty()) {
-        return Ok(status.store.clone());
-    }
-    let backup = view.cluster.spec.backup.as_ref();
-    let first = backup.and_then(|backup| backup.store(None));
-    Ok(first.ok_or(NoPlace::NoStores)?.name.clone())
 }
 
 /// Searches the store for the backup that an id, a time or `latest` means.

@@ -5,11 +5,15 @@ use dynomite_api::crd::{
 };
 use jiff::Timestamp;
 
+use super::abort_by_person::abort;
 use super::active_restore::is_open;
-use super::{Phases, abort, active, is_older, phase};
+use super::{Phases, active, phase};
 use crate::backup;
 use crate::observed::Observed;
 use crate::spec_validation::Cluster;
+
+/// The reason of a restore that waits for an earlier backup.
+pub(super) const BACKUP_RUNS: &str = "BackupRuns";
 
 /// The earlier restore that a pending backup waits for. Otherwise a schedule could starve the restore.
 pub(crate) fn goes_before<'a>(
@@ -51,4 +55,15 @@ pub(crate) fn queued<'a>(
             (restore, status)
         })
         .collect()
+}
+
+/// Whether a restore was asked for before a backup.
+pub(super) fn is_older(restore: &DynomiteRestore, backup: &DynomiteBackup) -> bool {
+    restore.metadata.creation_timestamp < backup.metadata.creation_timestamp
+}
+
+/// Whether the ring's restore is ready to begin and waits only for a backup.
+pub(crate) fn waits_for_backup(cluster: &Cluster, observed: &Observed) -> bool {
+    let status = active(cluster, observed).and_then(|restore| restore.status.as_ref());
+    status.is_some_and(|status| status.reason == BACKUP_RUNS)
 }

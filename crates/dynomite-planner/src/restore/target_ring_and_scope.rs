@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use dynomite_api::Token;
 use dynomite_api::contract::StoreFacts;
-use dynomite_api::crd::DynomiteRestore;
+use dynomite_api::crd::{DynomiteRestore, DynomiteRestoreStatus};
 use dynomite_protocol::token::Token as FitToken;
 use dynomite_snapshot::fit::{Room, TargetRing};
 use dynomite_snapshot::manifest::RingShape;
@@ -12,9 +12,8 @@ use dynomite_snapshot::rdb::Version;
 
 use super::RestoreView;
 use super::parts_to_load::NoSource;
-use crate::hash_tag;
-use crate::quantity;
 use crate::ring::Node;
+use crate::{hash_tag, quantity};
 
 /// A smaller volume size is a typing slip, and works only where the provisioner ignores sizes.
 const VOLUME_MIN: u64 = 1 << 20;
@@ -111,6 +110,28 @@ fn read_by_both(one: Version, other: Version) -> Version {
     } else {
         Version::COMMON
     }
+}
+
+/// Whether a restore replaces the data of a node. It may be limited to some tokens.
+pub(super) fn concerns(
+    restore: &DynomiteRestore,
+    status: &DynomiteRestoreStatus,
+    node: &Node<'_>,
+) -> bool {
+    let spec = &restore.spec;
+    let whole = spec.tokens.is_empty() && spec.nodes.is_empty();
+    whole || status.tokens.iter().any(|token| token.token == node.token)
+}
+
+/// The declared and leaving nodes with data that a restore replaces.
+pub(super) fn concerned<'v>(
+    view: &RestoreView<'v>,
+    restore: &DynomiteRestore,
+    status: &DynomiteRestoreStatus,
+) -> impl Iterator<Item = &'v Node<'v>> {
+    view.ring
+        .all()
+        .filter(|node| concerns(restore, status, node))
 }
 
 #[cfg(test)]

@@ -11,7 +11,7 @@ use dynomite_snapshot::errand::{ErrandBucket, NoAnswer};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use serde_json::{Value, json};
 
-use crate::backup_stores::url;
+use crate::choose_backup_store::url;
 use crate::fake_cluster::FakeCluster;
 use crate::observed::{Scratch, Seen};
 use crate::plan::{Action, AsSeen};

@@ -1,7 +1,7 @@
-//! The stores of `spec.backup`: where each lies, and whether its credentials are known.
+//! The store that a backup or a restore uses: which it is, where it lies, and whether it has credentials.
 
 use dynomite_api::contract::{BackupPlace, DIR_IDENTITY, Provider, WebIdentity};
-use dynomite_api::crd::{BackupStore, DynomiteBackupStatus};
+use dynomite_api::crd::{BackupStore, DynomiteBackupStatus, DynomiteRestore};
 
 use crate::observed::{Observed, Seen};
 use crate::spec_validation::Cluster;
@@ -204,4 +204,24 @@ pub(crate) fn moved(cluster: &Cluster, status: &DynomiteBackupStatus) -> Option<
             status.store, status.location
         )
     })
+}
+
+/// The store in which a restore looks: the store that it names, else that of its backup, else the first.
+pub(crate) fn store_of(
+    cluster: &Cluster,
+    observed: &Observed,
+    restore: &DynomiteRestore,
+) -> Result<String, NoPlace> {
+    let spec = &restore.spec;
+    if let Some(store) = &spec.store {
+        return Ok(store.clone());
+    }
+    let named = spec.from.backup.as_ref();
+    let named = named.and_then(|name| observed.backups.get(name)?.status.as_ref());
+    if let Some(status) = named.filter(|status| !status.store.is_empty()) {
+        return Ok(status.store.clone());
+    }
+    let backup = cluster.spec.backup.as_ref();
+    let first = backup.and_then(|backup| backup.store(None));
+    Ok(first.ok_or(NoPlace::NoStores)?.name.clone())
 }
