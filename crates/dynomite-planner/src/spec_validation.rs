@@ -286,21 +286,6 @@ impl Cluster {
         share(&self.spec, limit)
     }
 
-    /// Whether a person has approved that this operator replaces the pods of an earlier operator.
-    pub(crate) fn approves_upgrade(&self) -> bool {
-        self.approved_image.as_deref() == Some(self.defaults.sidecar_image.as_str())
-    }
-
-    /// Whether a person has exempted the current spec from the checks of a change.
-    pub(crate) fn skips_checks(&self) -> bool {
-        self.unchecked_generation == Some(self.generation)
-    }
-
-    /// The command that exempts the current spec from the checks of a change.
-    pub(crate) fn skip_checks_command(&self) -> String {
-        self.annotate_command(ANNOTATION_SKIP_CHECKS, &self.generation.to_string())
-    }
-
     /// The command that sets an annotation on this resource.
     pub(crate) fn annotate_command(&self, key: &str, value: &str) -> String {
         kubectl::annotate("dyn", &self.id.name, &self.id.namespace, key, value)

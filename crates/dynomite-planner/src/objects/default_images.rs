@@ -55,3 +55,10 @@ fn recorded(set: &StatefulSet) -> Option<Images> {
     let text = set.annotations().get(ANNOTATION_IMAGES)?;
     serde_json::from_str(text).ok()
 }
+
+impl Cluster {
+    /// Whether a person has approved that this operator replaces the pods of an earlier operator.
+    pub(crate) fn approves_upgrade(&self) -> bool {
+        self.approved_image.as_deref() == Some(self.defaults.sidecar_image.as_str())
+    }
+}

@@ -80,9 +80,7 @@ pub(crate) fn provision(pass: &Pass<'_>) -> Step {
         return step;
     }
     let mut old = None;
-    // A pod that is recreated meanwhile needs enough memory for its data.
-    let mut nodes = pass.ring.nodes.iter();
-    let lacks_memory = nodes.any(|node| resize::lacks_memory(cluster, pass.ring, node).is_some());
+    let lacks_memory = resize::keeps_stateful_sets(pass);
     for rack in &cluster.racks {
         let template = objects::Template::of(cluster, observed, rack);
         old = old.or_else(|| template.upgrade_awaits(cluster));

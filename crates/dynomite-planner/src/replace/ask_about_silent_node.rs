@@ -3,12 +3,11 @@
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::Pod;
 
-use super::command;
-use crate::pod_status;
+use super::replace_annotation::command;
 use crate::ring::Node;
-use crate::safety;
 use crate::step::{Pass, Step};
 use crate::wait_reasons::Wait;
+use crate::{pod_status, safety};
 
 /// How long a node may be silent before a person is asked.
 pub(super) const SILENCE: SignedDuration = SignedDuration::from_mins(5);

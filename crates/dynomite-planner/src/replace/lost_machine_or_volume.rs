@@ -3,11 +3,16 @@
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::Pod;
 
-use super::HOST_GRACE;
+use super::replace_annotation::request;
 use crate::observed::KubernetesNode;
 use crate::pod_status;
 use crate::ring::Node;
+use crate::safety::Cause;
 use crate::step::Pass;
+
+/// How old a pod must be before an unlisted Kubernetes node counts as gone: the watches of pods and
+/// nodes may lag. Also how long a deleted pod may be overdue.
+pub(super) const HOST_GRACE: SignedDuration = SignedDuration::from_secs(60);
 
 /// The Kubernetes node a pod ran on, if that is gone for good and nobody hears the pod.
 pub(super) fn lost_host(pass: &Pass<'_>, node: &Node<'_>) -> Option<String> {
@@ -59,4 +64,23 @@ pub(super) fn claim_is_gone(pass: &Pass<'_>, node: &Node<'_>, pod: &Pod) -> bool
         return claim.metadata.deletion_timestamp.is_some();
     }
     pod_status::host(pod).is_none() && age(pod, pass.now).is_some_and(|age| age >= HOST_GRACE)
+}
+
+/// Why a node is to be replaced, if it is.
+pub(super) fn cause(pass: &Pass<'_>, node: &Node<'_>) -> Option<Cause> {
+    let request = request(node);
+    if request == Some(true) {
+        return Some(Cause::Asked { forced: true });
+    }
+    if let Some(how) = volume_loss(pass, node) {
+        return Some(Cause::VolumeLost { how });
+    }
+    if let Some(host) = lost_host(pass, node) {
+        return Some(Cause::HostGone { host });
+    }
+    if request.is_some() {
+        return Some(Cause::Asked { forced: false });
+    }
+    let pod = node.pod.filter(|_| !node.terminating())?;
+    claim_is_gone(pass, node, pod).then_some(Cause::ClaimGone)
 }

@@ -15,29 +15,24 @@
 
 mod ask_about_silent_node;
 pub(crate) mod dead_container;
-mod force_delete_pod;
+mod fresh_volume_or_force;
 mod lost_machine_or_volume;
+mod replace_annotation;
 
 use dynomite_api::annotations::ANNOTATION_REPLACE;
-use jiff::SignedDuration;
 
 use self::ask_about_silent_node::ask_about_silence;
-use self::force_delete_pod::pod_goes;
-use self::lost_machine_or_volume::{claim_is_gone, lost_host, volume_loss};
-use crate::kubectl;
-use crate::plan::{Action, ObjectKind};
+use self::fresh_volume_or_force::act;
+use self::lost_machine_or_volume::cause;
+use self::replace_annotation::command;
 use crate::ring::Node;
-use crate::roll::successor_check;
+use crate::roll::{evict_or_delete, successor_check};
 use crate::safety::{self, Cause, LeaveRefusal};
-use crate::step::{Pass, Step, delete_seen};
+use crate::step::{Pass, Step};
 use crate::wait_notice::Notice;
 use crate::wait_reasons::Wait;
 
-/// How old a pod must be before an unlisted Kubernetes node counts as gone: the watches of pods and
-/// nodes may lag. Also how long a deleted pod may be overdue.
-const HOST_GRACE: SignedDuration = SignedDuration::from_secs(60);
-/// The suffix of the annotation's value that accepts any loss.
-const FORCE: &str = ",force";
+pub(crate) use replace_annotation::is_requested;
 
 impl Cause {
     fn words(&self) -> String {
@@ -109,7 +104,7 @@ fn successor_and_budgets_allow(
 ) -> bool {
     let fresh = !matches!(cause, Cause::HostGone { .. });
     successor_check::comes_with(pass, node, fresh, step)
-        && successor_check::budgets_allow_attempt(pass, step, node)
+        && evict_or_delete::budgets_allow_attempt(pass, step, node)
 }
 
 /// The reason of a temporary refusal. Its message offers no command that loses data.
@@ -123,82 +118,15 @@ fn heals(pass: &Pass<'_>, refusal: &LeaveRefusal) -> Option<&'static str> {
     }
 }
 
-/// Why a node is to be replaced, if it is.
-fn cause(pass: &Pass<'_>, node: &Node<'_>) -> Option<Cause> {
-    let request = request(node);
-    if request == Some(true) {
-        return Some(Cause::Asked { forced: true });
-    }
-    if let Some(how) = volume_loss(pass, node) {
-        return Some(Cause::VolumeLost { how });
-    }
-    if let Some(host) = lost_host(pass, node) {
-        return Some(Cause::HostGone { host });
-    }
-    if request.is_some() {
-        return Some(Cause::Asked { forced: false });
-    }
-    let pod = node.pod.filter(|_| !node.terminating())?;
-    claim_is_gone(pass, node, pod).then_some(Cause::ClaimGone)
-}
-
-/// Whether a person has asked for a fresh volume for the node.
-pub(crate) fn is_requested(node: &Node<'_>) -> bool {
-    request(node).is_some()
-}
-
-/// Whether the annotation that names this pod forces the replacement; `None` without such an
-/// annotation.
-fn request(node: &Node<'_>) -> Option<bool> {
-    let (text, uid) = (node.pod_annotation(ANNOTATION_REPLACE)?, node.pod_uid());
-    let (named, forced) = match text.strip_suffix(FORCE) {
-        Some(named) => (named, true),
-        None => (text.as_str(), false),
-    };
-    (!uid.is_empty() && named == uid).then_some(forced)
-}
-
-/// Deletes the claim and the pod as needed; returns whether anything was deleted.
-fn act(pass: &Pass<'_>, node: &Node<'_>, cause: &Cause, step: &mut Step) -> bool {
-    let why = cause.words();
-    let mut acted = false;
-    let fresh = matches!(cause, Cause::Asked { .. } | Cause::VolumeLost { .. });
-    if let Some(claim) = node.claim.filter(|_| fresh && pass.cluster.has_volumes())
-        && claim.metadata.deletion_timestamp.is_none()
-        && let Some(action) = delete_seen(ObjectKind::PersistentVolumeClaim, &claim.metadata, false)
-    {
-        step.act(action, why.clone());
-        acted = true;
-    }
-    if let Some(action) = pod_goes(pass, node, cause) {
-        step.act(action, why.clone());
-        acted = true;
-    }
-    if acted {
-        let message = format!(
-            "node {} gets a new pod{}: {why}",
-            node.name,
-            if fresh { " and a fresh volume" } else { "" }
-        );
-        step.act(Action::warning("NodeReplaced", message), why);
-    }
-    acted
-}
-
-/// The command by which a person has a node replaced.
-fn command(pass: &Pass<'_>, node: &Node<'_>, forced: bool) -> String {
-    let value = format!("{}{}", node.pod_uid(), if forced { FORCE } else { "" });
-    let namespace = &pass.cluster.id.namespace;
-    kubectl::annotate("pod", &node.name, namespace, ANNOTATION_REPLACE, &value)
-}
-
 #[cfg(test)]
 mod tests {
+    use jiff::SignedDuration;
     use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
     use super::*;
     use crate::fake_cluster::{FakeCluster, resource, targets};
     use crate::observed::{KubernetesNode, Seen, VolumeFacts};
+    use crate::plan::Action;
     use crate::plan::StepName;
     use crate::replace::ask_about_silent_node::SILENCE;
 

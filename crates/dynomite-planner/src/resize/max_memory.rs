@@ -3,35 +3,10 @@
 use dynomite_api::contract::StoreSettings;
 use k8s_openapi::api::core::v1::{Container, Pod, ResourceRequirements};
 
-use crate::pod_status;
-use crate::quantity;
+use super::lower_memory_limit::lacks_memory;
 use crate::ring::{Node, Ring};
 use crate::spec_validation::Cluster;
-
-/// The `maxmemory` that a store keeps (bytes, 0 for none) if the spec gives its token less memory
-/// than the data needs. Without eviction, all replicas would refuse every write. A silent node is
-/// judged by its replicas.
-pub(crate) fn lacks_memory(cluster: &Cluster, ring: &Ring<'_>, node: &Node<'_>) -> Option<u64> {
-    let mut settings = cluster.store.settings.iter();
-    let evicts = settings.any(|(name, value)| {
-        name.eq_ignore_ascii_case("maxmemory-policy") && !value.eq_ignore_ascii_case("noeviction")
-    });
-    let left = cluster.store.max_memory_bytes;
-    if evicts || left == 0 {
-        return None;
-    }
-    ring.replicas(node.token).find_map(|replica| {
-        let store = replica.store()?;
-        let used = store.used_memory_bytes;
-        let granted = replica.pod.and_then(memory_limit);
-        let granted = granted.map_or(0, |limit| cluster.share_of(limit));
-        let keeps = match store.max_memory_bytes {
-            0 => 0,
-            limit => limit.max(granted),
-        };
-        (used > left && (keeps == 0 || keeps > left)).then_some(keeps)
-    })
-}
+use crate::{pod_status, quantity};
 
 /// The store settings of a node. `maxmemory` is a share of the pod's real memory limit. It grows
 /// after the kubelet has granted more, and shrinks before the limit does, as far as the data

@@ -14,6 +14,7 @@
 
 mod in_place_or_new_pod;
 mod kubelet_progress;
+mod lower_memory_limit;
 mod max_memory;
 mod namespace_defaults;
 
@@ -25,17 +26,17 @@ use k8s_openapi::api::core::v1::{Container, PodSpec, ResourceRequirements};
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 
+use self::lower_memory_limit::{give, lacks_memory};
 use crate::objects::resizable;
-use crate::plan::{Action, ByContainer, Resources};
+use crate::plan::{ByContainer, Resources};
 use crate::quantity;
-use crate::ring::Node;
 use crate::roll::successor_check;
-use crate::safety;
 use crate::step::{Pass, Step};
 use crate::wait_reasons::Wait;
 
 pub(crate) use in_place_or_new_pod::fit;
-pub(crate) use max_memory::{lacks_memory, store_settings};
+pub(crate) use lower_memory_limit::keeps_stateful_sets;
+pub(crate) use max_memory::store_settings;
 
 /// The label in which the `StatefulSet` controller writes a pod's revision.
 pub(crate) const REVISION: &str = "controller-revision-hash";
@@ -106,30 +107,6 @@ pub(crate) fn resize(pass: &Pass<'_>) -> Step {
     step
 }
 
-/// Resizes a pod, unless its memory shrinks and the ring cannot spare it.
-fn give(pass: &Pass<'_>, node: &Node<'_>, resources: Resources, said: String, step: &mut Step) {
-    // A lower memory limit may kill the store.
-    if shrinks(node, &resources)
-        && let Err(refusal) = safety::may_leave(pass.cluster, pass.ring, node)
-    {
-        step.wait(Wait::MayNotLeave {
-            node: node.name.clone(),
-            refusal,
-        });
-        return;
-    }
-    let action = Action::Resize {
-        pod: node.name.clone(),
-        uid: node.pod_uid().to_owned(),
-        resources,
-        said,
-    };
-    let why = "its resources are not what they should be";
-    step.act(action, why);
-    let message = format!("pod {} is given other resources while it runs", node.name);
-    step.act(Action::normal("PodResized", message), why);
-}
-
 /// The revision that pods should have, once the controller has seen the newest spec.
 pub(crate) fn revision(set: &StatefulSet) -> Option<&str> {
     let status = set.status.as_ref()?;
@@ -198,21 +175,6 @@ fn amounts(of: &ResourceRequirements) -> impl Iterator<Item = (List, &String, &Q
         })
 }
 
-/// Whether a limit of memory becomes smaller.
-fn shrinks(node: &Node<'_>, wanted: &Resources) -> bool {
-    let memory = |of: &ResourceRequirements| {
-        let limit = of.limits.as_ref()?.get("memory")?;
-        quantity::parse(&limit.0)
-    };
-    let has = Resources::of(node.pod_spec());
-    wanted.main.iter().any(|(name, wanted)| {
-        let before = given(&has.main, name).and_then(memory);
-        before
-            .zip(memory(wanted))
-            .is_some_and(|(old, new)| new < old)
-    })
-}
-
 impl Resources {
     /// Without the containers that `ours` does not have: others have added them.
     fn only(&self, ours: &Self) -> Self {
@@ -254,6 +216,7 @@ mod tests {
     use super::*;
     use crate::fake_cluster::{FakeCluster, resource, targets};
     use crate::observed::ResizeRefused;
+    use crate::plan::Action;
     use crate::plan::StepName;
     use crate::resize::in_place_or_new_pod::template;
     use crate::resize::max_memory::memory_limit;

@@ -1,8 +1,10 @@
 //! The observed ring: each declared node with its pod, claim and report.
 //!
 //! `missed_writes` and `order_positions` add which nodes are behind their replicas, and
-//! `quorum_racks` adds which racks count. `remaining_racks_have_data` looks at racks that leave.
+//! `quorum_racks` adds which racks count, and `machine_is_down` which machines are down.
+//! `remaining_racks_have_data` looks at racks that leave.
 
+mod machine_is_down;
 pub(crate) mod missed_writes;
 mod order_positions;
 pub(crate) mod quorum_racks;
@@ -24,13 +26,13 @@ use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod, PodSpec};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::ResourceExt;
 
+use self::machine_is_down::host_is_down;
 use crate::access::RingAccess;
 use crate::observed::{Observed, Seen};
 use crate::ownership::is_ours;
 use crate::plan::ObjectKind;
 use crate::pod_blockers::{self, Blocker};
-use crate::pod_status;
-use crate::pod_status::may_run;
+use crate::pod_status::{self, may_run};
 use crate::ring::missed_writes::Levels;
 use crate::ring::quorum_racks::Counted;
 use crate::spec_validation::{Cluster, DeclaredRack};
@@ -456,21 +458,6 @@ fn leaving<'a>(cluster: &'a Cluster, observed: &'a Observed, tokens: &Tokens) ->
         }
     }
     nodes
-}
-
-/// Whether a pod is not ready because of its Kubernetes node.
-fn host_is_down(pod: &Pod, observed: &Observed) -> bool {
-    let is_down = match observed.kubernetes_nodes.known() {
-        Some(hosts) => pod_status::host(pod).is_some_and(|name| {
-            hosts
-                .get(name)
-                .is_none_or(|host| host.not_ready || host.out_of_service)
-        }),
-        // An operator for one namespace cannot read nodes. For a silent kubelet, Kubernetes sets
-        // `Ready` to false and leaves `ContainersReady` as it was.
-        None => pod_status::is(pod, "ContainersReady"),
-    };
-    is_down && !pod_status::is(pod, "Ready")
 }
 
 /// The report of a node, if it comes from this pod.

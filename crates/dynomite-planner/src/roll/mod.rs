@@ -1,18 +1,20 @@
 //! Rolls outdated pods: one at a time, rack by rack, and only when the ring can spare the pod.
 
+pub(crate) mod evict_or_delete;
 pub(crate) mod image_check;
 pub(crate) mod image_name;
 mod outdated_pod;
+mod skip_checks_annotation;
 pub(crate) mod successor_check;
 
 use k8s_openapi::api::apps::v1::StatefulSet;
 use kube::ResourceExt;
 
+use self::evict_or_delete::{budgets_allow_attempt, eviction};
 use self::outdated_pod::is_outdated;
 use crate::plan::{Action, ObjectKind};
 use crate::resize::revision;
 use crate::ring::Node;
-use crate::roll::successor_check::{budgets_allow_attempt, eviction};
 use crate::safety::{self, LeaveRefusal};
 use crate::step::{Pass, Step, delete_seen};
 use crate::wait_reasons::Wait;

@@ -15,15 +15,14 @@ use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{Container, Pod};
 
 use crate::api_replies::{Trial, TrialVerdict};
-use crate::objects;
 use crate::plan::{Action, Resources};
-use crate::quantity;
-use crate::replace;
 use crate::ring::Node;
 use crate::roll::image_name;
 use crate::spec_validation::DeclaredRack;
 use crate::step::{Pass, Step, warn_once};
+use crate::trial::zone_without_nodes;
 use crate::wait_notice::Notice;
+use crate::{objects, quantity, replace};
 
 /// How long a successful trial is valid. Other pods may take the room meanwhile.
 const FRESH: SignedDuration = SignedDuration::from_secs(60);
@@ -32,9 +31,6 @@ const AGAIN: (SignedDuration, SignedDuration) = (
     SignedDuration::from_secs(10),
     SignedDuration::from_secs(120),
 );
-
-/// When disruption budgets are asked again.
-const BUDGET: SignedDuration = SignedDuration::from_secs(2);
 
 /// The result of the trial of a node's next pod.
 pub(crate) enum Successor<'a> {
@@ -168,42 +164,6 @@ fn passes_trial(pass: &Pass<'_>, node: &Node<'_>, pod: Pod, advice: &str, step: 
     false
 }
 
-/// The eviction of a node's pod, exactly as it was seen. A pod that is not ready is deleted: the
-/// budget of a memory-only ring protects such a pod from drains, and must not block its repair.
-pub(crate) fn eviction(node: &Node<'_>) -> Action {
-    let metadata = node.pod.map(|pod| &pod.metadata);
-    let eviction = Action::Evict {
-        name: node.name.clone(),
-        uid: node.pod_uid().to_owned(),
-        resource_version: metadata.and_then(|metadata| metadata.resource_version.clone()),
-    };
-    if node.pod_ready() {
-        eviction
-    } else {
-        eviction.without_budgets()
-    }
-}
-
-/// Whether the last reply of the disruption budgets allows another attempt to evict the pod.
-pub(crate) fn budgets_allow_attempt(pass: &Pass<'_>, step: &mut Step, node: &Node<'_>) -> bool {
-    let refused = pass.observed.replies.evictions.get(&node.name);
-    let Some(refused) = refused.filter(|refused| refused.pod_uid == node.pod_uid()) else {
-        return true;
-    };
-    let message = format!(
-        "node {} is to be replaced and may not leave yet: {}",
-        node.name, refused.why
-    );
-    step.wait(Notice::waits("DisruptionBudget", message));
-    match refused.at.checked_add(BUDGET) {
-        Ok(at) if at > pass.now => {
-            step.wake(at);
-            false
-        }
-        _ => true,
-    }
-}
-
 fn pod(node: &Node<'_>, fresh_volume: bool) -> Option<Pod> {
     objects::successor(node.set?, node, fresh_volume)
 }
@@ -256,22 +216,7 @@ fn fault(pass: &Pass<'_>, node: &Node<'_>, pod: &Pod) -> Option<(String, String)
     }
     let zone = node.rack.zone.as_ref()?;
     let nodes = pass.observed.kubernetes_nodes.known()?;
-    let zones: std::collections::BTreeSet<&str> = nodes
-        .values()
-        .filter_map(|host| host.zone.as_deref())
-        .collect();
-    // Nodes without any zone are looked at by the trial.
-    let misses = !zones.is_empty() && !zones.contains(zone.as_str());
-    misses.then(|| {
-        let there = zones.into_iter().collect::<Vec<_>>().join(", ");
-        (
-            format!("zone {zone} has no Kubernetes nodes"),
-            format!(
-                "Correct the zone of rack {} in spec.racks, or add a node there; zones with nodes: {there}",
-                node.rack.name
-            ),
-        )
-    })
+    zone_without_nodes(&node.rack.name, zone, nodes)
 }
 
 /// A memory limit that no container starts with, and what was probably meant.

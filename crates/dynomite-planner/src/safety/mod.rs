@@ -1,23 +1,25 @@
 //! Whether the ring can spare a node: `may_node_leave` and `may_node_renew` decide it.
 //!
-//! `pod_deletion` and `rack_removal` apply this to pods and racks. No other module answers it.
+//! `may_roll_pod`, `may_replace_node` and `rack_removal` apply this. No other module answers it.
 //!
-//! Two checks in `roll/successor_check` can delay a deletion that is allowed here: the next pod
+//! Two checks in `roll/` can delay a deletion that is allowed here: the next pod
 //! must pass its trial, and the disruption budgets must allow the eviction.
 
 mod leave_refusal;
 mod may_node_leave;
 mod may_node_renew;
-mod pod_deletion;
+mod may_replace_node;
+mod may_roll_pod;
 mod rack_removal;
 
 pub use leave_refusal::LeaveRefusal;
 pub use may_node_leave::may_leave;
 pub use may_node_renew::may_renew;
-pub(crate) use pod_deletion::{
-    Cause, is_coming, is_exempt_from_roll, may_delete_at_once, may_replace, may_roll,
-    risk_of_reviving,
-};
+pub(crate) use may_replace_node::Cause;
+pub(crate) use may_replace_node::is_coming;
+pub(crate) use may_replace_node::may_replace;
+pub(crate) use may_replace_node::risk_of_reviving;
+pub(crate) use may_roll_pod::{is_exempt_from_roll, may_delete_at_once, may_roll};
 pub(crate) use rack_removal::do_without;
 pub use rack_removal::may_do_without;
 

@@ -10,6 +10,7 @@ pub use neighbours::{has_right_neighbours, requires_neighbours};
 pub use quota::{QuotaSeen, quota_remedy};
 pub(crate) use refusal::remedy_for_warning;
 pub use refusal::{Judgement, judge};
+pub(crate) use room::zone_without_nodes;
 pub use room::{CandidateNode, candidates, lacks_room};
 
 /// Why a pod cannot be created, and the remedy.

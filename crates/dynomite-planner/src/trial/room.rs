@@ -1,7 +1,7 @@
 //! Finds Kubernetes nodes with room for a pod, by the main rules of the scheduler.
 
 use std::cmp::Ordering;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use k8s_openapi::api::core::v1::{
     Node, NodeSelector, NodeSelectorRequirement, NodeSelectorTerm, PersistentVolume, Pod, PodSpec,
@@ -12,6 +12,7 @@ use kube::ResourceExt;
 
 use super::Obstacle;
 use super::amounts::{AmountKind, Amounts, amounts, parsed};
+use crate::observed::KubernetesNode;
 use crate::pod_status::has_ended;
 use crate::quantity::NANO;
 
@@ -243,6 +244,29 @@ pub(super) fn selects(selector: &LabelSelector, pod: &Pod) -> bool {
         says(&r.operator, values, value(&r.key))
     };
     pairs.all(|(key, wanted)| value(key) == Some(wanted)) && expressions.all(holds)
+}
+
+/// The obstacle and its remedy, if a rack lies in a zone that has no machines.
+pub(crate) fn zone_without_nodes(
+    rack: &str,
+    zone: &str,
+    nodes: &BTreeMap<String, KubernetesNode>,
+) -> Option<(String, String)> {
+    let zones: BTreeSet<&str> = nodes
+        .values()
+        .filter_map(|host| host.zone.as_deref())
+        .collect();
+    // Nodes without any zone are looked at by the trial.
+    let misses = !zones.is_empty() && !zones.contains(zone);
+    misses.then(|| {
+        let there = zones.into_iter().collect::<Vec<_>>().join(", ");
+        (
+            format!("zone {zone} has no Kubernetes nodes"),
+            format!(
+                "Correct the zone of rack {rack} in spec.racks, or add a node there; zones with nodes: {there}"
+            ),
+        )
+    })
 }
 
 #[cfg(test)]
