@@ -10,6 +10,7 @@ use kube::ResourceExt;
 use serde::{Deserialize, Serialize};
 
 use crate::observed::Observed;
+use crate::recreated_ring::{self, placement_conflict};
 use crate::ring::Ring;
 use crate::settings::runs_our_engine;
 use crate::spec_validation::Cluster;
@@ -68,7 +69,7 @@ pub(crate) fn engine_settings(cluster: &Cluster, ring: &Ring<'_>) -> EngineSetti
 /// The ring's tag, and a wait if the spec would hide keys that the ring has.
 pub(crate) fn resolve(cluster: &Cluster, observed: &Observed) -> (Option<String>, Option<Wait>) {
     let declared = declared(cluster).cloned();
-    if cluster.begins_with_backup() && tokens::ignores_old_record(cluster, observed) {
+    if cluster.begins_with_backup() && recreated_ring::ignores_old_record(cluster, observed) {
         // The restore records the backup's tag once it has read the manifest.
         return (declared, None);
     }
@@ -81,8 +82,8 @@ pub(crate) fn resolve(cluster: &Cluster, observed: &Observed) -> (Option<String>
         Err(wait) => return (marked(cluster, observed).or(declared), Some(wait)),
     };
     let has_placed_keys =
-        cluster.tokens.len() > 1 && tokens::served_since(cluster, observed).is_some();
-    let conflict = || conflict(cluster, observed, tag.as_ref(), recorded_hash);
+        cluster.tokens.len() > 1 && recreated_ring::served_since(cluster, observed).is_some();
+    let conflict = || placement_conflict(cluster, observed, tag.as_ref(), recorded_hash);
     match has_placed_keys.then(conflict).flatten() {
         Some(wait) => (tag, Some(wait)),
         None => (declared.or(tag), None),
@@ -94,27 +95,6 @@ pub(crate) fn resolve(cluster: &Cluster, observed: &Observed) -> (Option<String>
 fn by_default(cluster: &Cluster, observed: &Observed) -> Option<String> {
     let is_ours = runs_our_engine(&cluster.spec, &cluster.defaults);
     (is_ours && begins_empty(cluster, observed)).then(|| DEFAULT_TAG.to_owned())
-}
-
-/// The wait if a claim or the spec places keys otherwise than the record.
-fn conflict(
-    cluster: &Cluster,
-    observed: &Observed,
-    tag: Option<&String>,
-    recorded_hash: Option<String>,
-) -> Option<Wait> {
-    let differs = |other: Option<&String>| other.is_some() && other != tag;
-    let mut claims = observed.claims.iter();
-    if let Some((claim, _)) = claims.find(|(_, claim)| differs(on_claim(claim))) {
-        let why = format!("PersistentVolumeClaim {claim} has another {ANNOTATION_HASH_TAG}");
-        return Some(tokens::unreadable(cluster, why));
-    }
-    let (setting, recorded) = match recorded_hash {
-        Some(recorded) if recorded != hash(cluster) => ("hash", Some(recorded)),
-        _ if differs(declared(cluster)) => (SETTING, tag.cloned()),
-        _ => return None,
-    };
-    Some(Wait::PlacementMismatch { setting, recorded })
 }
 
 fn read_placement(
@@ -139,7 +119,7 @@ fn marked(cluster: &Cluster, observed: &Observed) -> Option<String> {
 }
 
 /// The tag on a claim.
-fn on_claim(claim: &PersistentVolumeClaim) -> Option<&String> {
+pub(crate) fn on_claim(claim: &PersistentVolumeClaim) -> Option<&String> {
     claim.annotations().get(ANNOTATION_HASH_TAG)
 }
 

@@ -16,7 +16,7 @@
 //! | part | files |
 //! |---|---|
 //! | input | `spec_validation`, `settings`, `remotes`, `observed`, `api_replies` |
-//! | the ring | `object_names`, `tokens`, `hash_tag`, `ring/` (with missed writes and quorum racks), `pod_status`, `pod_blockers`, `ownership` |
+//! | the ring | `object_names`, `tokens`, `hash_tag`, `recreated_ring`, `ring/` (with missed writes and quorum racks), `pod_status`, `pod_blockers`, `owners_and_name_conflicts` |
 //! | output | `plan`, `wait_reasons`, `wait_notice`, `status` |
 //! | a pass | `steps/` (the order, and the desired documents in `node_documents`), `step` |
 //! | may this pod go? | `safety/` |
@@ -25,7 +25,7 @@
 //! | a node gets data | `warm_up/` (grants, donors, the queue of copies), `recover/` (no replica has a proof) |
 //! | one leader for each token | `ask_for_one_order` |
 //! | replicas differ | `repair/` |
-//! | a change of the spec | `resize/`, `roll/`, `trial/` (dry runs), `racks/` |
+//! | a change of the spec | `resize/`, `roll/`, `trial/` (dry runs), `retire_racks` |
 //! | a node is lost | `replace/` |
 //! | backups | `backup/`, `restore/`, `choose_backup_store`, `errands`, `rest_calls`, `backups_without_cluster` |
 //! | helpers | `short_digest`, `quantity`, `kubectl` (commands in messages) |
@@ -45,20 +45,21 @@ mod kubectl;
 mod object_names;
 mod objects;
 mod observed;
-mod ownership;
+mod owners_and_name_conflicts;
 mod plan;
 mod pod_blockers;
 pub mod pod_status;
 mod provision;
 mod quantity;
-mod racks;
 mod recover;
+mod recreated_ring;
 mod remotes;
 mod repair;
 mod replace;
 mod resize;
 mod rest_calls;
 mod restore;
+mod retire_racks;
 mod ring;
 mod roll;
 pub mod safety;
@@ -88,13 +89,13 @@ pub use observed::{
     Claims, HOST_LABELS, KubernetesNode, Observed, ResizeRefused, Scratch, SecretFacts, Seen,
     VolumeFacts,
 };
-pub use ownership::{is_ours, other_ring};
+pub use owners_and_name_conflicts::{is_ours, other_ring};
 pub use plan::{
     Action, AsSeen, ByContainer, Certificates, EventKind, Failure, Object, ObjectKind, Outcome,
     Plan, Planned, Resources, StepName, Waiting,
 };
-pub use provision::certificate_renewal::renewal_time;
 pub use provision::drift::{FieldDifference, differences};
+pub use provision::when_to_renew_certificates::renewal_time;
 pub use remotes::{
     DescribeUrl, Described, REMOTE_NODES_MAX, Remote, is_unreachable, read_description,
 };

@@ -1,12 +1,16 @@
-//! Finds external causes that keep a pod from running, and their remedies.
+//! External causes that keep a pod from running, their remedies, and when missing pods are tried again.
 
+use dynomite_api::annotations::ANNOTATION_TRY_AGAIN;
+use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::{ContainerStatus, PersistentVolumeClaim, Pod};
 use kube::ResourceExt;
 
 use crate::observed::Observed;
-use crate::pod_status;
 use crate::spec_validation::DeclaredRack;
-use crate::trial;
+use crate::{pod_status, trial};
+
+/// How often a `StatefulSet` that cannot make its pods is touched.
+const TRY_AGAIN: SignedDuration = SignedDuration::from_secs(20);
 
 /// An external cause that keeps a pod from running.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -159,6 +163,21 @@ fn container_blocker(container: &ContainerStatus, reason: &str, said: &str) -> O
         _ => return None,
     };
     Some(found)
+}
+
+/// When a `StatefulSet` that cannot create its pods was last touched. Its controller doubles its
+/// pause after each failure, up to 15 minutes, but reacts to a change at once. So touching it picks
+/// up a raised quota.
+pub(crate) fn try_again(observed: &Observed, name: &str, now: Timestamp) -> Option<String> {
+    let existing = observed.stateful_sets.get(name)?;
+    let last = existing.annotations().get(ANNOTATION_TRY_AGAIN);
+    let lacking = observed.warnings.contains_key(name);
+    let at = last.and_then(|at| at.parse::<Timestamp>().ok());
+    let recent = at.is_some_and(|at| now.duration_since(at) < TRY_AGAIN);
+    if lacking && !recent {
+        return Some(now.to_string());
+    }
+    last.cloned()
 }
 
 #[cfg(test)]

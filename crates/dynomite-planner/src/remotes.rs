@@ -1,4 +1,4 @@
-//! Remote datacenters with a `describe` URL: parses the URL and the answer, and keeps the last known nodes.
+//! Remote datacenters: parses their seeds, `describe` URLs and answers, and keeps the last known nodes.
 //!
 //! An answer is the JSON of `cluster_describe`, as sidecars and Dynomite-manager give it. It is
 //! untrusted: no message quotes it, only plain addresses and names are accepted, and one unreadable
@@ -19,7 +19,7 @@ use serde_json::Value;
 
 use crate::observed::Observed;
 use crate::ring::{Node, Ring};
-use crate::spec_validation::Cluster;
+use crate::spec_validation::{Cluster, Violation, push};
 use crate::wait_notice::Notice;
 use crate::wait_reasons::Wait;
 
@@ -353,6 +353,67 @@ fn is_plain(b: u8) -> bool {
 /// A name as in DNS, or an IPv4 address.
 fn is_host(text: &str) -> bool {
     !text.is_empty() && text.len() <= 253 && text.bytes().all(|b| is_plain(b) && b != b'_')
+}
+
+/// The nodes in the seeds. A malformed seed is `left_out`: it stops only a ring that has never served.
+pub(crate) fn seeds(
+    spec: &DynomiteClusterSpec,
+    found: &mut Vec<Violation>,
+    left_out: &mut Vec<Violation>,
+) -> Vec<Peer> {
+    let mut peers = Vec::new();
+    for (i, remote) in spec.remote_datacenters.iter().enumerate() {
+        if remote.name == spec.datacenter {
+            push(
+                found,
+                format!("spec.remoteDatacenters[{i}].name"),
+                "is this cluster's own datacenter: give each datacenter a name of its own",
+            );
+        }
+        if remote.describe.is_none() == remote.seeds.is_empty() {
+            push(
+                found,
+                format!("spec.remoteDatacenters[{i}]"),
+                "needs seeds or describe, one of the two: its nodes, or the URL at which it describes itself",
+            );
+        }
+        for (j, seed) in remote.seeds.iter().enumerate() {
+            match parse_seed(seed).filter(|peer| peer.datacenter == remote.name) {
+                Some(peer) => peers.push(peer),
+                None => push(
+                    left_out,
+                    format!("spec.remoteDatacenters[{i}].seeds[{j}]"),
+                    format!(
+                        "{seed:?} is not host:port:rack:{}:token with a port and a token in range",
+                        remote.name
+                    ),
+                ),
+            }
+        }
+    }
+    peers
+}
+
+/// Reads `host:port:rack:datacenter:token`; the host may hold colons (IPv6).
+pub(crate) fn parse_seed(seed: &str) -> Option<Peer> {
+    let mut parts = seed.rsplitn(5, ':');
+    let token = parts.next()?.parse().ok()?;
+    let datacenter = parts.next()?.to_owned();
+    let rack = parts.next()?.to_owned();
+    let port: u16 = parts.next()?.parse().ok()?;
+    let host = parts.next()?.trim_start_matches('[').trim_end_matches(']');
+    let complete = ![host, &rack, &datacenter]
+        .iter()
+        .any(|part| part.is_empty());
+    let address: Option<std::net::IpAddr> = host.parse().ok();
+    (complete && port > 0).then(|| Peer {
+        host: host.to_owned(),
+        address: address.map(|a| a.to_string()),
+        port,
+        datacenter,
+        rack,
+        token,
+    })
 }
 
 #[cfg(test)]

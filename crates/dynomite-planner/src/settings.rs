@@ -1,13 +1,14 @@
-//! Classifies store and engine settings: applied live, needing a restart, or invalid.
+//! Store and engine settings: the default persistence, the share of memory, and invalid settings.
 
 mod live_or_restart;
 
-use dynomite_api::contract::{Persistence, SettingsByName, check_directive};
-use dynomite_api::crd::DynomiteClusterSpec;
+use dynomite_api::contract::{Persistence, SettingsByName, StoreSettings, check_directive};
+use dynomite_api::crd::{DynomiteClusterSpec, StorageMedium};
 use dynomite_api::settings::{engine_value, store_lines};
 use serde_json::Value;
 
-use crate::spec_validation::Defaults;
+use crate::quantity;
+use crate::spec_validation::{Defaults, Violation, push};
 
 pub(crate) use live_or_restart::{restart_digest, restart_is_decided};
 
@@ -131,6 +132,54 @@ pub(crate) fn without(
     let wrong = |name: &String| faults.iter().any(|f| f.of == of && f.name == *name);
     let right = settings.iter().filter(|(name, _)| !wrong(name));
     right.map(|(k, v)| (k.clone(), v.clone())).collect()
+}
+
+pub(crate) fn store_settings(
+    spec: &DynomiteClusterSpec,
+    found: &mut Vec<Violation>,
+) -> StoreSettings {
+    let has_volume = spec.storage.medium == StorageMedium::Volume;
+    let persistence = match spec.store.persistence {
+        Some(given) => given,
+        None if has_volume => Persistence::Aof,
+        None => Persistence::None,
+    };
+    if persistence != Persistence::None && !has_volume {
+        push(
+            found,
+            "spec.store.persistence",
+            "needs a volume: set it to none, or storage.medium to Volume",
+        );
+    }
+    let limit = spec
+        .store
+        .resources
+        .as_ref()
+        .and_then(|r| r.limits.as_ref())
+        .and_then(|limits| limits.get("memory"));
+    let max_memory_bytes = match limit.map(|q| quantity::bytes(&q.0)) {
+        None => 0,
+        Some(Some(bytes)) => share(spec, bytes),
+        Some(None) => {
+            push(
+                found,
+                "spec.store.resources.limits.memory",
+                "is not a quantity: write it like 2Gi",
+            );
+            0
+        }
+    };
+    StoreSettings {
+        kind: spec.store.kind,
+        persistence,
+        max_memory_bytes,
+        settings: spec.store.settings.texts(),
+    }
+}
+
+/// How much of a memory limit the data may fill, bytes.
+pub(crate) fn share(spec: &DynomiteClusterSpec, limit: u64) -> u64 {
+    limit / 100 * u64::from(spec.store.memory_percent)
 }
 
 #[cfg(test)]

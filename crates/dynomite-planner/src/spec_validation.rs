@@ -20,10 +20,10 @@ use jiff::Timestamp;
 use kube::ResourceExt;
 use serde::Serialize;
 
-use crate::kubectl;
-use crate::quantity;
-use crate::remotes::{self, Remote};
-use crate::settings::{self, InvalidSetting};
+use crate::remotes::{self, Remote, seeds};
+use crate::settings::{self, InvalidSetting, store_settings};
+use crate::tokens::declared_tokens;
+use crate::{kubectl, quantity};
 
 /// Defaults that come from the operator's installation.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -173,16 +173,16 @@ impl Cluster {
         let meta = &resource.metadata;
         let id = identity(resource, found);
         check_racks(&id.name, spec, found);
-        let (tokens, tokens_given) = tokens(spec, found);
+        let (tokens, tokens_given) = declared_tokens(spec, found);
         check_consistency(spec, found);
         let mut left_out = Vec::new();
         check_refresh(&id, spec, &mut left_out);
         let refresh = spec.refresh.clone().filter(|_| left_out.is_empty());
-        let mut store = store(spec, found);
+        let mut store = store_settings(spec, found);
         let faults = settings::faults(spec, store.persistence, defaults);
         store.settings = settings::without(&faults, "store.settings", &store.settings);
         let engine = &spec.dynomite.settings.texts();
-        let mut remote_peers = remote_peers(spec, found, &mut left_out);
+        let mut remote_peers = seeds(spec, found, &mut left_out);
         if quantity::parse(&spec.storage.size.0).is_none_or(|size| size <= 0) {
             push(
                 found,
@@ -281,11 +281,6 @@ impl Cluster {
         bootstrap.is_some_and(|bootstrap| bootstrap.restore_from.is_some())
     }
 
-    /// How much of a store's memory limit the data may fill, bytes.
-    pub(crate) fn share_of(&self, limit: u64) -> u64 {
-        share(&self.spec, limit)
-    }
-
     /// The command that sets an annotation on this resource.
     pub(crate) fn annotate_command(&self, key: &str, value: &str) -> String {
         kubectl::annotate("dyn", &self.id.name, &self.id.namespace, key, value)
@@ -322,7 +317,11 @@ impl From<&RackSpec> for DeclaredRack {
     }
 }
 
-fn push(found: &mut Vec<Violation>, field: impl Into<String>, message: impl Into<String>) {
+pub(crate) fn push(
+    found: &mut Vec<Violation>,
+    field: impl Into<String>,
+    message: impl Into<String>,
+) {
     found.push(Violation {
         field: field.into(),
         message: message.into(),
@@ -409,42 +408,6 @@ fn check_racks(cluster: &str, spec: &DynomiteClusterSpec, found: &mut Vec<Violat
     }
 }
 
-/// The tokens of a rack by ordinal, and whether the spec names them.
-fn tokens(spec: &DynomiteClusterSpec, found: &mut Vec<Violation>) -> (Vec<Token>, bool) {
-    let first = spec.racks.first().and_then(|r| r.tokens.as_ref());
-    for (i, rack) in spec.racks.iter().enumerate() {
-        let field = format!("spec.racks[{i}].tokens");
-        if rack.tokens.as_ref() != first {
-            push(
-                found,
-                &field,
-                "must be the same list in every rack, or absent in all: nodes with the same token are each other's replicas",
-            );
-        }
-        let Some(tokens) = &rack.tokens else { continue };
-        if u32::try_from(tokens.len()).ok() != Some(spec.nodes_per_rack) {
-            let message = format!(
-                "must hold one token for each of the {} nodes",
-                spec.nodes_per_rack
-            );
-            push(found, &field, message);
-        }
-        let mut sorted = tokens.clone();
-        sorted.sort_unstable();
-        if sorted.windows(2).any(|pair| pair[0] == pair[1]) {
-            push(
-                found,
-                &field,
-                "holds a token twice: every node of a rack needs a token of its own",
-            );
-        }
-    }
-    match first {
-        Some(given) => (given.clone(), true),
-        None => (crate::tokens::by_formula(spec.nodes_per_rack), false),
-    }
-}
-
 fn check_consistency(spec: &DynomiteClusterSpec, found: &mut Vec<Violation>) {
     let levels = [
         ("spec.consistency.read", spec.consistency.read),
@@ -500,111 +463,6 @@ fn check_refresh(id: &ClusterRef, spec: &DynomiteClusterSpec, found: &mut Vec<Vi
     }
 }
 
-fn store(spec: &DynomiteClusterSpec, found: &mut Vec<Violation>) -> StoreSettings {
-    let has_volume = spec.storage.medium == StorageMedium::Volume;
-    let persistence = match spec.store.persistence {
-        Some(given) => given,
-        None if has_volume => Persistence::Aof,
-        None => Persistence::None,
-    };
-    if persistence != Persistence::None && !has_volume {
-        push(
-            found,
-            "spec.store.persistence",
-            "needs a volume: set it to none, or storage.medium to Volume",
-        );
-    }
-    let limit = spec
-        .store
-        .resources
-        .as_ref()
-        .and_then(|r| r.limits.as_ref())
-        .and_then(|limits| limits.get("memory"));
-    let max_memory_bytes = match limit.map(|q| quantity::bytes(&q.0)) {
-        None => 0,
-        Some(Some(bytes)) => share(spec, bytes),
-        Some(None) => {
-            push(
-                found,
-                "spec.store.resources.limits.memory",
-                "is not a quantity: write it like 2Gi",
-            );
-            0
-        }
-    };
-    StoreSettings {
-        kind: spec.store.kind,
-        persistence,
-        max_memory_bytes,
-        settings: spec.store.settings.texts(),
-    }
-}
-
-/// How much of a memory limit the data may fill, bytes.
-fn share(spec: &DynomiteClusterSpec, limit: u64) -> u64 {
-    limit / 100 * u64::from(spec.store.memory_percent)
-}
-
-fn remote_peers(
-    spec: &DynomiteClusterSpec,
-    found: &mut Vec<Violation>,
-    left_out: &mut Vec<Violation>,
-) -> Vec<Peer> {
-    let mut peers = Vec::new();
-    for (i, remote) in spec.remote_datacenters.iter().enumerate() {
-        if remote.name == spec.datacenter {
-            push(
-                found,
-                format!("spec.remoteDatacenters[{i}].name"),
-                "is this cluster's own datacenter: give each datacenter a name of its own",
-            );
-        }
-        if remote.describe.is_none() == remote.seeds.is_empty() {
-            push(
-                found,
-                format!("spec.remoteDatacenters[{i}]"),
-                "needs seeds or describe, one of the two: its nodes, or the URL at which it describes itself",
-            );
-        }
-        for (j, seed) in remote.seeds.iter().enumerate() {
-            match parse_seed(seed).filter(|peer| peer.datacenter == remote.name) {
-                Some(peer) => peers.push(peer),
-                None => push(
-                    left_out,
-                    format!("spec.remoteDatacenters[{i}].seeds[{j}]"),
-                    format!(
-                        "{seed:?} is not host:port:rack:{}:token with a port and a token in range",
-                        remote.name
-                    ),
-                ),
-            }
-        }
-    }
-    peers
-}
-
-/// Reads `host:port:rack:datacenter:token`; the host may hold colons (IPv6).
-fn parse_seed(seed: &str) -> Option<Peer> {
-    let mut parts = seed.rsplitn(5, ':');
-    let token = parts.next()?.parse().ok()?;
-    let datacenter = parts.next()?.to_owned();
-    let rack = parts.next()?.to_owned();
-    let port: u16 = parts.next()?.parse().ok()?;
-    let host = parts.next()?.trim_start_matches('[').trim_end_matches(']');
-    let complete = ![host, &rack, &datacenter]
-        .iter()
-        .any(|part| part.is_empty());
-    let address: Option<std::net::IpAddr> = host.parse().ok();
-    (complete && port > 0).then(|| Peer {
-        host: host.to_owned(),
-        address: address.map(|a| a.to_string()),
-        port,
-        datacenter,
-        rack,
-        token,
-    })
-}
-
 #[cfg(test)]
 mod tests {
     use dynomite_api::contract::ConsistencyLevel;
@@ -613,6 +471,7 @@ mod tests {
 
     use super::*;
     use crate::fake_cluster::{defaults, resource};
+    use crate::remotes::parse_seed;
 
     fn fields(resource: &DynomiteCluster) -> Vec<String> {
         match Cluster::new(resource, &defaults()) {

@@ -3,16 +3,15 @@
 use std::collections::BTreeMap;
 
 use dynomite_api::Token;
-use dynomite_api::annotations::{ANNOTATION_SERVED_SINCE, ANNOTATION_TOKEN};
-use jiff::Timestamp;
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use dynomite_api::annotations::ANNOTATION_TOKEN;
+use dynomite_api::crd::DynomiteClusterSpec;
 use kube::ResourceExt;
 
 use crate::hash_tag;
 use crate::object_names::CLAIM;
 use crate::observed::Observed;
-use crate::ring;
-use crate::spec_validation::Cluster;
+use crate::recreated_ring::ignores_old_record;
+use crate::spec_validation::{Cluster, Violation, push};
 use crate::wait_reasons::Wait;
 
 /// The key of the tokens in the token record: a JSON object from node name to token.
@@ -111,57 +110,6 @@ pub fn resolve(cluster: &Cluster, observed: &Observed) -> Tokens {
         }
     }
     tokens
-}
-
-/// When the ring first served, by the record or by the status.
-///
-/// A record that is lost while volumes of an earlier cluster are there leaves
-/// it unknown whether they hold data; that counts as having served.
-pub fn served_since(cluster: &Cluster, observed: &Observed) -> Option<Timestamp> {
-    if ignores_old_record(cluster, observed) {
-        return None;
-    }
-    let Some(map) = observed.config_maps.get(&cluster.token_record()) else {
-        return cluster
-            .served_since
-            .or_else(|| older_claim(cluster, observed));
-    };
-    let text = map.annotations().get(ANNOTATION_SERVED_SINCE);
-    match text.map(|text| text.parse()) {
-        Some(Ok(since)) => Some(since),
-        // An unreadable value still means that the ring has served.
-        Some(Err(_)) => cluster.served_since.or(Some(Timestamp::UNIX_EPOCH)),
-        None => cluster.served_since,
-    }
-}
-
-/// Whether a new ring ignores the old token record: no volume or pod of an earlier ring is left,
-/// and the ring starts from a backup or keeps its data in memory. This ends with its first
-/// `StatefulSet`, so the record must be rewritten before.
-pub(crate) fn ignores_old_record(cluster: &Cluster, observed: &Observed) -> bool {
-    // Objects of another owner are collected; objects without an owner are adopted.
-    let stays = |meta: &ObjectMeta| {
-        let owner = ring::controller_uid(meta);
-        let ours = owner.is_none_or(|uid| uid == cluster.id.uid);
-        ours && meta.deletion_timestamp.is_none()
-    };
-    let sets = observed.stateful_sets.values().map(|set| &set.metadata);
-    let pods = observed.pods.values().map(|pod| &pod.metadata);
-    let claims = observed.claims.values().map(|claim| &claim.metadata);
-    (cluster.begins_with_backup() || !cluster.has_volumes())
-        && cluster.served_since.is_none()
-        && !sets.chain(pods).chain(claims).any(stays)
-}
-
-/// The creation time of the oldest claim that is older than the cluster.
-fn older_claim(cluster: &Cluster, observed: &Observed) -> Option<Timestamp> {
-    let created = cluster.created?;
-    let claims = observed.claims.values();
-    claims
-        .filter_map(|claim| claim.metadata.creation_timestamp.as_ref())
-        .map(|time| time.0)
-        .filter(|time| *time < created)
-        .min()
 }
 
 /// The tokens in the record; `None` if there is no record.
@@ -278,11 +226,51 @@ fn mismatch(entry: &Recorded, wanted: &str) -> Wait {
     }
 }
 
+/// The tokens of a rack by ordinal, and whether the spec names them.
+pub(crate) fn declared_tokens(
+    spec: &DynomiteClusterSpec,
+    found: &mut Vec<Violation>,
+) -> (Vec<Token>, bool) {
+    let first = spec.racks.first().and_then(|r| r.tokens.as_ref());
+    for (i, rack) in spec.racks.iter().enumerate() {
+        let field = format!("spec.racks[{i}].tokens");
+        if rack.tokens.as_ref() != first {
+            push(
+                found,
+                &field,
+                "must be the same list in every rack, or absent in all: nodes with the same token are each other's replicas",
+            );
+        }
+        let Some(tokens) = &rack.tokens else { continue };
+        if u32::try_from(tokens.len()).ok() != Some(spec.nodes_per_rack) {
+            let message = format!(
+                "must hold one token for each of the {} nodes",
+                spec.nodes_per_rack
+            );
+            push(found, &field, message);
+        }
+        let mut sorted = tokens.clone();
+        sorted.sort_unstable();
+        if sorted.windows(2).any(|pair| pair[0] == pair[1]) {
+            push(
+                found,
+                &field,
+                "holds a token twice: every node of a rack needs a token of its own",
+            );
+        }
+    }
+    match first {
+        Some(given) => (given.clone(), true),
+        None => (crate::tokens::by_formula(spec.nodes_per_rack), false),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::fake_cluster::{FakeCluster, resource, targets};
     use crate::plan::StepName;
+    use crate::recreated_ring::served_since;
 
     #[test]
     fn tokens_follow_the_formula_and_are_the_same_in_every_rack() {

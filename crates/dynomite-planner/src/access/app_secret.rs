@@ -8,7 +8,8 @@ use dynomite_protocol::acl::DEFAULT_USER;
 
 use super::object_writes::write;
 use super::rotation_overlap::Binding;
-use super::{AccessSources, Content, SourceName, name_taken};
+use super::{AccessSources, Content, SourceName};
+use crate::owners_and_name_conflicts::name_taken;
 use crate::spec_validation::Cluster;
 use crate::step::Step;
 use crate::wait_notice::{Notice, Weight};
@@ -69,7 +70,12 @@ pub(super) fn publish(
     let planned = step.actions.len();
     match sources.get(&name) {
         Ok(Some(seen)) if !seen.is_ours(cluster) => {
-            step.wait(name_taken(cluster, &name, seen, weight(Weight::AsksPerson)));
+            step.wait(name_taken(
+                cluster,
+                &name,
+                &seen.metadata,
+                weight(Weight::AsksPerson),
+            ));
             is_open
         }
         Ok(seen) => {

@@ -6,11 +6,11 @@ use std::net::IpAddr;
 use dynomite_api::crd::{IssuerRef, TlsSpec};
 use serde_json::json;
 
-use super::name_taken;
 use super::object_writes::{Content, write};
 use super::source_objects::{AccessSources, SourceName, SourceObject};
 use crate::observed::SecretFacts;
-use crate::provision::certificate_renewal::renewal_time;
+use crate::owners_and_name_conflicts::{is_of_predecessor, name_taken};
+use crate::provision::when_to_renew_certificates::renewal_time;
 use crate::spec_validation::Cluster;
 use crate::step::{Pass, Step};
 use crate::wait_notice::{Notice, Weight};
@@ -36,8 +36,8 @@ pub(super) fn generate(
                 write(cluster, step, (&name, None), content, why);
                 coming.insert(name);
             }
-            Ok(Some(seen)) if seen.is_of_predecessor(cluster) => {
-                step.wait(name_taken(cluster, &name, seen, Weight::Waits));
+            Ok(Some(seen)) if is_of_predecessor(cluster, &seen.metadata) => {
+                step.wait(name_taken(cluster, &name, &seen.metadata, Weight::Waits));
                 coming.insert(name);
             }
             // A person's own Secret of that name is used unchanged.
@@ -87,7 +87,12 @@ fn issue(
     let name = SourceName::secret(cluster.server_secret());
     let seen = sources.get(&name).ok()?;
     if let Some(seen) = seen.filter(|seen| !seen.is_ours(cluster)) {
-        step.wait(name_taken(cluster, &name, seen, Weight::AsksPerson));
+        step.wait(name_taken(
+            cluster,
+            &name,
+            &seen.metadata,
+            Weight::AsksPerson,
+        ));
         return Some(name);
     }
     let ca = pass.observed.ca_secret.known().and_then(Option::as_ref);
@@ -144,7 +149,12 @@ fn ask_cert_manager(
     let why = "the spec names an issuer";
     match seen {
         Ok(Some(seen)) if !seen.is_ours(cluster) => {
-            step.wait(name_taken(cluster, &name, seen, Weight::AsksPerson));
+            step.wait(name_taken(
+                cluster,
+                &name,
+                &seen.metadata,
+                Weight::AsksPerson,
+            ));
         }
         Ok(seen) => write(cluster, step, (&name, seen), Content::Spec(spec), why),
         Err(why) => {

@@ -34,7 +34,7 @@ use self::validate_secrets::Goal;
 use crate::plan::{Plan, StepName};
 use crate::spec_validation::Cluster;
 use crate::step::{Pass, Step};
-use crate::wait_notice::{Notice, Weight};
+use crate::wait_notice::Notice;
 
 pub(crate) use node_access::RingAccess;
 pub use object_writes::{AccessWrite, Content};
@@ -85,18 +85,6 @@ impl Plan {
         ];
         waits.any(|it| of_sources.contains(&it.wait.reason()))
     }
-}
-
-/// Why an object that is not of this ring is left alone.
-fn name_taken(cluster: &Cluster, name: &SourceName, seen: &SourceObject, weight: Weight) -> Notice {
-    if seen.is_of_predecessor(cluster) {
-        let message =
-            format!("{name} of an earlier owner is still being removed; if it stays, delete it");
-        return Notice::waits("PreviousOwner", message);
-    }
-    let message =
-        format!("{name} is not written, because it is not of this ring: remove or rename it");
-    Notice::new(weight, "NameTaken", message)
 }
 
 /// The goal of the spec, and whether every field of it could be read.

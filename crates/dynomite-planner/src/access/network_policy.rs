@@ -4,10 +4,10 @@ use dynomite_api::contract::{PORT_CLIENT, PORT_PEER, PORT_PLAIN, PORT_SECURE};
 use dynomite_api::crd::NetworkPolicySettings;
 use serde_json::{Value, json};
 
-use super::name_taken;
 use super::object_writes::{Content, write};
 use super::source_objects::AccessSources;
 use crate::objects;
+use crate::owners_and_name_conflicts::name_taken;
 use crate::spec_validation::Cluster;
 use crate::step::Step;
 use crate::wait_notice::{Notice, Weight};
@@ -20,7 +20,12 @@ pub(super) fn keep(cluster: &Cluster, sources: &AccessSources, step: &mut Step) 
     let settings = cluster.spec.network_policy.as_ref().filter(|it| it.enabled);
     match (settings, sources.get(&name)) {
         (Some(_), Ok(Some(seen))) if !seen.is_ours(cluster) => {
-            step.wait(name_taken(cluster, &name, seen, Weight::AsksPerson));
+            step.wait(name_taken(
+                cluster,
+                &name,
+                &seen.metadata,
+                Weight::AsksPerson,
+            ));
         }
         (Some(settings), Ok(seen)) => {
             let content = Content::Spec(spec(cluster, settings, &sources.operator_namespace));

@@ -8,13 +8,11 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use serde_json::Value;
 
 use super::source_objects::{CertificateFacts, SourceName, SourceObject};
-use crate::digest;
-use crate::objects;
-use crate::ownership::{is_ours, obstacle};
+use crate::owners_and_name_conflicts::is_ours;
 use crate::plan::{Action, AsSeen, ObjectKind};
 use crate::spec_validation::Cluster;
 use crate::step::Step;
-use crate::wait_reasons::Wait;
+use crate::{digest, objects};
 
 /// A write to one object. It fails if the object is not as it was seen.
 #[derive(Clone, Debug, PartialEq)]
@@ -52,12 +50,6 @@ impl SourceObject {
     /// Whether the operator may write it.
     pub(super) fn is_ours(&self, cluster: &Cluster) -> bool {
         is_ours(cluster, ObjectKind::Secret, &self.metadata)
-    }
-
-    /// Whether it is of a deleted cluster of the same name, and about to go.
-    pub(super) fn is_of_predecessor(&self, cluster: &Cluster) -> bool {
-        let obstacle = obstacle(cluster, ObjectKind::Secret, &self.metadata);
-        matches!(obstacle, Some(Wait::PreviousOwner { .. }))
     }
 }
 

@@ -184,7 +184,7 @@ impl FakeCluster {
         }
         self.observed.stateful_sets.remove(name);
         for pod in self.observed.pods.values_mut() {
-            if crate::ring::owned_by(&pod.metadata, uid) {
+            if crate::owners_and_name_conflicts::owned_by(&pod.metadata, uid) {
                 pod.metadata.owner_references = None;
             }
         }
@@ -231,7 +231,8 @@ impl FakeCluster {
                     .is_some_and(|set| same(&set.metadata))
                 {
                     o.stateful_sets.remove(name);
-                    let owned = |pod: &Pod| crate::ring::owned_by(&pod.metadata, uid);
+                    let owned =
+                        |pod: &Pod| crate::owners_and_name_conflicts::owned_by(&pod.metadata, uid);
                     let gone: Vec<String> = o
                         .pods
                         .iter()

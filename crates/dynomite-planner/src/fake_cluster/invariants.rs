@@ -32,7 +32,7 @@ impl FakeCluster {
         };
         let cluster = self.cluster();
         // A ring that never served has nothing to lose, and a lone rack has nobody to keep it.
-        let served = crate::tokens::served_since(&cluster, &self.observed).is_some();
+        let served = crate::recreated_ring::served_since(&cluster, &self.observed).is_some();
         let matters = served && cluster.racks.len() > 1;
         let Some(life) = proven(&pod.to_owned()).filter(|_| matters) else {
             return;

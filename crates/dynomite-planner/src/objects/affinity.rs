@@ -6,7 +6,7 @@ use k8s_openapi::api::core::v1::{
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 
 use super::disruption_budgets::LABEL_ORDINAL;
-use super::selector;
+use super::labels_and_selectors::selector;
 use crate::spec_validation::Cluster;
 
 const HOSTNAME: &str = "kubernetes.io/hostname";

@@ -6,7 +6,7 @@ use kube::ResourceExt;
 use serde::{Deserialize, Serialize};
 
 use crate::observed::Observed;
-use crate::ring::owned_by;
+use crate::owners_and_name_conflicts::owned_by;
 use crate::spec_validation::Cluster;
 
 /// The images that come from the operator's installation and not from the spec.

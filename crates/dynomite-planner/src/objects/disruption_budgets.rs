@@ -4,8 +4,10 @@ use k8s_openapi::api::policy::v1::{PodDisruptionBudget, PodDisruptionBudgetSpec}
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 
-use super::{owned, seal, selector};
-use crate::spec_validation::Cluster;
+use super::labels_and_selectors::{owned, selector};
+use super::seal;
+use crate::ring::Ring;
+use crate::spec_validation::{Cluster, DeclaredRack};
 
 /// The label that Kubernetes gives the pods of a `StatefulSet`: their ordinal.
 pub(super) const LABEL_ORDINAL: &str = "apps.kubernetes.io/pod-index";
@@ -19,8 +21,19 @@ pub(super) const LABEL_ORDINAL: &str = "apps.kubernetes.io/pod-index";
 ///
 /// Budgets never overlap: Kubernetes does not evict a pod that two budgets select.
 ///
-/// `racks` includes the racks that are being removed, because the selector matches their pods too.
-pub(crate) fn disruption_budgets(cluster: &Cluster, racks: usize) -> Vec<PodDisruptionBudget> {
+/// `leaving` racks count too, because the selector matches their pods.
+pub(crate) fn disruption_budgets(
+    cluster: &Cluster,
+    ring: &Ring<'_>,
+    leaving: usize,
+) -> Vec<PodDisruptionBudget> {
+    // A new rack that cannot start has no pod to spare: counting it would block every eviction.
+    let has_begun = |rack: &&DeclaredRack| {
+        !ring
+            .of_rack(&rack.name)
+            .all(|node| ring.counted.is_dispensable(node))
+    };
+    let racks = cluster.racks.iter().filter(has_begun).count() + leaving;
     if racks < 2 {
         return Vec::new();
     }

@@ -5,7 +5,8 @@ use dynomite_protocol::store::log::LOG_AND_EXIT;
 use k8s_openapi::api::core::v1::{Container, Pod, PodSpec, ResourceRequirements};
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 
-use super::{owned, pairs, pod, scratch_pod};
+use super::labels_and_selectors::owned;
+use super::{pairs, pod, scratch_pod};
 use crate::digest;
 use crate::spec_validation::Cluster;
 

@@ -23,7 +23,8 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 
 use super::affinity::affinity;
-use super::{Images, Pairs, no_prune, selector};
+use super::labels_and_selectors::selector;
+use super::{Images, Pairs, no_prune};
 use crate::choose_backup_store::DIR_BACKUPS;
 use crate::object_names::CLAIM;
 use crate::spec_validation::{Cluster, DeclaredRack};

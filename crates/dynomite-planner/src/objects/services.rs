@@ -8,7 +8,8 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use serde::Serialize;
 
-use super::{owned, seal, selector};
+use super::labels_and_selectors::{owned, selector};
+use super::seal;
 use crate::ring::Ring;
 use crate::spec_validation::Cluster;
 use crate::wait_notice::Notice;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use dynomite_api::annotations::{
     ANNOTATION_IMAGES, ANNOTATION_TEMPLATE, ANNOTATION_TRY_AGAIN, COMPONENT_NODE, LABEL_COMPONENT,
 };
-use jiff::{SignedDuration, Timestamp};
+use jiff::Timestamp;
 use k8s_openapi::api::apps::v1::{
     StatefulSet, StatefulSetPersistentVolumeClaimRetentionPolicy, StatefulSetSpec,
     StatefulSetUpdateStrategy,
@@ -15,20 +15,18 @@ use k8s_openapi::api::core::v1::{
 };
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta};
-use kube::ResourceExt;
 
+use super::labels_and_selectors::{owned, selector};
 use super::template_origin::{self, TemplateOrigin};
-use super::{Images, owned, pod, seal, selector};
+use super::{Images, pod, seal};
 use crate::object_names::CLAIM;
 use crate::observed::Observed;
+use crate::pod_blockers::try_again;
 use crate::provision::volume_size;
 use crate::spec_validation::{Cluster, DeclaredRack};
 
 /// Old revisions that are kept: enough to see what a roll came from.
 const REVISIONS: i32 = 3;
-
-/// How often a `StatefulSet` that cannot make its pods is touched.
-const TRY_AGAIN: SignedDuration = SignedDuration::from_secs(20);
 
 /// The `StatefulSet` of a rack.
 ///
@@ -123,21 +121,6 @@ impl Template {
         let awaits = engine || self.images.sidecar != fresh.sidecar || self.held;
         awaits.then(|| self.images.sidecar.clone())
     }
-}
-
-/// When a `StatefulSet` that cannot create its pods was last touched. Its controller doubles its
-/// pause after each failure, up to 15 minutes, but reacts to a change at once. So touching it picks
-/// up a raised quota.
-fn try_again(observed: &Observed, name: &str, now: Timestamp) -> Option<String> {
-    let existing = observed.stateful_sets.get(name)?;
-    let last = existing.annotations().get(ANNOTATION_TRY_AGAIN);
-    let lacking = observed.warnings.contains_key(name);
-    let at = last.and_then(|at| at.parse::<Timestamp>().ok());
-    let recent = at.is_some_and(|at| now.duration_since(at) < TRY_AGAIN);
-    if lacking && !recent {
-        return Some(now.to_string());
-    }
-    last.cloned()
 }
 
 fn claim_template(

@@ -17,11 +17,10 @@ use kube::ResourceExt;
 use serde::{Deserialize, Serialize};
 
 use super::{Images, pod};
-use crate::digest;
 use crate::observed::Observed;
-use crate::ring::owned_by;
-use crate::settings;
+use crate::owners_and_name_conflicts::owned_by;
 use crate::spec_validation::{Cluster, DeclaredRack, Defaults};
+use crate::{digest, settings};
 
 /// Digests of a template and of its inputs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -5,7 +5,8 @@ use jiff::Timestamp;
 use k8s_openapi::api::core::v1::ConfigMap;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 
-use super::{labels, no_prune, pairs, seal};
+use super::labels_and_selectors::labels;
+use super::{no_prune, pairs, seal};
 use crate::hash_tag::{self, PLACEMENT_KEY};
 use crate::observed::Observed;
 use crate::ring::Ring;

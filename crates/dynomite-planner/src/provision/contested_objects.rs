@@ -14,9 +14,10 @@ use kube::{Resource, ResourceExt};
 use serde::Serialize;
 
 use crate::api_replies::CONTEST_LOST;
-use crate::ownership::obstacle;
+use crate::owners_and_name_conflicts::obstacle;
 use crate::plan::{Action, Object, ObjectKind};
-use crate::provision::drift::{self, FieldDifference};
+use crate::provision::drift;
+use crate::provision::drift::FieldDifference;
 use crate::spec_validation::Cluster;
 use crate::step::{Pass, Step, warn_once};
 use crate::wait_reasons::Wait;

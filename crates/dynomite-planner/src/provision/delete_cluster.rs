@@ -3,10 +3,9 @@
 use dynomite_api::crd::Retention;
 use kube::ResourceExt;
 
-use crate::objects::selector;
-use crate::ownership::obstacle;
+use crate::objects::labels_and_selectors::selector;
+use crate::owners_and_name_conflicts::{controller_uid, obstacle};
 use crate::plan::{Action, ObjectKind};
-use crate::ring::controller_uid;
 use crate::spec_validation::Cluster;
 use crate::step::{Pass, Step};
 use crate::wait_reasons::Wait;

@@ -1,15 +1,14 @@
 //! Creates and repairs the certificates, token record, Services, disruption budgets and `StatefulSets`.
 
-pub(crate) mod certificate_renewal;
 mod contested_objects;
 pub(crate) mod delete_cluster;
 mod delete_unbound_claims;
 pub(crate) mod drift;
-mod foreign_record_or_volume;
 mod recreate_statefulset;
 mod stale_spec;
 pub(crate) mod volume_claims;
 pub(crate) mod volume_size;
+pub(crate) mod when_to_renew_certificates;
 
 use std::collections::BTreeSet;
 
@@ -17,19 +16,16 @@ use kube::ResourceExt;
 
 use self::delete_cluster::finalizer;
 use self::delete_unbound_claims::clear_unbound;
-use self::foreign_record_or_volume::{foreign_record, foreign_volume};
 use self::recreate_statefulset::orphan_if_outdated;
 use self::stale_spec::nodes_with_newer_spec;
-use crate::objects;
-use crate::ownership::obstacle;
+use self::volume_claims::foreign_volume;
+use self::when_to_renew_certificates::certificates;
+use crate::owners_and_name_conflicts::{foreign_record, obstacle};
 use crate::plan::{Object, ObjectKind};
-use crate::provision::certificate_renewal::certificates;
 use crate::provision::contested_objects::ensure;
-use crate::resize;
-use crate::spec_validation::DeclaredRack;
 use crate::step::{Pass, Step, delete_seen};
-use crate::tokens;
 use crate::wait_reasons::Wait;
+use crate::{objects, recreated_ring, resize, tokens};
 
 /// Makes what is missing and repairs what differs.
 pub(crate) fn provision(pass: &Pass<'_>) -> Step {
@@ -43,7 +39,10 @@ pub(crate) fn provision(pass: &Pass<'_>) -> Step {
     if step.stop {
         return step;
     }
-    if let Some(problem) = foreign_record(pass).or_else(|| pass.ring.tokens.problem.clone()) {
+    let (cluster, observed) = (pass.cluster, pass.observed);
+    if let Some(problem) =
+        foreign_record(cluster, observed).or_else(|| pass.ring.tokens.problem.clone())
+    {
         // Nothing may start while the ring's tokens are in doubt.
         step.wait(problem);
         step.stop = true;
@@ -51,7 +50,7 @@ pub(crate) fn provision(pass: &Pass<'_>) -> Step {
     }
     finalizer(pass, &mut step);
     certificates(pass, &mut step);
-    let (cluster, observed) = (pass.cluster, pass.observed);
+
     let tag = pass.ring.tokens.hash_tag.as_deref();
     let record = objects::token_record(cluster, observed, pass.ring, pass.ring.served_since, tag);
     let before = step.actions.len();
@@ -63,7 +62,7 @@ pub(crate) fn provision(pass: &Pass<'_>) -> Step {
         Object::ConfigMap,
     );
     let is_old = tokens::has_record(cluster, observed) && step.actions.len() > before;
-    if is_old && tokens::ignores_old_record(cluster, observed) {
+    if is_old && recreated_ring::ignores_old_record(cluster, observed) {
         // Rewrite the record first: once a StatefulSet exists, the earlier ring's entries would
         // count again.
         return step;
@@ -126,16 +125,9 @@ pub(crate) fn provision(pass: &Pass<'_>) -> Step {
 /// eviction, while no budget would allow every eviction.
 fn disruption_budgets(pass: &Pass<'_>, step: &mut Step) {
     let seen = &pass.observed.pod_disruption_budgets;
-    // A new rack that cannot start has no pod to spare: counting it would block every eviction.
-    let ring = pass.ring;
-    let has_begun = |rack: &&DeclaredRack| {
-        !ring
-            .of_rack(&rack.name)
-            .all(|node| ring.counted.is_dispensable(node))
-    };
-    let racks = pass.cluster.racks.iter().filter(has_begun).count()
-        + crate::racks::retire::leaving_sets(pass).count();
-    let wanted = objects::disruption_budgets(pass.cluster, racks);
+
+    let leaving = crate::retire_racks::leaving_sets(pass).count();
+    let wanted = objects::disruption_budgets(pass.cluster, pass.ring, leaving);
     let names: BTreeSet<String> = wanted.iter().map(ResourceExt::name_any).collect();
     for budget in wanted {
         ensure(pass, step, budget, seen, Object::PodDisruptionBudget);

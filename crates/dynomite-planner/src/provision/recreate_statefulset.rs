@@ -3,12 +3,11 @@
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 
 use super::volume_size;
-use crate::objects;
-use crate::ownership::obstacle;
+use crate::owners_and_name_conflicts::obstacle;
 use crate::plan::{Action, ObjectKind};
-use crate::quantity;
 use crate::spec_validation::DeclaredRack;
 use crate::step::Pass;
+use crate::{objects, quantity};
 
 /// Orphans a `StatefulSet` if its immutable claim template differs from the spec, so that it is
 /// recreated. If the template is only too small, all existing claims must have grown first.

@@ -1,4 +1,4 @@
-//! Annotates each volume claim with its token, and grows the claim to the declared size.
+//! Annotates each volume claim with its token, grows it, and refuses the claims of another ring.
 
 use std::collections::BTreeMap;
 
@@ -11,9 +11,11 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::ResourceExt;
 
 use crate::objects::no_prune;
-use crate::plan::Object;
+use crate::owners_and_name_conflicts::other_ring;
+use crate::plan::{Object, ObjectKind};
 use crate::provision::{drift, volume_size};
 use crate::quantity;
+use crate::spec_validation::{Cluster, DeclaredRack};
 use crate::step::{Pass, Step};
 use crate::wait_reasons::Wait;
 
@@ -120,4 +122,24 @@ fn said(claim: &PersistentVolumeClaim) -> String {
         (c.status == "True").then(|| message.unwrap_or_else(|| c.type_.clone()))
     });
     said.unwrap_or_default()
+}
+
+/// A wait if another ring's claim has a name that this rack needs. A `StatefulSet` adopts claims by
+/// name alone.
+pub(super) fn foreign_volume(pass: &Pass<'_>, rack: &DeclaredRack) -> Option<Wait> {
+    let cluster = pass.cluster;
+    let mut nodes = pass
+        .ring
+        .of_rack(&rack.name)
+        .filter(|_| cluster.has_volumes());
+    nodes.find_map(|node| {
+        let name = Cluster::claim_name(&node.name);
+        let claim = pass.observed.foreign_claims.get(&name)?;
+        let ring = other_ring(cluster, &claim.metadata)?;
+        Some(Wait::NameTaken {
+            kind: ObjectKind::PersistentVolumeClaim,
+            name,
+            owner: format!("it holds data of ring {ring}"),
+        })
+    })
 }

@@ -5,6 +5,7 @@ use k8s_openapi::api::core::v1::{Container, Pod, ResourceRequirements};
 
 use super::lower_memory_limit::lacks_memory;
 use crate::ring::{Node, Ring};
+use crate::settings::share;
 use crate::spec_validation::Cluster;
 use crate::{pod_status, quantity};
 
@@ -51,4 +52,11 @@ pub(super) fn memory_limit(pod: &Pod) -> Option<u64> {
         .and_then(|s| s.containers.iter().find(is_store));
     limit(enforced.and_then(|c| c.resources.as_ref()))
         .or_else(|| limit(asked.and_then(|c| c.resources.as_ref())))
+}
+
+impl Cluster {
+    /// How much of a store's memory limit the data may fill, bytes.
+    pub(crate) fn share_of(&self, limit: u64) -> u64 {
+        share(&self.spec, limit)
+    }
 }

@@ -90,7 +90,7 @@ pub(crate) struct RestoreView<'a> {
 /// A restore that the cluster owns.
 fn new_restore(cluster: &Cluster, name: String, spec: DynomiteRestoreSpec) -> DynomiteRestore {
     let mut restore = DynomiteRestore::new(&name, spec);
-    restore.metadata = crate::objects::owned(cluster, name, None);
+    restore.metadata = crate::objects::labels_and_selectors::owned(cluster, name, None);
     restore
 }
 

@@ -20,9 +20,9 @@ use super::phases::{Phases, phase};
 use super::{RestoreView, has_finalizer};
 use crate::observed::Observed;
 use crate::plan::Action;
+use crate::recreated_ring;
 use crate::spec_validation::Cluster;
 use crate::step::Step;
-use crate::tokens;
 
 pub(crate) fn uid(restore: &DynomiteRestore) -> &str {
     restore.metadata.uid.as_deref().unwrap_or_default()
@@ -65,7 +65,7 @@ pub(super) fn is_copy(restore: &DynomiteRestore) -> bool {
 pub(super) fn was_begun(cluster: &Cluster, observed: &Observed, restore: &DynomiteRestore) -> bool {
     let begins_ring = || {
         restore.metadata.name == cluster.bootstrap_restore()
-            && tokens::served_since(cluster, observed).is_none()
+            && recreated_ring::served_since(cluster, observed).is_none()
     };
     !phase(restore).is_final() && is_copy(restore) && !begins_ring()
 }

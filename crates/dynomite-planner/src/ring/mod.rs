@@ -23,16 +23,16 @@ use dynomite_api::contract::{
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod, PodSpec};
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::ResourceExt;
 
 use self::machine_is_down::host_is_down;
 use crate::access::RingAccess;
 use crate::observed::{Observed, Seen};
-use crate::ownership::is_ours;
+use crate::owners_and_name_conflicts::{controller_uid, is_ours, owned_by};
 use crate::plan::ObjectKind;
 use crate::pod_blockers::{self, Blocker};
 use crate::pod_status::{self, may_run};
+use crate::recreated_ring;
 use crate::ring::missed_writes::Levels;
 use crate::ring::quorum_racks::Counted;
 use crate::spec_validation::{Cluster, DeclaredRack};
@@ -101,7 +101,7 @@ impl<'a> Ring<'a> {
             levels,
             nodes,
             leaving,
-            served_since: tokens::served_since(cluster, observed),
+            served_since: recreated_ring::served_since(cluster, observed),
             tokens,
             counted: Counted::default(),
             access: RingAccess::new(cluster, observed),
@@ -483,17 +483,6 @@ fn report<'a>(
             }
         }
     }
-}
-
-/// Whether the controlling owner has this UID.
-pub(crate) fn owned_by(metadata: &ObjectMeta, uid: &str) -> bool {
-    controller_uid(metadata) == Some(uid)
-}
-
-pub(crate) fn controller_uid(metadata: &ObjectMeta) -> Option<&str> {
-    let mut owners = metadata.owner_references.iter().flatten();
-    let owner = owners.find(|owner| owner.controller == Some(true))?;
-    Some(&owner.uid)
 }
 
 /// Whether a pod belongs to the `StatefulSet`. A pod of a deleted `StatefulSet` of the same name

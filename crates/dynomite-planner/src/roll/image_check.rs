@@ -9,13 +9,13 @@ use jiff::SignedDuration;
 use k8s_openapi::api::core::v1::{Pod, PodSpec};
 
 use crate::api_replies::CONTEST_LOST;
+use crate::owners_and_name_conflicts::owned_by;
 use crate::plan::Action;
-use crate::pod_status;
-use crate::ring::{Node, owned_by};
+use crate::ring::Node;
 use crate::spec_validation::Cluster;
 use crate::step::{Pass, Step, warn_once};
 use crate::wait_notice::Notice;
-use crate::{objects, pod_blockers};
+use crate::{objects, pod_blockers, pod_status};
 
 /// How long the pod may take to find a machine and pull its images.
 const LIMIT: SignedDuration = SignedDuration::from_mins(2);

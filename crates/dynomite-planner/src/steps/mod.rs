@@ -2,15 +2,15 @@
 //!
 //! Steps that only add or report (`provision`, `access`, `volume_claims`, `node_documents`, `warm_up`, `renew_nodes_behind`)
 //! act in the same pass: a node must be able to start while another object waits. Steps that may
-//! delete a pod (`replace`, `dead_container`, `retire`, `resize`, `roll`) come last, yield to earlier
+//! delete a pod (`replace`, `dead_container`, `retire_racks`, `resize`, `roll`) come last, yield to earlier
 //! changes of a `StatefulSet`, and do one thing in a pass. Backups begin when nothing
 //! is being deleted, and comparisons (`compare_orders`) when no backup runs. A step that finds the state
 //! unsafe, such as contradicting tokens, stops the pass.
 
-mod answer;
 mod backup;
 mod blocked_backups_and_restores;
 mod mesh_advice;
+mod misspelled_annotations_and_units;
 pub(crate) mod node_documents;
 mod restore;
 mod yield_to_restore;
@@ -23,14 +23,13 @@ use crate::backup::BackupView;
 use crate::observed::Observed;
 use crate::plan::{Plan, Planned, StepName, Waiting};
 use crate::provision::{self, delete_cluster, volume_claims};
-use crate::racks::retire;
 use crate::repair::{compare_orders, renew_nodes_behind, when_to_compare};
 use crate::replace::{self, dead_container};
 use crate::ring::Ring;
 use crate::spec_validation::Cluster;
 use crate::step::{Pass, Step};
 use crate::wait_reasons::Wait;
-use crate::{resize, roll, warm_up};
+use crate::{resize, rest_calls, retire_racks, roll, warm_up};
 
 pub use blocked_backups_and_restores::blocked_by_spec;
 
@@ -44,13 +43,13 @@ const STEPS: &[(StepName, StepFn)] = &[
     (StepName::Bind, crate::access::bind_open_ring),
     (StepName::AssignTokens, volume_claims::assign_tokens),
     (StepName::Configure, node_documents::configure),
-    (StepName::Answer, answer::answer),
+    (StepName::Answer, answer),
     (StepName::Restore, restore::restore),
     (StepName::WarmUp, warm_up::warm_up),
     (StepName::Renew, renew_nodes_behind::renew),
     (StepName::Replace, replace::replace),
     (StepName::Replace, dead_container::revive),
-    (StepName::Retire, retire::retire),
+    (StepName::Retire, retire_racks::retire),
     (StepName::Resize, resize::resize),
     (StepName::Roll, roll::roll),
     (StepName::Snapshot, backup::snapshot),
@@ -122,4 +121,14 @@ fn record(plan: &mut Plan, step: StepName, decided: Step) {
     plan.held_racks.extend(decided.held_racks);
     plan.errands.extend(decided.errands);
     plan.wake_at = plan.wake_at.into_iter().chain(decided.wake_at).min();
+}
+
+/// Answers the calls that wait, and names each slip.
+pub(super) fn answer(pass: &Pass<'_>) -> Step {
+    let mut step = Step::default();
+    rest_calls::answer(pass.cluster, pass.observed, pass.ring, &mut step);
+    for notice in misspelled_annotations_and_units::notices(pass.cluster, pass.ring) {
+        step.wait(notice);
+    }
+    step
 }

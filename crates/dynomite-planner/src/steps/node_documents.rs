@@ -246,7 +246,7 @@ fn peers(pass: &Pass<'_>, node: &Node<'_>) -> Vec<Peer> {
         let last = cluster.status_addresses.get(&other.name);
         other.as_peer(cluster, other.address().or(last.map(String::as_str)))
     });
-    let local = declared.chain(crate::racks::retire::leaving_peers(pass));
+    let local = declared.chain(crate::retire_racks::leaving_peers(pass));
     let mut peers: Vec<Peer> = local.filter(|peer| peer.host != node.host).collect();
     peers.extend(remotes::peers(cluster, pass.observed).unwrap_or_default());
     peers.sort_by_key(|it| {

@@ -149,7 +149,7 @@ mod tests {
     use crate::fake_cluster::{FakeCluster, resource};
 
     fn tokens_served(world: &FakeCluster) -> bool {
-        crate::tokens::served_since(&world.cluster(), &world.observed).is_some()
+        crate::recreated_ring::served_since(&world.cluster(), &world.observed).is_some()
     }
 
     #[test]

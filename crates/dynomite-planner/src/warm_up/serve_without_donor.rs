@@ -4,11 +4,10 @@ use dynomite_api::Token;
 use dynomite_api::contract::{Awaiting, Grant, ProofKind};
 
 use super::{accepted_by_person, serve_gate};
-use crate::racks::retire::leaving_sets;
-use crate::recover;
+use crate::retire_racks::leaving_sets;
 use crate::ring::{Node, Ring};
 use crate::step::Pass;
-use crate::tokens;
+use crate::{recover, tokens};
 
 /// The permission a node gets now.
 pub(crate) fn grant(pass: &Pass<'_>, node: &Node<'_>) -> Option<Grant> {

@@ -1,10 +1,14 @@
 //! Decides who owns an object: by the UID of its controller, or by its labels if it has no controller.
 
+use std::fmt::Display;
+
 use dynomite_api::annotations::{FIELD_MANAGER, LABEL_INSTANCE, LABEL_MANAGED_BY};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
 
+use crate::observed::Observed;
 use crate::plan::ObjectKind;
 use crate::spec_validation::Cluster;
+use crate::wait_notice::{Notice, Weight};
 use crate::wait_reasons::Wait;
 
 /// Whether the operator may write an object that has one of this cluster's names.
@@ -49,4 +53,45 @@ fn is_labelled(cluster: &Cluster, metadata: &ObjectMeta) -> bool {
     let label = |key: &str| metadata.labels.as_ref().and_then(|l| l.get(key));
     label(LABEL_INSTANCE) == Some(&cluster.id.name)
         && label(LABEL_MANAGED_BY).is_some_and(|by| by == FIELD_MANAGER)
+}
+
+/// A wait if a foreign ConfigMap has the name of the token record.
+pub(super) fn foreign_record(cluster: &Cluster, observed: &Observed) -> Option<Wait> {
+    let name = cluster.token_record();
+    let seen = observed.config_maps.get(&name)?;
+    obstacle(cluster, ObjectKind::ConfigMap, &seen.metadata)
+}
+
+/// Whether an object is of a deleted cluster of the same name, and about to go.
+pub(crate) fn is_of_predecessor(cluster: &Cluster, metadata: &ObjectMeta) -> bool {
+    let obstacle = obstacle(cluster, ObjectKind::Secret, metadata);
+    matches!(obstacle, Some(Wait::PreviousOwner { .. }))
+}
+
+/// Why an object that is not of this ring is left alone.
+pub(crate) fn name_taken(
+    cluster: &Cluster,
+    name: &impl Display,
+    seen: &ObjectMeta,
+    weight: Weight,
+) -> Notice {
+    if is_of_predecessor(cluster, seen) {
+        let message =
+            format!("{name} of an earlier owner is still being removed; if it stays, delete it");
+        return Notice::waits("PreviousOwner", message);
+    }
+    let message =
+        format!("{name} is not written, because it is not of this ring: remove or rename it");
+    Notice::new(weight, "NameTaken", message)
+}
+
+/// Whether the controlling owner has this UID.
+pub(crate) fn owned_by(metadata: &ObjectMeta, uid: &str) -> bool {
+    controller_uid(metadata) == Some(uid)
+}
+
+pub(crate) fn controller_uid(metadata: &ObjectMeta) -> Option<&str> {
+    let mut owners = metadata.owner_references.iter().flatten();
+    let owner = owners.find(|owner| owner.controller == Some(true))?;
+    Some(&owner.uid)
 }

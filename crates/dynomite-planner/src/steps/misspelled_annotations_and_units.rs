@@ -11,7 +11,7 @@ use crate::ring::{Node, Ring};
 use crate::spec_validation::{Cluster, Violation};
 use crate::wait_notice::Notice;
 
-const CLUSTER: &str = "the DynomiteCluster";
+pub(super) const CLUSTER: &str = "the DynomiteCluster";
 const POD: &str = "a node's pod";
 
 /// The annotations that people set, and the object that each belongs on.

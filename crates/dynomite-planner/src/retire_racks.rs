@@ -6,9 +6,10 @@ use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::ResourceExt;
 
+use crate::owners_and_name_conflicts::owned_by;
 use crate::plan::{Action, ObjectKind};
 use crate::repair::renew_nodes_behind::tell_dropped;
-use crate::ring::{Node, owned_by};
+use crate::ring::Node;
 use crate::safety;
 use crate::step::{Pass, Step, delete_seen};
 use crate::wait_reasons::Wait;

@@ -1,3 +1,0 @@
-//! Removes racks while the ring serves. `ring/quorum_racks` decides when a rack counts.
-
-pub(crate) mod retire;
