@@ -20,7 +20,7 @@ use dynomite_api::contract::{
     FINDING_STORE_HANGS, FINDING_WRITES_MISSED, NodePhase, NodeReport, PORT_PEER, PORT_SECURE,
     Peer, ProofKind, StoreFacts,
 };
-use jiff::{SignedDuration, Timestamp};
+use jiff::Timestamp;
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod, PodSpec};
 use kube::ResourceExt;
@@ -37,10 +37,6 @@ use crate::ring::missed_writes::Levels;
 use crate::ring::quorum_racks::Counted;
 use crate::spec_validation::{Cluster, DeclaredRack};
 use crate::tokens::{self, Tokens};
-
-/// How long a node may find no donor before that counts as a failure. After an outage the replicas
-/// start one by one, and their names resolve only seconds later.
-const DONORS_START_WITHIN: SignedDuration = SignedDuration::from_mins(1);
 
 /// A ring: all declared nodes, rack by rack, in order of their ordinals.
 pub struct Ring<'a> {
@@ -394,39 +390,6 @@ impl<'a> Node<'a> {
         self.report
             .as_ref()
             .is_ok_and(|report| report.phase == NodePhase::Held && report.awaiting.is_none())
-    }
-
-    /// Since when the node has needed a donor, if it finds no donor and that is still normal.
-    pub(crate) fn awaits_donor_since(&self) -> Option<Timestamp> {
-        let report = self.heard()?;
-        let since = report.unproven.as_ref()?.since;
-        let finds_none = report.phase == NodePhase::Failed && report.reason == "DonorUnavailable";
-        (finds_none && report.at.duration_since(since) < DONORS_START_WITHIN).then_some(since)
-    }
-
-    /// Why the node is not ready; empty if it is ready.
-    pub fn lacks(&self) -> String {
-        if self.ready() {
-            return String::new();
-        }
-        if let Some(blocker) = &self.blocker {
-            return blocker.message.clone();
-        }
-        if self.pod.is_none() {
-            return "its pod does not exist yet".to_owned();
-        }
-        if self.terminating() {
-            return "its pod is terminating".to_owned();
-        }
-        if self.awaits_donor_since().is_some() {
-            return "it waits for a replica that it can copy".to_owned();
-        }
-        match &self.report {
-            Err(why) => format!("its sidecar does not answer the operator: {why}"),
-            Ok(report) if !report.message.is_empty() => report.message.clone(),
-            Ok(report) if report.ready => "its pod is not ready yet".to_owned(),
-            Ok(report) => format!("it is {:?}", report.phase),
-        }
     }
 }
 

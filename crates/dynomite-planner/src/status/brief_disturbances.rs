@@ -2,26 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use dynomite_api::contract::Finding;
 use dynomite_api::crd::{DynomiteClusterStatus, NodeStatus};
-use jiff::{SignedDuration, Timestamp};
+use jiff::Timestamp;
 
 use crate::plan::Waiting;
 use crate::ring::{Node, Ring};
 use crate::status::grace_periods::GracePeriods;
 use crate::wait_notice::Notice;
 use crate::wait_reasons::Wait;
-
-/// Findings about a copy that the node retries, usually with success.
-const PASSING: [&str; 4] = ["CutNotCovered", "CutRefused", "StreamBroken", "WarmUpFails"];
-/// How long such a finding must last before it is reported.
-const PASSED: SignedDuration = SignedDuration::from_mins(1);
-
-/// Whether a finding is too young to be reported.
-pub(super) fn passes(finding: &Finding, now: Timestamp) -> bool {
-    let age = now.duration_since(finding.since);
-    PASSING.contains(&finding.reason.as_str()) && age < PASSED
-}
 
 /// The short disturbances of a ring.
 pub(super) struct Calm<'a> {

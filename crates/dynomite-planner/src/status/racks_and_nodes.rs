@@ -1,21 +1,15 @@
 //! The status of each rack and node.
 
-use std::collections::BTreeMap;
-
 use dynomite_api::contract::{NodePhase, NodeReport, Remedy, WarmUpProgress, WarmUpStage};
 use dynomite_api::crd::{
-    DynomiteClusterStatus, FindingStatus, NodeStatus, RackStatus, RemedyStatus, WarmUpStatus,
+    DynomiteClusterStatus, NodeStatus, RackStatus, RemedyStatus, WarmUpStatus,
 };
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
+use super::StatusInput;
 use crate::pod_status;
 use crate::ring::{Node, Ring};
 use crate::spec_validation::DeclaredRack;
-
-use super::{StatusInput, brief_disturbances};
-
-/// How many findings a node has in its status at most.
-const FINDINGS_LIMIT: usize = 16;
 
 impl StatusInput<'_> {
     pub(super) fn rack(&self, rack: &DeclaredRack) -> RackStatus {
@@ -64,30 +58,6 @@ impl StatusInput<'_> {
             findings: self.findings(node),
             remedies: report.map_or_else(Vec::new, remedies),
         }
-    }
-
-    /// The problems of a node, from the waits and from its report. Each reason appears once.
-    fn findings(&self, node: &Node<'_>) -> Vec<FindingStatus> {
-        let mut found: BTreeMap<String, FindingStatus> = BTreeMap::new();
-        let mut add = |reason: &str, message: String, since| {
-            let finding = FindingStatus {
-                reason: reason.to_owned(),
-                message,
-                since,
-            };
-            found.entry(finding.reason.clone()).or_insert(finding);
-        };
-        for waiting in &self.waits {
-            if waiting.wait.wrong_with() == Some(&node.name) {
-                add(waiting.wait.reason(), waiting.wait.message(), None);
-            }
-        }
-        let reported = node.report.iter().flat_map(|report| &report.findings);
-        for finding in reported.filter(|finding| !brief_disturbances::passes(finding, self.now)) {
-            let since = Some(Time(finding.since));
-            add(&finding.reason, finding.message.clone(), since);
-        }
-        found.into_values().take(FINDINGS_LIMIT).collect()
     }
 
     /// The pod's addresses, or its last address while it is absent: the peers keep its place on the

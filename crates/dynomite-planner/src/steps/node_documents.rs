@@ -2,17 +2,17 @@
 
 use dynomite_api::contract::{NodeDesired, NodeIdentity, NodeReport, Peer};
 
-use crate::ask_for_one_order;
-use crate::remotes;
 use crate::repair::renew_nodes_behind;
 use crate::restore::{self, Terms};
 use crate::ring::Node;
 use crate::settings::InvalidSetting;
+use crate::status::write_conflicts_and_clocks;
 use crate::step::{Pass, Step};
 use crate::wait_reasons::Wait;
 use crate::warm_up::grant;
 use crate::warm_up::parallel_copy_queue::turn;
 use crate::warm_up::rank_donors::donors;
+use crate::{ask_for_one_order, remotes};
 
 /// Sends documents. A silent node gets none, because its current document is unknown.
 pub(crate) fn configure(pass: &Pass<'_>) -> Step {
@@ -24,7 +24,7 @@ pub(crate) fn configure(pass: &Pass<'_>) -> Step {
     let notices = unreached
         .into_iter()
         .chain(pass.ring.counted.notice(pass.cluster, pass.ring))
-        .chain(ask_for_one_order::notices(pass.ring));
+        .chain(write_conflicts_and_clocks::notices(pass.ring));
     for notice in notices {
         step.wait(notice);
     }

@@ -10,13 +10,11 @@ pub(crate) mod parallel_copy_queue;
 pub(crate) mod rank_donors;
 mod serve_gate;
 mod serve_without_donor;
-mod why_not_ready;
 
 use self::accept_loss_annotation::remove_used_acceptances;
-use self::why_not_ready::progress;
-use crate::recover;
-use crate::restore;
+use crate::status::starting_or_failed::progress;
 use crate::step::{Pass, Step};
+use crate::{recover, restore};
 
 pub(crate) use accept_loss_annotation::accepted_by_person;
 pub(crate) use serve_gate::gate_is_open;

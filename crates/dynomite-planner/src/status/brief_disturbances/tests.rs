@@ -1,7 +1,8 @@
 //! The status stays ready while the operator briefly cannot reach the nodes.
 
-use dynomite_api::contract::{NodePhase, Unproven};
+use dynomite_api::contract::{Finding, NodePhase, Unproven};
 use dynomite_api::crd::{ClusterPhase, ConditionType, condition};
+use jiff::SignedDuration;
 
 use super::*;
 use crate::fake_cluster::FakeCluster;

@@ -1,14 +1,19 @@
-//! Reports why a node is not ready.
+//! Reports why a node is not ready, and whether it counts as starting or as failed.
 
 use dynomite_api::contract::NodePhase;
+use jiff::{SignedDuration, Timestamp};
 
 use crate::ring::Node;
 use crate::step::{Pass, Step};
 use crate::wait_reasons::Wait;
 use crate::warm_up::parallel_copy_queue::waits_for_turn;
 
+/// How long a node may find no donor before that counts as a failure. After an outage the replicas
+/// start one by one, and their names resolve only seconds later.
+const DONORS_START_WITHIN: SignedDuration = SignedDuration::from_mins(1);
+
 /// Reports why a node is not ready, unless it only waits for the gate.
-pub(super) fn progress(pass: &Pass<'_>, node: &Node<'_>, step: &mut Step) {
+pub(crate) fn progress(pass: &Pass<'_>, node: &Node<'_>, step: &mut Step) {
     if let Some(blocker) = &node.blocker {
         step.wait(Wait::Blocked {
             rack: node.rack.name.clone(),
@@ -62,5 +67,40 @@ pub(super) fn progress(pass: &Pass<'_>, node: &Node<'_>, step: &mut Step) {
             node: node.name.clone(),
             settings: report.restart_required.clone(),
         });
+    }
+}
+
+impl Node<'_> {
+    /// Since when the node has needed a donor, if it finds no donor and that is still normal.
+    pub(crate) fn awaits_donor_since(&self) -> Option<Timestamp> {
+        let report = self.heard()?;
+        let since = report.unproven.as_ref()?.since;
+        let finds_none = report.phase == NodePhase::Failed && report.reason == "DonorUnavailable";
+        (finds_none && report.at.duration_since(since) < DONORS_START_WITHIN).then_some(since)
+    }
+
+    /// Why the node is not ready; empty if it is ready.
+    pub fn lacks(&self) -> String {
+        if self.ready() {
+            return String::new();
+        }
+        if let Some(blocker) = &self.blocker {
+            return blocker.message.clone();
+        }
+        if self.pod.is_none() {
+            return "its pod does not exist yet".to_owned();
+        }
+        if self.terminating() {
+            return "its pod is terminating".to_owned();
+        }
+        if self.awaits_donor_since().is_some() {
+            return "it waits for a replica that it can copy".to_owned();
+        }
+        match &self.report {
+            Err(why) => format!("its sidecar does not answer the operator: {why}"),
+            Ok(report) if !report.message.is_empty() => report.message.clone(),
+            Ok(report) if report.ready => "its pod is not ready yet".to_owned(),
+            Ok(report) => format!("it is {:?}", report.phase),
+        }
     }
 }
