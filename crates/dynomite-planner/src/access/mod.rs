@@ -8,7 +8,8 @@
 //! ```
 //!
 //! Nodes and applications get only the values in the record, and this step advances the record.
-//! `network_policy` stands apart, and `object_writes` has the actions of both.
+//! `require_peer_tls` closes the peer port. `network_policy` stands apart,
+//! and `object_writes` has the actions of both.
 
 mod app_secret;
 mod certificate_lacks_name;
@@ -16,6 +17,7 @@ mod generate_secrets;
 mod network_policy;
 mod node_access;
 mod object_writes;
+mod require_peer_tls;
 mod rotation_overlap;
 mod source_objects;
 pub(crate) mod status;
@@ -30,7 +32,7 @@ use self::certificate_lacks_name::check_host_name;
 use self::node_access::{RECORD_ENTRY, nodes_follow};
 use self::object_writes::write;
 use self::rotation_overlap::{AccessProgress, AccessRecord, Binding};
-use self::validate_secrets::Goal;
+use self::validate_secrets::{Goal, read_goal};
 use crate::plan::{Plan, StepName};
 use crate::spec_validation::Cluster;
 use crate::step::{Pass, Step};
@@ -87,22 +89,6 @@ impl Plan {
     }
 }
 
-/// The goal of the spec, and whether every field of it could be read.
-fn read_goal(
-    pass: &Pass<'_>,
-    sources: &AccessSources,
-    earlier: &Goal,
-    coming: &BTreeSet<SourceName>,
-    step: &mut Step,
-) -> (Goal, bool) {
-    let (goal, problems) = validate_secrets::read(pass.cluster, sources, coming, earlier, pass.now);
-    let is_whole = problems.is_empty() && coming.is_empty();
-    for problem in problems {
-        step.wait(Notice::asks_person("AccessInvalid", problem));
-    }
-    (goal, is_whole)
-}
-
 fn write_record(
     cluster: &Cluster,
     sources: &AccessSources,
@@ -141,7 +127,7 @@ fn advance(
 ) {
     let cluster = pass.cluster;
     let (goal, _) = read_goal(pass, sources, &record.goal, coming, step);
-    let clear_links = node_access::clear_links(pass.ring);
+    let clear_links = require_peer_tls::clear_links(pass.ring);
     let progress = AccessProgress {
         is_published: publish(cluster, sources, &record.published, step),
         nodes_follow: nodes_follow(pass, record, step),
@@ -152,12 +138,8 @@ fn advance(
     if next != *record {
         return write_record(cluster, sources, &next, step);
     }
-    if record.goal.peer_tls_required && !record.peer_tls_required && progress.nodes_follow {
-        let message = format!(
-            "spec.tls.peers: TLS is required once these links have it: {}. Each datacenter must trust the other's CA by spec.tls.peerCaSecrets; with Netflix's engines, set spec.tls.peers to optional",
-            node_access::some_of(&clear_links)
-        );
-        step.wait(Notice::waits("PeersInClear", message));
+    if progress.nodes_follow {
+        require_peer_tls::tell_clear_links(record, &clear_links, step);
     }
     for end in record.overlap_ends().filter(|end| pass.now < *end) {
         step.wake(end);

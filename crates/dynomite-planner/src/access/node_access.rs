@@ -5,7 +5,7 @@ use dynomite_api::contract::{AccessFacts, NodeAccess, NodeReport};
 use super::rotation_overlap::AccessRecord;
 use super::source_objects::SourceName;
 use crate::observed::{Observed, Seen};
-use crate::ring::{Node, Ring};
+use crate::ring::Node;
 use crate::spec_validation::Cluster;
 use crate::step::{Pass, Step};
 use crate::wait_notice::Notice;
@@ -163,22 +163,6 @@ pub(super) fn was_open(cluster: &Cluster, observed: &Observed) -> bool {
 
 fn holds_access(report: &NodeReport) -> bool {
     held_id(report).is_some_and(|id| !id.is_empty())
-}
-
-/// The links without TLS, each as `node to peer`.
-pub(super) fn clear_links(ring: &Ring<'_>) -> Vec<String> {
-    let mut links = Vec::new();
-    for node in ring.all() {
-        match node.engine().map(|engine| &engine.access) {
-            Some(Some(facts)) => {
-                let peers = facts.clear_peers.iter();
-                links.extend(peers.map(|peer| format!("{} to {peer}", node.name)));
-            }
-            Some(None) => links.push(format!("{} to all peers", node.name)),
-            None => {}
-        }
-    }
-    links
 }
 
 /// A few of many names.

@@ -17,6 +17,7 @@ use dynomite_protocol::acl::{DEFAULT_USER, password_hash};
 use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
 
+use super::require_peer_tls;
 use super::validate_secrets::{Goal, ServerCertificate};
 use crate::digest;
 
@@ -198,8 +199,8 @@ impl AccessRecord {
         if nodes_follow && next.is_unpublished() {
             next.publish();
         }
-        let may_require = self.peer_tls_required || (nodes_follow && progress.links_have_tls);
-        next.peer_tls_required = next.goal.peer_tls_required && may_require;
+        next.peer_tls_required =
+            require_peer_tls::is_required(&next, nodes_follow, progress.links_have_tls);
         next
     }
 

@@ -4,6 +4,7 @@ use dynomite_api::crd::{AccessStatus, BindingStatus, ClientTlsMode, PeerTlsMode}
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
 use super::node_access::{self, Following, RingAccess};
+use super::require_peer_tls;
 use super::rotation_overlap::AccessRecord;
 use super::source_objects::SourceName;
 use crate::observed::Observed;
@@ -103,7 +104,7 @@ pub(crate) fn condition(
             open.push(format!("these nodes do not follow yet: {late}"));
         }
     }
-    let clear = node_access::clear_links(ring);
+    let clear = require_peer_tls::clear_links(ring);
     if !clear.is_empty() {
         let clear = node_access::some_of(&clear);
         open.push(format!("these links have no TLS: {clear}"));

@@ -10,6 +10,8 @@ use serde::{Deserialize, Serialize};
 
 use super::source_objects::{AccessSources, SourceName, SourceObject};
 use crate::spec_validation::Cluster;
+use crate::step::{Pass, Step};
+use crate::wait_notice::Notice;
 
 /// The longest password or token, bytes.
 const MAX_PASSWORD: usize = 512;
@@ -276,4 +278,20 @@ fn netflix_key(secret: &SourceObject) -> Result<Hidden, String> {
         return Err("dynomite.pem holds no private key in PEM without a passphrase".to_owned());
     }
     Ok(key.into())
+}
+
+/// The goal of the spec, and whether every field of it could be read.
+pub(super) fn read_goal(
+    pass: &Pass<'_>,
+    sources: &AccessSources,
+    earlier: &Goal,
+    coming: &BTreeSet<SourceName>,
+    step: &mut Step,
+) -> (Goal, bool) {
+    let (goal, problems) = read(pass.cluster, sources, coming, earlier, pass.now);
+    let is_whole = problems.is_empty() && coming.is_empty();
+    for problem in problems {
+        step.wait(Notice::asks_person("AccessInvalid", problem));
+    }
+    (goal, is_whole)
 }

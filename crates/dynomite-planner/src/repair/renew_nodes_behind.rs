@@ -11,8 +11,8 @@
 
 use dynomite_api::contract::{Distrust, NodeReport};
 
+use super::compare_before_renewal;
 use crate::plan::Action;
-use crate::repair::when_to_compare;
 use crate::ring::Node;
 use crate::ring::missed_writes::Behind;
 use crate::safety::{self, LeaveRefusal};
@@ -158,7 +158,7 @@ pub(crate) fn tell(pass: &Pass<'_>, node: &Node<'_>, step: &mut Step) {
 
 /// The Event about writes that are lost with a node's data, unless the keys were compared before.
 pub(crate) fn tell_dropped(pass: &Pass<'_>, node: &Node<'_>, behind: &Behind, step: &mut Step) {
-    if behind.drops == 0 || when_to_compare::has_gone_first(pass.ring, node.token) {
+    if behind.drops == 0 || compare_before_renewal::has_gone_first(pass.ring, node.token) {
         return;
     }
     let (name, reference) = (&node.name, &behind.reference);

@@ -5,15 +5,6 @@
 //!    --nothing moves, all ready and level--> ordered (one token at a time) --finished--> withdrawn
 //! ```
 //!
-//! If no replica of a token has all writes, the token is compared before any of its nodes is
-//! renewed. A copy would lose the writes that the donor lacks.
-//!
-//! ```text
-//!  scattered writes --all of the token ready--> ordered --ended well, nothing missed since--> renewal
-//!                        ^                         |
-//!                        `--broken off, or left----+--ATTEMPTS came to nothing--> renewal, with a loss
-//! ```
-//!
 //! The round numbers come from the nodes' reports, so a restarted operator continues the current
 //! round.
 
@@ -24,6 +15,7 @@ use dynomite_api::contract::{CompareOrder, CompareReport, CompareRound, Donor};
 use dynomite_api::crd::BackupTokenPhase;
 use jiff::{SignedDuration, Timestamp};
 
+use super::compare_before_renewal::before_renewal;
 use crate::digest;
 use crate::observed::Observed;
 use crate::restore::active_restore::in_the_way;
@@ -31,14 +23,10 @@ use crate::ring::{Node, Ring};
 use crate::spec_validation::Cluster;
 
 /// How long the replicas of a token must run without a restart before they are compared.
-const CALM: SignedDuration = SignedDuration::from_secs(60);
+pub(super) const CALM: SignedDuration = SignedDuration::from_secs(60);
 
 /// When a comparison that was broken off is tried again.
-const AGAIN: SignedDuration = SignedDuration::from_mins(5);
-
-/// How many comparisons may fail before a renewal. After that, nodes copy an incomplete replica
-/// rather than stay behind for ever.
-const ATTEMPTS: u32 = 6;
+pub(super) const AGAIN: SignedDuration = SignedDuration::from_mins(5);
 
 /// Reasons with which a change of the ring ends a round early. The round is retried, and other
 /// steps report the cause.
@@ -47,11 +35,11 @@ const PASSING: [&str; 3] = ["Withdrawn", "ReplicaAway", "StoreAway"];
 /// The current comparison, or the time of the next comparison.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct NextComparison {
-    round: Option<Round>,
+    pub(super) round: Option<Round>,
     /// When the next comparison is due, where none is under way.
     pub(crate) due: Option<Timestamp>,
     /// Tokens that are to be compared before a node of them is renewed.
-    first: BTreeSet<Token>,
+    pub(super) first: BTreeSet<Token>,
 }
 
 impl NextComparison {
@@ -63,7 +51,7 @@ impl NextComparison {
 
 /// The comparison that should run now.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Round {
+pub(super) struct Round {
     token: Token,
     number: u64,
     basis: String,
@@ -71,12 +59,12 @@ struct Round {
 
 /// The replicas of a token that can be compared, in the order in which their
 /// values count; the first leads.
-struct Replicas<'r, 'a> {
-    token: Token,
-    nodes: Vec<&'r Node<'a>>,
-    said: Vec<&'r CompareReport>,
+pub(super) struct Replicas<'r, 'a> {
+    pub(super) token: Token,
+    pub(super) nodes: Vec<&'r Node<'a>>,
+    pub(super) said: Vec<&'r CompareReport>,
     /// A digest of the scattered writes, if they are the reason for the comparison.
-    scattered: Option<String>,
+    pub(super) scattered: Option<String>,
 }
 
 /// Decides what is compared now.
@@ -95,7 +83,11 @@ pub(crate) fn next(
 }
 
 /// The running round, or else the round that is due first.
-fn choose(cluster: &Cluster, all: &[Replicas<'_, '_>], now: Timestamp) -> NextComparison {
+pub(super) fn choose(
+    cluster: &Cluster,
+    all: &[Replicas<'_, '_>],
+    now: Timestamp,
+) -> NextComparison {
     if let Some((of, number)) = all.iter().find_map(|of| Some((of, of.under_way()?))) {
         return of.round(number);
     }
@@ -120,56 +112,8 @@ fn choose(cluster: &Cluster, all: &[Replicas<'_, '_>], now: Timestamp) -> NextCo
     of.round(ordered.fold(after, u64::max))
 }
 
-/// Schedules comparisons for tokens with scattered writes. Their nodes stay behind until the
-/// comparison has ended, so it waits only for the state of its own token.
-fn before_renewal(
-    cluster: &Cluster,
-    observed: &Observed,
-    ring: &Ring<'_>,
-    now: Timestamp,
-) -> NextComparison {
-    let compare = &cluster.spec.compare;
-    if !compare.enabled || !compare.repair || ring.served_since.is_none() {
-        return NextComparison::default();
-    }
-    let knows_none = |node: &Node<'_>| node.report.is_ok() && report_of(node).is_none();
-    let mut first = BTreeSet::new();
-    let mut all = Vec::new();
-    for token in &ring.tokens.by_ordinal {
-        let Some(scattered) = scattered(ring, *token) else {
-            continue;
-        };
-        if ring.holders(*token).any(knows_none) {
-            continue;
-        }
-        let of = replicas(ring, *token).map(|of| Replicas {
-            scattered: Some(scattered),
-            ..of
-        });
-        if of.as_ref().is_some_and(Replicas::have_gone_first) {
-            continue;
-        }
-        first.insert(*token);
-        all.extend(of.filter(|of| of.are_at_rest(cluster, observed, ring)));
-    }
-    NextComparison {
-        first,
-        ..choose(cluster, &all, now)
-    }
-}
-
-/// A digest of a token's scattered writes, if any. Another missed write changes the digest; a
-/// renewal does not.
-fn scattered(ring: &Ring<'_>, token: Token) -> Option<String> {
-    let found = ring.levels.scattered(token)?;
-    let mut holders = ring.holders(token);
-    let reference = holders.find(|node| node.name == found.reference)?;
-    let since = reference.heard()?.proof.since;
-    Some(digest(&(&found.reference, since, found.lacks)))
-}
-
 /// Whether a backup runs for a token that `of` selects.
-fn is_taken(observed: &Observed, of: impl Fn(Token) -> bool) -> bool {
+pub(super) fn is_taken(observed: &Observed, of: impl Fn(Token) -> bool) -> bool {
     let statuses = observed.backups.values().flat_map(|backup| &backup.status);
     let mut tokens = statuses.flat_map(|status| &status.tokens);
     tokens.any(|token| token.phase == BackupTokenPhase::Running && of(token.token))
@@ -192,7 +136,7 @@ fn is_quiet(cluster: &Cluster, observed: &Observed, ring: &Ring<'_>) -> bool {
 
 /// The replicas of a token, if all of them support comparisons. Leaving replicas are included:
 /// their data counts until the others have it.
-fn replicas<'r, 'a>(ring: &'r Ring<'a>, token: Token) -> Option<Replicas<'r, 'a>> {
+pub(super) fn replicas<'r, 'a>(ring: &'r Ring<'a>, token: Token) -> Option<Replicas<'r, 'a>> {
     let nodes: Vec<&Node<'a>> = ring.holders(token).collect();
     let said = nodes
         .iter()
@@ -233,40 +177,8 @@ impl Replicas<'_, '_> {
     }
 
     /// The leader's current or last round.
-    fn last(&self) -> Option<&CompareRound> {
+    pub(super) fn last(&self) -> Option<&CompareRound> {
         self.said.first()?.last.as_ref()
-    }
-
-    /// Whether the replicas can be compared although nodes are behind: all serve and take writes,
-    /// and there is no partition, backup or restore.
-    fn are_at_rest(&self, cluster: &Cluster, observed: &Observed, ring: &Ring<'_>) -> bool {
-        let mut nodes = self.nodes.iter();
-        nodes.all(|node| node.ready() && !node.refuses_writes())
-            && ring.levels.all_cut_off().next().is_none()
-            && !is_taken(observed, |token| token == self.token)
-            && in_the_way(cluster, observed).is_none()
-    }
-
-    /// Whether a renewal may start: a comparison completed after the last missed write, or too many
-    /// attempts failed.
-    fn have_gone_first(&self) -> bool {
-        let last = self.last().filter(|last| is_whole(last));
-        let compared = last.and_then(attempt).map(|(scattered, _)| scattered);
-        let level = compared.is_some() && compared == self.scattered.as_deref();
-        level || self.attempt() > ATTEMPTS
-    }
-
-    /// The number of the next attempt before a renewal. The leader reports the count with its last
-    /// round, so the count survives a restart of the operator.
-    fn attempt(&self) -> u32 {
-        let last = self.last();
-        let Some((last, (_, count))) = last.and_then(|last| Some((last, attempt(last)?))) else {
-            return 1;
-        };
-        // A round that reached its repair limit continues, and is no failed attempt.
-        let goes_on = last.broken.is_none() && last.found.more && last.found.repaired > 0;
-        let counts = last.finished_at.is_some() && !goes_on;
-        count.saturating_add(u32::from(counts))
     }
 
     /// Identifies the replicas' incarnations, or, before a renewal, the scattered writes and the
@@ -299,21 +211,6 @@ impl Replicas<'_, '_> {
         since.max().unwrap_or(Timestamp::UNIX_EPOCH)
     }
 
-    /// When a round before a renewal is due: at once, or after a pause if the last round failed.
-    fn due_before_renewal(&self, interval: SignedDuration) -> Timestamp {
-        let Some(last) = self.last().filter(|last| attempt(last).is_some()) else {
-            return Timestamp::UNIX_EPOCH;
-        };
-        let pause = if last.broken.is_some() {
-            interval.min(AGAIN)
-        } else if last.found.more {
-            SignedDuration::ZERO
-        } else {
-            interval.min(CALM)
-        };
-        after(last.finished_at.unwrap_or(last.started_at), pause)
-    }
-
     fn due(&self, interval: SignedDuration) -> Timestamp {
         if self.scattered.is_some() {
             return self.due_before_renewal(interval);
@@ -341,29 +238,8 @@ impl Replicas<'_, '_> {
     }
 }
 
-fn after(at: Timestamp, pause: SignedDuration) -> Timestamp {
+pub(super) fn after(at: Timestamp, pause: SignedDuration) -> Timestamp {
     at.checked_add(pause).unwrap_or(Timestamp::MAX)
-}
-
-/// The scattered writes and the attempt of a round before a renewal; `None` for any other round.
-fn attempt(round: &CompareRound) -> Option<(&str, u32)> {
-    let (scattered, attempt) = round.basis.split_once(' ')?;
-    Some((scattered, attempt.parse().ok()?))
-}
-
-/// Whether a round has seen all keys, and left none different.
-fn is_whole(round: &CompareRound) -> bool {
-    let found = &round.found;
-    round.finished_at.is_some() && round.broken.is_none() && !found.more && found.left == 0
-}
-
-/// Whether a comparison of the token completed after the last missed write. Then a copy loses
-/// nothing that a majority had.
-pub(crate) fn has_gone_first(ring: &Ring<'_>, token: Token) -> bool {
-    let leader = ring.holders(token).next();
-    let last = leader.and_then(ended);
-    let compared = last.filter(|last| is_whole(last)).and_then(attempt);
-    compared.is_some_and(|(of, _)| scattered(ring, token).is_none_or(|now| now == of))
 }
 
 /// The comparison order for a node.
