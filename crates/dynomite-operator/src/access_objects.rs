@@ -10,6 +10,7 @@ use dynomite_api::annotations::ANNOTATION_APPLIED_HASH;
 use dynomite_api::contract::Hidden;
 use dynomite_planner::{
     AccessSources, AccessWrite, Cluster, Content, Plan, Seen, SourceKind, SourceName, SourceObject,
+    password_of,
 };
 use futures::future::join_all;
 use kube::api::{
@@ -28,8 +29,6 @@ const IN_USE: Duration = Duration::from_mins(1);
 const AT_REST: Duration = Duration::from_hours(1);
 /// The shortest pause while the plan waits for one of them. It grows with the wait.
 const AWAITED: Duration = Duration::from_secs(1);
-/// Characters of a generated password: more than 128 bits.
-const PASSWORD_LENGTH: usize = 32;
 
 /// The objects of one ring as they were last read or written.
 #[derive(Debug, Default)]
@@ -134,14 +133,11 @@ async fn read(
     }
 }
 
-/// Random lower-case letters and digits, which need no quoting anywhere.
 fn random_text() -> Option<Hidden> {
-    const ALPHABET: &[u8; 32] = b"abcdefghijklmnopqrstuvwxyz234567";
-    let mut bytes = [0; PASSWORD_LENGTH];
+    let mut bytes = [0; 32];
     let provider = rustls::crypto::ring::default_provider();
     provider.secure_random.fill(&mut bytes).ok()?;
-    let letter = |byte: &u8| char::from(ALPHABET[usize::from(byte % 32)]);
-    Some(bytes.iter().map(letter).collect::<String>().into())
+    Some(password_of(&bytes))
 }
 
 fn understood(kind: SourceKind, mut object: DynamicObject) -> SourceObject {
@@ -311,6 +307,6 @@ mod tests {
         let [one, other] = [(); 2].map(|()| random_text().expect("randomness"));
         assert_ne!(one, other);
         let is_plain = one.reveal().bytes().all(|it| it.is_ascii_alphanumeric());
-        assert!(is_plain && one.reveal().len() == PASSWORD_LENGTH);
+        assert!(is_plain && one.reveal().len() == 32);
     }
 }

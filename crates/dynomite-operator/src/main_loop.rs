@@ -211,18 +211,15 @@ fn identity(options: &Options) -> String {
     options.identity.clone().unwrap_or_else(host)
 }
 
-/// Whether the API server supports `PreferSameZone` in Services, as it does since 1.34.
-/// An older server would reject every Service, so an unknown version counts as no.
+/// An unknown version counts as too old.
 async fn knows_same_zone(client: &Client) -> bool {
-    let version = match client.apiserver_version().await {
-        Ok(version) => version,
+    match client.apiserver_version().await {
+        Ok(version) => dynomite_planner::knows_same_zone(&version.major, &version.minor),
         Err(error) => {
             tracing::warn!(%error, "the API server does not tell its version");
-            return false;
+            false
         }
-    };
-    let number = |text: &str| text.trim_end_matches('+').parse::<u32>().unwrap_or(0);
-    (number(&version.major), number(&version.minor)) >= (1, 34)
+    }
 }
 
 fn defaults(options: &Options, knows_same_zone: bool) -> Defaults {

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
+use dynomite_api::contract::Hidden;
 use dynomite_api::crd::{IssuerRef, TlsSpec};
 use serde_json::json;
 
@@ -171,4 +172,11 @@ fn ask_cert_manager(
         step.wait(Notice::waits("CertificatePending", message));
         secret
     })
+}
+
+/// A password of 160 bits: 32 lower-case letters and digits, which need no quoting anywhere.
+pub fn password_of(random: &[u8; 32]) -> Hidden {
+    const ALPHABET: &[u8; 32] = b"abcdefghijklmnopqrstuvwxyz234567";
+    let letter = |byte: &u8| char::from(ALPHABET[usize::from(byte % 32)]);
+    random.iter().map(letter).collect::<String>().into()
 }

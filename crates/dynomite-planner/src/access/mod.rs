@@ -38,6 +38,7 @@ use crate::spec_validation::Cluster;
 use crate::step::{Pass, Step};
 use crate::wait_notice::Notice;
 
+pub use generate_secrets::password_of;
 pub(crate) use node_access::RingAccess;
 pub use object_writes::{AccessWrite, Content};
 pub use source_objects::{AccessSources, CertificateFacts, SourceKind, SourceName, SourceObject};

@@ -29,6 +29,7 @@ pub(crate) use image_check_pod::image_check;
 pub(crate) use labels_and_selectors::{owned, selector};
 pub(crate) use pod::resizable;
 pub(crate) use scratch_pod::scratch;
+pub use services::knows_same_zone;
 pub(crate) use services::{services, single_stack_notice};
 pub(crate) use statefulset::{Template, stateful_set, template_class, template_size};
 pub(crate) use template_origin::changes_template;

@@ -133,6 +133,12 @@ fn port(name: &str, number: u16) -> ServicePort {
     }
 }
 
+/// Whether an API server of this version accepts `PreferSameZone`. Any other rejects the Service.
+pub fn knows_same_zone(major: &str, minor: &str) -> bool {
+    let number = |text: &str| text.trim_end_matches('+').parse::<u32>().unwrap_or(0);
+    (number(major), number(minor)) >= (1, 34)
+}
+
 #[cfg(test)]
 mod tests {
     use crate::fake_cluster::FakeCluster;
