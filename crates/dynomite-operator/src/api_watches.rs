@@ -9,8 +9,8 @@ use std::time::Duration;
 use dynomite_api::annotations::{
     APP_NAME, APP_SCRATCH, FIELD_MANAGER, LABEL_MANAGED_BY, LABEL_NAME,
 };
-use dynomite_api::crd::{ClusterPhase, DynomiteBackup, DynomiteCluster, DynomiteRestore};
-use dynomite_planner::{HOST_LABELS, KubernetesNode, pod_status};
+use dynomite_api::crd::{DynomiteBackup, DynomiteCluster, DynomiteRestore};
+use dynomite_planner::{KubernetesNode, pod_status};
 use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt};
 use k8s_openapi::api::apps::v1::StatefulSet;
@@ -25,25 +25,17 @@ use tokio::sync::watch;
 
 use crate::api_errors::is_final;
 use crate::context::{Namespaced, lock};
-use crate::decoding::{Decoded, Undecodable, sorted};
-use crate::index::{Change, ClusterKey, Index, Scope};
+use crate::flags::Options;
 use crate::metrics::Metrics;
-use crate::polling::Crowd;
-use crate::queue::{Priority, Queue};
+use crate::node_taints_and_volumes::node_facts;
+use crate::queue::{Priority, Queue, need_of};
+use crate::reconcile_interval::Crowd;
 use crate::restores::being_restored;
+use crate::undecodable_objects::{Decoded, Undecodable, sorted};
+use crate::watch_cache::{Change, ClusterKey, Index, Scope};
 
 /// How many objects one page of a list holds: a limit on memory at the start.
 const PAGE_SIZE: u32 = 50;
-
-/// The label of Kubernetes nodes that names their zone.
-const LABEL_ZONE: &str = "topology.kubernetes.io/zone";
-/// The taint by which a person says that a Kubernetes node is down for good.
-const TAINT_OUT_OF_SERVICE: &str = "node.kubernetes.io/out-of-service";
-/// The taints that Kubernetes gives a node that is not Ready.
-const TAINTS_NOT_READY: [&str; 2] = [
-    "node.kubernetes.io/not-ready",
-    "node.kubernetes.io/unreachable",
-];
 
 pub struct Watches {
     /// The resources people write.
@@ -279,7 +271,7 @@ impl Watches {
         for change in changes {
             let name = change.object().name_any();
             let now = match change {
-                Change::Applied(node) => Some(facts(node)),
+                Change::Applied(node) => Some(node_facts(node)),
                 Change::Deleted(_) => None,
             };
             if hosts.get(&name) == now.as_ref() {
@@ -459,19 +451,6 @@ impl Watches {
     }
 }
 
-/// How urgent a cluster is, by its last status.
-fn need_of(cluster: &DynomiteCluster) -> Priority {
-    let current = cluster.status.as_ref().filter(|status| {
-        status.observed_generation == cluster.metadata.generation
-            && cluster.metadata.deletion_timestamp.is_none()
-    });
-    match current.map(|status| status.phase) {
-        None => Priority::Change,
-        Some(Some(ClusterPhase::Ready | ClusterPhase::Paused)) => Priority::Nothing,
-        Some(_) => Priority::Help,
-    }
-}
-
 /// Whether reconciles may begin. A refused scope blocks no other scope, but at least one
 /// scope must be listed.
 fn may_begin(scopes: &BTreeMap<Scope, ListProgress>) -> bool {
@@ -511,43 +490,12 @@ fn keep_what_matters(node: &mut Decoded<Node>) {
     }
 }
 
-fn facts(node: &Node) -> KubernetesNode {
-    let spec = node.spec.as_ref();
-    let cordoned = spec.and_then(|spec| spec.unschedulable).unwrap_or(false);
-    let taints = || spec.iter().flat_map(|spec| &spec.taints).flatten();
-    let tainted = taints().any(|taint| taint.effect == "NoSchedule" || taint.effect == "NoExecute");
-    let hosts = HOST_LABELS.iter().filter_map(|label| {
-        let value = node.labels().get(*label)?;
-        Some(((*label).to_owned(), value.clone()))
-    });
-    KubernetesNode {
-        zone: node.labels().get(LABEL_ZONE).cloned(),
-        schedulable: !cordoned && !tainted,
-        not_ready: taints().any(|taint| TAINTS_NOT_READY.contains(&taint.key.as_str())),
-        out_of_service: taints().any(|taint| taint.key == TAINT_OUT_OF_SERVICE),
-        host_labels: hosts.collect(),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_cordoned_or_tainted_node_takes_no_pods() {
-        let mut node: Node = serde_json::from_value(serde_json::json!({
-            "metadata": {"name": "n", "labels": {LABEL_ZONE: "a"}}, "spec": {},
-        }))
-        .expect("a node");
-        assert_eq!(
-            facts(&node),
-            KubernetesNode {
-                zone: Some("a".into()),
-                schedulable: true,
-                ..KubernetesNode::default()
-            }
-        );
-        node.spec.get_or_insert_default().unschedulable = Some(true);
-        assert!(!facts(&node).schedulable);
-    }
+/// The scopes to watch, and whether Kubernetes nodes are read: never for a list of namespaces.
+pub fn what_to_watch(options: &Options) -> (Vec<Scope>, bool) {
+    let scopes = match options.namespaces.as_slice() {
+        [] => vec![None],
+        names => names.iter().cloned().map(Some).collect(),
+    };
+    let nodes = options.namespaces.is_empty() && options.watch_nodes;
+    (scopes, nodes)
 }

@@ -23,15 +23,15 @@ use serde_json::json;
 use crate::api_errors::{describe, is_conflict};
 use crate::context::{Context, Memory, Namespaced, post_parameters};
 use crate::delete_objects::{delete, delete_kind, only};
-use crate::dependents;
-use crate::errands::NodeBucket;
-use crate::index::{ClusterKey, Index};
-use crate::issue_certificates;
 use crate::leadership::NotLeader;
 use crate::node_client::{Assigned, NodeClient, NodeError, Target};
 use crate::observe::node_client;
+use crate::run_errands::NodeBucket;
+use crate::watch_cache::{ClusterKey, Index};
 use crate::write_event::write_event;
-use crate::{access_objects, apply_objects, evict_resize, replacement_check};
+use crate::{
+    access_secret_cache, apply_objects, dependents, dry_run_pod, evict_resize, issue_certificates,
+};
 
 /// How many actions of one kind run concurrently for a cluster.
 const UNDER_WAY_MAX: usize = 8;
@@ -319,12 +319,12 @@ async fn carry_out(
             evict_resize::evict(ctx, memory, namespace, (name, uid), version).await
         }
         Action::TrySuccessor { node, uid, pod } => {
-            replacement_check::successor(ctx, memory, cluster, (node, uid), pod).await
+            dry_run_pod::successor(ctx, memory, cluster, (node, uid), pod).await
         }
         Action::IssueCertificates(wanted) => {
             issue_certificates::certificates(ctx, memory, resource, wanted).await
         }
-        Action::WriteAccess(write) => access_objects::write(ctx, memory, write).await,
+        Action::WriteAccess(write) => access_secret_cache::write(ctx, memory, write).await,
         Action::SetFinalizer { present } => set_finalizer(ctx, resource, *present).await,
         Action::HandCredentials {
             node,

@@ -10,8 +10,8 @@ use tokio::time::Instant;
 
 use crate::apply::{ApplyError, at_once};
 use crate::context::{Context, Memory, Namespaced};
-use crate::index::Index;
-use crate::name_conflicts::{Holder, holder, watched};
+use crate::look_up_names::{Holder, holder, watched};
+use crate::watch_cache::Index;
 
 /// The fields of our object that others have changed.
 #[derive(Default)]

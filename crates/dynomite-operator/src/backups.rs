@@ -8,7 +8,7 @@ use serde::Serialize;
 
 use crate::api_watches::Watches;
 use crate::dependents::Dependent;
-use crate::index::Index;
+use crate::watch_cache::Index;
 
 impl Dependent for DynomiteBackup {
     const FINALIZER: &'static str = BACKUP_FINALIZER;

@@ -22,19 +22,16 @@ use crate::api_errors::{DescribedError, describe};
 use crate::api_watches::Watches;
 use crate::backup_credentials::{CachedCredentials, Checked};
 use crate::certificate_cache::Secrets;
-use crate::errands::Errands;
-use crate::index::ClusterKey;
+use crate::fetch_remote_descriptions::Remotes;
 use crate::leadership::Leadership;
 use crate::metrics::Metrics;
 use crate::node_client::NodeClient;
-use crate::pace::Pace;
-use crate::polling::Pauses;
-use crate::remotes::Remotes;
+use crate::node_poll_backoff::Pauses;
+use crate::reconcile_backoff::Pace;
+use crate::rejected_documents::Refusals;
 use crate::reply_memory::ApiReplies;
-
-/// How many rejections of a desired document in a row reach the status. One or two only
-/// mean that another write came first.
-const REFUSED_MAX: u32 = 3;
+use crate::run_errands::Errands;
+use crate::watch_cache::ClusterKey;
 
 pub trait Namespaced:
     Resource<DynamicType = (), Scope = NamespaceResourceScope> + Clone + Debug + DeserializeOwned
@@ -164,7 +161,7 @@ pub struct Memory {
     pub uid: String,
     pub secrets: Option<Secrets>,
     /// The objects that access is made from.
-    pub access: crate::access_objects::AccessCache,
+    pub access: crate::access_secret_cache::AccessCache,
     /// When the write of the `ConfigMap` that signals deleted Secrets was last refused.
     pub guard_refused: Option<Instant>,
     /// Since when nodes have been silent and waits have lasted.
@@ -199,36 +196,4 @@ pub struct Memory {
     pub asking: Duration,
     /// Decides when the next reconcile runs.
     pub pace: Pace,
-}
-
-/// Consecutive rejections of a desired document by one pod.
-#[derive(Default)]
-pub struct Refusals {
-    pod_uid: String,
-    in_a_row: u32,
-    why: String,
-}
-
-impl Refusals {
-    /// Counts a rejection.
-    pub fn note(&mut self, pod_uid: &str, why: &str) {
-        if self.pod_uid != pod_uid {
-            *self = Self {
-                pod_uid: pod_uid.to_owned(),
-                ..Self::default()
-            };
-        }
-        self.in_a_row = self.in_a_row.saturating_add(1);
-        why.clone_into(&mut self.why);
-    }
-
-    /// Whether the rejections came from this pod.
-    pub fn is_of(&self, pod_uid: Option<&str>) -> bool {
-        pod_uid == Some(self.pod_uid.as_str())
-    }
-
-    /// The reason, once there are so many rejections that a retry will not help.
-    pub fn lasting(&self) -> Option<&str> {
-        (self.in_a_row >= REFUSED_MAX).then_some(self.why.as_str())
-    }
 }

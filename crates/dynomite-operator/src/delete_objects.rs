@@ -7,7 +7,7 @@ use kube::api::{Api, DeleteParams, Preconditions};
 use crate::api_errors::is_not_found;
 use crate::apply::ApplyError;
 use crate::context::{Context, Memory, Namespaced};
-use crate::index::Index;
+use crate::watch_cache::Index;
 
 /// The parameters that delete only the object with this UID and, if given, this version.
 pub(crate) fn only(uid: &str, version: Option<&String>) -> DeleteParams {

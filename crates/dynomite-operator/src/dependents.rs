@@ -18,7 +18,7 @@ use crate::api_errors::is_not_found;
 use crate::api_watches::Watches;
 use crate::apply::ApplyError;
 use crate::context::{Context, Namespaced, post_parameters};
-use crate::index::{ClusterKey, Index};
+use crate::watch_cache::{ClusterKey, Index};
 use crate::write_event::write_event;
 
 /// The retry delay for writes to the resources of a deleted cluster.

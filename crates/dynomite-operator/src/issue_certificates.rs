@@ -22,7 +22,7 @@ use crate::apply::{ApplyError, at_once};
 use crate::certificate_cache::CachedSecret;
 use crate::certificates::{self, KEY_CA, KEY_CERTIFICATE};
 use crate::context::{Context, Memory, post_parameters};
-use crate::index::ClusterKey;
+use crate::watch_cache::ClusterKey;
 
 /// Issues the wanted certificates. After a failed write the Secrets are read again,
 /// because another writer may have come first.

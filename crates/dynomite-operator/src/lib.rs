@@ -11,55 +11,58 @@
 //! In reading order:
 //!
 //! - Start: [`flags`], [`main_loop`], [`lease`], [`leadership`], [`queue`]
-//! - One reconcile: [`reconcile`], [`context`], [`pace`], [`polling`]
-//! - Watches: [`api_watches`], [`index`], [`decoding`], [`compression`]
-//! - Reading: [`observe`], [`node_client`], [`volume_hosts`], [`remotes`], [`name_conflicts`]
+//! - One reconcile: [`reconcile`], [`context`], [`reconcile_backoff`], [`reconcile_interval`]
+//! - Watches: [`api_watches`], [`watch_cache`], [`undecodable_objects`], [`cache_compression`]
+//! - Reading: [`observe`], [`node_client`], [`node_poll_backoff`], [`node_taints_and_volumes`],
+//!   [`fetch_remote_descriptions`], [`look_up_names`]
 //! - Writing: [`apply`], [`apply_objects`], [`delete_objects`], [`evict_resize`]
-//! - The API server's answers: [`replacement_check`], [`api_errors`], [`reply_memory`]
+//! - The API server's answers: [`dry_run_pod`], [`api_errors`], [`reply_memory`]; the nodes': [`rejected_documents`]
 //! - Certificates: [`certificates`], [`certificate_cache`], [`issue_certificates`]
-//! - Passwords, TLS for clients, the network policy: [`access_objects`]
-//! - Backups and restores: [`dependents`], [`backups`], [`restores`], [`backup_credentials`], [`errands`]
-//! - Reporting: [`write_status`], [`events`], [`write_event`], [`metrics`], [`http`], [`telemetry`]
+//! - Passwords, TLS for clients, the network policy: [`access_secret_cache`]
+//! - Backups and restores: [`dependents`], [`backups`], [`restores`], [`backup_credentials`], [`run_errands`]
+//! - Reporting: [`write_status`], [`status_events`], [`write_event`], [`metrics`], [`http`], [`log_setup`]
 //! - Permissions: [`rbac`]
 
-pub mod access_objects;
+pub mod access_secret_cache;
 pub mod api_errors;
 pub mod api_watches;
 pub mod apply;
 pub mod apply_objects;
 pub mod backup_credentials;
 pub mod backups;
+pub mod cache_compression;
 pub mod certificate_cache;
 pub mod certificates;
-pub mod compression;
 pub mod context;
-pub mod decoding;
 pub mod delete_objects;
 pub mod dependents;
-pub mod errands;
-pub mod events;
+pub mod dry_run_pod;
 pub mod evict_resize;
+pub mod fetch_remote_descriptions;
 pub mod flags;
 pub mod http;
-pub mod index;
 pub mod issue_certificates;
 pub mod leadership;
 pub mod lease;
+pub mod log_setup;
+pub mod look_up_names;
 pub mod main_loop;
 pub mod metrics;
-pub mod name_conflicts;
 pub mod node_client;
+pub mod node_poll_backoff;
+pub mod node_taints_and_volumes;
 pub mod observe;
-pub mod pace;
-pub mod polling;
 pub mod queue;
 pub mod rbac;
 pub mod reconcile;
-pub mod remotes;
-pub mod replacement_check;
+pub mod reconcile_backoff;
+pub mod reconcile_interval;
+pub mod rejected_documents;
 pub mod reply_memory;
 pub mod restores;
-pub mod telemetry;
-pub mod volume_hosts;
+pub mod run_errands;
+pub mod status_events;
+pub mod undecodable_objects;
+pub mod watch_cache;
 pub mod write_event;
 pub mod write_status;

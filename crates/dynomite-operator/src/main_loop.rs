@@ -16,17 +16,17 @@ use kube_runtime::events::{Recorder, Reporter};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 
-use crate::api_watches::Watches;
+use crate::api_watches::{Watches, what_to_watch};
 use crate::context::Context;
-use crate::dependents;
 use crate::flags::{Options, PullPolicy};
-use crate::http;
-use crate::index::{ClusterKey, Scope};
 use crate::leadership::Leadership;
 use crate::lease::Election;
 use crate::metrics::Metrics;
 use crate::queue::Priority;
-use crate::reconcile::{error_policy, reconcile};
+use crate::reconcile::reconcile;
+use crate::reconcile_backoff::error_policy;
+use crate::watch_cache::ClusterKey;
+use crate::{dependents, http};
 
 /// The name of the operator in Events.
 const NAME: &str = "dynomite-operator";
@@ -63,11 +63,7 @@ pub async fn run(options: Options) -> Result<(), RunError> {
     let stop = stop_on_signal()?;
     let client = client().await?;
     let metrics = Arc::new(Metrics::default());
-    let scopes: Vec<Scope> = match options.namespaces.as_slice() {
-        [] => vec![None],
-        names => names.iter().cloned().map(Some).collect(),
-    };
-    let nodes = options.namespaces.is_empty() && options.watch_nodes;
+    let (scopes, nodes) = what_to_watch(&options);
     let watches = Arc::new(Watches::new(nodes, Arc::clone(&metrics)));
     let running = watches.start(&client, &scopes);
 

@@ -16,7 +16,7 @@ use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::{Metric, Registry, Unit};
 
 use crate::context::lock;
-use crate::index::ClusterKey;
+use crate::watch_cache::ClusterKey;
 
 pub struct Metrics {
     registry: Registry,

@@ -19,17 +19,18 @@ use kube::api::{Api, ListParams};
 use kube::{Resource, ResourceExt};
 use tokio::time::Instant;
 
-use crate::access_objects;
 use crate::backup_credentials::{key_ids, look_at_stores};
-use crate::certificate_cache;
-pub use crate::certificate_cache::node_client;
-use crate::context::{Context, Memory, Refusals};
-use crate::index::{ClusterKey, Index};
-use crate::name_conflicts::add_strangers;
+use crate::context::{Context, Memory};
+use crate::look_up_names::add_strangers;
 use crate::node_client::{NodeClient, NodeError, Target};
-use crate::polling::Answer;
+use crate::node_poll_backoff::Answer;
+use crate::node_taints_and_volumes::look_at_volumes;
+use crate::rejected_documents::Refusals;
 use crate::restores::is_open;
-use crate::volume_hosts::look_at_volumes;
+use crate::watch_cache::{ClusterKey, Index};
+use crate::{access_secret_cache, certificate_cache};
+
+pub use crate::certificate_cache::node_client;
 
 /// How many nodes of a cluster are asked at once.
 const ASKED_AT_ONCE: usize = 64;
@@ -43,7 +44,7 @@ pub async fn observe(ctx: &Context, memory: &mut Memory, cluster: &Cluster) -> O
     let now = Instant::now();
     let watches = &ctx.watches;
     certificate_cache::look(ctx, memory, cluster, now).await;
-    let access = access_objects::look(ctx, &mut memory.access, cluster, now).await;
+    let access = access_secret_cache::look(ctx, &mut memory.access, cluster, now).await;
     let (mut pods, mut no_nodes): (BTreeMap<_, _>, BTreeMap<_, _>) =
         of(&watches.pods, &key).into_iter().partition(|(_, pod)| {
             pod.labels()

@@ -4,11 +4,12 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
+use dynomite_api::crd::{ClusterPhase, DynomiteCluster};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use crate::context::lock;
-use crate::index::ClusterKey;
+use crate::watch_cache::ClusterKey;
 
 /// How many clusters are reconciled concurrently. Each reconcile holds all objects of
 /// its ring unpacked.
@@ -168,6 +169,19 @@ impl Queue {
 
     fn lock(&self) -> MutexGuard<'_, Order> {
         lock(&self.order)
+    }
+}
+
+/// How urgent a cluster is, by its last status.
+pub(crate) fn need_of(cluster: &DynomiteCluster) -> Priority {
+    let current = cluster.status.as_ref().filter(|status| {
+        status.observed_generation == cluster.metadata.generation
+            && cluster.metadata.deletion_timestamp.is_none()
+    });
+    match current.map(|status| status.phase) {
+        None => Priority::Change,
+        Some(Some(ClusterPhase::Ready | ClusterPhase::Paused)) => Priority::Nothing,
+        Some(_) => Priority::Help,
     }
 }
 

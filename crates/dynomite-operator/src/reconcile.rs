@@ -5,31 +5,22 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use dynomite_api::crd::{ConditionType, DynomiteCluster, set_condition};
-use dynomite_planner::{
-    Cluster, Plan, Planned, StepName, Violations, invalid_status, plan, status,
-};
+use dynomite_planner::{Cluster, Violations, invalid_status, plan, status};
 use futures::FutureExt;
-use jiff::Timestamp;
 use tokio::time::Instant;
 
-use crate::apply::{Applied, apply};
-use crate::certificate_cache;
+use crate::apply::apply;
 use crate::context::{Context, Memory};
-use crate::dependents;
-use crate::errands::Errands;
-use crate::index::ClusterKey;
 use crate::observe::observe;
-use crate::pace::{Went, backoff};
 use crate::queue::Priority;
+use crate::reconcile_backoff::{Went, until_wake, went};
+use crate::run_errands::Errands;
+use crate::watch_cache::ClusterKey;
 use crate::write_status::{self, publish};
+use crate::{certificate_cache, dependents};
 
-/// When a follower looks whether it leads.
-const FOLLOWER_LOOK: Duration = Duration::from_secs(15);
 /// When it is looked again whether all of a cluster can be seen; that costs no call.
 const HIDDEN_LOOK: Duration = Duration::from_secs(15);
-
-/// When the backups and restores of an invalid cluster are checked again.
-const BLOCKED_LOOK: Duration = Duration::from_mins(1);
 
 #[derive(Debug, thiserror::Error)]
 pub enum ReconcileError {
@@ -70,7 +61,7 @@ impl From<write_status::PublishError> for ReconcileError {
 /// affects no other cluster.
 ///
 /// # Errors
-/// [`error_policy`] decides what follows each error.
+/// `error_policy` decides what follows each error.
 pub async fn reconcile(
     resource: Arc<DynomiteCluster>,
     ctx: Arc<Context>,
@@ -233,55 +224,6 @@ impl Went {
             Self::Failed => "action_failed",
             Self::Waited => "waited",
             Self::Settled => "settled",
-        }
-    }
-}
-
-fn went(plan: &Plan, applied: &Applied) -> Went {
-    let settled = plan.waits.iter().all(|waiting| waiting.wait.informs());
-    let compares = |planned: &Planned| planned.step == StepName::Compare;
-    if !applied.outcome.failures.is_empty() {
-        Went::Failed
-    } else if applied.tried > 0 && settled && plan.actions.iter().all(compares) {
-        Went::Compared
-    } else if applied.tried > 0 {
-        Went::Acted
-    } else if settled {
-        Went::Settled
-    } else {
-        Went::Waited
-    }
-}
-
-/// The pause, shortened when the plan asks to be woken earlier.
-fn until_wake(wake_at: Option<Timestamp>, pause: Duration, ctx: &Context) -> Duration {
-    let Some(wake_at) = wake_at else {
-        return pause;
-    };
-    let until = wake_at.duration_since(ctx.now());
-    Duration::try_from(until).map_or(Duration::ZERO, |until| until.min(pause))
-}
-
-/// Decides the retry after an error. An invalid resource waits for a change: trying
-/// again cannot help. A follower is woken when it becomes the leader; until
-/// then a look now and then costs nothing.
-///
-/// Returns the pause before the next look, if there is to be one without a change.
-pub fn error_policy(
-    cluster: &ClusterKey,
-    error: &ReconcileError,
-    ctx: &Context,
-) -> Option<Duration> {
-    match error {
-        ReconcileError::NotLeader => Some(FOLLOWER_LOOK),
-        ReconcileError::Invalid(violations) => {
-            tracing::warn!(%cluster, %violations, "the resource cannot be carried out");
-            // Backups and restores that wait for the spec have a time limit.
-            dependents::any_pending(ctx, cluster).then_some(BLOCKED_LOOK)
-        }
-        ReconcileError::Publish(_) | ReconcileError::Panicked(_) => {
-            tracing::error!(%cluster, %error, "reconcile failed");
-            Some(backoff(ctx.failed_again(cluster)))
         }
     }
 }

@@ -11,7 +11,7 @@ use serde::Serialize;
 
 use crate::api_watches::Watches;
 use crate::dependents::Dependent;
-use crate::index::Index;
+use crate::watch_cache::Index;
 
 impl Dependent for DynomiteRestore {
     const FINALIZER: &'static str = RESTORE_FINALIZER;

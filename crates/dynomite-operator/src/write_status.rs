@@ -1,7 +1,7 @@
 //! Writes the status if it has changed, then the Events for the change.
 //!
 //! If the status cannot be written, the plan's actions have run already and the nodes keep serving.
-//! No Event is written. The reconcile fails, and `reconcile::error_policy` repeats it with backoff.
+//! No Event is written. The reconcile fails, and `error_policy` repeats it with backoff.
 
 use std::time::Duration;
 
@@ -15,9 +15,9 @@ use tokio::time::Instant;
 
 use crate::api_errors::{is_conflict, is_not_found};
 use crate::context::Context;
-use crate::events::{self, StatusEvent};
-use crate::index::ClusterKey;
 use crate::leadership::NotLeader;
+use crate::status_events::{self, StatusEvent};
+use crate::watch_cache::ClusterKey;
 use crate::write_event::write_event;
 
 #[derive(Debug, thiserror::Error)]
@@ -80,7 +80,7 @@ pub async fn publish(
         Err(error) if is_not_found(&error) || is_conflict(&error) => return Ok(false),
         Err(error) => return Err(error.into()),
     }
-    for event in events::changes(&old, status) {
+    for event in status_events::changes(&old, status) {
         tell(ctx, resource, &event).await;
     }
     Ok(true)

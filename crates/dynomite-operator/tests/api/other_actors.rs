@@ -5,7 +5,7 @@ use std::time::Duration;
 use dynomite_operator::apply::ApplyError;
 use dynomite_operator::context::{Context, Memory};
 use dynomite_operator::leadership::Leadership;
-use dynomite_operator::{evict_resize, replacement_check};
+use dynomite_operator::{dry_run_pod, evict_resize};
 use dynomite_planner::{Cluster, LatestReplies, TrialVerdict};
 use k8s_openapi::api::core::v1::Pod;
 use serde_json::{Value, json};
@@ -146,7 +146,7 @@ async fn a_pod_is_tried_without_being_made() {
         let writes = server.writes();
         let mut memory = Memory::default();
         let comes = serde_json::from_value(pod("ring-dc1-a-0-trial", "2Gi")).expect("a pod");
-        replacement_check::successor(&ctx, &mut memory, &cluster, ("ring-dc1-a-0", &uid), &comes)
+        dry_run_pod::successor(&ctx, &mut memory, &cluster, ("ring-dc1-a-0", &uid), &comes)
             .await
             .expect("it is tried");
         let trials = replies(&mut memory, &ctx).trials.expect("they are made");

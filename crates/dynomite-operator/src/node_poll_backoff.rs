@@ -1,8 +1,6 @@
 //! When nodes are polled. A node that answers or refuses is polled in every reconcile; a node
 //! that times out is polled with backoff.
 
-mod reconcile_interval;
-
 use std::collections::HashMap;
 use std::net::IpAddr;
 use std::time::Duration;
@@ -11,10 +9,8 @@ use dynomite_api::contract::NodeReport;
 use dynomite_planner::Seen;
 use tokio::time::Instant;
 
-pub use reconcile_interval::{Crowd, next_look};
-
 /// The pause after the first time a node did not answer.
-const PAUSE_MIN: Duration = Duration::from_millis(250);
+pub(crate) const PAUSE_MIN: Duration = Duration::from_millis(250);
 /// The longest pause between two tries.
 const PAUSE_MAX: Duration = Duration::from_secs(5);
 
@@ -99,8 +95,10 @@ mod tests {
     use std::net::Ipv4Addr;
 
     use super::*;
-    use crate::polling::reconcile_interval::{LOOK_STUCK, LOOKS_A_SECOND};
     use crate::queue::Priority;
+    use crate::reconcile_interval::Crowd;
+    use crate::reconcile_interval::next_look;
+    use crate::reconcile_interval::{LOOK_STUCK, LOOKS_A_SECOND};
 
     const HERE: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
 

@@ -1,17 +1,29 @@
-//! Reads which Kubernetes nodes a volume is bound to, only for unschedulable pods.
+//! Reads what the taints and labels of a Kubernetes node mean, and which nodes a volume is bound to.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use dynomite_planner::{Claims, Cluster, HOST_LABELS, Seen, VolumeFacts, pod_status};
-use k8s_openapi::api::core::v1::{NodeSelectorTerm, PersistentVolume, Pod};
+use dynomite_planner::{
+    Claims, Cluster, HOST_LABELS, KubernetesNode, Seen, VolumeFacts, pod_status,
+};
+use k8s_openapi::api::core::v1::{Node, NodeSelectorTerm, PersistentVolume, Pod};
+use kube::ResourceExt;
 use kube::api::Api;
 use tokio::time::Instant;
 
 use crate::context::{Context, Memory};
 
 /// How often a volume is read again.
-const VOLUMES: Duration = Duration::from_secs(30);
+pub(crate) const VOLUMES: Duration = Duration::from_secs(30);
+/// The label of Kubernetes nodes that names their zone.
+pub(crate) const LABEL_ZONE: &str = "topology.kubernetes.io/zone";
+/// The taint by which a person says that a Kubernetes node is down for good.
+const TAINT_OUT_OF_SERVICE: &str = "node.kubernetes.io/out-of-service";
+/// The taints that Kubernetes gives a node that is not Ready.
+const TAINTS_NOT_READY: [&str; 2] = [
+    "node.kubernetes.io/not-ready",
+    "node.kubernetes.io/unreachable",
+];
 
 /// The volumes of unschedulable pods, by claim name. Empty if the operator may not read
 /// Kubernetes nodes, because the facts would be useless.
@@ -83,6 +95,24 @@ fn hosts(term: &NodeSelectorTerm) -> Vec<(String, String)> {
     of_hosts.collect()
 }
 
+pub(crate) fn node_facts(node: &Node) -> KubernetesNode {
+    let spec = node.spec.as_ref();
+    let cordoned = spec.and_then(|spec| spec.unschedulable).unwrap_or(false);
+    let taints = || spec.iter().flat_map(|spec| &spec.taints).flatten();
+    let tainted = taints().any(|taint| taint.effect == "NoSchedule" || taint.effect == "NoExecute");
+    let hosts = HOST_LABELS.iter().filter_map(|label| {
+        let value = node.labels().get(*label)?;
+        Some(((*label).to_owned(), value.clone()))
+    });
+    KubernetesNode {
+        zone: node.labels().get(LABEL_ZONE).cloned(),
+        schedulable: !cordoned && !tainted,
+        not_ready: taints().any(|taint| TAINTS_NOT_READY.contains(&taint.key.as_str())),
+        out_of_service: taints().any(|taint| taint.key == TAINT_OUT_OF_SERVICE),
+        host_labels: hosts.collect(),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use serde_json::json;
@@ -111,5 +141,23 @@ mod tests {
             let hosts: Vec<String> = facts(&volume).hosts.into_iter().map(|h| h.1).collect();
             assert_eq!(hosts, expected);
         }
+    }
+
+    #[test]
+    fn a_cordoned_or_tainted_node_takes_no_pods() {
+        let mut node: Node = serde_json::from_value(serde_json::json!({
+            "metadata": {"name": "n", "labels": {LABEL_ZONE: "a"}}, "spec": {},
+        }))
+        .expect("a node");
+        assert_eq!(
+            node_facts(&node),
+            KubernetesNode {
+                zone: Some("a".into()),
+                schedulable: true,
+                ..KubernetesNode::default()
+            }
+        );
+        node.spec.get_or_insert_default().unschedulable = Some(true);
+        assert!(!node_facts(&node).schedulable);
     }
 }

@@ -21,11 +21,11 @@ use tokio::net::TcpStream;
 use tokio::time::Instant;
 
 use crate::context::{Context, lock};
-use crate::index::ClusterKey;
+use crate::watch_cache::ClusterKey;
 
 /// The polling interval of a datacenter that answers. It is slightly shorter than a
 /// settled cluster's reconcile interval, so that every reconcile polls.
-const EVERY: Duration = Duration::from_secs(4);
+pub(crate) const EVERY: Duration = Duration::from_secs(4);
 /// The longest pause after failed requests.
 const PAUSE_MAX: Duration = Duration::from_mins(1);
 /// The timeout of a request, from name resolution to the last byte.

@@ -18,7 +18,7 @@ use crate::leadership::Leadership;
 use crate::node_client::{BUCKET_DEADLINE, NodeClient, Target};
 
 /// How many errands of one cluster run at once. The others queue.
-const RUNNING_MAX: usize = 32;
+pub(crate) const RUNNING_MAX: usize = 32;
 /// How long one attempt may take.
 const ERRAND_DEADLINE: Duration = Duration::from_hours(1);
 /// How long a node may take for a read or a small write. Its machine may be gone without having

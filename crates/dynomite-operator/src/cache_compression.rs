@@ -11,7 +11,7 @@ use zstd::bulk::{Compressor, Decompressor};
 use crate::context::lock;
 
 /// The fastest level of Zstandard; every level finds the repeated text.
-const LEVEL: i32 = 1;
+pub(crate) const LEVEL: i32 = 1;
 /// How many objects stay uncompressed and form the dictionary.
 const SAMPLES: usize = 6;
 /// The largest dictionary, in bytes.

@@ -6,7 +6,7 @@ use dynomite_api::crd::{ConditionType, DynomiteClusterStatus, NodeStatus, condit
 
 /// The limit on node Events in one reconcile. When a whole ring fails, hundreds of
 /// Events say no more than the first few.
-const NODE_EVENTS_MAX: usize = 8;
+pub(crate) const NODE_EVENTS_MAX: usize = 8;
 
 /// The Event reasons, apart from the planner's. `docs/events.md` explains each.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

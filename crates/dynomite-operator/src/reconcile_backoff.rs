@@ -3,13 +3,20 @@
 use std::fmt::Debug;
 use std::time::Duration;
 
+use dynomite_planner::{Plan, Planned, StepName};
+use jiff::Timestamp;
 use tokio::time::Instant;
 
-use crate::polling::{self, Crowd};
+use crate::apply::Applied;
+use crate::context::Context;
+use crate::dependents;
+use crate::reconcile::ReconcileError;
+use crate::reconcile_interval::{Crowd, next_look};
+use crate::watch_cache::ClusterKey;
 
 /// How many reconciles with actions may follow each other without backoff. Provisioning
 /// needs fewer; more means a loop.
-const HURRIED_MAX: u32 = 12;
+pub(crate) const HURRIED_MAX: u32 = 12;
 
 /// The pause after a reconcile that acted.
 const HURRY: Duration = Duration::from_millis(20);
@@ -20,6 +27,10 @@ const PAUSE_MAX: Duration = Duration::from_secs(30);
 /// The longest pause after a failed action. Nodes are polled at least this often, even
 /// if the API server rejects writes.
 const FAILED_MAX: Duration = Duration::from_secs(5);
+/// When a follower looks whether it leads.
+const FOLLOWER_LOOK: Duration = Duration::from_secs(15);
+/// When the backups and restores of an invalid cluster are checked again.
+const BLOCKED_LOOK: Duration = Duration::from_mins(1);
 
 /// The result of a reconcile, which decides when the next one runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -69,9 +80,7 @@ impl Pace {
             Went::Failed => crowd.pause(backoff(self.failures - 1).min(FAILED_MAX)),
             Went::Acted | Went::Compared if self.hurried <= HURRIED_MAX => HURRY,
             Went::Acted | Went::Compared => backoff(self.hurried - HURRIED_MAX),
-            Went::Waited | Went::Settled => {
-                polling::next_look(self.settled, self.unchanged_for(now), crowd)
-            }
+            Went::Waited | Went::Settled => next_look(self.settled, self.unchanged_for(now), crowd),
         }
     }
 
@@ -92,6 +101,55 @@ pub fn backoff(tries: u32) -> Duration {
     Duration::from_millis(250)
         .saturating_mul(1 << tries.min(16))
         .min(PAUSE_MAX)
+}
+
+pub(crate) fn went(plan: &Plan, applied: &Applied) -> Went {
+    let settled = plan.waits.iter().all(|waiting| waiting.wait.informs());
+    let compares = |planned: &Planned| planned.step == StepName::Compare;
+    if !applied.outcome.failures.is_empty() {
+        Went::Failed
+    } else if applied.tried > 0 && settled && plan.actions.iter().all(compares) {
+        Went::Compared
+    } else if applied.tried > 0 {
+        Went::Acted
+    } else if settled {
+        Went::Settled
+    } else {
+        Went::Waited
+    }
+}
+
+/// The pause, shortened when the plan asks to be woken earlier.
+pub(crate) fn until_wake(wake_at: Option<Timestamp>, pause: Duration, ctx: &Context) -> Duration {
+    let Some(wake_at) = wake_at else {
+        return pause;
+    };
+    let until = wake_at.duration_since(ctx.now());
+    Duration::try_from(until).map_or(Duration::ZERO, |until| until.min(pause))
+}
+
+/// Decides the retry after an error. An invalid resource waits for a change: trying
+/// again cannot help. A follower is woken when it becomes the leader; until
+/// then a look now and then costs nothing.
+///
+/// Returns the pause before the next look, if there is to be one without a change.
+pub fn error_policy(
+    cluster: &ClusterKey,
+    error: &ReconcileError,
+    ctx: &Context,
+) -> Option<Duration> {
+    match error {
+        ReconcileError::NotLeader => Some(FOLLOWER_LOOK),
+        ReconcileError::Invalid(violations) => {
+            tracing::warn!(%cluster, %violations, "the resource cannot be carried out");
+            // Backups and restores that wait for the spec have a time limit.
+            dependents::any_pending(ctx, cluster).then_some(BLOCKED_LOOK)
+        }
+        ReconcileError::Publish(_) | ReconcileError::Panicked(_) => {
+            tracing::error!(%cluster, %error, "reconcile failed");
+            Some(backoff(ctx.failed_again(cluster)))
+        }
+    }
 }
 
 #[cfg(test)]

@@ -14,10 +14,10 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer};
 use serde_json::Value;
 
-use crate::index::ClusterKey;
+use crate::watch_cache::ClusterKey;
 
 /// The prefix of all our annotations and finalizers.
-const OURS: &str = "dynomite.io/";
+pub(crate) const OURS: &str = "dynomite.io/";
 
 /// A decoded object, or the identity of an undecodable one.
 #[derive(Clone, Debug)]

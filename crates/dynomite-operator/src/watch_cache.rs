@@ -12,12 +12,12 @@ use kube_runtime::watcher::Event;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::compression::{Packed, Packer};
-use crate::decoding::Undecodable;
+use crate::cache_compression::{Packed, Packer};
+use crate::undecodable_objects::Undecodable;
 
 /// How many deleted UIDs are remembered, so that the late answer to a write cannot bring
 /// a deleted object back.
-const DELETED_UIDS_MAX: usize = 1024;
+pub(crate) const DELETED_UIDS_MAX: usize = 1024;
 
 /// Which `DynomiteCluster` something belongs to.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]

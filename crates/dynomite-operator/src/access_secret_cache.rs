@@ -24,7 +24,7 @@ use crate::certificates::{self, KEY_CA, KEY_CERTIFICATE, KEY_PRIVATE};
 use crate::context::{Context, Memory, patch_parameters, post_parameters};
 
 /// How often the objects are read for a ring with a spec that names any.
-const IN_USE: Duration = Duration::from_mins(1);
+pub(crate) const IN_USE: Duration = Duration::from_mins(1);
 /// How often they are read for any other ring.
 const AT_REST: Duration = Duration::from_hours(1);
 /// The shortest pause while the plan waits for one of them. It grows with the wait.
