@@ -24,13 +24,13 @@ use serde::Serialize;
 use tokio::sync::watch;
 
 use crate::api_errors::is_final;
+use crate::backups_being_restored::being_restored;
 use crate::context::{Namespaced, lock};
 use crate::flags::Options;
 use crate::metrics::Metrics;
 use crate::node_taints_and_volumes::node_facts;
 use crate::queue::{Priority, Queue, need_of};
 use crate::reconcile_interval::Crowd;
-use crate::restores::being_restored;
 use crate::undecodable_objects::{Decoded, Undecodable, sorted};
 use crate::watch_cache::{Change, ClusterKey, Index, Scope};
 

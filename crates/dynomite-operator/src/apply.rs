@@ -393,11 +393,12 @@ async fn carry_out(
             mark,
         } => {
             let mark = mark.as_deref().map(|mark| (ANNOTATION_BEGUN, mark));
-            let set = dependents::set_finalizer_with::<DynomiteRestore>;
+            let set = dependents::set_finalizer::<DynomiteRestore>;
             set(ctx, namespace, name, uid, *present, mark).await
         }
         Action::SetBackupFinalizer { name, uid, present } => {
-            dependents::set_finalizer::<DynomiteBackup>(ctx, namespace, name, uid, *present).await
+            dependents::set_finalizer::<DynomiteBackup>(ctx, namespace, name, uid, *present, None)
+                .await
         }
         Action::AnnotateBackup {
             name,

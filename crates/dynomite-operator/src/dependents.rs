@@ -2,15 +2,15 @@
 //! only to the observed version, and fails with [`ApplyError::Outdated`] on another.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
-use dynomite_api::annotations::FIELD_MANAGER;
-use dynomite_api::crd::{DynomiteBackup, DynomiteRestore};
-use dynomite_planner::{Action, AsSeen, Orphaned, Violations, blocked_by_spec};
+use dynomite_api::annotations::{BACKUP_FINALIZER, FIELD_MANAGER};
+use dynomite_api::crd::{BackupDeletionPolicy, DynomiteBackup, DynomiteRestore, RESTORE_FINALIZER};
+use dynomite_planner::{
+    Action, AsSeen, Orphaned, Violations, blocked_by_spec, orphaned_backup, orphaned_restore,
+};
 use jiff::Timestamp;
 use kube::ResourceExt;
 use kube::api::{Api, Patch, PatchParams};
-use kube_runtime::events::EventType;
 use serde::Serialize;
 use serde_json::json;
 
@@ -19,10 +19,6 @@ use crate::api_watches::Watches;
 use crate::apply::ApplyError;
 use crate::context::{Context, Namespaced, post_parameters};
 use crate::watch_cache::{ClusterKey, Index};
-use crate::write_event::write_event;
-
-/// The retry delay for writes to the resources of a deleted cluster.
-const AGAIN: Duration = Duration::from_secs(5);
 
 /// A watched resource that names a cluster and carries our finalizer.
 pub trait Dependent: Namespaced + Serialize + Send + Sync + 'static {
@@ -130,20 +126,9 @@ pub async fn annotate<K: Dependent>(
     patched(ctx, api.patch(name, &PatchParams::default(), &patch).await)
 }
 
-/// Sets or removes the finalizer of the resource with this UID.
+/// Sets or removes the finalizer of the resource with this UID. An annotation goes in the same
+/// write, so that a crash cannot separate the two.
 pub async fn set_finalizer<K: Dependent>(
-    ctx: &Context,
-    namespace: &str,
-    name: &str,
-    uid: &str,
-    present: bool,
-) -> Result<(), ApplyError> {
-    set_finalizer_with::<K>(ctx, namespace, name, uid, present, None).await
-}
-
-/// Like [`set_finalizer`], with an annotation in the same write, so that a crash cannot
-/// separate the two.
-pub async fn set_finalizer_with<K: Dependent>(
     ctx: &Context,
     namespace: &str,
     name: &str,
@@ -198,33 +183,6 @@ pub(crate) async fn finalize<K: Namespaced>(
     }
 }
 
-async fn warn<K: Dependent>(ctx: &Context, about: &K, reason: &str, message: &str) {
-    let about = about.object_ref(&());
-    write_event(ctx, &about, EventType::Warning, reason, message).await;
-}
-
-/// Fails the unfinished objects of a cluster that does not exist. Returns when to look again.
-pub async fn fail_orphaned<K: Dependent>(ctx: &Context, cluster: &ClusterKey) -> Option<Duration> {
-    if ctx.leadership.check().is_err() || !ctx.watches.lacks(cluster) {
-        return None;
-    }
-    let (now, mut pauses) = (ctx.now(), Vec::new());
-    for held in K::index(&ctx.watches).of_cluster(cluster) {
-        match held.orphaned(now) {
-            Orphaned::Stays => {}
-            Orphaned::Waits(until) => pauses.push(until.duration_since(now).unsigned_abs()),
-            Orphaned::Fails(status) => {
-                let seen = AsSeen::of(held.meta());
-                if let Err(error) = write::<K>(ctx, &cluster.namespace, &seen, &status).await {
-                    tracing::warn!(%cluster, name = seen.name, %error, "could not mark an orphaned object as failed");
-                    pauses.push(AGAIN);
-                }
-            }
-        }
-    }
-    pauses.into_iter().min()
-}
-
 fn blocked(ctx: &Context, cluster: &ClusterKey, why: &str, now: Timestamp) -> Vec<Action> {
     let backups = ctx.watches.backups.of_cluster(cluster);
     let restores = ctx.watches.restores.of_cluster(cluster);
@@ -257,33 +215,58 @@ pub async fn block(ctx: &Context, cluster: &ClusterKey, violations: &Violations)
     }
 }
 
-/// Removes the finalizers from the resources of a deleted cluster, so that they never block their
-/// namespace or definition. The resources of an unreadable cluster keep their finalizers.
-pub async fn release_orphaned<K: Dependent>(ctx: &Context, cluster: &ClusterKey) {
-    if ctx.leadership.check().is_err() || !ctx.watches.lacks(cluster) {
-        return;
+impl Dependent for DynomiteBackup {
+    const FINALIZER: &'static str = BACKUP_FINALIZER;
+
+    fn index(watches: &Watches) -> &Index<Self> {
+        &watches.backups
     }
-    for held in K::index(&ctx.watches).of_cluster(cluster) {
-        let ours = held.finalizers().iter().any(|name| name == K::FINALIZER);
-        if held.is_new() {
-            let message = format!(
-                "there is no DynomiteCluster {} in this namespace: correct spec.cluster, or create it",
-                cluster.name
-            );
-            warn(ctx, &*held, "NoSuchCluster", &message).await;
-        }
-        if !ours {
-            continue;
-        }
-        if let Some(message) = held.leaves() {
-            warn(ctx, &*held, "BackupObjectsLeft", &message).await;
-        }
-        let (name, uid) = (held.name_any(), held.uid().unwrap_or_default());
-        let done = set_finalizer::<K>(ctx, &cluster.namespace, &name, &uid, false).await;
-        if let Err(error) = done {
-            tracing::warn!(%cluster, kind = %K::kind(&()), name, %error, "could not remove the finalizer");
-            tokio::time::sleep(AGAIN).await;
-            ctx.watches.wake(Some(cluster.clone()));
-        }
+
+    fn cluster(&self) -> &str {
+        &self.spec.cluster
+    }
+
+    fn is_new(&self) -> bool {
+        self.status.is_none()
+    }
+
+    fn orphaned(&self, now: Timestamp) -> Orphaned<impl Serialize + Send + Sync> {
+        orphaned_backup(self, now)
+    }
+
+    fn leaves(&self) -> Option<String> {
+        let status = self.status.as_ref()?;
+        let goes = self.spec.deletion_policy == BackupDeletionPolicy::Delete;
+        (goes && !status.directory.is_empty()).then(|| {
+            format!(
+                "its cluster is gone, and with it what opens the store: {} stays there when this is \
+                 deleted",
+                status.directory
+            )
+        })
+    }
+}
+
+impl Dependent for DynomiteRestore {
+    const FINALIZER: &'static str = RESTORE_FINALIZER;
+
+    fn index(watches: &Watches) -> &Index<Self> {
+        &watches.restores
+    }
+
+    fn cluster(&self) -> &str {
+        &self.spec.cluster
+    }
+
+    fn is_new(&self) -> bool {
+        self.status.is_none()
+    }
+
+    fn orphaned(&self, now: Timestamp) -> Orphaned<impl Serialize + Send + Sync> {
+        orphaned_restore(self, now)
+    }
+
+    fn leaves(&self) -> Option<String> {
+        None
     }
 }

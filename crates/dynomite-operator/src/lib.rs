@@ -19,7 +19,8 @@
 //! - The API server's answers: [`dry_run_pod`], [`api_errors`], [`reply_memory`]; the nodes': [`rejected_documents`]
 //! - Certificates: [`certificates`], [`certificate_cache`], [`issue_certificates`]
 //! - Passwords, TLS for clients, the network policy: [`access_secret_cache`]
-//! - Backups and restores: [`dependents`], [`backups`], [`restores`], [`backup_credentials`], [`run_errands`]
+//! - Backups and restores: [`dependents`], [`remove_orphan_finalizers`], [`backups_being_restored`],
+//!   [`backup_credentials`], [`run_errands`]
 //! - Reporting: [`write_status`], [`status_events`], [`write_event`], [`metrics`], [`http`], [`log_setup`]
 //! - Permissions: [`rbac`]
 
@@ -29,7 +30,7 @@ pub mod api_watches;
 pub mod apply;
 pub mod apply_objects;
 pub mod backup_credentials;
-pub mod backups;
+pub mod backups_being_restored;
 pub mod cache_compression;
 pub mod certificate_cache;
 pub mod certificates;
@@ -58,8 +59,8 @@ pub mod reconcile;
 pub mod reconcile_backoff;
 pub mod reconcile_interval;
 pub mod rejected_documents;
+pub mod remove_orphan_finalizers;
 pub mod reply_memory;
-pub mod restores;
 pub mod run_errands;
 pub mod status_events;
 pub mod undecodable_objects;

@@ -26,7 +26,7 @@ use crate::queue::Priority;
 use crate::reconcile::reconcile;
 use crate::reconcile_backoff::error_policy;
 use crate::watch_cache::ClusterKey;
-use crate::{dependents, http};
+use crate::{http, remove_orphan_finalizers};
 
 /// The name of the operator in Events.
 const NAME: &str = "dynomite-operator";
@@ -164,10 +164,12 @@ async fn look(ctx: &Arc<Context>, cluster: ClusterKey) {
         ctx.succeeded(&cluster);
         ctx.metrics.forget(&cluster);
         ctx.watches.note_need(&cluster, Priority::Nothing);
-        dependents::release_orphaned::<DynomiteBackup>(ctx, &cluster).await;
-        dependents::release_orphaned::<DynomiteRestore>(ctx, &cluster).await;
-        let backups = dependents::fail_orphaned::<DynomiteBackup>(ctx, &cluster).await;
-        let restores = dependents::fail_orphaned::<DynomiteRestore>(ctx, &cluster).await;
+        remove_orphan_finalizers::release_orphaned::<DynomiteBackup>(ctx, &cluster).await;
+        remove_orphan_finalizers::release_orphaned::<DynomiteRestore>(ctx, &cluster).await;
+        let backups =
+            remove_orphan_finalizers::fail_orphaned::<DynomiteBackup>(ctx, &cluster).await;
+        let restores =
+            remove_orphan_finalizers::fail_orphaned::<DynomiteRestore>(ctx, &cluster).await;
         let pause = backups.into_iter().chain(restores).min();
         return ctx
             .watches

@@ -20,13 +20,13 @@ use kube::{Resource, ResourceExt};
 use tokio::time::Instant;
 
 use crate::backup_credentials::{key_ids, look_at_stores};
+use crate::backups_being_restored::is_open;
 use crate::context::{Context, Memory};
 use crate::look_up_names::add_strangers;
 use crate::node_client::{NodeClient, NodeError, Target};
 use crate::node_poll_backoff::Answer;
 use crate::node_taints_and_volumes::look_at_volumes;
 use crate::rejected_documents::Refusals;
-use crate::restores::is_open;
 use crate::watch_cache::{ClusterKey, Index};
 use crate::{access_secret_cache, certificate_cache};
 

@@ -4,6 +4,7 @@
 use dynomite_api::crd::{DynomiteBackup, DynomiteRestore, DynomiteRestoreStatus, RestorePhase};
 use dynomite_operator::apply::ApplyError;
 use dynomite_operator::dependents;
+use dynomite_operator::remove_orphan_finalizers::{fail_orphaned, release_orphaned};
 use dynomite_planner::AsSeen;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 
@@ -76,16 +77,9 @@ async fn a_restore_is_marked_in_the_write_that_holds_it_and_in_the_one_that_lets
     ] {
         let before = seen(&server).version;
         let mark = ("dynomite.io/begun", mark);
-        dependents::set_finalizer_with::<DynomiteRestore>(
-            &ctx,
-            "db",
-            "back",
-            &uid,
-            present,
-            Some(mark),
-        )
-        .await
-        .expect("it is written");
+        dependents::set_finalizer::<DynomiteRestore>(&ctx, "db", "back", &uid, present, Some(mark))
+            .await
+            .expect("it is written");
         let metadata = held(&server, "dynomiterestores")["metadata"].clone();
         assert_eq!(metadata["finalizers"], finalizers);
         let annotations = json!({"of/others": "1", "dynomite.io/begun": mark.1});
@@ -192,7 +186,7 @@ async fn dependents_of_a_deleted_cluster_lose_their_finalizers() {
         namespace: "db".into(),
         name: "ring".into(),
     };
-    dependents::release_orphaned::<DynomiteBackup>(&ctx, &gone).await;
+    release_orphaned::<DynomiteBackup>(&ctx, &gone).await;
     let objects = server.objects();
     let finalizers = |name: &str| {
         let key = ("dynomitebackups".into(), "db".into(), name.into());
@@ -244,8 +238,8 @@ async fn dependents_without_a_cluster_fail_unless_it_may_still_come() {
             namespace: "db".into(),
             name: "ring".into(),
         };
-        let backups = dependents::fail_orphaned::<DynomiteBackup>(&ctx, &gone).await;
-        let restores = dependents::fail_orphaned::<DynomiteRestore>(&ctx, &gone).await;
+        let backups = fail_orphaned::<DynomiteBackup>(&ctx, &gone).await;
+        let restores = fail_orphaned::<DynomiteRestore>(&ctx, &gone).await;
         for (plural, again) in [("dynomitebackups", backups), ("dynomiterestores", restores)] {
             let status = &held(&server, plural)["status"];
             assert_eq!(status["reason"].as_str(), reason, "{plural}");

@@ -1,41 +1,11 @@
-//! The `DynomiteRestore` as a dependent resource of its cluster, and the backups that
-//! restores read.
+//! The backups that open restores read, and that retention must spare.
 
 use std::collections::BTreeSet;
 
-use dynomite_api::crd::{DynomiteBackup, DynomiteRestore, RESTORE_FINALIZER, RestorePhase};
-use dynomite_planner::{Orphaned, orphaned_restore};
-use jiff::Timestamp;
+use dynomite_api::crd::{DynomiteBackup, DynomiteRestore, RestorePhase};
 use kube::ResourceExt;
-use serde::Serialize;
 
 use crate::api_watches::Watches;
-use crate::dependents::Dependent;
-use crate::watch_cache::Index;
-
-impl Dependent for DynomiteRestore {
-    const FINALIZER: &'static str = RESTORE_FINALIZER;
-
-    fn index(watches: &Watches) -> &Index<Self> {
-        &watches.restores
-    }
-
-    fn cluster(&self) -> &str {
-        &self.spec.cluster
-    }
-
-    fn is_new(&self) -> bool {
-        self.status.is_none()
-    }
-
-    fn orphaned(&self, now: Timestamp) -> Orphaned<impl Serialize + Send + Sync> {
-        orphaned_restore(self, now)
-    }
-
-    fn leaves(&self) -> Option<String> {
-        None
-    }
-}
 
 /// Whether a restore has not ended.
 pub fn is_open(restore: &DynomiteRestore) -> bool {
