@@ -20,8 +20,9 @@ use serde_json::{Map, Value, json};
 use tokio::time::Instant;
 
 use crate::apply::ApplyError;
-use crate::certificates::{self, KEY_CA, KEY_CERTIFICATE, KEY_PRIVATE};
 use crate::context::{Context, Memory, patch_parameters, post_parameters};
+use crate::inspect_certificates;
+use crate::issue_certificates::{self, KEY_CA, KEY_CERTIFICATE, KEY_PRIVATE};
 
 /// How often the objects are read for a ring with a spec that names any.
 pub(crate) const IN_USE: Duration = Duration::from_mins(1);
@@ -152,9 +153,9 @@ fn understood(kind: SourceKind, mut object: DynamicObject) -> SourceObject {
     let entry = |key: &str| entries.get(key).map(|text| text.reveal().as_bytes());
     let authorities = entry(KEY_CA).unwrap_or_default();
     let key = entry(KEY_PRIVATE).unwrap_or_default();
-    let certificate =
-        entry(KEY_CERTIFICATE).map(|chain| certificates::server_facts(chain, key, authorities));
-    let authorities = certificates::authorities(authorities);
+    let certificate = entry(KEY_CERTIFICATE)
+        .map(|chain| inspect_certificates::server_facts(chain, key, authorities));
+    let authorities = inspect_certificates::authorities(authorities);
     object.metadata.managed_fields = None;
     if let Some(annotations) = &mut object.metadata.annotations {
         annotations.retain(|key, _| key == ANNOTATION_APPLIED_HASH);
@@ -217,7 +218,7 @@ async fn send(
             let secrets = memory.secrets.as_ref();
             let ca = secrets.and_then(|secrets| secrets.ca.as_ref().ok()?.as_ref());
             let ca = ca.ok_or(ApplyError::Outdated)?;
-            let entries = certificates::new_server(&ca.secret, names, ctx.now())?;
+            let entries = issue_certificates::new_server(&ca.secret, names, ctx.now())?;
             let entries = entries.iter().map(|(key, bytes)| (key, bytes.0.as_slice()));
             secret_fields("Opaque", entries)
         }

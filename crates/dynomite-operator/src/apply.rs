@@ -30,7 +30,8 @@ use crate::run_errands::NodeBucket;
 use crate::watch_cache::{ClusterKey, Index};
 use crate::write_event::write_event;
 use crate::{
-    access_secret_cache, apply_objects, dependents, dry_run_pod, evict_resize, issue_certificates,
+    access_secret_cache, apply_objects, dependents, dry_run_pod, evict_resize,
+    write_certificate_secrets,
 };
 
 /// How many actions of one kind run concurrently for a cluster.
@@ -49,7 +50,7 @@ pub enum ApplyError {
     #[error("{0}")]
     NoClient(String),
     #[error("{0}")]
-    Certificate(#[from] crate::certificates::CertificateError),
+    Certificate(#[from] crate::issue_certificates::CertificateError),
     /// The node rejected its desired document, usually because it already holds another.
     /// Repeated rejections reach the status.
     #[error("{0}")]
@@ -322,7 +323,7 @@ async fn carry_out(
             dry_run_pod::successor(ctx, memory, cluster, (node, uid), pod).await
         }
         Action::IssueCertificates(wanted) => {
-            issue_certificates::certificates(ctx, memory, resource, wanted).await
+            write_certificate_secrets::certificates(ctx, memory, resource, wanted).await
         }
         Action::WriteAccess(write) => access_secret_cache::write(ctx, memory, write).await,
         Action::SetFinalizer { present } => set_finalizer(ctx, resource, *present).await,

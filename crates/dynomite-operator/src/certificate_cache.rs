@@ -24,10 +24,10 @@ use tokio::time::Instant;
 
 use crate::api_errors::{is_conflict, is_final};
 use crate::apply::ApplyError;
-use crate::certificates;
 use crate::context::{Context, Memory};
-use crate::issue_certificates::own_labels;
 use crate::node_client::NodeClient;
+use crate::write_certificate_secrets::own_labels;
+use crate::{inspect_certificates, issue_certificates};
 
 /// How often the Secrets are read again, to notice edits.
 const EDITED: Duration = Duration::from_hours(1);
@@ -48,16 +48,16 @@ pub struct CachedSecret {
 
 impl CachedSecret {
     pub fn ca(secret: Secret) -> Self {
-        let facts = certificates::ca_facts(&secret);
+        let facts = inspect_certificates::ca_facts(&secret);
         Self::new(secret, facts)
     }
 
     /// The node or admin Secret.
     pub fn leaf(mut secret: Secret) -> Self {
-        let facts = certificates::leaf_facts(&secret);
+        let facts = inspect_certificates::leaf_facts(&secret);
         // The operator never uses the key or the certificate again.
         if let Some(data) = &mut secret.data {
-            data.retain(|key, _| key == certificates::KEY_CA);
+            data.retain(|key, _| key == issue_certificates::KEY_CA);
         }
         Self::new(secret, facts)
     }

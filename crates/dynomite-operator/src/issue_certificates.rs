@@ -1,158 +1,361 @@
-//! Writes the Secrets with a cluster's certificates. A Secret is overwritten only in the
-//! version that was read.
+//! Issues the certificates of a ring: their validity, their names, and the CAs that stay trusted.
+//!
+//! ```text
+//! CA (10 years) --+-- operator's client certificate (CN dynomite-operator)
+//!                 +-- people's client certificate (CN dynomite-admin)
+//!                 +-- the certificate that Redis clients see (CN dynomite-server)
+//!                 +-- the nodes' certificate (CN dynomite-node, both ways)
+//! ```
+//!
+//! A new CA keeps its predecessors in `ca.crt`, newest first: nodes learn of
+//! it at their own pace, and until then they trust each other by the old one.
 
 use std::collections::BTreeMap;
 
-use dynomite_api::annotations::{
-    ANNOTATION_CERTIFICATE_ISSUED, APP_NAME, FIELD_MANAGER, LABEL_INSTANCE, LABEL_MANAGED_BY,
-    LABEL_NAME,
-};
-use dynomite_api::crd::DynomiteCluster;
-use dynomite_planner::Certificates;
-use futures::FutureExt as _;
-use jiff::Timestamp;
+use dynomite_api::contract::{CN_ADMIN, CN_NODE, CN_OPERATOR};
+use jiff::tz::TimeZone;
+use jiff::{Timestamp, ToSpan, Zoned};
 use k8s_openapi::ByteString;
-use k8s_openapi::api::core::v1::{Pod, Secret};
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
-use kube::api::{Api, Patch, PatchParams};
-use kube::{Resource, ResourceExt};
-use serde_json::json;
+use k8s_openapi::api::core::v1::Secret;
+use rcgen::{
+    BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
+    KeyUsagePurpose, PKCS_ECDSA_P256_SHA256,
+};
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject;
 
-use crate::apply::{ApplyError, at_once};
-use crate::certificate_cache::CachedSecret;
-use crate::certificates::{self, KEY_CA, KEY_CERTIFICATE};
-use crate::context::{Context, Memory, post_parameters};
-use crate::watch_cache::ClusterKey;
+/// How long a CA lives, years.
+pub(crate) const CA_YEARS: i64 = 10;
+/// How long a certificate lives, days.
+const LEAF_DAYS: i64 = 365;
+/// How many CAs `ca.crt` holds at most, the newest included.
+const TRUSTED_CAS_MAX: usize = 3;
 
-/// Issues the wanted certificates. After a failed write the Secrets are read again,
-/// because another writer may have come first.
-pub async fn certificates(
-    ctx: &Context,
-    memory: &mut Memory,
-    resource: &DynomiteCluster,
-    wanted: &Certificates,
-) -> Result<(), ApplyError> {
-    let result = issue(ctx, memory, resource, wanted).await;
-    if result.is_err() {
-        memory.secrets = None;
-    }
-    result
+/// Common name of the certificate that Redis clients see. No port accepts it as a caller.
+const CN_SERVER: &str = "dynomite-server";
+
+/// Key of the certificate in a Secret, PEM.
+pub const KEY_CERTIFICATE: &str = "tls.crt";
+/// Key of the private key in a Secret, PEM.
+pub const KEY_PRIVATE: &str = "tls.key";
+/// Key of the trusted CAs in a Secret, PEM, newest first.
+pub const KEY_CA: &str = "ca.crt";
+/// Key of the CA's private key in the CA's Secret, PEM.
+pub const KEY_CA_PRIVATE: &str = "ca.key";
+
+/// Why certificates could not be made. Never holds key material.
+#[derive(Debug, thiserror::Error)]
+pub enum CertificateError {
+    #[error("making a certificate: {0}")]
+    Make(#[from] rcgen::Error),
+    /// The CA's Secret does not hold a usable CA.
+    #[error("the Secret of the CA has no usable {0}")]
+    Missing(&'static str),
+    /// A date is out of range.
+    #[error("no date that far ahead: {0}")]
+    Calendar(#[from] jiff::Error),
 }
 
-async fn issue(
-    ctx: &Context,
-    memory: &mut Memory,
-    resource: &DynomiteCluster,
-    wanted: &Certificates,
-) -> Result<(), ApplyError> {
-    let now = ctx.now();
-    let name = resource.name_any();
-    // Replace only Secrets that were read: unknown is not absent.
-    let Some(secrets) = &mut memory.secrets else {
-        return Err(ApplyError::Outdated);
-    };
-    let (Ok(held_ca), Ok(held_node), Ok(held_admin)) =
-        (&mut secrets.ca, &mut secrets.node, &mut secrets.admin)
-    else {
-        return Err(ApplyError::Outdated);
-    };
-    if wanted.new_ca {
-        let trusted = [held_ca.as_ref(), held_node.as_ref()]
-            .into_iter()
-            .flatten()
-            .find_map(|held| certificates::value(&held.secret, KEY_CA));
-        let data = certificates::new_ca(&name, trusted, now)?;
-        let secret = write(ctx, resource, &wanted.ca_secret, held_ca.as_ref(), data).await?;
-        *held_ca = Some(CachedSecret::ca(secret));
-    }
-    let Some(ca) = held_ca else {
-        return Err(ApplyError::Outdated);
-    };
-    if certificates::renewal_is_due(certificates::value(&ca.secret, KEY_CERTIFICATE), now) {
-        let data = certificates::renew_operator(&ca.secret, now)?;
-        *ca = CachedSecret::ca(write(ctx, resource, &wanted.ca_secret, Some(&*ca), data).await?);
-    }
-    if wanted.new_node {
-        let data = certificates::new_node(&ca.secret, &wanted.dns_names, now)?;
-        let secret = write(ctx, resource, &wanted.node_secret, held_node.as_ref(), data).await?;
-        *held_node = Some(CachedSecret::leaf(secret));
-    }
-    if wanted.new_admin {
-        let data = certificates::new_admin(&ca.secret, now)?;
-        let name = &wanted.admin_secret;
-        let secret = write(ctx, resource, name, held_admin.as_ref(), data).await?;
-        *held_admin = Some(CachedSecret::leaf(secret));
-    }
-    if wanted.new_node {
-        hurry_kubelets(ctx, resource, now).await?;
-    }
-    Ok(())
+type SecretData = BTreeMap<String, ByteString>;
+
+/// A certificate and its key, PEM.
+#[derive(Clone, PartialEq, Eq)]
+struct Pair {
+    certificate: String,
+    key: String,
 }
 
-/// Gets the nodes' new certificate into their pods within seconds. Otherwise kubelet takes up to two
-/// minutes, and after a new CA the nodes refuse the operator for that long.
-async fn hurry_kubelets(
-    ctx: &Context,
-    resource: &DynomiteCluster,
+/// The content of the CA's Secret: a CA, and the operator's certificate by it.
+///
+/// `trusted` are the CAs that were trusted before, PEM; they stay trusted.
+pub fn new_ca(
+    cluster: &str,
+    trusted: Option<&[u8]>,
     now: Timestamp,
-) -> Result<(), ApplyError> {
-    ctx.leadership.check()?;
-    let key = ClusterKey::of_self(resource).unwrap_or_default();
-    let api: Api<Pod> = ctx.api(&key.namespace);
-    let change =
-        Patch::Merge(json!({"metadata": {"annotations": {ANNOTATION_CERTIFICATE_ISSUED: now}}}));
-    let (api, change) = (&api, &change);
-    let pods = ctx.watches.pods.of_cluster(&key).into_iter();
-    let patches = pods.map(|pod| {
-        async move {
-            if let Err(error) = api.patch(&pod.name_any(), &PatchParams::default(), change).await {
-                tracing::warn!(pod = pod.name_any(), %error, "kubelet will renew a certificate in its own time");
+) -> Result<SecretData, CertificateError> {
+    let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
+    let mut params = validity(CertificateParams::default(), now, 366 * CA_YEARS)?;
+    params.distinguished_name.push(
+        DnType::CommonName,
+        format!("dynomite CA of {cluster}, {now:.0}"),
+    );
+    params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
+    params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
+    let certificate = params.self_signed(&key)?.pem();
+    let mut bundle = certificate.clone();
+    let trusted = pem_blocks(trusted.unwrap_or_default());
+    bundle.extend(trusted.into_iter().take(TRUSTED_CAS_MAX - 1));
+    let issuer = Issuer::from_ca_cert_pem(&certificate, KeyPair::from_pem(&key.serialize_pem())?)?;
+    let operator = leaf(CN_OPERATOR, &[], &issuer, now)?;
+    Ok(content([
+        (KEY_CA, bundle),
+        (KEY_CA_PRIVATE, key.serialize_pem()),
+        (KEY_CERTIFICATE, operator.certificate),
+        (KEY_PRIVATE, operator.key),
+    ]))
+}
+
+/// The content of the CA's Secret with a new certificate for the operator, by the CA it holds.
+pub fn renew_operator(ca: &Secret, now: Timestamp) -> Result<SecretData, CertificateError> {
+    let operator = leaf(CN_OPERATOR, &[], &issuer(ca)?, now)?;
+    let mut data = ca.data.clone().unwrap_or_default();
+    data.extend(content([
+        (KEY_CERTIFICATE, operator.certificate),
+        (KEY_PRIVATE, operator.key),
+    ]));
+    Ok(data)
+}
+
+/// The content of the nodes' Secret, signed by the CA of `ca`.
+pub fn new_node(
+    ca: &Secret,
+    dns_names: &[String],
+    now: Timestamp,
+) -> Result<SecretData, CertificateError> {
+    let node = leaf(CN_NODE, dns_names, &issuer(ca)?, now)?;
+    with_ca(ca, node)
+}
+
+/// The content of the admin Secret, signed by the CA of `ca`.
+pub fn new_admin(ca: &Secret, now: Timestamp) -> Result<SecretData, CertificateError> {
+    let admin = leaf(CN_ADMIN, &[], &issuer(ca)?, now)?;
+    with_ca(ca, admin)
+}
+
+/// The content of the Secret of the certificate that Redis clients see, signed by the CA of `ca`.
+pub fn new_server(
+    ca: &Secret,
+    names: &[String],
+    now: Timestamp,
+) -> Result<SecretData, CertificateError> {
+    let mut data = with_ca(ca, leaf(CN_SERVER, names, &issuer(ca)?, now)?)?;
+    // Applications must stop trusting an earlier CA once its overlap has ended.
+    let newest = pem_blocks(value(ca, KEY_CA).unwrap_or_default())
+        .into_iter()
+        .next();
+    data.extend(content([(KEY_CA, newest.unwrap_or_default())]));
+    Ok(data)
+}
+
+fn with_ca(ca: &Secret, leaf: Pair) -> Result<SecretData, CertificateError> {
+    let trusted = value(ca, KEY_CA).ok_or(CertificateError::Missing(KEY_CA))?;
+    let mut data = content([(KEY_CERTIFICATE, leaf.certificate), (KEY_PRIVATE, leaf.key)]);
+    data.insert(KEY_CA.to_owned(), ByteString(trusted.to_vec()));
+    Ok(data)
+}
+
+pub fn value<'a>(secret: &'a Secret, key: &str) -> Option<&'a [u8]> {
+    secret
+        .data
+        .as_ref()?
+        .get(key)
+        .map(|bytes| bytes.0.as_slice())
+}
+
+/// The certificates in a PEM text, skipping invalid entries.
+pub fn certificates(pem: &[u8]) -> Vec<CertificateDer<'static>> {
+    CertificateDer::pem_slice_iter(pem)
+        .filter_map(Result::ok)
+        .collect()
+}
+
+fn issuer(ca: &Secret) -> Result<Issuer<'static, KeyPair>, CertificateError> {
+    let authorities = certificates(value(ca, KEY_CA).unwrap_or_default());
+    let newest = authorities
+        .first()
+        .ok_or(CertificateError::Missing(KEY_CA))?;
+    let key = value(ca, KEY_CA_PRIVATE)
+        .and_then(private_key)
+        .ok_or(CertificateError::Missing(KEY_CA_PRIVATE))?;
+    Ok(Issuer::from_ca_cert_der(newest, key)?)
+}
+
+pub(crate) fn private_key(pem: &[u8]) -> Option<KeyPair> {
+    KeyPair::from_pem(std::str::from_utf8(pem).ok()?).ok()
+}
+
+fn leaf(
+    common_name: &str,
+    dns_names: &[String],
+    issuer: &Issuer<'_, KeyPair>,
+    now: Timestamp,
+) -> Result<Pair, CertificateError> {
+    let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
+    let mut params = validity(CertificateParams::new(dns_names)?, now, LEAF_DAYS)?;
+    params
+        .distinguished_name
+        .push(DnType::CommonName, common_name);
+    params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
+    params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
+    if !dns_names.is_empty() {
+        params
+            .extended_key_usages
+            .push(ExtendedKeyUsagePurpose::ServerAuth);
+    }
+    params.use_authority_key_identifier_extension = true;
+    Ok(Pair {
+        certificate: params.signed_by(&key, issuer)?.pem(),
+        key: key.serialize_pem(),
+    })
+}
+
+/// Begins a day early, because clocks of Kubernetes nodes differ.
+fn validity(
+    mut params: CertificateParams,
+    now: Timestamp,
+    days: i64,
+) -> Result<CertificateParams, CertificateError> {
+    let today: Zoned = now.to_zoned(TimeZone::UTC);
+    let date = |zoned: Zoned| -> Result<_, CertificateError> {
+        let (month, day) = (zoned.month().unsigned_abs(), zoned.day().unsigned_abs());
+        Ok(rcgen::date_time_ymd(i32::from(zoned.year()), month, day))
+    };
+    params.not_before = date(today.checked_sub(1.day())?)?;
+    params.not_after = date(today.checked_add(days.days())?)?;
+    Ok(params)
+}
+
+/// The certificates of a PEM text, each as it stands there, without what is between them.
+pub(crate) fn pem_blocks(pem: &[u8]) -> Vec<String> {
+    const BEGIN: &str = "-----BEGIN CERTIFICATE-----";
+    const END: &str = "-----END CERTIFICATE-----";
+    let text = String::from_utf8_lossy(pem);
+    text.split(END)
+        .filter_map(|part| part.find(BEGIN).map(|at| format!("{}{END}\n", &part[at..])))
+        .collect()
+}
+
+fn content<const N: usize>(pairs: [(&str, String); N]) -> BTreeMap<String, ByteString> {
+    pairs
+        .into_iter()
+        .map(|(key, text)| (key.to_owned(), ByteString(text.into_bytes())))
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use jiff::SignedDuration;
+
+    use super::*;
+    use crate::inspect_certificates::authorities;
+    use crate::inspect_certificates::ca_facts;
+    use crate::inspect_certificates::common_name;
+    use crate::inspect_certificates::leaf_facts;
+    use crate::inspect_certificates::renewal_is_due;
+    use crate::inspect_certificates::server_facts;
+
+    fn at(text: &str) -> Timestamp {
+        text.parse().expect("a timestamp")
+    }
+
+    fn secret(data: BTreeMap<String, ByteString>) -> Secret {
+        Secret {
+            data: Some(data),
+            ..Secret::default()
+        }
+    }
+
+    #[test]
+    fn the_secrets_are_complete_and_belong_together() {
+        let now = at("2026-03-01T12:00:00Z");
+        let names = vec![
+            "*.ring-nodes.db.svc.cluster.local".to_owned(),
+            "localhost".to_owned(),
+        ];
+        let ca = secret(new_ca("ring", None, now).expect("a CA"));
+        let node = secret(new_node(&ca, &names, now).expect("a certificate"));
+        let (of_ca, of_node) = (ca_facts(&ca), leaf_facts(&node));
+        assert!(of_ca.complete && of_node.complete);
+        assert_eq!(of_ca.ca_digest, of_node.ca_digest);
+        assert_eq!(of_node.dns_names, names);
+        assert_eq!(of_node.not_after, Some(at("2027-03-01T00:00:00Z")));
+        let leaf = &certificates(value(&node, KEY_CERTIFICATE).expect("there"))[0];
+        assert_eq!(common_name(leaf).as_deref(), Some(CN_NODE));
+        let admin = secret(new_admin(&ca, now).expect("a certificate"));
+        let of_admin = leaf_facts(&admin);
+        assert!(of_admin.complete && of_admin.ca_digest == of_ca.ca_digest);
+        let leaf = &certificates(value(&admin, KEY_CERTIFICATE).expect("there"))[0];
+        assert_eq!(common_name(leaf).as_deref(), Some(CN_ADMIN));
+        let operator = &certificates(value(&ca, KEY_CERTIFICATE).expect("there"))[0];
+        assert_eq!(common_name(operator).as_deref(), Some(CN_OPERATOR));
+    }
+
+    #[test]
+    fn a_new_ca_stays_trusted_beside_its_predecessors_and_their_number_is_limited() {
+        let now = at("2026-03-01T12:00:00Z");
+        let mut ca = secret(new_ca("ring", None, now).expect("a CA"));
+        for _ in 0..5 {
+            let trusted = value(&ca, KEY_CA).map(<[u8]>::to_vec);
+            let next = secret(new_ca("ring", trusted.as_deref(), now).expect("a CA"));
+            let old = certificates(&trusted.expect("there"));
+            let new = certificates(value(&next, KEY_CA).expect("there"));
+            assert!(new.len() <= TRUSTED_CAS_MAX);
+            assert_eq!(new[1], old[0]);
+            assert_ne!(ca_facts(&ca).ca_digest, ca_facts(&next).ca_digest);
+            ca = next;
+        }
+    }
+
+    #[test]
+    fn renewal_is_due_after_two_thirds_and_for_what_cannot_be_read() {
+        let now = at("2026-03-01T12:00:00Z");
+        let ca = secret(new_ca("ring", None, now).expect("a CA"));
+        let pem = value(&ca, KEY_CERTIFICATE);
+        let after = |days: i64| now + SignedDuration::from_hours(24 * days);
+        assert!(!renewal_is_due(pem, after(240)));
+        assert!(renewal_is_due(pem, after(245)));
+        assert!(renewal_is_due(None, now));
+        assert!(renewal_is_due(Some(b"no certificate"), now));
+        let renewed = secret(renew_operator(&ca, after(245)).expect("a certificate"));
+        assert!(!renewal_is_due(
+            value(&renewed, KEY_CERTIFICATE),
+            after(245)
+        ));
+        assert_eq!(value(&renewed, KEY_CA), value(&ca, KEY_CA));
+    }
+
+    #[test]
+    fn a_damaged_secret_is_not_complete() {
+        let now = at("2026-03-01T12:00:00Z");
+        let data = new_ca("ring", None, now).expect("a CA");
+        for key in data.keys() {
+            for damage in [None, Some(ByteString(b"damaged".to_vec()))] {
+                let mut data = data.clone();
+                match damage {
+                    Some(bytes) => data.insert(key.clone(), bytes),
+                    None => data.remove(key),
+                };
+                assert!(!ca_facts(&secret(data)).complete, "{key}");
             }
         }
-        .boxed()
-    });
-    at_once(patches.collect()).await;
-    Ok(())
-}
+    }
 
-/// Creates the Secret if it was absent, else replaces the observed version.
-async fn write(
-    ctx: &Context,
-    resource: &DynomiteCluster,
-    name: &str,
-    seen: Option<&CachedSecret>,
-    data: BTreeMap<String, ByteString>,
-) -> Result<Secret, ApplyError> {
-    ctx.leadership.check()?;
-    let secret = Secret {
-        metadata: ObjectMeta {
-            name: Some(name.to_owned()),
-            labels: Some(own_labels(resource)),
-            owner_references: resource.controller_owner_ref(&()).map(|owner| vec![owner]),
-            resource_version: seen.and_then(|held| held.secret.resource_version()),
-            ..ObjectMeta::default()
-        },
-        data: Some(data),
-        type_: Some("Opaque".to_owned()),
-        ..Secret::default()
-    };
-    let namespace = resource.namespace().unwrap_or_default();
-    let api: Api<Secret> = ctx.api(&namespace);
-    let written = if seen.is_some() {
-        let parameters = PatchParams::apply(FIELD_MANAGER).force();
-        api.patch(name, &parameters, &Patch::Apply(&secret)).await
-    } else {
-        api.create(&post_parameters(), &secret).await
-    };
-    written.map_err(ApplyError::of_write)
-}
-
-/// The labels of the Secrets, and of the `ConfigMap` that they own.
-pub(crate) fn own_labels(resource: &DynomiteCluster) -> BTreeMap<String, String> {
-    let labels = [
-        (LABEL_NAME, APP_NAME.to_owned()),
-        (LABEL_INSTANCE, resource.name_any()),
-        (LABEL_MANAGED_BY, FIELD_MANAGER.to_owned()),
-    ];
-    labels.map(|(key, value)| (key.to_owned(), value)).into()
+    #[test]
+    fn a_certificate_for_clients_is_judged_with_its_key() {
+        let now = Timestamp::now();
+        let ca = |trusted: Option<&[u8]>| Secret {
+            data: Some(new_ca("ring", trusted, now).expect("a CA")),
+            ..Secret::default()
+        };
+        let ca = ca(value(&ca(None), KEY_CA));
+        let names = ["192.0.2.7", "2001:db8::7", "ring.data"].map(str::to_owned);
+        let [one, other] = [(); 2].map(|()| new_server(&ca, &names, now).expect("a certificate"));
+        let (chain, trusted) = (&one[KEY_CERTIFICATE].0, &one[KEY_CA].0);
+        let facts = server_facts(chain, &one[KEY_PRIVATE].0, trusted).expect("it is valid");
+        assert_eq!(
+            (facts.names, facts.ca_digest),
+            (names.into(), ca_facts(&ca).ca_digest)
+        );
+        assert_eq!(authorities(trusted).len(), 1, "an earlier CA stays trusted");
+        for (chain, key, why) in [
+            (&chain[..], &other[KEY_PRIVATE].0[..], "is not the key"),
+            (chain, b"words", "tls.key holds no"),
+            (b"words", &one[KEY_PRIVATE].0, "tls.crt holds no"),
+        ] {
+            assert!(
+                server_facts(chain, key, trusted).unwrap_err().contains(why),
+                "{why}"
+            );
+        }
+    }
 }

@@ -17,7 +17,8 @@
 //!   [`fetch_remote_descriptions`], [`look_up_names`]
 //! - Writing: [`apply`], [`apply_objects`], [`delete_objects`], [`evict_resize`]
 //! - The API server's answers: [`dry_run_pod`], [`api_errors`], [`reply_memory`]; the nodes': [`rejected_documents`]
-//! - Certificates: [`certificates`], [`certificate_cache`], [`issue_certificates`]
+//! - Certificates: [`issue_certificates`], [`inspect_certificates`], [`certificate_cache`],
+//!   [`write_certificate_secrets`], [`annotate_pods_after_renewal`]
 //! - Passwords, TLS for clients, the network policy: [`access_secret_cache`]
 //! - Backups and restores: [`dependents`], [`remove_orphan_finalizers`], [`backups_being_restored`],
 //!   [`backup_credentials`], [`run_errands`]
@@ -25,6 +26,7 @@
 //! - Permissions: [`rbac`]
 
 pub mod access_secret_cache;
+pub mod annotate_pods_after_renewal;
 pub mod api_errors;
 pub mod api_watches;
 pub mod apply;
@@ -33,7 +35,6 @@ pub mod backup_credentials;
 pub mod backups_being_restored;
 pub mod cache_compression;
 pub mod certificate_cache;
-pub mod certificates;
 pub mod context;
 pub mod delete_objects;
 pub mod dependents;
@@ -42,6 +43,7 @@ pub mod evict_resize;
 pub mod fetch_remote_descriptions;
 pub mod flags;
 pub mod http;
+pub mod inspect_certificates;
 pub mod issue_certificates;
 pub mod leadership;
 pub mod lease;
@@ -65,5 +67,6 @@ pub mod run_errands;
 pub mod status_events;
 pub mod undecodable_objects;
 pub mod watch_cache;
+pub mod write_certificate_secrets;
 pub mod write_event;
 pub mod write_status;

@@ -25,8 +25,9 @@ use tokio::net::TcpStream;
 use tokio::time::Instant;
 use tokio_rustls::TlsConnector;
 
-use crate::certificates::{self, KEY_CA, KEY_CERTIFICATE, KEY_PRIVATE};
 use crate::context::lock;
+use crate::inspect_certificates;
+use crate::issue_certificates::{self, KEY_CA, KEY_CERTIFICATE, KEY_PRIVATE};
 
 /// How long a node may take for its report, dialling included.
 pub const REPORT_DEADLINE: Duration = Duration::from_secs(1);
@@ -117,14 +118,14 @@ impl NodeClient {
     /// Like [`Self::new`], for nodes on another port.
     pub fn with_port(ca: &Secret, port: u16) -> Result<Self, NodeError> {
         let unusable = |what: &str| NodeError::Certificate(format!("{what} is missing or damaged"));
-        let pem = |key: &str| certificates::value(ca, key).ok_or_else(|| unusable(key));
+        let pem = |key: &str| issue_certificates::value(ca, key).ok_or_else(|| unusable(key));
         let mut roots = RootCertStore::empty();
         let (trusted, _) =
-            roots.add_parsable_certificates(certificates::certificates(pem(KEY_CA)?));
+            roots.add_parsable_certificates(issue_certificates::certificates(pem(KEY_CA)?));
         if trusted == 0 {
             return Err(unusable(KEY_CA));
         }
-        let chain = certificates::certificates(pem(KEY_CERTIFICATE)?);
+        let chain = issue_certificates::certificates(pem(KEY_CERTIFICATE)?);
         let key =
             PrivateKeyDer::from_pem_slice(pem(KEY_PRIVATE)?).map_err(|_| unusable(KEY_PRIVATE))?;
         let mut config = ClientConfig::builder_with_provider(Arc::clone(&PROVIDER))
@@ -293,7 +294,7 @@ impl NodeClient {
             .map_err(|error| NodeError::Handshake(error.to_string()))?;
         let peer = stream.get_ref().1.peer_certificates();
         let name = peer
-            .and_then(|chain| certificates::common_name(chain.first()?))
+            .and_then(|chain| inspect_certificates::common_name(chain.first()?))
             .unwrap_or_default();
         if name != CN_NODE {
             return Err(NodeError::NotANode(name));
