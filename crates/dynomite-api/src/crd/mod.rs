@@ -8,6 +8,7 @@
 mod access;
 mod backup;
 mod backup_spec;
+mod backup_stores_and_proxy;
 mod condition;
 mod definition;
 mod dynomite_cluster;
@@ -33,10 +34,16 @@ pub use backup::{
     DynomiteBackup, DynomiteBackupSpec, DynomiteBackupStatus, RetentionNotice, VerificationPhase,
 };
 pub use backup_spec::{
-    AzureStore, BackupCompression, BackupEncryption, BackupRetention, BackupSchedule, BackupSpec,
-    BackupStore, BackupVerify, BootstrapRestore, BootstrapSpec, GoogleStore, LocalStore,
-    S3Identity, S3Store, StoreProxy,
+    BackupCompression, BackupEncryption, BackupRetention, BackupSchedule, BackupSpec, BackupVerify,
+    BootstrapRestore, BootstrapSpec,
 };
+pub use backup_stores_and_proxy::AzureStore;
+pub use backup_stores_and_proxy::BackupStore;
+pub use backup_stores_and_proxy::GoogleStore;
+pub use backup_stores_and_proxy::LocalStore;
+pub use backup_stores_and_proxy::S3Identity;
+pub use backup_stores_and_proxy::S3Store;
+pub use backup_stores_and_proxy::StoreProxy;
 pub use condition::{
     CONDITION_COMPLETED, CONDITION_FAILED, CONDITION_FINISHED, CONDITION_VERIFIED, ConditionType,
     condition, missing_finished, set_condition, set_outcome, set_verified,
