@@ -44,10 +44,10 @@ pub fn describe(error: &kube::Error) -> DescribedError {
 /// The reason and the message of a refusal with status 403, with the remedy where it is known.
 fn forbidden(message: &str) -> (&'static str, String) {
     let short = shortened(message);
-    if is_growth(message) {
+    if message.contains("must support resize") {
         let remedy = "set allowVolumeExpansion on the StorageClass, if its provisioner can";
         ("VolumeCannotGrow", format!("{message}: {remedy}"))
-    } else if is_capacity(message) {
+    } else if message.contains("enough allocatable resources") {
         ("NodeTooSmall", short)
     } else if is_limit(message) {
         let remedy = "ask for what the namespace's LimitRange allows, or change it";
@@ -59,16 +59,6 @@ fn forbidden(message: &str) -> (&'static str, String) {
         // Policies, Pod Security and webhooks explain their own refusals.
         ("Forbidden", short)
     }
-}
-
-/// Whether the message says that the volume's class does not allow expansion.
-fn is_growth(message: &str) -> bool {
-    message.contains("must support resize")
-}
-
-/// Whether a Kubernetes node can never give a pod what it asks for.
-fn is_capacity(message: &str) -> bool {
-    message.contains("enough allocatable resources")
 }
 
 /// Whether somebody else wrote first, or the object is another one by now.

@@ -451,14 +451,14 @@ async fn make_scratch(
     let api: Api<Pod> = ctx.api(namespace);
     match api.create(&post_parameters(), pod).await {
         Ok(made) => {
-            memory.tried.note_refused_pod(None);
+            memory.tried.replies.refused_pod = None;
             ctx.watches.pods.absorb(made);
             Ok(())
         }
         Err(kube::Error::Api(status)) if matches!(status.code, 400 | 403 | 422) => {
             let name = pod.metadata.name.clone().unwrap_or_default();
             let refusal = (name, status.message.clone());
-            memory.tried.note_refused_pod(Some(refusal));
+            memory.tried.replies.refused_pod = Some(refusal);
             Err(kube::Error::Api(status).into())
         }
         Err(kube::Error::Api(status)) if status.reason == "AlreadyExists" => {

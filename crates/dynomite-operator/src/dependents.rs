@@ -39,15 +39,10 @@ pub trait Dependent: Namespaced + Serialize + Send + Sync + 'static {
     fn orphaned(&self, now: Timestamp) -> Orphaned<impl Serialize + Send + Sync>;
 }
 
-/// Stores the result of a write in the cache.
-fn absorb<K: Dependent>(ctx: &Context, written: K) {
-    K::index(&ctx.watches).absorb(written);
-}
-
 /// Caches the result of a patch. A resource that is gone or has changed is outdated.
 fn patched<K: Dependent>(ctx: &Context, result: Result<K, kube::Error>) -> Result<(), ApplyError> {
     match result {
-        Ok(written) => absorb(ctx, written),
+        Ok(written) => K::index(&ctx.watches).absorb(written),
         Err(error) if is_not_found(&error) => return Err(ApplyError::Outdated),
         Err(error) => return Err(ApplyError::of_write(error)),
     }
@@ -64,7 +59,7 @@ pub async fn make<K: Dependent>(ctx: &Context, wanted: &K) -> Result<(), ApplyEr
     let api = ctx.api::<K>(&wanted.namespace().unwrap_or_default());
     match api.create(&post_parameters(), wanted).await {
         Ok(made) => {
-            absorb(ctx, made);
+            K::index(&ctx.watches).absorb(made);
             Ok(())
         }
         Err(kube::Error::Api(status)) if status.reason == "AlreadyExists" => {
@@ -77,7 +72,7 @@ pub async fn make<K: Dependent>(ctx: &Context, wanted: &K) -> Result<(), ApplyEr
                      needs it, or choose another name"
                 )));
             }
-            absorb(ctx, there);
+            K::index(&ctx.watches).absorb(there);
             Ok(())
         }
         Err(error) => Err(error.into()),
@@ -142,7 +137,7 @@ pub async fn set_finalizer<K: Dependent>(
     let finalizer = (K::FINALIZER, present);
     let written = finalize(&ctx.api::<K>(namespace), &*held, finalizer, annotation).await?;
     if let Some(written) = written {
-        absorb(ctx, written);
+        K::index(&ctx.watches).absorb(written);
     }
     Ok(())
 }

@@ -1,8 +1,8 @@
 //! The metrics at `/metrics`: the operator's work and each cluster's state.
 
 use std::collections::BTreeMap;
+use std::sync::Mutex;
 use std::sync::atomic::AtomicU64;
-use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
 use dynomite_api::crd::{ConditionType, DynomiteClusterStatus, NodeStatus, condition};
@@ -246,7 +246,7 @@ impl Metrics {
     /// Adds what a pass over a cluster took, and how much of it was waiting for
     /// the reports of its nodes.
     pub fn spent(&self, key: &ClusterKey, took: Duration, asking: Duration) {
-        if self.shown().follows {
+        if lock(&self.shown).follows {
             return;
         }
         for (part, time) in [
@@ -286,7 +286,7 @@ impl Metrics {
     /// would go stale.
     pub fn leads(&self, leads: bool) {
         self.leader.set(i64::from(leads));
-        let mut shown = self.shown();
+        let mut shown = lock(&self.shown);
         shown.follows = !leads;
         if leads {
             return;
@@ -299,10 +299,6 @@ impl Metrics {
         self.copied.clear();
         self.lag.clear();
         self.spent.clear();
-    }
-
-    fn shown(&self) -> MutexGuard<'_, Shown> {
-        lock(&self.shown)
     }
 
     /// The families with one series for each cluster.
@@ -329,7 +325,7 @@ impl Metrics {
 
     /// Updates a cluster's metrics from its status.
     pub fn cluster(&self, key: &ClusterKey, status: &DynomiteClusterStatus) {
-        let mut shown = self.shown();
+        let mut shown = lock(&self.shown);
         if shown.follows {
             return;
         }
@@ -446,7 +442,7 @@ impl Metrics {
         for family in self.of_clusters() {
             family.remove(&labels);
         }
-        let mut shown = self.shown();
+        let mut shown = lock(&self.shown);
         self.show_passing(&mut shown.passing, key, &DynomiteClusterStatus::default());
         for part in [PART_OWN, PART_NODES] {
             self.spent.remove(&Spent::of(key, part));

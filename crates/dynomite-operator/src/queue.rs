@@ -1,7 +1,7 @@
 //! The work queue of clusters: urgent clusters first, and each cluster at most once.
 
 use std::collections::{BTreeSet, HashMap};
-use std::sync::{Mutex, MutexGuard};
+use std::sync::Mutex;
 use std::time::Duration;
 
 use dynomite_api::crd::{ClusterPhase, DynomiteCluster};
@@ -126,7 +126,7 @@ impl Queue {
     /// Schedules a cluster's reconcile now.
     pub fn push(&self, cluster: ClusterKey, need: Priority) {
         let at = Instant::now() + DEBOUNCE;
-        self.lock().add(cluster, Turn { at, need });
+        lock(&self.order).add(cluster, Turn { at, need });
         self.woken.notify_one();
     }
 
@@ -134,7 +134,7 @@ impl Queue {
     pub async fn begin(&self) -> ClusterKey {
         loop {
             let next = {
-                let mut order = self.lock();
+                let mut order = lock(&self.order);
                 if let Some(cluster) = order.begin(Instant::now()) {
                     return cluster;
                 }
@@ -154,21 +154,17 @@ impl Queue {
             at: Instant::now() + pause,
             need,
         });
-        self.lock().end(cluster, next);
+        lock(&self.order).end(cluster, next);
         self.woken.notify_one();
     }
 
     /// How many clusters are due and still wait.
     pub fn len(&self) -> usize {
-        self.lock().due(Instant::now())
+        lock(&self.order).due(Instant::now())
     }
 
     pub fn is_empty(&self) -> bool {
         self.len() == 0
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Order> {
-        lock(&self.order)
     }
 }
 

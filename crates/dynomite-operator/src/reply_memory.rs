@@ -72,11 +72,6 @@ impl ApiReplies {
         }
     }
 
-    /// Notes which scratch pod the API server refused and why, or that it accepted the pod.
-    pub fn note_refused_pod(&mut self, refusal: Option<(String, String)>) {
-        self.replies.refused_pod = refusal;
-    }
-
     pub fn note_written_event(&mut self, event: String) {
         if self.replies.written_events.len() >= WRITTEN_EVENTS_MAX {
             self.replies.written_events.clear();

@@ -65,26 +65,8 @@ impl EventReason {
     ];
 
     /// The Event's `reason`.
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::TokensAssigned => "TokensAssigned",
-            Self::Ready => "Ready",
-            Self::NodeLost => "NodeLost",
-            Self::NodeReturned => "NodeReturned",
-            Self::WarmingUp => "WarmingUp",
-            Self::NodeFailed => "NodeFailed",
-            Self::NodeFinding => "NodeFinding",
-            Self::NodeFindingOver => "NodeFindingOver",
-            Self::NodeRemedy => "NodeRemedy",
-            Self::Unavailable => "Unavailable",
-            Self::AvailableAgain => "AvailableAgain",
-            Self::Stalled => "Stalled",
-            Self::GoesOn => "GoesOn",
-            Self::RemoteUnanswered => "RemoteUnanswered",
-            Self::RemoteAnswers => "RemoteAnswers",
-            Self::Paused => "Paused",
-            Self::Resumed => "Resumed",
-        }
+    pub fn name(self) -> String {
+        format!("{self:?}")
     }
 
     pub fn warns(self) -> bool {
@@ -513,9 +495,7 @@ mod tests {
             .lines()
             .filter_map(|line| line.strip_prefix("| `")?.split('`').next())
             .collect();
-        let mut all: Vec<String> = EventReason::ALL
-            .map(|reason| reason.name().to_owned())
-            .to_vec();
+        let mut all: Vec<String> = EventReason::ALL.map(EventReason::name).to_vec();
         let planned = planned();
         assert!(!planned.is_empty());
         all.extend(planned);

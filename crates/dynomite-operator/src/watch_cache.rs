@@ -193,7 +193,7 @@ impl<K: Resource<DynamicType = ()> + Clone> Index<K> {
                 Vec::new()
             }
             Event::InitApply(object) => {
-                let key = object_key(&object);
+                let key = key_of(object.meta());
                 if let Some(seen) = inner.listing.get_mut(scope) {
                     seen.insert(key);
                 }
@@ -201,7 +201,7 @@ impl<K: Resource<DynamicType = ()> + Clone> Index<K> {
             }
             Event::Apply(object) => self.put(&mut inner, object),
             Event::Delete(object) => {
-                let gone = inner.remove(&object_key(&object), object.meta().uid.as_deref());
+                let gone = inner.remove(&key_of(object.meta()), object.meta().uid.as_deref());
                 self.deleted(gone)
             }
             Event::InitDone => {
@@ -286,7 +286,7 @@ impl<K: Resource<DynamicType = ()> + Clone> Index<K> {
     }
 
     fn put(&self, inner: &mut Inner, object: K) -> Vec<Change<K>> {
-        let key = object_key(&object);
+        let key = key_of(object.meta());
         let meta = object.meta();
         if let Some(held) = inner.objects.get(&key) {
             let before = (&held.uid, &held.version);
@@ -395,10 +395,6 @@ impl Inner {
         self.leave(gone.cluster.as_deref(), key);
         Some(gone)
     }
-}
-
-fn object_key<K: Resource>(object: &K) -> ObjectKey {
-    key_of(object.meta())
 }
 
 fn key_of(meta: &ObjectMeta) -> ObjectKey {

@@ -122,5 +122,5 @@ async fn tell(ctx: &Context, resource: &DynomiteCluster, event: &StatusEvent) {
         EventType::Normal
     };
     let about = resource.object_ref(&());
-    write_event(ctx, &about, type_, event.reason.name(), &event.message).await;
+    write_event(ctx, &about, type_, &event.reason.name(), &event.message).await;
 }

@@ -84,7 +84,7 @@ pub use access::{
 pub use api_replies::{CONTEST_LOST, Contest, EvictionRefused, LatestReplies, Trial, TrialVerdict};
 pub use backup::{Due, backups_need_stores, due};
 pub use backups_without_cluster::{Orphaned, orphaned_backup, orphaned_restore};
-pub use choose_backup_store::DIR_BACKUPS;
+
 pub use errands::ErrandState;
 pub use objects::knows_same_zone;
 pub use observed::{

@@ -87,6 +87,7 @@ pub(super) fn follow(
 }
 
 fn heard(token: &mut BackupTokenStatus, report: &SnapshotReport, begun: bool, now: Timestamp) {
+    let pause = errands::transfer_pause(token.failures);
     // A refusal after accepted data may pass: credentials get replaced during a backup, and the
     // operator reads the new Secret some seconds later.
     let begun = begun || report.stored_bytes > 0;
@@ -115,13 +116,13 @@ fn heard(token: &mut BackupTokenStatus, report: &SnapshotReport, begun: bool, no
         }
         SnapshotState::Done { entry } => match checked_entry(token, entry) {
             Ok(entry) => done(token, entry),
-            Err(why) => again(token, "EntryUnreadable", &why, pause(token), now),
+            Err(why) => again(token, "EntryUnreadable", &why, pause, now),
         },
         SnapshotState::Failed {
             reason,
             message,
             retry,
-        } if *retry || begun => again(token, reason, message, pause(token), now),
+        } if *retry || begun => again(token, reason, message, pause, now),
         SnapshotState::Failed {
             reason, message, ..
         } => {
@@ -193,11 +194,6 @@ fn unheard(node: &Node<'_>, token: &mut BackupTokenStatus, now: Timestamp) {
         let message = format!("node {}: {why}", node.name);
         again(token, "NodeSilent", &message, SignedDuration::ZERO, now);
     }
-}
-
-/// The pause before the next attempt.
-fn pause(token: &BackupTokenStatus) -> SignedDuration {
-    errands::transfer_pause(token.failures)
 }
 
 /// Ends an attempt. The next attempt writes its own object.

@@ -103,7 +103,7 @@ fn successor_and_budgets_allow(
     step: &mut Step,
 ) -> bool {
     let fresh = !matches!(cause, Cause::HostGone { .. });
-    successor_check::comes_with(pass, node, fresh, step)
+    successor_check::comes(pass, node, fresh, step)
         && evict_or_delete::budgets_allow_attempt(pass, step, node)
 }
 

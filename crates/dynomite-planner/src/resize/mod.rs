@@ -94,7 +94,7 @@ pub(crate) fn resize(pass: &Pass<'_>) -> Step {
         }
         let has = Resources::of(node.pod_spec()).only(&resources);
         let changes = !holds_all(&resources, &has) || !names_all(&resources, &has);
-        if changes && !successor_check::comes(pass, node, &mut step) {
+        if changes && !successor_check::comes(pass, node, false, &mut step) {
             if step.actions.is_empty() {
                 refused.push(rack);
                 continue;

@@ -58,7 +58,7 @@ pub(crate) fn roll(pass: &Pass<'_>) -> Step {
         let may_leave = safety::may_roll(pass.cluster, pass.ring, node);
         // Do not ask a person to delete a pod if the next pod cannot be created.
         let decided = matches!(may_leave, Ok(()) | Err(LeaveRefusal::WouldLoseData));
-        if decided && !successor_check::comes(pass, node, &mut step) {
+        if decided && !successor_check::comes(pass, node, false, &mut step) {
             if step.actions.is_empty() {
                 refused.push(&node.rack.name);
                 continue;

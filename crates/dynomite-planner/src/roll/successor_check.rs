@@ -59,17 +59,7 @@ pub(crate) fn last_result<'a>(pass: &'a Pass<'_>, node: &Node<'_>) -> Successor<
 
 /// Whether a node's next pod can be created. If not, the step starts a trial or reports the
 /// obstacle.
-pub(crate) fn comes(pass: &Pass<'_>, node: &Node<'_>, step: &mut Step) -> bool {
-    comes_with(pass, node, false, step)
-}
-
-/// As [`comes`], optionally with a fresh volume.
-pub(crate) fn comes_with(
-    pass: &Pass<'_>,
-    node: &Node<'_>,
-    fresh_volume: bool,
-    step: &mut Step,
-) -> bool {
+pub(crate) fn comes(pass: &Pass<'_>, node: &Node<'_>, fresh_volume: bool, step: &mut Step) -> bool {
     // A node remembers one trial. While its rack is held, that is the trial of the changed template.
     !pass.earlier.held_racks.contains(&node.rack.name)
         && pod(node, fresh_volume).is_none_or(|pod| passes_trial(pass, node, pod, "", step))
