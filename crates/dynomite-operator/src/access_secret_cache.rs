@@ -42,7 +42,6 @@ pub struct AccessCache {
 }
 
 impl AccessCache {
-    /// Notes whether a plan waits for one of the objects.
     pub fn note(&mut self, plan: &Plan, now: Instant) {
         let since = self.awaited_since.unwrap_or(now);
         self.awaited_since = plan.waits_for_sources().then_some(since);

@@ -52,14 +52,12 @@ pub struct Watches {
     pub restores: Index<DynomiteRestore>,
     /// Kubernetes nodes; `None` when the operator may not read them.
     pub nodes: Option<Index<Node>>,
-    /// The clusters to reconcile.
     pub queue: Queue,
     /// The clusters that are not as declared, by their last status.
     in_need: Mutex<HashMap<ClusterKey, Priority>>,
     /// The facts of the Kubernetes nodes. Cached, because every plan needs them and
     /// heartbeats change the nodes constantly.
     hosts: Mutex<BTreeMap<String, KubernetesNode>>,
-    /// The cached result of [`being_restored`].
     restored: Mutex<Restored>,
     scopes: watch::Sender<BTreeMap<Scope, ListProgress>>,
     metrics: Arc<Metrics>,
@@ -381,7 +379,6 @@ impl Watches {
         }
     }
 
-    /// Schedules a cluster's reconcile now.
     pub fn wake(&self, cluster: Option<ClusterKey>) {
         if let Some(cluster) = cluster {
             let need = self.need(&cluster);
@@ -407,7 +404,6 @@ impl Watches {
             .unwrap_or(Priority::Nothing)
     }
 
-    /// The operator's current load.
     pub fn crowd(&self, asks: bool) -> Crowd {
         Crowd {
             rings: self.clusters.len(),
@@ -416,7 +412,6 @@ impl Watches {
         }
     }
 
-    /// Sets a cluster's priority.
     pub fn note_need(&self, cluster: &ClusterKey, need: Priority) {
         let mut in_need = lock(&self.in_need);
         match need {

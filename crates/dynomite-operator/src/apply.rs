@@ -78,9 +78,7 @@ impl ApplyError {
 pub struct Applied {
     /// The input for the status.
     pub outcome: Outcome,
-    /// How many actions were tried.
     pub tried: usize,
-    /// Whether the operator lost leadership meanwhile.
     pub deposed: bool,
 }
 

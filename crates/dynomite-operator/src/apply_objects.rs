@@ -27,7 +27,6 @@ fn said<K: Resource>(object: &K) -> Option<&String> {
     object.annotations().get(ANNOTATION_APPLIED_HASH)
 }
 
-/// Applies objects, several at once.
 pub async fn apply_all(
     ctx: &Context,
     memory: &mut Memory,

@@ -193,7 +193,6 @@ fn id(versions: &[Option<&str>]) -> String {
     id
 }
 
-/// The entries of a Secret as text.
 fn entries(secret: &Secret) -> Result<BTreeMap<String, String>, String> {
     let data = secret.data.iter().flatten();
     data.map(|(key, value)| match String::from_utf8(value.0.clone()) {

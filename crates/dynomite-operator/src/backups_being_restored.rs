@@ -7,7 +7,6 @@ use kube::ResourceExt;
 
 use crate::api_watches::Watches;
 
-/// Whether a restore has not ended.
 pub fn is_open(restore: &DynomiteRestore) -> bool {
     let phase = restore.status.as_ref().and_then(|status| status.phase);
     !phase.is_some_and(RestorePhase::is_final)

@@ -19,7 +19,6 @@ const DICTIONARY_MAX: usize = 32 << 10;
 /// The longest text that is unpacked, bytes. An API server takes no object of more than 3 MB.
 const TEXT_MAX: usize = 16 << 20;
 
-/// The text of an object.
 #[derive(Clone, Debug)]
 pub struct Packed {
     bytes: Box<[u8]>,
@@ -28,7 +27,6 @@ pub struct Packed {
     dictionary: Option<Arc<Dictionary>>,
 }
 
-/// A compressor and a decompressor that share a dictionary.
 struct Dictionary {
     packer: Mutex<Compressor<'static>>,
     unpacker: Mutex<Decompressor<'static>>,
@@ -107,7 +105,6 @@ impl Packed {
         lock(&dictionary.unpacker).decompress(&self.bytes, self.length.min(TEXT_MAX))
     }
 
-    /// How many bytes it takes.
     pub fn size(&self) -> usize {
         self.bytes.len()
     }

@@ -77,7 +77,6 @@ pub struct Secrets {
     pub ca: Read,
     pub node: Read,
     pub admin: Read,
-    /// When they were read.
     pub at: Instant,
 }
 
@@ -86,7 +85,6 @@ impl Secrets {
         [&self.ca, &self.node, &self.admin]
     }
 
-    /// The Secrets that exist.
     fn held(&self) -> impl Iterator<Item = &Secret> {
         let all = self.all().into_iter();
         all.filter_map(|read| Some(&read.as_ref().ok()?.as_ref()?.secret))
@@ -259,7 +257,6 @@ pub fn seen(memory: &Memory, which: fn(&Secrets) -> &Read) -> Seen<Option<Secret
     }
 }
 
-/// The metadata of the cached Secrets.
 pub fn metadata(memory: &Memory) -> BTreeMap<String, ObjectMeta> {
     let held = memory.secrets.iter().flat_map(Secrets::held);
     held.map(|secret| (secret.name_any(), secret.metadata.clone()))

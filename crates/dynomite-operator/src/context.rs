@@ -46,7 +46,6 @@ impl<K> Namespaced for K where
 {
 }
 
-/// The parameters of a creation in the operator's name.
 pub(crate) fn post_parameters() -> PostParams {
     PostParams {
         field_manager: Some(FIELD_MANAGER.to_owned()),
@@ -54,7 +53,6 @@ pub(crate) fn post_parameters() -> PostParams {
     }
 }
 
-/// The parameters of a patch in the operator's name.
 pub(crate) fn patch_parameters() -> PatchParams {
     PatchParams {
         field_manager: Some(FIELD_MANAGER.to_owned()),
@@ -70,14 +68,11 @@ pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 /// The state that all reconciles share.
 pub struct Context {
     pub client: Client,
-    /// The installation's defaults.
     pub defaults: Defaults,
     /// The right to write.
     pub leadership: Leadership,
-    /// The caches of the watches.
     pub watches: Arc<Watches>,
     pub metrics: Arc<Metrics>,
-    /// Writes Events.
     pub recorder: Recorder,
     memories: Mutex<HashMap<ClusterKey, Arc<tokio::sync::Mutex<Memory>>>>,
     /// Serialises the creation of objects within each namespace.
@@ -119,7 +114,6 @@ impl Context {
         failure
     }
 
-    /// The cached state of a cluster.
     pub fn memory(&self, key: &ClusterKey) -> Arc<tokio::sync::Mutex<Memory>> {
         Arc::clone(lock(&self.memories).entry(key.clone()).or_default())
     }
@@ -143,7 +137,6 @@ impl Context {
         *count - 1
     }
 
-    /// Resets the failure count of a cluster.
     pub fn succeeded(&self, key: &ClusterKey) {
         lock(&self.failures).remove(key);
     }
@@ -168,15 +161,12 @@ pub struct Memory {
     pub patience: GracePeriods,
     /// The version of the CA's Secret, and the node client made from it.
     pub nodes: Option<(String, Arc<NodeClient>)>,
-    /// The backoff for nodes that time out.
     pub pauses: Pauses,
     /// Objects without our label that occupy names which the ring needs.
     pub strangers: BTreeMap<(ObjectKind, String), (Instant, Object)>,
-    /// The volumes that were read, and when.
     pub volumes: BTreeMap<String, (Instant, Seen<VolumeFacts>)>,
     /// The newest warning of each `StatefulSet` that lacks pods.
     pub warnings: Option<(Instant, BTreeMap<String, String>)>,
-    /// When the status was last written.
     pub status_written: Option<Instant>,
     /// In-place resizes that the API server refused, by pod name.
     pub resizes_refused: BTreeMap<String, ResizeRefused>,
@@ -186,14 +176,10 @@ pub struct Memory {
     pub refusals: BTreeMap<String, Refusals>,
     /// The credentials of the backup stores, while they are needed.
     pub stores: Option<CachedCredentials>,
-    /// The last check of those credentials.
     pub stores_checked: Option<Checked>,
-    /// The errands in their buckets.
     pub errands: Errands,
-    /// The descriptions of remote datacenters.
     pub remotes: Remotes,
     /// How long the last pass waited for the nodes' reports.
     pub asking: Duration,
-    /// Decides when the next reconcile runs.
     pub pace: Pace,
 }

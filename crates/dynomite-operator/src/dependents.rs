@@ -28,7 +28,6 @@ pub trait Dependent: Namespaced + Serialize + Send + Sync + 'static {
 
     fn cluster(&self) -> &str;
 
-    /// Whether the resource has no status yet.
     fn is_new(&self) -> bool;
 
     /// A message that names the data left behind when the resource is deleted after its

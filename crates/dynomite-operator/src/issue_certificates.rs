@@ -51,7 +51,6 @@ pub enum CertificateError {
     /// The CA's Secret does not hold a usable CA.
     #[error("the Secret of the CA has no usable {0}")]
     Missing(&'static str),
-    /// A date is out of range.
     #[error("no date that far ahead: {0}")]
     Calendar(#[from] jiff::Error),
 }

@@ -47,7 +47,6 @@ pub struct Election {
     failing: bool,
 }
 
-/// A lease, and when it last changed.
 struct SeenLease {
     lease: Lease,
     since: Instant,
@@ -55,11 +54,9 @@ struct SeenLease {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum LeaseAction {
-    /// It does not exist.
     Create,
     /// It is free or has expired.
     Take,
-    /// It is ours.
     Renew,
     /// Another operator holds the lease.
     Leave,
@@ -78,7 +75,6 @@ impl Election {
         }
     }
 
-    /// Runs until `stop` is cancelled.
     pub async fn run(mut self, stop: CancellationToken) {
         loop {
             let round = async {
@@ -158,7 +154,6 @@ impl Election {
         Ok(RENEW_EVERY)
     }
 
-    /// Records the lease and when it last changed.
     fn note(&mut self, found: Option<Lease>) {
         self.seen = found.map(|lease| {
             let since = match &self.seen {

@@ -18,7 +18,6 @@ const NAMED: [ObjectKind; 4] = [
     ObjectKind::PodDisruptionBudget,
 ];
 
-/// The owner of a name.
 pub enum Holder {
     Nobody,
     /// This cluster, with the object of this UID.

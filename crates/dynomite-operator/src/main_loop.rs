@@ -35,15 +35,12 @@ const API_DEADLINE: Duration = Duration::from_secs(20);
 
 #[derive(Debug, thiserror::Error)]
 pub enum RunError {
-    /// No way to the API server is configured.
     #[error("no way to a Kubernetes API server is configured: {0}")]
     Config(String),
     #[error("cannot make the API client: {0}")]
     Client(#[from] kube::Error),
-    /// The metrics address cannot be listened at.
     #[error("cannot listen at {0}: {1}")]
     Listen(std::net::SocketAddr, std::io::Error),
-    /// Signals cannot be received.
     #[error("cannot receive signals: {0}")]
     Signals(std::io::Error),
     /// The operator's own image is not known.

@@ -80,7 +80,6 @@ struct FindingLabels {
     reason: String,
 }
 
-/// The labels of a node that warms up.
 #[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
 struct NodeLabels {
     namespace: String,
@@ -88,7 +87,6 @@ struct NodeLabels {
     node: String,
 }
 
-/// Tracks which cluster metrics are exported.
 #[derive(Default)]
 struct Shown {
     /// Whether another operator leads. Only the leader exports cluster metrics.
@@ -122,14 +120,12 @@ const PART_OWN: &str = "own";
 /// The time of a reconcile spent waiting for the nodes' reports.
 const PART_NODES: &str = "nodes";
 
-/// Registers a new metric, and returns it.
 fn add<M: Metric + Clone + Default>(registry: &mut Registry, name: &str, help: &str) -> M {
     let metric = M::default();
     registry.register(name, help, metric.clone());
     metric
 }
 
-/// As [`add`], for a metric with a unit.
 fn add_in<M: Metric + Clone + Default>(
     registry: &mut Registry,
     name: &str,
@@ -318,12 +314,10 @@ impl Metrics {
         ]
     }
 
-    /// Sets the number of clusters that wait for a reconcile.
     pub fn queued(&self, waiting: usize) {
         self.waiting.set(i64::try_from(waiting).unwrap_or(i64::MAX));
     }
 
-    /// Updates a cluster's metrics from its status.
     pub fn cluster(&self, key: &ClusterKey, status: &DynomiteClusterStatus) {
         let mut shown = lock(&self.shown);
         if shown.follows {
@@ -436,7 +430,6 @@ impl Metrics {
         }
     }
 
-    /// Forgets a cluster that is gone.
     pub fn forget(&self, key: &ClusterKey) {
         let labels = ClusterLabels::of(key);
         for family in self.of_clusters() {
@@ -449,7 +442,6 @@ impl Metrics {
         }
     }
 
-    /// All metrics in the text format of Prometheus.
     pub fn text(&self) -> Result<String, std::fmt::Error> {
         let mut text = String::new();
         encode(&mut text, &self.registry)?;

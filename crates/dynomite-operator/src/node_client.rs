@@ -55,17 +55,14 @@ pub enum NodeError {
     Connect(std::io::ErrorKind),
     #[error("TLS handshake failed: {0}")]
     Handshake(String),
-    /// The peer's certificate is not a node's.
     #[error("the certificate there is of {0:?}, not of a node")]
     NotANode(String),
     #[error("the connection broke")]
     Broken,
-    /// The node answered with an unexpected status.
     #[error("it answered {0}: {1}")]
     Status(StatusCode, String),
     #[error("its answer cannot be read: {0}")]
     Unreadable(String),
-    /// Another pod answered at this address.
     #[error("another pod answers at this address")]
     OtherPod,
     /// The cluster's Secret holds no usable client certificate.
@@ -80,14 +77,12 @@ fn seconds(duration: &Duration) -> String {
 /// A node's answer to a desired document.
 #[derive(Debug)]
 pub enum Assigned {
-    /// The node stored the document.
     Accepted,
     /// The node rejected the document, usually because it holds another than the
     /// operator expected.
     Conflict(String),
 }
 
-/// The identity and address of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Target {
     pub pod_uid: String,
@@ -165,7 +160,6 @@ impl NodeClient {
         Ok(report)
     }
 
-    /// Hands the node a desired document.
     pub async fn assign(
         &self,
         target: &Target,
@@ -180,7 +174,6 @@ impl NodeClient {
         }
     }
 
-    /// Sends the node the credentials of the backup stores.
     pub async fn hand_credentials(
         &self,
         target: &Target,
@@ -194,7 +187,6 @@ impl NodeClient {
         }
     }
 
-    /// Sends the node the result of a user's pending call.
     pub async fn answer_call(&self, target: &Target, answer: &CallAnswer) -> Result<(), NodeError> {
         let request = self.send(target, Method::PUT, PATH_CALLS, json(answer)?);
         match within(ASSIGN_DEADLINE, request).await? {

@@ -14,14 +14,12 @@ pub(crate) const PAUSE_MIN: Duration = Duration::from_millis(250);
 /// The longest pause between two tries.
 const PAUSE_MAX: Duration = Duration::from_secs(5);
 
-/// The result of polling a node.
 #[derive(Debug)]
 pub enum Answer {
     Report(Box<NodeReport>),
     /// The request failed at once. A starting pod refuses connections until its sidecar
     /// listens.
     Refused(String),
-    /// The request timed out.
     Hung(String),
 }
 

@@ -38,7 +38,6 @@ const ASKED_AT_ONCE: usize = 64;
 const WARNINGS: Duration = Duration::from_secs(10);
 const WARNINGS_MAX: Duration = Duration::from_mins(5);
 
-/// Everything that is known of the cluster now.
 pub async fn observe(ctx: &Context, memory: &mut Memory, cluster: &Cluster) -> Observed {
     let key = ClusterKey::of(cluster);
     let now = Instant::now();

@@ -123,7 +123,6 @@ pub struct Queue {
 }
 
 impl Queue {
-    /// Schedules a cluster's reconcile now.
     pub fn push(&self, cluster: ClusterKey, need: Priority) {
         let at = Instant::now() + DEBOUNCE;
         lock(&self.order).add(cluster, Turn { at, need });

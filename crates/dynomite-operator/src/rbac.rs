@@ -1,6 +1,5 @@
 //! The least rights the operator needs, as a table that manifests and chart are checked against.
 
-/// Where a right is needed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RuleScope {
     /// In every namespace that is served: a `ClusterRole` in cluster mode, a
@@ -12,7 +11,6 @@ pub enum RuleScope {
     Cluster,
 }
 
-/// A rule of a Role, with why it is needed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Rule {
     pub place: RuleScope,

@@ -101,7 +101,6 @@ fn is_seen(ctx: &Context, key: &ClusterKey, resource: &DynomiteCluster) -> bool 
     ctx.watches.has_listed(&key.namespace) && (leaves || !ctx.watches.hides(key))
 }
 
-/// Turns a panic into an error.
 async fn guarded<T>(
     work: impl Future<Output = Result<T, ReconcileError>>,
 ) -> Result<T, ReconcileError> {

@@ -42,7 +42,6 @@ pub enum Went {
     Failed,
     /// No actions, but the plan waits for something.
     Waited,
-    /// No actions and no waits.
     Settled,
 }
 
@@ -89,7 +88,6 @@ impl Pace {
         self.settled
     }
 
-    /// How long the status has been unchanged.
     pub fn unchanged_for(&self, now: Instant) -> Duration {
         self.changed_at
             .map_or(Duration::ZERO, |at| now.duration_since(at))

@@ -31,7 +31,6 @@ const PATIENCE: Duration = Duration::from_mins(1);
 /// The operator's load, which stretches a cluster's intervals.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Crowd {
-    /// The number of clusters.
     pub rings: usize,
     /// The number of clusters that are not as declared.
     pub in_need: usize,

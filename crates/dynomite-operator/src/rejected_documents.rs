@@ -13,7 +13,6 @@ pub struct Refusals {
 }
 
 impl Refusals {
-    /// Counts a rejection.
     pub fn note(&mut self, pod_uid: &str, why: &str) {
         if self.pod_uid != pod_uid {
             *self = Self {
@@ -25,7 +24,6 @@ impl Refusals {
         why.clone_into(&mut self.why);
     }
 
-    /// Whether the rejections came from this pod.
     pub fn is_of(&self, pod_uid: Option<&str>) -> bool {
         pod_uid == Some(self.pod_uid.as_str())
     }

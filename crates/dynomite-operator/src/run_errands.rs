@@ -50,7 +50,6 @@ impl Default for Errands {
 }
 
 impl Errands {
-    /// The state of each errand, for the planner.
     pub fn states(&mut self, now: Timestamp) -> BTreeMap<String, ErrandState> {
         let mut states = BTreeMap::new();
         for (id, (state, attempt)) in &mut self.by_id {
@@ -157,10 +156,8 @@ impl<B: ErrandBucket, W: Fn() + Send> ErrandBucket for Guarded<B, W> {
 
 /// A bucket behind the route of a node.
 pub struct NodeBucket {
-    /// The client for the nodes of the cluster.
     pub client: Arc<NodeClient>,
     pub target: Target,
-    /// The bucket.
     pub place: BackupPlace,
 }
 

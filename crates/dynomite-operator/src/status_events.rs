@@ -12,7 +12,6 @@ pub(crate) const NODE_EVENTS_MAX: usize = 8;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum EventReason {
     TokensAssigned,
-    /// Every node is ready.
     Ready,
     /// A node that was ready is not.
     NodeLost,
@@ -21,7 +20,6 @@ pub enum EventReason {
     NodeFailed,
     /// A node has a problem; the message names its reason.
     NodeFinding,
-    /// A node's problem has ended.
     NodeFindingOver,
     /// A node has tried its own remedy.
     NodeRemedy,
@@ -31,14 +29,11 @@ pub enum EventReason {
     AvailableAgain,
     /// The operator needs a person's help to continue.
     Stalled,
-    /// The operator continues after a stall.
     GoesOn,
     /// A remote datacenter does not answer the request for its description.
     RemoteUnanswered,
     RemoteAnswers,
-    /// `spec.paused` was set.
     Paused,
-    /// `spec.paused` was removed.
     Resumed,
 }
 

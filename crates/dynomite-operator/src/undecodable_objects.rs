@@ -28,7 +28,6 @@ pub struct Decoded<K>(pub Result<K, Box<Undecodable>>);
 pub struct Undecodable {
     /// Its namespace, name, UID and version, and no more.
     pub metadata: ObjectMeta,
-    /// The cluster it belongs to.
     pub cluster: Option<ClusterKey>,
     /// Whether it is a backup or restore that has not begun. The cluster can then be
     /// reconciled without it.

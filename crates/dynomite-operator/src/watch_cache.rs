@@ -19,7 +19,6 @@ use crate::undecodable_objects::Undecodable;
 /// a deleted object back.
 pub(crate) const DELETED_UIDS_MAX: usize = 1024;
 
-/// Which `DynomiteCluster` something belongs to.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ClusterKey {
     /// The namespace of the cluster and of everything that belongs to it.
@@ -48,7 +47,6 @@ impl ClusterKey {
         })
     }
 
-    /// The key of a `DynomiteCluster`.
     pub fn of_self<K: Resource>(object: &K) -> Option<Self> {
         Self::named_by(object, object.meta().name.as_ref()?)
     }
@@ -65,16 +63,13 @@ impl std::fmt::Display for ClusterKey {
     }
 }
 
-/// The effect of a watch event on the cache.
 #[derive(Clone, Debug)]
 pub enum Change<K> {
-    /// The object is new or different.
     Applied(Arc<K>),
     Deleted(Arc<K>),
 }
 
 impl<K> Change<K> {
-    /// The object as it is, or as it last was.
     pub fn object(&self) -> &Arc<K> {
         match self {
             Self::Applied(object) | Self::Deleted(object) => object,
@@ -85,7 +80,6 @@ impl<K> Change<K> {
 /// `(namespace, name)`; the namespace is empty for kinds without one.
 type ObjectKey = (String, String);
 
-/// All watched objects of one kind.
 pub struct Index<K> {
     cluster_of: fn(&K) -> Option<ClusterKey>,
     pack: fn(&K) -> serde_json::Result<Vec<u8>>,
@@ -106,7 +100,6 @@ struct Inner {
     changes: u64,
 }
 
-/// A compressed object with its UID and version.
 #[derive(Clone)]
 struct CachedObject {
     uid: Option<String>,
@@ -155,7 +148,6 @@ impl<K: Resource<DynamicType = ()> + Clone> Index<K> {
         held.iter().filter_map(|held| self.unpacked(held)).collect()
     }
 
-    /// Every object, by namespace and name.
     pub fn all(&self) -> Vec<Arc<K>> {
         let held: Vec<CachedObject> = self.read().objects.values().cloned().collect();
         held.iter().filter_map(|held| self.unpacked(held)).collect()
@@ -166,7 +158,6 @@ impl<K: Resource<DynamicType = ()> + Clone> Index<K> {
         self.read().changes
     }
 
-    /// Every cluster that an object belongs to.
     pub fn clusters(&self) -> Vec<ClusterKey> {
         let inner = self.read();
         inner.by_cluster.keys().map(|key| (**key).clone()).collect()

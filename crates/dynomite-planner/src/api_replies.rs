@@ -55,7 +55,6 @@ pub enum TrialVerdict {
     NotPossible(String),
 }
 
-/// An eviction that a disruption budget has refused.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EvictionRefused {
     pub pod_uid: String,
@@ -66,7 +65,6 @@ pub struct EvictionRefused {
 /// A field of an object of ours that somebody else writes too.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Contest {
-    /// How often it was changed back.
     pub times: u32,
     pub at: Timestamp,
 }

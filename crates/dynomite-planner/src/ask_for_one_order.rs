@@ -10,7 +10,6 @@ use crate::pod_status::may_run;
 use crate::ring::{Node, Ring};
 use crate::spec_validation::Cluster;
 
-/// Why the nodes are not asked for one order.
 enum Unwanted<'a> {
     Classical,
     SingleRack,
@@ -57,7 +56,6 @@ fn is_unaware(node: &Node<'_>) -> bool {
         || node.engine().is_some_and(|engine| engine.order.is_none())
 }
 
-/// The order for the desired documents.
 pub(crate) fn desired(cluster: &Cluster, ring: &Ring<'_>) -> DesiredWriteOrder {
     if !is_wanted(cluster, ring) {
         return DesiredWriteOrder::Classical;
@@ -77,7 +75,6 @@ pub(crate) fn leads(node: &Node<'_>) -> bool {
     facts(node).is_some_and(|it| it.role == OrderRole::Leader)
 }
 
-/// The report of a node's engine on the order.
 pub(crate) fn facts<'n>(node: &'n Node<'_>) -> Option<&'n OrderFacts> {
     node.engine()?.order.as_ref()
 }

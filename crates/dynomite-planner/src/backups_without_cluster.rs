@@ -18,7 +18,6 @@ pub enum Orphaned<Status> {
     Stays,
     /// The cluster may still be created until this time.
     Waits(Timestamp),
-    /// It gets this status.
     Fails(Status),
 }
 

@@ -9,7 +9,6 @@ use crate::spec_validation::Cluster;
 /// Where pods see the volumes of local stores.
 pub const DIR_BACKUPS: &str = "/backups";
 
-/// The place of the store with this name, or of the first store.
 pub(crate) fn named_or_first(
     cluster: &Cluster,
     observed: &Observed,
@@ -86,13 +85,11 @@ pub(crate) fn place_with(
     })
 }
 
-/// Why a place is not known.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum NoPlace {
     /// `spec.backup` is absent.
     NoStores,
     NoSuchStore(String),
-    /// The credentials are unknown.
     Credentials(String),
 }
 

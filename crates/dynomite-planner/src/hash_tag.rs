@@ -35,18 +35,15 @@ struct RecordedPlacement {
     hash_tag: Option<String>,
 }
 
-/// The ring's hash function.
 pub(crate) fn hash(cluster: &Cluster) -> &str {
     let declared = cluster.engine.settings.get("hash");
     declared.map_or("murmur", String::as_str)
 }
 
-/// The tag that the spec names.
 pub(crate) fn declared(cluster: &Cluster) -> Option<&String> {
     cluster.engine.settings.get(SETTING)
 }
 
-/// The text of [`PLACEMENT_KEY`].
 pub(crate) fn record_text(cluster: &Cluster, tag: Option<&str>) -> String {
     let placement = RecordedPlacement {
         format: FORMAT,
@@ -118,7 +115,6 @@ fn marked(cluster: &Cluster, observed: &Observed) -> Option<String> {
     claimed.or(cluster.status_hash_tag.as_ref()).cloned()
 }
 
-/// The tag on a claim.
 pub(crate) fn on_claim(claim: &PersistentVolumeClaim) -> Option<&String> {
     claim.annotations().get(ANNOTATION_HASH_TAG)
 }

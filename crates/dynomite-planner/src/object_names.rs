@@ -27,7 +27,6 @@ impl Cluster {
         format!("{}-{rack}", self.id.name)
     }
 
-    /// The name of a node, which is its pod's name.
     pub fn node_name(&self, rack: &str, ordinal: usize) -> String {
         Self::pod_of_set(&self.rack_name(rack), ordinal)
     }
@@ -108,7 +107,6 @@ impl Cluster {
         format!("{}-nodes", self.id.name)
     }
 
-    /// The host name of the Service for clients.
     pub(crate) fn client_host(&self) -> String {
         let (id, domain) = (&self.id, &self.spec.cluster_domain);
         format!("{}.{}.svc.{domain}", self.client_service(), id.namespace)
@@ -142,7 +140,6 @@ impl Cluster {
         format!("{}.{value}", self.id.name)
     }
 
-    /// The domain in which the nodes' host names lie.
     pub fn nodes_domain(&self) -> String {
         format!(
             "{}.{}.svc.{}",

@@ -85,7 +85,6 @@ pub(crate) fn name_taken(
     Notice::new(weight, "NameTaken", message)
 }
 
-/// Whether the controlling owner has this UID.
 pub(crate) fn owned_by(metadata: &ObjectMeta, uid: &str) -> bool {
     controller_uid(metadata) == Some(uid)
 }

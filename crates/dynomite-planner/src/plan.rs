@@ -63,27 +63,22 @@ impl Plan {
     }
 }
 
-/// An action and where it comes from.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Planned {
-    /// The step that decided it.
     pub step: StepName,
     pub action: Action,
     /// Why, for people.
     pub why: String,
 }
 
-/// A wait and where it comes from.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Waiting {
     pub step: StepName,
     pub wait: Wait,
 }
 
-/// The steps of a plan, in their order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum StepName {
-    /// The cluster is being deleted.
     Delete,
     /// Certificates, token record, Services, disruption budget, `StatefulSet`s.
     Provision,
@@ -110,7 +105,6 @@ pub enum StepName {
     /// Calls of people by the old REST.
     Answer,
     Restore,
-    /// Backups.
     Snapshot,
     Compare,
 }
@@ -279,7 +273,6 @@ pub enum Action {
     /// if that action fails.
     Event {
         kind: EventKind,
-        /// `CamelCase`, documented.
         reason: &'static str,
         message: String,
     },
@@ -359,7 +352,6 @@ impl Action {
         }
     }
 
-    /// Turns an eviction into a deletion.
     #[must_use]
     pub fn without_budgets(self) -> Self {
         match self {
@@ -392,7 +384,6 @@ impl Action {
 /// server refuses a patch that seems to reorder containers.
 pub type ByContainer = Vec<(String, ResourceRequirements)>;
 
-/// The CPU and memory of a pod's containers.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
 pub struct Resources {
     /// The init containers, native sidecars among them.
@@ -415,17 +406,13 @@ pub struct Certificates {
     /// Whether to make a new CA; else the one in the Secret signs.
     pub new_ca: bool,
     pub node_secret: String,
-    /// Whether to issue a new certificate for the nodes.
     pub new_node: bool,
-    /// The DNS names in the nodes' certificate.
     pub dns_names: Vec<String>,
     /// The Secret of the certificate with which people speak to nodes.
     pub admin_secret: String,
-    /// Whether to issue a new certificate for people.
     pub new_admin: bool,
 }
 
-/// How an Event is shown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum EventKind {
     Normal,
@@ -453,23 +440,14 @@ pub enum Object {
 /// The kinds of objects that are applied or deleted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ObjectKind {
-    /// `apps/v1`.
     StatefulSet,
-    /// `v1`.
     Service,
-    /// `v1`.
     ConfigMap,
-    /// `policy/v1`.
     PodDisruptionBudget,
-    /// `v1`.
     PersistentVolumeClaim,
-    /// `v1`.
     Pod,
-    /// `v1`.
     Secret,
-    /// `dynomite.io/v1alpha1`.
     DynomiteBackup,
-    /// `dynomite.io/v1alpha1`.
     DynomiteRestore,
 }
 
@@ -515,7 +493,6 @@ impl Object {
     }
 }
 
-/// The results of a plan's actions.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Outcome {
     pub failures: Vec<Failure>,

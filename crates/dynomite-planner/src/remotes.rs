@@ -30,11 +30,9 @@ pub const REMOTE_NODES_MAX: usize = 512;
 /// The required end of a `describe` URL's path, so that the URL cannot request anything else.
 const PATH_END: &str = "/admin/cluster_describe";
 
-/// A remote datacenter with a `describe` URL.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Remote {
     pub name: String,
-    /// The URL from the spec.
     pub url: DescribeUrl,
     /// Its last known nodes, from the status.
     pub last: Vec<Peer>,
@@ -45,7 +43,6 @@ pub struct Remote {
 pub struct Described {
     /// Its nodes by the last good answer, if there was one.
     pub nodes: Option<Vec<Peer>>,
-    /// Why the last request failed.
     pub trouble: Option<String>,
 }
 
@@ -126,7 +123,6 @@ pub(crate) fn remotes(
     remotes
 }
 
-/// The nodes of a datacenter as the status lists them.
 pub(crate) fn last_known(status: Option<&DynomiteClusterStatus>, datacenter: &str) -> Vec<Peer> {
     let known = status.iter().flat_map(|status| &status.remote_datacenters);
     let nodes = known
@@ -154,7 +150,6 @@ pub(crate) fn peers(cluster: &Cluster, observed: &Observed) -> Option<Vec<Peer>>
     Some(peers)
 }
 
-/// Whether the nodes of a remote datacenter are still unknown.
 pub(crate) fn are_unknown(cluster: &Cluster, observed: &Observed) -> bool {
     let mut remotes = cluster.remotes.iter();
     remotes.any(|remote| nodes(remote, observed).is_none())

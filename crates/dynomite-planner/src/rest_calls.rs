@@ -28,7 +28,6 @@ use crate::step::Step;
 enum Reply {
     /// Create the object, and answer in a later pass.
     Make(Action),
-    /// Answer with this object.
     There {
         object: &'static str,
         name: String,
@@ -82,12 +81,10 @@ pub(crate) fn asks_for_restore(ring: &Ring<'_>) -> bool {
     waiting(ring).any(|(_, call)| matches!(call.wish, Wish::Restore { .. }))
 }
 
-/// Whether an object was made for this call.
 fn is_of(object: &impl ResourceExt, call: &Call) -> bool {
     object.annotations().get(ANNOTATION_CALL) == Some(&call.id)
 }
 
-/// Marks an object as made for this call.
 fn mark(object: &mut impl ResourceExt, call: &Call) {
     let annotations = object.annotations_mut();
     annotations.insert(ANNOTATION_CALL.to_owned(), call.id.clone());

@@ -118,7 +118,6 @@ fn store_fault(name: &str, value: &str, persistence: Persistence) -> Option<Stri
     (!right).then(|| format!("its value must be {wanted}, not {value:?}"))
 }
 
-/// Whether the spec and the defaults select our engine.
 pub(crate) fn runs_our_engine(spec: &DynomiteClusterSpec, defaults: &Defaults) -> bool {
     spec.dynomite.image.is_none() && defaults.engine_image == defaults.sidecar_image
 }

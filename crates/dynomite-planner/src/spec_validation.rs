@@ -38,12 +38,9 @@ pub struct Defaults {
     pub knows_same_zone: bool,
 }
 
-/// A validated `DynomiteCluster`.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Cluster {
-    /// Its namespace, name and UID.
     pub id: ClusterRef,
-    /// Its `metadata.generation`.
     pub generation: i64,
     pub created: Option<Timestamp>,
     pub deleting: bool,
@@ -60,17 +57,13 @@ pub struct Cluster {
     pub restore_asked: Option<String>,
     /// The ring for which a person asks to rebuild the backup objects, by annotation.
     pub catalog_asked: Option<String>,
-    /// The keys of all its annotations.
     pub annotation_keys: Vec<String>,
     /// A digest of all its annotations. A change makes the operator read the Secrets of access.
     pub annotations_digest: String,
     /// The last handled time of each schedule, from the status.
     pub schedules_heeded: BTreeMap<String, Timestamp>,
-    /// The refresh, from the status.
     pub refreshed: Option<RefreshStatus>,
-    /// Since when the status says that the ring has served.
     pub served_since: Option<Timestamp>,
-    /// The racks that count for a quorum, from the status.
     pub status_quorum_racks: Vec<String>,
     /// The tokens the status holds, by node name.
     pub status_tokens: BTreeMap<String, Token>,
@@ -83,11 +76,9 @@ pub struct Cluster {
     pub racks: Vec<DeclaredRack>,
     /// The tokens of each rack by ordinal, by the spec or by the formula.
     pub tokens: Vec<Token>,
-    /// Whether the spec names the tokens.
     pub tokens_given: bool,
     /// The seeds of remote datacenters.
     pub remote_peers: Vec<Peer>,
-    /// The remote datacenters that have a `describe` URL.
     pub remotes: Vec<Remote>,
     /// How many replicas must agree.
     pub consistency: ReadWriteConsistency,
@@ -100,9 +91,7 @@ pub struct Cluster {
     pub health: HealthSettings,
     /// How many nodes may copy at once.
     pub max_parallel: usize,
-    /// Where the data lies.
     pub storage: StorageSpec,
-    /// Defaults from the operator's installation.
     pub defaults: Defaults,
     /// The spec, for fields that go into objects unchanged.
     pub spec: DynomiteClusterSpec,
@@ -115,12 +104,10 @@ pub struct DeclaredRack {
     pub zone: Option<String>,
 }
 
-/// An invalid field of a resource.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {
     /// The field, such as `spec.racks[1].name`.
     pub field: String,
-    /// The problem and its remedy.
     pub message: String,
 }
 
@@ -275,13 +262,11 @@ impl Cluster {
         self.spec.paused
     }
 
-    /// Whether the ring's first data comes from a backup.
     pub(crate) fn begins_with_backup(&self) -> bool {
         let bootstrap = self.spec.bootstrap.as_ref();
         bootstrap.is_some_and(|bootstrap| bootstrap.restore_from.is_some())
     }
 
-    /// The command that sets an annotation on this resource.
     pub(crate) fn annotate_command(&self, key: &str, value: &str) -> String {
         kubectl::annotate("dyn", &self.id.name, &self.id.namespace, key, value)
     }
@@ -298,7 +283,6 @@ impl Cluster {
         self.store.persistence != Persistence::None
     }
 
-    /// Whether each node has a volume claim.
     pub fn has_volumes(&self) -> bool {
         self.storage.medium == StorageMedium::Volume
     }

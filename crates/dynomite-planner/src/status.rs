@@ -139,7 +139,6 @@ impl StatusInput<'_> {
         node.ready() || self.calm.kept(node).is_some()
     }
 
-    /// Whether every declared node serves.
     fn all_serve(&self) -> bool {
         self.ring.nodes.iter().all(|node| self.serves(node))
     }

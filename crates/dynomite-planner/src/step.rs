@@ -16,7 +16,6 @@ use crate::wait_reasons::Wait;
 /// How often a running backup, restore, verification or errand is checked.
 const POLL: SignedDuration = SignedDuration::from_secs(1);
 
-/// The input of a step.
 pub(crate) struct Pass<'a> {
     pub(crate) cluster: &'a Cluster,
     pub(crate) observed: &'a Observed,
@@ -47,14 +46,12 @@ impl Pass<'_> {
     }
 }
 
-/// The decisions of a step.
 #[derive(Default)]
 pub(crate) struct Step {
     pub(crate) actions: Vec<(Action, String)>,
     pub(crate) waits: Vec<Wait>,
     pub(crate) wake_at: Option<Timestamp>,
     pub(crate) held_racks: Vec<String>,
-    /// The ids of the errands that the step orders.
     pub(crate) errands: std::collections::BTreeSet<String>,
     pub(crate) stop: bool,
 }
@@ -64,7 +61,6 @@ impl Step {
         self.actions.push((action, why.into()));
     }
 
-    /// Adds an action unless the step has it already.
     pub(crate) fn act_once(&mut self, action: Action, why: impl Into<String>) {
         if self.actions.iter().all(|(earlier, _)| *earlier != action) {
             self.act(action, why);
@@ -107,7 +103,6 @@ impl Step {
         }
     }
 
-    /// Plans a write of a backup's status.
     pub(crate) fn write_backup(
         &mut self,
         backup: &DynomiteBackup,
@@ -118,7 +113,6 @@ impl Step {
         self.act(Action::WriteBackup { seen, status }, why);
     }
 
-    /// Plans to send a node its desired document.
     pub(crate) fn assign(&mut self, address: &str, desired: NodeDesired, why: &str) {
         let assign = Action::Assign {
             node: desired.node.name.clone(),

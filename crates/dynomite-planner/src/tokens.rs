@@ -43,12 +43,10 @@ pub(crate) fn unreadable(cluster: &Cluster, why: String) -> Wait {
     Wait::TokenRecordUnreadable { name, why }
 }
 
-/// Reads [`LastServed`] from the token record.
 pub(crate) fn last_served(cluster: &Cluster, observed: &Observed) -> Option<LastServed> {
     serde_json::from_str(entry(cluster, observed, LAST_SERVED_KEY)?).ok()
 }
 
-/// Tokens by node name.
 pub type TokenRecord = BTreeMap<String, Token>;
 
 /// The tokens of a ring, and any conflict between their records.
@@ -64,7 +62,6 @@ pub struct Tokens {
     pub problem: Option<Wait>,
 }
 
-/// A recorded token and its source.
 struct Recorded {
     node: String,
     ordinal: usize,

@@ -48,7 +48,6 @@ impl Notice {
         Self::new(Weight::AsksPerson, reason, message)
     }
 
-    /// Makes the notice a finding of this node.
     pub(crate) fn about(mut self, node: &str) -> Self {
         self.node = Some(node.to_owned());
         self

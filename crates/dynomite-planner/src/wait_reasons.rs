@@ -14,7 +14,6 @@ use crate::wait_notice::{Notice, Weight};
 pub enum Wait {
     /// A wait with the step's own reason and message.
     Notice(Notice),
-    /// `spec.paused`.
     Paused,
     BackingUp {
         backup: String,
@@ -22,7 +21,6 @@ pub enum Wait {
     /// A restore exchanges the ring's data.
     Restoring {
         restore: String,
-        /// How far it is.
         message: String,
         /// Whether the message asks a person, and nothing goes on before.
         for_person: bool,
@@ -43,7 +41,6 @@ pub enum Wait {
         why: String,
     },
     TokenRecordUnreadable {
-        /// Name of the `ConfigMap`.
         name: String,
         why: String,
     },
@@ -84,13 +81,11 @@ pub enum Wait {
         node: String,
         /// One word, `CamelCase`.
         reason: &'static str,
-        /// The remedy.
         message: String,
     },
     /// A pod is coming up.
     Starting {
         node: String,
-        /// Why it is not ready.
         message: String,
     },
     /// The ring has never served and its nodes are not all there yet.
@@ -124,14 +119,12 @@ pub enum Wait {
     },
     /// No replica of a token has proven data, and a person decides.
     NoProvenReplica(Box<Lost>),
-    /// A node may not leave, and why.
     MayNotLeave {
         node: String,
         refusal: LeaveRefusal,
     },
     /// A rack left the spec, and the others cannot do without it yet.
     RackStays {
-        /// Its `StatefulSet`.
         set: String,
         refusal: LeaveRefusal,
     },
@@ -164,7 +157,6 @@ pub enum Wait {
         /// The node that compared them.
         node: String,
         keys: u64,
-        /// Whether such keys are repaired.
         repairs: bool,
     },
     /// A node could not be compared with its replicas.
@@ -202,7 +194,6 @@ pub enum Wait {
     /// A pod is being given other resources.
     Resizing {
         node: String,
-        /// How far it is.
         message: String,
     },
     /// A store is to have less memory than its data takes.
@@ -214,7 +205,6 @@ pub enum Wait {
     },
     /// A volume was told to grow and has not yet.
     VolumeGrowing {
-        /// Its claim.
         claim: String,
         from: String,
         to: String,

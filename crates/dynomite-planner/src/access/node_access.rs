@@ -13,7 +13,6 @@ use crate::wait_notice::Notice;
 /// The entry of the record in its Secret.
 pub(super) const RECORD_ENTRY: &str = "record.json";
 
-/// A ring's access, as it is recorded.
 #[derive(Clone, Debug, Default)]
 pub(crate) enum RingAccess {
     /// The ring has no record and needs none.
@@ -21,7 +20,6 @@ pub(crate) enum RingAccess {
     Open,
     /// The spec asks for passwords or TLS, and there is no record yet.
     Unrecorded,
-    /// The record cannot be used, and why.
     Unknown(String),
     /// The record, and what it tells the nodes.
     Recorded(Box<(AccessRecord, NodeAccess)>),
@@ -165,7 +163,6 @@ fn holds_access(report: &NodeReport) -> bool {
     held_id(report).is_some_and(|id| !id.is_empty())
 }
 
-/// A few of many names.
 pub(super) fn some_of(names: &[String]) -> String {
     const SHOWN: usize = 4;
     match names.split_at_checked(SHOWN) {

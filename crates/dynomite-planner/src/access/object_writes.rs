@@ -20,13 +20,10 @@ pub struct AccessWrite {
     pub name: SourceName,
     /// Its version; `None` if it did not exist.
     pub seen: Option<AsSeen>,
-    /// The metadata that it gets.
     pub metadata: ObjectMeta,
-    /// The content that it gets.
     pub content: Content,
 }
 
-/// The new content of an object.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Content {
     /// A Secret with exactly these entries.
@@ -37,7 +34,6 @@ pub enum Content {
     /// A Secret with a new certificate by the ring's CA, for these host names and addresses.
     Certificate(Vec<String>),
     Spec(Value),
-    /// The object is deleted.
     Nothing,
 }
 

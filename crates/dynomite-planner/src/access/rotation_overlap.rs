@@ -26,7 +26,6 @@ const FORMAT: u32 = 1;
 /// How many overlaps may run at once. The oldest ends early if there are more.
 const MAX_OVERLAPS: usize = 256;
 
-/// The state of a ring's access.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct AccessRecord {
@@ -41,7 +40,6 @@ pub(crate) struct AccessRecord {
     overlaps: Vec<Overlap>,
     /// The certificate that the nodes show.
     pub(super) serving: Option<ServerCertificate>,
-    /// Whether the nodes refuse peers without TLS.
     pub(super) peer_tls_required: bool,
 }
 
@@ -139,7 +137,6 @@ impl AccessRecord {
         self.published != self.wanted_binding()
     }
 
-    /// When each overlap ends.
     pub(super) fn overlap_ends(&self) -> impl Iterator<Item = Timestamp> + '_ {
         self.overlaps
             .iter()

@@ -11,16 +11,11 @@ use serde_json::Value;
 use crate::observed::Seen;
 use crate::spec_validation::Cluster;
 
-/// The kinds of objects that are read by name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum SourceKind {
-    /// `v1`.
     Secret,
-    /// `v1`.
     ConfigMap,
-    /// `networking.k8s.io/v1`.
     NetworkPolicy,
-    /// `cert-manager.io/v1`.
     Certificate,
 }
 
@@ -48,7 +43,6 @@ impl std::fmt::Display for SourceName {
     }
 }
 
-/// An object as it was read.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct SourceObject {
     /// Its metadata, without annotations of others: `kubectl apply` copies the content there.
@@ -63,7 +57,6 @@ pub struct SourceObject {
     pub spec: Value,
 }
 
-/// The facts of a certificate that matches its key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CertificateFacts {
     pub not_before: Timestamp,
@@ -97,7 +90,6 @@ impl AccessSources {
 }
 
 impl Cluster {
-    /// Whether the spec asks for passwords or TLS.
     pub fn has_access(&self) -> bool {
         self.spec.access.is_some() || self.spec.tls.is_some()
     }

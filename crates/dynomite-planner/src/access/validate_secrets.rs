@@ -36,7 +36,6 @@ pub(super) struct Goal {
     pub(super) netflix: Option<NetflixEncryption>,
 }
 
-/// A further user.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct UserLine {
     /// Its line of an `aclfile`, with hashes for passwords.

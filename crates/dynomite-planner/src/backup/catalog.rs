@@ -38,7 +38,6 @@ const OBJECTS: usize = 500;
 const AT_ONCE: usize = 50;
 const NAME_MAX: usize = 253;
 
-/// The next status of an imported backup.
 pub(crate) fn import(
     view: &BackupView<'_>,
     backup: &DynomiteBackup,

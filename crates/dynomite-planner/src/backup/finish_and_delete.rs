@@ -90,7 +90,6 @@ pub(crate) fn finish(view: &BackupView<'_>, status: &mut DynomiteBackupStatus, s
     }
 }
 
-/// Builds the manifest from the entries of the tokens.
 fn manifest(view: &BackupView<'_>, status: &DynomiteBackupStatus) -> Result<Manifest, String> {
     let cluster = view.cluster;
     let mut snapshots = Vec::new();
@@ -229,7 +228,6 @@ pub(crate) fn needs_finalizer(backup: &DynomiteBackup) -> bool {
         && imported_directory(backup).is_none()
 }
 
-/// Sets the finalizer of a backup, or takes it off.
 pub(crate) fn set_finalizer(backup: &DynomiteBackup, step: &mut Step) {
     let name = backup.name_any();
     let present = backup::needs_finalizer(backup);

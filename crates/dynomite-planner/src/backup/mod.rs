@@ -67,7 +67,6 @@ pub(crate) use verify::{end as end_scratch, is_refuted, verify};
 pub(crate) use schedule::for_status;
 pub use schedule::{Due, due};
 
-/// The input of all decisions about backups.
 pub(crate) struct BackupView<'a> {
     pub(crate) cluster: &'a Cluster,
     pub(crate) observed: &'a Observed,
@@ -106,7 +105,6 @@ impl<'a> BackupView<'a> {
 pub(crate) struct Busy {
     /// How many nodes take snapshots.
     nodes: usize,
-    /// The tokens of these nodes.
     tokens: BTreeSet<Token>,
 }
 
@@ -125,7 +123,6 @@ fn sorted(backups: &BTreeMap<String, DynomiteBackup>) -> Vec<&DynomiteBackup> {
     backups
 }
 
-/// The status of a backup, empty when it has none.
 pub(crate) fn status_of(backup: &DynomiteBackup) -> DynomiteBackupStatus {
     backup.status.clone().unwrap_or_default()
 }
@@ -167,7 +164,6 @@ pub fn backups_need_stores(cluster: &Cluster, backups: &BTreeMap<String, Dynomit
         || retention_errand::is_wanted(&sorted(backups))
 }
 
-/// The status of a backup after this pass.
 pub(crate) fn advance(
     view: &BackupView<'_>,
     backup: &DynomiteBackup,

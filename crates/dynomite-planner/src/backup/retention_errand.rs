@@ -47,7 +47,6 @@ fn wanted<'a>(backups: &[&'a DynomiteBackup]) -> Vec<&'a DynomiteBackup> {
     open.map(|(backup, _)| backup).collect()
 }
 
-/// Whether retention has something to do.
 pub(super) fn is_wanted(backups: &[&DynomiteBackup]) -> bool {
     !wanted(backups).is_empty()
 }

@@ -17,12 +17,9 @@ use crate::plan::Action;
 use crate::spec_validation::Cluster;
 use crate::step::Step;
 
-/// The next action of a schedule.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Due {
-    /// A backup now, for this time.
     Now(Timestamp),
-    /// Nothing before this time.
     Later(Timestamp),
     /// The schedule is suspended, or no time ever matches.
     Never,

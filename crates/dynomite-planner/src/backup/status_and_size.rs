@@ -5,7 +5,6 @@ use dynomite_api::crd::{
 };
 use jiff::Timestamp;
 
-/// Sets phase, reason, message and the conditions.
 pub(crate) fn set_phase(
     status: &mut DynomiteBackupStatus,
     phase: BackupPhase,

@@ -59,10 +59,8 @@ const REFUTES: [&str; 9] = [
 /// The reason when either the key is wrong or the backup is damaged.
 const NOT_DECRYPTED: &str = "NotDecrypted";
 
-/// The reason and message of a failed verification.
 struct Rejection(String, String);
 
-/// Whether a backup is being verified now.
 pub(super) fn is_verified_now(backup: &DynomiteBackup) -> bool {
     let verification = of(backup);
     backup.metadata.deletion_timestamp.is_none()
@@ -225,7 +223,6 @@ fn end_scratch(view: &BackupView<'_>, current: Option<&DynomiteBackup>, step: &m
     end(pod, step);
 }
 
-/// Deletes the scratch pod.
 pub(crate) fn end(pod: &k8s_openapi::api::core::v1::Pod, step: &mut Step) {
     if pod.metadata.deletion_grace_period_seconds == Some(0) {
         return;

@@ -36,7 +36,6 @@ pub(crate) use template_origin::changes_template;
 pub(crate) use token_record::token_record;
 pub(crate) use trial_pod::successor;
 
-/// Labels or annotations.
 pub(crate) type Pairs = BTreeMap<String, String>;
 
 pub(crate) fn pairs<const N: usize>(list: [(&str, &str); N]) -> Pairs {

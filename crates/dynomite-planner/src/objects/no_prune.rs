@@ -30,7 +30,6 @@ pub(crate) fn annotations_for(seen: &ObjectMeta) -> Pairs {
     wanted
 }
 
-/// The annotations that an existing object lacks.
 pub(crate) fn missing(seen: &ObjectMeta) -> Pairs {
     let mut wanted = annotations();
     wanted.retain(|key, _| !seen.annotations.iter().any(|all| all.contains_key(key)));

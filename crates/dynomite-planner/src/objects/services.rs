@@ -64,7 +64,6 @@ pub(crate) fn single_stack_notice(cluster: &Cluster, ring: &Ring<'_>) -> Option<
     })
 }
 
-/// The common part of the Services for clients.
 fn for_clients(cluster: &Cluster, rack: Option<&str>) -> ServiceSpec {
     let declared = cluster.spec.service.as_ref();
     ServiceSpec {

@@ -25,9 +25,7 @@ use crate::{digest, settings};
 /// Digests of a template and of its inputs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct TemplateOrigin {
-    /// The inputs from the spec.
     inputs: String,
-    /// The template.
     template: String,
     /// The templates that the operator makes of [`REFERENCE`]. The first release did not record it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -123,13 +121,11 @@ impl TemplateOrigin {
         }
     }
 
-    /// The value of the annotation.
     pub(crate) fn text(&self) -> String {
         // A struct of strings always serialises.
         serde_json::to_string(self).unwrap_or_default()
     }
 
-    /// Reads the annotation of a `StatefulSet`.
     fn recorded(set: &StatefulSet) -> Option<Self> {
         let text = set.annotations().get(ANNOTATION_TEMPLATE)?;
         serde_json::from_str(text).ok()

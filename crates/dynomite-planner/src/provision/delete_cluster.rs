@@ -10,7 +10,6 @@ use crate::spec_validation::Cluster;
 use crate::step::{Pass, Step};
 use crate::wait_reasons::Wait;
 
-/// Whether deleting the cluster deletes its volumes.
 pub(crate) fn clears_volumes(cluster: &Cluster) -> bool {
     cluster.has_volumes() && cluster.storage.retention == Retention::Delete
 }

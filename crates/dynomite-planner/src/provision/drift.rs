@@ -10,13 +10,11 @@ use crate::quantity;
 pub struct FieldDifference {
     /// Its path, such as `spec.template.spec.containers[store].image`.
     pub field: String,
-    /// The wanted value.
     pub ours: String,
     /// The observed value; empty if the field is absent.
     pub seen: String,
 }
 
-/// Whether `seen` holds everything that `ours` says.
 pub fn holds(ours: &impl Serialize, seen: &impl Serialize) -> bool {
     differences(ours, seen).is_empty()
 }

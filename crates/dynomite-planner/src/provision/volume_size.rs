@@ -23,20 +23,17 @@ pub(crate) fn reached(
     reached.or(Some(largest))
 }
 
-/// The size of the largest volume that a ring has.
 fn largest(ring: &Ring<'_>) -> Option<Quantity> {
     let claims = ring.nodes.iter().filter_map(|node| node.claim);
     let sizes = claims.filter_map(|claim| has(claim).or_else(|| asks(claim)));
     sizes.max_by_key(|size| quantity::parse(&size.0)).cloned()
 }
 
-/// The size that a volume has.
 pub(crate) fn has(claim: &PersistentVolumeClaim) -> Option<&Quantity> {
     let capacity = claim.status.as_ref()?.capacity.as_ref()?;
     capacity.get("storage")
 }
 
-/// The size that a claim asks for.
 pub(crate) fn asks(claim: &PersistentVolumeClaim) -> Option<&Quantity> {
     let requests = claim.spec.as_ref()?.resources.as_ref()?.requests.as_ref()?;
     requests.get("storage")

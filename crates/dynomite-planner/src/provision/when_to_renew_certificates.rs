@@ -8,7 +8,6 @@ use crate::plan::{Action, Certificates, ObjectKind};
 use crate::step::{Pass, Step};
 use crate::wait_reasons::Wait;
 
-/// Issues the certificates that are missing or due.
 pub(crate) fn certificates(pass: &Pass<'_>, step: &mut Step) {
     let cluster = pass.cluster;
     let observed = pass.observed;

@@ -29,7 +29,6 @@ const MINUTES: SignedDuration = SignedDuration::from_mins(2);
 /// The state of the data on a replica's volume. All times are by the operator's clock.
 #[derive(Clone, Debug)]
 pub(crate) struct Volume<'a> {
-    /// The replica.
     pub(crate) node: &'a str,
     /// Since when the data had been proven; `None` where nobody noted it.
     pub(crate) since: Option<Timestamp>,
@@ -43,18 +42,15 @@ pub(crate) struct Volume<'a> {
     pub(crate) complete: bool,
     /// The account of its writes.
     pub(crate) received: Option<&'a Received>,
-    /// Keys of its store.
     pub(crate) keys: u64,
 }
 
 impl<'a> Volume<'a> {
-    /// The writes of the volume, by coordinator.
     fn sources(&self) -> &'a BTreeMap<String, Source> {
         static NONE: BTreeMap<String, Source> = BTreeMap::new();
         self.received.map_or(&NONE, Received::sources)
     }
 
-    /// Its position in the order of its token.
     fn position(&self) -> Option<OrderPosition> {
         self.received?.position
     }
@@ -66,14 +62,12 @@ pub(crate) struct Freshest<'a> {
     pub(crate) basis: Basis,
 }
 
-/// How the freshest data was found.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Basis {
     /// It lacks no write that another replica has noted.
     AllWrites,
     /// Each replica lacks writes, and this replica lacks the fewest, with their number.
     FewestMissing(u64),
-    /// It took the last write.
     LastWrite,
 }
 
@@ -116,7 +110,6 @@ pub(crate) fn freshest<'a>(volumes: &[Volume<'a>]) -> Option<Freshest<'a>> {
     })
 }
 
-/// A volume with its position in the order.
 type Placed<'v, 'a> = (&'v Volume<'a>, OrderPosition);
 
 /// The volumes with their positions, if all positions can be compared.
@@ -129,7 +122,6 @@ fn in_one_history<'v, 'a>(volumes: &[&'v Volume<'a>]) -> Option<Vec<Placed<'v, '
     placed.collect()
 }
 
-/// The replica with the highest position.
 fn highest<'a>(placed: &[Placed<'_, 'a>]) -> Option<Freshest<'a>> {
     let has_all = |own: &&Placed<'_, 'a>| placed.iter().all(|other| has_as_much(own, other));
     let candidates = placed.iter().filter(has_all);

@@ -91,7 +91,6 @@ fn time_limit(pass: &Pass<'_>) -> SignedDuration {
     SignedDuration::from_secs(i64::from(pass.cluster.spec.recovery.wait_seconds)).max(GRACE)
 }
 
-/// The wait for a merge.
 pub(super) fn notice(pass: &Pass<'_>, leader: &Node<'_>) -> Notice {
     let message = format!(
         "each node of token {} lacks some writes: {} takes them from the others and then serves, after {} s at most (spec.recovery.waitSeconds)",

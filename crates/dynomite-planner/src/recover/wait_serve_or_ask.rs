@@ -39,7 +39,6 @@ use crate::warm_up::{accepted_by_person, may_get_proof};
 /// The wait for a missing replica if a majority has every acknowledged write.
 pub(super) const GRACE: SignedDuration = SignedDuration::from_secs(30);
 
-/// Kind, reason and message of an Event.
 type EventText = (EventKind, &'static str, String);
 
 /// The decision about a token without a proven replica.
@@ -50,7 +49,6 @@ enum Decision<'r, 'a> {
     Waits(Option<Notice>, Timestamp),
     /// This replica takes values from the others first, at most until this time.
     Merges(&'r Node<'a>, CompareOrder, Timestamp),
-    /// A person decides.
     Asks(Lost),
 }
 
@@ -90,7 +88,6 @@ pub(crate) fn grant(pass: &Pass<'_>, node: &Node<'_>) -> Option<Grant> {
     })
 }
 
-/// The order of a merge, for a node that takes part in it.
 pub(crate) fn merge_order(pass: &Pass<'_>, node: &Node<'_>) -> Option<CompareOrder> {
     let Decision::Merges(_, order, _) = outcome(pass, node.token)? else {
         return None;

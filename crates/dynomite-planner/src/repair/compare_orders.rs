@@ -12,7 +12,6 @@ use crate::step::{Pass, Step};
 use crate::steps::node_documents;
 use crate::wait_reasons::Wait;
 
-/// Hands out and withdraws orders, and reports the results.
 pub(crate) fn order_and_report(pass: &Pass<'_>) -> Step {
     let mut step = Step::default();
     let next = pass.compared;

@@ -67,7 +67,6 @@ pub(super) struct Replicas<'r, 'a> {
     pub(super) scattered: Option<String>,
 }
 
-/// Decides what is compared now.
 pub(crate) fn next(
     cluster: &Cluster,
     observed: &Observed,
@@ -112,7 +111,6 @@ pub(super) fn choose(
     of.round(ordered.fold(after, u64::max))
 }
 
-/// Whether a backup runs for a token that `of` selects.
 pub(super) fn is_taken(observed: &Observed, of: impl Fn(Token) -> bool) -> bool {
     let statuses = observed.backups.values().flat_map(|backup| &backup.status);
     let mut tokens = statuses.flat_map(|status| &status.tokens);
@@ -176,7 +174,6 @@ impl Replicas<'_, '_> {
         }
     }
 
-    /// The leader's current or last round.
     pub(super) fn last(&self) -> Option<&CompareRound> {
         self.said.first()?.last.as_ref()
     }
@@ -242,7 +239,6 @@ pub(super) fn after(at: Timestamp, pause: SignedDuration) -> Timestamp {
     at.checked_add(pause).unwrap_or(Timestamp::MAX)
 }
 
-/// The comparison order for a node.
 pub(crate) fn order(
     cluster: &Cluster,
     ring: &Ring<'_>,
@@ -268,12 +264,10 @@ pub(crate) fn ended<'n>(node: &'n Node<'_>) -> Option<&'n CompareRound> {
     last.finished_at.is_some().then_some(last)
 }
 
-/// How many keys still differ according to a node's report.
 pub(crate) fn differing_keys(node: &Node<'_>) -> u64 {
     report_of(node).map_or(0, |said| said.left)
 }
 
-/// Why a node could not compare its token.
 pub(crate) fn failed<'n>(node: &'n Node<'_>) -> Option<&'n str> {
     let broken = ended(node)?.broken.as_ref()?;
     (!PASSING.contains(&broken.reason.as_str())).then_some(&broken.message)

@@ -12,7 +12,6 @@ use crate::{pod_status, safety};
 /// How long a node may be silent before a person is asked.
 pub(super) const SILENCE: SignedDuration = SignedDuration::from_mins(5);
 
-/// Asks a person about a node that has been silent for long.
 pub(super) fn ask_about_silence(pass: &Pass<'_>, node: &Node<'_>, step: &mut Step) {
     let Some(pod) = node.pod.filter(|_| node.report.is_err()) else {
         return;

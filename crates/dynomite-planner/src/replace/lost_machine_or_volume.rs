@@ -66,7 +66,6 @@ pub(super) fn claim_is_gone(pass: &Pass<'_>, node: &Node<'_>, pod: &Pod) -> bool
     pod_status::host(pod).is_none() && age(pod, pass.now).is_some_and(|age| age >= HOST_GRACE)
 }
 
-/// Why a node is to be replaced, if it is.
 pub(super) fn cause(pass: &Pass<'_>, node: &Node<'_>) -> Option<Cause> {
     let request = request(node);
     if request == Some(true) {

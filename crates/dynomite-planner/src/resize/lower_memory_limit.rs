@@ -41,7 +41,6 @@ pub(super) fn give(
     step.act(Action::normal("PodResized", message), why);
 }
 
-/// Whether a limit of memory becomes smaller.
 fn shrinks(node: &Node<'_>, wanted: &Resources) -> bool {
     let memory = |of: &ResourceRequirements| {
         let limit = of.limits.as_ref()?.get("memory")?;

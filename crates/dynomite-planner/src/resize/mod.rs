@@ -44,7 +44,6 @@ pub(crate) const REVISION: &str = "controller-revision-hash";
 /// How a pod fits its rack's template.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Fit {
-    /// It is as it should be.
     Same,
     /// It can be resized to these resources; with a digest of the template's resources.
     Resize(Resources, String),
@@ -188,7 +187,6 @@ impl Resources {
         }
     }
 
-    /// The CPU and memory of a pod's containers.
     pub fn of(spec: Option<&PodSpec>) -> Self {
         let of = |list: &[Container]| {
             let given = list.iter().filter_map(|c| {

@@ -23,11 +23,9 @@ use super::parts_to_load::{NoSource, Source, does_not_fit, range, run, token_loa
 use super::target_ring_and_scope::wish;
 use crate::step::Step;
 
-/// The files that a restore names.
 pub(super) enum FileSource<'a> {
     /// The keys of files from any Redis or Valkey.
     Plain(Vec<&'a str>),
-    /// A backup of Dynomite-manager.
     Manager(&'a ManagerBackup),
 }
 
@@ -101,7 +99,6 @@ pub(super) fn source(
     })
 }
 
-/// The name of the files in the status.
 fn name(named: &FileSource<'_>, files: &[RestoreFileStatus]) -> String {
     let first = files.first().map_or("", |file| &file.key);
     match (named, files.len()) {

@@ -75,7 +75,6 @@ const DATA_LOST: &str = "DataLost";
 /// The reason of a restore that cannot be rolled back.
 const NO_WAY_BACK: &str = "NoWayBack";
 
-/// The input of all decisions about restores.
 pub(crate) struct RestoreView<'a> {
     pub(crate) cluster: &'a Cluster,
     pub(crate) observed: &'a Observed,
@@ -150,12 +149,10 @@ fn hand_credentials(view: &RestoreView<'_>, status: &DynomiteRestoreStatus, step
     }
 }
 
-/// Whether this pod was chosen to load the token.
 fn chosen_is(token: &RestoreTokenStatus, node: &Node<'_>) -> bool {
     !token.pod_uid.is_empty() && token.node == node.name && token.pod_uid == node.pod_uid()
 }
 
-/// The status of the token that this pod loads.
 fn chosen<'s>(
     status: &'s DynomiteRestoreStatus,
     node: &Node<'_>,

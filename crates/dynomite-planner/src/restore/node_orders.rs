@@ -21,11 +21,8 @@ pub(crate) struct Terms {
     /// Whether the restore alone decides about the node's data. Permissions and comparisons do not
     /// apply then.
     pub(crate) decides: bool,
-    /// Keeps the node out of service.
     pub(crate) hold: Option<Hold>,
-    /// The data to load.
     pub(crate) order: Option<RestoreOrder>,
-    /// The revoked proof.
     pub(crate) distrust: Option<Distrust>,
     /// The names of the allowed donors; any node when absent.
     pub(crate) donors: Option<Vec<String>>,
@@ -118,7 +115,6 @@ pub(crate) fn left_held(ring: &Ring<'_>, node: &Node<'_>, report: &NodeReport) -
     })
 }
 
-/// How far a node goes with the restore.
 fn goal(
     ring: &Ring<'_>,
     status: &DynomiteRestoreStatus,
@@ -142,7 +138,6 @@ fn goal(
     }
 }
 
-/// Whether a node stays out of service.
 fn stays_out(
     view: &RestoreView<'_>,
     status: &DynomiteRestoreStatus,

@@ -26,9 +26,7 @@ use crate::ring::Node;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Data {
-    /// The data from before the restore.
     Old,
-    /// The restored data.
     New,
     /// No valid data. The node's next proof shows which data it gets.
     None,

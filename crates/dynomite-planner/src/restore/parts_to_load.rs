@@ -32,7 +32,6 @@ pub(crate) struct Source {
     pub(crate) id: String,
     /// The prefix of the backup's keys; empty for files without a manifest.
     pub(crate) directory: String,
-    /// Files without a manifest.
     pub(crate) files: Vec<RestoreFileStatus>,
     /// The time of the data, if known. It has no later writes.
     pub(crate) as_of: Option<Timestamp>,
@@ -82,7 +81,6 @@ pub(crate) enum NoSource {
     Pending(String),
     /// The ring is changing to the backup's hash tag, with this message.
     TakesHashTag(String),
-    /// The search has failed, with this reason and message.
     Never(String, String),
 }
 

@@ -9,7 +9,6 @@ pub(crate) fn phase(restore: &DynomiteRestore) -> RestorePhase {
     phase.unwrap_or(RestorePhase::Pending)
 }
 
-/// The changes of a restore's phase.
 pub(crate) trait Phases {
     /// Sets phase, reason, message and the conditions. A new phase restarts all time limits.
     fn set_phase(&mut self, phase: RestorePhase, reason: &str, message: &str, now: Timestamp);

@@ -86,7 +86,6 @@ pub(crate) fn refresh_status(
     })
 }
 
-/// The refresh as a backup schedule.
 fn schedule(spec: &RefreshSpec) -> BackupSchedule {
     BackupSchedule {
         name: REFRESH.to_owned(),
@@ -131,13 +130,11 @@ fn of_refresh<'a>(cluster: &Cluster, observed: &'a Observed) -> Vec<&'a Dynomite
     all
 }
 
-/// The time that a restore is for.
 fn time_of(restore: &DynomiteRestore) -> Option<Timestamp> {
     let text = restore.annotations().get(ANNOTATION_SCHEDULED_FOR)?;
     text.parse().ok()
 }
 
-/// The last handled time.
 fn last_handled(cluster: &Cluster, observed: &Observed) -> Option<Timestamp> {
     let known = cluster.refreshed.as_ref().map(|status| status.last.0);
     let made = of_refresh(cluster, observed)

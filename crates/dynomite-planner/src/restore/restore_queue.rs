@@ -57,7 +57,6 @@ pub(crate) fn queued<'a>(
         .collect()
 }
 
-/// Whether a restore was asked for before a backup.
 pub(super) fn is_older(restore: &DynomiteRestore, backup: &DynomiteBackup) -> bool {
     restore.metadata.creation_timestamp < backup.metadata.creation_timestamp
 }

@@ -2,7 +2,6 @@
 
 use dynomite_api::crd::{DynomiteRestoreStatus, RestoreTokenStatus};
 
-/// The activity of a token's node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum TokenState {
     Waiting,
@@ -37,7 +36,6 @@ impl TokenState {
     }
 }
 
-/// Typed access to the state in a status.
 pub(super) trait Stateful {
     /// An unknown name counts as `Waiting`.
     fn state(&self) -> TokenState;

@@ -176,12 +176,10 @@ impl Levels {
         }
     }
 
-    /// The writes that a node lacks, if it is behind.
     pub fn behind(&self, node: &str) -> Option<&Behind> {
         self.behind.get(node)
     }
 
-    /// All nodes that are behind, by name.
     pub fn all_behind(&self) -> impl Iterator<Item = (&String, &Behind)> {
         self.behind.iter()
     }

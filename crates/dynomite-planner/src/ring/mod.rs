@@ -46,26 +46,20 @@ pub struct Ring<'a> {
     pub leaving: Vec<Node<'a>>,
     /// The tokens, and any conflict between their records.
     pub tokens: Tokens,
-    /// Since when the ring has served, if it has.
     pub served_since: Option<Timestamp>,
     /// Which nodes have missed writes that their replicas have.
     pub levels: Levels,
-    /// Which racks count for a quorum.
     pub counted: Counted,
-    /// The ring's passwords, users and TLS.
     pub(crate) access: RingAccess,
 }
 
-/// A node and its observed state.
 pub struct Node<'a> {
-    /// Its name, which is its pod's.
     pub name: String,
     pub rack: Cow<'a, DeclaredRack>,
     /// Its number within the rack.
     pub ordinal: usize,
     pub token: Token,
     pub host: String,
-    /// Its rack's `StatefulSet`.
     pub set: Option<&'a StatefulSet>,
     pub pod: Option<&'a Pod>,
     pub claim: Option<&'a PersistentVolumeClaim>,
@@ -78,7 +72,6 @@ pub struct Node<'a> {
 }
 
 impl<'a> Ring<'a> {
-    /// Joins what is declared with what is seen.
     pub fn new(cluster: &'a Cluster, observed: &'a Observed) -> Self {
         let tokens = tokens::resolve(cluster, observed);
         let mut nodes = Vec::new();
@@ -179,7 +172,6 @@ impl<'a> Node<'a> {
         }
     }
 
-    /// The node's report, if the node answers.
     pub(crate) fn heard(&self) -> Option<&'a NodeReport> {
         self.report.as_ref().ok().copied()
     }
@@ -244,7 +236,6 @@ impl<'a> Node<'a> {
         status.pod_ip.as_deref().filter(|ip| !ip.is_empty())
     }
 
-    /// Whether the pod is leaving.
     pub fn terminating(&self) -> bool {
         self.pod
             .is_some_and(|pod| pod.metadata.deletion_timestamp.is_some())
@@ -378,7 +369,6 @@ impl<'a> Node<'a> {
         self.store_is_broken() || self.finds(&[FINDING_STORE_HANGS])
     }
 
-    /// Whether the node reports one of these findings.
     fn finds(&self, reasons: &[&str]) -> bool {
         let mut findings = self.report.iter().flat_map(|report| &report.findings);
         findings.any(|finding| reasons.contains(&finding.reason.as_str()))

@@ -28,7 +28,6 @@ pub(super) enum Standing {
     Unsure,
 }
 
-/// The verdict on one replica.
 pub(super) struct Judged<'n> {
     pub(super) node: &'n str,
     pub(super) standing: Standing,

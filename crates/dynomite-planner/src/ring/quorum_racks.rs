@@ -27,7 +27,6 @@ use crate::wait_notice::Notice;
 /// The names of racks, in alphabetical order.
 pub(crate) type Racks = Vec<String>;
 
-/// Which racks count.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Counted {
     /// The lists that engines use or are about to use. Empty if the engines count every rack.
@@ -38,7 +37,6 @@ pub struct Counted {
     pub unaware: Option<String>,
 }
 
-/// The list of quorum racks that a node reports.
 enum ReportedList<'a> {
     /// No engine runs there, and none will start with an old list.
     Nothing,
@@ -146,7 +144,6 @@ impl Counted {
         })
     }
 
-    /// How many racks count.
     pub(crate) fn racks(&self, cluster: &Cluster) -> usize {
         let longest = self.in_use.iter().map(Vec::len).max();
         longest.unwrap_or(cluster.racks.len())
@@ -242,11 +239,9 @@ fn runs(ring: &Ring<'_>, rack: &str) -> bool {
 /// The replicas of a token that count, and how many of them a quorum needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Headroom {
-    /// Replicas that are ready.
     pub ready: usize,
     /// Replicas that are ready, or silent with a ready pod.
     pub at_best: usize,
-    /// How many the consistency needs.
     pub required: usize,
 }
 

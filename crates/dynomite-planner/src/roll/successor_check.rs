@@ -41,7 +41,6 @@ pub(crate) enum Successor<'a> {
     Refused,
 }
 
-/// The last trial of a node's next pod.
 pub(crate) fn last_result<'a>(pass: &'a Pass<'_>, node: &Node<'_>) -> Successor<'a> {
     if pass.observed.replies.trials.is_none() {
         return Successor::Comes(None);

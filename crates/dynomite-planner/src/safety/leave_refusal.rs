@@ -8,11 +8,7 @@ use dynomite_api::contract::{FINDING_SETTING_REFUSED, FINDING_STORE_FULL};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LeaveRefusal {
     /// Another node is not ready: one at a time.
-    OtherNodeDown {
-        other: String,
-        /// Why it is not ready.
-        message: String,
-    },
+    OtherNodeDown { other: String, message: String },
     /// A node of the same token is copying its data.
     PeerWarmingUp { peer: String },
     /// A node has missed writes and is to be renewed first.
@@ -27,7 +23,6 @@ pub enum LeaveRefusal {
     NoHeadroom {
         /// Ready replicas without this one.
         ready: usize,
-        /// How many the consistency levels need.
         required: usize,
     },
     /// Its data would not survive the restart, and there is no replica.
@@ -50,7 +45,6 @@ pub enum LeaveRefusal {
 }
 
 impl LeaveRefusal {
-    /// One word for conditions.
     pub(crate) fn reason(&self) -> &'static str {
         match self {
             Self::OtherNodeDown { .. } => "OtherNodeDown",

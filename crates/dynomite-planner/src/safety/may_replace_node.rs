@@ -5,15 +5,19 @@ use super::{LeaveRefusal, may_leave};
 use crate::ring::{Node, Ring};
 use crate::spec_validation::Cluster;
 
-/// Why a node is replaced.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Cause {
     /// A person asked for it; `forced` accepts any loss.
-    Asked { forced: bool },
+    Asked {
+        forced: bool,
+    },
     /// Its pod was on a Kubernetes node that is gone; the volume may be anywhere.
-    HostGone { host: String },
-    /// Its volume is lost, and how.
-    VolumeLost { how: String },
+    HostGone {
+        host: String,
+    },
+    VolumeLost {
+        how: String,
+    },
     /// Its claim is terminating or gone. A new pod gets a new claim.
     ClaimGone,
 }

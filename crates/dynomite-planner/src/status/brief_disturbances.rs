@@ -77,7 +77,6 @@ impl<'a> Calm<'a> {
         !self.kept.is_empty()
     }
 
-    /// Why a node is not ready.
     pub(super) fn lacks(&self, node: &Node<'_>) -> String {
         if self.unplaced.contains(&node.name) {
             "its pod waits for a place on a Kubernetes node".to_owned()
@@ -88,7 +87,6 @@ impl<'a> Calm<'a> {
         }
     }
 
-    /// The waits as the status shows them.
     pub(super) fn waits(&self, waits: &[Waiting]) -> Vec<Waiting> {
         let shown = waits.iter().filter_map(|waiting| {
             let wait = self.softened(&waiting.wait)?;

@@ -251,7 +251,6 @@ impl StatusInput<'_> {
         })
     }
 
-    /// The failures of those actions.
     pub(super) fn failures(&self) -> impl Iterator<Item = &crate::plan::Failure> {
         let failures = self.outcome.failures.iter();
         failures.filter(|failure| !leaves_ring_unchanged(failure.step))

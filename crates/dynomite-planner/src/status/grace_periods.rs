@@ -44,7 +44,6 @@ impl GracePeriods {
         }
     }
 
-    /// When the next grace period ends.
     pub fn next(&self, now: Timestamp) -> Option<Timestamp> {
         let ends = self.since.values();
         let ends = ends.filter_map(|(since, limit)| since.checked_add(*limit).ok());

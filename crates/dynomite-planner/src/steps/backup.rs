@@ -14,7 +14,6 @@ use crate::restore;
 use crate::step::{Pass, Step};
 use crate::wait_reasons::Wait;
 
-/// Advances the backups of the ring.
 pub(super) fn snapshot(pass: &Pass<'_>) -> Step {
     let mut step = Step::default();
     let mut view = BackupView::new(pass.cluster, pass.observed, pass.ring, pass.now);
@@ -118,7 +117,6 @@ pub(super) fn write(backup: &DynomiteBackup, status: DynomiteBackupStatus, step:
     }
 }
 
-/// The Event for a new phase.
 fn event_for(
     name: &str,
     before: &DynomiteBackupStatus,

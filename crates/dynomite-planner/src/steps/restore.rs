@@ -14,7 +14,6 @@ use crate::step::{Pass, Step};
 use crate::wait_reasons::Wait;
 use crate::{recover, warm_up};
 
-/// Advances the restores of the ring.
 pub(super) fn restore(pass: &Pass<'_>) -> Step {
     let mut step = Step::default();
     for settled in pass.observed.restores.values() {
@@ -102,7 +101,6 @@ pub(super) fn write(
     }
 }
 
-/// The Event for a new phase.
 fn event_for(
     name: &str,
     before: Option<&DynomiteRestoreStatus>,

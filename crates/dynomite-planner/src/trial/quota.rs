@@ -10,13 +10,10 @@ use super::{Obstacle, field_of};
 use crate::quantity;
 use crate::quantity::NANO;
 
-/// The relevant facts of a `ResourceQuota`.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct QuotaSeen {
     pub name: String,
-    /// Its limits.
     pub hard: BTreeMap<String, Quantity>,
-    /// The namespace's usage.
     pub used: BTreeMap<String, Quantity>,
 }
 

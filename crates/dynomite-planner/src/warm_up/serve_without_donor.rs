@@ -9,7 +9,6 @@ use crate::ring::{Node, Ring};
 use crate::step::Pass;
 use crate::{recover, tokens};
 
-/// The permission a node gets now.
 pub(crate) fn grant(pass: &Pass<'_>, node: &Node<'_>) -> Option<Grant> {
     permission(pass, node).or_else(|| recover::grant(pass, node))
 }
