@@ -248,6 +248,8 @@ pub enum Event {
     /// The names of the nodes that do not know this node's address, or did not answer.
     Introduced(OrderId, Vec<String>),
     Failed(OrderId, String),
+    /// The volume has no room for the store's files beside a copy.
+    NoRoomToKeep(OrderId, String),
     SettingRefused(OrderId, SettingFault, String),
     /// The configuration files were written, or could not be written.
     Rendered(Result<(), NotRendered>),

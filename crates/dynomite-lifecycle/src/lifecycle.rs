@@ -149,6 +149,11 @@ impl Lifecycle {
                     self.failed(now, &order, why);
                 }
             }
+            Event::NoRoomToKeep(id, why) => {
+                if self.answered(id) == Some(Order::KeepFiles) {
+                    self.no_room_to_keep(&why);
+                }
+            }
             Event::SettingRefused(id, fault, why) => {
                 if let Some(Order::StoreSetting { name, value }) = self.answered(id) {
                     self.setting_refused(&name, &value, fault, &why);

@@ -138,7 +138,7 @@ impl Lifecycle {
             Order::Record(_) => self.record_failed(now, &why),
             Order::Expose => self.exposed_failed(now, &why),
             Order::SetAside => self.files_not_set_aside(now, &why),
-            Order::KeepFiles => self.files_not_kept(&why),
+            Order::KeepFiles => self.files_not_moved(now, &why),
             // The store did not reject the setting itself. It is tried again at the store's next
             // start.
             Order::StoreSetting { name, value } => {

@@ -253,6 +253,24 @@ fn files_that_may_hold_more_than_the_copy_are_kept_aside() {
     }
 }
 
+#[test]
+fn no_copy_replaces_files_that_could_not_be_moved_aside() {
+    let mut world = serving();
+    world.steps(100);
+    world.ring.accepted = Some(world.now());
+    world.moves_fail = true;
+    world.pod_is_replaced();
+    let has_failed = |world: &World| world.outline().message.contains("input/output error");
+    for _ in 0..2 {
+        world.until("the move fails", has_failed);
+        world.until("the store starts again", |world| !has_failed(world));
+        assert_eq!(world.outline().proof.kind, ProofKind::Unproven);
+    }
+    world.moves_fail = false;
+    world.until_ready();
+    assert!(world.kept.is_some());
+}
+
 /// Otherwise the donor's data would look superseded, and the donor would be renewed in turn.
 #[test]
 fn a_copy_of_older_data_forgets_that_its_own_data_was_accepted() {

@@ -169,7 +169,7 @@ impl Lifecycle {
             return (NodePhase::Held, why, None);
         }
         if !self.store_process.is_up() {
-            if let Some(why) = self.spoilt_why() {
+            if let Some(why) = self.spoilt_why().or_else(|| self.failed_move_why()) {
                 return (NodePhase::Failed, why, None);
             }
             return process_position(&self.store_process);

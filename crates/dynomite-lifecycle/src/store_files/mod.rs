@@ -11,4 +11,6 @@ pub(crate) struct StoreFiles {
     /// Present while the store cannot load its files.
     pub(crate) unloadable: Option<UnloadableFiles>,
     keep_aside: KeepAside,
+    /// Why the files could not be kept aside, and when the store starts again.
+    failed_move: Option<(String, jiff::Timestamp)>,
 }

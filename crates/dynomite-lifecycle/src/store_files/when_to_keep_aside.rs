@@ -8,6 +8,8 @@
 //! a donor answers, accepted after this node had ended -> the store ends -> its files are moved -> copy
 //!                                                                 no room `-> copy over them
 //! ```
+//!
+//! After any other failure of the move, the store starts with its files, and the warm-up tries again.
 
 use std::time::Duration;
 
@@ -15,10 +17,14 @@ use jiff::Timestamp;
 
 use crate::effect::Order;
 use crate::event::ProcessName;
+use crate::health::readiness::Why;
 use crate::lifecycle::Lifecycle;
 use crate::reason;
+use crate::time::after;
 
 const STORE_GRACE: Duration = Duration::from_secs(20);
+/// How long the store stays down after a failed move. Each try restarts the store.
+const PAUSE: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum KeepAside {
@@ -29,8 +35,8 @@ pub(crate) enum KeepAside {
     Wanted,
     /// The store is stopped, and its files are moved.
     Moves,
-    /// The move failed, so the copy replaces the files.
-    Failed,
+    /// The volume has no room, so the copy replaces the files.
+    NoRoom,
 }
 
 impl Lifecycle {
@@ -50,7 +56,7 @@ impl Lifecycle {
             .is_some_and(|since| since < accepted);
         let donor_has_all =
             was_compared && account.complete && self.files.keep_aside != KeepAside::Wanted;
-        began_before && !donor_has_all && self.files.keep_aside != KeepAside::Failed
+        began_before && !donor_has_all && self.files.keep_aside != KeepAside::NoRoom
     }
 
     /// Remembers a merge or a stuck store until the data is proven again. The operator does not
@@ -65,7 +71,7 @@ impl Lifecycle {
                 .any(|found| stuck.contains(&found.reason.as_str()))
         };
         self.files.keep_aside = match (self.files.keep_aside, self.proof()) {
-            (KeepAside::Wanted | KeepAside::Failed, Some(_)) => KeepAside::Nothing,
+            (KeepAside::Wanted | KeepAside::NoRoom, Some(_)) => KeepAside::Nothing,
             (KeepAside::Nothing, None) if merges || is_stuck() => KeepAside::Wanted,
             (keeping, _) => keeping,
         };
@@ -81,8 +87,9 @@ impl Lifecycle {
 
     /// Stops the store and orders its files moved. Returns whether the store must stay down.
     pub(crate) fn keep_files(&mut self, now: Timestamp) -> bool {
+        self.files.failed_move.take_if(|(_, until)| *until <= now);
         if self.files.keep_aside != KeepAside::Moves {
-            return false;
+            return self.files.failed_move.is_some();
         }
         if self.stop(now, ProcessName::Store, STORE_GRACE) && self.store_process.is_down() {
             self.order(now, Order::KeepFiles);
@@ -102,9 +109,23 @@ impl Lifecycle {
         self.remedied(now, reason::FILES_KEPT, message.to_owned());
     }
 
-    /// The volume has no room for the files beside a copy.
-    pub(crate) fn files_not_kept(&mut self, why: &str) {
-        self.files.keep_aside = KeepAside::Failed;
+    pub(crate) fn files_not_moved(&mut self, now: Timestamp, why: &str) {
+        self.files.keep_aside = KeepAside::Wanted;
+        let message = format!(
+            "no copy begins, because the store's files may hold unique writes and cannot be moved \
+             aside ({why}): check the data volume, or replace the node to give those writes up"
+        );
+        self.note(true, reason::FILES_KEPT, message.clone());
+        self.files.failed_move = Some((message, after(now, PAUSE)));
+    }
+
+    pub(crate) fn failed_move_why(&self) -> Option<Why> {
+        let (message, _) = self.files.failed_move.as_ref()?;
+        Some((reason::FILES_KEPT, message.clone()))
+    }
+
+    pub(crate) fn no_room_to_keep(&mut self, why: &str) {
+        self.files.keep_aside = KeepAside::NoRoom;
         let message = format!("the store's files cannot be kept beside a copy: {why}");
         self.note(true, reason::FILES_KEPT, message);
     }

@@ -126,6 +126,7 @@ pub struct World {
     /// The engine answers, but takes no other state.
     pub engine_deaf: bool,
     pub disk_full: bool,
+    pub moves_fail: bool,
     /// The store cannot load its files.
     pub files_spoilt: bool,
     /// The further settings in the store's file.
@@ -327,6 +328,7 @@ impl World {
             link_stands: false,
             engine_deaf: false,
             disk_full: false,
+            moves_fail: false,
             files_spoilt: false,
             file: BTreeMap::new(),
             kept: None,

@@ -21,7 +21,8 @@ impl World {
                 self.record = *record;
             }
             Order::Expose | Order::SavePrevious { .. } => {}
-            Order::KeepFiles if self.disk_full => return failed("no room"),
+            Order::KeepFiles if self.disk_full => return Event::NoRoomToKeep(id, "no room".to_owned()),
+            Order::KeepFiles if self.moves_fail => return failed("input/output error"),
             Order::KeepFiles => {
                 assert!(self.store.is_none(), "files are moved from under a store");
                 self.kept = self.files.replace(BTreeSet::new());

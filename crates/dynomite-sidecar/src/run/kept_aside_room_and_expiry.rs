@@ -4,6 +4,7 @@
 //! that directory.
 
 use std::fs;
+use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
 use dynomite_api::contract::{NodeReport, SnapshotState};
@@ -37,10 +38,25 @@ pub(super) fn keep(site: &Site, now: Timestamp) -> Result<(), DiskError> {
     if free.saturating_add(older) < needed {
         return Err(DiskError::NoRoom { needed, free });
     }
-    remove(&aside).map_err(failed)?;
-    fs::create_dir_all(&aside).map_err(failed)?;
-    fs::rename(&store, aside.join(now.strftime(NAME).to_string())).map_err(failed)?;
-    fs::create_dir_all(&store).map_err(failed)
+    let set = aside.join(now.strftime(NAME).to_string());
+    match fs::create_dir_all(&aside).and_then(|()| fs::rename(&store, &set)) {
+        Err(error) if error.kind() == ErrorKind::StorageFull => {
+            return Err(DiskError::NoRoom { needed, free });
+        }
+        moved => moved.map_err(failed)?,
+    }
+    // The older set goes only now, or a failed move would lose both.
+    let sets = fs::read_dir(&aside).into_iter().flatten().flatten();
+    for older in sets.map(|it| it.path()).filter(|it| *it != set) {
+        if let Err(error) = remove(&older) {
+            tracing::error!(path = %older.display(), %error, "cannot remove kept files");
+        }
+    }
+    // A second try would replace the set with an empty directory, so this is no failure.
+    if let Err(error) = fs::create_dir_all(&store) {
+        tracing::error!(path = %store.display(), %error, "cannot create the store's directory");
+    }
+    Ok(())
 }
 
 /// Removes the kept files after a newer backup of this node, when they are too old, or when the
@@ -71,17 +87,18 @@ pub(super) fn release(site: &Site, report: &NodeReport) {
     }
 }
 
-/// When the current set was moved aside.
+/// When the newest set was moved aside.
 fn kept_since(aside: &Path) -> Option<Timestamp> {
-    let mut sets = fs::read_dir(aside).ok()?.flatten();
-    let name = sets.find_map(|set| set.file_name().into_string().ok())?;
-    let text = name.replace('Z', "+0000");
-    Timestamp::strptime("%Y%m%dT%H%M%S%z", text).ok()
+    let times = fs::read_dir(aside).ok()?.flatten().filter_map(|set| {
+        let text = set.file_name().to_str()?.replace('Z', "+0000");
+        Timestamp::strptime("%Y%m%dT%H%M%S%z", text).ok()
+    });
+    times.max()
 }
 
-fn remove(aside: &Path) -> std::io::Result<()> {
+fn remove(aside: &Path) -> io::Result<()> {
     match fs::remove_dir_all(aside) {
-        Err(error) if error.kind() != std::io::ErrorKind::NotFound => Err(error),
+        Err(error) if error.kind() != ErrorKind::NotFound => Err(error),
         _ => Ok(()),
     }
 }
@@ -94,6 +111,19 @@ mod tests {
 
     fn at(second: i64) -> Timestamp {
         Timestamp::from_second(second).expect("in range")
+    }
+
+    #[test]
+    fn a_failed_move_leaves_the_older_set() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let site = super::super::tests::site_in(directory.path());
+        fs::write(site.store_dir().join("dump.rdb"), "older").expect("can be written");
+        keep(&site, at(1000)).expect("there is room");
+        fs::remove_dir(site.store_dir()).expect("is empty");
+        let failed = keep(&site, at(2000));
+        assert!(matches!(failed, Err(DiskError::Move { .. })), "{failed:?}");
+        let older = site.data_dir.join("kept-aside/19700101T001640Z/dump.rdb");
+        assert!(older.exists());
     }
 
     #[test]

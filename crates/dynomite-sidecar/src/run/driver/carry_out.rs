@@ -85,10 +85,12 @@ impl Driver {
             // Only quick renames, which must finish before the store can start again.
             Order::SetAside => return Some(answer(id, set_aside(&self.site, now))),
             Order::KeepFiles => {
-                return Some(answer(
-                    id,
-                    kept_aside_room_and_expiry::keep(&self.site, now),
-                ));
+                return Some(match kept_aside_room_and_expiry::keep(&self.site, now) {
+                    Err(full @ DiskError::NoRoom { .. }) => {
+                        Event::NoRoomToKeep(id, full.to_string())
+                    }
+                    outcome => answer(id, outcome),
+                });
             }
             Order::Record(record) => self
                 .disk_requests
