@@ -1,6 +1,6 @@
 //! Keeps a store's old files for a while, because the copy that replaced them may lack some writes.
 //!
-//! At most one set lies in `kept-aside/<time>` on the data volume. To read it, start a store in
+//! A set lies in `kept-aside/<time>` on the data volume. To read it, start a store in
 //! that directory.
 
 use std::fs;
@@ -55,6 +55,26 @@ pub(super) fn keep(site: &Site, now: Timestamp) -> Result<(), DiskError> {
     // A second try would replace the set with an empty directory, so this is no failure.
     if let Err(error) = fs::create_dir_all(&store) {
         tracing::error!(path = %store.display(), %error, "cannot create the store's directory");
+    }
+    Ok(())
+}
+
+/// Keeps the store's files by hard links, while the store goes on using them. A copy or a load
+/// replaces files and overwrites none, so the links keep the present data.
+pub(super) fn keep_links(site: &Site, now: Timestamp) -> io::Result<PathBuf> {
+    let set = directory(site).join(now.strftime(NAME).to_string());
+    link_all(&site.store_dir(), &set).map(|()| set)
+}
+
+fn link_all(from: &Path, to: &Path) -> io::Result<()> {
+    for file in fs::read_dir(from)? {
+        let file = file?;
+        fs::create_dir_all(to)?;
+        if file.file_type()?.is_dir() {
+            link_all(&file.path(), &to.join(file.file_name()))?;
+        } else {
+            fs::hard_link(file.path(), to.join(file.file_name()))?;
+        }
     }
     Ok(())
 }

@@ -111,7 +111,7 @@ impl Driver {
         let life = Lifecycle::new(Beginning {
             pod_uid: site.pod_uid.clone(),
             desired: desired.clone(),
-            record: state_and_store_files::load_record(&site),
+            record: state_and_store_files::load_record(&site, clock.now()),
             exposed: sockets::is_exposed(&site),
         });
         let launcher = |name: ProcessName| {
