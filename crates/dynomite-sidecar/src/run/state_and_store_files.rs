@@ -22,6 +22,8 @@ pub(super) enum DiskError {
     Move { path: PathBuf, source: io::Error },
     #[error("{} cannot be read: {source}", path.display())]
     Read { path: PathBuf, source: io::Error },
+    #[error("the store would load old data from {}, which cannot be removed: {source}", path.display())]
+    Stale { path: PathBuf, source: io::Error },
     #[error("cannot write {}: {source}", path.display())]
     Write { path: PathBuf, source: io::Error },
     #[error(
@@ -154,7 +156,7 @@ fn last_written(site: &Site) -> Option<Timestamp> {
 }
 
 /// Removes all files that a store loads at startup.
-fn remove_outlived(site: &Site) {
+fn remove_outlived(site: &Site) -> Result<(), DiskError> {
     let store = site.store_dir();
     for name in ["dump.rdb", "appendonly.aof", "appendonlydir"] {
         let path = store.join(name);
@@ -166,11 +168,10 @@ fn remove_outlived(site: &Site) {
         match removed {
             Ok(()) => tracing::info!(path = %path.display(), "removed stale store file"),
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-            Err(error) => {
-                tracing::error!(path = %path.display(), %error, "cannot remove a stale store file");
-            }
+            Err(source) => return Err(DiskError::Stale { path, source }),
         }
     }
+    Ok(())
 }
 
 /// Writes the configuration of store and engine. If rendering fails, both files stay unchanged.
@@ -188,12 +189,14 @@ pub(super) fn render(site: &Site, desired: &NodeDesired) -> Result<(), DiskError
 
 /// Removes `outlived` files: those that were left on the volume while the store ran without
 /// persistence. Otherwise returns when the files were last written.
-pub(super) fn before_store_starts(site: &Site, outlived: bool) -> Option<Timestamp> {
+pub(super) fn before_store_starts(
+    site: &Site,
+    outlived: bool,
+) -> Result<Option<Timestamp>, DiskError> {
     if outlived {
-        remove_outlived(site);
-        return None;
+        return remove_outlived(site).map(|()| None);
     }
-    last_written(site)
+    Ok(last_written(site))
 }
 
 #[cfg(test)]

@@ -464,6 +464,30 @@ async fn a_store_that_writes_no_files_never_finds_old_ones() {
 }
 
 #[tokio::test]
+async fn a_store_that_writes_no_files_does_not_start_until_old_files_are_gone() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let mut site = site_in(directory.path());
+    let fakes = Fakes::start(&mut site).await;
+    let mut node = DrivenNode::start(&site);
+    let mut desired = bootstrap();
+    desired.store.persistence = Persistence::None;
+    node.desire(&desired).await.expect("is taken");
+    node.until("ready", |view| view.ready).await;
+    // Even root cannot remove a file below a file.
+    std::fs::remove_dir(site.store_dir()).expect("is empty");
+    std::fs::write(site.store_dir(), "").expect("can be written");
+    fakes.kill_store();
+    let restarted = || fakes.pod().store_starts == 2;
+    let refused = |view: &SidecarView| view.report.message.contains("cannot be removed");
+    node.until("decided", |view| refused(view) || restarted())
+        .await;
+    assert!(!restarted());
+    std::fs::remove_file(site.store_dir()).expect("is a file");
+    node.until("started again", |_| restarted()).await;
+    node.driver.abort();
+}
+
+#[tokio::test]
 async fn a_store_without_room_for_a_fork_is_not_copied() {
     let directory = tempfile::tempdir().expect("a directory");
     let mut site = site_in(directory.path());

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use dynomite_api::contract::NodeDesired;
 use dynomite_lifecycle::{
-    Event, NodeEffect, NotRendered, Order, OrderId, ProcessName, Provided, WhichData,
+    Event, NodeEffect, NotRendered, Order, OrderId, ProcessEvent, ProcessName, Provided, WhichData,
 };
 
 use super::Driver;
@@ -36,13 +36,8 @@ impl Driver {
                 let outcome = rendered.map_err(|error| NotRendered(error.to_string()));
                 return Some(Event::Rendered(outcome));
             }
-            NodeEffect::Start(name) => {
-                let outlived = self.life.has_outlived_files();
-                let prepare = || state_and_store_files::before_store_starts(&self.site, outlived);
-                let written = (name == ProcessName::Store).then(prepare).flatten();
-                self.launcher(name).start();
-                return written.map(Event::FilesFound);
-            }
+            NodeEffect::Start(ProcessName::Store) => return self.start_store(),
+            NodeEffect::Start(name) => self.launcher(name).start(),
             NodeEffect::Stop { process, grace } => self.launcher(process).stop(grace),
             NodeEffect::Withdraw => {
                 if let Err(error) = sockets::withdraw(&self.site) {
@@ -72,6 +67,23 @@ impl Driver {
             NodeEffect::Exit => self.ended = true,
         }
         None
+    }
+
+    fn start_store(&self) -> Option<Event> {
+        let outlived = self.life.has_outlived_files();
+        match state_and_store_files::before_store_starts(&self.site, outlived) {
+            Ok(written) => {
+                self.store_launcher.start();
+                written.map(Event::FilesFound)
+            }
+            Err(error) => {
+                let how = format!("cannot start: {error}");
+                Some(Event::Process(
+                    ProcessName::Store,
+                    ProcessEvent::Exited { how },
+                ))
+            }
+        }
     }
 
     fn pass_on(&self, id: OrderId, order: Order) -> Option<Event> {
