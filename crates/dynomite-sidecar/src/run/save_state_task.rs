@@ -33,6 +33,7 @@ pub(super) async fn attend(
 ) {
     let mut last = Ok(());
     let mut next = None;
+    let mut unsaved = None;
     loop {
         let request = match next.take() {
             Some(request) => Some(request),
@@ -41,10 +42,7 @@ pub(super) async fn attend(
         let Some(request) = request else { return };
         let (id, record) = match request {
             WriteRequest::Desired(desired, sender) => {
-                let save = move |site: &Site| state_and_store_files::save_desired(site, &desired);
-                if let Err(why) = saved(&site, save).await {
-                    tracing::warn!(%why, "cannot save the desired document");
-                }
+                unsaved = save_desired(&site, desired.into()).await;
                 reply(sender, Ok(view.borrow().report.clone()));
                 continue;
             }
@@ -66,6 +64,10 @@ pub(super) async fn attend(
             }
             WriteRequest::Record(id, record) => (Some(id), record),
         };
+        // The operator sends no document twice, and an older one may hold a revoked password.
+        if let Some(desired) = unsaved.take() {
+            unsaved = save_desired(&site, desired).await;
+        }
         let report = view.borrow().report.clone();
         let save = move |site: &Site| {
             kept_aside_room_and_expiry::release(site, &report);
@@ -84,6 +86,15 @@ pub(super) async fn attend(
     }
 }
 
+/// Returns the document if it could not be saved.
+async fn save_desired(site: &Arc<Site>, desired: Arc<NodeDesired>) -> Option<Arc<NodeDesired>> {
+    let document = Arc::clone(&desired);
+    let save = move |site: &Site| state_and_store_files::save_desired(site, &document);
+    let why = saved(site, save).await.err()?;
+    tracing::warn!(%why, "cannot save the desired document");
+    Some(desired)
+}
+
 async fn saved(
     site: &Arc<Site>,
     save: impl FnOnce(&Site) -> io::Result<()> + Send + 'static,
@@ -98,5 +109,39 @@ async fn saved(
 pub(super) fn reply(sender: DesiredReply, outcome: Result<NodeReport, RefusedDesired>) {
     if sender.send(outcome).is_err() {
         tracing::debug!("the sender of the desired document did not wait for the answer");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fixture;
+
+    #[tokio::test]
+    async fn a_document_that_could_not_be_saved_is_saved_with_the_next_record() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let site = Arc::new(super::super::tests::site_in(directory.path()));
+        let view = watch::Sender::new(fixture::view());
+        let (requests, heard) = mpsc::channel(4);
+        let (events, _answers) = mpsc::channel(4);
+        let task = tokio::spawn(attend(Arc::clone(&site), view.subscribe(), heard, events));
+        let obstacle = site.data_dir.join(".dynomite/desired.new");
+        std::fs::create_dir(&obstacle).expect("can be made");
+        let (sender, replied) = oneshot::channel();
+        let document = WriteRequest::Desired(Box::new(fixture::desired()), sender);
+        assert!(requests.send(document).await.is_ok() && replied.await.is_ok());
+        assert_eq!(state_and_store_files::load_desired(&site), None);
+
+        std::fs::remove_dir(&obstacle).expect("is empty");
+        assert!(
+            requests
+                .send(WriteRequest::Save(Box::default()))
+                .await
+                .is_ok()
+        );
+        drop(requests);
+        task.await.expect("the task ends");
+        let saved = state_and_store_files::load_desired(&site);
+        assert_eq!(saved, Some(fixture::desired()));
     }
 }
