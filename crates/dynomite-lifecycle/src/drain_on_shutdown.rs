@@ -7,7 +7,7 @@ use dynomite_api::contract::{Account, EngineState};
 use jiff::Timestamp;
 
 use crate::effect::{NodeEffect, Order};
-use crate::event::ProcessName;
+use crate::event::{KILLED_BY, ProcessName};
 use crate::lifecycle::Lifecycle;
 use crate::node_record::ProofRecord;
 use crate::reason;
@@ -208,7 +208,7 @@ impl Lifecycle {
             return false;
         };
         // A killed store has not finished writing its files.
-        let killed = self.store_process.last_exit().contains("signal");
+        let killed = self.store_process.last_exit().starts_with(KILLED_BY);
         self.record.account = Some(Account {
             complete: account.complete && !killed,
             ..account

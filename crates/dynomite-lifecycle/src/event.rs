@@ -23,6 +23,9 @@ impl ProcessName {
     }
 }
 
+/// Names the signal that ended a process. Launchers of earlier releases send only this text.
+pub const KILLED_BY: &str = "killed by signal";
+
 /// A message of a launcher about its process.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ProcessEvent {
@@ -41,7 +44,7 @@ pub enum ProcessEvent {
     },
     /// The process ended, or could not be started at all.
     Exited {
-        /// How, in words: `exit code 1`, `signal 9`, `cannot start: ...`.
+        /// How, in words: `exit status 1`, `cannot start: ...`, or [`KILLED_BY`] and a number.
         how: String,
     },
     /// The container was told to end; the launcher keeps the process until it

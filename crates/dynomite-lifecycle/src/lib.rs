@@ -77,9 +77,9 @@ pub use comparison::{
 };
 pub use effect::{Addressee, NodeEffect, Note, Order};
 pub use event::{
-    CutSight, DataSight, DonorSight, EngineObservation, EngineSight, Event, NotRendered, OrderId,
-    PingAnswer, ProcessEvent, ProcessName, Provided, ReplicaLink, SettingFault, StoreObservation,
-    StoreSight, WhichData,
+    CutSight, DataSight, DonorSight, EngineObservation, EngineSight, Event, KILLED_BY, NotRendered,
+    OrderId, PingAnswer, ProcessEvent, ProcessName, Provided, ReplicaLink, SettingFault,
+    StoreObservation, StoreSight, WhichData,
 };
 pub use health::phase_and_reason::Outline;
 pub use held_node::{HaltedProcesses, HeldRecord, ProcessCall, Stopped};

@@ -314,7 +314,7 @@ impl SimulatedNode {
     /// A process dies, and its launcher says so.
     pub fn kill(&mut self, now: u64, name: ProcessName) {
         if self.end_process(now, name) {
-            let how = "signal 9".to_owned();
+            let how = format!("{} 9", dynomite_lifecycle::KILLED_BY);
             self.send(now, Event::Process(name, ProcessEvent::Exited { how }));
         }
     }

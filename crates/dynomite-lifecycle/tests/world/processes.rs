@@ -117,7 +117,7 @@ impl World {
         };
         if runs {
             self.drop_process(name);
-            let how = "signal 9".to_owned();
+            let how = format!("{} 9", dynomite_lifecycle::KILLED_BY);
             self.send(Event::Process(name, ProcessEvent::Exited { how }));
         }
     }

@@ -6,6 +6,7 @@ use std::io::{self, BufRead, BufReader, PipeReader, PipeWriter, Write};
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::time::Duration;
 
+use dynomite_lifecycle::KILLED_BY;
 use dynomite_protocol::store::log;
 use rustix::process::WaitStatus;
 
@@ -121,9 +122,9 @@ impl Exit {
         match self {
             Self::Code(code) => format!("exit status {code}"),
             Self::Signal(9) if !ordered => {
-                "killed by signal 9; out of memory is the usual cause".to_owned()
+                format!("{KILLED_BY} 9; out of memory is the usual cause")
             }
-            Self::Signal(signal) => format!("killed by signal {signal}"),
+            Self::Signal(signal) => format!("{KILLED_BY} {signal}"),
         }
     }
 }

@@ -93,7 +93,7 @@ impl Fakes {
                 task.abort();
             }
         }
-        let how = "signal 9".to_owned();
+        let how = format!("{} 9", dynomite_lifecycle::KILLED_BY);
         self.tell(ProcessName::Store, Message::Exited { how });
     }
 
