@@ -89,7 +89,7 @@ impl Upload {
         self.stored
     }
 
-    /// Adds bytes; waits while too many parts are in flight.
+    /// Adds bytes; waits while too many parts are in flight. Fails if a part has used up its retries.
     pub async fn push(&mut self, mut bytes: &[u8]) -> Result<(), BucketError> {
         while !bytes.is_empty() {
             if self.buffer.capacity() == 0 {

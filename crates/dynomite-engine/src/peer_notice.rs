@@ -38,8 +38,9 @@ pub(crate) enum Notice {
     Able(u64),
     /// Whether the sender wants to be told of all keys that change in the receiver's store.
     Track(bool),
-    /// Back to that node: whether it is told now, and changed keys. No keys means all keys.
+    /// The answer to `Track`: whether the sender reports changed keys now.
     Reporting(bool),
+    /// Keys that have changed. An empty list means all keys.
     Changed(Vec<Bytes>),
 }
 

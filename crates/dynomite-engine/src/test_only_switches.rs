@@ -12,7 +12,7 @@ pub(crate) enum Protection {
     CopiedNumbers,
     /// Held writes must follow the copy without a gap.
     Coverage,
-    /// A peer is told the numbers it was not sent.
+    /// A peer learns the numbers of the writes that could not be sent to it.
     Given,
     /// A write that the store did not execute counts as missing.
     LostWrites,

@@ -114,6 +114,7 @@ pub enum LoadStage {
     Failed {
         reason: String,
         message: String,
+        /// Whether another attempt may succeed.
         retry: bool,
     },
 }

@@ -45,7 +45,7 @@ pub(crate) enum EngineError {
     Json(#[from] serde_json::Error),
     #[error("gave a bad /info: {0}")]
     BadInfo(#[source] serde_json::Error),
-    #[error("no such state")]
+    #[error("cannot be put into this state")]
     NoSuchState,
     #[error("does not release its held writes: {0}")]
     Release(#[source] io::Error),

@@ -1,8 +1,5 @@
 //! The backups in a bucket, and their states.
 //!
-//! Manifests decide, never the order or completeness of a listing: an object is orphaned only after
-//! its manifest was requested by key, and is missing or does not name it.
-//!
 //! ```text
 //!  manifest   all its objects listed    state      restore   retention
 //!  read       yes                       Good       yes       may delete it, never the newest

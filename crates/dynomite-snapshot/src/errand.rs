@@ -43,7 +43,8 @@ pub enum Errand {
         directory: String,
         keep: Vec<String>,
     },
-    /// List the backups that have a manifest. Gives [`ErrandOutput::Backups`].
+    /// List the backups with a manifest `under` a part of the store's `prefix`. Gives
+    /// [`ErrandOutput::Backups`].
     ListBackups { prefix: String, under: String },
     /// Find the backup for a restore. Gives [`ErrandOutput::Chosen`].
     Search(BackupSearch),

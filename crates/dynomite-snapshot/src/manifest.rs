@@ -93,6 +93,7 @@ pub struct Snapshot {
     pub memory_bytes: Option<u64>,
     pub source: SourceNode,
     pub compression: Compression,
+    /// Applied after the compression.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub encryption: Option<Encryption>,
     pub started_at: Timestamp,

@@ -56,7 +56,8 @@ impl Replica {
         };
     }
 
-    /// Whether this replica is, or hears, a leader with a majority or with a chance of it.
+    /// Whether this replica knows a leader that has a majority, or that was just elected. The
+    /// leader may be this replica.
     pub(super) fn knows_majority(&self) -> bool {
         let is_young = self
             .reign()

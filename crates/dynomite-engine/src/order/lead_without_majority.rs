@@ -41,7 +41,7 @@ impl Replica {
         })
     }
 
-    /// Whether so many replicas have just heard this leader that no other can lead yet.
+    /// Whether a majority has heard this leader recently. Then no other leader can be elected yet.
     pub(super) fn is_recently_heard(&self) -> bool {
         let since = millis(self.now.since_start.saturating_sub(RECENTLY_HEARD));
         let has_heard = |peer: &&Peer| {

@@ -94,9 +94,9 @@ impl Doors {
         };
         if last.is_none_or(|last| now >= last + COMPLAINT_INTERVAL) {
             *last = Some(now);
-            tracing::warn!(from, why, "a {who} is refused");
+            tracing::warn!(from, why, who, "a connection is refused");
         } else {
-            tracing::debug!(from, why, "a {who} is refused");
+            tracing::debug!(from, why, who, "a connection is refused");
         }
     }
 

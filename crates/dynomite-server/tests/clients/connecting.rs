@@ -1,4 +1,4 @@
-//! What clients ask when they connect.
+//! The requests of clients when they connect.
 
 use crate::client::strings;
 use crate::grid::Grid;

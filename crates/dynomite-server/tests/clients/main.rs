@@ -1,4 +1,4 @@
-//! What applications send, through the binary to real stores, compared with a store on its own.
+//! The requests of applications, through the binary to real stores, compared with a store on its own.
 //!
 //! The stores are those that `DYNOMITE_STORES` names, or else those of this machine. Comparisons
 //! take every store, and the other tests take the first.

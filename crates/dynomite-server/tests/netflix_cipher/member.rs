@@ -36,7 +36,7 @@ impl Place {
     }
 }
 
-/// What the nodes of a test share.
+/// The things that the nodes of a test share.
 pub struct Ring {
     dir: Dir,
     store: PathBuf,

@@ -25,7 +25,7 @@ const OWN_ENGINE: &str = env!("CARGO_BIN_EXE_dynomite");
 /// Two rings at once starve a small machine, and a starved leader is replaced.
 static ONE_RING: Mutex<()> = Mutex::new(());
 
-/// What kind of ring a test wants.
+/// The kind of ring that a test wants.
 #[derive(Clone, Copy)]
 pub struct Shape {
     racks: usize,

@@ -1,4 +1,4 @@
-//! Leads a comparison: scans the keys of every replica, rechecks differences, and orders repairs.
+//! Leads a comparison: scans the keys of every replica, and rechecks differences.
 
 use std::time::Duration;
 

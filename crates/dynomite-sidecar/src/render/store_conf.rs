@@ -11,6 +11,7 @@ use crate::site::Site;
 /// One line of the file: a name and its arguments.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Directive {
+    /// In lower case.
     name: String,
     arguments: Vec<String>,
 }

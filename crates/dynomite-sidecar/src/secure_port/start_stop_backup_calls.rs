@@ -1,7 +1,7 @@
 //! The manager's REST calls that start and stop processes, and `backup`, `takesnapshot` and
 //! `restore`. The operator reads the last three from the report and answers them.
 //!
-//! Those calls exist only in memory, and only while their caller waits. A caller that disconnects
+//! These three exist only in memory, and only while their caller waits. A caller that disconnects
 //! cancels its call, so that the operator does not act on it later.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

@@ -70,7 +70,7 @@ impl SnapshotJob {
             Err(broken) => return self.say(broken.into_snapshot()),
         };
         self.say(SnapshotState::Running);
-        tracing::info!(key = target.key, "takes a snapshot");
+        tracing::info!(key = target.key, "the sidecar takes a snapshot");
         let outcome = tokio::select! {
             outcome = self.upload(&ready, &target) => outcome,
             broken = self.proof_lost() => Err(broken),

@@ -107,7 +107,10 @@ impl CatchUp<'_> {
         if self.attempt < INSISTS {
             return Err(JobFailure::retryable("WritesMissing", doubt));
         }
-        tracing::warn!(doubt, "takes a snapshot that may lack acknowledged writes");
+        tracing::warn!(
+            doubt,
+            "the sidecar takes a snapshot that may lack acknowledged writes"
+        );
         let doubt = Some(doubt);
         Ok(Moment { at, doubt })
     }

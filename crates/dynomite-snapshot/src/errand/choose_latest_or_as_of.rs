@@ -15,6 +15,7 @@ const CANDIDATES: usize = 200;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BackupSearch {
     pub prefix: String,
+    /// The part of the store's `prefix` that is listed.
     pub under: String,
     /// The UID of the ring that is restored. Its own backups come first.
     pub own_uid: String,

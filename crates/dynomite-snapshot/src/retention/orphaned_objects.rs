@@ -1,4 +1,7 @@
 //! Which leftovers of failed uploads are deleted, and how far back they are looked for.
+//!
+//! Manifests decide, never the order or completeness of a listing: an object is orphaned only after
+//! its manifest was requested by key, and is missing or does not name it.
 
 use std::collections::BTreeSet;
 

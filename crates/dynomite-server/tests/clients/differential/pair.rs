@@ -10,7 +10,7 @@ use crate::connection::Connection;
 use crate::grid::Grid;
 use crate::server::Server;
 
-/// What a ring refuses by design, and a damaged request may ask for.
+/// Commands that a ring refuses by design. A damaged request may name them.
 const REFUSALS: &[&str] = &[
     "Empty keys are not supported",
     "CROSSSLOT",

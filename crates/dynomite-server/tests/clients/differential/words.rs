@@ -65,7 +65,7 @@ pub(super) const POOLS: &[(&str, &[&str])] = &[
     ("timeout", &["0.01"]),
     ("channel", &["news", "news", "other", "a b"]),
     ("name", &["me", "", "a b"]),
-    // What `DUMP` gives for the number 10.
+    // The answer of `DUMP` for the number 10.
     ("dump", &["\0\u{c0}\n\t\0\u{be}m\u{6}\u{89}Z(\0\n"]),
     ("reading_script", &[
         "return 1", "return nil", "return {1,'a',{false,2.5},KEYS[1],ARGV[1]}", "return true",

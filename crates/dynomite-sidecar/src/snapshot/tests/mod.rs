@@ -348,7 +348,7 @@ async fn no_secret_is_ever_written() {
     let report = serde_json::to_string(&bench.report()).expect("serialises");
     let seen = format!("{report} {:?} {}", bench.snapshots, bench::logged());
     assert!(
-        bench::logged().contains("takes a snapshot"),
+        bench::logged().contains("the sidecar takes a snapshot"),
         "the log is looked at"
     );
     for secret in [SECRET_KEY, "canary", bench::ENCRYPTION_KEY] {
