@@ -1,4 +1,4 @@
-//! The engine's settings and state, and its queue of outputs.
+//! The engine's settings and state, its tick, and its queue of outputs.
 
 use std::collections::VecDeque;
 use std::time::Duration;

@@ -145,6 +145,7 @@ pub const SUBSCRIBE_PATIENCE: Duration = Duration::from_secs(1);
 /// Bytes of the keys that tracking clients have read at one node; beyond, keys are invalidated.
 pub const MAX_TRACKED_BYTES: usize = 32 * 1024 * 1024;
 
+/// Bytes of the prefixes of one tracking client.
 pub const MAX_PREFIX_BYTES: usize = 16 * 1024;
 
 /// Bytes of one list of changed keys from a store; a longer list invalidates all keys.

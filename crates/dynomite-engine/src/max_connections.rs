@@ -44,6 +44,7 @@ impl Engine {
         Ok(self.sessions.insert(Session::new(role)))
     }
 
+    /// The clients without those of [`trust_session`](Self::trust_session).
     pub(crate) fn outside_clients(&self) -> usize {
         self.clients - self.trusted_clients
     }

@@ -61,7 +61,7 @@ fn forbidden(message: &str) -> (&'static str, String) {
     }
 }
 
-/// Whether somebody else wrote first, or the object is another one by now.
+/// Whether somebody else wrote first, or the object was deleted and created again.
 pub fn is_conflict(error: &kube::Error) -> bool {
     matches!(error, kube::Error::Api(status) if status.code == 409)
 }

@@ -58,6 +58,7 @@ pub struct Watches {
     /// The facts of the Kubernetes nodes. Cached, because every plan needs them and
     /// heartbeats change the nodes constantly.
     hosts: Mutex<BTreeMap<String, KubernetesNode>>,
+    /// The cached result of [`being_restored`].
     restored: Mutex<Restored>,
     scopes: watch::Sender<BTreeMap<Scope, ListProgress>>,
     metrics: Arc<Metrics>,

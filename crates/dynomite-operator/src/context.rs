@@ -164,6 +164,7 @@ pub struct Memory {
     pub pauses: Pauses,
     /// Objects without our label that occupy names which the ring needs.
     pub strangers: BTreeMap<(ObjectKind, String), (Instant, Object)>,
+    /// The volumes that were read, and when.
     pub volumes: BTreeMap<String, (Instant, Seen<VolumeFacts>)>,
     /// The newest warning of each `StatefulSet` that lacks pods.
     pub warnings: Option<(Instant, BTreeMap<String, String>)>,

@@ -75,6 +75,7 @@ impl Election {
         }
     }
 
+    /// Runs until `stop` is cancelled.
     pub async fn run(mut self, stop: CancellationToken) {
         loop {
             let round = async {

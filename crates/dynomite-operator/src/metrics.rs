@@ -80,6 +80,7 @@ struct FindingLabels {
     reason: String,
 }
 
+/// The labels of a node that warms up.
 #[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
 struct NodeLabels {
     namespace: String,

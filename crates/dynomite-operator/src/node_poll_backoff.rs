@@ -20,6 +20,7 @@ pub enum Answer {
     /// The request failed at once. A starting pod refuses connections until its sidecar
     /// listens.
     Refused(String),
+    /// The request timed out.
     Hung(String),
 }
 

@@ -42,6 +42,7 @@ pub enum Went {
     Failed,
     /// No actions, but the plan waits for something.
     Waited,
+    /// No actions and no waits.
     Settled,
 }
 

@@ -65,6 +65,7 @@ pub struct EvictionRefused {
 /// A field of an object of ours that somebody else writes too.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Contest {
+    /// How often it was changed back.
     pub times: u32,
     pub at: Timestamp,
 }

@@ -18,6 +18,7 @@ pub enum Orphaned<Status> {
     Stays,
     /// The cluster may still be created until this time.
     Waits(Timestamp),
+    /// It gets this status.
     Fails(Status),
 }
 

@@ -90,6 +90,7 @@ pub(crate) enum NoPlace {
     /// `spec.backup` is absent.
     NoStores,
     NoSuchStore(String),
+    /// The credentials are unknown.
     Credentials(String),
 }
 

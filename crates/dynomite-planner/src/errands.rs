@@ -28,6 +28,7 @@ const RETRY_REFUSED: SignedDuration = SignedDuration::from_mins(1);
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ErrandState {
     pub running: bool,
+    /// The result of the last attempt.
     result: Option<Result<ErrandOutput, ErrandError>>,
     ended_at: Timestamp,
     /// Failed attempts in a row. Each leads to the next node, which may have newer credentials.

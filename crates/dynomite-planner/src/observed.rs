@@ -19,6 +19,7 @@ use crate::remotes::Described;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Seen<T> {
     Known(T),
+    /// It could not be read, and why.
     Unknown(String),
 }
 
@@ -31,6 +32,7 @@ impl<T> Seen<T> {
     }
 }
 
+/// `PersistentVolumeClaim`s by name.
 pub type Claims = BTreeMap<String, PersistentVolumeClaim>;
 
 /// Everything that was seen of one cluster, at about one moment.
@@ -57,8 +59,11 @@ pub struct Observed {
     pub scratch: Option<Scratch>,
     /// The pods that check changed images, by name; `None` in a world that runs no such pods.
     pub image_checks: Option<BTreeMap<String, Pod>>,
+    /// The Secret `<cluster>-ca`.
     pub ca_secret: Seen<Option<SecretFacts>>,
+    /// The Secret `<cluster>-node-tls`.
     pub node_secret: Seen<Option<SecretFacts>>,
+    /// The Secret `<cluster>-admin-tls`.
     pub admin_secret: Seen<Option<SecretFacts>>,
     /// Metadata of these Secrets by name, for their owners.
     pub secrets: BTreeMap<String, ObjectMeta>,
@@ -78,7 +83,9 @@ pub struct Observed {
     /// By pod name: resizes that the API server refused. If an entry is lost, the resize is tried
     /// once more.
     pub resizes_refused: BTreeMap<String, ResizeRefused>,
+    /// The restores of the cluster, by name.
     pub restores: BTreeMap<String, DynomiteRestore>,
+    /// The backups of the cluster, by name.
     pub backups: BTreeMap<String, DynomiteBackup>,
     /// The key prefixes of the backups that any ring restores now. Gathered only for rings with a
     /// retention.

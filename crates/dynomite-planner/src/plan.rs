@@ -79,6 +79,7 @@ pub struct Waiting {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum StepName {
+    /// The cluster is being deleted.
     Delete,
     /// Certificates, token record, Services, disruption budget, `StatefulSet`s.
     Provision,
@@ -273,6 +274,7 @@ pub enum Action {
     /// if that action fails.
     Event {
         kind: EventKind,
+        /// `CamelCase`, documented.
         reason: &'static str,
         message: String,
     },

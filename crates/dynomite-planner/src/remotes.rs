@@ -123,6 +123,7 @@ pub(crate) fn remotes(
     remotes
 }
 
+/// The nodes of a datacenter as the status lists them.
 pub(crate) fn last_known(status: Option<&DynomiteClusterStatus>, datacenter: &str) -> Vec<Peer> {
     let known = status.iter().flat_map(|status| &status.remote_datacenters);
     let nodes = known

@@ -49,6 +49,7 @@ pub(crate) fn retire(pass: &Pass<'_>) -> Step {
     step
 }
 
+/// The Services of racks that are gone.
 fn services(pass: &Pass<'_>, step: &mut Step) {
     for service in pass.observed.services.values() {
         let meta = &service.metadata;

@@ -62,8 +62,11 @@ pub struct Cluster {
     pub annotations_digest: String,
     /// The last handled time of each schedule, from the status.
     pub schedules_heeded: BTreeMap<String, Timestamp>,
+    /// The refresh, from the status.
     pub refreshed: Option<RefreshStatus>,
+    /// Since when the status says that the ring has served.
     pub served_since: Option<Timestamp>,
+    /// The racks that count for a quorum, from the status.
     pub status_quorum_racks: Vec<String>,
     /// The tokens the status holds, by node name.
     pub status_tokens: BTreeMap<String, Token>,
@@ -108,6 +111,7 @@ pub struct DeclaredRack {
 pub struct Violation {
     /// The field, such as `spec.racks[1].name`.
     pub field: String,
+    /// The problem and its remedy.
     pub message: String,
 }
 
@@ -262,6 +266,7 @@ impl Cluster {
         self.spec.paused
     }
 
+    /// Whether the ring's first data comes from a backup.
     pub(crate) fn begins_with_backup(&self) -> bool {
         let bootstrap = self.spec.bootstrap.as_ref();
         bootstrap.is_some_and(|bootstrap| bootstrap.restore_from.is_some())

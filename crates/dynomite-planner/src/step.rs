@@ -52,6 +52,7 @@ pub(crate) struct Step {
     pub(crate) waits: Vec<Wait>,
     pub(crate) wake_at: Option<Timestamp>,
     pub(crate) held_racks: Vec<String>,
+    /// The ids of the errands that the step orders.
     pub(crate) errands: std::collections::BTreeSet<String>,
     pub(crate) stop: bool,
 }
@@ -61,6 +62,7 @@ impl Step {
         self.actions.push((action, why.into()));
     }
 
+    /// Adds an action unless the step has it already.
     pub(crate) fn act_once(&mut self, action: Action, why: impl Into<String>) {
         if self.actions.iter().all(|(earlier, _)| *earlier != action) {
             self.act(action, why);

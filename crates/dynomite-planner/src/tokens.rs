@@ -47,6 +47,7 @@ pub(crate) fn last_served(cluster: &Cluster, observed: &Observed) -> Option<Last
     serde_json::from_str(entry(cluster, observed, LAST_SERVED_KEY)?).ok()
 }
 
+/// Tokens by node name.
 pub type TokenRecord = BTreeMap<String, Token>;
 
 /// The tokens of a ring, and any conflict between their records.

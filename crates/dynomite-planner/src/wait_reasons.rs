@@ -41,6 +41,7 @@ pub enum Wait {
         why: String,
     },
     TokenRecordUnreadable {
+        /// Name of the `ConfigMap`.
         name: String,
         why: String,
     },
@@ -81,11 +82,13 @@ pub enum Wait {
         node: String,
         /// One word, `CamelCase`.
         reason: &'static str,
+        /// The remedy.
         message: String,
     },
     /// A pod is coming up.
     Starting {
         node: String,
+        /// Why it is not ready.
         message: String,
     },
     /// The ring has never served and its nodes are not all there yet.
@@ -125,6 +128,7 @@ pub enum Wait {
     },
     /// A rack left the spec, and the others cannot do without it yet.
     RackStays {
+        /// Its `StatefulSet`.
         set: String,
         refusal: LeaveRefusal,
     },

@@ -10,6 +10,7 @@ pub const DEFAULT_MAX_REQUEST: usize = 64 * 1024 * 1024;
 /// reply is skipped.
 pub const MAX_REPLY: usize = 512 * 1024 * 1024;
 
+/// Arguments of one request.
 pub const MAX_ARGS: usize = 1024 * 1024;
 
 /// Bytes of an inline command.
@@ -38,6 +39,7 @@ pub const MAX_SEEDS_LIST: usize = 64 * 1024;
 
 pub const MAX_SEEDS: usize = 4096;
 
+/// Bytes of a configuration file.
 pub const MAX_CONFIG_FILE: usize = 4 * 1024 * 1024;
 
 /// Bytes of an `aclfile`: as much as a Secret of Kubernetes holds.
@@ -45,6 +47,7 @@ pub const MAX_ACL_FILE: usize = 1024 * 1024;
 
 pub const MAX_USERS: usize = 1024;
 
+/// Words in the line of one user.
 pub const MAX_USER_WORDS: usize = 1024;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

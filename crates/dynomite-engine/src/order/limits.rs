@@ -9,6 +9,7 @@ use std::time::Duration;
 pub(super) const SILENT: u32 = 10;
 /// Ticks without leader or majority after which a replica goes on alone, at `DC_ONE`.
 pub(super) const ALONE: u32 = 20;
+/// Ticks in a second.
 pub(super) const SECOND: u32 = 20;
 /// Ticks of silence after which the local store counts as stuck.
 pub(super) const STORE_STUCK: u32 = 20;

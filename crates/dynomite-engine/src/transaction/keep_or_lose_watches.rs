@@ -193,6 +193,7 @@ impl WatchConnections {
         None
     }
 
+    /// Returns whether the connection of the event is a present connection.
     pub(super) fn handle(&mut self, link: LinkId, attempt: Attempt, event: SideEvent) -> bool {
         let place = link.0.wrapping_sub(self.first_link.0) as usize;
         let connection = self.connections.get_mut(place);

@@ -8,8 +8,8 @@
 //! ```
 //!
 //! Nodes and applications get only the values in the record, and this step advances the record.
-//! `require_peer_tls` closes the peer port. `network_policy` stands apart,
-//! and `object_writes` has the actions of both.
+//! `require_peer_tls` decides when peers without TLS are refused. `network_policy` is a step of its
+//! own, and `object_writes` has the actions of both steps.
 
 mod app_secret;
 mod certificate_lacks_name;

@@ -20,6 +20,7 @@ pub(crate) enum RingAccess {
     Open,
     /// The spec asks for passwords or TLS, and there is no record yet.
     Unrecorded,
+    /// The record cannot be used, and why.
     Unknown(String),
     /// The record, and what it tells the nodes.
     Recorded(Box<(AccessRecord, NodeAccess)>),
@@ -163,6 +164,7 @@ fn holds_access(report: &NodeReport) -> bool {
     held_id(report).is_some_and(|id| !id.is_empty())
 }
 
+/// A few of many names.
 pub(super) fn some_of(names: &[String]) -> String {
     const SHOWN: usize = 4;
     match names.split_at_checked(SHOWN) {

@@ -228,6 +228,7 @@ pub(crate) fn needs_finalizer(backup: &DynomiteBackup) -> bool {
         && imported_directory(backup).is_none()
 }
 
+/// Sets the finalizer of a backup, or takes it off.
 pub(crate) fn set_finalizer(backup: &DynomiteBackup, step: &mut Step) {
     let name = backup.name_any();
     let present = backup::needs_finalizer(backup);

@@ -105,6 +105,7 @@ impl<'a> BackupView<'a> {
 pub(crate) struct Busy {
     /// How many nodes take snapshots.
     nodes: usize,
+    /// The tokens of these nodes.
     tokens: BTreeSet<Token>,
 }
 

@@ -19,7 +19,9 @@ use crate::step::Step;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Due {
+    /// A backup now, for this time.
     Now(Timestamp),
+    /// Nothing before this time.
     Later(Timestamp),
     /// The schedule is suspended, or no time ever matches.
     Never,

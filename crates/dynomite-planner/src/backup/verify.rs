@@ -59,6 +59,7 @@ const REFUTES: [&str; 9] = [
 /// The reason when either the key is wrong or the backup is damaged.
 const NOT_DECRYPTED: &str = "NotDecrypted";
 
+/// The reason and message of a failed verification.
 struct Rejection(String, String);
 
 pub(super) fn is_verified_now(backup: &DynomiteBackup) -> bool {

@@ -10,6 +10,7 @@ use crate::quantity;
 pub struct FieldDifference {
     /// Its path, such as `spec.template.spec.containers[store].image`.
     pub field: String,
+    /// The wanted value.
     pub ours: String,
     /// The observed value; empty if the field is absent.
     pub seen: String,

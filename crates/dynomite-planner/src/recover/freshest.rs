@@ -42,10 +42,12 @@ pub(crate) struct Volume<'a> {
     pub(crate) complete: bool,
     /// The account of its writes.
     pub(crate) received: Option<&'a Received>,
+    /// Keys of its store.
     pub(crate) keys: u64,
 }
 
 impl<'a> Volume<'a> {
+    /// The writes of the volume, by coordinator.
     fn sources(&self) -> &'a BTreeMap<String, Source> {
         static NONE: BTreeMap<String, Source> = BTreeMap::new();
         self.received.map_or(&NONE, Received::sources)
@@ -68,6 +70,7 @@ pub(crate) enum Basis {
     AllWrites,
     /// Each replica lacks writes, and this replica lacks the fewest, with their number.
     FewestMissing(u64),
+    /// It took the last write.
     LastWrite,
 }
 

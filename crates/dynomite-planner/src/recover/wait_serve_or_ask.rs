@@ -39,6 +39,7 @@ use crate::warm_up::{accepted_by_person, may_get_proof};
 /// The wait for a missing replica if a majority has every acknowledged write.
 pub(super) const GRACE: SignedDuration = SignedDuration::from_secs(30);
 
+/// Kind, reason and message of an Event.
 type EventText = (EventKind, &'static str, String);
 
 /// The decision about a token without a proven replica.

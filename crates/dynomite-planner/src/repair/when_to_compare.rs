@@ -111,6 +111,7 @@ pub(super) fn choose(
     of.round(ordered.fold(after, u64::max))
 }
 
+/// Whether a backup runs for a token that `of` selects.
 pub(super) fn is_taken(observed: &Observed, of: impl Fn(Token) -> bool) -> bool {
     let statuses = observed.backups.values().flat_map(|backup| &backup.status);
     let mut tokens = statuses.flat_map(|status| &status.tokens);
@@ -239,6 +240,7 @@ pub(super) fn after(at: Timestamp, pause: SignedDuration) -> Timestamp {
     at.checked_add(pause).unwrap_or(Timestamp::MAX)
 }
 
+/// The comparison order for a node.
 pub(crate) fn order(
     cluster: &Cluster,
     ring: &Ring<'_>,

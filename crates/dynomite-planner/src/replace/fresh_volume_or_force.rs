@@ -29,7 +29,7 @@ pub(super) fn pod_goes(pass: &Pass<'_>, node: &Node<'_>, cause: &Cause) -> Optio
     delete_seen(ObjectKind::Pod, &pod.metadata, true)
 }
 
-/// Whether a pod that was deleted should have ended by now, and nobody hears it.
+/// Whether a pod that was deleted should have ended by now, and its sidecar is silent.
 fn hangs(pass: &Pass<'_>, node: &Node<'_>) -> bool {
     let metadata = node.pod.map(|pod| &pod.metadata);
     // `deletionTimestamp` is the end of the grace period.

@@ -54,8 +54,8 @@ pub(super) fn volume_loss(pass: &Pass<'_>, node: &Node<'_>) -> Option<String> {
     lost.then(|| format!("its volume is on Kubernetes node {host}, which is gone"))
 }
 
-/// Whether a pod that is not scheduled waits for a claim that nobody makes, or
-/// runs on one that is being deleted.
+/// Whether a pod that is not scheduled waits for a claim that no controller will create, or
+/// whether a pod runs on a claim that is being deleted.
 pub(super) fn claim_is_gone(pass: &Pass<'_>, node: &Node<'_>, pod: &Pod) -> bool {
     if !pass.cluster.has_volumes() {
         return false;

@@ -111,6 +111,7 @@ pub(super) fn about(token: &RestoreTokenStatus, message: &str) -> String {
     format!("token {} on node {}: {message}", token.token, token.node)
 }
 
+/// The messages of the tokens, with equal messages merged.
 pub(super) fn token_messages(status: &DynomiteRestoreStatus) -> String {
     let mut all: Vec<(&str, Vec<String>)> = Vec::new();
     for token in status.tokens.iter().filter(|t| !t.message.is_empty()) {
@@ -127,11 +128,13 @@ pub(super) fn token_messages(status: &DynomiteRestoreStatus) -> String {
     all.join("; ")
 }
 
+/// The node that is to load a token.
 enum Loader {
     Answers,
     /// The node does not answer at the moment.
     Silent,
     New,
+    /// No node is suitable.
     None,
 }
 

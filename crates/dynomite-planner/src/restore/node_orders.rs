@@ -115,6 +115,7 @@ pub(crate) fn left_held(ring: &Ring<'_>, node: &Node<'_>, report: &NodeReport) -
     })
 }
 
+/// How far a node goes with the restore.
 fn goal(
     ring: &Ring<'_>,
     status: &DynomiteRestoreStatus,

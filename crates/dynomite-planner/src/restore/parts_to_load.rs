@@ -81,6 +81,7 @@ pub(crate) enum NoSource {
     Pending(String),
     /// The ring is changing to the backup's hash tag, with this message.
     TakesHashTag(String),
+    /// The search has failed, with this reason and message.
     Never(String, String),
 }
 

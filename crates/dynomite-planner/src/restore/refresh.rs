@@ -130,6 +130,7 @@ fn of_refresh<'a>(cluster: &Cluster, observed: &'a Observed) -> Vec<&'a Dynomite
     all
 }
 
+/// The time that a restore is for.
 fn time_of(restore: &DynomiteRestore) -> Option<Timestamp> {
     let text = restore.annotations().get(ANNOTATION_SCHEDULED_FOR)?;
     text.parse().ok()

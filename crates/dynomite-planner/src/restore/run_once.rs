@@ -41,6 +41,7 @@ fn mark(restore: &DynomiteRestore) -> Option<Mark<'_>> {
     Some(Mark { uid, end })
 }
 
+/// Whether the annotation has the restore's own UID.
 pub(super) fn is_marked(restore: &DynomiteRestore) -> bool {
     mark(restore).is_some_and(|mark| mark.uid == uid(restore))
 }

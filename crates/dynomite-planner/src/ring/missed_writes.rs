@@ -180,6 +180,7 @@ impl Levels {
         self.behind.get(node)
     }
 
+    /// All nodes that are behind, by name.
     pub fn all_behind(&self) -> impl Iterator<Item = (&String, &Behind)> {
         self.behind.iter()
     }

@@ -46,6 +46,7 @@ pub struct Ring<'a> {
     pub leaving: Vec<Node<'a>>,
     /// The tokens, and any conflict between their records.
     pub tokens: Tokens,
+    /// Since when the ring has served, if it has.
     pub served_since: Option<Timestamp>,
     /// Which nodes have missed writes that their replicas have.
     pub levels: Levels,

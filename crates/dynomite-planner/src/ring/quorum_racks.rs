@@ -242,6 +242,7 @@ pub struct Headroom {
     pub ready: usize,
     /// Replicas that are ready, or silent with a ready pod.
     pub at_best: usize,
+    /// How many the consistency needs.
     pub required: usize,
 }
 

@@ -28,6 +28,7 @@ enum CheckResult {
     Store(Release),
     /// The reason of the wait, and its message.
     Refused(&'static str, String),
+    /// The check cannot be made, and why.
     Impossible(String),
 }
 

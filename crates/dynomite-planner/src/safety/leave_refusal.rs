@@ -23,6 +23,7 @@ pub enum LeaveRefusal {
     NoHeadroom {
         /// Ready replicas without this one.
         ready: usize,
+        /// How many the consistency levels need.
         required: usize,
     },
     /// Its data would not survive the restart, and there is no replica.
@@ -45,6 +46,7 @@ pub enum LeaveRefusal {
 }
 
 impl LeaveRefusal {
+    /// One word for conditions.
     pub(crate) fn reason(&self) -> &'static str {
         match self {
             Self::OtherNodeDown { .. } => "OtherNodeDown",

@@ -12,6 +12,7 @@ use crate::quantity;
 pub enum Judgement {
     /// The pod could be made once the old one has gone.
     Comes,
+    /// It could not.
     Refused(Obstacle),
     /// The dry run itself is not allowed, and why.
     NotPossible(String),

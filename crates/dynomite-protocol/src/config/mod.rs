@@ -91,6 +91,7 @@ pub struct Config {
     pub pem_key_file: String,
     /// The size of a buffer in Netflix's engine, which encrypts each buffer separately.
     pub mbuf_size: usize,
+    /// Own key: the state at start.
     pub start_state: StartState,
     /// Own key: writes are given absolute times and explicit stream ids before they fan out.
     pub deterministic_writes: bool,

@@ -12,6 +12,7 @@ use sha1::Sha1;
 
 use super::CipherError;
 
+/// Bytes of a key file that are read.
 const MAX_KEY_FILE: u64 = 64 * 1024;
 
 /// Bits of the largest key. Every new connection costs the engine's only thread one decryption.

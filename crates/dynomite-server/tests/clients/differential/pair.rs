@@ -10,7 +10,7 @@ use crate::connection::Connection;
 use crate::grid::Grid;
 use crate::server::Server;
 
-/// Commands that a ring refuses by design. A damaged request may name them.
+/// The refusals that a ring gives by design. A damaged request may get one.
 const REFUSALS: &[&str] = &[
     "Empty keys are not supported",
     "CROSSSLOT",
