@@ -14,7 +14,7 @@ pub const BOOTSTRAP_NOT_EMPTY: &str = "BootstrapNotEmpty";
 /// There is no donor, and no grant to serve without one.
 pub const AWAITING_DONOR: &str = "AwaitingDonor";
 pub const RECORD_FAILED: &str = "RecordFailed";
-pub const DONOR_UNAVAILABLE: &str = "DonorUnavailable";
+pub const DONOR_UNAVAILABLE: &str = dynomite_api::contract::REASON_DONOR_UNAVAILABLE;
 /// The donor became another store during the copy.
 pub const DONOR_CHANGED: &str = "DonorChanged";
 pub const COPY_STALLED: &str = "CopyStalled";

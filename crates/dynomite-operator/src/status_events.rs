@@ -3,6 +3,7 @@
 
 use dynomite_api::contract::NodePhase;
 use dynomite_api::crd::{ConditionType, DynomiteClusterStatus, NodeStatus, condition};
+use dynomite_planner::POD_TERMINATES;
 
 /// The limit on node Events in one reconcile. When a whole ring fails, hundreds of
 /// Events say no more than the first few.
@@ -78,12 +79,10 @@ impl EventReason {
     }
 }
 
-/// Ends the message of a node that shuts down normally, as in a rolling restart.
-const LEAVES: &str = "its pod is terminating";
-
 impl StatusEvent {
     pub fn warns(&self) -> bool {
-        let planned = self.reason == EventReason::NodeLost && self.message.ends_with(LEAVES);
+        let planned =
+            self.reason == EventReason::NodeLost && self.message.ends_with(POD_TERMINATES);
         self.reason.warns() && !planned
     }
 }
@@ -370,7 +369,7 @@ mod tests {
     fn a_node_that_leaves_in_order_alarms_nobody() {
         let old = status(&[("x", true, NodePhase::Serving)]);
         let mut new = status(&[("x", false, NodePhase::Draining)]);
-        for (message, warns) in [(LEAVES, false), ("its store ended", true)] {
+        for (message, warns) in [(POD_TERMINATES, false), ("its store ended", true)] {
             message.clone_into(&mut new.racks[0].nodes[0].message);
             let told = changes(&old, &new);
             assert_eq!(

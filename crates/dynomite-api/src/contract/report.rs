@@ -162,6 +162,8 @@ pub const FINDING_ENGINE_CRASHING: &str = "EngineCrashing";
 pub const FINDING_FILES_SPOILT: &str = "FilesSpoilt";
 /// Finding: the store runs but does not answer.
 pub const FINDING_STORE_HANGS: &str = "StoreHangs";
+/// The reason of a phase: no donor answers, or all donors refuse.
+pub const REASON_DONOR_UNAVAILABLE: &str = "DonorUnavailable";
 /// Finding: the store's memory is full, and it refuses writes.
 pub const FINDING_STORE_FULL: &str = "StoreFull";
 /// Finding: the store cannot save, and it refuses writes.

@@ -1,6 +1,6 @@
 //! Reports why a node is not ready, and whether it counts as starting or as failed.
 
-use dynomite_api::contract::NodePhase;
+use dynomite_api::contract::{NodePhase, REASON_DONOR_UNAVAILABLE};
 use jiff::{SignedDuration, Timestamp};
 
 use crate::ring::Node;
@@ -11,6 +11,9 @@ use crate::warm_up::parallel_copy_queue::waits_for_turn;
 /// How long a node may find no donor before that counts as a failure. After an outage the replicas
 /// start one by one, and their names resolve only seconds later.
 const DONORS_START_WITHIN: SignedDuration = SignedDuration::from_mins(1);
+
+/// The message of a node that shuts down normally, as in a rolling restart. Its Event is no warning.
+pub const POD_TERMINATES: &str = "its pod is terminating";
 
 /// Reports why a node is not ready, unless it only waits for the gate.
 pub(crate) fn progress(pass: &Pass<'_>, node: &Node<'_>, step: &mut Step) {
@@ -75,7 +78,8 @@ impl Node<'_> {
     pub(crate) fn awaits_donor_since(&self) -> Option<Timestamp> {
         let report = self.heard()?;
         let since = report.unproven.as_ref()?.since;
-        let finds_none = report.phase == NodePhase::Failed && report.reason == "DonorUnavailable";
+        let finds_none =
+            report.phase == NodePhase::Failed && report.reason == REASON_DONOR_UNAVAILABLE;
         (finds_none && report.at.duration_since(since) < DONORS_START_WITHIN).then_some(since)
     }
 
@@ -91,7 +95,7 @@ impl Node<'_> {
             return "its pod does not exist yet".to_owned();
         }
         if self.terminating() {
-            return "its pod is terminating".to_owned();
+            return POD_TERMINATES.to_owned();
         }
         if self.awaits_donor_since().is_some() {
             return "it waits for a replica that it can copy".to_owned();
