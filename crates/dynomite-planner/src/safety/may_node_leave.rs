@@ -71,7 +71,7 @@ pub(super) fn no_partition(ring: &Ring<'_>, node: &Node<'_>) -> Result<(), Leave
 }
 
 /// Whether the store would restart with another persistence, and so ignore its present files.
-fn changes_persistence(cluster: &Cluster, node: &Node<'_>) -> bool {
+pub(super) fn changes_persistence(cluster: &Cluster, node: &Node<'_>) -> bool {
     let made_with = node.pod_annotation(ANNOTATION_PERSISTENCE);
     if made_with.is_some_and(|made_with| made_with != cluster.store.persistence.name()) {
         return true;

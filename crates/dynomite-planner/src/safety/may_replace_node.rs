@@ -1,6 +1,6 @@
 //! Decides whether a node may be replaced, and whether a pod with a dead container may be deleted.
 
-use super::may_node_leave::no_peer_copies;
+use super::may_node_leave::{changes_persistence, no_peer_copies};
 use super::{LeaveRefusal, may_leave};
 use crate::ring::{Node, Ring};
 use crate::spec_validation::Cluster;
@@ -80,7 +80,7 @@ pub(crate) fn risk_of_reviving(
         return Some("the node was told to stay out of service, and a new pod would serve");
     }
     let safe = if cluster.persistent() {
-        may_leave(cluster, ring, node) != Err(LeaveRefusal::WouldLoseData)
+        cluster.racks.len() > 1 || !changes_persistence(cluster, node)
     } else {
         // A dead store has nothing in memory any more.
         let mut others = ring

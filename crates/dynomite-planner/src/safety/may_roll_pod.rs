@@ -1,8 +1,10 @@
 //! Decides whether a roll may replace an outdated pod, deletes it at once, or passes over it.
 
-use dynomite_api::contract::{NodePhase, ProofKind};
+use dynomite_api::annotations::ANNOTATION_PERSISTENCE;
+use dynomite_api::contract::{NodePhase, Persistence, ProofKind};
 use k8s_openapi::api::core::v1::{Container, Pod};
 
+use super::may_node_leave::changes_persistence;
 use super::{LeaveRefusal, may_leave};
 use crate::pod_status;
 use crate::ring::{Node, Ring};
@@ -43,13 +45,21 @@ pub(crate) fn may_delete_at_once(cluster: &Cluster, ring: &Ring<'_>, node: &Node
 }
 
 /// Whether deleting the pod could lose data. Proven data always counts. In a memory-only ring any
-/// data counts, because it may be the best that is left; a silent store may hold some.
+/// data counts, because it may be the best that is left; a silent store may hold some. With one
+/// rack, a store of another persistence would ignore the only files.
 fn would_lose(cluster: &Cluster, ring: &Ring<'_>, node: &Node<'_>) -> bool {
     let volatile = !cluster.persistent() && ring.served_since.is_some();
+    let has_files = node
+        .pod_annotation(ANNOTATION_PERSISTENCE)
+        .is_none_or(|it| it != Persistence::None.name());
+    let has_only_files = has_files && cluster.racks.len() == 1 && ring.served_since.is_some();
     match &node.report {
+        _ if has_only_files && changes_persistence(cluster, node) => true,
         Ok(report) if report.proof.kind != ProofKind::Unproven => true,
         _ if !volatile => false,
-        Ok(report) => report.store.as_ref().is_some_and(|store| store.keys > 0),
+        Ok(report) => node
+            .store()
+            .map_or(report.store_process.running, |store| store.keys > 0),
         Err(_) => node.pod.is_some_and(store_runs),
     }
 }

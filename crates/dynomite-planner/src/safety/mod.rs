@@ -22,7 +22,7 @@ pub use rack_removal::may_do_without;
 
 #[cfg(test)]
 mod tests {
-    use dynomite_api::contract::ConsistencyLevel;
+    use dynomite_api::contract::{ConsistencyLevel, Persistence, ProofKind};
 
     use super::*;
     use crate::fake_cluster::FakeCluster;
@@ -98,6 +98,55 @@ mod tests {
             Err(LeaveRefusal::OtherBehind { other })
         );
         assert_eq!(verdict(&world, "ring-b-1"), Ok(()));
+    }
+
+    /// Takes `ring-a-0` out of the endpoints, with an engine that cannot start.
+    fn block(world: &mut FakeCluster) {
+        let waiting = serde_json::json!({"waiting": {"reason": "CrashLoopBackOff"}});
+        let status = serde_json::json!({"podIP": "10.0.0.1", "containerStatuses": [{
+            "name": "dynomite", "image": "engine", "imageID": "", "ready": false,
+            "restartCount": 5, "state": waiting,
+        }]});
+        let pod = world.observed.pods.get_mut("ring-a-0").expect("a pod");
+        pod.status = serde_json::from_value(status).expect("a status");
+    }
+
+    fn is_deleted_at_once(world: &FakeCluster) -> bool {
+        world.in_pass(|pass| may_delete_at_once(pass.cluster, pass.ring, &pass.ring.nodes[0]))
+    }
+
+    #[test]
+    fn a_store_in_memory_that_runs_and_does_not_answer_may_hold_the_last_copy() {
+        for runs in [true, false] {
+            let mut world = FakeCluster::settled(3, 1);
+            world.edit(|spec| spec.store.persistence = Some(Persistence::None));
+            block(&mut world);
+            let Some(Seen::Known(report)) = world.observed.reports.get_mut("ring-a-0") else {
+                panic!("it was heard");
+            };
+            report.proof.kind = ProofKind::Unproven;
+            (report.store, report.store_process.running) = (None, runs);
+            assert_eq!(is_deleted_at_once(&world), !runs);
+        }
+    }
+
+    #[test]
+    fn silence_does_not_let_a_lone_rack_change_its_persistence() {
+        for changes in [true, false] {
+            let mut world = FakeCluster::settled(1, 2);
+            world.edit(|spec| spec.store.persistence = changes.then_some(Persistence::Rdb));
+            block(&mut world);
+            for report in world.observed.reports.values_mut() {
+                *report = Seen::Unknown("no answer".to_owned());
+            }
+            let risk = world.in_pass(|pass| {
+                risk_of_reviving(pass.cluster, pass.ring, &pass.ring.nodes[0], "store")
+            });
+            assert_eq!(
+                (risk.is_some(), is_deleted_at_once(&world)),
+                (changes, !changes)
+            );
+        }
     }
 
     #[test]
