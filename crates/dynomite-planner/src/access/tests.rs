@@ -731,3 +731,30 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn the_password_stays_until_the_client_certificates_that_replace_it_can_be_checked() {
+    let mut world = FakeCluster::closed_ring(&closed());
+    let stranger = Application {
+        password: None,
+        ..world.application()
+    };
+    let certificates = json!({"caSecret": "clients", "required": true});
+    world.ask_for(&json!({"tls": {"clientCertificates": certificates}}));
+    for _ in 0..4 * OVERLAP_PASSES {
+        world.pass();
+        assert!(world.refuses(&stranger));
+    }
+    assert!(world.reasons().contains(&"AccessInvalid"));
+    world.put_certificate("clients", "theirs");
+    for _ in 0..4 * OVERLAP_PASSES {
+        world.pass();
+        let needs_certificate = |node: &NodeAccess| {
+            let tls = node.clients.as_ref();
+            tls.is_some_and(|tls| tls.certificate_required)
+        };
+        let is_closed = |node| needs_certificate(node) || !stranger.connects_to(node);
+        assert!(world.node_access().iter().all(is_closed));
+    }
+    assert_eq!(world.binding("password"), None);
+}

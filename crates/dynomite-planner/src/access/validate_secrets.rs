@@ -120,6 +120,12 @@ pub(super) fn read(
             goal.client_authorities = read.unwrap_or_else(|| earlier.client_authorities.clone());
             goal.client_certificate_required =
                 asked.required && !goal.client_authorities.is_empty();
+            // The certificates may be meant to replace the passwords.
+            if asked.required && !goal.client_certificate_required && cluster.spec.access.is_none()
+            {
+                goal.password.clone_from(&earlier.password);
+                goal.users.clone_from(&earlier.users);
+            }
         }
         let peers = reader.peer_authorities(&tls.peer_ca_secrets);
         goal.peer_authorities = peers.unwrap_or_else(|| earlier.peer_authorities.clone());
