@@ -8,7 +8,7 @@
 //! | `manifest`, `layout` | the manifest of a backup, and the keys of its objects |
 //! | `catalog`, `retention` | the backups in a bucket, and which may be deleted |
 //! | `errand` | the procedures that list, search and delete in a bucket |
-//! | `fit`, `token_ranges`, `filter` | whether a backup fits a ring, and re-sharding it |
+//! | `fit`, `token_ranges`, `keep_own_keys` | whether a backup fits a ring, and re-sharding it |
 //! | `manager_files` | backup files of Dynomite-manager |
 //! | `as_commands` | a snapshot as Redis commands |
 //! | `limits` | memory limits |
@@ -20,8 +20,8 @@ pub mod as_commands;
 pub mod catalog;
 pub mod envelope;
 pub mod errand;
-pub mod filter;
 pub mod fit;
+pub mod keep_own_keys;
 pub mod layout;
 pub mod limits;
 pub mod manager_files;

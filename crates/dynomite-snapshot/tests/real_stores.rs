@@ -19,7 +19,7 @@ use dynomite_protocol::limits::Limits;
 use dynomite_protocol::resp::{Request, RequestParser};
 use dynomite_protocol::token::Token;
 use dynomite_snapshot::as_commands::Commands;
-use dynomite_snapshot::filter::Filter;
+use dynomite_snapshot::keep_own_keys::Filter;
 use dynomite_snapshot::rdb::{Checksum, Summary, ValueType, Verifier};
 use dynomite_snapshot::token_ranges::Ownership;
 use jiff::Timestamp;

@@ -17,13 +17,13 @@
 //! a copy names the caller, its token and its cluster, and the intended donor, in headers.
 //! The donor then checks back with the caller ([`admit_or_end_copy`]).
 //!
-//! [`routes`] says who may call which path, and [`handlers`] answers.
+//! [`paths_and_rights`] says who may call which path, and [`handlers`] answers.
 
 mod admit_or_end_copy;
-mod caller_role;
 mod handlers;
+mod identify_caller;
+mod paths_and_rights;
 mod replication_filter;
-mod routes;
 mod start_stop_backup_calls;
 #[cfg(test)]
 pub(crate) mod tests;

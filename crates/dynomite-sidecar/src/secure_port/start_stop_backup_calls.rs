@@ -14,8 +14,8 @@ use jiff::Timestamp;
 use jiff::civil::Date;
 use tokio::sync::oneshot;
 
-use super::caller_role::CallerRole;
 use super::handlers::SecureServer;
+use super::identify_caller::CallerRole;
 use crate::driver_channels::Input;
 use crate::http::{self, Answer, Handled, failure, refusal};
 

@@ -26,7 +26,6 @@ const SAME_MEANING: &[(&str, &str)] = &[
     ("refresh", "a scheduled restore from another ring"),
     ("report", "the node report"),
     ("restore", "loading a backup into a ring"),
-    ("routes", "the paths of an HTTP port"),
     ("schedule", "a cron schedule"),
     ("settings", "settings of engine or store"),
     ("snapshot", "the saved data of one store"),

@@ -19,7 +19,7 @@ const SOURCES: [&str; 11] = [
     "crates/dynomite-api/src/contract/paths.rs",
     "crates/dynomite-sidecar/src/plain_port/mod.rs",
     "crates/dynomite-sidecar/src/plain_port/manager_api.rs",
-    "crates/dynomite-sidecar/src/secure_port/routes.rs",
+    "crates/dynomite-sidecar/src/secure_port/paths_and_rights.rs",
     "crates/dynomite-sidecar/src/secure_port/handlers/mod.rs",
     "crates/dynomite-sidecar/src/secure_port/handlers/peer_requests.rs",
     "crates/dynomite-sidecar/src/secure_port/start_stop_backup_calls.rs",

@@ -22,8 +22,8 @@ use self::limits::{
 };
 use super::Backends;
 use super::admit_or_end_copy::{ASKED_AGAIN, OpenStreams};
-use super::caller_role::CallerRole;
-use super::routes::{SecureRoute, log_call};
+use super::identify_caller::CallerRole;
+use super::paths_and_rights::{SecureRoute, log_call};
 use super::start_stop_backup_calls::Calls;
 use crate::connection_limits::{LimitedListener, SECURE, SECURE_EACH};
 use crate::driver_channels::{Input, SidecarView};

@@ -9,8 +9,8 @@
 //! stage it again. If the store is empty and the manifest gives the size, the data stays in the
 //! bucket until it is loaded ([`load_without_staging`](super::load_without_staging)).
 
+mod check_old_placement;
 mod check_size_and_digest;
-mod own_keys_and_placement;
 mod reuse_or_remove_files;
 
 use std::path::PathBuf;
@@ -28,14 +28,14 @@ use serde::{Deserialize, Serialize};
 use tokio::fs::{self, File};
 use tokio::sync::oneshot;
 
+use self::check_old_placement::{Keep, check_placement, unfiltered};
 use self::check_size_and_digest::Unpacker;
-use self::own_keys_and_placement::{Keep, check_placement, unfiltered};
 use super::duplicate_keys::KeyMarks;
 use super::failure_reasons::{JobFailure, unwritable};
 use super::file_writer::{FileWriter, Out};
 use super::{SnapshotService, volume_room};
 
-pub(super) use own_keys_and_placement::{ownership, placement};
+pub(super) use check_old_placement::{ownership, placement};
 pub(super) use reuse_or_remove_files::{digest, tidy};
 
 /// Pause between two checks for missing credentials or keys.

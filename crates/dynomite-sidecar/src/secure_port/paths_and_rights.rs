@@ -9,7 +9,7 @@ use dynomite_api::contract::{
 use dynomite_lifecycle::ProcessCall;
 use hyper::Method;
 
-use super::caller_role::CallerRole;
+use super::identify_caller::CallerRole;
 use super::start_stop_backup_calls::{self, ParameterError};
 
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -1,9 +1,10 @@
-//! Which keys of a backup this node keeps, and whether the old ring placed them as this ring does.
+//! Runs the filter of keys over a backup's parts, and checks that the old ring placed the keys as
+//! this ring does.
 
 use dynomite_api::contract::{FAILURE_NOT_WHOLE, SettingsByName, TokenRange};
 use dynomite_protocol::hash::{HashTag, Placement};
 use dynomite_protocol::token::Token;
-use dynomite_snapshot::filter::Filter;
+use dynomite_snapshot::keep_own_keys::Filter;
 use dynomite_snapshot::token_ranges::Ownership;
 use jiff::Timestamp;
 
@@ -94,7 +95,7 @@ pub(crate) fn ownership(range: &TokenRange) -> Ownership {
     clippy::needless_pass_by_value,
     reason = "map_err passes the error by value"
 )]
-pub(super) fn unfiltered(error: dynomite_snapshot::filter::FilterError) -> JobFailure {
+pub(super) fn unfiltered(error: dynomite_snapshot::keep_own_keys::FilterError) -> JobFailure {
     JobFailure::permanent(FAILURE_NOT_WHOLE, error.to_string())
 }
 
