@@ -79,7 +79,8 @@ fn show(arguments: &Arguments, stages: &mut Stages) -> Result<(RunningCluster, R
     }
     let cluster = cluster::ensure_up(&arguments.cluster, stages)?;
     if arguments.image.is_none() {
-        cluster::load(&cluster, &image::built(), stages)?;
+        let archives = ["dynomite-operator", "valkey"].map(image::archive);
+        cluster::load(&cluster, &archives, stages)?;
     }
     let ring = on(&cluster, arguments.image.as_deref(), arguments.keys, stages)?;
     Ok((cluster, ring))
