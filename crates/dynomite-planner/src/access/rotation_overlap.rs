@@ -172,7 +172,7 @@ impl AccessRecord {
         }
     }
 
-    /// The record after the next step towards `validate_secrets`.
+    /// The record after the next step towards `goal`.
     pub(super) fn advanced(
         &self,
         goal: Goal,
@@ -202,7 +202,12 @@ impl AccessRecord {
     }
 
     /// A further user keeps a changed password for the overlap. A removed user goes at once.
-    fn take_goal(&mut self, goal: Goal, now: Timestamp) {
+    fn take_goal(&mut self, mut goal: Goal, now: Timestamp) {
+        // Certificates that replace all passwords are demanded only once TLS is.
+        let has_no_logins = goal.password.is_none() && goal.users.is_empty();
+        if goal.client_certificate_required && has_no_logins && !self.requires_client_tls() {
+            goal.keep_logins_of(&self.goal);
+        }
         let earlier = std::mem::replace(&mut self.goal, goal);
         for (user, was) in earlier.users {
             for hash in was.hashes {

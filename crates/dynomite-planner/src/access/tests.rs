@@ -758,3 +758,16 @@ fn the_password_stays_until_the_client_certificates_that_replace_it_can_be_check
     }
     assert_eq!(world.binding("password"), None);
 }
+
+#[test]
+fn the_password_stays_during_the_move_from_clear_text_to_client_certificates() {
+    let mut world = FakeCluster::closed_ring(&json!({"access": closed()["access"]}));
+    world.put_certificate("clients", "theirs");
+    let certificates = json!({"caSecret": "clients", "required": true});
+    world.ask_for(&json!({"tls": {"clientCertificates": certificates}}));
+    for _ in 0..6 * OVERLAP_PASSES {
+        world.pass();
+        assert!(world.refuses(&Application::default()));
+    }
+    assert_eq!(world.binding("password"), None);
+}

@@ -36,6 +36,13 @@ pub(super) struct Goal {
     pub(super) netflix: Option<NetflixEncryption>,
 }
 
+impl Goal {
+    pub(super) fn keep_logins_of(&mut self, earlier: &Self) {
+        self.password.clone_from(&earlier.password);
+        self.users.clone_from(&earlier.users);
+    }
+}
+
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct UserLine {
     /// Its line of an `aclfile`, with hashes for passwords.
@@ -123,8 +130,7 @@ pub(super) fn read(
             // The certificates may be meant to replace the passwords.
             if asked.required && !goal.client_certificate_required && cluster.spec.access.is_none()
             {
-                goal.password.clone_from(&earlier.password);
-                goal.users.clone_from(&earlier.users);
+                goal.keep_logins_of(earlier);
             }
         }
         let peers = reader.peer_authorities(&tls.peer_ca_secrets);
