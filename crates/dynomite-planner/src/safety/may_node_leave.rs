@@ -1,6 +1,7 @@
 //! Decides whether a node may leave the ring now. A datacenter has one disruption at a time.
 
 use dynomite_api::annotations::ANNOTATION_PERSISTENCE;
+use dynomite_api::contract::NodeReport;
 
 use super::LeaveRefusal;
 use crate::ring::{Node, Ring};
@@ -76,6 +77,11 @@ pub(super) fn changes_persistence(cluster: &Cluster, node: &Node<'_>) -> bool {
     if made_with.is_some_and(|made_with| made_with != cluster.store.persistence.name()) {
         return true;
     }
-    let waiting = node.report.as_ref().map(|report| &report.restart_required);
-    waiting.is_ok_and(|names| names.iter().any(|name| name == "store.persistence"))
+    node.heard().is_some_and(needs_other_persistence)
+}
+
+/// Whether the node's last store had another persistence than its document names.
+pub(super) fn needs_other_persistence(report: &NodeReport) -> bool {
+    let mut waiting = report.restart_required.iter();
+    waiting.any(|name| name == "store.persistence")
 }

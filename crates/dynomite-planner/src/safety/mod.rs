@@ -22,6 +22,7 @@ pub use rack_removal::may_do_without;
 
 #[cfg(test)]
 mod tests {
+    use dynomite_api::annotations::ANNOTATION_PERSISTENCE;
     use dynomite_api::contract::{ConsistencyLevel, Persistence, ProofKind};
 
     use super::*;
@@ -146,6 +147,24 @@ mod tests {
                 (risk.is_some(), is_deleted_at_once(&world)),
                 (changes, !changes)
             );
+        }
+    }
+
+    #[test]
+    fn a_lone_pod_that_never_ran_its_other_persistence_goes_once_the_spec_is_reverted() {
+        for (starts, is_current, goes) in [(0, true, true), (1, true, false), (0, false, false)] {
+            let mut world = FakeCluster::settled(1, 1);
+            block(&mut world);
+            let pod = world.observed.pods.get_mut("ring-a-0").expect("a pod");
+            let annotations = pod.metadata.annotations.get_or_insert_default();
+            annotations.insert(ANNOTATION_PERSISTENCE.to_owned(), "rdb".to_owned());
+            let Some(Seen::Known(report)) = world.observed.reports.get_mut("ring-a-0") else {
+                panic!("it was heard");
+            };
+            (report.proof.kind, report.store_process.starts) = (ProofKind::Unproven, starts);
+            let held = report.desired.as_mut().expect("a document");
+            held.cluster_generation -= i64::from(!is_current);
+            assert_eq!(is_deleted_at_once(&world), goes, "{starts} {is_current}");
         }
     }
 
