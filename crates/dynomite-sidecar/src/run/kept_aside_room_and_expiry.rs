@@ -1,7 +1,7 @@
 //! Keeps a store's old files for a while, because the copy that replaced them may lack some writes.
 //!
 //! A set lies in `kept-aside/<time>` on the data volume. To read it, start a store in
-//! that directory.
+//! a copy of that directory.
 
 use std::fs;
 use std::io::{self, ErrorKind};
@@ -39,12 +39,17 @@ pub(super) fn keep(site: &Site, now: Timestamp) -> Result<(), DiskError> {
         return Err(DiskError::NoRoom { needed, free });
     }
     let set = aside.join(now.strftime(NAME).to_string());
-    match fs::create_dir_all(&aside).and_then(|()| fs::rename(&store, &set)) {
-        Err(error) if error.kind() == ErrorKind::StorageFull => {
-            return Err(DiskError::NoRoom { needed, free });
-        }
-        moved => moved.map_err(failed)?,
+    let move_files = || fs::create_dir_all(&aside).and_then(|()| fs::rename(&store, &set));
+    let is_full =
+        |moved: &io::Result<()>| matches!(moved, Err(it) if it.kind() == ErrorKind::StorageFull);
+    let mut moved = move_files();
+    if is_full(&moved) && older > 0 {
+        moved = remove(&aside).and_then(|()| move_files());
     }
+    if is_full(&moved) {
+        return Err(DiskError::NoRoom { needed, free });
+    }
+    moved.map_err(failed)?;
     // The older set goes only now, or a failed move would lose both.
     let sets = fs::read_dir(&aside).into_iter().flatten().flatten();
     for older in sets.map(|it| it.path()).filter(|it| *it != set) {
@@ -60,7 +65,7 @@ pub(super) fn keep(site: &Site, now: Timestamp) -> Result<(), DiskError> {
 }
 
 /// Keeps the store's files by hard links, while the store goes on using them. A copy or a load
-/// replaces files and overwrites none, so the links keep the present data.
+/// replaces files and overwrites none, so the links outlive it. Until then they follow the log.
 pub(super) fn keep_links(site: &Site, now: Timestamp) -> io::Result<PathBuf> {
     let set = directory(site).join(now.strftime(NAME).to_string());
     link_all(&site.store_dir(), &set).map(|()| set)
