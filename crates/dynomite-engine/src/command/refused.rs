@@ -10,7 +10,7 @@
 //! - `needs_one_order`: transactions, blocking commands and consumer groups, if no single store decides
 //! - `transaction/`: commands that cannot be part of a transaction
 //! - `after_refused_multi_or_select`: commands that follow a refused `MULTI` or `SELECT`
-//! - `users/`: commands that the client's user may not run
+//! - `users/`: commands that the client's user may not run; `ACL SETUSER` and its relatives
 
 use bytes::Bytes;
 use dynomite_protocol::resp::{Request, write};
@@ -20,6 +20,7 @@ use super::table::row;
 use super::{Access, Class, Command, is};
 use crate::engine::Engine;
 use crate::error_text::{self, shown, wrong_arity};
+use crate::users::acl_command;
 
 #[rustfmt::skip]
 pub(super) const COMMANDS: &[Command] = &[
@@ -70,11 +71,10 @@ fn subcommand(command: &Command, word: &[u8]) -> String {
     if command.class == Class::Function {
         return format!("ERR unknown subcommand '{word}'. Try FUNCTION HELP.");
     }
-    if name == "ACL" && ["SETUSER", "DELUSER", "LOAD", "SAVE"].contains(&word.as_str()) {
-        return format!(
-            "ERR Dynomite: ACL {word} is refused: it would change one node of the ring only; use \
-             spec.access"
-        );
+    if name == "ACL"
+        && let Some(text) = acl_command::refused_change(&word)
+    {
+        return text;
     }
     let known = command.subcommands.join(", ").to_ascii_uppercase();
     format!("ERR Dynomite: {name} {word} is not supported: of {name} a ring knows {known}")

@@ -9,6 +9,16 @@ use crate::engine::Engine;
 use crate::error_text::{shown, wrong_arity};
 use crate::output::SessionId;
 
+/// All other subcommands are refused.
+pub(crate) const SUBCOMMANDS: &[&str] = &["cat", "dryrun", "getuser", "list", "users", "whoami"];
+
+/// The error for a subcommand, in upper case, that would change users.
+pub(crate) fn refused_change(word: &str) -> Option<String> {
+    let why = "it would change one node of the ring only; use spec.access";
+    let is_change = ["SETUSER", "DELUSER", "LOAD", "SAVE"].contains(&word);
+    is_change.then(|| format!("ERR Dynomite: ACL {word} is refused: {why}"))
+}
+
 fn commands_in(category: &[u8]) -> Bytes {
     let name = shown(category);
     let Some(category) = find_category(&name) else {

@@ -1,13 +1,12 @@
-//! How a client becomes a user, and the little that it can do before.
+//! How a client becomes a user: by password, by certificate, or as the default user.
 
 use bytes::Bytes;
 use dynomite_protocol::acl::{DEFAULT_USER, User, password_hash};
-use dynomite_protocol::resp::{ProtocolError, Request, write};
+use dynomite_protocol::resp::{Request, write};
 use subtle::{Choice, ConstantTimeEq as _};
 
 use super::{Rights, Users};
 use crate::engine::Engine;
-use crate::limits::{BEFORE_LOGIN, LOGIN_CHECK, LOGIN_PATIENCE, LOGIN_PATIENCE_WHEN_FULL};
 use crate::now::Now;
 use crate::output::SessionId;
 use crate::session::Session;
@@ -27,7 +26,7 @@ pub(crate) struct Login {
     certified: Option<String>,
     pub(crate) is_trusted: bool,
     /// How many checks in a row have found it without rights.
-    checks_without_rights: u32,
+    pub(super) checks_without_rights: u32,
 }
 
 impl std::fmt::Debug for Login {
@@ -46,28 +45,6 @@ pub(super) fn has_password(user: &User, hash: &str) -> bool {
     let is_equal = |known: &String| known.as_bytes().ct_eq(hash.as_bytes());
     let all = user.passwords.iter().map(is_equal);
     all.fold(Choice::from(0), |any, it| any | it).into()
-}
-
-/// The result of parsing with [`BEFORE_LOGIN`], with errors that name the cause. `unparsed` is the
-/// length of the input that is left. The parser has other limits for an inline command.
-pub(crate) fn within_login_limits(
-    parsed: Result<Option<Request>, ProtocolError>,
-    unparsed: usize,
-) -> Result<Option<Request>, ProtocolError> {
-    let (arguments, bytes) = match &parsed {
-        Ok(Some(request)) => (request.len(), request.raw().len()),
-        Ok(None) => (0, unparsed),
-        Err(ProtocolError::ArrayLength) => (usize::MAX, 0),
-        Err(ProtocolError::TooLarge(_)) => (0, usize::MAX),
-        Err(_) => (0, 0),
-    };
-    if arguments > BEFORE_LOGIN.max_args {
-        Err(ProtocolError::ArrayLengthBeforeLogin)
-    } else if bytes > BEFORE_LOGIN.max_bytes {
-        Err(ProtocolError::BulkLengthBeforeLogin)
-    } else {
-        parsed
-    }
 }
 
 impl Users {
@@ -146,34 +123,5 @@ impl Engine {
             (login.user, login.unchecked) = (Some(name), unchecked);
         });
         Ok(())
-    }
-
-    /// Closes clients that do not authenticate, so that strangers cannot keep all places.
-    pub(crate) fn tick_logins(&mut self, now: Now) {
-        if now.since_start < self.users.checked_at + LOGIN_CHECK
-            || !matches!(self.users.anonymous_rights(), Rights::None)
-        {
-            return;
-        }
-        self.users.checked_at = now.since_start;
-        let patience = if self.outside_clients() < self.settings.max_clients {
-            LOGIN_PATIENCE
-        } else {
-            LOGIN_PATIENCE_WHEN_FULL
-        };
-        let mut late = Vec::new();
-        for (id, session) in &mut self.sessions {
-            if let Some(client) = session.client_mut() {
-                let checks = &mut client.login.checks_without_rights;
-                *checks = match client.rights {
-                    Rights::None => checks.saturating_add(1),
-                    _ => 0,
-                };
-                late.extend((LOGIN_CHECK * *checks > patience).then_some(id));
-            }
-        }
-        for id in late {
-            self.abort(id);
-        }
     }
 }

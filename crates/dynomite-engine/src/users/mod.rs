@@ -4,12 +4,13 @@
 //! | files | contents |
 //! |---|---|
 //! | `mod`, `rule_changes` | the users, and what a change of them means for connected clients |
-//! | `login` | `AUTH`, certificates, and clients that have not authenticated |
+//! | `login`, `before_login` | `AUTH` and certificates; clients that have not authenticated |
 //! | `permission`, `key_read_or_write` | whether a user may send a request |
 //! | `script_permissions` | the same for the calls of a script |
 //! | `acl_command` | `ACL` |
 
-mod acl_command;
+pub(crate) mod acl_command;
+mod before_login;
 mod key_read_or_write;
 mod login;
 mod permission;
@@ -22,7 +23,8 @@ use std::time::Duration;
 
 use dynomite_protocol::acl::{DEFAULT_USER, Selector, User};
 
-pub(crate) use login::{Login, within_login_limits};
+pub(crate) use before_login::within_login_limits;
+pub(crate) use login::Login;
 
 use crate::engine::Engine;
 use crate::output::SessionId;

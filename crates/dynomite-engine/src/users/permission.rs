@@ -5,6 +5,7 @@ use dynomite_protocol::acl::{AclCommand, CATEGORIES, Selector, User};
 use dynomite_protocol::resp::{Request, write};
 
 use super::Rights;
+use super::before_login::is_free;
 use super::key_read_or_write::{allows_key, reads_all_keys, used_keys};
 use super::script_permissions::function_objection;
 use crate::command::{self, Access, Command};
@@ -41,11 +42,6 @@ impl Denial<'_> {
             Self::Channel(_) => "NOPERM No permissions to access a channel".to_owned(),
         }
     }
-}
-
-/// Whether every client may send this command.
-fn is_free(command: &Command) -> bool {
-    matches!(command.name, "auth" | "hello" | "quit" | "reset")
 }
 
 /// A request's command or subcommand, as rules name it; `None` if only the store knows it.
