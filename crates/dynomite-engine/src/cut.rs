@@ -1,4 +1,4 @@
-//! The exact cut of a warm-up: the engine's part, on the donor and on the newcomer.
+//! The exact cut of a warm-up: the engine's part on the donor.
 //!
 //! ```text
 //!  donor      writes ... 41 42 ─┬─ 43 44 ...   INFO goes between two writes: its answer has the
@@ -10,7 +10,7 @@
 //!
 //! Nothing is held at the donor. The newcomer may release its held writes only when, for every
 //! coordinator that is connected to the donor, its first captured number is at most the one after
-//! the donor's last.
+//! the donor's last. `hold_during_warm_up` checks that.
 
 use bytes::Bytes;
 use dynomite_protocol::dnode::Kind;
@@ -19,7 +19,6 @@ use dynomite_protocol::resp::reply;
 
 use crate::command::Access;
 use crate::engine::Engine;
-use crate::error_text;
 use crate::fan_out::Message;
 use crate::limits::MAX_CUTS;
 use crate::link::{InFlight, Link, Purpose, Speaks};
@@ -27,7 +26,6 @@ use crate::now::Now;
 use crate::output::{LinkId, Output};
 use crate::run_state::RunState;
 use crate::test_only_switches::Protection;
-use crate::write_numbers::{Capture, WriteNumber};
 
 /// Replication id, offset and keys match only within one answer, and stores before Redis 7 accept
 /// one section or all.
@@ -73,39 +71,6 @@ pub enum CutRefused {
      no cut is exact before all engines of the datacenter do"
 )]
 pub struct NotCounted(pub String);
-
-/// Why the held writes cannot be applied on top of a copy.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum NotCaptured {
-    #[error("this node is {0}: only in WRITES_ONLY are writes captured")]
-    State(RunState),
-    #[error(
-        "writes were refused since WRITES_ONLY began (they waited for longer than the timeout, \
-         or were too many): go back to STANDBY and begin again"
-    )]
-    Void,
-    /// The donor has one order, and this engine was given no address to feed its store.
-    #[error(
-        "the donor orders its writes, and this node's sidecar is too old for that: renew its pod"
-    )]
-    NoFeed,
-    /// Some writes of this coordinator are neither in the copy nor held.
-    #[error(
-        "writes of coordinator {0} from before the cut are still on their way, and the cut is tried \
-         again; if this lasts, that coordinator has no connection to this node"
-    )]
-    NotCovered(String),
-    #[error("{0}")]
-    NotCounted(NotCounted),
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Committed {
-    /// Writes released, in order.
-    pub applied: usize,
-    /// Writes that the copy has already.
-    pub dropped: usize,
-}
 
 #[derive(Debug, Default)]
 pub(crate) struct Cuts {
@@ -207,7 +172,7 @@ impl Engine {
     }
 
     /// Whether every engine of the datacenter numbers its writes.
-    fn check_counted(&self) -> Result<(), NotCounted> {
+    pub(crate) fn check_counted(&self) -> Result<(), NotCounted> {
         let plain = |link: &&Link| link.same_dc && link.speaks == Speaks::Plain;
         let peers = self.links.iter().flatten();
         if let Some(peer) = peers.filter(plain).find_map(|link| link.peer.as_ref()) {
@@ -219,75 +184,6 @@ impl Engine {
             return Err(NotCounted(name));
         }
         Ok(())
-    }
-
-    /// Whether the held writes can follow a copy that has exactly the writes of `donor`.
-    pub fn check_capture(&self, donor: &Received) -> Result<(), NotCaptured> {
-        match self.numbers.capture {
-            Capture::Off => return Err(NotCaptured::State(self.state)),
-            // The leader's log has the writes after the copy.
-            _ if donor.position.is_some() => {
-                return self.can_follow().then_some(()).ok_or(NotCaptured::NoFeed);
-            }
-            Capture::Void => return Err(NotCaptured::Void),
-            Capture::On => {}
-        }
-        self.check_counted().map_err(NotCaptured::NotCounted)?;
-        if !self.protects_by(Protection::Coverage) {
-            return Ok(());
-        }
-        donor
-            .is_followed_by(&self.numbers.captured_from())
-            .map_err(NotCaptured::NotCovered)
-    }
-
-    /// The store is now a copy that has exactly the writes of `donor`. Releases the other held
-    /// writes in order and enters `RESUMING`. An error changes nothing.
-    pub fn handle_commit(&mut self, now: Now, donor: &Received) -> Result<Committed, NotCaptured> {
-        self.check_capture(donor)?;
-        let seen = self.numbers.adopt(now.since_start, donor);
-        let numbers = &self.numbers;
-        let filters = self.protects_by(Protection::CopiedNumbers);
-        let past =
-            |tag: WriteNumber| filters && donor.is_past(numbers.name(tag.source), tag.number);
-        let dropped = self.held.take_unless(|write| !write.tag.is_some_and(past));
-        for tag in self.held.iter().filter_map(|write| write.tag) {
-            self.numbers.arrived(tag);
-        }
-        for tag in seen {
-            self.numbers.passed(tag);
-        }
-        let committed = Committed {
-            applied: self.held.len(),
-            dropped: dropped.len(),
-        };
-        for write in &dropped {
-            self.tell_refused(now, write, error_text::PAST);
-        }
-        self.numbers.end_capture();
-        self.adopt_position(now, donor);
-        tracing::info!(?committed, "warm-up copy committed");
-        self.handle_state(now, RunState::Resuming);
-        Ok(committed)
-    }
-
-    pub(crate) fn void_capture(&mut self) {
-        if self.numbers.capture == Capture::On {
-            self.numbers.capture = Capture::Void;
-        }
-    }
-
-    pub(crate) fn note_capture(&mut self, from: RunState, to: RunState) {
-        match (from, to) {
-            (RunState::WritesOnly, RunState::WritesOnly) => {}
-            (_, RunState::WritesOnly) => self.numbers.begin_capture(),
-            (_, RunState::Standby) => self.numbers.end_capture(),
-            (RunState::WritesOnly, _) if self.numbers.capture != Capture::Off => {
-                self.numbers.end_capture();
-                self.numbers.trust();
-            }
-            _ => {}
-        }
     }
 }
 

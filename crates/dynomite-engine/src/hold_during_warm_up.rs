@@ -1,12 +1,14 @@
-//! Holds writes back during a warm-up, then releases them in order or refuses them.
+//! Holds writes back during a warm-up. Releases them in order if they follow the copy without a gap.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
 use bytes::Bytes;
 use dynomite_protocol::dnode::Kind;
+use dynomite_protocol::received::Received;
 
 use crate::command::Access;
+use crate::cut::NotCounted;
 use crate::engine::Engine;
 use crate::error_text;
 use crate::fan_out::Message;
@@ -14,9 +16,10 @@ use crate::limits::{MAX_HELD_BYTES, MAX_HELD_WRITES};
 use crate::link::Purpose;
 use crate::now::Now;
 use crate::output::LinkId;
-use crate::run_state::Admission;
+use crate::run_state::{Admission, RunState};
+use crate::test_only_switches::Protection;
 use crate::verdict::Vote;
-use crate::write_numbers::WriteNumber;
+use crate::write_numbers::{Capture, WriteNumber};
 
 #[derive(Debug)]
 pub(crate) struct HeldWrite {
@@ -71,6 +74,39 @@ impl HeldWrites {
     pub(crate) fn len(&self) -> usize {
         self.queue.len()
     }
+}
+
+/// Why the held writes cannot be applied on top of a copy.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum NotCaptured {
+    #[error("this node is {0}: only in WRITES_ONLY are writes captured")]
+    State(RunState),
+    #[error(
+        "writes were refused since WRITES_ONLY began (they waited for longer than the timeout, \
+         or were too many): go back to STANDBY and begin again"
+    )]
+    Void,
+    /// The donor has one order, and this engine was given no address to feed its store.
+    #[error(
+        "the donor orders its writes, and this node's sidecar is too old for that: renew its pod"
+    )]
+    NoFeed,
+    /// Some writes of this coordinator are neither in the copy nor held.
+    #[error(
+        "writes of coordinator {0} from before the cut are still on their way, and the cut is tried \
+         again; if this lasts, that coordinator has no connection to this node"
+    )]
+    NotCovered(String),
+    #[error("{0}")]
+    NotCounted(NotCounted),
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Committed {
+    /// Writes released, in order.
+    pub applied: usize,
+    /// Writes that the copy has already.
+    pub dropped: usize,
 }
 
 impl Engine {
@@ -134,6 +170,75 @@ impl Engine {
     pub(crate) fn tell_refused(&mut self, now: Now, write: &HeldWrite, text: &'static [u8]) {
         if let Purpose::Leg(leg) = write.purpose {
             self.vote(now, leg, Vote::Gone(error_text::reply(text)));
+        }
+    }
+
+    /// Whether the held writes can follow a copy that has exactly the writes of `donor`.
+    pub fn check_capture(&self, donor: &Received) -> Result<(), NotCaptured> {
+        match self.numbers.capture {
+            Capture::Off => return Err(NotCaptured::State(self.state)),
+            // The leader's log has the writes after the copy.
+            _ if donor.position.is_some() => {
+                return self.can_follow().then_some(()).ok_or(NotCaptured::NoFeed);
+            }
+            Capture::Void => return Err(NotCaptured::Void),
+            Capture::On => {}
+        }
+        self.check_counted().map_err(NotCaptured::NotCounted)?;
+        if !self.protects_by(Protection::Coverage) {
+            return Ok(());
+        }
+        donor
+            .is_followed_by(&self.numbers.captured_from())
+            .map_err(NotCaptured::NotCovered)
+    }
+
+    /// The store is now a copy that has exactly the writes of `donor`. Releases the other held
+    /// writes in order and enters `RESUMING`. An error changes nothing.
+    pub fn handle_commit(&mut self, now: Now, donor: &Received) -> Result<Committed, NotCaptured> {
+        self.check_capture(donor)?;
+        let seen = self.numbers.adopt(now.since_start, donor);
+        let numbers = &self.numbers;
+        let filters = self.protects_by(Protection::CopiedNumbers);
+        let past =
+            |tag: WriteNumber| filters && donor.is_past(numbers.name(tag.source), tag.number);
+        let dropped = self.held.take_unless(|write| !write.tag.is_some_and(past));
+        for tag in self.held.iter().filter_map(|write| write.tag) {
+            self.numbers.arrived(tag);
+        }
+        for tag in seen {
+            self.numbers.passed(tag);
+        }
+        let committed = Committed {
+            applied: self.held.len(),
+            dropped: dropped.len(),
+        };
+        for write in &dropped {
+            self.tell_refused(now, write, error_text::PAST);
+        }
+        self.numbers.end_capture();
+        self.adopt_position(now, donor);
+        tracing::info!(?committed, "warm-up copy committed");
+        self.handle_state(now, RunState::Resuming);
+        Ok(committed)
+    }
+
+    pub(crate) fn void_capture(&mut self) {
+        if self.numbers.capture == Capture::On {
+            self.numbers.capture = Capture::Void;
+        }
+    }
+
+    pub(crate) fn note_capture(&mut self, from: RunState, to: RunState) {
+        match (from, to) {
+            (RunState::WritesOnly, RunState::WritesOnly) => {}
+            (_, RunState::WritesOnly) => self.numbers.begin_capture(),
+            (_, RunState::Standby) => self.numbers.end_capture(),
+            (RunState::WritesOnly, _) if self.numbers.capture != Capture::Off => {
+                self.numbers.end_capture();
+                self.numbers.trust();
+            }
+            _ => {}
         }
     }
 }

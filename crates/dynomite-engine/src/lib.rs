@@ -115,8 +115,9 @@ mod write_numbers;
 
 pub use admin::{LinkReport, Report, UnknownPeer};
 pub use counters::{Counters, Histogram};
-pub use cut::{Committed, Cut, CutId, CutRefused, NotCaptured};
+pub use cut::{Cut, CutId, CutRefused};
 pub use engine::{Engine, Settings};
+pub use hold_during_warm_up::{Committed, NotCaptured};
 pub use link::LinkCounters;
 pub use max_connections::{Refused, SessionKind};
 pub use now::Now;
