@@ -357,10 +357,6 @@ impl Engine {
         self.links.get_mut(id.0 as usize)?.as_mut()
     }
 
-    pub fn timeout(&self) -> Duration {
-        self.settings.timeout * self.timeout_factor
-    }
-
     /// Queues a connection that has bytes to send.
     pub(crate) fn list(&mut self, to: Conn) {
         let out = match to {

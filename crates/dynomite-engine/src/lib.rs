@@ -24,7 +24,7 @@
 //! | `run_state`, `hold_during_warm_up`, `cut` | the engine's part in a warm-up |
 //! | `write_numbers`, `late_writes` | detecting missed and late writes |
 //! | `test_only_switches` | the safeguards that tests take out |
-//! | `admin`, `counters` | reports and settings for the admin port |
+//! | `engine_report`, `counters` | reports for the admin port |
 //!
 //! A driver reports events (`handle_*`) and carries out the outputs ([`Engine::poll_output`]). One
 //! request's path:
@@ -48,7 +48,6 @@
 //!   randomness.
 
 mod accept_or_reject_peer;
-mod admin;
 mod after_refused_multi_or_select;
 mod await_and_apply_seeds;
 mod blocking;
@@ -60,6 +59,7 @@ mod counters;
 mod cut;
 mod deterministic_writes;
 mod engine;
+mod engine_report;
 pub mod error_text;
 mod fan_out;
 mod flush_every_token;
@@ -113,12 +113,13 @@ mod users;
 mod verdict;
 mod write_numbers;
 
-pub use admin::{LinkReport, Report, UnknownPeer};
 pub use counters::{Counters, Histogram};
 pub use cut::{Cut, CutId, CutRefused};
 pub use engine::{Engine, Settings};
+pub use engine_report::{LinkReport, Report};
 pub use hold_during_warm_up::{Committed, NotCaptured};
 pub use link::LinkCounters;
+pub use link_up_and_down::UnknownPeer;
 pub use max_connections::{Refused, SessionKind};
 pub use now::Now;
 pub use output::{Attempt, Conn, LinkId, Output, SessionId};

@@ -20,6 +20,10 @@ use crate::test_only_switches::Protection;
 use crate::verdict::Vote;
 use crate::write_numbers::{is_lost_write, is_missed_write};
 
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("no peer is called `{0}`")]
+pub struct UnknownPeer(pub String);
+
 impl Link {
     fn connecting(&mut self) -> Attempt {
         self.attempt = self.new_attempt();
@@ -293,6 +297,25 @@ impl Engine {
         if let Some(link) = self.link_mut(id) {
             why.clone_into(&mut link.trouble);
         }
+    }
+
+    /// Reconnects the peer with this host name, or `all` peers.
+    pub fn handle_peer_reset(&mut self, now: Now, name: &str) -> Result<(), UnknownPeer> {
+        let chosen: Vec<LinkId> = self
+            .link_ids()
+            .filter(|id| {
+                let peer = self.link(*id).and_then(|link| link.peer.as_ref());
+                peer.is_some_and(|peer| name == "all" || peer.host == name)
+            })
+            .collect();
+        if chosen.is_empty() {
+            return Err(UnknownPeer(name.chars().take(80).collect()));
+        }
+        for id in chosen {
+            self.drop_link(now, id, "reset through the admin port");
+        }
+        self.settle(now);
+        Ok(())
     }
 
     /// Ends a connection from our side.

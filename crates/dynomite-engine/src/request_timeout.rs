@@ -1,5 +1,7 @@
 //! When a request has timed out, and which error its client gets.
 
+use std::time::Duration;
+
 use smallvec::SmallVec;
 
 use crate::engine::Engine;
@@ -10,6 +12,20 @@ use crate::output::LinkId;
 use crate::verdict::Vote;
 
 impl Engine {
+    pub fn timeout(&self) -> Duration {
+        self.settings.timeout * self.timeout_factor
+    }
+
+    /// Changes how long a request may take, before the factor.
+    pub fn set_timeout(&mut self, timeout: Duration) {
+        self.settings.timeout = timeout;
+    }
+
+    /// Multiplies the timeout; from 1 to 10, as in Netflix's engine.
+    pub fn set_timeout_factor(&mut self, factor: u32) {
+        self.timeout_factor = factor.clamp(1, 10);
+    }
+
     pub(crate) fn expire(&mut self, now: Now) {
         let Some(limit) = now.since_start.checked_sub(self.timeout()) else {
             return;

@@ -156,6 +156,16 @@ impl Engine {
         self.plan_by_keys(now, command, request, reach).into()
     }
 
+    /// Sets the default consistency of reads. A client's own choice overrides it.
+    pub fn set_read_consistency(&mut self, level: Consistency) {
+        self.read_level = level;
+    }
+
+    /// Sets the default consistency of writes. A client's own choice overrides it.
+    pub fn set_write_consistency(&mut self, level: Consistency) {
+        self.write_level = level;
+    }
+
     pub(crate) fn reach_of(&self, id: SessionId, access: Access) -> Reach {
         let own_level = self.client(id).and_then(|client| client.consistency);
         let ring_level = match access {

@@ -11,6 +11,7 @@
 //! are forwarded in every state.
 
 use std::fmt;
+use std::time::Duration;
 
 use crate::command::Access;
 use crate::engine::Engine;
@@ -118,5 +119,26 @@ impl Engine {
         };
         let part = self.job_part(leg.job, leg.part as usize);
         part.is_some_and(|part| part.reads_keys)
+    }
+
+    pub fn state(&self) -> RunState {
+        self.state
+    }
+
+    /// Changes the run state. Writes that were held back leave as soon as the new state and the
+    /// store let them; in STANDBY they are refused.
+    pub fn handle_state(&mut self, now: Now, state: RunState) {
+        if self.state != state {
+            tracing::info!(from = %self.state, to = %state, "run state changed");
+        }
+        self.note_capture(self.state, state);
+        self.state = state;
+        if state == RunState::Standby {
+            self.expire_held(now, Duration::MAX);
+        }
+        self.release_held(now);
+        self.touch_order(now);
+        self.review_switch(now);
+        self.settle(now);
     }
 }

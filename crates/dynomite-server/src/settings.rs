@@ -7,6 +7,7 @@ use dynomite_protocol::config::Config;
 use dynomite_protocol::dnode::is_ring;
 use dynomite_protocol::limits::MAX_RING;
 
+use crate::admin::advertised_address;
 use crate::clock::Clock;
 use crate::limits::MAX_THREADS;
 use crate::open_file_limit;
@@ -22,15 +23,6 @@ pub(crate) fn settings(config: &Config, clock: Clock) -> anyhow::Result<Settings
     settings.ring = ring()?;
     settings.max_clients = open_file_limit::make_room_for(settings.max_clients);
     Ok(settings)
-}
-
-/// The address to show for this node, by the variables of Netflix's engine.
-fn advertised_address() -> Option<String> {
-    let names = ["EC2_PUBLIC_IPV4", "EC2_LOCAL_IPV4"];
-    names
-        .iter()
-        .filter_map(|name| std::env::var(name).ok())
-        .find(|value| !value.is_empty())
 }
 
 /// The start state. It comes from a variable because the same file must work for Netflix's engine,

@@ -1,14 +1,12 @@
-//! `/info`, `/cluster_describe` and `/peers`.
+//! `/info` and `/peers`.
 
 use dynomite_engine::{LinkId, LinkReport, Now, Report};
 use dynomite_protocol::access::AccessFacts;
 use dynomite_protocol::received::Received;
-use dynomite_protocol::token::Token;
-use dynomite_protocol::topology::Rack;
 use serde_json::{Map, Value, json};
 
+use crate::admin::cluster_describe_and_unreached::unreached;
 use crate::admin::routes::pretty;
-use crate::limits::{MAX_UNREACHED, UNREACHED_AFTER};
 
 /// The text that `-D` prints.
 pub(crate) const DESCRIPTIONS: &str = "\
@@ -293,29 +291,6 @@ fn store_value(report: &Report<'_>, store: &LinkReport) -> Value {
     })
 }
 
-/// Nodes of other datacenters that have been unreachable for a while, and why.
-fn unreached(report: &Report<'_>, now: Now) -> Value {
-    let peers = report.links.iter().filter_map(|link| {
-        let peer = link.peer.as_ref()?;
-        let away = now.since_start.saturating_sub(link.away_since?);
-        let elsewhere = peer.datacenter != report.settings.datacenter;
-        let why = if link.trouble.is_empty() {
-            "it does not answer"
-        } else {
-            &link.trouble
-        };
-        (elsewhere && away >= UNREACHED_AFTER).then(|| {
-            json!({
-                "datacenter": peer.datacenter,
-                "rack": peer.rack,
-                "token": peer.token.0,
-                "why": why,
-            })
-        })
-    });
-    Value::Array(peers.take(MAX_UNREACHED).collect())
-}
-
 fn peers_value(report: &Report<'_>) -> Value {
     let peers = report.links.iter().filter_map(|link| {
         let peer = link.peer.as_ref()?;
@@ -351,26 +326,4 @@ pub(super) fn peers(report: &Report<'_>) -> String {
         },
         "peers": peers_value(report),
     }))
-}
-
-/// The JSON of `/cluster_describe`, in the shape of Netflix's engine.
-pub(super) fn describe(report: &Report<'_>) -> String {
-    let server = |&(Token(token), id): &(Token, LinkId)| {
-        let peer = report.links.iter().find(|link| link.id == id);
-        let peer = peer.and_then(|link| link.peer.as_ref());
-        let (host, port) = match peer {
-            Some(peer) => (peer.host.as_str(), peer.port),
-            None => (report.settings.host.as_str(), report.settings.port),
-        };
-        json!({"name": host, "host": host, "port": port, "token": token})
-    };
-    let rack = |rack: &Rack<LinkId>| {
-        let servers: Value = rack.nodes.iter().map(server).collect();
-        json!({"name": rack.name, "servers": servers})
-    };
-    let datacenters = report.datacenters.iter().map(|datacenter| {
-        let racks: Value = datacenter.racks.iter().map(rack).collect();
-        json!({"name": datacenter.name, "racks": racks})
-    });
-    pretty(&json!({"dcs": datacenters.collect::<Value>()}))
 }

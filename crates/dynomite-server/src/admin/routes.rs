@@ -6,6 +6,7 @@ use dynomite_engine::{CutId, Engine, Now, RunState};
 use hyper::StatusCode;
 
 use crate::access_file::AccessReport;
+use crate::admin::cluster_describe_and_unreached::describe;
 use crate::admin::{cut, info_page, metrics};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -130,7 +131,7 @@ fn get(
             ))
         }
         ["help"] => AdminAnswer::text(HELP),
-        ["cluster_describe"] => AdminAnswer::text(info_page::describe(&engine.report())),
+        ["cluster_describe"] => AdminAnswer::text(describe(&engine.report())),
         ["peers"] => AdminAnswer::text(info_page::peers(&engine.report())),
         ["metrics"] => AdminAnswer {
             status: StatusCode::OK,

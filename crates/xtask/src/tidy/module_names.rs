@@ -8,7 +8,6 @@ use super::rust_source::{Source, line, outside_tests};
 /// The names that several modules may share, each with its one meaning.
 const SAME_MEANING: &[(&str, &str)] = &[
     ("access", "users, passwords and TLS of a ring"),
-    ("admin", "the engine's admin port"),
     ("backup", "a `DynomiteBackup`"),
     ("catalog", "the backups that a bucket holds"),
     ("comparison", "of a token's replicas, key by key"),

@@ -1,4 +1,4 @@
-//! Reports and settings for the admin port.
+//! The engine's state and counters, as the admin port reads them.
 
 use std::time::Duration;
 
@@ -11,13 +11,8 @@ use dynomite_protocol::topology::Datacenter;
 use crate::counters::{Counters, Histogram};
 use crate::engine::{Engine, Settings};
 use crate::link::LinkCounters;
-use crate::now::Now;
 use crate::output::LinkId;
 use crate::run_state::RunState;
-
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("no peer is called `{0}`")]
-pub struct UnknownPeer(pub String);
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LinkReport {
@@ -129,67 +124,7 @@ impl Engine {
         })
     }
 
-    pub fn state(&self) -> RunState {
-        self.state
-    }
-
-    /// Changes the run state. Writes that were held back leave as soon as the new state and the
-    /// store let them; in STANDBY they are refused.
-    pub fn handle_state(&mut self, now: Now, state: RunState) {
-        if self.state != state {
-            tracing::info!(from = %self.state, to = %state, "run state changed");
-        }
-        self.note_capture(self.state, state);
-        self.state = state;
-        if state == RunState::Standby {
-            self.expire_held(now, Duration::MAX);
-        }
-        self.release_held(now);
-        self.touch_order(now);
-        self.review_switch(now);
-        self.settle(now);
-    }
-
-    /// Sets the default consistency of reads. A client's own choice overrides it.
-    pub fn set_read_consistency(&mut self, level: Consistency) {
-        self.read_level = level;
-    }
-
-    /// Sets the default consistency of writes. A client's own choice overrides it.
-    pub fn set_write_consistency(&mut self, level: Consistency) {
-        self.write_level = level;
-    }
-
-    /// Multiplies the timeout; from 1 to 10, as in Netflix's engine.
-    pub fn set_timeout_factor(&mut self, factor: u32) {
-        self.timeout_factor = factor.clamp(1, 10);
-    }
-
-    /// Changes how long a request may take, before the factor.
-    pub fn set_timeout(&mut self, timeout: Duration) {
-        self.settings.timeout = timeout;
-    }
-
     pub fn reset_histograms(&mut self) {
         (self.latency, self.payload) = Default::default();
-    }
-
-    /// Reconnects the peer with this host name, or `all` peers.
-    pub fn handle_peer_reset(&mut self, now: Now, name: &str) -> Result<(), UnknownPeer> {
-        let chosen: Vec<LinkId> = self
-            .link_ids()
-            .filter(|id| {
-                let peer = self.link(*id).and_then(|link| link.peer.as_ref());
-                peer.is_some_and(|peer| name == "all" || peer.host == name)
-            })
-            .collect();
-        if chosen.is_empty() {
-            return Err(UnknownPeer(name.chars().take(80).collect()));
-        }
-        for id in chosen {
-            self.drop_link(now, id, "reset through the admin port");
-        }
-        self.settle(now);
-        Ok(())
     }
 }
