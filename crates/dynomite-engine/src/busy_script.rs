@@ -18,9 +18,9 @@ use crate::limits::{ASK_IF_BUSY_AFTER, MAX_URGENT_REQUESTS};
 use crate::link::Purpose;
 use crate::now::Now;
 use crate::output::{Attempt, LinkId};
+use crate::quorum_verdict::Vote;
 use crate::side_connection::{SideConnection, SideEvent};
 use crate::silent_peers::PROBE;
-use crate::verdict::Vote;
 
 #[derive(Debug)]
 enum UrgentRequest {

@@ -11,7 +11,7 @@ use crate::error_text::{self, wrong_arity};
 use crate::job_and_merge::Merge;
 use crate::local_commands::unknown_subcommand;
 use crate::read_failover::is_refusal;
-use crate::routing::{JobPlan, store_only};
+use crate::request_plan::{JobPlan, store_only};
 
 /// Settings in which a ring differs from its store. A follower's store is a replica of its engine.
 const OF_RING: &[(&str, &str)] = &[

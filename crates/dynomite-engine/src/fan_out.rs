@@ -13,11 +13,11 @@ use crate::link::{InFlight, Purpose};
 use crate::now::Now;
 use crate::output::{Conn, LinkId, SessionId};
 use crate::pxat_fallback::without_pxat;
-use crate::routing::{JobPlan, RequestPlan};
+use crate::quorum_verdict::{Rule, Verdict, Vote};
+use crate::request_plan::{JobPlan, RequestPlan};
 use crate::session::Session;
 use crate::store_greeting::StoreRelease;
 use crate::transaction::is_block;
-use crate::verdict::{Rule, Verdict, Vote};
 use crate::write_numbers::WriteNumber;
 
 #[derive(Clone, Copy)]

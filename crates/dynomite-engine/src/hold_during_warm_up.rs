@@ -16,9 +16,9 @@ use crate::limits::{MAX_HELD_BYTES, MAX_HELD_WRITES};
 use crate::link::Purpose;
 use crate::now::Now;
 use crate::output::LinkId;
+use crate::quorum_verdict::Vote;
 use crate::run_state::{Admission, RunState};
 use crate::test_only_switches::Protection;
-use crate::verdict::Vote;
 use crate::write_numbers::{Capture, WriteNumber};
 
 #[derive(Debug)]

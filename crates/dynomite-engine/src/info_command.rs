@@ -13,7 +13,7 @@ use crate::job_and_merge::{JobPart, Merge};
 use crate::link::Link;
 use crate::output::LinkId;
 use crate::pubsub::TopicKind;
-use crate::routing::{JobPlan, Reach, store_only};
+use crate::request_plan::{JobPlan, Reach, store_only};
 use crate::run_state::RunState;
 use crate::store_info::StoreInfo;
 

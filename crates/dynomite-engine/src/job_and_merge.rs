@@ -14,9 +14,9 @@ use crate::error_text;
 use crate::functions::without_guards;
 use crate::info_command::{self, KeyCounts};
 use crate::output::{LinkId, SessionId};
+use crate::quorum_verdict::{Question, Verdict, Vote, verdict};
 use crate::scan::Continuation;
 use crate::transaction::ExecLayout;
-use crate::verdict::{Question, Verdict, Vote, verdict};
 use crate::write_numbers::WriteNumber;
 
 slotmap::new_key_type! {

@@ -9,7 +9,7 @@ use crate::engine::Engine;
 use crate::error_text::not_for_netflix;
 use crate::job_and_merge::{JobPart, Merge};
 use crate::order::identify;
-use crate::routing::{JobOrAnswer, JobPlan, Reach, store_question};
+use crate::request_plan::{JobOrAnswer, JobPlan, Reach, store_question};
 
 impl Engine {
     pub(crate) fn plan_whole_ring(

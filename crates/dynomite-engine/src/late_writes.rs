@@ -22,7 +22,7 @@ use crate::engine::Engine;
 use crate::error_text;
 use crate::job_and_merge::Numbering;
 use crate::now::Now;
-use crate::routing::RequestPlan;
+use crate::request_plan::RequestPlan;
 use crate::test_only_switches::Protection;
 use crate::write_numbers::WriteNumber;
 

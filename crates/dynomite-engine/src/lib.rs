@@ -7,7 +7,7 @@
 //! | `users/` | logins and permissions of clients |
 //! | `command/`, `store_greeting` | each command's keys and routing class; the refused commands; the store's further commands |
 //! | `local_commands`, `after_refused_multi_or_select`, `config_and_command_info` | commands that the engine answers itself, or with its store |
-//! | `routing`, `split_or_crossslot`, `keys_and_dbsize`, `flush_every_token`, `info_command`, `scan` | which nodes get a request |
+//! | `request_plan`, `split_or_crossslot`, `keys_and_dbsize`, `flush_and_library_changes`, `info_command`, `scan` | which nodes get a request |
 //! | `script_routing_and_cache`, `functions/`, `script_key_guard` | scripts by their digest, libraries, and the keys that they may touch |
 //! | `needs_one_order`, `transaction/` | requests that one store must decide; `MULTI` and `WATCH` |
 //! | `blocking/`, `pubsub/`, `peer_notice` | clients that wait for data, subscribers, and the messages between their engines |
@@ -15,7 +15,7 @@
 //! | `deterministic_writes`, `pxat_fallback` | making writes deterministic, also for old stores |
 //! | `job_and_merge`, `fan_out`, `remote_datacenters`, `request_timeout` | sending a request's parts, and waiting for the replies |
 //! | `order/` | one order for a token's writes: leader, log, election, repair |
-//! | `verdict`, `quorum_size`, `read_failover` | which reply wins, which racks count, and which rack answers a read |
+//! | `quorum_verdict`, `quorum_size`, `read_failover` | which reply wins, which racks count, and which rack answers a read |
 //! | `resp3/`, `error_text` | the form of answers |
 //! | `link`, `link_up_and_down`, `silent_peers`, `link_renewal`, `script_error_fence` | connections to the store and to peers |
 //! | `await_and_apply_seeds`, `accept_or_reject_peer`, `peer_abilities` | the list of peers, and their greetings |
@@ -34,7 +34,7 @@
 //!      │ handle_session_bytes                                   Output::Send          ▲
 //!      ▼                                                                              │
 //!  ┌─────────┐ request ┌───────┐ job ┌────────────┐ legs  ┌──────┐ answers ┌─────────┐│
-//!  │ session │────────▶│routing│────▶│  fan_out   │──────▶│ link │────────▶│ verdict ├┘
+//!  │ session │────────▶│ plan  │────▶│  fan_out   │──────▶│ link │────────▶│ verdict ├┘
 //!  │ (slots) │         │ rack, │     │ one vote   │       │ peer,│  votes  │ merge,  │
 //!  └─────────┘         │ parts │     │ per target │       │ store│         │ slot    │
 //!                      └───────┘     └────────────┘       └──────┘         └─────────┘
@@ -62,7 +62,7 @@ mod engine;
 mod engine_report;
 pub mod error_text;
 mod fan_out;
-mod flush_every_token;
+mod flush_and_library_changes;
 mod functions;
 mod hold_during_warm_up;
 mod inbox;
@@ -87,12 +87,13 @@ mod peer_notice;
 mod pubsub;
 mod pxat_fallback;
 mod quorum_size;
+mod quorum_verdict;
 mod read_failover;
 mod remote_datacenters;
 mod request_parsing;
+mod request_plan;
 mod request_timeout;
 mod resp3;
-mod routing;
 mod run_state;
 mod scan;
 mod script_error_fence;
@@ -110,7 +111,6 @@ mod test_only_switches;
 mod tracking;
 mod transaction;
 mod users;
-mod verdict;
 mod write_numbers;
 
 pub use counters::{Counters, Histogram};

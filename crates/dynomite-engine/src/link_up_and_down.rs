@@ -15,9 +15,9 @@ use crate::now::Now;
 use crate::order::OrderMessage;
 use crate::output::{Attempt, Conn, LinkId, Output};
 use crate::peer_notice::Notice;
+use crate::quorum_verdict::Vote;
 use crate::side_connection::SideEvent;
 use crate::test_only_switches::Protection;
-use crate::verdict::Vote;
 use crate::write_numbers::{is_lost_write, is_missed_write};
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

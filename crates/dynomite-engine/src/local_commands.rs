@@ -14,7 +14,7 @@ use crate::error_text::{self, wrong_arity};
 use crate::limits::MAX_CLIENT_NAME;
 use crate::now::Now;
 use crate::output::SessionId;
-use crate::routing::RequestPlan;
+use crate::request_plan::RequestPlan;
 use crate::session::{ClientState, ReplyMode};
 use crate::store_greeting::StoreRelease;
 use crate::users::Rights;

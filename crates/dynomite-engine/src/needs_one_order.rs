@@ -11,7 +11,7 @@ use crate::engine::Engine;
 use crate::job_and_merge::{JobPart, Merge};
 use crate::link::Link;
 use crate::output::{LinkId, SessionId};
-use crate::routing::JobPlan;
+use crate::request_plan::JobPlan;
 
 impl Engine {
     /// The segment of this node, for requests without keys.

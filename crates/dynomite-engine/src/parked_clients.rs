@@ -10,7 +10,7 @@ use crate::error_text;
 use crate::limits::BOOKKEEPING_BYTES;
 use crate::now::Now;
 use crate::output::SessionId;
-use crate::routing::RequestPlan;
+use crate::request_plan::RequestPlan;
 
 #[derive(Debug)]
 pub(crate) enum Parked {

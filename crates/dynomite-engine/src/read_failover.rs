@@ -11,8 +11,8 @@ use crate::limits::BEHIND_MAX;
 use crate::link::Link;
 use crate::now::Now;
 use crate::output::LinkId;
+use crate::quorum_verdict::Vote;
 use crate::run_state::RunState;
-use crate::verdict::Vote;
 
 /// Prefixes of errors that mean: this node did not execute the request, and another node may.
 const ELSEWHERE: &[&[u8]] = &[

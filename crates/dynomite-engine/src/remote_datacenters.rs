@@ -12,7 +12,7 @@ use crate::job_and_merge::JobPart;
 use crate::link::Purpose;
 use crate::now::Now;
 use crate::output::LinkId;
-use crate::routing::{Reach, RequestPlan};
+use crate::request_plan::{Reach, RequestPlan};
 
 impl Engine {
     /// Sends one copy to each other datacenter, to the owner in one rack. That node distributes it.

@@ -9,7 +9,7 @@ use crate::error_text;
 use crate::job_and_merge::JobId;
 use crate::now::Now;
 use crate::output::LinkId;
-use crate::verdict::Vote;
+use crate::quorum_verdict::Vote;
 
 impl Engine {
     pub fn timeout(&self) -> Duration {

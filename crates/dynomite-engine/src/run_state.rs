@@ -20,7 +20,7 @@ use crate::fan_out::Message;
 use crate::link::Purpose;
 use crate::now::Now;
 use crate::output::LinkId;
-use crate::verdict::Vote;
+use crate::quorum_verdict::Vote;
 
 /// How a node treats requests for its own store.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -21,7 +21,7 @@ use crate::error_text::{self, not_for_netflix};
 use crate::job_and_merge::{JobPart, Merge};
 use crate::link::Link;
 use crate::output::LinkId;
-use crate::routing::{JobOrAnswer, JobPlan, store_question};
+use crate::request_plan::{JobOrAnswer, JobPlan, store_question};
 use crate::store_info::StoreInfo;
 
 const PREFIX_SHIFT: u32 = 32;

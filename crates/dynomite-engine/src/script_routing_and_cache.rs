@@ -16,7 +16,7 @@ use crate::engine::Engine;
 use crate::error_text::{self, wrong_arity};
 use crate::limits::{MAX_SCRIPT_BYTES, MAX_SCRIPTS, MAX_SCRIPTS_BYTES};
 use crate::output::SessionId;
-use crate::routing::{JobOrAnswer, Reach};
+use crate::request_plan::{JobOrAnswer, Reach};
 use crate::script_key_guard::guarded;
 
 /// The name of a script in Redis: the SHA-1 of its text.

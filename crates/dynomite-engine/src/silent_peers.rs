@@ -14,8 +14,8 @@ use crate::limits::{PROBE_INTERVAL, SILENCE_MIN, SUSPECT_AFTER_MAX, SUSPECT_AFTE
 use crate::link::{InFlight, Purpose};
 use crate::now::Now;
 use crate::output::LinkId;
+use crate::quorum_verdict::Vote;
 use crate::read_failover::is_refusal;
-use crate::verdict::Vote;
 
 /// The health probe. A peer answers it like any read of its own store, so the answer also shows its
 /// run state. Netflix's engine understands it.

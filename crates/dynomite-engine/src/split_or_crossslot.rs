@@ -4,12 +4,12 @@ use bytes::{Bytes, BytesMut};
 use dynomite_protocol::resp::{Request, write};
 use smallvec::SmallVec;
 
-use crate::command::{self, Command, Split};
+use crate::command::{Command, Split};
 use crate::engine::Engine;
-use crate::error_text::{self, wrong_arity};
+use crate::error_text::wrong_arity;
 use crate::job_and_merge::Merge;
 use crate::remote_datacenters::copies;
-use crate::routing::{JobOrAnswer, JobPlan, Reach};
+use crate::request_plan::{JobOrAnswer, JobPlan, Reach};
 
 impl Engine {
     /// Splits a request by the segments of its keys, unless they all share one segment.
@@ -73,19 +73,6 @@ impl Engine {
         write::error_reply(&format!(
             "CROSSSLOT Dynomite: Keys of {what} are on several nodes{advice}"
         ))
-    }
-
-    /// Refuses a `SORT` with patterns that may name keys of other nodes.
-    pub(crate) fn check_sort_patterns(
-        &self,
-        command: &Command,
-        request: &Request,
-    ) -> Result<(), Bytes> {
-        let is_sort = command.name.starts_with("sort");
-        if is_sort && self.is_spread() && command::sort_pattern(request).is_some() {
-            return Err(error_text::reply(error_text::SORT_SPANS));
-        }
-        Ok(())
     }
 
     /// The segment that holds all these keys, if one does.

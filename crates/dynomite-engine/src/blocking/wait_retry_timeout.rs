@@ -18,7 +18,7 @@ use crate::now::Now;
 use crate::output::{Attempt, LinkId, SessionId};
 use crate::parked_clients::Parked;
 use crate::peer_notice::Notice;
-use crate::routing::RequestPlan;
+use crate::request_plan::RequestPlan;
 
 const TIMED_OUT: Bytes = Bytes::from_static(b"*-1\r\n");
 const UNBLOCKED: Bytes = Bytes::from_static(b"-UNBLOCKED client unblocked via CLIENT UNBLOCK\r\n");

@@ -1,6 +1,6 @@
 //! Describes each command: where it is routed, where its keys are, how its replies are merged.
 
-mod key_positions;
+mod find_or_refuse_keys;
 mod known_to_netflix;
 mod learned_from_store;
 mod refused;
@@ -11,7 +11,7 @@ use std::sync::LazyLock;
 use dynomite_protocol::resp::Request;
 use smallvec::SmallVec;
 
-pub use key_positions::{all_keys_of, is, key_error, keys_of, sort_pattern, stream_option};
+pub use find_or_refuse_keys::{all_keys_of, is, key_error, keys_of, sort_pattern, stream_option};
 pub(crate) use learned_from_store::{LearnedCommands, name_of};
 pub use refused::Refusal;
 pub(crate) use refused::unknown;
@@ -188,7 +188,7 @@ impl Command {
         match self.name {
             "incr" | "incrby" | "decr" | "decrby" | "hincrby" | "sadd" | "pfadd" => Effect::Adds,
             "del" | "unlink" | "mset" | "setex" | "psetex" => Effect::Replaces,
-            "set" if request.len() == 3 || key_positions::is_set_with_expiry(request) => {
+            "set" if request.len() == 3 || find_or_refuse_keys::is_set_with_expiry(request) => {
                 Effect::Replaces
             }
             _ => Effect::Changes,

@@ -6,7 +6,7 @@
 //!
 //! - `command/learned_from_store`: a command of the store that the table lacks and that a ring cannot route
 //! - `local_commands`, `config_and_command_info`: `SELECT` of another database; `CONFIG SET` and `REWRITE`
-//! - `flush_every_token`: `FLUSHALL` and `FLUSHDB` without `allow_flush`
+//! - `flush_and_library_changes`: `FLUSHALL` and `FLUSHDB` without `allow_flush`
 //! - `needs_one_order`: transactions, blocking commands and consumer groups, if no single store decides
 //! - `transaction/`: commands that cannot be part of a transaction
 //! - `after_refused_multi_or_select`: commands that follow a refused `MULTI` or `SELECT`

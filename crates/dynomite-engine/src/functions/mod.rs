@@ -13,7 +13,7 @@ use crate::engine::Engine;
 use crate::job_and_merge::Merge;
 use crate::output::SessionId;
 use crate::peer_abilities::Ability;
-use crate::routing::JobOrAnswer;
+use crate::request_plan::JobOrAnswer;
 use crate::script_key_guard::{guarded_library, unguarded_library};
 
 const BAD_PAYLOAD: &str = "ERR payload version or checksum are wrong, or its libraries exceed \

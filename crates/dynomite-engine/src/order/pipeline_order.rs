@@ -12,9 +12,9 @@ use crate::engine::Engine;
 use crate::job_and_merge::{JobId, JobPart};
 use crate::now::Now;
 use crate::output::SessionId;
-use crate::routing::JobPlan;
+use crate::quorum_verdict::Rule;
+use crate::request_plan::JobPlan;
 use crate::session::Session;
-use crate::verdict::Rule;
 
 /// The jobs of a connection.
 #[derive(Debug, Default)]

@@ -13,7 +13,7 @@ use crate::limits::{BOOKKEEPING_BYTES, MAX_TOPIC_BYTES, SUBSCRIBE_PATIENCE};
 use crate::now::Now;
 use crate::output::{LinkId, SessionId};
 use crate::peer_notice::Notice;
-use crate::routing::RequestPlan;
+use crate::request_plan::RequestPlan;
 use crate::session::Session;
 
 /// A command that is confirmed when all nodes know its topics. So the client gets every message that

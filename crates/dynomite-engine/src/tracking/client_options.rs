@@ -9,7 +9,7 @@ use crate::limits::{BOOKKEEPING_BYTES, MAX_PREFIX_BYTES};
 use crate::now::Now;
 use crate::output::SessionId;
 use crate::peer_abilities::Ability;
-use crate::routing::RequestPlan;
+use crate::request_plan::RequestPlan;
 
 const SYNTAX: &str = "ERR syntax error";
 const NO_TARGET: &str = "ERR The client ID you want redirect to does not exist at this node of the \

@@ -16,7 +16,7 @@ use crate::now::Now;
 use crate::output::{Conn, LinkId, SessionId};
 use crate::parked_clients::Parked;
 use crate::peer_notice::Notice;
-use crate::routing::RequestPlan;
+use crate::request_plan::RequestPlan;
 use crate::session::Session;
 
 /// The keys that a client may cache after this request. Any script may read its keys.

@@ -16,8 +16,8 @@ use crate::now::Now;
 use crate::output::SessionId;
 use crate::parked_clients::Parked;
 use crate::peer_abilities::Ability;
+use crate::request_plan::RequestPlan;
 use crate::resp3::{self, Shape};
-use crate::routing::RequestPlan;
 use crate::tracking::read_keys;
 
 pub(crate) const ABORTED: &str = "EXECABORT Transaction discarded because of previous errors.";

@@ -1,4 +1,5 @@
-//! Finds the keys in a request, and refuses a request with missing or empty keys.
+//! Finds the keys in a request, and refuses a request with missing or empty keys, or with patterns
+//! that may name keys of other nodes.
 
 use bytes::Bytes;
 use dynomite_protocol::resp::{Request, write};
@@ -155,5 +156,18 @@ impl Engine {
 
     pub(crate) fn segment_of(&self, key: &[u8]) -> Result<usize, Bytes> {
         Ok(self.topology.segment_of(self.token_of_key(key)?))
+    }
+
+    /// Refuses a `SORT` with patterns that may name keys of other nodes.
+    pub(crate) fn check_sort_patterns(
+        &self,
+        command: &Command,
+        request: &Request,
+    ) -> Result<(), Bytes> {
+        let is_sort = command.name.starts_with("sort");
+        if is_sort && self.is_spread() && sort_pattern(request).is_some() {
+            return Err(error_text::reply(error_text::SORT_SPANS));
+        }
+        Ok(())
     }
 }

@@ -12,10 +12,10 @@ use crate::error_text::{not_for_netflix, wrong_arity};
 use crate::job_and_merge::{JobPart, Merge, Numbering};
 use crate::now::Now;
 use crate::output::{LinkId, SessionId};
+use crate::quorum_verdict::{Question, Rule};
 use crate::remote_datacenters::copies;
 use crate::script_routing_and_cache::is_digest;
 use crate::transaction;
-use crate::verdict::{Question, Rule};
 
 pub(crate) enum RequestPlan {
     Answer(Bytes),

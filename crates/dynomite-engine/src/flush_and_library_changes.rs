@@ -12,7 +12,7 @@ use crate::error_text;
 use crate::job_and_merge::{JobPart, Merge};
 use crate::output::SessionId;
 use crate::peer_abilities::Ability;
-use crate::routing::{JobOrAnswer, JobPlan};
+use crate::request_plan::{JobOrAnswer, JobPlan};
 
 impl Engine {
     /// Fails with the client's error unless this engine's settings allow the command.
