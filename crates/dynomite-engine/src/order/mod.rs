@@ -15,7 +15,7 @@
 //!
 //! | files, in reading order | contents |
 //! |---|---|
-//! | `switch_on_and_off`, `why_still_classical` | how the engines of a datacenter begin and end the order |
+//! | `switch_on_and_off`, `why_order_cannot_begin` | how the engines of a datacenter begin and end the order |
 //! | `pipeline_order`, `nearest_replica` | the coordinator: a connection's requests stay in order, and reach a replica |
 //! | `wiring` | between the engine's connections and the replica |
 //! | `replica`, `replica_silence`, `clock_skew`, `self_report`, `message` | one replica's state, its view of the others, and their messages |
@@ -51,7 +51,7 @@ mod self_report;
 mod store;
 mod switch_on_and_off;
 mod voters_and_preferred_leader;
-mod why_still_classical;
+mod why_order_cannot_begin;
 mod wiring;
 
 pub(crate) use message::OrderMessage;

@@ -10,7 +10,7 @@ use dynomite_protocol::limits::Limits;
 use dynomite_protocol::resp::{Request, RequestParser};
 
 use super::leader_effects::SELECT_ZERO;
-use super::replies::Expected;
+use super::refused_or_large_replies::Expected;
 use super::{OwnStore, StorePhase};
 use crate::output::{Conn, Output, SessionId};
 

@@ -8,11 +8,11 @@
 //!      └──────── Releasing ◀─────┴────────────────────────┘
 //! ```
 
+mod buffer_for_large_request;
 mod follower_feed;
 mod leader_effects;
-mod output_buffer_limit;
 mod promote_and_demote;
-mod replies;
+mod refused_or_large_replies;
 mod request_window;
 
 use std::collections::VecDeque;
@@ -25,7 +25,7 @@ use dynomite_protocol::resp::Request;
 
 use self::follower_feed::Feed;
 use self::leader_effects::EffectStream;
-use self::replies::Expected;
+use self::refused_or_large_replies::Expected;
 use self::request_window::RequestWindow;
 use super::effects::LIBRARIES;
 use super::limits::{SECOND, STORE_BYTES};

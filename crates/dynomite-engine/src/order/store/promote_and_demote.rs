@@ -5,7 +5,7 @@ use std::time::Duration;
 use dynomite_protocol::resp::Request;
 
 use super::leader_effects::EffectStream;
-use super::replies::Expected;
+use super::refused_or_large_replies::Expected;
 use super::{OwnStore, StoreEvent, StorePhase};
 use crate::now::Now;
 use crate::store_info::StoreInfo;

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use dynomite_protocol::resp::reply;
 
 use super::OwnStore;
-use super::replies::Expected;
+use super::refused_or_large_replies::Expected;
 use crate::order::limits::STORE_BYTES;
 
 const BUFFER_LIMIT: &str = "client-output-buffer-limit";
