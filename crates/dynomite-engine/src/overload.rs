@@ -22,8 +22,8 @@ use crate::engine::Engine;
 use crate::limits::{
     BUSY_BYTES, BUSY_REQUESTS, LARGE_ANSWER, MAX_ALL_OUTPUT_BYTES, MAX_IN_FLIGHT,
     MAX_IN_FLIGHT_BYTES, MAX_KEPT_BYTES, MAX_LINK_IN_FLIGHT, MAX_LINK_UNSENT_BYTES,
-    MAX_SESSION_IN_FLIGHT, PARTIAL_BYTES_OF_ALL, PAUSE_BEFORE_LOGIN_BYTES, PAUSE_OUTPUT_BYTES,
-    STUCK_AFTER,
+    MAX_OUTPUT_BYTES, MAX_PARTIAL_BYTES, MAX_SESSION_IN_FLIGHT, PARTIAL_BYTES_OF_ALL,
+    PAUSE_BEFORE_LOGIN_BYTES, PAUSE_OUTPUT_BYTES, STUCK_AFTER,
 };
 use crate::link::Link;
 use crate::now::Now;
@@ -168,6 +168,13 @@ impl Engine {
         may
     }
 
+    /// Closes the session whose bytes have just taken all incomplete requests beyond their limit.
+    pub(crate) fn limit_incomplete_requests(&mut self, id: SessionId) {
+        if self.partial_bytes > MAX_PARTIAL_BYTES {
+            self.abort(id);
+        }
+    }
+
     /// A request is complete, or its client is gone: the next client may continue.
     pub(crate) fn has_arrived(&mut self, id: SessionId) {
         if self.pressure.arriving == Some(id) {
@@ -242,5 +249,10 @@ impl Session {
 
     pub(crate) fn has_room(&self) -> bool {
         self.counted_requests() <= self.window() / 2 && self.backlog() < self.backlog_limit() / 2
+    }
+
+    /// A peer's connection carries the writes of many clients: only the total limit closes it.
+    pub(crate) fn has_too_much_unread(&self) -> bool {
+        self.is_client() && self.unread() > MAX_OUTPUT_BYTES && self.in_flight() > 0
     }
 }

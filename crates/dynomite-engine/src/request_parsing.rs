@@ -8,7 +8,7 @@ use dynomite_protocol::resp::{ProtocolError, Request, write};
 use crate::engine::Engine;
 use crate::error_text;
 use crate::inbox;
-use crate::limits::{BEFORE_LOGIN, MAX_OUTPUT_BYTES, MAX_PARTIAL_BYTES};
+use crate::limits::{BEFORE_LOGIN, MAX_OUTPUT_BYTES};
 use crate::now::Now;
 use crate::order::OrderMessage;
 use crate::output::{Conn, Output, SessionId};
@@ -187,9 +187,7 @@ impl Engine {
         self.note_peer_bytes(id);
         self.woken.push_back(id);
         self.settle(now);
-        if self.partial_bytes > MAX_PARTIAL_BYTES {
-            self.abort(id);
-        }
+        self.limit_incomplete_requests(id);
     }
 
     /// The last answer for a connection that speaks HTTP or the peer protocol at the port for clients.

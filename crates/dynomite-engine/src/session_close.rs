@@ -135,10 +135,7 @@ impl Engine {
             let Some(session) = self.sessions.get_mut(id) else {
                 continue;
             };
-            // A peer's connection carries the writes of many clients: only the total limit closes
-            // it.
-            let too_much = session.is_client() && session.unread() > MAX_OUTPUT_BYTES;
-            if too_much && session.in_flight() > 0 {
+            if session.has_too_much_unread() {
                 self.give_up_reader(id, MAX_OUTPUT_BYTES);
             } else if session.closing && session.is_gone {
                 self.remove_session(now, id);
