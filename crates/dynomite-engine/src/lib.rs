@@ -19,7 +19,7 @@
 //! | `resp3/`, `error_text` | the form of answers |
 //! | `link`, `link_up_and_down`, `silent_peers`, `link_renewal`, `script_error_fence` | connections to the store and to peers |
 //! | `await_and_apply_seeds`, `accept_or_reject_peer`, `peer_abilities` | the list of peers, and their greetings |
-//! | `side_connection`, `store_value`, `store_info`, `busy_script` | further connections to the store, and its reports |
+//! | `side_connection`, `store_info`, `busy_script` | further connections to the store, and its reports |
 //! | `max_connections`, `overload`, `client_balance`, `limits` | when clients wait, are refused, or move to another node |
 //! | `run_state`, `hold_during_warm_up`, `cut` | the engine's part in a warm-up |
 //! | `write_numbers`, `late_writes` | detecting missed and late writes |
@@ -106,7 +106,6 @@ mod silent_peers;
 mod split_or_crossslot;
 mod store_greeting;
 mod store_info;
-mod store_value;
 mod test_only_switches;
 mod tracking;
 mod transaction;

@@ -1,4 +1,5 @@
 //! Further connections to the local store, each for one purpose.
+//! Reads RESP3 on the connections where a store reports changes of keys.
 
 use std::collections::VecDeque;
 
@@ -10,7 +11,40 @@ use dynomite_protocol::resp::ReplyParser;
 use crate::engine::Engine;
 use crate::now::Now;
 use crate::output::{Attempt, Conn, LinkId, Outgoing, Output};
-use crate::store_value::{StoreValue, value};
+
+/// As much of a RESP3 value as the engine needs.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum StoreValue {
+    Text(Bytes),
+    Number(usize),
+    Error(Bytes),
+    List(Vec<StoreValue>),
+    Push(Vec<StoreValue>),
+    Other,
+}
+
+/// Takes a value from the front of `rest`; `None` if it is not complete.
+fn value(rest: &mut &[u8]) -> Option<StoreValue> {
+    let end = rest.iter().position(|&byte| byte == b'\n')?;
+    let (line, after) = rest.split_at(end + 1);
+    let (kind, text) = (line[0], line[1..].trim_ascii_end());
+    let number = String::from_utf8_lossy(text).parse::<usize>().ok();
+    *rest = after;
+    let mut values = |count: usize| (0..count).map(|_| value(rest)).collect::<Option<Vec<_>>>();
+    Some(match (kind, number) {
+        (b':', Some(number)) => StoreValue::Number(number),
+        (b'-', _) => StoreValue::Error(Bytes::copy_from_slice(text)),
+        (b'*' | b'~', Some(count)) => StoreValue::List(values(count)?),
+        (b'%', Some(count)) => StoreValue::List(values(count.saturating_mul(2))?),
+        (b'>', Some(count)) => StoreValue::Push(values(count)?),
+        (b'$' | b'=', Some(length)) => {
+            let (text, after) = rest.split_at_checked(length.saturating_add(2))?;
+            *rest = after;
+            StoreValue::Text(Bytes::copy_from_slice(&text[..length]))
+        }
+        _ => StoreValue::Other,
+    })
+}
 
 /// The driver's report about a connection.
 #[derive(Debug)]

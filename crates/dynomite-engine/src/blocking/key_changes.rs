@@ -13,8 +13,7 @@ use super::nonblocking_form::{LIST, SORTED_SET};
 use super::wake_order::LineId;
 use crate::limits::TRACKED_KEYS;
 use crate::output::{Attempt, LinkId};
-use crate::side_connection::{SideConnection, SideEvent};
-use crate::store_value::StoreValue;
+use crate::side_connection::{SideConnection, SideEvent, StoreValue};
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Sensed {

@@ -13,8 +13,7 @@ use crate::limits::{MAX_PEER_MESSAGE_BYTES, MAX_REPORT_BYTES};
 use crate::output::{Attempt, LinkId};
 use crate::peer_notice::{Asker, Notice};
 use crate::session::Session;
-use crate::side_connection::{SideConnection, SideEvent};
-use crate::store_value::StoreValue;
+use crate::side_connection::{SideConnection, SideEvent, StoreValue};
 
 const OPENING: [&[&str]; 2] = [&["HELLO", "3"], &["CLIENT", "TRACKING", "ON", "BCAST"]];
 
