@@ -23,7 +23,7 @@ use rustls::{
 };
 use tokio::time::timeout;
 
-use crate::access_file::{PeerKeys, common_name};
+use crate::access_file::{PeerKeys, check_name, common_name};
 use crate::driver_event::HandshakeEnd;
 use crate::limits::{HANDSHAKE_TIMEOUT, LINGER};
 use crate::socket::{AsyncSocket, Socket, would_block};
@@ -250,16 +250,6 @@ pub(crate) async fn connect(
         return Err(HandshakeError::Refused(why.to_owned()));
     }
     Ok(Secured::new(socket, tls)?)
-}
-
-fn check_name(tls: &rustls::Connection, keys: &PeerKeys) -> Result<(), HandshakeError> {
-    let (found, wanted) = (name_of(tls).unwrap_or_default(), &*keys.common_name);
-    if found == wanted {
-        return Ok(());
-    }
-    Err(HandshakeError::Refused(format!(
-        "its certificate has the common name {found:?}, not {wanted:?}"
-    )))
 }
 
 async fn complete(

@@ -1,5 +1,6 @@
 //! `access.json`: reading it, checking all of it, and noticing that it has changed.
 
+mod accept_peer_certificate;
 mod tls_keys;
 
 use std::io::{self, Read as _};
@@ -12,7 +13,8 @@ use dynomite_protocol::acl::{User, parse_users};
 use crate::driver_event::{DriverEvent, EventSender};
 use crate::flags::Flags;
 use crate::limits::{ACCESS_INTERVAL, MAX_ACCESS_FILE};
-pub(crate) use tls_keys::{ClientKeys, PeerKeys, common_name, has_expired};
+pub(crate) use accept_peer_certificate::{PeerKeys, check_name};
+pub(crate) use tls_keys::{ClientKeys, common_name, has_expired};
 
 pub(crate) struct Access {
     pub(crate) users: Vec<User>,

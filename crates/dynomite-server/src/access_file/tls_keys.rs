@@ -4,20 +4,14 @@ use std::sync::Arc;
 
 use anyhow::{Context as _, anyhow, ensure};
 use dynomite_engine::Now;
-use dynomite_protocol::access::{ClientTls, Hidden, PeerTls};
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::client::{Resumption, verify_server_cert_signed_by_trust_anchor};
-use rustls::crypto::{CryptoProvider, WebPkiSupportedAlgorithms, ring};
+use dynomite_protocol::access::{ClientTls, Hidden};
+use rustls::crypto::{CryptoProvider, ring};
 use rustls::pki_types::pem::PemObject as _;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::danger::ClientCertVerifier;
-use rustls::server::{NoServerSessionStorage, ParsedCertificate, WebPkiClientVerifier};
+use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
-use rustls::version::TLS13;
-use rustls::{
-    CipherSuite, ClientConfig, DigitallySignedStruct, RootCertStore, ServerConfig, SignatureScheme,
-    SupportedProtocolVersion,
-};
+use rustls::{CipherSuite, RootCertStore, ServerConfig, SupportedProtocolVersion};
 
 use super::DoorRules;
 
@@ -26,16 +20,6 @@ pub(crate) struct ClientKeys {
     pub(crate) accepting: Arc<ServerConfig>,
     pub(crate) required: bool,
     pub(crate) certificate_required: bool,
-    /// Seconds since 1970.
-    pub(crate) expires: i64,
-}
-
-#[derive(Clone)]
-pub(crate) struct PeerKeys {
-    pub(crate) accepting: Arc<ServerConfig>,
-    pub(crate) dialling: Arc<ClientConfig>,
-    pub(crate) common_name: Arc<str>,
-    pub(crate) required: bool,
     /// Seconds since 1970.
     pub(crate) expires: i64,
 }
@@ -68,33 +52,6 @@ impl ClientKeys {
     }
 }
 
-impl PeerKeys {
-    pub(super) fn new(file: &PeerTls) -> anyhow::Result<Self> {
-        ensure!(!file.common_name.is_empty(), "peers.commonName is empty");
-        let (own, expires) = own_certificate("peers", &file.certificate, &file.key)?;
-        let trusted = authorities("peers", &file.trusted)?;
-        let any_host = AnyHost {
-            trusted: Arc::clone(&trusted),
-            algorithms: provider().signature_verification_algorithms,
-        };
-        let mut dialling = ClientConfig::builder_with_provider(provider())
-            .with_protocol_versions(&[&TLS13])?
-            .dangerous()
-            .with_custom_certificate_verifier(Arc::new(any_host))
-            .with_client_cert_resolver(own.clone());
-        dialling.resumption = Resumption::disabled();
-        dialling.enable_sni = false;
-        let verifier = WebPkiClientVerifier::builder_with_provider(trusted, provider()).build()?;
-        Ok(Self {
-            accepting: accepting(&[&TLS13], verifier, own)?,
-            dialling: Arc::new(dialling),
-            common_name: file.common_name.as_str().into(),
-            required: file.required,
-            expires,
-        })
-    }
-}
-
 pub(crate) fn common_name(certificate: &CertificateDer<'_>) -> Option<String> {
     let (_, parsed) = x509_parser::parse_x509_certificate(certificate).ok()?;
     let name = parsed.subject().iter_common_name().next()?;
@@ -102,7 +59,7 @@ pub(crate) fn common_name(certificate: &CertificateDer<'_>) -> Option<String> {
 }
 
 /// AES-128 comes first because it takes the least CPU time.
-fn provider() -> Arc<CryptoProvider> {
+pub(super) fn provider() -> Arc<CryptoProvider> {
     let mut provider = ring::default_provider();
     let suites = &mut provider.cipher_suites;
     suites.sort_by_key(|suite| suite.suite() != CipherSuite::TLS13_AES_128_GCM_SHA256);
@@ -110,7 +67,7 @@ fn provider() -> Arc<CryptoProvider> {
 }
 
 /// Sessions are never resumed, so every connection proves a certificate that is valid now.
-fn accepting(
+pub(super) fn accepting(
     versions: &[&'static SupportedProtocolVersion],
     verifier: Arc<dyn ClientCertVerifier>,
     own: Arc<SingleCertAndKey>,
@@ -132,7 +89,7 @@ fn certificates(pem: &str) -> Option<Vec<CertificateDer<'static>>> {
 }
 
 /// The engine's chain with its key, and when the certificate expires.
-fn own_certificate(
+pub(super) fn own_certificate(
     section: &str,
     chain: &str,
     key: &Hidden,
@@ -153,59 +110,13 @@ fn own_certificate(
     Ok((Arc::new(own.into()), expires))
 }
 
-fn authorities(section: &str, pem: &str) -> anyhow::Result<Arc<RootCertStore>> {
+pub(super) fn authorities(section: &str, pem: &str) -> anyhow::Result<Arc<RootCertStore>> {
     let invalid = || format!("{section}.trusted is not a list of certificates in PEM");
     let mut store = RootCertStore::empty();
     for certificate in certificates(pem).with_context(invalid)? {
         store.add(certificate).with_context(invalid)?;
     }
     Ok(Arc::new(store))
-}
-
-/// Checks a peer's chain and dates, but no host name: peers are dialled by address. The handshake
-/// compares the common name instead.
-#[derive(Debug)]
-struct AnyHost {
-    trusted: Arc<RootCertStore>,
-    algorithms: WebPkiSupportedAlgorithms,
-}
-
-impl ServerCertVerifier for AnyHost {
-    fn verify_server_cert(
-        &self,
-        own: &CertificateDer<'_>,
-        chain: &[CertificateDer<'_>],
-        _host: &ServerName<'_>,
-        _ocsp: &[u8],
-        now: UnixTime,
-    ) -> Result<ServerCertVerified, rustls::Error> {
-        let own = ParsedCertificate::try_from(own)?;
-        let algorithms = self.algorithms.all;
-        verify_server_cert_signed_by_trust_anchor(&own, &self.trusted, chain, now, algorithms)?;
-        Ok(ServerCertVerified::assertion())
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        rustls::crypto::verify_tls12_signature(message, certificate, signed, &self.algorithms)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        rustls::crypto::verify_tls13_signature(message, certificate, signed, &self.algorithms)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.algorithms.supported_schemes()
-    }
 }
 
 impl DoorRules {
