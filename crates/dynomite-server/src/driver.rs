@@ -10,15 +10,15 @@
 //! A turn reads each ready socket once and then writes, so that all bytes ready for one connection
 //! leave in one write. `thread_turns` runs the turns.
 
-mod accept_tls_or_clear;
-mod apply_access_file;
+mod accept_tls_clear_or_local;
+mod apply_or_refuse_access;
 mod ciphered;
 mod connection;
 mod connections;
 mod dial_tls_or_clear;
 mod listeners;
 mod move_links_to_tls;
-mod start_and_stop;
+mod startup_wait_and_shutdown;
 mod thread_turns;
 mod ticks;
 mod transfer;
@@ -41,13 +41,13 @@ use crate::admin::{self, AdminAnswer, Reply};
 use crate::bind_ports::Listener;
 use crate::clock::Clock;
 use crate::driver_event::{ClearLinkTo, DriverEvent, EventSender};
+use crate::environment_variables::settings;
 use crate::limits::{ACCEPTS_PER_TURN, MAX_EVENTS};
 use crate::netflix_cipher::NetflixCipher;
-use crate::settings::settings;
 use crate::thread_count::ThreadCount;
 use crate::tls_handshake::Port;
-use crate::{background_and_signals, bind_ports, seeds_provider};
-use accept_tls_or_clear::{Doors, PEER_NEEDS_TLS};
+use crate::{bind_ports, poll_and_check_seeds, signals_and_slow_tasks};
+use accept_tls_clear_or_local::{Doors, PEER_NEEDS_TLS};
 use connection::{Connection, Party};
 use connections::{ConnectionKey, Connections};
 use listeners::{CALLERS, Listeners};
@@ -66,8 +66,8 @@ pub(crate) fn run(
 ) -> anyhow::Result<()> {
     let poll = Poll::new()?;
     let (events, incoming) = EventSender::new(Waker::new(poll.registry(), BACKGROUND)?);
-    let background = background_and_signals::start()?;
-    background_and_signals::watch_signals(&background, &events)?;
+    let background = signals_and_slow_tasks::start()?;
+    signals_and_slow_tasks::watch_signals(&background, &events)?;
     let clock = Clock::new();
     let mut driver = Driver {
         engine: Engine::new(settings(config, clock)?),
@@ -94,8 +94,12 @@ pub(crate) fn run(
     background.spawn(admin::serve(stats, events.clone()));
     background.spawn(source.watch(events.clone()));
     if config.seed_provider == SeedProvider::Florida {
-        let provider = seeds_provider::Florida::from_env();
-        background.spawn(seeds_provider::poll(provider, config.gos_interval, events));
+        let provider = poll_and_check_seeds::Florida::from_env();
+        background.spawn(poll_and_check_seeds::poll(
+            provider,
+            config.gos_interval,
+            events,
+        ));
     }
     tracing::info!(
         listen = %config.listen, peers = %config.dyn_listen, admin = %config.stats_listen,

@@ -11,7 +11,7 @@ use crate::access_file::Access;
 use crate::admin::{AdminAnswer, AdminRequest};
 use crate::bind_ports::Listener;
 use crate::limits::MAX_EVENTS;
-use crate::seeds_provider::ProvidedRing;
+use crate::poll_and_check_seeds::ProvidedRing;
 use crate::socket::Socket;
 use crate::tls_handshake::{HandshakeError, Port, Secured};
 

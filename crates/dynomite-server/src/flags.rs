@@ -43,3 +43,11 @@ pub(crate) struct Flags {
     #[arg(short = 'V', long, action = clap::ArgAction::Version)]
     pub(crate) version: Option<bool>,
 }
+
+impl Flags {
+    pub(crate) fn refuse_daemon(&self) -> anyhow::Result<()> {
+        let advice = "let systemd or the container run dynomite in the foreground";
+        anyhow::ensure!(!self.daemonize, "-d (daemonize) is not built: {advice}");
+        Ok(())
+    }
+}

@@ -2,31 +2,31 @@
 //!
 //! | files, in reading order | contents |
 //! |---|---|
-//! | `flags`, `logging`, `settings`, `open_file_limit` | the start of the process |
-//! | `driver`, `driver/start_and_stop`, `clock` | the event loop around the engine |
+//! | `flags`, `logging`, `environment_variables`, `open_file_limit` | the start of the process |
+//! | `driver`, `driver/startup_wait_and_shutdown`, `clock` | the event loop around the engine |
 //! | `driver/thread_turns`, `thread_count` | the threads that run the loop, and how many they are |
-//! | `background_and_signals`, `driver_event` | the thread for all that may wait |
+//! | `signals_and_slow_tasks`, `driver_event` | the thread for all that may wait |
 //! | `bind_ports`, `socket`, `driver/` | accepting, dialling, reading and writing |
-//! | `access_file/`, `driver/apply_access_file`, `driver/accept_tls_or_clear`, `tls_handshake` | the access file, and TLS with clients and peers |
+//! | `access_file/`, `driver/apply_or_refuse_access`, `driver/accept_tls_clear_or_local`, `tls_handshake` | the access file, and TLS with clients and peers |
 //! | `netflix_cipher/` | the encryption of Netflix's engine, for peers without TLS |
-//! | `seeds_provider` | polling for the list of peers |
+//! | `poll_and_check_seeds` | polling for the list of peers |
 //! | `admin/` | the admin port: routes, `/info` and metrics |
 //! | `limits` | limits and timeouts |
 
 mod access_file;
 mod admin;
-mod background_and_signals;
 mod bind_ports;
 mod clock;
 mod driver;
 mod driver_event;
+mod environment_variables;
 mod flags;
 mod limits;
 mod logging;
 mod netflix_cipher;
 mod open_file_limit;
-mod seeds_provider;
-mod settings;
+mod poll_and_check_seeds;
+mod signals_and_slow_tasks;
 mod socket;
 mod thread_count;
 mod tls_handshake;
@@ -90,12 +90,9 @@ fn test_config(flags: &Flags) -> ExitCode {
 }
 
 fn run(flags: &Flags) -> anyhow::Result<()> {
-    anyhow::ensure!(
-        !flags.daemonize,
-        "-d (daemonize) is not built: let systemd or the container run dynomite in the foreground"
-    );
+    flags.refuse_daemon()?;
     let config = read_config(flags)?;
-    let threads = ThreadCount::new(settings::threads()?);
+    let threads = ThreadCount::new(environment_variables::threads()?);
     let mut source = AccessSource::new(flags);
     let access = source.first()?;
     logging::init(flags)?;

@@ -3,7 +3,7 @@
 use dynomite_engine::Conn;
 
 use super::Driver;
-use super::accept_tls_or_clear::remove_socket_file;
+use super::accept_tls_clear_or_local::remove_socket_file;
 use super::connection::Party;
 use crate::access_file::{Access, has_expired};
 use crate::bind_ports;

@@ -1,4 +1,5 @@
 //! New connections: their first bytes lead to TLS, to a clear session, or to a refusal.
+//! A client of the local socket needs neither TLS nor a password.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
