@@ -1,9 +1,9 @@
 //! `dynomite.yml`: every key of Netflix's engine, with its checks, and a few of our own.
 
+mod accept_or_refuse_directive;
 mod defaults;
-mod directive;
 mod encrypted_links;
-mod parse;
+mod read_value;
 
 use std::time::Duration;
 
@@ -12,8 +12,8 @@ use crate::hash::Placement;
 use crate::seeds::Seed;
 use crate::token::Token;
 
+pub use accept_or_refuse_directive::{ConfigError, check_directive};
 pub use encrypted_links::SecureLinks;
-pub use parse::{ConfigError, check_directive};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Endpoint {

@@ -5,7 +5,7 @@ use std::str::FromStr;
 
 use serde_yaml::Value;
 
-use super::parse::ConfigError;
+use super::accept_or_refuse_directive::ConfigError;
 
 pub(super) struct Directive<'a> {
     pub(super) key: &'a str,

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde_yaml::Value;
 
-use super::directive::Directive;
+use super::read_value::Directive;
 use super::{Config, Endpoint, SecureLinks, SeedProvider, StartState};
 use crate::hash::HashTag;
 use crate::limits::MAX_CONFIG_FILE;
