@@ -1,13 +1,16 @@
-//! The routes of the admin port.
+//! The routes of the admin port. The sidecars of donor and newcomer ask for cut and capture at
+//! the end of a copy.
 
+use std::fmt::Display;
 use std::time::Duration;
 
-use dynomite_engine::{CutId, Engine, Now, RunState};
+use dynomite_engine::{Cut, CutId, Engine, NotCaptured, Now, RunState};
+use dynomite_protocol::received::Received;
 use hyper::StatusCode;
+use serde_json::json;
 
 use crate::access_file::AccessReport;
-use crate::admin::cluster_describe_and_unreached::describe;
-use crate::admin::{cut, info_page, metrics};
+use crate::admin::{cluster_describe_and_unreached::describe, info_page, metrics};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct AdminRequest {
@@ -98,10 +101,10 @@ pub(crate) fn answer(
     match (words.as_slice(), &asked.posted) {
         (["cut"], None) => match engine.handle_cut(now) {
             Ok(id) => Reply::WhenCut(id),
-            Err(why) => Reply::Now(cut::refused(&why)),
+            Err(why) => Reply::Now(refused(&why)),
         },
-        (["capture", "check"], Some(body)) => Reply::Now(cut::capture(engine, now, false, body)),
-        (["capture", "commit"], Some(body)) => Reply::Now(cut::capture(engine, now, true, body)),
+        (["capture", "check"], Some(body)) => Reply::Now(capture(engine, now, false, body)),
+        (["capture", "commit"], Some(body)) => Reply::Now(capture(engine, now, true, body)),
         // A wrong method must not look like success here.
         (["capture", ..], None) => Reply::Now(AdminAnswer::plain(
             StatusCode::METHOD_NOT_ALLOWED,
@@ -206,4 +209,41 @@ fn set_state(engine: &mut Engine, now: Now, name: &str) -> AdminAnswer {
 
 pub(super) fn pretty(value: &serde_json::Value) -> String {
     format!("{value:#}\n")
+}
+
+pub(crate) fn cut_json(cut: &Cut) -> AdminAnswer {
+    AdminAnswer::text(pretty(&json!({
+        "replicationId": cut.replication_id,
+        "offset": cut.offset,
+        "keys": cut.keys,
+        "received": cut.received,
+    })))
+}
+
+pub(crate) fn refused(why: &impl Display) -> AdminAnswer {
+    AdminAnswer::plain(StatusCode::CONFLICT, format!("{why}\n"))
+}
+
+/// Answers the check and the commit of a capture. The body is the `received` of a cut.
+fn capture(engine: &mut Engine, now: Now, commit: bool, body: &[u8]) -> AdminAnswer {
+    let received: Received = match serde_json::from_slice(body) {
+        Ok(received) => received,
+        Err(error) => {
+            let why = format!("the body is not the `received` of a cut: {error}\n");
+            return AdminAnswer::plain(StatusCode::BAD_REQUEST, why);
+        }
+    };
+    let outcome: Result<_, NotCaptured> = if commit {
+        engine
+            .handle_commit(now, &received)
+            .map(|done| json!({"applied": done.applied, "dropped": done.dropped}))
+    } else {
+        engine
+            .check_capture(&received)
+            .map(|()| json!({"covered": true}))
+    };
+    outcome.map_or_else(
+        |why| refused(&why),
+        |value| AdminAnswer::text(pretty(&value)),
+    )
 }
