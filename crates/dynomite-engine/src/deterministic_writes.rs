@@ -4,7 +4,7 @@
 //! Times to live become moments of expiry by the coordinator's wall clock, and a stream entry gets
 //! its id here. `SPOP`, and scripts that read time or randomness, cannot be helped this way.
 
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
 use dynomite_protocol::limits::Limits;
 use dynomite_protocol::resp::{Request, RequestParser};
 
@@ -53,7 +53,7 @@ fn rewrite(name: &str, request: &Request, now: Now, streams: &mut StreamClock) -
 }
 
 /// Parses a request in wire form, if it has one of these names. Other requests are not copied.
-pub(crate) fn parse_if_named(payload: &[u8], names: &[&str], limits: &Limits) -> Option<Request> {
+fn parse_if_named(payload: &[u8], names: &[&str], limits: &Limits) -> Option<Request> {
     let mut lines = payload.split(|&byte| byte == b'\n');
     let (count, name) = (lines.next()?, lines.nth(1)?.trim_ascii_end());
     let is = |wanted: &&str| name.eq_ignore_ascii_case(wanted.as_bytes());
@@ -153,6 +153,21 @@ fn add_to_stream(request: &Request, now: Now, streams: &mut StreamClock) -> Opti
     }
     let id = streams.next(now);
     Some(request.with_arg(at, id.as_bytes()))
+}
+
+/// A `SET ... PXAT` as `SET ... PX`; `None` for every other request. Stores before Redis 6.2 have no
+/// `PXAT`. The write is translated on its way into the store, not by its coordinator: during an
+/// upgrade the coordinator's own store may be newer.
+pub(crate) fn without_pxat(payload: &Bytes, limits: &Limits, now: Now) -> Option<Bytes> {
+    let request = parse_if_named(payload, &["set"], limits)?;
+    let option = (3..request.len()).find(|&at| request.arg_is(at, "pxat"))?;
+    let expires = u64::try_from(request.number(option + 1)?).ok()?;
+    // The store refuses 0, and an expired write must still replace the old value.
+    let left = expires.saturating_sub(now.unix_millis).max(1).to_string();
+    let mut args: Vec<&[u8]> = request.args_from(0).collect();
+    args[option] = b"PX";
+    args[option + 1] = left.as_bytes();
+    Some(Request::from_args(&args).raw().clone())
 }
 
 impl Engine {

@@ -6,13 +6,13 @@ use dynomite_protocol::dnode::Kind;
 use dynomite_protocol::token::Token;
 
 use crate::command::Access;
+use crate::deterministic_writes::without_pxat;
 use crate::engine::Engine;
 use crate::error_text;
 use crate::job_and_merge::{Job, JobId, Leg, Merge, Numbering};
 use crate::link::{InFlight, Purpose};
 use crate::now::Now;
 use crate::output::{Conn, LinkId, SessionId};
-use crate::pxat_fallback::without_pxat;
 use crate::quorum_verdict::{Rule, Verdict, Vote};
 use crate::request_plan::{JobPlan, RequestPlan};
 use crate::session::Session;

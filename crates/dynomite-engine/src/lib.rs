@@ -12,7 +12,7 @@
 //! | `needs_one_order`, `transaction/` | requests that one store must decide; `MULTI` and `WATCH` |
 //! | `blocking/`, `pubsub/`, `peer_notice` | clients that wait for data, subscribers, and the messages between their engines |
 //! | `tracking/` | invalidations for clients that cache |
-//! | `deterministic_writes`, `pxat_fallback` | making writes deterministic, also for old stores |
+//! | `deterministic_writes` | making writes deterministic, also for old stores |
 //! | `job_and_merge`, `fan_out`, `remote_datacenters`, `request_timeout` | sending a request's parts, and waiting for the replies |
 //! | `order/` | one order for a token's writes: leader, log, election, repair |
 //! | `quorum_verdict`, `quorum_size`, `read_failover` | which reply wins, which racks count, and which rack answers a read |
@@ -85,7 +85,6 @@ mod parked_clients;
 mod peer_abilities;
 mod peer_notice;
 mod pubsub;
-mod pxat_fallback;
 mod quorum_size;
 mod quorum_verdict;
 mod read_failover;
