@@ -17,6 +17,17 @@ const WAITING_LEAST: u64 = 16 << 20;
 /// The buffer of a store without a memory limit, bytes.
 const WAITING_UNLIMITED: u64 = 1 << 30;
 
+/// The replication backlog is this fraction of `maxmemory`. It must hold the writes of the seconds
+/// that a reconnect takes. The default of 1 MiB lasts milliseconds on a busy store, and then the
+/// copy starts over. The store allocates the backlog only during a copy and for some minutes after.
+const BACKLOG_SHARE: u64 = 32;
+/// The smallest backlog, bytes.
+const BACKLOG_LEAST: u64 = 4 << 20;
+/// The largest backlog, bytes.
+const BACKLOG_MOST: u64 = 256 << 20;
+/// The backlog of a store without `maxmemory`, bytes.
+const BACKLOG_UNLIMITED: u64 = 64 << 20;
+
 /// The store's setting for how much output it buffers before it disconnects a client.
 pub const BUFFER_LIMIT: &str = "client-output-buffer-limit";
 
@@ -30,6 +41,14 @@ pub fn buffer_limit(max_memory: u64) -> String {
         bytes => (bytes / WAITING).max(WAITING_LEAST),
     };
     format!("replica {most} 0 0")
+}
+
+/// How much of its stream a donor keeps, so that a broken stream can resume.
+pub fn backlog_bytes(max_memory: u64) -> u64 {
+    match max_memory {
+        0 => BACKLOG_UNLIMITED,
+        bytes => (bytes / BACKLOG_SHARE).clamp(BACKLOG_LEAST, BACKLOG_MOST),
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

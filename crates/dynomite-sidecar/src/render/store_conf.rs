@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 
 use dynomite_api::contract::{NodeDesired, Persistence};
 use dynomite_api::settings::{SettingError, store_lines};
-use dynomite_lifecycle::{BUFFER_LIMIT, buffer_limit};
+use dynomite_lifecycle::{BUFFER_LIMIT, backlog_bytes, buffer_limit};
 
 use crate::site::Site;
 
@@ -93,17 +93,6 @@ fn place(site: &Site) -> Vec<Directive> {
     ]
 }
 
-/// The replication backlog is this fraction of `maxmemory`. It must hold the writes of the seconds
-/// that a reconnect takes. The default of 1 MiB lasts milliseconds on a busy store, and then the
-/// copy starts over. The store allocates the backlog only during a copy and for some minutes after.
-const BACKLOG_SHARE: u64 = 32;
-/// The smallest backlog, bytes.
-const BACKLOG_LEAST: u64 = 4 << 20;
-/// The largest backlog, bytes.
-const BACKLOG_MOST: u64 = 256 << 20;
-/// The backlog of a store without `maxmemory`, bytes.
-const BACKLOG_UNLIMITED: u64 = 64 << 20;
-
 /// A copy starts at once and bypasses the donor's disk. It also bypasses this node's disk if the
 /// store is empty. With RDB persistence it goes through the disk, because that file is the store's
 /// only file until the next save. Old data is freed in the background, or the store would block.
@@ -112,10 +101,7 @@ fn replication(max_memory: u64, persistence: Persistence) -> Vec<Directive> {
         Persistence::Rdb => "disabled",
         Persistence::None | Persistence::Aof => "on-empty-db",
     };
-    let backlog = match max_memory {
-        0 => BACKLOG_UNLIMITED,
-        bytes => (bytes / BACKLOG_SHARE).clamp(BACKLOG_LEAST, BACKLOG_MOST),
-    };
+    let backlog = backlog_bytes(max_memory);
     let limit = buffer_limit(max_memory);
     vec![
         Directive::new("repl-backlog-size", &[&backlog.to_string()]),
