@@ -33,7 +33,7 @@ use crate::state::{OpeningCause, State};
 use crate::time::{after, elapsed};
 use crate::warm_up::Turn;
 use crate::warm_up::attempt_state::{WarmUp, WarmUpStep};
-use crate::warm_up::held_writes_limit::CONNECTS;
+use crate::warm_up::cut_timeout_and_retry::CONNECTS;
 use crate::warm_up::wait_until_address_known::INTRODUCE_PAUSE;
 
 /// The wait between holding writes and the last read of the donor. A write that this node still

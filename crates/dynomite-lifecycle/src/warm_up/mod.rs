@@ -4,23 +4,22 @@
 //! - `attempt_state`, `progress_and_size_estimate`: the state of one attempt, and its report
 //! - `continue_or_start_over`, `give_up_stalled_copy`: whether a copy goes on
 //! - `wait_until_address_known`: the wait for engines without numbered writes
-//! - `lag_before_cut`, `exact_or_plain_cut`, `held_writes_limit`, `retry_failed_cut`: the cut
+//! - `lag_before_cut`, `exact_or_plain_cut`, `cut_timeout_and_retry`: the cut
 //! - `no_wipe_without_donor`, `leave_after_missed_writes`: finding a donor before data is given up
 //! - `may_donate`, `donor_memory`: this node as a donor
 
 pub(crate) mod attempt_state;
 mod choose_donor_and_retry;
 mod continue_or_start_over;
+mod cut_timeout_and_retry;
 pub(crate) mod donor_memory;
 mod exact_or_plain_cut;
 mod give_up_stalled_copy;
-mod held_writes_limit;
 mod lag_before_cut;
 mod leave_after_missed_writes;
 pub(crate) mod may_donate;
 mod no_wipe_without_donor;
 mod progress_and_size_estimate;
-mod retry_failed_cut;
 mod wait_until_address_known;
 
 use std::time::Duration;
