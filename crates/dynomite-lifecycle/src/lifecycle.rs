@@ -13,7 +13,7 @@ use crate::health::findings::Findings;
 use crate::health::readiness::Withdrawal;
 use crate::node_record::{ProofRecord, Record};
 use crate::orders_in_flight::Orders;
-use crate::proof::account_of_writes::Accounting;
+use crate::proof::save_write_position::Accounting;
 use crate::restart_after_exit::{Process, ProcessChange};
 use crate::restore::Restore;
 use crate::state::{Failure, State};

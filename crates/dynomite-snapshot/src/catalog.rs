@@ -11,7 +11,7 @@
 //!  not asked, no answer                 Unknown    no        waits while it is the newest
 //! ```
 
-mod good_or_bad_backup;
+mod incomplete_backup;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,7 +22,7 @@ use jiff::Timestamp;
 use crate::layout::{BackupObject, Directory, Found, find};
 use crate::manifest::Manifest;
 
-pub use good_or_bad_backup::lacks;
+pub use incomplete_backup::lacks;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ManifestLookup {

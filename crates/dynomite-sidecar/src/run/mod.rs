@@ -2,13 +2,12 @@
 //!
 //! - [`driver`] runs the lifecycle. Its tasks are [`store_task`], [`engine_task`], [`donor_task`] and
 //!   [`save_state_task`]; [`tasks`] has what they share.
-//! - [`state_and_store_files`], [`access_files`], [`kept_aside_room_and_expiry`],
+//! - [`state_and_store_files`], [`access_file_and_new_ca`], [`kept_aside_room_and_expiry`],
 //!   [`limit_unloadable_sets`]: the files that the driver writes, moves and removes.
 //! - [`refuse_newer_donor`]: the check of a donor's version.
-//! - [`desired_without_operator`]: the desired document of a node without an operator.
+//! - [`standalone_desired_file`]: the desired document of a node without an operator.
 
-mod access_files;
-mod desired_without_operator;
+mod access_file_and_new_ca;
 mod donor_task;
 mod driver;
 mod engine_task;
@@ -18,6 +17,7 @@ mod kept_aside_room_and_expiry;
 mod limit_unloadable_sets;
 mod refuse_newer_donor;
 mod save_state_task;
+mod standalone_desired_file;
 pub(crate) mod state_and_store_files;
 mod store_task;
 mod tasks;
@@ -116,7 +116,7 @@ pub(crate) async fn main(arguments: Arguments) -> anyhow::Result<ExitCode> {
     tokio::spawn(Arc::clone(&comparer).attend(view.clone()));
     tokio::spawn(pass_on_signals(EndSignals::listen()?, inputs.clone()));
     if let Some(path) = arguments.desired {
-        let file = desired_without_operator::DesiredFile {
+        let file = standalone_desired_file::DesiredFile {
             path,
             site: Arc::clone(&site),
             view: view.clone(),

@@ -14,10 +14,10 @@ use rustix::fs::{Mode, OFlags};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinHandle;
 
-use super::desired_without_operator::{DesiredFile, ReadOutcome};
 use super::donor_task::PeerAccess;
 use super::driver::{Driver, Services};
 use super::fakes::Fakes;
+use super::standalone_desired_file::{DesiredFile, ReadOutcome};
 use crate::compare::Comparer;
 use crate::driver_channels::{INPUT_QUEUE, Input, ReplicationAsk, SidecarView};
 use crate::fixture;

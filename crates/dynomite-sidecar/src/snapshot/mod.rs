@@ -1,10 +1,10 @@
 //! Snapshots and restores of this node's store, on the operator's order and off the driver's
 //! thread.
 //!
-//! - [`follow_orders`] follows the orders in the desired document.
+//! - [`start_or_cancel_jobs`] follows the orders in the desired document.
 //! - [`fork_and_upload`] uploads a snapshot: store, verify, compress, encrypt, bucket.
 //! - [`wait_while_store_busy`] and [`wait_for_replica_writes`] decide when it begins.
-//! - [`credentials_and_encryption_key`] decides what a missing or refused secret means.
+//! - [`missing_or_rotated_secrets`] decides what a missing or refused secret means.
 //! - [`staging`] downloads a backup: bucket, decrypt, verify, filter, file or store.
 //! - [`write_rollback_file`] saves the data that a restore replaces.
 //! - [`volume_room`] decides whether the volume has room for these files.
@@ -18,16 +18,16 @@
 
 mod bgsave;
 mod bucket_requests;
-mod credentials_and_encryption_key;
 mod duplicate_keys;
 mod failure_reasons;
 mod file_writer;
-mod follow_orders;
 mod fork_and_upload;
 mod inspect_file_head;
 mod load_without_staging;
+mod missing_or_rotated_secrets;
 mod psync;
 mod staging;
+mod start_or_cancel_jobs;
 #[cfg(test)]
 mod tests;
 mod verify_by_test_load;
@@ -54,7 +54,7 @@ use crate::site::Site;
 
 pub(crate) use inspect_file_head::APPEND_ONLY_ADVICE;
 
-pub(crate) use follow_orders::attend;
+pub(crate) use start_or_cancel_jobs::attend;
 pub(crate) use verify_by_test_load::{Scratch, ScratchProcess};
 pub(crate) use volume_room::bytes_below;
 

@@ -19,7 +19,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 
 use self::show_view::pace_of;
-use super::access_files::AccessFiles;
+use super::access_file_and_new_ca::AccessFiles;
 use super::donor_task::{self, DonorOrder, PeerAccess};
 use super::engine_task::{self, EngineOrder};
 use super::save_state_task::{self, WriteRequest};

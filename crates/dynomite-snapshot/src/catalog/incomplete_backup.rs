@@ -1,4 +1,4 @@
-//! Whether a backup in a bucket counts as good, for a restore and for retention.
+//! The state of a backup in a bucket: without its manifest or one of its objects, it is not good.
 
 use std::collections::BTreeMap;
 
