@@ -74,6 +74,7 @@ mod warm_up;
 pub use accept_desired::{DesiredRefusal, accept};
 pub use comparison::{
     Comparison, Difference, SETTLE, Verdict, merge_source, repairable, settle_time, verdict,
+    vote_without_key,
 };
 pub use effect::{Addressee, NodeEffect, Note, Order};
 pub use event::{

@@ -19,6 +19,15 @@ pub enum Verdict {
     },
 }
 
+/// The vote of a replica that lacks the key. A store that `evicts` may have evicted the key.
+pub fn vote_without_key(evicts: bool) -> KeyVote {
+    if evicts {
+        KeyVote::Abstains
+    } else {
+        KeyVote::Absent
+    }
+}
+
 /// Decides which value wins. The votes are in order of precedence.
 ///
 /// The vote of more than half of the replicas wins, even if it says that the key is absent. Without

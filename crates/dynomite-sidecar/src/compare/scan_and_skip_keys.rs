@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use dynomite_api::contract::{Broken, COMPARE_BODY_MAX, CompareKeys, Key, KeyVote};
+use dynomite_lifecycle::vote_without_key;
 use redis::aio::MultiplexedConnection;
 use redis::{Cmd, ConnectionAddr, FromRedisValue, Value};
 
@@ -126,8 +127,7 @@ impl LocalStore {
     fn vote(&self, digest: String, expiry: i64, now: i64) -> KeyVote {
         let expires_at = (expiry >= 0).then_some(expiry);
         match digest.as_str() {
-            "" if self.evicts => KeyVote::Abstains,
-            "" => KeyVote::Absent,
+            "" => vote_without_key(self.evicts),
             "?" => KeyVote::Unknown,
             _ if expires_at.is_some_and(|at| at < now.saturating_add(FLEETING_MS)) => {
                 KeyVote::Unknown
