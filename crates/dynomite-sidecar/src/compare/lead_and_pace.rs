@@ -6,7 +6,7 @@ use dynomite_api::contract::{Broken, CompareKeys, Key, KeyVote};
 use dynomite_lifecycle::Comparison;
 use tokio::time::Instant;
 
-use super::ask_and_answer_replicas::Replicas;
+use super::ask_replicas::Replicas;
 use super::{Assignment, Comparer, scan_and_skip_keys};
 
 /// After a step the comparison pauses this many times as long as the step took. It thus uses a

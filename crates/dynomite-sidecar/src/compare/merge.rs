@@ -5,7 +5,7 @@
 use dynomite_api::contract::{Broken, COMPARE_KEYS_MAX, CompareTally, Key, Merge};
 use dynomite_lifecycle::{Verdict, merge_source, verdict};
 
-use super::ask_and_answer_replicas::Replicas;
+use super::ask_replicas::Replicas;
 use super::lead_and_pace::meet;
 use super::scan_and_skip_keys::away;
 use super::{Assignment, Comparer};

@@ -13,7 +13,8 @@
 //! therefore make the other nodes check keys, and nothing more. With one order for the token,
 //! a node asks the token's leader to write the key again instead.
 
-mod ask_and_answer_replicas;
+mod answer_only_when_ordered;
+mod ask_replicas;
 mod lead_and_pace;
 mod merge;
 mod repair_by_copy_or_leader;

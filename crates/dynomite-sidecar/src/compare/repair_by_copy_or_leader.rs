@@ -9,7 +9,7 @@ use dynomite_api::contract::{Broken, COMPARE_LEVEL_MAX, Key, KeyVote, Leveled};
 use dynomite_lifecycle::{Comparison, Verdict, repairable, verdict};
 use redis::ConnectionAddr;
 
-use super::ask_and_answer_replicas::Replicas;
+use super::ask_replicas::Replicas;
 use super::lead_and_pace::REST_LEAST;
 use super::{Assignment, CompareError, Comparer};
 use crate::store::{self, StoreError};

@@ -1,16 +1,13 @@
-//! The requests of a comparison: sent to the token's replicas, including this node, and answered.
+//! The requests of a comparison to the token's replicas, including this node.
 
 use bytes::Bytes;
 use dynomite_api::contract::{
-    Broken, COMPARE_KEYS_MAX, COMPARE_LEVEL_MAX, CompareAsk, CompareKeys, CompareQuestion, Key,
-    KeyVote, Leveled,
+    Broken, CompareAsk, CompareKeys, CompareQuestion, Key, KeyVote, Leveled,
 };
-use serde::Serialize;
 use serde::de::DeserializeOwned;
-use tokio::sync::watch;
 
-use super::{Assignment, CompareError, CompareReply, Comparer, broken};
-use crate::driver_channels::{ReplicationAsk, SidecarView};
+use super::{Assignment, Comparer, broken};
+use crate::driver_channels::ReplicationAsk;
 use crate::peer_client::CompareLink;
 
 pub(super) struct Replicas<'a> {
@@ -134,51 +131,4 @@ impl<'a> Replicas<'a> {
     ) -> Result<Leveled, Broken> {
         self.hear(at, CompareAsk::Level { keys }).await
     }
-}
-
-impl Comparer {
-    /// Answers another replica's question.
-    pub(crate) async fn answer(
-        &self,
-        view: &watch::Receiver<SidecarView>,
-        from: &ReplicationAsk,
-        question: CompareQuestion,
-    ) -> Result<CompareReply, CompareError> {
-        let work = self.work(&view.borrow()).filter(|work| {
-            (work.order.round, &work.cluster_uid, work.token)
-                == (question.round, &from.cluster_uid, from.token)
-        });
-        let Some(work) = work else {
-            return Err(CompareError::NoOrder);
-        };
-        match question.ask {
-            CompareAsk::Keys { cursor } => {
-                let mut lent = self.own().await?;
-                let keys = lent.own.keys(&cursor).await;
-                json(&lent.back(keys)?)
-            }
-            CompareAsk::Votes { keys } if keys.len() <= COMPARE_KEYS_MAX && !keys.is_empty() => {
-                let mut lent = self.own().await?;
-                let votes = lent.own.votes(&keys).await;
-                json(&lent.back(votes)?)
-            }
-            CompareAsk::Value { key, is } => {
-                let mut lent = self.own().await?;
-                let value = lent.own.value(&key, &is).await;
-                let value = lent.back(value)?;
-                let value = value.ok_or(CompareError::ValueChanged)?;
-                Ok(CompareReply::Value(value.into()))
-            }
-            CompareAsk::Level { keys } if keys.len() <= COMPARE_LEVEL_MAX && work.order.repair => {
-                let mut replicas = Replicas::new(self, &work);
-                json(&self.level(&mut replicas, keys).await)
-            }
-            _ => Err(CompareError::NotAllowed),
-        }
-    }
-}
-
-fn json(value: &impl Serialize) -> Result<CompareReply, CompareError> {
-    let body = serde_json::to_vec(value)?;
-    Ok(CompareReply::Json(body.into()))
 }
