@@ -1,7 +1,6 @@
 //! The program in every pod of a ring. Its modules, in reading order:
 //!
-//! - `launch`: PID 1 of each container; starts and stops one process. `hung_sidecar` has the
-//!   heartbeat.
+//! - `launch`: PID 1 of each container; starts and stops one process.
 //! - `site`: the node's paths and ports. `driver_channels`: the driver's inputs, and its view.
 //! - `run`: the driver, which runs the lifecycle, and its tasks for store, engine, donor and disk.
 //! - `render`: the configuration files of store and engine.
@@ -22,7 +21,6 @@ mod export;
 #[cfg(test)]
 mod fixture;
 mod http;
-mod hung_sidecar;
 mod launch;
 mod peer_client;
 mod plain_port;

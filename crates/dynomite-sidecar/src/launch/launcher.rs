@@ -3,7 +3,6 @@
 use std::ffi::OsString;
 use std::fs;
 use std::io;
-use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -19,6 +18,7 @@ use super::explain_exit::ProgramOutput;
 use super::messages::{Command, Lines, Message, encode};
 use super::process;
 use super::read_memory_limit;
+use super::shared_volume::make_private_dir;
 use super::start_stop_kill::{Effect, Event, Machine};
 
 /// Connections at a time: the running sidecar, one that has just crashed, and a person who debugs.
@@ -287,13 +287,6 @@ fn listen(options: &Options) -> anyhow::Result<UnixListener> {
         .with_context(|| format!("cannot listen on {}", fresh.display()))?;
     fs::rename(&fresh, &path).with_context(|| format!("cannot make {}", path.display()))?;
     Ok(listener)
-}
-
-/// Makes a directory that only this user can enter.
-pub(super) fn make_private_dir(path: &Path) -> anyhow::Result<()> {
-    fs::create_dir_all(path).with_context(|| format!("cannot make {}", path.display()))?;
-    fs::set_permissions(path, fs::Permissions::from_mode(0o700))
-        .with_context(|| format!("cannot close {} to other users", path.display()))
 }
 
 /// A name that is unique among this pod's launchers: the start time in nanoseconds.

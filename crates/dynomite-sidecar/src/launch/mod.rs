@@ -29,7 +29,8 @@ mod launcher_client;
 pub(crate) mod messages;
 mod process;
 pub(crate) mod read_memory_limit;
-mod restart_sidecar;
+pub(crate) mod restart_sidecar;
+mod shared_volume;
 mod start_stop_kill;
 
 use std::ffi::OsString;
@@ -45,7 +46,7 @@ pub(crate) use launcher_client::LauncherClient;
 pub(crate) use process::EndSignals;
 #[cfg(test)]
 pub(crate) use restart_sidecar::ALLOCATOR;
-pub(crate) use restart_sidecar::prepare;
+pub(crate) use shared_volume::prepare;
 
 /// The name of the launcher that runs the sidecar. It takes no program.
 const SIDECAR: &str = "sidecar";

@@ -35,11 +35,11 @@ use clap::{Args, Parser};
 use tokio::sync::mpsc;
 
 use crate::driver_channels::{INPUT_QUEUE, Input};
-use crate::launch::EndSignals;
+use crate::launch::{EndSignals, restart_sidecar};
 use crate::peer_client::PeerClient;
 use crate::reload_certificates::Certificates;
 use crate::site::{PodArguments, Ports, Site};
-use crate::{compare, http, hung_sidecar, plain_port, secure_port, snapshot, tunnel};
+use crate::{compare, http, plain_port, secure_port, snapshot, tunnel};
 
 /// `dynomite-sidecar run`
 #[derive(Args, Clone, Debug)]
@@ -127,8 +127,9 @@ pub(crate) async fn main(arguments: Arguments) -> anyhow::Result<ExitCode> {
     }
     let traffic = Arc::<tunnel::Traffic>::default();
     let listener = if arguments.beneath_launcher {
-        tokio::spawn(hung_sidecar::beat(hung_sidecar::heart()?, view.clone()));
-        hung_sidecar::listener().context("cannot take over the plain port")?
+        let heart = restart_sidecar::heart()?;
+        tokio::spawn(restart_sidecar::beat(heart, view.clone()));
+        restart_sidecar::listener().context("cannot take over the plain port")?
     } else {
         http::listen(site.listen, site.ports.plain)?
     };

@@ -1,0 +1,59 @@
+//! Lays out the volume that the containers of a pod share.
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
+
+use anyhow::Context;
+
+use super::sockets_dir;
+
+/// Creates the directories that the containers share, and copies the launcher binary there.
+pub(crate) fn prepare(run_dir: &Path, binary: &Path) -> anyhow::Result<()> {
+    for name in ["bin", "conf"] {
+        let path = run_dir.join(name);
+        fs::create_dir_all(&path).with_context(|| format!("cannot make {}", path.display()))?;
+    }
+    make_private_dir(&run_dir.join("private"))?;
+    make_private_dir(&sockets_dir(run_dir))?;
+    // Rename into place, so that a starting container never finds a partial binary.
+    let target = run_dir.join("bin/dynomite-sidecar");
+    let fresh = run_dir.join("bin/.dynomite-sidecar");
+    fs::copy(binary, &fresh).with_context(|| format!("cannot write {}", fresh.display()))?;
+    fs::set_permissions(&fresh, fs::Permissions::from_mode(0o755))?;
+    fs::rename(&fresh, &target).with_context(|| format!("cannot make {}", target.display()))
+}
+
+/// Makes a directory that only this user can enter.
+pub(super) fn make_private_dir(path: &Path) -> anyhow::Result<()> {
+    fs::create_dir_all(path).with_context(|| format!("cannot make {}", path.display()))?;
+    fs::set_permissions(path, fs::Permissions::from_mode(0o700))
+        .with_context(|| format!("cannot close {} to other users", path.display()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_volume_is_laid_out_again_and_again() {
+        let volume = tempfile::tempdir().unwrap();
+        let source = volume.path().join("source");
+        for content in ["one", "two"] {
+            fs::write(&source, content).unwrap();
+            prepare(volume.path(), &source).unwrap();
+            let target = volume.path().join("bin/dynomite-sidecar");
+            assert_eq!(fs::read_to_string(&target).unwrap(), content);
+            assert_eq!(
+                fs::metadata(&target).unwrap().permissions().mode() & 0o777,
+                0o755
+            );
+        }
+        for name in ["private", "launch"] {
+            let mode = fs::metadata(volume.path().join(name))
+                .unwrap()
+                .permissions();
+            assert_eq!(mode.mode() & 0o777, 0o700, "{name}");
+        }
+    }
+}
