@@ -18,12 +18,10 @@
 
 mod bgsave;
 mod bucket_requests;
-mod duplicate_keys;
 mod failure_reasons;
 mod file_writer;
 mod fork_and_upload;
 mod inspect_file_head;
-mod load_without_staging;
 mod missing_or_rotated_secrets;
 mod psync;
 mod staging;

@@ -7,10 +7,12 @@
 //!
 //! `ID.rdb` is always complete. `ID.json` records its order, so that a restarted sidecar need not
 //! stage it again. If the store is empty and the manifest gives the size, the data stays in the
-//! bucket until it is loaded ([`load_without_staging`](super::load_without_staging)).
+//! bucket until it is loaded ([`load_without_staging`]).
 
 mod check_old_placement;
 mod check_size_and_digest;
+mod duplicate_keys;
+mod load_without_staging;
 mod reuse_or_remove_files;
 
 use std::path::PathBuf;
@@ -30,7 +32,7 @@ use tokio::sync::oneshot;
 
 use self::check_old_placement::{Keep, check_placement, unfiltered};
 use self::check_size_and_digest::Unpacker;
-use super::duplicate_keys::KeyMarks;
+use self::duplicate_keys::KeyMarks;
 use super::failure_reasons::{JobFailure, unwritable};
 use super::file_writer::{FileWriter, Out};
 use super::{SnapshotService, volume_room};
@@ -161,32 +163,6 @@ impl Staging {
         Ok(note)
     }
 
-    /// The manifest entry, if the store can load the object unchanged and without staging.
-    fn direct<'r>(&self, ready: &'r StagingInputs<'_>) -> Option<&'r Snapshot> {
-        match &*ready.parts {
-            [part] if self.order.direct && self.keep().is_none() => part.entry.as_ref(),
-            _ => None,
-        }
-    }
-
-    /// Leaves the data in the bucket until it is loaded.
-    fn leave(&self, entry: &Snapshot) -> StagedFile {
-        let counts = entry.counts();
-        let mut results = self.snapshots.results();
-        let current = results.restore.as_ref();
-        if current.is_some_and(|report| report.restore == self.order.restore) {
-            results.direct = Some((self.order.clone(), entry.raw.bytes));
-        }
-        StagedFile {
-            digest: digest(&self.order),
-            bytes: entry.raw.bytes,
-            keys: counts.total(),
-            expiring: counts.expiring,
-            elsewhere: Counts::outside_default(&entry.keys),
-            expired: None,
-        }
-    }
-
     /// Waits until all inputs are available. Fails on a permanent error.
     async fn ready(&self) -> Result<StagingInputs<'_>, JobFailure> {
         loop {
@@ -305,12 +281,8 @@ impl Staging {
         if let Some(part) = ready.parts.last().filter(|part| part.ordered.untagged) {
             check_placement(part, Some((0, 0)), keep.as_ref().and_then(Keep::so_far))?;
         }
-        if let Some(marks) = marks
-            && marks.any_twice().await.map_err(unwritable)?
-        {
-            let message = "two of the files have the same key, and nobody says which of them is \
-                           right: name in from.files only files of stores that share no key";
-            return Err(JobFailure::permanent("SameKeyTwice", message));
+        if let Some(marks) = marks {
+            marks.refuse_duplicates().await?;
         }
         if let Some(filter) = keep.and_then(|keep| keep.filter) {
             let filtered = filter.finish(out.buffer()).map_err(unfiltered)?;

@@ -15,17 +15,47 @@ use std::task::{Context, Poll, ready};
 
 use dynomite_api::contract::{FAILURE_DIGEST_DIFFERS, RestoreOrder};
 use dynomite_protocol::hash::Placement;
+use dynomite_snapshot::manifest::Snapshot;
+use dynomite_snapshot::rdb::Counts;
 use tokio::io::{AsyncRead, ReadBuf};
 use tokio::sync::mpsc;
 
-use super::SnapshotService;
-use super::failure_reasons::JobFailure;
-use super::file_writer::Out;
-use super::staging::Staging;
+use super::{StagedFile, Staging, StagingInputs, digest};
+use crate::snapshot::SnapshotService;
+use crate::snapshot::failure_reasons::JobFailure;
+use crate::snapshot::file_writer::Out;
 use crate::tunnel::{Opened, Source};
 
 /// The most pieces that may queue for the store.
 const WAITING: usize = 8;
+
+impl Staging {
+    /// The manifest entry, if the store can load the object unchanged and without staging.
+    pub(super) fn direct<'r>(&self, ready: &'r StagingInputs<'_>) -> Option<&'r Snapshot> {
+        match &*ready.parts {
+            [part] if self.order.direct && self.keep().is_none() => part.entry.as_ref(),
+            _ => None,
+        }
+    }
+
+    /// Leaves the data in the bucket until it is loaded.
+    pub(super) fn leave(&self, entry: &Snapshot) -> StagedFile {
+        let counts = entry.counts();
+        let mut results = self.snapshots.results();
+        let current = results.restore.as_ref();
+        if current.is_some_and(|report| report.restore == self.order.restore) {
+            results.direct = Some((self.order.clone(), entry.raw.bytes));
+        }
+        StagedFile {
+            digest: digest(&self.order),
+            bytes: entry.raw.bytes,
+            keys: counts.total(),
+            expiring: counts.expiring,
+            elsewhere: Counts::outside_default(&entry.keys),
+            expired: None,
+        }
+    }
+}
 
 /// The data of a restore that was checked, but not staged.
 #[derive(Clone, Debug)]
@@ -184,8 +214,8 @@ impl SnapshotService {
 
 #[cfg(test)]
 mod tests {
-    use super::super::file_writer::BUFFER;
     use super::*;
+    use crate::snapshot::file_writer::BUFFER;
 
     #[tokio::test]
     async fn the_end_is_held_back_also_where_it_fills_a_piece() {

@@ -11,6 +11,8 @@ use std::path::PathBuf;
 use tokio::fs::File;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, BufReader, BufWriter};
 
+use crate::snapshot::failure_reasons::{JobFailure, unwritable};
+
 /// About how many marks are in memory at a time: 8 MiB of them. Tests need several passes, not many marks.
 const AT_ONCE: u64 = if cfg!(test) { 1 << 12 } else { 1 << 20 };
 
@@ -39,7 +41,16 @@ impl KeyMarks {
         Ok(())
     }
 
-    pub(super) async fn any_twice(mut self) -> io::Result<bool> {
+    pub(super) async fn refuse_duplicates(self) -> Result<(), JobFailure> {
+        if self.any_twice().await.map_err(unwritable)? {
+            let message = "two of the files have the same key, and nobody says which of them is \
+                           right: name in from.files only files of stores that share no key";
+            return Err(JobFailure::permanent("SameKeyTwice", message));
+        }
+        Ok(())
+    }
+
+    async fn any_twice(mut self) -> io::Result<bool> {
         self.file.flush().await?;
         let passes = self.count.div_ceil(AT_ONCE).max(1);
         for pass in 0..passes {
