@@ -4,7 +4,6 @@
 //! GET and refuses the manager's mutating paths. It answers `get_seeds` only on loopback.
 
 mod bearer_token;
-mod dns_lookups;
 mod forwarded_metrics;
 mod manager_api;
 mod metrics;
@@ -23,8 +22,8 @@ use tokio::net::TcpListener;
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 
-use self::dns_lookups::Resolver;
 use self::manager_api::{Admin, RingFacts};
+use self::operator_or_dns_address::Resolver;
 use self::probes::TAKE_UP;
 use crate::connection_limits::{LimitedListener, PLAIN, PLAIN_EACH};
 use crate::driver_channels::{Input, SidecarView};

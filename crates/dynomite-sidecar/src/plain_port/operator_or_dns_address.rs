@@ -1,17 +1,29 @@
-//! Chooses the address of each peer. Does no DNS lookups itself.
+//! Chooses the address of each peer. Resolves host names while the operator supplies no addresses.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
+use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 
 use dynomite_api::contract::Peer;
 use dynomite_protocol::seeds::Seed;
+use tokio::sync::watch;
+use tokio::task::JoinSet;
 
 use crate::driver_channels::SidecarView;
 
 /// How long the operator's addresses are preferred: several of its rounds. A pod that moves appears
 /// in a new document within one round.
 const OPERATOR_FRESH: Duration = Duration::from_secs(30);
+
+/// Pause between two rounds of lookups, and so about the age of an engine's seeds.
+const EVERY: Duration = Duration::from_secs(1);
+
+/// Look-ups at a time; each occupies a thread.
+const LOOKUPS: usize = 4;
+
+/// How long one look-up is waited for.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Whether the operator's addresses are recent enough to be preferred.
 pub(super) fn is_operator_fresh(view: &SidecarView) -> bool {
@@ -49,10 +61,82 @@ fn host(peer: &Peer, operator_fresh: bool, resolved: &HashMap<String, IpAddr>) -
     best.unwrap_or_else(|| peer.host.clone())
 }
 
+/// The resolved addresses by host name; clones share them.
+#[derive(Clone, Debug)]
+pub(super) struct Resolver {
+    known: Arc<RwLock<HashMap<String, IpAddr>>>,
+}
+
+impl Resolver {
+    /// Looks peers up in the background, for as long as a clone lives.
+    pub(super) fn spawn(view: watch::Receiver<SidecarView>) -> Self {
+        let resolver = Self {
+            known: Arc::default(),
+        };
+        let known = Arc::downgrade(&resolver.known);
+        tokio::spawn(async move {
+            while let Some(known) = known.upgrade() {
+                round(&view, &known).await;
+                drop(known);
+                tokio::time::sleep(EVERY).await;
+            }
+        });
+        resolver
+    }
+
+    /// The last address of every peer that was ever found.
+    pub(super) fn known(&self) -> HashMap<String, IpAddr> {
+        self.known
+            .read()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone()
+    }
+}
+
+async fn round(view: &watch::Receiver<SidecarView>, known: &RwLock<HashMap<String, IpAddr>>) {
+    let desired = view.borrow().desired.clone();
+    let peers = desired.as_ref().map_or(&[][..], |desired| &desired.peers);
+    let mut hosts = wanted(peers, is_operator_fresh(&view.borrow())).into_iter();
+    let mut running: JoinSet<_> = hosts.by_ref().take(LOOKUPS).map(look_up).collect();
+    while let Some(found) = running.join_next().await {
+        if let Ok((host, Some(address))) = found {
+            let mut known = known.write().unwrap_or_else(PoisonError::into_inner);
+            known.insert(host, address);
+        }
+        if let Some(host) = hosts.next() {
+            running.spawn(look_up(host));
+        }
+    }
+    let mut known = known.write().unwrap_or_else(PoisonError::into_inner);
+    known.retain(|host, _| peers.iter().any(|peer| peer.host == *host));
+}
+
+/// The hosts that have no fresh address from the operator.
+fn wanted(peers: &[Peer], operator_fresh: bool) -> Vec<String> {
+    let to_resolve = peers
+        .iter()
+        .filter(|peer| !operator_fresh || peer.address.is_none());
+    to_resolve.map(|peer| peer.host.clone()).collect()
+}
+
+/// Resolves one host. After a failure the caller keeps the last known address.
+async fn look_up(host: String) -> (String, Option<IpAddr>) {
+    let looked = tokio::net::lookup_host((host.as_str(), 0));
+    let found = match tokio::time::timeout(LOOKUP_TIMEOUT, looked).await {
+        Ok(Ok(mut addresses)) => addresses.next().map(|address| address.ip()),
+        Ok(Err(error)) => {
+            tracing::debug!(host, %error, "a peer was not found by name");
+            None
+        }
+        Err(_) => None,
+    };
+    (host, found)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fixture::peer;
+    use crate::fixture::{self, peer};
 
     #[test]
     fn the_best_address_is_taken_and_no_peer_is_lost() {
@@ -78,5 +162,43 @@ mod tests {
             let list = seeds(&[peer], fresh, &resolved.into_iter().collect());
             assert_eq!(list[0].host, want, "{fresh} {seen:?} {found:?}");
         }
+    }
+
+    #[test]
+    fn only_hosts_without_a_fresh_address_are_resolved() {
+        let told = peer("dc1-b", 0, 1);
+        let untold = Peer {
+            address: None,
+            ..peer("dc1-b", 1, 2)
+        };
+        let peers = [told.clone(), untold.clone()];
+        assert_eq!(wanted(&peers, true), std::slice::from_ref(&untold.host));
+        assert_eq!(wanted(&peers, false), [told.host, untold.host]);
+    }
+
+    #[tokio::test]
+    async fn an_address_stays_when_its_name_is_not_found_any_more() {
+        let mut named = peer("dc1-b", 0, 1);
+        named.host = "localhost".to_owned();
+        let mut lost = peer("dc1-b", 1, 2);
+        lost.host = "no such name".to_owned();
+        let (_view, shown) = watch::channel(SidecarView {
+            desired: Some(Arc::new(dynomite_api::contract::NodeDesired {
+                peers: vec![named, lost],
+                ..fixture::desired()
+            })),
+            operator_heard_at: None,
+            ..fixture::view()
+        });
+        let old: IpAddr = "192.0.2.9".parse().unwrap();
+        let known = RwLock::new(HashMap::from([
+            ("no such name".to_owned(), old),
+            ("not a peer".to_owned(), old),
+        ]));
+        round(&shown, &known).await;
+        let known = known.into_inner().unwrap();
+        assert!(known["localhost"].is_loopback());
+        assert_eq!(known["no such name"], old);
+        assert_eq!(known.len(), 2);
     }
 }
