@@ -22,6 +22,10 @@ fn directory(site: &Site) -> PathBuf {
     site.data_dir.join("kept-aside")
 }
 
+pub(super) fn set_path(site: &Site, now: Timestamp) -> PathBuf {
+    directory(site).join(now.strftime(NAME).to_string())
+}
+
 /// Moves the store's files aside, and replaces any older set. Fails if the volume has no room for a
 /// copy beside them.
 pub(super) fn keep(site: &Site, now: Timestamp) -> Result<(), DiskError> {
@@ -38,7 +42,7 @@ pub(super) fn keep(site: &Site, now: Timestamp) -> Result<(), DiskError> {
     if free.saturating_add(older) < needed {
         return Err(DiskError::NoRoom { needed, free });
     }
-    let set = aside.join(now.strftime(NAME).to_string());
+    let set = set_path(site, now);
     let move_files = || fs::create_dir_all(&aside).and_then(|()| fs::rename(&store, &set));
     let is_full =
         |moved: &io::Result<()>| matches!(moved, Err(it) if it.kind() == ErrorKind::StorageFull);
@@ -60,26 +64,6 @@ pub(super) fn keep(site: &Site, now: Timestamp) -> Result<(), DiskError> {
     // A second try would replace the set with an empty directory, so this is no failure.
     if let Err(error) = fs::create_dir_all(&store) {
         tracing::error!(path = %store.display(), %error, "cannot create the store's directory");
-    }
-    Ok(())
-}
-
-/// Keeps the store's files by hard links, while the store goes on using them. A copy or a load
-/// replaces files and overwrites none, so the links outlive it. Until then they follow the log.
-pub(super) fn keep_links(site: &Site, now: Timestamp) -> io::Result<PathBuf> {
-    let set = directory(site).join(now.strftime(NAME).to_string());
-    link_all(&site.store_dir(), &set).map(|()| set)
-}
-
-fn link_all(from: &Path, to: &Path) -> io::Result<()> {
-    for file in fs::read_dir(from)? {
-        let file = file?;
-        fs::create_dir_all(to)?;
-        if file.file_type()?.is_dir() {
-            link_all(&file.path(), &to.join(file.file_name()))?;
-        } else {
-            fs::hard_link(file.path(), to.join(file.file_name()))?;
-        }
     }
     Ok(())
 }

@@ -3,7 +3,7 @@
 //! - [`driver`] runs the lifecycle. Its tasks are [`store_task`], [`engine_task`], [`donor_task`] and
 //!   [`save_state_task`]; [`tasks`] has what they share.
 //! - [`state_and_store_files`], [`access_file_and_new_ca`], [`kept_aside_room_and_expiry`],
-//!   [`limit_unloadable_sets`]: the files that the driver writes, moves and removes.
+//!   [`limit_unloadable_sets`], [`unreadable_record`]: the files that the driver writes and moves.
 //! - [`refuse_newer_donor`]: the check of a donor's version.
 //! - [`standalone_desired_file`]: the desired document of a node without an operator.
 
@@ -23,6 +23,7 @@ mod store_task;
 mod tasks;
 #[cfg(test)]
 pub(crate) mod tests;
+mod unreadable_record;
 
 use std::ffi::{OsStr, OsString};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};

@@ -12,7 +12,6 @@ use jiff::Timestamp;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::kept_aside_room_and_expiry;
 use crate::render;
 use crate::site::Site;
 
@@ -66,7 +65,7 @@ fn desired_path(site: &Site) -> PathBuf {
     memory(site).join("desired.json")
 }
 
-fn record_path(site: &Site) -> PathBuf {
+pub(super) fn record_path(site: &Site) -> PathBuf {
     memory(site).join("record.json")
 }
 
@@ -75,25 +74,9 @@ pub(super) fn load_desired(site: &Site) -> Option<NodeDesired> {
     load(&desired_path(site))
 }
 
-/// The saved record; a new node gets the default. So does a node with an unreadable record. Nobody
-/// knows then whether its files hold unique writes, so they are kept aside.
-pub(super) fn load_record(site: &Site, now: Timestamp) -> Record {
-    let path = record_path(site);
-    let record = load(&path);
-    if record.is_none() && !matches!(path.try_exists(), Ok(false)) {
-        match kept_aside_room_and_expiry::keep_links(site, now) {
-            Ok(set) => {
-                tracing::warn!(path = %set.display(), "kept the files of an unreadable record");
-            }
-            Err(error) => tracing::error!(%error, "cannot keep the files of an unreadable record"),
-        }
-    }
-    record.unwrap_or_default()
-}
-
 /// An unreadable file counts as missing. The operator sends the document again, and no proof is
 /// assumed.
-fn load<T: DeserializeOwned>(path: &Path) -> Option<T> {
+pub(super) fn load<T: DeserializeOwned>(path: &Path) -> Option<T> {
     let bytes = match fs::read(path) {
         Ok(bytes) => bytes,
         Err(error) => {
@@ -220,23 +203,6 @@ mod tests {
         written("temp-rewriteaof-7.aof", 190);
         let last = last_written(&site).map(Timestamp::as_second);
         assert_eq!(last, Some(130));
-    }
-
-    #[test]
-    fn the_files_beside_an_unreadable_record_outlive_a_copy() {
-        let directory = tempfile::tempdir().expect("a directory");
-        let site = super::super::tests::site_in(directory.path());
-        let log = site.store_dir().join("appendonlydir");
-        fs::create_dir_all(&log).expect("can be made");
-        fs::write(log.join("1.aof"), "unique").expect("can be written");
-        load_record(&site, Timestamp::UNIX_EPOCH);
-        let aside = site.data_dir.join("kept-aside");
-        assert!(!aside.exists(), "a missing record is no fault");
-        fs::write(record_path(&site), "{\"proof\": {").expect("can be written");
-        assert_eq!(load_record(&site, Timestamp::UNIX_EPOCH), Record::default());
-        fs::remove_file(log.join("1.aof")).expect("the store has kept its file");
-        let kept = fs::read_to_string(aside.join("19700101T000000Z/appendonlydir/1.aof"));
-        assert_eq!(kept.expect("is kept"), "unique");
     }
 
     #[test]

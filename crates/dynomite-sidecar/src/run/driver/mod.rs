@@ -26,6 +26,7 @@ use super::save_state_task::{self, WriteRequest};
 use super::state_and_store_files::{self, DiskError};
 use super::store_task::{self, StoreOrder};
 use super::tasks::{Inbox, Pace};
+use super::unreadable_record::load_record;
 use crate::compare::Comparer;
 use crate::driver_channels::{Input, SidecarView};
 use crate::launch;
@@ -111,7 +112,7 @@ impl Driver {
         let life = Lifecycle::new(Beginning {
             pod_uid: site.pod_uid.clone(),
             desired: desired.clone(),
-            record: state_and_store_files::load_record(&site, clock.now()),
+            record: load_record(&site, clock.now()),
             exposed: sockets::is_exposed(&site),
         });
         let launcher = |name: ProcessName| {
