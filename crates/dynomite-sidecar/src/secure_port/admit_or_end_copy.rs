@@ -21,6 +21,10 @@ use crate::driver_channels::ReplicationAsk;
 use crate::peer_client::{PeerClient, PeerError};
 use crate::tunnel::pipe;
 
+/// Copies of the store at a time; each costs the store a child process or a
+/// buffer, so more would only slow each other down.
+pub(super) const STREAMS: usize = 4;
+
 /// Failed checks in a row that end a stream. The peer's sidecar may only be restarting.
 const SILENCES: u32 = 3;
 

@@ -1,12 +1,9 @@
-//! How many copies the mutual-TLS port allows, and how large and slow a request may be.
+//! How large and slow a request to the mutual-TLS port may be.
 
 use std::time::Duration;
 
 use dynomite_api::contract::MAX_SMALL_OBJECT;
 
-/// Copies of the store at a time; each costs the store a child process or a
-/// buffer, so more would only slow each other down.
-pub(super) const STREAMS: usize = 4;
 pub(super) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 pub(super) const DRIVER_TIMEOUT: Duration = Duration::from_secs(10);
 /// The largest desired document, bytes: a ring of some thousand nodes.

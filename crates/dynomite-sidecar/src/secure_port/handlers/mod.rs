@@ -17,11 +17,10 @@ use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 
 use self::limits::{
-    ANSWER_LIMIT, BUCKET_LIMIT, CREDENTIALS_LIMIT, DESIRED_LIMIT, DRIVER_TIMEOUT,
-    HANDSHAKE_TIMEOUT, STREAMS,
+    ANSWER_LIMIT, BUCKET_LIMIT, CREDENTIALS_LIMIT, DESIRED_LIMIT, DRIVER_TIMEOUT, HANDSHAKE_TIMEOUT,
 };
 use super::Backends;
-use super::admit_or_end_copy::{ASKED_AGAIN, OpenStreams};
+use super::admit_or_end_copy::{ASKED_AGAIN, OpenStreams, STREAMS};
 use super::identify_caller::CallerRole;
 use super::paths_and_rights::{SecureRoute, log_call};
 use super::start_stop_backup_calls::Calls;
