@@ -8,6 +8,7 @@
 //!
 //! Racks do not matter: each holds all the data.
 
+mod other_hash_or_tag;
 mod snapshots_for_each_node;
 
 use std::collections::BTreeSet;
@@ -17,6 +18,7 @@ use dynomite_protocol::hash::Placement;
 use dynomite_protocol::store::Release;
 use dynomite_protocol::token::Token;
 
+use self::other_hash_or_tag::check_hash_and_tag;
 use self::snapshots_for_each_node::load;
 use crate::manifest::{Manifest, Snapshot};
 use crate::rdb::{Counts, Version};
@@ -222,22 +224,7 @@ struct Material<'a> {
 /// Plans the restore of a backup onto a ring, or returns all obstacles.
 pub fn fits(manifest: &Manifest, wish: &TargetRing) -> Result<LoadPlan, Vec<Misfit>> {
     let mut misfits = Vec::new();
-    let untagged = Placement {
-        hash_tag: None,
-        ..wish.placement
-    };
-    let mut adds_hash_tag = false;
-    match manifest.ring.placement() {
-        Ok(placement) if placement == wish.placement => {}
-        // The only token of a ring owns every key, however keys are hashed.
-        Ok(_) if manifest.ring.tokens.len() == 1 && wish.tokens.len() == 1 => {}
-        Ok(placement) if placement == untagged && wish.takes_untagged => adds_hash_tag = true,
-        Ok(placement) => misfits.push(Misfit::Placement {
-            data: describe(placement),
-            ring: describe(wish.placement),
-        }),
-        Err(flaw) => misfits.push(Misfit::Ambiguous(flaw.to_string())),
-    }
+    let adds_hash_tag = check_hash_and_tag(manifest, wish, &mut misfits);
     let keys = manifest.snapshots.iter().filter_map(|snapshot| {
         let encryption = snapshot.encryption.as_ref()?;
         (!wish.key_ids.contains(&encryption.key_id)).then_some(&encryption.key_id)
@@ -249,14 +236,6 @@ pub fn fits(manifest: &Manifest, wish: &TargetRing) -> Result<LoadPlan, Vec<Misf
         Material::of(snapshot, owned)
     });
     plan(materials.collect(), wish, adds_hash_tag, misfits)
-}
-
-fn describe(placement: Placement) -> String {
-    let Some(tag) = placement.hash_tag else {
-        return format!("{:?} with no hash tag", placement.hash);
-    };
-    let (open, close) = (char::from(tag.open), char::from(tag.close));
-    format!("{:?} with hash tag `{open}{close}`", placement.hash)
 }
 
 /// Plans the restore of files without a manifest, or returns all obstacles. Files with tokens must
