@@ -58,14 +58,6 @@ impl FailureReason {
         }
     }
 
-    /// Whether a retry may succeed without a person's help.
-    pub fn is_passing(self) -> bool {
-        matches!(
-            self,
-            Self::CredentialsMissing | Self::Unavailable | Self::Changed
-        )
-    }
-
     fn remedy(self) -> &'static str {
         match self {
             Self::CredentialsMissing => {

@@ -108,8 +108,11 @@ impl PodIdentity {
         (value.eq_ignore_ascii_case("true") || value == "1").then_some(name)
     }
 
-    /// The identity of a pod that assumes this role.
-    pub(crate) fn with_role(role: &WebIdentity) -> Self {
+    /// The identity of a pod that assumes this role. Without a role, the webhook's identity counts.
+    pub(crate) fn unless_role(&self, role: Option<&WebIdentity>) -> Self {
+        let Some(role) = role else {
+            return self.clone();
+        };
         let mut identity = Self::from([
             ("AWS_ROLE_ARN", role.role_arn.clone()),
             ("AWS_WEB_IDENTITY_TOKEN_FILE", role.token_file.clone()),

@@ -111,9 +111,7 @@ impl Bucket {
                 endpoint: endpoint.as_deref(),
                 path_style: *path_style,
                 entries,
-                identity: &role
-                    .as_ref()
-                    .map_or_else(|| identity.clone(), PodIdentity::with_role),
+                identity: &identity.unless_role(role.as_ref()),
                 client,
                 connector,
                 patience,

@@ -1,8 +1,20 @@
-//! How often and how long a request to a storage is retried.
+//! Which failures of a storage are retried, how often, and for how long.
 
 use std::time::Duration;
 
 use object_store::{BackoffConfig, RetryConfig};
+
+use crate::error::FailureReason;
+
+impl FailureReason {
+    /// Whether a retry may succeed without a person's help.
+    pub fn is_passing(self) -> bool {
+        matches!(
+            self,
+            Self::CredentialsMissing | Self::Unavailable | Self::Changed
+        )
+    }
+}
 
 #[derive(Clone, Copy, Debug)]
 pub struct RetryPolicy {
