@@ -7,6 +7,7 @@ use dynomite_api::contract::Hidden;
 use dynomite_api::crd::{IssuerRef, TlsSpec};
 use serde_json::json;
 
+use super::certificate_host_names::host_names;
 use super::object_writes::{Content, write};
 use super::source_objects::{AccessSources, SourceName, SourceObject};
 use crate::observed::SecretFacts;
@@ -53,28 +54,6 @@ pub(super) fn generate(
         coming.extend(issue(pass, sources, tls, step));
     }
     coming
-}
-
-/// The names under which clients reach the ring: its Services, its pods, and the added names.
-fn host_names(cluster: &Cluster, tls: &TlsSpec) -> BTreeSet<String> {
-    let racks = cluster.racks.iter().map(|it| cluster.rack_name(&it.name));
-    let services = racks.chain([cluster.client_service()]);
-    let (namespace, domain) = (&cluster.id.namespace, &cluster.spec.cluster_domain);
-    let pods = format!("*.{}", cluster.nodes_service());
-    let mut names = BTreeSet::new();
-    for name in services.chain([pods]) {
-        names.insert(format!("{name}.{namespace}.svc.{domain}"));
-        names.insert(format!("{name}.{namespace}.svc"));
-        names.insert(format!("{name}.{namespace}"));
-        // Clients refuse a wildcard for a name of one label.
-        names.extend(Some(name).filter(|name| !name.starts_with('*')));
-    }
-    let canonical = |name: &String| match name.parse::<IpAddr>() {
-        Ok(address) => address.to_string(),
-        Err(_) => name.clone(),
-    };
-    names.extend(tls.host_names.iter().map(canonical));
-    names
 }
 
 /// Issues the certificate by the ring's CA. Returns its Secret while that is not usable.

@@ -12,7 +12,7 @@
 //! own, and `object_writes` has the actions of both steps.
 
 mod app_secret;
-mod certificate_lacks_name;
+mod certificate_host_names;
 mod generate_secrets;
 mod network_policy;
 mod node_access;
@@ -28,7 +28,7 @@ mod validate_secrets;
 use std::collections::BTreeSet;
 
 use self::app_secret::publish;
-use self::certificate_lacks_name::check_host_name;
+use self::certificate_host_names::check_host_name;
 use self::node_access::{RECORD_ENTRY, nodes_follow};
 use self::object_writes::write;
 use self::rotation_overlap::{AccessProgress, AccessRecord, Binding};
