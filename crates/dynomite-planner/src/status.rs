@@ -74,8 +74,8 @@ pub fn status(
         nodes: format!("{ready}/{}", ring.nodes.len()),
         racks_ready: format!("{racks_ready}/{}", cluster.racks.len()),
         endpoint: Some(format!("{}:{PORT_CLIENT}", cluster.client_host())),
-        binding: access::status::binding(cluster, observed),
-        access: access::status::access(cluster, observed, &ring),
+        binding: access::closed_condition::binding(cluster, observed),
+        access: access::closed_condition::access(cluster, observed, &ring),
         served_since: ring.served_since.map(Time),
         volume_size: crate::provision::volume_size::reached(
             &ring,

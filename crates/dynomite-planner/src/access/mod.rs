@@ -2,36 +2,39 @@
 //!
 //! ```text
 //! `generate_secrets` ──▶ spec, `source_objects` ──▶ `validate_secrets`: the goal
-//!   ──▶ `rotation_overlap`: the record ─┬─▶ `node_access`: desired documents
+//!   ──▶ `rotation_overlap`: the record ─┬─▶ `start_open_or_closed`: desired documents
 //!                                       ├─▶ `app_secret`
-//!                                       └─▶ `status`
+//!                                       └─▶ `closed_condition`
 //! ```
 //!
 //! Nodes and applications get only the values in the record, and this step advances the record.
 //! `require_peer_tls` decides when peers without TLS are refused. `network_policy` is a step of its
-//! own, and `object_writes` has the actions of both steps.
+//! own, and `object_writes` has the actions of both steps. `access_not_enforced` finds the nodes
+//! that do not follow the record.
 
+mod access_not_enforced;
 mod app_secret;
 mod certificate_host_names;
+pub(crate) mod closed_condition;
 mod generate_secrets;
 mod network_policy;
-mod node_access;
 mod object_writes;
 mod require_peer_tls;
 mod rotation_overlap;
 mod source_objects;
-pub(crate) mod status;
+mod start_open_or_closed;
 #[cfg(test)]
 mod tests;
 mod validate_secrets;
 
 use std::collections::BTreeSet;
 
+use self::access_not_enforced::nodes_follow;
 use self::app_secret::publish;
 use self::certificate_host_names::check_host_name;
-use self::node_access::{RECORD_ENTRY, nodes_follow};
 use self::object_writes::write;
 use self::rotation_overlap::{AccessProgress, AccessRecord, Binding};
+use self::start_open_or_closed::RECORD_ENTRY;
 use self::validate_secrets::{Goal, read_goal};
 use crate::plan::{Plan, StepName};
 use crate::spec_validation::Cluster;
@@ -39,9 +42,9 @@ use crate::step::{Pass, Step};
 use crate::wait_notice::Notice;
 
 pub use generate_secrets::password_of;
-pub(crate) use node_access::RingAccess;
 pub use object_writes::{AccessWrite, Content};
 pub use source_objects::{AccessSources, CertificateFacts, SourceKind, SourceName, SourceObject};
+pub(crate) use start_open_or_closed::RingAccess;
 
 /// Takes the ring one step towards the access that its spec asks for.
 pub(crate) fn access(pass: &Pass<'_>) -> Step {
@@ -111,7 +114,7 @@ fn begin(pass: &Pass<'_>, sources: &AccessSources, coming: &BTreeSet<SourceName>
     let cluster = pass.cluster;
     let overlap = validate_secrets::overlap_seconds(cluster, None);
     let open = AccessRecord::open(sources.random[1].clone(), overlap);
-    if node_access::was_open(cluster, pass.observed) {
+    if start_open_or_closed::was_open(cluster, pass.observed) {
         return write_record(cluster, sources, &open, step);
     }
     if let (goal, true) = read_goal(pass, sources, &Goal::default(), coming, step) {

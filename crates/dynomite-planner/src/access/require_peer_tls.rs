@@ -1,6 +1,6 @@
 //! Nodes begin to refuse peers without TLS only once no link is in clear.
 
-use super::node_access::some_of;
+use super::access_not_enforced::some_of;
 use super::rotation_overlap::AccessRecord;
 use crate::ring::Ring;
 use crate::step::Step;

@@ -66,7 +66,7 @@ impl StatusInput<'_> {
         let closed = observed
             .access
             .is_some()
-            .then(|| access::status::condition(cluster, observed, ring));
+            .then(|| access::closed_condition::condition(cluster, observed, ring));
         let backups = crate::backup::health(cluster, observed, self.now);
         let all = [
             (ConditionType::Ready, Some(self.ready())),

@@ -1,30 +1,12 @@
-//! The access in the nodes' documents, and how far the nodes follow it.
+//! Decides how far each node enforces the access, and reports nodes that cannot enforce it.
 
-use dynomite_api::contract::{AccessFacts, NodeAccess, NodeReport};
+use dynomite_api::contract::AccessFacts;
 
 use super::rotation_overlap::AccessRecord;
-use super::source_objects::SourceName;
-use crate::observed::{Observed, Seen};
+use super::start_open_or_closed::{RingAccess, held_id};
 use crate::ring::Node;
-use crate::spec_validation::Cluster;
 use crate::step::{Pass, Step};
 use crate::wait_notice::Notice;
-
-/// The entry of the record in its Secret.
-pub(super) const RECORD_ENTRY: &str = "record.json";
-
-#[derive(Clone, Debug, Default)]
-pub(crate) enum RingAccess {
-    /// The ring has no record and needs none.
-    #[default]
-    Open,
-    /// The spec asks for passwords or TLS, and there is no record yet.
-    Unrecorded,
-    /// The record cannot be used, and why.
-    Unknown(String),
-    /// The record, and what it tells the nodes.
-    Recorded(Box<(AccessRecord, NodeAccess)>),
-}
 
 /// How far a node follows the ring's access.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -40,72 +22,8 @@ pub(super) enum Following {
 }
 
 impl RingAccess {
-    pub(crate) fn new(cluster: &Cluster, observed: &Observed) -> Self {
-        let sources = observed.access.as_ref();
-        let Some(sources) = sources.filter(|_| cluster.may_have_record()) else {
-            return Self::Open;
-        };
-        let name = SourceName::secret(cluster.access_record());
-        let secret = match sources.get(&name) {
-            Ok(Some(secret)) if secret.is_ours(cluster) => secret,
-            Ok(Some(_)) => {
-                return Self::Unknown(format!(
-                    "{name} is needed and is not of this ring: if it stays, remove or rename it"
-                ));
-            }
-            Ok(None) if cluster.has_access() => return Self::Unrecorded,
-            Ok(None) => return Self::Open,
-            Err(why) => return Self::Unknown(why),
-        };
-        let text = secret.entries.get(RECORD_ENTRY);
-        match AccessRecord::parse(text.map_or("", |text| text.reveal())) {
-            Ok(record) => {
-                let for_nodes = record.for_nodes();
-                Self::Recorded(Box::new((record, for_nodes)))
-            }
-            Err(why) => Self::Unknown(format!(
-                "{name} cannot be used, because {why}: delete it, and the ring takes its spec at once, without an overlap"
-            )),
-        }
-    }
-
-    pub(super) fn record(&self) -> Option<&AccessRecord> {
-        match self {
-            Self::Recorded(recorded) => Some(&recorded.0),
-            _ => None,
-        }
-    }
-
-    /// The id that the nodes should have; `None` while it is unknown.
-    fn id(&self) -> Option<&str> {
-        match self {
-            Self::Open => Some(""),
-            Self::Recorded(recorded) => Some(&recorded.1.id),
-            Self::Unrecorded | Self::Unknown(_) => None,
-        }
-    }
-
     fn needs_access_file(&self) -> bool {
         matches!(self, Self::Recorded(recorded) if recorded.1.needs_access_file())
-    }
-
-    /// The access for a node's document; `None` leaves the node as it is.
-    pub(crate) fn for_node(&self, report: &NodeReport) -> Option<NodeAccess> {
-        match self {
-            Self::Recorded(recorded) => Some(recorded.1.clone()),
-            Self::Open if holds_access(report) => Some(NodeAccess::default()),
-            _ => None,
-        }
-    }
-
-    /// Whether a node must get no document yet, because it would start open to all.
-    pub(crate) fn holds_back(
-        &self,
-        cluster: &Cluster,
-        observed: &Observed,
-        report: &NodeReport,
-    ) -> bool {
-        self.id().is_none() && !holds_access(report) && !was_open(cluster, observed)
     }
 
     pub(super) fn following(&self, node: &Node<'_>) -> Following {
@@ -147,21 +65,6 @@ impl RingAccess {
             ),
         }
     }
-}
-
-fn held_id(report: &NodeReport) -> Option<&str> {
-    report.desired.as_ref()?.access.as_deref()
-}
-
-/// Whether the ring has served open to all, by its status and by its nodes. Only such a ring is closed
-/// in steps. Any other begins closed, so a lost record opens nothing.
-pub(super) fn was_open(cluster: &Cluster, observed: &Observed) -> bool {
-    let mut reports = observed.reports.values().filter_map(Seen::known);
-    cluster.served_since.is_some() && cluster.status_access.is_none() && !reports.any(holds_access)
-}
-
-fn holds_access(report: &NodeReport) -> bool {
-    held_id(report).is_some_and(|id| !id.is_empty())
 }
 
 /// A few of many names.

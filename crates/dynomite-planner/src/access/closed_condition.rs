@@ -1,12 +1,13 @@
-//! Access in the status.
+//! The condition `Closed`, and the fields of the status that say what a ring demands.
 
 use dynomite_api::crd::{AccessStatus, BindingStatus, ClientTlsMode, PeerTlsMode};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
-use super::node_access::{self, Following, RingAccess};
+use super::access_not_enforced::{Following, some_of};
 use super::require_peer_tls;
 use super::rotation_overlap::AccessRecord;
 use super::source_objects::SourceName;
+use super::start_open_or_closed::{self, RingAccess};
 use crate::observed::Observed;
 use crate::ring::Ring;
 use crate::spec_validation::Cluster;
@@ -19,7 +20,7 @@ pub(crate) fn binding(cluster: &Cluster, observed: &Observed) -> Option<BindingS
     secret.is_ours(cluster).then_some(binding)
 }
 
-/// `status.access`. Its absence marks a ring that is open to all, see [`node_access::was_open`].
+/// `status.access`. Its absence marks a ring that is open to all, see [`start_open_or_closed::was_open`].
 pub(crate) fn access(
     cluster: &Cluster,
     observed: &Observed,
@@ -33,8 +34,8 @@ pub(crate) fn access(
         overlap_until: None,
     };
     let Some(record) = ring.access.record() else {
-        let is_open =
-            matches!(ring.access, RingAccess::Open) || node_access::was_open(cluster, observed);
+        let is_open = matches!(ring.access, RingAccess::Open)
+            || start_open_or_closed::was_open(cluster, observed);
         return (!is_open).then(|| cluster.status_access.clone().unwrap_or(nothing));
     };
     (!record.is_open()).then(|| AccessStatus {
@@ -63,7 +64,7 @@ pub(crate) fn condition(
     let record = ring.access.record();
     if record.is_none()
         && !matches!(ring.access, RingAccess::Open)
-        && !node_access::was_open(cluster, observed)
+        && !start_open_or_closed::was_open(cluster, observed)
     {
         let message =
             "the nodes keep what they have, and new nodes wait; the condition Ready says why";
@@ -100,13 +101,13 @@ pub(crate) fn condition(
         };
         let late: Vec<String> = ring.all().filter(lags).map(|it| it.name.clone()).collect();
         if !late.is_empty() {
-            let late = node_access::some_of(&late);
+            let late = some_of(&late);
             open.push(format!("these nodes do not follow yet: {late}"));
         }
     }
     let clear = require_peer_tls::clear_links(ring);
     if !clear.is_empty() {
-        let clear = node_access::some_of(&clear);
+        let clear = some_of(&clear);
         open.push(format!("these links have no TLS: {clear}"));
     }
     if open.is_empty() {
