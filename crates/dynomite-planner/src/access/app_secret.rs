@@ -6,8 +6,8 @@ use std::fmt::Write as _;
 use dynomite_api::contract::{Hidden, PORT_CLIENT};
 use dynomite_protocol::acl::DEFAULT_USER;
 
-use super::object_writes::write;
 use super::rotation_overlap::Binding;
+use super::source_objects::write;
 use super::{AccessSources, Content, SourceName};
 use crate::owners_and_name_conflicts::name_taken;
 use crate::spec_validation::Cluster;

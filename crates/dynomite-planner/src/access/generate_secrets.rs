@@ -8,8 +8,7 @@ use dynomite_api::crd::{IssuerRef, TlsSpec};
 use serde_json::json;
 
 use super::certificate_host_names::host_names;
-use super::object_writes::{Content, write};
-use super::source_objects::{AccessSources, SourceName, SourceObject};
+use super::source_objects::{AccessSources, Content, SourceName, SourceObject, write};
 use crate::observed::SecretFacts;
 use crate::owners_and_name_conflicts::{is_of_predecessor, name_taken};
 use crate::provision::when_to_renew_certificates::renewal_time;

@@ -1,7 +1,7 @@
 //! Access to a ring: passwords, users, TLS, the Secret for applications, the network policy.
 //!
 //! ```text
-//! `generate_secrets` ──▶ spec, `source_objects` ──▶ `validate_secrets`: the goal
+//! `generate_secrets` ──▶ spec, `source_objects` ──▶ `validate_secrets_and_acls`: the goal
 //!   ──▶ `rotation_overlap`: the record ─┬─▶ `start_open_or_closed`: desired documents
 //!                                       ├─▶ `app_secret`
 //!                                       └─▶ `closed_condition`
@@ -9,7 +9,7 @@
 //!
 //! Nodes and applications get only the values in the record, and this step advances the record.
 //! `require_peer_tls` decides when peers without TLS are refused. `network_policy` is a step of its
-//! own, and `object_writes` has the actions of both steps. `access_not_enforced` finds the nodes
+//! own, and `source_objects` has the actions of both steps. `access_not_enforced` finds the nodes
 //! that do not follow the record.
 
 mod access_not_enforced;
@@ -18,32 +18,32 @@ mod certificate_host_names;
 pub(crate) mod closed_condition;
 mod generate_secrets;
 mod network_policy;
-mod object_writes;
 mod require_peer_tls;
 mod rotation_overlap;
 mod source_objects;
 mod start_open_or_closed;
 #[cfg(test)]
 mod tests;
-mod validate_secrets;
+mod validate_secrets_and_acls;
 
 use std::collections::BTreeSet;
 
 use self::access_not_enforced::nodes_follow;
 use self::app_secret::publish;
 use self::certificate_host_names::check_host_name;
-use self::object_writes::write;
 use self::rotation_overlap::{AccessProgress, AccessRecord, Binding};
+use self::source_objects::write;
 use self::start_open_or_closed::RECORD_ENTRY;
-use self::validate_secrets::{Goal, read_goal};
+use self::validate_secrets_and_acls::{Goal, read_goal};
 use crate::plan::{Plan, StepName};
 use crate::spec_validation::Cluster;
 use crate::step::{Pass, Step};
 use crate::wait_notice::Notice;
 
 pub use generate_secrets::password_of;
-pub use object_writes::{AccessWrite, Content};
-pub use source_objects::{AccessSources, CertificateFacts, SourceKind, SourceName, SourceObject};
+pub use source_objects::{
+    AccessSources, AccessWrite, CertificateFacts, Content, SourceKind, SourceName, SourceObject,
+};
 pub(crate) use start_open_or_closed::RingAccess;
 
 /// Takes the ring one step towards the access that its spec asks for.
@@ -112,7 +112,7 @@ fn write_record(
 /// Writes the first record.
 fn begin(pass: &Pass<'_>, sources: &AccessSources, coming: &BTreeSet<SourceName>, step: &mut Step) {
     let cluster = pass.cluster;
-    let overlap = validate_secrets::overlap_seconds(cluster, None);
+    let overlap = validate_secrets_and_acls::overlap_seconds(cluster, None);
     let open = AccessRecord::open(sources.random[1].clone(), overlap);
     if start_open_or_closed::was_open(cluster, pass.observed) {
         return write_record(cluster, sources, &open, step);
@@ -137,7 +137,7 @@ fn advance(
         nodes_follow: nodes_follow(pass, record, step),
         links_have_tls: clear_links.is_empty(),
     };
-    let overlap = validate_secrets::overlap_seconds(cluster, Some(record.overlap_seconds));
+    let overlap = validate_secrets_and_acls::overlap_seconds(cluster, Some(record.overlap_seconds));
     let next = record.advanced(goal, overlap, progress, pass.now);
     if next != *record {
         return write_record(cluster, sources, &next, step);

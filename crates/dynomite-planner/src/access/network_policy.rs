@@ -4,8 +4,7 @@ use dynomite_api::contract::{PORT_CLIENT, PORT_PEER, PORT_PLAIN, PORT_SECURE};
 use dynomite_api::crd::NetworkPolicySettings;
 use serde_json::{Value, json};
 
-use super::object_writes::{Content, write};
-use super::source_objects::AccessSources;
+use super::source_objects::{AccessSources, Content, write};
 use crate::objects;
 use crate::owners_and_name_conflicts::name_taken;
 use crate::spec_validation::Cluster;

@@ -18,7 +18,7 @@ use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::require_peer_tls;
-use super::validate_secrets::{Goal, ServerCertificate};
+use super::validate_secrets_and_acls::{Goal, ServerCertificate};
 use crate::digest;
 
 /// The number of this format of the record.
