@@ -1,8 +1,8 @@
 //! Recovers a token without a proven replica, as after a power cut.
 //!
-//! `freshest` ranks the replicas, and `wait_serve_or_ask` decides whether and when the first serves.
+//! `freshest_after_outage` ranks the replicas, and `wait_serve_or_ask` decides whether and when the first serves.
 
-mod freshest;
+mod freshest_after_outage;
 mod merge;
 mod replica_data;
 mod wait_serve_or_ask;

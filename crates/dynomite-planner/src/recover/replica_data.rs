@@ -3,7 +3,7 @@
 use dynomite_api::contract::{Account, NodeReport, StoreRole};
 use jiff::{SignedDuration, Timestamp, Unit};
 
-use crate::recover::freshest::Volume;
+use crate::recover::freshest_after_outage::Volume;
 use crate::step::Pass;
 
 /// Clock differences are corrected in steps of this many seconds.

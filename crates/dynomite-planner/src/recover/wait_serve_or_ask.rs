@@ -24,7 +24,7 @@ use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use crate::kubectl;
 use crate::plan::{Action, EventKind};
 use crate::pod_status;
-use crate::recover::freshest::{Basis, Freshest, Volume, freshest, missing_from};
+use crate::recover::freshest_after_outage::{Basis, Freshest, Volume, freshest, missing_from};
 use crate::recover::merge;
 use crate::recover::replica_data::{clock_is_off, clock_lag, ended_empty, seconds, volume};
 use crate::restore;

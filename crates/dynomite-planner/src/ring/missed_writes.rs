@@ -7,16 +7,17 @@
 //! ```
 //!
 //! Only proven nodes are compared. A missing fact never makes a node count as behind, because the
-//! remedy takes the node out of the ring. A token with one order is judged by `order_positions`.
+//! remedy takes the node out of the ring. A token with one order is judged by `behind_in_one_order`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use dynomite_api::Token;
 use dynomite_api::contract::{NodeReport, ProofKind, Received, Source};
 
+use super::reference_after_partition::reference;
 use crate::pod_status::may_run;
 use crate::ring::Node;
-use crate::ring::order_positions::{self, Judged, Standing};
+use crate::ring::behind_in_one_order::{self, Judged, Standing};
 
 /// How long a coordinator must have been silent before what it sent last counts
 /// as all it ever sent: an engine that restarts connects again in that time.
@@ -85,7 +86,8 @@ impl Levels {
         let mut tokens: BTreeMap<_, Vec<Replica<'_>>> = BTreeMap::new();
         let mut classical: BTreeSet<Token> = nodes.iter().map(|node| node.token).collect();
         classical.retain(|token| {
-            let judged = order_positions::judge(nodes.iter().filter(|node| node.token == *token));
+            let judged =
+                behind_in_one_order::judge(nodes.iter().filter(|node| node.token == *token));
             judged.map(|judged| levels.adopt(&judged)).is_none()
         });
         for node in nodes
@@ -310,22 +312,6 @@ impl Levels {
             }
         }
     }
-}
-
-/// The replica that the others copy; `None` for an empty list. In order of preference it lacks
-/// nothing, lacks the fewest writes of a majority (these were acknowledged), belongs to the largest
-/// group of equal replicas, lacks the fewest writes, or comes first.
-fn reference(lacks: &[Vec<u64>], of_majority: impl Fn(usize) -> u64) -> Option<usize> {
-    let total = |x: usize| lacks[x].iter().fold(0_u64, |a, b| a.saturating_add(*b));
-    if let Some(whole) = (0..lacks.len()).find(|x| total(*x) == 0) {
-        return Some(whole);
-    }
-    let equal_to = |x: usize| {
-        let others = 0..lacks.len();
-        let equal = others.filter(|y| lacks[x][*y] == 0 && lacks[*y][x] == 0);
-        equal.count()
-    };
-    (0..lacks.len()).min_by_key(|x| (of_majority(*x), std::cmp::Reverse(equal_to(*x)), total(*x)))
 }
 
 /// How many writes a replica lacks that at least `many` replicas have. Writes after its last number

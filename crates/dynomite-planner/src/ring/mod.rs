@@ -1,14 +1,15 @@
 //! The observed ring: each declared node with its pod, claim and report.
 //!
-//! `missed_writes` and `order_positions` add which nodes are behind their replicas, and
-//! `quorum_racks` adds which racks count, and `machine_is_down` which machines are down.
-//! `remaining_racks_have_data` looks at racks that leave.
+//! `missed_writes` and `behind_in_one_order` add which nodes are behind their replicas, and
+//! `reference_after_partition` which replica they copy. `quorum_racks` adds which racks count, and
+//! `machine_is_down` which machines are down. `removed_rack_stays` looks at racks that leave.
 
+mod behind_in_one_order;
 mod machine_is_down;
 pub(crate) mod missed_writes;
-mod order_positions;
 pub(crate) mod quorum_racks;
-pub(crate) mod remaining_racks_have_data;
+mod reference_after_partition;
+pub(crate) mod removed_rack_stays;
 
 use std::borrow::Cow;
 

@@ -19,7 +19,7 @@ use std::collections::BTreeSet;
 use dynomite_api::contract::ReadWriteConsistency;
 
 use crate::pod_status::may_run;
-use crate::ring::remaining_racks_have_data::have_all;
+use crate::ring::removed_rack_stays::have_all;
 use crate::ring::{Node, Ring};
 use crate::spec_validation::Cluster;
 use crate::wait_notice::Notice;

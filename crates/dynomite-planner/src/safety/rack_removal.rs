@@ -1,7 +1,7 @@
 //! Decides whether the declared racks can do without the racks that left the spec.
 
 use super::LeaveRefusal;
-use crate::ring::remaining_racks_have_data::{Gap, have_all};
+use crate::ring::removed_rack_stays::{Gap, have_all};
 use crate::ring::{Node, Ring};
 use crate::spec_validation::Cluster;
 

@@ -1,4 +1,4 @@
-//! Whether the declared racks have all data of the racks that left the spec.
+//! A rack that left the spec stays until the declared racks have all its data, and have saved it.
 
 use super::{Node, Ring};
 use crate::spec_validation::Cluster;
