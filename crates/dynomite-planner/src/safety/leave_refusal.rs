@@ -3,6 +3,8 @@
 use std::fmt;
 
 use crate::ring::Node;
+use crate::ring::removed_rack_stays::Gap;
+use crate::spec_validation::Cluster;
 use dynomite_api::contract::{FINDING_SETTING_REFUSED, FINDING_STORE_FULL};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -124,4 +126,27 @@ impl fmt::Display for LeaveRefusal {
             ),
         }
     }
+}
+
+pub(super) fn of_gap(cluster: &Cluster, gap: &Gap<'_>) -> LeaveRefusal {
+    let name = |node: &Node<'_>| node.name.clone();
+    match *gap {
+        Gap::NotReady(node) => LeaveRefusal::down(node),
+        Gap::InDoubt(node, why) => LeaveRefusal::OtherUnknown {
+            other: name(node),
+            why: why.to_owned(),
+            command: do_without(cluster, node),
+        },
+        Gap::Behind(node) => LeaveRefusal::OtherBehind { other: name(node) },
+        Gap::CutOff(node) => LeaveRefusal::OtherCutOff { other: name(node) },
+        Gap::NotOnDisk(node) => LeaveRefusal::NotOnDisk { other: name(node) },
+        Gap::TooFew { ready, required } => LeaveRefusal::NoHeadroom { ready, required },
+    }
+}
+
+/// The command that deletes a leaving rack and gives up the writes that only it has. The volumes
+/// stay.
+pub(crate) fn do_without(cluster: &Cluster, node: &Node<'_>) -> String {
+    let (set, namespace) = (cluster.rack_name(&node.rack.name), &cluster.id.namespace);
+    format!("kubectl delete statefulset {set} --namespace {namespace}")
 }

@@ -1,9 +1,11 @@
-//! Decides whether a node may leave the ring now. A datacenter has one disruption at a time.
+//! Decides whether a node or a removed rack may leave now. A datacenter has one disruption at a time.
 
 use dynomite_api::annotations::ANNOTATION_PERSISTENCE;
 use dynomite_api::contract::NodeReport;
 
 use super::LeaveRefusal;
+use super::leave_refusal::of_gap;
+use crate::ring::removed_rack_stays::have_all;
 use crate::ring::{Node, Ring};
 use crate::spec_validation::Cluster;
 
@@ -84,4 +86,20 @@ pub(super) fn changes_persistence(cluster: &Cluster, node: &Node<'_>) -> bool {
 pub(super) fn needs_other_persistence(report: &NodeReport) -> bool {
     let mut waiting = report.restart_required.iter();
     waiting.any(|name| name == "store.persistence")
+}
+
+/// Whether the declared racks can do without all others: they have all data, and no quorum counts
+/// another rack.
+///
+/// A ring that never served has nothing to lose.
+pub fn may_do_without(cluster: &Cluster, ring: &Ring<'_>) -> Result<(), LeaveRefusal> {
+    if ring.served_since.is_none() {
+        return Ok(());
+    }
+    have_all(cluster, ring).map_err(|gap| of_gap(cluster, &gap))?;
+    let mut racks = ring.leaving.iter().map(|node| &node.rack.name);
+    match racks.find(|rack| ring.counted.counts(rack)) {
+        Some(rack) => Err(LeaveRefusal::StillCounted { rack: rack.clone() }),
+        None => Ok(()),
+    }
 }

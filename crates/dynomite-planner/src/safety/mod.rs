@@ -1,6 +1,6 @@
 //! Whether the ring can spare a node: `may_node_leave` and `may_node_renew` decide it.
 //!
-//! `may_roll_pod`, `may_replace_node` and `rack_removal` apply this. No other module answers it.
+//! `may_roll_pod` and `may_replace_node` apply this. No other module answers it.
 //!
 //! Two checks in `roll/` can delay a deletion that is allowed here: the next pod
 //! must pass its trial, and the disruption budgets must allow the eviction.
@@ -10,15 +10,13 @@ mod may_node_leave;
 mod may_node_renew;
 mod may_replace_node;
 mod may_roll_pod;
-mod rack_removal;
 
 pub use leave_refusal::LeaveRefusal;
-pub use may_node_leave::may_leave;
+pub(crate) use leave_refusal::do_without;
+pub use may_node_leave::{may_do_without, may_leave};
 pub use may_node_renew::may_renew;
 pub(crate) use may_replace_node::{Cause, is_coming, may_replace, risk_of_reviving};
 pub(crate) use may_roll_pod::{is_exempt_from_roll, may_delete_at_once, may_roll};
-pub(crate) use rack_removal::do_without;
-pub use rack_removal::may_do_without;
 
 #[cfg(test)]
 mod tests {
