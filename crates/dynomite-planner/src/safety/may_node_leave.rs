@@ -1,10 +1,8 @@
 //! Decides whether a node or a removed rack may leave now. A datacenter has one disruption at a time.
 
-use dynomite_api::annotations::ANNOTATION_PERSISTENCE;
-use dynomite_api::contract::NodeReport;
-
 use super::LeaveRefusal;
 use super::leave_refusal::of_gap;
+use super::one_rack_data_loss::survives_restart;
 use crate::ring::removed_rack_stays::have_all;
 use crate::ring::{Node, Ring};
 use crate::spec_validation::Cluster;
@@ -31,11 +29,7 @@ pub fn may_leave(cluster: &Cluster, ring: &Ring<'_>, node: &Node<'_>) -> Result<
         return Err(LeaveRefusal::OtherBehind { other });
     }
     if cluster.racks.len() == 1 {
-        return if cluster.persistent() && !changes_persistence(cluster, node) {
-            Ok(())
-        } else {
-            Err(LeaveRefusal::WouldLoseData)
-        };
+        return survives_restart(cluster, node);
     }
     has_headroom(cluster, ring, node)
 }
@@ -71,21 +65,6 @@ pub(super) fn no_partition(ring: &Ring<'_>, node: &Node<'_>) -> Result<(), Leave
         }),
         None => Ok(()),
     }
-}
-
-/// Whether the store would restart with another persistence, and so ignore its present files.
-pub(super) fn changes_persistence(cluster: &Cluster, node: &Node<'_>) -> bool {
-    let made_with = node.pod_annotation(ANNOTATION_PERSISTENCE);
-    if made_with.is_some_and(|made_with| made_with != cluster.store.persistence.name()) {
-        return true;
-    }
-    node.heard().is_some_and(needs_other_persistence)
-}
-
-/// Whether the node's last store had another persistence than its document names.
-pub(super) fn needs_other_persistence(report: &NodeReport) -> bool {
-    let mut waiting = report.restart_required.iter();
-    waiting.any(|name| name == "store.persistence")
 }
 
 /// Whether the declared racks can do without all others: they have all data, and no quorum counts

@@ -1,6 +1,7 @@
 //! Decides whether a node may be replaced, and whether a pod with a dead container may be deleted.
 
-use super::may_node_leave::{changes_persistence, no_peer_copies};
+use super::may_node_leave::no_peer_copies;
+use super::one_rack_data_loss::changes_persistence;
 use super::{LeaveRefusal, may_leave};
 use crate::ring::{Node, Ring};
 use crate::spec_validation::Cluster;

@@ -1,10 +1,9 @@
 //! Decides whether a roll may replace an outdated pod, deletes it at once, or passes over it.
 
-use dynomite_api::annotations::ANNOTATION_PERSISTENCE;
-use dynomite_api::contract::{NodePhase, Persistence, ProofKind};
+use dynomite_api::contract::{NodePhase, ProofKind};
 use k8s_openapi::api::core::v1::{Container, Pod};
 
-use super::may_node_leave::{changes_persistence, needs_other_persistence};
+use super::one_rack_data_loss::would_ignore_only_files;
 use super::{LeaveRefusal, may_leave};
 use crate::pod_status;
 use crate::ring::{Node, Ring};
@@ -57,21 +56,6 @@ fn would_lose(cluster: &Cluster, ring: &Ring<'_>, node: &Node<'_>) -> bool {
             .map_or(report.store_process.running, |store| store.keys > 0),
         Err(_) => node.pod.is_some_and(store_runs),
     }
-}
-
-/// With one rack, a store of another persistence would ignore the only files.
-fn would_ignore_only_files(cluster: &Cluster, ring: &Ring<'_>, node: &Node<'_>) -> bool {
-    let made_with = node.pod_annotation(ANNOTATION_PERSISTENCE);
-    let has_files = made_with.is_none_or(|it| it != Persistence::None.name());
-    // If the store never ran in this pod, the files are those of the node's last store.
-    let is_current = node
-        .document()
-        .is_some_and(|it| it.cluster_generation == cluster.generation);
-    let files_fit = node.heard().is_some_and(|report| {
-        is_current && report.store_process.starts == 0 && !needs_other_persistence(report)
-    });
-    let is_lone = cluster.racks.len() == 1 && ring.served_since.is_some();
-    is_lone && has_files && !files_fit && changes_persistence(cluster, node)
 }
 
 fn store_runs(pod: &Pod) -> bool {

@@ -1,6 +1,7 @@
 //! Whether the ring can spare a node: `may_node_leave` and `may_node_renew` decide it.
 //!
 //! `may_roll_pod` and `may_replace_node` apply this. No other module answers it.
+//! `one_rack_data_loss` has the rules for a node without replicas.
 //!
 //! Two checks in `roll/` can delay a deletion that is allowed here: the next pod
 //! must pass its trial, and the disruption budgets must allow the eviction.
@@ -10,6 +11,7 @@ mod may_node_leave;
 mod may_node_renew;
 mod may_replace_node;
 mod may_roll_pod;
+mod one_rack_data_loss;
 
 pub use leave_refusal::LeaveRefusal;
 pub(crate) use leave_refusal::do_without;
