@@ -1,9 +1,8 @@
 //! Decides whether a pod stays as it is, is resized in place, or must be replaced.
 
-use dynomite_api::annotations::{ANNOTATION_RESOURCES, ANNOTATION_RESTARTED_AT, ANNOTATION_SHAPE};
-use jiff::Timestamp;
+use dynomite_api::annotations::ANNOTATION_RESOURCES;
 use k8s_openapi::api::apps::v1::StatefulSet;
-use k8s_openapi::api::core::v1::{Pod, PodSpec};
+use k8s_openapi::api::core::v1::PodSpec;
 use kube::ResourceExt;
 
 use super::{
@@ -12,6 +11,7 @@ use super::{
 };
 use crate::plan::Resources;
 use crate::ring::Node;
+use crate::roll::outdated_pod::{restart_is_asked, same_shape};
 use crate::roll::successor_check::{self, Successor};
 use crate::step::Pass;
 
@@ -69,27 +69,6 @@ pub(crate) fn fit(pass: &Pass<'_>, node: &Node<'_>) -> Fit {
     }
 }
 
-/// Whether somebody has asked for a restart with `kubectl rollout restart`, since the pod was made.
-fn restart_is_asked(set: &StatefulSet, pod: &Pod) -> bool {
-    let of_template = set.spec.as_ref().and_then(|s| s.template.metadata.as_ref());
-    let at = |metadata| annotation(metadata, ANNOTATION_RESTARTED_AT);
-    match (at(of_template), at(Some(&pod.metadata))) {
-        (Some(asked), Some(made)) => {
-            let times = (asked.parse::<Timestamp>(), made.parse::<Timestamp>());
-            matches!(times, (Ok(asked), Ok(made)) if asked > made)
-        }
-        (asked, _) => asked.is_some() && same_shape(set, pod),
-    }
-}
-
 pub(super) fn template(set: &StatefulSet) -> Option<&PodSpec> {
     set.spec.as_ref()?.template.spec.as_ref()
-}
-
-/// Whether a pod was made from the template but for resources.
-fn same_shape(set: &StatefulSet, pod: &Pod) -> bool {
-    let shape = |metadata| annotation(metadata, ANNOTATION_SHAPE);
-    let of_template = set.spec.as_ref().and_then(|s| s.template.metadata.as_ref());
-    let wanted = shape(of_template);
-    wanted.is_some() && shape(Some(&pod.metadata)) == wanted
 }

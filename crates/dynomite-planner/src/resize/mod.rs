@@ -113,7 +113,7 @@ pub(crate) fn revision(set: &StatefulSet) -> Option<&str> {
     status.update_revision.as_deref().filter(|_| current)
 }
 
-fn annotation<'a>(metadata: Option<&'a ObjectMeta>, key: &str) -> Option<&'a String> {
+pub(crate) fn annotation<'a>(metadata: Option<&'a ObjectMeta>, key: &str) -> Option<&'a String> {
     metadata?.annotations.as_ref()?.get(key)
 }
 

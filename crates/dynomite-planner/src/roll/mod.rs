@@ -3,7 +3,7 @@
 pub(crate) mod evict_or_delete;
 pub(crate) mod image_check;
 pub(crate) mod image_name;
-mod outdated_pod;
+pub(crate) mod outdated_pod;
 mod skip_checks_annotation;
 pub(crate) mod successor_check;
 

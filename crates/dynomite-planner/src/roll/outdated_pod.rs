@@ -1,6 +1,11 @@
-//! Decides whether a pod is outdated: by its template, or by the settings that it runs with.
+//! Decides whether a pod is outdated: by its template, a requested restart, or its settings.
 
-use crate::resize::{self, Fit};
+use dynomite_api::annotations::{ANNOTATION_RESTARTED_AT, ANNOTATION_SHAPE};
+use jiff::Timestamp;
+use k8s_openapi::api::apps::v1::StatefulSet;
+use k8s_openapi::api::core::v1::Pod;
+
+use crate::resize::{self, Fit, annotation};
 use crate::ring::Node;
 use crate::settings;
 use crate::step::Pass;
@@ -24,4 +29,25 @@ fn runs_older_settings(node: &Node<'_>) -> bool {
         let mut names = report.restart_required.iter();
         runs && names.any(|name| settings::restart_is_decided(name))
     })
+}
+
+/// Whether somebody has asked for a restart with `kubectl rollout restart`, since the pod was made.
+pub(crate) fn restart_is_asked(set: &StatefulSet, pod: &Pod) -> bool {
+    let of_template = set.spec.as_ref().and_then(|s| s.template.metadata.as_ref());
+    let at = |metadata| annotation(metadata, ANNOTATION_RESTARTED_AT);
+    match (at(of_template), at(Some(&pod.metadata))) {
+        (Some(asked), Some(made)) => {
+            let times = (asked.parse::<Timestamp>(), made.parse::<Timestamp>());
+            matches!(times, (Ok(asked), Ok(made)) if asked > made)
+        }
+        (asked, _) => asked.is_some() && same_shape(set, pod),
+    }
+}
+
+/// Whether a pod was made from the template but for resources.
+pub(crate) fn same_shape(set: &StatefulSet, pod: &Pod) -> bool {
+    let shape = |metadata| annotation(metadata, ANNOTATION_SHAPE);
+    let of_template = set.spec.as_ref().and_then(|s| s.template.metadata.as_ref());
+    let wanted = shape(of_template);
+    wanted.is_some() && shape(Some(&pod.metadata)) == wanted
 }
