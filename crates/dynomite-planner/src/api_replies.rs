@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::Timestamp;
 
-use crate::plan::Resources;
+use crate::plan_types::Resources;
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct LatestReplies {

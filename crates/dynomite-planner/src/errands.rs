@@ -15,7 +15,7 @@ use jiff::{SignedDuration, Timestamp};
 
 use crate::digest;
 use crate::observed::Observed;
-use crate::plan::Action;
+use crate::plan_types::Action;
 use crate::ring::{Node, Ring};
 use crate::step::Step;
 

@@ -23,7 +23,7 @@ use serde_json::json;
 use crate::api_replies::TrialVerdict;
 use crate::backup::tests::storage;
 use crate::observed::Observed;
-use crate::plan::{Outcome, Plan, Resources, StepName};
+use crate::plan_types::{Outcome, Plan, Resources, StepName};
 use crate::repair::when_to_compare::NextComparison;
 use crate::ring::Ring;
 use crate::spec_validation::{Cluster, Defaults};

@@ -17,7 +17,7 @@
 //! |---|---|
 //! | input | `spec_validation`, `settings`, `remotes`, `observed`, `api_replies` |
 //! | the ring | `object_names`, `tokens`, `hash_tag`, `recreated_ring`, `ring/` (with missed writes and quorum racks), `pod_status`, `pod_blockers`, `owners_and_name_conflicts` |
-//! | output | `plan`, `wait_reasons`, `wait_notice`, `status` |
+//! | output | `plan_types`, `wait_reasons`, `wait_notice`, `status` |
 //! | a pass | `steps/` (the order, and the desired documents in `node_documents`), `step` |
 //! | may this pod go? | `safety/` |
 //! | Kubernetes objects | `objects/` builds them, `provision/` applies and deletes them |
@@ -46,7 +46,7 @@ mod object_names;
 mod objects;
 mod observed;
 mod owners_and_name_conflicts;
-mod plan;
+mod plan_types;
 mod pod_blockers;
 pub mod pod_status;
 mod provision;
@@ -92,7 +92,7 @@ pub use observed::{
     VolumeFacts,
 };
 pub use owners_and_name_conflicts::{is_ours, other_ring};
-pub use plan::{
+pub use plan_types::{
     Action, AsSeen, ByContainer, Certificates, EventKind, Failure, Object, ObjectKind, Outcome,
     Plan, Planned, Resources, StepName, Waiting,
 };

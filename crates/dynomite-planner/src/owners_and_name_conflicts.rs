@@ -6,7 +6,7 @@ use dynomite_api::annotations::{FIELD_MANAGER, LABEL_INSTANCE, LABEL_MANAGED_BY}
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
 
 use crate::observed::Observed;
-use crate::plan::ObjectKind;
+use crate::plan_types::ObjectKind;
 use crate::spec_validation::Cluster;
 use crate::wait_notice::{Notice, Weight};
 use crate::wait_reasons::Wait;

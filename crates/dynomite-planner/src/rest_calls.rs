@@ -18,7 +18,7 @@ use kube::ResourceExt;
 use crate::backup::backup_annotation::{NAME_RULE, is_name, name_taken};
 use crate::backup::{is_taken, new_backup};
 use crate::observed::Observed;
-use crate::plan::Action;
+use crate::plan_types::Action;
 use crate::restore::annotation;
 use crate::restore::annotation::Response;
 use crate::ring::{Node, Ring};

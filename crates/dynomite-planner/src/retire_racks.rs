@@ -7,7 +7,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::ResourceExt;
 
 use crate::owners_and_name_conflicts::owned_by;
-use crate::plan::{Action, ObjectKind};
+use crate::plan_types::{Action, ObjectKind};
 use crate::repair::renew_nodes_behind::tell_dropped;
 use crate::ring::Node;
 use crate::safety;

@@ -20,7 +20,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
 use crate::access;
 use crate::observed::Observed;
-use crate::plan::{Outcome, Plan, StepName, Waiting};
+use crate::plan_types::{Outcome, Plan, StepName, Waiting};
 use crate::ring::{Node, Ring};
 use crate::spec_validation::{Cluster, DeclaredRack, Violations};
 use brief_disturbances::Calm;

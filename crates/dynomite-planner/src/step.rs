@@ -7,7 +7,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 
 use crate::digest;
 use crate::observed::Observed;
-use crate::plan::{Action, AsSeen, Object, ObjectKind, Plan, Planned, StepName, Waiting};
+use crate::plan_types::{Action, AsSeen, Object, ObjectKind, Plan, Planned, StepName, Waiting};
 use crate::repair::when_to_compare;
 use crate::ring::Ring;
 use crate::spec_validation::Cluster;

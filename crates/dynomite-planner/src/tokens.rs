@@ -267,7 +267,7 @@ pub(crate) fn declared_tokens(
 mod tests {
     use super::*;
     use crate::fake_cluster::{FakeCluster, resource, targets};
-    use crate::plan::StepName;
+    use crate::plan_types::StepName;
     use crate::recreated_ring::served_since;
 
     #[test]

@@ -6,7 +6,7 @@ use dynomite_api::contract::FINDING_SETTING_REFUSED;
 use jiff::Timestamp;
 
 use crate::kubectl;
-use crate::plan::ObjectKind;
+use crate::plan_types::ObjectKind;
 use crate::safety::LeaveRefusal;
 use crate::wait_notice::{Notice, Weight};
 

@@ -35,7 +35,7 @@ use self::rotation_overlap::{AccessProgress, AccessRecord, Binding};
 use self::source_objects::write;
 use self::start_open_or_closed::RECORD_ENTRY;
 use self::validate_secrets_and_acls::{Goal, read_goal};
-use crate::plan::{Plan, StepName};
+use crate::plan_types::{Plan, StepName};
 use crate::spec_validation::Cluster;
 use crate::step::{Pass, Step};
 use crate::wait_notice::Notice;

@@ -14,7 +14,7 @@ use crate::digest;
 use crate::objects;
 use crate::observed::Seen;
 use crate::owners_and_name_conflicts::is_ours;
-use crate::plan::{Action, AsSeen, ObjectKind};
+use crate::plan_types::{Action, AsSeen, ObjectKind};
 use crate::spec_validation::Cluster;
 use crate::step::Step;
 

@@ -13,7 +13,7 @@ use super::start_open_or_closed::RECORD_ENTRY;
 use super::{SourceKind, SourceName, SourceObject};
 use crate::fake_cluster::{FakeCluster, resource, targets};
 use crate::observed::Seen;
-use crate::plan::StepName;
+use crate::plan_types::StepName;
 
 /// The overlap of these rings, in passes of the world.
 const OVERLAP_PASSES: usize = 4;

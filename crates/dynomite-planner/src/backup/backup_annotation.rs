@@ -4,7 +4,7 @@ use dynomite_api::annotations::ANNOTATION_BACKUP;
 use dynomite_api::crd::DynomiteBackup;
 
 use super::{BackupView, is_taken, new_backup};
-use crate::plan::Action;
+use crate::plan_types::Action;
 use crate::step::Step;
 
 /// The longest name that an annotation may give: a directory contains it.

@@ -27,7 +27,7 @@ use super::{BackupView, is_active, new_backup, status_of, suffix_of};
 use crate::choose_backup_store::{NoPlace, named_or_first, place, rings_prefix, url};
 use crate::errands::{ErrandProgress, read_manifest};
 use crate::objects::{Pairs, pairs};
-use crate::plan::Action;
+use crate::plan_types::Action;
 use crate::step::Step;
 
 /// The annotation value for the ring's own backups.

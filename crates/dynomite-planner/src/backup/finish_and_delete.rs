@@ -19,7 +19,7 @@ use super::{BackupView, is_active, status_of};
 use crate::backup;
 use crate::choose_backup_store::{NoPlace, place_of};
 use crate::errands::ErrandProgress;
-use crate::plan::Action;
+use crate::plan_types::Action;
 use crate::step::Step;
 
 /// How long writing the manifest may fail. All data is stored by then, so refusals are retried too:

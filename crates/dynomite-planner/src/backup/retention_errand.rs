@@ -20,7 +20,7 @@ use super::verify::{is_doubtful, is_verified_now};
 use super::{BackupView, is_active, status_of};
 use crate::choose_backup_store::{place, sidecar_without, url};
 use crate::errands::ErrandProgress;
-use crate::plan::{Action, ObjectKind};
+use crate::plan_types::{Action, ObjectKind};
 use crate::restore;
 use crate::step::Step;
 

@@ -13,7 +13,7 @@ use kube::ResourceExt;
 use super::retention_errand::remove_object;
 use super::{BackupView, is_taken, new_backup};
 use crate::observed::Observed;
-use crate::plan::Action;
+use crate::plan_types::Action;
 use crate::spec_validation::Cluster;
 use crate::step::Step;
 

@@ -33,7 +33,7 @@ use crate::choose_backup_store::{NoPlace, place};
 use crate::errands::{Carrier, ErrandProgress, order, read_manifest};
 use crate::objects::{Images, scratch};
 use crate::observed::{Scratch, Seen};
-use crate::plan::Action;
+use crate::plan_types::Action;
 use crate::spec_validation::Cluster;
 use crate::step::Step;
 use crate::{pod_blockers, pod_status};

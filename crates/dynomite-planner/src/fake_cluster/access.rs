@@ -9,7 +9,7 @@ use crate::access::{
     AccessSources, AccessWrite, CertificateFacts, Content, SourceName, SourceObject,
 };
 use crate::observed::Seen;
-use crate::plan::AsSeen;
+use crate::plan_types::AsSeen;
 use crate::spec_validation::Cluster;
 
 impl FakeCluster {

@@ -10,7 +10,7 @@ use crate::api_replies::{Trial, TrialVerdict};
 use crate::backup::tests::storage;
 use crate::digest;
 use crate::observed::{SecretFacts, Seen};
-use crate::plan::{Action, Object, ObjectKind, Resources};
+use crate::plan_types::{Action, Object, ObjectKind, Resources};
 
 impl FakeCluster {
     pub(crate) fn act(&mut self, action: &Action) {

@@ -3,7 +3,7 @@
 use dynomite_api::contract::{Call, CallOutcome, Wish};
 
 use super::FakeCluster;
-use crate::plan::Plan;
+use crate::plan_types::Plan;
 use crate::wait_reasons::Wait;
 
 impl FakeCluster {

@@ -15,7 +15,7 @@ use serde::Serialize;
 
 use crate::api_replies::CONTEST_LOST;
 use crate::owners_and_name_conflicts::obstacle;
-use crate::plan::{Action, Object, ObjectKind};
+use crate::plan_types::{Action, Object, ObjectKind};
 use crate::provision::drift;
 use crate::provision::drift::FieldDifference;
 use crate::spec_validation::Cluster;
@@ -169,7 +169,7 @@ mod tests {
     use super::*;
     use crate::api_replies::Contest;
     use crate::fake_cluster::{FakeCluster, targets};
-    use crate::plan::StepName;
+    use crate::plan_types::StepName;
 
     fn set(world: &mut FakeCluster) -> &mut StatefulSet {
         let set = world.observed.stateful_sets.get_mut("ring-a");

@@ -5,7 +5,7 @@ use kube::ResourceExt;
 
 use crate::objects::labels_and_selectors::selector;
 use crate::owners_and_name_conflicts::{controller_uid, obstacle};
-use crate::plan::{Action, ObjectKind};
+use crate::plan_types::{Action, ObjectKind};
 use crate::spec_validation::Cluster;
 use crate::step::{Pass, Step};
 use crate::wait_reasons::Wait;
@@ -102,7 +102,7 @@ mod tests {
 
     use super::*;
     use crate::fake_cluster::{FakeCluster, targets};
-    use crate::plan::StepName;
+    use crate::plan_types::StepName;
 
     fn deleted(retention: Retention) -> FakeCluster {
         let mut world = FakeCluster::settled(3, 1);
@@ -123,7 +123,7 @@ mod tests {
     fn a_spec_that_cannot_be_carried_out_holds_up_no_deletion() {
         use crate::fake_cluster::defaults;
         use crate::observed::Observed;
-        use crate::plan::Outcome;
+        use crate::plan_types::Outcome;
         use crate::spec_validation::Cluster;
 
         let mut world = FakeCluster::settled(3, 2);

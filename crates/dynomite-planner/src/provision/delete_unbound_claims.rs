@@ -3,7 +3,7 @@
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use kube::ResourceExt;
 
-use crate::plan::ObjectKind;
+use crate::plan_types::ObjectKind;
 use crate::pod_status;
 use crate::spec_validation::DeclaredRack;
 use crate::step::{Pass, Step};

@@ -21,7 +21,7 @@ use self::stale_spec::nodes_with_newer_spec;
 use self::volume_claims::foreign_volume;
 use self::when_to_renew_certificates::certificates;
 use crate::owners_and_name_conflicts::{foreign_record, obstacle};
-use crate::plan::{Object, ObjectKind};
+use crate::plan_types::{Object, ObjectKind};
 use crate::provision::contested_objects::ensure;
 use crate::step::{Pass, Step, delete_seen};
 use crate::wait_reasons::Wait;
@@ -158,7 +158,7 @@ mod tests {
     use super::*;
     use crate::fake_cluster::{FakeCluster, resource, targets};
     use crate::observed::Seen;
-    use crate::plan::{Action, StepName};
+    use crate::plan_types::{Action, StepName};
 
     #[test]
     fn everything_is_made_in_one_pass_certificates_first() {

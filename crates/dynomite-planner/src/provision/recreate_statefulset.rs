@@ -4,7 +4,7 @@ use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 
 use super::volume_size;
 use crate::owners_and_name_conflicts::obstacle;
-use crate::plan::{Action, ObjectKind};
+use crate::plan_types::{Action, ObjectKind};
 use crate::spec_validation::DeclaredRack;
 use crate::step::Pass;
 use crate::{objects, quantity};

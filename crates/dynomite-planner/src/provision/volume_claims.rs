@@ -12,7 +12,7 @@ use kube::ResourceExt;
 
 use crate::objects::no_prune;
 use crate::owners_and_name_conflicts::other_ring;
-use crate::plan::{Object, ObjectKind};
+use crate::plan_types::{Object, ObjectKind};
 use crate::provision::{drift, volume_size};
 use crate::quantity;
 use crate::spec_validation::{Cluster, DeclaredRack};

@@ -4,7 +4,7 @@ use jiff::{SignedDuration, Timestamp};
 
 use crate::observed::{SecretFacts, Seen};
 use crate::owners_and_name_conflicts::obstacle;
-use crate::plan::{Action, Certificates, ObjectKind};
+use crate::plan_types::{Action, Certificates, ObjectKind};
 use crate::step::{Pass, Step};
 use crate::wait_reasons::Wait;
 

@@ -22,7 +22,7 @@ use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 
 use crate::kubectl;
-use crate::plan::{Action, EventKind};
+use crate::plan_types::{Action, EventKind};
 use crate::pod_status;
 use crate::recover::freshest_after_outage::{Basis, Freshest, Volume, freshest, missing_from};
 use crate::recover::merge;

@@ -4,7 +4,7 @@
 
 use dynomite_api::contract::CompareOrder;
 
-use crate::plan::Action;
+use crate::plan_types::Action;
 use crate::recover;
 use crate::repair::when_to_compare;
 use crate::ring::Node;
@@ -95,7 +95,7 @@ mod tests {
 
     use super::*;
     use crate::fake_cluster::FakeCluster;
-    use crate::plan::Plan;
+    use crate::plan_types::Plan;
 
     fn world(racks: usize, nodes: u32) -> FakeCluster {
         let mut world = FakeCluster::settled(racks, nodes);

@@ -12,7 +12,7 @@
 use dynomite_api::contract::{Distrust, NodeReport};
 
 use super::compare_before_renewal;
-use crate::plan::Action;
+use crate::plan_types::Action;
 use crate::ring::Node;
 use crate::ring::missed_writes::Behind;
 use crate::safety::{self, LeaveRefusal};
@@ -180,7 +180,7 @@ mod tests {
     use super::*;
     use crate::fake_cluster::FakeCluster;
     use crate::observed::Seen;
-    use crate::plan::{Plan, StepName};
+    use crate::plan_types::{Plan, StepName};
 
     /// A settled ring in which each node has all writes of one coordinator but these.
     fn world(racks: usize, nodes: u32, missing: &[(&str, (u64, u64))]) -> FakeCluster {

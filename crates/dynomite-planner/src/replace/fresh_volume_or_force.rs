@@ -4,7 +4,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
 use super::goes_for_another;
 use super::lost_machine_or_volume::{HOST_GRACE, lost_host};
-use crate::plan::{Action, ObjectKind};
+use crate::plan_types::{Action, ObjectKind};
 use crate::ring::Node;
 use crate::roll::evict_or_delete;
 use crate::safety::Cause;

@@ -126,8 +126,8 @@ mod tests {
     use super::*;
     use crate::fake_cluster::{FakeCluster, resource, targets};
     use crate::observed::{KubernetesNode, Seen, VolumeFacts};
-    use crate::plan::Action;
-    use crate::plan::StepName;
+    use crate::plan_types::Action;
+    use crate::plan_types::StepName;
     use crate::replace::ask_about_silent_node::SILENCE;
 
     const FRESH: [&str; 3] = [
@@ -220,7 +220,8 @@ mod tests {
             targets(&plan, StepName::Replace),
             ["Pod ring-a-0", "Event NodeReplaced"]
         );
-        let at_once = |p: &crate::plan::Planned| matches!(p.action, Action::DeleteAtOnce { .. });
+        let at_once =
+            |p: &crate::plan_types::Planned| matches!(p.action, Action::DeleteAtOnce { .. });
         assert!(plan.actions.iter().any(at_once));
         // A pod that was just made may be on a node that the watch does not show yet.
         let pod = world

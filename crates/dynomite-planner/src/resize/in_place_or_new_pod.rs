@@ -9,7 +9,7 @@ use super::{
     Fit, REVISION, annotation, kubelet_progress, lacks_memory, names_all, namespace_defaults,
     revision,
 };
-use crate::plan::Resources;
+use crate::plan_types::Resources;
 use crate::ring::Node;
 use crate::roll::outdated_pod::{restart_is_asked, same_shape};
 use crate::roll::successor_check::{self, Successor};

@@ -4,7 +4,7 @@ use k8s_openapi::api::core::v1::ResourceRequirements;
 
 use super::given;
 use super::max_memory::memory_limit;
-use crate::plan::{Action, Resources};
+use crate::plan_types::{Action, Resources};
 use crate::ring::{Node, Ring};
 use crate::spec_validation::Cluster;
 use crate::step::{Pass, Step};

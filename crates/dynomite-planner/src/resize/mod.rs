@@ -28,7 +28,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 
 use self::lower_memory_limit::{give, lacks_memory};
 use crate::objects::resizable;
-use crate::plan::{ByContainer, Resources};
+use crate::plan_types::{ByContainer, Resources};
 use crate::quantity;
 use crate::roll::successor_check;
 use crate::step::{Pass, Step};
@@ -214,8 +214,8 @@ mod tests {
     use super::*;
     use crate::fake_cluster::{FakeCluster, resource, targets};
     use crate::observed::ResizeRefused;
-    use crate::plan::Action;
-    use crate::plan::StepName;
+    use crate::plan_types::Action;
+    use crate::plan_types::StepName;
     use crate::resize::in_place_or_new_pod::template;
     use crate::resize::max_memory::memory_limit;
 

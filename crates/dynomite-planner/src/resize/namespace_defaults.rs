@@ -3,7 +3,7 @@
 use k8s_openapi::api::core::v1::Pod;
 
 use super::{List, amounts, annotation, given};
-use crate::plan::Resources;
+use crate::plan_types::Resources;
 
 /// Lists the defaults that a pod got from a `LimitRange`:
 /// `LimitRanger plugin set: cpu, memory limit for container store; cpu request for init container sidecar`.

@@ -14,7 +14,7 @@ use super::abort_by_person::is_given_up;
 use super::active_restore::is_open;
 use super::{new_restore, phase};
 use crate::observed::Observed;
-use crate::plan::Action;
+use crate::plan_types::Action;
 use crate::spec_validation::Cluster;
 use crate::step::Step;
 

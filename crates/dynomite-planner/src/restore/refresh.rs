@@ -16,7 +16,7 @@ use kube::ResourceExt;
 use super::{new_restore, phase};
 use crate::backup::{Due, due, for_status};
 use crate::observed::Observed;
-use crate::plan::{Action, ObjectKind};
+use crate::plan_types::{Action, ObjectKind};
 use crate::ring::Ring;
 use crate::spec_validation::Cluster;
 use crate::step::Step;

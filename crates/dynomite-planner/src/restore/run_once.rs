@@ -19,7 +19,7 @@ use kube::ResourceExt;
 use super::phases::{Phases, phase};
 use super::{RestoreView, has_finalizer};
 use crate::observed::Observed;
-use crate::plan::Action;
+use crate::plan_types::Action;
 use crate::recreated_ring;
 use crate::spec_validation::Cluster;
 use crate::step::Step;

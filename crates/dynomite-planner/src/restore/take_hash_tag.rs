@@ -5,7 +5,7 @@
 
 use super::RestoreView;
 use super::parts_to_load::NoSource;
-use crate::plan::Object;
+use crate::plan_types::Object;
 use crate::ring::Node;
 use crate::step::Step;
 use crate::{hash_tag, objects};

@@ -13,7 +13,7 @@ use jiff::Timestamp;
 use serde_json::json;
 
 use crate::fake_cluster::{FakeCluster, Life, resource};
-use crate::plan::{Action, AsSeen, Plan};
+use crate::plan_types::{Action, AsSeen, Plan};
 
 mod annotation;
 mod commit_point;

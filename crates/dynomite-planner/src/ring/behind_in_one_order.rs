@@ -171,7 +171,7 @@ mod tests {
 
     use super::*;
     use crate::fake_cluster::FakeCluster;
-    use crate::plan::Action;
+    use crate::plan_types::Action;
     use crate::ring::Ring;
     use crate::ring::missed_writes::Levels;
     use crate::safety::{self, LeaveRefusal};

@@ -30,7 +30,7 @@ use self::machine_is_down::host_is_down;
 use crate::access::RingAccess;
 use crate::observed::{Observed, Seen};
 use crate::owners_and_name_conflicts::{controller_uid, is_ours, owned_by};
-use crate::plan::ObjectKind;
+use crate::plan_types::ObjectKind;
 use crate::pod_blockers::{self, Blocker};
 use crate::pod_status::{self, may_run};
 use crate::recreated_ring;

@@ -2,7 +2,7 @@
 
 use jiff::SignedDuration;
 
-use crate::plan::Action;
+use crate::plan_types::Action;
 use crate::ring::Node;
 use crate::step::{Pass, Step};
 use crate::wait_notice::Notice;

@@ -10,7 +10,7 @@ use k8s_openapi::api::core::v1::{Pod, PodSpec};
 
 use crate::api_replies::CONTEST_LOST;
 use crate::owners_and_name_conflicts::owned_by;
-use crate::plan::Action;
+use crate::plan_types::Action;
 use crate::ring::Node;
 use crate::spec_validation::Cluster;
 use crate::step::{Pass, Step, warn_once};
@@ -224,7 +224,7 @@ mod tests {
 
     use super::*;
     use crate::fake_cluster::FakeCluster;
-    use crate::plan::ObjectKind;
+    use crate::plan_types::ObjectKind;
     use crate::wait_reasons::Wait;
 
     /// A ring of Redis 7.4 with a changed image, and the pod that checks the new image.

@@ -12,7 +12,7 @@ use kube::ResourceExt;
 
 use self::evict_or_delete::{budgets_allow_attempt, eviction};
 use self::outdated_pod::is_outdated;
-use crate::plan::{Action, ObjectKind};
+use crate::plan_types::{Action, ObjectKind};
 use crate::resize::revision;
 use crate::ring::Node;
 use crate::safety::{self, LeaveRefusal};
@@ -117,7 +117,7 @@ mod tests {
     use super::*;
     use crate::fake_cluster::{FakeCluster, resource, targets};
     use crate::observed::Seen;
-    use crate::plan::StepName;
+    use crate::plan_types::StepName;
     use crate::resize::REVISION;
 
     fn change(world: &mut FakeCluster) {

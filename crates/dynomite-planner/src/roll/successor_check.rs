@@ -15,7 +15,7 @@ use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{Container, Pod};
 
 use crate::api_replies::{Trial, TrialVerdict};
-use crate::plan::{Action, Resources};
+use crate::plan_types::{Action, Resources};
 use crate::ring::Node;
 use crate::roll::image_name;
 use crate::spec_validation::DeclaredRack;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use dynomite_api::crd::{DynomiteClusterStatus, NodeStatus};
 use jiff::Timestamp;
 
-use crate::plan::Waiting;
+use crate::plan_types::Waiting;
 use crate::ring::{Node, Ring};
 use crate::status::grace_periods::GracePeriods;
 use crate::wait_notice::Notice;

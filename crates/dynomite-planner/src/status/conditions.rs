@@ -6,7 +6,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 
 use super::StatusInput;
 use crate::access;
-use crate::plan::{Action, StepName};
+use crate::plan_types::{Action, StepName};
 use crate::remotes::Remote;
 use crate::ring::Node;
 use crate::wait_reasons::Wait;
@@ -244,14 +244,14 @@ impl StatusInput<'_> {
     }
 
     /// The actions that change something.
-    pub(super) fn changes(&self) -> impl Iterator<Item = &crate::plan::Planned> {
+    pub(super) fn changes(&self) -> impl Iterator<Item = &crate::plan_types::Planned> {
         let actions = self.plan.actions.iter();
         actions.filter(|planned| {
             !leaves_ring_unchanged(planned.step) && !matches!(planned.action, Action::Event { .. })
         })
     }
 
-    pub(super) fn failures(&self) -> impl Iterator<Item = &crate::plan::Failure> {
+    pub(super) fn failures(&self) -> impl Iterator<Item = &crate::plan_types::Failure> {
         let failures = self.outcome.failures.iter();
         failures.filter(|failure| !leaves_ring_unchanged(failure.step))
     }

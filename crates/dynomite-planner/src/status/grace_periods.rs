@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use jiff::{SignedDuration, Timestamp};
 
 use crate::observed::{Observed, Seen};
-use crate::plan::Plan;
+use crate::plan_types::Plan;
 use crate::wait_reasons::Wait;
 
 /// How long a node with a ready pod may be silent. The kubelet needs up to two minutes to deliver a

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use dynomite_api::crd::PlanStatus;
 
 use super::StatusInput;
-use crate::plan::{Action, StepName, Waiting};
+use crate::plan_types::{Action, StepName, Waiting};
 
 /// How many entries `status.plan` has at most; a ring of many nodes may wait for each.
 const PLAN_LIMIT: usize = 32;

@@ -254,7 +254,7 @@ fn a_failed_action_is_told() {
     world.observed.services.remove("ring");
     let plan = world.plan();
     let outcome = Outcome {
-        failures: vec![crate::plan::Failure {
+        failures: vec![crate::plan_types::Failure {
             step: StepName::Provision,
             target: plan.actions[0].action.target(),
             reason: "Forbidden".to_owned(),

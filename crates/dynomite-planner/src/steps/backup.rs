@@ -9,7 +9,7 @@ use kube::ResourceExt;
 use crate::backup::finish_and_delete::set_finalizer;
 use crate::backup::{self, BackupView, Busy};
 use crate::objects::no_prune;
-use crate::plan::Action;
+use crate::plan_types::Action;
 use crate::restore;
 use crate::step::{Pass, Step};
 use crate::wait_reasons::Wait;

@@ -8,7 +8,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use super::record;
 use crate::backup::{self, BackupView};
 use crate::observed::Observed;
-use crate::plan::{Action, Plan, StepName};
+use crate::plan_types::{Action, Plan, StepName};
 use crate::restore::{self, Phases};
 use crate::step::Step;
 

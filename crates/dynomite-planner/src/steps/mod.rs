@@ -12,16 +12,16 @@ mod blocked_backups_and_restores;
 mod mesh_advice;
 mod misspelled_annotations_and_units;
 pub(crate) mod node_documents;
+mod paused_or_restoring;
 mod restore;
-mod yield_to_restore;
 
 use jiff::Timestamp;
 
 use self::blocked_backups_and_restores::tell_last_wait;
-use self::yield_to_restore::yields_to_restore;
+use self::paused_or_restoring::{is_left_alone, yields_to_restore};
 use crate::backup::BackupView;
 use crate::observed::Observed;
-use crate::plan::{Plan, Planned, StepName, Waiting};
+use crate::plan_types::{Plan, Planned, StepName, Waiting};
 use crate::provision::{self, delete_cluster, volume_claims};
 use crate::repair::{compare_orders, renew_nodes_behind, when_to_compare};
 use crate::replace::{self, dead_container};
@@ -69,7 +69,7 @@ pub fn plan(cluster: &Cluster, observed: &Observed, now: Timestamp) -> Plan {
         StepName::Snapshot,
         blocked_backups_and_restores::deletions(&backups),
     );
-    if cluster.paused() && !cluster.deleting {
+    if is_left_alone(cluster) {
         plan.waits.push(Waiting {
             step: StepName::Provision,
             wait: Wait::Paused,

@@ -267,7 +267,7 @@ mod tests {
     use super::*;
     use crate::fake_cluster::{FakeCluster, targets};
     use crate::observed::Seen;
-    use crate::plan::{Action, StepName};
+    use crate::plan_types::{Action, StepName};
 
     #[test]
     fn a_silent_node_is_not_written_to_and_does_not_stop_the_others() {

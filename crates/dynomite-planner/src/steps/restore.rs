@@ -6,7 +6,7 @@ use dynomite_api::crd::{DynomiteRestore, DynomiteRestoreStatus, RestorePhase};
 use kube::ResourceExt;
 
 use super::node_documents;
-use crate::plan::{Action, AsSeen};
+use crate::plan_types::{Action, AsSeen};
 use crate::rest_calls;
 use crate::restore::{self, RestoreView};
 use crate::ring::Node;

@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use crate::access::{SourceKind, SourceName};
 use crate::api_replies::LatestReplies;
 use crate::fake_cluster::{FakeCluster, resource};
-use crate::plan::{Action, Object, ObjectKind, Plan};
+use crate::plan_types::{Action, Object, ObjectKind, Plan};
 use crate::spec_validation::Cluster;
 
 const EXAMPLES: [&str; 2] = [

@@ -4,7 +4,7 @@ use dynomite_api::annotations::ANNOTATION_ACCEPT_LOSS;
 
 use super::gate_is_open;
 use super::serve_without_donor::has_proven_peer;
-use crate::plan::Action;
+use crate::plan_types::Action;
 use crate::restore;
 use crate::ring::Node;
 use crate::step::{Pass, Step};

@@ -44,7 +44,7 @@ mod tests {
     use super::*;
     use crate::fake_cluster::{FakeCluster, resource};
     use crate::observed::Seen;
-    use crate::plan::Action;
+    use crate::plan_types::Action;
     use crate::wait_reasons::Wait;
 
     fn grants(world: &FakeCluster) -> Vec<Option<Grant>> {

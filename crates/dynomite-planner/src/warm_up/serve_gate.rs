@@ -14,7 +14,7 @@ use kube::ResourceExt;
 
 use super::accepted_by_person;
 use crate::objects;
-use crate::plan::{Action, Object};
+use crate::plan_types::{Action, Object};
 use crate::ring::Node;
 use crate::step::{Pass, Step};
 use crate::steps::node_documents;

@@ -12,7 +12,7 @@ use serde_json::json;
 use super::*;
 use crate::backup::status_and_size::size;
 use crate::fake_cluster::FakeCluster;
-use crate::plan::{Action, Plan};
+use crate::plan_types::{Action, Plan};
 
 mod catalog;
 mod limits;
@@ -427,7 +427,7 @@ fn a_deletion_gives_up_a_storage_that_is_away() {
     let mut told = false;
     for _ in 0..200 {
         let plan = world.pass();
-        let left = |p: &crate::plan::Planned| p.action.target() == "Event BackupObjectsLeft";
+        let left = |p: &crate::plan_types::Planned| p.action.target() == "Event BackupObjectsLeft";
         told |= plan.actions.iter().any(left);
         if world.observed.backups.is_empty() {
             break;

@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use crate::choose_backup_store::url;
 use crate::fake_cluster::FakeCluster;
 use crate::observed::{Scratch, Seen};
-use crate::plan::{Action, AsSeen};
+use crate::plan_types::{Action, AsSeen};
 use crate::restore::tests::next_version;
 
 /// The objects, and the faults to simulate.

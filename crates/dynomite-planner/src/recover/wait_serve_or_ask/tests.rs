@@ -353,8 +353,9 @@ fn a_ring_that_was_copied_without_its_data_begins_with_the_backup_of_its_spec() 
         for _ in 0..8 {
             let plan = world.plan();
             world.publish(&plan);
-            let makes =
-                |planned: &&crate::plan::Planned| matches!(planned.action, Action::MakeRestore(_));
+            let makes = |planned: &&crate::plan_types::Planned| {
+                matches!(planned.action, Action::MakeRestore(_))
+            };
             begun += plan.actions.iter().filter(makes).count();
             // The nodes come up, and nothing else is done.
             for planned in plan.actions {

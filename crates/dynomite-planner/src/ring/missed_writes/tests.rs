@@ -7,7 +7,7 @@ use proptest::prelude::*;
 use super::*;
 use crate::fake_cluster::FakeCluster;
 use crate::observed::Seen;
-use crate::plan::Action;
+use crate::plan_types::Action;
 use crate::ring::Ring;
 
 const NODES: [&str; 3] = ["ring-a-0", "ring-b-0", "ring-c-0"];

@@ -7,7 +7,7 @@ use jiff::SignedDuration;
 use super::*;
 use crate::fake_cluster::FakeCluster;
 use crate::observed::Seen;
-use crate::plan::Outcome;
+use crate::plan_types::Outcome;
 use crate::status::status;
 
 /// How long a ring may need to heal without help.

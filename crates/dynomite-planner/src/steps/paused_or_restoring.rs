@@ -1,8 +1,14 @@
-//! Decides which steps wait while a restore runs.
+//! Decides which steps wait: all in a paused ring, and some while a restore runs.
 
 use dynomite_api::crd::RestorePhase;
 
-use crate::plan::StepName;
+use crate::plan_types::StepName;
+use crate::spec_validation::Cluster;
+
+/// Whether no step runs. A paused ring is neither changed nor healed, but it can be deleted.
+pub(super) fn is_left_alone(cluster: &Cluster) -> bool {
+    cluster.paused() && !cluster.deleting
+}
 
 /// Whether a step waits for a restore. While the ring's data is exchanged, no other step takes
 /// nodes out or decides which data counts. Until the ring is held, lost nodes are still replaced:
