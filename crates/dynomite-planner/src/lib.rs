@@ -107,7 +107,7 @@ pub use ring::{Node, Ring};
 pub use settings::InvalidSetting;
 pub use short_digest::digest;
 pub use spec_validation::{Cluster, DeclaredRack, Defaults, Violation, Violations};
-pub use status::grace_periods::GracePeriods;
+pub use status::brief_disturbances::GracePeriods;
 pub use status::starting_or_failed::POD_TERMINATES;
 pub use status::{invalid_status, status};
 pub use step::event_digest;

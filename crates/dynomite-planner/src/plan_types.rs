@@ -18,7 +18,7 @@ use kube::ResourceExt;
 use serde::Serialize;
 
 use crate::digest;
-use crate::status::grace_periods::GracePeriods;
+use crate::status::brief_disturbances::GracePeriods;
 use crate::wait_reasons::Wait;
 
 /// The operator's actions and waits for one pass.

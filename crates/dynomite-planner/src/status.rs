@@ -1,10 +1,9 @@
 //! Builds the status of a cluster from the observed state, the plan and its outcome.
 
-mod brief_disturbances;
+pub(crate) mod brief_disturbances;
 mod cluster_phase;
 mod conditions;
 mod delayed_findings;
-pub(crate) mod grace_periods;
 mod plan_entries;
 mod racks_and_nodes;
 pub(crate) mod starting_or_failed;

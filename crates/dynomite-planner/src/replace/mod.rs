@@ -13,18 +13,18 @@
 //! gone, so a restarted operator finds a terminating claim and continues. The `StatefulSet`
 //! recreates both.
 
-mod ask_about_silent_node;
 pub(crate) mod dead_container;
 mod fresh_volume_or_force;
 mod lost_machine_or_volume;
 mod replace_annotation;
+mod silent_node_stalls_ring;
 
 use dynomite_api::annotations::ANNOTATION_REPLACE;
 
-use self::ask_about_silent_node::ask_about_silence;
 use self::fresh_volume_or_force::act;
 use self::lost_machine_or_volume::cause;
 use self::replace_annotation::command;
+use self::silent_node_stalls_ring::ask_about_silence;
 use crate::ring::Node;
 use crate::roll::{evict_or_delete, successor_check};
 use crate::safety::{self, Cause, LeaveRefusal};
@@ -128,7 +128,7 @@ mod tests {
     use crate::observed::{KubernetesNode, Seen, VolumeFacts};
     use crate::plan_types::Action;
     use crate::plan_types::StepName;
-    use crate::replace::ask_about_silent_node::SILENCE;
+    use crate::replace::silent_node_stalls_ring::SILENCE;
 
     const FRESH: [&str; 3] = [
         "PersistentVolumeClaim data-ring-a-0",
