@@ -1,7 +1,7 @@
 //! Builds the status of a cluster from the observed state, the plan and its outcome.
 
 pub(crate) mod brief_disturbances;
-mod cluster_phase;
+mod cluster_phase_or_stalled;
 mod conditions;
 mod delayed_findings;
 mod plan_entries;

@@ -8,7 +8,7 @@ use jiff::Timestamp;
 use crate::kubectl;
 use crate::plan_types::ObjectKind;
 use crate::safety::LeaveRefusal;
-use crate::wait_notice::{Notice, Weight};
+use crate::wait_notice::Notice;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Wait {
@@ -467,52 +467,6 @@ impl Wait {
             | Self::NotCompared { node, .. } => Some(node),
             _ => None,
         }
-    }
-
-    /// Whether nothing goes on without a person.
-    pub fn stalls(&self) -> bool {
-        matches!(
-            self,
-            Self::Notice(Notice {
-                weight: Weight::AsksPerson,
-                ..
-            }) | Self::NameTaken { .. }
-                | Self::Restoring {
-                    for_person: true,
-                    ..
-                }
-                | Self::TokenRecordUnreadable { .. }
-                | Self::TokenMismatch { .. }
-                | Self::PlacementMismatch { .. }
-                | Self::NoProvenReplica(_)
-                | Self::Silent { .. }
-                | Self::MayNotLeave {
-                    refusal: LeaveRefusal::WouldLoseData,
-                    ..
-                }
-                | Self::MayNotReplace {
-                    refusal: LeaveRefusal::OnlyCopy,
-                    ..
-                }
-        )
-    }
-
-    /// Whether the wait only informs, and the cluster still matches its spec.
-    pub fn informs(&self) -> bool {
-        matches!(
-            self,
-            Self::Notice(Notice {
-                weight: Weight::Informs,
-                ..
-            }) | Self::RestartRequired { .. }
-                | Self::UpgradeAwaitsApproval { .. }
-                | Self::VolumeGrowing { .. }
-                | Self::CutOff { .. }
-                | Self::RemoteUnanswered { .. }
-                | Self::ReplicasDiffer { .. }
-                | Self::NotCompared { .. }
-                | Self::BackingUp { .. }
-        )
     }
 }
 

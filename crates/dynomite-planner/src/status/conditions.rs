@@ -6,7 +6,6 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 
 use super::StatusInput;
 use crate::access;
-use crate::plan_types::{Action, StepName};
 use crate::remotes::Remote;
 use crate::ring::Node;
 use crate::wait_reasons::Wait;
@@ -242,72 +241,4 @@ impl StatusInput<'_> {
             no("NotPaused", "spec.paused is false")
         }
     }
-
-    /// The actions that change something.
-    pub(super) fn changes(&self) -> impl Iterator<Item = &crate::plan_types::Planned> {
-        let actions = self.plan.actions.iter();
-        actions.filter(|planned| {
-            !leaves_ring_unchanged(planned.step) && !matches!(planned.action, Action::Event { .. })
-        })
-    }
-
-    pub(super) fn failures(&self) -> impl Iterator<Item = &crate::plan_types::Failure> {
-        let failures = self.outcome.failures.iter();
-        failures.filter(|failure| !leaves_ring_unchanged(failure.step))
-    }
-
-    /// The waits that keep the cluster from being as declared.
-    pub(super) fn obstacles(&self) -> impl Iterator<Item = &Wait> {
-        let waits = self.waits.iter().map(|waiting| &waiting.wait);
-        waits.filter(|wait| !wait.informs())
-    }
-
-    pub(super) fn stalling(&self) -> Option<&Wait> {
-        self.obstacles().find(|wait| wait.stalls())
-    }
-
-    /// The main reason why the cluster is not as declared. In order: a wait for a person, a
-    /// blocker, a failure, any other wait.
-    fn explanation(&self) -> Option<(String, String)> {
-        let said = |wait: &Wait| (wait.reason().to_owned(), wait.message());
-        let rank = |wait: &&Wait| match wait {
-            wait if wait.stalls() => 0,
-            Wait::Blocked { .. } => 1,
-            Wait::NodeFailed { .. }
-            | Wait::DocumentRefused { .. }
-            | Wait::PreviousOwner { .. }
-            | Wait::SettingRefused { .. } => 2,
-            Wait::MayNotLeave { .. } | Wait::RackStays { .. } => 4,
-            _ => 3,
-        };
-        let worst = self.obstacles().min_by_key(rank);
-        if let Some(wait) = worst.filter(|wait| rank(wait) < 2) {
-            return Some(said(wait));
-        }
-        if let Some(failure) = self.failures().next() {
-            let message = format!("{}: {}", failure.target, failure.message);
-            return Some((failure.reason.clone(), message));
-        }
-        if let Some(wait) = worst {
-            return Some(said(wait));
-        }
-        let planned = self.changes().next()?;
-        let message = format!("{}: {}", planned.action.target(), planned.why);
-        Some(("Changing".to_owned(), message))
-    }
-
-    pub(super) fn settled(&self) -> bool {
-        self.changes().next().is_none()
-            && self.obstacles().next().is_none()
-            && self.failures().next().is_none()
-    }
-}
-
-/// Whether a step leaves the ring unchanged. Backups have their own status, and REST calls get
-/// their own answer.
-fn leaves_ring_unchanged(step: StepName) -> bool {
-    matches!(
-        step,
-        StepName::Bind | StepName::Snapshot | StepName::Answer | StepName::Compare
-    )
 }
