@@ -17,7 +17,7 @@
 //! |---|---|
 //! | input | `spec_validation`, `settings`, `remotes`, `observed`, `api_replies` |
 //! | the ring | `object_names`, `tokens`, `hash_tag`, `recreated_ring`, `ring/` (with missed writes and quorum racks), `pod_status`, `pod_blockers`, `owners_and_name_conflicts` |
-//! | output | `plan_types`, `wait_reasons`, `wait_notice`, `status` |
+//! | output | `plan_types`, `wait_reasons`, `status` |
 //! | a pass | `steps/` (the order, and the desired documents in `node_documents`), `step` |
 //! | may this pod go? | `safety/` |
 //! | Kubernetes objects | `objects/` builds them, `provision/` applies and deletes them |
@@ -73,7 +73,6 @@ mod steps;
 mod tests;
 mod tokens;
 pub mod trial;
-mod wait_notice;
 mod wait_reasons;
 mod warm_up;
 
@@ -113,5 +112,4 @@ pub use status::{invalid_status, status};
 pub use step::event_digest;
 pub use steps::{blocked_by_spec, plan};
 pub use tokens::{RECORD_KEY, Tokens};
-pub use wait_notice::{Notice, Weight};
-pub use wait_reasons::{Lost, Wait};
+pub use wait_reasons::{Lost, Notice, Wait, Weight};

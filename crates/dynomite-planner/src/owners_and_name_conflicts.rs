@@ -8,8 +8,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference}
 use crate::observed::Observed;
 use crate::plan_types::ObjectKind;
 use crate::spec_validation::Cluster;
-use crate::wait_notice::{Notice, Weight};
-use crate::wait_reasons::Wait;
+use crate::wait_reasons::{Notice, Wait, Weight};
 
 /// Whether the operator may write an object that has one of this cluster's names.
 pub fn is_ours(cluster: &Cluster, kind: ObjectKind, metadata: &ObjectMeta) -> bool {

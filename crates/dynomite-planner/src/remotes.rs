@@ -20,8 +20,7 @@ use serde_json::Value;
 use crate::observed::Observed;
 use crate::ring::{Node, Ring};
 use crate::spec_validation::{Cluster, Violation, push};
-use crate::wait_notice::Notice;
-use crate::wait_reasons::Wait;
+use crate::wait_reasons::{Notice, Wait};
 
 pub use refuse_local_addresses::is_unreachable;
 

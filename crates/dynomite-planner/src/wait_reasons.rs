@@ -8,7 +8,6 @@ use jiff::Timestamp;
 use crate::kubectl;
 use crate::plan_types::ObjectKind;
 use crate::safety::LeaveRefusal;
-use crate::wait_notice::Notice;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Wait {
@@ -549,5 +548,64 @@ impl Lost {
             "of the stores that were heard, {served}. NOT heard, and may have fresher data: \
              {names}; bring them back first if you can"
         )
+    }
+}
+
+/// A step's message for people: a wait that carries its own reason and message, so that the text
+/// stays with the code that decides it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Notice {
+    /// One word for conditions, `CamelCase`; documented with the conditions.
+    pub reason: &'static str,
+    /// The problem, its place and its remedy. The text must stay the same during the wait, because
+    /// each new message is another Event.
+    pub message: String,
+    /// The node that has the problem.
+    pub node: Option<String>,
+    pub weight: Weight,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Weight {
+    /// The ring still matches its spec.
+    Informs,
+    /// The operator continues when the condition has passed.
+    Waits,
+    /// Nothing goes on before a person has acted.
+    AsksPerson,
+}
+
+impl Notice {
+    /// A notice with this weight, about no particular node.
+    pub(crate) fn new(weight: Weight, reason: &'static str, message: impl Into<String>) -> Self {
+        Self {
+            reason,
+            message: message.into(),
+            node: None,
+            weight,
+        }
+    }
+
+    pub(crate) fn informs(reason: &'static str, message: impl Into<String>) -> Self {
+        Self::new(Weight::Informs, reason, message)
+    }
+
+    pub(crate) fn waits(reason: &'static str, message: impl Into<String>) -> Self {
+        Self::new(Weight::Waits, reason, message)
+    }
+
+    pub(crate) fn asks_person(reason: &'static str, message: impl Into<String>) -> Self {
+        Self::new(Weight::AsksPerson, reason, message)
+    }
+
+    pub(crate) fn about(mut self, node: &str) -> Self {
+        self.node = Some(node.to_owned());
+        self
+    }
+}
+
+impl From<Notice> for Wait {
+    fn from(notice: Notice) -> Self {
+        Self::Notice(notice)
     }
 }

@@ -6,7 +6,7 @@ use super::rotation_overlap::AccessRecord;
 use super::start_open_or_closed::{RingAccess, held_id};
 use crate::ring::Node;
 use crate::step::{Pass, Step};
-use crate::wait_notice::Notice;
+use crate::wait_reasons::Notice;
 
 /// How far a node follows the ring's access.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -12,7 +12,7 @@ use super::{AccessSources, Content, SourceName};
 use crate::owners_and_name_conflicts::name_taken;
 use crate::spec_validation::Cluster;
 use crate::step::Step;
-use crate::wait_notice::{Notice, Weight};
+use crate::wait_reasons::{Notice, Weight};
 
 pub(super) const TYPE: &str = "servicebinding.io/redis";
 

@@ -8,7 +8,7 @@ use dynomite_api::crd::TlsSpec;
 use super::{AccessSources, SourceObject};
 use crate::spec_validation::Cluster;
 use crate::step::Step;
-use crate::wait_notice::Notice;
+use crate::wait_reasons::Notice;
 
 /// The names under which clients reach the ring: its Services, its pods, and the added names.
 pub(super) fn host_names(cluster: &Cluster, tls: &TlsSpec) -> BTreeSet<String> {

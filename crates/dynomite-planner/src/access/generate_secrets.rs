@@ -14,7 +14,7 @@ use crate::owners_and_name_conflicts::{is_of_predecessor, name_taken};
 use crate::provision::when_to_renew_certificates::renewal_time;
 use crate::spec_validation::Cluster;
 use crate::step::{Pass, Step};
-use crate::wait_notice::{Notice, Weight};
+use crate::wait_reasons::{Notice, Weight};
 
 /// Generates what is missing or due. Returns the Secrets that are on their way.
 pub(super) fn generate(

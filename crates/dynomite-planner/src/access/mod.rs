@@ -38,7 +38,7 @@ use self::validate_secrets_and_acls::{Goal, read_goal};
 use crate::plan_types::{Plan, StepName};
 use crate::spec_validation::Cluster;
 use crate::step::{Pass, Step};
-use crate::wait_notice::Notice;
+use crate::wait_reasons::Notice;
 
 pub use generate_secrets::password_of;
 pub use source_objects::{

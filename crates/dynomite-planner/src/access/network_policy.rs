@@ -9,7 +9,7 @@ use crate::objects;
 use crate::owners_and_name_conflicts::name_taken;
 use crate::spec_validation::Cluster;
 use crate::step::Step;
-use crate::wait_notice::{Notice, Weight};
+use crate::wait_reasons::{Notice, Weight};
 
 const PORT_DNS: u16 = 53;
 

@@ -4,7 +4,7 @@ use super::access_not_enforced::some_of;
 use super::rotation_overlap::AccessRecord;
 use crate::ring::Ring;
 use crate::step::Step;
-use crate::wait_notice::Notice;
+use crate::wait_reasons::Notice;
 
 /// The links without TLS, each as `node to peer`.
 pub(super) fn clear_links(ring: &Ring<'_>) -> Vec<String> {

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use super::source_objects::{AccessSources, SourceName, SourceObject};
 use crate::spec_validation::Cluster;
 use crate::step::{Pass, Step};
-use crate::wait_notice::Notice;
+use crate::wait_reasons::Notice;
 
 /// The longest password or token, bytes.
 const MAX_PASSWORD: usize = 512;

@@ -12,7 +12,7 @@ use super::labels_and_selectors::{owned, selector};
 use super::seal;
 use crate::ring::Ring;
 use crate::spec_validation::Cluster;
-use crate::wait_notice::Notice;
+use crate::wait_reasons::Notice;
 
 pub(crate) fn services(cluster: &Cluster) -> Vec<Service> {
     let mut list = vec![everyone(cluster), peers(cluster)];

@@ -9,7 +9,7 @@ use crate::digest;
 use crate::repair::when_to_compare;
 use crate::ring::Node;
 use crate::step::Pass;
-use crate::wait_notice::Notice;
+use crate::wait_reasons::Notice;
 
 pub(super) enum MergeProgress {
     /// The replicas hold this order, at most until this time.

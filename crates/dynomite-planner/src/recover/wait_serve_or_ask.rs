@@ -32,8 +32,7 @@ use crate::ring::{Node, Ring};
 use crate::spec_validation::Cluster;
 use crate::step::{Pass, Step};
 use crate::tokens;
-use crate::wait_notice::Notice;
-use crate::wait_reasons::{Lost, Wait};
+use crate::wait_reasons::{Lost, Notice, Wait};
 use crate::warm_up::{accepted_by_person, may_get_proof};
 
 /// The wait for a missing replica if a majority has every acknowledged write.

@@ -17,8 +17,7 @@ use crate::ring::Node;
 use crate::ring::missed_writes::Behind;
 use crate::safety::{self, LeaveRefusal};
 use crate::step::{Pass, Step};
-use crate::wait_notice::Notice;
-use crate::wait_reasons::Wait;
+use crate::wait_reasons::{Notice, Wait};
 use crate::warm_up::parallel_copy_queue::is_to_copy;
 
 /// Waits for nodes that are behind or cut off.

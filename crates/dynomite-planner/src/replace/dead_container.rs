@@ -11,7 +11,7 @@ use crate::pod_status;
 use crate::ring::Node;
 use crate::safety;
 use crate::step::{Pass, Step, delete_seen};
-use crate::wait_notice::Notice;
+use crate::wait_reasons::Notice;
 
 /// The kubelet's first pause before a restart, seconds. It doubles with each restart.
 const BACKOFF_FIRST: i64 = 10;

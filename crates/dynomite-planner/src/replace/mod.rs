@@ -29,8 +29,7 @@ use crate::ring::Node;
 use crate::roll::{evict_or_delete, successor_check};
 use crate::safety::{self, Cause, LeaveRefusal};
 use crate::step::{Pass, Step};
-use crate::wait_notice::Notice;
-use crate::wait_reasons::Wait;
+use crate::wait_reasons::{Notice, Wait};
 
 pub(crate) use replace_annotation::is_requested;
 

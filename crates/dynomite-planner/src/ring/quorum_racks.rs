@@ -22,7 +22,7 @@ use crate::pod_status::may_run;
 use crate::ring::removed_rack_stays::have_all;
 use crate::ring::{Node, Ring};
 use crate::spec_validation::Cluster;
-use crate::wait_notice::Notice;
+use crate::wait_reasons::Notice;
 
 /// The names of racks, in alphabetical order.
 pub(crate) type Racks = Vec<String>;

@@ -5,7 +5,7 @@ use jiff::SignedDuration;
 use crate::plan_types::Action;
 use crate::ring::Node;
 use crate::step::{Pass, Step};
-use crate::wait_notice::Notice;
+use crate::wait_reasons::Notice;
 
 /// When disruption budgets are asked again.
 const BUDGET: SignedDuration = SignedDuration::from_secs(2);

@@ -14,7 +14,7 @@ use crate::plan_types::Action;
 use crate::ring::Node;
 use crate::spec_validation::Cluster;
 use crate::step::{Pass, Step, warn_once};
-use crate::wait_notice::Notice;
+use crate::wait_reasons::Notice;
 use crate::{objects, pod_blockers, pod_status};
 
 /// How long the pod may take to find a machine and pull its images.

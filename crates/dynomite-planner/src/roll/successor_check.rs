@@ -21,7 +21,7 @@ use crate::roll::image_name;
 use crate::spec_validation::DeclaredRack;
 use crate::step::{Pass, Step, warn_once};
 use crate::trial::zone_without_nodes;
-use crate::wait_notice::Notice;
+use crate::wait_reasons::Notice;
 use crate::{objects, quantity, replace};
 
 /// How long a successful trial is valid. Other pods may take the room meanwhile.

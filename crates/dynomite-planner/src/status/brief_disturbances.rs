@@ -11,8 +11,7 @@ use jiff::{SignedDuration, Timestamp};
 use crate::observed::{Observed, Seen};
 use crate::plan_types::{Plan, Waiting};
 use crate::ring::{Node, Ring};
-use crate::wait_notice::Notice;
-use crate::wait_reasons::Wait;
+use crate::wait_reasons::{Notice, Wait};
 
 /// How long a node with a ready pod may be silent. The kubelet needs up to two minutes to deliver a
 /// new certificate, and Kubernetes notices a dead machine within one minute.

@@ -5,8 +5,7 @@ use dynomite_api::crd::ClusterPhase;
 use super::StatusInput;
 use crate::plan_types::{Action, StepName};
 use crate::safety::LeaveRefusal;
-use crate::wait_notice::{Notice, Weight};
-use crate::wait_reasons::Wait;
+use crate::wait_reasons::{Notice, Wait, Weight};
 
 impl StatusInput<'_> {
     pub(super) fn phase(&self) -> ClusterPhase {

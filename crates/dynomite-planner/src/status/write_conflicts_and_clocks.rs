@@ -2,7 +2,7 @@
 
 use crate::ask_for_one_order::facts;
 use crate::ring::Ring;
-use crate::wait_notice::Notice;
+use crate::wait_reasons::Notice;
 
 pub(crate) fn notices(ring: &Ring<'_>) -> Vec<Notice> {
     let mut notices = Vec::new();

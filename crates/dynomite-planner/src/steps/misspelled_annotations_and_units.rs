@@ -9,7 +9,7 @@ use crate::kubectl;
 use crate::quantity;
 use crate::ring::{Node, Ring};
 use crate::spec_validation::{Cluster, Violation};
-use crate::wait_notice::Notice;
+use crate::wait_reasons::Notice;
 
 pub(super) const CLUSTER: &str = "the DynomiteCluster";
 const POD: &str = "a node's pod";
