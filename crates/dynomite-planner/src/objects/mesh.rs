@@ -1,23 +1,28 @@
-//! Service meshes: the ports that their proxies must leave alone.
+//! Service meshes: the ports that their proxies must leave alone, and advice for nodes that do not
+//! answer the operator because a mesh or a policy may be in the way.
 
 use std::collections::BTreeSet;
 
 use dynomite_api::contract::{PORT_CLIENT, PORT_PEER, PORT_SECURE};
 use dynomite_api::crd::ServiceMesh;
+use k8s_openapi::api::core::v1::Pod;
+use kube::ResourceExt;
 
 use super::Pairs;
+use crate::pod_status;
+use crate::ring::{Node, Ring};
 
 /// A mesh that adds a proxy to each pod.
-pub(crate) struct Mesh {
-    pub(crate) kind: ServiceMesh,
-    pub(crate) container: &'static str,
+struct Mesh {
+    kind: ServiceMesh,
+    container: &'static str,
     /// The annotations that list the inbound and the outbound ports which bypass the proxy.
-    pub(crate) bypass: [&'static str; 2],
+    bypass: [&'static str; 2],
     /// The annotation that lists the ports at which the proxy must not guess the protocol.
     opaque: Option<&'static str>,
 }
 
-pub(crate) const MESHES: [Mesh; 2] = [
+const MESHES: [Mesh; 2] = [
     Mesh {
         kind: ServiceMesh::Istio,
         container: "istio-proxy",
@@ -56,4 +61,33 @@ pub(super) fn annotate(annotations: &mut Pairs, kind: ServiceMesh) {
             add(key, &[PORT_CLIENT]);
         }
     }
+}
+
+impl Mesh {
+    /// Whether the mesh's proxy takes the operator's connections to a pod.
+    fn intercepts(&self, pod: &Pod) -> bool {
+        let mut containers = pod.spec.iter().flat_map(pod_status::all_containers);
+        let bypassed = pod.annotations().get(self.bypass[0]);
+        let mut bypassed = bypassed.into_iter().flat_map(|ports| ports.split(','));
+        containers.any(|container| container.name == self.container)
+            && !bypassed.any(|port| port.trim().parse() == Ok(PORT_SECURE))
+    }
+}
+
+/// Adds the likely cause to the error with which a node could not be asked.
+pub(crate) fn explain(ring: &Ring<'_>, node: &Node<'_>, error: &str) -> String {
+    let mesh = node
+        .pod
+        .and_then(|pod| MESHES.iter().find(|mesh| mesh.intercepts(pod)));
+    if let Some(Mesh { kind, .. }) = mesh {
+        return format!(
+            "{error}. The pod is in the service mesh {kind:?}, which may refuse the operator: set spec.mesh to {kind:?}, so that its proxy leaves port {PORT_SECURE} alone"
+        );
+    }
+    if ring.nodes.iter().any(|other| other.report.is_ok()) {
+        return error.to_owned();
+    }
+    format!(
+        "{error}. No node answers: check that no NetworkPolicy and no service mesh, such as Istio with STRICT mutual TLS, keeps the operator from port {PORT_SECURE} of the pods"
+    )
 }

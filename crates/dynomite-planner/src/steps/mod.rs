@@ -9,7 +9,6 @@
 
 mod backup;
 mod blocked_backups_and_restores;
-mod mesh_advice;
 mod misspelled_annotations_and_units;
 pub(crate) mod node_documents;
 mod paused_or_restoring;

@@ -41,7 +41,7 @@ pub(crate) fn configure(pass: &Pass<'_>) -> Step {
             Err(why) => {
                 step.wait(Wait::ReportUnknown {
                     node: node.name.clone(),
-                    why: super::mesh_advice::explain(pass.ring, node, why),
+                    why: crate::objects::mesh::explain(pass.ring, node, why),
                 });
                 continue;
             }
