@@ -27,7 +27,7 @@
 //! | replicas differ | `repair/` |
 //! | a change of the spec | `resize/`, `roll/`, `trial/` (dry runs), `retire_racks` |
 //! | a node is lost | `replace/` |
-//! | backups | `backup/`, `restore/`, `choose_backup_store`, `errands`, `rest_calls`, `backups_without_cluster` |
+//! | backups | `backup/`, `restore/`, `choose_backup_store`, `damaged_backups`, `errands`, `rest_calls`, `backups_without_cluster` |
 //! | helpers | `short_digest`, `quantity`, `kubectl` (commands in messages) |
 //! | tests | `fake_cluster`, `tests/` |
 
@@ -37,6 +37,7 @@ mod ask_for_one_order;
 mod backup;
 mod backups_without_cluster;
 mod choose_backup_store;
+mod damaged_backups;
 mod errands;
 #[cfg(test)]
 mod fake_cluster;

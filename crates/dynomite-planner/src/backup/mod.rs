@@ -62,7 +62,7 @@ pub(crate) use finish_and_delete::{clean, deletion, has_finalizer, needs_finaliz
 pub(crate) use health_condition::{cluster_status, health};
 pub(crate) use retention_errand::retain;
 pub(crate) use status_and_size::{fail, set_phase};
-pub(crate) use verify::{end as end_scratch, is_refuted, verify};
+pub(crate) use verify::{end as end_scratch, verification_of, verify};
 
 pub(crate) use schedule::for_status;
 pub use schedule::{Due, due};

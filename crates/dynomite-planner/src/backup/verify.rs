@@ -12,8 +12,7 @@
 use std::collections::BTreeMap;
 
 use dynomite_api::contract::{
-    BucketAction, BucketAnswer, FAILURE_DAMAGED, FAILURE_DIGEST_DIFFERS, FAILURE_NO_SUCH_OBJECT,
-    FAILURE_NOT_WHOLE, RestorePart, TokenRange,
+    BucketAction, BucketAnswer, FAILURE_DAMAGED, FAILURE_NO_SUCH_OBJECT, RestorePart, TokenRange,
 };
 use dynomite_api::crd::{
     BackupPhase, BackupVerification, CONDITION_VERIFIED, DynomiteBackup, DynomiteBackupStatus,
@@ -30,6 +29,7 @@ use super::blocked_time_limits::{MISCONFIGURED, SHORT, shortens_limit};
 use super::snapshot_orders::order_limit;
 use super::{BackupView, status_of};
 use crate::choose_backup_store::{NoPlace, place};
+use crate::damaged_backups::NOT_DECRYPTED;
 use crate::errands::{Carrier, ErrandProgress, order, read_manifest};
 use crate::objects::{Images, scratch};
 use crate::observed::{Scratch, Seen};
@@ -43,54 +43,25 @@ const MISSING: SignedDuration = SignedDuration::from_mins(30);
 /// How long one token may take: some hundred gigabytes.
 const LOADING: SignedDuration = SignedDuration::from_hours(8);
 
-/// The reasons that prove damage. Other reasons mean that the verification has no result.
-const REFUTES: [&str; 9] = [
-    FAILURE_DAMAGED,
-    FAILURE_DIGEST_DIFFERS,
-    "FunctionsDiffer",
-    "KeysDiffer",
-    "ManifestChanged",
-    "ManifestUnreadable",
-    FAILURE_NO_SUCH_OBJECT,
-    "NotLoaded",
-    FAILURE_NOT_WHOLE,
-];
-
-/// The reason when either the key is wrong or the backup is damaged.
-const NOT_DECRYPTED: &str = "NotDecrypted";
-
 /// The reason and message of a failed verification.
 struct Rejection(String, String);
 
 pub(super) fn is_verified_now(backup: &DynomiteBackup) -> bool {
-    let verification = of(backup);
+    let verification = verification_of(backup);
     backup.metadata.deletion_timestamp.is_none()
         && backup.spec.verify != Some(false)
         && verification.is_some_and(|it| it.phase == VerificationPhase::Running)
 }
 
-fn of(backup: &DynomiteBackup) -> Option<&BackupVerification> {
+pub(crate) fn verification_of(backup: &DynomiteBackup) -> Option<&BackupVerification> {
     backup.status.as_ref()?.verification.as_ref()
 }
 
 /// The ended verification of a backup, with its end time.
 pub(super) fn verified(backup: &DynomiteBackup) -> Option<(Timestamp, &BackupVerification)> {
-    let verification = of(backup)?;
+    let verification = verification_of(backup)?;
     let at = verification.finished_at.as_ref()?;
     Some((at.0, verification))
-}
-
-/// Whether a verification has found that a backup cannot be restored.
-pub(crate) fn is_refuted(backup: &DynomiteBackup) -> bool {
-    of(backup).is_some_and(|verification| {
-        verification.phase == VerificationPhase::Failed
-            && REFUTES.contains(&verification.reason.as_str())
-    })
-}
-
-/// Whether a verification has found that a backup is damaged, or may be.
-pub(super) fn is_doubtful(backup: &DynomiteBackup) -> bool {
-    is_refuted(backup) || of(backup).is_some_and(|it| it.reason == NOT_DECRYPTED)
 }
 
 fn is_completed(backup: &DynomiteBackup) -> bool {
@@ -107,12 +78,14 @@ fn wanted<'a>(
     let open = |backup: &DynomiteBackup| {
         let status = backup.status.as_ref();
         is_completed(backup)
-            && of(backup).is_none()
+            && verification_of(backup).is_none()
             && status.is_some_and(|status| status.cluster_uid == cluster.id.uid)
     };
     // A person may also ask for the backup of another ring that was found in the store.
     let asked = |backup: &&DynomiteBackup| {
-        is_completed(backup) && of(backup).is_none() && backup.spec.verify == Some(true)
+        is_completed(backup)
+            && verification_of(backup).is_none()
+            && backup.spec.verify == Some(true)
     };
     if let Some(asked) = all.iter().copied().find(asked) {
         return Some(asked);
@@ -147,7 +120,7 @@ pub(crate) fn verify(view: &BackupView<'_>, all: &[&DynomiteBackup], step: &mut 
     let current = all.iter().copied().find(|backup| is_verified_now(backup));
     end_scratch(view, current, step);
     for backup in all.iter().copied() {
-        if backup.spec.verify == Some(false) && of(backup).is_some() {
+        if backup.spec.verify == Some(false) && verification_of(backup).is_some() {
             let mut status = status_of(backup);
             status.verification = None;
             status.conditions.retain(|c| c.type_ != CONDITION_VERIFIED);

@@ -1,26 +1,11 @@
 //! The last message of a restore: expired keys, skipped backups, and the alternative to a damaged
 //! backup.
 
-use std::collections::BTreeSet;
-
-use dynomite_api::contract::{
-    FAILURE_DAMAGED, FAILURE_DIGEST_DIFFERS, FAILURE_NO_SUCH_OBJECT, FAILURE_NOT_WHOLE,
-};
 use dynomite_api::crd::{DynomiteRestore, DynomiteRestoreStatus, RestorePhase, RestoreTokenStatus};
 
 use super::RestoreView;
-use super::parts_to_load::Pinned;
-use crate::backup::is_refuted;
-use crate::observed::Observed;
+use crate::damaged_backups::{damaged_token, may_be_wrong_key};
 use crate::restore::Phases;
-
-/// The reasons with which a node rejects the objects of a backup.
-const DAMAGE: [&str; 4] = [
-    FAILURE_DAMAGED,
-    FAILURE_DIGEST_DIFFERS,
-    FAILURE_NO_SUCH_OBJECT,
-    FAILURE_NOT_WHOLE,
-];
 
 /// Completes the status of a restore that has ended in this pass.
 pub(super) fn explain(
@@ -53,43 +38,6 @@ pub(super) fn explain(
     }
     let reason = status.reason.clone();
     status.set_phase(phase, &reason, &sentences.join(". "), view.now);
-}
-
-/// The directories of the backups that a verification or an earlier restore has found damaged.
-pub(super) fn known_damage(observed: &Observed) -> BTreeSet<&str> {
-    let refuted = observed
-        .backups
-        .values()
-        .filter(|backup| is_refuted(backup));
-    let refuted = refuted.filter_map(|backup| Some(backup.status.as_ref()?.directory.as_str()));
-    let restores = observed
-        .restores
-        .values()
-        .filter_map(|restore| restore.status.as_ref());
-    let failed = restores
-        .filter(|status| damaged_token(status).is_some_and(|token| !may_be_wrong_key(token)));
-    refuted
-        .chain(failed.map(|status| status.directory.as_str()))
-        .collect()
-}
-
-fn damaged_token(status: &DynomiteRestoreStatus) -> Option<&RestoreTokenStatus> {
-    let failed = matches!(
-        status.phase?,
-        RestorePhase::Failed | RestorePhase::RolledBack
-    );
-    let token = status
-        .tokens
-        .iter()
-        .find(|token| DAMAGE.contains(&token.reason.as_str()));
-    token.filter(|_| failed && !status.directory.is_empty())
-}
-
-/// Decryption fails in the same way for a changed object and for a wrong key.
-fn may_be_wrong_key(token: &RestoreTokenStatus) -> bool {
-    let parts = serde_json::from_str::<Pinned>(&token.load).map(|pinned| pinned.parts);
-    let mut entries = parts.into_iter().flatten().filter_map(|part| part.entry);
-    token.reason == FAILURE_DAMAGED && entries.any(|entry| entry["encryption"].is_object())
 }
 
 fn advice(

@@ -62,6 +62,7 @@ pub(crate) use annotation::on_annotation;
 pub(crate) use bootstrap_restore::first;
 pub(crate) use no_progress_limits::waits_for_person;
 pub(crate) use node_orders::{Terms, left_held, terms};
+pub(crate) use parts_to_load::Pinned;
 pub(crate) use phases::{Phases, phase};
 pub(crate) use refresh::{refresh, refresh_status};
 pub(crate) use ring_deleted_or_recreated::{close, left_behind};

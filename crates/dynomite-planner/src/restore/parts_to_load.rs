@@ -16,8 +16,9 @@ use super::named_backup_check::named;
 use super::no_progress_limits::DENIED;
 use super::take_hash_tag::take_hash_tag;
 use super::target_ring_and_scope::wish;
-use super::{RestoreView, files_without_manifest, final_message};
+use super::{RestoreView, files_without_manifest};
 use crate::choose_backup_store::{NoPlace, place, rings_prefix, store_of};
+use crate::damaged_backups::known_damage;
 use crate::errands::{ErrandProgress, carriers, order};
 use crate::step::Step;
 
@@ -197,7 +198,7 @@ fn search(
     if let Some(uid) = source.and_then(|source| source.uid.as_ref()) {
         under = format!("{under}{uid}/");
     }
-    let damaged = final_message::known_damage(view.observed).into_iter();
+    let damaged = known_damage(view.observed).into_iter();
     let search = BackupSearch {
         prefix: place.prefix.clone(),
         under,

@@ -4,6 +4,7 @@ use dynomite_api::annotations::ANNOTATION_CATALOG;
 use dynomite_api::crd::{CONDITION_FINISHED, VerificationPhase};
 
 use super::*;
+use crate::damaged_backups::is_refuted;
 use crate::observed::Seen;
 
 /// Runs one pass per minute.

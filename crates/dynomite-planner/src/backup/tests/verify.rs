@@ -3,6 +3,7 @@
 use dynomite_api::crd::{CONDITION_VERIFIED, VerificationPhase};
 
 use super::*;
+use crate::damaged_backups::is_refuted;
 use crate::observed::Seen;
 
 fn verifying(rule: serde_json::Value) -> FakeCluster {
