@@ -19,12 +19,12 @@ mod begin_or_stay_pending;
 mod blocked_time_limits;
 mod catalog;
 mod choose_node_and_retry;
+pub(crate) mod encryption_and_bandwidth;
 pub(crate) mod finish_and_delete;
 mod health_condition;
 mod parallel_tokens;
 mod retention_errand;
 mod schedule;
-pub(crate) mod snapshot_orders;
 mod status_and_size;
 mod verify;
 

@@ -1,9 +1,11 @@
 //! Orders retention after each completed backup, and deletes the `DynomiteBackup`s of backups that are gone.
 //!
 //! [`dynomite_snapshot::retention`] decides which backups go, and deletes them from the bucket.
+//! Of the failed scheduled backups, the last few stay.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use dynomite_api::annotations::LABEL_SCHEDULE;
 use dynomite_api::contract::{BackupPlace, BucketAction};
 use dynomite_api::crd::{
     BackupPhase, DynomiteBackup, DynomiteBackupStatus, RetentionNotice, period,
@@ -12,10 +14,10 @@ use dynomite_snapshot::errand::{Errand, ErrandOutput};
 use dynomite_snapshot::layout::{BackupId, Directory, Place};
 use dynomite_snapshot::retention::{Policy, RetentionOrder, RetentionReport};
 use jiff::{SignedDuration, Timestamp};
+use kube::ResourceExt;
 
 use super::catalog::imported_directory;
 use super::health_condition::last_verified;
-use super::schedule::forget_failed;
 use super::verify::is_verified_now;
 use super::{BackupView, is_active, status_of};
 use crate::choose_backup_store::{place, sidecar_without, url};
@@ -24,6 +26,9 @@ use crate::errands::ErrandProgress;
 use crate::plan_types::{Action, ObjectKind};
 use crate::restore;
 use crate::step::Step;
+
+/// How many failed scheduled backups stay, so that people can read why they failed.
+const FAILED: usize = 3;
 
 /// How long retention is tried after a backup. It runs again after the next backup.
 const PATIENCE: SignedDuration = SignedDuration::from_hours(1);
@@ -213,7 +218,7 @@ fn forget(backups: &[&DynomiteBackup], directory: &Directory, step: &mut Step) {
     }
 }
 
-pub(super) fn remove_object(backup: &DynomiteBackup, why: &'static str, step: &mut Step) {
+fn remove_object(backup: &DynomiteBackup, why: &'static str, step: &mut Step) {
     let meta = &backup.metadata;
     let delete = Action::Delete {
         kind: ObjectKind::DynomiteBackup,
@@ -222,4 +227,25 @@ pub(super) fn remove_object(backup: &DynomiteBackup, why: &'static str, step: &m
         resource_version: None,
     };
     step.act_once(delete, why);
+}
+
+/// Deletes failed scheduled backups that are older than `completed`, except the last few. They have no
+/// objects in the store, so the errand never finds them.
+fn forget_failed(backups: &[&DynomiteBackup], completed: &DynomiteBackup, step: &mut Step) {
+    let before = backups
+        .iter()
+        .take_while(|backup| backup.metadata.uid != completed.metadata.uid);
+    let failed: Vec<_> = before.filter(|backup| has_failed(backup)).collect();
+    let surplus = failed.len().saturating_sub(FAILED);
+    for backup in &failed[..surplus] {
+        remove_object(backup, "newer scheduled backups have ended since", step);
+    }
+}
+
+/// Whether a scheduled backup has failed and is cleaned up.
+fn has_failed(backup: &DynomiteBackup) -> bool {
+    let scheduled = backup.labels().contains_key(LABEL_SCHEDULE);
+    let status = backup.status.as_ref();
+    let failed = status.is_some_and(|of| of.phase == Some(BackupPhase::Failed) && !of.cleaning);
+    scheduled && failed && !backup.spec.keep && backup.metadata.deletion_timestamp.is_none()
 }

@@ -1,16 +1,15 @@
-//! Scheduled backups: when a schedule is due, whether it makes a backup, and how many failed backups stay.
+//! Scheduled backups: when a schedule is due, and whether it makes a backup.
 
 use std::str::FromStr;
 
 use croner::Cron;
 use dynomite_api::annotations::{ANNOTATION_SCHEDULED_FOR, LABEL_SCHEDULE};
-use dynomite_api::crd::{BackupPhase, BackupSchedule, DynomiteBackup, cron_fields};
+use dynomite_api::crd::{BackupSchedule, DynomiteBackup, cron_fields};
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::ResourceExt;
 
-use super::retention_errand::remove_object;
 use super::{BackupView, is_taken, new_backup};
 use crate::observed::Observed;
 use crate::plan_types::Action;
@@ -35,8 +34,6 @@ const FIELDS: [(&str, &str); 5] = [
     ("month", "1 to 12, or JAN to DEC"),
     ("day of the week", "0 to 7, or SUN to SAT"),
 ];
-/// How many failed scheduled backups stay, so that people can read why they failed.
-const FAILED: usize = 3;
 
 /// The next action of a schedule. `last` is its last handled time. One backup makes up for all missed
 /// times, unless the newest missed time is past the deadline. An error describes an invalid schedule.
@@ -205,31 +202,6 @@ pub(crate) fn last_handled(
         Some(Ok(Due::Now(missed))) => Some(missed),
         _ => Some(last),
     }
-}
-
-/// Deletes failed scheduled backups that are older than `completed`, except the last few. They have no
-/// objects in the store, so the errand never finds them.
-pub(super) fn forget_failed(
-    backups: &[&DynomiteBackup],
-    completed: &DynomiteBackup,
-    step: &mut Step,
-) {
-    let before = backups
-        .iter()
-        .take_while(|backup| backup.metadata.uid != completed.metadata.uid);
-    let failed: Vec<_> = before.filter(|backup| has_failed(backup)).collect();
-    let surplus = failed.len().saturating_sub(FAILED);
-    for backup in &failed[..surplus] {
-        remove_object(backup, "newer scheduled backups have ended since", step);
-    }
-}
-
-/// Whether a scheduled backup has failed and is cleaned up.
-fn has_failed(backup: &DynomiteBackup) -> bool {
-    let scheduled = backup.labels().contains_key(LABEL_SCHEDULE);
-    let status = backup.status.as_ref();
-    let failed = status.is_some_and(|of| of.phase == Some(BackupPhase::Failed) && !of.cleaning);
-    scheduled && failed && !backup.spec.keep && backup.metadata.deletion_timestamp.is_none()
 }
 
 #[cfg(test)]

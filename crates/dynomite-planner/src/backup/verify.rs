@@ -26,7 +26,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::ResourceExt;
 
 use super::blocked_time_limits::{MISCONFIGURED, SHORT, shortens_limit};
-use super::snapshot_orders::order_limit;
+use super::encryption_and_bandwidth::order_limit;
 use super::{BackupView, status_of};
 use crate::choose_backup_store::{NoPlace, place};
 use crate::damaged_backups::NOT_DECRYPTED;

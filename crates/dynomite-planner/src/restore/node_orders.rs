@@ -181,7 +181,7 @@ fn order(
         place: place.unwrap_or(pinned.place),
         parts: pinned.parts,
         keep: pinned.keep,
-        bytes_per_second: crate::backup::snapshot_orders::order_limit(view.cluster),
+        bytes_per_second: crate::backup::encryption_and_bandwidth::order_limit(view.cluster),
         save_previous: saves(view, status, token, node, goal),
         // A failed direct load destroys no data here. The next attempt is staged.
         direct: view.ring.served_since.is_none() && token.attempt == 0,

@@ -2,6 +2,7 @@
 
 use dynomite_api::contract::{NodeDesired, NodeIdentity, NodeReport, Peer};
 
+use crate::backup::encryption_and_bandwidth;
 use crate::repair::renew_nodes_behind;
 use crate::restore::{self, Terms};
 use crate::ring::Node;
@@ -121,7 +122,7 @@ fn only_order_differs(
     desired: &NodeDesired,
     held: Option<&str>,
 ) -> bool {
-    let before = crate::backup::snapshot_orders::earlier_orders(pass.cluster, pass.observed, node);
+    let before = encryption_and_bandwidth::earlier_orders(pass.cluster, pass.observed, node);
     let mut candidates = before.into_iter().map(Some).chain([None]);
     candidates.any(|snapshot| {
         let other = NodeDesired {
@@ -179,7 +180,7 @@ pub(crate) fn desired(pass: &Pass<'_>, node: &Node<'_>, report: &NodeReport) -> 
         peers: peers(pass, node),
         donors,
         copy_not_before: turn(pass, node),
-        snapshot: crate::backup::snapshot_orders::order(cluster, pass.observed, node),
+        snapshot: encryption_and_bandwidth::order(cluster, pass.observed, node),
         restore: terms.order,
         compare: crate::repair::compare_orders::order(pass, node),
         grant,
