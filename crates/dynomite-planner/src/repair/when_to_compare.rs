@@ -18,7 +18,7 @@ use jiff::{SignedDuration, Timestamp};
 use super::compare_before_renewal::before_renewal;
 use crate::digest;
 use crate::observed::Observed;
-use crate::restore::active_restore::in_the_way;
+use crate::restore::restore_queue::in_the_way;
 use crate::ring::{Node, Ring};
 use crate::spec_validation::Cluster;
 

@@ -11,7 +11,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::ResourceExt;
 
 use super::abort_by_person::is_given_up;
-use super::active_restore::is_open;
+use super::restore_queue::is_open;
 use super::{new_restore, phase};
 use crate::observed::Observed;
 use crate::plan_types::Action;

@@ -1,13 +1,10 @@
 //! The phase Checking: a restore waits for its store and for earlier backups, or fails untouched.
 
-use dynomite_api::crd::{
-    BackupPhase, DynomiteBackup, DynomiteRestore, DynomiteRestoreStatus, RestorePhase,
-    RestoreTokenStatus,
-};
+use dynomite_api::crd::{DynomiteRestore, DynomiteRestoreStatus, RestorePhase, RestoreTokenStatus};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
+use super::backup_or_restore_first::{BACKUP_RUNS, earlier_backup};
 use super::parts_to_load::{self, NoSource, Source, source};
-use super::restore_queue::{BACKUP_RUNS, is_older};
 use super::token_state::TokenState;
 use super::{Phases, RestoreView, count, no_progress_limits};
 use crate::backup;
@@ -22,15 +19,7 @@ pub(super) fn check(
     let Some(source) = found(view, restore, status, step) else {
         return;
     };
-    let runs = |phase| matches!(phase, BackupPhase::Running | BackupPhase::Writing);
-    let mut backups = view.observed.backups.values();
-    // An earlier pending backup must get the data from before the restore.
-    let served = view.ring.served_since.is_some();
-    let goes_first = |backup: &&DynomiteBackup| {
-        let waits = || served && backup::is_taken(backup) && !is_older(restore, backup);
-        backup::phase(backup).is_some_and(runs) || waits()
-    };
-    if let Some(backup) = backups.find(goes_first) {
+    if let Some(backup) = earlier_backup(view, restore) {
         let name = backup.metadata.name.as_deref().unwrap_or_default();
         let message = format!("waits until DynomiteBackup {name} is done, or deleted");
         return status.set_phase(RestorePhase::Checking, BACKUP_RUNS, &message, view.now);

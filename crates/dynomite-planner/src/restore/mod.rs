@@ -12,8 +12,8 @@
 //! copy the restored nodes. A roll-back is the reverse.
 
 mod abort_by_person;
-pub(crate) mod active_restore;
 pub(crate) mod annotation;
+mod backup_or_restore_first;
 mod bootstrap_restore;
 mod check_before_staging;
 mod choose_node_and_stage;
@@ -31,7 +31,7 @@ mod old_or_new_data;
 mod parts_to_load;
 mod phases;
 mod refresh;
-mod restore_queue;
+pub(crate) mod restore_queue;
 mod ring_deleted_or_recreated;
 mod run_once;
 mod take_hash_tag;
@@ -57,7 +57,6 @@ use crate::step::Step;
 use token_state::{Stateful, TokenState};
 
 pub(crate) use abort_by_person::abort;
-pub(crate) use active_restore::{active, in_the_way};
 pub(crate) use annotation::on_annotation;
 pub(crate) use bootstrap_restore::first;
 pub(crate) use no_progress_limits::waits_for_person;
@@ -65,9 +64,10 @@ pub(crate) use node_orders::{Terms, left_held, terms};
 pub(crate) use parts_to_load::Pinned;
 pub(crate) use phases::{Phases, phase};
 pub(crate) use refresh::{refresh, refresh_status};
+pub(crate) use restore_queue::{active, in_the_way, queued};
 pub(crate) use ring_deleted_or_recreated::{close, left_behind};
 
-pub(crate) use restore_queue::{goes_before, queued, waits_for_backup};
+pub(crate) use backup_or_restore_first::{goes_before, waits_for_backup};
 pub(crate) use run_once::{done_before, end_mark, is_new, uid};
 
 /// The reason of a restore if no node has a token's data any more.

@@ -1,29 +1,47 @@
-//! Later restores and backups queue behind the active restore.
+//! Decides which restore of a ring runs first; the others queue. The input of a pass depends on
+//! this file, so it knows no step.
 
-use dynomite_api::crd::{
-    BackupPhase, DynomiteBackup, DynomiteRestore, DynomiteRestoreStatus, RestorePhase,
-};
+use dynomite_api::crd::{DynomiteRestore, DynomiteRestoreStatus, RestorePhase};
 use jiff::Timestamp;
+use kube::ResourceExt;
 
 use super::abort_by_person::abort;
-use super::active_restore::is_open;
-use super::{Phases, active, phase};
-use crate::backup;
+use super::phases::{Phases, phase};
+use super::run_once;
 use crate::observed::Observed;
 use crate::spec_validation::Cluster;
 
-/// The reason of a restore that waits for an earlier backup.
-pub(super) const BACKUP_RUNS: &str = "BackupRuns";
+/// The ring's current restore: the restore that has begun, or else the oldest.
+pub(crate) fn active<'a>(cluster: &Cluster, observed: &'a Observed) -> Option<&'a DynomiteRestore> {
+    let mut restores: Vec<&DynomiteRestore> = observed.restores.values().collect();
+    restores.retain(|restore| is_open(cluster, observed, restore));
+    restores.sort_by_key(|restore| {
+        let meta = &restore.metadata;
+        let made = meta.creation_timestamp.as_ref().map(|time| time.0);
+        let is_pending = phase(restore) == RestorePhase::Pending;
+        (is_pending, made, meta.name.clone())
+    });
+    restores.first().copied()
+}
 
-/// The earlier restore that a pending backup waits for. Otherwise a schedule could starve the restore.
-pub(crate) fn goes_before<'a>(
-    cluster: &Cluster,
-    observed: &'a Observed,
-    backup: &DynomiteBackup,
-) -> Option<&'a str> {
-    let begun = backup::phase(backup).is_some_and(|phase| phase != BackupPhase::Pending);
-    let restore = active(cluster, observed).filter(|restore| is_older(restore, backup) && !begun);
-    restore?.metadata.name.as_deref()
+/// Whether a restore is of this ring and has not ended.
+pub(super) fn is_open(cluster: &Cluster, observed: &Observed, restore: &DynomiteRestore) -> bool {
+    let begun = phase(restore) > RestorePhase::Pending;
+    let ours = restore
+        .status
+        .as_ref()
+        .is_none_or(|status| status.cluster_uid.is_empty() || status.cluster_uid == cluster.id.uid);
+    let open = !phase(restore).is_final() && ours;
+    // A restore that is deleted before it has begun needs no work.
+    let wanted = begun || restore.metadata.deletion_timestamp.is_none();
+    open && wanted && !run_once::was_begun(cluster, observed, restore)
+}
+
+/// Whether steps that take nodes out must wait for a restore.
+pub(crate) fn in_the_way(cluster: &Cluster, observed: &Observed) -> Option<String> {
+    let restore = active(cluster, observed)?;
+    let begun = phase(restore) >= RestorePhase::Staging;
+    begun.then(|| restore.name_any())
 }
 
 /// The restores that wait for the active restore, with their new statuses.
@@ -55,14 +73,4 @@ pub(crate) fn queued<'a>(
             (restore, status)
         })
         .collect()
-}
-
-pub(super) fn is_older(restore: &DynomiteRestore, backup: &DynomiteBackup) -> bool {
-    restore.metadata.creation_timestamp < backup.metadata.creation_timestamp
-}
-
-/// Whether the ring's restore is ready to begin and waits only for a backup.
-pub(crate) fn waits_for_backup(cluster: &Cluster, observed: &Observed) -> bool {
-    let status = active(cluster, observed).and_then(|restore| restore.status.as_ref());
-    status.is_some_and(|status| status.reason == BACKUP_RUNS)
 }
