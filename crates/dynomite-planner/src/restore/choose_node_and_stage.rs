@@ -323,3 +323,9 @@ pub(super) fn still_staged(
     }
     all
 }
+
+/// Whether a node loads straight from the bucket. A failed direct load destroys no data in a new
+/// ring. The next attempt is staged.
+pub(super) fn skips_staging(view: &RestoreView<'_>, token: &RestoreTokenStatus) -> bool {
+    view.ring.served_since.is_none() && token.attempt == 0
+}

@@ -118,3 +118,29 @@ fn stands_by(report: &NodeReport) -> bool {
     let engine = report.engine.as_ref();
     engine.is_none_or(|engine| engine.state == EngineState::Standby)
 }
+
+/// Whether a node is held in this phase.
+pub(super) fn stays_out(
+    view: &RestoreView<'_>,
+    status: &DynomiteRestoreStatus,
+    phase: RestorePhase,
+    node: &Node<'_>,
+) -> bool {
+    let mut tokens = status.tokens.iter();
+    let token = tokens.find(|token| token.token == node.token);
+    match phase {
+        RestorePhase::Holding | RestorePhase::Loading => true,
+        // A ring that has never served copies while it is held. A token that has lost its new data
+        // waits for it.
+        RestorePhase::Leveling => {
+            view.ring.served_since.is_none()
+                || token.is_some_and(|t| t.state() != TokenState::Loaded)
+        }
+        RestorePhase::RollingBack => token.is_some_and(|token| {
+            let back = keep_old_data_aside::reverts(view.ring, status, token)
+                && token.state() != TokenState::Reverted;
+            back && data(status, node) != Data::Old
+        }),
+        _ => false,
+    }
+}

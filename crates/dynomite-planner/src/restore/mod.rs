@@ -15,6 +15,7 @@ mod abort_by_person;
 pub(crate) mod annotation;
 mod backup_or_restore_first;
 mod bootstrap_restore;
+mod bootstrap_takes_hash_tag;
 mod check_before_staging;
 mod choose_node_and_stage;
 mod commit_or_roll_back;
@@ -34,7 +35,6 @@ mod refresh;
 pub(crate) mod restore_queue;
 mod ring_deleted_or_recreated;
 mod run_once;
-mod take_hash_tag;
 mod target_ring_and_scope;
 mod token_state;
 

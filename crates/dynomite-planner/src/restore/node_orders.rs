@@ -7,6 +7,8 @@ use dynomite_api::contract::{
 };
 use dynomite_api::crd::{DynomiteRestore, DynomiteRestoreStatus, RestorePhase, RestoreTokenStatus};
 
+use super::choose_node_and_stage::skips_staging;
+use super::hold_ring_or_fail::stays_out;
 use super::keep_old_data_aside::{reverts, saves};
 use super::old_or_new_data::{Data, data, since, written};
 use super::parts_to_load::Pinned;
@@ -139,30 +141,6 @@ fn goal(
     }
 }
 
-fn stays_out(
-    view: &RestoreView<'_>,
-    status: &DynomiteRestoreStatus,
-    phase: RestorePhase,
-    node: &Node<'_>,
-) -> bool {
-    let mut tokens = status.tokens.iter();
-    let token = tokens.find(|token| token.token == node.token);
-    match phase {
-        RestorePhase::Holding | RestorePhase::Loading => true,
-        // A ring that has never served copies while it is held. A token that has lost its new data
-        // waits for it.
-        RestorePhase::Leveling => {
-            view.ring.served_since.is_none()
-                || token.is_some_and(|t| t.state() != TokenState::Loaded)
-        }
-        RestorePhase::RollingBack => token.is_some_and(|token| {
-            let back = reverts(view.ring, status, token) && token.state() != TokenState::Reverted;
-            back && data(status, node) != Data::Old
-        }),
-        _ => false,
-    }
-}
-
 fn order(
     view: &RestoreView<'_>,
     restore: &DynomiteRestore,
@@ -183,8 +161,7 @@ fn order(
         keep: pinned.keep,
         bytes_per_second: crate::backup::encryption_and_bandwidth::order_limit(view.cluster),
         save_previous: saves(view, status, token, node, goal),
-        // A failed direct load destroys no data here. The next attempt is staged.
-        direct: view.ring.served_since.is_none() && token.attempt == 0,
+        direct: skips_staging(view, token),
         remove_expiry: restore.spec.remove_expiry,
     })
 }

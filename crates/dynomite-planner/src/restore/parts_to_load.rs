@@ -12,9 +12,9 @@ use dynomite_snapshot::fit::{Misfit, Part, PlannedLoad, TargetRing, fits};
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
+use super::bootstrap_takes_hash_tag::take_hash_tag;
 use super::named_backup_check::named;
 use super::no_progress_limits::DENIED;
-use super::take_hash_tag::take_hash_tag;
 use super::target_ring_and_scope::wish;
 use super::{RestoreView, files_without_manifest};
 use crate::choose_backup_store::{NoPlace, place, rings_prefix, store_of};
