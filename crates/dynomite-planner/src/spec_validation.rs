@@ -21,6 +21,7 @@ use kube::ResourceExt;
 use serde::Serialize;
 
 use crate::remotes::{self, Remote, seeds};
+use crate::restore::check_refresh;
 use crate::settings::{self, InvalidSetting, store_settings};
 use crate::tokens::declared_tokens;
 use crate::{kubectl, quantity};
@@ -410,45 +411,6 @@ fn check_consistency(spec: &DynomiteClusterSpec, found: &mut Vec<Violation>) {
             );
             push(found, field, message);
         }
-    }
-}
-
-/// The schema knows no namespace, so it cannot see every ring that names itself.
-fn check_refresh(id: &ClusterRef, spec: &DynomiteClusterSpec, found: &mut Vec<Violation>) {
-    let Some(refresh) = &spec.refresh else {
-        return;
-    };
-    let source = &refresh.source_cluster;
-    let namespace = source.namespace.as_ref().unwrap_or(&id.namespace);
-    if (namespace, &source.name) == (&id.namespace, &id.name) {
-        push(
-            found,
-            "spec.refresh.sourceCluster",
-            "is this cluster itself: what was written since its last backup would be lost each time; name the ring that has the data to copy",
-        );
-    }
-    let backup = spec.backup.as_ref();
-    let store = backup.and_then(|backup| backup.store(refresh.store.as_deref()));
-    if store.is_none() {
-        push(
-            found,
-            "spec.refresh",
-            "needs the store that the backups lie in: add it to spec.backup.stores",
-        );
-    }
-    if backup.is_some_and(|backup| !backup.schedules.is_empty()) {
-        push(
-            found,
-            "spec.refresh",
-            "gives up what was written to this ring, and spec.backup.schedules keeps it: a ring has one or the other",
-        );
-    }
-    if !spec.remote_datacenters.is_empty() {
-        push(
-            found,
-            "spec.refresh",
-            "excludes spec.remoteDatacenters: the other datacenters would keep, and send, what this one gives up",
-        );
     }
 }
 

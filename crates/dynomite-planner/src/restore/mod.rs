@@ -63,7 +63,7 @@ pub(crate) use no_progress_limits::waits_for_person;
 pub(crate) use node_orders::{Terms, left_held, terms};
 pub(crate) use parts_to_load::Pinned;
 pub(crate) use phases::{Phases, phase};
-pub(crate) use refresh::{refresh, refresh_status};
+pub(crate) use refresh::{check_refresh, refresh, refresh_status};
 pub(crate) use restore_queue::{active, in_the_way, queued};
 pub(crate) use ring_deleted_or_recreated::{close, left_behind};
 

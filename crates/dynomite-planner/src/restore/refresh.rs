@@ -1,13 +1,14 @@
-//! Refresh: restores the latest backup of another ring on a schedule.
+//! Refresh: restores the latest backup of another ring on a schedule, unless the spec forbids it.
 //!
 //! Each time has its own name, so it runs once. The status remembers the last time, even after its
 //! restore is deleted. No refresh starts while another restore is open, so it never overtakes a
 //! person's restore.
 
 use dynomite_api::annotations::{ANNOTATION_SCHEDULED_FOR, LABEL_SCHEDULE};
+use dynomite_api::contract::ClusterRef;
 use dynomite_api::crd::{
-    BackupSchedule, DynomiteRestore, DynomiteRestoreSpec, RefreshSpec, RefreshStatus, RestoreFrom,
-    RestorePhase,
+    BackupSchedule, DynomiteClusterSpec, DynomiteRestore, DynomiteRestoreSpec, RefreshSpec,
+    RefreshStatus, RestoreFrom, RestorePhase,
 };
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -18,7 +19,7 @@ use crate::backup::{Due, due, for_status};
 use crate::observed::Observed;
 use crate::plan_types::{Action, ObjectKind};
 use crate::ring::Ring;
-use crate::spec_validation::Cluster;
+use crate::spec_validation::{Cluster, Violation, push};
 use crate::step::Step;
 
 /// The value of the label on restores of the refresh.
@@ -155,5 +156,48 @@ fn prune(cluster: &Cluster, observed: &Observed, spec: &RefreshSpec, step: &mut 
             let why = "newer refreshes have ended since";
             step.delete(ObjectKind::DynomiteRestore, &restore.metadata, false, why);
         }
+    }
+}
+
+/// The schema knows no namespace, so it cannot see every ring that names itself.
+pub(crate) fn check_refresh(
+    id: &ClusterRef,
+    spec: &DynomiteClusterSpec,
+    found: &mut Vec<Violation>,
+) {
+    let Some(refresh) = &spec.refresh else {
+        return;
+    };
+    let source = &refresh.source_cluster;
+    let namespace = source.namespace.as_ref().unwrap_or(&id.namespace);
+    if (namespace, &source.name) == (&id.namespace, &id.name) {
+        push(
+            found,
+            "spec.refresh.sourceCluster",
+            "is this cluster itself: what was written since its last backup would be lost each time; name the ring that has the data to copy",
+        );
+    }
+    let backup = spec.backup.as_ref();
+    let store = backup.and_then(|backup| backup.store(refresh.store.as_deref()));
+    if store.is_none() {
+        push(
+            found,
+            "spec.refresh",
+            "needs the store that the backups lie in: add it to spec.backup.stores",
+        );
+    }
+    if backup.is_some_and(|backup| !backup.schedules.is_empty()) {
+        push(
+            found,
+            "spec.refresh",
+            "gives up what was written to this ring, and spec.backup.schedules keeps it: a ring has one or the other",
+        );
+    }
+    if !spec.remote_datacenters.is_empty() {
+        push(
+            found,
+            "spec.refresh",
+            "excludes spec.remoteDatacenters: the other datacenters would keep, and send, what this one gives up",
+        );
     }
 }
