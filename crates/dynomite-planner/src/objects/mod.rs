@@ -1,6 +1,6 @@
 //! The objects of a cluster as the operator wants them: only the fields it owns.
 
-mod affinity;
+mod affinity_and_tolerations;
 mod default_images;
 mod disruption_budgets;
 mod image_check_pod;

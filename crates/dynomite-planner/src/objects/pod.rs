@@ -10,19 +10,19 @@ use dynomite_api::contract::{
     DIR_DATA, DIR_IDENTITY, DIR_RUN, DIR_TLS, FILE_ENGINE_CONF, FILE_LAUNCHER, FILE_STORE_CONF,
     PATH_LIVE, PATH_READY, PATH_STARTUP, PORT_CLIENT, PORT_PEER, PORT_PLAIN, PORT_SECURE, env,
 };
-use dynomite_api::crd::{BackupStore, RackSpec, S3Identity};
+use dynomite_api::crd::{BackupStore, S3Identity};
 use k8s_openapi::api::core::v1::{
     Capabilities, Container, ContainerPort, EmptyDirVolumeSource, EnvVar, EnvVarSource,
     HTTPGetAction, ObjectFieldSelector, PersistentVolumeClaimVolumeSource, PodSecurityContext,
     PodSpec, PodTemplateSpec, Probe, ProjectedVolumeSource, ResourceRequirements, SeccompProfile,
-    SecretVolumeSource, SecurityContext, ServiceAccountTokenProjection, Toleration, Volume,
-    VolumeMount, VolumeProjection,
+    SecretVolumeSource, SecurityContext, ServiceAccountTokenProjection, Volume, VolumeMount,
+    VolumeProjection,
 };
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 
-use super::affinity::affinity;
+use super::affinity_and_tolerations::{affinity, node_selector, tolerations};
 use super::labels_and_selectors::selector;
 use super::{Images, Pairs, no_prune};
 use crate::choose_backup_store::DIR_BACKUPS;
@@ -47,7 +47,6 @@ const TLS: &str = "tls";
 pub(super) const IDENTITY: &str = "identity";
 /// The prefix of the volume names of local backup stores.
 pub(super) const BACKUPS: &str = "backups-";
-const ZONE: &str = "topology.kubernetes.io/zone";
 
 pub(crate) fn template(cluster: &Cluster, rack: &DeclaredRack, images: &Images) -> PodTemplateSpec {
     let mut template = PodTemplateSpec {
@@ -172,33 +171,6 @@ pub(super) fn identity_of(cluster: &Cluster) -> Option<String> {
 
 pub(super) fn some<T: Clone>(list: &[T]) -> Option<Vec<T>> {
     (!list.is_empty()).then(|| list.to_vec())
-}
-
-fn node_selector(rack: &DeclaredRack, declared: Option<&RackSpec>) -> Pairs {
-    let mut labels = declared
-        .map(|r| r.node_selector.clone())
-        .unwrap_or_default();
-    if let Some(zone) = &rack.zone {
-        labels.insert(ZONE.to_owned(), zone.clone());
-    }
-    labels
-}
-
-/// A memory-only ring tolerates unreachable Kubernetes nodes, because an eviction would wipe its
-/// pods.
-fn tolerations(cluster: &Cluster, declared: Option<&RackSpec>) -> Vec<Toleration> {
-    let mut list = declared.map(|r| r.tolerations.clone()).unwrap_or_default();
-    if !cluster.has_volumes() {
-        for taint in ["not-ready", "unreachable"] {
-            list.push(Toleration {
-                key: Some(format!("node.kubernetes.io/{taint}")),
-                operator: Some("Exists".to_owned()),
-                effect: Some("NoExecute".to_owned()),
-                ..Toleration::default()
-            });
-        }
-    }
-    list
 }
 
 pub(super) fn pod_security(cluster: &Cluster) -> PodSecurityContext {

@@ -1,13 +1,17 @@
 //! Where the scheduler should put the pods of a ring: above all, the replicas of a token apart.
 
+use dynomite_api::crd::RackSpec;
 use k8s_openapi::api::core::v1::{
-    Affinity, PodAffinityTerm, PodAntiAffinity, WeightedPodAffinityTerm,
+    Affinity, PodAffinityTerm, PodAntiAffinity, Toleration, WeightedPodAffinityTerm,
 };
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 
+use super::Pairs;
 use super::disruption_budgets::LABEL_ORDINAL;
 use super::labels_and_selectors::selector;
-use crate::spec_validation::Cluster;
+use crate::spec_validation::{Cluster, DeclaredRack};
+
+const ZONE: &str = "topology.kubernetes.io/zone";
 
 const HOSTNAME: &str = "kubernetes.io/hostname";
 /// A machine with two replicas of a token takes the quorum with it when it dies.
@@ -50,4 +54,31 @@ pub(super) fn affinity(cluster: &Cluster) -> Affinity {
             ..PodAntiAffinity::default()
         }),
     }
+}
+
+pub(super) fn node_selector(rack: &DeclaredRack, declared: Option<&RackSpec>) -> Pairs {
+    let mut labels = declared
+        .map(|r| r.node_selector.clone())
+        .unwrap_or_default();
+    if let Some(zone) = &rack.zone {
+        labels.insert(ZONE.to_owned(), zone.clone());
+    }
+    labels
+}
+
+/// A memory-only ring tolerates unreachable Kubernetes nodes, because an eviction would wipe its
+/// pods.
+pub(super) fn tolerations(cluster: &Cluster, declared: Option<&RackSpec>) -> Vec<Toleration> {
+    let mut list = declared.map(|r| r.tolerations.clone()).unwrap_or_default();
+    if !cluster.has_volumes() {
+        for taint in ["not-ready", "unreachable"] {
+            list.push(Toleration {
+                key: Some(format!("node.kubernetes.io/{taint}")),
+                operator: Some("Exists".to_owned()),
+                effect: Some("NoExecute".to_owned()),
+                ..Toleration::default()
+            });
+        }
+    }
+    list
 }
