@@ -69,6 +69,3 @@ pub struct Contest {
     pub times: u32,
     pub at: Timestamp,
 }
-
-/// How often a field is changed back until it is left to the party that changes it.
-pub const CONTEST_LOST: u32 = 3;

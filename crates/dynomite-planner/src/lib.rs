@@ -81,7 +81,7 @@ pub use access::{
     AccessSources, AccessWrite, CertificateFacts, Content, SourceKind, SourceName, SourceObject,
     password_of,
 };
-pub use api_replies::{CONTEST_LOST, Contest, EvictionRefused, LatestReplies, Trial, TrialVerdict};
+pub use api_replies::{Contest, EvictionRefused, LatestReplies, Trial, TrialVerdict};
 pub use backup::{Due, backups_need_stores, due};
 pub use backups_without_cluster::{Orphaned, orphaned_backup, orphaned_restore};
 
@@ -97,6 +97,7 @@ pub use plan_types::{
     Plan, Planned, Resources, StepName, Waiting,
 };
 pub use provision::drift::{FieldDifference, differences};
+pub use provision::revert_foreign_changes::CONTEST_LOST;
 pub use provision::when_to_renew_certificates::renewal_time;
 pub use remotes::{
     DescribeUrl, Described, REMOTE_NODES_MAX, Remote, is_unreachable, read_description,

@@ -1,9 +1,9 @@
 //! The objects of a cluster as the operator wants them: only the fields it owns.
 
 mod affinity_and_tolerations;
-mod default_images;
 mod disruption_budgets;
 mod image_check_pod;
+mod images_after_upgrade;
 pub(crate) mod labels_and_selectors;
 pub(crate) mod mesh;
 pub(crate) mod no_prune;
@@ -11,7 +11,7 @@ mod pod;
 mod scratch_pod;
 mod services;
 mod statefulset;
-mod template_origin;
+mod template_after_upgrade;
 mod token_record;
 mod trial_pod;
 
@@ -23,16 +23,16 @@ use serde::Serialize;
 
 use crate::digest;
 
-pub(crate) use default_images::Images;
 pub(crate) use disruption_budgets::disruption_budgets;
 pub(crate) use image_check_pod::image_check;
+pub(crate) use images_after_upgrade::Images;
 pub(crate) use labels_and_selectors::{owned, selector};
 pub(crate) use pod::resizable;
 pub(crate) use scratch_pod::scratch;
 pub use services::knows_same_zone;
 pub(crate) use services::{services, single_stack_notice};
 pub(crate) use statefulset::{Template, stateful_set, template_class, template_size};
-pub(crate) use template_origin::changes_template;
+pub(crate) use template_after_upgrade::changes_template;
 pub(crate) use token_record::token_record;
 pub(crate) use trial_pod::successor;
 

@@ -17,7 +17,7 @@ use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta};
 
 use super::labels_and_selectors::{owned, selector};
-use super::template_origin::{self, TemplateOrigin};
+use super::template_after_upgrade::{self, TemplateOrigin};
 use super::{Images, pod, seal};
 use crate::object_names::CLAIM;
 use crate::observed::Observed;
@@ -103,7 +103,7 @@ impl Template {
         let images = Images::of_rack(cluster, observed, &rack.name);
         let pods = pod::template(cluster, rack, &images);
         let origin = TemplateOrigin::of(cluster, rack, &images, &pods);
-        let held = template_origin::held(cluster, observed, rack, (&origin, &pods));
+        let held = template_after_upgrade::held(cluster, observed, rack, (&origin, &pods));
         let is_held = held.is_some();
         let (pods, origin) = held.unwrap_or((pods, origin));
         Self {

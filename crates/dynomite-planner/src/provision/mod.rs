@@ -1,10 +1,10 @@
 //! Creates and repairs the certificates, token record, Services, disruption budgets and `StatefulSets`.
 
-mod contested_objects;
 pub(crate) mod delete_cluster;
 mod delete_unbound_claims;
 pub(crate) mod drift;
 mod recreate_statefulset;
+pub(crate) mod revert_foreign_changes;
 mod stale_spec;
 pub(crate) mod volume_claims;
 pub(crate) mod volume_size;
@@ -22,7 +22,7 @@ use self::volume_claims::foreign_volume;
 use self::when_to_renew_certificates::certificates;
 use crate::owners_and_name_conflicts::{foreign_record, obstacle};
 use crate::plan_types::{Object, ObjectKind};
-use crate::provision::contested_objects::ensure;
+use crate::provision::revert_foreign_changes::ensure;
 use crate::step::{Pass, Step, delete_seen};
 use crate::wait_reasons::Wait;
 use crate::{objects, recreated_ring, resize, tokens};

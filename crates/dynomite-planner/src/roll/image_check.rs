@@ -8,9 +8,9 @@ use dynomite_protocol::store::{Format, Release, log};
 use jiff::SignedDuration;
 use k8s_openapi::api::core::v1::{Pod, PodSpec};
 
-use crate::api_replies::CONTEST_LOST;
 use crate::owners_and_name_conflicts::owned_by;
 use crate::plan_types::Action;
+use crate::provision::revert_foreign_changes::CONTEST_LOST;
 use crate::ring::Node;
 use crate::spec_validation::Cluster;
 use crate::step::{Pass, Step, warn_once};

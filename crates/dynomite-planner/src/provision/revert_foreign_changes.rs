@@ -13,7 +13,6 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::{Resource, ResourceExt};
 use serde::Serialize;
 
-use crate::api_replies::CONTEST_LOST;
 use crate::owners_and_name_conflicts::obstacle;
 use crate::plan_types::{Action, Object, ObjectKind};
 use crate::provision::drift;
@@ -21,6 +20,9 @@ use crate::provision::drift::FieldDifference;
 use crate::spec_validation::Cluster;
 use crate::step::{Pass, Step, warn_once};
 use crate::wait_reasons::Wait;
+
+/// How often a field is changed back until it is left to the party that changes it.
+pub const CONTEST_LOST: u32 = 3;
 
 /// Applies an object unless what is there already says the same, or is not ours.
 pub(crate) fn ensure<T: Serialize + Resource>(
