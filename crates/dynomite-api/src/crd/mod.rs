@@ -12,11 +12,11 @@ mod backup_stores_and_proxy;
 mod condition;
 mod definition;
 mod dynomite_cluster;
+mod period_and_cron_formats;
 mod quantities;
 mod recovery;
 mod refresh;
 mod restore;
-mod schedule;
 mod schema;
 mod service;
 mod settings_spec;
@@ -37,13 +37,9 @@ pub use backup_spec::{
     BackupCompression, BackupEncryption, BackupRetention, BackupSchedule, BackupSpec, BackupVerify,
     BootstrapRestore, BootstrapSpec,
 };
-pub use backup_stores_and_proxy::AzureStore;
-pub use backup_stores_and_proxy::BackupStore;
-pub use backup_stores_and_proxy::GoogleStore;
-pub use backup_stores_and_proxy::LocalStore;
-pub use backup_stores_and_proxy::S3Identity;
-pub use backup_stores_and_proxy::S3Store;
-pub use backup_stores_and_proxy::StoreProxy;
+pub use backup_stores_and_proxy::{
+    AzureStore, BackupStore, GoogleStore, LocalStore, S3Identity, S3Store, StoreProxy,
+};
 pub use condition::{
     CONDITION_COMPLETED, CONDITION_FAILED, CONDITION_FINISHED, CONDITION_VERIFIED, ConditionType,
     condition, missing_finished, set_condition, set_outcome, set_verified,
@@ -53,6 +49,7 @@ pub use dynomite_cluster::{
     CompareSpec, ConsistencySpec, DynomiteCluster, DynomiteClusterSpec, EngineSpec, HealthSpec,
     PodSpec, RackSpec, RemoteDatacenter, StoreSpec, WarmUpSpec, WriteOrder,
 };
+pub use period_and_cron_formats::{cron_fields, period};
 pub use recovery::{Afterwards, RecoverySpec};
 pub use refresh::{RefreshSpec, RefreshStatus};
 pub use restore::{
@@ -60,7 +57,6 @@ pub use restore::{
     RestoreFileStatus, RestoreFrom, RestoreNodeStatus, RestorePhase, RestoreTokenStatus,
     SourceCluster,
 };
-pub use schedule::{cron_fields, period};
 pub use service::{ExternalTrafficPolicy, IpFamilyPolicy, ServiceSpec, ServiceType};
 pub use settings_spec::SettingsSpec;
 pub use status::{

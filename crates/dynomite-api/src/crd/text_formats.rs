@@ -6,7 +6,7 @@
 
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{JSON, JSONSchemaProps};
 
-use super::schedule::{CRON_PATTERN, PERIOD_RULE};
+use super::period_and_cron_formats::{CRON_PATTERN, PERIOD_RULE};
 use super::schema::{require, rule};
 use Check::{Cel, Keys, Pattern};
 

@@ -25,7 +25,6 @@ const SAME_MEANING: &[(&str, &str)] = &[
     ("refresh", "a scheduled restore from another ring"),
     ("report", "the node report"),
     ("restore", "loading a backup into a ring"),
-    ("schedule", "a cron schedule"),
     ("settings", "settings of engine or store"),
     ("snapshot", "the saved data of one store"),
     ("status", "the status of a `DynomiteCluster`"),
