@@ -171,7 +171,7 @@ mod tests {
     #[test]
     fn every_form_has_its_fields() {
         let all = paths(|_, path| path.starts_with(".spec."));
-        for end in text_formats::FORMS.iter().flat_map(|form| form.fields) {
+        for end in text_formats::forms().flat_map(|form| form.fields) {
             assert!(all.iter().any(|path| path.ends_with(end)), "{end}");
         }
     }

@@ -16,6 +16,7 @@ mod period_and_cron_formats;
 mod quantities;
 mod recovery;
 mod refresh;
+mod refused_remote_seeds;
 mod restore;
 mod schema;
 mod service;

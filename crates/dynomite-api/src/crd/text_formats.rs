@@ -7,6 +7,7 @@
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{JSON, JSONSchemaProps};
 
 use super::period_and_cron_formats::{CRON_PATTERN, PERIOD_RULE};
+use super::refused_remote_seeds::SEED_FORMS;
 use super::schema::{require, rule};
 use Check::{Cel, Keys, Pattern};
 
@@ -14,11 +15,11 @@ use Check::{Cel, Keys, Pattern};
 pub(super) struct Form {
     /// How the paths of the fields end.
     pub(super) fields: &'static [&'static str],
-    check: Check,
-    message: &'static str,
+    pub(super) check: Check,
+    pub(super) message: &'static str,
 }
 
-enum Check {
+pub(super) enum Check {
     /// The text matches this regular expression.
     Pattern(&'static str),
     /// Every key of the map matches this regular expression.
@@ -37,7 +38,7 @@ const IMAGE: &str = "^([A-Za-z0-9][-A-Za-z0-9.]*(:[0-9]+)?/|[[][0-9a-fA-F:]+[]](
     [a-z0-9]([-a-z0-9._]*[a-z0-9])?(/[a-z0-9]([-a-z0-9._]*[a-z0-9])?)*\
     (:[A-Za-z0-9_][-A-Za-z0-9_.]*)?(@[A-Za-z0-9+._-]+:[0-9a-fA-F]+)?$";
 
-pub(super) const FORMS: &[Form] = &[
+const FORMS: &[Form] = &[
     Form {
         fields: &[".spec.datacenter", ".remoteDatacenters[].name"],
         check: Pattern(DNS_LABEL),
@@ -102,39 +103,6 @@ pub(super) const FORMS: &[Form] = &[
         fields: &[".loadBalancerClass"],
         check: Pattern(LABEL_KEY),
         message: "loadBalancerClass is a name such as example.com/internal, without blanks and without a scheme",
-    },
-    // The API server prices a rule for 4096 seeds of full length: these expressions must stay short.
-    Form {
-        fields: &[".seeds[]"],
-        check: Pattern(r"^[^|\s/]+:\d+(:[^:|\s]+){2}:\d+$"),
-        message: "a seed is host:port:rack:datacenter:token, such as node.example:8101:dc2-a:dc2:1383429731, without blanks and without a scheme",
-    },
-    Form {
-        fields: &[".seeds[]"],
-        check: Cel(
-            r"!self.matches(r':\d+(:[^:]+){3}$') || [self.split(':')].all(p, double(p[size(p) - 4]) >= 1.0 && double(p[size(p) - 4]) <= 65535.0)",
-        ),
-        message: "a seed's port is a number from 1 to 65535, such as 8101 in node.example:8101:dc2-a:dc2:1383429731",
-    },
-    Form {
-        fields: &[".seeds[]"],
-        check: Cel(r"!self.matches(r':\d+$') || double(self.find(r'\d+$')) <= 4294967295.0"),
-        message: "a seed ends with the node's token, a number from 0 to 4294967295, such as 1383429731",
-    },
-    Form {
-        fields: &[".remoteDatacenters[]"],
-        check: Cel(
-            "!has(self.seeds) || self.seeds.all(s, [s.split(':')].all(p, size(p) < 5 || p[size(p) - 2] == self.name))",
-        ),
-        message: "a seed names another datacenter than its entry: in host:port:rack:datacenter:token write the entry's name, such as node.example:8101:dc2-a:dc2:1383429731 for dc2",
-    },
-    // Nodes behind a shared address have a port each, and 8102 may be among those ports.
-    Form {
-        fields: &[".seeds"],
-        check: Cel(
-            r"!self.exists(s, s.matches(':8102(:[^:]+){3}$')) || self.exists(s, !s.matches(':810[12]:')) || size(self) > 1 && self[0].find('^.*:810[12]:') != self[1].find('^.*:810[12]:') && self[0].find('^.*:810') == self[1].find('^.*:810')",
-        ),
-        message: "port 8102 is for clients, and peers connect to 8101: write host:8101:rack:datacenter:token",
     },
     Form {
         fields: &[".describe"],
@@ -300,6 +268,10 @@ pub(super) const FORMS: &[Form] = &[
     },
 ];
 
+pub(super) fn forms() -> impl Iterator<Item = &'static Form> {
+    FORMS.iter().chain(SEED_FORMS)
+}
+
 /// Adds the rules for the field of a spec at this path.
 pub(super) fn constrain(schema: &mut JSONSchemaProps, path: &str) {
     limit_size(schema, path);
@@ -309,7 +281,7 @@ pub(super) fn constrain(schema: &mut JSONSchemaProps, path: &str) {
         schema.format = None;
     }
     let applies = |form: &&Form| form.fields.iter().any(|end| path.ends_with(end));
-    for form in FORMS.iter().filter(applies) {
+    for form in forms().filter(applies) {
         let expression = match form.check {
             Pattern(pattern) => format!("self.matches(r'{pattern}')"),
             Keys(pattern) => format!("self.all(key, key.matches(r'{pattern}'))"),
