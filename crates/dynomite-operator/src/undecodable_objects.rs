@@ -1,5 +1,5 @@
 //! Decodes each watched object separately, so that one undecodable object does not stop
-//! the whole watch.
+//! the whole watch. It freezes only its own ring.
 //!
 //! The API server accepts values that this program cannot decode: a time out of range,
 //! or a value that only a newer operator writes.
@@ -36,6 +36,11 @@ pub struct Undecodable {
 }
 
 impl Undecodable {
+    /// Whether the cluster's plan depends on this object, so that no reconcile runs.
+    pub(crate) fn freezes(&self, cluster: &ClusterKey) -> bool {
+        !self.wish && self.cluster.as_ref() == Some(cluster)
+    }
+
     fn new(kind: &str, object: &Value, why: String) -> Self {
         let metadata = &object["metadata"];
         let text = |value: &Value| value.as_str().map(str::to_owned);

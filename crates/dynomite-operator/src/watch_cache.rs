@@ -250,7 +250,7 @@ impl<K: Resource<DynamicType = ()> + Clone> Index<K> {
     pub fn hides(&self, cluster: &ClusterKey) -> bool {
         let inner = self.read();
         let mut unread = inner.unread.values();
-        unread.any(|object| !object.wish && object.cluster.as_ref() == Some(cluster))
+        unread.any(|object| object.freezes(cluster))
     }
 
     /// Stores the result of a write, so that the next reconcile sees at least this
