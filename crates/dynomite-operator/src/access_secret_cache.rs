@@ -22,7 +22,7 @@ use tokio::time::Instant;
 use crate::apply::ApplyError;
 use crate::context::{Context, Memory, patch_parameters, post_parameters};
 use crate::inspect_certificates;
-use crate::issue_certificates::{self, KEY_CA, KEY_CERTIFICATE, KEY_PRIVATE};
+use crate::sign_certificates::{self, KEY_CA, KEY_CERTIFICATE, KEY_PRIVATE};
 
 /// How often the objects are read for a ring with a spec that names any.
 pub(crate) const IN_USE: Duration = Duration::from_mins(1);
@@ -217,7 +217,7 @@ async fn send(
             let secrets = memory.secrets.as_ref();
             let ca = secrets.and_then(|secrets| secrets.ca.as_ref().ok()?.as_ref());
             let ca = ca.ok_or(ApplyError::Outdated)?;
-            let entries = issue_certificates::new_server(&ca.secret, names, ctx.now())?;
+            let entries = sign_certificates::new_server(&ca.secret, names, ctx.now())?;
             let entries = entries.iter().map(|(key, bytes)| (key, bytes.0.as_slice()));
             secret_fields("Opaque", entries)
         }

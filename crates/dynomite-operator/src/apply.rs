@@ -50,7 +50,7 @@ pub enum ApplyError {
     #[error("{0}")]
     NoClient(String),
     #[error("{0}")]
-    Certificate(#[from] crate::issue_certificates::CertificateError),
+    Certificate(#[from] crate::sign_certificates::CertificateError),
     /// The node rejected its desired document, usually because it already holds another.
     /// Repeated rejections reach the status.
     #[error("{0}")]

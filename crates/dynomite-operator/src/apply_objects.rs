@@ -10,7 +10,7 @@ use tokio::time::Instant;
 
 use crate::apply::{ApplyError, at_once};
 use crate::context::{Context, Memory, Namespaced};
-use crate::look_up_names::{Holder, holder, watched};
+use crate::look_up_name_owners::{Holder, holder, watched};
 use crate::watch_cache::Index;
 
 /// The fields of our object that others have changed.

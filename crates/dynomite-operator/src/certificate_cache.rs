@@ -27,7 +27,7 @@ use crate::apply::ApplyError;
 use crate::context::{Context, Memory};
 use crate::node_client::NodeClient;
 use crate::write_certificate_secrets::own_labels;
-use crate::{inspect_certificates, issue_certificates};
+use crate::{inspect_certificates, sign_certificates};
 
 /// How often the Secrets are read again, to notice edits.
 const EDITED: Duration = Duration::from_hours(1);
@@ -57,7 +57,7 @@ impl CachedSecret {
         let facts = inspect_certificates::leaf_facts(&secret);
         // The operator never uses the key or the certificate again.
         if let Some(data) = &mut secret.data {
-            data.retain(|key, _| key == issue_certificates::KEY_CA);
+            data.retain(|key, _| key == sign_certificates::KEY_CA);
         }
         Self::new(secret, facts)
     }

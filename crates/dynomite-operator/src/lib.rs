@@ -14,10 +14,10 @@
 //! - One reconcile: [`reconcile`], [`context`], [`reconcile_backoff`], [`reconcile_interval`]
 //! - Watches: [`api_watches`], [`watch_cache`], [`undecodable_objects`], [`cache_compression`]
 //! - Reading: [`observe`], [`node_client`], [`node_poll_backoff`], [`node_taints_and_volumes`],
-//!   [`fetch_remote_descriptions`], [`look_up_names`]
+//!   [`fetch_remote_descriptions`], [`look_up_name_owners`]
 //! - Writing: [`apply`], [`apply_objects`], [`delete_objects`], [`evict_resize`]
 //! - The API server's answers: [`dry_run_pod`], [`api_errors`], [`reply_memory`]; the nodes': [`rejected_documents`]
-//! - Certificates: [`issue_certificates`], [`inspect_certificates`], [`certificate_cache`],
+//! - Certificates: [`sign_certificates`], [`inspect_certificates`], [`certificate_cache`],
 //!   [`write_certificate_secrets`], [`annotate_pods_after_renewal`]
 //! - Passwords, TLS for clients, the network policy: [`access_secret_cache`]
 //! - Backups and restores: [`dependents`], [`remove_orphan_finalizers`], [`backups_being_restored`],
@@ -44,11 +44,10 @@ pub mod fetch_remote_descriptions;
 pub mod flags;
 pub mod http;
 pub mod inspect_certificates;
-pub mod issue_certificates;
 pub mod leadership;
 pub mod lease;
 pub mod log_setup;
-pub mod look_up_names;
+pub mod look_up_name_owners;
 pub mod main_loop;
 pub mod metrics;
 pub mod node_client;
@@ -64,6 +63,7 @@ pub mod rejected_documents;
 pub mod remove_orphan_finalizers;
 pub mod reply_memory;
 pub mod run_errands;
+pub mod sign_certificates;
 pub mod status_events;
 pub mod undecodable_objects;
 pub mod watch_cache;

@@ -27,7 +27,7 @@ use tokio_rustls::TlsConnector;
 
 use crate::context::lock;
 use crate::inspect_certificates;
-use crate::issue_certificates::{self, KEY_CA, KEY_CERTIFICATE, KEY_PRIVATE};
+use crate::sign_certificates::{self, KEY_CA, KEY_CERTIFICATE, KEY_PRIVATE};
 
 /// How long a node may take for its report, dialling included.
 pub const REPORT_DEADLINE: Duration = Duration::from_secs(1);
@@ -113,14 +113,14 @@ impl NodeClient {
     /// Like [`Self::new`], for nodes on another port.
     pub fn with_port(ca: &Secret, port: u16) -> Result<Self, NodeError> {
         let unusable = |what: &str| NodeError::Certificate(format!("{what} is missing or damaged"));
-        let pem = |key: &str| issue_certificates::value(ca, key).ok_or_else(|| unusable(key));
+        let pem = |key: &str| sign_certificates::value(ca, key).ok_or_else(|| unusable(key));
         let mut roots = RootCertStore::empty();
         let (trusted, _) =
-            roots.add_parsable_certificates(issue_certificates::certificates(pem(KEY_CA)?));
+            roots.add_parsable_certificates(sign_certificates::certificates(pem(KEY_CA)?));
         if trusted == 0 {
             return Err(unusable(KEY_CA));
         }
-        let chain = issue_certificates::certificates(pem(KEY_CERTIFICATE)?);
+        let chain = sign_certificates::certificates(pem(KEY_CERTIFICATE)?);
         let key =
             PrivateKeyDer::from_pem_slice(pem(KEY_PRIVATE)?).map_err(|_| unusable(KEY_PRIVATE))?;
         let mut config = ClientConfig::builder_with_provider(Arc::clone(&PROVIDER))

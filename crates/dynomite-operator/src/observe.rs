@@ -22,7 +22,7 @@ use tokio::time::Instant;
 use crate::backup_credentials::{key_ids, look_at_stores};
 use crate::backups_being_restored::is_open;
 use crate::context::{Context, Memory};
-use crate::look_up_names::add_strangers;
+use crate::look_up_name_owners::add_strangers;
 use crate::node_client::{NodeClient, NodeError, Target};
 use crate::node_poll_backoff::Answer;
 use crate::node_taints_and_volumes::look_at_volumes;

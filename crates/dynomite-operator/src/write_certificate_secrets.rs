@@ -19,7 +19,7 @@ use crate::apply::ApplyError;
 use crate::certificate_cache::CachedSecret;
 use crate::context::{Context, Memory, post_parameters};
 use crate::inspect_certificates;
-use crate::issue_certificates::{self, KEY_CA, KEY_CERTIFICATE};
+use crate::sign_certificates::{self, KEY_CA, KEY_CERTIFICATE};
 
 /// Issues the wanted certificates. After a failed write the Secrets are read again,
 /// because another writer may have come first.
@@ -57,8 +57,8 @@ async fn issue(
         let trusted = [held_ca.as_ref(), held_node.as_ref()]
             .into_iter()
             .flatten()
-            .find_map(|held| issue_certificates::value(&held.secret, KEY_CA));
-        let data = issue_certificates::new_ca(&name, trusted, now)?;
+            .find_map(|held| sign_certificates::value(&held.secret, KEY_CA));
+        let data = sign_certificates::new_ca(&name, trusted, now)?;
         let secret = write(ctx, resource, &wanted.ca_secret, held_ca.as_ref(), data).await?;
         *held_ca = Some(CachedSecret::ca(secret));
     }
@@ -66,19 +66,19 @@ async fn issue(
         return Err(ApplyError::Outdated);
     };
     if inspect_certificates::renewal_is_due(
-        issue_certificates::value(&ca.secret, KEY_CERTIFICATE),
+        sign_certificates::value(&ca.secret, KEY_CERTIFICATE),
         now,
     ) {
-        let data = issue_certificates::renew_operator(&ca.secret, now)?;
+        let data = sign_certificates::renew_operator(&ca.secret, now)?;
         *ca = CachedSecret::ca(write(ctx, resource, &wanted.ca_secret, Some(&*ca), data).await?);
     }
     if wanted.new_node {
-        let data = issue_certificates::new_node(&ca.secret, &wanted.dns_names, now)?;
+        let data = sign_certificates::new_node(&ca.secret, &wanted.dns_names, now)?;
         let secret = write(ctx, resource, &wanted.node_secret, held_node.as_ref(), data).await?;
         *held_node = Some(CachedSecret::leaf(secret));
     }
     if wanted.new_admin {
-        let data = issue_certificates::new_admin(&ca.secret, now)?;
+        let data = sign_certificates::new_admin(&ca.secret, now)?;
         let name = &wanted.admin_secret;
         let secret = write(ctx, resource, name, held_admin.as_ref(), data).await?;
         *held_admin = Some(CachedSecret::leaf(secret));

@@ -1,4 +1,4 @@
-//! Issues the certificates of a ring: their validity, their names, and the CAs that stay trusted.
+//! Signs the certificates of a ring: their validity, their keys, and the CAs that stay trusted.
 //!
 //! ```text
 //! CA (10 years) --+-- operator's client certificate (CN dynomite-operator)
