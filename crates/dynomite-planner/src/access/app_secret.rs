@@ -7,8 +7,7 @@ use dynomite_api::contract::{Hidden, PORT_CLIENT};
 use dynomite_protocol::acl::DEFAULT_USER;
 
 use super::rotation_overlap::Binding;
-use super::source_objects::write;
-use super::{AccessSources, Content, SourceName};
+use super::source_objects::{AccessSources, Content, SourceName, write};
 use crate::owners_and_name_conflicts::name_taken;
 use crate::spec_validation::Cluster;
 use crate::step::Step;

@@ -10,13 +10,12 @@ use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use serde_json::Value;
 
-use crate::digest;
-use crate::objects;
 use crate::observed::Seen;
 use crate::owners_and_name_conflicts::is_ours;
 use crate::plan_types::{Action, AsSeen, ObjectKind};
 use crate::spec_validation::Cluster;
 use crate::step::Step;
+use crate::{digest, objects};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum SourceKind {

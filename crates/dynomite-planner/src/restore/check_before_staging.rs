@@ -7,7 +7,6 @@ use super::backup_or_restore_first::{BACKUP_RUNS, earlier_backup};
 use super::parts_to_load::{self, NoSource, Source, source};
 use super::token_state::TokenState;
 use super::{Phases, RestoreView, count, no_progress_limits};
-use crate::backup;
 use crate::step::Step;
 
 pub(super) fn check(

@@ -119,7 +119,6 @@ fn stands_by(report: &NodeReport) -> bool {
     engine.is_none_or(|engine| engine.state == EngineState::Standby)
 }
 
-/// Whether a node is held in this phase.
 pub(super) fn stays_out(
     view: &RestoreView<'_>,
     status: &DynomiteRestoreStatus,

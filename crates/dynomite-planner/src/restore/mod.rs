@@ -58,6 +58,7 @@ use token_state::{Stateful, TokenState};
 
 pub(crate) use abort_by_person::abort;
 pub(crate) use annotation::on_annotation;
+pub(crate) use backup_or_restore_first::{goes_before, waits_for_backup};
 pub(crate) use bootstrap_restore::first;
 pub(crate) use no_progress_limits::waits_for_person;
 pub(crate) use node_orders::{Terms, left_held, terms};
@@ -66,8 +67,6 @@ pub(crate) use phases::{Phases, phase};
 pub(crate) use refresh::{check_refresh, refresh, refresh_status};
 pub(crate) use restore_queue::{active, in_the_way, queued};
 pub(crate) use ring_deleted_or_recreated::{close, left_behind};
-
-pub(crate) use backup_or_restore_first::{goes_before, waits_for_backup};
 pub(crate) use run_once::{done_before, end_mark, is_new, uid};
 
 /// The reason of a restore if no node has a token's data any more.

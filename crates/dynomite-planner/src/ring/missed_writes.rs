@@ -14,10 +14,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use dynomite_api::Token;
 use dynomite_api::contract::{NodeReport, ProofKind, Received, Source};
 
-use super::reference_after_partition::reference;
 use crate::pod_status::may_run;
 use crate::ring::Node;
 use crate::ring::behind_in_one_order::{self, Judged, Standing};
+use crate::ring::reference_after_partition::reference;
 
 /// How long a coordinator must have been silent before what it sent last counts
 /// as all it ever sent: an engine that restarts connects again in that time.
