@@ -168,7 +168,7 @@ impl Engine {
         may
     }
 
-    /// Closes the session whose bytes have just taken all incomplete requests beyond their limit.
+    /// Closes this session if its last bytes took the sum of incomplete requests beyond the limit.
     pub(crate) fn limit_incomplete_requests(&mut self, id: SessionId) {
         if self.partial_bytes > MAX_PARTIAL_BYTES {
             self.abort(id);

@@ -1,4 +1,5 @@
 //! Routes a request: answers it at once, or splits it into parts and picks their nodes.
+//! Also holds the setters of the consistency levels.
 
 use bytes::Bytes;
 use dynomite_protocol::consistency::Consistency;

@@ -1,6 +1,7 @@
 //! The commands that a ring refuses, and why; also unknown commands, and wrong numbers of arguments.
 //!
-//! A command with subcommands lists the allowed ones in `table.rs`; all others are refused.
+//! A command with subcommands names the allowed ones in `table.rs`, `ACL` in `users/acl_command.rs`.
+//! All others are refused.
 //!
 //! Other files decide these refusals:
 //!

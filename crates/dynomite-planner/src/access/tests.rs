@@ -108,7 +108,7 @@ impl FakeCluster {
         }
     }
 
-    fn start_open_or_closed(&self) -> Vec<NodeAccess> {
+    fn node_access(&self) -> Vec<NodeAccess> {
         let documents = self.lives.values().filter_map(|life| life.desired.as_ref());
         documents
             .map(|it| it.access.clone().unwrap_or_default())
@@ -116,14 +116,14 @@ impl FakeCluster {
     }
 
     fn admits(&self, application: &Application) -> bool {
-        self.start_open_or_closed()
+        self.node_access()
             .iter()
             .all(|node| application.connects_to(node))
     }
 
     fn refuses(&self, application: &Application) -> bool {
         !self
-            .start_open_or_closed()
+            .node_access()
             .iter()
             .any(|node| application.connects_to(node))
     }
@@ -208,7 +208,7 @@ fn foreign_secrets_are_not_used_and_the_overlap_begins_when_applications_are_tol
     world.finish();
     assert!(
         world
-            .start_open_or_closed()
+            .node_access()
             .iter()
             .all(|node| node.clients.is_none())
     );
@@ -234,14 +234,14 @@ fn a_new_ring_is_never_open() {
         assert!(world.refuses(&Application::default()));
         assert!(
             world
-                .start_open_or_closed()
+                .node_access()
                 .iter()
                 .all(|node| node.peer_tls_required)
         );
     }
     let uri = "rediss://default:p%40ss%2Fword%20%C3%BC@ring.data.svc.cluster.local:8102";
     assert_eq!(world.binding("uri").unwrap(), uri);
-    assert!(world.start_open_or_closed().len() == 3 && world.admits(&world.application()));
+    assert!(world.node_access().len() == 3 && world.admits(&world.application()));
     assert!(world.said(ConditionType::Closed).starts_with("True"));
 }
 
@@ -285,7 +285,7 @@ fn a_ring_closes_rotates_and_opens_without_a_failure_or_a_restart() {
     world.finish();
     assert!(
         world
-            .start_open_or_closed()
+            .node_access()
             .iter()
             .all(|node| *node == NodeAccess::default())
     );
@@ -304,7 +304,7 @@ fn applications_learn_nothing_that_a_serving_node_does_not_accept() {
     assert!(world.reasons().contains(&"AccessChanging"));
     assert!(
         !world
-            .start_open_or_closed()
+            .node_access()
             .iter()
             .any(|node| node.peer_tls_required)
     );
@@ -364,7 +364,7 @@ fn peers_must_speak_tls_only_once_all_do() {
     }
     assert!(
         !world
-            .start_open_or_closed()
+            .node_access()
             .iter()
             .any(|node| node.peer_tls_required)
     );
@@ -381,7 +381,7 @@ fn peers_must_speak_tls_only_once_all_do() {
     world.finish();
     assert!(
         world
-            .start_open_or_closed()
+            .node_access()
             .iter()
             .all(|node| node.peer_tls_required)
     );
@@ -394,7 +394,7 @@ fn netflixs_engine_gets_its_key_and_is_asked_for_nothing_else() {
     world.ask_for(&json!({"tls": {"clients": "disabled", "peers": "optional", "netflix": {"keySecret": "shared"}}}));
     world.settle();
     let keys = world
-        .start_open_or_closed()
+        .node_access()
         .into_iter()
         .filter_map(|node| node.netflix);
     assert_eq!(
@@ -498,7 +498,7 @@ fn bad_input_names_its_field_and_changes_nothing_even_for_a_new_pod() {
             stalled.starts_with("True AccessInvalid") && stalled.contains(said),
             "{stalled}"
         );
-        assert_eq!(world.start_open_or_closed(), good.start_open_or_closed());
+        assert_eq!(world.node_access(), good.node_access());
         assert_eq!(world.application(), good.application());
     }
 }
@@ -508,7 +508,7 @@ fn a_further_user_keeps_a_changed_password_for_the_overlap_and_goes_at_once() {
     let mut world = with_own_secrets();
     let all = |world: &FakeCluster, password| {
         world
-            .start_open_or_closed()
+            .node_access()
             .iter()
             .all(|node| logs_in(node, "shop", Some(password)))
     };
@@ -601,10 +601,10 @@ fn an_issued_certificate_has_every_name_and_is_renewed() {
     let wanted = "ring ring.data ring.data.svc ring.data.svc.cluster.local ring-b.data.svc.cluster.local \
         *.ring-nodes.data.svc.cluster.local cache.example.com 2001:db8::7 localhost";
     assert!(wanted.split(' ').all(|it| names(&world).contains(it)));
-    let (before, application) = (world.start_open_or_closed(), world.application());
+    let (before, application) = (world.node_access(), world.application());
     world.now += jiff::SignedDuration::from_hours(24 * 250);
     world.finish();
-    assert_ne!(world.start_open_or_closed(), before);
+    assert_ne!(world.node_access(), before);
     assert_eq!(world.application(), application);
 }
 
@@ -754,7 +754,7 @@ fn the_password_stays_until_the_client_certificates_that_replace_it_can_be_check
             tls.is_some_and(|tls| tls.certificate_required)
         };
         let is_closed = |node| needs_certificate(node) || !stranger.connects_to(node);
-        assert!(world.start_open_or_closed().iter().all(is_closed));
+        assert!(world.node_access().iter().all(is_closed));
     }
     assert_eq!(world.binding("password"), None);
 }
