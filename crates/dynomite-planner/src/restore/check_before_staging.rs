@@ -2,12 +2,43 @@
 
 use dynomite_api::crd::{DynomiteRestore, DynomiteRestoreStatus, RestorePhase, RestoreTokenStatus};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use kube::ResourceExt;
 
 use super::backup_or_restore_first::{BACKUP_RUNS, earlier_backup};
+use super::has_finalizer;
 use super::parts_to_load::{self, NoSource, Source, source};
+use super::run_once::{is_marked, uid};
 use super::token_state::TokenState;
 use super::{Phases, RestoreView, count, no_progress_limits};
+use crate::plan_types::Action;
 use crate::step::Step;
+
+/// Enters this phase once the restore has its finalizer and its mark.
+pub(super) fn begin(
+    view: &RestoreView<'_>,
+    restore: &DynomiteRestore,
+    status: &mut DynomiteRestoreStatus,
+    step: &mut Step,
+) {
+    if !has_finalizer(restore) || !is_marked(restore) {
+        let set = Action::SetRestoreFinalizer {
+            name: restore.name_any(),
+            uid: uid(restore).to_owned(),
+            present: true,
+            mark: Some(uid(restore).to_owned()),
+        };
+        let why = "a ring must not lose its restore half-way, nor do it twice";
+        step.act(set, why);
+        return;
+    }
+    if view.cluster.deleting {
+        let message = "the cluster is being deleted";
+        return status.end(RestorePhase::Failed, "ClusterDeleted", message, view.now);
+    }
+    status.cluster_uid.clone_from(&view.cluster.id.uid);
+    status.started_at = Some(Time(view.now));
+    status.set_phase(RestorePhase::Checking, "", "", view.now);
+}
 
 pub(super) fn check(
     view: &RestoreView<'_>,

@@ -47,8 +47,8 @@ use jiff::Timestamp;
 use kube::ResourceExt;
 
 use self::abort_by_person::{AbortEffect, abort_effect};
+use self::check_before_staging::begin;
 use self::check_before_staging::check;
-use self::run_once::begin;
 use crate::errands::Carrier;
 use crate::observed::Observed;
 use crate::ring::{Node, Ring};

@@ -13,16 +13,12 @@
 use dynomite_api::annotations::ANNOTATION_BEGUN;
 use dynomite_api::crd::{DynomiteRestore, DynomiteRestoreStatus, RestorePhase};
 use jiff::Timestamp;
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::ResourceExt;
 
 use super::phases::{Phases, phase};
-use super::{RestoreView, has_finalizer};
 use crate::observed::Observed;
-use crate::plan_types::Action;
 use crate::recreated_ring;
 use crate::spec_validation::Cluster;
-use crate::step::Step;
 
 pub(crate) fn uid(restore: &DynomiteRestore) -> &str {
     restore.metadata.uid.as_deref().unwrap_or_default()
@@ -102,30 +98,4 @@ pub(crate) fn is_new(restore: &DynomiteRestore) -> bool {
     phase(restore) == RestorePhase::Pending
         && restore.metadata.deletion_timestamp.is_none()
         && !is_copy(restore)
-}
-
-pub(super) fn begin(
-    view: &RestoreView<'_>,
-    restore: &DynomiteRestore,
-    status: &mut DynomiteRestoreStatus,
-    step: &mut Step,
-) {
-    if !has_finalizer(restore) || !is_marked(restore) {
-        let set = Action::SetRestoreFinalizer {
-            name: restore.name_any(),
-            uid: uid(restore).to_owned(),
-            present: true,
-            mark: Some(uid(restore).to_owned()),
-        };
-        let why = "a ring must not lose its restore half-way, nor do it twice";
-        step.act(set, why);
-        return;
-    }
-    if view.cluster.deleting {
-        let message = "the cluster is being deleted";
-        return status.end(RestorePhase::Failed, "ClusterDeleted", message, view.now);
-    }
-    status.cluster_uid.clone_from(&view.cluster.id.uid);
-    status.started_at = Some(Time(view.now));
-    status.set_phase(RestorePhase::Checking, "", "", view.now);
 }
