@@ -7,7 +7,7 @@
 //!   bytes or requests that wait on a link     clients    peers that connected to us
 //!   the store's, much                         wait       wait
 //!   a peer's of this datacenter, much         wait       go on: their writes must not wait for ours
-//!   one that does not move any more           go on: it is a matter of timeouts
+//!   a queue that has stopped moving           go on: it is a matter of timeouts
 //! ```
 //!
 //! Incomplete requests are limited too: above a total size, only one client at a time may continue.

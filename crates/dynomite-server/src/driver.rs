@@ -374,7 +374,7 @@ impl Driver {
                 if matches!(owner, Conn::Session(_)) {
                     self.doors.complain(Port::Peers, &peer, &why);
                 } else {
-                    tracing::warn!(peer, "{why}");
+                    tracing::warn!(peer, why, "a link to a peer is closed");
                 }
             }
             _ => tracing::debug!(%error, "a connection broke"),

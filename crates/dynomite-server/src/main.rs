@@ -97,7 +97,7 @@ fn run(flags: &Flags) -> anyhow::Result<()> {
     let access = source.first()?;
     logging::init(flags)?;
     for remark in &config.remarks {
-        tracing::warn!("{remark}");
+        tracing::warn!("configuration file: {remark}");
     }
     if let Some(path) = &flags.pid_file {
         std::fs::write(path, format!("{}\n", std::process::id()))

@@ -1,4 +1,6 @@
 //! The custom resources people write: `DynomiteCluster`, `DynomiteBackup`, `DynomiteRestore`.
+//!
+//! Begin with `dynomite_cluster`, `backup` and `restore`. The other files hold their parts and formats.
 
 // `kubectl explain` prints these comments, and backticks would be noise there.
 #![allow(clippy::doc_markdown)]

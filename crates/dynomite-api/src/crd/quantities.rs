@@ -54,12 +54,12 @@ fn request_fits(resource: &str) -> String {
 }
 
 /// A valid quantity that is surely a mistake, such as 512m of memory, which is half a byte.
-struct Slip<'a> {
+struct Typo<'a> {
     /// The amount's path below the schema that has the rule.
     path: &'a [&'a str],
     /// The amount's name in the message.
     name: &'a str,
-    /// A CEL expression: whether the quantity `q` is a slip.
+    /// A CEL expression: whether the quantity `q` is a typo.
     applies: &'a str,
     /// A CEL expression: whether a ring runs with `q` all the same.
     runs: &'a str,
@@ -69,8 +69,8 @@ struct Slip<'a> {
     unit: &'a str,
 }
 
-impl Slip<'_> {
-    /// Refuses a change to the slip. An object that has the slip may keep it. A new object may have
+impl Typo<'_> {
+    /// Refuses a change to the typo. An object that has the typo may keep it. A new object may have
     /// it if the ring runs, because manifests that work must be accepted in a new cluster too.
     fn rule(&self) -> ValidationRule {
         let Self {
@@ -120,7 +120,7 @@ const ZERO: &str = "q.compareTo(quantity('0')) == 0";
 const POSITIVE: &str = "q.isGreaterThan(quantity('0'))";
 
 fn storage_slip() -> ValidationRule {
-    let slip = Slip {
+    let typo = Typo {
         path: &["size"],
         name: "storage.size",
         applies: TINY,
@@ -129,11 +129,11 @@ fn storage_slip() -> ValidationRule {
         remark: ", on which no data fits",
         unit: "Gi",
     };
-    slip.rule()
+    typo.rule()
 }
 
 fn refuse_resource_slips(schema: &mut JSONSchemaProps, field: &str) {
-    let memory_limit = Slip {
+    let memory_limit = Typo {
         path: &[field, "limits", "memory"],
         name: "limits.memory",
         applies: TINY,
@@ -142,14 +142,14 @@ fn refuse_resource_slips(schema: &mut JSONSchemaProps, field: &str) {
         remark: ", less than any program needs",
         unit: "Mi",
     };
-    let memory_request = Slip {
+    let memory_request = Typo {
         path: &[field, "requests", "memory"],
         name: "requests.memory",
         applies: &format!("{TINY} && !({ZERO})"),
         runs: POSITIVE,
         ..memory_limit
     };
-    let cpu_request = Slip {
+    let cpu_request = Typo {
         path: &[field, "requests", "cpu"],
         name: "requests.cpu",
         applies: "!q.isLessThan(quantity('1k'))",
@@ -157,14 +157,14 @@ fn refuse_resource_slips(schema: &mut JSONSchemaProps, field: &str) {
         remark: " processors",
         unit: "m",
     };
-    let cpu_limit = Slip {
+    let cpu_limit = Typo {
         path: &[field, "limits", "cpu"],
         name: "limits.cpu",
         // Without a request, Kubernetes requests the limit.
         runs: &format!("has(self.{field}.requests) && has(self.{field}.requests.cpu)"),
         ..cpu_request
     };
-    for slip in [memory_limit, memory_request, cpu_request, cpu_limit] {
-        require(schema, slip.rule());
+    for typo in [memory_limit, memory_request, cpu_request, cpu_limit] {
+        require(schema, typo.rule());
     }
 }

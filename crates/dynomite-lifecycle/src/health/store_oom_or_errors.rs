@@ -1,4 +1,4 @@
-//! What an error of the store means: full memory, a failed save, or a broken store.
+//! The meaning of a store's error: full memory, a failed save, or a broken store.
 
 use std::time::Duration;
 

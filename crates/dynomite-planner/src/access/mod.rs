@@ -10,7 +10,7 @@
 //! Nodes and applications get only the values in the record, and this step advances the record.
 //! `require_peer_tls` decides when peers without TLS are refused. `network_policy` is a step of its
 //! own, and `source_objects` has the actions of both steps. `access_not_enforced` finds the nodes
-//! that do not follow the record.
+//! that do not follow the record, and `certificate_host_names` has the names that clients check.
 
 mod access_not_enforced;
 mod app_secret;

@@ -47,7 +47,7 @@ impl Goal {
 pub(super) struct UserLine {
     /// Its line of an `aclfile`, with hashes for passwords.
     pub(super) line: Hidden,
-    /// Those hashes.
+    /// The hashes of the user's passwords.
     pub(super) hashes: Vec<Hidden>,
 }
 

@@ -13,6 +13,9 @@
 //!
 //! Progress lives only in the status and in the reports. An order goes out after the status has its
 //! attempt, so a restarted or a second operator gives the same order.
+//!
+//! Read a backup's life in this order: `backup_annotation` or `schedule`, `begin_or_stay_pending`,
+//! `choose_node_and_retry`, `finish_and_delete`, then `verify` and `retention_errand`.
 
 pub(crate) mod backup_annotation;
 mod begin_or_stay_pending;

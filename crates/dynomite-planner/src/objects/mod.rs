@@ -1,4 +1,6 @@
 //! The objects of a cluster as the operator wants them: only the fields it owns.
+//!
+//! Begin with `statefulset`, `pod` and `services`. Each other file builds one object or one part.
 
 mod affinity_and_tolerations;
 mod disruption_budgets;

@@ -83,12 +83,12 @@ pub(crate) fn distrust(pass: &Pass<'_>, node: &Node<'_>, report: &NodeReport) ->
 /// Whether it is the turn of a node that is behind. Among the racks that can be spared, the first
 /// by name goes first, with at most `maxParallel` nodes at once.
 fn verdict(pass: &Pass<'_>, node: &Node<'_>) -> Result<(), LeaveRefusal> {
-    may_renew(pass, node)?;
+    is_spared_and_compared(pass, node)?;
     let place = |node: &Node<'_>| (node.rack.name.clone(), node.ordinal);
     let goes_first = |other: &Node<'_>| {
         place(other) < place(node)
             && pass.ring.levels.behind(&other.name).is_some()
-            && may_renew(pass, other).is_ok()
+            && is_spared_and_compared(pass, other).is_ok()
     };
     let refused = |other: &Node<'_>| {
         Err(LeaveRefusal::OtherBehind {
@@ -123,7 +123,7 @@ fn verdict(pass: &Pass<'_>, node: &Node<'_>) -> Result<(), LeaveRefusal> {
 }
 
 /// Whether a node can be spared, and no comparison has to come first.
-fn may_renew(pass: &Pass<'_>, node: &Node<'_>) -> Result<(), LeaveRefusal> {
+fn is_spared_and_compared(pass: &Pass<'_>, node: &Node<'_>) -> Result<(), LeaveRefusal> {
     safety::may_renew(pass.cluster, pass.ring, node)?;
     if pass.compared.goes_first(node.token) {
         return Err(LeaveRefusal::ComparedFirst);

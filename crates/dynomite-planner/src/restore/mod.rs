@@ -10,6 +10,10 @@
 //! The status is written before nodes act on it, so a restarted operator gives the same orders.
 //! `old_or_new_data` says which nodes have old and which have new data. After the commit, nodes with old data
 //! copy the restored nodes. A roll-back is the reverse.
+//!
+//! Read the phases in this order: `restore_queue`, `check_before_staging`, `choose_node_and_stage`,
+//! `hold_ring_or_fail`, `commit_or_roll_back`, then `copy_after_commit` or `follow_roll_back`.
+//! `node_orders` turns the status into orders. Each other file holds one rule, or one way to ask.
 
 mod abort_by_person;
 pub(crate) mod annotation;

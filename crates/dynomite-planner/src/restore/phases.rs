@@ -1,4 +1,4 @@
-//! Moves the status of a restore from phase to phase.
+//! Reads and sets the phase in a restore's status. `advance` in `mod.rs` chooses the next phase.
 
 use dynomite_api::crd::{DynomiteRestore, DynomiteRestoreStatus, RestorePhase, set_outcome};
 use jiff::Timestamp;

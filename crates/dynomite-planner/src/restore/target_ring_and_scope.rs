@@ -15,7 +15,7 @@ use super::parts_to_load::NoSource;
 use crate::ring::Node;
 use crate::{hash_tag, quantity};
 
-/// A smaller volume size is a typing slip, and works only where the provisioner ignores sizes.
+/// A smaller volume size is a typo, and works only where the provisioner ignores sizes.
 const VOLUME_MIN: u64 = 1 << 20;
 
 /// The properties of the ring that the data must fit.

@@ -1,9 +1,10 @@
 //! Finds nodes that missed writes, by the numbered writes that the replicas of a token have received.
 //!
 //! ```text
-//! gap of a coordinator, or the rest of one that is gone for good -> behind: it is renewed
-//! the rest of a coordinator that lives, and cannot be heard      -> cut off: the partition lasts
-//! writes that no replica has                                     -> ignored
+//! a node lacks writes in the middle of a coordinator's numbers -> behind: the node is renewed
+//! it lacks the last writes of a coordinator that has ended     -> behind
+//! it lacks the last writes of a coordinator that still runs    -> cut off: the partition lasts
+//! it lacks writes that no replica has                          -> ignored
 //! ```
 //!
 //! Only proven nodes are compared. A missing fact never makes a node count as behind, because the
@@ -25,7 +26,7 @@ const SILENT_SECONDS: u64 = 5;
 /// How far the reported ages of a proof and of a connection may differ.
 const SLACK_SECONDS: u64 = 2;
 
-/// How the nodes of a ring stand to their replicas; nodes that lack nothing are left out.
+/// The nodes of a ring that lack writes of their replicas, or may lack some.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Levels {
     behind: BTreeMap<String, Behind>,

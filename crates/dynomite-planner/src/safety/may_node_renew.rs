@@ -7,7 +7,7 @@ use crate::spec_validation::Cluster;
 
 /// Whether a node that missed writes may leave the endpoints now to copy them.
 ///
-/// The node serves stale data, so the rule is weaker than [`may_leave`]. A stopped node of another
+/// The node serves stale data, so the rule is weaker than `may_leave`. A stopped node of another
 /// token does not block it; a node of another rack that copies or terminates does. Nodes of one
 /// rack are renewed together, because each token loses only one replica.
 ///

@@ -1,10 +1,11 @@
 //! Whether the ring can spare a node: `may_node_leave` and `may_node_renew` decide it.
 //!
-//! `may_roll_pod` and `may_replace_node` apply this. No other module answers it.
-//! `one_rack_data_loss` has the rules for a node without replicas.
+//! `may_roll_pod` and `may_replace_node` apply this. No other module permits it.
+//! `one_rack_data_loss` has the rules for a node without replicas, and `leave_refusal` the messages.
 //!
 //! Two checks in `roll/` can delay a deletion that is allowed here: the next pod
-//! must pass its trial, and the disruption budgets must allow the eviction.
+//! must pass its trial, and the disruption budgets must allow the eviction. `repair/` can delay a
+//! renewal until it is that node's turn.
 
 mod leave_refusal;
 mod may_node_leave;

@@ -29,7 +29,7 @@ const ANNOTATIONS: [(&str, &str); 8] = [
 /// How many characters of a wrong value a message repeats.
 const SHOWN: usize = 80;
 
-/// A notice for each slip in the resource and on the pods of its ring.
+/// A notice for each typo in the resource and on the pods of its ring.
 pub(super) fn notices(cluster: &Cluster, ring: &Ring<'_>) -> Vec<Notice> {
     let left_out = cluster.left_out.iter().map(|Violation { field, message }| {
         format!("{field}: {message}. The ring runs without this field until you correct it")
@@ -61,7 +61,7 @@ fn wrong_key(key: &str, kind: &str, object: &str) -> Option<String> {
     })
 }
 
-/// An approval that names no image. The image of an earlier upgrade is no slip.
+/// An approval that names no image. The image of an earlier upgrade is no typo.
 fn wrong_approval(cluster: &Cluster) -> Option<String> {
     let value = cluster.approved_image.as_ref()?;
     let image = &cluster.defaults.sidecar_image;
@@ -78,7 +78,7 @@ fn wrong_approval(cluster: &Cluster) -> Option<String> {
 fn on_pod(cluster: &Cluster, node: &Node<'_>) -> Vec<String> {
     let (name, uid, namespace) = (&node.name, node.pod_uid(), &cluster.id.namespace);
     let annotations = node.pod.and_then(|pod| pod.metadata.annotations.as_ref());
-    let slip = |(key, value): (&String, &String)| {
+    let typo = |(key, value): (&String, &String)| {
         let (named, more) = match key.as_str() {
             ANNOTATION_ACCEPT_LOSS => (value.as_str(), ""),
             ANNOTATION_REPLACE => (
@@ -94,7 +94,7 @@ fn on_pod(cluster: &Cluster, node: &Node<'_>) -> Vec<String> {
             )
         })
     };
-    annotations.into_iter().flatten().filter_map(slip).collect()
+    annotations.into_iter().flatten().filter_map(typo).collect()
 }
 
 fn shown(value: &str) -> String {

@@ -5,7 +5,8 @@
 //! delete a pod (`replace`, `dead_container`, `retire_racks`, `resize`, `roll`) come last, yield to earlier
 //! changes of a `StatefulSet`, and do one thing in a pass. Backups begin when nothing
 //! is being deleted, and comparisons (`compare_orders`) when no backup runs. A step that finds the state
-//! unsafe, such as contradicting tokens, stops the pass.
+//! unsafe, such as contradicting tokens, stops the pass. While a restore runs, some steps wait:
+//! see `paused_or_restoring`.
 
 mod backup;
 mod blocked_backups_and_restores;
@@ -122,7 +123,7 @@ fn record(plan: &mut Plan, step: StepName, decided: Step) {
     plan.wake_at = plan.wake_at.into_iter().chain(decided.wake_at).min();
 }
 
-/// Answers the calls that wait, and names each slip.
+/// Answers the calls that wait, and names each typo.
 pub(super) fn answer(pass: &Pass<'_>) -> Step {
     let mut step = Step::default();
     rest_calls::answer(pass.cluster, pass.observed, pass.ring, &mut step);

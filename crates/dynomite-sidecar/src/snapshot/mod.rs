@@ -3,6 +3,7 @@
 //!
 //! - [`start_or_cancel_jobs`] follows the orders in the desired document.
 //! - [`fork_and_upload`] uploads a snapshot: store, verify, compress, encrypt, bucket.
+//!   [`psync`] or [`bgsave`] gets it from the store, and [`when_upload_is_orphaned`] cleans up.
 //! - [`wait_while_store_busy`] and [`wait_for_replica_writes`] decide when it begins.
 //! - [`missing_or_rotated_secrets`] decides what a missing or refused secret means.
 //! - [`staging`] downloads a backup: bucket, decrypt, verify, filter, file or store.
@@ -10,6 +11,7 @@
 //! - [`volume_room`] decides whether the volume has room for these files.
 //! - [`bucket_requests`] answers `POST /v1/bucket`: list, get, put, delete, inspect.
 //! - [`verify_by_test_load`] verifies a backup: stage, load, compare.
+//! - [`failure_reasons`], [`file_writer`] and [`inspect_file_head`] serve these jobs.
 //!
 //! The [`SnapshotService`] has its own threads, because hashing and compression block for milliseconds and
 //! health is checked every few milliseconds. With two threads, verification does not wait for

@@ -187,7 +187,7 @@ fn file_of_any_store_is_shared_out() {
         assert!(node.keep.is_some());
     }
     // Even one node filters it: its keys may lie in any order, but none is anybody else's.
-    // Those of several stores, each of which has keys of every token.
+    // The files of several stores, each of which has keys of every token.
     let plan = fits_files(&[file(None), file(None)], &wish(&[0, HALF])).expect("fits");
     assert!(
         plan.nodes

@@ -284,7 +284,7 @@ fn a_restore_heeds_the_bandwidth_limit() {
 
 #[test]
 fn a_backup_that_is_larger_than_the_volume_is_refused() {
-    // A size below 1Mi is a typing slip, which some provisioners ignore.
+    // A size below 1Mi is a typo, which some provisioners ignore.
     for (size, end) in [
         ("1Gi", RestorePhase::Failed),
         ("10Gi", RestorePhase::Staging),
