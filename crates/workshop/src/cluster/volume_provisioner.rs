@@ -28,9 +28,6 @@ const PROVISIONED_BY: &str = "pv.kubernetes.io/provisioned-by";
 const SELECTED_NODE: &str = "volume.kubernetes.io/selected-node";
 /// The delay before a failed operation is retried or a watch is restarted.
 const RETRY: Duration = Duration::from_millis(500);
-/// Each watch begins with all objects. Short watches so make up for an event that was missed, or
-/// that a stalled connection holds back: the scheduler would wait ten minutes for the volume.
-const WATCH_SECONDS: u32 = 15;
 
 /// Follows claims and volumes for as long as the cluster lives.
 pub(super) fn run(layout: &Layout) -> Result<()> {
@@ -231,21 +228,22 @@ impl Api {
     }
 
     fn watch_once(&self, objects: &str, changes: &Sender<Value>) -> Result<()> {
+        // Version 0 begins with the server's cache as it is. Without a version the server waits for
+        // etcd to confirm the cache, which etcd 3.4 cannot do: the watch fails until a change comes.
         let mut child = self
-            .curl(&format!(
-                "/api/v1/{objects}?watch=true&timeoutSeconds={WATCH_SECONDS}"
-            ))
-            .args(["--fail", "--no-buffer", "--http1.1"])
-            .args(["--max-time", &(WATCH_SECONDS + 5).to_string()])
+            .curl(&format!("/api/v1/{objects}?watch=true&resourceVersion=0"))
+            .args(["--fail", "--no-buffer"])
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
             .spawn()
             .context("starting curl")?;
         let lines = BufReader::new(child.stdout.take().context("curl's output")?).lines();
-        // The time limit may cut the last line short.
-        for event in lines.map_while(|line| serde_json::from_str::<Value>(&line.ok()?).ok()) {
+        for line in lines {
+            let event: Value = serde_json::from_str(&line?)?;
             if event["type"] == "ADDED" || event["type"] == "MODIFIED" {
                 changes.send(event["object"].clone())?;
+            } else if event["type"] == "ERROR" {
+                eprintln!("watching {objects}: {}", text(&event, "/object/message"));
             }
         }
         child.wait()?;
