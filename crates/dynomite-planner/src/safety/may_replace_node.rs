@@ -1,7 +1,7 @@
 //! Decides whether a node may be replaced, and whether a pod with a dead container may be deleted.
 
 use super::may_node_leave::no_peer_copies;
-use super::one_rack_data_loss::changes_persistence;
+use super::one_rack_data_loss::survives_restart;
 use super::{LeaveRefusal, may_leave};
 use crate::ring::{Node, Ring};
 use crate::spec_validation::Cluster;
@@ -81,7 +81,7 @@ pub(crate) fn risk_of_reviving(
         return Some("the node was told to stay out of service, and a new pod would serve");
     }
     let safe = if cluster.persistent() {
-        cluster.racks.len() > 1 || !changes_persistence(cluster, node)
+        cluster.racks.len() > 1 || survives_restart(cluster, node).is_ok()
     } else {
         // A dead store has nothing in memory any more.
         let mut others = ring

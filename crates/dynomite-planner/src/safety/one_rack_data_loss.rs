@@ -17,7 +17,7 @@ pub(super) fn survives_restart(cluster: &Cluster, node: &Node<'_>) -> Result<(),
 }
 
 /// Whether the store would restart with another persistence, and so ignore its present files.
-pub(super) fn changes_persistence(cluster: &Cluster, node: &Node<'_>) -> bool {
+fn changes_persistence(cluster: &Cluster, node: &Node<'_>) -> bool {
     let made_with = node.pod_annotation(ANNOTATION_PERSISTENCE);
     if made_with.is_some_and(|made_with| made_with != cluster.store.persistence.name()) {
         return true;
