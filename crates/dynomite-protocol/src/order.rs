@@ -115,10 +115,24 @@ pub struct OrderFacts {
     pub majority: bool,
     /// Whether the replica counts for a majority. After a restart the others must admit it first.
     pub admitted: bool,
+    /// Whether the replica has lacked a majority for so long that it fails `DC_QUORUM` requests.
+    pub refuses_quorum: bool,
+    /// The racks of the replicas that vote for a leader now, its own rack included. Only a leader
+    /// reports them, and earlier engines do not.
+    pub voters: Option<Vec<String>>,
+    /// For how many seconds all unheard voters have been silent; absent if every voter is heard.
+    /// The wait for admission ends when this time reaches [`OrderWish::wait`].
+    pub unheard_seconds: Option<u64>,
+    /// Whether most other replicas serve and answer this node, but send it nothing: they do not
+    /// list the node any more, or cannot connect to it. Also reported while the order is off.
+    pub dropped: bool,
     /// The entries of its store; absent while the order is off, or the store's data is unknown.
     pub position: Option<OrderPosition>,
     /// Whether only a copy can make the store equal to its leader's. Until then other racks answer.
     pub needs_copy: bool,
+    /// Whether the store has rejected an effect of its leader, as an older release of the store does
+    /// with a newer command. `needs_copy` is set too, but the lasting remedy is a newer store.
+    pub cannot_repeat: bool,
     /// Whether it hears a leader without a majority, and their logs cannot be joined. Both go on at
     /// `DC_ONE`, until one replica is given a copy of the other.
     pub apart: bool,

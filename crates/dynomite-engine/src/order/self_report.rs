@@ -3,13 +3,19 @@
 use dynomite_protocol::order::{OrderFacts, OrderRole};
 
 use super::entry_log_and_trim::Log;
-use super::limits::SILENT;
+use super::limits::{ALONE, SECOND, SILENT};
 use super::message::{OrderMessage, Stance, Status};
 use super::replica::{Action, Duty, Replica};
+use super::replica_silence::Peer;
+use crate::engine::Engine;
+use crate::link::Link;
 use crate::now::millis;
 
 /// Terms that a status lists. A replica that has missed more elections is copied.
 const MAX_TERMS: usize = 64;
+/// Ticks of silence after which a replica that answers has dropped this node. An engine probes all
+/// its peers every second.
+const DROPPED: u32 = 5 * SECOND;
 
 impl Replica {
     pub(super) fn stance(&self) -> Stance {
@@ -87,8 +93,16 @@ impl Replica {
             leader: leader_rack.to_owned(),
             majority: self.has_quorum(),
             admitted: self.admitted,
+            refuses_quorum: self.log.is_some()
+                && self.is_available()
+                && !self.has_quorum()
+                && self.without_majority >= ALONE + SILENT,
+            voters: self.voting_racks(rack),
+            unheard_seconds: self.unheard_seconds(),
+            dropped: false,
             position: self.position(),
             needs_copy: self.needs_copy || self.lost,
+            cannot_repeat: false,
             apart: self.apart,
             // Without an order, clocks are not measured again.
             clock_ahead_ms: if self.log.is_some() {
@@ -98,5 +112,34 @@ impl Replica {
             },
             conflicts: self.conflicts,
         }
+    }
+
+    fn voting_racks(&self, own: &str) -> Option<Vec<String>> {
+        let term = self.reign()?.term;
+        let follows = |status: &Status| status.stance.follows == Some(term);
+        let votes = |peer: &&Peer| self.counts(peer) && peer.heard().is_some_and(follows);
+        let others = self.peers.iter().filter(votes).map(|it| it.rack.clone());
+        let own = (self.votes && self.admitted).then(|| own.to_owned());
+        Some(others.chain(own).collect())
+    }
+
+    fn unheard_seconds(&self) -> Option<u64> {
+        self.log.as_ref()?;
+        let voters = self.peers.iter().filter(|peer| peer.votes);
+        let unheard = voters.filter(|peer| peer.heard().is_none());
+        unheard.map(|peer| u64::from(peer.silent / SECOND)).min()
+    }
+}
+
+impl Engine {
+    /// See [`OrderFacts::dropped`]. A replica that answers this node also hears it. So two replicas
+    /// never blame each other, and the replicas of a token are never all dropped.
+    pub(super) fn is_dropped(&self) -> bool {
+        let voters = || self.replica.peers.iter().filter(|peer| peer.votes);
+        let ignores = |peer: &&Peer| {
+            let answers = peer.connected && self.link(peer.link).is_some_and(Link::is_trusted);
+            answers && peer.silent >= DROPPED
+        };
+        !self.replica.has_quorum() && 2 * voters().filter(ignores).count() > voters().count()
     }
 }

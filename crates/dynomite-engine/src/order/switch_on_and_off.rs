@@ -61,6 +61,7 @@ impl Engine {
     pub fn order_facts(&self) -> OrderFacts {
         let mut facts = self.replica.facts(&self.settings.rack);
         facts.wanted = self.switch.wish.is_some();
+        facts.dropped = self.is_dropped();
         if facts.wanted && facts.role == OrderRole::Classical {
             facts.obstacle = self
                 .own_obstacle()
