@@ -164,6 +164,7 @@ mod tests {
             distrust: None,
             hold: None,
             serve: true,
+            majority_elsewhere: false,
             consistency: ReadWriteConsistency::default(),
             quorum_racks: Vec::new(),
             order: DesiredWriteOrder::Classical,

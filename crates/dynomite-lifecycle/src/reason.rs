@@ -77,6 +77,8 @@ pub const COPYING: &str = "CopyingDonor";
 pub const AWAITING_SERVE: &str = "AwaitingServe";
 /// The engine has started with another hash tag than the ring's.
 pub const OTHER_HASH_TAG: &str = "OtherHashTag";
+/// The other replicas go on without this node, and serve its clients better.
+pub const LEFT_OUT: &str = "LeftOut";
 pub const HELD: &str = dynomite_api::contract::REASON_HELD;
 pub const STOPPED_BY_REST: &str = "StoppedByRest";
 /// No probe has seen yet that the node was not ready.

@@ -178,6 +178,7 @@ fn desired() -> NodeDesired {
         distrust: None,
         hold: None,
         serve: false,
+        majority_elsewhere: false,
         consistency: ReadWriteConsistency::default(),
         quorum_racks: Vec::new(),
         order: DesiredWriteOrder::Classical,

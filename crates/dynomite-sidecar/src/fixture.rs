@@ -79,6 +79,7 @@ pub(crate) fn desired() -> NodeDesired {
         distrust: None,
         hold: None,
         serve: true,
+        majority_elsewhere: false,
         consistency: ReadWriteConsistency::default(),
         quorum_racks: Vec::new(),
         order: DesiredWriteOrder::Classical,

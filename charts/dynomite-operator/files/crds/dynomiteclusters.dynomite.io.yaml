@@ -3535,14 +3535,23 @@ spec:
                 items:
                   description: One token and its replicas.
                   properties:
+                    behind:
+                      description: The running nodes that need a copy, or have not kept up with their replicas for a while.
+                      items:
+                        type: string
+                      type: array
+                      x-kubernetes-list-type: atomic
                     headroom:
                       description: |-
                         How many replicas may be lost now: `ready - required`. Negative when too many are lost
                         already.
                       format: int32
                       type: integer
+                    leader:
+                      description: The node that leads the token in one order.
+                      type: string
                     ready:
-                      description: How many of its replicas are ready.
+                      description: How many of its replicas serve. For a quorum in one order, only the voters count.
                       format: int64
                       minimum: 0.0
                       type: integer
@@ -3557,6 +3566,16 @@ spec:
                       maximum: 4294967295.0
                       minimum: 0.0
                       type: integer
+                    voters:
+                      description: The nodes that count for a majority in one order now.
+                      items:
+                        type: string
+                      type: array
+                      x-kubernetes-list-type: atomic
+                    waitEndsAt:
+                      description: When a token that waits for missing replicas goes on without them.
+                      format: date-time
+                      type: string
                   required:
                   - headroom
                   - ready

@@ -55,6 +55,10 @@ pub struct NodeDesired {
     pub compare: Option<super::CompareOrder>,
     /// Whether the node may get client traffic once its data is proven.
     pub serve: bool,
+    /// Whether the other replicas have a majority without this node. A node that is cut off cannot
+    /// know that. Set only after the node has reported `refusesQuorum`, which older sidecars never do.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub majority_elsewhere: bool,
     /// How many replicas must agree.
     pub consistency: ReadWriteConsistency,
     /// The racks of the datacenter that count for a quorum, in alphabetical order; empty means all.

@@ -60,6 +60,7 @@ impl NodeDesired {
             hold: self.hold,
             snapshot: self.snapshot,
             serve: self.serve,
+            majority_elsewhere: self.majority_elsewhere,
             consistency: self.consistency,
             engine: self.engine,
             store: self.store,

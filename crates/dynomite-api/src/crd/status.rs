@@ -287,13 +287,27 @@ pub struct WarmUpStatus {
 pub struct TokenStatus {
     /// The token.
     pub token: Token,
-    /// How many of its replicas are ready.
+    /// How many of its replicas serve. For a quorum in one order, only the voters count.
     pub ready: u32,
     /// How many replicas must be ready for the configured consistency.
     pub required: u32,
     /// How many replicas may be lost now: `ready - required`. Negative when too many are lost
     /// already.
     pub headroom: i32,
+    /// The node that leads the token in one order.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub leader: Option<String>,
+    /// The nodes that count for a majority in one order now.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(extend("x-kubernetes-list-type" = "atomic"))]
+    pub voters: Vec<String>,
+    /// The running nodes that need a copy, or have not kept up with their replicas for a while.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(extend("x-kubernetes-list-type" = "atomic"))]
+    pub behind: Vec<String>,
+    /// When a token that waits for missing replicas goes on without them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub wait_ends_at: Option<Time>,
 }
 
 /// One thing the operator does next or waits for.

@@ -121,6 +121,7 @@ pub struct World {
     /// The store goes on saving when it is told to end.
     pub store_saves: bool,
     pub ping_fails: bool,
+    pub order_facts: Option<dynomite_api::contract::OrderFacts>,
     /// The donor can be read, but nothing comes over the replication link.
     pub link_stands: bool,
     /// The engine answers, but takes no other state.
@@ -237,6 +238,7 @@ pub fn desired() -> NodeDesired {
         distrust: None,
         hold: None,
         serve: true,
+        majority_elsewhere: false,
         consistency: ReadWriteConsistency::default(),
         quorum_racks: Vec::new(),
         order: DesiredWriteOrder::Classical,
@@ -325,6 +327,7 @@ impl World {
             engine_slow: false,
             store_saves: false,
             ping_fails: false,
+            order_facts: None,
             link_stands: false,
             engine_deaf: false,
             disk_full: false,

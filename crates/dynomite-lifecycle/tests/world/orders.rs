@@ -238,7 +238,7 @@ impl World {
                 peers_connected: None,
                 received: self.numbered.then(|| engine.received.clone()),
                 quorum_racks: None,
-                order: None,
+                order: self.order_facts.clone(),
                 store_connected: (!self.foreign).then(|| self.has_link()),
                 unreached: Vec::new(),
                 access: None,

@@ -3,6 +3,7 @@
 //! `missed_writes` and `behind_in_one_order` add which nodes are behind their replicas, and
 //! `reference_after_partition` which replica they copy. `quorum_racks` adds which racks count, and
 //! `machine_is_down` which machines are down. `removed_rack_stays` looks at racks that leave.
+//! `votes` adds which replicas count for a majority in one order.
 
 mod behind_in_one_order;
 mod machine_is_down;
@@ -10,6 +11,7 @@ pub(crate) mod missed_writes;
 pub(crate) mod quorum_racks;
 mod reference_after_partition;
 pub(crate) mod removed_rack_stays;
+mod votes;
 
 use std::borrow::Cow;
 

@@ -58,6 +58,10 @@ impl StatusInput<'_> {
                     ready,
                     required,
                     headroom: ready.cast_signed().saturating_sub_unsigned(required),
+                    leader: None,
+                    voters: Vec::new(),
+                    behind: Vec::new(),
+                    wait_ends_at: None,
                 }
             })
             .collect()

@@ -188,6 +188,7 @@ pub(crate) fn desired(pass: &Pass<'_>, node: &Node<'_>, report: &NodeReport) -> 
         hold: terms.hold,
         // Opened for all at once, and only once it stands in the token record.
         serve: crate::warm_up::gate_is_open(pass),
+        majority_elsewhere: pass.ring.has_majority_without(node),
         consistency: cluster.consistency,
         quorum_racks: pass.ring.counted.wanted.clone(),
         order: ask_for_one_order::desired(cluster, pass.ring),

@@ -9,6 +9,7 @@ use std::fmt::{Display, Write as _};
 use std::time::Duration;
 
 use dynomite_engine::{LinkReport, Now, Report};
+use dynomite_protocol::order::{OrderFacts, OrderRole};
 
 use crate::access_file::AccessReport;
 use crate::admin::info_page::resident_kilobytes;
@@ -187,6 +188,31 @@ impl Page {
         );
     }
 
+    fn order(&mut self, facts: &OrderFacts) {
+        let leads = facts.role == OrderRole::Leader;
+        self.gauge(
+            "order_leader",
+            "Whether this replica leads its token.",
+            u8::from(leads),
+        );
+        self.gauge(
+            "order_voting",
+            "Whether this replica is part of a majority.",
+            u8::from(facts.majority && facts.admitted),
+        );
+        let position = facts.position.unwrap_or_default();
+        self.gauge(
+            "order_term",
+            "Grows with each election.",
+            position.elected.term.counter,
+        );
+        self.gauge(
+            "order_last_entry",
+            "The last entry that the store has executed.",
+            position.last,
+        );
+    }
+
     /// A node that moved briefly has two links; their values are summed.
     fn links(&mut self, report: &Report<'_>) {
         type LinkValue = fn(&LinkReport) -> u64;
@@ -262,6 +288,7 @@ pub(super) fn render(report: &Report<'_>, access: &AccessReport, now: Now) -> St
     page.family("state", "gauge", "The engine's state.", &states);
     page.clients(report);
     page.writes(report);
+    page.order(&report.order);
     page.links(report);
     page.access(access);
     page.0
