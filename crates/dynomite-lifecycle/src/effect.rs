@@ -58,6 +58,8 @@ pub enum Order {
     CopyDonor,
     /// Make the store a primary.
     Detach,
+    /// Kill the store's script or function. Fails with the store's error, such as `UNKILLABLE`.
+    KillScript,
     /// Make the store a replica of its own engine, which feeds it the entries of the token's leader.
     FollowFeed,
     /// Start saving the store's data to a separate file. [`Data`](crate::Event::Data) reports the
@@ -127,9 +129,11 @@ impl Order {
             | Self::KeepFiles
             | Self::Expose
             | Self::SavePrevious { .. } => Addressee::Files,
-            Self::CopyDonor | Self::Detach | Self::FollowFeed | Self::StoreSetting { .. } => {
-                Addressee::Store
-            }
+            Self::CopyDonor
+            | Self::Detach
+            | Self::KillScript
+            | Self::FollowFeed
+            | Self::StoreSetting { .. } => Addressee::Store,
             Self::EngineState(_)
             | Self::Consistency(_)
             | Self::Timeout(_)

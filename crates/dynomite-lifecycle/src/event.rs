@@ -62,6 +62,10 @@ pub enum StoreObservation {
         why: String,
     },
     Slow,
+    /// The store gave no answer in time, but its main thread works.
+    Working,
+    /// The store answered `BUSY`.
+    RunsScript,
 }
 
 /// The store's answers to `PING` and `INFO`.

@@ -11,6 +11,7 @@ use crate::event::{EngineSight, Event, ProcessEvent, ProcessName, StoreSight};
 use crate::health::check_interval_and_failures::Watched;
 use crate::health::findings::Findings;
 use crate::health::readiness::Withdrawal;
+use crate::health::slow_request::SlowRequest;
 use crate::node_record::{ProofRecord, Record};
 use crate::orders_in_flight::Orders;
 use crate::proof::save_write_position::Accounting;
@@ -56,6 +57,7 @@ pub struct Lifecycle {
     pub(crate) warm_ups: WarmUps,
     pub(crate) restore: Restore,
     pub(crate) files: StoreFiles,
+    pub(crate) slow_request: SlowRequest,
     pub(crate) findings: Findings,
     pub(crate) withdrawal: Withdrawal,
 
@@ -83,6 +85,7 @@ impl Lifecycle {
             warm_ups: WarmUps::default(),
             restore: Restore::default(),
             files: StoreFiles::default(),
+            slow_request: SlowRequest::default(),
             findings: Findings::default(),
             withdrawal: Withdrawal::default(),
             orders: Orders::default(),
@@ -99,6 +102,7 @@ impl Lifecycle {
                 None => break,
             }
         }
+        self.end_unkillable_script(now);
         self.note_findings(now);
         self.note_service(now);
         self.note_account(now);

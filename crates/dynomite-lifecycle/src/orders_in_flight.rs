@@ -120,6 +120,7 @@ impl Lifecycle {
                 self.cut_order_done(now, order);
             }
             Order::CommitCapture(_) => self.committed(),
+            Order::KillScript => self.script_killed(now),
             Order::SetAside => self.files_set_aside(now),
             Order::KeepFiles => self.files_kept(now),
             Order::Expose
@@ -133,6 +134,7 @@ impl Lifecycle {
 
     pub(crate) fn failed(&mut self, now: Timestamp, order: &Order, why: String) {
         match order {
+            Order::KillScript => self.slow_request.kill_failed(&why),
             // A failed order for the engine's state does not end a load: it is repeated.
             _ if !matches!(order, Order::EngineState(_)) && self.load_order_failed(now, &why) => {}
             Order::Record(_) => self.record_failed(now, &why),

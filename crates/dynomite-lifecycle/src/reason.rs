@@ -47,6 +47,10 @@ pub const ENGINE_CRASHING: &str = dynomite_api::contract::FINDING_ENGINE_CRASHIN
 pub const STORE_HANGS: &str = dynomite_api::contract::FINDING_STORE_HANGS;
 /// The engine runs but does not answer. It is restarted if a replica can be copied.
 pub const ENGINE_HANGS: &str = "EngineHangs";
+/// The store has been working on a request for a long time. The node stays ready.
+pub const SLOW_REQUEST: &str = "SlowRequest";
+/// A script has reached its time limit. The script is killed, or the store is restarted.
+pub const ENDLESS_SCRIPT: &str = "EndlessScript";
 /// The store's memory is full, and it refuses writes. A person adds memory or removes keys.
 pub const STORE_FULL: &str = dynomite_api::contract::FINDING_STORE_FULL;
 /// The store cannot save and refuses writes. A person checks the data volume.

@@ -1,4 +1,10 @@
-//! Named limits of the parsers.
+//! Named limits of the parsers, and limits on which engine and sidecar must agree.
+
+use std::time::Duration;
+
+/// A script counts as endless when its store has answered `BUSY` for this long. The engine then
+/// gives up the lead, and the sidecar ends the script.
+pub const ENDLESS_SCRIPT: Duration = Duration::from_mins(1);
 
 /// Bytes of one request, all its arguments together, when nothing else is configured.
 ///

@@ -6,6 +6,7 @@
 
 mod format;
 pub mod log;
+pub mod main_thread;
 
 use std::fmt;
 

@@ -1,14 +1,18 @@
 //! The launcher as a process of its own: what it does with its child, its socket and its signals.
 
 use std::fs;
-use std::io::{BufRead, BufReader, Write};
+use std::io::{BufRead, BufReader, IoSliceMut, Write};
+use std::mem::MaybeUninit;
 use std::net::{SocketAddr, TcpStream};
+use std::os::unix::fs::FileExt;
 use std::os::unix::net::UnixStream;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::sync::{Arc, Mutex, mpsc};
 use std::time::{Duration, Instant};
 
+use dynomite_protocol::store::main_thread::{MAX_STAT, STAT_SOCKET, ThreadSample};
+use rustix::net::{RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, recvmsg};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 
@@ -343,4 +347,31 @@ fn a_sidecar_that_hangs_or_crashes_is_replaced_between_two_answers_to_probes() {
     stop.send(()).unwrap();
     let asked = prober.join().expect("no probe failed");
     assert!(asked >= 3, "{asked}");
+}
+
+#[test]
+fn a_launcher_shows_that_its_program_works_until_the_program_is_stopped() {
+    let run_dir = tempfile::tempdir().unwrap();
+    let launcher = Launcher::new(run_dir.path(), 0, "while :; do :; done");
+    let (mut sidecar, _) = Sidecar::connect(run_dir.path());
+    sidecar.start();
+    let socket = UnixStream::connect(run_dir.path().join(STAT_SOCKET)).unwrap();
+    let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
+    let mut attached = RecvAncillaryBuffer::new(&mut space);
+    let mut text = [0; MAX_STAT];
+    let pieces = &mut [IoSliceMut::new(&mut text)];
+    recvmsg(socket, pieces, &mut attached, RecvFlags::CMSG_CLOEXEC).unwrap();
+    let mut last = ThreadSample::parse(&text).unwrap();
+    let Some(RecvAncillaryMessage::ScmRights(mut files)) = attached.drain().next() else {
+        panic!("no file is attached");
+    };
+    let stat = fs::File::from(files.next().unwrap());
+    let mut works = || {
+        let count = stat.read_at(&mut text, 0).unwrap();
+        let sample = ThreadSample::parse(&text[..count]).unwrap();
+        sample.has_worked_since(std::mem::replace(&mut last, sample), Duration::ZERO)
+    };
+    eventually("the program works", || works().then_some(()));
+    kill_process(child_of(&launcher).unwrap(), Signal::STOP).unwrap();
+    eventually("the program rests", || (!works()).then_some(()));
 }

@@ -471,6 +471,7 @@ impl SimulatedNode {
             Order::Consistency(_)
             | Order::Timeout(_)
             | Order::StoreSetting { .. }
+            | Order::KillScript
             | Order::Expose => {}
             Order::ReadDonor | Order::AskPeers => {
                 return failed("only the world can reach other nodes");

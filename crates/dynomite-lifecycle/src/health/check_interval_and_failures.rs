@@ -56,6 +56,14 @@ impl<T> Watched<T> {
         self.slow = slow;
     }
 
+    /// The process is healthy, but too busy to tell its facts.
+    pub(crate) fn saw_working(&mut self, now: Timestamp) {
+        self.at = now;
+        self.slow = 0;
+        self.down = None;
+        self.fresh = false;
+    }
+
     pub(crate) fn was_slow(&mut self) {
         self.slow = self.slow.saturating_add(1);
     }
@@ -177,6 +185,7 @@ impl Lifecycle {
 
     pub(crate) fn saw_store(&mut self, now: Timestamp, observation: StoreObservation) {
         let settled = self.orders.is_settled(Addressee::Store);
+        self.slow_request.note(now, &observation);
         match observation {
             StoreObservation::Facts(sight) => {
                 if !sight.facts.loading {
@@ -186,6 +195,7 @@ impl Lifecycle {
                 self.note_written();
                 self.note_snapshots();
             }
+            StoreObservation::Working | StoreObservation::RunsScript => self.saw_store_work(now),
             StoreObservation::Slow => self.store.was_slow(),
             StoreObservation::Unreachable { why } => self.store.saw_unreachable(why),
         }
@@ -195,6 +205,8 @@ impl Lifecycle {
         let settled = self.orders.is_settled(Addressee::Engine);
         match refuse_open_engine(self.desired(), observation) {
             EngineObservation::Facts(sight) => match sight.ping.clone() {
+                // The engine passes `PING` on to the store.
+                _ if self.slow_request.is_running() => self.engine.saw(now, *sight, settled),
                 PingAnswer::Slow => self.engine.saw_slow_port(now, *sight, settled),
                 PingAnswer::Refused { why } => {
                     self.engine.saw(now, *sight, settled);

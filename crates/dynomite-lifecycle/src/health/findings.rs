@@ -151,6 +151,7 @@ impl Lifecycle {
         }
         symptoms.extend(self.refused_why().map(plain));
         symptoms.extend(self.hung());
+        symptoms.extend(self.slow_request_symptom());
         let facts = self.store.last().map(|sight| &sight.facts);
         if let Some(facts) = facts.filter(|_| self.store_process.is_up()) {
             symptoms.extend(complaint(facts));

@@ -5,4 +5,5 @@ pub(crate) mod findings;
 pub(crate) mod phase_and_reason;
 pub(crate) mod readiness;
 mod restart_hung_process;
+pub(crate) mod slow_request;
 pub(crate) mod store_oom_or_errors;

@@ -1,7 +1,7 @@
 //! When a store or engine that runs but does not answer is restarted.
 //!
 //! A hung process is restarted only when that loses nothing: a replica has agreed to a copy, or
-//! there is no data. Stalled storage or a slow command hangs all replicas at once, and then each of
+//! there is no data. Stalled shared storage hangs all replicas at once, and then each of
 //! them may be the last copy. The pauses between restarts double, and after the last restart a
 //! person has to look.
 
@@ -60,8 +60,7 @@ impl Lifecycle {
         let mut symptoms = Vec::new();
         if self.store_process.is_up() && self.store.is_slow(&patience) {
             // A store that loads a copy may just be busy. The copy has its own timeout.
-            let copies = matches!(self.state, State::WarmUp(_) | State::Loading(_));
-            symptoms.push(if copies {
+            symptoms.push(if self.loads_copy() {
                 let remedy = "it is loading a copy, and is given time for that";
                 hangs(store, reason::STORE_HANGS, remedy, None)
             } else {
@@ -73,6 +72,10 @@ impl Lifecycle {
             symptoms.push(self.hung_process(engine, reason::ENGINE_HANGS, needs_donor));
         }
         symptoms
+    }
+
+    pub(super) fn loads_copy(&self) -> bool {
+        matches!(self.state, State::WarmUp(_) | State::Loading(_))
     }
 
     /// The symptom of a hung process, with the restart that is safe.
@@ -114,7 +117,7 @@ impl Lifecycle {
     /// Whether the store holds nothing of value beyond its files. That is so if it has never
     /// served, or holds half of a restore. Without replicas, an unproven store has taken no write
     /// since its start.
-    fn store_has_nothing(&self) -> bool {
+    pub(super) fn store_has_nothing(&self) -> bool {
         let load = self.record.load.as_ref();
         let half = load.is_some_and(|load| !matches!(load.stage, LoadStage::Done { .. }));
         let never_served = self.record.served_until.is_none();

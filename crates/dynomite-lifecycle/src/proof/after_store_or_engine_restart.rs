@@ -4,6 +4,7 @@
 use dynomite_api::contract::Persistence;
 use jiff::Timestamp;
 
+use crate::health::slow_request::SlowRequest;
 use crate::lifecycle::Lifecycle;
 use crate::node_record::Started;
 use crate::reason;
@@ -44,6 +45,7 @@ impl Lifecycle {
 
     pub(crate) fn store_ended(&mut self, now: Timestamp) {
         self.store.forget();
+        self.slow_request = SlowRequest::default();
         self.note_spoilt_files(now);
         self.note_bad_line();
         match self.state {

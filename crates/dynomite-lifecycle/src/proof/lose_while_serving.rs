@@ -48,6 +48,7 @@ impl Lifecycle {
             && !self.order_spent_bootstrap(now)
             && !self.order_consistency(now)
             && !self.order_timeout(now)
+            && !self.slow_request.is_running()
         {
             self.order_setting(now);
         }

@@ -39,7 +39,7 @@ fn a_store_that_hangs_is_restarted_where_a_replica_can_be_copied() {
     assert_eq!(remedied(&world), [reason::STORE_HANGS], "it is told");
 }
 
-/// Shared storage or a slow command hangs all replicas at once.
+/// Shared storage hangs all replicas at once.
 #[test]
 fn replicas_that_hang_together_are_not_restarted() {
     for (name, reason) in [

@@ -10,6 +10,7 @@ mod missed_writes;
 mod readiness;
 mod restarts;
 mod settings;
+mod slow_requests;
 mod unloadable_files;
 mod warm_up;
 #[path = "../world/mod.rs"]

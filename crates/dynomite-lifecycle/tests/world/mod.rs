@@ -24,7 +24,7 @@ use dynomite_api::contract::{
 };
 use dynomite_lifecycle::{
     Beginning, Event, Lifecycle, NodeEffect, Order, OrderId, Outline, ProcessCall, ProcessName,
-    Record,
+    Record, StoreObservation,
 };
 use jiff::Timestamp;
 
@@ -117,6 +117,9 @@ pub struct World {
     /// The content of the store's files, for its next incarnation; `None` is memory only.
     pub files: Option<BTreeSet<u64>>,
     pub store_slow: bool,
+    /// How the store appears while it executes a slow request.
+    pub occupied: Option<StoreObservation>,
+    pub script_has_written: bool,
     pub engine_slow: bool,
     /// The store goes on saving when it is told to end.
     pub store_saves: bool,
@@ -324,6 +327,8 @@ impl World {
             },
             files: None,
             store_slow: false,
+            occupied: None,
+            script_has_written: false,
             engine_slow: false,
             store_saves: false,
             ping_fails: false,

@@ -142,6 +142,8 @@ impl World {
                     return failed("no engine");
                 }
             }
+            Order::KillScript if self.script_has_written => return failed("UNKILLABLE it wrote"),
+            Order::KillScript => self.occupied = None,
             Order::StoreSetting { name, value } => {
                 if is_bad(&name, &value) {
                     let fault = if name == TYPO {
@@ -163,6 +165,9 @@ impl World {
     pub(super) fn look_at_store(&self) -> StoreObservation {
         if self.store_slow {
             return StoreObservation::Slow;
+        }
+        if let Some(observation) = &self.occupied {
+            return observation.clone();
         }
         let Some(store) = &self.store else {
             let why = "cannot be reached: refused".to_owned();
@@ -216,7 +221,9 @@ impl World {
             return EngineObservation::Unreachable { why };
         };
         let answers = engine.state == EngineState::Normal && self.exposed && !self.ping_fails;
-        let ping = if answers {
+        let ping = if answers && self.occupied.is_some() {
+            PingAnswer::Slow
+        } else if answers {
             PingAnswer::Pong
         } else if !self.life.asks_client_port() {
             PingAnswer::NotAsked

@@ -96,6 +96,7 @@ impl World {
     }
 
     pub(super) fn drop_process(&mut self, name: ProcessName) {
+        self.occupied.take_if(|_| name == ProcessName::Store);
         match name {
             ProcessName::Store => {
                 let step = self.step;

@@ -20,6 +20,7 @@ use super::process;
 use super::read_memory_limit;
 use super::shared_volume::make_private_dir;
 use super::start_stop_kill::{Effect, Event, Machine};
+use super::thread_stat;
 
 /// Connections at a time: the running sidecar, one that has just crashed, and a person who debugs.
 const CONNECTIONS: usize = 8;
@@ -85,7 +86,8 @@ pub(crate) async fn run(options: Options) -> anyhow::Result<()> {
     let mut ends = process::EndSignals::listen()?;
     let mut children = signal(SignalKind::child())?;
     process::adopt_orphans();
-    let listener = listen(&options)?;
+    let stat_listener = listen(&options, "stat")?;
+    let listener = listen(&options, "sock")?;
     let (sender, mut received) = mpsc::channel(COMMAND_QUEUE);
     let counts = read_record(&record_path(&options));
     let machine = Machine::new(
@@ -114,6 +116,9 @@ pub(crate) async fn run(options: Options) -> anyhow::Result<()> {
             accepted = listener.accept() => if let Ok((stream, _)) = accepted {
                 next_id += 1;
                 launcher.connected(next_id, stream, &sender);
+            },
+            accepted = stat_listener.accept() => if let Ok((caller, _)) = accepted {
+                launcher.send_stat(&caller);
             },
             Some((id, what)) = received.recv() => match what {
                 Received::Command(command) => launcher.handle(Event::Command(command), Some(id)),
@@ -224,6 +229,14 @@ impl Launcher {
         }
     }
 
+    fn send_stat(&self, caller: &UnixStream) {
+        if let Some(running) = self.machine.status().running
+            && let Err(error) = thread_stat::send(caller, running.pid)
+        {
+            tracing::debug!(%error, "cannot send the state of the program's main thread");
+        }
+    }
+
     fn save(&self) {
         let status = self.machine.status();
         let record = Counters {
@@ -276,8 +289,10 @@ fn read_record(path: &Path) -> Counters {
 }
 
 /// Binds a temporary name and renames it, to replace an earlier launcher's socket atomically.
-fn listen(options: &Options) -> anyhow::Result<UnixListener> {
-    let path = options.sockets.join(format!("{}.sock", options.name));
+fn listen(options: &Options, extension: &str) -> anyhow::Result<UnixListener> {
+    let path = options
+        .sockets
+        .join(format!("{}.{extension}", options.name));
     make_private_dir(&options.sockets)?;
     let fresh = options
         .sockets

@@ -32,6 +32,7 @@ pub(crate) mod read_memory_limit;
 pub(crate) mod restart_sidecar;
 mod shared_volume;
 mod start_stop_kill;
+pub(crate) mod thread_stat;
 
 use std::ffi::OsString;
 use std::net::SocketAddr;

@@ -1,5 +1,6 @@
 //! The task that polls the store and sends it orders.
 
+use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,8 +9,10 @@ use dynomite_lifecycle::{Event, OrderId, SettingFault, StoreObservation};
 use redis::aio::MultiplexedConnection;
 use redis::{Cmd, ConnectionAddr, RedisError, RedisResult};
 use tokio::sync::mpsc;
+use tokio::time::Instant;
 
 use super::tasks::{Inbox, ORDER_LIMIT, TaskAction, answer};
+use crate::launch::thread_stat;
 use crate::site::Site;
 use crate::store::info_reply::Info;
 use crate::store::{StoreError, connect, describe, is_reply};
@@ -19,6 +22,7 @@ pub(super) enum StoreOrder {
     /// Become a replica of the tunnel's port.
     CopyDonor,
     Detach,
+    KillScript,
     /// Become a replica of the engine's feed, and keep the data.
     FollowFeed,
     Setting {
@@ -56,8 +60,16 @@ struct StoreTask {
 
 impl StoreTask {
     async fn look(&mut self, timeout: Duration) -> StoreObservation {
-        let seen = tokio::time::timeout(timeout, self.see()).await;
-        let seen = seen.unwrap_or(StoreObservation::Slow);
+        let site = Arc::clone(&self.site);
+        let mut has_worked = false;
+        let seen = tokio::select! {
+            seen = tokio::time::timeout(timeout, self.see()) => seen,
+            never = watch_work(&site, timeout, &mut has_worked) => match never {},
+        };
+        let seen = match seen.unwrap_or(StoreObservation::Slow) {
+            StoreObservation::Slow if has_worked => StoreObservation::Working,
+            seen => seen,
+        };
         if !matches!(seen, StoreObservation::Facts(_)) {
             // A late reply must not be taken for the reply to the next command.
             self.connection = None;
@@ -69,12 +81,14 @@ impl StoreTask {
         let complaint = match self.ask(redis::cmd("PING")).await {
             Ok(redis::Value::SimpleString(_)) => None,
             Ok(other) => Some(format!("PING was answered with {other:?}")),
+            Err(error) if is_busy(&error) => return StoreObservation::RunsScript,
             Err(error) if is_reply(&error) => Some(describe(&error)),
             Err(error) => return miss(&error),
         };
         let unreachable = |why| StoreObservation::Unreachable { why };
         let text: String = match self.ask(redis::cmd("INFO")).await {
             Ok(value) => redis::from_redis_value(value).unwrap_or_default(),
+            Err(error) if is_busy(&error) => return StoreObservation::RunsScript,
             Err(error) if is_reply(&error) => return unreachable(describe(&error)),
             Err(error) => return miss(&error),
         };
@@ -102,12 +116,24 @@ impl StoreTask {
     async fn obey(&mut self, id: OrderId, order: StoreOrder) -> Event {
         match order {
             StoreOrder::CopyDonor => answer(id, self.copy_donor().await),
+            StoreOrder::KillScript => answer(id, self.kill_script().await),
             StoreOrder::Detach => answer(id, self.detach().await),
             StoreOrder::FollowFeed => answer(id, self.follow_feed().await),
             StoreOrder::Setting { name, value } => match self.set(&name, &value).await {
                 Ok(Some((fault, why))) => Event::SettingRefused(id, fault, why),
                 outcome => answer(id, outcome),
             },
+        }
+    }
+
+    /// A store that runs a function answers `SCRIPT KILL` with `BUSY`.
+    async fn kill_script(&mut self) -> Result<redis::Value, StoreError> {
+        let kill = |kind| redis::cmd(kind).arg("KILL").clone();
+        match self.command(kill("SCRIPT")).await {
+            Err(StoreError::Redis(error)) if is_busy(&error) => {
+                self.command(kill("FUNCTION")).await
+            }
+            outcome => outcome,
         }
     }
 
@@ -192,6 +218,24 @@ fn replica_of(host: &str, port: &str) -> Cmd {
     command
 }
 
+/// Samples the store's main thread while a check waits. A prompt answer costs no sample.
+async fn watch_work(site: &Site, timeout: Duration, has_worked: &mut bool) -> Infallible {
+    let pause = (timeout / 8).min(Duration::from_millis(100));
+    let mut last = None;
+    loop {
+        tokio::time::sleep(pause).await;
+        if let Some(sample) = thread_stat::of_store(site).await
+            && let Some((earlier, at)) = last.replace((sample, Instant::now()))
+        {
+            *has_worked |= sample.has_worked_since(earlier, at.elapsed());
+        }
+    }
+}
+
+fn is_busy(error: &RedisError) -> bool {
+    error.code() == Some("BUSY")
+}
+
 /// Connects to this node's store, whether its socket is private or exposed.
 pub(super) async fn connect_own(site: &Site) -> RedisResult<MultiplexedConnection> {
     match connect(ConnectionAddr::Unix(site.store_private_socket())).await {
@@ -207,4 +251,92 @@ fn miss(error: &RedisError) -> StoreObservation {
     }
     let why = format!("cannot be reached: {}", describe(error));
     StoreObservation::Unreachable { why }
+}
+
+#[cfg(test)]
+mod slow_request_tests {
+    use dynomite_protocol::store::main_thread::STAT_SOCKET;
+    use rustix::process::{Pid, Signal, kill_process};
+    use tokio::net::UnixListener;
+
+    use super::*;
+    use crate::fixture::{real_store::Store, stores};
+    use crate::run::tests::site_in;
+
+    const ENDLESS: &str = "while true do end";
+
+    fn task_of(store: &Store) -> StoreTask {
+        let site = site_in(store.directory());
+        std::os::unix::fs::symlink(store.socket(), site.store_socket()).unwrap();
+        StoreTask {
+            site: Arc::new(site),
+            connection: None,
+        }
+    }
+
+    fn begin(store: &Store, command: &str, script: &str) -> redis::Connection {
+        let mut client = store.try_connect().unwrap();
+        let request = redis::cmd(command).arg(script).arg(0).get_packed_command();
+        client.send_packed_command(&request).unwrap();
+        client
+    }
+
+    async fn sees(task: &mut StoreTask, wanted: StoreObservation) {
+        let looks = async { while task.look(Duration::from_millis(200)).await != wanted {} };
+        let seen = tokio::time::timeout(Duration::from_secs(30), looks).await;
+        assert!(seen.is_ok(), "never: {wanted:?}");
+    }
+
+    #[tokio::test]
+    async fn a_silent_store_works_until_it_is_stopped() {
+        for server in stores().iter().take(1) {
+            let store = Store::start(server, &["--lua-time-limit", "600000"]);
+            let mut task = task_of(&store);
+            let pid = store.info("process_id").parse().unwrap();
+            let socket = task.site.run_dir.join(STAT_SOCKET);
+            std::fs::create_dir_all(socket.parent().unwrap()).unwrap();
+            let launcher = UnixListener::bind(socket).unwrap();
+            tokio::spawn(async move {
+                while let Ok((caller, _)) = launcher.accept().await {
+                    let _ = thread_stat::send(&caller, pid);
+                }
+            });
+            let _client = begin(&store, "EVAL", ENDLESS);
+            sees(&mut task, StoreObservation::Working).await;
+            kill_process(Pid::from_raw(pid).unwrap(), Signal::STOP).unwrap();
+            sees(&mut task, StoreObservation::Slow).await;
+        }
+    }
+
+    #[tokio::test]
+    async fn scripts_and_functions_are_killed_unless_they_have_written() {
+        for server in stores() {
+            let store = Store::start(&server, &["--lua-time-limit", "10"]);
+            let mut task = task_of(&store);
+            let mut calls = vec![("EVAL", ENDLESS)];
+            if !store.info("redis_version").starts_with("6.") {
+                let library =
+                    format!("#!lua name=l\nredis.register_function('f', function() {ENDLESS} end)");
+                let _: String = store.ask(&[b"FUNCTION", b"LOAD", library.as_bytes()]);
+                calls.push(("FCALL", "f"));
+            }
+            let id = OrderId(1);
+            for (command, script) in calls {
+                let _client = begin(&store, command, script);
+                sees(&mut task, StoreObservation::RunsScript).await;
+                assert_eq!(task.obey(id, StoreOrder::KillScript).await, Event::Done(id));
+                store.until("it answers", |store| store.try_connect().is_some());
+            }
+            let _client = begin(
+                &store,
+                "EVAL",
+                &format!("redis.call('INCR', 'n') {ENDLESS}"),
+            );
+            sees(&mut task, StoreObservation::RunsScript).await;
+            let refusal = task.obey(id, StoreOrder::KillScript).await;
+            let is_told =
+                matches!(&refusal, Event::Failed(_, why) if why.starts_with("UNKILLABLE"));
+            assert!(is_told, "{refusal:?}");
+        }
+    }
 }

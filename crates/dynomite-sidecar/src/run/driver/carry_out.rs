@@ -109,6 +109,7 @@ impl Driver {
                 .try_send(WriteRequest::Record(id, record))
                 .is_ok(),
             Order::CopyDonor => store(StoreOrder::CopyDonor),
+            Order::KillScript => store(StoreOrder::KillScript),
             Order::Detach => store(StoreOrder::Detach),
             Order::FollowFeed => store(StoreOrder::FollowFeed),
             Order::StoreSetting { name, value } => store(StoreOrder::Setting { name, value }),

@@ -1,0 +1,133 @@
+//! A store that works on a slow request is healthy, unless the request is an endless script.
+//!
+//! All replicas may repeat a slow request at the same time. If that cost them their readiness, one
+//! request would empty the Service.
+//!
+//! A script counts as endless when the store has answered `BUSY` for [`ENDLESS_SCRIPT`]. The store
+//! can kill the script only if it has not written. Otherwise only a restart ends the script.
+
+use std::time::Duration;
+
+use dynomite_api::contract::Persistence;
+use dynomite_protocol::limits::ENDLESS_SCRIPT;
+use jiff::Timestamp;
+
+use super::findings::Symptom;
+use crate::effect::Order;
+use crate::event::{ProcessName, StoreObservation};
+use crate::lifecycle::Lifecycle;
+use crate::reason;
+use crate::state::State;
+use crate::time::elapsed;
+
+/// How long a store may work without answering before that is a finding.
+const WORKS_LONG: Duration = Duration::from_secs(10);
+
+const LIMIT_SECONDS: u64 = ENDLESS_SCRIPT.as_secs();
+
+/// What is known about the request that occupies the store.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct SlowRequest {
+    /// Whether the last check found the store at work.
+    is_running: bool,
+    /// The first `BUSY` after the store's last ordinary answer.
+    busy_since: Option<Timestamp>,
+    is_unkillable: bool,
+}
+
+impl SlowRequest {
+    pub(crate) fn is_running(&self) -> bool {
+        self.is_running
+    }
+
+    pub(super) fn note(&mut self, now: Timestamp, observation: &StoreObservation) {
+        match observation {
+            StoreObservation::Facts(_) | StoreObservation::Unreachable { .. } => {
+                *self = Self::default();
+            }
+            StoreObservation::Slow => self.is_running = false,
+            StoreObservation::Working => self.is_running = true,
+            StoreObservation::RunsScript => {
+                self.is_running = true;
+                self.busy_since.get_or_insert(now);
+            }
+        }
+    }
+
+    /// After any other failure than `UNKILLABLE`, the next check orders the kill again.
+    pub(crate) fn kill_failed(&mut self, why: &str) {
+        self.is_unkillable = self.busy_since.is_some() && why.starts_with("UNKILLABLE");
+    }
+}
+
+impl Lifecycle {
+    pub(super) fn saw_store_work(&mut self, now: Timestamp) {
+        if self.slow_request.is_unkillable {
+            let why = "runs an endless script that has written";
+            return self.store.saw_unreachable(why.to_owned());
+        }
+        if self.loads_copy() {
+            // A copy has its own limits for a silent store.
+            self.store.was_slow();
+        } else {
+            self.store.saw_working(now);
+        }
+        let busy_since = self.slow_request.busy_since;
+        if busy_since.is_some_and(|since| elapsed(now, since) >= ENDLESS_SCRIPT) {
+            self.order(now, Order::KillScript);
+        }
+    }
+
+    pub(crate) fn script_killed(&mut self, now: Timestamp) {
+        self.slow_request.busy_since = None;
+        let message = format!(
+            "a script was killed after it had kept the store busy for {LIMIT_SECONDS} s; it had \
+             written nothing, and its client got an error: correct the script"
+        );
+        self.remedied(now, reason::ENDLESS_SCRIPT, message);
+    }
+
+    /// Restarts a store whose script cannot be killed, as soon as that loses no data.
+    pub(crate) fn end_unkillable_script(&mut self, now: Timestamp) {
+        let leaves = matches!(self.state, State::Draining(_) | State::Stopped { .. });
+        if !self.slow_request.is_unkillable || !self.store_process.is_up() || leaves {
+            return;
+        }
+        if self.store_has_nothing() || self.is_alone_with_log() || self.find_donor(now).is_some() {
+            let message = format!(
+                "the store is restarted: a script kept it busy for {LIMIT_SECONDS} s, and cannot be \
+                 killed because it has written; the script's writes are discarded: correct the script"
+            );
+            self.remedied(now, reason::ENDLESS_SCRIPT, message);
+            // A store ignores SIGTERM while a script runs.
+            self.stop(now, ProcessName::Store, Duration::ZERO);
+        }
+    }
+
+    /// Whether the node has no replicas, and its append-only file has all writes before the script.
+    fn is_alone_with_log(&self) -> bool {
+        let started = self.record.store.as_ref();
+        let logs = started.is_some_and(|it| it.settings.persistence == Persistence::Aof);
+        let is_saved = self.store.last().is_some_and(|sight| sight.durable);
+        !self.has_replicas() && logs && is_saved
+    }
+
+    pub(super) fn slow_request_symptom(&self) -> Option<Symptom> {
+        if self.slow_request.is_unkillable {
+            let refusal = self.search_refusal().map(|why| format!(" ({why})"));
+            let message = format!(
+                "a script has kept the store busy for over {LIMIT_SECONDS} s, and cannot be killed \
+                 because it has written; the store is restarted when a replica can be copied{}; \
+                 deleting the pod ends the script at once, but loses what the store has not saved",
+                refusal.unwrap_or_default()
+            );
+            return Some(Symptom::new(reason::ENDLESS_SCRIPT, message));
+        }
+        let message = "the store works on a slow request, and other requests wait; SLOWLOG GET names \
+                       the request afterwards; delete the pod if the request never ends";
+        (self.slow_request.is_running && !self.loads_copy()).then(|| Symptom {
+            after: WORKS_LONG,
+            ..Symptom::new(reason::SLOW_REQUEST, message.to_owned())
+        })
+    }
+}

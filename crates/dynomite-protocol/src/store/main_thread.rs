@@ -1,0 +1,92 @@
+//! Tells a store that works on a slow request from a store that is frozen.
+//!
+//! Both are silent, but Linux shows the difference in the `stat` file of the store's main thread.
+//! Other threads do not count: they may free memory while the main thread waits for a disk.
+
+use std::time::Duration;
+
+/// The socket at which a store's launcher offers the `stat` file, relative to the directory of the
+/// store's socket. Each connection gets the file's text, with the open file attached.
+pub const STAT_SOCKET: &str = "launch/store.stat";
+
+/// No `stat` file has more bytes.
+pub const MAX_STAT: usize = 2048;
+
+/// The unit of the times in a `stat` file.
+const CLOCK_TICK: Duration = Duration::from_millis(10);
+
+/// The error of a processor time, whose two parts are rounded separately.
+pub const ROUNDING: Duration = CLOCK_TICK.saturating_mul(2);
+
+pub fn stat_path(pid: i32) -> String {
+    format!("/proc/{pid}/task/{pid}/stat")
+}
+
+/// One reading of a `stat` file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ThreadSample {
+    /// The thread runs, waits for a processor, or is throttled by its CPU limit.
+    is_runnable: bool,
+    processor_time: Duration,
+}
+
+impl ThreadSample {
+    pub fn parse(stat: &[u8]) -> Option<Self> {
+        // The program's name stands in brackets, and may hold any bytes.
+        let after_name = stat.rsplit(|byte| *byte == b')').next()?;
+        let mut fields = str::from_utf8(after_name).ok()?.split_ascii_whitespace();
+        let is_runnable = fields.next()? == "R";
+        let user: u64 = fields.nth(10)?.parse().ok()?;
+        let ticks = user.checked_add(fields.next()?.parse().ok()?)?;
+        let nanoseconds = CLOCK_TICK.as_nanos() * u128::from(ticks);
+        Some(Self {
+            is_runnable,
+            processor_time: Duration::from_nanos(nanoseconds.try_into().ok()?),
+        })
+    }
+
+    pub fn processor_time(self) -> Duration {
+        self.processor_time
+    }
+
+    /// Whether the thread has worked since a sample that is `age` older. An idle store also wakes
+    /// up for its periodic tasks, but briefly, and gives them at most a quarter of its time.
+    pub fn has_worked_since(self, earlier: Self, age: Duration) -> bool {
+        let used = self.processor_time.saturating_sub(earlier.processor_time);
+        (self.is_runnable && earlier.is_runnable) || used > ROUNDING + age / 4
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn sample((state, user, system): (char, u32, u32)) -> ThreadSample {
+        let stat = format!("7 (a) R (b) {state} 1 7 7 0 -1 4194560 9 0 0 0 {user} {system} 5 5 20");
+        ThreadSample::parse(stat.as_bytes()).unwrap()
+    }
+
+    #[test]
+    fn only_a_thread_that_runs_or_waits_for_a_processor_works() {
+        for (what, earlier, later, works) in [
+            ("computes", ('R', 0, 0), ('R', 10, 0), true),
+            ("is throttled", ('R', 3, 3), ('R', 3, 3), true),
+            ("computes between writes", ('D', 0, 0), ('D', 3, 3), true),
+            ("is stopped", ('T', 3, 3), ('T', 3, 3), false),
+            ("waits for a disk", ('D', 3, 3), ('D', 3, 3), false),
+            ("is frozen or asleep", ('S', 3, 3), ('S', 3, 3), false),
+            ("runs periodic tasks", ('S', 3, 3), ('R', 4, 4), false),
+        ] {
+            let age = Duration::from_millis(100);
+            let found = sample(later).has_worked_since(sample(earlier), age);
+            assert_eq!(found, works, "a thread that {what}");
+        }
+    }
+
+    #[test]
+    fn a_damaged_file_gives_no_sample() {
+        for stat in ["", "7 (a) R 1 7", "7 (a) R 1 7 7 0 -1 4 9 0 0 0 x 1"] {
+            assert_eq!(ThreadSample::parse(stat.as_bytes()), None, "{stat}");
+        }
+    }
+}

@@ -1,0 +1,42 @@
+//! Shows the other containers whether a launcher's program uses its processor. They cannot see the
+//! program's process themselves.
+
+use std::fs::File;
+use std::io::{self, IoSlice, Read};
+use std::mem::MaybeUninit;
+use std::os::fd::AsFd;
+
+use dynomite_protocol::store::main_thread::{MAX_STAT, STAT_SOCKET, ThreadSample, stat_path};
+use rustix::net::{SendAncillaryBuffer, SendAncillaryMessage, SendFlags, sendmsg};
+use tokio::io::AsyncReadExt;
+use tokio::net::UnixStream;
+
+use crate::site::Site;
+
+/// Sends the text of the main thread's `stat` file, and attaches the open file. The engine keeps the
+/// file, because it cannot wait for a launcher that is throttled together with the store.
+pub(crate) fn send(caller: &UnixStream, pid: i32) -> io::Result<()> {
+    let mut stat = File::open(stat_path(pid))?;
+    let mut text = Vec::new();
+    stat.read_to_end(&mut text)?;
+    let files = [stat.as_fd()];
+    let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
+    let mut attached = SendAncillaryBuffer::new(&mut space);
+    attached.push(SendAncillaryMessage::ScmRights(&files));
+    sendmsg(
+        caller,
+        &[IoSlice::new(&text)],
+        &mut attached,
+        SendFlags::NOSIGNAL,
+    )?;
+    Ok(())
+}
+
+/// Asks the store's launcher. The launcher of a frozen container never answers.
+pub(crate) async fn of_store(site: &Site) -> Option<ThreadSample> {
+    let launcher = UnixStream::connect(site.run_dir.join(STAT_SOCKET)).await;
+    let mut text = Vec::new();
+    let mut answer = launcher.ok()?.take(MAX_STAT as u64);
+    answer.read_to_end(&mut text).await.ok()?;
+    ThreadSample::parse(&text)
+}
