@@ -5,8 +5,11 @@
 use bytes::{Bytes, BytesMut};
 use dynomite_protocol::resp::write::error_reply;
 use dynomite_protocol::resp::{Request, reply, write};
+use dynomite_protocol::store::lifted_limits::ClientLimits;
 
+use crate::client_limits;
 use crate::command::{self, Access, Class, Command, Keys, Refusal, Scanned, Split};
+use crate::engine::Engine;
 use crate::error_text::{self, wrong_arity};
 use crate::job_and_merge::Merge;
 use crate::local_commands::unknown_subcommand;
@@ -16,7 +19,8 @@ use crate::request_plan::{JobPlan, store_only};
 /// Settings in which a ring differs from its store. A follower's store is a replica of its engine.
 const OF_RING: &[(&str, &str)] = &[
     ("databases", "1"),
-    ("timeout", "0"),
+    ("replica-priority", "100"),
+    ("slave-priority", "100"),
     ("replicaof", ""),
     ("slaveof", ""),
 ];
@@ -38,6 +42,7 @@ const CONFIG: &[(&str, &str)] = &[
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct StoreQuestion {
     are_settings: bool,
+    limits: ClientLimits,
     without_store: Bytes,
 }
 
@@ -51,14 +56,22 @@ pub(crate) fn is_for_store(command: &Command, request: &Request) -> bool {
     }
 }
 
-pub(crate) fn plan(command: &Command, request: &Request, without_store: Bytes) -> JobPlan {
-    let mut plan = store_only(command, request);
-    plan.parts[0].if_silent = Some(error_text::STORE_REFUSED);
-    plan.merge = Merge::Question(Box::new(StoreQuestion {
-        are_settings: request.arg_is(1, "get"),
-        without_store,
-    }));
-    plan
+impl Engine {
+    pub(crate) fn plan_question(
+        &self,
+        command: &Command,
+        request: &Request,
+        without_store: Bytes,
+    ) -> JobPlan {
+        let mut plan = store_only(command, request);
+        plan.parts[0].if_silent = Some(error_text::STORE_REFUSED);
+        plan.merge = Merge::Question(Box::new(StoreQuestion {
+            are_settings: request.arg_is(1, "get"),
+            limits: self.limits_in_force(),
+            without_store,
+        }));
+        plan
+    }
 }
 
 impl StoreQuestion {
@@ -70,14 +83,14 @@ impl StoreQuestion {
         if is_unknown || is_refusal(of_store) {
             self.without_store.clone()
         } else if self.are_settings && !reply::is_error(of_store) {
-            public_settings(of_store)
+            public_settings(of_store, &self.limits)
         } else {
             of_store.clone()
         }
     }
 }
 
-fn public_settings(answer: &Bytes) -> Bytes {
+fn public_settings(answer: &Bytes, limits: &ClientLimits) -> Bytes {
     let (mut pairs, mut count) = (BytesMut::new(), 0);
     for pair in reply::elements(answer).unwrap_or_default().chunks_exact(2) {
         let name = reply::string(&pair[0]).unwrap_or_default();
@@ -87,8 +100,11 @@ fn public_settings(answer: &Bytes) -> Bytes {
         }
         count += 2;
         pairs.extend_from_slice(&pair[0]);
-        match OF_RING.iter().find(|(own, _)| *own == name) {
-            Some((_, value)) => write::bulk(&mut pairs, value.as_bytes()),
+        let of_store = reply::string(&pair[1]).unwrap_or_default();
+        let limit = client_limits::shown(limits, &name, &String::from_utf8_lossy(&of_store));
+        let of_ring = OF_RING.iter().find(|(own, _)| *own == name);
+        match limit.as_deref().or(of_ring.map(|(_, value)| *value)) {
+            Some(value) => write::bulk(&mut pairs, value.as_bytes()),
             None => pairs.extend_from_slice(&pair[1]),
         }
     }

@@ -15,6 +15,7 @@ use slotmap::SlotMap;
 use crate::await_and_apply_seeds::seeds_at_start;
 use crate::blocking::{BlockedClients, WaitingLines};
 use crate::busy_script::BusyStore;
+use crate::client_limits::EnforcedLimits;
 use crate::command::LearnedCommands;
 use crate::counters::{Counters, Histogram};
 use crate::cut::Cuts;
@@ -131,6 +132,7 @@ pub struct Engine {
     pub(crate) request_limits: Limits,
     /// The limits for clients, plus the room that a request may grow by on its way.
     pub(crate) peer_limits: Limits,
+    pub(crate) enforced: EnforcedLimits,
     pub(crate) topology: Topology<LinkId>,
     pub(crate) topology_known: bool,
     /// The racks that count for a quorum; empty means all.
@@ -219,6 +221,7 @@ impl Engine {
                 max_bytes: settings.max_request_bytes + MAX_GROWTH,
                 max_args: MAX_ARGS + 1,
             },
+            enforced: EnforcedLimits::default(),
             voters: Voters::new(&topology, &[]),
             topology,
             topology_known: false,
@@ -390,6 +393,7 @@ impl Engine {
         self.tick_tracking(now);
         self.tick_busy_store(now);
         self.tick_logins(now);
+        self.tick_client_limits(now);
         self.settle(now);
     }
 

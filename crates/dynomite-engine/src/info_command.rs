@@ -79,7 +79,7 @@ impl Engine {
     fn count_for(&self, name: &str) -> Option<usize> {
         Some(match name {
             "connected_clients" => self.clients,
-            "maxclients" => self.settings.max_clients,
+            "maxclients" => self.max_clients(),
             "blocked_clients" => self.blocked.count(),
             "tracking_clients" => self.tracker.count(),
             "pubsub_channels" => self.topics.count(TopicKind::Channel),

@@ -20,7 +20,7 @@
 //! | `link`, `link_up_and_down`, `silent_peers`, `link_renewal`, `script_error_fence` | connections to the store and to peers |
 //! | `await_and_apply_seeds`, `accept_or_reject_peer`, `peer_abilities` | the list of peers, and their greetings |
 //! | `side_connection`, `store_info`, `busy_script` | further connections to the store, and its reports |
-//! | `max_connections`, `overload`, `client_balance`, `limits` | when clients wait, are refused, or move to another node |
+//! | `max_connections`, `client_limits`, `overload`, `client_balance`, `limits` | when clients wait, are refused, or move to another node |
 //! | `run_state`, `hold_during_warm_up`, `cut` | the engine's part in a warm-up |
 //! | `write_numbers`, `late_writes` | detecting missed and late writes |
 //! | `test_only_switches` | the safeguards that tests take out |
@@ -53,6 +53,7 @@ mod await_and_apply_seeds;
 mod blocking;
 mod busy_script;
 mod client_balance;
+mod client_limits;
 mod command;
 mod config_and_command_info;
 mod counters;

@@ -133,8 +133,8 @@ pub const SILENT_COORDINATOR: Duration = Duration::from_secs(2);
 /// Bytes of the subscriptions of one node's clients; beyond, new subscriptions are refused.
 pub const MAX_TOPIC_BYTES: usize = 32 * 1024 * 1024;
 
-/// Unread bytes at which a subscriber is disconnected, as by default in Redis.
-pub const MAX_SUBSCRIBER_BYTES: usize = 32 * 1024 * 1024;
+/// How often the engine looks for clients that are idle, or above a soft limit of unread bytes.
+pub const CLIENT_CHECK: Duration = Duration::from_millis(250);
 
 /// Unread bytes of a peer at which it gets no more messages, and disconnects their subscribers.
 pub const MAX_PEER_MESSAGE_BYTES: usize = 64 * 1024 * 1024;

@@ -13,6 +13,8 @@ pub struct Refused;
 pub enum SessionKind {
     /// A client, from this address (for `CLIENT LIST`).
     Client(String),
+    /// A program of this node, which gets in while the node is full.
+    Local(String),
     Peer,
     /// The local store, at the address of [`Engine::set_order`].
     Store,
@@ -24,10 +26,10 @@ impl Engine {
             return Err(Refused);
         }
         let role = match kind {
-            SessionKind::Client(address) => {
-                if self.outside_clients() >= self.settings.max_clients {
-                    return Err(Refused);
-                }
+            SessionKind::Client(_) if self.outside_clients() >= self.max_clients() => {
+                return Err(Refused);
+            }
+            SessionKind::Client(address) | SessionKind::Local(address) => {
                 self.clients += 1;
                 self.clients_ever += 1;
                 Role::Client(ClientState {

@@ -22,8 +22,8 @@ use crate::engine::Engine;
 use crate::limits::{
     BUSY_BYTES, BUSY_REQUESTS, LARGE_ANSWER, MAX_ALL_OUTPUT_BYTES, MAX_IN_FLIGHT,
     MAX_IN_FLIGHT_BYTES, MAX_KEPT_BYTES, MAX_LINK_IN_FLIGHT, MAX_LINK_UNSENT_BYTES,
-    MAX_OUTPUT_BYTES, MAX_PARTIAL_BYTES, MAX_SESSION_IN_FLIGHT, PARTIAL_BYTES_OF_ALL,
-    PAUSE_BEFORE_LOGIN_BYTES, PAUSE_OUTPUT_BYTES, STUCK_AFTER,
+    MAX_PARTIAL_BYTES, MAX_SESSION_IN_FLIGHT, PARTIAL_BYTES_OF_ALL, PAUSE_BEFORE_LOGIN_BYTES,
+    PAUSE_OUTPUT_BYTES, STUCK_AFTER,
 };
 use crate::link::Link;
 use crate::now::Now;
@@ -249,10 +249,5 @@ impl Session {
 
     pub(crate) fn has_room(&self) -> bool {
         self.counted_requests() <= self.window() / 2 && self.backlog() < self.backlog_limit() / 2
-    }
-
-    /// A peer's connection carries the writes of many clients: only the total limit closes it.
-    pub(crate) fn has_too_much_unread(&self) -> bool {
-        self.is_client() && self.unread() > MAX_OUTPUT_BYTES && self.in_flight() > 0
     }
 }

@@ -8,7 +8,7 @@ use dynomite_protocol::resp::{ProtocolError, Request, write};
 use crate::engine::Engine;
 use crate::error_text;
 use crate::inbox;
-use crate::limits::{BEFORE_LOGIN, MAX_OUTPUT_BYTES};
+use crate::limits::BEFORE_LOGIN;
 use crate::now::Now;
 use crate::order::OrderMessage;
 use crate::output::{Conn, Output, SessionId};
@@ -163,7 +163,7 @@ impl Engine {
         session.leave_if_answered();
         session.count_unread(&mut self.unread_bytes);
         let waits = session.paused || session.closing || session.parked.is_some();
-        if waits || session.unread() > MAX_OUTPUT_BYTES {
+        if waits || self.enforced.exceeded_by(session).is_some() {
             self.woken.push_back(id);
         }
         if sends {

@@ -94,7 +94,8 @@ impl Engine {
         if let Some(error) = self.refuse_other_protocol(id, request) {
             return RequestPlan::AnswerAndClose(error);
         }
-        let command = match self.command_of(request) {
+        let too_large = self.enforced.refuse_size(request);
+        let command = match too_large.map_or_else(|| self.command_of(request), Err) {
             Ok(command) => command,
             Err(answer) => {
                 self.fail_transaction(id);
@@ -130,7 +131,7 @@ impl Engine {
                     RequestPlan::Answer(own)
                         if config_and_command_info::is_for_store(command, request) =>
                     {
-                        RequestPlan::Ask(config_and_command_info::plan(command, request, own))
+                        RequestPlan::Ask(self.plan_question(command, request, own))
                     }
                     plan => plan,
                 };

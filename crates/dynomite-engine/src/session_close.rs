@@ -3,7 +3,6 @@
 use bytes::BytesMut;
 
 use crate::engine::Engine;
-use crate::limits::MAX_OUTPUT_BYTES;
 use crate::now::Now;
 use crate::output::{Output, SessionId};
 use crate::session::{PeerSpeaks, Session};
@@ -135,8 +134,8 @@ impl Engine {
             let Some(session) = self.sessions.get_mut(id) else {
                 continue;
             };
-            if session.has_too_much_unread() {
-                self.give_up_reader(id, MAX_OUTPUT_BYTES);
+            if let Some(limit) = self.enforced.exceeded_by(session) {
+                self.give_up_reader(id, limit);
             } else if session.closing && session.is_gone {
                 self.remove_session(now, id);
             } else if session.closing && session.in_flight() == 0 && !session.closed {

@@ -5,6 +5,7 @@
 //! of `dynomite-snapshot`. Optional commands are not listed: the caller tries them.
 
 mod format;
+pub mod lifted_limits;
 pub mod log;
 pub mod main_thread;
 

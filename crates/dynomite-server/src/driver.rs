@@ -19,6 +19,7 @@ mod dial_tls_or_clear;
 mod listeners;
 mod move_links_to_tls;
 mod startup_wait_and_shutdown;
+mod store_limits;
 mod thread_turns;
 mod ticks;
 mod transfer;
@@ -30,6 +31,7 @@ use std::time::Instant;
 use bytes::BytesMut;
 use dynomite_engine::{Conn, CutId, Engine, LinkId, Now, Output, SessionId};
 use dynomite_protocol::config::{Config, SeedProvider};
+use dynomite_protocol::store::lifted_limits::ClientLimits;
 use mio::{Events, Poll, Token, Waker};
 use tokio::runtime::Handle;
 use tokio::sync::mpsc::Receiver;
@@ -44,6 +46,7 @@ use crate::driver_event::{ClearLinkTo, DriverEvent, EventSender};
 use crate::environment_variables::settings;
 use crate::limits::{ACCEPTS_PER_TURN, MAX_EVENTS};
 use crate::netflix_cipher::NetflixCipher;
+use crate::open_file_limit::ClientRoom;
 use crate::thread_count::ThreadCount;
 use crate::tls_handshake::Port;
 use crate::{bind_ports, poll_and_check_seeds, signals_and_slow_tasks};
@@ -71,6 +74,7 @@ pub(crate) fn run(
     let clock = Clock::new();
     let mut driver = Driver {
         engine: Engine::new(settings(config, clock)?),
+        client_room: ClientRoom::new(config.max_client_connections),
         clock,
         pool_name: config.pool_name.clone(),
         background: background.clone(),
@@ -93,6 +97,7 @@ pub(crate) fn run(
     driver.apply_access(access)?;
     background.spawn(admin::serve(stats, events.clone()));
     background.spawn(source.watch(events.clone()));
+    background.spawn(store_limits::watch(config.server.clone(), events.clone()));
     if config.seed_provider == SeedProvider::Florida {
         let provider = poll_and_check_seeds::Florida::from_env();
         background.spawn(poll_and_check_seeds::poll(
@@ -111,6 +116,7 @@ pub(crate) fn run(
 
 struct Driver {
     engine: Engine,
+    client_room: ClientRoom,
     clock: Clock,
     pool_name: String,
     background: Handle,
@@ -174,7 +180,11 @@ impl Driver {
         let now = self.clock.now();
         match event {
             DriverEvent::Handshake(id, port, end) => self.end_handshake(id, port, end),
-            DriverEvent::StoreUp(attempt, socket, answer) => {
+            DriverEvent::StoreLimits(limits) => self.enforce(limits),
+            DriverEvent::StoreUp(attempt, socket, answer, limits) => {
+                if let Some(limits) = limits {
+                    self.enforce(limits);
+                }
                 self.engine.handle_store_greeting(&answer);
                 self.add_clear_link(LinkId::STORE, attempt, socket, ClearLinkTo::Store);
             }
@@ -210,6 +220,11 @@ impl Driver {
             DriverEvent::Stop if self.stop_by.is_some() => {}
             DriverEvent::Stop => self.begin_stop(now),
         }
+    }
+
+    fn enforce(&mut self, mut limits: ClientLimits) {
+        limits.max_clients = limits.max_clients.map(|it| self.client_room.fit(it));
+        self.engine.set_client_limits(limits);
     }
 
     fn perform(&mut self, output: Output) {

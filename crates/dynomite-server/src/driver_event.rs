@@ -5,6 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use dynomite_engine::{Attempt, LinkId, SessionId};
 use dynomite_protocol::config::Endpoint;
+use dynomite_protocol::store::lifted_limits::ClientLimits;
 use tokio::sync::{mpsc, oneshot};
 
 use crate::access_file::Access;
@@ -18,7 +19,8 @@ use crate::tls_handshake::{HandshakeError, Port, Secured};
 pub(crate) enum DriverEvent {
     Handshake(SessionId, Port, HandshakeEnd),
     /// The store is connected, and has answered the greeting.
-    StoreUp(Attempt, Socket, Bytes),
+    StoreUp(Attempt, Socket, Bytes, Option<ClientLimits>),
+    StoreLimits(ClientLimits),
     ClearLinkUp(LinkId, Attempt, Socket, ClearLinkTo),
     SecuredLinkUp(LinkId, Attempt, Secured),
     LinkFailed(LinkId, Attempt, LinkFailure),

@@ -1,8 +1,28 @@
 //! Open files: every client needs one, and so do the store, the peers and the admin port.
 
+use dynomite_protocol::store::lifted_limits::DEFAULT_CLIENTS;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use crate::limits::RESERVED_FILES;
+
+/// The most clients that a store's `maxclients` can allow.
+pub(crate) struct ClientRoom(u64);
+
+impl ClientRoom {
+    /// Call it after [`make_room_for`]. The default of `max_client_connections` gives way to the store.
+    pub(crate) fn new(max_client_connections: usize) -> Self {
+        let files = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
+        let room = files.saturating_sub(RESERVED_FILES as u64).max(1);
+        match max_client_connections as u64 {
+            DEFAULT_CLIENTS => Self(room),
+            chosen => Self(room.min(chosen)),
+        }
+    }
+
+    pub(crate) fn fit(&self, clients: u64) -> u64 {
+        clients.min(self.0)
+    }
+}
 
 /// Raises the limit of open files as far as allowed. Returns how many of `max_clients` fit.
 pub(crate) fn make_room_for(max_clients: usize) -> usize {

@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use super::{Publication, Topic};
 use crate::engine::Engine;
-use crate::limits::{MAX_PEER_MESSAGE_BYTES, MAX_SUBSCRIBER_BYTES};
+use crate::limits::MAX_PEER_MESSAGE_BYTES;
 use crate::output::{Conn, SessionId};
 use crate::peer_notice::Notice;
 use crate::session::Session;
@@ -47,8 +47,8 @@ impl Engine {
             else {
                 continue;
             };
-            if session.unread() > MAX_SUBSCRIBER_BYTES {
-                self.give_up_reader(id, MAX_SUBSCRIBER_BYTES);
+            if let Some(limit) = self.enforced.exceeded_by(session) {
+                self.give_up_reader(id, limit);
                 continue;
             }
             let resp3 = session.client().is_some_and(|client| client.resp3);

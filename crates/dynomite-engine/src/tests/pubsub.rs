@@ -4,7 +4,7 @@ use dynomite_protocol::resp::Request;
 
 use super::world::{TIMEOUT, World, ring};
 use crate::LinkId;
-use crate::limits::{MAX_SUBSCRIBER_BYTES, MAX_TOPIC_BYTES, PEER_RETRY_MAX, SUBSCRIBE_PATIENCE};
+use crate::limits::{MAX_TOPIC_BYTES, PEER_RETRY_MAX, SUBSCRIBE_PATIENCE};
 
 const CONFIRMED: &str = "*3\r\n$9\r\nsubscribe\r\n$1\r\nc\r\n:1\r\n";
 const MESSAGE: &str = "*3\r\n$7\r\nmessage\r\n$1\r\nc\r\n$1\r\nm\r\n";
@@ -112,7 +112,7 @@ fn a_subscriber_that_does_not_read_is_disconnected() {
     world.stop_reading(client);
     let publisher = world.connect(0);
     let request = Request::from_args(&["PUBLISH", "c", &"m".repeat(1 << 19)]);
-    for _ in 0..=MAX_SUBSCRIBER_BYTES >> 19 {
+    for _ in 0..=world.nodes[0].engine.limits_in_force().pubsub.hard >> 19 {
         assert!(!world.is_closed(client));
         world.send(publisher, request.raw());
         world.run();

@@ -239,8 +239,9 @@ impl Engine {
         let Some(session) = session.filter(|it| !it.closing && !it.is_gone) else {
             return;
         };
-        if session.unread() > MAX_OUTPUT_BYTES {
-            return self.give_up_reader(target, MAX_OUTPUT_BYTES);
+        let most = (session.unread() > MAX_OUTPUT_BYTES).then_some(MAX_OUTPUT_BYTES);
+        if let Some(limit) = self.enforced.exceeded_by(session).or(most) {
+            return self.give_up_reader(target, limit);
         }
         session.push_invalidation(&message);
         session.count_unread(&mut self.unread_bytes);

@@ -44,7 +44,7 @@ impl Engine {
             return;
         }
         self.users.checked_at = now.since_start;
-        let patience = if self.outside_clients() < self.settings.max_clients {
+        let patience = if self.outside_clients() < self.max_clients() {
             LOGIN_PATIENCE
         } else {
             LOGIN_PATIENCE_WHEN_FULL

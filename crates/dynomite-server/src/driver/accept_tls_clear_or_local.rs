@@ -126,7 +126,8 @@ impl Driver {
     /// A connection is a session from the start, so the limits of sessions bound handshakes too.
     pub(super) fn admit(&mut self, socket: Socket, address: String, party: Party) {
         let kind = match party {
-            Party::At(Port::Clients) | Party::Local => SessionKind::Client(address),
+            Party::At(Port::Clients) => SessionKind::Client(address),
+            Party::Local => SessionKind::Local(address),
             Party::At(Port::Peers) | Party::Dialled => SessionKind::Peer,
             Party::Store => SessionKind::Store,
         };

@@ -6,9 +6,10 @@ use std::io;
 use bytes::{Bytes, BytesMut};
 use dynomite_engine::{Attempt, LinkId, STORE_GREETING};
 use dynomite_protocol::config::Endpoint;
-use dynomite_protocol::resp::ReplyParser;
+use dynomite_protocol::resp::{ReplyParser, Request};
 use tokio::time::timeout;
 
+use super::store_limits::{self, RejectedLifts};
 use crate::access_file::PeerKeys;
 use crate::driver_event::{ClearLinkTo, DriverEvent, LinkFailure};
 use crate::limits::{CONNECT_TIMEOUT, READ_BYTES};
@@ -28,8 +29,20 @@ pub(super) async fn store(link: LinkId, attempt: Attempt, endpoint: Endpoint) ->
             return Ok(DriverEvent::ClearLinkUp(link, attempt, socket, to));
         }
         let socket = AsyncSocket::new(socket)?;
-        let answer = greet(&socket).await?;
-        Ok(DriverEvent::StoreUp(attempt, socket.into_socket()?, answer))
+        // Protects the shared connection until a new `maxmemory-clients` is noticed.
+        ask(
+            &socket,
+            Request::from_args(&["CLIENT", "NO-EVICT", "on"]).raw(),
+        )
+        .await?;
+        let limits = store_limits::take_over(&socket, &mut RejectedLifts::new()).await?;
+        let answer = ask(&socket, STORE_GREETING).await?;
+        Ok(DriverEvent::StoreUp(
+            attempt,
+            socket.into_socket()?,
+            answer,
+            limits,
+        ))
     });
     dialled.await.unwrap_or_else(|error| {
         DriverEvent::LinkFailed(link, attempt, unreachable(&endpoint, &error))
@@ -98,8 +111,8 @@ fn unreachable(endpoint: &Endpoint, error: &io::Error) -> LinkFailure {
     LinkFailure::Unreachable(error.to_string())
 }
 
-async fn greet(store: &AsyncSocket) -> io::Result<Bytes> {
-    store.write_all(STORE_GREETING).await?;
+pub(super) async fn ask(store: &AsyncSocket, request: &[u8]) -> io::Result<Bytes> {
+    store.write_all(request).await?;
     let (mut parser, mut inbox) = (ReplyParser::default(), BytesMut::new());
     let mut chunk = vec![0; READ_BYTES];
     loop {

@@ -157,6 +157,10 @@ impl Grid {
         });
     }
 
+    pub fn log(&self, index: usize) -> String {
+        std::fs::read_to_string(self.dir.join(format!("n{index}.log"))).unwrap_or_default()
+    }
+
     fn facts(&self, index: usize) -> OrderFacts {
         serde_json::from_value(self.node(index).info()["order"].take()).unwrap_or_default()
     }
@@ -203,8 +207,7 @@ impl Grid {
 impl Drop for Grid {
     fn drop(&mut self) {
         for index in self.all().filter(|_| std::thread::panicking()) {
-            let log = std::fs::read_to_string(self.dir.join(format!("n{index}.log")));
-            println!("--- node {index}\n{}", log.unwrap_or_default());
+            println!("--- node {index}\n{}", self.log(index));
         }
     }
 }

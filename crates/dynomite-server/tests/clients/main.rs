@@ -31,6 +31,7 @@ mod pubsub;
 mod scan;
 mod script_guard;
 mod small_inputs;
+mod store_limits;
 mod tracking;
 mod transactions;
 mod users;

@@ -218,6 +218,7 @@ impl OwnStore {
         self.reset();
         self.attached_at = applied;
         self.commands.connect(&self.endpoint, &mut self.outputs);
+        self.ask(&["CLIENT", "NO-EVICT", "on"], Expected::Anything);
         // By default a replica with a full disk ends itself. Redis 6.2 has no such setting.
         let setting = ["CONFIG", "SET", "replica-ignore-disk-write-errors", "yes"];
         self.ask(&setting, Expected::Anything);

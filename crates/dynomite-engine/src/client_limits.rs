@@ -1,0 +1,205 @@
+//! Enforces the store's limits for clients: their number, idle time, arguments and unread answers.
+//!
+//! The store cannot enforce them, because it sees only the connections of the engine.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use dynomite_protocol::resp::{Request, write};
+use dynomite_protocol::store::lifted_limits::{
+    BUFFER_LIMIT, BULK_LIMIT, ClientClass, ClientLimits, MAX_CLIENTS, QUERY_LIMIT, TIMEOUT,
+    UnreadLimit,
+};
+use slotmap::SecondaryMap;
+
+use crate::engine::Engine;
+use crate::limits::{CLIENT_CHECK, MAX_OUTPUT_BYTES};
+use crate::now::Now;
+use crate::output::SessionId;
+use crate::session::{ClientState, Session};
+
+#[derive(Debug, Default)]
+pub(crate) struct EnforcedLimits {
+    limits: ClientLimits,
+    checked_at: Duration,
+    /// Empty while no limit needs a clock.
+    clocks: SecondaryMap<SessionId, ClientClocks>,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct ClientClocks {
+    /// The last check at which the client waited for something, or had read something.
+    active_at: Duration,
+    /// The last check at which the client was within its soft limit.
+    within_at: Duration,
+    unread: usize,
+}
+
+fn size(number: u64) -> usize {
+    usize::try_from(number).unwrap_or(usize::MAX)
+}
+
+fn exceeds(unread: usize, limit: u64) -> bool {
+    limit > 0 && unread > size(limit)
+}
+
+impl EnforcedLimits {
+    fn unread_limit(&self, client: &ClientState) -> UnreadLimit {
+        if client.login.is_trusted {
+            UnreadLimit::default()
+        } else if client.subscriptions.is_empty() {
+            self.limits.normal
+        } else {
+            self.limits.pubsub
+        }
+    }
+
+    /// The hard limit that a session's unread bytes exceed. A peer's connection carries the writes
+    /// of many clients, so only the total limit closes it.
+    pub(crate) fn exceeded_by(&self, session: &Session) -> Option<usize> {
+        let client = session.client()?;
+        let limit = match self.unread_limit(client).hard {
+            0 if session.in_flight() > 0 && client.subscriptions.is_empty() => MAX_OUTPUT_BYTES,
+            0 => return None,
+            hard => size(hard),
+        };
+        (session.unread() > limit).then_some(limit)
+    }
+
+    /// The error for a request with too long an argument, or that asks for too long a string.
+    pub(crate) fn refuse_size(&self, request: &Request) -> Option<Bytes> {
+        let ClientLimits {
+            bulk_bytes,
+            query_bytes,
+            ..
+        } = self.limits;
+        let (limit, name) = (bulk_bytes, BULK_LIMIT).min((query_bytes, QUERY_LIMIT));
+        let is_long = |bytes: &[u8]| bytes.len() > size(limit);
+        let (subject, name, limit) = if is_long(request.raw()) && request.args_from(0).any(is_long)
+        {
+            ("an argument is", name, limit)
+        } else if self.limits.is_bulk_lifted() && length_after(request)? > bulk_bytes {
+            ("the string would be", BULK_LIMIT, bulk_bytes)
+        } else {
+            return None;
+        };
+        Some(write::error_reply(&format!(
+            "ERR Dynomite: {subject} larger than {name} ({limit}): raise it in store.settings, or send less"
+        )))
+    }
+}
+
+/// The least length of the string after a request that writes at an offset.
+fn length_after(request: &Request) -> Option<u64> {
+    let offset = || u64::try_from(request.number(2)?).ok();
+    if request.arg_is(0, "setrange") && !request.arg(3).is_empty() {
+        Some(offset()? + request.arg(3).len() as u64)
+    } else if request.arg_is(0, "setbit") {
+        Some(offset()? / 8 + 1)
+    } else {
+        None
+    }
+}
+
+/// The value of a limit in `CONFIG GET`, where the store has answered with its lifted value.
+pub(crate) fn shown(limits: &ClientLimits, name: &str, of_store: &str) -> Option<String> {
+    Some(match name {
+        MAX_CLIENTS => limits.max_clients?.to_string(),
+        TIMEOUT => limits.idle_seconds.to_string(),
+        BULK_LIMIT => limits.bulk_bytes.to_string(),
+        QUERY_LIMIT => limits.query_bytes.to_string(),
+        BUFFER_LIMIT => {
+            let classes = UnreadLimit::classes(of_store)?.into_iter();
+            UnreadLimit::text(classes.map(|(class, limit)| match class {
+                ClientClass::Normal => (class, limits.normal),
+                ClientClass::Pubsub => (class, limits.pubsub),
+                ClientClass::Replica => (class, limit),
+            }))
+        }
+        _ => return None,
+    })
+}
+
+impl Engine {
+    /// Takes the limits that the store has reported. They stay while the store is away.
+    pub fn set_client_limits(&mut self, limits: ClientLimits) {
+        if std::mem::replace(&mut self.enforced.limits, limits) != limits {
+            tracing::info!(?limits, "the limits for clients have changed");
+        }
+    }
+
+    pub(crate) fn max_clients(&self) -> usize {
+        self.enforced
+            .limits
+            .max_clients
+            .map_or(self.settings.max_clients, size)
+    }
+
+    /// The store's limits together with the engine's own settings.
+    pub(crate) fn limits_in_force(&self) -> ClientLimits {
+        let limits = self.enforced.limits;
+        ClientLimits {
+            max_clients: Some(self.max_clients() as u64),
+            query_bytes: limits
+                .query_bytes
+                .min(self.settings.max_request_bytes as u64),
+            ..limits
+        }
+    }
+
+    /// Closes the clients that have been idle, or above their soft limit, for too long.
+    pub(crate) fn tick_client_limits(&mut self, now: Now) {
+        let (now, enforced) = (now.since_start, &mut self.enforced);
+        if now < enforced.checked_at + CLIENT_CHECK {
+            return;
+        }
+        // A client may have been active until just before this check.
+        let last_check = std::mem::replace(&mut enforced.checked_at, now);
+        let has_passed =
+            |since, seconds| last_check.saturating_sub(since) > Duration::from_secs(seconds);
+        let ClientLimits {
+            idle_seconds,
+            normal,
+            pubsub,
+            ..
+        } = enforced.limits;
+        let may_exceed = |limit: UnreadLimit| exceeds(self.unread_bytes, limit.soft);
+        if idle_seconds == 0 && !may_exceed(normal) && !may_exceed(pubsub) {
+            return enforced.clocks.clear();
+        }
+        let (mut idle, mut slow) = (Vec::new(), Vec::new());
+        for (id, session) in &self.sessions {
+            let Some(client) = session.client().filter(|it| !it.login.is_trusted) else {
+                continue;
+            };
+            let (limit, unread) = (enforced.unread_limit(client), session.unread());
+            let mut clocks = enforced.clocks.get(id).copied().unwrap_or(ClientClocks {
+                active_at: now,
+                within_at: now,
+                unread,
+            });
+            let is_held_back = session.paused && unread == 0;
+            let waits = session.in_flight() > 0 || is_held_back || !client.subscriptions.is_empty();
+            if std::mem::replace(&mut clocks.unread, unread) != unread || waits {
+                clocks.active_at = now;
+            }
+            if !exceeds(unread, limit.soft) {
+                clocks.within_at = now;
+            }
+            if has_passed(clocks.within_at, limit.soft_seconds) {
+                slow.push((id, limit.soft));
+            } else if idle_seconds > 0
+                && has_passed(clocks.active_at.max(client.heard), idle_seconds)
+            {
+                idle.push(id);
+            }
+            enforced.clocks.insert(id, clocks);
+        }
+        for (id, limit) in slow {
+            self.give_up_reader(id, size(limit));
+        }
+        for id in idle {
+            self.abort(id);
+        }
+    }
+}

@@ -1,0 +1,77 @@
+//! Asks the store for its limits for clients, and lifts them there, so that the engine enforces them.
+
+use std::collections::BTreeMap;
+use std::io;
+
+use bytes::Bytes;
+use dynomite_protocol::config::Endpoint;
+use dynomite_protocol::resp::{Request, reply};
+use dynomite_protocol::store::lifted_limits::{ClientLimits, PATTERN, lift_all};
+
+use super::dial_tls_or_clear::ask;
+use crate::driver_event::{DriverEvent, EventSender};
+use crate::limits::STORE_LIMITS_INTERVAL;
+use crate::socket::{AsyncSocket, Socket};
+
+/// The settings that a store has rejected on one connection. They are not sent again.
+pub(super) type RejectedLifts = BTreeMap<&'static str, String>;
+
+/// Returns `None` if the store does not answer `CONFIG GET` now, as during a long script.
+pub(super) async fn take_over(
+    store: &AsyncSocket,
+    rejected: &mut RejectedLifts,
+) -> io::Result<Option<ClientLimits>> {
+    let answer = ask(store, Request::from_args(&["CONFIG", "GET", PATTERN]).raw()).await?;
+    let Some(elements) = reply::elements(&answer) else {
+        return Ok(None);
+    };
+    let text =
+        |it: &Bytes| String::from_utf8_lossy(&reply::string(it).unwrap_or_default()).into_owned();
+    let pairs = elements.chunks_exact(2);
+    let settings = pairs.map(|pair| (text(&pair[0]), text(&pair[1]))).collect();
+    for (name, value) in lift_all(&settings) {
+        if rejected.get(name) == Some(&value) {
+            continue;
+        }
+        let answer = ask(
+            store,
+            Request::from_args(&["CONFIG", "SET", name, &value]).raw(),
+        )
+        .await?;
+        if answer.starts_with(b"-BUSY") || answer.starts_with(b"-LOADING") {
+            break;
+        } else if reply::is_error(&answer) {
+            let error = String::from_utf8_lossy(answer.trim_ascii_end());
+            tracing::warn!(
+                name, value, %error,
+                "cannot lift a limit of the store, which may close the engine's connections: remove the limit"
+            );
+            rejected.insert(name, value);
+        } else {
+            tracing::info!(name, value, "lifted a limit of the store");
+        }
+    }
+    Ok(Some(ClientLimits::read(&settings)))
+}
+
+/// Follows `CONFIG SET` at the store, which announces no change. The connection stays open, because
+/// a lowered `maxclients` would refuse a new connection.
+pub(super) async fn watch(endpoint: Endpoint, events: EventSender) {
+    loop {
+        if let Err(error) = watch_connection(&endpoint, &events).await {
+            tracing::trace!(%error, "cannot ask the store for its limits");
+        }
+        tokio::time::sleep(dynomite_engine::limits::STORE_RETRY).await;
+    }
+}
+
+async fn watch_connection(endpoint: &Endpoint, events: &EventSender) -> io::Result<()> {
+    let store = AsyncSocket::new(Socket::connect(endpoint).await?)?;
+    let mut rejected = RejectedLifts::new();
+    loop {
+        if let Some(limits) = take_over(&store, &mut rejected).await? {
+            events.send(DriverEvent::StoreLimits(limits)).await;
+        }
+        tokio::time::sleep(STORE_LIMITS_INTERVAL).await;
+    }
+}
