@@ -4,7 +4,20 @@
 //! An invalid setting keeps a new pod from starting. So the schema, the operator and the sidecar
 //! all check settings against these tables.
 
+mod effective_settings;
+mod replication_buffers;
+mod store_keys;
+
+use dynomite_protocol::store::lifted_limits::BUFFER_LIMIT;
+
 use crate::contract::Persistence;
+
+pub use effective_settings::EffectiveSettings;
+pub use replication_buffers::{backlog_bytes, replica_buffer_bytes};
+pub use store_keys::{STORE_OWNED, STORE_OWNED_PREFIXES, Treatment, treatment};
+
+/// In a node's features: the engine in the sidecar's image enforces the store's limits for clients.
+pub const FEATURE_CLIENT_LIMITS: &str = "ClientLimits";
 
 /// The longest value of a further setting, bytes.
 pub const VALUE_LIMIT: usize = 1024;
@@ -17,75 +30,9 @@ const ENGINE: &str = "dynomite";
 /// The store's name for when it writes snapshots.
 const SAVE: &str = "save";
 
-/// Store settings that the sidecar or another field of the resource decides, each with the reason.
-/// Stores ignore the case of names; here they are in lower case.
-pub const STORE_OWNED: &[(&str, &str)] = &[
-    ("aclfile", NO_USERS),
-    ("appenddirname", FILES),
-    ("appendfilename", FILES),
-    ("appendonly", "spec.store.persistence decides it"),
-    ("bind", ONLY_SOCKET),
-    ("bind-source-addr", ONLY_SOCKET),
-    ("daemonize", PROCESS),
-    ("dbfilename", FILES),
-    ("dir", FILES),
-    ("enable-debug-command", DANGEROUS),
-    ("enable-module-command", DANGEROUS),
-    ("enable-protected-configs", DANGEROUS),
-    ("include", "every setting stands in the resource"),
-    ("loadmodule", DANGEROUS),
-    ("logfile", "the log goes to the container's output"),
-    ("masterauth", REPLICATION),
-    ("masteruser", REPLICATION),
-    ("maxmemory", "spec.store.memoryPercent decides it"),
-    ("min-replicas-max-lag", NO_STANDING_REPLICAS),
-    ("min-replicas-to-write", NO_STANDING_REPLICAS),
-    ("min-slaves-max-lag", NO_STANDING_REPLICAS),
-    ("min-slaves-to-write", NO_STANDING_REPLICAS),
-    ("pidfile", PROCESS),
-    ("port", ONLY_SOCKET),
-    ("primaryauth", REPLICATION),
-    ("primaryuser", REPLICATION),
-    ("protected-mode", ONLY_SOCKET),
-    (
-        "rename-command",
-        "the sidecar and the engine need the commands",
-    ),
-    ("repl-diskless-sync", REPLICATION),
-    ("repl-diskless-sync-delay", REPLICATION),
-    ("repl-diskless-sync-period", REPLICATION),
-    ("replica-announce-ip", REPLICATION),
-    ("replica-announce-port", REPLICATION),
-    ("replica-read-only", REPLICATION),
-    ("replicaof", REPLICATION),
-    ("requirepass", NO_USERS),
-    ("slave-read-only", REPLICATION),
-    ("slaveof", REPLICATION),
-    ("supervised", PROCESS),
-    ("syslog-enabled", "the log goes to the container's output"),
-    ("unixsocket", ONLY_SOCKET),
-    ("unixsocketperm", ONLY_SOCKET),
-    ("user", NO_USERS),
-];
-
-/// Prefixes of whole families of such settings, each with the reason.
-pub const STORE_OWNED_PREFIXES: &[(&str, &str)] = &[
-    ("cluster-", "the ring is Dynomite's, not the store's"),
-    ("sentinel", "the ring is Dynomite's, not the store's"),
-    ("tls-", ONLY_SOCKET),
-];
-
-const DANGEROUS: &str = "it lets clients run code in the store or switch its safeguards off";
-const FILES: &str = "the sidecar looks after the data directory";
-const NO_STANDING_REPLICAS: &str = "a store has a replica only while a peer copies it";
-const NO_USERS: &str = "only the engine and the sidecar can reach the store's socket";
-const ONLY_SOCKET: &str = "the store listens on a Unix socket inside the pod and nowhere else";
-const PROCESS: &str = "the launcher looks after the process";
-const REPLICATION: &str = "the sidecar leads replication";
-
 /// Settings that take several arguments. Any other value is one argument, blanks included.
 const SEVERAL_ARGUMENTS: &[&str] = &[
-    "client-output-buffer-limit",
+    BUFFER_LIMIT,
     "latency-tracking-info-percentiles",
     "oom-score-adj-values",
 ];
@@ -243,6 +190,10 @@ pub fn store_lines(
     if arguments.is_empty() {
         return Err(wrong(STORE, name, value, "at least one argument"));
     }
+    if lower == BUFFER_LIMIT {
+        // Stores before Redis 7 read only one class per line.
+        return Ok(arguments.chunks(4).map(<[String]>::to_vec).collect());
+    }
     Ok(vec![arguments])
 }
 
@@ -251,11 +202,10 @@ fn store_owner(name: &str, persistence: Persistence) -> Option<&'static str> {
     if name == SAVE && persistence != Persistence::Rdb {
         return Some("it goes with `persistence: rdb` only");
     }
-    let owned = STORE_OWNED.iter().find(|(owned, _)| *owned == name);
-    let family = STORE_OWNED_PREFIXES
-        .iter()
-        .find(|(prefix, _)| name.starts_with(prefix));
-    owned.or(family).map(|(_, instead)| *instead)
+    match treatment(name)? {
+        Treatment::Refused(why) => Some(why),
+        _ => None,
+    }
 }
 
 /// One line for each rule, because stores before Redis 7 read only one rule per line.

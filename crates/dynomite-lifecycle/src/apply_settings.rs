@@ -5,10 +5,12 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
+use std::time::Duration;
 
 use dynomite_api::contract::{
     EngineSettings, NodeDesired, Persistence, ReadWriteConsistency, StoreSettings,
 };
+use dynomite_protocol::store::lifted_limits::BUFFER_LIMIT;
 use dynomite_protocol::store::log;
 use jiff::Timestamp;
 
@@ -17,7 +19,8 @@ use crate::event::{NotRendered, SettingFault};
 use crate::health::readiness::Why;
 use crate::lifecycle::Lifecycle;
 use crate::reason;
-use crate::warm_up::donor_memory::{BUFFER_LIMIT, buffer_limit};
+use crate::time::elapsed;
+use crate::warm_up::donor_memory::buffer_limit;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct RejectedSetting {
@@ -39,9 +42,14 @@ pub(crate) struct AppliedSettings {
     pub(crate) invalid: Option<String>,
     /// The store settings that the running store rejected, by name.
     pub(crate) refused: BTreeMap<String, RejectedSetting>,
+    /// When the store last left the order for each setting unanswered. It may have either value.
+    unanswered: BTreeMap<String, Timestamp>,
     /// The consistency that was set in the running engine.
     pub(crate) consistency: Option<ReadWriteConsistency>,
 }
+
+/// The wait before an unanswered setting is ordered again.
+const SETTING_RETRY: Duration = Duration::from_secs(2);
 
 /// The store's name for its memory limit.
 const MAX_MEMORY: &str = "maxmemory";
@@ -99,7 +107,7 @@ impl Lifecycle {
 
     /// Orders the next store setting that differs from the desired value.
     pub(crate) fn order_setting(&mut self, now: Timestamp) {
-        if let Some((name, value)) = self.next_setting() {
+        if let Some((name, value)) = self.next_setting(now) {
             self.order(now, Order::StoreSetting { name, value });
         }
     }
@@ -133,13 +141,16 @@ impl Lifecycle {
         Some(!sight.facts.incarnation.is_empty())
     }
 
-    fn next_setting(&self) -> Option<(String, String)> {
+    fn next_setting(&self, now: Timestamp) -> Option<(String, String)> {
         let (wanted, _) = self.wanted()?;
         settable(wanted)
             .into_iter()
             .find(|(name, value)| {
-                self.in_force(name).as_ref() != Some(value)
-                    && self.settings.refused.get(*name).map(|r| &r.value) != Some(value)
+                let is_due = match self.settings.unanswered.get(*name) {
+                    Some(since) => elapsed(now, *since) >= SETTING_RETRY,
+                    None => self.in_force(name).as_ref() != Some(value),
+                };
+                is_due && self.settings.refused.get(*name).map(|r| &r.value) != Some(value)
             })
             .map(|(name, value)| (name.to_owned(), value))
     }
@@ -160,7 +171,20 @@ impl Lifecycle {
         settable(started).remove(name)
     }
 
+    pub(crate) fn setting_unanswered(&mut self, now: Timestamp, name: &str, why: &str) {
+        if self
+            .settings
+            .unanswered
+            .insert(name.to_owned(), now)
+            .is_none()
+        {
+            let message = format!("the store has not confirmed {name}, so it is set again: {why}");
+            self.note(false, reason::STORE_UNRESPONSIVE, message);
+        }
+    }
+
     pub(crate) fn setting_taken(&mut self, name: &str, value: &str) {
+        self.settings.unanswered.remove(name);
         self.settings.refused.remove(name);
         self.record.live.insert(name.to_owned(), value.to_owned());
         self.save();

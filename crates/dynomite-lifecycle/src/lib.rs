@@ -87,7 +87,5 @@ pub use held_node::{HaltedProcesses, HeldRecord, ProcessCall, Stopped};
 pub use keep_ring_closed::{gets_peer_certificate, keep_access};
 pub use lifecycle::{Beginning, Lifecycle};
 pub use node_record::{LoadRecord, LoadStage, PreviousRecord, ProofRecord, Record, Started};
-pub use warm_up::donor_memory::{
-    BUFFER_LIMIT, NoRoomForCopy, backlog_bytes, buffer_limit, room_for_copy,
-};
+pub use warm_up::donor_memory::{NoRoomForCopy, buffer_limit, room_for_copy};
 pub use warm_up::may_donate::CopyRefusal;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 
 use crate::effect::{Addressee, NodeEffect, Order};
-use crate::event::{OrderId, SettingFault};
+use crate::event::OrderId;
 use crate::lifecycle::Lifecycle;
 use crate::reason;
 use crate::time::elapsed;
@@ -141,11 +141,7 @@ impl Lifecycle {
             Order::Expose => self.exposed_failed(now, &why),
             Order::SetAside => self.files_not_set_aside(now, &why),
             Order::KeepFiles => self.files_not_moved(now, &why),
-            // The store did not reject the setting itself. It is tried again at the store's next
-            // start.
-            Order::StoreSetting { name, value } => {
-                self.setting_refused(name, value, SettingFault::AtStart, &why);
-            }
+            Order::StoreSetting { name, .. } => self.setting_unanswered(now, name, &why),
             Order::CopyDonor | Order::Detach | Order::FollowFeed | Order::ReadDonor => {
                 self.warm_up_order_failed(now, order, &why);
             }

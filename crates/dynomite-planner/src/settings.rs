@@ -1,6 +1,7 @@
 //! Store and engine settings: the default persistence, the share of memory, and invalid settings.
 
 mod live_or_restart;
+mod overridden_settings;
 
 use dynomite_api::contract::{Persistence, SettingsByName, StoreSettings, check_directive};
 use dynomite_api::crd::{DynomiteClusterSpec, StorageMedium};
@@ -10,7 +11,8 @@ use serde_json::Value;
 use crate::quantity;
 use crate::spec_validation::{Defaults, Violation, push};
 
-pub(crate) use live_or_restart::{restart_digest, restart_is_decided};
+pub(crate) use live_or_restart::{field_names, restart_digest, restart_is_decided};
+pub(crate) use overridden_settings::override_notice;
 
 /// The value formats of settings that a store reads only at its start. A running store cannot
 /// validate them.

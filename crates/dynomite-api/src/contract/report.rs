@@ -97,6 +97,7 @@ impl NodeReport {
     /// The [`features`](Self::features) of a sidecar of this version.
     pub fn current_features() -> Vec<String> {
         let features = [
+            crate::settings::FEATURE_CLIENT_LIMITS,
             super::BackupPlace::FEATURE_PROXY,
             super::BucketAction::FEATURE_EXPIRE,
         ];

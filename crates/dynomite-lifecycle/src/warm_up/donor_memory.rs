@@ -4,51 +4,18 @@
 //! By default `maxmemory` is 65 % of the container's memory. With a full store, modified pages take
 //! up to 16 % and the buffer up to 13 %. That leaves 6 % for the process itself.
 
+use dynomite_api::settings::replica_buffer_bytes;
+
 /// A store may modify 1/`WRITTEN` of its data during a copy. A copy takes a minute, and most data
 /// is not written within a minute.
 const WRITTEN: u64 = 4;
 
-/// A store may use 1/`WAITING` of its memory to buffer writes during a copy. The replica gets them
-/// after the snapshot, and is disconnected if the buffer overflows. So a copy finishes as long as
-/// clients write at less than a fifth of the copy's speed.
-const WAITING: u64 = 5;
-/// The smallest buffer, bytes: the size of a store's backlog.
-const WAITING_LEAST: u64 = 16 << 20;
-/// The buffer of a store without a memory limit, bytes.
-const WAITING_UNLIMITED: u64 = 1 << 30;
-
-/// The replication backlog is this fraction of `maxmemory`. It must hold the writes of the seconds
-/// that a reconnect takes. The default of 1 MiB lasts milliseconds on a busy store, and then the
-/// copy starts over. The store allocates the backlog only during a copy and for some minutes after.
-const BACKLOG_SHARE: u64 = 32;
-/// The smallest backlog, bytes.
-const BACKLOG_LEAST: u64 = 4 << 20;
-/// The largest backlog, bytes.
-const BACKLOG_MOST: u64 = 256 << 20;
-/// The backlog of a store without `maxmemory`, bytes.
-const BACKLOG_UNLIMITED: u64 = 64 << 20;
-
-/// The store's setting for how much output it buffers before it disconnects a client.
-pub const BUFFER_LIMIT: &str = "client-output-buffer-limit";
-
-/// The value of [`BUFFER_LIMIT`] for a store with `max_memory` bytes; 0 means no memory limit.
+/// The value of `client-output-buffer-limit` for a store with `max_memory` bytes; 0 means no memory limit.
 ///
 /// By default a store disconnects a replica that has had 64 MB buffered for a minute. That breaks
 /// every longer copy under moderate writes, so this value has no such soft limit.
 pub fn buffer_limit(max_memory: u64) -> String {
-    let most = match max_memory {
-        0 => WAITING_UNLIMITED,
-        bytes => (bytes / WAITING).max(WAITING_LEAST),
-    };
-    format!("replica {most} 0 0")
-}
-
-/// How much of its stream a donor keeps, so that a broken stream can resume.
-pub fn backlog_bytes(max_memory: u64) -> u64 {
-    match max_memory {
-        0 => BACKLOG_UNLIMITED,
-        bytes => (bytes / BACKLOG_SHARE).clamp(BACKLOG_LEAST, BACKLOG_MOST),
-    }
+    format!("replica {} 0 0", replica_buffer_bytes(max_memory))
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -88,7 +55,7 @@ mod tests {
     #[test]
     fn a_full_donor_has_room_for_all_that_a_copy_takes() {
         let (container, max_memory) = (1000 << 20, 650 << 20);
-        let waiting = max_memory / WAITING;
+        let waiting = replica_buffer_bytes(max_memory);
         assert!(max_memory + max_memory / WRITTEN + waiting < container / 100 * 95);
     }
 

@@ -71,6 +71,24 @@ fn settings_change_live_where_the_store_takes_them() {
 }
 
 #[test]
+fn a_setting_that_times_out_is_set_again_and_needs_no_restart() {
+    // The store may have taken the unanswered value, so the earlier value is set again too.
+    for last in ["30", "20"] {
+        let mut world = World::new(desired());
+        world.until_ready();
+        set(&mut world, "hz", "20");
+        world.settings_time_out = true;
+        set(&mut world, "hz", "30");
+        assert!(world.life.restart_required().is_empty());
+        world.settings_time_out = false;
+        set(&mut world, "hz", last);
+        world.steps(200);
+        assert_eq!(ordered(&world, "StoreSetting"), 3);
+        assert_eq!(world.record.live["hz"], last);
+    }
+}
+
+#[test]
 fn an_engine_that_reads_its_timeout_when_it_starts_waits_for_a_restart() {
     let mut world = World::new(desired());
     world.foreign = true;

@@ -131,6 +131,7 @@ pub struct World {
     pub engine_deaf: bool,
     pub disk_full: bool,
     pub moves_fail: bool,
+    pub settings_time_out: bool,
     /// The store cannot load its files.
     pub files_spoilt: bool,
     /// The further settings in the store's file.
@@ -337,6 +338,7 @@ impl World {
             engine_deaf: false,
             disk_full: false,
             moves_fail: false,
+            settings_time_out: false,
             files_spoilt: false,
             file: BTreeMap::new(),
             kept: None,

@@ -144,6 +144,7 @@ impl World {
             }
             Order::KillScript if self.script_has_written => return failed("UNKILLABLE it wrote"),
             Order::KillScript => self.occupied = None,
+            Order::StoreSetting { .. } if self.settings_time_out => return failed("no answer"),
             Order::StoreSetting { name, value } => {
                 if is_bad(&name, &value) {
                     let fault = if name == TYPO {
@@ -155,7 +156,8 @@ impl World {
                     return Event::SettingRefused(id, fault, why);
                 }
                 if name == "databases" {
-                    return failed("ERR can't set immutable config");
+                    let why = "ERR can't set immutable config".to_owned();
+                    return Event::SettingRefused(id, SettingFault::AtStart, why);
                 }
             }
         }

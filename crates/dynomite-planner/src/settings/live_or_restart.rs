@@ -1,6 +1,7 @@
 //! Decides which settings are applied live, and which need a new pod.
 
 use dynomite_api::contract::SettingsByName;
+use dynomite_protocol::store::lifted_limits::MAX_CLIENTS_RECORD;
 use serde::Serialize;
 
 use super::runs_our_engine;
@@ -46,6 +47,20 @@ pub(crate) fn restart_is_decided(reported: &str) -> bool {
         Some(("store", key)) => key == "persistence" || is_read_at_start(key),
         _ => false,
     }
+}
+
+/// The fields of the resource for the settings that a node reports as waiting for a restart.
+pub(crate) fn field_names(reported: &[String]) -> Vec<String> {
+    let has_max_clients = reported
+        .iter()
+        .any(|it| it.eq_ignore_ascii_case("store.maxclients"));
+    let field = |name: &String| match name.split_once('.') {
+        Some(("store", MAX_CLIENTS_RECORD)) if has_max_clients => None,
+        Some(("store", "persistence")) | None => Some(name.clone()),
+        Some(("dynomite", "timeout")) => Some("dynomite.timeoutMilliseconds".to_owned()),
+        Some((part, key)) => Some(format!("{part}.settings.{key}")),
+    };
+    reported.iter().filter_map(field).collect()
 }
 
 fn is_read_at_start(key: &str) -> bool {

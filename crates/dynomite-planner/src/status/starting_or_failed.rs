@@ -68,7 +68,7 @@ pub(crate) fn progress(pass: &Pass<'_>, node: &Node<'_>, step: &mut Step) {
     if !report.restart_required.is_empty() {
         step.wait(Wait::RestartRequired {
             node: node.name.clone(),
-            settings: report.restart_required.clone(),
+            settings: crate::settings::field_names(&report.restart_required),
         });
     }
 }

@@ -1,12 +1,13 @@
 //! Builds each node's desired document, and sends it to nodes that hold another document.
 
 use dynomite_api::contract::{NodeDesired, NodeIdentity, NodeReport, Peer};
+use dynomite_api::settings::EffectiveSettings;
 
 use crate::backup::encryption_and_bandwidth;
 use crate::repair::renew_nodes_behind;
 use crate::restore::{self, Terms};
 use crate::ring::Node;
-use crate::settings::InvalidSetting;
+use crate::settings::{InvalidSetting, override_notice};
 use crate::status::write_conflicts_and_clocks;
 use crate::step::{Pass, Step};
 use crate::wait_reasons::Wait;
@@ -31,6 +32,11 @@ pub(crate) fn configure(pass: &Pass<'_>) -> Step {
     }
     for message in refused_settings(pass) {
         step.wait(Wait::SettingRefused { message });
+    }
+    for node in &pass.ring.nodes {
+        if let Some(notice) = override_notice(pass.cluster, pass.ring, node) {
+            step.wait(notice);
+        }
     }
     // Nodes that leave still take writes and pass them on: they must know the others.
     for node in pass.ring.all() {
@@ -165,6 +171,8 @@ pub(crate) fn desired(pass: &Pass<'_>, node: &Node<'_>, report: &NodeReport) -> 
         let left = || restore::left_held(pass.ring, node, report);
         (grant(pass, node), behind.or_else(left))
     };
+    let mut store = crate::resize::store_settings(cluster, pass.ring, node);
+    store.settings = EffectiveSettings::of(&store).settings;
     NodeDesired {
         cluster: cluster.id.clone(),
         cluster_generation: cluster.generation,
@@ -194,7 +202,7 @@ pub(crate) fn desired(pass: &Pass<'_>, node: &Node<'_>, report: &NodeReport) -> 
         order: ask_for_one_order::desired(cluster, pass.ring),
         access: pass.ring.access.for_node(report),
         engine: crate::hash_tag::engine_settings(cluster, pass.ring),
-        store: crate::resize::store_settings(cluster, pass.ring, node),
+        store,
         health: cluster.health.clone(),
     }
 }

@@ -9,3 +9,6 @@ mod store_conf;
 
 pub(crate) use engine_conf::engine_conf;
 pub(crate) use store_conf::{scratch_conf, store_conf};
+
+#[cfg(test)]
+mod tests;

@@ -3,8 +3,9 @@
 use std::fmt::Write as _;
 
 use dynomite_api::contract::{NodeDesired, Persistence};
-use dynomite_api::settings::{SettingError, store_lines};
-use dynomite_lifecycle::{BUFFER_LIMIT, backlog_bytes, buffer_limit};
+use dynomite_api::settings::{SettingError, backlog_bytes, store_lines};
+use dynomite_lifecycle::buffer_limit;
+use dynomite_protocol::store::lifted_limits::BUFFER_LIMIT;
 
 use crate::site::Site;
 
@@ -65,8 +66,9 @@ fn store_directives(desired: &NodeDesired, site: &Site) -> Result<Vec<Directive>
     for (name, value) in &desired.store.settings {
         let lines = store_lines(name, value, kept)?;
         let name = name.to_ascii_lowercase();
-        // A setting in the resource overrides our default.
-        directives.retain(|directive| directive.name != name);
+        // A setting in the resource overrides our default. For a class of clients the last line
+        // counts, so our limit for replicas stays unless the resource names that class.
+        directives.retain(|directive| directive.name != name || name == BUFFER_LIMIT);
         directives.extend(lines.into_iter().map(|arguments| Directive {
             name: name.clone(),
             arguments,
@@ -306,9 +308,11 @@ save \"\"
         let lines: Vec<&str> = text.lines().collect();
         assert!(lines.contains(&"appendfsync always"));
         assert!(!text.contains("everysec"));
-        assert!(lines.contains(&"client-output-buffer-limit replica 256mb 64mb 60"));
-        let limits = lines.iter().filter(|line| line.starts_with(BUFFER_LIMIT));
-        assert_eq!(limits.count(), 1);
+        let limit = lines.iter().rfind(|line| line.starts_with(BUFFER_LIMIT));
+        assert_eq!(
+            limit,
+            Some(&"client-output-buffer-limit replica 256mb 64mb 60")
+        );
         assert!(lines.contains(&"proc-title-template \"{title} now\""));
     }
 

@@ -220,6 +220,8 @@ async fn ping(site: &Site, pace: Pace) -> PingAnswer {
         // Our engine forwards PING to a store. A store that cannot save replies MISCONF, but still
         // serves reads.
         Ok(Ok(line)) if line.starts_with("-MISCONF") => PingAnswer::Pong,
+        // A full engine serves its clients, and a restart would only drop them.
+        Ok(Ok(line)) if line.starts_with("-ERR max number of clients") => PingAnswer::Pong,
         Ok(Ok(line)) => PingAnswer::Refused {
             why: format!("answers PING at its client port with {:?}", line.trim_end()),
         },
@@ -329,6 +331,20 @@ mod tests {
             let pushed = pushed.lock().expect("is whole").len();
             assert_eq!((obeyed.is_ok(), pushed), expected, "{state:?}: {obeyed:?}");
         }
+    }
+
+    #[tokio::test]
+    async fn an_engine_that_has_all_the_clients_it_may_have_is_healthy() {
+        let (address, _) = answering(&[("", "-ERR max number of clients reached\r\n")]).await;
+        let mut site = crate::fixture::site();
+        site.ports.client = address.port();
+        let second = std::time::Duration::from_secs(1);
+        let pace = Pace {
+            interval: second,
+            timeout: 30 * second,
+            client_port: true,
+        };
+        assert!(matches!(ping(&site, pace).await, PingAnswer::Pong));
     }
 
     #[test]

@@ -6,6 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use dynomite_lifecycle::{Event, OrderId, SettingFault, StoreObservation};
+use dynomite_protocol::store::lifted_limits::{
+    BUFFER_LIMIT, ClientClass, ClientLimits, UnreadLimit,
+};
 use redis::aio::MultiplexedConnection;
 use redis::{Cmd, ConnectionAddr, RedisError, RedisResult};
 use tokio::sync::mpsc;
@@ -165,10 +168,11 @@ impl StoreTask {
         value: &str,
     ) -> Result<Option<(SettingFault, String)>, StoreError> {
         let mut set = redis::cmd("CONFIG");
-        set.arg("SET").arg(name).arg(value);
+        set.arg("SET").arg(name).arg(whole_value(name, value));
         let why = match self.command(set).await {
             Ok(_) => return Ok(None),
-            Err(StoreError::Redis(error)) if is_reply(&error) => describe(&error),
+            // `BUSY` and `LOADING` say nothing about the setting.
+            Err(StoreError::Redis(error)) if error.code() == Some("ERR") => describe(&error),
             Err(error) => return Err(error),
         };
         let mut get = redis::cmd("CONFIG");
@@ -184,6 +188,19 @@ impl StoreTask {
         };
         Ok(reply?)
     }
+}
+
+/// A store keeps the limit of a class that a new value leaves out. So the defaults come first.
+fn whole_value(name: &str, value: &str) -> String {
+    if !name.eq_ignore_ascii_case(BUFFER_LIMIT) {
+        return value.to_owned();
+    }
+    let ClientLimits { normal, pubsub, .. } = ClientLimits::default();
+    let defaults = [
+        (ClientClass::Normal, normal),
+        (ClientClass::Pubsub, pubsub.lifted()),
+    ];
+    format!("{} {value}", UnreadLimit::text(defaults))
 }
 
 /// Whether `CONFIG GET` has found a setting, as a list or as a map.

@@ -1,0 +1,94 @@
+//! The table of store settings and the rendered file, against real stores.
+
+use std::path::Path;
+use std::process::Stdio;
+use std::time::Duration;
+
+use dynomite_api::contract::SettingsByName;
+use dynomite_api::settings::{EffectiveSettings, Treatment, treatment};
+use dynomite_protocol::store::lifted_limits::{BUFFER_LIMIT, ClientLimits, lift_all};
+use redis::ConnectionAddr;
+
+use super::store_conf::store_conf;
+use crate::fixture;
+use crate::store::connect;
+
+/// The answer to `CONFIG GET *` of a store that has started with these settings of a resource.
+async fn started_with(server: &Path, settings: SettingsByName) -> SettingsByName {
+    let dir = tempfile::tempdir().unwrap();
+    let (file, socket) = (dir.path().join("store.conf"), dir.path().join("store.sock"));
+    let (mut desired, site) = (fixture::desired(), fixture::site());
+    desired.store.settings = settings;
+    desired.store.settings = EffectiveSettings::of(&desired.store).settings;
+    let text = store_conf(&desired, &site).unwrap();
+    let text = text
+        .replace(
+            site.store_private_socket().to_str().unwrap(),
+            socket.to_str().unwrap(),
+        )
+        .replace(
+            site.store_dir().to_str().unwrap(),
+            dir.path().to_str().unwrap(),
+        );
+    std::fs::write(&file, text).unwrap();
+    let mut command = tokio::process::Command::new(server);
+    let mut store = command
+        .arg(file)
+        .stdout(Stdio::null())
+        .kill_on_drop(true)
+        .spawn()
+        .unwrap();
+    for _ in 0..3000 {
+        if let Ok(mut connection) = connect(ConnectionAddr::Unix(socket.clone())).await {
+            return redis::cmd("CONFIG")
+                .arg("GET")
+                .arg("*")
+                .query_async(&mut connection)
+                .await
+                .unwrap();
+        }
+        assert_eq!(store.try_wait().unwrap(), None, "{}", server.display());
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+    panic!("{} does not listen", server.display());
+}
+
+#[tokio::test]
+async fn the_table_has_every_setting_of_every_store() {
+    for server in fixture::stores() {
+        let all = started_with(&server, SettingsByName::new()).await;
+        assert!(all.len() > 100);
+        let missing: Vec<_> = all.keys().filter(|it| treatment(it).is_none()).collect();
+        assert!(
+            missing.is_empty(),
+            "sort these settings of {} into store_keys.rs: {missing:?}",
+            server.display()
+        );
+    }
+}
+
+#[tokio::test]
+async fn every_store_starts_with_overridden_settings_and_lifted_limits() {
+    for server in fixture::stores() {
+        let mut settings = started_with(&server, SettingsByName::new()).await;
+        settings.retain(|name, value| {
+            "harmful".clone_into(value);
+            matches!(treatment(name), Some(Treatment::Fixed(..)))
+        });
+        let limits = [
+            ("maxclients", "1"),
+            ("timeout", "1"),
+            ("proto-max-bulk-len", "16mb"),
+            ("client-query-buffer-limit", "1mb"),
+            (BUFFER_LIMIT, "normal 1 1 1 pubsub 0 0 0"),
+        ];
+        settings.extend(limits.map(|(name, value)| (name.to_owned(), value.to_owned())));
+        let all = started_with(&server, settings.clone()).await;
+        assert_eq!(lift_all(&all), []);
+        assert_eq!(ClientLimits::read(&all), ClientLimits::read(&settings));
+        assert!(
+            all[BUFFER_LIMIT].contains("slave 1073741824 0 0"),
+            "{all:?}"
+        );
+    }
+}
