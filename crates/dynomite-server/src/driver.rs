@@ -19,6 +19,7 @@ mod dial_tls_or_clear;
 mod listeners;
 mod move_links_to_tls;
 mod startup_wait_and_shutdown;
+mod store_activity;
 mod store_limits;
 mod thread_turns;
 mod ticks;
@@ -55,6 +56,7 @@ use connection::{Connection, Party};
 use connections::{ConnectionKey, Connections};
 use listeners::{CALLERS, Listeners};
 use move_links_to_tls::Links;
+use store_activity::StoreActivity;
 use transfer::{Reading, Writing};
 
 /// The token by which the background thread wakes the loop; it follows those of the listeners.
@@ -86,6 +88,7 @@ pub(crate) fn run(
         doors: Doors::new(config.backlog),
         links: Links::new(config),
         cipher: NetflixCipher::new(config)?,
+        store_activity: StoreActivity::new(config.server.clone()),
         cuts: HashMap::new(),
         stop_by: None,
     };
@@ -130,6 +133,7 @@ struct Driver {
     links: Links,
     /// `None` without a `secure_server_option`.
     cipher: Option<NetflixCipher>,
+    store_activity: StoreActivity,
     cuts: HashMap<CutId, oneshot::Sender<AdminAnswer>>,
     /// After SIGTERM: when open requests are given up.
     stop_by: Option<Instant>,
@@ -137,6 +141,9 @@ struct Driver {
 
 impl Driver {
     fn tick(&mut self, now: Instant) {
+        if self.engine.awaits_store() && self.store_activity.has_worked(now) {
+            self.engine.note_store_works(self.clock.now());
+        }
         self.engine.handle_tick(self.clock.now());
         self.listeners.retry();
         self.connections.end_lingering(now);
@@ -187,6 +194,7 @@ impl Driver {
                 }
                 self.engine.handle_store_greeting(&answer);
                 self.add_clear_link(LinkId::STORE, attempt, socket, ClearLinkTo::Store);
+                self.store_activity.find_process(&self.background);
             }
             DriverEvent::ClearLinkUp(id, attempt, socket, to) => {
                 self.add_clear_link(id, attempt, socket, to);

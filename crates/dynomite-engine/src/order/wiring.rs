@@ -210,6 +210,16 @@ impl Engine {
         self.replica.store.feed_bytes(id, bytes);
     }
 
+    /// Whether the store is silent, so that the driver should check whether the store works.
+    pub fn awaits_store(&self) -> bool {
+        self.replica.store.silent >= 2
+    }
+
+    /// The store's main thread uses processor time, or waits for a processor.
+    pub fn note_store_works(&mut self, _now: Now) {
+        self.replica.store.silent = 0;
+    }
+
     /// A store that takes large requests is not stuck.
     pub(crate) fn note_store_progress(&mut self, bytes: usize) {
         if bytes >= 64 << 10 {

@@ -34,3 +34,4 @@ mod races;
 mod side_by_side;
 mod threads;
 mod tls;
+mod working_store;

@@ -222,6 +222,8 @@ async fn ping(site: &Site, pace: Pace) -> PingAnswer {
         Ok(Ok(line)) if line.starts_with("-MISCONF") => PingAnswer::Pong,
         // A full engine serves its clients, and a restart would only drop them.
         Ok(Ok(line)) if line.starts_with("-ERR max number of clients") => PingAnswer::Pong,
+        // A long script is no fault of the engine. The store's own check limits the script.
+        Ok(Ok(line)) if line.starts_with("-BUSY ") => PingAnswer::Pong,
         Ok(Ok(line)) => PingAnswer::Refused {
             why: format!("answers PING at its client port with {:?}", line.trim_end()),
         },
