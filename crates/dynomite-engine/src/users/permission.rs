@@ -98,7 +98,7 @@ pub(super) fn denial<'a>(
     let named = named(command, request);
     let allows_command = |selector: &&Selector| match named {
         Some(named) => selector.allows(named, request.arg(1)),
-        None => selector.allows_unknown(&possible_categories(command)),
+        None => selector.allows_unknown(command.name, &possible_categories(command)),
     };
     let (kind, topics) = match command.name {
         "publish" | "spublish" => (TopicKind::Channel, 1),

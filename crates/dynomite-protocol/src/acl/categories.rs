@@ -8,8 +8,32 @@ use std::sync::LazyLock;
 pub const CATEGORIES: &[&str] = &[
     "keyspace", "read", "write", "set", "sortedset", "list", "hash", "string", "bitmap",
     "hyperloglog", "geo", "stream", "pubsub", "admin", "fast", "slow", "blocking", "dangerous",
-    "connection", "transaction", "scripting", "array", "json",
+    "connection", "transaction", "scripting", "array", "json", "search", "timeseries", "bloom",
+    "cuckoo", "cms", "topk", "tdigest",
 ];
+
+/// The modules of Redis 8: the start of their commands' names, and their category.
+#[rustfmt::skip]
+const MODULES: &[(&str, &str)] = &[
+    ("json.", "json"), ("ft.", "search"), ("_ft.", "search"), ("search.", "search"),
+    ("ts.", "timeseries"), ("timeseries.", "timeseries"), ("bf.", "bloom"), ("cf.", "cuckoo"),
+    ("cms.", "cms"), ("topk.", "topk"), ("tdigest.", "tdigest"),
+];
+
+/// Commands that only some stores have: vector sets, and three names of Redis 6.2.
+const OF_SOME_STORES: &str = "vadd vcard vdim vemb vgetattr vinfo vismember vlinks vrandmember \
+    vrange vrem vsetattr vsim host: post stralgo";
+
+/// The category of the module that has this command.
+pub(super) fn module_category(name: &str) -> Option<usize> {
+    let (_, category) = MODULES.iter().find(|(start, _)| name.starts_with(start))?;
+    find_category(category)
+}
+
+/// Whether a supported store may have this command, although [`AclCommand`] lacks it.
+pub(super) fn is_unlisted(name: &str) -> bool {
+    module_category(name).is_some() || OF_SOME_STORES.split(' ').any(|it| it == name)
+}
 
 /// Categories, and the commands that have exactly these. A subcommand follows a `|`.
 #[rustfmt::skip]

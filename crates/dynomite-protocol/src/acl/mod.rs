@@ -52,10 +52,14 @@ pub enum AclMistake {
     NoUser,
     #[error("an earlier line defines this user: join the two lines")]
     DuplicateUser,
-    #[error("this is no rule; a password follows `>` and has no spaces")]
+    #[error(
+        "this is no rule of Redis or Valkey: check its spelling; a password follows `>` and has no spaces"
+    )]
     Syntax,
     #[error("unknown command or category: ACL CAT lists the known names")]
     UnknownName,
+    #[error("`db=` needs numbers with commas between them; a ring has only `db=0`")]
+    BadDatabases,
     #[error("a password's hash must have 64 characters of 0-9 and a-f")]
     BadHash,
     #[error("the user does not have the password that this rule removes")]
@@ -147,6 +151,8 @@ fn parse_user(line: &str) -> Result<User, (usize, AclMistake)> {
             None => open = Some((start, selector)),
         }
     }
+    user.root.finish();
+    user.further.iter_mut().for_each(Selector::finish);
     match open {
         Some((start, _)) => Err((start, AclMistake::OpenSelector)),
         None => Ok(user),

@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use super::categories::{is_unlisted, module_category};
 use super::{AclCommand, AclMistake, CATEGORIES, find_category, has_space};
 
 /// A command's use of a key, or the use that a pattern allows.
@@ -38,6 +39,8 @@ enum Named {
     Command(&'static str),
     /// A command without subcommands, with this first argument: `+select|0`.
     FirstArgument(&'static str, String),
+    /// A command that only the store knows, such as `vadd` or `bf.add`.
+    Unlisted(String),
 }
 
 impl Named {
@@ -48,8 +51,10 @@ impl Named {
         if let Some(command) = AclCommand::named(name.as_bytes()) {
             return Some(Self::Command(command.name));
         }
-        let (name, argument) = name.split_once('|')?;
-        let command = AclCommand::named(name.as_bytes())?;
+        let (parent, argument) = name.split_once('|').unwrap_or((name, ""));
+        let Some(command) = AclCommand::named(parent.as_bytes()) else {
+            return is_unlisted(parent).then(|| Self::Unlisted(name.to_owned()));
+        };
         let is_argument = !argument.is_empty() && !argument.contains('|');
         (allows && is_argument && !command.has_subcommands)
             .then(|| Self::FirstArgument(command.name, argument.to_owned()))
@@ -57,6 +62,7 @@ impl Named {
 
     fn includes(&self, command: &AclCommand, first_argument: &[u8]) -> bool {
         match self {
+            Self::Unlisted(_) => false,
             Self::Category(category) => command.is_in(*category),
             Self::Command(name) => is_or_is_below(command.name, name),
             Self::FirstArgument(name, argument) => {
@@ -88,6 +94,8 @@ pub struct Selector {
     commands: Vec<(bool, Named)>,
     keys: Vec<KeyPattern>,
     channels: Vec<String>,
+    /// Whether the rules so far exclude database 0. [`Self::finish`] turns that into other rules.
+    lacks_database: bool,
 }
 
 fn all_keys() -> KeyPattern {
@@ -104,6 +112,7 @@ impl Selector {
             commands: Vec::new(),
             keys: vec![all_keys()],
             channels: vec!["*".to_owned()],
+            lacks_database: false,
         }
     }
 
@@ -115,12 +124,20 @@ impl Selector {
     }
 
     /// Whether it allows a command that [`AclCommand`] does not know, and that is in these
-    /// categories. Only `+@all` can allow such a command.
-    pub fn allows_unknown(&self, categories: &[usize]) -> bool {
-        let denies = |(allows, named): &(bool, Named)| {
-            !allows && matches!(named, Named::Category(it) if categories.contains(it))
-        };
-        self.begins_with_all && !self.commands.iter().any(denies)
+    /// categories. Only `+@all`, its name, or its module's category can allow such a command.
+    pub fn allows_unknown(&self, name: &str, categories: &[usize]) -> bool {
+        let last = self
+            .commands
+            .iter()
+            .rev()
+            .find(|(allows, named)| match named {
+                Named::Category(it) if *allows => module_category(name) == Some(*it),
+                Named::Category(it) => categories.contains(it),
+                // A rule against a subcommand forbids the whole command.
+                Named::Unlisted(it) => it == name || !allows && is_or_is_below(it, name),
+                _ => false,
+            });
+        last.map_or(self.begins_with_all, |(allows, _)| *allows)
     }
 
     /// Every allowed command and subcommand, and `command|argument` for each allowed first argument.
@@ -165,6 +182,7 @@ impl Selector {
             let sign = sign(*allows);
             rules.push(match named {
                 Named::Category(category) => format!("{sign}@{}", CATEGORIES[*category]),
+                Named::Unlisted(name) => format!("{sign}{name}"),
                 Named::Command(name) => format!("{sign}{name}"),
                 Named::FirstArgument(name, argument) => format!("{sign}{name}|{argument}"),
             });
@@ -195,6 +213,12 @@ impl Selector {
         let lower = rule.to_ascii_lowercase();
         match (lower.as_str(), rule.split_at_checked(1)) {
             ("allkeys" | "~*", _) => self.keys = vec![all_keys()],
+            ("alldbs", _) => self.lacks_database = false,
+            ("resetdbs", _) => self.lacks_database = true,
+            (word, _) if word.starts_with("db=") => {
+                let numbers: Result<Vec<u32>, _> = word[3..].split(',').map(str::parse).collect();
+                self.lacks_database = !numbers.map_err(|_| AclMistake::BadDatabases)?.contains(&0);
+            }
             ("resetkeys", _) => self.keys.clear(),
             ("allchannels" | "&*", _) => self.channels = vec!["*".to_owned()],
             ("resetchannels", _) => self.channels.clear(),
@@ -211,13 +235,31 @@ impl Selector {
             (_, Some((sign @ ("+" | "-"), _))) => {
                 let allows = sign == "+";
                 let named = Named::parse(&lower[1..], allows).ok_or(AclMistake::UnknownName)?;
-                self.commands
-                    .retain(|(_, earlier)| !named.replaces(earlier));
-                self.commands.push((allows, named));
+                self.add_commands(allows, named);
             }
             _ => return Err(AclMistake::Syntax),
         }
         Ok(())
+    }
+
+    fn add_commands(&mut self, allows: bool, named: Named) {
+        self.commands
+            .retain(|(_, earlier)| !named.replaces(earlier));
+        self.commands.push((allows, named));
+    }
+
+    /// Follows the last rule. A ring has only database 0, so rights in other databases reach no data.
+    /// The result uses only rules that earlier engines can read.
+    pub(super) fn finish(&mut self) {
+        if std::mem::take(&mut self.lacks_database) {
+            self.keys.clear();
+            for category in ["keyspace", "read", "write"]
+                .into_iter()
+                .filter_map(find_category)
+            {
+                self.add_commands(false, Named::Category(category));
+            }
+        }
     }
 
     fn add_keys(&mut self, pattern: &str, right: KeyUse) -> Result<(), AclMistake> {

@@ -29,6 +29,12 @@ fn a_password_is_kept_as_its_sha_256() {
 fn later_rules_change_earlier_rules() {
     for (rules, line) in [
         ("", "off resetchannels -@all"),
+        ("~* &* alldbs +@all", "off ~* &* +@all"),
+        ("~* &* resetdbs db=3,0 +@all", "off ~* &* +@all"),
+        (
+            "~* &* db=0 db=1 +@all (~a &* resetdbs +get)",
+            "off &* +@all -@keyspace -@read -@write (&* -@all +get -@keyspace -@read -@write)",
+        ),
         (
             "ON >a NoPass allkeys allchannels allcommands",
             "on nopass ~* &* +@all",
@@ -75,6 +81,7 @@ fn a_mistake_has_its_line_and_word_and_quotes_nothing() {
         ("user a -@secret", 3, UnknownName),
         ("user a +config|secret", 3, UnknownName),
         ("user a -get|secret", 3, UnknownName),
+        ("user a db=secret", 3, AclMistake::BadDatabases),
         ("user a #secret", 3, BadHash),
         ("user a >b <secret", 4, NoSuchPassword),
         ("user a ~* ~secret", 4, KeysAfterAll),
@@ -92,6 +99,21 @@ fn a_mistake_has_its_line_and_word_and_quotes_nothing() {
 }
 
 #[test]
+fn commands_of_modules_are_allowed_by_name_or_by_their_category() {
+    let categories = ["write", "bloom"].map(|it| find_category(it).unwrap());
+    for (rules, expected) in [
+        ("+VADD", [true, false]),
+        ("+@bloom +@search", [false, true]),
+        ("+@all -bf.add", [true, false]),
+        ("+@all -@write +bf.add", [false, true]),
+        ("+@bloom +vadd db=1", [false, false]),
+    ] {
+        let allows = |name| user(rules).root.allows_unknown(name, &categories);
+        assert_eq!(["vadd", "bf.add"].map(allows), expected, "{rules}");
+    }
+}
+
+#[test]
 fn a_file_is_limited() {
     let many: Vec<String> = (0..=MAX_USERS).map(|it| format!("user u{it}")).collect();
     let long = format!("user a{}", " on".repeat(MAX_USER_WORDS));
@@ -105,7 +127,7 @@ const WORDS: &[&str] = &[
     "on", "off", ">a", ">b", "<a", "nopass", "resetpass", "reset", "~a", "~", "~é)", "%R~a", "%W~a",
     "%R~*", "%W~*", "~*", "resetkeys", "&a", "&*", "resetchannels", "+@all", "-@all", "+@read",
     "-@read", "+get", "-get", "+get|a", "+config", "-config|get", "clearselectors", "(+get)",
-    "(~a +set)", "(", ")", "(&a", "-set)",
+    "(~a +set)", "(", ")", "(&a", "-set)", "alldbs", "db=1", "+vadd", "-bf.add",
 ];
 
 proptest! {

@@ -3,6 +3,8 @@
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
+use dynomite_protocol::acl::parse_users;
+
 use crate::client::{Client, strings};
 use crate::grid::Grid;
 use crate::server::programs;
@@ -101,4 +103,38 @@ fn commands_are_in_the_categories_that_stores_have_them_in() {
             assert_eq!(&ours ^ &theirs, BTreeSet::new(), "{category}");
         }
     });
+}
+
+#[test]
+fn users_are_read_as_each_store_writes_them() {
+    for program in programs() {
+        let grid = Grid::start(&program, (1, 1));
+        let mut store = grid.store(0);
+        let categories = store.ask(&["ACL", "CAT"]).texts();
+        let mut rules: Vec<String> = categories
+            .iter()
+            .map(|it| format!("+@all -@{it}"))
+            .collect();
+        for command in store.ask(&["COMMAND"]).list() {
+            rules.push(format!("+{}", command.list()[0].text()));
+        }
+        // A store refuses the rules that it does not know.
+        let others = [
+            "on >pw ~a* +config|get",
+            "%R~a (~b +get)",
+            "db=0,1 (db=2)",
+            "resetdbs",
+        ];
+        rules.extend(others.map(str::to_owned));
+        for (number, rule) in rules.iter().enumerate() {
+            let request = format!("ACL SETUSER u{number} {rule}");
+            store.ask(&request.split(' ').collect::<Vec<_>>());
+        }
+        let lines = store.ask(&["ACL", "LIST"]).texts();
+        assert!(lines.len() > 200);
+        for line in &lines {
+            assert_eq!(parse_users(line).err(), None, "{line}");
+        }
+        grid.set_users(&lines.join("\n"));
+    }
 }
