@@ -80,23 +80,70 @@ impl From<io::Error> for HandshakeError {
     }
 }
 
+/// The end of every message about a certificate of the wrong kind.
+pub(crate) const USABLE_CERTIFICATES: &str = "a certificate must be X.509 version 3 and no CA, \
+    signed with SHA-256 or SHA-384; its key and its CA's key must be P-256, P-384, Ed25519, or RSA \
+    of 2048 to 4096 bits; make the key with `openssl req -newkey rsa:2048`, and sign with \
+    `openssl x509 -req -extfile <(echo extendedKeyUsage=clientAuth,serverAuth)`";
+
+/// The fault of the other side's certificate, if a certificate of another kind may help.
+fn certificate_fault(error: &rustls::Error) -> Option<String> {
+    use CertificateError as Fault;
+    let fault = match error {
+        rustls::Error::InvalidCertificate(fault) => fault,
+        // A client withholds a certificate if this engine cannot check its kind of key.
+        rustls::Error::NoCertificatesPresented => {
+            return Some("it has no certificate, or an unsupported key such as P-521".to_owned());
+        }
+        _ => return None,
+    };
+    // The library has no public type for some faults.
+    let name = fault.to_string();
+    let what = match fault {
+        Fault::BadSignature => "is not from a CA that this engine trusts, or a key is too short",
+        Fault::InvalidPurpose | Fault::InvalidPurposeContext { .. } => {
+            "lacks the extendedKeyUsage for this side of a connection"
+        }
+        Fault::UnsupportedSignatureAlgorithmContext { .. }
+        | Fault::UnsupportedSignatureAlgorithmForPublicKeyContext { .. } => {
+            "has an unsupported key or signature, such as P-521 or SHA-1"
+        }
+        _ if name.contains("UnsupportedCertVersion") => "is X.509 version 1 or 2",
+        _ if name.contains("CaUsedAsEndEntity") => "is the certificate of a CA",
+        _ => &format!("is not accepted ({name})"),
+    };
+    Some(format!("its certificate {what}"))
+}
+
 impl From<rustls::Error> for HandshakeError {
     fn from(error: rustls::Error) -> Self {
-        use CertificateError::{BadSignature, Expired, ExpiredContext, UnknownIssuer};
-        use rustls::Error::{AlertReceived, InvalidCertificate, NoCertificatesPresented};
+        use CertificateError::{Expired, ExpiredContext, NotValidYetContext, UnknownIssuer};
+        use rustls::Error::{AlertReceived, InvalidCertificate, PeerIncompatible};
         let why = match &error {
-            InvalidCertificate(UnknownIssuer | BadSignature) => {
-                "its certificate is not from a CA that this engine trusts"
+            InvalidCertificate(UnknownIssuer) => {
+                "its certificate is not from a CA that this engine trusts: use a trusted CA, and \
+                 send intermediate certificates too"
             }
-            InvalidCertificate(Expired | ExpiredContext { .. }) => "its certificate has expired",
-            NoCertificatesPresented => "it has no certificate",
+            InvalidCertificate(Expired | ExpiredContext { .. }) => {
+                "its certificate has expired: renew it"
+            }
+            InvalidCertificate(NotValidYetContext { .. }) => {
+                "its certificate is not valid yet: check the clocks of this node and of the CA"
+            }
             AlertReceived(AlertDescription::UnknownCA | AlertDescription::DecryptError) => {
                 "it does not trust the CA of this engine's certificate"
             }
             AlertReceived(AlertDescription::CertificateExpired) => {
                 "it says that this engine's certificate has expired"
             }
-            _ => return Self::Refused(error.to_string()),
+            PeerIncompatible(what) => &format!(
+                "it shares no version or cipher with this engine ({what:?}): use TLS 1.3, or as a \
+                 client TLS 1.2 with ECDHE and AES-GCM"
+            ),
+            _ => &match certificate_fault(&error) {
+                Some(fault) => format!("{fault}: {USABLE_CERTIFICATES}"),
+                None => error.to_string(),
+            },
         };
         Self::Refused(why.to_owned())
     }

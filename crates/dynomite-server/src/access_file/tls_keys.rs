@@ -14,6 +14,7 @@ use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{CipherSuite, RootCertStore, ServerConfig, SupportedProtocolVersion};
 
 use super::DoorRules;
+use crate::tls_handshake::USABLE_CERTIFICATES;
 
 #[derive(Clone)]
 pub(crate) struct ClientKeys {
@@ -105,7 +106,7 @@ pub(super) fn own_certificate(
         rustls::Error::InconsistentKeys(_) => {
             anyhow!("{section}.key does not belong to {section}.certificate")
         }
-        other => anyhow!("{section}.certificate and {section}.key cannot be used: {other}"),
+        other => anyhow!("{section}.certificate and {section}.key cannot be used ({other}): {USABLE_CERTIFICATES}"),
     })?;
     Ok((Arc::new(own.into()), expires))
 }

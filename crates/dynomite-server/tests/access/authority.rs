@@ -41,10 +41,18 @@ impl Authority {
     }
 
     fn issue_until(&self, common_name: &str, year: i32) -> Identity {
+        self.issue_with(common_name, |it| it.not_after = date_time_ymd(year, 1, 1))
+    }
+
+    pub fn issue_with(
+        &self,
+        common_name: &str,
+        change: impl Fn(&mut CertificateParams),
+    ) -> Identity {
         let mut params = CertificateParams::new([HOST.to_owned()]).unwrap();
         let subject = &mut params.distinguished_name;
         subject.push(DnType::CommonName, common_name);
-        params.not_after = date_time_ymd(year, 1, 1);
+        change(&mut params);
         let key = KeyPair::generate().unwrap();
         Identity {
             certificate: params.signed_by(&key, &self.0).unwrap().pem(),
@@ -54,6 +62,15 @@ impl Authority {
 }
 
 impl Identity {
+    /// The certificate with the version number 1, which is checked before the signature.
+    pub fn into_version_1(mut self) -> Self {
+        // With a long name, the version is byte 12. In Base64, `Ag` begins with a 2, and `AA` with a 0.
+        let at = self.certificate.find('\n').unwrap() + 1 + 16;
+        assert_eq!(&self.certificate[at..at + 2], "Ag");
+        self.certificate.replace_range(at..at + 2, "AA");
+        self
+    }
+
     pub fn for_clients(self, required: bool) -> ClientTls {
         ClientTls {
             certificate: self.certificate,

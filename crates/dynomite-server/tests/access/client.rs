@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{
     ClientConfig, ClientConnection, RootCertStore, StreamOwned, SupportedProtocolVersion,
 };
@@ -61,7 +62,10 @@ impl Caller {
             Some(own) => {
                 let key = PrivateKeyDer::from_pem_slice(own.key.as_bytes()).unwrap();
                 let chain = vec![certificate(&own.certificate)];
-                builder.with_client_auth_cert(chain, key).unwrap()
+                // Unlike `with_client_auth_cert`, this also sends a certificate of the wrong kind.
+                let key = rustls::crypto::ring::sign::any_supported_type(&key).unwrap();
+                let own = SingleCertAndKey::from(CertifiedKey::new(chain, key));
+                builder.with_client_cert_resolver(Arc::new(own))
             }
         };
         let tls = ClientConnection::new(Arc::new(config), HOST.try_into().unwrap()).unwrap();

@@ -5,6 +5,7 @@ use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
 use dynomite_protocol::access::{AccessFile, ClientTls};
+use rcgen::{BasicConstraints, ExtendedKeyUsagePurpose, IsCa};
 use rustls::version::TLS12;
 
 use crate::authority::Authority;
@@ -101,6 +102,40 @@ fn a_certificate_names_the_user_unless_it_is_expired_or_foreign() {
     let refused = Caller::clear(at).ask(&["AUTH", "secret"]);
     assert!(refused.contains("requires TLS"), "{refused}");
     assert_eq!(shop.ask(&["GET", "k"]), "$-1");
+}
+
+#[test]
+fn the_log_says_why_a_certificate_is_refused_and_how_to_make_another() {
+    let ca = Authority::new("ca");
+    let file = serving(ClientTls {
+        trusted: ca.pem(),
+        certificate_required: true,
+        ..ca.issue("ring").for_clients(true)
+    });
+    let of_server = ca.issue_with("shop", |it| {
+        it.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
+    });
+    let of_ca = ca.issue_with("shop", |it| {
+        it.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    });
+    for (own, why) in [
+        (
+            Some(ca.issue(&"x".repeat(64)).into_version_1()),
+            "is X.509 version 1",
+        ),
+        (Some(of_server), "lacks the extendedKeyUsage"),
+        (Some(of_ca), "is the certificate of a CA"),
+        // OpenSSL sends no certificate if its key is P-521.
+        (None, "such as P-521"),
+    ] {
+        let member = Member::alone(Some(&file));
+        let mut caller = Caller::tls(member.node.clients, &ca, own.as_ref());
+        assert_ne!(caller.ask(&["PING"]), "+PONG");
+        drop(caller);
+        member.wait_for_log("the TLS handshake failed");
+        let log = member.log();
+        assert!(log.contains(why) && log.contains("openssl x509 -req -extfile"));
+    }
 }
 
 #[test]
