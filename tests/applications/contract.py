@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from importlib.metadata import version
 from pathlib import Path
+from typing import Any
 
 HOST = os.environ["RING_HOST"]
 PORT = int(os.environ["RING_PORT"])
@@ -36,6 +37,16 @@ def rounds(seconds: float) -> Iterator[int]:
         yield number
         number += 1
         time.sleep(0.01)
+
+
+def retry(error: type[Exception], action: Callable[[], Any]) -> Any:
+    """Retries for 10 s, for a framework that does not retry after a broken connection."""
+    for _ in range(50):
+        try:
+            return action()
+        except error:
+            time.sleep(0.2)
+    return action()
 
 
 @contextmanager

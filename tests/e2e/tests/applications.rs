@@ -44,6 +44,13 @@ const AS_IT_IS: &str = "as it is";
 
 const APPLICATIONS: &[Application] = &[
     Application {
+        folder: "arq",
+        framework: "arq",
+        one_node: AS_IT_IS,
+        several_nodes: None,
+        in_ci: false,
+    },
+    Application {
         folder: "asynq",
         framework: "asynq",
         one_node: AS_IT_IS,
@@ -63,6 +70,13 @@ const APPLICATIONS: &[Application] = &[
         one_node: AS_IT_IS,
         several_nodes: Some("`global_keyprefix: \"{celery}\"` for broker and results"),
         in_ci: true,
+    },
+    Application {
+        folder: "channels",
+        framework: "Django Channels",
+        one_node: AS_IT_IS,
+        several_nodes: None,
+        in_ci: false,
     },
     Application {
         folder: "django",
@@ -120,6 +134,13 @@ const APPLICATIONS: &[Application] = &[
         framework: "Spring Session and Cache",
         one_node: AS_IT_IS,
         several_nodes: Some("`spring.session.data.redis.namespace={session}`"),
+        in_ci: false,
+    },
+    Application {
+        folder: "walrus",
+        framework: "walrus",
+        one_node: AS_IT_IS,
+        several_nodes: None,
         in_ci: false,
     },
 ];

@@ -1,0 +1,33 @@
+"""Django Channels. Its scripts do not declare their keys, so it needs one node in each rack."""
+
+import asyncio
+import sys
+
+from channels_redis.core import RedisChannelLayer
+from redis import RedisError
+
+import contract
+
+
+def connect() -> RedisChannelLayer:
+    host = {"address": contract.URL, "socket_connect_timeout": 2, "socket_timeout": 15}
+    return RedisChannelLayer([host], capacity=contract.JOBS)
+
+
+def main(runner: asyncio.Runner) -> None:
+    layer = connect()
+    while sys.argv[1:] == ["worker"]:
+        contract.do_once(contract.retry(RedisError, lambda: runner.run(layer.receive("jobs")))["number"])
+
+    def send(number: int) -> None:
+        contract.retry(RedisError, lambda: runner.run(layer.group_send("workers", {"number": number})))
+
+    contract.print_versions("channels", "channels-redis", "redis")
+    runner.run(layer.group_add("workers", "jobs"))
+    with contract.worker(__file__, "worker"):
+        contract.run_jobs(send)
+    contract.pause("finished")
+
+
+if __name__ == "__main__":
+    main(asyncio.Runner())
