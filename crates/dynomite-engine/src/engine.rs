@@ -16,6 +16,7 @@ use crate::await_and_apply_seeds::seeds_at_start;
 use crate::blocking::{BlockedClients, WaitingLines};
 use crate::busy_script::BusyStore;
 use crate::client_limits::EnforcedLimits;
+use crate::client_list::ClientLists;
 use crate::command::LearnedCommands;
 use crate::counters::{Counters, Histogram};
 use crate::cut::Cuts;
@@ -38,6 +39,7 @@ use crate::session::{ClientState, Session};
 use crate::store_greeting::StoreRelease;
 use crate::test_only_switches::Protection;
 use crate::tracking::{Reporter, Tracker};
+use crate::used_keys::UsedKeys;
 use crate::users::Users;
 use crate::write_numbers::Numbers;
 
@@ -163,6 +165,8 @@ pub struct Engine {
     pub(crate) busy: BusyStore,
     pub(crate) tracker: Tracker,
     pub(crate) reporter: Reporter,
+    pub(crate) used_keys: UsedKeys,
+    pub(crate) client_lists: ClientLists,
     /// Bytes of answers that clients and connected peers have not read.
     pub(crate) unread_bytes: usize,
     pub(crate) state: RunState,
@@ -247,6 +251,8 @@ impl Engine {
             busy: BusyStore::new(settings.store.clone()),
             tracker: Tracker::default(),
             reporter: Reporter::new(settings.store.clone()),
+            used_keys: UsedKeys::new(settings.store.clone()),
+            client_lists: ClientLists::default(),
             blocked: BlockedClients::default(),
             lines: WaitingLines::new(settings.store.clone()),
             unread_bytes: 0,
@@ -302,6 +308,9 @@ impl Engine {
                         return self.note_store_progress(count);
                     }
                     session.out.sent(count);
+                    if let Some(client) = session.client_mut() {
+                        client.details.count_sent(count);
+                    }
                     session.notice_bytes = session.notice_bytes.min(session.out.unsent);
                     session.count_unread(&mut self.unread_bytes);
                     if session.paused {
@@ -390,6 +399,8 @@ impl Engine {
         self.tick_order(now);
         self.tick_blocked(now);
         self.tick_topics(now);
+        self.tick_used_keys(now);
+        self.tick_client_lists(now);
         self.tick_tracking(now);
         self.tick_busy_store(now);
         self.tick_logins(now);

@@ -22,7 +22,6 @@ pub const PEER_NOT_CONNECTED: &[u8] = b"-ERR Peer: Peer Node is not connected\r\
 pub const PEER_REFUSED: &[u8] = b"-ERR Peer: Peer Node refused connection\r\n";
 /// The store is away, or it did not answer in time.
 pub const STORE_REFUSED: &[u8] = b"-ERR Storage: Datastore refused connection\r\n";
-pub const SCRIPT_SPANS: &[u8] = b"-ERR Dynomite: Keys in the script cannot span multiple nodes\r\n";
 /// An unknown script digest. The text is that of Redis, so that clients then send the script.
 pub const NO_SCRIPT: &[u8] = b"-NOSCRIPT No matching script. Please use EVAL.\r\n";
 /// A script too long to cache: its digest would be useless.
@@ -49,7 +48,8 @@ pub const TOO_MANY_SUBSCRIPTIONS: &[u8] =
 pub const CLIENTS_ONLY: &[u8] =
     b"-ERR Dynomite: This port is for clients; peers connect to that of dyn_listen, 8101 by default\r\n";
 /// An empty key: Netflix's engine closes the connection when it sees one.
-pub const EMPTY_KEY: &[u8] = b"-ERR Dynomite: Empty keys are not supported\r\n";
+pub const EMPTY_KEY: &[u8] =
+    b"-ERR Dynomite: Empty keys are not supported: give the key a name\r\n";
 
 pub fn reply(text: &'static [u8]) -> Bytes {
     Bytes::from_static(text)
@@ -74,6 +74,7 @@ pub(crate) fn wrong_arity(name: &str) -> Bytes {
 }
 
 pub(crate) fn not_for_netflix(name: &str) -> Bytes {
-    let text = "in this form is not understood by Netflix's engine, which is in this ring";
+    let text = "in this form is not understood by Netflix's engine, which is in this ring: \
+                replace those nodes, then turn netflix_peers off";
     about(name, text)
 }

@@ -8,10 +8,11 @@
 //! | `command/`, `store_greeting` | each command's keys and routing class; the refused commands; the store's further commands |
 //! | `local_commands`, `after_refused_multi_or_select`, `config_and_command_info` | commands that the engine answers itself, or with its store |
 //! | `request_plan`, `split_or_crossslot`, `keys_and_dbsize`, `flush_and_library_changes`, `info_command`, `scan` | which nodes get a request |
-//! | `script_routing_and_cache`, `functions/`, `script_key_guard` | scripts by their digest, libraries, and the keys that they may touch |
+//! | `script_routing_and_cache`, `functions/`, `script_key_guard`, `script_replication_guard` | scripts by their digest, libraries, and what they may do |
 //! | `needs_one_order`, `transaction/` | requests that one store must decide; `MULTI` and `WATCH` |
 //! | `blocking/`, `pubsub/`, `peer_notice` | clients that wait for data, subscribers, and the messages between their engines |
 //! | `tracking/` | invalidations for clients that cache |
+//! | `client_list/`, `used_keys` | the clients of all nodes; reads that count against eviction in all racks |
 //! | `deterministic_writes` | making writes deterministic, also for old stores |
 //! | `job_and_merge`, `fan_out`, `remote_datacenters`, `request_timeout` | sending a request's parts, and waiting for the replies |
 //! | `order/` | one order for a token's writes: leader, log, election, repair |
@@ -54,6 +55,7 @@ mod blocking;
 mod busy_script;
 mod client_balance;
 mod client_limits;
+mod client_list;
 mod command;
 mod config_and_command_info;
 mod counters;
@@ -98,6 +100,7 @@ mod run_state;
 mod scan;
 mod script_error_fence;
 mod script_key_guard;
+mod script_replication_guard;
 mod script_routing_and_cache;
 mod session;
 mod session_close;
@@ -109,6 +112,7 @@ mod store_info;
 mod test_only_switches;
 mod tracking;
 mod transaction;
+mod used_keys;
 mod users;
 mod write_numbers;
 

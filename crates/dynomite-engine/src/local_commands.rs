@@ -1,7 +1,5 @@
 //! Commands that the engine answers without a store: `HELLO`, `CLIENT`, `SELECT` and the like.
 
-use std::collections::BTreeSet;
-
 use bytes::{Bytes, BytesMut};
 use dynomite_protocol::consistency::Consistency;
 use dynomite_protocol::resp::write::error_reply;
@@ -15,13 +13,19 @@ use crate::limits::MAX_CLIENT_NAME;
 use crate::now::Now;
 use crate::output::SessionId;
 use crate::request_plan::RequestPlan;
-use crate::session::{ClientState, ReplyMode};
+use crate::session::ReplyMode;
 use crate::store_greeting::StoreRelease;
 use crate::users::Rights;
 
 const HELLO_WITHOUT_LOGIN: &str = "NOAUTH HELLO must be called with the client already \
     authenticated, otherwise the HELLO <proto> AUTH <user> <pass> option can be used to authenticate \
     the client and select the RESP protocol version at the same time";
+
+const CLIENT_HELP: [&str; 3] = [
+    "A ring knows these subcommands of CLIENT:",
+    "CACHING GETNAME GETREDIR ID INFO LIST REPLY SETINFO SETNAME TRACKING TRACKINGINFO UNBLOCK",
+    "CAPA, MAINT_NOTIFICATIONS, NO-EVICT and NO-TOUCH have no effect.",
+];
 
 pub(crate) fn unknown_subcommand(command: &Command, request: &Request) -> Bytes {
     let word = String::from_utf8_lossy(request.arg(1));
@@ -41,6 +45,10 @@ impl Engine {
         RequestPlan::Answer(match command.name {
             "echo" => write::bulk_reply(request.arg(1)),
             "quit" => return RequestPlan::AnswerAndClose(write::OK),
+            // The level of consistency decides which replica answers a read.
+            "readonly" | "readwrite" => write::OK,
+            // Every node takes writes, and `INFO` names the same role.
+            "role" => Bytes::from_static(b"*3\r\n$6\r\nmaster\r\n:0\r\n*0\r\n"),
             "select" => self.select(id, request),
             "module" if request.len() > 2 => wrong_arity(command.name),
             "acl" => self.answer_acl(id, request),
@@ -55,6 +63,7 @@ impl Engine {
                     client.name.clear();
                     client.transaction_refused = false;
                     client.database_refused = false;
+                    client.debugger_refused = false;
                     client.consistency = None;
                     client.resp3 = false;
                 }
@@ -65,7 +74,7 @@ impl Engine {
                 let plan = self.switch_tracking(now, id, request);
                 return plan.unwrap_or_else(RequestPlan::Answer);
             }
-            "client" => self.client_command(id, command, request),
+            "client" => self.client_command(now, id, command, request),
             "command" => describe_commands(command, request),
             "config" => config(command, request),
             "dyno_config:conn_consistency" => self.connection_consistency(id, request),
@@ -167,28 +176,6 @@ impl Engine {
         found.map(|(id, _)| id)
     }
 
-    fn list_clients(&self, request: &Request) -> Bytes {
-        let filter = request.arg(2).to_ascii_lowercase();
-        let kind = request.arg(3).to_ascii_lowercase();
-        let numbers: Option<BTreeSet<i64>> =
-            (3..request.len()).map(|at| request.number(at)).collect();
-        let is_wanted: &dyn Fn(&ClientState) -> bool =
-            match (request.len(), &filter[..], &kind[..], &numbers) {
-                (2, ..) => &|_| true,
-                (4, b"type", b"normal", _) => &|it| it.subscriptions.is_empty(),
-                (4, b"type", b"pubsub", _) => &|it| !it.subscriptions.is_empty(),
-                (4, b"type", b"master" | b"primary" | b"replica" | b"slave", _) => &|_| false,
-                (4.., b"id", _, Some(numbers)) => &|it| numbers.contains(&it.number.cast_signed()),
-                _ => return error_reply("ERR syntax error"),
-            };
-        let clients = self.sessions.values().filter_map(|it| it.client());
-        let lines: String = clients
-            .filter(|it| is_wanted(it))
-            .map(client_line)
-            .collect();
-        write::bulk_reply(lines.as_bytes())
-    }
-
     fn unblock_client(&mut self, request: &Request) -> Bytes {
         let with_error = match request.arg(3).to_ascii_lowercase().as_slice() {
             b"" | b"timeout" => false,
@@ -200,7 +187,7 @@ impl Engine {
         };
         if number >> 32 != 0 && number >> 32 != self.first_client_number >> 32 {
             return error_reply(
-                "ERR Dynomite: That client is at another node of the ring: ask that node",
+                "ERR Dynomite: That client is at another node of the ring: ask that node, at the laddr in CLIENT LIST",
             );
         }
         let client = self.client_with_number(number);
@@ -221,7 +208,13 @@ impl Engine {
         write::OK
     }
 
-    fn client_command(&mut self, id: SessionId, command: &Command, request: &Request) -> Bytes {
+    fn client_command(
+        &mut self,
+        now: Now,
+        id: SessionId,
+        command: &Command,
+        request: &Request,
+    ) -> Bytes {
         let word = request.arg(1).to_ascii_lowercase();
         match (word.as_slice(), request.len()) {
             (b"setname", 3) => self.set_name(id, request.arg(2)).err().unwrap_or(write::OK),
@@ -235,16 +228,21 @@ impl Engine {
                 write::integer_reply(i64::try_from(number).unwrap_or(0))
             }
             (b"info", 2) => {
-                let line = self.client(id).map(client_line);
+                let line = self.client_line(now, id);
                 write::bulk_reply(line.unwrap_or_default().as_bytes())
             }
-            (b"list", _) => self.list_clients(request),
+            (b"list", _) => self.list_clients_at_once(now, id, request),
             (b"unblock", 3 | 4) => self.unblock_client(request),
             (b"reply", 3) => self.set_replies(id, request.arg(2)),
             (b"caching", 3) => self.set_caching(id, request),
             (b"getredir", 2) => write::integer_reply(self.redirection(id)),
             (b"trackinginfo", 2) => self.describe_tracking(id),
-            (b"setinfo", 4) => set_info(request),
+            (b"setinfo", 4) => self
+                .client_mut(id)
+                .map_or(write::OK, |client| client.details.set_library(request)),
+            // A ring never redirects a client.
+            (b"capa", 3..) => write::OK,
+            (b"help", 2) => write::strings_reply(CLIENT_HELP),
             // These have no effect: no store sees the client, and a ring announces no maintenance.
             (b"no-evict" | b"no-touch", 3) | (b"maint_notifications", 3..) => {
                 match request.arg(2).to_ascii_lowercase().as_slice() {
@@ -268,25 +266,4 @@ impl Engine {
             StoreRelease::Since7 => "7.0.0",
         }
     }
-}
-
-/// Checks the name or version of a client's library, which the engine does not keep.
-fn set_info(request: &Request) -> Bytes {
-    let name = request.arg(2).to_ascii_lowercase();
-    if name != b"lib-name" && name != b"lib-ver" {
-        error_reply("ERR Unrecognized option of CLIENT SETINFO")
-    } else if request.arg(3).iter().all(u8::is_ascii_graphic) {
-        write::OK
-    } else {
-        error_reply("ERR The value cannot contain spaces, newlines or special characters.")
-    }
-}
-
-fn client_line(client: &ClientState) -> String {
-    let name = String::from_utf8_lossy(&client.name);
-    let resp = if client.resp3 { 3 } else { 2 };
-    format!(
-        "id={} addr={} name={name} db=0 resp={resp}\n",
-        client.number, client.address
-    )
 }

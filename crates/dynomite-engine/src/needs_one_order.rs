@@ -32,7 +32,7 @@ impl Engine {
         let mut owners = segment.local.iter().filter_map(|id| self.link(*id));
         let why = if self.topology.datacenters().len() > 1 {
             "is not supported in a ring of several datacenters: spec.consistency.order holds in \
-             one datacenter only"
+             one datacenter only; use a ring of one datacenter for these keys"
                 .to_owned()
         } else if self.is_ordered(segment.home) {
             return Ok(());

@@ -17,6 +17,7 @@ pub(crate) enum Ability {
     Flush = 1,
     Tracking = 2,
     Functions = 4,
+    ClientList = 8,
 }
 
 impl Link {
@@ -29,7 +30,7 @@ impl Engine {
     /// Answers a peer's greeting. Earlier releases ignore the notice.
     pub(crate) fn tell_abilities(&mut self, peer: SessionId) {
         let flush = self.settings.allow_flush.then_some(Ability::Flush);
-        let abilities = [Ability::Tracking, Ability::Functions]
+        let abilities = [Ability::Tracking, Ability::Functions, Ability::ClientList]
             .into_iter()
             .chain(flush);
         let bits = abilities.fold(0, |bits, it| bits | it as u64);
@@ -45,7 +46,7 @@ impl Engine {
         };
         let advice = match ability {
             Ability::Flush => "upgrade that engine, or wait until it has allow_flush too",
-            Ability::Tracking | Ability::Functions => "upgrade that engine",
+            _ => "upgrade that engine",
         };
         let text = format!("is not taken by the engine at {}: {advice}", link.endpoint);
         Err(error_text::about(name, &text))

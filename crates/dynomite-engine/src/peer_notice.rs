@@ -42,6 +42,11 @@ pub(crate) enum Notice {
     Reporting(bool),
     /// Keys that have changed. An empty list means all keys.
     Changed(Vec<Bytes>),
+    /// Keys of the receiver's store that clients have read in the sender's rack.
+    Used(Vec<Bytes>),
+    /// Asks for `Clients` with this number, which has the receiver's lines of `CLIENT LIST`.
+    ListClients(u64),
+    Clients(u64, Bytes),
 }
 
 impl Notice {
@@ -61,6 +66,9 @@ impl Notice {
             Self::Track(wants) => ("track", wants.into(), Vec::new()),
             Self::Reporting(reports) => ("reporting", reports.into(), Vec::new()),
             Self::Changed(keys) => ("changed", 0, keys),
+            Self::Used(keys) => ("used", 0, keys),
+            Self::ListClients(number) => ("list-clients", number, Vec::new()),
+            Self::Clients(number, lines) => ("clients", number, vec![lines]),
             Self::Able(bits) => ("able", bits, Vec::new()),
             Self::Leave(ticket) => ("leave", ticket, Vec::new()),
             Self::Wake(ticket) => ("wake", ticket, Vec::new()),
@@ -97,6 +105,9 @@ impl Notice {
             (b"track", _) => Self::Track(number != 0),
             (b"reporting", _) => Self::Reporting(number != 0),
             (b"changed", keys) => Self::Changed(keys.to_vec()),
+            (b"used", keys) => Self::Used(keys.to_vec()),
+            (b"list-clients", _) => Self::ListClients(number),
+            (b"clients", [lines, ..]) => Self::Clients(number, lines.clone()),
             (b"able", _) => Self::Able(number),
             (b"leave", _) => Self::Leave(number),
             (b"wake", _) => Self::Wake(number),
@@ -109,7 +120,7 @@ impl Engine {
     /// Sends a notice to a node; [`LinkId::STORE`] is this node.
     pub(crate) fn notify(&mut self, now: Now, node: LinkId, notice: Notice) {
         if node == LinkId::STORE {
-            self.take_notice(None, notice);
+            self.take_notice(now, None, notice);
         } else {
             self.send_to_link(now, node, &notice.into_message());
         }
@@ -129,13 +140,20 @@ impl Engine {
         }
     }
 
-    pub(crate) fn take_notice(&mut self, asker: Asker, notice: Notice) {
+    pub(crate) fn take_notice(&mut self, now: Now, asker: Asker, notice: Notice) {
         match (notice, asker) {
             (Notice::Join { ticket, kind, keys }, _) => {
                 self.lines.join((asker, ticket), &kind, &keys);
             }
             (Notice::Leave(ticket), _) => self.lines.leave((asker, ticket)),
             (Notice::Listen(topic, count), Some(peer)) => self.take_listen(peer, &topic, count),
+            (Notice::Used(keys), _) => self.take_used_keys(&keys),
+            (Notice::ListClients(number), _) => {
+                self.notify_back(
+                    asker,
+                    Notice::Clients(number, self.client_lines(now).into()),
+                );
+            }
             (Notice::Track(wants), _) => self.take_track(asker, wants),
             (Notice::Sync(number), _) => self.take_sync(asker, number),
             _ => {}
@@ -149,6 +167,7 @@ impl Engine {
             Notice::Wake(ticket) => self.wake(ticket),
             Notice::Reporting(reports) => self.take_reporting(node, reports),
             Notice::Changed(keys) => self.take_changed(&keys),
+            Notice::Clients(number, lines) => self.take_clients(node, number, &lines),
             Notice::Able(bits) => {
                 if let Some(link) = self.link_mut(node) {
                     link.abilities = bits;

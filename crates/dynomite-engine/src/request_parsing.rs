@@ -85,7 +85,7 @@ impl Engine {
                 Next::Control(tag) => self.take_control(now, id, tag),
                 Next::Order(Some(OrderMessage::Notice(number, strings))) => {
                     if let Some(notice) = Notice::read(number, &strings) {
-                        self.take_notice(Some(id), notice);
+                        self.take_notice(now, Some(id), notice);
                     }
                 }
                 Next::Order(Some(message)) => self.take_order_message(now, id, message),
@@ -181,7 +181,7 @@ impl Engine {
         if session.is_store() {
             return self.feed_bytes(now, id, &bytes);
         }
-        session.note_arrival(now.since_start);
+        session.note_arrival(now.since_start, bytes.len());
         self.partial_bytes += bytes.len();
         inbox::append(&mut session.inbox, bytes);
         self.note_peer_bytes(id);

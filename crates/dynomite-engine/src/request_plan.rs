@@ -98,11 +98,16 @@ impl Engine {
         let command = match too_large.map_or_else(|| self.command_of(request), Err) {
             Ok(command) => command,
             Err(answer) => {
+                self.note_refused_debugger(id, request);
                 self.fail_transaction(id);
                 return RequestPlan::Answer(answer);
             }
         };
-        if self.client_mut(id).is_some_and(|client| client.has_mode()) {
+        let has_mode = self.client_mut(id).is_some_and(|client| {
+            client.note_command(command, request);
+            client.has_mode()
+        });
+        if has_mode {
             if let Some(answer) = self.answer_forbidden(now, id, command, request) {
                 return RequestPlan::Answer(answer);
             }
@@ -121,11 +126,26 @@ impl Engine {
         if let Some(plan) = self.wait_before_publish(id, command, request) {
             return plan;
         }
+        self.plan_by_class(now, id, command, request)
+    }
+
+    /// A client's request that may run now.
+    fn plan_by_class(
+        &mut self,
+        now: Now,
+        id: SessionId,
+        command: &'static Command,
+        request: &Request,
+    ) -> RequestPlan {
+        self.note_used_keys(now, id, command, request);
         match command.access {
             Access::Read => self.counters.client_read_requests += 1,
             Access::Write => self.counters.client_write_requests += 1,
         }
         match command.class {
+            Class::Own if command.name == "client" && request.arg_is(1, "list") => {
+                return self.plan_client_list(now, id, request);
+            }
             Class::Own => {
                 return match self.answer_own(now, id, command, request) {
                     RequestPlan::Answer(own)

@@ -2,9 +2,12 @@
 //!
 //! A store executes whatever a script calls. A key of another node would be read as missing, or
 //! written where no client finds it. So the script gets a first statement that checks each call.
+//! The statement of `script_replication_guard` follows it.
 
 use dynomite_protocol::hash::HashTag;
 use dynomite_protocol::resp::Request;
+
+use crate::script_replication_guard::{NAMES, assignment, may_reach_set_repl};
 
 /// One line, so that Lua's own errors keep their line numbers. A store reports a failed `redis.call`
 /// at the guard's line.
@@ -25,7 +28,8 @@ const CHECKS: &str = "local own={} local function hashed(k) HASHED end \
 
 /// Wraps each function that a library registers, because only a call has keys. While a library loads,
 /// the global `redis` has few fields, and Lua's own functions are missing.
-const LIBRARY: &str = "local function dynomite_api() return redis end local redis,server do \
+const LIBRARY: &str = "local function dynomite_api() return redis end \
+    local function dynomite_globals() return _G end local NAMES do \
     local L=dynomite_api() local function wrap(f) return function(KEYS,ARGV) \
     local R=dynomite_api() CHECKS return f(KEYS,ARGV) end end \
     redis={log=L.log,LOG_DEBUG=L.LOG_DEBUG,LOG_VERBOSE=L.LOG_VERBOSE,LOG_NOTICE=L.LOG_NOTICE,\
@@ -64,7 +68,7 @@ const OBJECTION: &str = "local c=tostring((...)):upper() \
     return 'Dynomite: '..c..' in a script reaches one node of the ring only: send it outside the script'..\
     (p and ', or begin its pattern with the hash tag of a key in KEYS' or '') end end";
 
-fn filled(template: &str, tag: Option<HashTag>) -> String {
+fn checks(tag: Option<HashTag>) -> String {
     let hashed = tag.map_or_else(
         || "return k".to_owned(),
         |HashTag { open, close }| {
@@ -75,7 +79,7 @@ fn filled(template: &str, tag: Option<HashTag>) -> String {
         },
     );
     let checks = CHECKS.replace("HASHED", &hashed);
-    template.replace("CHECKS", &checks.replace("OBJECTION", OBJECTION))
+    checks.replace("OBJECTION", OBJECTION)
 }
 
 /// The first line of a library in Lua, and the rest.
@@ -85,13 +89,33 @@ fn split_library(text: &[u8]) -> Option<(&[u8], &[u8])> {
     Some(text.split_at(end + 1))
 }
 
-/// A library with the checks of [`guarded`] scripts in its functions.
-pub(crate) fn guarded_library(text: &[u8], tag: Option<HashTag>) -> Vec<u8> {
+/// The keys that a script or a function may touch.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum KeyScope {
+    /// Each rack has one node.
+    All,
+    /// Its declared keys, and keys with the same hash tags.
+    Declared(Option<HashTag>),
+}
+
+/// A library with the guards of [`guarded`] scripts in its functions.
+pub(crate) fn guarded_library(text: &[u8], scope: KeyScope) -> Vec<u8> {
     let text = unguarded_library(text);
     let Some((first_line, code)) = split_library(&text) else {
         return text;
     };
-    let guard = filled(LIBRARY, tag);
+    let hides_set_repl = may_reach_set_repl(code);
+    let mut statements = match scope {
+        KeyScope::Declared(tag) => checks(tag),
+        KeyScope::All if hides_set_repl => "redis=R".to_owned(),
+        KeyScope::All => return text,
+    };
+    if hides_set_repl {
+        statements = format!("{statements} {}", assignment("dynomite_globals()"));
+    }
+    let guard = LIBRARY
+        .replace("NAMES", NAMES)
+        .replace("CHECKS", &statements);
     [first_line, BEGIN, guard.as_bytes(), END, code].concat()
 }
 
@@ -106,8 +130,16 @@ pub(crate) fn unguarded_library(text: &[u8]) -> Vec<u8> {
     without_guard().unwrap_or_else(|| text.to_vec())
 }
 
-/// An `EVAL` with its script limited to its declared keys, and keys with the same hash tags.
-pub(crate) fn guarded(request: &Request, tag: Option<HashTag>) -> Request {
+/// An `EVAL` with the guards that its script needs; `None` if it needs no guard.
+pub(crate) fn guarded(request: &Request, scope: KeyScope, hides_set_repl: bool) -> Option<Request> {
+    let mut guard = match scope {
+        KeyScope::Declared(tag) => SCRIPT.replace("CHECKS", &checks(tag)),
+        KeyScope::All if hides_set_repl => String::new(),
+        KeyScope::All => return None,
+    };
+    if hides_set_repl {
+        guard = format!("{guard}local {}", assignment("_G"));
+    }
     let script = request.arg(1);
     // A line that begins with `#!` must stay the first.
     let line_end = script.iter().position(|&byte| byte == b'\n');
@@ -115,9 +147,8 @@ pub(crate) fn guarded(request: &Request, tag: Option<HashTag>) -> Request {
         Some(end) if script.starts_with(b"#!") => end + 1,
         _ => 0,
     };
-    let guard = filled(SCRIPT, tag);
     let text = [&script[..start], guard.as_bytes(), &script[start..]].concat();
-    request.with_arg(1, &text)
+    Some(request.with_arg(1, &text))
 }
 
 #[cfg(test)]
@@ -128,10 +159,16 @@ mod tests {
     #[test]
     fn the_guard_is_one_line_and_fits_the_room_that_peers_leave() {
         let (open, close) = (b'{', b'}');
-        for template in [SCRIPT, LIBRARY] {
-            let guard = filled(template, Some(HashTag { open, close }));
-            assert!(!guard.contains('\n'));
-            assert!(guard.len() + 64 < MAX_GROWTH - MAX_SCRIPT_BYTES);
+        let scope = KeyScope::Declared(Some(HashTag { open, close }));
+        let script = guarded(&Request::from_args(&["EVAL", ""]), scope, true).unwrap();
+        let library = guarded_library(b"#!lua\n_G", scope);
+        // A cached script may have replaced its digest before, but a library has all the room.
+        for (guard, room) in [
+            (script.arg(1), MAX_GROWTH - MAX_SCRIPT_BYTES),
+            (&library[6..], MAX_GROWTH),
+        ] {
+            assert!(!guard.contains(&b'\n'));
+            assert!(guard.len() + 64 < room);
         }
     }
 }

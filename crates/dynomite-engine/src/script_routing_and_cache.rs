@@ -17,7 +17,8 @@ use crate::error_text::{self, wrong_arity};
 use crate::limits::{MAX_SCRIPT_BYTES, MAX_SCRIPTS, MAX_SCRIPTS_BYTES};
 use crate::output::SessionId;
 use crate::request_plan::{JobOrAnswer, Reach};
-use crate::script_key_guard::guarded;
+use crate::script_key_guard::{KeyScope, guarded};
+use crate::script_replication_guard::may_reach_set_repl;
 
 /// The name of a script in Redis: the SHA-1 of its text.
 type Name = [u8; 20];
@@ -146,7 +147,7 @@ impl Engine {
             let found = command::keys_of(Keys::Counted(2), request)
                 .ok_or_else(|| command::key_error(command, request))?;
             self.common_segment(request, &found)?
-                .ok_or_else(|| error_text::reply(error_text::SCRIPT_SPANS))?
+                .ok_or_else(|| self.script_spans_nodes())?
         } else {
             let name = format!("{} with 0 keys", command.name);
             self.check_decider(&name, self.own_segment())?;
@@ -180,6 +181,14 @@ impl Engine {
         if command.name.starts_with("fcall") {
             return Ok(None);
         }
+        if self
+            .client_mut(id)
+            .is_some_and(|client| std::mem::take(&mut client.debugger_refused))
+        {
+            let text = "was not executed, because SCRIPT DEBUG was refused: debug the script at a \
+                        store outside the ring";
+            return Err(error_text::about(command.name, text));
+        }
         let spelled_out = if is_digest(command) {
             let known = self.scripts.spelled_out(request);
             Some(known.ok_or_else(|| error_text::reply(error_text::NO_SCRIPT))?)
@@ -187,13 +196,41 @@ impl Engine {
             self.scripts.learn(request.arg(1), false);
             None
         };
-        let sandboxed = self.sandboxed(id, spelled_out.as_ref().unwrap_or(request))?;
-        let changed = sandboxed.or(spelled_out);
-        if !self.is_spread() {
-            return Ok(changed);
+        let request = spelled_out.as_ref().unwrap_or(request);
+        let sandboxed = self.sandboxed(id, request)?;
+        // A user's sandbox hides `set_repl` already.
+        let hides_set_repl = sandboxed.is_none() && may_reach_set_repl(request.arg(1));
+        let request = sandboxed.as_ref().unwrap_or(request);
+        Ok(guarded(request, self.key_scope(), hides_set_repl)
+            .or(sandboxed)
+            .or(spelled_out))
+    }
+
+    /// `redis-cli --ldb` ignores the refusal of `SCRIPT DEBUG`. Its script must not run, because the
+    /// user expects the debugger to undo the writes.
+    pub(crate) fn note_refused_debugger(&mut self, id: SessionId, request: &Request) {
+        if request.arg_is(0, "script")
+            && request.arg_is(1, "debug")
+            && let Some(client) = self.client_mut(id)
+        {
+            client.debugger_refused = request.arg_is(2, "yes") || request.arg_is(2, "sync");
         }
-        let request = changed.as_ref().unwrap_or(request);
-        Ok(Some(guarded(request, self.settings.placement.hash_tag)))
+    }
+
+    pub(crate) fn key_scope(&self) -> KeyScope {
+        if self.is_spread() {
+            KeyScope::Declared(self.settings.placement.hash_tag)
+        } else {
+            KeyScope::All
+        }
+    }
+
+    /// The error begins with the words of Netflix's engine.
+    fn script_spans_nodes(&self) -> Bytes {
+        let advice = self.hash_tag_advice();
+        write::error_reply(&format!(
+            "ERR Dynomite: Keys in the script cannot span multiple nodes{advice}"
+        ))
     }
 
     /// `SCRIPT`. Every engine caches the scripts it sees. The stores get them too, for engines that

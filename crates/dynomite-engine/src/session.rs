@@ -8,6 +8,7 @@ use dynomite_protocol::consistency::Consistency;
 use dynomite_protocol::dnode::{Header, HeaderParser, Kind, Tag};
 use dynomite_protocol::resp::{ReplyParser, Request, RequestParser};
 
+use crate::client_list::ClientDetails;
 use crate::limits::FIRST_WINDOW;
 use crate::order::Lane;
 use crate::output::Outgoing;
@@ -43,6 +44,7 @@ pub(crate) struct ClientState {
     pub(crate) name: Vec<u8>,
     pub(crate) number: u64,
     pub(crate) address: String,
+    pub(crate) details: ClientDetails,
     pub(crate) login: Login,
     /// Derived from `login` and the users.
     pub(crate) rights: Rights,
@@ -59,6 +61,8 @@ pub(crate) struct ClientState {
     pub(crate) replies: ReplyMode,
     /// Its last `SELECT` was refused.
     pub(crate) database_refused: bool,
+    /// Its `SCRIPT DEBUG` was refused, and it has sent no script since.
+    pub(crate) debugger_refused: bool,
     pub(crate) resp3: bool,
     pub(crate) heard: Duration,
     /// It sends requests while earlier ones have no answer yet.
@@ -201,11 +205,12 @@ impl Session {
         }
     }
 
-    pub(crate) fn note_arrival(&mut self, now: Duration) {
+    pub(crate) fn note_arrival(&mut self, now: Duration, bytes: usize) {
         let waits = self.in_flight() > 0;
         if let Some(client) = self.client_mut() {
             client.heard = now;
             client.overlaps |= waits;
+            client.details.count_received(bytes);
         } else if let Some(peer) = self.peer_mut() {
             peer.heard = now;
         }
@@ -271,6 +276,11 @@ impl Session {
         if let Some(slot) = self.slots.back_mut() {
             slot.is_muted = false;
         }
+    }
+
+    /// How many requests have their answer.
+    pub(crate) fn answered(&self) -> u64 {
+        self.first
     }
 
     /// The sequence number of the last request.

@@ -194,6 +194,8 @@ impl Engine {
             self.handle_sensor(now, attempt, event)
         } else if id == LinkId::LISTENER {
             self.handle_listener(attempt, event)
+        } else if id == LinkId::USED_KEYS {
+            self.handle_used_keys(attempt, event)
         } else if id == LinkId::REPORTER {
             self.handle_reporter(attempt, event)
         } else if id == LinkId::URGENT {

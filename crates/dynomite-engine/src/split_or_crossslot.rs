@@ -61,7 +61,15 @@ impl Engine {
 
     /// The error for keys of several nodes. It has the code of Redis Cluster, which clients know.
     pub(crate) fn cross_slot(&self, what: &str) -> Bytes {
-        let advice = match self.settings.placement.hash_tag {
+        let advice = self.hash_tag_advice();
+        write::error_reply(&format!(
+            "CROSSSLOT Dynomite: Keys of {what} are on several nodes{advice}"
+        ))
+    }
+
+    /// The end of an error about keys of several nodes.
+    pub(crate) fn hash_tag_advice(&self) -> String {
+        match self.settings.placement.hash_tag {
             Some(tag) => {
                 let (open, close) = (char::from(tag.open), char::from(tag.close));
                 format!("; give them a common hash tag, as in {open}tag{close}:key")
@@ -69,10 +77,7 @@ impl Engine {
             None => ", and this ring has no hash tags to keep them together: a ring gets them \
                      when it is made, by hash_tag in dynomite.settings"
                 .to_owned(),
-        };
-        write::error_reply(&format!(
-            "CROSSSLOT Dynomite: Keys of {what} are on several nodes{advice}"
-        ))
+        }
     }
 
     /// The segment that holds all these keys, if one does.

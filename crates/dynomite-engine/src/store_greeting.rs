@@ -27,6 +27,7 @@ impl Engine {
         };
         self.learned.learn(&commands);
         let lacks = |name| !commands.iter().filter_map(name_of).any(|it| it == name);
+        self.used_keys.note_store(!lacks("touch"));
         self.store_release = if lacks("getex") {
             tracing::warn!("the store is older than Redis 6.2: it gets relative expiry times");
             StoreRelease::Before6_2

@@ -10,7 +10,7 @@ use anyhow::Context as _;
 use dynomite_protocol::config::Endpoint;
 use socket2::{Domain, SockAddr, Type};
 
-use crate::socket::Socket;
+use crate::socket::{Socket, shown_address};
 
 /// Owner and group may connect to the local socket.
 const LOCAL_SOCKET_MODE: u32 = 0o660;
@@ -84,11 +84,12 @@ impl Listener {
     pub(crate) fn accept(&self) -> io::Result<(Socket, String)> {
         let (socket, address) = self.0.accept()?;
         socket.set_nonblocking(true)?;
-        let Some(address) = address.as_socket() else {
-            return Ok((Socket::unix(socket), "unix".to_owned()));
+        let address = address.as_socket();
+        let socket = match address {
+            Some(_) => Socket::tcp(socket)?,
+            None => Socket::unix(socket),
         };
-        let address = SocketAddr::new(address.ip().to_canonical(), address.port());
-        Ok((Socket::tcp(socket)?, address.to_string()))
+        Ok((socket, shown_address(address)))
     }
 
     /// `None` for a Unix socket.

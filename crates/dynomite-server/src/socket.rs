@@ -1,7 +1,7 @@
 //! One type for TCP and Unix sockets, and a form of it for async code.
 
 use std::io::{self, IoSlice, Read, Write};
-use std::net::Shutdown;
+use std::net::{Shutdown, SocketAddr};
 use std::os::fd::{AsRawFd, RawFd};
 
 use dynomite_protocol::config::Endpoint;
@@ -11,6 +11,14 @@ use tokio::io::Interest;
 use tokio::net::{TcpStream, UnixStream};
 
 use crate::limits::KEEP_ALIVE;
+
+/// An address for `CLIENT LIST`. Its readers expect a port, also for a Unix socket.
+pub(crate) fn shown_address(address: Option<SocketAddr>) -> String {
+    address.map_or_else(
+        || "unix:0".to_owned(),
+        |it| SocketAddr::new(it.ip().to_canonical(), it.port()).to_string(),
+    )
+}
 
 /// A connected socket that never blocks.
 #[derive(Debug)]
@@ -50,6 +58,10 @@ impl Socket {
             || "unknown".to_owned(),
             |it| it.ip().to_canonical().to_string(),
         )
+    }
+
+    pub(crate) fn local(&self) -> String {
+        shown_address(self.0.local_addr().ok().and_then(|it| it.as_socket()))
     }
 
     /// Sends a last message, if the socket accepts it at once.

@@ -16,7 +16,7 @@
 use bytes::Bytes;
 use dynomite_protocol::resp::{Request, write};
 
-use self::Refusal::{Dangerous, Databases, NotBuilt, OneNode, Waiting};
+use self::Refusal::{Dangerous, Databases, NoCluster, OneNode, Waiting};
 use super::table::row;
 use super::{Access, Class, Command, is};
 use crate::engine::Engine;
@@ -25,15 +25,50 @@ use crate::users::acl_command;
 
 #[rustfmt::skip]
 pub(super) const COMMANDS: &[Command] = &[
-    no("debug", Dangerous), no("failover", Dangerous), no("migrate", Dangerous), no("psync", Dangerous),
-    no("replconf", Dangerous), no("replicaof", Dangerous), no("restore-asking", Dangerous),
-    no("shutdown", Dangerous), no("slaveof", Dangerous), no("sync", Dangerous),
+    no("debug", Dangerous), no("failover", Dangerous), no("migrate", Dangerous), no("psync", OneNode),
+    no("replconf", OneNode), no("replicaof", Dangerous), no("restore-asking", Dangerous),
+    no("shutdown", Dangerous), no("slaveof", Dangerous), no("sync", OneNode),
     no("bgrewriteaof", OneNode), no("bgsave", OneNode), no("monitor", OneNode), no("save", OneNode),
     no("move", Databases), no("swapdb", Databases),
-    no("cluster", NotBuilt), no("pfdebug", Dangerous), no("pfselftest", OneNode),
-    no("role", OneNode), no("wait", Waiting), no("waitaof", Waiting),
-    no("readonly", NotBuilt), no("readwrite", NotBuilt), no("asking", NotBuilt),
+    no("asking", NoCluster), no("cluster", NoCluster), no("pfdebug", Dangerous), no("pfselftest", OneNode),
+    no("wait", Waiting), no("waitaof", Waiting),
 ];
+
+/// Refused commands and subcommands, and what to do instead. A subcommand has a `|`, or else shares
+/// the advice of its command.
+#[rustfmt::skip]
+const ALTERNATIVES: &[(&str, &str)] = &[
+    ("bgsave save", "create a DynomiteBackup to save the ring's data"),
+    ("bgrewriteaof", "stores rewrite their files automatically, and a DynomiteBackup saves the ring's data"),
+    ("psync replconf sync",
+        "to get the ring's data, create a DynomiteBackup and export that backup; for libraries, use FUNCTION DUMP"),
+    ("replicaof slaveof", "add replicas in spec.racks, or bring data in by restoring an RDB file as a backup"),
+    ("migrate restore-asking", "copy keys with DUMP and RESTORE"),
+    ("failover shutdown", "delete a node's pod to restart it, and its leader hands over first"),
+    ("monitor", "use SLOWLOG GET, CLIENT LIST, keyspace notifications or the ring's metrics"),
+    ("debug pfdebug", "inspect keys with OBJECT, MEMORY USAGE or DUMP"),
+    ("pfselftest script|debug", "use a store outside the ring"),
+    ("move swapdb", "separate keys by a prefix, and move them with RENAME"),
+    ("client|kill", "disable the client's user in spec.access, or delete the pod at its laddr in CLIENT LIST"),
+    ("client|pause client|unpause", "to stop writes, take that right from the users in spec.access"),
+    ("acl|log", "the ring's metrics count refusals, and ACL DRYRUN explains a refusal"),
+    ("acl|genpass", "use `openssl rand -hex 32`"),
+    ("memory", "use INFO memory or the ring's metrics"),
+    ("module", "choose the store of all nodes in spec.store"),
+    ("commandlog", "use SLOWLOG"),
+    ("hotkeys", "use redis-cli --hotkeys"),
+    ("clusterscan", "use SCAN"),
+];
+
+/// The end of the error for a name such as `client kill`; empty if it has no alternative.
+fn alternative(name: &str) -> String {
+    let name = name.to_ascii_lowercase().replace(' ', "|");
+    let is_named = |it: &str| it == name || name.split('|').next() == Some(it);
+    let found = ALTERNATIVES
+        .iter()
+        .find(|(names, _)| names.split(' ').any(is_named));
+    found.map_or_else(String::new, |(_, advice)| format!("; {advice}"))
+}
 
 const fn no(name: &'static str, reason: Refusal) -> Command {
     row(name, -1, Access::Write, Class::Refused(reason))
@@ -78,7 +113,8 @@ fn subcommand(command: &Command, word: &[u8]) -> String {
         return text;
     }
     let known = command.subcommands.join(", ").to_ascii_uppercase();
-    format!("ERR Dynomite: {name} {word} is not supported: of {name} a ring knows {known}")
+    let advice = alternative(&format!("{name} {word}"));
+    format!("ERR Dynomite: {name} {word} is not supported: of {name} a ring knows {known}{advice}")
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -95,11 +131,15 @@ pub enum Refusal {
     Databases,
     /// The level of consistency decides for how many replicas a write waits.
     Waiting,
+    /// It belongs to Redis Cluster.
+    NoCluster,
+    /// A command of the store that a ring cannot route.
     NotBuilt,
 }
 
 impl Refusal {
     pub fn reply(self, name: &str) -> Bytes {
+        let advice = alternative(name);
         let why = match self {
             Self::Dangerous => {
                 "is refused: it would change one store behind the back of its replicas"
@@ -113,9 +153,16 @@ impl Refusal {
             Self::Waiting => {
                 "is not supported: to wait for replicas, set spec.consistency.write to DC_QUORUM"
             }
+            Self::NoCluster => {
+                "is not supported: a ring has cluster support disabled; connect as to a single Redis"
+            }
+            Self::NotBuilt if advice.is_empty() => {
+                "is not supported: a ring cannot choose a node for it; use commands that begin with \
+                 their only key, or a store outside the ring"
+            }
             Self::NotBuilt => "is not supported",
         };
-        error_text::about(name, why)
+        error_text::about(name, &format!("{why}{advice}"))
     }
 }
 
@@ -151,5 +198,23 @@ impl Engine {
             return Err(Refusal::Blocking.reply(command.name));
         }
         Ok(command)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_refused_command_has_an_alternative() {
+        for command in COMMANDS {
+            let is_in_reason = matches!(command.class, Class::Refused(Waiting | NoCluster));
+            assert_eq!(
+                alternative(command.name).is_empty(),
+                is_in_reason,
+                "{}",
+                command.name
+            );
+        }
     }
 }

@@ -219,5 +219,6 @@ pub(super) const COMMANDS: &[Command] = &[
     row("auth", -2, Read, Own), row("client", -2, Read, Own), row("command", -1, Read, Own),
     row("config", -2, Read, Own), row("dyno_config:conn_consistency", 2, Read, Own),
     row("echo", 2, Read, Own), row("hello", -1, Read, Own), row("quit", -1, Read, Own),
-    row("reset", 1, Read, Own), row("select", 2, Read, Own),
+    row("reset", 1, Read, Own), row("select", 2, Read, Own), row("role", 1, Read, Own),
+    row("readonly", 1, Read, Own), row("readwrite", 1, Read, Own),
 ];

@@ -73,16 +73,21 @@ pub(super) fn with_libraries(payload: &[u8], change: impl Fn(&[u8]) -> Vec<u8>) 
     if payload.len() > MAX_SCRIPTS_BYTES || checksum(content) != u64::from_le_bytes(*sum) {
         return None;
     }
-    let mut out = Vec::new();
+    let (mut out, mut has_changed) = (Vec::new(), false);
     while !rest.is_empty() {
         rest = rest.strip_prefix(&[LIBRARY])?;
-        let text = change(&string(&mut rest)?);
+        let before = string(&mut rest)?;
+        let text = change(&before);
+        has_changed |= text != before;
         out.extend([LIBRARY, LENGTH_32]);
         out.extend(u32::try_from(text.len()).ok()?.to_be_bytes());
         out.extend(text);
         if out.len() > MAX_SCRIPTS_BYTES {
             return None;
         }
+    }
+    if !has_changed {
+        return Some(payload.to_vec());
     }
     out.extend(version);
     out.extend(checksum(&out).to_le_bytes());
@@ -103,8 +108,10 @@ mod tests {
         assert_eq!(checksum(b"123456789"), 0xe9c6_d914_c4b8_d9ca);
         let same = |payload: &[u8]| with_libraries(payload, <[u8]>::to_vec);
         let packed = [LIBRARY, COMPRESSED, 5, 6, 1, b'a', b'b', 0x40, 1];
-        let plain = payload(b"\xF5\x80\0\0\0\x06ababab");
-        assert_eq!(same(&payload(&packed)), Some(plain.clone()));
+        let plain = payload(b"\xF5\x80\0\0\0\x06ABABAB");
+        let changed = with_libraries(&payload(&packed), <[u8]>::to_ascii_uppercase);
+        assert_eq!(changed, Some(plain.clone()));
+        assert_eq!(same(&payload(&packed)), Some(payload(&packed)));
         for end in 1..packed.len() {
             assert_eq!(same(&payload(&packed[..end])), None, "{end}");
         }

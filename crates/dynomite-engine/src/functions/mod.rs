@@ -52,21 +52,22 @@ impl Engine {
             self.check_ability(command.name, Ability::Functions)?;
             return Ok(self.plan_every_node(command, request));
         }
-        let merge = if self.is_spread() {
-            Merge::Libraries
-        } else {
-            Merge::Only
-        };
-        let mut plan = self.plan_decided(id, command, request.raw().clone(), segment, merge);
+        let mut plan = self.plan_decided(
+            id,
+            command,
+            request.raw().clone(),
+            segment,
+            Merge::Libraries,
+        );
         plan.parts[0].is_urgent = self.is_urgent(command, request);
         Ok(plan)
     }
 
     /// A change of libraries in the form that stores get.
-    fn libraries_to_send(&self, request: &Request) -> Result<Request, Bytes> {
-        let guard = |text: &[u8]| guarded_library(text, self.settings.placement.hash_tag);
+    pub(crate) fn libraries_to_send(&self, request: &Request) -> Result<Request, Bytes> {
+        let guard = |text: &[u8]| guarded_library(text, self.key_scope());
         let last = request.len() - 1;
-        if !self.is_spread() || last < 2 {
+        if last < 2 {
             Ok(request.clone())
         } else if request.arg_is(1, "load") {
             Ok(request.with_arg(last, &guard(request.arg(last))))

@@ -142,7 +142,10 @@ fn an_unsupported_request_gets_an_error_and_the_connection_stays() {
             "MSETNX a 1 b",
             "-ERR wrong number of arguments for 'msetnx' command\r\n",
         ),
-        ("GET ", "-ERR Dynomite: Empty keys are not supported\r\n"),
+        (
+            "GET ",
+            "-ERR Dynomite: Empty keys are not supported: give the key a name\r\n",
+        ),
         ("HELLO 4", "-NOPROTO unsupported protocol version\r\n"),
         ("ZUNIONSTORE d 2 a", "-ERR syntax error\r\n"),
     ] {

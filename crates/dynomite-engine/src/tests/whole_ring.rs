@@ -215,3 +215,32 @@ fn an_only_replica_that_was_full_can_be_flushed() {
     world.once(0, "FLUSHALL");
     assert_eq!(world.nodes[0].store.log.last().unwrap(), "FLUSHALL");
 }
+
+#[test]
+fn the_list_of_clients_names_a_silent_node_and_omits_a_dead_node() {
+    let mut world = ring(3, 1);
+    let clients: Vec<usize> = (0..60).map(|index| world.connect(index % 3)).collect();
+    for client in &clients {
+        world.send(*client, b"CLIENT LIST\r\nCLIENT LIST\r\n");
+    }
+    world.pass(super::world::TIMEOUT / 2);
+    for client in &clients {
+        assert_eq!(world.received(*client).matches(" addr=").count(), 120);
+    }
+    world.nodes[2].frozen = true;
+    assert_eq!(world.ask(clients[0], "CLIENT LIST"), "");
+    world.pass(super::world::TIMEOUT);
+    let answer = world.received(clients[0]);
+    assert!(
+        answer.contains("no answer from the node at dc1-r2-0"),
+        "{answer}"
+    );
+    world.kill(2);
+    assert_eq!(
+        world
+            .ask(clients[0], "CLIENT LIST")
+            .matches(" addr=")
+            .count(),
+        40
+    );
+}

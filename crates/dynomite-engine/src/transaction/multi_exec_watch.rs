@@ -9,6 +9,7 @@ use super::block_format::{Block, READS, Verb, WRITES};
 use crate::command::{self, Access, Class, Command, Keys};
 use crate::engine::Engine;
 use crate::error_text;
+use crate::functions::without_guards;
 use crate::info_command;
 use crate::job_and_merge::Merge;
 use crate::limits::{BOOKKEEPING_BYTES, MAX_OUTPUT_BYTES};
@@ -37,6 +38,8 @@ enum AnswerSource {
     Store,
     /// The store, but its key counts are not those of the ring.
     StoreWithoutCounts,
+    /// The store, but its libraries may have guards.
+    Libraries,
     /// The coordinator, once the store has executed the transaction.
     Engine(&'static Command, Request),
 }
@@ -68,6 +71,16 @@ pub(crate) struct Queued {
     /// Its share of [`MAX_KEPT_BYTES`](crate::limits::MAX_KEPT_BYTES).
     bytes: usize,
     has_failed: bool,
+}
+
+impl Queued {
+    pub(crate) fn commands(&self) -> usize {
+        self.layout.answers.len()
+    }
+
+    pub(crate) fn bytes(&self) -> usize {
+        self.bytes
+    }
 }
 
 /// A client's `WATCH` commands since its last `EXEC`, `DISCARD` or `UNWATCH`.
@@ -345,9 +358,10 @@ impl Engine {
             }
             Class::Function if command.access == Access::Write && !self.is_spread() => {
                 self.check_ability(command.name, Ability::Functions)?;
-                AnswerSource::Store
+                return Ok((AnswerSource::Store, Some(self.libraries_to_send(request)?)));
             }
-            Class::WholeRing(_) | Class::Function if !self.is_spread() => AnswerSource::Store,
+            Class::Function if !self.is_spread() => AnswerSource::Libraries,
+            Class::WholeRing(_) if !self.is_spread() => AnswerSource::Store,
             Class::Flush => {
                 self.check_flush(command)?;
                 if self.is_spread() {
@@ -477,6 +491,7 @@ impl Engine {
         for (source, shape) in layout.answers {
             let element = match source {
                 AnswerSource::Store => next(),
+                AnswerSource::Libraries => without_guards(&next()),
                 AnswerSource::StoreWithoutCounts => info_command::with_counts(&next(), None),
                 AnswerSource::Engine(..) if out.len() > MAX_OUTPUT_BYTES => {
                     write::error_reply(TOO_LARGE)

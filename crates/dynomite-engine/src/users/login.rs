@@ -36,7 +36,7 @@ impl std::fmt::Debug for Login {
 }
 
 impl Login {
-    pub(super) fn name(&self) -> &str {
+    pub(crate) fn name(&self) -> &str {
         self.user.as_deref().unwrap_or(DEFAULT_USER)
     }
 }

@@ -85,13 +85,14 @@ const OBJECTION: &str = "local function allows(rules,key) \
     or 'User '..user..' has no permissions to run the \\''..match(c,'^[%w._]*')..'\\' command') end ";
 
 /// The replacements. The new `redis` has no way to the functions that it replaces.
+/// `set_repl` does nothing, as in `script_replication_guard`.
 const END: &str = "local function checked(run,fail) return function(...) \
     local why=objection(...) if why then return fail(why) end return run(...) end end \
     local api=setmetatable({call=checked(call,function(m) error(m,0) end),\
     pcall=checked(protected,function(m) return {err='ERR '..m} end),\
-    acl_check_cmd=function(...) return not objection(...) end},\
+    set_repl=function() end,acl_check_cmd=function(...) return not objection(...) end},\
     {__metatable=false,__index=function(_,k) local v=R[k] if type(v)=='number' or type(v)=='string' \
-    or has(',log,error_reply,status_reply,sha1hex,setresp,set_repl,replicate_commands,',text(k)) \
+    or has(',log,error_reply,status_reply,sha1hex,setresp,replicate_commands,',text(k)) \
     then return v end end}) \
     return api,api,function(t) if type(t)=='table' then return meta(t) end end ";
 

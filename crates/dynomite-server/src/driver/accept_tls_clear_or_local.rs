@@ -2,6 +2,7 @@
 //! A client of the local socket needs neither TLS nor a password.
 
 use std::collections::BTreeSet;
+use std::os::fd::AsRawFd as _;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -145,6 +146,8 @@ impl Driver {
         if party == Party::Local {
             self.engine.trust_session(id);
         }
+        self.engine
+            .describe_client(self.clock.now(), id, socket.local(), socket.as_raw_fd());
         let added = self.add(Connection::clear(socket, party, Conn::Session(id)));
         if let (Some(key), Party::At(port)) = (added, party)
             && self.doors.requires_tls(port)

@@ -99,3 +99,68 @@ fn a_script_stays_in_database_0() {
         client.expect("EVAL return~redis.call('SELECT',0) 0", "+OK");
     });
 }
+
+/// Expressions for `redis.set_repl`.
+const WAYS_TO_SET_REPL: &[&str] = &[
+    "redis.set_repl",
+    "server.set_repl",
+    "redis['set_'..'repl']",
+    "_G['re'..'dis'].set_repl",
+    "rawget(_G._G,'redis').set_repl",
+    "getfenv(0).redis.set_repl",
+    "(getmetatable(redis)~or~{__index=redis}).__index.set_repl",
+    "loadstring('return~re'..'dis')().set_repl",
+    "load(('return~_G.redis'):gmatch('.'))().set_repl",
+];
+
+/// Increments `n` after each way to `set_repl`. Returns how often.
+fn write_after_set_repl(client: &mut Client, is_spread: bool) -> usize {
+    let has_functions = client.ask("FUNCTION LIST") == "*[]";
+    let mut count = 0;
+    for way in WAYS_TO_SET_REPL {
+        let code = format!("{way}(redis.REPL_NONE)~return~redis.call('INCR','n')");
+        let digest = client.ask(&format!("SCRIPT LOAD {code}")).replace('"', "");
+        let mut calls = vec![
+            format!("EVAL {code} 1 n"),
+            format!("MULTI; EVALSHA {digest} 1 n; EXEC"),
+        ];
+        let library = format!("#!lua~name=l\nredis.register_function('f',function()~{code}~end)");
+        let load = format!("FUNCTION LOAD REPLACE {library}");
+        if has_functions {
+            calls.push(format!("EVAL #!lua\n{code} 1 n"));
+            calls.push(format!("{load}; FUNCTION LIST WITHCODE; FCALL f 1 n"));
+        }
+        if has_functions && !is_spread {
+            calls.push(format!(
+                "MULTI; {load}; FUNCTION LIST WITHCODE; FCALL f 1 n; EXEC"
+            ));
+        }
+        for call in calls {
+            count += 1;
+            let answer = client.ask(&call);
+            let has_counted = answer.trim_end_matches(']').ends_with(&format!(":{count}"));
+            assert!(has_counted && !answer.contains("guard"), "{call}: {answer}");
+        }
+    }
+    count
+}
+
+#[test]
+fn every_write_of_a_script_is_replicated_in_spite_of_set_repl() {
+    for (program, nodes) in programs().iter().flat_map(|it| [(it, 1), (it, 2)]) {
+        let grid = Grid::start(program, (2, nodes));
+        let mut client = grid.client(0);
+        let count = write_after_set_repl(&mut client, nodes > 1);
+        if !client.ask("INFO server").contains("redis_version:6.") {
+            let dump = client.ask_for_bytes("FUNCTION DUMP");
+            client.send_words(&[b"FUNCTION", b"RESTORE", &dump, b"FLUSH"]);
+            assert_eq!(client.answer(), "+OK");
+            grid.set_users("user app on >pw ~n +@all");
+            client.expect(
+                "FCALL f 1 n; AUTH app pw; EVAL redis.set_repl(0)~return~redis.call('INCR','n') 1 n",
+                &format!(":{}; +OK; :{}", count + 1, count + 2),
+            );
+        }
+        grid.wait_until_equal();
+    }
+}

@@ -7,6 +7,7 @@ use self::Likeness::{AnyOrder, Equal, Outline, OwnWording, Shape};
 /// Commands without a syntax, and the reason.
 pub(super) const NOT_COMPARED: &[(&str, &str)] = &[
     ("dyno_config:conn_consistency", "no store has this command"),
+    ("readonly readwrite", "Redis refuses them outside a cluster"),
     (
         "json.set json.get json.del json.type json.arrappend json.arrinsert json.arrlen \
          json.objkeys json.objlen json.mget",
@@ -262,12 +263,12 @@ pub(super) const GROUPS: &[Group] = &[
     undamaged(session(Equal, &[
         "client tracking on [optin|optout|bcast [prefix p]] [noloop]; client trackinginfo; client getredir; client tracking off",
     ])),
-    // The engine ignores the filters of `CLIENT LIST`.
+    // Stores differ in the filters of `CLIENT LIST`.
     undamaged(session(Outline, &["client list"])),
     session(Shape, &["time", "client id", "lastsave"]),
     session(Outline, &[
         "hello [(2|3|4) [auth default secret] [setname me]]; get $missing", "info [server|keyspace|none]",
         "client info", "command list", "slowlog (get [$count]|len|reset)",
-        "latency histogram get", "lolwut", "module list",
+        "latency histogram get", "lolwut", "module list", "role",
     ]),
 ];

@@ -1,0 +1,45 @@
+//! A key that is read in one rack counts as used at the leader, which evicts.
+
+use crate::grid::Grid;
+use crate::rig::eventually;
+
+#[test]
+fn a_read_in_another_rack_counts_as_a_use_at_the_leader() {
+    for grid in Grid::each(&[(2, 1)]) {
+        let (mut leader, mut reader) = (grid.store(grid.leader()), grid.client(grid.leader() + 1));
+        let set = |name: &str, value: &str| {
+            for index in grid.all() {
+                assert_eq!(
+                    grid.store(index)
+                        .ask(&["CONFIG", "SET", name, value])
+                        .text(),
+                    "OK"
+                );
+            }
+        };
+        let mut at_leader = |what: &str, key: &str| -> u64 {
+            leader.ask(&["OBJECT", what, key]).text().parse().unwrap()
+        };
+        set("maxmemory", "64mb");
+        set("maxmemory-policy", "allkeys-lru");
+        reader.expect("MSET cold v hot v", "+OK");
+        eventually("only the key that is read is recent", || {
+            reader.ask("TYPE cold; EXISTS cold; GET hot");
+            at_leader("IDLETIME", "cold") >= at_leader("IDLETIME", "hot") + 2
+        });
+
+        // With these settings a store counts every use.
+        set("lfu-log-factor", "0");
+        set("lfu-decay-time", "0");
+        set("maxmemory-policy", "allkeys-lfu");
+        eventually("each read is counted", || {
+            reader.expect("DEL hot; SET hot v", ":1; +OK");
+            let before = at_leader("FREQ", "hot");
+            reader.ask(&format!("MGET{}", " hot".repeat(50)));
+            eventually("the reads are reported", || {
+                at_leader("FREQ", "hot") > before
+            });
+            at_leader("FREQ", "hot") == before + 50
+        });
+    }
+}
