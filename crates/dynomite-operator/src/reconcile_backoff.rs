@@ -24,8 +24,8 @@ const HURRY: Duration = Duration::from_millis(20);
 /// The longest pause of a cluster that cannot be reconciled at all.
 const PAUSE_MAX: Duration = Duration::from_secs(30);
 
-/// The longest pause after a failed action. Nodes are polled at least this often, even
-/// if the API server rejects writes.
+/// The longest pause after a failed or repeated action. Nodes are polled at least this often,
+/// even if the API server rejects writes.
 const FAILED_MAX: Duration = Duration::from_secs(5);
 /// When a follower looks whether it leads.
 const FOLLOWER_LOOK: Duration = Duration::from_secs(15);
@@ -79,7 +79,9 @@ impl Pace {
         match went {
             Went::Failed => crowd.pause(backoff(self.failures - 1).min(FAILED_MAX)),
             Went::Acted | Went::Compared if self.hurried <= HURRIED_MAX => HURRY,
-            Went::Acted | Went::Compared => backoff(self.hurried - HURRIED_MAX),
+            Went::Acted | Went::Compared => {
+                backoff(self.hurried - HURRIED_MAX).min(crowd.pause(FAILED_MAX))
+            }
             Went::Waited | Went::Settled => next_look(self.settled, self.unchanged_for(now), crowd),
         }
     }
@@ -169,7 +171,7 @@ mod tests {
             .collect();
         assert_eq!(pauses[0], HURRY);
         assert!(pauses.windows(2).all(|pair| pair[0] <= pair[1]));
-        assert_eq!(pauses[39], PAUSE_MAX);
+        assert_eq!(pauses[39], FAILED_MAX);
         pace.next(Went::Settled, false, ALONE, now);
         assert_eq!(pace.next(Went::Acted, false, ALONE, now), HURRY);
     }

@@ -140,8 +140,13 @@ pub fn changes(old: &DynomiteClusterStatus, new: &DynomiteClusterStatus) -> Vec<
     }
     // A ring that has never served cannot lose availability.
     if new.served_since.is_some() && has_been(old, ConditionType::Available) {
+        // `Unknown` raises no alarm, and an outage that follows it does.
+        let is_out = |status: &DynomiteClusterStatus| {
+            condition(&status.conditions, ConditionType::Available)
+                .is_some_and(|c| c.status == "False")
+        };
         match change(ConditionType::Available) {
-            (Some(true), Some(false), words) => tell(EventReason::Unavailable, words),
+            (.., words) if is_out(new) && !is_out(old) => tell(EventReason::Unavailable, words),
             (Some(false), Some(true), words) => tell(EventReason::AvailableAgain, words),
             _ => {}
         }
@@ -293,6 +298,22 @@ mod tests {
             .into_iter()
             .map(|told| told.reason)
             .collect()
+    }
+
+    #[test]
+    fn only_a_known_outage_is_an_alarm() {
+        let served = status(&[]);
+        let mut unknown = served.clone();
+        let (of, now) = (
+            ConditionType::Available,
+            Timestamp::UNIX_EPOCH + SignedDuration::from_secs(9),
+        );
+        set_condition(&mut unknown.conditions, of, None, "R", "m", None, now);
+        assert_eq!(reasons(&served, &unknown), []);
+        assert_eq!(
+            reasons(&unknown, &with(served, of, false)),
+            [EventReason::Unavailable]
+        );
     }
 
     #[test]

@@ -4,8 +4,11 @@ pub(crate) mod brief_disturbances;
 mod cluster_phase_or_stalled;
 mod conditions;
 mod delayed_findings;
+mod outage_cause;
 mod plan_entries;
 mod racks_and_nodes;
+mod serving_replicas;
+mod short_lapses;
 pub(crate) mod starting_or_failed;
 mod token_availability;
 pub(crate) mod write_conflicts_and_clocks;
@@ -40,16 +43,18 @@ pub fn status(
 ) -> DynomiteClusterStatus {
     let ring = Ring::new(cluster, observed);
     let calm = Calm::new(&ring, previous, outcome.patience.as_ref(), now);
-    let view = StatusInput {
+    let mut view = StatusInput {
         cluster,
         observed,
         ring: &ring,
         plan,
         waits: calm.waits(&plan.waits),
         calm,
+        previous,
         outcome,
         now,
     };
+    view.adjust_waits();
     let ready = ring.nodes.iter().filter(|node| view.serves(node)).count();
     let mut racks: Vec<RackStatus> = cluster.racks.iter().map(|rack| view.rack(rack)).collect();
     if let Some(previous) = previous {
@@ -112,6 +117,16 @@ pub fn invalid_status(
         let verdict = ConditionValue::new(Some(value), "InvalidSpec", &message);
         verdict.set(of, &mut status.conditions, generation, now);
     }
+    if status.served_since.is_some() {
+        let unwatched = "the nodes are left alone, and are not asked until the spec is corrected";
+        let verdict = ConditionValue::new(None, "InvalidSpec", unwatched);
+        verdict.set(
+            ConditionType::Available,
+            &mut status.conditions,
+            generation,
+            now,
+        );
+    }
     status.plan = vec![PlanStatus {
         step: StepName::Provision.name().to_owned(),
         reason: "InvalidSpec".to_owned(),
@@ -128,11 +143,24 @@ struct StatusInput<'a> {
     /// The waits, softened by [`Calm`].
     waits: Vec<Waiting>,
     calm: Calm<'a>,
+    previous: Option<&'a DynomiteClusterStatus>,
     outcome: &'a Outcome,
     now: Timestamp,
 }
 
 impl StatusInput<'_> {
+    /// Drops the notices about short lags, and adds the wait for a majority. No step reports that
+    /// wait, because it must also show while the steps are paused or stopped.
+    fn adjust_waits(&mut self) {
+        let mut waits = std::mem::take(&mut self.waits);
+        waits.retain(|it| !self.is_about_short_lag(&it.wait));
+        if let Some(notice) = self.wait_for_majority() {
+            let (step, wait) = (StepName::WarmUp, notice.into());
+            waits.insert(0, Waiting { step, wait });
+        }
+        self.waits = waits;
+    }
+
     /// Whether a node is ready, or was ready before a short silence.
     fn serves(&self, node: &Node<'_>) -> bool {
         node.ready() || self.calm.kept(node).is_some()

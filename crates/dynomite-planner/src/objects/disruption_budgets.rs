@@ -39,7 +39,14 @@ pub(crate) fn disruption_budgets(
     }
     let ordinals = 0..cluster.tokens.len();
     ordinals
-        .map(|ordinal| budget(cluster, racks, ordinal))
+        .map(|ordinal| {
+            // Kubernetes counts ready pods. A ready pod without a vote has used the budget already.
+            let mut replicas = ring
+                .all()
+                .filter(|it| it.ordinal == ordinal && ring.counts(it));
+            let is_used = replicas.any(|it| it.pod_ready() && it.lacks_vote(cluster));
+            budget(cluster, racks - usize::from(!is_used), ordinal)
+        })
         .collect()
 }
 
@@ -53,11 +60,11 @@ fn unready_pods(cluster: &Cluster) -> &'static str {
     }
 }
 
-fn budget(cluster: &Cluster, racks: usize, ordinal: usize) -> PodDisruptionBudget {
+fn budget(cluster: &Cluster, staying: usize, ordinal: usize) -> PodDisruptionBudget {
     let name = cluster.budget_name(ordinal);
     let mut labels = selector(cluster, None);
     labels.insert(LABEL_ORDINAL.to_owned(), ordinal.to_string());
-    let spared = i32::try_from(racks - 1).unwrap_or(i32::MAX);
+    let spared = i32::try_from(staying).unwrap_or(i32::MAX);
     let budget = PodDisruptionBudget {
         metadata: owned(cluster, name, None),
         spec: Some(PodDisruptionBudgetSpec {

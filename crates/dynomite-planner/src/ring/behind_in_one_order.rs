@@ -156,10 +156,15 @@ pub(super) fn judge<'n, 'a: 'n>(
     let judged = members.iter().map(|own| {
         let is_best = best.is_some_and(|best| best.name == own.name);
         let differs = best.is_some_and(|best| own.has_other_base(best));
+        let standing = best.map_or(Standing::Unsure, |best| own.standing(best));
+        // A follower lags under every burst of writes. That must not change the nodes' documents.
+        let follows = best.is_some_and(|best| own.follows(best));
+        let is_cut_off = matches!(standing, Standing::CutOff(_)) && !follows;
         Judged {
             node: own.name,
-            standing: best.map_or(Standing::Unsure, |best| own.standing(best)),
-            is_poor_donor: !is_best && (own.facts.needs_copy || own.facts.apart || differs),
+            standing,
+            is_poor_donor: !is_best
+                && (own.facts.needs_copy || own.facts.apart || differs || is_cut_off),
         }
     });
     Some(judged.collect())

@@ -227,7 +227,8 @@ impl Levels {
 
     /// Whether a copy of this node may lack writes, or would have to be renewed again.
     pub(crate) fn is_poor_donor(&self, node: &str) -> bool {
-        self.cut_off.contains_key(node) || self.ordered.get(node) == Some(&true)
+        let in_order = self.ordered.get(node).copied();
+        in_order.unwrap_or_else(|| self.cut_off.contains_key(node))
     }
 
     /// A pair of [`all_cut_off`](Self::all_cut_off), in words.

@@ -240,7 +240,7 @@ fn runs(ring: &Ring<'_>, rack: &str) -> bool {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Headroom {
     pub ready: usize,
-    /// Replicas that are ready, or silent with a ready pod.
+    /// Replicas that are ready, or may be ready.
     pub at_best: usize,
     /// How many the consistency needs.
     pub required: usize,
@@ -262,16 +262,17 @@ impl Ring<'_> {
         token: dynomite_api::Token,
         without: Option<&str>,
     ) -> Headroom {
-        self.headroom_where(cluster, token, without, &|node| node.ready())
+        let is_ready = |node: &Node<'_>| Some(node.ready() && node.takes_part(cluster));
+        self.headroom_where(cluster, token, without, &is_ready)
     }
 
-    /// As [`Ring::headroom`], with the caller's definition of ready.
+    /// As [`Ring::headroom`], with the caller's definition of ready; `None` stands for unknown.
     pub(crate) fn headroom_where(
         &self,
         cluster: &Cluster,
         token: dynomite_api::Token,
         without: Option<&str>,
-        is_ready: &dyn Fn(&Node<'_>) -> bool,
+        is_ready: &dyn Fn(&Node<'_>) -> Option<bool>,
     ) -> Headroom {
         let ReadWriteConsistency { read, write } = cluster.consistency;
         let of = |nodes: &mut dyn Iterator<Item = &Node<'_>>, racks: usize| {
@@ -281,8 +282,9 @@ impl Ring<'_> {
                 required: read.required(racks).max(write.required(racks)),
             };
             for node in nodes.filter(|node| Some(node.name.as_str()) != without) {
-                headroom.ready += usize::from(is_ready(node));
-                headroom.at_best += usize::from(node.may_serve());
+                let ready = is_ready(node);
+                headroom.ready += usize::from(ready == Some(true));
+                headroom.at_best += usize::from(ready != Some(false));
             }
             headroom
         };

@@ -1,9 +1,43 @@
 //! Which replicas count for a majority in one order, by their engines' reports.
 
+use dynomite_api::contract::{ConsistencyLevel, OrderFacts, OrderRole};
+
 use super::{Node, Ring};
 use crate::ask_for_one_order::{facts, leads};
+use crate::spec_validation::Cluster;
+
+impl Cluster {
+    /// Whether reads or writes need a majority of the racks.
+    pub(crate) fn needs_majority(&self) -> bool {
+        [self.consistency.read, self.consistency.write] != [ConsistencyLevel::DcOne; 2]
+    }
+}
+
+impl Node<'_> {
+    /// The engine's facts, while the node has a role in one order.
+    pub(crate) fn order(&self) -> Option<&OrderFacts> {
+        facts(self).filter(|it| it.role != OrderRole::Classical)
+    }
+
+    /// Whether the replica would not count for the ring's consistency even under a sound leader.
+    pub(crate) fn lacks_vote(&self, cluster: &Cluster) -> bool {
+        self.order()
+            .is_some_and(|it| it.needs_copy || cluster.needs_majority() && !it.admitted)
+    }
+
+    /// Whether nothing in the order keeps the replica from serving at the ring's consistency.
+    pub(crate) fn takes_part(&self, cluster: &Cluster) -> bool {
+        let has_majority = self.order().is_none_or(|it| it.majority);
+        !self.lacks_vote(cluster) && (has_majority || !cluster.needs_majority())
+    }
+}
 
 impl Ring<'_> {
+    /// Whether a node's rack counts for a quorum.
+    pub(crate) fn counts(&self, node: &Node<'_>) -> bool {
+        self.counted.in_use.is_empty() || self.counted.counts(&node.rack.name)
+    }
+
     /// Whether a node fails quorum requests while a ready replica leads a majority.
     pub(crate) fn has_majority_without(&self, node: &Node<'_>) -> bool {
         let leads_majority = |other: &Node<'_>| {
@@ -13,3 +47,6 @@ impl Ring<'_> {
             && self.holders(node.token).any(leads_majority)
     }
 }
+
+#[cfg(test)]
+mod tests;

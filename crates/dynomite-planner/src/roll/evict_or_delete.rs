@@ -12,6 +12,7 @@ const BUDGET: SignedDuration = SignedDuration::from_secs(2);
 
 /// The eviction of a node's pod, exactly as it was seen. A pod that is not ready is deleted: the
 /// budget of a memory-only ring protects such a pod from drains, and must not block its repair.
+/// So is a pod without a vote in one order, for which the budget is closed.
 pub(crate) fn eviction(node: &Node<'_>) -> Action {
     let metadata = node.pod.map(|pod| &pod.metadata);
     let eviction = Action::Evict {
@@ -19,7 +20,8 @@ pub(crate) fn eviction(node: &Node<'_>) -> Action {
         uid: node.pod_uid().to_owned(),
         resource_version: metadata.and_then(|metadata| metadata.resource_version.clone()),
     };
-    if node.pod_ready() {
+    let votes = node.order().is_none_or(|it| it.admitted && !it.needs_copy);
+    if node.pod_ready() && votes {
         eviction
     } else {
         eviction.without_budgets()

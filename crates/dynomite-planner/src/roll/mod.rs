@@ -46,12 +46,16 @@ pub(crate) fn roll(pass: &Pass<'_>) -> Step {
         replace(&mut step, broken, &format!("{why}, and does not run"));
         return step;
     }
-    // A pod that is down already costs nothing; then rack by rack.
-    let (mut order, up): (Vec<_>, Vec<_>) = outdated.iter().partition(|(node, _)| !node.ready());
-    order.extend(up);
+    // A store that is too old for its leader blocks all other pods. A pod that is down already costs
+    // nothing. The rest go rack by rack.
+    outdated.sort_by_cached_key(|(node, _)| {
+        let is_urgent = safety::awaits_upgrade(pass.cluster, pass.ring, node);
+        let goes = is_urgent && safety::may_roll(pass.cluster, pass.ring, node).is_ok();
+        (!goes, node.ready(), !is_urgent)
+    });
     // A refusal, such as a wrong zone, may concern only one rack.
     let mut refused: Vec<&str> = Vec::new();
-    for (node, why) in order {
+    for (node, why) in &outdated {
         if refused.contains(&node.rack.name.as_str()) {
             continue;
         }

@@ -19,6 +19,10 @@ pub enum LeaveRefusal {
     StoreFull { other: String },
     /// No replica of its token has all writes: their keys are compared first.
     ComparedFirst,
+    /// Its store is too old to follow the leader, and the roll replaces that store next.
+    UpgradedFirst,
+    /// Its store cannot load the data of any replica, and the spec names no other store.
+    StoreTooOld { why: String },
     /// A partition lasts: a ready replica may be unreachable for the nodes that need it.
     OtherCutOff { other: String },
     /// Too few replicas of its token would stay.
@@ -57,6 +61,8 @@ impl LeaveRefusal {
             Self::OtherCutOff { .. } => "OtherNodeCutOff",
             Self::StoreFull { .. } => FINDING_STORE_FULL,
             Self::ComparedFirst => "ComparedFirst",
+            Self::UpgradedFirst => "UpgradedFirst",
+            Self::StoreTooOld { .. } => "StoreTooOld",
             Self::NoHeadroom { .. } => "NoHeadroom",
             Self::WouldLoseData => "WouldLoseData",
             Self::SettingRefused => FINDING_SETTING_REFUSED,
@@ -94,6 +100,10 @@ impl fmt::Display for LeaveRefusal {
             Self::ComparedFirst => f.write_str(
                 "no replica of its token has all writes, so their keys are compared first, as soon as all of them serve and take writes",
             ),
+            Self::UpgradedFirst => f.write_str(
+                "its store is too old to follow the leader, so its pod gets the new image first",
+            ),
+            Self::StoreTooOld { why } => write!(f, "{why} as spec.store.image"),
             Self::OtherCutOff { other } => write!(
                 f,
                 "node {other} does not hear every coordinator: a partition lasts"

@@ -3,6 +3,7 @@
 use super::LeaveRefusal;
 use super::leave_refusal::of_gap;
 use super::one_rack_data_loss::survives_restart;
+use crate::ring::quorum_racks::Headroom;
 use crate::ring::removed_rack_stays::have_all;
 use crate::ring::{Node, Ring};
 use crate::spec_validation::Cluster;
@@ -40,7 +41,10 @@ pub(super) fn has_headroom(
     ring: &Ring<'_>,
     node: &Node<'_>,
 ) -> Result<(), LeaveRefusal> {
-    let left = ring.headroom(cluster, node.token, Some(&node.name));
+    is_enough(ring.headroom(cluster, node.token, Some(&node.name)))
+}
+
+pub(super) fn is_enough(left: Headroom) -> Result<(), LeaveRefusal> {
     let (ready, required) = (left.ready, left.required);
     if ready < required {
         return Err(LeaveRefusal::NoHeadroom { ready, required });

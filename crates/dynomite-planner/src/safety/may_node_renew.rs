@@ -1,7 +1,8 @@
 //! Decides whether the ring can spare a node that is to copy the writes that it missed.
 
 use super::LeaveRefusal;
-use super::may_node_leave::{has_headroom, no_partition, no_peer_copies};
+use super::may_node_leave::{has_headroom, is_enough, no_partition, no_peer_copies};
+use super::older_store::copy_helps;
 use crate::ring::{Node, Ring};
 use crate::spec_validation::Cluster;
 
@@ -16,6 +17,7 @@ use crate::spec_validation::Cluster;
 pub fn may_renew(cluster: &Cluster, ring: &Ring<'_>, node: &Node<'_>) -> Result<(), LeaveRefusal> {
     let others = || ring.nodes.iter().filter(|other| other.name != node.name);
     let peers = || others().filter(|other| other.token == node.token);
+    copy_helps(cluster, ring, node)?;
     no_peer_copies(ring, node)?;
     // That peer leaves once it has a donor, even if its order was withdrawn: documents may be late.
     if let Some(peer) = peers().find(|peer| peer.is_to_renew()) {
@@ -39,7 +41,12 @@ pub fn may_renew(cluster: &Cluster, ring: &Ring<'_>, node: &Node<'_>) -> Result<
     if ring.counted.in_use.is_empty() && ready >= cluster.required() {
         return Ok(());
     }
-    has_headroom(cluster, ring, node)
+    if node.takes_part(cluster) {
+        return has_headroom(cluster, ring, node);
+    }
+    // The majority loses nothing with this node, and may come back only through the copy.
+    let is_ready = |other: &Node<'_>| Some(other.ready());
+    is_enough(ring.headroom_where(cluster, node.token, Some(&node.name), &is_ready))
 }
 
 /// Refuses if the node or its reference is full. Replicas fill up together, so a full store misses

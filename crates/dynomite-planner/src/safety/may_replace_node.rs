@@ -41,7 +41,11 @@ pub(crate) fn may_replace(
         return Ok(());
     }
     let peers = || ring.replicas(node.token).filter(|o| o.name != node.name);
-    let whole = |peer: &Node<'_>| peer.ready() && ring.levels.behind(&peer.name).is_none();
+    let whole = |peer: &Node<'_>| {
+        peer.ready()
+            && ring.levels.behind(&peer.name).is_none()
+            && !peer.order().is_some_and(|it| it.needs_copy)
+    };
     no_peer_copies(ring, node)?;
     if !peers().any(whole) {
         // The node still serves, and a replica is about to copy it.

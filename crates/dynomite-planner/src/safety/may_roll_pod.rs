@@ -3,6 +3,7 @@
 use dynomite_api::contract::{NodePhase, ProofKind};
 use k8s_openapi::api::core::v1::{Container, Pod};
 
+use super::older_store::{awaits_upgrade, may_upgrade};
 use super::one_rack_data_loss::would_ignore_only_files;
 use super::{LeaveRefusal, may_leave};
 use crate::pod_status;
@@ -17,6 +18,9 @@ pub(crate) fn may_roll(
 ) -> Result<(), LeaveRefusal> {
     if refuses_a_setting(cluster, ring) {
         return Err(LeaveRefusal::SettingRefused);
+    }
+    if awaits_upgrade(cluster, ring, node) {
+        return may_upgrade(cluster, ring, node);
     }
     may_leave(cluster, ring, node)
 }

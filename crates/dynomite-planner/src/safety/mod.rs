@@ -2,6 +2,7 @@
 //!
 //! `may_roll_pod` and `may_replace_node` apply this. No other module permits it.
 //! `one_rack_data_loss` has the rules for a node without replicas, and `leave_refusal` the messages.
+//! `older_store` has the rules for a store that is too old to follow its leader.
 //!
 //! Two checks in `roll/` can delay a deletion that is allowed here: the next pod
 //! must pass its trial, and the disruption budgets must allow the eviction. `repair/` can delay a
@@ -12,6 +13,7 @@ mod may_node_leave;
 mod may_node_renew;
 mod may_replace_node;
 mod may_roll_pod;
+mod older_store;
 mod one_rack_data_loss;
 
 pub use leave_refusal::LeaveRefusal;
@@ -20,6 +22,7 @@ pub use may_node_leave::{may_do_without, may_leave};
 pub use may_node_renew::may_renew;
 pub(crate) use may_replace_node::{Cause, is_coming, may_replace, risk_of_reviving};
 pub(crate) use may_roll_pod::{is_exempt_from_roll, may_delete_at_once, may_roll};
+pub(crate) use older_store::awaits_upgrade;
 
 #[cfg(test)]
 mod tests {

@@ -179,7 +179,10 @@ impl GracePeriods {
         });
         let waits = plan.waits.iter().filter_map(|waiting| key(&waiting.wait));
         let before = std::mem::take(&mut self.since);
-        for (key, limit) in unheard.chain(waits) {
+        for (key, limit) in unheard
+            .chain(waits)
+            .chain(super::short_lapses::periods(observed))
+        {
             let since = before.get(&key).map_or(now, |(since, _)| *since);
             self.since.insert(key, (since, limit));
         }
@@ -206,7 +209,7 @@ impl GracePeriods {
         key(wait).is_some_and(|(key, limit)| self.is_within(&key, limit, now))
     }
 
-    fn is_within(&self, key: &str, limit: SignedDuration, now: Timestamp) -> bool {
+    pub(super) fn is_within(&self, key: &str, limit: SignedDuration, now: Timestamp) -> bool {
         let noted = self.since.get(key);
         noted.is_some_and(|(since, _)| now.duration_since(*since) < limit)
     }

@@ -128,6 +128,10 @@ impl Wait {
                 | Self::PlacementMismatch { .. }
                 | Self::NoProvenReplica(_)
                 | Self::Silent { .. }
+                | Self::Behind {
+                    refusal: Some(LeaveRefusal::StoreTooOld { .. }),
+                    ..
+                }
                 | Self::MayNotLeave {
                     refusal: LeaveRefusal::WouldLoseData,
                     ..

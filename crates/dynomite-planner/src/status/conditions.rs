@@ -58,8 +58,12 @@ impl StatusInput<'_> {
     pub(super) fn conditions(&self) -> impl Iterator<Item = (ConditionType, ConditionValue)> {
         let (cluster, observed, ring) = (self.cluster, self.observed, self.ring);
         let value = |(status, reason, message)| ConditionValue::new(status, reason, message);
-        // A short silence of a replica does not change this condition.
-        let level = (!self.calm.keeps_any()).then(|| self.level());
+        // A short silence or lag of a replica does not change this condition.
+        let mut cut_off = ring.levels.all_cut_off().peekable();
+        let only_lags = cut_off.peek().is_some()
+            && ring.levels.all_behind().next().is_none()
+            && cut_off.all(|(node, _)| self.lags_briefly(node));
+        let level = (!self.calm.keeps_any() && !only_lags).then(|| self.level());
         let order = crate::ask_for_one_order::condition(cluster, ring);
         let order = order.map(|(status, reason, message)| (Some(status), reason, message));
         let closed = observed
@@ -85,7 +89,7 @@ impl StatusInput<'_> {
 
     fn ready(&self) -> ConditionValue {
         let nodes = self.ring.nodes.len();
-        let all = self.all_serve();
+        let all = self.all_serve() && self.available() != Some(false);
         if self.cluster.paused() && all {
             let message = format!("all {nodes} nodes are ready, and spec.paused is true");
             return yes("Paused", message);
@@ -132,21 +136,17 @@ impl StatusInput<'_> {
             let message = "the ring has not begun to serve";
             return no("NeverServed", message);
         }
-        let poor = self.tokens().into_iter().find(|token| token.headroom < 0);
-        let message = poor.map(|token| {
-            format!(
-                "token {}: {} replicas are ready, the consistency needs {}",
-                token.token, token.ready, token.required
-            )
-        });
-        match (self.available(), self.writes_refused()) {
-            (Some(true) | None, Some(refused)) => no("WritesRefused", refused),
-            (Some(true), None) => yes(
+        match (self.scarcest(), self.writes_refused()) {
+            (Some((token, Some(false))), _) => {
+                let cause = self.outage_cause(token);
+                no(cause.reason, cause.message)
+            }
+            (_, Some(refused)) => no("WritesRefused", refused),
+            (Some((token, _)), None) => unknown("NodeUnknown", self.shortage(token)),
+            (None, None) => yes(
                 "EveryTokenServed",
                 "every token can be served at the configured consistency",
             ),
-            (Some(false), _) => no("TooFewReplicas", message.unwrap_or_default()),
-            (None, None) => unknown("NodeUnknown", message.unwrap_or_default()),
         }
     }
 

@@ -281,7 +281,7 @@ fn an_invalid_spec_stalls_and_keeps_what_was_known() {
         says(&status, ConditionType::Stalled),
         pair("True", "InvalidSpec")
     );
-    assert_eq!(says(&status, ConditionType::Available).0, "True");
+    assert_eq!(says(&status, ConditionType::Available).0, "Unknown");
     assert_eq!(
         (status.observed_generation, status.nodes.as_str()),
         (Some(2), "3/3")

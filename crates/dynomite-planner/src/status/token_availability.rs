@@ -2,6 +2,7 @@
 
 use dynomite_api::Token;
 use dynomite_api::crd::TokenStatus;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
 use super::StatusInput;
 use crate::ask_for_one_order;
@@ -13,9 +14,12 @@ const FINDINGS: &str = "memory or room on its volume, stands in status.racks[].n
 
 /// Why the replicas of a token take no writes, if their stores are the cause.
 pub(super) fn why(replicas: &[&Node<'_>], required: usize) -> Option<String> {
+    // A replica that is cut off leads too, but takes no writes for the majority.
+    let has_majority = |node: &Node<'_>| node.order().is_some_and(|it| it.majority);
+    let any_majority = replicas.iter().any(|it| has_majority(it));
     let mut leaders = replicas
         .iter()
-        .filter(|it| ask_for_one_order::leads(it))
+        .filter(|it| ask_for_one_order::leads(it) && has_majority(it) == any_majority)
         .peekable();
     if let Some(name) = leaders.peek().map(|leader| &leader.name) {
         return leaders.all(|it| it.refuses_writes()).then(|| {
@@ -39,47 +43,70 @@ pub(super) fn why(replicas: &[&Node<'_>], required: usize) -> Option<String> {
 impl StatusInput<'_> {
     /// How many replicas of a token serve and how many a quorum needs, among the racks that count.
     pub(super) fn headroom(&self, token: Token) -> Headroom {
-        let serves = |node: &Node<'_>| self.serves(node);
-        self.ring.headroom_where(self.cluster, token, None, &serves)
+        let serves = |node: &Node<'_>| self.serves_token(node);
+        let mut counted = self.ring.headroom_where(self.cluster, token, None, &serves);
+        if counted.ready >= counted.required {
+            return counted;
+        }
+        if !self.has_majority(token) {
+            // Voters without a leader serve nobody, but fewer replicas have to come back.
+            let voters = self.voters(token).count();
+            counted.ready = counted.ready.max(voters.min(counted.required - 1));
+        } else if counted.at_best >= counted.required {
+            // The engines hear enough of the replicas that the operator does not hear.
+            counted.ready = counted.required;
+        }
+        counted
     }
 
-    /// The ready replicas of each token, in order of the tokens.
+    /// The replicas of each token, in order of the tokens.
     pub(super) fn tokens(&self) -> Vec<TokenStatus> {
         let mut tokens = self.ring.tokens.by_ordinal.clone();
         tokens.sort_unstable();
-        tokens
-            .into_iter()
-            .map(|token| {
-                let counted = self.headroom(token);
-                let number = |count: usize| u32::try_from(count).unwrap_or(u32::MAX);
-                let (ready, required) = (number(counted.ready), number(counted.required));
-                TokenStatus {
-                    token,
-                    ready,
-                    required,
-                    headroom: ready.cast_signed().saturating_sub_unsigned(required),
-                    leader: None,
-                    voters: Vec::new(),
-                    behind: Vec::new(),
-                    wait_ends_at: None,
-                }
-            })
-            .collect()
+        tokens.into_iter().map(|token| self.token(token)).collect()
+    }
+
+    fn token(&self, token: Token) -> TokenStatus {
+        let counted = self.headroom(token);
+        let number = |count: usize| u32::try_from(count).unwrap_or(u32::MAX);
+        let (ready, required) = (number(counted.ready), number(counted.required));
+        let name = |node: &Node<'_>| node.name.clone();
+        let behind = self.ring.holders(token).filter(|node| self.is_behind(node));
+        TokenStatus {
+            token,
+            ready,
+            required,
+            headroom: ready.cast_signed().saturating_sub_unsigned(required),
+            leader: self.leader(token).map(name),
+            voters: self.voters(token).map(name).collect(),
+            behind: behind.map(name).collect(),
+            wait_ends_at: self.end_of_admission_wait(token).map(Time),
+        }
+    }
+
+    pub(super) fn previous_token(&self, token: Token) -> Option<&TokenStatus> {
+        self.previous?.tokens.iter().find(|it| it.token == token)
+    }
+
+    /// Whether a token can be served; `None` when too little is known.
+    pub(super) fn is_served(&self, token: Token) -> Option<bool> {
+        let counted = self.headroom(token);
+        let is_served = counted.ready >= counted.required;
+        (is_served || counted.at_best < counted.required).then_some(is_served)
+    }
+
+    /// A token that is not served, or else a token that may not be served, with that verdict.
+    pub(super) fn scarcest(&self) -> Option<(Token, Option<bool>)> {
+        let tokens = self.ring.tokens.by_ordinal.iter();
+        let judged = tokens.map(|token| (*token, self.is_served(*token)));
+        let scarce = judged.filter(|(_, is_served)| *is_served != Some(true));
+        scarce.min_by_key(|(token, is_served)| (is_served.is_none(), *token))
     }
 
     /// Whether every token can be served; `None` when too little is known.
     pub(super) fn available(&self) -> Option<bool> {
-        let mut verdict = Some(true);
-        for token in &self.ring.tokens.by_ordinal {
-            let counted = self.headroom(*token);
-            if counted.at_best < counted.required {
-                return Some(false);
-            }
-            if counted.ready < counted.required {
-                verdict = None;
-            }
-        }
-        verdict
+        self.scarcest()
+            .map_or(Some(true), |(_, is_served)| is_served)
     }
 
     /// Names a token with too few stores that take writes, and the remedy. The token still answers
@@ -88,9 +115,16 @@ impl StatusInput<'_> {
         let write = self.cluster.consistency.write;
         let required = write.required(self.ring.counted.racks(self.cluster));
         self.ring.tokens.by_ordinal.iter().find_map(|token| {
-            let replicas: Vec<_> = self.ring.replicas(*token).collect();
+            let replicas: Vec<_> = self
+                .ring
+                .holders(*token)
+                .filter(|it| self.ring.counts(it))
+                .collect();
             let why = why(&replicas, required)?;
             Some(format!("token {token}: {why}"))
         })
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -51,7 +51,7 @@ fn available(status: &DynomiteClusterStatus) -> (&str, &str) {
 }
 
 #[test]
-fn a_brief_silence_does_not_change_the_status() {
+fn a_brief_silence_leaves_the_ring_and_its_nodes_ready() {
     let (mut world, mut operator) = (FakeCluster::settled(3, 1), Operator::default());
     let calm = operator.pass(&mut world);
     assert_eq!(calm.phase, Some(ClusterPhase::Ready));
@@ -60,7 +60,11 @@ fn a_brief_silence_does_not_change_the_status() {
     world.tick();
     let begun = world.now;
     while world.now < begun + SignedDuration::from_secs(115) {
-        assert_eq!(operator.pass(&mut world), calm);
+        let made = operator.pass(&mut world);
+        assert_eq!(
+            (made.phase, &made.racks, &made.plan),
+            (calm.phase, &calm.racks, &calm.plan)
+        );
         assert!(operator.patience.next(world.now).is_some());
     }
     later(&mut world, 10);

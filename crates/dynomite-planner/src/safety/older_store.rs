@@ -1,0 +1,99 @@
+//! A store that is too old to follow its leader gets the new image next, in place of a copy.
+
+use super::LeaveRefusal;
+use super::may_node_leave::{has_headroom, no_peer_copies};
+use crate::ring::{Node, Ring};
+use crate::roll::outdated_pod::same_shape;
+use crate::spec_validation::Cluster;
+
+/// Whether a node is behind because its store is too old, and its next pod has another store.
+pub(crate) fn awaits_upgrade(cluster: &Cluster, ring: &Ring<'_>, node: &Node<'_>) -> bool {
+    let is_too_old = || {
+        node.order()
+            .is_some_and(|it| it.cannot_repeat || unreadable(ring, node).is_some())
+    };
+    ring.levels.behind(&node.name).is_some() && gets_other_store(cluster, node) && is_too_old()
+}
+
+fn gets_other_store(cluster: &Cluster, node: &Node<'_>) -> bool {
+    let mut containers = node
+        .pod_spec()
+        .into_iter()
+        .flat_map(|spec| &spec.containers);
+    let store = containers.find(|it| it.name == "store");
+    // The image of a current pod differs too, if a policy rewrites images.
+    let is_outdated = node
+        .set
+        .zip(node.pod)
+        .is_some_and(|(set, pod)| !same_shape(set, pod));
+    is_outdated && store.is_some_and(|it| it.image.as_ref() != Some(&cluster.spec.store.image))
+}
+
+/// Why a node's store cannot load the data of any replica that has all writes, if that is known.
+fn unreadable(ring: &Ring<'_>, node: &Node<'_>) -> Option<String> {
+    let own = node.store()?.release();
+    let is_donor = |it: &&Node<'_>| {
+        it.name != node.name && it.proven() && ring.levels.behind(&it.name).is_none()
+    };
+    let mut why = None;
+    for donor in ring.holders(node.token).filter(is_donor) {
+        why = Some(own.reads(donor.store()?.release()).err()?.to_string());
+    }
+    why
+}
+
+/// Refuses a copy that would fail, or after which the store would reject the next effect.
+pub(super) fn copy_helps(
+    cluster: &Cluster,
+    ring: &Ring<'_>,
+    node: &Node<'_>,
+) -> Result<(), LeaveRefusal> {
+    if awaits_upgrade(cluster, ring, node) {
+        return Err(LeaveRefusal::UpgradedFirst);
+    }
+    match node.order().and_then(|_| unreadable(ring, node)) {
+        Some(why) => Err(LeaveRefusal::StoreTooOld { why }),
+        None => Ok(()),
+    }
+}
+
+/// Whether the pod of a node that awaits its upgrade may go now.
+///
+/// The usual rule would wait for ever: other old stores may be behind too, and then only upgrades
+/// bring the majority back. So it is enough that the leader has every write.
+pub(super) fn may_upgrade(
+    cluster: &Cluster,
+    ring: &Ring<'_>,
+    node: &Node<'_>,
+) -> Result<(), LeaveRefusal> {
+    no_peer_copies(ring, node)?;
+    let peers = || ring.holders(node.token).filter(|it| it.name != node.name);
+    let reference = ring.levels.behind(&node.name).map(|it| &it.reference);
+    let leader = peers().find(|it| Some(&it.name) == reference);
+    let leader = leader.ok_or(LeaveRefusal::OnlyCopy)?;
+    let has_majority = leader.order().is_some_and(|it| it.majority);
+    let elected = |it: &Node<'_>| Some(it.order()?.position?.elected);
+    // Otherwise a missing replica may have led meanwhile, and share its last writes with this node.
+    let is_covered = has_majority || elected(node).is_some();
+    let matters = |peer: &&Node<'_>| {
+        let stays_away = peer.host_is_down || peer.blocker.is_some();
+        let is_excused = is_covered && stays_away && peer.name != leader.name
+            || ring.counted.is_dispensable(peer)
+            || awaits_upgrade(cluster, ring, peer);
+        !peer.ready() && !is_excused
+    };
+    if let Some(peer) = peers().find(matters) {
+        return Err(LeaveRefusal::down(peer));
+    }
+    if !has_majority
+        && ring
+            .holders(node.token)
+            .any(|it| elected(it) > elected(leader))
+    {
+        return Err(LeaveRefusal::OnlyCopy);
+    }
+    if node.takes_part(cluster) {
+        return has_headroom(cluster, ring, node);
+    }
+    Ok(())
+}

@@ -1,0 +1,159 @@
+//! Why a token is not served, when the outage ends, and what a person can do.
+
+use dynomite_api::Token;
+use dynomite_api::crd::Afterwards;
+use jiff::{SignedDuration, Timestamp};
+
+use super::StatusInput;
+use crate::ring::Node;
+use crate::wait_reasons::Notice;
+
+/// By how much a new estimate must differ to replace the end of a wait. Reports vary in age.
+const SAME_END: SignedDuration = SignedDuration::from_secs(5);
+
+impl<'a> StatusInput<'a> {
+    /// The cause for a token that is known not to be served.
+    pub(super) fn outage_cause(&self, token: Token) -> Notice {
+        if self.awaits_admission(token) {
+            return self.admission_notice(token);
+        }
+        if !self.lacks_only_majority(token) {
+            return Notice::waits("TooFewReplicas", self.shortage(token));
+        }
+        let message = format!(
+            "token {token}: the engines of {} run, but no leader has a majority, so quorum requests fail. The cause is unknown: check the network between these nodes, and the logs of their engines",
+            names(self.with_data(token))
+        );
+        Notice::waits("NoMajority", message)
+    }
+
+    /// The cause of an outage that the nodes' own waits do not explain.
+    pub(super) fn wait_for_majority(&self) -> Option<Notice> {
+        let mut tokens = self.ring.tokens.by_ordinal.iter().copied();
+        let token = tokens.find(|token| self.lacks_only_majority(*token))?;
+        Some(self.outage_cause(token))
+    }
+
+    /// How many replicas serve, and why the other replicas do not.
+    pub(super) fn shortage(&self, token: Token) -> String {
+        let counted = self.headroom(token);
+        let count = format!(
+            "token {token}: {} replicas are ready, the consistency needs {}",
+            counted.ready, counted.required
+        );
+        let causes = self.counted(token).filter_map(|node| {
+            // The node's own message may carry figures that change, such as a copy's progress.
+            let cause = if node.order().is_some_and(|it| it.needs_copy) {
+                "needs a copy"
+            } else if self.runs(node) || self.serves_token(node) == Some(true) {
+                return None;
+            } else if node.may_serve() {
+                "does not answer the operator"
+            } else {
+                "is not ready"
+            };
+            Some(format!("node {} {cause}", node.name))
+        });
+        [count]
+            .into_iter()
+            .chain(causes)
+            .collect::<Vec<_>>()
+            .join("; ")
+    }
+
+    fn counted(&self, token: Token) -> impl Iterator<Item = &'a Node<'a>> {
+        self.ring
+            .holders(token)
+            .filter(|node| self.ring.counts(node))
+    }
+
+    /// The running replicas that are in the order with their data.
+    fn with_data(&self, token: Token) -> impl Iterator<Item = &'a Node<'a>> {
+        let has_data = |node: &Node<'_>| node.order().is_some_and(|it| !it.needs_copy);
+        self.counted(token)
+            .filter(move |node| self.runs(node) && has_data(node))
+    }
+
+    fn unadmitted(&self, token: Token) -> impl Iterator<Item = &'a Node<'a>> {
+        self.with_data(token)
+            .filter(|node| node.lacks_vote(self.cluster))
+    }
+
+    /// For each engine that misses a voter, since when it does.
+    fn silences(&self, token: Token) -> impl Iterator<Item = Timestamp> {
+        self.with_data(token).filter_map(|node| {
+            let seconds = i64::try_from(node.order()?.unheard_seconds?).ok()?;
+            node.heard()?
+                .at
+                .checked_sub(SignedDuration::from_secs(seconds))
+                .ok()
+        })
+    }
+
+    /// The replicas with an engine that does not run, or that the operator does not hear.
+    fn missing(&self, token: Token) -> impl Iterator<Item = &'a Node<'a>> {
+        self.counted(token).filter(|node| node.engine().is_none())
+    }
+
+    fn lacks_only_majority(&self, token: Token) -> bool {
+        self.is_served(token) == Some(false)
+            && self.with_data(token).count() >= self.headroom(token).required
+    }
+
+    fn awaits_admission(&self, token: Token) -> bool {
+        self.unadmitted(token).next().is_some()
+            && self.lacks_only_majority(token)
+            && self.voters(token).count() < self.headroom(token).required
+            && (self.missing(token).next().is_some() || self.silences(token).next().is_some())
+    }
+
+    /// When the engines give up the missing replicas, if they wait for admission and ever give up.
+    pub(super) fn end_of_admission_wait(&self, token: Token) -> Option<Timestamp> {
+        let recovery = &self.cluster.spec.recovery;
+        if recovery.afterwards != Afterwards::Serve || !self.awaits_admission(token) {
+            return None;
+        }
+        // Earlier engines report no silence. It began before a restarted node was refused admission.
+        let proofs = self
+            .unadmitted(token)
+            .filter_map(|node| node.heard()?.proof.since);
+        let since = self.silences(token).min().or_else(|| proofs.min())?;
+        let end =
+            Timestamp::from_second(since.as_second() + i64::from(recovery.wait_seconds)).ok()?;
+        let before = self
+            .previous_token(token)
+            .and_then(|it| it.wait_ends_at.as_ref());
+        let kept = before.filter(|before| before.0.duration_since(end).abs() <= SAME_END);
+        Some(kept.map_or(end, |before| before.0))
+    }
+
+    fn admission_notice(&self, token: Token) -> Notice {
+        let (cluster, restarted) = (self.cluster, names(self.unadmitted(token)));
+        let missing = match names(self.missing(token)) {
+            names if names.is_empty() => "the replica that the engines do not hear".to_owned(),
+            names => names,
+        };
+        let end = self.end_of_admission_wait(token).map_or_else(
+            || "The wait has no end".to_owned(),
+            |end| format!("The wait ends by {end}"),
+        );
+        let resume = if cluster.paused() {
+            r#""paused":false,"#
+        } else {
+            ""
+        };
+        let message = format!(
+            r#"token {token}: quorum requests fail, because {restarted} restarted and may not vote without {missing}, which may have the newest writes. {end}. Bring the missing replica back, or give up such writes now and set spec.recovery back afterwards: kubectl patch dynomitecluster {} --namespace {} --type merge --patch '{{"spec":{{{resume}"recovery":{{"waitSeconds":0,"afterwards":"Serve"}}}}}}'"#,
+            cluster.id.name, cluster.id.namespace
+        );
+        match cluster.spec.recovery.afterwards {
+            Afterwards::Serve => Notice::waits("AwaitingAdmission", message),
+            Afterwards::Ask => Notice::asks_person("AwaitingAdmission", message),
+        }
+    }
+}
+
+fn names<'a>(nodes: impl Iterator<Item = &'a Node<'a>>) -> String {
+    let names: Vec<&str> = nodes.map(|node| node.name.as_str()).collect();
+    names.join(" and ")
+}
