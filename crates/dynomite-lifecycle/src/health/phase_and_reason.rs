@@ -111,6 +111,8 @@ impl Lifecycle {
             Err(why) if why.0 == reason::AWAITING_SERVE => {
                 (NodePhase::Held, why, Some(Awaiting::Serve))
             }
+            // Its data stays proven, and its open connections are served as well as they can be.
+            Err(why) if why.0 == reason::LEFT_OUT => (NodePhase::Serving, why, None),
             Err(why) if why.0 == reason::RECORDING => (NodePhase::Starting, why, None),
             Err(why) if why.0 == reason::WRITES_MISSED => (NodePhase::WarmingUp, why, None),
             Err(why) if why.0 == reason::WITHDRAWAL_UNSEEN => (NodePhase::CatchingUp, why, None),

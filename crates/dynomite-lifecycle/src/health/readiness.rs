@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use dynomite_api::contract::EngineState;
+use dynomite_api::contract::{ConsistencyLevel, EngineState};
 use jiff::Timestamp;
 
 use crate::health::store_oom_or_errors::{complains, only_reads};
@@ -13,6 +13,9 @@ use crate::time::elapsed;
 
 /// After this long without a probe, the node stops waiting for one.
 const UNSEEN_LIMIT: Duration = Duration::from_secs(5);
+/// How long a node must be left out before it leaves the endpoints. After a partition, connections
+/// come back one by one.
+const LEFT_OUT_LIMIT: Duration = Duration::from_secs(2);
 
 /// Whether the node is ready, and whether a probe has seen its last "not ready".
 ///
@@ -23,6 +26,8 @@ pub(crate) struct Withdrawal {
     ready: bool,
     /// Since when a "not ready" waits to be seen.
     unseen_since: Option<Timestamp>,
+    /// Since when the other replicas have gone on without this node.
+    left_out_since: Option<Timestamp>,
 }
 
 impl Withdrawal {
@@ -110,6 +115,11 @@ impl Lifecycle {
             let message = "the end of the bootstrap is being written to disk".to_owned();
             return Err((reason::RECORDING, message));
         }
+        if let Some((why, since)) = self.why_left_out().zip(self.withdrawal.left_out_since)
+            && elapsed(now, since) >= LEFT_OUT_LIMIT
+        {
+            return Err((reason::LEFT_OUT, why.to_owned()));
+        }
         if self.withdrawal.is_awaited(now) {
             let message = "no probe has seen yet that the node was not ready".to_owned();
             return Err((reason::WITHDRAWAL_UNSEEN, message));
@@ -117,7 +127,29 @@ impl Lifecycle {
         Ok(())
     }
 
+    /// Why other nodes would serve this node's clients better. Both causes need evidence that other
+    /// replicas serve, so a trouble that all nodes share takes no node out.
+    fn why_left_out(&self) -> Option<&'static str> {
+        let facts = self.engine.last()?.facts.order.as_ref()?;
+        let desired = self.desired.as_ref()?;
+        let levels = [desired.consistency.read, desired.consistency.write];
+        let fails_clients = facts.refuses_quorum && levels != [ConsistencyLevel::DcOne; 2];
+        if facts.dropped {
+            Some(
+                "the other replicas serve, but send this node nothing: check that its rack is in the ring, and that they can reach its peer port",
+            )
+        } else if fails_clients && desired.majority_elsewhere {
+            Some(
+                "the other replicas have a majority that this node does not reach: check the network between their peer ports",
+            )
+        } else {
+            None
+        }
+    }
+
     pub(crate) fn note_readiness(&mut self, now: Timestamp) {
+        let since = self.withdrawal.left_out_since.unwrap_or(now);
+        self.withdrawal.left_out_since = self.why_left_out().map(|_| since);
         let readiness = self.readiness(now);
         let ready = readiness.is_ok();
         if ready == self.withdrawal.ready {

@@ -1,6 +1,6 @@
 //! Readiness: slow processes, stale observations, and probes.
 
-use dynomite_api::contract::ProofKind;
+use dynomite_api::contract::{ConsistencyLevel, NodePhase, OrderFacts, ProofKind};
 use dynomite_lifecycle::{Event, reason};
 
 use crate::kind;
@@ -61,4 +61,41 @@ fn it_is_ready_again_only_after_a_probe_saw_that_it_was_not() {
     world.ping_fails = false;
     world.steps(110);
     assert!(world.life.is_ready(), "nobody probes");
+}
+
+#[test]
+fn it_leaves_the_endpoints_only_if_other_nodes_serve_better() {
+    use ConsistencyLevel::{DcOne, DcQuorum};
+    for (write, dropped, refuses_quorum, majority_elsewhere, stays) in [
+        (DcOne, true, false, false, false),
+        (DcQuorum, false, true, true, false),
+        // No replica has a majority: all of them still answer reads.
+        (DcQuorum, false, true, false, true),
+        // The document is stale, as it is while the operator is away.
+        (DcQuorum, false, false, true, true),
+        (DcOne, false, true, true, true),
+    ] {
+        let mut world = World::new(desired());
+        world.desire(|it| {
+            (it.consistency.read, it.consistency.write) = (DcOne, write);
+            it.majority_elsewhere = majority_elsewhere;
+        });
+        world.until_ready();
+        world.order_facts = Some(OrderFacts {
+            refuses_quorum,
+            dropped,
+            ..OrderFacts::default()
+        });
+        world.steps(10);
+        assert!(world.life.is_ready(), "connections come up one by one");
+        world.steps(60);
+        assert_eq!(world.life.is_ready(), stays, "{:?}", world.order_facts);
+        assert_eq!(world.outline().reason == reason::LEFT_OUT, !stays);
+        assert_eq!(
+            (world.phase(), kind(&world)),
+            (NodePhase::Serving, ProofKind::WarmUp)
+        );
+        world.order_facts = Some(OrderFacts::default());
+        world.until_ready();
+    }
 }
