@@ -56,7 +56,8 @@ pub fn cut(pod_uids: &BTreeMap<String, String>) -> Result<Unsynced> {
     Ok(Unsynced { from, to })
 }
 
-fn now() -> u64 {
+/// Milliseconds since 1970.
+pub(crate) fn now() -> u64 {
     let now = SystemTime::now().duration_since(UNIX_EPOCH);
     u64::try_from(now.unwrap_or_default().as_millis()).unwrap_or(u64::MAX)
 }

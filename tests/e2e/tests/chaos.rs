@@ -6,9 +6,10 @@
 //! Completed must hold a state that existed, and one of them is restored at the end.
 //!
 //! In one order, further clients race for shared keys, and their history must be linearizable.
+//! Another client sends heavy requests. The condition `Available` must agree with what clients see.
 //! `--classical` harms a ring without the order.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io::{BufReader, BufWriter};
 use std::path::Path;
@@ -16,7 +17,10 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
-use dynomite_e2e::chaos::{ChaosRandom, History, Judged, RaceHistory, RackData, check, digest};
+use dynomite_e2e::chaos::{
+    ChaosRandom, History, Judged, ProbeWrite, RaceHistory, RackData, StatusSample, check,
+    check_status, digest, sample_status,
+};
 use dynomite_e2e::harm::{self, CutOff, ENGINE, LAUNCHERS, NoApiServer, OneWay, STORE, Way};
 use dynomite_e2e::order::wait_ordered;
 use dynomite_e2e::power::{self, Unsynced};
@@ -181,11 +185,20 @@ fn survive(order: Option<&str>) -> Result<()> {
     }
     let targets = lasting_targets(&ring)?.join(",");
     let load = start_load(&targets, &file, seed, minutes)?;
-    let race = ordered.then(|| start_clients(&["race"], &targets, seed, minutes));
-    let race = race.transpose()?;
-    let harmed = world.harm_for(Duration::from_mins(minutes));
+    let seed = seed.to_string();
+    let in_order = |name| {
+        let command = [name, "--seed", &seed];
+        ordered
+            .then(|| start_clients(&command, &targets, minutes))
+            .transpose()
+    };
+    let (race, heavy) = (in_order("race")?, in_order("heavy")?);
+    let probes = start_probes(&ring, &targets, minutes)?;
+    let (harmed, samples) = sample_status(&cluster, &ring, || {
+        world.harm_for(Duration::from_mins(minutes))
+    });
     load.end()?;
-    let recorded = race.map(Load::end);
+    let (recorded, probed, answered) = (race.map(Load::end), probes.end(), heavy.map(Load::end));
     harmed?;
     if let Some(printed) = recorded {
         let mut history: RaceHistory = serde_json::from_slice(&printed?)?;
@@ -199,6 +212,8 @@ fn survive(order: Option<&str>) -> Result<()> {
     world.judge(&file)?;
     let backups = world.judge_backups(&storage, &file, minutes)?;
     world.restore(&backups, &file)?;
+    judge_status(&probed?, &samples)?;
+    answered.map_or(Ok(()), |printed| judge_heavy(&printed?))?;
     std::fs::remove_file(&file)?;
     namespace.delete(Duration::from_mins(2))?;
     drop(disks);
@@ -300,14 +315,46 @@ fn lasting_targets(ring: &TestRing) -> Result<Vec<String>> {
 
 fn start_load(targets: &str, file: &Path, seed: u64, minutes: u64) -> Result<Load> {
     let file = file.to_str().context("a path in UTF-8")?;
-    start_clients(&["write", "--history", file], targets, seed, minutes)
+    start_clients(
+        &["write", "--history", file, "--seed", &seed.to_string()],
+        targets,
+        minutes,
+    )
 }
 
-fn start_clients(command: &[&str], targets: &str, seed: u64, minutes: u64) -> Result<Load> {
+fn start_probes(ring: &TestRing, targets: &str, minutes: u64) -> Result<Load> {
+    let tokens: BTreeSet<String> = ring.tokens()?.values().map(u64::to_string).collect();
+    let tokens = Vec::from_iter(tokens).join(",");
+    start_clients(&["probe", "--tokens", &tokens], targets, minutes)
+}
+
+fn judge_status(probed: &[u8], samples: &[StatusSample]) -> Result<()> {
+    let writes: Vec<ProbeWrite> = serde_json::from_slice(probed)?;
+    let counts = format!("{} writes and {} samples", writes.len(), samples.len());
+    ensure!(
+        writes.len().min(samples.len()) > 50,
+        "only {counts} can judge the status"
+    );
+    let violations = check_status(&writes, samples);
+    ensure!(violations.is_empty(), "{}", violations.join("\n"));
+    println!("the status was true, by {counts}");
+    Ok(())
+}
+
+fn judge_heavy(printed: &[u8]) -> Result<()> {
+    let answered: BTreeMap<String, u64> = serde_json::from_slice(printed)?;
+    println!("heavy requests with the right answer: {answered:?}");
+    ensure!(
+        answered.values().all(|count| *count > 0),
+        "a kind of heavy request never succeeded"
+    );
+    Ok(())
+}
+
+fn start_clients(command: &[&str], targets: &str, minutes: u64) -> Result<Load> {
     // It is ended from here; the bound is for the case that this process dies.
     let seconds = (minutes * 60 * 3 + 600).to_string();
-    let seed = seed.to_string();
-    let args = ["--targets", targets, "--seed", &seed, "--seconds", &seconds];
+    let args = ["--targets", targets, "--seconds", &seconds];
     Load::start_program("dynomite-history", &[command, args.as_slice()].concat())
 }
 

@@ -2,8 +2,8 @@
 //!
 //! It prints `started`. `write` ends with its standard input or after `--seconds`, and
 //! saves the history to a file. `read` prints each rack's data, and `backups` prints
-//! verdicts on the backups taken meanwhile, as JSON. `race` ends like `write`, and prints its
-//! history.
+//! verdicts on the backups taken meanwhile, as JSON. `race`, `heavy` and `probe` end like `write`,
+//! and print their results.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -47,6 +47,24 @@ enum Command {
         targets: Vec<String>,
         #[arg(long, default_value_t = 1)]
         seed: u64,
+        #[arg(long, default_value_t = 7200)]
+        seconds: u64,
+    },
+    /// Sends requests with large effects, large answers or a long run.
+    Heavy {
+        #[arg(long, value_delimiter = ',')]
+        targets: Vec<String>,
+        #[arg(long, default_value_t = 1)]
+        seed: u64,
+        #[arg(long, default_value_t = 7200)]
+        seconds: u64,
+    },
+    /// Writes to every token through every target.
+    Probe {
+        #[arg(long, value_delimiter = ',')]
+        targets: Vec<String>,
+        #[arg(long, value_delimiter = ',')]
+        tokens: Vec<u32>,
         #[arg(long, default_value_t = 7200)]
         seconds: u64,
     },
@@ -99,6 +117,22 @@ fn main() -> Result<()> {
             let history = chaos::race(&targets, seed, &until_input_ends(seconds))?;
             println!("{}", serde_json::to_string(&history)?);
         }
+        Command::Heavy {
+            targets,
+            seed,
+            seconds,
+        } => {
+            let answered = chaos::heavy_requests(&targets, seed, &until_input_ends(seconds));
+            println!("{}", serde_json::to_string(&answered)?);
+        }
+        Command::Probe {
+            targets,
+            tokens,
+            seconds,
+        } => {
+            let writes = chaos::probe_tokens(&targets, &tokens, &until_input_ends(seconds))?;
+            println!("{}", serde_json::to_string(&writes)?);
+        }
         Command::Read { targets, history } => {
             let history = load(&history)?;
             let states: BTreeMap<&String, RackData> = targets
@@ -112,23 +146,27 @@ fn main() -> Result<()> {
             directories,
             history,
         } => {
-            let history = load(&history)?;
-            let (place, credentials) = storage::place(&endpoint);
-            let runtime = tokio::runtime::Builder::new_current_thread()
-                .enable_all()
-                .build()?;
-            let judged: Vec<Judged> = runtime.block_on(async {
-                let mut judged = Vec::new();
-                for directory in &directories {
-                    let of = chaos::judge(&place, &credentials, directory, &history).await;
-                    judged.push(of.with_context(|| directory.clone())?);
-                }
-                anyhow::Ok(judged)
-            })?;
+            let judged = judge_backups(&endpoint, &directories, &history)?;
             println!("{}", serde_json::to_string(&judged)?);
         }
     }
     Ok(())
+}
+
+fn judge_backups(endpoint: &str, directories: &[String], history: &Path) -> Result<Vec<Judged>> {
+    let history = load(history)?;
+    let (place, credentials) = storage::place(endpoint);
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()?;
+    runtime.block_on(async {
+        let mut judged = Vec::new();
+        for directory in directories {
+            let of = chaos::judge(&place, &credentials, directory, &history).await;
+            judged.push(of.with_context(|| directory.clone())?);
+        }
+        anyhow::Ok(judged)
+    })
 }
 
 fn load(path: &Path) -> Result<History> {

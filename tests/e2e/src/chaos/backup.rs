@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 
 use super::check::check;
 use super::history::{History, OperationOutcome, RackData, Value, digest};
-use super::race;
+use super::{UNRECORDED, race};
 
 /// A write acknowledged this long before a snapshot began must be in it, because the
 /// node first asks its replicas. The margin covers clock skew and network delay.
@@ -150,7 +150,7 @@ async fn read(
         state.len()
     );
     // The keys of a race are not in this history.
-    state.retain(|key, _| !key.starts_with(race::KEY_PREFIX));
+    state.retain(|key, _| !key.starts_with(race::KEY_PREFIX) && !key.starts_with(UNRECORDED));
     Ok(state)
 }
 
@@ -165,6 +165,10 @@ fn apply(commands: &[u8]) -> Result<RackData> {
             continue;
         }
         let (key, words) = words.split_first().context("a command has a key")?;
+        if key.starts_with(UNRECORDED) {
+            state.insert(key.clone(), Value::Foreign(verb.clone()));
+            continue;
+        }
         let numbers = words.iter().map(|word| word.parse::<u64>());
         let numbers: Vec<u64> = numbers
             .collect::<Result<_, _>>()
@@ -198,7 +202,7 @@ fn command(rest: &mut &[u8]) -> Option<Vec<String>> {
     for _ in 0..count {
         let length = length(rest, b'$')?;
         let (word, behind) = rest.split_at_checked(length)?;
-        words.push(String::from_utf8(word.to_vec()).ok()?);
+        words.push(String::from_utf8_lossy(word).into_owned());
         *rest = behind.strip_prefix(b"\r\n")?;
     }
     Some(words)

@@ -11,18 +11,31 @@
 //! write that is gone, a write that happened twice, a write that no client sent, and
 //! racks that differ.
 //!
-//! A ring with one order also gets a [`race()`] for shared keys, which must be linearizable.
+//! A ring with one order also gets a [`race()`] for shared keys, which must be linearizable,
+//! and [`heavy_requests()`]. [`check_status`] compares the condition `Available` with the results of
+//! [`probe_tokens`].
 
 mod backup;
 mod check;
+mod heavy_requests;
 mod history;
 mod race;
 mod random;
+mod status_oracle;
+mod status_samples;
+mod token_probes;
 mod writers;
 
 pub use backup::{Judged, judge};
 pub use check::{HistoryVerdict, check};
+pub use heavy_requests::heavy_requests;
 pub use history::{History, Operation, OperationEffect, OperationOutcome, RackData, Value, digest};
 pub use race::{RaceHistory, race};
 pub use random::ChaosRandom;
+pub use status_oracle::check_status;
+pub use status_samples::{StatusSample, sample_status};
+pub use token_probes::{ProbeWrite, probe_tokens};
 pub use writers::{Rate, read_state, write};
+
+/// Begins the keys of probes and heavy requests, which no history records.
+const UNRECORDED: &str = "unrecorded:";

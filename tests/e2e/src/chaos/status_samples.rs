@@ -1,0 +1,66 @@
+//! A record of the condition `Available`, and of whether an operator could keep it up to date.
+
+use std::sync::mpsc::{self, RecvTimeoutError};
+use std::thread;
+use std::time::Duration;
+
+use jiff::Timestamp;
+
+use crate::operator::NAMESPACE;
+use crate::power::now;
+use crate::ring::said;
+use crate::{TestCluster, TestRing};
+
+const PAUSE: Duration = Duration::from_millis(500);
+
+/// The condition at one time. Times are milliseconds since 1970.
+#[derive(Clone, Debug)]
+pub struct StatusSample {
+    pub(super) at: u64,
+    /// `True`, `False`, `Unknown`, or empty.
+    pub(super) available: String,
+    pub(super) message: String,
+    /// When the operator last renewed its lease.
+    pub(super) renewed: u64,
+}
+
+/// Samples a ring's status during `work`. There are no samples while the API server or the ring's
+/// resource is away.
+pub fn sample_status<T>(
+    cluster: &TestCluster,
+    ring: &TestRing<'_>,
+    work: impl FnOnce() -> T,
+) -> (T, Vec<StatusSample>) {
+    let mut samples = Vec::new();
+    let outcome = thread::scope(|scope| {
+        // The sender is dropped on a panic too, so the sampler always ends.
+        let (_working, done) = mpsc::channel::<()>();
+        let samples = &mut samples;
+        scope.spawn(move || {
+            while done.recv_timeout(PAUSE) == Err(RecvTimeoutError::Timeout) {
+                samples.extend(sample(cluster, ring));
+            }
+        });
+        work()
+    });
+    (outcome, samples)
+}
+
+fn sample(cluster: &TestCluster, ring: &TestRing<'_>) -> Option<StatusSample> {
+    let path = format!("/apis/coordination.k8s.io/v1/namespaces/{NAMESPACE}/leases");
+    let leases = cluster.read(&path).ok()?;
+    let renewals = leases["items"].as_array()?.iter().filter_map(|lease| {
+        lease["spec"]["renewTime"]
+            .as_str()?
+            .parse::<Timestamp>()
+            .ok()
+    });
+    let renewed = u64::try_from(renewals.max()?.as_millisecond()).ok()?;
+    let (available, _, message) = said(&ring.get().ok()?, "Available");
+    Some(StatusSample {
+        at: now(),
+        available,
+        message,
+        renewed,
+    })
+}
