@@ -11,6 +11,7 @@ use dynomite_api::contract::{
 use dynomite_protocol::token::Token;
 use jiff::Timestamp;
 
+use crate::clock_skew::is_ahead;
 use crate::layout::{BackupObject, Directory, Found, find};
 use crate::manager_files::{Wanted, choose};
 use crate::retention::{RetentionOrder, RetentionReport, retain};
@@ -236,12 +237,21 @@ pub(crate) async fn manifest_text(
 /// The directories with a manifest in a listing, newest first.
 fn backups(prefix: &str, objects: &[ObjectFacts]) -> Vec<Directory> {
     let with_manifest = |object: &ObjectFacts| match find(prefix, &object.key) {
-        Found::Ours(directory, BackupObject::Manifest) => Some(directory),
+        Found::Ours(directory, BackupObject::Manifest) => Some((directory, object.modified)),
         _ => None,
     };
-    let mut directories: Vec<Directory> = objects.iter().filter_map(with_manifest).collect();
-    directories.sort_by_key(|directory| std::cmp::Reverse(directory.id.started()));
-    directories
+    let mut found: Vec<_> = objects.iter().filter_map(with_manifest).collect();
+    found.sort_by_key(|(directory, stored)| {
+        let started = directory.id.started();
+        // A backup cannot begin after its manifest was stored, so the bucket's clock counts then.
+        let at = if is_ahead(started, *stored) {
+            *stored
+        } else {
+            started
+        };
+        std::cmp::Reverse((at, started))
+    });
+    found.into_iter().map(|(directory, _)| directory).collect()
 }
 
 /// The manifest goes first, so that a half-deleted backup is never taken for whole.

@@ -11,6 +11,7 @@
 //! | `fit`, `token_ranges`, `keep_own_keys` | whether a backup fits a ring, and re-sharding it |
 //! | `manager_files` | backup files of Dynomite-manager |
 //! | `as_commands` | a snapshot as Redis commands |
+//! | `clock_skew` | recorded times that lie in the future |
 //! | `limits` | memory limits |
 //!
 //! Everything takes bytes in whatever pieces they come and holds a bounded part of them. Times,
@@ -18,6 +19,7 @@
 
 pub mod as_commands;
 pub mod catalog;
+pub mod clock_skew;
 pub mod envelope;
 pub mod errand;
 pub mod fit;

@@ -193,7 +193,8 @@ fn unread_backups_count_towards_the_retention_count() {
     }
     let catalog = Catalog::new("p", &facts);
     for (count, gone) in [(1, 4), (6, 3), (8, 2), (10, 0)] {
-        let RetentionDecision::Delete(expired) = catalog.retention("u", keep(count), at(BEGIN))
+        let RetentionDecision::Delete(expired) =
+            catalog.retention("u", keep(count), at(BEGIN + 9000 * HOUR))
         else {
             panic!("the newest is good");
         };
@@ -446,4 +447,17 @@ proptest! {
             prop_assert_eq!(found, old && matches!(kind, Kind::Failed));
         }
     }
+}
+
+#[test]
+fn backups_that_are_dated_in_the_future_push_no_backup_out() {
+    let mut facts = BucketFacts::default();
+    let directories = [0, 1, 9000, 9001].map(|hour| directory("u", BEGIN + hour * HOUR, "a"));
+    for directory in &directories {
+        add(&mut facts, directory);
+    }
+    assert_eq!(
+        Catalog::new("p", &facts).retention("u", keep(1), at(BEGIN + 2 * HOUR)),
+        RetentionDecision::Delete(directories[..1].to_vec())
+    );
 }

@@ -230,3 +230,16 @@ fn a_removal_spares_the_keys_to_keep() {
     );
     assert_eq!(bucket.objects, before);
 }
+
+#[test]
+fn a_backup_that_is_dated_after_its_manifest_was_stored_is_not_the_newest() {
+    let listed = |dated, stored| ObjectFacts {
+        key: directory(dated).key(BackupObject::Manifest),
+        bytes: 1,
+        modified: directory(stored).id.started(),
+    };
+    // The oldest backup was copied into the bucket last.
+    let objects = [listed(0, 30), listed(20, 20), listed(200, 10)];
+    let found = backups(directory(0).place.prefix(), &objects);
+    assert_eq!(found, [20, 200, 0].map(directory));
+}

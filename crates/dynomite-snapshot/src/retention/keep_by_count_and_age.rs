@@ -3,6 +3,7 @@
 use jiff::{SignedDuration, Timestamp};
 
 use crate::catalog::{BackupState, Catalog, CatalogEntry};
+use crate::clock_skew::is_ahead;
 use crate::layout::Directory;
 
 /// A backup is kept while any rule wants it. Without rules it is kept forever.
@@ -28,12 +29,17 @@ impl Catalog {
     /// good backup, the newest backup with keys, and backups in use. Backups that are not good stay
     /// for a person to examine.
     pub fn retention(&self, uid: &str, policy: Policy, now: Timestamp) -> RetentionDecision {
+        // Backups that are dated in the future would use up the count, and push every new backup out.
+        let dated = || {
+            self.of(uid)
+                .filter(|entry| !is_ahead(entry.directory.id.started(), now))
+        };
         // A running backup is no reason to wait: it ends as good or bad.
-        let newest = self
-            .of(uid)
-            .find(|entry| entry.state != BackupState::Running);
-        if let Some(entry) = newest
-            && let Some(why) = trouble(entry)
+        let has_ended = |entry: &&CatalogEntry| entry.state != BackupState::Running;
+        let newest = [self.of(uid).find(has_ended), dated().find(has_ended)];
+        if let Some((entry, why)) = newest
+            .into_iter()
+            .find_map(|entry| entry.zip(entry.and_then(trouble)))
         {
             return RetentionDecision::Wait {
                 newest: entry.directory.clone(),
@@ -41,9 +47,9 @@ impl Catalog {
             };
         }
         // A ring that has lost its data takes good but empty backups.
-        let full = self.of(uid).find(|entry| entry.has_keys());
+        let full = dated().find(|entry| entry.has_keys());
         let (mut newer, mut expired) = (0, Vec::new());
-        for entry in self.of(uid) {
+        for entry in dated() {
             let good = entry.manifest().is_some();
             let last = newer == 0 || full == Some(entry);
             let free = good && !last && !entry.in_use && !entry.running;
