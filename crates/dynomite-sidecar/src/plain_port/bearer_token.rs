@@ -8,7 +8,7 @@ use hyper::header::{AUTHORIZATION, HeaderValue, WWW_AUTHENTICATE};
 use hyper::{HeaderMap, Request, StatusCode};
 
 use super::manager_api::Admin;
-use super::{PlainRoute, PlainServer};
+use super::{PlainRoute, PlainServer, ring_unknown};
 use crate::http::{Answer, failure};
 
 /// The answer 401, unless the request has the token with this hash.
@@ -31,8 +31,13 @@ impl PlainServer {
     /// The answer to a request that lacks the token of its route.
     pub(super) fn refusal<B>(&self, request: &Request<B>, from: SocketAddr) -> Option<Answer> {
         let view = self.view.borrow();
-        let access = view.desired.as_ref()?.access.as_ref()?;
-        let needed = match PlainRoute::of(request.uri().path())? {
+        let route = PlainRoute::of(request.uri().path())?;
+        let Some(desired) = &view.desired else {
+            // Only the document says whether a token is needed.
+            return matches!(route, PlainRoute::Metrics | PlainRoute::Admin(_)).then(ring_unknown);
+        };
+        let access = desired.access.as_ref()?;
+        let needed = match route {
             PlainRoute::Startup | PlainRoute::Ready | PlainRoute::Live => &None,
             PlainRoute::Metrics => &access.metrics_token,
             // The engine has no token.

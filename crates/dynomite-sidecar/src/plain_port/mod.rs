@@ -134,12 +134,7 @@ impl PlainServer {
     fn admin(&self, admin: Admin, from: SocketAddr) -> Answer {
         let view = self.view.borrow();
         let Some(desired) = view.desired.as_deref() else {
-            let remedy = "wait until the operator has sent this node its desired document";
-            return failure(
-                StatusCode::SERVICE_UNAVAILABLE,
-                "the ring is not known yet",
-                remedy,
-            );
+            return ring_unknown();
         };
         let fresh = operator_or_dns_address::is_operator_fresh(&view);
         let ring = RingFacts {
@@ -153,4 +148,13 @@ impl PlainServer {
         // Behind a dual-stack listener IPv4 comes as a mapped address.
         admin.answer(&ring, from.ip().to_canonical().is_loopback())
     }
+}
+
+fn ring_unknown() -> Answer {
+    let remedy = "wait until the operator has sent this node its desired document";
+    failure(
+        StatusCode::SERVICE_UNAVAILABLE,
+        "the ring is not known yet",
+        remedy,
+    )
 }

@@ -346,3 +346,15 @@ async fn tokens_close_every_path_but_the_probes() {
         assert!(!is_refused(probe, "", ELSEWHERE));
     }
 }
+
+#[tokio::test]
+async fn metrics_are_closed_until_the_first_document() {
+    let node = node();
+    node.view.send_modify(|view| view.desired = None);
+    let refusal = |path: &str| {
+        let request = Request::get(path).body(()).unwrap();
+        let refusal = node.server.refusal(&request, ELSEWHERE.parse().unwrap());
+        refusal.map(|answer| answer.status().as_u16())
+    };
+    assert_eq!((refusal("/metrics"), refusal(PATH_LIVE)), (Some(503), None));
+}

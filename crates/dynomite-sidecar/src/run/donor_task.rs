@@ -89,7 +89,7 @@ async fn read(
     client: &PeerClient,
     view: &watch::Receiver<SidecarView>,
 ) -> Event {
-    let sight = match refuse_newer_donor::read_donor(site).await {
+    let sight = match refuse_newer_donor::read_donor(site, || begins_copy(&view.borrow())).await {
         Ok(sight) => sight,
         Err(error) => return Event::Failed(id, error.to_string()),
     };
@@ -101,6 +101,11 @@ async fn read(
     }
 }
 
+fn begins_copy(view: &SidecarView) -> bool {
+    let copy = view.report.warm_up.as_ref();
+    copy.is_some_and(|copy| copy.stage == WarmUpStage::Connecting)
+}
+
 /// When the donor's unproven data was accepted, if it was. Asked only before the copy begins.
 async fn accepted(
     client: &PeerClient,
@@ -108,9 +113,7 @@ async fn accepted(
 ) -> Result<Option<Timestamp>, PeerError> {
     let donor = {
         let view = view.borrow();
-        let copy = view.report.warm_up.as_ref();
-        let connects = copy.is_some_and(|copy| copy.stage == WarmUpStage::Connecting);
-        view.donor.clone().filter(|_| connects)
+        view.donor.clone().filter(|_| begins_copy(&view))
     };
     let Some(donor) = donor else {
         return Ok(None);

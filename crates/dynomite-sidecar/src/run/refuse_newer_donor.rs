@@ -10,13 +10,19 @@ use super::store_task::connect_own;
 use super::tasks::ORDER_LIMIT;
 use crate::site::Site;
 use crate::store::info_reply::Info;
-use crate::store::{connect, describe, is_reply};
+use crate::store::{StoreError, connect, describe, is_reply};
 
 /// How long a busy store may delay the reading of its donor.
 const RELEASE_LIMIT: Duration = Duration::from_secs(1);
 
 /// Reads the donor over a new stream, so that the donor's sidecar decides each time.
-pub(crate) async fn read_donor(site: &Site) -> Result<DonorSight, DonorError> {
+///
+/// `begins_copy` says whether the copy follows this reading. Only then must the own store answer: a
+/// node also searches for a donor because its store hangs.
+pub(crate) async fn read_donor(
+    site: &Site,
+    begins_copy: impl FnOnce() -> bool,
+) -> Result<DonorSight, DonorError> {
     let tunnel = site.replication();
     let read = async {
         let address = ConnectionAddr::Tcp(tunnel.ip().to_string(), tunnel.port());
@@ -35,22 +41,24 @@ pub(crate) async fn read_donor(site: &Site) -> Result<DonorSight, DonorError> {
     let (text, refuses) = read.map_err(|_| DonorError::Timeout)??;
     let info = Info::parse(&text);
     // A store drops its data before it finds out that it cannot read the copy.
-    if let (Some(own), Some(donor)) = (own_release(site).await, info.release()) {
-        own.reads(donor)?;
+    match (own_release(site).await, info.release()) {
+        (Ok(Some(own)), Some(donor)) => own.reads(donor)?,
+        (Err(error), _) if begins_copy() => return Err(DonorError::OwnStore(error)),
+        _ => {}
     }
     info.donor(refuses).ok_or(DonorError::NoReplication)
 }
 
-/// The release of this node's store; `None` while the store is down or busy.
-async fn own_release(site: &Site) -> Option<Release> {
+/// The release of this node's store; `None` for a store that names no version.
+async fn own_release(site: &Site) -> Result<Option<Release>, StoreError> {
     let ask = async {
         let mut connection = connect_own(site).await?;
         redis::cmd("INFO")
             .query_async::<String>(&mut connection)
             .await
     };
-    let text = tokio::time::timeout(RELEASE_LIMIT, ask).await.ok()?.ok()?;
-    Info::parse(&text).release()
+    let text = tokio::time::timeout(RELEASE_LIMIT, ask).await;
+    Ok(Info::parse(&text.map_err(|_| StoreError::Timeout)??).release())
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -63,4 +71,25 @@ pub(crate) enum DonorError {
     Format(#[from] Unreadable),
     #[error("the donor's INFO says nothing of its replication")]
     NoReplication,
+    #[error("this node's store did not say its version, so it may be too old for the copy: {0}")]
+    OwnStore(StoreError),
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::run::fakes::Fakes;
+    use crate::run::tests::site_in;
+
+    #[tokio::test]
+    async fn a_node_with_a_silent_store_finds_a_donor_and_begins_no_copy() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let mut site = site_in(directory.path());
+        let _fakes = Fakes::start(&mut site).await;
+        read_donor(&site, || false)
+            .await
+            .expect("the donor answers");
+        let read = read_donor(&site, || true).await;
+        assert!(matches!(read, Err(DonorError::OwnStore(_))), "{read:?}");
+    }
 }

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use dynomite_api::contract::{
-    Donor, FINDING_SETTING_REFUSED, Grant, NodeAccess, NodeDesired, NodePhase, Persistence,
-    ProofKind,
+    Distrust, Donor, FINDING_SETTING_REFUSED, Grant, NodeAccess, NodeDesired, NodePhase,
+    Persistence, ProofKind,
 };
 use dynomite_lifecycle::{DesiredRefusal, ProcessCall};
 use dynomite_protocol::access::AccessFile;
@@ -138,6 +138,40 @@ async fn no_copy_begins_without_the_donors_report() {
     let view = node.until("decided", decided).await;
     assert!(refused(&view), "{:?}", view.report);
     assert!(!fakes.pod().replica && fakes.pod().keys == 0);
+    node.driver.abort();
+}
+
+#[tokio::test]
+async fn no_copy_begins_until_the_socket_is_withdrawn() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let mut site = site_in(directory.path());
+    let fakes = Fakes::start(&mut site).await;
+    let (_donor, mut desired) = with_donor(&site);
+    let mut node = DrivenNode::start(&site);
+    node.desire(&desired).await.expect("is taken");
+    let view = node.until("ready", |view| view.ready).await;
+    // A socket cannot be renamed to a directory.
+    std::fs::create_dir(site.store_private_socket()).expect("the path is free");
+    (desired.generation, desired.grant) = (2, None);
+    desired.distrust = Some(Distrust {
+        pod_uid: site.pod_uid.clone(),
+        proof_since: view.report.proof.since.expect("a proof"),
+        why: "it missed writes".to_owned(),
+    });
+    node.desire(&desired).await.expect("is taken");
+    node.until("out", |view| !view.ready).await;
+    node.inputs
+        .send(Input::NotReadySeen)
+        .await
+        .expect("the driver listens");
+    node.until("refused", |view| {
+        view.report.message.contains("store's socket")
+    })
+    .await;
+    assert_eq!(fakes.pod().keys, 0);
+    std::fs::remove_dir(site.store_private_socket()).expect("it is empty");
+    node.until("withdrawn", |_| !site.store_socket().exists())
+        .await;
     node.driver.abort();
 }
 

@@ -39,11 +39,7 @@ impl Driver {
             NodeEffect::Start(ProcessName::Store) => return self.start_store(),
             NodeEffect::Start(name) => self.launcher(name).start(),
             NodeEffect::Stop { process, grace } => self.launcher(process).stop(grace),
-            NodeEffect::Withdraw => {
-                if let Err(error) = sockets::withdraw(&self.site) {
-                    tracing::error!(%error, "cannot take the store's socket from the engine");
-                }
-            }
+            NodeEffect::Withdraw => self.withdraw(),
             NodeEffect::OpenStream => self.gate.open(),
             NodeEffect::EndProviding => self.gate.plays(None),
             NodeEffect::Save(record) => {
@@ -69,6 +65,16 @@ impl Driver {
         None
     }
 
+    pub(super) fn withdraw(&mut self) {
+        let failure = sockets::withdraw(&self.site).err();
+        let why =
+            failure.map(|error| format!("cannot take the store's socket from the engine: {error}"));
+        if let (Some(why), None) = (&why, &self.not_withdrawn) {
+            tracing::error!(why, "the store stays exposed until a retry succeeds");
+        }
+        self.not_withdrawn = why;
+    }
+
     fn start_store(&self) -> Option<Event> {
         let outlived = self.life.has_outlived_files();
         match state_and_store_files::before_store_starts(&self.site, outlived) {
@@ -88,6 +94,11 @@ impl Driver {
 
     fn pass_on(&self, id: OrderId, order: Order) -> Option<Event> {
         tracing::debug!(?id, ?order, "order from the lifecycle");
+        // A copy empties the store, and the engine must not read from an empty store. A retry of
+        // the withdrawal must not undo a later exposure.
+        if let (Some(why), Order::CopyDonor | Order::Expose) = (&self.not_withdrawn, &order) {
+            return Some(Event::Failed(id, why.clone()));
+        }
         let now = self.clock.now();
         let store = |order| self.store_orders.try_send((id, order)).is_ok();
         let engine = |order| self.engine_orders.try_send((id, order)).is_ok();

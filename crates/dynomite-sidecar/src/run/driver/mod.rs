@@ -94,6 +94,8 @@ pub(super) struct Driver {
     access_files: AccessFiles,
     phase: (NodePhase, Timestamp),
     operator_heard_at: Option<Instant>,
+    /// Why the store's socket could not be taken from the engine. Each tick tries again.
+    not_withdrawn: Option<String>,
     ended: bool,
 }
 
@@ -175,6 +177,7 @@ impl Driver {
             desired,
             access_files: AccessFiles::default(),
             operator_heard_at: None,
+            not_withdrawn: None,
             ended: false,
         };
         driver.show();
@@ -206,6 +209,9 @@ impl Driver {
                     next_tick = Instant::now() + self.life.interval();
                     self.poll_restore_data();
                     self.refresh_access();
+                    if self.not_withdrawn.is_some() {
+                        self.withdraw();
+                    }
                     self.handle(Event::Tick);
                 }
             }
