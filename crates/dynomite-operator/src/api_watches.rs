@@ -10,7 +10,7 @@ use dynomite_api::annotations::{
     APP_NAME, APP_SCRATCH, FIELD_MANAGER, LABEL_MANAGED_BY, LABEL_NAME,
 };
 use dynomite_api::crd::{DynomiteBackup, DynomiteCluster, DynomiteRestore};
-use dynomite_planner::{KubernetesNode, pod_status};
+use dynomite_planner::{KubernetesNode, Seen, pod_status};
 use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt};
 use k8s_openapi::api::apps::v1::StatefulSet;
@@ -24,7 +24,7 @@ use serde::Serialize;
 use tokio::sync::watch;
 
 use crate::api_errors::is_final;
-use crate::backups_being_restored::being_restored;
+use crate::backups_being_restored::{being_restored, unreadable_restore};
 use crate::context::{Namespaced, lock};
 use crate::flags::Options;
 use crate::metrics::Metrics;
@@ -287,7 +287,10 @@ impl Watches {
 
     /// The directories of the backups that are being restored, into any ring. Cached,
     /// because every ring with retention asks in every reconcile.
-    pub fn being_restored(&self) -> BTreeSet<String> {
+    pub fn being_restored(&self) -> Seen<BTreeSet<String>> {
+        if let Some(why) = unreadable_restore(self) {
+            return Seen::Unknown(why);
+        }
         let mut held = lock(&self.restored);
         let state = (self.restores.changes(), self.backups.changes());
         if held.of != Some(state) {
@@ -296,7 +299,7 @@ impl Watches {
                 directories: being_restored(self),
             };
         }
-        held.directories.clone()
+        Seen::Known(held.directories.clone())
     }
 
     fn sort_out<K: Resource<DynamicType = ()>>(

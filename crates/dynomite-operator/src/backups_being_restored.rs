@@ -35,6 +35,20 @@ pub fn being_restored(watches: &Watches) -> BTreeSet<String> {
     read.filter(|directory| !directory.is_empty()).collect()
 }
 
+/// Names a restore that has begun and cannot be decoded. Its nodes may read any backup.
+pub(crate) fn unreadable_restore(watches: &Watches) -> Option<String> {
+    let restore = watches
+        .restores
+        .unread()
+        .into_iter()
+        .find(|restore| !restore.wish)?;
+    Some(format!(
+        "DynomiteRestore {}/{} cannot be read, and may need any backup: correct or delete that restore",
+        restore.metadata.namespace.unwrap_or_default(),
+        restore.metadata.name.unwrap_or_default()
+    ))
+}
+
 /// Whether a restore names this backup, which has this directory.
 fn names(restore: &DynomiteRestore, backup: &DynomiteBackup, directory: &str) -> bool {
     let from = &restore.spec.from;
@@ -54,6 +68,7 @@ mod tests {
 
     use super::*;
     use crate::metrics::Metrics;
+    use crate::undecodable_objects::Decoded;
 
     #[test]
     fn the_backups_that_any_ring_restores_are_seen() {
@@ -95,5 +110,23 @@ mod tests {
         }
         let read: Vec<String> = being_restored(&watches).into_iter().collect();
         assert_eq!(read, ["shop/ring/uid/monday/", "shop/ring/uid/tuesday/"]);
+    }
+
+    #[test]
+    fn a_restore_that_has_begun_and_cannot_be_decoded_may_read_any_backup() {
+        let watches = Watches::new(false, Arc::new(Metrics::default()));
+        for status in [json!(null), json!({"phase": "Staging"})] {
+            let restore = json!({
+                "apiVersion": "dynomite.io/v1alpha1", "kind": "DynomiteRestore",
+                "metadata": {"name": "clone", "namespace": "staging", "uid": "clone"},
+                "spec": {"cluster": "test", "from": {"asOf": "9999-12-31T23:59:59Z"}},
+                "status": status,
+            });
+            let decoded: Decoded<DynomiteRestore> =
+                serde_json::from_value(restore).expect("an object");
+            let unread = decoded.0.expect_err("there is no such time");
+            watches.restores.handle_unread(&None, Event::Apply(unread));
+            assert_eq!(watches.being_restored().known().is_some(), status.is_null());
+        }
     }
 }

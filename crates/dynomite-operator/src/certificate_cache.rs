@@ -31,7 +31,7 @@ use crate::{inspect_certificates, sign_certificates};
 
 /// How often the Secrets are read again, to notice edits.
 const EDITED: Duration = Duration::from_hours(1);
-/// How often the Secrets are read while no `ConfigMap` signals their deletion.
+/// How often the Secrets are read while no `ConfigMap` signals their deletion, or the CA is damaged.
 const UNGUARDED: Duration = Duration::from_mins(1);
 /// The pause after a failed read, or after a read that disagrees with the `ConfigMap`.
 const AGAIN: Duration = Duration::from_secs(2);
@@ -48,18 +48,22 @@ pub struct CachedSecret {
 
 impl CachedSecret {
     pub fn ca(secret: Secret) -> Self {
-        let facts = inspect_certificates::ca_facts(&secret);
+        let facts = inspect_certificates::secret_facts(&secret);
         Self::new(secret, facts)
     }
 
     /// The node or admin Secret.
     pub fn leaf(mut secret: Secret) -> Self {
-        let facts = inspect_certificates::leaf_facts(&secret);
+        let facts = inspect_certificates::secret_facts(&secret);
         // The operator never uses the key or the certificate again.
         if let Some(data) = &mut secret.data {
             data.retain(|key, _| key == sign_certificates::KEY_CA);
         }
         Self::new(secret, facts)
+    }
+
+    pub fn facts(&self) -> &SecretFacts {
+        &self.facts
     }
 
     fn new(mut secret: Secret, facts: SecretFacts) -> Self {
@@ -81,6 +85,32 @@ pub struct Secrets {
 }
 
 impl Secrets {
+    fn has_damaged_ca(&self) -> bool {
+        matches!(&self.ca, Ok(Some(ca)) if ca.facts.ca_renewal.is_none())
+    }
+
+    /// Replaces a damaged `ca.crt` by the copy in another Secret, if that copy fits `ca.key`. The
+    /// Secret counts as incomplete until it is written again.
+    fn with_ca_from_copy(mut self) -> Self {
+        let (true, Ok(Some(ca))) = (self.has_damaged_ca(), &self.ca) else {
+            return self;
+        };
+        let repaired = self.held().find_map(|other| {
+            let (entry, copy) = other
+                .data
+                .as_ref()?
+                .get_key_value(sign_certificates::KEY_CA)?;
+            let mut secret = ca.secret.clone();
+            secret.data.as_mut()?.insert(entry.clone(), copy.clone());
+            Some(CachedSecret::ca(secret)).filter(|ca| ca.facts.ca_renewal.is_some())
+        });
+        if let Some(mut ca) = repaired {
+            ca.facts.complete = false;
+            self.ca = Ok(Some(ca));
+        }
+        self
+    }
+
     fn all(&self) -> [&Read; 3] {
         [&self.ca, &self.node, &self.admin]
     }
@@ -124,6 +154,7 @@ pub async fn look(ctx: &Context, memory: &mut Memory, cluster: &Cluster, now: In
     if let Some(held) = &memory.secrets {
         let pause = match guard_of(ctx, cluster, held) {
             _ if held.all().iter().any(|read| read.is_err()) => AGAIN,
+            Guard::Stands if held.has_damaged_ca() => UNGUARDED,
             Guard::Stands => EDITED,
             _ if memory.guard_refused.is_some() => REFUSED,
             Guard::Differs if !cluster.paused() => AGAIN,
@@ -154,12 +185,13 @@ pub async fn look(ctx: &Context, memory: &mut Memory, cluster: &Cluster, now: In
             }
         }
     };
-    memory.secrets = Some(Secrets {
+    let secrets = Secrets {
         ca: understood(ca, was_ca, CachedSecret::ca),
         node: understood(node, was_node, CachedSecret::leaf),
         admin: understood(admin, was_admin, CachedSecret::leaf),
         at: now,
-    });
+    };
+    memory.secrets = Some(secrets.with_ca_from_copy());
 }
 
 /// Writes the `ConfigMap` that signals the deletion of a Secret.

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use dynomite_api::annotations::{BACKUP_FINALIZER, FIELD_MANAGER};
+use dynomite_api::annotations::BACKUP_FINALIZER;
 use dynomite_api::crd::{BackupDeletionPolicy, DynomiteBackup, DynomiteRestore, RESTORE_FINALIZER};
 use dynomite_planner::{
     Action, AsSeen, Orphaned, Violations, blocked_by_spec, orphaned_backup, orphaned_restore,
@@ -19,6 +19,7 @@ use crate::api_watches::Watches;
 use crate::apply::ApplyError;
 use crate::context::{Context, Namespaced, post_parameters};
 use crate::watch_cache::{ClusterKey, Index};
+use crate::write_status::set_status;
 
 /// A watched resource that names a cluster and carries our finalizer.
 pub trait Dependent: Namespaced + Serialize + Send + Sync + 'static {
@@ -87,17 +88,12 @@ pub async fn write<K: Dependent>(
     status: &impl Serialize,
 ) -> Result<(), ApplyError> {
     ctx.leadership.check()?;
-    let name = &seen.name;
-    let change = json!({
-        "apiVersion": K::api_version(&()),
-        "kind": K::kind(&()),
-        "metadata": {"name": name, "uid": seen.uid, "resourceVersion": seen.version},
-        "status": status,
-    });
-    let parameters = PatchParams::apply(FIELD_MANAGER).force();
-    let patch = Patch::Apply(&change);
+    let metadata = json!({"name": seen.name, "uid": seen.uid, "resourceVersion": seen.version});
     let api: Api<K> = ctx.api(namespace);
-    patched(ctx, api.patch_status(name, &parameters, &patch).await)
+    patched(
+        ctx,
+        Box::pin(set_status(&api, metadata, &seen.version, json!(status))).await,
+    )
 }
 
 /// Adds annotations to the resource with this UID; other annotations stay.

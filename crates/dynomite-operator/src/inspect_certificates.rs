@@ -57,25 +57,18 @@ pub fn authorities(pem: &[u8]) -> Vec<String> {
     pem_blocks(pem).into_iter().filter(is_usable).collect()
 }
 
-/// Facts about the CA's Secret, without key material.
-pub fn ca_facts(secret: &Secret) -> SecretFacts {
-    facts(secret, true)
-}
-
-/// Facts about the node or admin Secret, without key material.
-pub fn leaf_facts(secret: &Secret) -> SecretFacts {
-    facts(secret, false)
-}
-
-fn facts(secret: &Secret, is_ca: bool) -> SecretFacts {
-    let authorities = certificates(value(secret, KEY_CA).unwrap_or_default());
-    let leaves = certificates(value(secret, KEY_CERTIFICATE).unwrap_or_default());
-    let readable = |key: &str| value(secret, key).is_some_and(|pem| private_key(pem).is_some());
-    let mut judged: Vec<&CertificateDer<'_>> = leaves.first().into_iter().collect();
-    if is_ca {
-        judged.extend(authorities.first());
-    }
-    let spans: Vec<(Timestamp, Timestamp)> = judged.iter().filter_map(|der| span(der)).collect();
+/// Facts about the Secret of the CA, of the nodes or of people, without key material.
+pub fn secret_facts(secret: &Secret) -> SecretFacts {
+    let first = |entry| certificates(value(secret, entry)?).into_iter().next();
+    let (ca, leaf) = (first(KEY_CA), first(KEY_CERTIFICATE));
+    let has_key = |der: &CertificateDer<'_>, entry| {
+        let key = value(secret, entry).and_then(private_key);
+        key.zip(parsed(der)).is_some_and(|(key, certificate)| {
+            *certificate.public_key().subject_public_key.data == *key.public_key_raw()
+        })
+    };
+    let signer = ca.as_ref().filter(|ca| has_key(ca, KEY_CA_PRIVATE));
+    let valid = leaf.as_ref().and_then(span);
     SecretFacts {
         uid: secret.metadata.uid.clone().unwrap_or_default(),
         owner_uid: secret
@@ -85,34 +78,37 @@ fn facts(secret: &Secret, is_ca: bool) -> SecretFacts {
             .flatten()
             .find(|owner| owner.controller == Some(true))
             .map(|owner| owner.uid.clone()),
-        complete: !authorities.is_empty()
-            && !leaves.is_empty()
-            && spans.len() == judged.len()
-            && readable(KEY_PRIVATE)
-            && (!is_ca || readable(KEY_CA_PRIVATE)),
-        not_before: spans.iter().map(|span| span.0).min(),
-        not_after: spans.iter().map(|span| span.1).min(),
-        ca_digest: authorities.first().map(digest).unwrap_or_default(),
-        dns_names: leaves.first().map(dns_names).unwrap_or_default(),
+        complete: leaf
+            .as_ref()
+            .zip(ca.as_ref())
+            .is_some_and(|(leaf, ca)| has_key(leaf, KEY_PRIVATE) && is_signed(leaf, ca)),
+        not_before: valid.map(|(from, _)| from),
+        not_after: valid.map(|(_, until)| until),
+        ca_renewal: signer
+            .and_then(span)
+            .and_then(|(from, until)| renewal_time(from, until)),
+        ca_digest: ca.as_ref().map(digest).unwrap_or_default(),
+        dns_names: leaf.as_ref().map(dns_names).unwrap_or_default(),
     }
 }
 
-/// Whether a certificate is due by the planner's [`renewal_time`], or cannot be read.
-pub fn renewal_is_due(pem: Option<&[u8]>, now: Timestamp) -> bool {
-    let leaves = certificates(pem.unwrap_or_default());
-    let span = leaves.first().and_then(span);
-    let renewal = span.and_then(|(begin, end)| renewal_time(begin, end));
-    renewal.is_none_or(|at| at <= now)
+fn parsed<'a>(der: &'a CertificateDer<'_>) -> Option<X509Certificate<'a>> {
+    Some(X509Certificate::from_der(der).ok()?.1)
+}
+
+fn is_signed(leaf: &CertificateDer<'_>, ca: &CertificateDer<'_>) -> bool {
+    let both = parsed(leaf).zip(parsed(ca));
+    both.is_some_and(|(leaf, ca)| leaf.verify_signature(Some(ca.public_key())).is_ok())
 }
 
 pub fn common_name(der: &CertificateDer<'_>) -> Option<String> {
-    let (_, certificate) = X509Certificate::from_der(der).ok()?;
+    let certificate = parsed(der)?;
     let name = certificate.subject().iter_common_name().next()?;
     name.as_str().ok().map(str::to_owned)
 }
 
 fn span(der: &CertificateDer<'_>) -> Option<(Timestamp, Timestamp)> {
-    let (_, certificate) = X509Certificate::from_der(der).ok()?;
+    let certificate = parsed(der)?;
     let validity = certificate.validity();
     Some((
         Timestamp::from_second(validity.not_before.timestamp()).ok()?,
@@ -122,7 +118,7 @@ fn span(der: &CertificateDer<'_>) -> Option<(Timestamp, Timestamp)> {
 
 /// The host names and addresses of a certificate.
 fn dns_names(der: &CertificateDer<'_>) -> Vec<String> {
-    let Ok((_, certificate)) = X509Certificate::from_der(der) else {
+    let Some(certificate) = parsed(der) else {
         return Vec::new();
     };
     let names = certificate.subject_alternative_name().ok().flatten();

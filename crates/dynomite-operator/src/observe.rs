@@ -77,7 +77,7 @@ pub async fn observe(ctx: &Context, memory: &mut Memory, cluster: &Cluster) -> O
     let being_restored = if backup.is_some_and(|backup| backup.retention.is_some()) {
         watches.being_restored()
     } else {
-        BTreeSet::new()
+        Seen::Known(BTreeSet::new())
     };
     let needed = restores.values().any(is_open);
     let store_credentials = look_at_stores(ctx, memory, cluster, &backups, needed, now).await;

@@ -87,7 +87,7 @@ pub async fn reconcile(
         Err(ReconcileError::Panicked(words)) => {
             // A panic may have left the cached state inconsistent.
             ctx.forget(&key);
-            tell_of_panic(&ctx, &resource, words).await;
+            tell_of_panic(&ctx, &resource, words).boxed().await;
         }
         Err(_) => {}
     }

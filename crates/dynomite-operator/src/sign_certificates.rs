@@ -237,10 +237,8 @@ mod tests {
 
     use super::*;
     use crate::inspect_certificates::authorities;
-    use crate::inspect_certificates::ca_facts;
     use crate::inspect_certificates::common_name;
-    use crate::inspect_certificates::leaf_facts;
-    use crate::inspect_certificates::renewal_is_due;
+    use crate::inspect_certificates::secret_facts;
     use crate::inspect_certificates::server_facts;
 
     fn at(text: &str) -> Timestamp {
@@ -263,7 +261,7 @@ mod tests {
         ];
         let ca = secret(new_ca("ring", None, now).expect("a CA"));
         let node = secret(new_node(&ca, &names, now).expect("a certificate"));
-        let (of_ca, of_node) = (ca_facts(&ca), leaf_facts(&node));
+        let (of_ca, of_node) = (secret_facts(&ca), secret_facts(&node));
         assert!(of_ca.complete && of_node.complete);
         assert_eq!(of_ca.ca_digest, of_node.ca_digest);
         assert_eq!(of_node.dns_names, names);
@@ -271,7 +269,7 @@ mod tests {
         let leaf = &certificates(value(&node, KEY_CERTIFICATE).expect("there"))[0];
         assert_eq!(common_name(leaf).as_deref(), Some(CN_NODE));
         let admin = secret(new_admin(&ca, now).expect("a certificate"));
-        let of_admin = leaf_facts(&admin);
+        let of_admin = secret_facts(&admin);
         assert!(of_admin.complete && of_admin.ca_digest == of_ca.ca_digest);
         let leaf = &certificates(value(&admin, KEY_CERTIFICATE).expect("there"))[0];
         assert_eq!(common_name(leaf).as_deref(), Some(CN_ADMIN));
@@ -290,7 +288,7 @@ mod tests {
             let new = certificates(value(&next, KEY_CA).expect("there"));
             assert!(new.len() <= TRUSTED_CAS_MAX);
             assert_eq!(new[1], old[0]);
-            assert_ne!(ca_facts(&ca).ca_digest, ca_facts(&next).ca_digest);
+            assert_ne!(secret_facts(&ca).ca_digest, secret_facts(&next).ca_digest);
             ca = next;
         }
     }
@@ -299,22 +297,17 @@ mod tests {
     fn renewal_is_due_after_two_thirds_and_for_what_cannot_be_read() {
         let now = at("2026-03-01T12:00:00Z");
         let ca = secret(new_ca("ring", None, now).expect("a CA"));
-        let pem = value(&ca, KEY_CERTIFICATE);
         let after = |days: i64| now + SignedDuration::from_hours(24 * days);
-        assert!(!renewal_is_due(pem, after(240)));
-        assert!(renewal_is_due(pem, after(245)));
-        assert!(renewal_is_due(None, now));
-        assert!(renewal_is_due(Some(b"no certificate"), now));
+        assert!(!secret_facts(&ca).is_stale(after(240)));
+        assert!(secret_facts(&ca).is_stale(after(245)));
+        assert!(secret_facts(&Secret::default()).is_stale(now));
         let renewed = secret(renew_operator(&ca, after(245)).expect("a certificate"));
-        assert!(!renewal_is_due(
-            value(&renewed, KEY_CERTIFICATE),
-            after(245)
-        ));
+        assert!(!secret_facts(&renewed).is_stale(after(245)));
         assert_eq!(value(&renewed, KEY_CA), value(&ca, KEY_CA));
     }
 
     #[test]
-    fn a_damaged_secret_is_not_complete() {
+    fn the_ca_and_the_operators_certificate_are_judged_apart() {
         let now = at("2026-03-01T12:00:00Z");
         let data = new_ca("ring", None, now).expect("a CA");
         for key in data.keys() {
@@ -324,7 +317,9 @@ mod tests {
                     Some(bytes) => data.insert(key.clone(), bytes),
                     None => data.remove(key),
                 };
-                assert!(!ca_facts(&secret(data)).complete, "{key}");
+                let facts = secret_facts(&secret(data));
+                assert_eq!(facts.complete, key == KEY_CA_PRIVATE, "{key}");
+                assert_eq!(facts.ca_renewal.is_some(), key.starts_with("tls"), "{key}");
             }
         }
     }
@@ -343,7 +338,7 @@ mod tests {
         let facts = server_facts(chain, &one[KEY_PRIVATE].0, trusted).expect("it is valid");
         assert_eq!(
             (facts.names, facts.ca_digest),
-            (names.into(), ca_facts(&ca).ca_digest)
+            (names.into(), secret_facts(&ca).ca_digest)
         );
         assert_eq!(authorities(trusted).len(), 1, "an earlier CA stays trusted");
         for (chain, key, why) in [

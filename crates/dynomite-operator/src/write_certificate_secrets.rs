@@ -18,8 +18,7 @@ use crate::annotate_pods_after_renewal::hurry_kubelets;
 use crate::apply::ApplyError;
 use crate::certificate_cache::CachedSecret;
 use crate::context::{Context, Memory, post_parameters};
-use crate::inspect_certificates;
-use crate::sign_certificates::{self, KEY_CA, KEY_CERTIFICATE};
+use crate::sign_certificates::{self, KEY_CA};
 
 /// Issues the wanted certificates. After a failed write the Secrets are read again,
 /// because another writer may have come first.
@@ -65,10 +64,7 @@ async fn issue(
     let Some(ca) = held_ca else {
         return Err(ApplyError::Outdated);
     };
-    if inspect_certificates::renewal_is_due(
-        sign_certificates::value(&ca.secret, KEY_CERTIFICATE),
-        now,
-    ) {
+    if ca.facts().is_stale(now) {
         let data = sign_certificates::renew_operator(&ca.secret, now)?;
         *ca = CachedSecret::ca(write(ctx, resource, &wanted.ca_secret, Some(&*ca), data).await?);
     }

@@ -1,7 +1,7 @@
 //! Writes the status if it has changed, then the Events for the change.
 //!
 //! If the status cannot be written, the plan's actions have run already and the nodes keep serving.
-//! No Event is written. The reconcile fails, and `error_policy` repeats it with backoff.
+//! Only a refusal has an Event. The reconcile fails, and `error_policy` repeats it with backoff.
 
 use std::time::Duration;
 
@@ -10,13 +10,14 @@ use dynomite_api::crd::{DynomiteCluster, DynomiteClusterStatus};
 use kube::api::{Api, Patch, PatchParams};
 use kube::{Resource, ResourceExt};
 use kube_runtime::events::EventType;
+use serde::Serialize;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
-use crate::api_errors::{is_conflict, is_not_found};
-use crate::context::Context;
+use crate::api_errors::{describe, is_conflict, is_final, is_not_found};
+use crate::context::{Context, Namespaced, patch_parameters};
 use crate::leadership::NotLeader;
-use crate::status_events::{self, StatusEvent};
+use crate::status_events::{self, EventReason, StatusEvent};
 use crate::watch_cache::ClusterKey;
 use crate::write_event::write_event;
 
@@ -58,32 +59,92 @@ pub async fn publish(
     }
     ctx.leadership.check()?;
     *written = Some(now);
-    let name = resource.name_any();
-    let namespace = resource.namespace().unwrap_or_default();
-    let api: Api<DynomiteCluster> = ctx.api(&namespace);
+    let api: Api<DynomiteCluster> = ctx.api(&resource.namespace().unwrap_or_default());
     // With the UID a successor of the same name cannot be given a foreign status.
-    let change = json!({
-        "apiVersion": DynomiteCluster::api_version(&()),
-        "kind": DynomiteCluster::kind(&()),
-        "metadata": {"name": name, "uid": resource.uid()},
-        "status": status,
-    });
-    let parameters = PatchParams::apply(FIELD_MANAGER).force();
-    match api
-        .patch_status(&name, &parameters, &Patch::Apply(&change))
-        .await
-    {
+    let metadata = json!({"name": resource.name_any(), "uid": resource.uid()});
+    let version = resource.resource_version().unwrap_or_default();
+    match Box::pin(set_status(&api, metadata, &version, json!(status))).await {
         Ok(written) => {
             ctx.watches.clusters.absorb(written);
         }
         // The resource was deleted or replaced.
         Err(error) if is_not_found(&error) || is_conflict(&error) => return Ok(false),
-        Err(error) => return Err(error.into()),
+        Err(error) => {
+            if is_final(&error) {
+                tell(ctx, resource, &refusal(&error)).await;
+            }
+            return Err(error.into());
+        }
     }
     for event in status_events::changes(&old, status) {
         tell(ctx, resource, &event).await;
     }
     Ok(true)
+}
+
+fn refusal(error: &kube::Error) -> StatusEvent {
+    let message = format!(
+        "the status is outdated, because the API server refuses to change it. Check that the CRDs and the rights are of this operator's release: {}",
+        describe(error).message
+    );
+    StatusEvent {
+        reason: EventReason::Stalled,
+        message,
+    }
+}
+
+/// Makes `status` the whole status of the object that `metadata` names, and that was seen in `version`.
+///
+/// An apply cannot remove a field that another manager owns, as after `kubectl edit`. Such a field
+/// stays, or makes every apply invalid. The status is then replaced as a whole.
+pub(crate) async fn set_status<K: Namespaced + Serialize>(
+    api: &Api<K>,
+    metadata: Value,
+    version: &str,
+    status: Value,
+) -> Result<K, kube::Error> {
+    let name = metadata["name"].as_str().unwrap_or_default();
+    let apply = Patch::Apply(json!({
+        "apiVersion": K::api_version(&()),
+        "kind": K::kind(&()),
+        "metadata": metadata,
+        "status": status,
+    }));
+    let applied = api
+        .patch_status(name, &PatchParams::apply(FIELD_MANAGER).force(), &apply)
+        .await;
+    let version = match &applied {
+        Ok(written) if has_surplus(&json!(written)["status"], &status) => {
+            json!(written.resource_version())
+        }
+        Err(kube::Error::Api(refusal)) if refusal.code == 422 => json!(version),
+        _ => return applied,
+    };
+    tracing::info!(kind = %K::kind(&()), name, "replacing a status that an apply could not set");
+    let operations = serde_json::from_value(json!([
+        {"op": "replace", "path": "/metadata/resourceVersion", "value": version},
+        {"op": "add", "path": "/status", "value": status},
+    ]));
+    let replace = Patch::<()>::Json(operations.map_err(kube::Error::SerdeError)?);
+    match api.patch_status(name, &patch_parameters(), &replace).await {
+        // The Events of the applied change must not be lost.
+        Err(_) if applied.is_ok() => applied,
+        replaced => replaced,
+    }
+}
+
+/// Whether `written` has a field or an item that `wanted` lacks.
+fn has_surplus(written: &Value, wanted: &Value) -> bool {
+    match written {
+        Value::Null => false,
+        _ if wanted.is_null() => true,
+        Value::Object(fields) => fields.iter().any(|(key, it)| has_surplus(it, &wanted[key])),
+        Value::Array(items) => items
+            .iter()
+            .enumerate()
+            .any(|(at, it)| has_surplus(it, &wanted[at])),
+        _ => false,
+    }
 }
 
 /// Whether something changed that somebody may wait for: a condition, the

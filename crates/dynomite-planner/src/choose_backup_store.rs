@@ -2,8 +2,10 @@
 
 use dynomite_api::contract::{BackupPlace, DIR_IDENTITY, Provider, WebIdentity};
 use dynomite_api::crd::{BackupStore, DynomiteBackupStatus, DynomiteRestore};
+use k8s_openapi::api::core::v1::Volume;
 
 use crate::observed::{Observed, Seen};
+use crate::ring::{Node, Ring};
 use crate::spec_validation::Cluster;
 
 /// Where pods see the volumes of local stores.
@@ -59,6 +61,53 @@ pub(crate) fn place(
         credentials,
         ..place
     })
+}
+
+/// Whether a node's pod has the volume, the token or the service account that a store needs.
+pub(crate) fn opens(cluster: &Cluster, node: &Node<'_>, store: &str) -> bool {
+    let backup = cluster.spec.backup.as_ref();
+    let found = backup.and_then(|backup| backup.store(Some(store)));
+    let (Some(found), Some(pod)) = (found, node.pod_spec()) else {
+        // A missing store has its own error, and a new pod follows the spec.
+        return true;
+    };
+    let volumes = || pod.volumes.iter().flatten();
+    if let Some(local) = &found.local {
+        let path = format!("{DIR_BACKUPS}/{store}");
+        let containers = pod.init_containers.iter().flatten().chain(&pod.containers);
+        let mut mounts = containers.flat_map(|it| it.volume_mounts.iter().flatten());
+        let mount = mounts.find(|mount| mount.mount_path == path);
+        let volume = mount.and_then(|mount| volumes().find(|it| it.name == mount.name));
+        let claim = volume.and_then(|volume| volume.persistent_volume_claim.as_ref());
+        return claim.is_some_and(|claim| claim.claim_name == local.claim_name);
+    }
+    let has_token = |volume: &Volume| {
+        let sources = volume.projected.iter().flat_map(|it| &it.sources).flatten();
+        sources
+            .flat_map(|it| &it.service_account_token)
+            .any(|token| token.path == store)
+    };
+    let needs_token = found.s3.as_ref().is_some_and(|s3| s3.identity.is_some());
+    let account = backup.and_then(|backup| backup.service_account_name.as_ref());
+    let account = account.filter(|_| needs_token || found.credentials_secret.is_none());
+    (!needs_token || volumes().any(has_token))
+        && account.is_none_or(|name| pod.service_account_name.as_ref() == Some(name))
+}
+
+/// The reason of a backup or a restore that waits for a roll.
+pub(crate) const RING_MOVING: &str = "RingMoving";
+
+/// The message for work that must wait, because a running pod is older than its store.
+pub(crate) fn awaited_roll(cluster: &Cluster, ring: &Ring<'_>, store: &str) -> Option<String> {
+    let mut running = ring
+        .nodes
+        .iter()
+        .filter(|node| node.report.is_ok() || node.pod_ready());
+    let node = running.find(|node| !opens(cluster, node, store))?;
+    Some(format!(
+        "waits for the roll that lets pod {} open store {store}; the condition Ready of the DynomiteCluster shows how far the roll is",
+        node.name
+    ))
 }
 
 /// A node with a sidecar that lacks an optional part of the contract.

@@ -13,10 +13,12 @@ use dynomite_snapshot::errand::{Errand, ErrandError, ErrandOutput};
 use dynomite_snapshot::layout::BackupObject;
 use jiff::{SignedDuration, Timestamp};
 
+use crate::choose_backup_store::opens;
 use crate::digest;
 use crate::observed::Observed;
 use crate::plan_types::Action;
 use crate::ring::{Node, Ring};
+use crate::spec_validation::Cluster;
 use crate::step::Step;
 
 /// The pause after a transient failure.
@@ -87,10 +89,17 @@ impl<'a> Carrier<'a> {
     }
 }
 
-/// The nodes of a ring through which errands can run.
-pub(crate) fn carriers<'a>(ring: &'a Ring<'_>) -> Vec<Carrier<'a>> {
+/// The nodes of a ring through which errands in a place can run.
+pub(crate) fn carriers<'a>(
+    cluster: &Cluster,
+    ring: &'a Ring<'_>,
+    place: &BackupPlace,
+) -> Vec<Carrier<'a>> {
     let staying = ring.nodes.iter().filter(|node| !node.terminating());
-    staying.filter_map(Carrier::of).collect()
+    staying
+        .filter(|node| opens(cluster, node, &place.store))
+        .filter_map(Carrier::of)
+        .collect()
 }
 
 /// The pause before a node tries a transfer again: 5 s, doubled `doublings` times, at most 5 min.

@@ -89,7 +89,7 @@ pub struct Observed {
     pub backups: BTreeMap<String, DynomiteBackup>,
     /// The key prefixes of the backups that any ring restores now. Gathered only for rings with a
     /// retention.
-    pub being_restored: BTreeSet<String>,
+    pub being_restored: Seen<BTreeSet<String>>,
     /// By store: the id of its credentials. Read only while a backup or a restore needs them.
     pub store_credentials: BTreeMap<String, Seen<String>>,
     /// The ids of all encryption keys in the Secret of `spec.backup.encryption`. Read together with
@@ -145,7 +145,7 @@ impl Default for Observed {
             resizes_refused: BTreeMap::new(),
             restores: BTreeMap::new(),
             backups: BTreeMap::new(),
-            being_restored: BTreeSet::new(),
+            being_restored: Seen::Known(BTreeSet::new()),
             store_credentials: BTreeMap::new(),
             encryption_keys: BTreeSet::new(),
             errands: BTreeMap::new(),
@@ -161,12 +161,14 @@ pub struct SecretFacts {
     pub uid: String,
     /// UID of the controlling owner, if it has one.
     pub owner_uid: Option<String>,
-    /// Whether all keys are there and can be read as what they should be.
+    /// Whether `tls.crt`, `tls.key` and `ca.crt` can be read, and belong together.
     pub complete: bool,
-    /// When the first of its certificates begins; `None` when none could be read.
+    /// When `tls.crt` begins; `None` if it cannot be read.
     pub not_before: Option<Timestamp>,
-    /// When the first of its certificates ends; `None` when none could be read.
+    /// When `tls.crt` ends; `None` if it cannot be read.
     pub not_after: Option<Timestamp>,
+    /// When the CA is due for renewal; `None` unless the Secret holds a CA that can sign.
+    pub ca_renewal: Option<Timestamp>,
     /// A digest of `ca.crt`: which CA the certificates belong to.
     pub ca_digest: String,
     /// The DNS names in the node certificate; empty in the CA's Secret.

@@ -1,12 +1,14 @@
 //! A ring that is created again: whether its old record and volumes count, and may be hashed otherwise.
 
-use dynomite_api::annotations::{ANNOTATION_HASH_TAG, ANNOTATION_SERVED_SINCE};
+use std::collections::BTreeSet;
+
+use dynomite_api::annotations::{ANNOTATION_HASH_TAG, ANNOTATION_SERVED_SINCE, LABEL_RACK};
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::ResourceExt;
 
 use crate::hash_tag::{SETTING, declared, hash, on_claim};
-use crate::observed::Observed;
+use crate::observed::{Observed, Seen};
 use crate::spec_validation::Cluster;
 use crate::wait_reasons::Wait;
 use crate::{owners_and_name_conflicts, tokens};
@@ -47,8 +49,54 @@ pub fn served_since(cluster: &Cluster, observed: &Observed) -> Option<Timestamp>
         Some(Ok(since)) => Some(since),
         // An unreadable value still means that the ring has served.
         Some(Err(_)) => cluster.served_since.or(Some(Timestamp::UNIX_EPOCH)),
+        None if tokens::entry(cluster, observed, tokens::LAST_SERVED_KEY).is_some() => cluster
+            .served_since
+            .or_else(|| older_claim(cluster, observed)),
         None => cluster.served_since,
     }
+}
+
+/// Whether this resource has served, and not only an earlier resource of its name; `None` if the
+/// record is damaged. The status cannot tell: it takes `servedSince` from a copied record.
+pub(crate) fn has_served_itself(cluster: &Cluster, observed: &Observed) -> Option<bool> {
+    Some(match tokens::last_served(cluster, observed).known()? {
+        Some(last) => last.uid == cluster.id.uid,
+        None => served_since(cluster, observed).is_some_and(|since| Some(since) >= cluster.created),
+    })
+}
+
+/// The racks that may have served when an earlier resource was deleted. If the record does not name
+/// them, any rack with a volume may have served, and the text says what is wrong with the record.
+pub(crate) fn earlier_racks(
+    cluster: &Cluster,
+    observed: &Observed,
+) -> (BTreeSet<String>, Option<String>) {
+    let fault = match tokens::last_served(cluster, observed) {
+        Seen::Known(Some(last)) if last.uid != cluster.id.uid => return (last.racks, None),
+        Seen::Known(None)
+            if served_since(cluster, observed)
+                .and(older_claim(cluster, observed))
+                .is_some() =>
+        {
+            "is missing".to_owned()
+        }
+        Seen::Known(_) => return (BTreeSet::new(), None),
+        Seen::Unknown(why) => format!("is damaged: {why}"),
+    };
+    let racks = observed
+        .claims
+        .values()
+        .filter_map(|claim| claim.labels().get(LABEL_RACK));
+    // The nodes of a rack that is still leaving report their data themselves.
+    let racks = racks.filter(|rack| {
+        let set = observed.stateful_sets.get(&cluster.rack_name(rack));
+        !set.is_some_and(|set| owners_and_name_conflicts::owned_by(&set.metadata, &cluster.id.uid))
+    });
+    let (key, record) = (tokens::LAST_SERVED_KEY, cluster.token_record());
+    (
+        racks.cloned().collect(),
+        Some(format!("{key} in ConfigMap {record} {fault}")),
+    )
 }
 
 /// The creation time of the oldest claim that is older than the cluster.

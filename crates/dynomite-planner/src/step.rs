@@ -2,8 +2,9 @@
 
 use dynomite_api::contract::NodeDesired;
 use dynomite_api::crd::{DynomiteBackup, DynomiteBackupStatus};
+use dynomite_snapshot::clock_skew::is_ahead;
 use jiff::{SignedDuration, Timestamp};
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time};
 
 use crate::digest;
 use crate::observed::Observed;
@@ -127,6 +128,12 @@ impl Step {
     pub(crate) fn wake(&mut self, at: Timestamp) {
         self.wake_at = Some(self.wake_at.map_or(at, |earlier| earlier.min(at)));
     }
+}
+
+/// The start of a wait that a status records. The wait starts now unless it has a credible start.
+pub(crate) fn wait_start(recorded: &mut Option<Time>, now: Timestamp) -> Timestamp {
+    recorded.take_if(|at| is_ahead(at.0, now));
+    recorded.get_or_insert(Time(now)).0
 }
 
 /// Writes a warning about a lasting fact once, and again only after the operator has forgotten it.

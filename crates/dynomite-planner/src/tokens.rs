@@ -1,15 +1,15 @@
 //! Decides each node's token: from the spec or the formula, checked against the token record and the volumes.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use dynomite_api::Token;
-use dynomite_api::annotations::ANNOTATION_TOKEN;
+use dynomite_api::annotations::{ANNOTATION_TOKEN, LABEL_RACK};
 use dynomite_api::crd::DynomiteClusterSpec;
 use kube::ResourceExt;
 
 use crate::hash_tag;
 use crate::object_names::CLAIM;
-use crate::observed::Observed;
+use crate::observed::{Observed, Seen};
 use crate::recreated_ring::ignores_old_record;
 use crate::spec_validation::{Cluster, Violation, push};
 use crate::wait_reasons::Wait;
@@ -24,7 +24,7 @@ pub(crate) const LAST_SERVED_KEY: &str = "last-served.json";
 #[derive(serde::Serialize, serde::Deserialize)]
 pub(crate) struct LastServed {
     pub(crate) uid: String,
-    pub(crate) racks: std::collections::BTreeSet<String>,
+    pub(crate) racks: BTreeSet<String>,
 }
 
 /// The text under a key of the token record.
@@ -43,8 +43,15 @@ pub(crate) fn unreadable(cluster: &Cluster, why: String) -> Wait {
     Wait::TokenRecordUnreadable { name, why }
 }
 
-pub(crate) fn last_served(cluster: &Cluster, observed: &Observed) -> Option<LastServed> {
-    serde_json::from_str(entry(cluster, observed, LAST_SERVED_KEY)?).ok()
+/// `Known(None)` if the ring has never served, if its record was lost, or if the first release wrote
+/// the record.
+pub(crate) fn last_served(cluster: &Cluster, observed: &Observed) -> Seen<Option<LastServed>> {
+    let read = entry(cluster, observed, LAST_SERVED_KEY).map(serde_json::from_str::<LastServed>);
+    match read.transpose() {
+        Ok(Some(last)) if last.racks.is_empty() => Seen::Unknown("it names no rack".to_owned()),
+        Ok(last) => Seen::Known(last),
+        Err(error) => Seen::Unknown(error.to_string()),
+    }
 }
 
 /// Tokens by node name.
@@ -91,6 +98,7 @@ pub fn resolve(cluster: &Cluster, observed: &Observed) -> Tokens {
         hash_tag,
         problem,
     };
+    let mut racks: BTreeSet<&String> = cluster.racks.iter().map(|rack| &rack.name).collect();
     if !ignores_old_record(cluster, observed) {
         let found = recorded(cluster, observed);
         match found.and_then(|(recorded, complete)| agree(cluster, &recorded, complete)) {
@@ -100,10 +108,18 @@ pub fn resolve(cluster: &Cluster, observed: &Observed) -> Tokens {
         if let Ok(Some(record)) = read_record(cluster, observed) {
             tokens.record = record;
         }
+        // A lost record must come back with the racks that have left the spec: they may still serve.
+        let claims = observed.claims.values().map(ResourceExt::labels);
+        let pods = observed.pods.values().map(ResourceExt::labels);
+        racks.extend(
+            claims
+                .chain(pods)
+                .filter_map(|labels| labels.get(LABEL_RACK)),
+        );
     }
-    for rack in &cluster.racks {
+    for rack in racks {
         for (ordinal, token) in tokens.by_ordinal.iter().enumerate() {
-            let name = cluster.node_name(&rack.name, ordinal);
+            let name = cluster.node_name(rack, ordinal);
             tokens.record.entry(name).or_insert(*token);
         }
     }
@@ -395,5 +411,97 @@ mod tests {
             k8s_openapi::apimachinery::pkg::apis::meta::v1::Time(world.now),
         );
         assert!(served_since(&next.cluster(), &next.observed).is_some());
+    }
+
+    fn record_of(world: &mut FakeCluster) -> &mut k8s_openapi::api::core::v1::ConfigMap {
+        world
+            .observed
+            .config_maps
+            .get_mut("ring-tokens")
+            .expect("it is there")
+    }
+
+    #[test]
+    fn a_ring_made_again_with_fewer_racks_stalls_whatever_became_of_its_record() {
+        for damage in [
+            "none",
+            "cut",
+            "no racks",
+            "no entry",
+            "no annotation",
+            "deleted",
+        ] {
+            let mut world = FakeCluster::settled(3, 1);
+            world.lives.get_mut("ring-a-0").expect("it lives").keys = 5;
+            world.kill("ring-a-0");
+            let mut next = again(&world, 1);
+            next.resource.spec = resource(1, 1).spec;
+            next.resource
+                .metadata
+                .creation_timestamp
+                .as_mut()
+                .expect("a time")
+                .0 = world.now;
+            next.now = world.now;
+            let mut life = world.lives["ring-a-0"].clone();
+            life.desired = None;
+            next.lives.insert("ring-a-0".to_owned(), life);
+            let record = record_of(&mut next);
+            let data = record.data.as_mut().expect("data");
+            let text = data.get_mut(LAST_SERVED_KEY).expect("the ring has served");
+            match damage {
+                "cut" => text.truncate(20),
+                "no racks" => *text = r#"{"uid":"cluster-uid","racks":[]}"#.to_owned(),
+                "no entry" => drop(data.remove(LAST_SERVED_KEY)),
+                "no annotation" => record.metadata.annotations = None,
+                "deleted" => next.observed.config_maps.clear(),
+                _ => {}
+            }
+            for _ in 0..20 {
+                next.pass();
+            }
+            assert!(
+                served_since(&next.cluster(), &next.observed).is_some(),
+                "{damage}"
+            );
+            let message = next
+                .waits()
+                .into_iter()
+                .find(Wait::stalls)
+                .expect(damage)
+                .message();
+            assert!(message.contains("data-ring-c-0"), "{damage}: {message}");
+            let is_sound = ["none", "no annotation"].contains(&damage);
+            let is_named = message.contains("last-served.json in ConfigMap ring-tokens");
+            assert_eq!(is_named, !is_sound, "{damage}: {message}");
+
+            next.accept_proposals(&next.plan());
+            next.settle();
+            let data = record_of(&mut next).data.as_ref().expect("data");
+            assert!(data[LAST_SERVED_KEY].contains("cluster-uid-2"), "{damage}");
+        }
+    }
+
+    #[test]
+    fn a_lost_record_is_rebuilt_with_the_racks_that_leave() {
+        use dynomite_api::crd::StorageMedium;
+        for medium in [StorageMedium::Volume, StorageMedium::None] {
+            let mut world = FakeCluster::new(resource(4, 2));
+            world.edit(|spec| spec.storage.medium = medium);
+            world.settle();
+            world.blocked.push("ring-e-0".to_owned());
+            world.edit(|spec| spec.racks[3].name = "e".to_owned());
+            for _ in 0..5 {
+                world.pass();
+            }
+            let before = record_of(&mut world).data.clone();
+            world.observed.config_maps.clear();
+            assert_eq!(world.in_pass(|pass| pass.ring.leaving.len()), 2);
+            assert_eq!(
+                targets(&world.pass(), StepName::Provision),
+                ["ConfigMap ring-tokens", "Event TokenRecordRebuilt"]
+            );
+            assert_eq!(record_of(&mut world).data, before);
+        }
     }
 }

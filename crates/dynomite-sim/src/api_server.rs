@@ -228,6 +228,7 @@ impl Server {
             complete: true,
             not_before: Some(now),
             not_after: now.checked_add(SignedDuration::from_hours(24 * 365)).ok(),
+            ca_renewal: Some(now + SignedDuration::from_hours(24 * 2440)),
             ca_digest: self.fresh("ca"),
             dns_names: Vec::new(),
         });

@@ -56,12 +56,29 @@ fn a_ring_that_loses_its_resource_or_certificates_alarms_nobody() -> Result<()> 
         ])?;
         TestRing::small(cluster, namespace, "ring", &RACKS, "Volume")?;
         is_whole_without(ring, &alarms)?;
+        // No apply of the operator can remove a field that kubectl owns.
+        let edit = r#"--patch={"status":{"refresh":{"last":"2026-01-01T00:00:00Z"}}}"#;
+        namespace.kubectl(&[
+            "patch",
+            "dyn/ring",
+            "--subresource=status",
+            "--type=merge",
+            edit,
+        ])?;
         let secrets = |verb| {
             namespace.kubectl(&[verb, "secret", "ring-ca", "ring-node-tls", "ring-admin-tls"])
         };
         secrets("delete")?;
         wait_for("the Secrets to be made again", WITHIN, || {
             secrets("get").map(Ok)
+        })?;
+        wait_for("the foreign field to leave the status", WITHIN, || {
+            let left = namespace.kubectl(&["get", "dyn/ring", "-o=jsonpath={.status.refresh}"])?;
+            Ok(if left.trim().is_empty() {
+                Ok(())
+            } else {
+                Err(left)
+            })
         })?;
         is_whole_without(ring, &alarms)?;
         ensure!(ring.pod_uids()? == pods, "a pod was replaced");

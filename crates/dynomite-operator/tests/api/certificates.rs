@@ -1,5 +1,10 @@
-//! Secrets with certificates: their deletion is noticed without a right to list them.
+//! Secrets with certificates: their deletion is noticed without a right to list them, and a repair
+//! replaces only what is broken.
 
+use dynomite_operator::sign_certificates::new_ca;
+use jiff::{SignedDuration, Timestamp};
+
+use super::other_actors::events;
 use super::*;
 
 fn guard(server: &Server) -> Value {
@@ -86,5 +91,92 @@ async fn a_secret_for_backups_that_does_not_exist_is_told_at_once() {
     for _ in 0..5 {
         sleep(Duration::from_mins(1)).await;
         look(&server, &ctx).await.expect("a look");
+    }
+}
+
+const SECRETS: [&str; 3] = ["ring-ca", "ring-node-tls", "ring-admin-tls"];
+
+fn secret(server: &Server, name: &str) -> Value {
+    server.objects()[&("secrets".into(), "db".into(), name.into())].clone()
+}
+
+fn set_data(server: &Server, name: &str, data: &Value) {
+    let mut edited = secret(server, name);
+    edited["data"] = data.clone();
+    server.put("secrets", edited);
+}
+
+/// The entries of [`SECRETS`] after a new operator has done its work.
+async fn after_restart(server: &Server) -> [Value; 3] {
+    settle(server, &operator(server, Leadership::unlimited())).await;
+    SECRETS.map(|name| secret(server, name)["data"].take())
+}
+
+/// The entries of a CA's Secret that was made some days ago.
+fn ca_of_age(days: i64) -> Value {
+    let then = Timestamp::now() - SignedDuration::from_hours(24 * days);
+    json!(new_ca("ring", None, then).expect("a CA"))
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_the_damaged_secret_is_written_again_and_the_ca_stays() {
+    let (garbage, foreign) = (json!("Z2FyYmFnZQ=="), ca_of_age(0));
+    let edits = [
+        json!({"tls.crt": garbage}),
+        json!({"ca.crt": garbage}),
+        json!({"tls.key": foreign["tls.key"]}),
+        json!({"tls.key": foreign["tls.key"], "tls.crt": foreign["tls.crt"]}),
+    ];
+    for (index, name) in SECRETS.into_iter().enumerate() {
+        for edit in &edits {
+            let server = server_with(cluster());
+            let before = after_restart(&server).await;
+            let mut damaged = before[index].clone();
+            for (entry, text) in edit.as_object().expect("entries") {
+                damaged[entry] = text.clone();
+            }
+            set_data(&server, name, &damaged);
+            let after = after_restart(&server).await;
+            assert!(after[index] != damaged, "{name} stays damaged");
+            for other in 0..SECRETS.len() {
+                assert_eq!(after[other]["ca.crt"], before[other]["ca.crt"], "{name}");
+                assert!(other == index || after[other] == before[other], "{name}");
+            }
+            let told = events(&server, "CertificateRepaired");
+            assert!(told.len() == 1 && told[0].contains(name), "{told:?}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_ca_with_a_damaged_key_is_replaced_only_when_a_person_deletes_it() {
+    let server = server_with(cluster());
+    let mut before = after_restart(&server).await;
+    before[0]["ca.key"] = json!("Z2FyYmFnZQ==");
+    set_data(&server, "ring-ca", &before[0]);
+    assert!(after_restart(&server).await == before);
+    assert_eq!(
+        stalled(&server, "ring").expect("it stalls").0,
+        "CaUnreadable"
+    );
+    assert!(events(&server, "CaReplaced").is_empty());
+    delete(&server, "ring-ca");
+    assert_ne!(
+        after_restart(&server).await[1]["ca.crt"],
+        before[1]["ca.crt"]
+    );
+    assert_eq!(events(&server, "CaReplaced").len(), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_ca_outlives_the_certificate_of_the_operator() {
+    for (days, stays) in [(300, true), (-300, true), (3000, false)] {
+        let server = server_with(cluster());
+        after_restart(&server).await;
+        let old = ca_of_age(days);
+        set_data(&server, "ring-ca", &old);
+        let [new, ..] = after_restart(&server).await;
+        assert_ne!(new["tls.crt"], old["tls.crt"], "{days}");
+        assert_eq!(new["ca.crt"] == old["ca.crt"], stays, "{days}");
     }
 }

@@ -15,7 +15,7 @@ use super::server::Server;
 use super::{cluster, look, operator, server_with, settle, show, status};
 
 /// The messages of the Events with a reason.
-fn events(server: &Server, reason: &str) -> Vec<String> {
+pub(super) fn events(server: &Server, reason: &str) -> Vec<String> {
     let objects = server.objects();
     let events = objects.iter().filter(|(key, _)| key.0 == "events");
     let of_reason = events.filter(|(_, event)| event["reason"] == reason);
@@ -201,4 +201,36 @@ async fn without_the_right_to_evict_pods_are_deleted() {
         .expect("it is deleted");
     let key = ("pods".into(), "db".into(), "ring-dc1-a-0".into());
     assert!(!server.objects().contains_key(&key));
+}
+
+/// This server keeps every field that an apply leaves out, as a real server does for the fields of
+/// another manager.
+#[tokio::test(start_paused = true)]
+async fn a_status_field_of_another_manager_is_taken_back() {
+    for is_invalid in [false, true] {
+        let server = server_with(cluster());
+        let ctx = operator(&server, Leadership::unlimited());
+        settle(&server, &ctx).await;
+        let mut edited = json!(status(&server));
+        edited["status"]["refresh"] = json!({"last": "2026-01-01T00:00:00Z"});
+        server.put("dynomiteclusters", edited);
+        server.refuse(Box::new(move |_, part, body| {
+            let is_refused = is_invalid && part == "status" && body.is_object();
+            is_refused.then(|| (422, "status.refresh: Required value".to_owned()))
+        }));
+        settle(&server, &ctx).await;
+        assert_eq!(status(&server).status.expect("a status").refresh, None);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_status_that_the_api_server_refuses_has_an_event() {
+    let server = server_with(cluster());
+    let ctx = operator(&server, Leadership::unlimited());
+    server.refuse(Box::new(|_, part, _| {
+        (part == "status").then(|| (422, "status.phase: Unsupported value".to_owned()))
+    }));
+    look(&server, &ctx).await.expect_err("no status is written");
+    let told = events(&server, "Stalled");
+    assert!(told.concat().contains("status.phase"), "{told:?}");
 }

@@ -202,6 +202,19 @@ impl State {
                 self.objects.remove(&key);
                 Ok(held)
             }
+            // A JSON patch that sets fields.
+            (_, Some(held)) if body.is_array() => {
+                let mut patched = held.clone();
+                for operation in body.as_array().into_iter().flatten() {
+                    let path = operation["path"].as_str().expect("a path").split('/');
+                    *path.skip(1).fold(&mut patched, |at, key| &mut at[key]) =
+                        operation["value"].clone();
+                }
+                if stale(&held, &patched["metadata"]) {
+                    return conflict;
+                }
+                Ok(self.write(&key, patched))
+            }
             (_, Some(held)) if stale(&held, &body["metadata"]) => conflict,
             // Server-side apply makes what is missing, unless it must be a certain one.
             (_, None) if target.subresource.is_some() => Err((StatusCode::NOT_FOUND, "NotFound")),

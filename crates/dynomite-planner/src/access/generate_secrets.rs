@@ -5,13 +5,14 @@ use std::net::IpAddr;
 
 use dynomite_api::contract::Hidden;
 use dynomite_api::crd::{IssuerRef, TlsSpec};
+use dynomite_snapshot::clock_skew::is_ahead;
 use serde_json::json;
 
 use super::certificate_host_names::host_names;
 use super::source_objects::{AccessSources, Content, SourceName, SourceObject, write};
 use crate::observed::SecretFacts;
 use crate::owners_and_name_conflicts::{is_of_predecessor, name_taken};
-use crate::provision::when_to_renew_certificates::renewal_time;
+use crate::provision::when_to_renew_certificates::{renewal_time, tell_repair};
 use crate::spec_validation::Cluster;
 use crate::step::{Pass, Step};
 use crate::wait_reasons::{Notice, Weight};
@@ -80,13 +81,15 @@ fn issue(
             .as_ref()
             .is_none_or(|uid| *uid == cluster.id.uid)
     };
-    let Some(ca) = ca.filter(|ca| ca.complete).filter(is_own) else {
+    let Some(ca) = ca.filter(|ca| ca.ca_renewal.is_some()).filter(is_own) else {
         return Some(name);
     };
     let mut names = host_names(cluster, tls);
     // For `kubectl port-forward`.
     names.extend(["localhost", "127.0.0.1"].map(str::to_owned));
     let facts = seen.and_then(SourceObject::facts);
+    let facts = facts.filter(|facts| !is_ahead(facts.not_before, pass.now));
+    let is_damaged = seen.is_some() && facts.is_none_or(|facts| facts.ca_digest.is_empty());
     let facts = facts.filter(|facts| facts.names == names && facts.ca_digest == ca.ca_digest);
     let renewal = facts.and_then(|facts| renewal_time(facts.not_before, facts.not_after));
     if let Some(at) = renewal.filter(|at| pass.now < *at) {
@@ -96,6 +99,9 @@ fn issue(
     let content = Content::Certificate(names.into_iter().collect());
     let why = "the certificate for clients is missing, outdated or near its end";
     write(cluster, step, (&name, seen), content, why);
+    if is_damaged {
+        tell_repair(&name.name, step);
+    }
     Some(name)
 }
 

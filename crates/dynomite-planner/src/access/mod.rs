@@ -28,14 +28,14 @@ mod validate_secrets_and_acls;
 
 use std::collections::BTreeSet;
 
-use self::access_not_enforced::nodes_follow;
+use self::access_not_enforced::{nodes_follow, some_of};
 use self::app_secret::publish;
 use self::certificate_host_names::check_host_name;
 use self::rotation_overlap::{AccessProgress, AccessRecord, Binding};
 use self::source_objects::write;
 use self::start_open_or_closed::RECORD_ENTRY;
 use self::validate_secrets_and_acls::{Goal, read_goal};
-use crate::plan_types::{Plan, StepName};
+use crate::plan_types::{Action, Plan, StepName};
 use crate::spec_validation::Cluster;
 use crate::step::{Pass, Step};
 use crate::wait_reasons::Notice;
@@ -53,6 +53,13 @@ pub(crate) fn access(pass: &Pass<'_>) -> Step {
         return step;
     };
     network_policy::keep(pass.cluster, sources, &mut step);
+    if start_open_or_closed::awaits_policy(pass.cluster, pass.observed) {
+        let message = format!(
+            "the ring does not serve until its {} exists: let the operator create it, or remove spec.networkPolicy",
+            pass.cluster.policy_source()
+        );
+        step.wait(Notice::waits("PolicyMissing", message));
+    }
     let coming = generate_secrets::generate(pass, sources, &mut step);
     match &pass.ring.access {
         RingAccess::Open => {}
@@ -140,7 +147,8 @@ fn advance(
     let overlap = validate_secrets_and_acls::overlap_seconds(cluster, Some(record.overlap_seconds));
     let next = record.advanced(goal, overlap, progress, pass.now);
     if next != *record {
-        return write_record(cluster, sources, &next, step);
+        write_record(cluster, sources, &next, step);
+        return tell_changes(cluster, record, &next, step);
     }
     if progress.nodes_follow {
         require_peer_tls::tell_clear_links(record, &clear_links, step);
@@ -156,4 +164,42 @@ fn advance(
         step.wait(Notice::informs("AccessOverlap", message));
     }
     check_host_name(cluster, sources, step);
+}
+
+/// Writes the Events for the new passwords and CAs that applications must learn.
+fn tell_changes(cluster: &Cluster, was: &AccessRecord, is: &AccessRecord, step: &mut Step) {
+    let (secret, overlap) = (cluster.app_secret(), is.overlap_seconds);
+    let why = "applications must follow";
+    if is.published.password.is_some() && is.published.password != was.published.password {
+        let message = format!(
+            "Secret {secret} gets a new password: applications must read it within {overlap} s"
+        );
+        step.act(Action::normal("PasswordChanged", message), why);
+    }
+    let users = is.goal.users.iter().filter(|(name, user)| {
+        was.goal
+            .users
+            .get(*name)
+            .is_some_and(|was| was.hashes != user.hashes)
+    });
+    let users: Vec<String> = users.map(|(name, _)| name.clone()).collect();
+    if !users.is_empty() {
+        let message = format!(
+            "the passwords of these users have changed: {}",
+            some_of(&users)
+        );
+        step.act(Action::normal("PasswordChanged", message), why);
+    }
+    let trusted = was.published.authorities.as_deref().unwrap_or_default();
+    if is
+        .published
+        .authorities
+        .iter()
+        .flatten()
+        .any(|ca| !trusted.contains(ca))
+    {
+        let message =
+            format!("Secret {secret} gets a new CA: applications must trust it within {overlap} s");
+        step.act(Action::normal("CaPublished", message), why);
+    }
 }

@@ -14,6 +14,7 @@ use std::fmt::Write as _;
 
 use dynomite_api::contract::{ClientTls, Hidden, NodeAccess};
 use dynomite_protocol::acl::{DEFAULT_USER, password_hash};
+use dynomite_snapshot::clock_skew::is_ahead;
 use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
 
@@ -185,6 +186,7 @@ impl AccessRecord {
             ..self.clone()
         };
         for overlap in next.overlaps.iter_mut().filter(|_| progress.is_published) {
+            overlap.since.take_if(|since| is_ahead(*since, now));
             overlap.since.get_or_insert(now);
         }
         let running = |it: &&Overlap| next.end_of(it).is_none_or(|end| now < end);

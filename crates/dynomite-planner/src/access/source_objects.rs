@@ -100,11 +100,6 @@ impl Cluster {
         self.spec.access.is_some() || self.spec.tls.is_some()
     }
 
-    /// Whether the ring may have an access record. Other rings cost no read for it.
-    pub(super) fn may_have_record(&self) -> bool {
-        self.has_access() || self.status_access.is_some()
-    }
-
     /// `spec.tls`, if clients may speak TLS.
     pub(super) fn client_tls(&self) -> Option<&TlsSpec> {
         let tls = self.spec.tls.as_ref();
@@ -151,14 +146,14 @@ impl Cluster {
         SourceName::new(SourceKind::Certificate, self.issued_secret())
     }
 
-    /// The objects that the operator must read for access. The policy is among them while the spec
-    /// has none too, because it may have had one.
+    /// The objects that the operator must read for access. The policy and the record are always among
+    /// them, because an earlier spec may have needed them.
     pub fn access_sources(&self) -> BTreeSet<SourceName> {
-        let mut names =
-            BTreeSet::from([SourceName::secret(self.app_secret()), self.policy_source()]);
-        if self.may_have_record() {
-            names.insert(SourceName::secret(self.access_record()));
-        }
+        let mut names = BTreeSet::from([
+            SourceName::secret(self.app_secret()),
+            SourceName::secret(self.access_record()),
+            self.policy_source(),
+        ]);
         let issuer = self.client_tls().and_then(|tls| tls.issuer_ref.as_ref());
         names.extend(issuer.map(|_| self.request_source()));
         names.extend(self.password_source());

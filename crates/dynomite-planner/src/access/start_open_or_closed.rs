@@ -3,8 +3,9 @@
 use dynomite_api::contract::{NodeAccess, NodeReport};
 
 use super::rotation_overlap::AccessRecord;
-use super::source_objects::SourceName;
+use super::source_objects::{SourceName, SourceObject};
 use crate::observed::{Observed, Seen};
+use crate::recreated_ring::has_served_itself;
 use crate::spec_validation::Cluster;
 
 /// The entry of the record in its Secret.
@@ -26,7 +27,9 @@ pub(crate) enum RingAccess {
 impl RingAccess {
     pub(crate) fn new(cluster: &Cluster, observed: &Observed) -> Self {
         let sources = observed.access.as_ref();
-        let Some(sources) = sources.filter(|_| cluster.may_have_record()) else {
+        let Some(sources) =
+            sources.filter(|_| cluster.has_access() || was_closed(cluster, observed))
+        else {
             return Self::Open;
         };
         let name = SourceName::secret(cluster.access_record());
@@ -86,6 +89,7 @@ impl RingAccess {
         report: &NodeReport,
     ) -> bool {
         self.id().is_none() && !holds_access(report) && !was_open(cluster, observed)
+            || awaits_policy(cluster, observed)
     }
 }
 
@@ -96,8 +100,39 @@ pub(super) fn held_id(report: &NodeReport) -> Option<&str> {
 /// Whether the ring has served open to all, by its status and by its nodes. Only such a ring is closed
 /// in steps. Any other begins closed, so a lost record opens nothing.
 pub(super) fn was_open(cluster: &Cluster, observed: &Observed) -> bool {
+    cluster.served_since.is_some() && !was_closed(cluster, observed)
+}
+
+/// Whether anything shows that the ring demands a password or TLS. A status may be lost, and nodes
+/// may be silent.
+fn was_closed(cluster: &Cluster, observed: &Observed) -> bool {
     let mut reports = observed.reports.values().filter_map(Seen::known);
-    cluster.served_since.is_some() && cluster.status_access.is_none() && !reports.any(holds_access)
+    let binding = own_object(cluster, observed, &SourceName::secret(cluster.app_secret()));
+    let entry = |key: &str| Some(binding?.entries.get(key)?.reveal());
+    cluster.status_access.is_some()
+        || reports.any(holds_access)
+        || entry("password").is_some()
+        || entry("ssl") == Some("true")
+}
+
+/// Whether a new ring would begin without its `NetworkPolicy`. A ring that has served goes on
+/// healing, because its other nodes are reachable anyway.
+pub(super) fn awaits_policy(cluster: &Cluster, observed: &Observed) -> bool {
+    let settings = cluster.spec.network_policy.as_ref();
+    settings.is_some_and(|policy| policy.enabled)
+        && observed.access.is_some()
+        && own_object(cluster, observed, &cluster.policy_source()).is_none()
+        && has_served_itself(cluster, observed) != Some(true)
+}
+
+/// An object that is known to exist, and to belong to this ring.
+fn own_object<'a>(
+    cluster: &Cluster,
+    observed: &'a Observed,
+    name: &SourceName,
+) -> Option<&'a SourceObject> {
+    let object = observed.access.as_ref()?.get(name).ok()?;
+    object.filter(|object| object.is_ours(cluster))
 }
 
 fn holds_access(report: &NodeReport) -> bool {

@@ -1,5 +1,7 @@
 //! Rings that close, rotate and open, seen by applications that follow the Secret.
 
+mod lost_facts;
+
 use std::collections::BTreeSet;
 
 use dynomite_api::contract::NodeAccess;
@@ -176,7 +178,7 @@ fn an_open_ring_gets_a_secret_and_says_that_it_is_open() {
             .values()
             .all(|life| life.desired.as_ref().unwrap().access.is_none())
     );
-    assert_eq!(world.cluster().access_sources().len(), 2);
+    assert_eq!(world.cluster().access_sources().len(), 3);
 }
 
 #[test]

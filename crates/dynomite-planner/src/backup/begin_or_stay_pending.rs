@@ -1,4 +1,5 @@
-//! A backup begins once it has a store and its ring has served. It queues behind a restore.
+//! A backup begins once its pods can open its store and its ring has served.
+//! It queues behind a restore.
 
 use dynomite_api::contract::BackupPlace;
 use dynomite_api::crd::{BackupPhase, DynomiteBackup, DynomiteBackupStatus};
@@ -8,7 +9,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
 use super::status_and_size::{count, set_phase};
 use super::{BackupView, choose_node_and_retry, status_of, suffix_of};
-use crate::choose_backup_store::{named_or_first, url};
+use crate::choose_backup_store::{RING_MOVING, awaited_roll, named_or_first, url};
 
 /// Chooses the place of a backup and names its tokens.
 pub(super) fn begin(
@@ -22,6 +23,9 @@ pub(super) fn begin(
     if view.ring.served_since.is_none() {
         let message = "the ring has not served yet: there is nothing to back up";
         return Err(("NeverServed", message.to_owned()));
+    }
+    if let Some(message) = awaited_roll(cluster, view.ring, &place.store) {
+        return Err((RING_MOVING, message));
     }
     let name = backup.metadata.name.as_deref().unwrap_or_default();
     let unnameable = |why: dynomite_snapshot::layout::LayoutError| ("Unnameable", why.to_string());

@@ -5,13 +5,14 @@ use dynomite_api::crd::{
     BackupPhase, BackupTokenPhase, BackupTokenStatus, DynomiteBackup, DynomiteBackupStatus,
 };
 use jiff::{SignedDuration, Timestamp};
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
 use super::catalog::imported_directory;
 use super::finish_and_delete::{MANIFEST_PATIENCE, MANIFEST_WAITS};
 use super::status_and_size::fail;
 use super::{BackupView, choose_node_and_retry};
+use crate::choose_backup_store::RING_MOVING;
 use crate::restore;
+use crate::step::wait_start;
 
 /// How long a backup waits for a store, a Secret or a key, and how long it may block a restore.
 pub(super) const SHORT: SignedDuration = SignedDuration::from_mins(5);
@@ -28,7 +29,7 @@ pub(super) const MISCONFIGURED: [&str; 6] = [
     "Unnameable",
 ];
 /// Reasons that a healthy ring has while it does other work.
-const BUSY: [&str; 4] = ["NeverServed", "RingMoving", "StoreBusy", "WarmUpFirst"];
+const BUSY: [&str; 4] = ["NeverServed", RING_MOVING, "StoreBusy", "WarmUpFirst"];
 /// How long a node may not report its snapshot before the next attempt begins.
 pub(super) const SILENCE: SignedDuration = SignedDuration::from_secs(60);
 /// How long a node may wait before it begins. Then the next node is tried.
@@ -57,7 +58,7 @@ pub(crate) fn enforce(
     if before.is_some_and(|(before, _)| shortens_limit(&before, &reason)) {
         status.waiting_since = None;
     }
-    let since = status.waiting_since.get_or_insert(Time(view.now)).0;
+    let since = wait_start(&mut status.waiting_since, view.now);
     // The message is empty during the first attempt of an errand, which may succeed.
     if view.now.duration_since(since) > limit && !message.is_empty() {
         let minutes = limit.as_mins();
@@ -131,7 +132,7 @@ pub(super) fn yields_to(
     }
     if view.moving {
         let message = "a node of the ring is being taken out: the snapshot begins afterwards";
-        return Some(("RingMoving", message.to_owned()));
+        return Some((RING_MOVING, message.to_owned()));
     }
     let name = &view.ring.replicas(token).find(|it| it.warming_up())?.name;
     let message = format!("node {name} copies the data of the token: it goes first");

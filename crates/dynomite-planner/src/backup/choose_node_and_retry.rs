@@ -12,6 +12,7 @@ use super::BackupView;
 use super::blocked_time_limits::{BEGIN, NO_NODE, SILENCE, STALL, yields_to};
 use crate::errands;
 use crate::ring::Node;
+use crate::step::wait_start;
 
 /// How many attempts of a token may fail before the backup does.
 const FAILURES_MAX: u32 = 6;
@@ -185,7 +186,7 @@ fn progress(token: &mut BackupTokenStatus, report: &SnapshotReport, now: Timesta
 }
 
 fn unheard(node: &Node<'_>, token: &mut BackupTokenStatus, now: Timestamp) {
-    let since = token.unheard_since.get_or_insert(Time(now)).0;
+    let since = wait_start(&mut token.unheard_since, now);
     if now.duration_since(since) > SILENCE {
         let why = match &node.report {
             Err(why) => why.clone(),
@@ -222,7 +223,7 @@ fn again(
 /// Chooses the node for the snapshot. Returns whether a node was found.
 pub(super) fn choose(view: &BackupView<'_>, token: &mut BackupTokenStatus) -> bool {
     let of_token = || view.ring.replicas(token.token);
-    let since = token.unheard_since.get_or_insert(Time(view.now)).0;
+    let since = wait_start(&mut token.unheard_since, view.now);
     if let Some((reason, message)) = yields_to(view, token.token, since) {
         wait(token, reason, &message);
         return false;

@@ -3,6 +3,7 @@
 use dynomite_api::crd::{
     BackupPhase, ClusterBackupStatus, DynomiteBackup, ScheduleStatus, VerificationPhase,
 };
+use dynomite_snapshot::clock_skew::is_ahead;
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
@@ -28,11 +29,12 @@ pub(crate) fn cluster_status(
         .into_iter()
         .filter(|backup| is_own(cluster, backup))
         .filter_map(|backup| Some((completed(backup)?, backup)))
+        .filter(|(at, _)| !is_ahead(*at, now))
         .max_by_key(|(at, _)| *at);
     let proven = last_verified(&in_order(observed));
     let schedules = spec.schedules.iter().map(|schedule| {
         // A new schedule does not make up for earlier times.
-        let last = last_handled(cluster, observed, schedule).unwrap_or(now);
+        let last = last_handled(cluster, observed, schedule, now).unwrap_or(now);
         let (next, message) = for_status(due_of(cluster, schedule, last, now));
         ScheduleStatus {
             name: schedule.name.clone(),
@@ -137,6 +139,7 @@ pub(crate) fn health(
     let mut ended = in_order(observed)
         .into_iter()
         .filter(|backup| imported_directory(backup).is_none())
+        .filter(|backup| !completed(backup).is_some_and(|at| is_ahead(at, now)))
         .filter(|backup| phase(backup).is_some_and(BackupPhase::is_final));
     if let Some(newest) = ended.next_back()
         && phase(newest) == Some(BackupPhase::Failed)

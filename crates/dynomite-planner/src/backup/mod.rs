@@ -67,8 +67,8 @@ pub(crate) use retention_errand::retain;
 pub(crate) use status_and_size::{fail, set_phase};
 pub(crate) use verify::{end as end_scratch, verification_of, verify};
 
-pub(crate) use schedule::for_status;
 pub use schedule::{Due, due};
+pub(crate) use schedule::{for_status, tell_reset};
 
 pub(crate) struct BackupView<'a> {
     pub(crate) cluster: &'a Cluster,
@@ -98,7 +98,7 @@ impl<'a> BackupView<'a> {
 
     /// Orders an errand through the nodes of the ring.
     fn order(&self, place: &BackupPlace, errand: Errand, step: &mut Step) -> ErrandProgress<'a> {
-        let carriers = errands::carriers(self.ring);
+        let carriers = errands::carriers(self.cluster, self.ring, place);
         errands::order(self.observed, &carriers, place, errand, self.now, step)
     }
 }

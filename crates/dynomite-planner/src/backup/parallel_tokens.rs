@@ -2,6 +2,7 @@
 
 use dynomite_api::contract::BackupPlace;
 use dynomite_api::crd::{BackupTokenPhase, BackupTokenStatus, DynomiteBackupStatus};
+use dynomite_snapshot::clock_skew::is_ahead;
 
 use super::{BackupView, Busy, choose_node_and_retry};
 use crate::errands::Carrier;
@@ -31,6 +32,7 @@ pub(super) fn assign(
         }
         if let Some(at) = token.not_before.as_ref().map(|at| at.0)
             && at > view.now
+            && !is_ahead(at, view.now)
         {
             step.wake(at);
             continue;

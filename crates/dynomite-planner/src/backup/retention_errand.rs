@@ -23,6 +23,7 @@ use super::{BackupView, is_active, status_of};
 use crate::choose_backup_store::{place, sidecar_without, url};
 use crate::damaged_backups::is_doubtful;
 use crate::errands::ErrandProgress;
+use crate::observed::Seen;
 use crate::plan_types::{Action, ObjectKind};
 use crate::restore;
 use crate::step::Step;
@@ -86,7 +87,11 @@ fn advance(
     let rules = spec.and_then(|spec| spec.retention.as_ref());
     let policy = rules.map(|rules| Policy {
         count: rules.count,
-        age: rules.age.as_deref().and_then(period),
+        // An age that cannot be read keeps every backup.
+        age: rules
+            .age
+            .as_deref()
+            .map(|age| period(age).unwrap_or(SignedDuration::MAX)),
     });
     // An open restore may not have chosen its backup yet.
     let restoring = restore::active(view.cluster, view.observed).is_some();
@@ -96,6 +101,9 @@ fn advance(
         Some(view.order(&place, Errand::Retain(Box::new(order)), step))
     });
     let mut notice = status.retention.clone();
+    if let Seen::Unknown(why) = &view.observed.being_restored {
+        notice = Some(unfinished(why));
+    }
     match progress {
         Some(ErrandProgress::Done(ErrandOutput::Retained(report))) => {
             conclude(report, backups, step);
@@ -145,7 +153,7 @@ fn order(
         backup.spec.keep || proven == Some(&backup.metadata.uid) || is_verified_now(backup)
     });
     let under = ring.to_string();
-    let restored = view.observed.being_restored.iter();
+    let restored = view.observed.being_restored.known()?.iter();
     in_use.extend(
         restored.filter_map(|text| directory(text.strip_prefix(&under)?.trim_end_matches('/'))),
     );

@@ -5,6 +5,7 @@ use std::str::FromStr;
 use croner::Cron;
 use dynomite_api::annotations::{ANNOTATION_SCHEDULED_FOR, LABEL_SCHEDULE};
 use dynomite_api::crd::{BackupSchedule, DynomiteBackup, cron_fields};
+use dynomite_snapshot::clock_skew::is_ahead;
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -127,7 +128,9 @@ fn zone(schedule: &BackupSchedule) -> Result<TimeZone, String> {
 pub(super) fn on_schedules(view: &BackupView<'_>, step: &mut Step) {
     let spec = view.cluster.spec.backup.iter();
     for schedule in spec.flat_map(|spec| &spec.schedules) {
-        let Some(last) = last_handled(view.cluster, view.observed, schedule) else {
+        let recorded = view.cluster.schedules_heeded.get(&schedule.name).copied();
+        tell_reset(&schedule.name, recorded, view.now, step);
+        let Some(last) = last_handled(view.cluster, view.observed, schedule, view.now) else {
             continue;
         };
         // A waiting backup makes up for all missed times. Many backups of one moment would make
@@ -147,6 +150,19 @@ pub(super) fn on_schedules(view: &BackupView<'_>, step: &mut Step) {
             Ok(Due::Later(at)) => step.wake(at),
             _ => {}
         }
+    }
+}
+
+/// Warns of a last time in the future. The status of the same pass replaces that time.
+pub(crate) fn tell_reset(name: &str, last: Option<Timestamp>, now: Timestamp, step: &mut Step) {
+    if let Some(last) = last.filter(|last| is_ahead(*last, now)) {
+        let message = format!(
+            "schedule {name} has {last:.0} as its last time, which lies in the future: the schedule ignores that time and goes on. Check the clock of the operator's machine"
+        );
+        step.act(
+            Action::warning("ScheduleReset", message),
+            "a clock was ahead",
+        );
     }
 }
 
@@ -188,17 +204,23 @@ pub(crate) fn last_handled(
     cluster: &Cluster,
     observed: &Observed,
     schedule: &BackupSchedule,
+    now: Timestamp,
 ) -> Option<Timestamp> {
+    let is_past = |at: &Timestamp| !is_ahead(*at, now);
     let known = cluster.schedules_heeded.get(&schedule.name).copied();
     let made_for = of_schedule(observed, schedule).filter_map(|backup| {
         let text = backup.annotations().get(ANNOTATION_SCHEDULED_FOR)?;
         text.parse().ok()
     });
-    let last = made_for.chain(known).max()?;
+    let last = made_for.chain(known).filter(is_past).max()?;
     let begun = of_schedule(observed, schedule)
         .filter_map(|backup| Some(backup.status.as_ref()?.started_at.as_ref()?.0));
     // A delayed backup also covers the times that were missed before its start.
-    match begun.max().map(|begun| due(schedule, last, begun)) {
+    match begun
+        .filter(is_past)
+        .max()
+        .map(|begun| due(schedule, last, begun))
+    {
         Some(Ok(Due::Now(missed))) => Some(missed),
         _ => Some(last),
     }

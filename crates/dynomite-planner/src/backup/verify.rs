@@ -18,6 +18,7 @@ use dynomite_api::crd::{
     BackupPhase, BackupVerification, CONDITION_VERIFIED, DynomiteBackup, DynomiteBackupStatus,
     VerificationPhase, period, set_verified,
 };
+use dynomite_snapshot::clock_skew::is_ahead;
 use dynomite_snapshot::errand::{Errand, ErrandOutput, FailureOrigin};
 use dynomite_snapshot::manifest::{Manifest, Snapshot};
 use dynomite_snapshot::sha256::Sha256;
@@ -35,7 +36,7 @@ use crate::objects::{Images, scratch};
 use crate::observed::{Scratch, Seen};
 use crate::plan_types::Action;
 use crate::spec_validation::Cluster;
-use crate::step::Step;
+use crate::step::{Step, wait_start};
 use crate::{pod_blockers, pod_status};
 
 /// How long the scratch pod may be missing, or the bucket may fail.
@@ -98,7 +99,7 @@ fn wanted<'a>(
     for backup in all.iter().copied().filter(|backup| is_completed(backup)) {
         let store = backup.status.as_ref().map_or("", |status| &status.store);
         newest.insert(store, backup);
-        if let Some((at, _)) = verified(backup) {
+        if let Some((at, _)) = verified(backup).filter(|(at, _)| !is_ahead(*at, now)) {
             let slot = last.entry(store).or_insert(at);
             *slot = at.max(*slot);
         }
@@ -368,7 +369,7 @@ fn waits(verification: &mut BackupVerification, reason: &str, message: String) {
 
 /// Records that loading cannot begin, and fails after the time limit.
 fn missing(verification: &mut BackupVerification, now: Timestamp) -> Result<(), Rejection> {
-    let since = verification.missing_since.get_or_insert(Time(now)).0;
+    let since = wait_start(&mut verification.missing_since, now);
     let limit = patience(&verification.reason);
     if now.duration_since(since) <= limit {
         return Ok(());

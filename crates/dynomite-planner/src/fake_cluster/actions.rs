@@ -38,6 +38,7 @@ impl FakeCluster {
                         .now
                         .checked_add(SignedDuration::from_hours(24 * 365))
                         .ok(),
+                    ca_renewal: Some(self.now + SignedDuration::from_hours(24 * 2440)),
                     ca_digest: "ca".to_owned(),
                     dns_names: Vec::new(),
                 };

@@ -41,12 +41,29 @@ impl Images {
         }
         let own = observed.stateful_sets.get(&cluster.rack_name(rack));
         let others = observed.stateful_sets.values();
-        own.into_iter()
-            .chain(others)
-            .filter(|set| owned_by(&set.metadata, &cluster.id.uid))
-            .find_map(recorded)
+        let sets = own.into_iter().chain(others);
+        let mut sets = sets.filter(|set| owned_by(&set.metadata, &cluster.id.uid));
+        let found = sets.clone().find_map(recorded);
+        found
+            .or_else(|| sets.find_map(|set| in_template(cluster, set)))
             .unwrap_or(fresh)
     }
+}
+
+/// The images in the pod template, for a ring without a readable record. The installation's images
+/// would replace every pod without an approval.
+fn in_template(cluster: &Cluster, set: &StatefulSet) -> Option<Images> {
+    let pod = set.spec.as_ref()?.template.spec.as_ref()?;
+    let container = |name: &str| {
+        let mut all = pod.init_containers.iter().flatten().chain(&pod.containers);
+        all.find(|container| container.name == name)
+    };
+    let mut images = Images::of_installation(cluster);
+    images.sidecar = container("sidecar")?.image.clone()?;
+    if cluster.spec.dynomite.image.is_none() {
+        images.engine = container("dynomite")?.image.clone()?;
+    }
+    Some(images)
 }
 
 /// The images that a `StatefulSet` records. Reading the annotation instead of the template reverts
@@ -60,5 +77,25 @@ impl Cluster {
     /// Whether a person has approved that this operator replaces the pods of an earlier operator.
     pub(crate) fn approves_upgrade(&self) -> bool {
         self.approved_image.as_deref() == Some(self.defaults.sidecar_image.as_str())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fake_cluster::FakeCluster;
+
+    #[test]
+    fn a_damaged_record_of_images_approves_no_upgrade() {
+        let mut world = FakeCluster::settled(3, 1);
+        let pods = world.uids();
+        world.defaults.sidecar_image = "operator:next".to_owned();
+        world.defaults.engine_image = "operator:next".to_owned();
+        for set in world.observed.stateful_sets.values_mut() {
+            set.annotations_mut()
+                .insert(ANNOTATION_IMAGES.to_owned(), "{".to_owned());
+        }
+        world.settle();
+        assert_eq!(world.uids(), pods);
     }
 }

@@ -9,6 +9,7 @@ use super::labels_and_selectors::labels;
 use super::{no_prune, pairs, seal};
 use crate::hash_tag::{self, PLACEMENT_KEY};
 use crate::observed::Observed;
+use crate::recreated_ring::ignores_old_record;
 use crate::ring::Ring;
 use crate::spec_validation::Cluster;
 use crate::tokens::{self, LAST_SERVED_KEY, LastServed, RECORD_KEY};
@@ -27,14 +28,17 @@ pub(crate) fn token_record(
     let mut data = pairs([(RECORD_KEY, &text), (PLACEMENT_KEY, &placement)]);
     let last = if ring.serves() {
         let nodes = ring.all();
-        Some(LastServed {
+        let last = LastServed {
             uid: cluster.id.uid.clone(),
             racks: nodes.map(|node| node.rack.name.clone()).collect(),
-        })
+        };
+        serde_json::to_string(&last).ok()
+    } else if ignores_old_record(cluster, observed) {
+        None
     } else {
-        tokens::last_served(cluster, observed)
+        // Damaged text stays too, so that a person can repair it.
+        tokens::entry(cluster, observed, LAST_SERVED_KEY).map(str::to_owned)
     };
-    let last = last.and_then(|last| serde_json::to_string(&last).ok());
     data.extend(last.map(|text| (LAST_SERVED_KEY.to_owned(), text)));
     let mut annotations = no_prune::annotations();
     if let Some(since) = served_since {

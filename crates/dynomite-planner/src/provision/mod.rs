@@ -21,7 +21,7 @@ use self::stale_spec::nodes_with_newer_spec;
 use self::volume_claims::foreign_volume;
 use self::when_to_renew_certificates::certificates;
 use crate::owners_and_name_conflicts::{foreign_record, obstacle};
-use crate::plan_types::{Object, ObjectKind};
+use crate::plan_types::{Action, Object, ObjectKind};
 use crate::provision::revert_foreign_changes::ensure;
 use crate::step::{Pass, Step, delete_seen};
 use crate::wait_reasons::Wait;
@@ -51,18 +51,7 @@ pub(crate) fn provision(pass: &Pass<'_>) -> Step {
     finalizer(pass, &mut step);
     certificates(pass, &mut step);
 
-    let tag = pass.ring.tokens.hash_tag.as_deref();
-    let record = objects::token_record(cluster, observed, pass.ring, pass.ring.served_since, tag);
-    let before = step.actions.len();
-    ensure(
-        pass,
-        &mut step,
-        record,
-        &observed.config_maps,
-        Object::ConfigMap,
-    );
-    let is_old = tokens::has_record(cluster, observed) && step.actions.len() > before;
-    if is_old && recreated_ring::ignores_old_record(cluster, observed) {
+    if token_record(pass, &mut step) && recreated_ring::ignores_old_record(cluster, observed) {
         // Rewrite the record first: once a StatefulSet exists, the earlier ring's entries would
         // count again.
         return step;
@@ -121,6 +110,27 @@ pub(crate) fn provision(pass: &Pass<'_>) -> Step {
     step
 }
 
+/// Keeps the token record. Returns whether an existing record is rewritten.
+fn token_record(pass: &Pass<'_>, step: &mut Step) -> bool {
+    let (cluster, observed) = (pass.cluster, pass.observed);
+    let tag = pass.ring.tokens.hash_tag.as_deref();
+    let record = objects::token_record(cluster, observed, pass.ring, pass.ring.served_since, tag);
+    let before = step.actions.len();
+    ensure(pass, step, record, &observed.config_maps, Object::ConfigMap);
+    let exists = tokens::has_record(cluster, observed);
+    if !exists && pass.ring.served_since.is_some() {
+        let message = format!(
+            "ConfigMap {} was missing, and was rebuilt from the ring's volume claims, pods and status",
+            cluster.token_record()
+        );
+        step.act(
+            Action::warning("TokenRecordRebuilt", message),
+            "the token record was lost",
+        );
+    }
+    exists && step.actions.len() > before
+}
+
 /// Creates the wanted budgets before it deletes others. Two budgets for a pod only block its
 /// eviction, while no budget would allow every eviction.
 fn disruption_budgets(pass: &Pass<'_>, step: &mut Step) {
@@ -158,7 +168,7 @@ mod tests {
     use super::*;
     use crate::fake_cluster::{FakeCluster, resource, targets};
     use crate::observed::Seen;
-    use crate::plan_types::{Action, StepName};
+    use crate::plan_types::StepName;
 
     #[test]
     fn everything_is_made_in_one_pass_certificates_first() {

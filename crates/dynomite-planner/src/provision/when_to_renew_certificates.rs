@@ -1,12 +1,13 @@
 //! Decides when a ring's certificates are issued and renewed.
 
+use dynomite_snapshot::clock_skew::is_ahead;
 use jiff::{SignedDuration, Timestamp};
 
 use crate::observed::{SecretFacts, Seen};
 use crate::owners_and_name_conflicts::obstacle;
 use crate::plan_types::{Action, Certificates, ObjectKind};
 use crate::step::{Pass, Step};
-use crate::wait_reasons::Wait;
+use crate::wait_reasons::{Notice, Wait};
 
 pub(crate) fn certificates(pass: &Pass<'_>, step: &mut Step) {
     let cluster = pass.cluster;
@@ -25,11 +26,7 @@ pub(crate) fn certificates(pass: &Pass<'_>, step: &mut Step) {
             }
         }
     }
-    let names = [
-        cluster.ca_secret(),
-        cluster.node_secret(),
-        cluster.admin_secret(),
-    ];
+    let names = secret_names(pass);
     for name in &names {
         let seen = pass.observed.secrets.get(name);
         if let Some(wait) = seen.and_then(|seen| obstacle(cluster, ObjectKind::Secret, seen)) {
@@ -46,12 +43,20 @@ pub(crate) fn certificates(pass: &Pass<'_>, step: &mut Step) {
             return;
         }
     }
-    let (ca, node, admin) = (known[0], known[1], known[2]);
+    issue(pass, [known[0], known[1], known[2]], step);
+}
+
+/// Issues what is missing, damaged or due, from the facts of the three Secrets.
+fn issue(pass: &Pass<'_>, known: [Option<&SecretFacts>; 3], step: &mut Step) {
+    let cluster = pass.cluster;
+    let [ca, node, admin] = known;
     let dns_names = dns_names(pass);
-    let ca_lacks = match ca {
-        None => Some("the cluster has no certificate authority yet"),
-        Some(facts) => stale(facts, pass.now),
+    let ca_lacks = match ca.map(|ca| ca.ca_renewal) {
+        None => Some("the cluster has no certificate authority"),
+        Some(None) => return step.wait(unreadable_ca(pass)),
+        Some(Some(at)) => (at <= pass.now).then_some("the certificate authority nears its end"),
     };
+    let operator_lacks = ca.and_then(|ca| stale(ca, pass.now));
     let of_another = |leaf: &SecretFacts| ca.is_some_and(|ca| ca.ca_digest != leaf.ca_digest);
     let node_lacks = ca_lacks.or(match node {
         None => Some("the nodes have no certificate yet"),
@@ -66,7 +71,7 @@ pub(crate) fn certificates(pass: &Pass<'_>, step: &mut Step) {
         }
         Some(admin) => stale(admin, pass.now),
     });
-    if let Some(why) = node_lacks.or(admin_lacks) {
+    if let Some(why) = node_lacks.or(admin_lacks).or(operator_lacks) {
         let what = Certificates {
             ca_secret: cluster.ca_secret(),
             new_ca: ca_lacks.is_some(),
@@ -77,13 +82,66 @@ pub(crate) fn certificates(pass: &Pass<'_>, step: &mut Step) {
             new_admin: admin_lacks.is_some(),
         };
         step.act(Action::IssueCertificates(what), why);
-        return;
+        return tell(pass, known, ca_lacks, step);
     }
     for facts in known.into_iter().flatten() {
-        if let Some(at) = renew_at(facts) {
+        for at in renew_at(facts).into_iter().chain(facts.ca_renewal) {
             step.wake(at);
         }
     }
+}
+
+/// A new CA would lock out every client with a copy of the old CA, so a person decides.
+fn unreadable_ca(pass: &Pass<'_>) -> Notice {
+    let (name, namespace) = (pass.cluster.ca_secret(), &pass.cluster.id.namespace);
+    let message = format!(
+        "ca.key or ca.crt in Secret {name} is damaged, so no certificate can be issued. Put the entry back, or make a new CA, which clients must then trust: kubectl delete secret {name} --namespace {namespace}"
+    );
+    Notice::asks_person("CaUnreadable", message)
+}
+
+/// Writes the Events for a new CA and for repairs. A first CA and a renewed certificate are no news.
+fn tell(
+    pass: &Pass<'_>,
+    known: [Option<&SecretFacts>; 3],
+    ca_lacks: Option<&str>,
+    step: &mut Step,
+) {
+    let names = secret_names(pass);
+    let Some(why) = ca_lacks else {
+        for (facts, name) in known.iter().zip(names) {
+            if facts.is_some_and(|facts| is_damaged(facts, pass.now)) {
+                tell_repair(&name, step);
+            }
+        }
+        return;
+    };
+    if pass.ring.served_since.is_some() || known.iter().any(Option::is_some) {
+        let message = format!(
+            "{why}, so Secret {} gets a new CA: give its ca.crt to the clients and datacenters that have a copy of the old CA",
+            names[0]
+        );
+        step.act(Action::warning("CaReplaced", message), why);
+    }
+}
+
+pub(crate) fn tell_repair(secret: &str, step: &mut Step) {
+    let message = format!(
+        "the certificate in Secret {secret} was damaged or not valid yet, and was issued again by the same CA"
+    );
+    step.act(
+        Action::warning("CertificateRepaired", message),
+        "a Secret was damaged",
+    );
+}
+
+fn secret_names(pass: &Pass<'_>) -> [String; 3] {
+    let cluster = pass.cluster;
+    [
+        cluster.ca_secret(),
+        cluster.node_secret(),
+        cluster.admin_secret(),
+    ]
 }
 
 /// The names under which nodes reach each other.
@@ -93,9 +151,20 @@ fn dns_names(pass: &Pass<'_>) -> Vec<String> {
     vec![format!("*.{}", cluster.nodes_domain()), short]
 }
 
+fn is_damaged(facts: &SecretFacts, now: Timestamp) -> bool {
+    !facts.complete || facts.not_before.is_some_and(|at| is_ahead(at, now))
+}
+
+impl SecretFacts {
+    /// Whether `tls.crt` must be issued again.
+    pub fn is_stale(&self, now: Timestamp) -> bool {
+        stale(self, now).is_some()
+    }
+}
+
 fn stale(facts: &SecretFacts, now: Timestamp) -> Option<&'static str> {
-    if !facts.complete {
-        return Some("a certificate cannot be read");
+    if is_damaged(facts, now) {
+        return Some("a certificate is damaged or not valid yet");
     }
     match renew_at(facts) {
         None => Some("a certificate does not say how long it is valid"),

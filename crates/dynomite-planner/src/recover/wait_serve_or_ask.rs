@@ -27,11 +27,11 @@ use crate::pod_status;
 use crate::recover::freshest_after_outage::{Basis, Freshest, Volume, freshest, missing_from};
 use crate::recover::merge;
 use crate::recover::replica_data::{clock_is_off, clock_lag, ended_empty, seconds, volume};
+use crate::recreated_ring::{earlier_racks, has_served_itself};
 use crate::restore;
 use crate::ring::{Node, Ring};
 use crate::spec_validation::Cluster;
 use crate::step::{Pass, Step};
-use crate::tokens;
 use crate::wait_reasons::{Lost, Notice, Wait};
 use crate::warm_up::{accepted_by_person, may_get_proof};
 
@@ -113,13 +113,7 @@ pub(super) fn write_quorum(pass: &Pass<'_>) -> (usize, usize) {
 /// Whether a recreated or copied ring has only empty volumes. A ring that has served since its
 /// creation is not blank: its bootstrap backup does not replace lost data.
 pub(crate) fn is_blank(pass: &Pass<'_>) -> bool {
-    let cluster = pass.cluster;
-    // The status cannot tell: it takes `servedSince` from the copied record in the first pass.
-    let has_served = match tokens::last_served(cluster, pass.observed) {
-        Some(last) => last.uid == cluster.id.uid,
-        None => pass.ring.served_since >= cluster.created,
-    };
-    if has_served {
+    if has_served_itself(pass.cluster, pass.observed) != Some(false) {
         return false;
     }
     let mut tokens = pass.ring.tokens.by_ordinal.iter();
@@ -206,16 +200,18 @@ fn may_hold_memory(node: &Node<'_>) -> bool {
 /// successor does not declare. No pod reads them, and they may hold the freshest data.
 pub(crate) fn undeclared_claims(pass: &Pass<'_>, ordinal: usize) -> Vec<String> {
     let cluster = pass.cluster;
-    let is_earlier = |last: &tokens::LastServed| last.uid != cluster.id.uid && cluster.persistent();
-    let last = tokens::last_served(cluster, pass.observed).filter(is_earlier);
-    let racks = last.into_iter().flat_map(|last| last.racks);
+    let (racks, mut fault) = earlier_racks(cluster, pass.observed);
     racks
-        .filter(|rack| cluster.rack_spec(rack).is_none())
+        .into_iter()
+        .filter(|rack| cluster.persistent() && cluster.rack_spec(rack).is_none())
         .filter_map(|rack| {
             let name = Cluster::claim_name(&cluster.node_name(&rack, ordinal));
             let claim = pass.observed.claims.get(&name)?;
             may_hold_data(claim)
-                .then(|| format!("volume claim {name} (add rack {rack} to spec.racks)"))
+                .then(|| match fault.take() {
+                Some(fault) => format!("volume claim {name} (add rack {rack} to spec.racks; any rack may have served last, because {fault})"),
+                None => format!("volume claim {name} (add rack {rack} to spec.racks)"),
+            })
         })
         .collect()
 }

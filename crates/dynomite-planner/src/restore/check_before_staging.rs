@@ -10,6 +10,7 @@ use super::parts_to_load::{self, NoSource, Source, source};
 use super::run_once::{is_marked, uid};
 use super::token_state::TokenState;
 use super::{Phases, RestoreView, count, no_progress_limits};
+use crate::choose_backup_store::{RING_MOVING, awaited_roll, store_of};
 use crate::plan_types::Action;
 use crate::step::Step;
 
@@ -95,6 +96,16 @@ fn found(
     status: &mut DynomiteRestoreStatus,
     step: &mut Step,
 ) -> Option<Source> {
+    // No pod rolls once the restore stages.
+    if let Ok(store) = store_of(view.cluster, view.observed, restore)
+        && let Some(why) = awaited_roll(view.cluster, view.ring, &store)
+    {
+        wait_or_fail(view, status, RING_MOVING, &why);
+        return None;
+    }
+    if status.reason == RING_MOVING {
+        status.waiting_since = None;
+    }
     match source(view, restore, step) {
         Ok(source) => {
             status.waiting_since = None;
@@ -129,7 +140,11 @@ fn wait_or_fail(
     reason: &str,
     why: &str,
 ) {
-    let limit = no_progress_limits::for_ring(view, no_progress_limits::MISSING);
+    let limit = match reason {
+        RING_MOVING => no_progress_limits::NODES,
+        _ => no_progress_limits::MISSING,
+    };
+    let limit = no_progress_limits::for_ring(view, limit);
     if no_progress_limits::has_passed(&mut status.waiting_since, limit, view.now) {
         let message = format!(
             "gave up after {} min: {why}. Nothing was changed. Correct this, then delete this \

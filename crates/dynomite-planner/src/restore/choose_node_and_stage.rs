@@ -2,9 +2,11 @@
 
 use dynomite_api::contract::{NodeReport, RestoreReport, RestoreState};
 use dynomite_api::crd::{DynomiteRestore, DynomiteRestoreStatus, RestorePhase, RestoreTokenStatus};
+use dynomite_snapshot::clock_skew::is_ahead;
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
+use super::keep_old_data_aside::most_keys;
 use super::no_progress_limits::progress;
 use super::token_state::{Stateful, TokenState, all_are};
 use super::{RestoreView, chosen_is, no_progress_limits, uid};
@@ -24,7 +26,11 @@ pub(super) fn stage(
     let id = uid(restore).to_owned();
     let mut reason = "";
     for token in &mut status.tokens {
-        if token.not_before.as_ref().is_some_and(|at| at.0 > view.now) {
+        if token
+            .not_before
+            .as_ref()
+            .is_some_and(|at| at.0 > view.now && !is_ahead(at.0, view.now))
+        {
             continue;
         }
         token.not_before = None;
@@ -169,7 +175,7 @@ fn keep_or_choose(view: &RestoreView<'_>, token: &mut RestoreTokenStatus) -> Loa
     if view.ring.served_since.is_some() && candidates.iter().all(lost) {
         // No node has a proof. Nodes with fewer keys come first, and the fullest node is spared: if the
         // load fails, a person can still accept its data.
-        candidates.sort_by_key(|(_, report)| report.store.as_ref().map_or(0, |store| store.keys));
+        candidates.sort_by_key(|(node, _)| most_keys(node));
         candidates.truncate(candidates.len().saturating_sub(1).max(1));
     }
     let turn = token.failures as usize % candidates.len().max(1);

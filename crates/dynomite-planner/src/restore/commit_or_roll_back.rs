@@ -15,6 +15,7 @@ use super::token_state::{Stateful, TokenState, all_are};
 use super::{NO_WAY_BACK, RestoreView, chosen, chosen_is, count, uid};
 use crate::restore::Phases;
 use crate::ring::Node;
+use crate::step::wait_start;
 
 /// How often a token may fail to be loaded.
 const LOAD_FAILURES: u32 = 3;
@@ -74,7 +75,7 @@ pub(super) fn load(
     } else {
         ("NotAtRest", in_words(&active_nodes))
     };
-    let since = status.loaded_at.get_or_insert(Time(view.now)).0;
+    let since = wait_start(&mut status.loaded_at, view.now);
     if view.now.duration_since(since) > HOLD_PATIENCE {
         return roll_back_or_wait(view, status, (reason, &missing), &active_nodes);
     }

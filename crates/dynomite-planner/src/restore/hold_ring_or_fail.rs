@@ -3,13 +3,13 @@
 use dynomite_api::contract::{EngineState, NodePhase, NodeReport, ProofKind};
 use dynomite_api::crd::{DynomiteRestore, DynomiteRestoreStatus, RestorePhase};
 use jiff::SignedDuration;
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
 use super::old_or_new_data::{Data, data, proof_now};
 use super::target_ring_and_scope::concerned;
 use super::token_state::{Stateful, TokenState};
 use super::{Phases, RestoreView, choose_node_and_stage, keep_old_data_aside};
 use crate::ring::Node;
+use crate::step::wait_start;
 
 /// How long the ring may take to come to rest: once for the hold, and again for the commit.
 pub(super) const HOLD_PATIENCE: SignedDuration = SignedDuration::from_mins(3);
@@ -36,7 +36,7 @@ pub(super) fn hold(
         status.nodes = nodes.filter_map(proof_now).collect();
         return status.set_phase(RestorePhase::Loading, "", "", view.now);
     }
-    let since = status.held_at.get_or_insert(Time(view.now)).0;
+    let since = wait_start(&mut status.held_at, view.now);
     let message = format!("waits until these are at rest: {}", in_words(&active_nodes));
     if view.now.duration_since(since) > HOLD_PATIENCE {
         let message = format!(

@@ -10,6 +10,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
 use super::token_state::{Stateful, TokenState};
 use super::{DATA_LOST, NO_WAY_BACK, RestoreView};
+use crate::step::wait_start;
 
 /// How long a Secret, a key, the bucket or the answer of a node may be missing.
 pub(super) const MISSING: SignedDuration = SignedDuration::from_mins(5);
@@ -37,7 +38,7 @@ pub(super) fn for_ring(view: &RestoreView<'_>, limit: SignedDuration) -> SignedD
 
 /// Starts the clock unless it runs, and returns whether the limit has passed.
 pub(super) fn has_passed(since: &mut Option<Time>, limit: SignedDuration, now: Timestamp) -> bool {
-    now.duration_since(since.get_or_insert(Time(now)).0) > limit
+    now.duration_since(wait_start(since, now)) > limit
 }
 
 /// Records the bytes that a node has processed. Returns whether it has fewer than before.

@@ -223,7 +223,7 @@ pub(super) fn run<'a>(
     errand: Errand,
     step: &mut Step,
 ) -> Result<&'a ErrandOutput, NoSource> {
-    let carriers = carriers(view.ring);
+    let carriers = carriers(view.cluster, view.ring, place);
     match order(view.observed, &carriers, place, errand, view.now, step) {
         ErrandProgress::Done(output) => Ok(output),
         ErrandProgress::Running => Err(NoSource::Pending(String::new())),

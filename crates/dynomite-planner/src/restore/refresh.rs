@@ -10,12 +10,13 @@ use dynomite_api::crd::{
     BackupSchedule, DynomiteClusterSpec, DynomiteRestore, DynomiteRestoreSpec, RefreshSpec,
     RefreshStatus, RestoreFrom, RestorePhase,
 };
+use dynomite_snapshot::clock_skew::is_ahead;
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::ResourceExt;
 
 use super::{new_restore, phase};
-use crate::backup::{Due, due, for_status};
+use crate::backup::{Due, due, for_status, tell_reset};
 use crate::observed::Observed;
 use crate::plan_types::{Action, ObjectKind};
 use crate::ring::Ring;
@@ -37,8 +38,10 @@ pub(crate) fn refresh(
         return;
     };
     prune(cluster, observed, spec, step);
+    let recorded = cluster.refreshed.as_ref().map(|status| status.last.0);
+    tell_reset(REFRESH, recorded, now, step);
     // A new schedule does not make up for earlier times.
-    let Some(last) = last_handled(cluster, observed) else {
+    let Some(last) = last_handled(cluster, observed, now) else {
         return;
     };
     match due(&schedule(spec), last, now) {
@@ -62,7 +65,7 @@ pub(crate) fn refresh_status(
     now: Timestamp,
 ) -> Option<RefreshStatus> {
     let spec = cluster.spec.refresh.as_ref()?;
-    let last = last_handled(cluster, observed).unwrap_or(now);
+    let last = last_handled(cluster, observed, now).unwrap_or(now);
     let (next, message) = for_status(due(&schedule(spec), last, now));
     let completed = of_refresh(cluster, observed)
         .into_iter()
@@ -137,12 +140,16 @@ fn time_of(restore: &DynomiteRestore) -> Option<Timestamp> {
     text.parse().ok()
 }
 
-fn last_handled(cluster: &Cluster, observed: &Observed) -> Option<Timestamp> {
+fn last_handled(cluster: &Cluster, observed: &Observed, now: Timestamp) -> Option<Timestamp> {
     let known = cluster.refreshed.as_ref().map(|status| status.last.0);
+    // A refresh gives up data, so a wrong clock must not start a refresh at an unplanned time.
+    if known.is_some_and(|at| is_ahead(at, now)) {
+        return None;
+    }
     let made = of_refresh(cluster, observed)
         .into_iter()
         .filter_map(time_of);
-    made.chain(known).max()
+    made.filter(|at| !is_ahead(*at, now)).chain(known).max()
 }
 
 /// Deletes the oldest ended restores, down to `keep`.

@@ -10,7 +10,7 @@ use crate::backup::{self, BackupView};
 use crate::observed::Observed;
 use crate::plan_types::{Action, Plan, StepName};
 use crate::restore::{self, Phases};
-use crate::step::Step;
+use crate::step::{Step, wait_start};
 
 /// How long a backup or a restore waits for a blocked ring.
 const LIMIT: SignedDuration = SignedDuration::from_hours(1);
@@ -80,7 +80,7 @@ pub(super) fn behind_restore(view: &BackupView<'_>, active: &DynomiteRestore) ->
 
 /// Starts the clock unless it runs. Returns the last message once the limit has passed.
 fn overdue(since: &mut Option<Time>, why: &str, now: Timestamp) -> Option<String> {
-    let waited = now.duration_since(since.get_or_insert(Time(now)).0);
+    let waited = now.duration_since(wait_start(since, now));
     let minutes = LIMIT.as_mins();
     (waited > LIMIT).then(|| {
         format!("gave up after {minutes} min: {why}. Correct this, then delete this object and create it again")

@@ -211,6 +211,8 @@ fn an_object_of_what_is_not_there_fails_and_removes_nothing() {
 #[test]
 fn a_backup_object_without_its_status_imports_its_earlier_backup() {
     let mut world = with_backups(3, 1);
+    // The snapshots of this world have a fixed time, which must not lie in the future.
+    later(&mut world, SignedDuration::from_mins(10));
     ask_for(&mut world, "good");
     until_ended(&mut world, "good");
     world.storage.failing.insert("ring-b-0".to_owned(), false);

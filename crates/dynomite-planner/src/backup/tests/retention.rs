@@ -3,6 +3,7 @@
 use dynomite_api::annotations::LABEL_SCHEDULE;
 
 use super::*;
+use crate::observed::Seen;
 
 fn keep(world: &mut FakeCluster, count: u32) {
     world.edit(|spec| {
@@ -123,12 +124,12 @@ fn retention_keeps_a_backup_that_another_ring_restores() {
     ask_for(&mut world, "old");
     until_ended(&mut world, "old");
     let directory = said(&world, "old").directory;
-    world.observed.being_restored.insert(directory);
+    world.observed.being_restored = Seen::Known([directory].into());
     ask_for(&mut world, "new");
     told(&mut world);
     world.settle();
     assert_eq!(world.observed.backups.len(), 2);
-    world.observed.being_restored.clear();
+    world.observed.being_restored = Seen::Known([].into());
     ask_for(&mut world, "newest");
     told(&mut world);
     world.settle();
@@ -293,7 +294,7 @@ fn the_next_retention_finishes_an_interrupted_deletion() {
 fn the_order_of_retention_is_withdrawn_when_a_backup_gets_protection() {
     let changes: [fn(&mut FakeCluster); 4] = [
         |world| world.observed.backups.get_mut("b0").expect("b0").spec.keep = true,
-        |world| world.observed.being_restored = [said(world, "b0").directory].into(),
+        |world| world.observed.being_restored = Seen::Known([said(world, "b0").directory].into()),
         |world| keep(world, 2),
         |world| world.resource.spec.paused = true,
     ];
@@ -346,4 +347,18 @@ fn retention_spares_another_store_with_the_same_bucket_name() {
     world.storage.objects.clear();
     take(&mut world, "b1");
     assert_eq!(names(&world), ["b0", "b1"]);
+}
+
+#[test]
+fn retention_waits_while_a_restore_cannot_be_read() {
+    let mut world = with_backups(1, 1);
+    keep(&mut world, 1);
+    take(&mut world, "b0");
+    world.observed.being_restored = Seen::Unknown("a restore cannot be read".to_owned());
+    ask_for(&mut world, "b1");
+    assert!(told(&mut world).contains(&"Event RetentionIncomplete".to_owned()));
+    assert_eq!(names(&world), ["b0", "b1"]);
+    world.observed.being_restored = Seen::Known([].into());
+    told(&mut world);
+    assert_eq!(names(&world), ["b1"]);
 }

@@ -167,3 +167,48 @@ fn argo_cd_may_not_prune_the_backups_that_the_operator_makes() {
     until_ended(&mut world, "from-git");
     assert!(json!(world.observed.backups["from-git"].metadata.annotations)[OPTIONS].is_null());
 }
+
+#[test]
+fn backups_go_on_after_a_clock_that_was_ahead() {
+    let mut world = with_backups(3, 1);
+    schedule(&mut world, "nightly", "30 2 * * *");
+    later(&mut world, DAY * 400);
+    told(&mut world);
+    later(&mut world, DAY * -400);
+    assert_eq!(told(&mut world), ["Event ScheduleReset"]);
+    assert_eq!(healthy(&world).1, "NoBackupYet");
+    later(&mut world, DAY);
+    assert!(told(&mut world).contains(&"Event BackupCompleted".to_owned()));
+    let (_, _, message) = health(&world.cluster(), &world.observed, world.now).expect("stores");
+    assert!(message.contains("nightly-2026"), "{message}");
+}
+
+#[test]
+fn a_backup_waits_for_the_roll_that_opens_its_store() {
+    let role = json!({"roleArn": "arn:aws:iam::1:role/backups"});
+    for backup in [
+        json!({"stores": [{"name": "new", "local": {"claimName": "backups"}}]}),
+        json!({"stores": [{"name": "new", "s3": {"bucket": "b", "identity": role}}]}),
+        json!({"stores": [{"name": "new", "s3": {"bucket": "b"}}], "serviceAccountName": "mine"}),
+    ] {
+        let mut world = FakeCluster::settled(3, 1);
+        let old = world.uids();
+        world.edit(|spec| spec.backup = serde_json::from_value(backup).expect("a spec"));
+        ask_for(&mut world, "b");
+        world.pass();
+        for _ in 0..60 {
+            world.pass();
+            if world.uids().iter().any(|uid| old.contains(uid)) {
+                let status = said(&world, "b");
+                assert_eq!(
+                    (status.phase, status.reason.as_str()),
+                    (Some(BackupPhase::Pending), "RingMoving")
+                );
+            }
+        }
+        assert_eq!(
+            until_ended(&mut world, "b").phase,
+            Some(BackupPhase::Completed)
+        );
+    }
+}

@@ -330,3 +330,31 @@ fn the_last_copy_is_saved_first_although_it_has_no_proof() {
     );
     assert_eq!(world.lives["ring-a-0"].data, "old");
 }
+
+#[test]
+fn the_last_copy_is_saved_although_its_store_was_in_a_crash_loop() {
+    let mut world = asked(1, 1);
+    world.crash_store("ring-a-0");
+    world
+        .broken
+        .insert("ring-a-0".to_owned(), FINDING_STORE_CRASHING);
+    until(&mut world, RestorePhase::Loading);
+    world.broken.clear();
+    world.storage.failing_loads.insert("ring-a-0".to_owned());
+    until(&mut world, RestorePhase::RolledBack);
+    assert_eq!(world.lives["ring-a-0"].data, "old");
+}
+
+#[test]
+fn a_restore_waits_for_the_roll_that_mounts_its_store() {
+    let mut world = asked(3, 1);
+    let old = world.uids();
+    world.edit(|spec| {
+        let store = &mut spec.backup.as_mut().expect("there is one").stores[0];
+        store.s3 = None;
+        store.local = serde_json::from_value(json!({"claimName": "backups"})).expect("a store");
+    });
+    until(&mut world, RestorePhase::Staging);
+    assert!(!world.uids().iter().any(|uid| old.contains(uid)));
+    until(&mut world, RestorePhase::Completed);
+}

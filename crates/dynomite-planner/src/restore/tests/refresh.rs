@@ -183,3 +183,22 @@ fn no_ring_is_pointed_at_its_own_data() {
         assert!(cluster.spec.refresh.is_some());
     }
 }
+
+#[test]
+fn refreshes_go_on_after_a_clock_that_was_ahead() {
+    let mut world = ring(&json!({}));
+    let refresh = world
+        .resource
+        .status
+        .as_mut()
+        .and_then(|it| it.refresh.as_mut());
+    refresh.expect("it has one").last.0 += SignedDuration::from_hours(9000);
+    let plan = world.pass();
+    assert!(
+        plan.actions
+            .iter()
+            .any(|it| it.action.target() == "Event ScheduleReset")
+    );
+    after(&mut world, 60);
+    assert_eq!(names(&world), ["ring.refresh-20260101-0100"]);
+}
