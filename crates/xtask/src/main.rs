@@ -2,6 +2,7 @@
 //!
 //! - `demo`: from nothing to a ring that serves
 //! - `suite`: `cargo xtask test` and `chaos`
+//! - `fuzz`: generated inputs for our parsers
 //! - `redis_suite`: Redis' own tests against rings
 //! - `storage_services`: third-party object storage for tests
 //! - `tidy`: checks of the repository's own rules
@@ -15,6 +16,7 @@
 mod bench;
 mod crds;
 mod demo;
+mod fuzz;
 mod manifests;
 mod redis_suite;
 mod release;
@@ -64,6 +66,8 @@ enum Command {
     Bench(bench::Command),
     /// Injects random faults into a ring under a recorded load, then checks the data.
     Chaos(suite::Chaos),
+    /// Fuzzes the parsers of requests, peer messages, RDB files and ACL rules.
+    Fuzz(fuzz::FuzzArguments),
     /// From nothing to a three-zone ring that serves, with a proof that it does.
     Demo(demo::Arguments),
 }
@@ -92,6 +96,7 @@ fn run(command: Command) -> anyhow::Result<()> {
         Command::RedisSuite(arguments) => redis_suite::run(&arguments),
         Command::Bench(command) => bench::run(&command),
         Command::Chaos(arguments) => suite::chaos(&arguments),
+        Command::Fuzz(arguments) => fuzz::run(&arguments),
         Command::Demo(arguments) => demo::run(&arguments),
     }
 }

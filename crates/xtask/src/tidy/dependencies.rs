@@ -101,6 +101,10 @@ const TABLE: &[Allowed] = &[
             "dynomite-protocol",
         ],
     ),
+    with_io(
+        "dynomite-fuzz",
+        &["dynomite-engine", "dynomite-protocol", "dynomite-snapshot"],
+    ),
     // Reads backups as a restore would, to judge them.
     with_io(
         "dynomite-e2e",

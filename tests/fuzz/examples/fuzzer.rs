@@ -1,0 +1,14 @@
+//! libFuzzer around the target that `DYNOMITE_FUZZ_TARGET` names.
+
+#![no_main]
+
+use std::sync::LazyLock;
+
+use dynomite_fuzz::FuzzTarget;
+
+static TARGET: LazyLock<FuzzTarget> = LazyLock::new(FuzzTarget::prepare);
+
+libfuzzer_sys::fuzz_target!(
+    init: { LazyLock::force(&TARGET); },
+    |input: &[u8]| TARGET.run(input)
+);
