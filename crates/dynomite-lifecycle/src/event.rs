@@ -278,6 +278,10 @@ pub enum Event {
     Provided(OrderId, Provided),
     /// The store is about to start, and its files were last written to at this time.
     FilesFound(Timestamp),
+    /// The used share of the data volume's space or inodes, whichever is higher.
+    VolumeUsed {
+        percent: u64,
+    },
     /// A readiness probe was answered with "not ready".
     NotReadySeen,
     /// The sidecar itself was told to end.

@@ -12,6 +12,8 @@ use crate::health::check_interval_and_failures::Watched;
 use crate::health::findings::Findings;
 use crate::health::readiness::Withdrawal;
 use crate::health::slow_request::SlowRequest;
+use crate::health::volume_use::VolumeUse;
+use crate::health::wait_log::WaitLog;
 use crate::node_record::{ProofRecord, Record};
 use crate::orders_in_flight::Orders;
 use crate::proof::save_write_position::Accounting;
@@ -57,6 +59,8 @@ pub struct Lifecycle {
     pub(crate) warm_ups: WarmUps,
     pub(crate) restore: Restore,
     pub(crate) files: StoreFiles,
+    pub(crate) volume: VolumeUse,
+    pub(crate) wait_log: WaitLog,
     pub(crate) slow_request: SlowRequest,
     pub(crate) findings: Findings,
     pub(crate) withdrawal: Withdrawal,
@@ -85,6 +89,8 @@ impl Lifecycle {
             warm_ups: WarmUps::default(),
             restore: Restore::default(),
             files: StoreFiles::default(),
+            volume: VolumeUse::default(),
+            wait_log: WaitLog::default(),
             slow_request: SlowRequest::default(),
             findings: Findings::default(),
             withdrawal: Withdrawal::default(),
@@ -104,6 +110,7 @@ impl Lifecycle {
         }
         self.end_unkillable_script(now);
         self.note_findings(now);
+        self.log_wait(now);
         self.note_service(now);
         self.note_account(now);
         self.note_unproven(now);
@@ -177,6 +184,7 @@ impl Lifecycle {
             }
             Event::ProcessCall { call, by } => self.take_rest_call(now, call, by),
             Event::FilesFound(written) => self.files_found(written),
+            Event::VolumeUsed { percent } => self.volume.measured(percent),
             Event::NotReadySeen => self.withdrawal.seen(),
             Event::Terminate => self.begin_drain(now, true),
             Event::Tick => {}

@@ -15,6 +15,8 @@ pub const BOOTSTRAP_NOT_EMPTY: &str = "BootstrapNotEmpty";
 pub const AWAITING_DONOR: &str = "AwaitingDonor";
 pub const RECORD_FAILED: &str = "RecordFailed";
 pub const DONOR_UNAVAILABLE: &str = dynomite_api::contract::REASON_DONOR_UNAVAILABLE;
+/// The donor's store cannot save, and so refuses replicas.
+pub const DONOR_CANNOT_SAVE: &str = "DonorCannotSave";
 /// The donor became another store during the copy.
 pub const DONOR_CHANGED: &str = "DonorChanged";
 pub const COPY_STALLED: &str = "CopyStalled";
@@ -55,6 +57,8 @@ pub const ENDLESS_SCRIPT: &str = "EndlessScript";
 pub const STORE_FULL: &str = dynomite_api::contract::FINDING_STORE_FULL;
 /// The store cannot save and refuses writes. A person checks the data volume.
 pub const STORE_CANNOT_SAVE: &str = dynomite_api::contract::FINDING_STORE_CANNOT_SAVE;
+/// The data volume fills up. A person makes it larger.
+pub const VOLUME_NEARLY_FULL: &str = "VolumeNearlyFull";
 /// The store has been loading its files for a long time. The node keeps waiting.
 pub const STORE_LOADING_LONG: &str = "StoreLoadingLong";
 /// The engine has no connection to some peers. A person checks the peers and the network.

@@ -120,7 +120,9 @@ fn full_disk_is_told_costs_no_write_and_heals_with_room_in_long_runs() -> Result
     small_disk::fill(&uids[victim])?;
     wait_for("the full disk to be told", TOLD_WITHIN, || {
         let found = findings(&ring, victim)?;
-        let told = found.iter().any(|reason| reason == "StoreCannotSave");
+        let told = ["StoreCannotSave", "VolumeNearlyFull"]
+            .iter()
+            .all(|wanted| found.iter().any(|reason| reason == wanted));
         Ok(if told {
             Ok(())
         } else {

@@ -156,6 +156,7 @@ impl Lifecycle {
         if let Some(facts) = facts.filter(|_| self.store_process.is_up()) {
             symptoms.extend(complaint(facts));
         }
+        symptoms.extend(self.volume_nearly_full());
         symptoms.extend(self.peers_lost());
         symptoms.extend(self.renewal_why().map(plain));
         if let Some(failure) = &self.failure

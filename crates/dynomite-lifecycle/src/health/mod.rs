@@ -7,3 +7,5 @@ pub(crate) mod readiness;
 mod restart_hung_process;
 pub(crate) mod slow_request;
 pub(crate) mod store_oom_or_errors;
+pub(crate) mod volume_use;
+pub(crate) mod wait_log;

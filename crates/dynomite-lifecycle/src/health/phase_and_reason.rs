@@ -155,7 +155,7 @@ impl Lifecycle {
         (reason::OPENING, message)
     }
 
-    fn unproven_position(&self) -> (NodePhase, Why, Option<Awaiting>) {
+    pub(super) fn unproven_position(&self) -> (NodePhase, Why, Option<Awaiting>) {
         let starting = |why| (NodePhase::Starting, why, None);
         let Some(desired) = &self.desired else {
             let message = "it waits for its configuration from the operator".to_owned();

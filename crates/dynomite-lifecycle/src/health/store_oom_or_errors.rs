@@ -40,7 +40,7 @@ pub(super) fn complaint(facts: &StoreFacts) -> Option<Symptom> {
         let remedy = "give it more memory, let keys expire, or set maxmemory-policy";
         (reason::STORE_FULL, remedy)
     } else if text.starts_with("MISCONF") {
-        let remedy = "it cannot save: check that the data volume has space and can be written";
+        let remedy = "it cannot save: check that the data volume has space (spec.storage.size) and can be written";
         (reason::STORE_CANNOT_SAVE, remedy)
     } else if text.starts_with("LOADING") {
         return None;

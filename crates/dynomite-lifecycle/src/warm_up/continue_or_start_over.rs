@@ -31,6 +31,17 @@ impl Lifecycle {
                     copy.copies_since = Some(now);
                     return Turn::Advance(WarmUpStep::Copy);
                 }
+                // A replica begins with `PING`, and after an error it retries for ever.
+                if let Some(error) = donor
+                    .refuses
+                    .as_ref()
+                    .filter(|it| it.starts_with("MISCONF"))
+                {
+                    let why = format!(
+                        "its store refuses copies: {error}; if its volume is full, raise spec.storage.size"
+                    );
+                    return Turn::Fail(reason::DONOR_CANNOT_SAVE, why);
+                }
                 if self.may_have_more(donor.accepted) {
                     return Turn::KeepFiles;
                 }

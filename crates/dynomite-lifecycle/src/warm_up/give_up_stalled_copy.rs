@@ -46,12 +46,14 @@ impl Lifecycle {
                        because its buffer for new writes overflowed, give both more memory";
             return Turn::Fail(reason::COPY_NOT_TAKEN, why.to_owned());
         }
-        let seen = (
-            link.bytes_done,
-            link.offset,
-            sight.facts.used_memory_bytes,
-            link.up,
-        );
+        // The memory of a store also varies while its donor refuses it, which is no progress.
+        let receives = link.up || link.copying || sight.facts.loading;
+        let memory = if receives {
+            sight.facts.used_memory_bytes
+        } else {
+            0
+        };
+        let seen = (link.bytes_done, link.offset, memory, link.up);
         if copy.progress.seen != seen {
             copy.progress = CopyProgress { seen, at: now };
             copy.patience = STALL_LIMIT;

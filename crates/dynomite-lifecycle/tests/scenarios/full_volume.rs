@@ -1,7 +1,7 @@
 //! A store that refuses writes because its volume is full.
 
-use dynomite_api::contract::{NodePhase, ProofKind};
-use dynomite_lifecycle::reason;
+use dynomite_api::contract::{NodePhase, Persistence, ProofKind};
+use dynomite_lifecycle::{Event, ReplicaLink, StoreObservation, StoreSight, reason};
 
 use crate::world::{World, desired};
 use crate::{copies, distrust, found, kind, numbered, ordered};
@@ -124,4 +124,61 @@ fn a_disk_that_is_full_keeps_it_from_being_proven() {
     assert!(!world.life.is_ready());
     world.disk_full = false;
     world.until_ready();
+}
+
+#[test]
+fn a_donor_with_a_full_volume_is_named_and_copied_once_it_has_room() {
+    let mut world = World::new(desired());
+    world.ring.refuses = Some(FULL.to_owned());
+    world.until("the failure", |world| world.phase() == NodePhase::Failed);
+    let (finding, _) = found(&world, reason::WARM_UP_FAILS).expect("a finding");
+    for said in [finding, world.outline().message] {
+        assert!(
+            said.contains(FULL) && said.contains("spec.storage.size"),
+            "{said}"
+        );
+    }
+    assert_eq!(copies(&world), 0);
+    world.ring.refuses = None;
+    world.until_ready();
+}
+
+#[test]
+fn the_varying_memory_of_a_refused_store_is_no_progress() {
+    let mut world = World::new(desired());
+    world.until("a copy", |world| copies(world) == 1);
+    world.steps(2);
+    let mut sight = Box::new(StoreSight {
+        facts: world.outline().store.expect("it answers"),
+        link: Some(ReplicaLink::default()),
+        ..StoreSight::default()
+    });
+    let is_given_up = (1..40).any(|second| {
+        sight.facts.used_memory_bytes = second;
+        let now = world.now() + std::time::Duration::from_secs(second);
+        let event = Event::Store(StoreObservation::Facts(sight.clone()));
+        format!("{:?}", world.life.handle(now, event)).contains(reason::COPY_STALLED)
+    });
+    assert!(is_given_up);
+}
+
+#[test]
+fn a_warning_comes_before_the_volume_is_full() {
+    for persistence in [Persistence::Aof, Persistence::None] {
+        let mut desired = desired();
+        desired.store.persistence = persistence;
+        let mut world = World::new(desired);
+        world.until_ready();
+        for (percent, is_high) in [(79, false), (80, true), (76, true), (74, false)] {
+            world.send(Event::VolumeUsed { percent });
+            let finding = found(&world, reason::VOLUME_NEARLY_FULL);
+            let warns = finding.is_some_and(|(said, _)| said.contains("spec.storage.size"));
+            assert_eq!(
+                warns,
+                is_high && persistence == Persistence::Aof,
+                "{percent}"
+            );
+            assert!(world.life.is_ready());
+        }
+    }
 }

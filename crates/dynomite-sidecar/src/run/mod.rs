@@ -1,7 +1,7 @@
 //! `dynomite-sidecar run`: starts the driver and the servers of one node.
 //!
-//! - [`driver`] runs the lifecycle. Its tasks are [`store_task`], [`engine_task`], [`donor_task`] and
-//!   [`save_state_task`]; [`tasks`] has what they share.
+//! - [`driver`] runs the lifecycle. Its tasks are [`store_task`], [`engine_task`], [`donor_task`],
+//!   [`volume_task`] and [`save_state_task`]; [`tasks`] has what they share.
 //! - [`state_and_store_files`], [`access_file_and_new_ca`], [`kept_aside_room_and_expiry`],
 //!   [`limit_unloadable_sets`], [`unreadable_record`]: the files that the driver writes and moves.
 //! - [`refuse_newer_donor`]: the check of a donor's version.
@@ -24,6 +24,7 @@ mod tasks;
 #[cfg(test)]
 pub(crate) mod tests;
 mod unreadable_record;
+mod volume_task;
 
 use std::ffi::{OsStr, OsString};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};

@@ -27,6 +27,7 @@ use super::state_and_store_files::{self, DiskError};
 use super::store_task::{self, StoreOrder};
 use super::tasks::{Inbox, Pace};
 use super::unreadable_record::load_record;
+use super::volume_task;
 use crate::compare::Comparer;
 use crate::driver_channels::{Input, SidecarView};
 use crate::launch;
@@ -143,6 +144,10 @@ impl Driver {
             Arc::clone(&site),
             shown,
             to_write,
+            to_driver.clone(),
+        ));
+        tokio::spawn(volume_task::attend(
+            site.data_dir.clone(),
             to_driver.clone(),
         ));
         let gate = Arc::clone(&reach.gate);
