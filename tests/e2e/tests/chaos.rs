@@ -198,7 +198,7 @@ fn survive(order: Option<&str>) -> Result<()> {
         world.harm_for(Duration::from_mins(minutes))
     });
     load.end()?;
-    let (recorded, probed, answered) = (race.map(Load::end), probes.end(), heavy.map(Load::end));
+    let (recorded, written, answered) = (race.map(Load::end), probes.end(), heavy.map(Load::end));
     harmed?;
     if let Some(printed) = recorded {
         let mut history: RaceHistory = serde_json::from_slice(&printed?)?;
@@ -212,7 +212,7 @@ fn survive(order: Option<&str>) -> Result<()> {
     world.judge(&file)?;
     let backups = world.judge_backups(&storage, &file, minutes)?;
     world.restore(&backups, &file)?;
-    judge_status(&probed?, &samples)?;
+    judge_status(&written?, &samples)?;
     answered.map_or(Ok(()), |printed| judge_heavy(&printed?))?;
     std::fs::remove_file(&file)?;
     namespace.delete(Duration::from_mins(2))?;
@@ -328,8 +328,8 @@ fn start_probes(ring: &TestRing, targets: &str, minutes: u64) -> Result<Load> {
     start_clients(&["probe", "--tokens", &tokens], targets, minutes)
 }
 
-fn judge_status(probed: &[u8], samples: &[StatusSample]) -> Result<()> {
-    let writes: Vec<ProbeWrite> = serde_json::from_slice(probed)?;
+fn judge_status(printed: &[u8], samples: &[StatusSample]) -> Result<()> {
+    let writes: Vec<ProbeWrite> = serde_json::from_slice(printed)?;
     let counts = format!("{} writes and {} samples", writes.len(), samples.len());
     ensure!(
         writes.len().min(samples.len()) > 50,
