@@ -83,7 +83,7 @@ fn a_setting_that_times_out_is_set_again_and_needs_no_restart() {
         world.settings_time_out = false;
         set(&mut world, "hz", last);
         world.steps(200);
-        assert_eq!(ordered(&world, "StoreSetting"), 3);
+        assert_eq!(ordered(&world, "name: \"hz\""), 3);
         assert_eq!(world.record.live["hz"], last);
     }
 }

@@ -75,6 +75,8 @@ async fn every_store_starts_with_overridden_settings_and_lifted_limits() {
             "harmful".clone_into(value);
             matches!(treatment(name), Some(Treatment::Fixed(..)))
         });
+        // Redis 6.2 reports this setting, but does not read it from a file.
+        settings.remove("watchdog-period");
         let limits = [
             ("maxclients", "1"),
             ("timeout", "1"),
