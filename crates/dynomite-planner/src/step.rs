@@ -2,7 +2,7 @@
 
 use dynomite_api::contract::NodeDesired;
 use dynomite_api::crd::{DynomiteBackup, DynomiteBackupStatus};
-use dynomite_snapshot::clock_skew::is_ahead;
+use dynomite_snapshot::future_times::is_ahead;
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time};
 

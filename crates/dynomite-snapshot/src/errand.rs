@@ -11,7 +11,7 @@ use dynomite_api::contract::{
 use dynomite_protocol::token::Token;
 use jiff::Timestamp;
 
-use crate::clock_skew::is_ahead;
+use crate::future_times::is_ahead;
 use crate::layout::{BackupObject, Directory, Found, find};
 use crate::manager_files::{Wanted, choose};
 use crate::retention::{RetentionOrder, RetentionReport, retain};

@@ -11,7 +11,7 @@
 //! | `fit`, `token_ranges`, `keep_own_keys` | whether a backup fits a ring, and re-sharding it |
 //! | `manager_files` | backup files of Dynomite-manager |
 //! | `as_commands` | a snapshot as Redis commands |
-//! | `clock_skew` | recorded times that lie in the future |
+//! | `future_times` | recorded times that lie in the future |
 //! | `limits` | memory limits |
 //!
 //! Everything takes bytes in whatever pieces they come and holds a bounded part of them. Times,
@@ -19,10 +19,10 @@
 
 pub mod as_commands;
 pub mod catalog;
-pub mod clock_skew;
 pub mod envelope;
 pub mod errand;
 pub mod fit;
+pub mod future_times;
 pub mod keep_own_keys;
 pub mod layout;
 pub mod limits;

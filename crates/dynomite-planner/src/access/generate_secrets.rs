@@ -5,7 +5,7 @@ use std::net::IpAddr;
 
 use dynomite_api::contract::Hidden;
 use dynomite_api::crd::{IssuerRef, TlsSpec};
-use dynomite_snapshot::clock_skew::is_ahead;
+use dynomite_snapshot::future_times::is_ahead;
 use serde_json::json;
 
 use super::certificate_host_names::host_names;

@@ -14,7 +14,7 @@ use std::fmt::Write as _;
 
 use dynomite_api::contract::{ClientTls, Hidden, NodeAccess};
 use dynomite_protocol::acl::{DEFAULT_USER, password_hash};
-use dynomite_snapshot::clock_skew::is_ahead;
+use dynomite_snapshot::future_times::is_ahead;
 use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
 

@@ -3,7 +3,7 @@
 use dynomite_api::crd::{
     BackupPhase, ClusterBackupStatus, DynomiteBackup, ScheduleStatus, VerificationPhase,
 };
-use dynomite_snapshot::clock_skew::is_ahead;
+use dynomite_snapshot::future_times::is_ahead;
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 

@@ -2,7 +2,7 @@
 
 use dynomite_api::contract::BackupPlace;
 use dynomite_api::crd::{BackupTokenPhase, BackupTokenStatus, DynomiteBackupStatus};
-use dynomite_snapshot::clock_skew::is_ahead;
+use dynomite_snapshot::future_times::is_ahead;
 
 use super::{BackupView, Busy, choose_node_and_retry};
 use crate::errands::Carrier;

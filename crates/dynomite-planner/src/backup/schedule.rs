@@ -5,7 +5,7 @@ use std::str::FromStr;
 use croner::Cron;
 use dynomite_api::annotations::{ANNOTATION_SCHEDULED_FOR, LABEL_SCHEDULE};
 use dynomite_api::crd::{BackupSchedule, DynomiteBackup, cron_fields};
-use dynomite_snapshot::clock_skew::is_ahead;
+use dynomite_snapshot::future_times::is_ahead;
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;

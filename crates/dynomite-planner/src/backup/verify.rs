@@ -18,8 +18,8 @@ use dynomite_api::crd::{
     BackupPhase, BackupVerification, CONDITION_VERIFIED, DynomiteBackup, DynomiteBackupStatus,
     VerificationPhase, period, set_verified,
 };
-use dynomite_snapshot::clock_skew::is_ahead;
 use dynomite_snapshot::errand::{Errand, ErrandOutput, FailureOrigin};
+use dynomite_snapshot::future_times::is_ahead;
 use dynomite_snapshot::manifest::{Manifest, Snapshot};
 use dynomite_snapshot::sha256::Sha256;
 use jiff::{SignedDuration, Timestamp};

@@ -1,6 +1,6 @@
 //! Decides when a ring's certificates are issued and renewed.
 
-use dynomite_snapshot::clock_skew::is_ahead;
+use dynomite_snapshot::future_times::is_ahead;
 use jiff::{SignedDuration, Timestamp};
 
 use crate::observed::{SecretFacts, Seen};

@@ -2,7 +2,7 @@
 
 use dynomite_api::contract::{NodeReport, RestoreReport, RestoreState};
 use dynomite_api::crd::{DynomiteRestore, DynomiteRestoreStatus, RestorePhase, RestoreTokenStatus};
-use dynomite_snapshot::clock_skew::is_ahead;
+use dynomite_snapshot::future_times::is_ahead;
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 

@@ -10,7 +10,7 @@ use dynomite_api::crd::{
     BackupSchedule, DynomiteClusterSpec, DynomiteRestore, DynomiteRestoreSpec, RefreshSpec,
     RefreshStatus, RestoreFrom, RestorePhase,
 };
-use dynomite_snapshot::clock_skew::is_ahead;
+use dynomite_snapshot::future_times::is_ahead;
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::ResourceExt;

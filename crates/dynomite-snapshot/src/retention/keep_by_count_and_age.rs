@@ -3,7 +3,7 @@
 use jiff::{SignedDuration, Timestamp};
 
 use crate::catalog::{BackupState, Catalog, CatalogEntry};
-use crate::clock_skew::is_ahead;
+use crate::future_times::is_ahead;
 use crate::layout::Directory;
 
 /// A backup is kept while any rule wants it. Without rules it is kept forever.

@@ -172,15 +172,15 @@ fn argo_cd_may_not_prune_the_backups_that_the_operator_makes() {
 fn backups_go_on_after_a_clock_that_was_ahead() {
     let mut world = with_backups(3, 1);
     schedule(&mut world, "nightly", "30 2 * * *");
-    later(&mut world, DAY * 400);
+    later(&mut world, DAY * 100);
     told(&mut world);
-    later(&mut world, DAY * -400);
+    later(&mut world, DAY * -100);
     assert_eq!(told(&mut world), ["Event ScheduleReset"]);
     assert_eq!(healthy(&world).1, "NoBackupYet");
     later(&mut world, DAY);
     assert!(told(&mut world).contains(&"Event BackupCompleted".to_owned()));
     let (_, _, message) = health(&world.cluster(), &world.observed, world.now).expect("stores");
-    assert!(message.contains("nightly-2026"), "{message}");
+    assert!(message.contains("nightly-202601"), "{message}");
 }
 
 #[test]
