@@ -21,6 +21,8 @@ spec:
     - name: dc1-a
     - name: dc1-b
     - name: dc1-c
+  store:
+    image: docker.io/valkey/valkey:8.1
   storage:
     size: 1Gi
   backup:

@@ -19,6 +19,7 @@ spec:
   access: {}
   tls: {}
   store:
+    image: docker.io/valkey/valkey:8.1
     resources:
       requests:
         cpu: 50m

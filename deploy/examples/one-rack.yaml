@@ -15,6 +15,7 @@ spec:
   access: {}
   tls: {}
   store:
+    image: docker.io/valkey/valkey:8.1
     persistence: aof
     resources:
       requests:

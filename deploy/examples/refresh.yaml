@@ -22,6 +22,8 @@ spec:
   racks:
     - name: dc1-a
     - name: dc1-b
+  store:
+    image: docker.io/valkey/valkey:8.1
   storage:
     size: 1Gi
   backup:

@@ -27,6 +27,7 @@ spec:
   access: {}
   tls: {}
   store:
+    image: docker.io/valkey/valkey:8.1
     resources:
       requests:
         cpu: 50m

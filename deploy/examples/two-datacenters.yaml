@@ -27,6 +27,8 @@ spec:
   # ca.crt of that Secret into a Secret here.
   tls:
     peerCaSecrets: [far-node-tls]
+  store:
+    image: docker.io/valkey/valkey:8.1
   storage:
     size: 1Gi
 ---
@@ -48,5 +50,7 @@ spec:
   access: {}
   tls:
     peerCaSecrets: [near-node-tls]
+  store:
+    image: docker.io/valkey/valkey:8.1
   storage:
     size: 1Gi

@@ -14,9 +14,6 @@ use crate::{filesystem, process, workspace};
 /// Where conda-forge publishes its packages for this kind of machine.
 const CHANNEL: &str = "https://conda.anaconda.org/conda-forge/linux-64";
 
-/// Debian's packages, for a version that conda-forge lacks. The pinned digest protects the download.
-const DEBIAN_POOL: &str = "http://deb.debian.org/debian/pool/main";
-
 const NEEDS: &[NeededProgram] = &[
     need("curl", "curl", "downloads programs"),
     need("unzip", "unzip", "unpacks programs"),
@@ -26,7 +23,7 @@ const NEEDS: &[NeededProgram] = &[
 
 /// One file and the SHA-256 digest of its content.
 pub(crate) struct Package {
-    /// The name in the channel, or the path of a `.deb` in Debian's pool.
+    /// The name in the channel.
     pub(crate) file: &'static str,
     pub(crate) digest: &'static str,
 }
@@ -224,7 +221,7 @@ impl PackageSet {
         let partial = directory.with_extension("partial");
         filesystem::empty_directory(&partial)?;
         for package in self.packages {
-            let archive = partial.join(package.file.replace('/', "-"));
+            let archive = partial.join(package.file);
             download(package, &archive, stage)?;
             unpack(&archive, &partial, stage)?;
             fs::remove_file(&archive)?;
@@ -235,13 +232,8 @@ impl PackageSet {
     }
 }
 
-fn is_debian(archive: &Path) -> bool {
-    archive.extension().is_some_and(|ending| ending == "deb")
-}
-
 fn download(package: &Package, to: &Path, stage: &Stage) -> Result<()> {
-    let source = if is_debian(to) { DEBIAN_POOL } else { CHANNEL };
-    let address = format!("{source}/{}", package.file);
+    let address = format!("{CHANNEL}/{}", package.file);
     stage.note(&format!("downloading {address}"));
     let mut curl = Command::new("curl");
     curl.args(["--fail", "--location", "--silent", "--show-error"])
@@ -270,13 +262,7 @@ fn verify(package: &Package, file: &Path) -> Result<()> {
 fn unpack(archive: &Path, into: &Path, stage: &Stage) -> Result<()> {
     let mut tar = Command::new("tar");
     tar.arg("-x").arg("-C").arg(into);
-    if is_debian(archive) {
-        process::run(
-            Command::new("dpkg-deb").arg("-x").arg(archive).arg(into),
-            stage,
-        )?;
-        fs::rename(into.join("usr/bin"), into.join("bin"))?;
-    } else if archive.extension().is_some_and(|ending| ending == "conda") {
+    if archive.extension().is_some_and(|ending| ending == "conda") {
         // The format is a zip file with one archive of files and one of descriptions.
         let files = into.join("files.tar.zst");
         let mut unzip = Command::new("unzip");

@@ -1,7 +1,7 @@
-//! Releases of Redis and Valkey as programs of this machine, for the tests of the sidecar.
+//! Releases of Redis and Valkey as programs of this machine, for tests without a cluster.
 
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 
@@ -9,7 +9,7 @@ use crate::image::{self, unpacked};
 use crate::prebuilt::{self, Package, PackageSet, VALKEY};
 use crate::stage::Stages;
 
-/// The newest and the oldest supported release of each vendor.
+/// The newest and the oldest supported release of each vendor. Valkey 8 comes from its image.
 const ENDS: &[PackageSet] = &[
     PackageSet {
         name: "redis",
@@ -28,15 +28,17 @@ const ENDS: &[PackageSet] = &[
         }],
     },
     VALKEY,
-    PackageSet {
-        name: "valkey",
-        version: "8.0.1",
-        packages: &[Package {
-            file: "v/valkey/valkey-tools_8.0.1+dfsg1-1~bpo12+1_amd64.deb",
-            digest: "d2c2ea67642fa9571a07138b80ae52ebe566311c952aef25a39c1d5050697853",
-        }],
-    },
 ];
+
+/// The release from which a test rolls a ring to the newest Redis.
+const OLDER: PackageSet = PackageSet {
+    name: "redis",
+    version: "7.2.11",
+    packages: &[Package {
+        file: "redis-server-7.2.11-h26f9b46_0.conda",
+        digest: "b3c7deed195bd314ae452ba917863039351946188284667556ecdd102e2cf704",
+    }],
+};
 
 /// The releases between them that have a package.
 const BETWEEN: &[PackageSet] = &[
@@ -48,14 +50,7 @@ const BETWEEN: &[PackageSet] = &[
             digest: "249629ac67a149179cb30bfa98802a61c2b8d6ed46e467c040bcc83f36401f60",
         }],
     },
-    PackageSet {
-        name: "redis",
-        version: "7.2.11",
-        packages: &[Package {
-            file: "redis-server-7.2.11-h26f9b46_0.conda",
-            digest: "b3c7deed195bd314ae452ba917863039351946188284667556ecdd102e2cf704",
-        }],
-    },
+    OLDER,
     PackageSet {
         name: "redis",
         version: "7.4.7",
@@ -82,32 +77,40 @@ const BETWEEN: &[PackageSet] = &[
     },
 ];
 
-/// The servers, each with a `redis-cli` beside it. They run with the libraries of the Redis image,
-/// so nothing is installed. Other kinds of machines get the stores of the images.
-pub fn servers(all: bool, stages: &mut Stages) -> Result<Vec<PathBuf>> {
+/// The servers for tests, each with a `redis-cli` beside it.
+#[derive(Clone, Default)]
+pub struct StoreServers {
+    /// The servers with which tests are repeated.
+    pub each: Vec<PathBuf>,
+    /// Redis 7.2, for the test of a roll between releases.
+    pub older: Option<PathBuf>,
+}
+
+/// Fetches the servers. Machines that cannot run conda-forge's programs get the stores of the images.
+pub fn servers(all: bool, stages: &mut Stages) -> Result<StoreServers> {
     let of_images = image::stores(stages)?;
-    let Some(redis) = of_images.first().filter(|_| prebuilt::run_here()) else {
-        return Ok(of_images);
-    };
-    let root = redis.parent().context("an image has a directory")?;
-    let mut servers = Vec::new();
-    for release in ENDS.iter().chain(if all { BETWEEN } else { &[] }) {
-        let (programs, name) = (release.ensure(stages)?, release.name);
-        let binary = programs.join(format!("{name}-server"));
-        if !binary.exists() {
-            // Debian ships one binary; its file name selects the program.
-            fs::hard_link(programs.join(format!("{name}-check-rdb")), &binary)?;
+    let mut servers = StoreServers::default();
+    if let Some(redis) = of_images.first().filter(|_| prebuilt::run_here()) {
+        let root = redis.parent().context("an image has a directory")?;
+        for release in ENDS.iter().chain(if all { BETWEEN } else { &[] }) {
+            servers.each.push(server(release, root, stages)?);
         }
-        let directory = root.join(format!("{name}-{}", release.version));
-        fs::create_dir_all(&directory)?;
-        let server = directory.join(format!("{name}-server"));
-        unpacked::wrap(&binary, root, &server)?;
-        unpacked::wrap(
-            &programs.join(format!("{name}-cli")),
-            root,
-            &directory.join(unpacked::CLIENT),
-        )?;
-        servers.push(server);
+        servers.older = Some(server(&OLDER, root, stages)?);
+    } else {
+        servers.each = of_images;
     }
+    servers.each.extend(image::default_store(stages)?);
     Ok(servers)
+}
+
+/// The server of a release. It runs with the libraries of the image in `root`, so nothing is installed.
+fn server(release: &PackageSet, root: &Path, stages: &mut Stages) -> Result<PathBuf> {
+    let (programs, name) = (release.ensure(stages)?, release.name);
+    let directory = root.join(format!("{name}-{}", release.version));
+    fs::create_dir_all(&directory)?;
+    let server = directory.join(format!("{name}-server"));
+    unpacked::wrap(&programs.join(format!("{name}-server")), root, &server)?;
+    let client = directory.join(unpacked::CLIENT);
+    unpacked::wrap(&programs.join(format!("{name}-cli")), root, &client)?;
+    Ok(server)
 }

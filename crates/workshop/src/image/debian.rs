@@ -5,7 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 
 use super::elf;
 use super::tree::Tree;
@@ -14,6 +14,9 @@ use crate::{filesystem, process, tools, workspace};
 
 /// How deep a chain of library packages may be before we call it a mistake.
 const MAX_DEPTH: usize = 12;
+
+/// The keys with which Debian signs its package lists.
+const KEYRING: &str = "/usr/share/keyrings/debian-archive-keyring.gpg";
 
 /// The first needed tool that this machine lacks.
 pub fn missing() -> Option<&'static str> {
@@ -33,6 +36,34 @@ impl DebianPackages {
     /// Downloads and unpacks `packages` below `scratch`, which is emptied first.
     pub fn new(packages: &[&str], scratch: &Path, stage: &Stage) -> Result<Self> {
         filesystem::empty_directory(scratch)?;
+        Self::fetch(&Apt::default(), packages, scratch, stage)
+    }
+
+    /// Like [`new`](Self::new), from a stable release of Debian that this machine need not run.
+    /// No file is pinned, because each point release removes the files that it replaces.
+    pub fn of_release(
+        release: &str,
+        packages: &[&str],
+        scratch: &Path,
+        stage: &Stage,
+    ) -> Result<Self> {
+        ensure!(
+            Path::new(KEYRING).is_file(),
+            "Debian's packages cannot be verified: install the package debian-archive-keyring"
+        );
+        filesystem::empty_directory(scratch)?;
+        let entry = format!(
+            "deb [signed-by={KEYRING} target=Packages] http://deb.debian.org/debian {release} main\n"
+        );
+        Self::fetch(
+            &Apt::with_source(&entry, scratch, stage)?,
+            packages,
+            scratch,
+            stage,
+        )
+    }
+
+    fn fetch(apt: &Apt, packages: &[&str], scratch: &Path, stage: &Stage) -> Result<Self> {
         let mut unpacked = Self {
             directory: scratch.to_owned(),
             versions: BTreeMap::new(),
@@ -45,7 +76,7 @@ impl DebianPackages {
                 return Ok(unpacked);
             }
             let mut next = BTreeSet::new();
-            for (package, file) in download(&wanted, stage)? {
+            for (package, file) in download(apt, &wanted, stage)? {
                 next.extend(unpacked.unpack(&package, &file)?);
             }
             wanted = next;
@@ -71,9 +102,14 @@ impl DebianPackages {
         self.versions.get(package).map(String::as_str)
     }
 
+    /// The path of an unpacked program.
+    pub fn program(&self, name: &str) -> PathBuf {
+        self.directory.join("usr/bin").join(name)
+    }
+
     /// Adds the unpacked program `usr/bin/{name}` and the libraries it links to `tree`.
     pub fn add_program(&self, tree: &mut Tree, name: &str) -> Result<()> {
-        let binary = self.directory.join("usr/bin").join(name);
+        let binary = self.program(name);
         tree.add_copy(&format!("usr/local/bin/{name}"), &binary)?;
         self.add_libraries(tree, &binary)
     }
@@ -121,7 +157,7 @@ impl DebianPackages {
 }
 
 /// Unpacks the source of the newest `package`, with Debian's patches, below `scratch`, which is
-/// emptied first. apt gets its own lists there, so the machine's configuration stays as it is.
+/// emptied first.
 pub fn source(package: &str, scratch: &Path, stage: &Stage) -> Result<()> {
     let unpacker = tools::need("dpkg-source", "dpkg-dev", "unpacks source packages");
     tools::ensure(&[unpacker], stage)?;
@@ -134,22 +170,46 @@ pub fn source(package: &str, scratch: &Path, stage: &Stage) -> Result<()> {
     }
     let entry = entry.with_context(|| format!("no repository of this machine has {package}"))?;
     filesystem::remove_directory(scratch)?;
-    let own = scratch.join("apt");
-    fs::create_dir_all(own.join("lists/partial"))?;
-    fs::create_dir_all(own.join("parts"))?;
-    fs::write(own.join("sources.list"), entry)?;
-    let options = [
-        ("Dir::Etc::SourceList", "sources.list"),
-        ("Dir::Etc::SourceParts", "parts"),
-        ("Dir::State::Lists", "lists"),
-        ("Dir::Cache", ""),
-    ]
-    .map(|(name, path)| format!("--option={name}={}", own.join(path).display()));
-    for action in [&["update"][..], &["source", package]] {
-        let mut apt = Command::new("apt-get");
-        process::run(apt.current_dir(scratch).args(&options).args(action), stage)?;
+    let mut apt = Apt::with_source(&entry, scratch, stage)?.command();
+    process::run(apt.current_dir(scratch).args(["source", package]), stage).map(drop)
+}
+
+/// `apt-get`, by default with this machine's sources.
+#[derive(Default)]
+struct Apt {
+    options: Vec<String>,
+}
+
+impl Apt {
+    /// Reads the lists of one source into `scratch`, so the machine's configuration stays as it is.
+    fn with_source(entry: &str, scratch: &Path, stage: &Stage) -> Result<Self> {
+        let own = scratch.join("apt");
+        fs::create_dir_all(own.join("lists/partial"))?;
+        fs::create_dir_all(own.join("parts"))?;
+        fs::write(own.join("sources.list"), entry)?;
+        // Otherwise apt would prefer an installed package that is newer than the source's.
+        fs::write(own.join("status"), "")?;
+        let options = [
+            ("Dir::Etc::SourceList", "sources.list"),
+            ("Dir::Etc::SourceParts", "parts"),
+            ("Dir::State::Lists", "lists"),
+            ("Dir::State::status", "status"),
+            ("Dir::Cache", ""),
+            ("Dir::Cache::pkgcache", "packages.bin"),
+        ]
+        .map(|(name, path)| format!("--option={name}={}", own.join(path).display()));
+        let apt = Self {
+            options: options.into(),
+        };
+        process::run(apt.command().arg("update"), stage)?;
+        Ok(apt)
     }
-    Ok(())
+
+    fn command(&self) -> Command {
+        let mut command = Command::new("apt-get");
+        command.args(&self.options);
+        command
+    }
 }
 
 /// The `deb-src` line for the first line like `redis | 5:7.0 | http://… bookworm/main amd64 Packages`.
@@ -166,12 +226,16 @@ fn source_entry(listing: &str) -> Option<String> {
 }
 
 /// Downloads `packages` into the cache and gives the file of each.
-fn download(packages: &BTreeSet<String>, stage: &Stage) -> Result<Vec<(String, PathBuf)>> {
+fn download(
+    apt: &Apt,
+    packages: &BTreeSet<String>,
+    stage: &Stage,
+) -> Result<Vec<(String, PathBuf)>> {
     let cache = workspace::cache().join("packages");
     fs::create_dir_all(&cache)?;
     let locate = || {
         process::read(
-            Command::new("apt-get")
+            apt.command()
                 .args(["--print-uris", "download"])
                 .args(packages),
         )
@@ -180,7 +244,7 @@ fn download(packages: &BTreeSet<String>, stage: &Stage) -> Result<Vec<(String, P
         listing
     } else {
         stage.note("the package lists are missing or old: apt-get update");
-        process::run(Command::new("apt-get").arg("update"), stage)?;
+        process::run(apt.command().arg("update"), stage)?;
         locate()?
     };
     let files = archives(&listing);
@@ -192,7 +256,7 @@ fn download(packages: &BTreeSet<String>, stage: &Stage) -> Result<Vec<(String, P
     if !absent.is_empty() {
         stage.note(&format!("downloading {} packages", absent.len()));
         process::run(
-            Command::new("apt-get")
+            apt.command()
                 .current_dir(&cache)
                 .args(["--quiet", "download"])
                 .args(absent),

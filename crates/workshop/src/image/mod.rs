@@ -51,6 +51,8 @@ pub enum Name {
     Redis,
     /// Valkey from conda-forge's package.
     Valkey,
+    /// Valkey 8, the default store, from the packages of Debian 13.
+    Valkey8,
     /// The S3 server `SeaweedFS` from conda-forge's package.
     Seaweedfs,
 }
@@ -129,9 +131,10 @@ pub fn build(arguments: &Arguments, stages: &mut Stages) -> Result<()> {
             Ok(())
         })?;
     }
-    let stores: [(Name, &str, bool, Build); 3] = [
+    let stores: [(Name, &str, bool, Build); 4] = [
         (Name::Redis, "image redis", false, redis::build),
         (Name::Valkey, "image valkey", true, valkey::build),
+        (Name::Valkey8, "image valkey8", false, valkey::build_8),
         (Name::Seaweedfs, "image seaweedfs", true, seaweedfs::build),
     ];
     for (name, stage, is_prebuilt, build) in stores {
@@ -177,16 +180,28 @@ pub fn stores(stages: &mut Stages) -> Result<Vec<PathBuf>> {
         ..Arguments::default()
     };
     build(&arguments, stages)?;
-    let mut programs = Vec::new();
-    for (name, server) in [("redis", "redis-server"), ("valkey", "valkey-server")] {
-        if let Some(record) = record(name) {
-            let digest = record.digest.replace(':', "-");
-            let directory = directory().join("unpacked").join(digest);
-            let program = unpacked::program(&archive(name), server, &directory);
-            programs.push(program.with_context(|| format!("unpacking the image {name}"))?);
-        }
-    }
-    Ok(programs)
+    let all = [("redis", "redis-server"), ("valkey", "valkey-server")];
+    all.into_iter()
+        .filter_map(|(name, server)| unpack(name, server))
+        .collect()
+}
+
+/// Unpacks the image of the default store, if this machine can build it.
+pub(crate) fn default_store(stages: &mut Stages) -> Result<Option<PathBuf>> {
+    let arguments = Arguments {
+        names: vec![Name::Valkey8],
+        ..Arguments::default()
+    };
+    build(&arguments, stages)?;
+    unpack("valkey8", "valkey-server").transpose()
+}
+
+/// The server of the image `name` as a program of this machine, once the image was built.
+fn unpack(name: &str, server: &str) -> Option<Result<PathBuf>> {
+    let digest = record(name)?.digest.replace(':', "-");
+    let directory = directory().join("unpacked").join(digest);
+    let program = unpacked::program(&archive(name), server, &directory);
+    Some(program.with_context(|| format!("unpacking the image {name}")))
 }
 
 /// The name by which tests use the image `name`, once it was built.

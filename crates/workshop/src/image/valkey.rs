@@ -1,20 +1,24 @@
-//! A Valkey image: Debian 12 has no package of it, conda-forge has its programs.
+//! The images of Valkey 9, from conda-forge, and of Valkey 8, which only Debian 13 has.
+//!
+//! They also have the vendor's names, so that manifests run unchanged without a registry.
 
-use anyhow::Result;
+use std::path::PathBuf;
 
+use anyhow::{Context, Result};
+
+use super::debian::DebianPackages;
+use super::oci::ImageSpec;
 use super::tree::LayerEntry;
-use super::{redis, store, unchanged};
+use super::{directory, redis, store, unchanged};
 use crate::prebuilt::VALKEY;
 use crate::stage::Stage;
 
 /// Raise it when the recipe changes: kept archives are then packed again.
-const RECIPE: u32 = 3;
+const RECIPE: u32 = 4;
 
-/// Names under which manifests ask for Valkey. On a cluster that reaches no registry this image
-/// has these names too, so that the examples run there as they are.
-const UPSTREAM_NAMES: [&str; 2] = ["docker.io/valkey/valkey:9", "docker.io/valkey/valkey:8"];
+const DEBIAN_13: &str = "trixie";
 
-/// Packs Valkey's programs with Debian's libraries.
+/// Packs the newest Valkey with Debian's libraries.
 pub fn build(stage: &Stage, fresh: bool) -> Result<()> {
     let version = VALKEY.version();
     let inputs = redis::inputs(version, RECIPE);
@@ -22,22 +26,75 @@ pub fn build(stage: &Stage, fresh: bool) -> Result<()> {
         return Ok(());
     }
     let programs = VALKEY.fetch(stage)?;
-    let debian = redis::programs(stage)?;
+    let mut spec = spec(version, &redis::programs(stage)?, |name| {
+        programs.join(name)
+    })?;
+    spec.references.push("localhost/valkey:dev".to_owned());
+    store("valkey", &spec, inputs, stage).map(drop)
+}
+
+/// Packs Valkey 8, the default store of a ring.
+pub fn build_8(stage: &Stage, fresh: bool) -> Result<()> {
+    let inputs = redis::inputs(DEBIAN_13, RECIPE);
+    if !fresh && unchanged("valkey8", &inputs).is_some() {
+        return Ok(());
+    }
+    // OpenSSL links zlib, and the name of that package does not mark it as a library.
+    let packages = ["valkey-tools", "zlib1g"];
+    let debian =
+        DebianPackages::of_release(DEBIAN_13, &packages, &directory().join(DEBIAN_13), stage)?;
+    let version = debian
+        .version("valkey-tools")
+        .context("the package valkey-tools was not unpacked")?;
+    // Server and checker are one binary. Its file name selects the program.
+    let spec = spec(version, &debian, |name| {
+        debian.program(&name.replace("server", "check-rdb"))
+    })?;
+    store("valkey8", &spec, inputs, stage).map(drop)
+}
+
+fn spec(
+    version: &str,
+    libraries: &DebianPackages,
+    locate: impl Fn(&str) -> PathBuf,
+) -> Result<ImageSpec> {
     let mut tree = redis::base("valkey");
     for name in ["server", "cli", "benchmark"] {
-        let program = programs.join(format!("valkey-{name}"));
-        tree.add_copy(&format!("usr/local/bin/valkey-{name}"), &program)?;
-        debian.add_libraries(&mut tree, &program)?;
-        // The official image has these names as well; pods start whichever they know.
         let target = format!("valkey-{name}");
+        let program = locate(&target);
+        tree.add_copy(&format!("usr/local/bin/{target}"), &program)?;
+        libraries.add_libraries(&mut tree, &program)?;
+        // The official image has these names as well; pods start whichever they know.
         let link = format!("usr/local/bin/redis-{name}");
         tree.add(&link, LayerEntry::Link { target });
     }
-    let mut references = vec![
-        format!("localhost/valkey:{}", redis::major(version)),
-        "localhost/valkey:dev".to_owned(),
-    ];
-    references.extend(UPSTREAM_NAMES.map(str::to_owned));
-    let spec = redis::spec(references, tree, "valkey-server", version);
-    store("valkey", &spec, inputs, stage).map(drop)
+    Ok(redis::spec(
+        references(version),
+        tree,
+        "valkey-server",
+        version,
+    ))
+}
+
+fn references(version: &str) -> Vec<String> {
+    let major = redis::major(version);
+    let minor = version.split('.').nth(1).unwrap_or("0");
+    vec![
+        format!("localhost/valkey:{major}"),
+        format!("docker.io/valkey/valkey:{major}"),
+        format!("docker.io/valkey/valkey:{major}.{minor}"),
+    ]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_image_has_only_the_tags_of_its_own_release() {
+        for (version, tags) in [("8.1.1+dfsg1-3", ["8", "8.1"]), ("9.1.0", ["9", "9.1"])] {
+            let names = tags.map(|tag| format!("docker.io/valkey/valkey:{tag}"));
+            assert_eq!(references(version)[1..], names);
+        }
+    }
 }

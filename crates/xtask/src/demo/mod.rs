@@ -71,7 +71,7 @@ fn show(arguments: &Arguments, stages: &mut Stages) -> Result<(RunningCluster, R
     );
     if arguments.image.is_none() {
         let images = image::Arguments {
-            names: vec![Name::Ours, Name::Valkey],
+            names: vec![Name::Ours, Name::Valkey8],
             quick: true,
             ..image::Arguments::default()
         };
@@ -79,7 +79,7 @@ fn show(arguments: &Arguments, stages: &mut Stages) -> Result<(RunningCluster, R
     }
     let cluster = cluster::ensure_up(&arguments.cluster, stages)?;
     if arguments.image.is_none() {
-        let archives = ["dynomite-operator", "valkey"].map(image::archive);
+        let archives = ["dynomite-operator", "valkey8"].map(image::archive);
         cluster::load(&cluster, &archives, stages)?;
     }
     let ring = on(&cluster, arguments.image.as_deref(), arguments.keys, stages)?;

@@ -24,6 +24,7 @@ use std::sync::Mutex;
 use std::thread;
 
 use anyhow::{Result, ensure};
+use workshop::stores::StoreServers;
 
 use crate::cluster::{self, KubernetesRelease};
 use crate::stage::{Stage, Stages, say};
@@ -186,7 +187,7 @@ struct Run<'a> {
     tally: Tally,
     failures: Vec<String>,
     /// Programs of real stores, for tests that start some.
-    stores: Vec<PathBuf>,
+    stores: StoreServers,
     /// The rights that the operator has used on this run's clusters.
     rights: rights::Rights,
 }
@@ -207,7 +208,7 @@ impl<'a> Run<'a> {
             stages: Stages::new(),
             tally: Tally::default(),
             failures: Vec::new(),
-            stores: Vec::new(),
+            stores: StoreServers::default(),
             rights: rights::Rights::new(),
         }
     }

@@ -74,8 +74,9 @@ impl Run<'_> {
 
     fn unit(&mut self, programs: &[Program], urgency: Urgency) {
         let long = self.arguments.long;
-        let further_stores: Vec<PathBuf> = self.stores.iter().skip(1).cloned().collect();
-        let stores = std::env::join_paths(&self.stores).unwrap_or_default();
+        let further_stores: Vec<PathBuf> = self.stores.each.iter().skip(1).cloned().collect();
+        let stores = std::env::join_paths(&self.stores.each).unwrap_or_default();
+        let older_store = self.stores.older.clone();
         let checker = checker::ensure(&mut self.stages);
         let checker = self.note("checker", checker);
         self.counted("unit tests", |tally, stage| {
@@ -88,6 +89,9 @@ impl Run<'_> {
                         lengthen(command, long);
                         if let Some(checker) = &checker {
                             command.env(CHECKER_VARIABLE, checker);
+                        }
+                        if let Some(store) = &older_store {
+                            command.env("DYNOMITE_OLDER_STORE", store);
                         }
                         if !stores.is_empty() {
                             command.env("DYNOMITE_STORES", &stores);
