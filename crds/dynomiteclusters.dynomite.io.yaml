@@ -1,6 +1,8 @@
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
+  labels:
+    servicebinding.io/provisioned-service: 'true'
   name: dynomiteclusters.dynomite.io
 spec:
   group: dynomite.io
@@ -2979,6 +2981,15 @@ spec:
                         x-kubernetes-validations:
                         - message: give the issuer's kind and group as its manifest has them, such as ClusterIssuer and cert-manager.io, without a version
                           rule: self.matches(r'^[-A-Za-z0-9.]+$')
+                      keyType:
+                        description: The algorithm and size of an issued certificate's key. The default is `ECDSA256`.
+                        enum:
+                        - ECDSA256
+                        - ECDSA384
+                        - RSA2048
+                        - RSA3072
+                        - RSA4096
+                        type: string
                       kind:
                         default: Issuer
                         description: '`Issuer`, `ClusterIssuer`, or the kind of an external issuer.'

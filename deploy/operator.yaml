@@ -134,6 +134,21 @@ rules:
     resources: [dynomiteclusters, dynomitebackups, dynomiterestores]
     verbs: [create, update, patch, delete, deletecollection]
 ---
+# Lets a controller of ServiceBindings find the Secret of a ring.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: dynomite-operator-bind
+  labels:
+    app.kubernetes.io/name: dynomite-operator
+    app.kubernetes.io/instance: dynomite-operator
+    app.kubernetes.io/version: "0.1.0"
+    servicebinding.io/controller: "true"
+rules:
+  - apiGroups: [dynomite.io]
+    resources: [dynomiteclusters]
+    verbs: [get, list, watch]
+---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
 metadata:

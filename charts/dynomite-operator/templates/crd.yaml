@@ -6,6 +6,7 @@
 {{- if $.Values.crds.keep }}
 {{- $metadata = printf "\nmetadata:\n  annotations:\n    helm.sh/resource-policy: keep\n    argocd.argoproj.io/sync-options: Prune=false,Delete=false\n    kustomize.toolkit.fluxcd.io/prune: disabled\n  labels:\n%s\n" (include "dynomite-operator.labels" $ | indent 4) }}
 {{- end }}
-{{ $.Files.Get $path | replace "\nmetadata:\n" $metadata }}
+{{- /* The labels of the file continue the list of the chart's labels. */}}
+{{ $.Files.Get $path | replace "\nmetadata:\n  labels:\n" "\nmetadata:\n" | replace "\nmetadata:\n" $metadata }}
 {{- end }}
 {{- end }}

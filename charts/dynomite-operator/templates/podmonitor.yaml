@@ -18,5 +18,7 @@ spec:
   podMetricsEndpoints:
     - port: http
       path: /metrics
+      # The label `namespace` must stay that of the ring, not become that of the operator.
+      honorLabels: true
       interval: {{ .Values.metrics.podMonitor.interval }}
 {{- end }}

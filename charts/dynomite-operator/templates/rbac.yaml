@@ -92,6 +92,19 @@ rules:
   - apiGroups: [dynomite.io]
     resources: [dynomiteclusters, dynomitebackups, dynomiterestores]
     verbs: [create, update, patch, delete, deletecollection]
+---
+# Lets a controller of ServiceBindings find the Secret of a ring.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: {{ $fullname }}-bind
+  labels:
+    {{- include "dynomite-operator.labels" . | nindent 4 }}
+    servicebinding.io/controller: "true"
+rules:
+  - apiGroups: [dynomite.io]
+    resources: [dynomiteclusters]
+    verbs: [get, list, watch]
 {{- end }}
 {{- end }}
 ---

@@ -21,5 +21,7 @@ spec:
   endpoints:
     - port: http
       path: /metrics
+      # The label `namespace` must stay that of the ring, not become that of the operator.
+      honorLabels: true
       interval: {{ .Values.metrics.serviceMonitor.interval }}
 {{- end }}

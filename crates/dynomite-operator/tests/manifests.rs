@@ -150,3 +150,33 @@ fn resources_are_validated_without_a_webhook() {
         }
     }
 }
+
+#[test]
+fn a_controller_of_service_bindings_may_read_rings() {
+    let role: ClusterRole = object("ClusterRole", "dynomite-operator-bind");
+    assert_eq!(
+        role.metadata.labels.expect("labels")["servicebinding.io/controller"],
+        "true"
+    );
+    let right = |verb: &str| ("dynomite.io".into(), "dynomiteclusters".into(), verb.into());
+    assert_eq!(
+        granted(role.rules),
+        ["get", "list", "watch"].map(right).into()
+    );
+}
+
+#[test]
+fn every_example_names_a_minor_version_of_the_store() {
+    let folder = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../deploy/examples");
+    for file in std::fs::read_dir(folder).expect("a folder") {
+        let path = file.expect("a file").path();
+        let text = std::fs::read_to_string(&path).expect("text");
+        for document in serde_yaml::Deserializer::from_str(&text) {
+            let object = Value::deserialize(document).expect("YAML");
+            if object["kind"] == "DynomiteCluster" {
+                let image = &object["spec"]["store"]["image"];
+                assert_eq!(image, "docker.io/valkey/valkey:8.1", "{}", path.display());
+            }
+        }
+    }
+}

@@ -130,6 +130,7 @@ pub enum PeerTlsMode {
 
 /// An issuer of cert-manager.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
 pub struct IssuerRef {
     /// Its name.
     #[schemars(length(min = 1, max = 253))]
@@ -142,6 +143,25 @@ pub struct IssuerRef {
     #[serde(default = "default_issuer_group")]
     #[schemars(length(min = 1, max = 253))]
     pub group: String,
+    /// The key that the issuer demands, such as `RSA2048` for the default role of Vault.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub key_type: Option<IssuerKeyType>,
+}
+
+/// The algorithm and size of an issued certificate's key. The default is `ECDSA256`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "UPPERCASE")]
+pub enum IssuerKeyType {
+    /// ECDSA on the curve P-256.
+    Ecdsa256,
+    /// ECDSA on the curve P-384.
+    Ecdsa384,
+    /// RSA with 2048 bits.
+    Rsa2048,
+    /// RSA with 3072 bits.
+    Rsa3072,
+    /// RSA with 4096 bits.
+    Rsa4096,
 }
 
 /// Certificates of clients. A client is the user that its certificate's common name names.

@@ -28,6 +28,11 @@ pub fn definitions() -> Vec<CustomResourceDefinition> {
 
 fn finished(mut definition: CustomResourceDefinition) -> CustomResourceDefinition {
     let is_cluster = definition.spec.names.kind == "DynomiteCluster";
+    if is_cluster {
+        // Tools for service bindings find the resources with `status.binding` by this label.
+        let label = "servicebinding.io/provisioned-service".to_owned();
+        definition.metadata.labels = Some([(label, "true".to_owned())].into());
+    }
     visit_fields(&mut definition, |schema, path| {
         simplify(schema, path);
         if path.starts_with(".spec.") {

@@ -29,8 +29,8 @@ mod volume;
 
 pub use access::{
     AccessSpec, AccessStatus, BindingStatus, ClientCertificatesSpec, ClientTlsMode,
-    DEFAULT_OVERLAP_SECONDS, IssuerRef, NetflixSpec, NetworkPolicySettings, PeerTlsMode,
-    ServiceMesh, TlsSpec, UsersSource,
+    DEFAULT_OVERLAP_SECONDS, IssuerKeyType, IssuerRef, NetflixSpec, NetworkPolicySettings,
+    PeerTlsMode, ServiceMesh, TlsSpec, UsersSource,
 };
 pub use backup::{
     BackupDeletionPolicy, BackupPhase, BackupTokenPhase, BackupTokenStatus, BackupVerification,

@@ -24,6 +24,7 @@ pub(super) fn entries(cluster: &Cluster, binding: &Binding) -> BTreeMap<String, 
         format!("{DEFAULT_USER}:{}@", percent_encoded(password))
     });
     let authorities = binding.authorities.as_ref().map(|all| all.concat());
+    let authorities = authorities.filter(|pem| !pem.is_empty());
     let entries = [
         ("type", Some("redis".to_owned())),
         ("provider", Some("dynomite".to_owned())),
@@ -36,7 +37,8 @@ pub(super) fn entries(cluster: &Cluster, binding: &Binding) -> BTreeMap<String, 
         ("ssl", Some(has_tls.to_string())),
         ("username", password.map(|_| DEFAULT_USER.to_owned())),
         ("password", password.map(str::to_owned)),
-        ("ca.crt", authorities.filter(|pem| !pem.is_empty())),
+        ("certificates", authorities.clone()),
+        ("ca.crt", authorities),
     ];
     let present = |(key, value): (&str, Option<String>)| Some((key.to_owned(), value?.into()));
     entries.into_iter().filter_map(present).collect()

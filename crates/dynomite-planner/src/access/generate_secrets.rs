@@ -1,14 +1,13 @@
 //! The password and the certificate of a ring, if its spec names no Secret for them.
 
 use std::collections::BTreeSet;
-use std::net::IpAddr;
 
 use dynomite_api::contract::Hidden;
 use dynomite_api::crd::{IssuerRef, TlsSpec};
 use dynomite_snapshot::future_times::is_ahead;
-use serde_json::json;
 
 use super::certificate_host_names::host_names;
+use super::certificate_request;
 use super::source_objects::{AccessSources, Content, SourceName, SourceObject, write};
 use crate::observed::SecretFacts;
 use crate::owners_and_name_conflicts::{is_of_predecessor, name_taken};
@@ -120,17 +119,7 @@ fn ask_cert_manager(
         write(cluster, step, (&name, seen), Content::Nothing, why);
         return None;
     };
-    let (addresses, names): (Vec<_>, Vec<_>) = host_names(cluster, tls)
-        .into_iter()
-        .partition(|name| name.parse::<IpAddr>().is_ok());
-    let spec = json!({
-        "secretName": cluster.issued_secret(),
-        "issuerRef": issuer,
-        "dnsNames": names,
-        "ipAddresses": addresses,
-        "usages": ["digital signature", "server auth"],
-        "privateKey": {"algorithm": "ECDSA", "size": 256, "rotationPolicy": "Always"},
-    });
+    let spec = certificate_request::spec(cluster, tls, issuer);
     let why = "the spec names an issuer";
     match seen {
         Ok(Some(seen)) if !seen.is_ours(cluster) => {

@@ -15,6 +15,7 @@
 mod access_not_enforced;
 mod app_secret;
 mod certificate_host_names;
+mod certificate_request;
 pub(crate) mod closed_condition;
 mod generate_secrets;
 mod network_policy;

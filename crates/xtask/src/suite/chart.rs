@@ -13,6 +13,17 @@ const CASES: &str = "ci";
 /// The longest name that every kind of object may have; helm does not look.
 const NAME_MAX: usize = 63;
 
+/// A line that marks an object, and a text that another platform needs in that object.
+const PLATFORMS: [(&str, &str); 4] = [
+    ("kind: ServiceMonitor", "honorLabels: true"),
+    ("kind: PodMonitor", "honorLabels: true"),
+    ("kind: NetworkPolicy", "port: 5353"),
+    (
+        "  name: dynomiteclusters.dynomite.io",
+        "servicebinding.io/provisioned-service",
+    ),
+];
+
 pub(crate) fn all() -> Vec<PathBuf> {
     let Ok(entries) = std::fs::read_dir(workspace::root().join("charts")) else {
         return Vec::new();
@@ -52,12 +63,32 @@ pub(crate) fn check(helm: &Path, charts: &[PathBuf], stage: &Stage) -> Result<()
             let names = rendered.split("---\n").filter_map(crds::name);
             let long: Vec<&str> = names.filter(|name| name.len() > NAME_MAX).collect();
             ensure!(long.is_empty(), "names too long with {values:?}: {long:?}");
+            for document in rendered.split("---\n") {
+                check_platforms(document).with_context(|| format!("with {values:?}"))?;
+            }
         }
     }
     let present = std::fs::read_to_string(manifests::path()).unwrap_or_default();
     ensure!(
         present == manifests::generate(helm)?,
         "deploy/operator.yaml is not up to date: run `cargo xtask manifests`"
+    );
+    Ok(())
+}
+
+fn check_platforms(document: &str) -> Result<()> {
+    let count = |wanted: &str| document.lines().filter(|line| *line == wanted).count();
+    for (mark, text) in PLATFORMS {
+        ensure!(
+            count(mark) == 0 || document.contains(text),
+            "the object with `{mark}` lacks `{text}`"
+        );
+    }
+    // Helm does not notice a repeated key, and the second list would replace the first.
+    ensure!(
+        count("  labels:") <= 1,
+        "{:?} has two lists of labels",
+        crds::name(document)
     );
     Ok(())
 }

@@ -149,7 +149,7 @@ spec:
   tls:
     clients: required
     peers: required
-    issuerRef: {name: blue, kind: ClusterIssuer, group: blue.example.com}
+    issuerRef: {name: blue, kind: ClusterIssuer, group: blue.example.com, keyType: RSA2048}
     hostNames: [blue.example.com, 192.0.2.1]
     clientCertificates: {caSecret: blue-clients, required: true}
     peerCaSecrets: [blue-peers]

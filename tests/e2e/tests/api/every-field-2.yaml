@@ -149,7 +149,7 @@ spec:
   tls:
     clients: optional
     peers: optional
-    issuerRef: {name: green, kind: Issuer, group: green.example.com}
+    issuerRef: {name: green, kind: Issuer, group: green.example.com, keyType: ECDSA384}
     hostNames: [green.example.com]
     clientCertificates: {caSecret: green-clients, required: false}
     peerCaSecrets: [green-peers]
