@@ -166,7 +166,7 @@ pub struct Memory {
     pub strangers: BTreeMap<(ObjectKind, String), (Instant, Object)>,
     /// The volumes that were read, and when.
     pub volumes: BTreeMap<String, (Instant, Seen<VolumeFacts>)>,
-    /// The newest warning of each `StatefulSet` that lacks pods.
+    /// The newest warning of each `StatefulSet`, pod and claim that is stuck.
     pub warnings: Option<(Instant, BTreeMap<String, String>)>,
     pub status_written: Option<Instant>,
     /// In-place resizes that the API server refused, by pod name.

@@ -14,7 +14,7 @@
 //! - One reconcile: [`reconcile`], [`context`], [`reconcile_backoff`], [`reconcile_interval`]
 //! - Watches: [`api_watches`], [`watch_cache`], [`undecodable_objects`], [`cache_compression`]
 //! - Reading: [`observe`], [`node_client`], [`node_poll_backoff`], [`node_taints_and_volumes`],
-//!   [`fetch_remote_descriptions`], [`look_up_name_owners`]
+//!   [`fetch_remote_descriptions`], [`look_up_name_owners`], [`warning_events`]
 //! - Writing: [`apply`], [`apply_objects`], [`delete_objects`], [`evict_resize`]
 //! - The API server's answers: [`dry_run_pod`], [`api_errors`], [`reply_memory`]; the nodes': [`rejected_documents`]
 //! - Certificates: [`sign_certificates`], [`inspect_certificates`], [`certificate_cache`],
@@ -66,6 +66,7 @@ pub mod run_errands;
 pub mod sign_certificates;
 pub mod status_events;
 pub mod undecodable_objects;
+pub mod warning_events;
 pub mod watch_cache;
 pub mod write_certificate_secrets;
 pub mod write_event;

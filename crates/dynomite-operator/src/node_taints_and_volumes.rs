@@ -104,10 +104,14 @@ pub(crate) fn node_facts(node: &Node) -> KubernetesNode {
         let value = node.labels().get(*label)?;
         Some(((*label).to_owned(), value.clone()))
     });
+    let not_ready = || taints().filter(|taint| TAINTS_NOT_READY.contains(&taint.key.as_str()));
     KubernetesNode {
         zone: node.labels().get(LABEL_ZONE).cloned(),
         schedulable: !cordoned && !tainted,
-        not_ready: taints().any(|taint| TAINTS_NOT_READY.contains(&taint.key.as_str())),
+        not_ready: not_ready().next().is_some(),
+        not_ready_since: not_ready()
+            .filter_map(|taint| Some(taint.time_added.as_ref()?.0))
+            .min(),
         out_of_service: taints().any(|taint| taint.key == TAINT_OUT_OF_SERVICE),
         host_labels: hosts.collect(),
     }
@@ -159,5 +163,21 @@ mod tests {
         );
         node.spec.get_or_insert_default().unschedulable = Some(true);
         assert!(!node_facts(&node).schedulable);
+    }
+
+    #[test]
+    fn a_node_is_not_ready_since_its_first_such_taint() {
+        let taint =
+            |key: &str, day| json!({"key": key, "timeAdded": format!("2026-01-0{day}T00:00:00Z")});
+        let taints = [
+            taint("other", 1),
+            taint(TAINTS_NOT_READY[1], 3),
+            taint(TAINTS_NOT_READY[1], 2),
+        ];
+        let node = serde_json::from_value(json!({"spec": {"taints": taints}})).expect("a node");
+        assert_eq!(
+            node_facts(&node).not_ready_since,
+            "2026-01-02T00:00:00Z".parse().ok()
+        );
     }
 }

@@ -7,15 +7,12 @@
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::net::IpAddr;
 use std::sync::Arc;
-use std::time::Duration;
 
 use dynomite_api::annotations::{APP_SCRATCH, LABEL_NAME};
 use dynomite_api::contract::NodeReport;
 use dynomite_planner::{Cluster, Observed, Scratch, Seen, pod_status};
 use futures::{StreamExt, stream};
-use k8s_openapi::api::apps::v1::StatefulSet;
-use k8s_openapi::api::core::v1::{Event, Pod};
-use kube::api::{Api, ListParams};
+use k8s_openapi::api::core::v1::Pod;
 use kube::{Resource, ResourceExt};
 use tokio::time::Instant;
 
@@ -28,15 +25,12 @@ use crate::node_poll_backoff::Answer;
 use crate::node_taints_and_volumes::look_at_volumes;
 use crate::rejected_documents::Refusals;
 use crate::watch_cache::{ClusterKey, Index};
-use crate::{access_secret_cache, certificate_cache};
+use crate::{access_secret_cache, certificate_cache, warning_events};
 
 pub use crate::certificate_cache::node_client;
 
 /// How many nodes of a cluster are asked at once.
 const ASKED_AT_ONCE: usize = 64;
-/// How often the warnings of a `StatefulSet` that lacks pods are read again.
-const WARNINGS: Duration = Duration::from_secs(10);
-const WARNINGS_MAX: Duration = Duration::from_mins(5);
 
 pub async fn observe(ctx: &Context, memory: &mut Memory, cluster: &Cluster) -> Observed {
     let key = ClusterKey::of(cluster);
@@ -68,7 +62,6 @@ pub async fn observe(ctx: &Context, memory: &mut Memory, cluster: &Cluster) -> O
     let asked = Instant::now();
     let (reports, scratch) = ask_nodes(memory, cluster, &pods, scratch, asked).await;
     memory.asking = asked.elapsed();
-    let warnings = warnings(ctx, memory, &key, &stateful_sets, now).await;
     let claims = of(&watches.claims, &key);
     let volumes = look_at_volumes(ctx, memory, &pods, &claims, now).await;
     let backups = of(&watches.backups, &key);
@@ -105,7 +98,7 @@ pub async fn observe(ctx: &Context, memory: &mut Memory, cluster: &Cluster) -> O
         },
         reports,
         volumes,
-        warnings,
+        warnings: BTreeMap::new(),
         documents_refused,
         resizes_refused: memory.resizes_refused.clone(),
         restores,
@@ -117,6 +110,7 @@ pub async fn observe(ctx: &Context, memory: &mut Memory, cluster: &Cluster) -> O
         described: memory.remotes.look(ctx, cluster, now),
         replies,
     };
+    observed.warnings = warning_events::look(ctx, memory, &key.namespace, &observed, now).await;
     add_strangers(ctx, memory, cluster, &mut observed, now).await;
     observed
 }
@@ -230,64 +224,4 @@ fn target(cluster: &Cluster, name: &str, pod: &Pod) -> Option<Target> {
         address,
         host: cluster.host(name),
     })
-}
-
-/// Reads why a `StatefulSet` cannot create pods, which only its Events say.
-async fn warnings(
-    ctx: &Context,
-    memory: &mut Memory,
-    key: &ClusterKey,
-    stateful_sets: &BTreeMap<String, StatefulSet>,
-    now: Instant,
-) -> BTreeMap<String, String> {
-    let lacking: Vec<&String> = stateful_sets
-        .iter()
-        .filter(|(_, set)| lacks_pods(set))
-        .map(|(name, _)| name)
-        .collect();
-    if lacking.is_empty() {
-        memory.warnings = None;
-        return BTreeMap::new();
-    }
-    // The longer the status is unchanged, the longer the pause.
-    let pause = (memory.pace.unchanged_for(now) / 4).clamp(WARNINGS, WARNINGS_MAX);
-    match &memory.warnings {
-        Some((at, held)) if now.duration_since(*at) < pause => return held.clone(),
-        // A new StatefulSet lacks pods for a moment, which is normal.
-        None if memory.pace.unchanged_for(now) < WARNINGS / 2 => return BTreeMap::new(),
-        _ => {}
-    }
-    let api: Api<Event> = ctx.api(&key.namespace);
-    let mut found = BTreeMap::new();
-    for name in lacking {
-        let fields =
-            format!("involvedObject.kind=StatefulSet,involvedObject.name={name},type=Warning");
-        match api
-            .list(&ListParams::default().fields(&fields).limit(50))
-            .await
-        {
-            Ok(events) => {
-                let newest = events
-                    .items
-                    .into_iter()
-                    .max_by_key(|event| event.last_timestamp.as_ref().map(|time| time.0));
-                if let Some(message) = newest.and_then(|event| event.message) {
-                    found.insert(name.clone(), message);
-                }
-            }
-            Err(error) => drop(ctx.failed("observe", &error)),
-        }
-    }
-    memory.warnings = Some((now, found.clone()));
-    found
-}
-
-fn lacks_pods(set: &StatefulSet) -> bool {
-    let wanted = set
-        .spec
-        .as_ref()
-        .and_then(|spec| spec.replicas)
-        .unwrap_or(1);
-    let there = set.status.as_ref().map_or(0, |status| status.replicas);
-    there < wanted
 }

@@ -142,7 +142,7 @@ pub const RULES: &[Rule] = &[
         group: "",
         resources: &["events"],
         verbs: &["list"],
-        why: "why pods of a StatefulSet cannot be created",
+        why: "why pods cannot be created or started, and why claims get no volume",
     },
     Rule {
         place: RuleScope::Served,

@@ -227,13 +227,16 @@ fn node_change(was: &NodeStatus, is: &NodeStatus) -> Option<(EventReason, String
         let words = format!("node {name} is not ready: {}", is.message);
         return Some((EventReason::NodeLost, words));
     }
-    if was.phase == is.phase {
+    let has_found_donor = was.warm_up.is_none() && is.warm_up.is_some();
+    if was.phase == is.phase && !has_found_donor {
         return None;
     }
     match is.phase? {
         NodePhase::WarmingUp => {
-            let donor = is.warm_up.as_ref().map_or("", |warm_up| &warm_up.donor);
-            let words = format!("node {name} copies its data from {donor}");
+            let words = match &is.warm_up {
+                Some(copy) => format!("node {name} copies its data from {}", copy.donor),
+                None => format!("node {name} prepares to copy a replica: {}", is.message),
+            };
             Some((EventReason::WarmingUp, words))
         }
         NodePhase::Failed => Some((
@@ -326,6 +329,24 @@ mod tests {
             );
             assert!(reasons(&status, &status).is_empty());
         }
+    }
+
+    #[test]
+    fn the_donor_is_named_as_soon_as_it_is_known() {
+        let serving = status(&[("x", false, NodePhase::Serving)]);
+        let leaving = status(&[("x", false, NodePhase::WarmingUp)]);
+        assert!(
+            changes(&serving, &leaving)[0]
+                .message
+                .starts_with("node x prepares")
+        );
+        let mut copying = leaving.clone();
+        let copy = serde_json::json!({"donor": "y", "stage": "Copying", "attempt": 1});
+        copying.racks[0].nodes[0].warm_up = serde_json::from_value(copy).expect("a warm-up");
+        assert_eq!(
+            changes(&leaving, &copying)[0].message,
+            "node x copies its data from y"
+        );
     }
 
     #[test]

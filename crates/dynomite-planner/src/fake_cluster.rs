@@ -156,6 +156,7 @@ pub(crate) fn resource(racks: usize, nodes: u32) -> DynomiteCluster {
         "spec": {
             "datacenter": "dc1", "racks": racks, "nodesPerRack": nodes,
             "consistency": {"read": level, "write": level},
+            "store": {"image": "docker.io/valkey/valkey:8.1"},
         },
     }))
     .expect("a resource")

@@ -75,8 +75,8 @@ pub struct Observed {
     pub reports: BTreeMap<String, Seen<NodeReport>>,
     /// The placement of volumes by claim name. Read only for pods that cannot be scheduled.
     pub volumes: BTreeMap<String, Seen<VolumeFacts>>,
-    /// The newest warning event of a `StatefulSet` by its name, where the
-    /// operator looked: pods that cannot be created leave no other trace.
+    /// The newest warning Event of each object that is stuck: a `StatefulSet` by its name, a pod
+    /// or a claim by its UID. Their status does not have the cause.
     pub warnings: BTreeMap<String, String>,
     /// By pod name: why a node has rejected several documents in a row.
     pub documents_refused: BTreeMap<String, String>,
@@ -186,6 +186,8 @@ pub struct KubernetesNode {
     pub out_of_service: bool,
     /// Whether Kubernetes has tainted it as `not-ready` or `unreachable`.
     pub not_ready: bool,
+    /// The time of the first such taint, if the taint has a time.
+    pub not_ready_since: Option<Timestamp>,
     /// Its values of those [`HOST_LABELS`] that it carries.
     pub host_labels: BTreeMap<String, String>,
 }

@@ -12,6 +12,8 @@ use crate::{pod_status, trial};
 /// How often a `StatefulSet` that cannot make its pods is touched.
 const TRY_AGAIN: SignedDuration = SignedDuration::from_secs(20);
 
+const NO_ADDRESS: &str = "its pod has no address yet, and the operator knows no cause: if this lasts, see the pod's Events";
+
 /// An external cause that keeps a pod from running.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Blocker {
@@ -38,13 +40,35 @@ pub fn of_pod(
     unschedulable(rack, pod, claim, observed).or_else(|| container(pod))
 }
 
+/// The warning of Kubernetes about a pod that does not start, or about its claim. An Event may be
+/// outdated, so only messages use it.
+pub(crate) fn of_events(
+    pod: &Pod,
+    claim: Option<&PersistentVolumeClaim>,
+    observed: &Observed,
+) -> Option<Blocker> {
+    if pod_status::awaits_setup(pod) {
+        let (host, warning) = (pod_status::host(pod)?, observed.warnings.get(&pod.uid()?)?);
+        let message = format!("Kubernetes node {host} cannot start the pod: {warning}");
+        return Some(blocker("PodNotStarted", message));
+    }
+    let claim = claim.filter(|claim| pod_status::claim_phase(claim) != Some("Bound"))?;
+    let warning = observed.warnings.get(&claim.uid()?)?;
+    let message = format!("volume claim {} is not bound: {warning}", claim.name_any());
+    Some(blocker("VolumeNotBound", message))
+}
+
 /// How far a pod has come that does not run. The scheduler reports nothing while it waits for a
 /// volume to be made, so a provisioner that does not work shows only here.
 pub(crate) fn why_not_running(pod: &Pod, claim: Option<&PersistentVolumeClaim>) -> String {
     let unbound = claim.filter(|claim| pod_status::claim_phase(claim) != Some("Bound"));
     match (pod_status::host(pod), unbound) {
-        _ if pod_status::has_ended(pod) => "its pod has ended, and Kubernetes makes another".into(),
-        (Some(_), _) => "its pod has no address yet".into(),
+        _ if pod_status::has_ended(pod) => {
+            let said = pod.status.as_ref().and_then(|it| it.message.as_deref());
+            let why = said.unwrap_or("the kubelet gives no cause");
+            format!("its pod has ended ({why}), and Kubernetes makes another")
+        }
+        (Some(_), _) => NO_ADDRESS.into(),
         (None, None) => "its pod waits for the scheduler".into(),
         (None, Some(claim)) => format!(
             "its pod waits, and volume claim {} is not bound yet: if this lasts, see the claim's Events",
@@ -141,6 +165,11 @@ pub(crate) fn container(pod: &Pod) -> Option<Blocker> {
     })
 }
 
+fn last_end(container: &ContainerStatus) -> Option<&str> {
+    let end = container.last_state.as_ref()?.terminated.as_ref()?;
+    end.reason.as_deref()
+}
+
 fn container_blocker(container: &ContainerStatus, reason: &str, said: &str) -> Option<Blocker> {
     let name = &container.name;
     let found = match reason {
@@ -155,6 +184,10 @@ fn container_blocker(container: &ContainerStatus, reason: &str, said: &str) -> O
         "CreateContainerConfigError" | "CreateContainerError" | "RunContainerError" => blocker(
             "ContainerNotCreated",
             format!("container {name} cannot be created: {said}"),
+        ),
+        "CrashLoopBackOff" if last_end(container) == Some("OOMKilled") => blocker(
+            "CrashLoop",
+            format!("container {name} keeps running out of memory: raise its memory limit"),
         ),
         "CrashLoopBackOff" => blocker(
             "CrashLoop",

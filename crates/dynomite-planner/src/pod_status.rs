@@ -23,6 +23,16 @@ pub fn host(pod: &Pod) -> Option<&String> {
     pod.spec.as_ref()?.node_name.as_ref()
 }
 
+/// Whether the pod has a Kubernetes node, which has yet to set up its volumes or its network.
+pub fn awaits_setup(pod: &Pod) -> bool {
+    let sandbox = condition(pod, "PodReadyToStartContainers");
+    let is_pending = !may_run(pod) || sandbox.is_some_and(|it| it.status == "False");
+    is_pending
+        && host(pod).is_some()
+        && !has_ended(pod)
+        && pod.metadata.deletion_timestamp.is_none()
+}
+
 /// Whether store and engine may run in a pod that nobody has heard.
 pub(crate) fn may_run(pod: &Pod) -> bool {
     let address = pod.status.as_ref().and_then(|it| it.pod_ip.as_deref());
@@ -38,7 +48,7 @@ pub(crate) fn state<'a>(pod: &'a Pod, name: &str) -> Option<&'a ContainerState> 
     container(pod, name)?.state.as_ref()
 }
 
-pub(crate) fn claim_phase(claim: &PersistentVolumeClaim) -> Option<&str> {
+pub fn claim_phase(claim: &PersistentVolumeClaim) -> Option<&str> {
     claim.status.as_ref()?.phase.as_deref()
 }
 

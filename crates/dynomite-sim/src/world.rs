@@ -152,6 +152,7 @@ fn resource(config: &WorldConfig) -> DynomiteCluster {
         "spec": {
             "datacenter": "dc1", "racks": racks, "nodesPerRack": config.nodes,
             "consistency": {"read": level, "write": level},
+            "store": {"image": "docker.io/valkey/valkey:8.1"},
             "storage": {"medium": medium},
         },
     }))

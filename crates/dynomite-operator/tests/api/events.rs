@@ -90,3 +90,28 @@ async fn events_of_one_reason_keep_their_own_messages() {
     let notes: Vec<_> = events.map(|(_, event)| event["note"].clone()).collect();
     assert_eq!(notes, messages);
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_error_of_a_mount_reaches_the_status() {
+    let server = server_with(cluster());
+    let ctx = operator(&server, Leadership::unlimited());
+    settle(&server, &ctx).await;
+    let set = ("statefulsets".into(), "db".into(), "ring-dc1-a".into());
+    let mut pod = server.objects()[&set]["spec"]["template"].clone();
+    pod["metadata"]["namespace"] = json!("db");
+    pod["metadata"]["name"] = json!("ring-dc1-a-0");
+    pod["metadata"]["creationTimestamp"] = json!("2020-01-01T00:00:00Z");
+    pod["spec"]["nodeName"] = json!("node3");
+    server.put("pods", pod);
+    let event = json!({
+        "metadata": {"namespace": "db", "name": "mount"}, "lastTimestamp": "2020-01-01T00:00:05Z",
+        "type": "Warning", "reason": "FailedMount", "message": "bad superblock",
+    });
+    server.put("events", event);
+    sleep(Duration::from_secs(11)).await;
+    look(&server, &ctx).await.expect("a look");
+    assert_eq!(
+        status(&server).status.expect("a status").racks[0].nodes[0].message,
+        "Kubernetes node node3 cannot start the pod: FailedMount: bad superblock"
+    );
+}

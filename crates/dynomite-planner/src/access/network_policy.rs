@@ -6,12 +6,15 @@ use serde_json::{Value, json};
 
 use super::source_objects::{AccessSources, Content, write};
 use crate::objects;
+use crate::objects::mesh::Mesh;
 use crate::owners_and_name_conflicts::name_taken;
 use crate::spec_validation::Cluster;
 use crate::step::Step;
 use crate::wait_reasons::{Notice, Weight};
 
 const PORT_DNS: u16 = 53;
+/// A policy applies to the port of the pod behind a Service, and `OpenShift` maps 53 to this port.
+const PORT_DNS_OPENSHIFT: u16 = 5353;
 
 /// Writes the policy, or deletes the one that the spec no longer wants.
 pub(super) fn keep(cluster: &Cluster, sources: &AccessSources, step: &mut Step) {
@@ -50,6 +53,10 @@ fn rule(direction: &str, parties: &Value, ports: &[u16]) -> Option<Value> {
     has_party.then(|| json!({direction: parties, "ports": ports}))
 }
 
+fn namespace(name: &str) -> Value {
+    json!([{"namespaceSelector": {"matchLabels": {"kubernetes.io/metadata.name": name}}}])
+}
+
 fn port_of(port: u16, protocol: &str) -> Value {
     json!({"port": port, "protocol": protocol})
 }
@@ -57,16 +64,22 @@ fn port_of(port: u16, protocol: &str) -> Value {
 fn spec(cluster: &Cluster, settings: &NetworkPolicySettings, operator_namespace: &str) -> Value {
     let pods = json!({"matchLabels": objects::selector(cluster, None)});
     let ring = json!([{"podSelector": pods}]);
-    let operator = json!([{
-        "namespaceSelector": {"matchLabels": {"kubernetes.io/metadata.name": operator_namespace}},
-    }]);
+    let operator = namespace(operator_namespace);
+    let mesh = cluster.spec.mesh.and_then(Mesh::of);
+    // The tunnel leads to every port of the pod, so it stays closed for peers and monitoring.
+    let with_tunnel = |ports: [u16; 2]| -> Vec<u16> {
+        ports
+            .into_iter()
+            .chain(mesh.and_then(Mesh::tunnel))
+            .collect()
+    };
     let clients = settings.clients_from.as_ref();
     let clients = clients.map_or_else(|| json!([{"podSelector": {}}]), |list| json!(list));
     let ingress = [
         rule("from", &ring, &[PORT_PEER, PORT_SECURE]),
         // The operator reads the plain port for a datacenter that follows this one.
-        rule("from", &operator, &[PORT_SECURE, PORT_PLAIN]),
-        rule("from", &clients, &[PORT_CLIENT, PORT_PLAIN]),
+        rule("from", &operator, &with_tunnel([PORT_SECURE, PORT_PLAIN])),
+        rule("from", &clients, &with_tunnel([PORT_CLIENT, PORT_PLAIN])),
         rule(
             "from",
             &json!(settings.peers_from),
@@ -77,10 +90,14 @@ fn spec(cluster: &Cluster, settings: &NetworkPolicySettings, operator_namespace:
     let ingress: Vec<Value> = ingress.into_iter().flatten().collect();
     let mut spec = json!({"podSelector": pods, "policyTypes": ["Ingress"], "ingress": ingress});
     if let Some(further) = &settings.egress {
+        let dns = |port| [port_of(port, "UDP"), port_of(port, "TCP")];
         let own = [
             rule("to", &ring, &[PORT_PEER, PORT_SECURE]),
             rule("to", &json!(settings.peers_from), &[PORT_PEER]),
-            Some(json!({"ports": [port_of(PORT_DNS, "UDP"), port_of(PORT_DNS, "TCP")]})),
+            Some(json!({"ports": dns(PORT_DNS)})),
+            Some(json!({"to": namespace("openshift-dns"), "ports": dns(PORT_DNS_OPENSHIFT)})),
+            mesh.map(Mesh::control_plane)
+                .and_then(|(name, ports)| rule("to", &namespace(name), ports)),
         ];
         let further = further.iter().map(|rule| json!(rule));
         spec["egress"] = own.into_iter().flatten().chain(further).collect();

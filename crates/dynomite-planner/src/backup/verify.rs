@@ -420,6 +420,7 @@ fn ready_scratch<'a>(
             let rack = view.cluster.racks.last();
             let blocker =
                 rack.and_then(|rack| pod_blockers::of_pod(rack, pod, None, view.observed));
+            let blocker = blocker.or_else(|| pod_blockers::of_events(pod, None, view.observed));
             let (reason, message) = match (blocker, report) {
                 (Some(blocker), _) => (blocker.reason, blocker.message),
                 (None, Seen::Unknown(why)) => ("ScratchStarts", format!("its pod: {why}")),

@@ -13,13 +13,17 @@ use crate::pod_status;
 use crate::ring::{Node, Ring};
 
 /// A mesh that adds a proxy to each pod.
-struct Mesh {
+pub(crate) struct Mesh {
     kind: ServiceMesh,
     container: &'static str,
     /// The annotations that list the inbound and the outbound ports which bypass the proxy.
     bypass: [&'static str; 2],
     /// The annotation that lists the ports at which the proxy must not guess the protocol.
     opaque: Option<&'static str>,
+    /// The port at which the proxies of clients reach the proxy, instead of the port that was dialled.
+    tunnel: Option<u16>,
+    /// The default namespace of the control plane, and the ports without which a proxy does not start.
+    control_plane: (&'static str, &'static [u16]),
 }
 
 const MESHES: [Mesh; 2] = [
@@ -31,6 +35,8 @@ const MESHES: [Mesh; 2] = [
             "traffic.sidecar.istio.io/excludeOutboundPorts",
         ],
         opaque: None,
+        tunnel: None,
+        control_plane: ("istio-system", &[15012]),
     },
     Mesh {
         kind: ServiceMesh::Linkerd,
@@ -40,6 +46,8 @@ const MESHES: [Mesh; 2] = [
             "config.linkerd.io/skip-outbound-ports",
         ],
         opaque: Some("config.linkerd.io/opaque-ports"),
+        tunnel: Some(4143),
+        control_plane: ("linkerd", &[8080, 8086, 8090]),
     },
 ];
 
@@ -53,7 +61,7 @@ pub(super) fn annotate(annotations: &mut Pairs, kind: ServiceMesh) {
         let all: BTreeSet<String> = all.filter(|port| !port.is_empty()).collect();
         *listed = Vec::from_iter(all).join(",");
     };
-    for mesh in MESHES.iter().filter(|mesh| mesh.kind == kind) {
+    if let Some(mesh) = Mesh::of(kind) {
         for key in mesh.bypass {
             add(key, &[PORT_PEER, PORT_SECURE]);
         }
@@ -64,6 +72,18 @@ pub(super) fn annotate(annotations: &mut Pairs, kind: ServiceMesh) {
 }
 
 impl Mesh {
+    pub(crate) fn of(kind: ServiceMesh) -> Option<&'static Self> {
+        MESHES.iter().find(|mesh| mesh.kind == kind)
+    }
+
+    pub(crate) fn tunnel(&self) -> Option<u16> {
+        self.tunnel
+    }
+
+    pub(crate) fn control_plane(&self) -> (&'static str, &'static [u16]) {
+        self.control_plane
+    }
+
     /// Whether the mesh's proxy takes the operator's connections to a pod.
     fn intercepts(&self, pod: &Pod) -> bool {
         let mut containers = pod.spec.iter().flat_map(pod_status::all_containers);
@@ -76,6 +96,9 @@ impl Mesh {
 
 /// Adds the likely cause to the error with which a node could not be asked.
 pub(crate) fn explain(ring: &Ring<'_>, node: &Node<'_>, error: &str) -> String {
+    if let Some(cause) = &node.silence {
+        return cause.message.clone();
+    }
     let mesh = node
         .pod
         .and_then(|pod| MESHES.iter().find(|mesh| mesh.intercepts(pod)));

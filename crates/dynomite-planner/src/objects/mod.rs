@@ -4,6 +4,7 @@
 
 mod affinity_and_tolerations;
 mod disruption_budgets;
+pub(crate) mod ignored_metadata;
 mod image_check_pod;
 mod images_after_upgrade;
 pub(crate) mod labels_and_selectors;

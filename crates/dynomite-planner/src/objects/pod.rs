@@ -106,7 +106,7 @@ fn fixed(given: &ResourceRequirements) -> Option<ResourceRequirements> {
     (rest != ResourceRequirements::default()).then_some(rest)
 }
 
-fn labels(cluster: &Cluster, rack: &DeclaredRack) -> Pairs {
+pub(super) fn labels(cluster: &Cluster, rack: &DeclaredRack) -> Pairs {
     let mut labels = cluster.spec.pod.labels.clone();
     labels.extend(selector(cluster, Some(&rack.name)));
     let ours = [
@@ -118,7 +118,7 @@ fn labels(cluster: &Cluster, rack: &DeclaredRack) -> Pairs {
     labels
 }
 
-fn annotations(cluster: &Cluster) -> Pairs {
+pub(super) fn annotations(cluster: &Cluster) -> Pairs {
     // Pods have no owner while their StatefulSet is recreated around them.
     let mut annotations = no_prune::annotations();
     annotations.extend(cluster.spec.pod.annotations.clone());

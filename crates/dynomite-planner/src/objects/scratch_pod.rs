@@ -44,12 +44,16 @@ pub(crate) fn scratch(
         (LABEL_MANAGED_BY, FIELD_MANAGER),
         (LABEL_COMPONENT, "scratch"),
     ]));
+    let mut annotations = cluster.spec.pod.annotations.clone();
+    if let Some(mesh) = cluster.spec.mesh {
+        super::mesh::annotate(&mut annotations, mesh);
+    }
     Pod {
         metadata: ObjectMeta {
             name: Some(cluster.scratch_pod()),
             namespace: Some(cluster.id.namespace.clone()),
             labels: Some(labels),
-            annotations: Some(cluster.spec.pod.annotations.clone()),
+            annotations: Some(annotations),
             owner_references: Some(vec![OwnerReference {
                 api_version: format!("{GROUP}/v1alpha1"),
                 kind: "DynomiteBackup".to_owned(),

@@ -26,7 +26,7 @@ pub(crate) fn services(cluster: &Cluster) -> Vec<Service> {
 }
 
 /// `<cluster>`: clients that do not care, or let Kubernetes prefer their zone.
-fn everyone(cluster: &Cluster) -> Service {
+pub(super) fn everyone(cluster: &Cluster) -> Service {
     let declared = cluster.spec.service.clone().unwrap_or_default();
     let ranges = declared.load_balancer_source_ranges;
     let spec = ServiceSpec {

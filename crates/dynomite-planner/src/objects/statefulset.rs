@@ -282,7 +282,9 @@ mod tests {
             env!("CARGO_MANIFEST_DIR"),
             "/src/objects/statefulset.golden.json"
         );
-        let mut seen = rendered(&FakeCluster::new(resource(3, 2)));
+        let mut resource = resource(3, 2);
+        resource.spec.store = dynomite_api::crd::StoreSpec::default();
+        let mut seen = rendered(&FakeCluster::new(resource));
         let annotations = &mut seen["metadata"]["annotations"];
         annotations["dynomite.io/applied-hash"] = Value::Null;
         // How the program makes pods of other specs.

@@ -12,7 +12,7 @@ use crate::ring::Node;
 use crate::spec_validation::Cluster;
 
 /// The label by which a `StatefulSet` names each of its pods.
-const LABEL_POD: &str = "statefulset.kubernetes.io/pod-name";
+pub(super) const LABEL_POD: &str = "statefulset.kubernetes.io/pod-name";
 
 /// The pod. It has another name, because the present pod holds the node's name.
 ///

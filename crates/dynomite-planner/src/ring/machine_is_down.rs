@@ -1,8 +1,9 @@
 //! Decides whether a pod's machine is down, also without the right to read Kubernetes nodes.
 
-use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 
 use crate::observed::Observed;
+use crate::pod_blockers::{self, Blocker};
 use crate::pod_status;
 
 /// Whether a pod is not ready because of its Kubernetes node.
@@ -18,4 +19,29 @@ pub(super) fn host_is_down(pod: &Pod, observed: &Observed) -> bool {
         None => pod_status::is(pod, "ContainersReady"),
     };
     is_down && !pod_status::is(pod, "Ready")
+}
+
+/// The known cause of a pod's silence. A machine that is down comes first, because the status and
+/// the Events of its pods are outdated.
+pub(super) fn silence(
+    pod: &Pod,
+    claim: Option<&PersistentVolumeClaim>,
+    observed: &Observed,
+) -> Option<Blocker> {
+    let Some(name) = pod_status::host(pod).filter(|_| host_is_down(pod, observed)) else {
+        return pod_blockers::of_events(pod, claim, observed);
+    };
+    let state = match observed.kubernetes_nodes.known().map(|all| all.get(name)) {
+        None => "is probably down, but the operator cannot read Kubernetes nodes".to_owned(),
+        Some(None) => "no longer exists".to_owned(),
+        Some(Some(host)) if host.out_of_service => "is out of service".to_owned(),
+        Some(Some(host)) => match host.not_ready_since {
+            Some(since) => format!("is NotReady since {since}"),
+            None => "is NotReady".to_owned(),
+        },
+    };
+    Some(Blocker {
+        reason: "MachineDown",
+        message: format!("Kubernetes node {name} {state}: check that machine"),
+    })
 }

@@ -55,13 +55,16 @@ pub struct Behind {
     pub other_base: bool,
 }
 
+/// Marks the order to copy for a node that lacks no write. The node repeats the order in its finding.
+pub(crate) const NO_WRITE_MISSING: &str = "no write is missing";
+
 impl Behind {
     /// How the node differs from its reference, in words.
     pub(crate) fn describe(&self, node: &str) -> String {
         let reference = &self.reference;
         if self.other_base {
             format!(
-                "node {node} began one order with its own data: no write is missing, and a copy of node {reference} makes the stores exactly equal"
+                "node {node} began one order with its own data: {NO_WRITE_MISSING}, and a copy of node {reference} makes the stores exactly equal"
             )
         } else {
             format!("node {node} has missed writes that node {reference} has")

@@ -28,7 +28,7 @@ use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod, PodSpec};
 use kube::ResourceExt;
 
-use self::machine_is_down::host_is_down;
+use self::machine_is_down::{host_is_down, silence};
 use crate::access::RingAccess;
 use crate::observed::{Observed, Seen};
 use crate::owners_and_name_conflicts::{controller_uid, is_ours, owned_by};
@@ -73,6 +73,8 @@ pub struct Node<'a> {
     pub blocker: Option<Blocker>,
     /// Whether the pod is silent and not ready, on a Kubernetes node that is not Ready or gone.
     pub host_is_down: bool,
+    /// Why the pod is silent, if Kubernetes knows. Unlike `blocker`, it is only for messages.
+    pub(crate) silence: Option<Blocker>,
 }
 
 impl<'a> Ring<'a> {
@@ -163,6 +165,9 @@ impl<'a> Node<'a> {
         };
         Self {
             host_is_down: report.is_err() && pod.is_some_and(|pod| host_is_down(pod, observed)),
+            silence: pod
+                .filter(|_| report.is_err())
+                .and_then(|pod| silence(pod, claim, observed)),
             host: cluster.host(&name),
             name,
             rack,

@@ -407,7 +407,7 @@ mod tests {
         }
         assert!(world.reasons().contains(&"ImageNotPulled"));
         assert_eq!(others(&world), before, "one pod is lost to it at most");
-        world.edit(|spec| spec.store.image = "docker.io/valkey/valkey:8".to_owned());
+        world.edit(|spec| spec.store.image = "docker.io/valkey/valkey:8.1".to_owned());
         world.blocked.clear();
         // A pod that does not run is replaced whatever else is wrong.
         world.mute.push("ring-c-0".to_owned());
@@ -430,7 +430,7 @@ mod tests {
         for _ in 0..5 {
             world.pass();
         }
-        world.edit(|spec| spec.store.image = "docker.io/valkey/valkey:8".to_owned());
+        world.edit(|spec| spec.store.image = "docker.io/valkey/valkey:8.1".to_owned());
         world.blocked.clear();
         world.settle();
     }

@@ -70,7 +70,7 @@ impl<'a> Calm<'a> {
                 {
                     calm.kept.insert(node.name.clone(), before);
                 }
-            } else if node.blocker.is_some() {
+            } else if node.external_cause().is_some() {
                 if patience.is_new(&blocked(node), now) {
                     calm.unplaced.push(node.name.clone());
                 }
@@ -149,7 +149,7 @@ fn is_of(status: &NodeStatus, pod_uid: &str) -> bool {
 
 /// The wait of a node that something outside the ring keeps from running.
 fn blocked(node: &Node<'_>) -> Wait {
-    let blocker = node.blocker.as_ref();
+    let blocker = node.external_cause();
     Wait::Blocked {
         rack: node.rack.name.clone(),
         node: node.name.clone(),

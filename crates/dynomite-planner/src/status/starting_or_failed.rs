@@ -3,6 +3,7 @@
 use dynomite_api::contract::{NodePhase, REASON_DONOR_UNAVAILABLE};
 use jiff::{SignedDuration, Timestamp};
 
+use crate::pod_blockers::Blocker;
 use crate::ring::Node;
 use crate::step::{Pass, Step};
 use crate::wait_reasons::Wait;
@@ -17,7 +18,7 @@ pub const POD_TERMINATES: &str = "its pod is terminating";
 
 /// Reports why a node is not ready, unless it only waits for the gate.
 pub(crate) fn progress(pass: &Pass<'_>, node: &Node<'_>, step: &mut Step) {
-    if let Some(blocker) = &node.blocker {
+    if let Some(blocker) = node.external_cause() {
         step.wait(Wait::Blocked {
             rack: node.rack.name.clone(),
             node: node.name.clone(),
@@ -74,6 +75,11 @@ pub(crate) fn progress(pass: &Pass<'_>, node: &Node<'_>, step: &mut Step) {
 }
 
 impl Node<'_> {
+    /// The best known cause outside the ring that keeps the node from running.
+    pub(super) fn external_cause(&self) -> Option<&Blocker> {
+        self.silence.as_ref().or(self.blocker.as_ref())
+    }
+
     /// Since when the node has needed a donor, if it finds no donor and that is still normal.
     pub(crate) fn awaits_donor_since(&self) -> Option<Timestamp> {
         let report = self.heard()?;
@@ -88,7 +94,7 @@ impl Node<'_> {
         if self.ready() {
             return String::new();
         }
-        if let Some(blocker) = &self.blocker {
+        if let Some(blocker) = self.external_cause() {
             return blocker.message.clone();
         }
         if self.pod.is_none() {

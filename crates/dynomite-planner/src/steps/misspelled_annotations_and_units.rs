@@ -6,8 +6,10 @@ use dynomite_api::annotations::{
 };
 
 use crate::kubectl;
+use crate::objects::ignored_metadata;
 use crate::quantity;
 use crate::ring::{Node, Ring};
+use crate::roll::image_name;
 use crate::spec_validation::{Cluster, Violation};
 use crate::wait_reasons::Notice;
 
@@ -43,7 +45,17 @@ pub(super) fn notices(cluster: &Cluster, ring: &Ring<'_>) -> Vec<Notice> {
         .map(|message| Notice::waits("FieldLeftOut", message))
         .chain(annotations.map(|message| Notice::informs("AnnotationIgnored", message)))
         .chain(tiny_amounts(cluster).map(|message| Notice::informs("AmountTooSmall", message)))
+        .chain(ignored_metadata::notice(cluster))
+        .chain(floating_tag(cluster))
         .collect()
+}
+
+fn floating_tag(cluster: &Cluster) -> Option<Notice> {
+    let image = &cluster.spec.store.image;
+    image_name::floats(image).then(|| {
+        let message = format!("spec.store.image is {image}, so a new pod may get another release than its replicas, without a check: put the minor version that runs now into the tag, as in valkey:8.1");
+        Notice::informs("FloatingTag", message)
+    })
 }
 
 /// An annotation of ours that is misspelled, or on the wrong kind of object.
@@ -65,7 +77,7 @@ fn wrong_key(key: &str, kind: &str, object: &str) -> Option<String> {
 fn wrong_approval(cluster: &Cluster) -> Option<String> {
     let value = cluster.approved_image.as_ref()?;
     let image = &cluster.defaults.sidecar_image;
-    let names_image = value.contains([':', '/']) && crate::roll::image_name::fault(value).is_none();
+    let names_image = value.contains([':', '/']) && image_name::fault(value).is_none();
     (value != image && !names_image).then(|| {
         format!(
             "annotation {ANNOTATION_UPDATE_IMAGES} is {:?} and has no effect: its value is the operator's image, {image}",

@@ -4,7 +4,7 @@ use dynomite_api::annotations::{
     ANNOTATION_TEMPLATE, ANNOTATION_TOKEN, ANNOTATION_UPDATE_IMAGES, LABEL_INSTANCE, LABEL_RACK,
 };
 use dynomite_api::contract::Persistence;
-use dynomite_api::crd::{ConsistencySpec, StorageMedium};
+use dynomite_api::crd::{ConsistencySpec, DynomiteBackup, StorageMedium};
 use jiff::SignedDuration;
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::Pod;
@@ -12,22 +12,23 @@ use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use crate::fake_cluster::{FakeCluster, resource, targets};
-use crate::objects::{Template, stateful_set};
+use crate::objects::{Images, Template, scratch, stateful_set};
 use crate::observed::Seen;
 use crate::plan_types::{Action, StepName};
+use crate::{SourceKind, SourceName};
 
-const POD: &str = "ring-a-0";
+pub(super) const POD: &str = "ring-a-0";
 
-fn typed<T: DeserializeOwned>(value: Value) -> T {
+pub(super) fn typed<T: DeserializeOwned>(value: Value) -> T {
     serde_json::from_value(value).expect("the fields of the type")
 }
 
-fn pod(world: &mut FakeCluster) -> &mut Pod {
+pub(super) fn pod(world: &mut FakeCluster) -> &mut Pod {
     world.observed.pods.get_mut(POD).expect("the pod")
 }
 
 /// The message of the first wait with this reason.
-fn message(world: &FakeCluster, reason: &str) -> String {
+pub(super) fn message(world: &FakeCluster, reason: &str) -> String {
     let wait = world
         .waits()
         .into_iter()
@@ -100,7 +101,7 @@ fn the_service_follows_the_spec_and_keeps_the_operators_labels() {
     assert_eq!(rack["spec"]["ipFamilyPolicy"], "PreferDualStack");
     assert!(rack["spec"]["type"].is_null() && peers["spec"]["type"].is_null());
     assert_eq!(world.uids(), pods);
-    assert!(world.reasons().is_empty());
+    assert_eq!(world.reasons(), ["MetadataIgnored"]);
 }
 
 #[test]
@@ -134,7 +135,9 @@ fn pods_of_the_released_operator_stay_until_a_person_approves() {
     let released: StatefulSet =
         serde_json::from_str(include_str!("../objects/statefulset.released.json"))
             .expect("a StatefulSet");
-    let mut world = FakeCluster::settled(3, 2);
+    let mut world = FakeCluster::new(resource(3, 2));
+    world.resource.spec.store = typed(json!({}));
+    world.settle();
     let set = world
         .observed
         .stateful_sets
@@ -157,13 +160,13 @@ fn pods_of_the_released_operator_stay_until_a_person_approves() {
     assert_eq!(world.uids(), pods);
     assert_eq!(
         world.reasons(),
-        ["SingleStackPods", "UpgradeAwaitsApproval"]
+        ["SingleStackPods", "UpgradeAwaitsApproval", "FloatingTag"]
     );
     world.resource.metadata.annotations =
         typed(json!({ANNOTATION_UPDATE_IMAGES: world.defaults.sidecar_image}));
     world.settle();
     assert!(!pods.contains(&world.pod_uid(POD)));
-    assert!(world.reasons().is_empty());
+    assert_eq!(world.reasons(), ["FloatingTag"]);
 }
 
 fn budget(world: &FakeCluster) -> Value {
@@ -413,4 +416,128 @@ fn a_memory_limit_below_the_file_cache_is_not_waited_for() {
     assert!(!replaced(&world));
     world.now += SignedDuration::from_secs(16);
     assert!(replaced(&world));
+}
+
+/// A new ring with these further fields, after the operator has written its objects.
+fn ring_with(fields: &Value) -> FakeCluster {
+    let mut world = FakeCluster::new(resource(3, 1)).with_access();
+    let mut spec = json!(world.resource.spec);
+    for (name, value) in fields.as_object().expect("fields") {
+        spec[name] = value.clone();
+    }
+    world.edit(|old| *old = typed(spec));
+    for _ in 0..12 {
+        world.pass();
+    }
+    world
+}
+
+#[test]
+fn the_request_to_cert_manager_has_a_subject_that_fits_and_the_key_that_the_issuer_demands() {
+    for (domain, key_type, subject, algorithm, size) in [
+        (
+            "cluster.local",
+            None,
+            "ring.data.svc.cluster.local",
+            "ECDSA",
+            256,
+        ),
+        (
+            &"d".repeat(51),
+            Some("RSA3072"),
+            "ring.data.svc",
+            "RSA",
+            3072,
+        ),
+    ] {
+        let issuer = json!({"name": "vault", "keyType": key_type});
+        let world = ring_with(&json!({"clusterDomain": domain, "tls": {"issuerRef": issuer}}));
+        let name = SourceName {
+            kind: SourceKind::Certificate,
+            name: "ring-issued-tls".to_owned(),
+        };
+        let spec = &world.source(&name).expect("a Certificate").spec;
+        assert_eq!(spec["commonName"], subject);
+        assert!(
+            spec["dnsNames"]
+                .as_array()
+                .expect("names")
+                .contains(&json!(subject))
+        );
+        assert_eq!(spec["privateKey"]["algorithm"], algorithm);
+        assert_eq!(spec["privateKey"]["size"], size);
+        assert_eq!(spec["issuerRef"].get("keyType"), None);
+    }
+}
+
+#[test]
+fn a_service_binding_finds_the_ca_under_its_well_known_name() {
+    let world = ring_with(&json!({"tls": {}}));
+    let entries = &world
+        .source(&SourceName::secret("ring-app"))
+        .expect("a Secret")
+        .entries;
+    assert_eq!(entries.get("certificates"), Some(&entries["ca.crt"]));
+}
+
+#[test]
+fn the_policy_opens_the_ports_of_openshift_and_of_the_mesh() {
+    for (mesh, direction, party, expected) in [
+        (None, "egress", "openshift-dns", &[5353, 5353][..]),
+        (None, "ingress", "shop", &[8102, 8080]),
+        (Some("Linkerd"), "ingress", "shop", &[8102, 8080, 4143]),
+        (Some("Linkerd"), "ingress", "prometheus", &[8080]),
+        (Some("Linkerd"), "egress", "linkerd", &[8080, 8086, 8090]),
+        (Some("Istio"), "egress", "istio-system", &[15012]),
+    ] {
+        let app = |name: &str| json!([{"podSelector": {"matchLabels": {"app": name}}}]);
+        let policy =
+            json!({"clientsFrom": app("shop"), "monitoringFrom": app("prometheus"), "egress": []});
+        let world = ring_with(&json!({"mesh": mesh, "networkPolicy": policy}));
+        let name = SourceName {
+            kind: SourceKind::NetworkPolicy,
+            name: "ring-nodes".to_owned(),
+        };
+        let policy = world.source(&name).expect("a policy");
+        let mut rules = policy.spec[direction].as_array().into_iter().flatten();
+        let rule = rules
+            .find(|rule| rule.to_string().contains(party))
+            .expect(party);
+        let ports = rule["ports"].as_array().into_iter().flatten();
+        let ports: Vec<u64> = ports.filter_map(|it| it["port"].as_u64()).collect();
+        assert_eq!(ports, expected, "{mesh:?} {party}");
+    }
+}
+
+#[test]
+fn the_operator_reaches_the_verification_pod_in_a_mesh() {
+    for (mesh, annotation) in [
+        ("Istio", "traffic.sidecar.istio.io/excludeInboundPorts"),
+        ("Linkerd", "config.linkerd.io/skip-inbound-ports"),
+    ] {
+        let cluster = ring_with(&json!({"mesh": mesh})).cluster();
+        let mut backup = DynomiteBackup::default();
+        backup.metadata.name = Some("nightly".to_owned());
+        let pod = scratch(&cluster, &Images::of_installation(&cluster), &backup, 0);
+        assert_eq!(json!(pod.metadata.annotations)[annotation], "8101,8443");
+    }
+}
+
+#[test]
+fn a_floating_tag_of_the_store_is_named_and_the_ring_is_ready() {
+    for (image, floats) in [
+        ("docker.io/valkey/valkey:8", true),
+        ("redis:8-alpine3.22", true),
+        ("redis:latest", true),
+        ("redis:alpine", true),
+        ("registry.example.com:5000/redis", true),
+        ("redis:8.8-alpine", false),
+        ("redis:20260101", false),
+        ("redis:8@sha256:0123456789abcdef0123456789abcdef", false),
+    ] {
+        let mut world = ring_with(&json!({"store": {"image": image}}));
+        world.settle();
+        assert_eq!(world.reasons().contains(&"FloatingTag"), floats, "{image}");
+        assert_eq!(json!(world.resource.status)["phase"], "Ready");
+    }
 }
