@@ -35,7 +35,7 @@ fn answers(input: &[u8]) -> Option<String> {
         ring.tick();
     }
     ring.close(clients[1]);
-    // Whatever still waits runs into its timeout.
+    // Requests that still wait time out.
     ring.pass(Duration::from_secs(10));
     Some(ring.answers())
 }

@@ -147,6 +147,23 @@ mod tests {
     use super::*;
 
     #[test]
+    fn the_largest_confirmation_and_the_largest_term_overflow_nothing() {
+        let mut tried = 0;
+        for mut input in starting_inputs() {
+            let offset = match input[..] {
+                [0, _, _, b'c', ..] => 12,
+                [0, _, _, b'e', ..] => 28,
+                _ => continue,
+            };
+            if let Some(number) = input.get_mut(offset..offset + 8) {
+                number.fill(u8::MAX);
+                tried += usize::from(answers(&input).is_some());
+            }
+        }
+        assert!(tried > 2);
+    }
+
+    #[test]
     fn the_starting_inputs_hold_the_messages_of_the_order_and_leave_the_ring_serving() {
         let inputs = starting_inputs();
         for letter in *b"$hsabjwecfn" {

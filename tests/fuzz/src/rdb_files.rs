@@ -33,7 +33,7 @@ fn is_accepted(input: &[u8]) -> bool {
     let pieces = || file.chunks(usize::from(*size) + 1);
 
     let mut verifier = Verifier::new(Timestamp::UNIX_EPOCH);
-    let verified = pieces().all(|it| verifier.update(it).is_ok()) && verifier.finish().is_ok();
+    let is_sound = pieces().all(|it| verifier.update(it).is_ok()) && verifier.finish().is_ok();
 
     let tokens: [Token; 2] = ["0", "3000000000"].map(|it| it.parse().expect("it is a token"));
     let own = Ownership::new(&tokens, tokens[1]);
@@ -47,7 +47,7 @@ fn is_accepted(input: &[u8]) -> bool {
 
     let (mut export, out) = (Commands::new(1 << 20), &mut BytesMut::new());
     let exported = pieces().all(|it| export.push(it, out).is_ok()) && export.finish(out).is_ok();
-    verified && filtered && exported
+    is_sound && filtered && exported
 }
 
 /// The files that real stores wrote for our tests, and each of their keys as a file of its own.

@@ -201,7 +201,7 @@ impl Replica {
             let promises = self.stances().map(|stance| stance.promised);
             let highest = promises.fold(self.promised, Term::max);
             self.promised = Term {
-                counter: highest.counter + 1,
+                counter: highest.counter.saturating_add(1),
                 leader: self.id,
             };
             (self.standing, self.electable) = (Some(0), 0);

@@ -346,7 +346,7 @@ impl Replica {
                 continue;
             };
             while let Some(sent) = follower.sent {
-                let lag = log.bytes_after(follower.confirmed) - log.bytes_after(sent);
+                let lag = log.bytes_after(follower.confirmed.min(sent)) - log.bytes_after(sent);
                 if sent < log.first() {
                     (peer.follower, peer.is_due) = (None, true);
                     break;
