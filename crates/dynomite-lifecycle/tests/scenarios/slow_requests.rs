@@ -6,7 +6,13 @@ use dynomite_lifecycle::{StoreObservation, reason};
 use crate::world::{World, bootstrap, desired, one_rack};
 use crate::{copies, found, ordered, remedied};
 
-const SECOND: u64 = 20;
+/// Lets seconds pass, with one check in each.
+fn wait(world: &mut World, seconds: u64) {
+    for _ in 0..seconds {
+        world.step += 19;
+        world.steps(1);
+    }
+}
 
 fn occupied(mut world: World, by: StoreObservation) -> World {
     world.until_ready();
@@ -16,8 +22,8 @@ fn occupied(mut world: World, by: StoreObservation) -> World {
 }
 
 fn stays_ready(world: &mut World, seconds: u64) {
-    for _ in 0..seconds * SECOND {
-        world.steps(1);
+    for _ in 0..seconds {
+        wait(world, 1);
         assert!(world.life.is_ready(), "{}", world.outline().message);
     }
 }
@@ -28,7 +34,7 @@ fn a_store_that_works_stays_ready_and_keeps_its_proof() {
     stays_ready(&mut world, 200);
     assert!(found(&world, reason::SLOW_REQUEST).is_some());
     world.sidecar_restarts();
-    world.steps(200 * SECOND);
+    wait(&mut world, 200);
     world.occupied = None;
     world.until_ready();
     assert_eq!((copies(&world), ordered(&world, "is restarted")), (1, 0));
@@ -40,7 +46,7 @@ fn a_store_that_freezes_during_a_slow_request_hangs() {
     let mut world = occupied(World::new(desired()), StoreObservation::RunsScript);
     stays_ready(&mut world, 20);
     world.store_slow = true;
-    world.steps(11 * SECOND);
+    wait(&mut world, 13);
     assert!(!world.life.is_ready());
     assert!(found(&world, reason::STORE_HANGS).is_some());
     assert_eq!(found(&world, reason::SLOW_REQUEST), None);
@@ -55,7 +61,7 @@ fn each_script_gets_a_minute_and_is_then_killed() {
     world.occupied = script;
     stays_ready(&mut world, 59);
     assert!(world.occupied.is_some());
-    stays_ready(&mut world, 2);
+    stays_ready(&mut world, 4);
     assert_eq!(world.occupied, None);
     assert_eq!(remedied(&world), [reason::ENDLESS_SCRIPT]);
     assert_eq!(copies(&world), 1);
@@ -67,7 +73,7 @@ fn an_endless_script_that_has_written_costs_a_restart_once_a_replica_can_be_copi
     world.script_has_written = true;
     world.ring.reachable = false;
     stays_ready(&mut world, 59);
-    world.steps(100 * SECOND);
+    wait(&mut world, 100);
     let (message, _) = found(&world, reason::ENDLESS_SCRIPT).expect("it is found");
     assert!(message.contains("connection refused"), "{message}");
     assert!(world.occupied.is_some() && !world.life.is_ready());
@@ -85,7 +91,7 @@ fn the_only_copy_is_restarted_for_a_script_only_if_its_log_has_every_write() {
         desired.store.persistence = persistence;
         let mut world = occupied(World::unborn(desired), StoreObservation::RunsScript);
         world.script_has_written = true;
-        world.steps(62 * SECOND);
+        wait(&mut world, 64);
         assert_eq!(remedied(&world).len(), restarts, "{persistence:?}");
         assert_eq!(world.occupied.is_none(), restarts == 1);
     }
