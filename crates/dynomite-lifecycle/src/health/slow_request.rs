@@ -25,7 +25,7 @@ const WORKS_LONG: Duration = Duration::from_secs(10);
 
 const LIMIT_SECONDS: u64 = ENDLESS_SCRIPT.as_secs();
 
-/// What is known about the request that occupies the store.
+/// The request that occupies the store.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct SlowRequest {
     /// Whether the last check found the store at work.
@@ -87,7 +87,7 @@ impl Lifecycle {
         self.remedied(now, reason::ENDLESS_SCRIPT, message);
     }
 
-    /// Restarts a store whose script cannot be killed, as soon as that loses no data.
+    /// Restarts a store with a script that cannot be killed, as soon as that loses no data.
     pub(crate) fn end_unkillable_script(&mut self, now: Timestamp) {
         let leaves = matches!(self.state, State::Draining(_) | State::Stopped { .. });
         if !self.slow_request.is_unkillable || !self.store_process.is_up() || leaves {

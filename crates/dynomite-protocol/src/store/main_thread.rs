@@ -15,7 +15,7 @@ pub const MAX_STAT: usize = 2048;
 /// The unit of the times in a `stat` file.
 const CLOCK_TICK: Duration = Duration::from_millis(10);
 
-/// The error of a processor time, whose two parts are rounded separately.
+/// The error of a processor time: its two parts are rounded separately.
 pub const ROUNDING: Duration = CLOCK_TICK.saturating_mul(2);
 
 pub fn stat_path(pid: i32) -> String {
