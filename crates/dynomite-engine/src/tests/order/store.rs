@@ -308,6 +308,7 @@ impl Store {
         words[0] = &name;
         match words[..] {
             ["PING"] => write::status_reply("PONG"),
+            ["CLIENT", "NO-EVICT", _] => write::status_reply("OK"),
             ["INFO", ..] => write::bulk_reply(self.info().as_bytes()),
             ["CONFIG", "GET", ..] => Bytes::from_static(b"*0\r\n"),
             ["REPLCONF", "ACK", ..] => Bytes::new(),
