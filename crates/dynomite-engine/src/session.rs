@@ -44,7 +44,7 @@ pub(crate) struct ClientState {
     pub(crate) name: Vec<u8>,
     pub(crate) number: u64,
     pub(crate) address: String,
-    pub(crate) details: ClientDetails,
+    pub(crate) details: Box<ClientDetails>,
     pub(crate) login: Login,
     /// Derived from `login` and the users.
     pub(crate) rights: Rights,

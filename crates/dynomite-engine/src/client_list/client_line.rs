@@ -147,15 +147,15 @@ impl Engine {
         let details = &client.details;
         let since = |time| now.since_start.saturating_sub(time).as_secs();
         let topics = client.subscriptions.iter();
-        let [sub, psub, ssub] =
+        let [channels, patterns, shards] =
             TopicKind::ALL.map(|kind| topics.clone().filter(|it| it.kind == kind).count());
         let queued = client.queued.as_ref();
         Some(format!(
             "id={number} addr={address} laddr={local_address} fd={descriptor} name={name} age={age} \
-             idle={idle} flags={flags} db=0 sub={sub} psub={psub} ssub={ssub} multi={multi} \
-             watch={watch} {buffers} cmd={command} user={user} redir={redirection} resp={resp} \
-             lib-name={library} lib-ver={version} tot-net-in={received} tot-net-out={sent} \
-             tot-cmds={answered}\n",
+             idle={idle} flags={flags} db=0 sub={channels} psub={patterns} ssub={shards} \
+             multi={multi} watch={watch} {buffers} cmd={command} user={user} redir={redirection} \
+             resp={resp} lib-name={library} lib-ver={version} tot-net-in={received} \
+             tot-net-out={sent} tot-cmds={answered}\n",
             number = client.number,
             address = client.address,
             local_address = details.local_address,
