@@ -103,6 +103,7 @@ fn secret(server: &Server, name: &str) -> Value {
 fn set_data(server: &Server, name: &str, data: &Value) {
     let mut edited = secret(server, name);
     edited["data"] = data.clone();
+    edited["metadata"]["namespace"] = json!("db");
     server.put("secrets", edited);
 }
 

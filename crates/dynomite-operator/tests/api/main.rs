@@ -221,6 +221,8 @@ async fn errors_of_every_kind_delay_and_change_nothing() {
             let _ = look(&server, &ctx).await;
         }
         server.fail(None);
+        // A Secret that could not be read is read again only after a pause.
+        sleep(Duration::from_secs(2)).await;
         settle(&server, &ctx).await;
         assert_eq!(shape(&server), shape(&reference), "seed {seed}");
     }

@@ -12,8 +12,8 @@ use super::{ROUNDS_MAX, look_at, named, operator, show};
 /// Rings, and with `DYNOMITE_TEST_LONG` as many as an operator is made for.
 const RINGS: usize = 60;
 const RINGS_LONG: usize = 1000;
-/// The API calls for one ring at the start: its four Secrets, and whether it has a network policy.
-const CALLS: usize = 5;
+/// The API calls for one ring at the start: its five Secrets, and whether it has a network policy.
+const CALLS: usize = 6;
 /// Processor time for the first look at one ring, without optimisation.
 const LOOK: Duration = Duration::from_millis(100);
 /// Memory for one ring, and for what other tests of this process do meanwhile, bytes.
