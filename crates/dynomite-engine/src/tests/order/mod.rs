@@ -6,6 +6,7 @@
 //! | `world`, `network` | nodes with their own clocks, and the connections between them |
 //! | `faults`, `sidecar`, `clients` | what acts on the world |
 //! | `calm`, `failures`, `renewal` | scenarios with exact values |
+//! | `reported_facts` | what the engines tell sidecars and the operator |
 //! | `chaos`, `load`, `checker` | random faults, and the judges of their results |
 
 mod calm;
@@ -18,6 +19,7 @@ mod keyspace;
 mod load;
 mod network;
 mod renewal;
+mod reported_facts;
 mod sidecar;
 mod store;
 mod world;
