@@ -90,18 +90,34 @@ fn key_places(effect: &Request) -> Vec<usize> {
     places.map_or_else(|| vec![1], smallvec::SmallVec::into_vec)
 }
 
-/// The place of an absolute expiry time in milliseconds. Stores write all their expiry times so.
-fn expiry_place(effect: &Request) -> Option<usize> {
-    let option = |from: usize, word: &str| (from..effect.len()).find(|&at| effect.arg_is(at, word));
+/// The place of an absolute expiry time, and the milliseconds of its unit. Stores write no relative
+/// expiry times.
+fn expiry_place(effect: &Request) -> Option<(usize, i64)> {
+    let find = |from: usize, word: &str| (from..effect.len()).find(|&at| effect.arg_is(at, word));
+    let option = |from: usize| {
+        let places = [("pxat", 1), ("exat", 1000)].into_iter();
+        places
+            .filter_map(|(word, unit)| Some((find(from, word)? + 1, unit)))
+            .min()
+    };
+    let option_after_pairs = |count_at: usize| {
+        let pairs = usize::try_from(effect.number(count_at)?).ok()?;
+        option(pairs.saturating_mul(2).saturating_add(count_at + 1))
+    };
     if is_any(effect, &["pexpireat", "hpexpireat"]) {
-        Some(2)
+        Some((2, 1))
+    } else if is_any(effect, &["expireat", "hexpireat"]) {
+        Some((2, 1000))
     } else if effect.arg_is(0, "restore") {
-        option(4, "absttl").map(|_| 2)
+        find(4, "absttl").map(|_| (2, 1))
     } else if effect.arg_is(0, "set") {
-        option(3, "pxat").map(|at| at + 1)
+        option(3)
+    } else if effect.arg_is(0, "msetex") {
+        option_after_pairs(1)
     } else if effect.arg_is(0, "hsetex") {
-        let before_fields = |at: &usize| Some(*at) < option(2, "fields");
-        option(2, "pxat").filter(before_fields).map(|at| at + 1)
+        let fields = find(2, "fields")?;
+        let before_fields = option(2).filter(|(at, _)| *at < fields);
+        before_fields.or_else(|| option_after_pairs(fields + 1))
     } else {
         None
     }
@@ -114,13 +130,16 @@ pub(super) fn shifted(effects: &Bytes, ahead_ms: i64) -> Bytes {
     }
     let mut out = BytesMut::with_capacity(effects.len());
     for effect in commands(effects) {
-        let expiry = expiry_place(&effect).and_then(|at| Some((at, effect.number(at)?)));
+        let expiry =
+            expiry_place(&effect).and_then(|(at, unit)| Some((at, unit, effect.number(at)?)));
         // To `RESTORE`, 0 means no expiry.
-        let Some((at, time)) = expiry.filter(|(_, time)| *time > 0) else {
+        let Some((at, unit, time)) = expiry.filter(|(.., time)| *time > 0) else {
             out.extend_from_slice(effect.raw());
             continue;
         };
-        let time = time.saturating_add(ahead_ms).max(1).to_string();
+        // Rounded up, so that no key expires early.
+        let ahead = ahead_ms.saturating_add(unit - 1).div_euclid(unit);
+        let time = time.saturating_add(ahead).max(1).to_string();
         out.extend_from_slice(effect.with_arg(at, time.as_bytes()).raw());
     }
     out.freeze()
@@ -156,7 +175,8 @@ mod tests {
             effects(&format!(
                 "SET a 9 PXAT {time}; PEXPIREAT a {time}; RESTORE a {time} x ABSTTL; \
                  RESTORE a 0 x ABSTTL; SET pxat 7; HSETEX h PXAT {time} FIELDS 1 f 3; \
-                 HSETEX h FIELDS 1 pxat 3; INCRBY a 50"
+                 HSETEX h FIELDS 1 pxat 3; INCRBY a 50; MSETEX 2 a 1 pxat 7 NX PXAT {time}; \
+                 MSETEX 1 pxat 7"
             ))
         };
         assert_eq!(shifted(&at(50), -20), at(30));
