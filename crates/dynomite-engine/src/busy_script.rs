@@ -1,4 +1,4 @@
-//! Reaches a store that runs a long script.
+//! Reaches a store that runs a long script, and tells a store that works from a frozen store.
 //!
 //! The script holds up the connection that all clients share. The store answers only other connections:
 //! with `BUSY`, or by killing the script. So a silent store is asked over a second connection.
@@ -8,13 +8,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use dynomite_protocol::config::Endpoint;
+use dynomite_protocol::limits::ENDLESS_SCRIPT;
 use dynomite_protocol::resp::Request;
 
 use crate::command::Command;
 use crate::engine::Engine;
 use crate::error_text;
 use crate::job_and_merge::Leg;
-use crate::limits::{ASK_IF_BUSY_AFTER, MAX_URGENT_REQUESTS};
+use crate::limits::{ASK_IF_BUSY_AFTER, MAX_URGENT_REQUESTS, SLOW_REQUEST};
 use crate::link::Purpose;
 use crate::now::Now;
 use crate::output::{Attempt, LinkId};
@@ -24,8 +25,8 @@ use crate::silent_peers::PROBE;
 
 #[derive(Debug)]
 enum UrgentRequest {
-    /// A `PING`, while the shared connection has been silent since this time.
-    Probe(Duration),
+    /// A `PING`, while the shared connection has been silent since this time, or is idle.
+    Probe(Option<Duration>),
     Request(Leg),
 }
 
@@ -35,6 +36,7 @@ pub(crate) struct BusyStore {
     asked: VecDeque<UrgentRequest>,
     /// The store's error, and the silence to which it belongs.
     error: Option<(Bytes, Duration)>,
+    is_awaited: bool,
 }
 
 impl BusyStore {
@@ -43,6 +45,7 @@ impl BusyStore {
             store: SideConnection::new(LinkId::URGENT, endpoint),
             asked: VecDeque::new(),
             error: None,
+            is_awaited: false,
         }
     }
 }
@@ -52,6 +55,23 @@ impl Engine {
     fn store_silent_since(&self) -> Option<Duration> {
         let link = self.link(LinkId::STORE)?;
         Some(link.in_flight.front()?.sent.max(link.last_received))
+    }
+
+    /// Whether the store has owed an answer for a while. Only then must the driver look for signs
+    /// of work, and report them by [`note_store_works`](Self::note_store_works).
+    pub fn awaits_store(&self) -> bool {
+        self.busy.is_awaited
+    }
+
+    /// The store uses processor time, or answers `BUSY`: it works on a request, and is not frozen.
+    pub fn note_store_works(&mut self, now: Now) {
+        self.replica.note_store_work();
+        let silence = self
+            .store_silent_since()
+            .map(|since| now.since_start.saturating_sub(since));
+        if silence.is_some_and(|it| (SLOW_REQUEST..ENDLESS_SCRIPT).contains(&it)) {
+            self.announce_slow_request(now);
+        }
     }
 
     pub(crate) fn busy_error(&self) -> Option<Bytes> {
@@ -84,11 +104,13 @@ impl Engine {
     }
 
     pub(crate) fn tick_busy_store(&mut self, now: Now) {
+        let since = self.store_silent_since();
+        let is_long = since.is_some_and(|since| now.since_start >= since + ASK_IF_BUSY_AFTER);
+        self.busy.is_awaited = is_long || self.replica.awaits_store();
         if !self.busy.asked.is_empty() {
             return;
         }
-        let is_long = |since: &Duration| now.since_start >= *since + ASK_IF_BUSY_AFTER;
-        if let Some(since) = self.store_silent_since().filter(is_long) {
+        if self.busy.is_awaited {
             self.ask_busy_store(UrgentRequest::Probe(since), &PROBE);
         } else {
             self.busy.store.close();
@@ -124,9 +146,11 @@ impl Engine {
         match *asked {
             UrgentRequest::Request(leg) => self.vote(now, leg, Vote::from_reply(answer.clone())),
             UrgentRequest::Probe(since) => {
-                self.busy.error = answer
-                    .starts_with(b"-BUSY ")
-                    .then(|| (answer.clone(), since));
+                let is_busy = answer.starts_with(b"-BUSY ");
+                self.busy.error = since.filter(|_| is_busy).map(|it| (answer.clone(), it));
+                if is_busy {
+                    self.note_store_works(now);
+                }
                 self.refuse_waiting_reads(now);
             }
         }

@@ -113,7 +113,7 @@ pub(crate) fn shown(limits: &ClientLimits, name: &str, of_store: &str) -> Option
             UnreadLimit::text(classes.map(|(class, limit)| match class {
                 ClientClass::Normal => (class, limits.normal),
                 ClientClass::Pubsub => (class, limits.pubsub),
-                ClientClass::Replica => (class, limit),
+                ClientClass::Replica => (class, limit.usual()),
             }))
         }
         _ => return None,

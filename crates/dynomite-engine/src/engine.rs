@@ -27,7 +27,7 @@ use crate::late_writes::RecentWrites;
 use crate::limits::MAX_GROWTH;
 use crate::link::Link;
 use crate::now::Now;
-use crate::order::{Replica, Routes, Switch, identify};
+use crate::order::{Replica, Routes, Switch, identify_bytes};
 use crate::output::{Conn, LinkId, Output, SessionId};
 use crate::overload::Pressure;
 use crate::pubsub::Topics;
@@ -239,7 +239,8 @@ impl Engine {
             clients: 0,
             trusted_clients: 0,
             clients_ever: 0,
-            first_client_number: (identify(&settings.incarnation) % (1 << 20)) << 32,
+            first_client_number: (identify_bytes(settings.incarnation.as_bytes()) % (1 << 20))
+                << 32,
             jobs: SlotMap::with_key(),
             jobs_by_age: VecDeque::new(),
             job_bytes: 0,

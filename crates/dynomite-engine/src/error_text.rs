@@ -17,6 +17,15 @@ pub const UNKNOWN_OUTCOME: &[u8] =
 /// The leader's store has executed a request, and its answer does not fit into an entry.
 pub const ANSWER_TOO_LARGE: &[u8] =
     b"-ERR Dynomite: The request was executed, but the answers in flight exceed 256 MiB: ask for less at a time\r\n";
+/// Stands in the log for an answer that went only to the replica that asked.
+pub const ANSWER_LOST: &[u8] =
+    b"-ERR Dynomite: The request was executed, but its large answer was lost when a node failed\r\n";
+/// A heavy request was open at a replica that failed.
+pub const NOT_SENT_AGAIN: &[u8] =
+    b"-ERR Dynomite: A node failed during this request, which may or may not have been executed; it is not sent again, because it may be the cause: if this repeats, ask for less at once, or add memory\r\n";
+/// The stores lack the memory to replicate a request.
+pub const NO_ROOM: &[u8] =
+    b"-OOM Dynomite: Not executed: a store needs up to four times the size of a request to replicate it: send less at once, or give the stores more memory\r\n";
 pub const PEER_NOT_CONNECTED: &[u8] = b"-ERR Peer: Peer Node is not connected\r\n";
 /// The connection to the peer broke, or it did not answer in time.
 pub const PEER_REFUSED: &[u8] = b"-ERR Peer: Peer Node refused connection\r\n";

@@ -88,12 +88,12 @@ impl Engine {
         self.client_jobs += usize::from(from_client);
         self.forget_finished_jobs();
         self.jobs_by_age.push_back((now.since_start, job));
-        self.enter_lane(session, through_leader);
+        let repeatable = self.enter_lane(session, through_leader, access);
         if through_leader {
             self.touch_order(now);
         }
         for part in 0..count {
-            if !(through_leader && self.launch_in_order(now, job, part)) {
+            if !(through_leader && self.launch_in_order(now, job, part, repeatable)) {
                 self.distribute(now, job, part);
             }
         }

@@ -44,9 +44,9 @@ impl Engine {
             Gather::Lists => Merge::Lists,
             Gather::Sum => Merge::Sum,
             // The counter itself rises by the number of parts, and would always choose the same part.
-            Gather::Any => {
-                Merge::Any(usize::try_from(identify(self.next_message) >> 32).unwrap_or_default())
-            }
+            Gather::Any => Merge::Any(
+                usize::try_from(identify(&[self.next_message]) >> 32).unwrap_or_default(),
+            ),
         };
         Ok(JobPlan::new(command, parts, merge))
     }

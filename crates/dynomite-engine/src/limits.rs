@@ -159,6 +159,12 @@ pub const MAX_LEARNED_COMMANDS: usize = 2048;
 /// Silence of the store after which it is asked whether it runs a long script.
 pub const ASK_IF_BUSY_AFTER: Duration = Duration::from_millis(100);
 
+/// How long a store works on one request before the timeouts of the waiting requests stop.
+pub const SLOW_REQUEST: Duration = Duration::from_millis(250);
+
+/// Bytes of one message between replicas. An entry is as large as the effects of its requests.
+pub const MAX_ORDER_MESSAGE: usize = u32::MAX as usize;
+
 /// Unanswered requests that overtake a script, such as `SCRIPT KILL`.
 pub const MAX_URGENT_REQUESTS: usize = 64;
 

@@ -102,6 +102,8 @@ pub(crate) struct Link {
     pub(crate) last_probe: Duration,
     /// When the operating system last accepted bytes for this link.
     pub(crate) last_sent: Duration,
+    /// When the node was last known to wait for a store that works on a slow request.
+    pub(crate) worked_at: Option<Duration>,
     /// Whether the peer last reported that it serves.
     pub(crate) serving: bool,
     /// An answer is overdue.
@@ -215,6 +217,10 @@ impl Link {
     pub(crate) fn last_progress(&self) -> Duration {
         let leaving = (self.out.unsent > 0).then_some(self.last_sent);
         self.last_received.max(leaving.unwrap_or_default())
+    }
+
+    pub(crate) fn has_worked_within(&self, now: Duration, time: Duration) -> bool {
+        self.worked_at.is_some_and(|at| now < at + time)
     }
 
     /// Bytes of requests that have not left.

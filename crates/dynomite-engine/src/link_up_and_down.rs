@@ -6,6 +6,7 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use dynomite_protocol::dnode;
 
+use crate::command::is_heavy;
 use crate::engine::Engine;
 use crate::error_text;
 use crate::inbox;
@@ -366,7 +367,16 @@ impl Engine {
             }
             match message.purpose {
                 Purpose::Leg(leg) => {
-                    self.vote(now, leg, Vote::Gone(error_text::reply(text)));
+                    let part = self.job_part(leg.job, leg.part as usize);
+                    let is_suspect = id == LinkId::STORE
+                        && !message.write
+                        && part.is_some_and(|it| it.reads_keys && is_heavy(&it.payload));
+                    let vote = if is_suspect {
+                        Vote::Bad(error_text::reply(error_text::NOT_SENT_AGAIN))
+                    } else {
+                        Vote::Gone(error_text::reply(text))
+                    };
+                    self.vote(now, leg, vote);
                 }
                 Purpose::Cut(cut) => self.abandon_cut(cut),
                 Purpose::Copy | Purpose::Probe => {}

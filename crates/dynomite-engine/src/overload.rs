@@ -169,8 +169,13 @@ impl Engine {
     }
 
     /// Closes this session if its last bytes took the sum of incomplete requests beyond the limit.
+    /// A replica's entry must arrive whatever its size, and small requests are not to blame.
     pub(crate) fn limit_incomplete_requests(&mut self, id: SessionId) {
-        if self.partial_bytes > MAX_PARTIAL_BYTES {
+        let is_large = |session: &Session| session.inbox.len() > LARGE_ANSWER;
+        if self.partial_bytes > MAX_PARTIAL_BYTES
+            && self.sessions.get(id).is_some_and(is_large)
+            && self.replica.peer_of(id).is_none()
+        {
             self.abort(id);
         }
     }

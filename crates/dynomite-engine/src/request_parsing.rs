@@ -2,13 +2,12 @@
 
 use bytes::{Bytes, BytesMut};
 use dynomite_protocol::dnode::{Header, Kind, MAGIC as PEER_MAGIC, Tag};
-use dynomite_protocol::limits::MAX_REPLY;
 use dynomite_protocol::resp::{ProtocolError, Request, write};
 
 use crate::engine::Engine;
 use crate::error_text;
 use crate::inbox;
-use crate::limits::BEFORE_LOGIN;
+use crate::limits::{BEFORE_LOGIN, MAX_ORDER_MESSAGE};
 use crate::now::Now;
 use crate::order::OrderMessage;
 use crate::output::{Conn, Output, SessionId};
@@ -246,7 +245,7 @@ fn next_request(session: &mut Session, limits: &dynomite_protocol::limits::Limit
         .as_ref()
         .is_some_and(|header| header.kind == Kind::Order)
     {
-        return match peer.strings.parse(&mut session.inbox, MAX_REPLY) {
+        return match peer.strings.parse(&mut session.inbox, MAX_ORDER_MESSAGE) {
             Ok(Some(string)) => {
                 peer.header = None;
                 OrderMessage::read(&string)

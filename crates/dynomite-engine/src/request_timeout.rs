@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
+use dynomite_protocol::limits::ENDLESS_SCRIPT;
 use smallvec::SmallVec;
 
 use crate::engine::Engine;
 use crate::error_text;
-use crate::job_and_merge::JobId;
+use crate::job_and_merge::{JobId, JobPart};
 use crate::now::Now;
 use crate::output::LinkId;
 use crate::quorum_verdict::Vote;
@@ -36,11 +37,38 @@ impl Engine {
                 return;
             }
             self.jobs_by_age.pop_front();
+            if self.waits_for_slow_request(now, job) {
+                self.jobs_by_age.push_back((now.since_start, job));
+                continue;
+            }
             let parts = self.jobs.get(job).map_or(0, |job| job.parts.len());
             for index in 0..parts {
                 self.expire_part(now, job, index);
             }
         }
+    }
+
+    /// Whether a job gets another timeout, because a store has worked on a slow request meanwhile.
+    /// At a plain Redis its client would wait too.
+    fn waits_for_slow_request(&self, now: Now, job: JobId) -> bool {
+        let now = now.since_start;
+        let has_worked = |id: LinkId| {
+            let link = self.link(id);
+            link.is_some_and(|link| link.has_worked_within(now, self.timeout()))
+        };
+        let waits = |part: &JobPart| {
+            if part.is_submitted {
+                let target = part.home.and_then(|token| self.routes.target_of(token));
+                return target.is_some_and(has_worked);
+            }
+            let mut asked = part.votes.iter().zip(&part.targets);
+            asked
+                .any(|(vote, id)| matches!(vote, Vote::Pending | Vote::Doubtful) && has_worked(*id))
+        };
+        self.jobs.get(job).is_some_and(|job| {
+            let mut open = job.parts.iter().filter(|part| part.answer.is_none());
+            now < job.started + ENDLESS_SCRIPT && open.any(waits)
+        })
     }
 
     fn expire_part(&mut self, now: Now, job: JobId, index: usize) {

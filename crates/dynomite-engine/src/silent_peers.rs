@@ -43,6 +43,8 @@ impl Engine {
             && link.in_flight.back().map(|last| last.purpose) != Some(Purpose::Probe);
         if let Some(oldest) = link.in_flight.front() {
             let since = oldest.sent.max(link.last_progress());
+            // A slow read would stall the next rack too.
+            let since = since.max(link.worked_at.unwrap_or_default());
             let silence = now.since_start.saturating_sub(since);
             if silence >= silence_max && is_peer {
                 self.drop_link(now, id, "it has been silent for too long");

@@ -99,6 +99,13 @@ impl Release {
         found.map_or(Format::Redis(9), |(_, format)| format)
     }
 
+    /// A number that grows along every upgrade, also from one vendor to the other.
+    pub fn rank(self) -> u32 {
+        let (Format::Redis(format) | Format::Valkey(format)) = self.format();
+        let parts = [format, self.series.0, self.series.1, self.patch];
+        u32::from_be_bytes(parts.map(|part| u8::try_from(part).unwrap_or(u8::MAX)))
+    }
+
     /// Whether the release is older than every supported release of its vendor.
     pub fn is_too_old(self) -> bool {
         self.vendor
@@ -129,6 +136,27 @@ mod tests {
 
     fn valkey(version: &str) -> Release {
         Release::new(Some(Vendor::Valkey), version)
+    }
+
+    #[test]
+    fn the_rank_grows_along_upgrades() {
+        let start = [
+            redis("6.2.14"),
+            redis("7.2.4"),
+            redis("7.2.11"),
+            valkey("8.1.0"),
+        ];
+        for end in [
+            [redis("7.4.0"), redis("8.8.0")],
+            [valkey("9.0.3"), valkey("9.1.0")],
+        ] {
+            assert!(
+                start
+                    .iter()
+                    .chain(&end)
+                    .is_sorted_by(|a, b| a.rank() < b.rank())
+            );
+        }
     }
 
     #[test]

@@ -5,6 +5,7 @@ mod known_to_netflix;
 mod learned_from_store;
 mod refused;
 mod table;
+mod weight;
 
 use std::sync::LazyLock;
 
@@ -16,6 +17,7 @@ pub(crate) use learned_from_store::{LearnedCommands, name_of};
 pub use refused::Refusal;
 pub(crate) use refused::unknown;
 pub(crate) use table::row;
+pub(crate) use weight::is_heavy;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Access {

@@ -43,6 +43,7 @@ impl Replica {
 
     pub(super) fn count_election_ticks(&mut self) {
         let count = |ticks: u32, goes_on: bool| if goes_on { ticks.saturating_add(1) } else { 0 };
+        self.backoff.tick();
         self.standing = self
             .standing
             .map(|ticks| ticks + 1)
@@ -194,7 +195,12 @@ impl Replica {
     fn stand(&mut self) {
         let is_chosen = |stance: &Stance| stance.stands && stance.promised == self.promised;
         let has_voted = self.stances().any(is_chosen);
-        if self.standing.is_some() || has_voted || !self.could_win() {
+        self.backoff.note_term(self.promised.counter);
+        if self.standing.is_some()
+            || has_voted
+            || !self.backoff.allows_election()
+            || !self.could_win()
+        {
             return;
         }
         if self.is_best(|peer| peer.votes) || self.electable >= SILENT {
@@ -222,7 +228,7 @@ impl Replica {
         let Some(log) = &mut self.log else { return };
         let mut founders = Vec::new();
         if log.history == 0 {
-            log.history = identify(self.promised);
+            log.history = identify(&[self.promised.counter, self.promised.leader]);
             founders.extend(self.stances().map(|stance| stance.id));
         }
         (self.standing, self.admitted) = (None, true);

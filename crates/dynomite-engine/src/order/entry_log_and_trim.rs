@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use dynomite_protocol::order::{EntryId, OrderPosition, Term};
 
-use super::limits::{ENTRY_KEPT, LEVEL_LOG_BYTES, LOG_BYTES, ORIGIN_KEPT};
+use super::limits::{ENTRY_KEPT, LARGE_BYTES, LEVEL_LOG_BYTES, LOG_BYTES, ORIGIN_KEPT};
 use super::message::answers_in;
 use super::replica::Replica;
 use super::replica_silence::Peer;
@@ -32,12 +32,20 @@ impl Entry {
     }
 }
 
+/// Bytes of all entries up to one entry.
+#[derive(Debug, Clone, Copy, Default)]
+struct LogTotals {
+    entries: u64,
+    /// The answers in these entries, and the answers that bypassed them.
+    answers: u64,
+    direct: u64,
+}
+
 #[derive(Debug)]
 struct Kept {
     entry: Entry,
     at: Duration,
-    /// Bytes of all entries so far, this one included.
-    total: u64,
+    total: LogTotals,
     /// This replica acknowledged a `DC_ONE` write in it before it was committed.
     acknowledged: bool,
 }
@@ -54,7 +62,9 @@ pub(super) struct Log {
     terms: Vec<EntryId>,
     /// The last elected entry up to `first`.
     first_elected: EntryId,
-    first_total: u64,
+    first_total: LogTotals,
+    /// Number and bytes of each large entry.
+    large: Vec<(u64, u64)>,
     /// The newest acknowledged entry that was dropped uncommitted, and how many were.
     dropped_unconfirmed: (u64, u64),
     /// The last request id of each coordinator in the whole log.
@@ -108,10 +118,37 @@ impl Log {
     }
 
     pub(super) fn bytes_after(&self, number: u64) -> u64 {
-        self.total_at(self.last()) - self.total_at(number)
+        self.total_at(self.last()).entries - self.total_at(number).entries
     }
 
-    fn total_at(&self, number: u64) -> u64 {
+    /// Bytes of the later entries, and of the direct answers that wait for them.
+    pub(super) fn traffic_after(&self, number: u64) -> u64 {
+        self.bytes_after(number) + self.total_at(self.last()).direct - self.total_at(number).direct
+    }
+
+    pub(super) fn answer_bytes(&self) -> u64 {
+        self.total_at(self.last()).answers - self.first_total.answers
+    }
+
+    /// Counts the direct answers of the last entry.
+    pub(super) fn note_direct_answers(&mut self, bytes: usize) {
+        if let Some(last) = self.entries.back_mut() {
+            last.total.direct += bytes as u64;
+        }
+    }
+
+    /// One request alone must not push out the entries that a replica lacks, whatever its effects.
+    fn capacity(&self) -> u64 {
+        LOG_BYTES
+            + self
+                .large
+                .iter()
+                .map(|(_, bytes)| *bytes)
+                .max()
+                .unwrap_or(0)
+    }
+
+    fn total_at(&self, number: u64) -> LogTotals {
         let index = self.index_after(number).checked_sub(1);
         index.map_or(self.first_total, |index| self.entries[index].total)
     }
@@ -201,8 +238,14 @@ impl Log {
             _ => self.terms.push(entry.id),
         }
         note_ids(&entry, |origin, id| raise(&mut self.last_ids, origin, id));
+        let mut total = self.total_at(self.last());
+        total.entries += entry.bytes() as u64 + OVERHEAD;
+        total.answers += entry.answers.len() as u64;
+        if entry.bytes() >= LARGE_BYTES {
+            self.large.push((entry.id.number, entry.bytes() as u64));
+        }
         self.entries.push_back(Kept {
-            total: self.total_at(self.last()) + entry.bytes() as u64 + OVERHEAD,
+            total,
             entry,
             at: now,
             acknowledged: false,
@@ -213,6 +256,7 @@ impl Log {
         self.entries.truncate(self.index_after(common.number));
         self.terms.retain(|run| run.number < common.number);
         self.terms.push(common);
+        self.large.retain(|(number, _)| *number <= common.number);
         self.committed = self.committed.min(common.number);
         self.last_ids = self.ids_up_to(common.number);
     }
@@ -261,6 +305,7 @@ impl Log {
             self.first_total = kept.total;
             self.first = number;
             self.entries.pop_front();
+            self.large.retain(|(large, _)| *large > number);
             self.terms.retain(|run| run.number >= number);
         }
     }
@@ -295,9 +340,10 @@ impl Replica {
         let everywhere = of_peers.fold(log.committed, u64::min);
         // The last entry stays, because it may be the end of the order.
         let needed = needed.min(log.last().saturating_sub(u64::from(log.has_ended())));
+        let capacity = log.capacity();
         log.trim(self.now.since_start, |number, age, bytes| {
             let is_spare = number <= everywhere && (age >= ENTRY_KEPT || bytes > LEVEL_LOG_BYTES);
-            number <= needed && (is_spare || bytes > LOG_BYTES)
+            number <= needed && (is_spare || bytes > capacity)
         });
     }
 }

@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use bytes::Bytes;
+use dynomite_protocol::limits::ENDLESS_SCRIPT;
 use dynomite_protocol::order::{EntryId, Term};
 
 use super::entry_log_and_trim::{Entry, Log};
@@ -13,7 +14,7 @@ use super::repair_after_partition::Repair;
 use super::replica::{Action, Duty, Replica};
 use super::replica_silence::Peer;
 use super::store::StorePhase;
-use crate::output::LinkId;
+use crate::limits::TICK;
 use crate::test_only_switches::Protection;
 
 #[derive(Debug, Default)]
@@ -25,10 +26,11 @@ pub(super) struct Reign {
     start: u64,
     /// The engines that were there at the first election: they have no votes to forget.
     pub(super) founders: Vec<u64>,
-    /// Requests that wait for the store, each with the follower that sent it and its arrival.
-    pub(super) queue: VecDeque<(Option<LinkId>, Duration, Operation)>,
+    /// Requests that wait for the store, each with the attempt of its follower and its arrival.
+    pub(super) queue: VecDeque<(Option<u64>, Duration, Operation)>,
     pub(super) repairs: VecDeque<Repair>,
-
+    /// The last entry with large effects or answers.
+    pub(super) last_large: u64,
     /// Ticks since a majority last heard it.
     pub(super) unheard: u32,
     /// Ticks since it stopped executing requests, in order to hand over.
@@ -68,11 +70,12 @@ impl FollowerState {
     }
 }
 
-/// A follower that the leader waits for.
+/// A follower that the leader waits for: it confirms entries, or its store works on them.
 pub(super) fn moving(peer: &Peer) -> Option<&FollowerState> {
+    let is_fit = peer.heard()?.stance.fit;
     peer.follower
         .as_ref()
-        .filter(|it| it.stalled < ALONE && peer.heard().is_some())
+        .filter(|it| it.stalled < ALONE || is_fit && TICK * it.stalled < ENDLESS_SCRIPT)
 }
 
 impl Replica {
@@ -94,6 +97,16 @@ impl Replica {
         self.log.as_ref().map_or(0, Log::last)
     }
 
+    /// The place among the peers of the follower that has joined with this attempt.
+    pub(super) fn follower_with(&self, attempt: u64) -> Option<usize> {
+        let has = |peer: &Peer| {
+            peer.follower
+                .as_ref()
+                .is_some_and(|it| it.attempt == attempt)
+        };
+        self.peers.iter().position(has)
+    }
+
     pub(super) fn lead(&mut self, term: Term, founders: Vec<u64>) {
         tracing::info!(term = term.counter, "this replica leads");
         let unheard = match std::mem::replace(&mut self.duty, Duty::None) {
@@ -102,6 +115,7 @@ impl Replica {
             _ => ALONE,
         };
         self.peers.iter_mut().for_each(|peer| peer.follower = None);
+        self.pending.forget_answers_after(self.last());
         self.pending.forward_again();
         self.duty = Duty::Leader(Box::new(Reign {
             term,
@@ -182,7 +196,9 @@ impl Replica {
 
     pub(super) fn count_leader_ticks(&mut self) {
         let (is_heard, last) = (self.is_recently_heard(), self.last());
-        let given_up = self.now.since_start.saturating_sub(self.timeout);
+        let given_up = self.timed_out_before();
+        // The next leader would execute the slow request again.
+        let must_finish = self.works();
         let Some(reign) = self.reign_mut() else {
             return;
         };
@@ -197,7 +213,7 @@ impl Replica {
         } else {
             reign.unheard.saturating_add(1)
         };
-        reign.resigning = reign.resigning.map(|ticks| ticks + 1);
+        reign.resigning = reign.resigning.map(|ticks| ticks + u32::from(!must_finish));
         for follower in self
             .peers
             .iter_mut()
@@ -219,8 +235,8 @@ impl Replica {
             return;
         };
         let follows = peer.status.as_ref().and_then(|it| it.stance.follows);
-        if follows != Some(reign.term) && peer.follower.take().is_some() {
-            reign.queue.retain(|(from, ..)| *from != Some(peer.link));
+        if let Some(gone) = peer.follower.take_if(|_| follows != Some(reign.term)) {
+            reign.queue.retain(|(from, ..)| *from != Some(gone.attempt));
         }
     }
 
@@ -246,11 +262,11 @@ impl Replica {
     ) {
         let peer = &self.peers[index];
         let now = self.now.since_start;
-        let (link, follows) = (peer.link, peer.follower.as_ref().map(|it| it.attempt));
+        let follows = peer.follower.as_ref().map(|it| it.attempt);
         if let Some(reign) = self.reign_mut().filter(|_| follows == Some(attempt)) {
             reign
                 .queue
-                .extend(operations.into_iter().map(|it| (Some(link), now, it)));
+                .extend(operations.into_iter().map(|it| (follows, now, it)));
         }
     }
 
@@ -273,8 +289,8 @@ impl Replica {
         let Some(log) = self.log.as_ref().filter(|log| is_open && !log.has_ended()) else {
             return;
         };
-        let has_room = log.bytes_after(self.lowest_followed()) < WINDOW_BYTES;
-        let awaits_commit = log.bytes_after(log.committed) >= WINDOW_BYTES;
+        let has_room = log.traffic_after(self.lowest_followed()) < WINDOW_BYTES;
+        let awaits_commit = log.traffic_after(log.committed) >= WINDOW_BYTES;
         // A new copy does not know which requests it has, until their coordinators have given up.
         let knows_ids =
             self.copied_at == 0 || self.now.since_start >= self.copied_when + self.timeout;
@@ -288,7 +304,7 @@ impl Replica {
             return;
         }
         let (may_act, checks) = (
-            self.may_act_alone(),
+            self.may_act_alone() && !self.awaits_older_store(),
             self.protects_by(Protection::Duplicates),
         );
         let (Duty::Leader(reign), Some(log)) = (&mut self.duty, &self.log) else {
@@ -296,13 +312,15 @@ impl Replica {
         };
         let may_go = |(.., operation): &mut (_, _, Operation)| !(operation.quorum && awaits_commit);
         while has_room && may_act && knows_ids && self.store.has_room() {
-            let Some((.., operation)) = reign.queue.pop_front_if(may_go) else {
+            let Some((attempt, _, operation)) = reign.queue.pop_front_if(may_go) else {
                 break;
             };
             let taken = self.taken.entry(operation.origin).or_default();
-            if operation.is_new(log, *taken) || !checks {
+            if operation.repeatable {
+                self.store.execute(&operation, attempt);
+            } else if operation.is_new(log, *taken) || !checks {
                 *taken = operation.id;
-                self.store.execute(&operation);
+                self.store.execute(&operation, attempt);
             }
         }
         self.store.end_batch();

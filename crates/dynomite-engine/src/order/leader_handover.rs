@@ -3,6 +3,7 @@
 use super::leader_execute_and_commit::moving;
 use super::limits::{ALONE, HAND_BACK, SILENT};
 use super::replica::{Duty, Replica};
+use super::replica_silence::Peer;
 use super::store::{OwnStore, StorePhase};
 use crate::engine::Engine;
 use crate::limits::TICK;
@@ -11,8 +12,8 @@ use crate::output::SessionId;
 use crate::session::Session;
 
 impl Replica {
-    /// The follower that would lead best: its preference, whether a handover would disturb nothing,
-    /// and its id.
+    /// The follower that would lead best: its preference, whether a handover is due if the
+    /// follower is preferred, and its id.
     pub(super) fn best_successor(&self) -> Option<(u64, bool, u64)> {
         let base = self.log.as_ref()?.base;
         let candidates = self
@@ -21,11 +22,27 @@ impl Replica {
             .filter(|peer| peer.votes)
             .filter_map(|peer| {
                 let (follower, (stance, at)) = (moving(peer)?, peer.with_log()?);
-                let is_calm = follower.age >= HAND_BACK && !stance.copied && at.base == base;
-                let is_able = stance.active && stance.fit && stance.admitted;
-                is_able.then_some((at.base != base, (stance.preference, is_calm, stance.id)))
+                let is_calm = follower.age >= HAND_BACK && !stance.copied && !self.store.is_copied;
+                // An older store may not know the effects of this store, so it leads at once.
+                let is_older = stance.store_rank() < self.store.rank() && follower.has_confirmed;
+                let is_due = (is_calm || is_older) && at.base == base && !stance.works;
+                stance
+                    .can_lead()
+                    .then_some((at.base != base, (stance.preference, is_due, stance.id)))
             });
         candidates.min().map(|(_, best)| best)
+    }
+
+    /// Whether a new leader executes nothing yet, because a replica with an older store is about to
+    /// join it and take over.
+    pub(super) fn awaits_older_store(&self) -> bool {
+        let mut voters = self
+            .peers
+            .iter()
+            .filter(|peer| peer.votes)
+            .filter_map(Peer::with_log);
+        self.reign().is_some_and(|reign| reign.age < ALONE)
+            && voters.any(|(it, _)| it.can_lead() && it.store_rank() < self.store.rank())
     }
 
     pub(super) fn consider_resigning(&mut self) {
@@ -42,12 +59,13 @@ impl Replica {
             }
             return;
         }
-        // A slow request stalls the next leader too, so a new leader waits until it has timed out.
-        let worked = reign.age.saturating_sub(self.store.silent);
-        let had_time = TICK * worked.max(self.store.silent) >= self.timeout;
+        // A store may work unseen. Its request stalls the next leader too, so a new leader waits until
+        // the request has timed out.
+        let silent = self.store.pace.silent_ticks();
+        let had_time = TICK * reign.age.saturating_sub(silent).max(silent) >= self.timeout;
         let is_unfit = !self.is_fit() && (had_time || !self.is_stuck()) || !self.votes;
-        let yields = successor.is_some_and(|(preference, is_calm, _)| {
-            is_unfit || is_calm && !self.store.is_copied && preference < self.stance().preference
+        let yields = successor.is_some_and(|(preference, is_due, _)| {
+            is_unfit || is_due && preference < self.stance().preference
         });
         if yields
             || !self.serves

@@ -7,6 +7,8 @@ use std::time::Duration;
 
 /// Ticks of silence after which a replica is not heard any more.
 pub(super) const SILENT: u32 = 10;
+/// The same during a slow or large request, and after many elections.
+pub(super) const MOST_PATIENCE: u32 = 4 * SILENT;
 /// Ticks without leader or majority after which a replica goes on alone, at `DC_ONE`.
 pub(super) const ALONE: u32 = 20;
 /// Ticks in a second.
@@ -28,7 +30,7 @@ pub(super) const ORIGIN_KEPT: Duration = Duration::from_mins(10);
 /// Clocks that differ by less count as equal, so that replicas store the same expiry times.
 pub(super) const CLOCK_TOLERANCE_MS: u64 = 1000;
 
-/// Bytes of entries that are kept for a replica that is away.
+/// Bytes of entries that are kept for a replica that is away, beside the largest entry.
 pub(super) const LOG_BYTES: u64 = 64 << 20;
 /// Bytes of entries that are kept although all replicas have them.
 pub(super) const LEVEL_LOG_BYTES: u64 = 4 << 20;
@@ -39,7 +41,13 @@ pub(super) const STORE_BYTES: usize = 4 << 20;
 /// Requests in the leader's store at a time: after a rest, and at most.
 pub(super) const FIRST_STORE_REQUESTS: usize = 32;
 pub(super) const STORE_REQUESTS: usize = 512;
-/// Bytes of the answers in one entry. A larger entry would not fit into a message.
+/// Bytes from which a request, its answer or its effects keep the replicas busy for a while.
+pub(super) const LARGE_BYTES: usize = 8 << 20;
+/// Bytes of answers in the log: of one answer, of all answers, and of an answer that always fits.
+pub(super) const LOGGED_ANSWER_BYTES: usize = 4 << 20;
+pub(super) const LOGGED_ANSWERS_BYTES: u64 = 16 << 20;
+pub(super) const SMALL_ANSWER_BYTES: usize = 128;
+/// Bytes of the answers of one batch. The leader holds them until the batch ends.
 pub(super) const ANSWER_BYTES: usize = 256 << 20;
 /// Bytes of entries or requests in one message, unless one of them is larger.
 pub(super) const MESSAGE_BYTES: usize = 1 << 20;

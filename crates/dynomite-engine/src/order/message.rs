@@ -20,6 +20,16 @@ pub(crate) struct Operation {
     pub(super) quorum: bool,
     pub(super) write: bool,
     pub(super) payload: Bytes,
+    /// A read that may be executed again, whatever its id: no write of its client follows it.
+    pub(super) repeatable: bool,
+}
+
+/// See [`direct_answers`](super::direct_answers).
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct DirectAnswer {
+    pub(super) origin: u64,
+    pub(super) id: u64,
+    pub(super) reply: Bytes,
 }
 
 /// A replica's description of itself. A change is sent at once.
@@ -46,10 +56,10 @@ pub(super) struct Stance {
     pub(super) copied: bool,
     /// It hears no leader with a majority.
     pub(super) orphaned: bool,
-    /// Its store stopped reporting effects. Requests that it was sent must not be sent again: one of
-    /// them may be the cause.
+    /// Its store has failed with open requests. The heavy requests that it was sent must not be sent
+    /// again: one of them may be the cause.
     pub(super) overrun: bool,
-    /// The lowest number leads, among equal replicas.
+    /// The lowest number leads, among equal replicas. See [`Stance::store_rank`].
     pub(super) preference: u64,
     pub(super) leads: Option<Term>,
     pub(super) majority: bool,
@@ -58,6 +68,20 @@ pub(super) struct Stance {
     pub(super) follows: Option<Term>,
     /// The replica that should lead after it has resigned; 0 for any.
     pub(super) successor: u64,
+    /// It works on a slow or large request.
+    pub(super) works: bool,
+}
+
+impl Stance {
+    pub(super) fn can_lead(&self) -> bool {
+        self.active && self.fit && self.admitted
+    }
+
+    /// The rank of its store's release, which is the upper half of the preference. An engine that does
+    /// not name it seems to have the oldest store. That is true while a roll replaces both.
+    pub(super) fn store_rank(&self) -> u64 {
+        self.preference >> u32::BITS
+    }
 }
 
 /// The heartbeat between the replicas of a token.
@@ -79,6 +103,8 @@ pub(crate) struct Status {
     pub(super) echo: u64,
     pub(super) echo_of: u64,
     pub(super) echo_age: u64,
+    /// False for engines that find all answers in the log.
+    pub(super) takes_direct_answers: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -134,11 +160,15 @@ pub(crate) enum OrderMessage {
     Refused,
     /// Replica to coordinator: there is no order, and no request after this id was executed.
     Returned(u64),
+    /// Any node to coordinators: a store works on a slow request, so wait.
+    Working,
     Status(Box<Status>),
     Join(Box<Join>),
     Welcome(Box<Welcome>),
     /// Leader to follower: attempt, committed number, entries.
     Append(u64, u64, Vec<Entry>),
+    /// Leader to follower: attempt, the number of an entry, answers that wait for that entry.
+    Direct(u64, u64, Vec<DirectAnswer>),
     /// Follower to leader: attempt, the last entry that its store has executed, the leader's stamp.
     Confirm(u64, u64, u64),
     /// Follower to leader: attempt, requests.
@@ -159,6 +189,13 @@ impl Writer {
     fn field(&mut self, field: &impl Field) -> &mut Self {
         field.put(self);
         self
+    }
+
+    fn operations(&mut self, operations: &Vec<Operation>) -> &mut Self {
+        self.field(operations);
+        operations
+            .iter()
+            .fold(self, |to, it| to.field(&it.repeatable))
     }
 }
 
@@ -241,15 +278,16 @@ impl<A: Field, B: Field> Field for (A, B) {
     }
 }
 
-/// A struct is its fields, in this order.
+/// A struct is its fields, in this order. The flags behind `+` are unknown to earlier releases, so
+/// they stand at the end of the message.
 macro_rules! fields {
-    ($($name:ident { $($field:ident)* })*) => {$(
+    ($($name:ident { $($field:ident)* $(+ $later:ident)* })*) => {$(
         impl Field for $name {
             fn put(&self, to: &mut Writer) {
                 $(self.$field.put(to);)*
             }
             fn take(from: &mut Bytes) -> Option<Self> {
-                Some(Self { $($field: Field::take(from)?),* })
+                Some(Self { $($field: Field::take(from)?,)* $($later: false,)* })
             }
         }
     )*};
@@ -260,15 +298,38 @@ fields! {
     EntryId { term number }
     OrderPosition { history base term last elected committed unconfirmed level }
     Entry { id ends effects answers }
-    Operation { origin id quorum write payload }
+    Operation { origin id quorum write payload + repeatable }
+    DirectAnswer { origin id reply }
     Stance {
         id away active promised stands admitted began fit copied orphaned overrun preference
-        leads majority just_elected follows successor
+        leads majority just_elected follows successor + works
     }
-    Status { stance position first terms joined admits stamp wall echo echo_of echo_age }
+    Status {
+        stance position first terms joined admits stamp wall echo echo_of echo_age
+        + takes_direct_answers
+    }
     Join { term attempt common has_tail keys acknowledged copied_at }
     Welcome { attempt history too_large origins entries values }
     Hello { rack token wants agreed }
+}
+
+fn later_flag(from: &mut Bytes) -> bool {
+    bool::take(from) == Some(true)
+}
+
+fn take_operations(from: &mut Bytes) -> Option<Vec<Operation>> {
+    let mut operations = Vec::<Operation>::take(from)?;
+    for operation in &mut operations {
+        operation.repeatable = later_flag(from);
+    }
+    Some(operations)
+}
+
+fn take_status(from: &mut Bytes) -> Option<Box<Status>> {
+    let mut status = Status::take(from)?;
+    status.takes_direct_answers = later_flag(from);
+    status.stance.works = later_flag(from);
+    Some(Box::new(status))
 }
 
 impl OrderMessage {
@@ -276,16 +337,22 @@ impl OrderMessage {
         let mut body = Writer::default();
         match self {
             Self::Hello(hello) => body.letter(b'h').field(hello),
-            Self::Submit(operations) => body.letter(b's').field(operations),
+            Self::Submit(operations) => body.letter(b's').operations(operations),
             Self::Answers(answers) => body.letter(b'a').field(answers),
             Self::Refused => body.letter(b'x'),
             Self::Returned(after) => body.letter(b'r').field(after),
-            Self::Status(status) => body.letter(b'b').field(&**status),
+            Self::Status(status) => body
+                .letter(b'b')
+                .field(&**status)
+                .field(&status.takes_direct_answers)
+                .field(&status.stance.works),
+            Self::Working => body.letter(b'k'),
+            Self::Direct(a, b, c) => body.letter(b'd').field(a).field(b).field(c),
             Self::Join(join) => body.letter(b'j').field(&**join),
             Self::Welcome(welcome) => body.letter(b'w').field(&**welcome),
             Self::Append(a, b, c) => body.letter(b'e').field(a).field(b).field(c),
             Self::Confirm(a, b, c) => body.letter(b'c').field(a).field(b).field(c),
-            Self::Forward(a, b) => body.letter(b'f').field(a).field(b),
+            Self::Forward(a, b) => body.letter(b'f').field(a).operations(b),
             Self::Notice(a, b) => body.letter(b'n').field(a).field(b),
         };
         let length = body.0.unsent;
@@ -304,16 +371,20 @@ impl OrderMessage {
         let from = &mut body;
         let message = match from.try_get_u8().map_err(|_| invalid)? {
             b'h' => Field::take(from).map(Self::Hello),
-            b's' => Field::take(from).map(Self::Submit),
+            b's' => take_operations(from).map(Self::Submit),
             b'a' => Field::take(from).map(Self::Answers),
             b'x' => Some(Self::Refused),
             b'r' => Field::take(from).map(Self::Returned),
-            b'b' => Field::take(from).map(Box::new).map(Self::Status),
+            b'b' => take_status(from).map(Self::Status),
+            b'k' => Some(Self::Working),
+            b'd' => Field::take(from).map(|(a, (b, c))| Self::Direct(a, b, c)),
             b'j' => Field::take(from).map(Box::new).map(Self::Join),
             b'w' => Field::take(from).map(Box::new).map(Self::Welcome),
             b'e' => Field::take(from).map(|(a, (b, c))| Self::Append(a, b, c)),
             b'c' => Field::take(from).map(|(a, (b, c))| Self::Confirm(a, b, c)),
-            b'f' => Field::take(from).map(|(a, b)| Self::Forward(a, b)),
+            b'f' => Field::take(from)
+                .zip(take_operations(from))
+                .map(|(a, b)| Self::Forward(a, b)),
             b'n' => Field::take(from).map(|(a, b)| Self::Notice(a, b)),
             _ => return Ok(None),
         };
@@ -353,9 +424,19 @@ mod tests {
         let status = Status {
             position: Some(OrderPosition::default()),
             echo_age: 9,
+            takes_direct_answers: true,
             ..Status::default()
         };
+        let operation = |repeatable| Operation {
+            origin: 1,
+            id: 2,
+            quorum: true,
+            write: false,
+            payload: Bytes::new(),
+            repeatable,
+        };
         for message in [
+            OrderMessage::Forward(1, [false, true].map(operation).into()),
             OrderMessage::Refused,
             OrderMessage::Confirm(1, 2, 3),
             OrderMessage::Append(1, 2, vec![entry.clone(), entry]),

@@ -20,9 +20,10 @@
 //! | `wiring` | between the engine's connections and the replica |
 //! | `replica`, `replica_silence`, `clock_skew`, `self_report`, `message` | one replica's state, its view of the others, and their messages |
 //! | `voters_and_preferred_leader`, `admit_after_restart` | which replicas count |
-//! | `election`, `lead_without_majority`, `leader_handover` | the choice of a leader, and when it resigns |
+//! | `election`, `election_backoff`, `lead_without_majority`, `leader_handover` | the choice of a leader, and when it resigns |
 //! | `leader_execute_and_commit`, `follower`, `lagging_reads` | writing, sending, confirming and committing entries; followers that fall behind |
-//! | `resend_to_leader` | requests that wait for their entry |
+//! | `resend_to_leader`, `direct_answers` | requests that wait for their entry, and answers that bypass the log |
+//! | `slow_requests` | longer waits while a store works |
 //! | `catch_up_or_full_copy`, `repair_after_partition` | joining a log to the leader's, also with a tail |
 //! | `entry_log_and_trim`, `effects` | the entries, and the commands in them |
 //! | `store/` | the local store as a primary or as a replica of this engine |
@@ -31,8 +32,10 @@
 mod admit_after_restart;
 mod catch_up_or_full_copy;
 mod clock_skew;
+mod direct_answers;
 mod effects;
 mod election;
+mod election_backoff;
 mod entry_log_and_trim;
 mod follower;
 mod lagging_reads;
@@ -48,6 +51,7 @@ mod replica;
 mod replica_silence;
 mod resend_to_leader;
 mod self_report;
+mod slow_requests;
 mod store;
 mod switch_on_and_off;
 mod voters_and_preferred_leader;
@@ -61,11 +65,26 @@ pub(crate) use replica::Replica;
 
 pub(crate) use switch_on_and_off::Switch;
 
-use std::hash::{DefaultHasher, Hash, Hasher as _};
+use siphasher::sip::SipHasher13;
 
-/// A number that differs for different inputs, and is never 0.
-pub(crate) fn identify(what: impl Hash) -> u64 {
-    let mut hasher = DefaultHasher::new();
-    what.hash(&mut hasher);
-    hasher.finish().max(1)
+/// A number that differs for different inputs, and is never 0. Engines of all releases compare these
+/// numbers, so the algorithm is fixed.
+pub(crate) fn identify(numbers: &[u64]) -> u64 {
+    let bytes: Vec<u8> = numbers.iter().flat_map(|it| it.to_le_bytes()).collect();
+    identify_bytes(&bytes)
+}
+
+pub(crate) fn identify_bytes(bytes: &[u8]) -> u64 {
+    SipHasher13::new().hash(bytes).max(1)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::identify;
+
+    #[test]
+    fn identifiers_are_those_of_the_released_engines() {
+        assert_eq!(identify(&[0]), 13_646_096_770_106_105_413);
+        assert_eq!(identify(&[1, 2, 3]), 10_001_198_531_354_766_753);
+    }
 }

@@ -11,8 +11,9 @@ use dynomite_protocol::dnode::OrderState;
 use dynomite_protocol::token::Token;
 
 use super::message::{Operation, OrderMessage};
+use super::pipeline_order::needs_quorum;
 use super::resend_to_leader::{Waiter, in_messages};
-use crate::command::Access;
+use crate::command::{Access, is_heavy};
 use crate::engine::Engine;
 
 use crate::error_text;
@@ -20,6 +21,7 @@ use crate::job_and_merge::JobId;
 use crate::limits::{BUSY_BYTES, STUCK_AFTER};
 use crate::now::Now;
 use crate::output::LinkId;
+use crate::transaction::is_block;
 
 /// How long requests wait before their replica is probed.
 const PROBE_AFTER: Duration = Duration::from_millis(150);
@@ -40,6 +42,8 @@ struct Route {
     requests: VecDeque<Submitted>,
     bytes: usize,
     target: Option<LinkId>,
+    /// The last target ended during a slow or large request.
+    is_suspect: bool,
     /// The last id that the target was sent.
     sent: u64,
     /// Since when the target has owed an answer.
@@ -70,10 +74,16 @@ impl Routes {
         bytes >= BUSY_BYTES / share
     }
 
+    pub(crate) fn target_of(&self, token: Token) -> Option<LinkId> {
+        self.by_token.get(&token)?.target
+    }
+
     /// The requests on this link may be lost.
-    pub(super) fn note_broken(&mut self, link: LinkId) {
+    pub(super) fn note_broken(&mut self, link: LinkId, is_suspect: bool) {
         for route in self.by_token.values_mut().filter(|_| link != LinkId::STORE) {
-            self.is_due |= route.target.take_if(|target| *target == link).is_some();
+            if route.target.take_if(|target| *target == link).is_some() {
+                (self.is_due, route.is_suspect) = (true, is_suspect);
+            }
         }
     }
 }
@@ -109,11 +119,19 @@ impl Engine {
             || self.replicas_of(token).any(is_on)
     }
 
-    pub(super) fn submit(&mut self, now: Now, token: Token, job: JobId, part: usize, quorum: bool) {
+    pub(super) fn submit(
+        &mut self,
+        now: Now,
+        token: Token,
+        job: JobId,
+        part: usize,
+        repeatable: bool,
+    ) {
         let Some(found) = self.job_part_mut(job, part) else {
             return;
         };
         found.is_submitted = true;
+        let quorum = needs_quorum(found);
         let (write, payload) = (
             found.question.access == Access::Write,
             found.payload.clone(),
@@ -124,6 +142,8 @@ impl Engine {
             id: self.routes.last_id,
             quorum,
             write,
+            // A watch has a state at its store.
+            repeatable: repeatable && !is_block(&payload),
             payload,
         };
         let route = self.routes.by_token.entry(token).or_default();
@@ -169,20 +189,48 @@ impl Engine {
             .map(|(_, replica)| replica)
     }
 
+    /// Takes out the requests that the next replica must not get, each with its error.
+    fn withdraw(&self, now: Now, route: &mut Route) -> Vec<(Submitted, &'static [u8])> {
+        let is_suspect = std::mem::take(&mut route.is_suspect);
+        let mut withdrawn = Vec::new();
+        for request in std::mem::take(&mut route.requests) {
+            let Operation { id, payload, .. } = &request.operation;
+            let started = self.jobs.get(request.job).map(|job| job.started);
+            // A new copy guards against duplicates only for as long as the timeout.
+            let error = if started.is_none_or(|at| now.since_start > at + self.timeout()) {
+                error_text::UNKNOWN_OUTCOME
+            } else if is_suspect && *id <= route.sent && is_heavy(payload) {
+                error_text::NOT_SENT_AGAIN
+            } else {
+                route.requests.push_back(request);
+                continue;
+            };
+            route.bytes -= payload.len();
+            withdrawn.push((request, error));
+        }
+        withdrawn
+    }
+
     pub(super) fn send_submitted(&mut self, now: Now) {
         if !std::mem::take(&mut self.routes.is_due) {
             return;
         }
         let mut routes = std::mem::take(&mut self.routes.by_token);
         let mut failed = Vec::new();
+        let no_replica = if self.replica.serves {
+            error_text::PEER_NOT_CONNECTED
+        } else {
+            error_text::STATE
+        };
         for (&token, route) in routes.iter_mut().filter(|(_, it)| !it.requests.is_empty()) {
             let best = self.best_replica(now.since_start, token, route);
             if best != route.target {
+                failed.extend(self.withdraw(now, route));
                 (route.target, route.sent, route.since) = (best, 0, now.since_start);
             }
             let Some(target) = best else {
                 route.bytes = 0;
-                failed.extend(route.requests.drain(..));
+                failed.extend(route.requests.drain(..).map(|it| (it, no_replica)));
                 continue;
             };
             let next = route
@@ -199,12 +247,7 @@ impl Engine {
             route.sent = self.routes.last_id;
         }
         self.routes.by_token = routes;
-        let text = if self.replica.serves {
-            error_text::PEER_NOT_CONNECTED
-        } else {
-            error_text::STATE
-        };
-        for request in failed {
+        for (request, text) in failed {
             self.finish_part(now, request.job, request.part, error_text::reply(text));
         }
     }

@@ -187,11 +187,9 @@ impl Replica {
 
     /// Sends the entries up to `until`, and the values that the tail's keys have after them.
     fn welcome(&mut self, join: &Join, until: u64, values: Option<Bytes>) {
-        let asked = |follower: &FollowerState| follower.attempt == join.attempt;
         let peer = self
-            .peers
-            .iter_mut()
-            .find(|peer| peer.follower.as_ref().is_some_and(asked));
+            .follower_with(join.attempt)
+            .map(|index| &mut self.peers[index]);
         let (Some(peer), Some(log)) = (peer, &self.log) else {
             return;
         };
@@ -239,6 +237,7 @@ impl Replica {
         }
         log.learn_ids(self.now.since_start, &welcome.origins);
         self.copied_at = 0;
+        self.pending.forget_answers_after(common.number);
         self.pending.forward_again();
         if common.number == log.last() {
             return;
@@ -253,7 +252,6 @@ impl Replica {
             );
         }
         log.truncate(common);
-        self.pending.forget_answers_after(common.number);
         let shift = self.peers[index].clock_shift().unwrap_or(0);
         for entry in welcome.entries {
             self.append(entry, shift);

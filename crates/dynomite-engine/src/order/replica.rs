@@ -6,15 +6,16 @@ use std::time::Duration;
 use dynomite_protocol::config::Endpoint;
 use dynomite_protocol::order::{OrderPosition, OrderWish, Term};
 
+use super::election_backoff::ElectionBackoff;
 use super::entry_log_and_trim::Log;
 use super::follower::Following;
-use super::identify;
 use super::leader_execute_and_commit::Reign;
-use super::limits::{SECOND, STORE_STUCK};
+use super::limits::SECOND;
 use super::message::{OrderMessage, Stance};
 use super::replica_silence::Peer;
 use super::resend_to_leader::{Pending, Waiter};
 use super::store::{OwnStore, StoreEvent, StorePhase};
+use super::{identify, identify_bytes};
 use crate::cut::CutId;
 use crate::now::Now;
 use crate::output::{LinkId, SessionId};
@@ -60,7 +61,13 @@ pub(crate) struct Replica {
     pub(super) ended: Option<(Log, Duration)>,
     /// The store's data became unknown while the node served.
     pub(super) lost: bool,
+    /// See [`Stance::overrun`].
     pub(super) overrun: bool,
+    /// The store has rejected an effect of a newer store.
+    pub(super) cannot_repeat: bool,
+    /// When a replica of the token last worked on a slow or large request.
+    pub(super) worked_at: Option<Duration>,
+    pub(super) backoff: ElectionBackoff,
     /// The store may differ from the stores that have the same entries.
     pub(super) deviates: bool,
     pub(super) promised: Term,
@@ -115,7 +122,7 @@ pub(crate) struct Replica {
 
 impl Replica {
     pub(crate) fn new(incarnation: &str, store: Endpoint, timeout: Duration) -> Self {
-        let id = identify(incarnation);
+        let id = identify_bytes(incarnation.as_bytes());
         Self {
             id,
             timeout,
@@ -132,7 +139,7 @@ impl Replica {
 
     pub(super) fn unique(&mut self) -> u64 {
         self.serial += 1;
-        identify((self.id, self.serial))
+        identify(&[self.id, self.serial])
     }
 
     pub(super) fn majority(&self) -> usize {
@@ -149,7 +156,7 @@ impl Replica {
     }
 
     pub(super) fn is_stuck(&self) -> bool {
-        self.store.silent >= STORE_STUCK
+        self.store.pace.is_stuck()
     }
 
     /// Whether it can follow or lead.
@@ -187,6 +194,7 @@ impl Replica {
             self.without_majority,
             self.ending,
         ) = (0, 0, 0, 0);
+        (self.overrun, self.cannot_repeat) = (false, false);
         self.store.attach(position.last);
         self.pending.search_again();
         self.review = true;
@@ -228,7 +236,7 @@ impl Replica {
         }
     }
 
-    pub(super) fn peer_of(&self, session: SessionId) -> Option<usize> {
+    pub(crate) fn peer_of(&self, session: SessionId) -> Option<usize> {
         self.peers
             .iter()
             .position(|peer| peer.session == Some(session))
@@ -242,14 +250,20 @@ impl Replica {
             && following.leader == peer.link
         {
             following.start_over();
+            // The large request may have taken the memory of the leader's engine.
+            let has_ended = !peer.connected || peer.session.is_none();
+            if has_ended && peer.status.as_ref().is_some_and(|it| it.stance.works) {
+                self.pending.give_up_heavy();
+            }
         }
     }
 
     pub(super) fn take_message(&mut self, index: usize, message: OrderMessage) {
         match message {
             OrderMessage::Status(status) => {
-                if status.stance.overrun {
-                    self.give_up_forwarded(self.peers[index].link);
+                let link = self.peers[index].link;
+                if status.stance.overrun && self.leader().is_some_and(|it| it.link == link) {
+                    self.pending.give_up_heavy();
                 }
                 self.peers[index].take_status(self.now, self.id, *status);
                 self.note_leaders_status(index);
@@ -260,6 +274,9 @@ impl Replica {
             OrderMessage::Welcome(welcome) => self.take_welcome(index, *welcome),
             OrderMessage::Append(attempt, committed, entries) => {
                 self.take_entries(index, attempt, committed, entries);
+            }
+            OrderMessage::Direct(attempt, number, answers) => {
+                self.take_direct(attempt, number, answers);
             }
             OrderMessage::Confirm(attempt, applied, echo) => {
                 self.take_confirmation(index, attempt, applied, echo);
@@ -280,11 +297,13 @@ impl Replica {
         self.ticks = self.ticks.wrapping_add(1);
         let beats = self.wish.is_some() || self.log.is_some();
         let is_beat = matches!(self.duty, Duty::Leader(_)) || self.ticks.is_multiple_of(2);
+        self.store.tick();
+        self.watch_slow_requests();
+        let patience = self.patience();
         for peer in &mut self.peers {
-            peer.silent = peer.silent.saturating_add(1);
+            peer.tick(patience);
             peer.is_due |= beats && is_beat;
         }
-        self.store.tick();
         self.count_election_ticks();
         self.count_leader_ticks();
         self.ending += u32::from(self.log.as_ref().is_some_and(Log::has_ended));
@@ -328,13 +347,13 @@ impl Replica {
                 self.taken.clear();
                 self.is_merging = false;
                 if self.log_is_new() {
-                    let base = keys.map_or_else(|| self.unique(), identify);
+                    let base = keys.map_or_else(|| self.unique(), |keys| identify(&[keys]));
                     self.log.iter_mut().for_each(|log| log.base = base);
                 }
                 self.review = true;
             }
             StoreEvent::Executed(effects, answers) => {
-                self.write_entry(effects, answers, false);
+                self.log_batch(effects, answers);
                 // The other replica gives these writes up. If they become a tail, repeat them again.
                 let is_merge = std::mem::take(&mut self.is_merging);
                 if let Some(log) = self.log.as_mut().filter(|_| is_merge) {
@@ -358,7 +377,15 @@ impl Replica {
                 }
             }
             StoreEvent::Deviated(why) => self.deviate(why),
+            StoreEvent::Rejected => {
+                let statuses = self.peers.iter().filter_map(|peer| peer.status.as_ref());
+                let newest = statuses.map(|it| it.stance.store_rank()).max();
+                self.cannot_repeat = newest > Some(self.store.rank());
+            }
             StoreEvent::Lost { why, overrun } => {
+                if overrun && self.reign().is_some() {
+                    self.pending.give_up_heavy();
+                }
                 // A store that was never attached has lost nothing.
                 let had_data = self.log.is_some() && !self.log_is_new();
                 self.drop_log();
@@ -399,7 +426,7 @@ impl Replica {
                 self.applied = self.store.applied().unwrap_or(self.applied);
             }
             StorePhase::Following | StorePhase::Leading if log.has_ended() => self.finish_order(),
-            StorePhase::Following if leads && self.store.is_idle() => self.store.promote(self.now),
+            StorePhase::Following if leads && self.store.is_idle() => self.store.promote(),
             StorePhase::Leading if !leads => self.store.demote(),
             StorePhase::Demoting(_) => self.store.finish_demotion(self.now, log.last()),
             _ => {}

@@ -21,8 +21,9 @@ pub(super) struct Peer {
     /// Its last status, and our clock at its arrival.
     pub(super) status: Option<Status>,
     pub(super) status_at: u64,
-    /// Ticks since its last bytes.
+    /// Ticks since its last bytes, and after how many it is not heard any more.
     pub(super) silent: u32,
+    patience: u32,
     /// By how many milliseconds our clock is ahead of its clock, and the round trip that measured it.
     pub(super) clock: Option<(i64, u64)>,
     /// Our last stamp that it has confirmed.
@@ -39,13 +40,22 @@ impl Peer {
             rack,
             votes: true,
             is_due: true,
+            patience: SILENT,
             ..Self::default()
         }
     }
 
+    pub(super) fn tick(&mut self, patience: u32) {
+        // More patience must not revive the old status of a replica that was given up.
+        if self.silent < self.patience {
+            self.patience = patience;
+        }
+        self.silent = self.silent.saturating_add(1);
+    }
+
     /// Its status, if messages go both ways.
     pub(super) fn heard(&self) -> Option<&Status> {
-        let is_heard = self.connected && self.session.is_some() && self.silent < SILENT;
+        let is_heard = self.connected && self.session.is_some() && self.silent < self.patience;
         self.status.as_ref().filter(|_| is_heard)
     }
 

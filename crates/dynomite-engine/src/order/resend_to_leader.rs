@@ -8,11 +8,12 @@ use bytes::Bytes;
 
 use super::entry_log_and_trim::{Entry, Log};
 use super::limits::{ALONE, MESSAGE_BYTES, SILENT};
-use super::message::{Operation, OrderMessage, answers_in};
+use super::message::{DirectAnswer, Operation, OrderMessage, answers_in};
 use super::replica::{Action, Duty, Replica};
+use crate::command::is_heavy;
 use crate::error_text;
 use crate::limits::TICK;
-use crate::output::{LinkId, SessionId};
+use crate::output::SessionId;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Waiter {
@@ -87,8 +88,25 @@ impl Pending {
             return;
         }
         for (origin, id, reply) in answers_in(&entry.answers) {
-            if let Some(queue) = self.by_origin.get_mut(&origin) {
-                queue.note_answer(id, entry.id.number, reply);
+            self.note_answer(entry.id.number, DirectAnswer { origin, id, reply });
+        }
+    }
+
+    /// The first answer stays, so a direct answer replaces the error that stands for it in the log.
+    pub(super) fn note_answer(&mut self, number: u64, answer: DirectAnswer) {
+        if let Some(queue) = self.by_origin.get_mut(&answer.origin) {
+            queue.note_answer(answer.id, number, answer.reply);
+        }
+    }
+
+    /// Fails the heavy requests that a failed leader was sent.
+    pub(super) fn give_up_heavy(&mut self) {
+        for queue in self.by_origin.values_mut() {
+            let requests = queue.requests.iter_mut();
+            for request in requests.take_while(|it| it.operation.id <= queue.forwarded) {
+                if request.outcome.is_none() && is_heavy(&request.operation.payload) {
+                    request.outcome = Some((0, error_text::reply(error_text::NOT_SENT_AGAIN)));
+                }
             }
         }
     }
@@ -153,28 +171,10 @@ impl Replica {
 
     /// Drops requests that their coordinators have given up.
     pub(super) fn expire_pending(&mut self) {
-        let (now, timeout) = (self.now.since_start, self.timeout);
-        let is_late = |request: &mut Waiting| now.saturating_sub(request.since) > timeout;
+        let given_up = self.timed_out_before();
+        let is_late = |request: &mut Waiting| request.since < given_up;
         for queue in self.pending.by_origin.values_mut() {
             while queue.requests.pop_front_if(is_late).is_some() {}
-        }
-    }
-
-    /// Fails the requests that this leader was sent.
-    pub(super) fn give_up_forwarded(&mut self, leader: LinkId) {
-        if !matches!(&self.duty, Duty::Follower(following) if following.leader == leader) {
-            return;
-        }
-        for queue in self.pending.by_origin.values_mut() {
-            let sent = queue
-                .requests
-                .iter_mut()
-                .take_while(|it| it.operation.id <= queue.forwarded);
-            for request in sent {
-                request
-                    .outcome
-                    .get_or_insert((0, error_text::reply(error_text::UNKNOWN_OUTCOME)));
-            }
         }
     }
 
@@ -186,7 +186,8 @@ impl Replica {
             self.may_act_alone() || matches!(&self.duty, Duty::Follower(it) if it.is_welcome);
         let no_quorum = self.without_majority >= ALONE + SILENT && !self.has_quorum();
         let (is_available, is_ordered) = (self.is_available(), self.log.is_some());
-        let overrun = self.stance().overrun;
+        // Errors overtake the requests that go on waiting, or that go to another replica.
+        let may_overtake = no_quorum || !is_available || self.is_stuck();
         let has_ended = self.ended.is_some();
         let mut log = self
             .log
@@ -206,7 +207,11 @@ impl Replica {
             let mut at = 0;
             while let Some(request) = queue.requests.get(at) {
                 let Operation {
-                    id, quorum, write, ..
+                    id,
+                    quorum,
+                    write,
+                    repeatable,
+                    ..
                 } = request.operation;
                 let error = |text| Some(error_text::reply(text));
                 let answer = match &request.outcome {
@@ -223,10 +228,12 @@ impl Replica {
                     }
                     _ if quorum && no_quorum && is_ordered => error(error_text::NO_QUORUM),
                     Some(_) if has_ended => error(error_text::NO_QUORUM),
-                    Some((number, _)) if *number > applied && !no_quorum => break,
+                    Some((number, _)) if *number > applied && !may_overtake => break,
                     Some(_) => None,
-                    None if id <= last_id || overrun => error(error_text::UNKNOWN_OUTCOME),
-                    None if no_quorum => None,
+                    None if id <= last_id && !(repeatable && is_ordered) => {
+                        error(error_text::UNKNOWN_OUTCOME)
+                    }
+                    None if may_overtake => None,
                     None => break,
                 };
                 if let Some(answer) = answer {

@@ -31,8 +31,8 @@ impl Replica {
             fit: self.is_fit(),
             copied: self.store.is_copied,
             orphaned: !self.knows_majority(),
-            overrun: self.overrun,
-            preference: self.preference_by_clock(),
+            overrun: self.overrun || self.store.pace.is_endless(),
+            preference: self.store.rank() << u32::BITS | self.preference_by_clock(),
             leads: reign.map(|reign| reign.term),
             majority: self.is_followed_by_majority(),
             just_elected: reign.is_some_and(|reign| reign.term.is_elected() && reign.age < SILENT),
@@ -41,6 +41,7 @@ impl Replica {
                 _ => None,
             },
             successor: self.successor.0,
+            works: self.works(),
         }
     }
 
@@ -68,6 +69,7 @@ impl Replica {
                 echo: theirs.map_or(0, |it| it.stamp),
                 echo_of: theirs.map_or(0, |it| it.stance.id),
                 echo_age: stamp.saturating_sub(peer.status_at),
+                takes_direct_answers: true,
             };
             let message = OrderMessage::Status(Box::new(status));
             self.actions.push_back(Action::Send(peer.link, message));
@@ -102,7 +104,7 @@ impl Replica {
             dropped: false,
             position: self.position(),
             needs_copy: self.needs_copy || self.lost,
-            cannot_repeat: false,
+            cannot_repeat: self.cannot_repeat,
             apart: self.apart,
             // Without an order, clocks are not measured again.
             clock_ahead_ms: if self.log.is_some() {

@@ -160,7 +160,7 @@ impl Engine {
     pub(super) fn note_end(&mut self, now: Now, position: &OrderPosition) {
         let name = format!(
             "order-{:x}",
-            super::identify((position.base, position.term))
+            super::identify(&[position.base, position.term.counter, position.term.leader])
         );
         let source = Source {
             last: position.last,

@@ -8,6 +8,7 @@ use super::resend_to_leader::Waiter;
 use super::store::StorePhase;
 use crate::cut::{Cut, CutId, CutRefused};
 use crate::engine::Engine;
+use crate::limits::STUCK_AFTER;
 use crate::link::Link;
 use crate::now::Now;
 use crate::output::{Attempt, Conn, LinkId, Output, SessionId};
@@ -103,7 +104,9 @@ impl Engine {
     pub(crate) fn note_order_link(&mut self, now: Now, id: LinkId) {
         self.touch_order(now);
         let connected = self.link(id).is_some_and(Link::takes_order_messages);
-        self.routes.note_broken(id);
+        let has_worked = |link: &Link| link.has_worked_within(now.since_start, STUCK_AFTER);
+        let is_suspect = !connected && self.link(id).is_some_and(has_worked);
+        self.routes.note_broken(id, is_suspect);
         self.say_hello(now, id);
         if let Some(index) = self.replica.peers.iter().position(|peer| peer.link == id) {
             self.replica.peers[index].connected = connected;
@@ -173,7 +176,19 @@ impl Engine {
 
     pub(crate) fn take_order_reply(&mut self, now: Now, from: LinkId, message: OrderMessage) {
         self.touch_order(now);
-        self.take_reply(now, from, message);
+        if !matches!(message, OrderMessage::Working) {
+            self.take_reply(now, from, message);
+        } else if let Some(link) = self.link_mut(from) {
+            link.worked_at = Some(now.since_start);
+        }
+    }
+
+    /// Tells all coordinators that their requests here wait behind a slow request.
+    pub(crate) fn announce_slow_request(&mut self, now: Now) {
+        self.take_order_reply(now, LinkId::STORE, OrderMessage::Working);
+        for id in self.switch.hellos.keys().copied().collect::<Vec<_>>() {
+            self.act(now, Action::Reply(Waiter::Peer(id), OrderMessage::Working));
+        }
     }
 
     /// Nothing more comes over this session.
@@ -190,6 +205,9 @@ impl Engine {
     pub(crate) fn tick_order(&mut self, now: Now) {
         self.order_is_due = true;
         self.replica.tick(now);
+        if self.replica.worked_at == Some(now.since_start) {
+            self.announce_slow_request(now);
+        }
         self.review_switch(now);
         self.watch_routes(now);
     }
@@ -210,20 +228,10 @@ impl Engine {
         self.replica.store.feed_bytes(id, bytes);
     }
 
-    /// Whether the store is silent, so that the driver should check whether the store works.
-    pub fn awaits_store(&self) -> bool {
-        self.replica.store.silent >= 2
-    }
-
-    /// The store's main thread uses processor time, or waits for a processor.
-    pub fn note_store_works(&mut self, _now: Now) {
-        self.replica.store.silent = 0;
-    }
-
     /// A store that takes large requests is not stuck.
     pub(crate) fn note_store_progress(&mut self, bytes: usize) {
         if bytes >= 64 << 10 {
-            self.replica.store.silent = 0;
+            self.replica.note_store_work();
         }
     }
 }

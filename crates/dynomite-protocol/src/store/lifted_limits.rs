@@ -113,6 +113,12 @@ impl UnreadLimit {
         self.shifted(raised)
     }
 
+    /// The inverse of [`lifted`](Self::lifted).
+    #[must_use]
+    pub fn usual(self) -> Self {
+        self.shifted(lowered)
+    }
+
     fn shifted(self, shift: fn(u64, u64) -> u64) -> Self {
         Self {
             hard: shift(self.hard, LIFTED_BYTES),
@@ -237,7 +243,7 @@ impl ClientLimits {
                 .iter()
                 .flatten()
                 .rfind(|(class, _)| *class == wanted)?;
-            Some(limit.shifted(lowered))
+            Some(limit.usual())
         };
         let recorded = number(MAX_CLIENTS_RECORD).and_then(|it| it.checked_sub(LIFTED_NUMBER));
         let bulk = number(BULK_LIMIT).unwrap_or(DEFAULT_BULK);

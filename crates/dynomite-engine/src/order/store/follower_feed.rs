@@ -1,7 +1,9 @@
 //! The engine as the primary of its own store: it answers the store's handshake, sends it entries,
 //! and reads how far it has executed them.
 //!
-//! A replica executes exactly what it is sent, and neither expires nor evicts keys on its own.
+//! A replica executes exactly what it is sent, and neither expires nor evicts keys on its own. Its
+//! offset also passes a command that it rejects. So an entry counts as executed only after the store's
+//! count of rejected commands was read again.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -11,8 +13,9 @@ use dynomite_protocol::resp::{Request, RequestParser};
 
 use super::leader_effects::SELECT_ZERO;
 use super::refused_or_large_replies::Expected;
-use super::{OwnStore, StorePhase};
+use super::{OwnStore, StoreEvent, StorePhase};
 use crate::output::{Conn, Output, SessionId};
+use crate::store_info::StoreInfo;
 
 const ASK_OFFSET: &[u8] = b"*3\r\n$8\r\nREPLCONF\r\n$6\r\nGETACK\r\n$1\r\n*\r\n";
 
@@ -40,8 +43,6 @@ pub(super) struct Feed {
     marks: VecDeque<(u64, u64)>,
     /// The number of the last entry that the store has executed.
     pub(super) applied: u64,
-    /// Whether the store has confirmed anything since it was told to follow.
-    pub(super) works: bool,
 }
 
 impl Feed {
@@ -172,8 +173,18 @@ impl Feed {
                 self.unconfirmed.pop_front();
             }
         }
+    }
+
+    /// The store's offset, if it has passed entries that do not count as executed yet.
+    fn unchecked(&self) -> Option<u64> {
+        let (end, _) = self.marks.front()?;
+        self.start.filter(|offset| offset >= end)
+    }
+
+    /// The store has rejected no command up to this offset.
+    fn note_checked(&mut self, offset: u64) {
         while let Some((_, number)) = self.marks.pop_front_if(|(end, _)| *end <= offset) {
-            (self.applied, self.works) = (number, true);
+            self.applied = number;
         }
     }
 
@@ -228,6 +239,32 @@ impl OwnStore {
         }
         self.follow_engine();
         self.ask(&["INFO"], Expected::Attached);
+    }
+
+    pub(super) fn ask_for_rejections(&mut self) {
+        if let Some(offset) = self.feed.unchecked()
+            && !self.awaits(|it| matches!(it, Expected::Rejections(_)))
+        {
+            self.ask(&["INFO", "stats"], Expected::Rejections(offset));
+        }
+    }
+
+    pub(super) fn note_rejections(&mut self, offset: u64, info: &StoreInfo) -> Result<(), String> {
+        let count = info.rejected_effects();
+        // `CONFIG RESETSTAT` sets the count to 0.
+        if std::mem::replace(&mut self.rejected_effects, count) != count && count > 0 {
+            self.events.push_back(StoreEvent::Rejected);
+            return Err(
+                "the store has rejected a command of the leader's store; its log names the command"
+                    .to_owned(),
+            );
+        }
+        self.feed.note_checked(offset);
+        if self.phase == StorePhase::Attaching {
+            self.phase = StorePhase::Following;
+        }
+        self.ask_for_rejections();
+        Ok(())
     }
 
     pub(super) fn follow_engine(&mut self) {

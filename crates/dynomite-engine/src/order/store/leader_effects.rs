@@ -6,9 +6,11 @@ use bytes::{Buf as _, Bytes, BytesMut};
 use dynomite_protocol::limits::Limits;
 use dynomite_protocol::resp::{Request, RequestParser};
 
+use super::stream_claims::StreamClaims;
 use crate::deterministic_writes;
 use crate::inbox;
 use crate::now::Now;
+use crate::order::limits::MESSAGE_BYTES;
 
 /// Every entry begins and ends in database 0.
 pub(super) const SELECT_ZERO: &[u8] = b"*2\r\n$6\r\nSELECT\r\n$1\r\n0\r\n";
@@ -24,7 +26,8 @@ pub(super) struct EffectStream {
     /// Stores before Redis 7 write times to live, which would grow with a follower's lag.
     pub(super) has_relative_times: bool,
     /// The commands since the last marker.
-    open: Vec<Request>,
+    open: BytesMut,
+    claims: StreamClaims,
     in_transaction: bool,
     /// The `SELECT` of a script that has left database 0.
     database: Option<Request>,
@@ -80,7 +83,7 @@ impl EffectStream {
         } else if command.arg_is(0, "select") {
             let is_zero = command.arg(1) == b"0";
             if !is_zero || self.database.is_some() {
-                self.open.push(command.clone());
+                self.claims.write(command.clone(), false, &mut self.open);
             }
             self.database = (!is_zero).then_some(command);
         } else if !command.arg_is(0, "ping") && !command.arg_is(0, "replconf") {
@@ -89,27 +92,35 @@ impl EffectStream {
             let absolute = self
                 .has_relative_times
                 .then(|| deterministic_writes::absolute_times(&command, now));
-            self.open.push(absolute.flatten().unwrap_or(command));
+            let effect = absolute.flatten().unwrap_or(command);
+            self.claims
+                .write(effect, self.in_transaction, &mut self.open);
         }
     }
 
     /// Effects that no request of ours caused: expiry and eviction.
     pub(super) fn take_unmarked(&mut self) -> Option<Bytes> {
-        let prefix = usize::from(self.database.is_some());
+        let prefix = self.database.as_ref().map_or(0, |it| it.raw().len());
         (self.open.len() != prefix && !self.in_transaction).then(|| self.seal())
     }
 
-    /// Copies the commands once, into a buffer of their size: the log counts only the bytes.
+    /// Bytes of the effects that have no marker yet.
+    pub(super) fn open_bytes(&self) -> usize {
+        self.open.len() + self.inbox.len()
+    }
+
     fn seal(&mut self) -> Bytes {
-        let commands = self.open.iter().map(|command| &command.raw()[..]);
-        let end = self.database.as_ref().map(|_| SELECT_ZERO);
-        let effects = commands.chain(end).collect::<Vec<_>>().concat();
-        self.open = Vec::from_iter(self.database.clone());
-        effects.into()
+        // The next entry is mostly as long.
+        let mut next = BytesMut::with_capacity(self.open.len().min(MESSAGE_BYTES));
+        if let Some(select) = &self.database {
+            self.open.extend_from_slice(SELECT_ZERO);
+            next.extend_from_slice(select.raw());
+        }
+        exact(std::mem::replace(&mut self.open, next))
     }
 }
 
 /// The bytes without the spare capacity of their buffer: the log counts only the bytes.
-pub(super) fn exact(bytes: BytesMut) -> Bytes {
+pub(in crate::order) fn exact(bytes: BytesMut) -> Bytes {
     Vec::from(bytes).into_boxed_slice().into()
 }

@@ -8,12 +8,14 @@
 //!      └──────── Releasing ◀─────┴────────────────────────┘
 //! ```
 
-mod buffer_for_large_request;
 mod follower_feed;
 mod leader_effects;
+mod pace;
 mod promote_and_demote;
 mod refused_or_large_replies;
+mod replica_buffer;
 mod request_window;
+mod stream_claims;
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -22,13 +24,16 @@ use bytes::{Bytes, BytesMut};
 use dynomite_protocol::config::Endpoint;
 use dynomite_protocol::order::OrderPosition;
 use dynomite_protocol::resp::Request;
+use dynomite_protocol::store::lifted_limits::UnreadLimit;
 
 use self::follower_feed::Feed;
 use self::leader_effects::EffectStream;
+pub(super) use self::leader_effects::exact;
+use self::pace::StorePace;
 use self::refused_or_large_replies::Expected;
 use self::request_window::RequestWindow;
 use super::effects::LIBRARIES;
-use super::limits::{SECOND, STORE_BYTES};
+use super::limits::{LARGE_BYTES, SECOND, STORE_BYTES};
 use super::message::Operation;
 use crate::cut::CutId;
 use crate::now::Now;
@@ -50,6 +55,17 @@ pub(super) enum StorePhase {
     Releasing,
 }
 
+/// Whose request the store answers; see [`Operation`].
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Asker {
+    pub(super) origin: u64,
+    pub(super) id: u64,
+    write: bool,
+    pub(super) repeatable: bool,
+    /// The attempt of the follower that has forwarded it; `None` for the leader's own request.
+    pub(super) attempt: Option<u64>,
+}
+
 #[derive(Debug)]
 pub(super) enum StoreEvent {
     /// The store has become a replica. `keys` is its key count, unless it deletes keys on its own.
@@ -57,7 +73,7 @@ pub(super) enum StoreEvent {
         keys: Option<u64>,
     },
     /// Effects and answers of the leader's store.
-    Executed(Bytes, Bytes),
+    Executed(Bytes, Vec<(Asker, Bytes)>),
     /// The commands that restore the keys of a repair; `None` if they are too large.
     Dumped(u64, Option<Bytes>),
     /// Replication id, offset and keys at this position.
@@ -67,6 +83,9 @@ pub(super) enum StoreEvent {
     NotRepeated(String),
     /// The store may have changed outside the log.
     Deviated(&'static str),
+    /// A follower's store has rejected an effect, and is lost next.
+    Rejected,
+    /// `overrun` says that the store had open requests.
     Lost {
         why: String,
         overrun: bool,
@@ -100,24 +119,23 @@ pub(super) struct OwnStore {
     open: Option<(usize, Option<bool>)>,
     /// Bytes of the requests of each batch that has no entry yet.
     batches: VecDeque<usize>,
-    /// Markers, and the `PING` before a demotion, that the store refused during a long script. The next
-    /// tick repeats them.
+    /// Markers, and the `PING` before a change of role, that the store refused during a long script.
+    /// The next tick repeats them.
     refused_markers: usize,
     was_busy: bool,
     window: RequestWindow,
-    answers: BytesMut,
-    answered: VecDeque<Bytes>,
+    answers: Vec<(Asker, Bytes)>,
+    answer_bytes: usize,
+    answered: VecDeque<Vec<(Asker, Bytes)>>,
     dumped: BytesMut,
-    /// The store's limit for a replica's unread effects; 0 for none.
-    buffer_limit: u64,
-    /// The setting to put back after a request that needed a higher limit.
-    usual_limit: Option<Bytes>,
-    limit_is_raised: bool,
-    /// The store's count of commands from its primary that failed.
-    failed_commands: Option<u64>,
+    /// The limit to put back when the store no longer leads.
+    usual_limit: Option<UnreadLimit>,
+    /// From the store's last `INFO`.
+    rejected_effects: u64,
+    largest_write: Option<u64>,
+    rank: u32,
     ticks: u32,
-    /// Ticks for which the store has owed an answer.
-    pub(super) silent: u32,
+    pub(super) pace: StorePace,
     /// It refuses writes because it cannot save.
     pub(super) cannot_save: bool,
     /// Whether another replica could take the writes that this store refuses.
@@ -156,6 +174,26 @@ impl OwnStore {
         self.feed.is_idle() && self.batches.is_empty() && self.open.is_none()
     }
 
+    /// The rank of the store's release; 0 before it was attached.
+    pub(super) fn rank(&self) -> u64 {
+        self.rank.into()
+    }
+
+    /// Whether the store works on a slow request, or a large request, answer or effect is on its way.
+    pub(super) fn has_heavy_work(&self) -> bool {
+        let requests = self.batches.front().copied().unwrap_or(0);
+        let sizes = [
+            requests,
+            self.inbox.len() + self.answer_bytes,
+            self.stream.open_bytes(),
+        ];
+        self.pace.is_slow() || sizes.iter().any(|bytes| *bytes >= LARGE_BYTES)
+    }
+
+    fn awaits(&self, is_meant: impl Fn(&Expected) -> bool) -> bool {
+        self.expected.iter().any(is_meant)
+    }
+
     fn ask<A: AsRef<[u8]>>(&mut self, words: &[A], expected: Expected) {
         self.pipe
             .push(Request::from_args(words).raw(), &mut self.commands.out);
@@ -176,11 +214,13 @@ impl OwnStore {
         let old = std::mem::replace(self, fresh);
         (self.feed_at, self.marker, self.feed) = (old.feed_at, old.marker, old.feed);
         (self.commands, self.effects, self.pipe) = (old.commands, old.effects, old.pipe);
+        (self.usual_limit, self.rank) = (old.usual_limit, old.rank);
         self.pipe.reset();
         (self.events, self.outputs) = (old.events, old.outputs);
     }
 
-    fn lose(&mut self, why: String, overrun: bool) {
+    fn lose(&mut self, why: String) {
+        let overrun = !self.batches.is_empty();
         self.reset();
         self.events.push_back(StoreEvent::Lost { why, overrun });
     }
@@ -195,7 +235,7 @@ impl OwnStore {
             && !self.declines
     }
 
-    pub(super) fn execute(&mut self, operation: &Operation) {
+    pub(super) fn execute(&mut self, operation: &Operation, attempt: Option<u64>) {
         // An entry has the writes of one level only: after a partition, those at `DC_ONE` are
         // repeated as a whole, and the others are sent again by their coordinators.
         let level = operation.write.then_some(operation.quorum);
@@ -207,13 +247,27 @@ impl OwnStore {
             self.end_batch();
         }
         self.add_to_batch(&operation.payload, level);
-        self.pipe.push(&operation.payload, &mut self.commands.out);
         self.window.note_request();
         let Operation {
-            origin, id, write, ..
+            origin,
+            id,
+            write,
+            repeatable,
+            ..
         } = *operation;
-        self.expected
-            .push_back(Expected::Answer { origin, id, write });
+        let asker = Asker {
+            origin,
+            id,
+            write,
+            repeatable,
+            attempt,
+        };
+        let bytes = operation.payload.len();
+        if write && bytes > STORE_BYTES && self.largest_write.is_some_and(|it| bytes as u64 > it) {
+            return self.ask(&["PING"], Expected::NoRoom(asker));
+        }
+        self.pipe.push(&operation.payload, &mut self.commands.out);
+        self.expected.push_back(Expected::Answer(asker));
     }
 
     /// Executes an effect of another replica.
@@ -226,7 +280,6 @@ impl OwnStore {
     }
 
     fn add_to_batch(&mut self, payload: &Bytes, level: Option<bool>) {
-        self.raise_limit_for(payload);
         let (bytes, open_level) = self.open.get_or_insert_default();
         *bytes += payload.len();
         *open_level = level.or(*open_level);
@@ -291,13 +344,13 @@ impl OwnStore {
         }
         let owes = !self.expected.is_empty() || !self.is_idle();
         let waits = owes || matches!(self.phase, StorePhase::Attaching | StorePhase::Promoting);
-        self.silent = if waits {
-            self.silent.saturating_add(1)
-        } else {
-            0
-        };
+        self.pace.tick(waits);
+        self.ask_for_rejections();
+        self.watch_copies();
         self.ticks = self.ticks.wrapping_add(1);
-        if self.ticks.is_multiple_of(SECOND) && self.expected.is_empty() {
+        if self.ticks.is_multiple_of(SECOND)
+            && !self.awaits(|it| matches!(it, Expected::Check { .. }))
+        {
             self.check();
         }
         if self.ticks.is_multiple_of(SECOND / 4) && self.stream.flows && self.effects.up.is_some() {
@@ -324,12 +377,7 @@ impl OwnStore {
             let leads = self.phase == StorePhase::Leading;
             self.ask(&["PING"], Expected::Health);
             self.ask(&["INFO"], Expected::Check { leads });
-            if leads && self.is_idle() {
-                self.put_limit_back();
-            }
-            if leads && !self.limit_is_raised {
-                self.ask_for_limit();
-            }
+            self.ask_for_limit();
         }
     }
 
@@ -356,25 +404,20 @@ impl OwnStore {
         match event {
             SideEvent::Up => side.up = Some(true),
             SideEvent::Bytes(bytes) => self.take_bytes(now, link, bytes),
-            SideEvent::Down if link == LinkId::EFFECTS => {
-                // A store that has died closes both connections. Only a living store answers.
-                self.effects.disconnect(&mut self.outputs);
-                self.ask(&["PING"], Expected::Overrun);
-            }
-            SideEvent::Down => self.lose("the store has closed its connection".to_owned(), false),
+            SideEvent::Down => self.lose("the store has closed its connection".to_owned()),
         }
         true
     }
 
     fn take_bytes(&mut self, now: Now, link: LinkId, bytes: BytesMut) {
-        self.silent = 0;
+        self.pace.note_answer();
         let read = if link == LinkId::EFFECTS {
             self.read_effects(now, bytes)
         } else {
             self.read_replies(now, bytes)
         };
         if let Err(why) = read {
-            return self.lose(why, false);
+            return self.lose(why);
         }
         while !self.answered.is_empty()
             && let Some(effects) = self.stream.marked.pop_front()
@@ -388,7 +431,7 @@ impl OwnStore {
             && let Some(effects) = self.stream.take_unmarked()
         {
             self.events
-                .push_back(StoreEvent::Executed(effects, Bytes::new()));
+                .push_back(StoreEvent::Executed(effects, Vec::new()));
         }
     }
 
@@ -402,11 +445,9 @@ impl OwnStore {
     }
 
     pub(super) fn feed_bytes(&mut self, caller: SessionId, bytes: &[u8]) {
-        self.silent = 0;
+        self.pace.note_answer();
         self.feed.read(caller, bytes, &mut self.outputs);
-        if self.phase == StorePhase::Attaching && self.feed.works {
-            self.phase = StorePhase::Following;
-        }
+        self.ask_for_rejections();
     }
 
     pub(super) fn feed_closed(&mut self, caller: SessionId) {

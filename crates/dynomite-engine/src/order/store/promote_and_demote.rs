@@ -6,6 +6,7 @@ use dynomite_protocol::resp::Request;
 
 use super::leader_effects::EffectStream;
 use super::refused_or_large_replies::Expected;
+use super::replica_buffer::OWN_STREAM;
 use super::{OwnStore, StoreEvent, StorePhase};
 use crate::now::Now;
 use crate::store_info::StoreInfo;
@@ -14,21 +15,32 @@ use crate::store_info::StoreInfo;
 const PAUSE: Duration = Duration::from_secs(5);
 
 impl OwnStore {
-    pub(in crate::order) fn promote(&mut self, now: Now) {
+    pub(in crate::order) fn promote(&mut self) {
         self.phase = StorePhase::Promoting;
         self.declines = false;
-        self.pause(now);
-        self.ask(&["REPLICAOF", "NO", "ONE"], Expected::Success);
-        self.ask_for_limit();
-        self.ask(&["INFO"], Expected::Promoted);
+        self.ask(&["PING"], Expected::Awake);
     }
 
     pub(in crate::order) fn demote(&mut self) {
         self.end_batch();
-        self.put_limit_back();
         self.phase = StorePhase::Demoting(None);
-        // A stuck store would begin its pause long after the pause's time has begun to count.
         self.ask(&["PING"], Expected::Awake);
+    }
+
+    /// Changes the role once the store answers. A store with a long script would refuse the change, and
+    /// a stuck store would begin its pause long after the pause's time has begun to count.
+    pub(super) fn change_role(&mut self, now: Now) {
+        if self.phase == StorePhase::Promoting {
+            self.pause(now);
+            self.ask(&["REPLICAOF", "NO", "ONE"], Expected::Success);
+            self.ask_for_limit();
+            self.ask(&["INFO"], Expected::Promoted);
+        } else if self.phase == StorePhase::Demoting(None) {
+            // The pause would hold them up.
+            self.repeat_markers();
+            self.pause(now);
+            self.ask(&["INFO"], Expected::Paused);
+        }
     }
 
     /// Ends a demotion once the log, which ends at `last`, has all effects.
@@ -42,6 +54,7 @@ impl OwnStore {
             self.attached_at = last;
             self.follow_engine();
             self.unpause(now);
+            self.put_limit_back();
             self.ask(&["INFO"], Expected::Attached);
         }
     }
@@ -53,10 +66,11 @@ impl OwnStore {
         }
         self.effects.disconnect(&mut self.outputs);
         self.phase = StorePhase::Releasing;
+        self.put_limit_back();
         self.ask(&["REPLICAOF", "NO", "ONE"], Expected::Released);
     }
 
-    pub(super) fn pause(&mut self, now: Now) {
+    fn pause(&mut self, now: Now) {
         self.paused_at = now.since_start;
         let millis = PAUSE.as_millis().to_string();
         self.ask(&["CLIENT", "PAUSE", &millis, "WRITE"], Expected::Success);
@@ -83,8 +97,14 @@ impl OwnStore {
         self.stream.offset = next.saturating_sub(1);
         self.stream.has_relative_times = info.text("redis_version").starts_with("6.");
         self.effects.connect(&self.endpoint, &mut self.outputs);
-        let psync = Request::from_args(&["PSYNC", &self.replication_id, &next.to_string()]);
-        self.effects.out.push(psync.raw());
+        // A store refuses `PSYNC` while it owes the connection a reply.
+        for words in [
+            ["CLIENT", "REPLY", "SKIP"],
+            ["CLIENT", "SETNAME", OWN_STREAM],
+            ["PSYNC", &self.replication_id, &next.to_string()],
+        ] {
+            self.effects.out.push(Request::from_args(&words).raw());
+        }
         Ok(())
     }
 }

@@ -4,15 +4,13 @@ use bytes::{Bytes, BytesMut};
 use dynomite_protocol::order::OrderPosition;
 use dynomite_protocol::resp::{Request, reply};
 
-use super::leader_effects::exact;
-use super::{OwnStore, StoreEvent, StorePhase};
+use super::{Asker, OwnStore, StoreEvent, StorePhase};
 use crate::cut::CutId;
 use crate::error_text;
 use crate::inbox;
 use crate::limits::LARGE_ANSWER;
 use crate::now::Now;
 use crate::order::limits::{ANSWER_BYTES, REPAIR_BYTES};
-use crate::order::message::put_answer;
 use crate::store_info::StoreInfo;
 
 #[derive(Debug)]
@@ -20,14 +18,12 @@ pub(super) enum Expected {
     Anything,
     Success,
     /// The answer to a client's request.
-    Answer {
-        origin: u64,
-        id: u64,
-        write: bool,
-    },
+    Answer(Asker),
+    /// `PING` in place of a request for which the stores have no room.
+    NoRoom(Asker),
     /// The reply to a write from the other side of a partition.
     Repeated,
-    /// `PING` before a demotion.
+    /// `PING` before a change of role.
     Awake,
     /// The end of a batch.
     Marker,
@@ -41,8 +37,10 @@ pub(super) enum Expected {
         leads: bool,
     },
     Limit,
-    /// `PING` after the store has closed the connection for effects.
-    Overrun,
+    /// The list of the store's replicas.
+    Copies,
+    /// `INFO` after a follower's store has reached this offset.
+    Rejections(u64),
     Cut(CutId, Box<OrderPosition>),
     /// The three questions about a key of a repair. Each answer is passed to the next question.
     ExpiryTime,
@@ -63,14 +61,13 @@ impl OwnStore {
     pub(super) fn read_replies(&mut self, now: Now, bytes: BytesMut) -> Result<(), String> {
         inbox::append(&mut self.inbox, bytes);
         loop {
-            let answer = match self.pipe.read(&mut self.inbox) {
-                Ok(Some(answer)) => answer,
-                Ok(None) => return Ok(()),
-                Err(error) => {
-                    // An answer above the limit would cost the next leader its store too.
-                    self.lose(error.to_string(), true);
-                    return Ok(());
+            let read = self.pipe.read(&mut self.inbox);
+            let Some(answer) = read.map_err(|error| error.to_string())? else {
+                if self.inbox.is_empty() {
+                    // An empty inbox would keep the buffer of a large answer.
+                    self.inbox = BytesMut::new();
                 }
+                return Ok(());
             };
             let Some(answer) = self.pipe.take(answer, &mut self.commands.out) else {
                 continue;
@@ -87,14 +84,8 @@ impl OwnStore {
         match expected {
             // A long script of a reader holds the store: the batch ends with a later marker.
             Expected::Marker if answer.starts_with(b"-BUSY") => self.refused_markers += 1,
-            Expected::Awake if self.phase != StorePhase::Demoting(None) => {}
             Expected::Awake if answer.starts_with(b"-BUSY") => self.was_busy = true,
-            Expected::Awake => {
-                // The pause would hold them up.
-                self.repeat_markers();
-                self.pause(now);
-                self.ask(&["INFO"], Expected::Paused);
-            }
+            Expected::Awake => self.change_role(now),
             Expected::Repeated if reply::is_error(answer) => {
                 self.events
                     .push_back(StoreEvent::NotRepeated(refusal(answer)));
@@ -107,10 +98,14 @@ impl OwnStore {
             {
                 return Err(refusal(answer));
             }
-            Expected::Answer { origin, id, write } => self.take_answer(origin, id, write, answer),
-            Expected::Marker => self
-                .answered
-                .push_back(exact(std::mem::take(&mut self.answers))),
+            Expected::Answer(asker) => self.take_answer(asker, answer.clone()),
+            Expected::NoRoom(asker) => {
+                self.take_answer(asker, error_text::reply(error_text::NO_ROOM));
+            }
+            Expected::Marker => {
+                self.answer_bytes = 0;
+                self.answered.push_back(std::mem::take(&mut self.answers));
+            }
             Expected::Attached => self.attached(&StoreInfo::new(answer))?,
             Expected::Promoted => self.promoted(&StoreInfo::new(answer))?,
             Expected::Paused => {
@@ -124,16 +119,15 @@ impl OwnStore {
                 self.events.push_back(StoreEvent::Released);
             }
             Expected::Health => self.cannot_save = answer.starts_with(b"-MISCONF"),
-            // A store that runs a long script answers BUSY.
-            Expected::Check { .. } if reply::is_error(answer) => {}
-            Expected::Check { leads } => self.checked(&StoreInfo::new(answer), leads)?,
-            Expected::Limit if !self.limit_is_raised => self.note_limit(answer),
-            Expected::Anything | Expected::Repeated | Expected::Success | Expected::Limit => {}
-            Expected::Overrun => {
-                let why = "the store has closed its replication stream: a request or script wrote \
-                           more than its client-output-buffer-limit, or the engine was stalled";
-                self.lose(why.to_owned(), true);
+            // A store that runs a long script answers BUSY, and is asked again later.
+            Expected::Check { .. } | Expected::Rejections(_) if reply::is_error(answer) => {}
+            Expected::Rejections(offset) => {
+                self.note_rejections(offset, &StoreInfo::new(answer))?;
             }
+            Expected::Check { leads } => self.checked(&StoreInfo::new(answer), leads)?,
+            Expected::Limit => self.note_limit(answer),
+            Expected::Copies => self.end_slow_copies(answer),
+            Expected::Anything | Expected::Repeated | Expected::Success => {}
             Expected::Cut(id, position) => {
                 let info = StoreInfo::new(answer);
                 self.verify(&info, info.is_primary())?;
@@ -167,17 +161,14 @@ impl OwnStore {
         Ok(())
     }
 
-    fn take_answer(&mut self, origin: u64, id: u64, write: bool, answer: &[u8]) {
+    fn take_answer(&mut self, asker: Asker, mut answer: Bytes) {
         self.window.note_answer(answer.len());
-        if self.answers_itself(write, answer) {
-            let fits =
-                answer.len() <= LARGE_ANSWER || self.answers.len() + answer.len() <= ANSWER_BYTES;
-            let answer = if fits {
-                answer
-            } else {
-                error_text::ANSWER_TOO_LARGE
-            };
-            put_answer(&mut self.answers, origin, id, answer);
+        if self.answers_itself(asker.write, &answer) {
+            if answer.len() > LARGE_ANSWER && self.answer_bytes + answer.len() > ANSWER_BYTES {
+                answer = error_text::reply(error_text::ANSWER_TOO_LARGE);
+            }
+            self.answer_bytes += answer.len();
+            self.answers.push((asker, answer));
         }
     }
 
@@ -232,7 +223,9 @@ impl OwnStore {
         self.verify(info, false)?;
         info.text("master_replid")
             .clone_into(&mut self.replication_id);
-        self.failed_commands = Some(info.number("unexpected_error_replies"));
+        self.rejected_effects = info.rejected_effects();
+        self.largest_write = info.largest_write();
+        self.rank = info.release().rank();
         let id = Bytes::from(self.replication_id.clone());
         self.feed.expect(id, self.attached_at, &mut self.outputs);
         let keys = (!info.deletes_keys()).then(|| info.count("keys"));
@@ -243,15 +236,7 @@ impl OwnStore {
     fn checked(&mut self, info: &StoreInfo, leads: bool) -> Result<(), String> {
         self.verify(info, leads)?;
         self.is_copied = info.number("connected_slaves") > u64::from(leads);
-        let failed = info.number("unexpected_error_replies");
-        if self
-            .failed_commands
-            .replace(failed)
-            .is_some_and(|before| failed > before)
-        {
-            let why = "it could not execute an entry: the leader's store may be a newer release";
-            self.events.push_back(StoreEvent::Deviated(why));
-        }
+        self.largest_write = info.largest_write();
         Ok(())
     }
 }

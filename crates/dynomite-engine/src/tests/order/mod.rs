@@ -5,7 +5,7 @@
 //! | `keyspace`, `store` | the model store: its commands, and its replication |
 //! | `world`, `network` | nodes with their own clocks, and the connections between them |
 //! | `faults`, `sidecar`, `clients` | what acts on the world |
-//! | `calm`, `failures`, `renewal` | scenarios with exact values |
+//! | `calm`, `failures`, `heavy`, `renewal` | scenarios with exact values |
 //! | `reported_facts` | what the engines tell sidecars and the operator |
 //! | `chaos`, `load`, `checker` | random faults, and the judges of their results |
 
@@ -15,6 +15,7 @@ mod checker;
 mod clients;
 mod failures;
 mod faults;
+mod heavy;
 mod keyspace;
 mod load;
 mod network;

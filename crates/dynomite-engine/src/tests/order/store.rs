@@ -311,7 +311,7 @@ impl Store {
             ["CLIENT", "NO-EVICT", _] => write::status_reply("OK"),
             ["INFO", ..] => write::bulk_reply(self.info().as_bytes()),
             ["CONFIG", "GET", ..] => Bytes::from_static(b"*0\r\n"),
-            ["REPLCONF", "ACK", ..] => Bytes::new(),
+            ["REPLCONF", "ACK", ..] | ["CLIENT", "REPLY" | "SETNAME", _] => Bytes::new(),
             ["CONFIG" | "REPLCONF" | "SELECT", ..] => ok(),
             ["CLIENT", "PAUSE", time, "WRITE"] => {
                 let until = self.clock + time.parse::<i64>().unwrap();

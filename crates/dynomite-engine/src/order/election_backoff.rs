@@ -1,0 +1,72 @@
+//! Slows elections down when they follow each other. On an overloaded machine every leader seems
+//! silent, and each election adds load, because all open requests are sent again.
+
+use super::limits::{MOST_PATIENCE, SECOND, SILENT};
+
+/// Ticks without an election after which one election is forgotten.
+const FORGOTTEN: u32 = 10 * SECOND;
+/// For each count of recent elections: the ticks between two elections, and the ticks of silence
+/// after which a replica is not heard any more.
+const STEPS: [(u32, u32); 7] = [
+    (0, SILENT),
+    (0, SILENT),
+    (1, SILENT),
+    (2, SILENT),
+    (4, 2 * SILENT),
+    (8, 3 * SILENT),
+    (16, MOST_PATIENCE),
+];
+
+#[derive(Debug, Default)]
+pub(super) struct ElectionBackoff {
+    /// The counter of the last election, and the ticks since then.
+    term: u64,
+    calm: u32,
+    recent: usize,
+}
+
+impl ElectionBackoff {
+    pub(super) fn note_term(&mut self, counter: u64) {
+        if counter > self.term {
+            (self.term, self.calm) = (counter, 0);
+            self.recent = (self.recent + 1).min(STEPS.len() - 1);
+        }
+    }
+
+    pub(super) fn tick(&mut self) {
+        self.calm = self.calm.saturating_add(1);
+        if self.calm.is_multiple_of(FORGOTTEN) {
+            self.recent = self.recent.saturating_sub(1);
+        }
+    }
+
+    pub(super) fn allows_election(&self) -> bool {
+        self.calm >= STEPS[self.recent].0
+    }
+
+    pub(super) fn patience(&self) -> u32 {
+        STEPS[self.recent].1
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_storm_slows_down_and_a_calm_minute_makes_failover_quick_again() {
+        let (mut backoff, mut elections) = (ElectionBackoff::default(), 0);
+        for _ in 0..5 * SECOND {
+            while backoff.allows_election() {
+                elections += 1;
+                backoff.note_term(elections);
+            }
+            backoff.tick();
+        }
+        assert_eq!((elections, backoff.patience()), (11, MOST_PATIENCE));
+        (0..60 * SECOND).for_each(|_| backoff.tick());
+        backoff.note_term(elections + 1);
+        assert!(backoff.allows_election());
+        assert_eq!(backoff.patience(), SILENT);
+    }
+}

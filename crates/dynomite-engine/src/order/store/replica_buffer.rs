@@ -1,0 +1,77 @@
+//! The store's limit for the unread effects of a replica.
+//!
+//! The size of a request's effects is unknown until the store has written them, and a store that
+//! closes the engine's stream needs a copy. So the leader lifts the limit. The limit also keeps
+//! a slow copy or backup from filling the store's memory, and the engine does that in its place.
+
+use bytes::Bytes;
+use dynomite_protocol::resp::reply;
+use dynomite_protocol::store::lifted_limits::{BUFFER_LIMIT, ClientClass, UnreadLimit};
+
+use super::refused_or_large_replies::Expected;
+use super::{OwnStore, StorePhase};
+
+/// The name of the connection on which the engine reads the effects.
+pub(super) const OWN_STREAM: &str = "dynomite-effects";
+
+fn limit_for_replicas(answer: &Bytes) -> Option<UnreadLimit> {
+    let value = reply::string(reply::elements(answer)?.get(1)?)?;
+    let mut classes = UnreadLimit::classes(str::from_utf8(&value).ok()?)?.into_iter();
+    classes.find_map(|(class, limit)| (class == ClientClass::Replica).then_some(limit))
+}
+
+impl OwnStore {
+    pub(super) fn ask_for_limit(&mut self) {
+        self.ask(&["CONFIG", "GET", BUFFER_LIMIT], Expected::Limit);
+    }
+
+    /// Gives the store the limit for its role, also after another program has changed the setting.
+    pub(super) fn note_limit(&mut self, answer: &Bytes) {
+        let Some(found) = limit_for_replicas(answer) else {
+            return;
+        };
+        let usual = found.usual();
+        self.usual_limit = Some(usual);
+        let wanted = match self.phase {
+            StorePhase::Promoting | StorePhase::Leading | StorePhase::Demoting(_) => usual.lifted(),
+            _ => usual,
+        };
+        if wanted != found {
+            self.set_limit(wanted);
+        }
+    }
+
+    pub(super) fn put_limit_back(&mut self) {
+        if let Some(usual) = self.usual_limit {
+            self.set_limit(usual);
+        }
+    }
+
+    fn set_limit(&mut self, limit: UnreadLimit) {
+        let value = UnreadLimit::text([(ClientClass::Replica, limit)]);
+        self.ask(&["CONFIG", "SET", BUFFER_LIMIT, &value], Expected::Anything);
+    }
+
+    pub(super) fn watch_copies(&mut self) {
+        let is_due = self.is_copied && self.phase == StorePhase::Leading;
+        if is_due && !self.awaits(|it| matches!(it, Expected::Copies)) {
+            self.ask(&["CLIENT", "LIST", "TYPE", "replica"], Expected::Copies);
+        }
+    }
+
+    pub(super) fn end_slow_copies(&mut self, list: &Bytes) {
+        let limit = self.usual_limit.map(|it| it.hard).filter(|hard| *hard > 0);
+        let (Some(limit), Some(list)) = (limit, reply::string(list)) else {
+            return;
+        };
+        for line in String::from_utf8_lossy(&list).lines() {
+            let field = |name| line.split(' ').find_map(|it| it.strip_prefix(name));
+            let unread = field("omem=").and_then(|it| it.parse::<u64>().ok());
+            let is_slow = unread > Some(limit) && field("name=") != Some(OWN_STREAM);
+            if let Some(id) = field("id=").filter(|_| is_slow) {
+                tracing::warn!(unread, limit, "ending a copy that lags behind the writes");
+                self.ask(&["CLIENT", "KILL", "ID", id], Expected::Anything);
+            }
+        }
+    }
+}
