@@ -113,7 +113,8 @@ impl Connection {
                 let mut bytes = vec![0; length + 2];
                 self.0.read_exact(&mut bytes)?;
                 bytes.truncate(length);
-                Reply::Text(String::from_utf8(bytes).unwrap())
+                let text = String::from_utf8(bytes);
+                Reply::Text(text.unwrap_or_else(|it| it.as_bytes().escape_ascii().to_string()))
             }
             ("*", Ok(count)) => {
                 let elements: io::Result<_> = (0..count).map(|_| self.reply()).collect();

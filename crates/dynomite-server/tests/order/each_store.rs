@@ -51,6 +51,45 @@ fn a_repair_keeps_a_flush_that_came_together_with_a_damaged_key() {
     assert_eq!(ring.store(deposed).ask(&["KEYS", "*"]).texts(), ["both"]);
 }
 
+#[test]
+fn every_form_of_expiry_is_corrected_for_the_followers_clock() {
+    const FORMS: &str = "SET k v EX 300; SETEX k 300 v; GETEX k EX 300; EXPIRE k 300; SET k v EXAT @; \
+        GETEX k EXAT @; EXPIREAT k @; MSETEX 1 k v EX 300; MSETEX 2 pxat 1 k v EXAT @; \
+        INCREX k EX 300; HEXPIRE h 300 FIELDS 1 f; HEXPIREAT h @ FIELDS 1 f; \
+        HGETEX h EX 300 FIELDS 1 f; HSETEX h EX 300 FIELDS 1 f v; HSETEX h EXAT @ FIELDS 1 f v; \
+        HSETEX h FIELDS 1 f v EX 300";
+    for program in programs() {
+        let ring = Ring::start_with(&program, Shape::TWO_AT_ONE.skewed(100_000));
+        let mut tried = 0;
+        for form in FORMS.split("; ") {
+            let now: u64 = ring.store(ring.leader()).ask(&["TIME"]).texts()[0]
+                .parse()
+                .unwrap();
+            let request = form.replace('@', &(now + 300).to_string());
+            write(&ring, 0, &[&["SET", "k", "1"], &["HSET", "h", "f", "v"]]);
+            // Most stores lack some of the forms.
+            if let Reply::Error(_) = ring.client(0).ask(&request.split(' ').collect::<Vec<_>>()) {
+                continue;
+            }
+            tried += 1;
+            ring.wait_until_level();
+            for mut store in [ring.store(0), ring.store(1)] {
+                let left = if form.starts_with('H') {
+                    store.ask(&["HTTL", "h", "FIELDS", "1", "f"]).list()[0].clone()
+                } else {
+                    store.ask(&["TTL", "k"])
+                };
+                assert!(
+                    matches!(left, Reply::Number(150..=310)),
+                    "{}: {form}: {left:?}",
+                    program.display()
+                );
+            }
+        }
+        assert!(tried >= 7, "{tried} forms");
+    }
+}
+
 fn clients_see_a_primary_at_every_node(ring: &Ring) {
     let leader = ring.leader();
     for rack in ring.racks_without(leader) {
@@ -113,10 +152,8 @@ fn random_effects_and_evictions_are_decided_once(ring: &Ring) {
         ],
     );
     let configure = |bytes: &str, policy| {
-        for (name, value) in [("maxmemory-policy", policy), ("maxmemory", bytes)] {
-            let replies = ring.ask_stores(&["CONFIG", "SET", name, value]);
-            assert_eq!(replies, vec![Reply::of("OK"); 3]);
-        }
+        ring.configure_stores("maxmemory-policy", policy);
+        ring.configure_stores("maxmemory", bytes);
     };
     // The backlog counts as used memory, so the limit leaves room for it.
     let used: usize = ring.store(leader).info("used_memory").parse().unwrap();
@@ -144,7 +181,7 @@ fn write(ring: &Ring, rack: usize, requests: &[&[&str]]) {
 
 /// The steps of a sidecar's warm-up. Nobody writes during the copy, so the store needs no help to
 /// stop at the cut. The writes after the cut must come from the leader's log.
-fn a_newcomer_copies_and_follows(ring: &Ring, newcomer: usize, donor: usize) {
+pub fn a_newcomer_copies_and_follows(ring: &Ring, newcomer: usize, donor: usize) {
     let (node, mut store) = (ring.node(newcomer), ring.store(newcomer));
     let [donor_port, _] = ring.store_and_feed_ports(donor);
     let [_, feed_port] = ring.store_and_feed_ports(newcomer);

@@ -187,7 +187,7 @@ fn a_full_store_refuses_a_write_for_all_racks_or_for_none() {
 }
 
 /// Ends the writers also when the test fails.
-struct StopOnDrop<'a>(&'a AtomicBool);
+pub struct StopOnDrop<'a>(pub &'a AtomicBool);
 
 impl Drop for StopOnDrop<'_> {
     fn drop(&mut self) {

@@ -23,15 +23,18 @@ mod clock;
 mod connection;
 mod race;
 mod relay;
+mod repertoire;
 mod ring;
 mod server;
 mod usage;
 
 mod each_store;
+mod heavy;
 mod load;
 mod measured;
 mod races;
 mod side_by_side;
+mod store_upgrade;
 mod threads;
 mod tls;
 mod working_store;

@@ -106,9 +106,13 @@ struct Member {
 impl Member {
     fn start(engine: &str, program: &Path, dir: &Path, rack: usize, state: &str) -> Self {
         let name = name_of(rack);
-        let extra = format!(
+        let mut extra = format!(
             "  dyn_seed_provider: florida_provider\n  gos_interval: 250\n  start_state: {state}\n"
         );
+        // Earlier engines refuse this key.
+        if engine == OWN_ENGINE {
+            extra += "  allow_flush: true\n";
+        }
         let provider = Provider::start();
         let store = Server::start(program, dir, &name, free_port());
         let node = Node::start_program(engine, dir, &name, TOKEN, &extra, &provider);
@@ -322,8 +326,23 @@ impl Ring {
 
     /// The most memory that any engine has had, in MiB.
     pub fn peak_mebibytes(&self) -> usize {
-        let peak = |rack| usage::kibibytes(self.node(rack).pid(), "VmHWM") / 1024;
+        let peak = |rack| self.peak_mebibytes_of(rack);
         self.racks().into_iter().map(peak).max().unwrap()
+    }
+
+    pub fn peak_mebibytes_of(&self, rack: usize) -> usize {
+        usage::kibibytes(self.node(rack).pid(), "VmHWM") / 1024
+    }
+
+    /// A store outside the ring, for comparisons.
+    pub fn bare_store(&self, program: &Path) -> Server {
+        Server::start(program, &self.dir, "bare", free_port())
+    }
+
+    pub fn configure_stores(&self, name: &str, value: &str) {
+        for reply in self.ask_stores(&["CONFIG", "SET", name, value]) {
+            assert_eq!(reply, Reply::of("OK"), "{name}");
+        }
     }
 
     /// Asks every store directly.

@@ -1,0 +1,292 @@
+//! A heavy request harms at most its own client: beside it, a client at each node only counts.
+
+use std::env;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use rustix::process::Signal;
+
+use crate::connection::Reply;
+use crate::load::StopOnDrop;
+use crate::repertoire::{self, REPERTOIRES};
+use crate::rig::eventually;
+use crate::ring::{Ring, Shape};
+use crate::server::{REPLICA_BUFFER, programs};
+
+/// The pace of the counting clients, which must leave the processors to the heavy requests.
+const PACE: Duration = Duration::from_millis(5);
+
+/// Runs `work` while a client at each of these racks counts without an error.
+/// Returns the longest wait of those clients.
+pub fn beside_counters(ring: &Ring, racks: &[usize], work: impl FnOnce()) -> Duration {
+    let stop = AtomicBool::new(false);
+    thread::scope(|scope| {
+        let start = |rack: &usize| {
+            let (mut client, key, stop) = (ring.client(*rack), format!("count:{rack}"), &stop);
+            let mut count: i64 = client.ask(&["INCR", &key]).text().parse().unwrap();
+            scope.spawn(move || {
+                let mut longest = Duration::ZERO;
+                loop {
+                    let (start, is_last) = (Instant::now(), stop.load(Ordering::Relaxed));
+                    count += 1;
+                    assert_eq!(client.ask(&["INCR", &key]), Reply::Number(count), "{key}");
+                    longest = longest.max(start.elapsed());
+                    if is_last {
+                        return longest;
+                    }
+                    thread::sleep(PACE);
+                }
+            })
+        };
+        let guard = StopOnDrop(&stop);
+        let counters: Vec<_> = racks.iter().map(start).collect();
+        work();
+        drop(guard);
+        counters
+            .into_iter()
+            .map(|it| it.join().unwrap())
+            .max()
+            .unwrap()
+    })
+}
+
+/// After `work`, no replica needs a copy, and the stores are equal.
+fn harmlessly(ring: &Ring, what: &str, work: impl FnOnce()) {
+    let start = Instant::now();
+    let longest = beside_counters(ring, &ring.racks(), work);
+    println!(
+        "{what}: {:.2?}, others waited {longest:.2?}",
+        start.elapsed()
+    );
+    ring.wait_until_level();
+    ring.wait_until_equal();
+}
+
+/// How often the stores have executed a slow command for an engine, and not as a replica, since the
+/// last call.
+fn slow_executions(ring: &Ring, name: &str) -> usize {
+    let logs = ring.ask_stores(&["SLOWLOG", "GET", "1000"]);
+    ring.ask_stores(&["SLOWLOG", "RESET"]);
+    let lines = logs.iter().flat_map(Reply::list).map(Reply::list);
+    lines
+        .filter(|it| it[3].list()[0].text() == name && it[4].text().contains(".sock"))
+        .count()
+}
+
+fn set_timeout(ring: &Ring, millis: u64) {
+    for rack in ring.racks() {
+        ring.node(rack)
+            .get(&format!("/set_timeout/{millis}"))
+            .unwrap();
+    }
+}
+
+/// `DYNOMITE_TEST_SEED` chooses the sizes, the nodes, and the cases of a short run.
+#[test]
+fn no_command_on_a_large_key_harms_the_ring() {
+    let Some(ring) = Ring::start(Shape::THREE_AT_QUORUM) else {
+        return;
+    };
+    let is_long = env::var_os("DYNOMITE_TEST_LONG").is_some();
+    let mut state: usize = env::var("DYNOMITE_TEST_SEED").map_or(1, |it| it.parse().unwrap());
+    let mut below = |end: usize| {
+        state = state
+            .wrapping_mul(6_364_136_223_846_793_005)
+            .wrapping_add(1);
+        (state >> 33) % end
+    };
+    if is_long {
+        set_timeout(&ring, 5000);
+    }
+    ring.configure_stores("slowlog-log-slower-than", "1000");
+    let mut seen = 0;
+    for repertoire in &REPERTOIRES {
+        let size = 100_000 * if is_long { 1 + below(10) } else { 1 };
+        // There is room for the keys of a case, and little more.
+        ring.client(0).ask(&["DEL", "original", "a", "b"]).text();
+        ring.configure_stores("maxmemory", &((16 << 20) + 400 * size).to_string());
+        harmlessly(&ring, &format!("{size} elements"), || {
+            repertoire.fill(&mut ring.client(0), size);
+        });
+        for (at, case) in repertoire.cases().enumerate() {
+            if !is_long && at > 0 && below(12) > 0 {
+                continue;
+            }
+            let mut client = ring.client(below(3));
+            harmlessly(&ring, case, || {
+                repertoire::prepare(&mut client);
+                ring.ask_stores(&["SLOWLOG", "RESET"]);
+                for request in case.split(", ") {
+                    repertoire::play(&mut client, request, size);
+                    let name = request.split(' ').next().unwrap();
+                    let executions = slow_executions(&ring, name);
+                    // The counters send the first command too, and every store gets the second.
+                    let is_shared = ["INCR", "SCRIPT"].contains(&name);
+                    assert!(
+                        executions <= 1 || is_shared,
+                        "{request} ran {executions} times"
+                    );
+                    seen += executions;
+                }
+            });
+        }
+    }
+    assert!(seen > 0, "the slow logs show no request");
+    // A flush takes the counters too.
+    let flushes = repertoire::missing_writes(&mut ring.client(0));
+    assert_eq!(flushes, ["flushall", "flushdb"]);
+    for flush in &flushes {
+        REPERTOIRES[3].fill(&mut ring.client(1), 100_000);
+        assert_eq!(ring.client(2).ask(&[flush]), Reply::of("OK"));
+        ring.wait_until_level();
+        assert_eq!(ring.ask_stores(&["DBSIZE"]), vec![Reply::Number(0); 3]);
+    }
+}
+
+#[test]
+fn every_store_delivers_a_backlog_with_effects_above_its_buffer_for_replicas() {
+    const FILL: &str = "for i = 1, 20000 do redis.call('XADD', KEYS[1], '*', 'f', 'v') end";
+    for program in programs() {
+        let ring = Ring::start_with(&program, Shape::THREE_AT_QUORUM);
+        let mut client = ring.client(ring.racks_without(ring.leader())[0]);
+        for _ in 0..6 {
+            assert_eq!(client.ask(&["EVAL", FILL, "1", "jobs"]), Reply::Nil);
+        }
+        assert_eq!(
+            client.ask(&["XGROUP", "CREATE", "jobs", "g", "0"]),
+            Reply::of("OK")
+        );
+        harmlessly(&ring, "XREADGROUP", || {
+            let read = client.ask(&["XREADGROUP", "GROUP", "g", "w", "STREAMS", "jobs", ">"]);
+            assert_eq!(read.list()[0].list()[1].list().len(), 120_000);
+        });
+        // The digest leaves the groups out.
+        let pending = ring.ask_stores(&["XPENDING", "jobs", "g"]);
+        assert_eq!(pending, vec![pending[0].clone(); 3]);
+        assert_eq!(pending[0].list()[0], Reply::Number(120_000));
+        let groups = ring.ask_stores(&["XINFO", "GROUPS", "jobs"]);
+        assert!(
+            groups
+                .iter()
+                .all(|it| it.list()[0].list()[7] == pending[0].list()[2])
+        );
+    }
+}
+
+#[test]
+fn a_slow_script_runs_once_and_outlasts_the_timeout() {
+    const SCRIPT: &str = "local stop = redis.call('TIME')[1] + 7 \
+        while redis.call('TIME')[1] + 0 < stop do end \
+        for i = 1, 120000 do redis.call('SET', i, i) end return redis.call('INCR', KEYS[1])";
+    let Some(ring) = Ring::start(Shape::THREE_AT_QUORUM) else {
+        return;
+    };
+    set_timeout(&ring, 5000);
+    let mut client = ring.client(ring.racks_without(ring.leader())[0]);
+    harmlessly(&ring, "EVAL", || {
+        assert_eq!(client.ask(&["EVAL", SCRIPT, "1", "runs"]), Reply::Number(1));
+    });
+    assert_eq!(slow_executions(&ring, "EVAL"), 1);
+}
+
+#[test]
+fn a_paused_replica_catches_up_after_answers_and_effects_above_the_size_of_the_log() {
+    const SCRIPT: &str = "for i = 1, 80 do redis.call('SET', KEYS[1], ARGV[1]) end";
+    let Some(ring) = Ring::start(Shape::THREE_AT_QUORUM) else {
+        return;
+    };
+    let paused = ring.leader();
+    let (others, value) = (ring.racks_without(paused), "x".repeat(1 << 20));
+    ring.node(paused).signal(Signal::STOP);
+    ring.leader_among(&others);
+    beside_counters(&ring, &others, || {
+        assert_eq!(
+            ring.client(others[0])
+                .ask(&["EVAL", SCRIPT, "1", "v", &value]),
+            Reply::Nil
+        );
+        for rack in &others {
+            let read = ring
+                .client(*rack)
+                .ask(&[&["MGET"][..], &["v"; 80]].concat());
+            assert!(read.list() == vec![Reply::of(&value); 80], "a wrong answer");
+        }
+    });
+    ring.node(paused).signal(Signal::CONT);
+    ring.wait_until_level();
+    ring.wait_until_equal();
+}
+
+/// The times beside those of a bare store are only printed.
+#[test]
+fn a_large_answer_reaches_only_the_rack_that_asked_and_a_large_value_all_racks() {
+    let Some(ring) = Ring::start(Shape::THREE_AT_QUORUM) else {
+        return;
+    };
+    let leader = ring.leader();
+    let followers = ring.racks_without(leader);
+    let mut client = ring.client(followers[0]);
+    let bare = ring.bare_store(&programs()[0]);
+    let mut compare = |request: &[&str]| {
+        let start = Instant::now();
+        let expected = bare.client().ask(request);
+        let what = format!("{} ({:.2?} at a bare store)", request[0], start.elapsed());
+        harmlessly(&ring, &what, || {
+            assert!(client.ask(request) == expected, "{what}");
+        });
+    };
+    compare(&["SET", "v", &"x".repeat(100_000)]);
+    compare(&[vec!["MGET"], vec!["v"; 2000]].concat());
+    let least = ring
+        .racks()
+        .into_iter()
+        .map(|it| ring.peak_mebibytes_of(it))
+        .min();
+    assert!(least < Some(100), "every engine had {least:?} MiB");
+    compare(&["SET", "large", &"x".repeat(50_000_000)]);
+}
+
+#[test]
+fn a_write_that_the_stores_have_no_memory_to_replicate_is_refused() {
+    let Some(ring) = Ring::start(Shape::THREE_AT_QUORUM.classical()) else {
+        return;
+    };
+    ring.configure_stores("maxmemory", "42mb");
+    ring.set_order(true);
+    let set = |bytes| ring.client(1).ask(&["SET", "v", &"x".repeat(bytes)]);
+    harmlessly(&ring, "SET", || {
+        let reply = set(30 << 20);
+        assert!(
+            matches!(&reply, Reply::Error(it) if it.starts_with("OOM Dynomite")),
+            "{reply:?}"
+        );
+        assert_eq!(set(10 << 20), Reply::of("OK"));
+    });
+}
+
+#[test]
+fn a_copy_that_reads_nothing_is_still_ended_at_the_stores_limit() {
+    let Some(ring) = Ring::start(Shape::TWO_AT_ONE) else {
+        return;
+    };
+    let leader = ring.leader();
+    let (mut client, mut copy) = (ring.client(leader), ring.store(leader));
+    let has_replicas = |count| ring.store(leader).info("connected_slaves") == count;
+    assert_eq!(client.ask(&["SET", "v", "x"]), Reply::of("OK"));
+    copy.send(&[&["SYNC"]]).unwrap();
+    eventually("the copy begins", || has_replicas("2"));
+    let value = "x".repeat(REPLICA_BUFFER / 8);
+    for _ in 0..12 {
+        assert_eq!(client.ask(&["SET", "v", &value]), Reply::of("OK"));
+    }
+    eventually("the copy is ended", || has_replicas("1"));
+    ring.wait_until_level();
+    ring.set_order(false);
+    for limit in ring.ask_stores(&["CONFIG", "GET", "client-output-buffer-limit"]) {
+        assert!(
+            limit.texts()[1].contains(&format!(" {REPLICA_BUFFER} 0 0")),
+            "{limit:?}"
+        );
+    }
+}

@@ -1,0 +1,142 @@
+//! Rings with stores of two releases: the store that `DYNOMITE_OLDER_STORE` names, and the first store.
+
+use std::path::PathBuf;
+
+use crate::connection::Reply;
+use crate::each_store::a_newcomer_copies_and_follows;
+use crate::heavy::beside_counters;
+use crate::repertoire::{self, REPERTOIRES};
+use crate::rig::eventually;
+use crate::ring::{Ring, Shape};
+use crate::server::programs;
+
+const SIZE: usize = 300;
+
+fn older_ring(shape: Shape) -> Option<Ring> {
+    let Some(older) = std::env::var_os("DYNOMITE_OLDER_STORE") else {
+        println!("no older store: set DYNOMITE_OLDER_STORE to Redis 7.2");
+        return None;
+    };
+    Some(Ring::start_with(&PathBuf::from(older), shape))
+}
+
+/// No client writes during the copy, because no sidecar stops it at the cut.
+fn upgrade(ring: &mut Ring, rack: usize) {
+    ring.replace(rack, &programs()[0]);
+    let donor = ring.leader_among(&ring.racks_without(rack));
+    a_newcomer_copies_and_follows(ring, rack, donor);
+}
+
+/// Sends every write command, and keeps the result of each case under a key of its own. `halfway`
+/// happens in the middle. Returns the kept keys.
+fn write_everything(ring: &Ring, racks: &[usize], round: &str, halfway: impl Fn()) -> Vec<String> {
+    let mut kept = Vec::new();
+    beside_counters(ring, racks, || {
+        for (at, repertoire) in REPERTOIRES.iter().enumerate() {
+            let mut client = ring.client(racks[at % racks.len()]);
+            repertoire.fill(&mut client, SIZE);
+            if at == 1 {
+                halfway();
+            }
+            for case in repertoire.cases() {
+                repertoire::prepare(&mut client);
+                for request in case.split(", ") {
+                    repertoire::play(&mut client, request, SIZE);
+                }
+                for key in ["a", "b"] {
+                    let name = format!("{round}:{key}:{case}");
+                    let is_kept = client.ask(&["COPY", key, &name]) == Reply::Number(1);
+                    kept.extend(is_kept.then_some(name));
+                }
+            }
+        }
+    });
+    kept
+}
+
+#[test]
+fn a_roll_to_a_newer_store_under_all_write_commands_loses_nothing() {
+    let Some(mut ring) = older_ring(Shape::THREE_AT_QUORUM) else {
+        return;
+    };
+    let mut written = Vec::new();
+    let mut remember = |ring: &Ring, rack, keys: Vec<String>| {
+        let mut store = ring.store(rack);
+        ring.client(rack).ask(&["INCR", "rounds"]).text();
+        written.extend(
+            keys.into_iter()
+                .map(|key| (store.ask(&["DEBUG", "DIGEST-VALUE", &key]), key)),
+        );
+    };
+    for rack in ring.racks() {
+        let others = ring.racks_without(rack);
+        let leave = || drop(ring.node(rack).get("/state/standby").unwrap());
+        remember(
+            &ring,
+            others[0],
+            write_everything(&ring, &others, &format!("leave {rack}"), leave),
+        );
+        upgrade(&mut ring, rack);
+        remember(
+            &ring,
+            rack,
+            write_everything(&ring, &ring.racks(), &format!("back {rack}"), || ()),
+        );
+        ring.wait_until_level();
+        ring.wait_until_equal();
+        assert!(rack == 2 || ring.leader() > rack, "a newer store leads");
+    }
+    let mut store = ring.store(0);
+    assert!(written.len() > 600, "{} keys", written.len());
+    for (digest, key) in written {
+        assert_eq!(store.ask(&["DEBUG", "DIGEST-VALUE", &key]), digest, "{key}");
+    }
+}
+
+#[test]
+fn an_older_store_that_cannot_repeat_an_effect_leaves_the_order() {
+    let Some(mut ring) = older_ring(Shape::THREE_AT_QUORUM.relayed()) else {
+        return;
+    };
+    upgrade(&mut ring, 0);
+    upgrade(&mut ring, 1);
+    eventually("the older store leads", || ring.leader() == 2);
+    ring.isolate(2);
+    ring.leader_among(&[0, 1]);
+    assert_eq!(
+        ring.client(0).ask(&["HINCRBYFLOAT", "h", "f", "2.5"]),
+        Reply::of("2.5")
+    );
+    ring.mend();
+    eventually("the older store leaves", || {
+        let facts = ring.facts(2);
+        facts.needs_copy && facts.cannot_repeat
+    });
+    assert_eq!(ring.client(2).ask(&["HGET", "h", "f"]), Reply::of("2.5"));
+    upgrade(&mut ring, 2);
+}
+
+#[test]
+fn no_store_confirms_an_entry_that_it_has_rejected() {
+    for program in programs() {
+        let ring = Ring::start_with(&program, Shape::THREE_AT_QUORUM);
+        let leader = ring.leader();
+        ring.configure_stores("replica-read-only", "no");
+        for rack in ring.racks_without(leader) {
+            assert_eq!(
+                ring.store(rack).ask(&["SET", "list", "text"]),
+                Reply::of("OK")
+            );
+        }
+        let reply = ring.client(leader).ask(&["RPUSH", "list", "x"]);
+        assert!(
+            matches!(reply, Reply::Error(_)),
+            "{}: {reply:?}",
+            program.display()
+        );
+        for rack in ring.racks_without(leader) {
+            eventually("the follower leaves", || ring.facts(rack).needs_copy);
+            assert!(!ring.facts(rack).cannot_repeat);
+        }
+    }
+}
