@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::entry_log_and_trim::{Entry, Log};
-use super::limits::{ALONE, MESSAGE_BYTES, SILENT};
+use super::limits::{ALONE, MESSAGE_BYTES};
 use super::message::{DirectAnswer, Operation, OrderMessage, answers_in};
 use super::replica::{Action, Duty, Replica};
 use crate::command::is_heavy;
@@ -178,13 +178,18 @@ impl Replica {
         }
     }
 
+    /// Whether the majority has been missing for longer than an election takes.
+    pub(super) fn refuses_quorum(&self) -> bool {
+        self.without_majority >= ALONE + self.patience() && !self.has_quorum()
+    }
+
     pub(super) fn answer_pending(&mut self) {
         if self.pending.by_origin.is_empty() {
             return;
         }
         let may_ack =
             self.may_act_alone() || matches!(&self.duty, Duty::Follower(it) if it.is_welcome);
-        let no_quorum = self.without_majority >= ALONE + SILENT && !self.has_quorum();
+        let no_quorum = self.refuses_quorum();
         let (is_available, is_ordered) = (self.is_available(), self.log.is_some());
         // Errors overtake the requests that go on waiting, or that go to another replica.
         let may_overtake = no_quorum || !is_available || self.is_stuck();

@@ -3,7 +3,7 @@
 use dynomite_protocol::order::{OrderFacts, OrderRole};
 
 use super::entry_log_and_trim::Log;
-use super::limits::{ALONE, SECOND, SILENT};
+use super::limits::{SECOND, SILENT};
 use super::message::{OrderMessage, Stance, Status};
 use super::replica::{Action, Duty, Replica};
 use super::replica_silence::Peer;
@@ -95,10 +95,7 @@ impl Replica {
             leader: leader_rack.to_owned(),
             majority: self.has_quorum(),
             admitted: self.admitted,
-            refuses_quorum: self.log.is_some()
-                && self.is_available()
-                && !self.has_quorum()
-                && self.without_majority >= ALONE + SILENT,
+            refuses_quorum: self.log.is_some() && self.is_available() && self.refuses_quorum(),
             voters: self.voting_racks(rack),
             unheard_seconds: self.unheard_seconds(),
             dropped: false,
