@@ -11,36 +11,36 @@ use super::entry_log_and_trim::Log;
 use super::limits::{LARGE_BYTES, LOGGED_ANSWER_BYTES, LOGGED_ANSWERS_BYTES, SMALL_ANSWER_BYTES};
 use super::message::{DirectAnswer, OrderMessage, put_answer};
 use super::replica::{Action, Duty, Replica};
-use super::store::{Asker, exact};
+use super::store::{Requester, exact};
 use crate::error_text;
 
 impl Replica {
     /// Makes an entry of a batch that the own store has executed.
-    pub(super) fn log_batch(&mut self, effects: Bytes, answers: Vec<(Asker, Bytes)>) {
+    pub(super) fn log_batch(&mut self, effects: Bytes, answers: Vec<(Requester, Bytes)>) {
         let kept = self.log.as_ref().map_or(0, Log::answer_bytes);
         let number = self.last() + 1;
         let (mut logged, mut direct_bytes) = (BytesMut::new(), 0);
         let mut direct: Vec<Vec<DirectAnswer>> = vec![Vec::new(); self.peers.len()];
-        for (asker, reply) in answers {
-            let Asker { origin, id, .. } = asker;
-            let peer = asker.attempt.and_then(|it| self.follower_with(it));
+        for (requester, reply) in answers {
+            let Requester { origin, id, .. } = requester;
+            let peer = requester.attempt.and_then(|it| self.follower_with(it));
             let fits = reply.len() <= SMALL_ANSWER_BYTES
                 || reply.len() <= LOGGED_ANSWER_BYTES
                     && kept + (logged.len() + reply.len()) as u64 <= LOGGED_ANSWERS_BYTES;
             let status = peer.and_then(|index| self.peers[index].status.as_ref());
             let needs_log = status.is_some_and(|it| !it.takes_direct_answers);
-            if needs_log || fits && !asker.repeatable {
+            if needs_log || fits && !requester.repeatable {
                 put_answer(&mut logged, origin, id, &reply);
                 continue;
             }
-            if !asker.repeatable {
+            if !requester.repeatable {
                 put_answer(&mut logged, origin, id, error_text::ANSWER_LOST);
             }
             direct_bytes += reply.len();
             let answer = DirectAnswer { origin, id, reply };
             match peer {
                 Some(index) => direct[index].push(answer),
-                None if asker.attempt.is_none() => self.pending.note_answer(number, answer),
+                None if requester.attempt.is_none() => self.pending.note_answer(number, answer),
                 None => {}
             }
         }

@@ -40,6 +40,7 @@ const PURE: &[&str] = &[
     "serde_path_to_error",
     "sha1",
     "sha2",
+    "siphasher",
     "slotmap",
     "smallvec",
     // Compares in constant time.

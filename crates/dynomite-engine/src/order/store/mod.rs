@@ -55,9 +55,9 @@ pub(super) enum StorePhase {
     Releasing,
 }
 
-/// Whose request the store answers; see [`Operation`].
+/// The sender of a request that the store answers; see [`Operation`].
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Asker {
+pub(super) struct Requester {
     pub(super) origin: u64,
     pub(super) id: u64,
     write: bool,
@@ -73,7 +73,7 @@ pub(super) enum StoreEvent {
         keys: Option<u64>,
     },
     /// Effects and answers of the leader's store.
-    Executed(Bytes, Vec<(Asker, Bytes)>),
+    Executed(Bytes, Vec<(Requester, Bytes)>),
     /// The commands that restore the keys of a repair; `None` if they are too large.
     Dumped(u64, Option<Bytes>),
     /// Replication id, offset and keys at this position.
@@ -124,9 +124,9 @@ pub(super) struct OwnStore {
     refused_markers: usize,
     was_busy: bool,
     window: RequestWindow,
-    answers: Vec<(Asker, Bytes)>,
+    answers: Vec<(Requester, Bytes)>,
     answer_bytes: usize,
-    answered: VecDeque<Vec<(Asker, Bytes)>>,
+    answered: VecDeque<Vec<(Requester, Bytes)>>,
     dumped: BytesMut,
     /// The limit to put back when the store no longer leads.
     usual_limit: Option<UnreadLimit>,
@@ -255,7 +255,7 @@ impl OwnStore {
             repeatable,
             ..
         } = *operation;
-        let asker = Asker {
+        let requester = Requester {
             origin,
             id,
             write,
@@ -264,10 +264,10 @@ impl OwnStore {
         };
         let bytes = operation.payload.len();
         if write && bytes > STORE_BYTES && self.largest_write.is_some_and(|it| bytes as u64 > it) {
-            return self.ask(&["PING"], Expected::NoRoom(asker));
+            return self.ask(&["PING"], Expected::NoRoom(requester));
         }
         self.pipe.push(&operation.payload, &mut self.commands.out);
-        self.expected.push_back(Expected::Answer(asker));
+        self.expected.push_back(Expected::Answer(requester));
     }
 
     /// Executes an effect of another replica.

@@ -4,7 +4,7 @@ use bytes::{Bytes, BytesMut};
 use dynomite_protocol::order::OrderPosition;
 use dynomite_protocol::resp::{Request, reply};
 
-use super::{Asker, OwnStore, StoreEvent, StorePhase};
+use super::{OwnStore, Requester, StoreEvent, StorePhase};
 use crate::cut::CutId;
 use crate::error_text;
 use crate::inbox;
@@ -18,9 +18,9 @@ pub(super) enum Expected {
     Anything,
     Success,
     /// The answer to a client's request.
-    Answer(Asker),
+    Answer(Requester),
     /// `PING` in place of a request for which the stores have no room.
-    NoRoom(Asker),
+    NoRoom(Requester),
     /// The reply to a write from the other side of a partition.
     Repeated,
     /// `PING` before a change of role.
@@ -98,9 +98,9 @@ impl OwnStore {
             {
                 return Err(refusal(answer));
             }
-            Expected::Answer(asker) => self.take_answer(asker, answer.clone()),
-            Expected::NoRoom(asker) => {
-                self.take_answer(asker, error_text::reply(error_text::NO_ROOM));
+            Expected::Answer(requester) => self.take_answer(requester, answer.clone()),
+            Expected::NoRoom(requester) => {
+                self.take_answer(requester, error_text::reply(error_text::NO_ROOM));
             }
             Expected::Marker => {
                 self.answer_bytes = 0;
@@ -161,14 +161,14 @@ impl OwnStore {
         Ok(())
     }
 
-    fn take_answer(&mut self, asker: Asker, mut answer: Bytes) {
+    fn take_answer(&mut self, requester: Requester, mut answer: Bytes) {
         self.window.note_answer(answer.len());
-        if self.answers_itself(asker.write, &answer) {
+        if self.answers_itself(requester.write, &answer) {
             if answer.len() > LARGE_ANSWER && self.answer_bytes + answer.len() > ANSWER_BYTES {
                 answer = error_text::reply(error_text::ANSWER_TOO_LARGE);
             }
             self.answer_bytes += answer.len();
-            self.answers.push((asker, answer));
+            self.answers.push((requester, answer));
         }
     }
 
