@@ -206,7 +206,7 @@ pub(crate) fn try_again(observed: &Observed, name: &str, now: Timestamp) -> Opti
     let last = existing.annotations().get(ANNOTATION_TRY_AGAIN);
     let lacking = observed.warnings.contains_key(name);
     let at = last.and_then(|at| at.parse::<Timestamp>().ok());
-    let recent = at.is_some_and(|at| now.duration_since(at) < TRY_AGAIN);
+    let recent = at.is_some_and(|at| now.duration_since(at).abs() < TRY_AGAIN);
     if lacking && !recent {
         return Some(now.to_string());
     }
