@@ -630,7 +630,9 @@ impl World {
             assert!(PAGE.contains(&row), "{row} is not explained to people");
             assert!(!finding.message.is_empty(), "{row} says nothing");
         }
-        assert_eq!(ready, outline.phase == NodePhase::Serving, "{outline:#?}");
+        // A node that is left out still serves its open connections.
+        let serves = ready || outline.reason == dynomite_lifecycle::reason::LEFT_OUT;
+        assert_eq!(serves, outline.phase == NodePhase::Serving, "{outline:#?}");
         if !ready {
             assert!(!outline.reason.is_empty(), "no reason: {outline:#?}");
             assert!(!outline.message.is_empty(), "no message: {outline:#?}");
