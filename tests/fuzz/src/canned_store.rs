@@ -104,6 +104,8 @@ impl CannedStore {
             "publish" => write::integer_reply(0),
             "replconf" if request.arg_is(1, "ack") => Bytes::new(),
             "config" if request.arg_is(1, "get") => Bytes::from_static(b"*0\r\n"),
+            // The leader names its stream of effects without a reply.
+            "client" if request.arg_is(1, "reply") || request.arg_is(1, "setname") => Bytes::new(),
             "client" if request.arg_is(1, "id") => write::integer_reply(1),
             "client" | "config" | "multi" | "replconf" | "unwatch" | "watch" => {
                 write::status_reply("OK")

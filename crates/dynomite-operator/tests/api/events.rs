@@ -104,6 +104,7 @@ async fn the_error_of_a_mount_reaches_the_status() {
     pod["spec"]["nodeName"] = json!("node3");
     server.put("pods", pod);
     let event = json!({
+        "apiVersion": "v1", "kind": "Event", "involvedObject": {},
         "metadata": {"namespace": "db", "name": "mount"}, "lastTimestamp": "2020-01-01T00:00:05Z",
         "type": "Warning", "reason": "FailedMount", "message": "bad superblock",
     });
