@@ -226,7 +226,8 @@ impl Server {
             uid: self.fresh("secret"),
             owner_uid: self.resource.metadata.uid.clone(),
             complete: true,
-            not_before: Some(now),
+            // The operator dates its certificates back, for clocks that differ.
+            not_before: Some(now - SignedDuration::from_hours(24)),
             not_after: now.checked_add(SignedDuration::from_hours(24 * 365)).ok(),
             ca_renewal: Some(now + SignedDuration::from_hours(24 * 2440)),
             ca_digest: self.fresh("ca"),
