@@ -13,6 +13,7 @@ use crate::repertoire::{self, REPERTOIRES};
 use crate::rig::eventually;
 use crate::ring::{Ring, Shape};
 use crate::server::{REPLICA_BUFFER, programs};
+use crate::usage;
 
 /// The pace of the counting clients, which must leave the processors to the heavy requests.
 const PACE: Duration = Duration::from_millis(5);
@@ -63,15 +64,14 @@ fn harmlessly(ring: &Ring, what: &str, work: impl FnOnce()) {
     ring.wait_until_equal();
 }
 
-/// How often the stores have executed a slow command for an engine, and not as a replica, since the
+/// How many stores have executed a slow command for an engine, and not as a replica, since the
 /// last call.
 fn slow_executions(ring: &Ring, name: &str) -> usize {
     let logs = ring.ask_stores(&["SLOWLOG", "GET", "1000"]);
     ring.ask_stores(&["SLOWLOG", "RESET"]);
-    let lines = logs.iter().flat_map(Reply::list).map(Reply::list);
-    lines
-        .filter(|it| it[3].list()[0].text() == name && it[4].text().contains(".sock"))
-        .count()
+    let is_meant = |it: &[Reply]| it[3].list()[0].text() == name && it[4].text().contains(".sock");
+    let has_it = |log: &&Reply| log.list().iter().map(Reply::list).any(is_meant);
+    logs.iter().filter(has_it).count()
 }
 
 fn set_timeout(ring: &Ring, millis: u64) {
@@ -125,7 +125,7 @@ fn no_command_on_a_large_key_harms_the_ring() {
                     let is_shared = ["INCR", "SCRIPT"].contains(&name);
                     assert!(
                         executions <= 1 || is_shared,
-                        "{request} ran {executions} times"
+                        "{request} ran on {executions} stores"
                     );
                     seen += executions;
                 }
@@ -161,6 +161,11 @@ fn every_store_delivers_a_backlog_with_effects_above_its_buffer_for_replicas() {
             let read = client.ask(&["XREADGROUP", "GROUP", "g", "w", "STREAMS", "jobs", ">"]);
             assert_eq!(read.list()[0].list()[1].list().len(), 120_000);
         });
+        for rack in ring.racks() {
+            let peak = usage::kibibytes(ring.store_pid(rack), "VmHWM") / 1024;
+            println!("peak of a store: {peak} MiB");
+            assert!(peak < 75, "{}: {peak} MiB", program.display());
+        }
         // The digest leaves the groups out.
         let pending = ring.ask_stores(&["XPENDING", "jobs", "g"]);
         assert_eq!(pending, vec![pending[0].clone(); 3]);
@@ -171,6 +176,32 @@ fn every_store_delivers_a_backlog_with_effects_above_its_buffer_for_replicas() {
                 .iter()
                 .all(|it| it.list()[0].list()[7] == pending[0].list()[2])
         );
+    }
+}
+
+#[test]
+fn a_backlog_that_is_read_in_pieces_has_the_answer_of_a_bare_store() {
+    const REQUESTS: &str = "EVAL for\ti=1,13192\tdo\tredis.call('XADD','a',i,'f',i)end 1 a; \
+        XADD b 1 f v; XREADGROUP GROUP g w STREAMS a >; XGROUP CREATE a g 0; XGROUP CREATE b g 0; \
+        XREADGROUP GROUP g w COUNT 5000 STREAMS b a > >; \
+        XADD b 2 f v; XREADGROUP GROUP g x COUNT 0 STREAMS a b > >; XREADGROUP GROUP g w STREAMS a >; \
+        XREADGROUP GROUP g w STREAMS a 0; XPENDING a g; XINFO GROUPS a";
+    let Some(ring) = Ring::start(Shape::THREE_AT_QUORUM) else {
+        return;
+    };
+    let requests: Vec<Vec<&str>> = REQUESTS
+        .split("; ")
+        .map(|it| it.split(' ').collect())
+        .collect();
+    let requests: Vec<&[&str]> = requests.iter().map(Vec::as_slice).collect();
+    let expected = ring
+        .bare_store(&programs()[0])
+        .client()
+        .pipeline(&requests)
+        .unwrap();
+    let answers = ring.client(1).pipeline(&requests).unwrap();
+    for ((answer, expected), request) in answers.iter().zip(&expected).zip(requests) {
+        assert!(answer == expected, "{request:?}");
     }
 }
 

@@ -8,6 +8,7 @@
 //!      └──────── Releasing ◀─────┴────────────────────────┘
 //! ```
 
+mod backlog_read;
 mod follower_feed;
 mod leader_effects;
 mod pace;
@@ -26,6 +27,7 @@ use dynomite_protocol::order::OrderPosition;
 use dynomite_protocol::resp::Request;
 use dynomite_protocol::store::lifted_limits::UnreadLimit;
 
+use self::backlog_read::BacklogRead;
 use self::follower_feed::Feed;
 use self::leader_effects::EffectStream;
 pub(super) use self::leader_effects::exact;
@@ -124,6 +126,8 @@ pub(super) struct OwnStore {
     refused_markers: usize,
     was_busy: bool,
     window: RequestWindow,
+    /// It keeps its batch open, and all later requests wait.
+    backlog_read: Option<BacklogRead>,
     answers: Vec<(Requester, Bytes)>,
     answer_bytes: usize,
     answered: VecDeque<Vec<(Requester, Bytes)>>,
@@ -187,7 +191,12 @@ impl OwnStore {
             self.inbox.len() + self.answer_bytes,
             self.stream.open_bytes(),
         ];
-        self.pace.is_slow() || sizes.iter().any(|bytes| *bytes >= LARGE_BYTES)
+        self.pace.is_slow()
+            || self
+                .backlog_read
+                .as_ref()
+                .is_some_and(BacklogRead::has_several_pieces)
+            || sizes.iter().any(|bytes| *bytes >= LARGE_BYTES)
     }
 
     fn awaits(&self, is_meant: impl Fn(&Expected) -> bool) -> bool {
@@ -220,7 +229,7 @@ impl OwnStore {
     }
 
     fn lose(&mut self, why: String) {
-        let overrun = !self.batches.is_empty();
+        let overrun = !self.batches.is_empty() || self.open.is_some();
         self.reset();
         self.events.push_back(StoreEvent::Lost { why, overrun });
     }
@@ -232,6 +241,7 @@ impl OwnStore {
         self.phase == StorePhase::Leading
             && used < STORE_BYTES
             && self.window.has_room()
+            && self.backlog_read.is_none()
             && !self.declines
     }
 
@@ -266,8 +276,18 @@ impl OwnStore {
         if write && bytes > STORE_BYTES && self.largest_write.is_some_and(|it| bytes as u64 > it) {
             return self.ask(&["PING"], Expected::NoRoom(requester));
         }
+        if write && let Some(read) = BacklogRead::of(&operation.payload) {
+            return self.ask_for_piece(read, requester);
+        }
         self.pipe.push(&operation.payload, &mut self.commands.out);
         self.expected.push_back(Expected::Answer(requester));
+    }
+
+    fn ask_for_piece(&mut self, read: BacklogRead, requester: Requester) {
+        self.pipe
+            .push(read.next_piece().raw(), &mut self.commands.out);
+        self.expected.push_back(Expected::Piece(requester));
+        self.backlog_read = Some(read);
     }
 
     /// Executes an effect of another replica.
@@ -286,7 +306,7 @@ impl OwnStore {
     }
 
     pub(super) fn end_batch(&mut self) {
-        if let Some((bytes, _)) = self.open.take() {
+        if let Some((bytes, _)) = self.open.take_if(|_| self.backlog_read.is_none()) {
             self.batches.push_back(bytes);
             self.send_marker();
         }
@@ -298,6 +318,10 @@ impl OwnStore {
     }
 
     fn repeat_markers(&mut self) {
+        // A marker between two pieces would put effects into an entry without their request.
+        if self.backlog_read.is_some() {
+            return;
+        }
         for _ in 0..std::mem::take(&mut self.refused_markers) {
             self.send_marker();
         }

@@ -22,6 +22,10 @@ impl OwnStore {
     }
 
     pub(in crate::order) fn demote(&mut self) {
+        // The pause would hold up the next piece.
+        if self.backlog_read.is_some() {
+            return;
+        }
         self.end_batch();
         self.phase = StorePhase::Demoting(None);
         self.ask(&["PING"], Expected::Awake);

@@ -19,6 +19,8 @@ pub(super) enum Expected {
     Success,
     /// The answer to a client's request.
     Answer(Requester),
+    /// The answer to a piece of a client's `XREADGROUP`.
+    Piece(Requester),
     /// `PING` in place of a request for which the stores have no room.
     NoRoom(Requester),
     /// The reply to a write from the other side of a partition.
@@ -99,6 +101,7 @@ impl OwnStore {
                 return Err(refusal(answer));
             }
             Expected::Answer(requester) => self.take_answer(requester, answer.clone()),
+            Expected::Piece(requester) => self.take_piece(requester, answer),
             Expected::NoRoom(requester) => {
                 self.take_answer(requester, error_text::reply(error_text::NO_ROOM));
             }
@@ -159,6 +162,18 @@ impl OwnStore {
             }
         }
         Ok(())
+    }
+
+    fn take_piece(&mut self, requester: Requester, piece: &Bytes) {
+        let Some(mut read) = self.backlog_read.take() else {
+            return;
+        };
+        if let Some(answer) = read.take(piece) {
+            self.take_answer(requester, answer);
+            self.end_batch();
+        } else {
+            self.ask_for_piece(read, requester);
+        }
     }
 
     fn take_answer(&mut self, requester: Requester, mut answer: Bytes) {

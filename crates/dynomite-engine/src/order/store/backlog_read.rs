@@ -1,0 +1,108 @@
+//! Executes an `XREADGROUP` without a small `COUNT` in pieces.
+//!
+//! Until the command ends, a store holds almost a kilobyte of effects for each delivered entry, which
+//! may be fifty times the entry's size. The store gets no other request between the pieces, and all
+//! pieces become one entry of the log. So the client sees one command.
+
+use bytes::{Bytes, BytesMut};
+use dynomite_protocol::limits::Limits;
+use dynomite_protocol::resp::{Request, RequestParser, reply, write};
+
+/// Entries of one stream in a piece.
+const PIECE: usize = 4096;
+/// Words of a request that is cut. Each piece repeats them, and searches the keys.
+const MOST_WORDS: usize = 512;
+/// The words before the options: `XREADGROUP GROUP group consumer`.
+const HEAD: usize = 4;
+
+#[derive(Debug)]
+pub(super) struct BacklogRead {
+    request: Request,
+    streams_at: usize,
+    /// How many more entries of each stream the client wants.
+    wanted: usize,
+    /// For each stream that had entries: its key, their count, and the entries.
+    delivered: Vec<(Bytes, usize, BytesMut)>,
+}
+
+impl BacklogRead {
+    /// `None` for every request that the store gets as it is.
+    pub(super) fn of(payload: &[u8]) -> Option<Self> {
+        let name = payload.splitn(3, |byte| *byte == b'\n').nth(2)?.get(..11)?;
+        if !name.eq_ignore_ascii_case(b"xreadgroup\r") {
+            return None;
+        }
+        let parsed = RequestParser::default().parse(&mut payload.into(), &Limits::ANY_SIZE);
+        let request = parsed.ok()??;
+        let (count, streams_at) = if request.arg_is(HEAD, "count") {
+            (usize::try_from(request.number(HEAD + 1)?).ok()?, HEAD + 2)
+        } else {
+            (0, HEAD)
+        };
+        let wanted = if count == 0 { usize::MAX } else { count };
+        let ids_at = (streams_at + 1).midpoint(request.len());
+        let reads_backlog = wanted > PIECE
+            && request.len() <= MOST_WORDS
+            && request.arg_is(1, "group")
+            && request.arg_is(streams_at, "streams")
+            && request.args_from(ids_at).all(|id| id == b">");
+        reads_backlog.then_some(Self {
+            request,
+            streams_at,
+            wanted,
+            delivered: Vec::new(),
+        })
+    }
+
+    pub(super) fn has_several_pieces(&self) -> bool {
+        !self.delivered.is_empty()
+    }
+
+    pub(super) fn next_piece(&self) -> Request {
+        let count = self.wanted.min(PIECE).to_string();
+        let mut words: Vec<&[u8]> = self.request.args_from(0).take(HEAD).collect();
+        words.extend([b"COUNT", count.as_bytes()]);
+        words.extend(self.request.args_from(self.streams_at));
+        Request::from_args(&words)
+    }
+
+    /// Takes the answer to a piece, and returns the client's answer after the last piece. An error
+    /// ends the read, but must not hide the entries that were delivered before it.
+    pub(super) fn take(&mut self, answer: &Bytes) -> Option<Bytes> {
+        let streams = reply::elements(answer).unwrap_or_default();
+        let most = streams.iter().filter_map(|stream| self.add(stream)).max();
+        self.wanted = self.wanted.saturating_sub(PIECE);
+        if most == Some(PIECE) && self.wanted > 0 {
+            return None;
+        }
+        if self.delivered.is_empty() {
+            return Some(answer.clone());
+        }
+        let mut out = BytesMut::new();
+        write::array(&mut out, self.delivered.len());
+        for (key, count, entries) in self.delivered.drain(..) {
+            write::array(&mut out, 2);
+            out.extend_from_slice(&key);
+            write::array(&mut out, count);
+            out.extend_from_slice(&entries);
+        }
+        Some(out.freeze())
+    }
+
+    /// Returns how many entries the stream had in this piece.
+    fn add(&mut self, stream: &Bytes) -> Option<usize> {
+        let [key, entries] = <[Bytes; 2]>::try_from(reply::elements(stream)?).ok()?;
+        let entries = reply::elements(&entries)?;
+        let known = self.delivered.iter().position(|it| it.0 == key);
+        let at = known.unwrap_or(self.delivered.len());
+        if known.is_none() {
+            self.delivered.push((key, 0, BytesMut::new()));
+        }
+        let (_, count, bytes) = &mut self.delivered[at];
+        *count += entries.len();
+        for entry in &entries {
+            bytes.extend_from_slice(entry);
+        }
+        Some(entries.len())
+    }
+}
