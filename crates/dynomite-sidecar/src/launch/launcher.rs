@@ -14,7 +14,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
-use super::explain_exit::ProgramOutput;
+use super::explain_exit::{Exit, ProgramOutput};
 use super::messages::{Command, Lines, Message, encode};
 use super::process;
 use super::read_memory_limit;
@@ -187,7 +187,8 @@ impl Launcher {
             pid.into_iter().for_each(process::kill);
             let mut how = exit.words(self.ordered);
             let words = self.output.take().and_then(|output| output.last_words());
-            if let Some(words) = words.filter(|_| !self.ordered) {
+            // A program does not see SIGKILL coming, so its last line names no cause.
+            if let Some(words) = words.filter(|_| !self.ordered && exit != Exit::Signal(9)) {
                 how = format!("{how}: {words}");
             }
             self.handle(Event::Exited { how }, None);
