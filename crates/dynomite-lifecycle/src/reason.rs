@@ -50,7 +50,7 @@ pub const STORE_HANGS: &str = dynomite_api::contract::FINDING_STORE_HANGS;
 /// The engine runs but does not answer. It is restarted if a replica can be copied.
 pub const ENGINE_HANGS: &str = "EngineHangs";
 /// The store has been working on a request for a long time. The node stays ready.
-pub const SLOW_REQUEST: &str = "SlowRequest";
+pub const SLOW_REQUEST: &str = dynomite_api::contract::REASON_SLOW_REQUEST;
 /// A script has reached its time limit. The script is killed, or the store is restarted.
 pub const ENDLESS_SCRIPT: &str = "EndlessScript";
 /// The store's memory is full, and it refuses writes. A person adds memory or removes keys.

@@ -44,8 +44,8 @@ pub use report::{
     FINDING_FILES_SPOILT, FINDING_SETTING_REFUSED, FINDING_STORE_CANNOT_SAVE,
     FINDING_STORE_CRASHING, FINDING_STORE_FULL, FINDING_STORE_HANGS, FINDING_WRITES_MISSED,
     Finding, NodePhase, NodeReport, Permission, ProcessFacts, Proof, ProofKind,
-    REASON_DONOR_UNAVAILABLE, REASON_HELD, REASON_OPENING, Remedy, StoreFacts, StoreMake,
-    StoreRole, Unproven, WarmUpProgress, WarmUpStage,
+    REASON_DONOR_UNAVAILABLE, REASON_HELD, REASON_OPENING, REASON_SLOW_REQUEST, Remedy, StoreFacts,
+    StoreMake, StoreRole, Unproven, WarmUpProgress, WarmUpStage,
 };
 pub use rest_call::{Call, CallAnswer, CallOutcome, MAX_CALLS, Wish};
 pub use restore::{

@@ -165,6 +165,8 @@ pub const FINDING_FILES_SPOILT: &str = "FilesSpoilt";
 pub const FINDING_STORE_HANGS: &str = "StoreHangs";
 /// The reason of a phase: no donor answers, or all donors refuse.
 pub const REASON_DONOR_UNAVAILABLE: &str = "DonorUnavailable";
+/// The finding of a node with a store that has long worked on one request.
+pub const REASON_SLOW_REQUEST: &str = "SlowRequest";
 /// Finding: the store's memory is full, and it refuses writes.
 pub const FINDING_STORE_FULL: &str = "StoreFull";
 /// Finding: the store cannot save, and it refuses writes.

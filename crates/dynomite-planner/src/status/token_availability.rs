@@ -1,6 +1,7 @@
-//! Whether each token can be served: its headroom, and full stores that keep it from taking writes.
+//! Whether each token can be served: its headroom, and full or busy stores that keep it from taking writes.
 
 use dynomite_api::Token;
+use dynomite_api::contract::REASON_SLOW_REQUEST;
 use dynomite_api::crd::TokenStatus;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
@@ -38,6 +39,23 @@ pub(super) fn why(replicas: &[&Node<'_>], required: usize) -> Option<String> {
          them: what each needs, {FINDINGS}",
         names.join(", ")
     ))
+}
+
+/// Why all writes of a token wait, if a slow request is the cause. Its nodes stay ready meanwhile.
+fn why_busy(replicas: &[&Node<'_>], required: usize) -> Option<String> {
+    let (busy, others): (Vec<&Node<'_>>, Vec<_>) = replicas.iter().partition(|node| {
+        let mut findings = node.heard().into_iter().flat_map(|it| &it.findings);
+        findings.any(|it| it.reason == REASON_SLOW_REQUEST)
+    });
+    let leads = |nodes: &[&Node<'_>]| nodes.iter().any(|it| ask_for_one_order::leads(it));
+    let taking = others.iter().filter(|node| node.may_serve()).count();
+    let name = &busy.first()?.name;
+    (taking < required || leads(&busy) && !leads(&others)).then(|| {
+        format!(
+            "writes wait while the store of {name} works on a slow request: wait for its end, or \
+             send SCRIPT KILL if it is a script"
+        )
+    })
 }
 
 impl StatusInput<'_> {
@@ -120,7 +138,7 @@ impl StatusInput<'_> {
                 .holders(*token)
                 .filter(|it| self.ring.counts(it))
                 .collect();
-            let why = why(&replicas, required)?;
+            let why = why_busy(&replicas, required).or_else(|| why(&replicas, required))?;
             Some(format!("token {token}: {why}"))
         })
     }

@@ -1,6 +1,6 @@
 //! The status of a ring in one order follows its engines.
 
-use dynomite_api::contract::{ConsistencyLevel, OrderRole};
+use dynomite_api::contract::{ConsistencyLevel, Finding, OrderRole, REASON_SLOW_REQUEST};
 use dynomite_api::crd::{
     Afterwards, ClusterPhase, ConditionType, DynomiteClusterStatus, condition,
 };
@@ -82,6 +82,28 @@ fn message(status: &DynomiteClusterStatus) -> &str {
     &condition(&status.conditions, ConditionType::Available)
         .expect("it is set")
         .message
+}
+
+#[test]
+fn a_slow_request_is_an_outage_only_if_writes_wait_for_its_store() {
+    for (busy, expected) in [(&[A][..], "False"), (&[B], "True"), (&[B, C], "False")] {
+        let mut world = FakeCluster::in_one_order(3, 1);
+        for node in busy {
+            let Some(Seen::Known(report)) = world.observed.reports.get_mut(*node) else {
+                panic!("{node} was heard");
+            };
+            report.findings.push(Finding {
+                reason: REASON_SLOW_REQUEST.to_owned(),
+                message: "the store works".to_owned(),
+                since: world.now,
+                remedies: 0,
+            });
+        }
+        let (cluster, plan, outcome) = (world.cluster(), world.plan(), Outcome::default());
+        let made = status(&cluster, &world.observed, &plan, None, &outcome, world.now);
+        assert_eq!(available(&made).0, expected, "{busy:?}");
+        assert_eq!(message(&made).contains("slow request"), expected == "False");
+    }
 }
 
 #[test]
