@@ -43,10 +43,10 @@ fn used_by(event: &Value) -> Vec<String> {
 /// The operator's rights in a manifest. Each list of a rule must be on one line.
 fn granted(manifest: &str) -> Rights {
     let (mut rights, mut resources) = (Rights::new(), Vec::new());
-    // Aggregated roles are for people.
-    let documents = manifest
-        .split("\n---\n")
-        .filter(|it| !it.contains("/aggregate-to-"));
+    // Aggregated roles are for people, and for controllers of ServiceBindings.
+    let documents = manifest.split("\n---\n").filter(|it| {
+        !it.contains("/aggregate-to-") && !it.contains("servicebinding.io/controller")
+    });
     for line in documents.flat_map(str::lines).map(str::trim) {
         let list = |key: &str| Some(line.strip_prefix(key)?.strip_suffix(']')?.split(", "));
         if let Some(list) = list("resources: [") {
@@ -112,8 +112,8 @@ mod tests {
         let mut used = granted(&manifest);
         assert!(used.contains("patch pods/resize") && check(&used).is_ok());
         assert!(
-            !used.contains("delete dynomiteclusters"),
-            "a right of people is counted"
+            !used.contains("delete dynomiteclusters") && !used.contains("get dynomiteclusters"),
+            "a right of others is counted"
         );
         used.remove("patch statefulsets");
         let error = check(&used).unwrap_err().to_string();
