@@ -238,7 +238,10 @@ fn try_applications(name: &str, nodes: usize, chosen: &[&Application]) -> Result
     running.iter_mut().for_each(Running::resume);
     thread::sleep(HEAD_START);
     for leader in &leaders {
-        harm::kill(&uids[leader], &[ENGINE, STORE].concat())?;
+        // The whole node fails. An engine that saw its store die would fail the open scripts, because
+        // one of them may be the cause.
+        harm::kill(&uids[leader], ENGINE)?;
+        harm::kill(&uids[leader], STORE)?;
     }
     for application in &mut running {
         if application.line("finished").is_some() {

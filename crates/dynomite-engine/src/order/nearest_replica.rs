@@ -13,7 +13,7 @@ use dynomite_protocol::token::Token;
 use super::message::{Operation, OrderMessage};
 use super::pipeline_order::needs_quorum;
 use super::resend_to_leader::{Waiter, in_messages};
-use crate::command::{Access, is_heavy};
+use crate::command::Access;
 use crate::engine::Engine;
 
 use crate::error_text;
@@ -42,8 +42,6 @@ struct Route {
     requests: VecDeque<Submitted>,
     bytes: usize,
     target: Option<LinkId>,
-    /// The last target ended during a slow or large request.
-    is_suspect: bool,
     /// The last id that the target was sent.
     sent: u64,
     /// Since when the target has owed an answer.
@@ -79,11 +77,9 @@ impl Routes {
     }
 
     /// The requests on this link may be lost.
-    pub(super) fn note_broken(&mut self, link: LinkId, is_suspect: bool) {
+    pub(super) fn note_broken(&mut self, link: LinkId) {
         for route in self.by_token.values_mut().filter(|_| link != LinkId::STORE) {
-            if route.target.take_if(|target| *target == link).is_some() {
-                (self.is_due, route.is_suspect) = (true, is_suspect);
-            }
+            self.is_due |= route.target.take_if(|target| *target == link).is_some();
         }
     }
 }
@@ -189,28 +185,6 @@ impl Engine {
             .map(|(_, replica)| replica)
     }
 
-    /// Takes out the requests that the next replica must not get, each with its error.
-    fn withdraw(&self, now: Now, route: &mut Route) -> Vec<(Submitted, &'static [u8])> {
-        let is_suspect = std::mem::take(&mut route.is_suspect);
-        let mut withdrawn = Vec::new();
-        for request in std::mem::take(&mut route.requests) {
-            let Operation { id, payload, .. } = &request.operation;
-            let started = self.jobs.get(request.job).map(|job| job.started);
-            // A new copy guards against duplicates only for as long as the timeout.
-            let error = if started.is_none_or(|at| now.since_start > at + self.timeout()) {
-                error_text::UNKNOWN_OUTCOME
-            } else if is_suspect && *id <= route.sent && is_heavy(payload) {
-                error_text::NOT_SENT_AGAIN
-            } else {
-                route.requests.push_back(request);
-                continue;
-            };
-            route.bytes -= payload.len();
-            withdrawn.push((request, error));
-        }
-        withdrawn
-    }
-
     pub(super) fn send_submitted(&mut self, now: Now) {
         if !std::mem::take(&mut self.routes.is_due) {
             return;
@@ -225,7 +199,16 @@ impl Engine {
         for (&token, route) in routes.iter_mut().filter(|(_, it)| !it.requests.is_empty()) {
             let best = self.best_replica(now.since_start, token, route);
             if best != route.target {
-                failed.extend(self.withdraw(now, route));
+                // A new copy guards against duplicates only for as long as the timeout. So a request
+                // that has waited longer, behind a slow request, goes to no other replica.
+                let is_old = |it: &mut Submitted| {
+                    let job = self.jobs.get(it.job);
+                    job.is_none_or(|job| now.since_start > job.started + self.timeout())
+                };
+                while let Some(old) = route.requests.pop_front_if(is_old) {
+                    route.bytes -= old.operation.payload.len();
+                    failed.push((old, error_text::UNKNOWN_OUTCOME));
+                }
                 (route.target, route.sent, route.since) = (best, 0, now.since_start);
             }
             let Some(target) = best else {

@@ -250,11 +250,6 @@ impl Replica {
             && following.leader == peer.link
         {
             following.start_over();
-            // The large request may have taken the memory of the leader's engine.
-            let has_ended = !peer.connected || peer.session.is_none();
-            if has_ended && peer.status.as_ref().is_some_and(|it| it.stance.works) {
-                self.pending.give_up_heavy();
-            }
         }
     }
 

@@ -8,7 +8,6 @@ use super::resend_to_leader::Waiter;
 use super::store::StorePhase;
 use crate::cut::{Cut, CutId, CutRefused};
 use crate::engine::Engine;
-use crate::limits::STUCK_AFTER;
 use crate::link::Link;
 use crate::now::Now;
 use crate::output::{Attempt, Conn, LinkId, Output, SessionId};
@@ -104,9 +103,7 @@ impl Engine {
     pub(crate) fn note_order_link(&mut self, now: Now, id: LinkId) {
         self.touch_order(now);
         let connected = self.link(id).is_some_and(Link::takes_order_messages);
-        let has_worked = |link: &Link| link.has_worked_within(now.since_start, STUCK_AFTER);
-        let is_suspect = !connected && self.link(id).is_some_and(has_worked);
-        self.routes.note_broken(id, is_suspect);
+        self.routes.note_broken(id);
         self.say_hello(now, id);
         if let Some(index) = self.replica.peers.iter().position(|peer| peer.link == id) {
             self.replica.peers[index].connected = connected;

@@ -108,24 +108,17 @@ fn an_endless_request_loses_the_lead_at_the_limit_and_reaches_no_other_store() {
 }
 
 #[test]
-fn only_light_requests_go_on_after_a_store_or_a_working_node_has_died() {
-    let kill_store: fn(&mut World, usize) = |world, node| {
-        world.replace_store(node, Store::new(7));
-        world.thaw(node);
-    };
-    for (place, time, fault) in [
-        (0, 200, kill_store),
-        (1, 200, kill_store),
-        (1, 800, World::kill),
-    ] {
+fn only_light_requests_go_on_after_a_store_has_died() {
+    for place in [0, 1] {
         let (mut world, leader) = ring(Plan::racks(3));
         assert_eq!(world.ask(leader, "SET kept 1"), Reply::of("OK"));
         let node = (leader + place) % 3;
         let (light, heavy) = (world.client(node), world.client(node));
         world.call(light, "INCR n");
         let request = world.call(heavy, &delete_many());
-        compute(&mut world, leader, ms(time));
-        fault(&mut world, leader);
+        compute(&mut world, leader, ms(200));
+        world.replace_store(leader, Store::new(7));
+        world.thaw(leader);
         world.expect_no_errors(&[light]);
         world.await_replies(&[heavy]);
         expect_not_sent_again(&world, request);
