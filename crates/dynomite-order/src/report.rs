@@ -106,6 +106,7 @@ pub(crate) fn facts<S: Store>(
         },
         conflicts: driver.conflicts(),
         knows_homes: true,
+        rescale: None,
         resumable: view.lineage().is_some_and(|lineage| {
             view.volume
                 .is_some_and(|it| it.ballot().saved().lineage == lineage)

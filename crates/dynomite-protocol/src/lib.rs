@@ -12,6 +12,7 @@
 //! | `received` | which numbered writes a node has, and which it lacks |
 //! | `order` | one order for a token's writes: positions, and an engine's report |
 //! | `home` | datacenters that follow a home: epochs, and an engine's report |
+//! | `ring_map`, `rescale` | a ring that changes its size: who owns a key, moves, and an engine's report |
 //! | `replication` | the replication stream between a donor and its replica |
 //! | `store` | a store's `INFO`, and differences between releases of Redis and Valkey |
 //! | `certificate` | the common name of a certificate |
@@ -37,7 +38,9 @@ pub mod limits;
 pub mod order;
 pub mod received;
 pub mod replication;
+pub mod rescale;
 pub mod resp;
+pub mod ring_map;
 pub mod seeds;
 pub mod store;
 pub mod token;

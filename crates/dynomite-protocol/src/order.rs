@@ -7,6 +7,7 @@ use std::fmt;
 use std::time::Duration;
 
 use crate::home::{HomeFacts, HomeWish, Tally};
+use crate::rescale::RescaleFacts;
 
 /// The header of a seeds provider's answer that asks for one order; its value is an [`OrderWish`].
 pub const ORDER_HEADER: &str = "dynomite-order";
@@ -168,6 +169,9 @@ pub struct OrderFacts {
     /// Present if the wish names a home.
     #[cfg_attr(feature = "serde", serde(skip_serializing_if = "Option::is_none"))]
     pub home: Option<HomeFacts>,
+    /// Absent at earlier engines, which know no ring map. Also reported while the order is off.
+    #[cfg_attr(feature = "serde", serde(skip_serializing_if = "Option::is_none"))]
+    pub rescale: Option<Box<RescaleFacts>>,
 }
 
 /// How far a node is that goes on from its own files. The numbers count entries.

@@ -5,6 +5,7 @@ use std::str::FromStr;
 
 /// A token: where a key hashes to, and where the range of a node ends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Token(pub u32);
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
