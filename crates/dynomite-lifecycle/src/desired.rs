@@ -165,6 +165,8 @@ mod tests {
             hold: None,
             serve: true,
             majority_elsewhere: false,
+            rescale: None,
+            save_copy: None,
             links: Vec::new(),
             consistency: ReadWriteConsistency::default(),
             quorum_racks: Vec::new(),

@@ -179,6 +179,8 @@ fn desired() -> NodeDesired {
         hold: None,
         serve: false,
         majority_elsewhere: false,
+        rescale: None,
+        save_copy: None,
         links: Vec::new(),
         consistency: ReadWriteConsistency::default(),
         quorum_racks: Vec::new(),

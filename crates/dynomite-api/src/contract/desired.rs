@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
+use dynomite_protocol::rescale::RescaleWish;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
@@ -85,6 +86,14 @@ pub struct NodeDesired {
     /// How the node keeps its log. The report repeats this field.
     #[serde(default, skip_serializing_if = "super::DesiredLog::is_default")]
     pub log: super::DesiredLog,
+    /// The map and the task of a ring that changes its size, or has changed it. Only a sidecar with
+    /// [`Self::FEATURE_RESCALE`] gets it. Without this field the node keeps the wish that it has.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rescale: Option<RescaleWish>,
+    /// The epoch of a move whose keys have all reached this node's group. The node brings them to
+    /// its disk, once, and then reports [`saved_copy`](super::NodeReport::saved_copy).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub save_copy: Option<u64>,
     /// The node's users and keys. Without this field the node keeps its access, so that an older
     /// operator does not open it. The report repeats its id.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -126,7 +135,7 @@ pub struct NodeIdentity {
     pub datacenter: String,
     /// Rack.
     pub rack: String,
-    /// The token the node owns for life.
+    /// The node's token for life. In a rescaled ring it only names the node's group.
     pub token: Token,
     /// The host name under which peers reach it.
     pub host: String,
@@ -403,6 +412,9 @@ impl Default for HealthSettings {
 }
 
 impl NodeDesired {
+    /// The feature of a sidecar that knows [`rescale`](Self::rescale) and [`save_copy`](Self::save_copy).
+    pub const FEATURE_RESCALE: &str = "rescale";
+
     /// A digest of the document: two documents with the same digest ask for the same thing.
     ///
     /// Outside the digest are [`generation`](Self::generation), [`compare`](Self::compare),
@@ -456,6 +468,8 @@ impl NodeDesired {
             serve: self.serve,
             majority_elsewhere: self.majority_elsewhere,
             consistency: self.consistency,
+            rescale: self.rescale,
+            save_copy: self.save_copy,
             engine: self.engine,
             store: self.store,
             health: self.health,

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use dynomite_protocol::order::OrderFacts;
 use dynomite_protocol::received::Received;
+use dynomite_protocol::rescale::RescaleWish;
 use dynomite_protocol::store::{Release, Vendor};
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -99,6 +100,12 @@ pub struct NodeReport {
     /// By datacenter: why the node can open no channel to it.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub link_errors: BTreeMap<String, String>,
+    /// The wish that the node has on its disk, and gives to its engine.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rescale: Option<RescaleWish>,
+    /// The last [`save_copy`](super::NodeDesired::save_copy) that is done for the proven data.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub saved_copy: Option<u64>,
 }
 
 impl NodeReport {
@@ -109,6 +116,7 @@ impl NodeReport {
             super::BackupPlace::FEATURE_PROXY,
             super::BucketAction::FEATURE_EXPIRE,
             super::DesiredLog::FEATURE_HOME,
+            super::NodeDesired::FEATURE_RESCALE,
         ];
         features.map(str::to_owned).into()
     }
@@ -159,6 +167,8 @@ impl NodeReport {
             credentials: Vec::new(),
             calls: Vec::new(),
             link_errors: BTreeMap::new(),
+            rescale: None,
+            saved_copy: None,
         }
     }
 }

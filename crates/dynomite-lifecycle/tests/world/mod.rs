@@ -246,6 +246,8 @@ pub fn desired() -> NodeDesired {
         hold: None,
         serve: true,
         majority_elsewhere: false,
+        rescale: None,
+        save_copy: None,
         links: Vec::new(),
         consistency: ReadWriteConsistency::default(),
         quorum_racks: Vec::new(),

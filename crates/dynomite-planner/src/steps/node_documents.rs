@@ -212,6 +212,8 @@ pub(crate) fn desired(pass: &Pass<'_>, node: &Node<'_>, report: &NodeReport) -> 
         quorum_racks: pass.ring.counted.wanted.clone(),
         order: write_order::desired(cluster, pass.ring),
         log: write_order::desired_log(cluster, pass.ring, node),
+        rescale: None,
+        save_copy: None,
         access: pass.ring.access.for_node(report),
         engine: crate::hash_tag::engine_settings(cluster, pass.ring),
         store,
