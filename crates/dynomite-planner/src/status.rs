@@ -89,6 +89,10 @@ pub fn status(
         phase: Some(view.phase()),
         nodes: format!("{ready}/{}", ring.nodes.len()),
         racks_ready: format!("{racks_ready}/{}", cluster.racks.len()),
+        nodes_per_rack: ring.tokens.by_ordinal.len().try_into().ok(),
+        selector: selector_of_first_rack(cluster),
+        rescale: None,
+        ranges: Vec::new(),
         endpoint: Some(format!("{}:{PORT_CLIENT}", cluster.client_host())),
         binding: access::condition::binding(cluster, observed),
         access: access::condition::access(cluster, observed, &ring),
@@ -115,6 +119,12 @@ pub fn status(
         refresh: crate::restore::refresh_status(cluster, observed, now),
         plan: view.plan_entries(),
     }
+}
+
+fn selector_of_first_rack(cluster: &Cluster) -> Option<String> {
+    let labels = crate::objects::selector(cluster, Some(&cluster.racks.first()?.name));
+    let terms = labels.iter().map(|(key, value)| format!("{key}={value}"));
+    Some(terms.collect::<Vec<_>>().join(","))
 }
 
 /// The status of an invalid resource. The ring is left alone, and the rest of the status stays.

@@ -24,6 +24,8 @@ pub enum ConditionType {
     Closed,
     /// Every node has its token.
     TokensAssigned,
+    /// The ring has reached the size in its spec.
+    Rescaled,
     /// No remote datacenter has missed a write, apart from those that a person has acknowledged.
     WritesForwarded,
     /// Every remote datacenter with a `describe` URL answers there.
@@ -56,6 +58,7 @@ impl ConditionType {
             Self::DatacentersLevel => "DatacentersLevel",
             Self::Closed => "Closed",
             Self::TokensAssigned => "TokensAssigned",
+            Self::Rescaled => "Rescaled",
             Self::WritesForwarded => "WritesForwarded",
             Self::RemotesKnown => "RemotesKnown",
             Self::BackupHealthy => "BackupHealthy",

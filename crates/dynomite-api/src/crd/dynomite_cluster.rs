@@ -16,6 +16,7 @@ use super::home::HomeSpec;
 use super::maintenance::MaintenanceWindow;
 use super::recovery::RecoverySpec;
 use super::refresh::RefreshSpec;
+use super::rescale::RescaleSpec;
 use super::service::ServiceSpec;
 use super::settings_spec::SettingsSpec;
 use super::status::DynomiteClusterStatus;
@@ -38,6 +39,7 @@ use crate::contract::{ConsistencyLevel, Persistence, StoreKind};
     category = "databases",
     namespaced,
     status = "DynomiteClusterStatus",
+    scale(spec_replicas_path = ".spec.nodesPerRack", status_replicas_path = ".status.nodesPerRack", label_selector_path = ".status.selector"),
     derive = "PartialEq",
     doc = "A Dynomite ring on Kubernetes: one StatefulSet per rack, tokens in its status, and Services that lead to the healthy nodes.",
     printcolumn(name = "Ready", type_ = "string", json_path = ".status.conditions[?(@.type=='Ready')].status"),
@@ -59,6 +61,7 @@ use crate::contract::{ConsistencyLevel, Persistence, StoreKind};
 #[x_kube(
     validation = Rule::new("self.racks.all(r, has(r.tokens) == has(self.racks[0].tokens) && (!has(r.tokens) || r.tokens == self.racks[0].tokens))").message("racks[].tokens must be the same list in every rack, or absent in all: nodes with the same token are each other's replicas"),
     validation = Rule::new("self.racks.all(r, !has(r.tokens) || size(r.tokens) == self.nodesPerRack)").message("racks[].tokens must have one token for each node: give nodesPerRack tokens, or none to have them spread evenly"),
+    validation = Rule::new("self.nodesPerRack != oldSelf.nodesPerRack || has(self.racks[0].tokens) == has(oldSelf.racks[0].tokens) && (!has(self.racks[0].tokens) || self.racks[0].tokens == oldSelf.racks[0].tokens)").message("a rack's tokens cannot be changed, except together with nodesPerRack: restore the list as it was"),
     validation = Rule::new("has(self.home) || self.remoteDatacenters.all(d, has(d.seeds) || has(d.describe))").message("a linkSecret carries writes only with a home: name the same datacenter in home.datacenter of every ring"),
     validation = Rule::new("!has(self.home) && !has(self.gateway) || self.racks.all(r, r.name != 'gateway')").message("a ring with a home or a gateway cannot have a rack called 'gateway': '<cluster>-gateway' is the Service for other datacenters; replace that rack first"),
     validation = Rule::new("self.consistency.read == 'DC_ONE' || size(self.racks) >= 3").message("consistency.read: a quorum needs at least three racks, because with fewer one lost node fails every request of its token: add racks or use DC_ONE"),
@@ -86,10 +89,12 @@ pub struct DynomiteClusterSpec {
     #[schemars(length(min = 1, max = 16), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"]))]
     pub racks: Vec<RackSpec>,
     /// How many nodes each rack has; the data of a rack is spread over them.
-    /// It cannot be changed yet.
+    /// A change moves keys while the ring serves. `kubectl scale` sets this field.
     #[schemars(range(min = 1, max = 128))]
-    #[x_kube(validation = Rule::new("self == oldSelf").message("nodesPerRack cannot be changed: the tokens of a ring are fixed when it is made; create a ring of the new size and load a backup into it"))]
     pub nodes_per_rack: u32,
+    /// How keys move when nodesPerRack changes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rescale: Option<RescaleSpec>,
     /// The datacenter that orders the writes of all datacenters. Absent: each one forwards its writes
     /// to the others, which may miss some.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -180,7 +185,6 @@ pub struct DynomiteClusterSpec {
 #[serde(rename_all = "camelCase")]
 #[x_kube(
     validation = Rule::new("self.name != 'nodes'").message("a rack cannot be called 'nodes': '<cluster>-nodes' is the Service of the peers; choose another name"),
-    validation = Rule::new("has(self.tokens) == has(oldSelf.tokens) && (!has(self.tokens) || self.tokens == oldSelf.tokens)").message("a rack's tokens cannot be changed: each node keeps its token for life; restore the list as it was"),
     validation = Rule::new("!has(self.tokens) || self.tokens.all(t, self.tokens.exists_one(u, u == t))").message("racks[].tokens holds a token twice: every node of a rack needs a token of its own")
 )]
 pub struct RackSpec {
@@ -200,7 +204,7 @@ pub struct RackSpec {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub tolerations: Vec<Toleration>,
     /// The nodes' tokens, in the order of the pods. Absent: spread evenly, as
-    /// Dynomite-manager did it. They cannot be changed.
+    /// Dynomite-manager did it. They can change only together with nodesPerRack.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 128))]
     pub tokens: Option<Vec<Token>>,

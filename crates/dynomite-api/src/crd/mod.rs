@@ -22,6 +22,7 @@ mod quantities;
 mod recovery;
 mod refresh;
 mod remote_seeds;
+mod rescale;
 mod restore;
 mod schema;
 mod service;
@@ -62,6 +63,7 @@ pub use maintenance::MaintenanceWindow;
 pub use missed_writes::{EngineCountStatus, MissedWritesStatus};
 pub use recovery::{Afterwards, RecoverySpec};
 pub use refresh::{RefreshSpec, RefreshStatus};
+pub use rescale::{MoveStatus, RangeStatus, RescaleSpec, RescaleStatus};
 pub use restore::{
     DynomiteRestore, DynomiteRestoreSpec, DynomiteRestoreStatus, ManagerBackup, RESTORE_FINALIZER,
     RestoreFileStatus, RestoreFrom, RestoreNodeStatus, RestorePhase, RestoreTokenStatus,

@@ -24,6 +24,15 @@ pub struct DynomiteClusterStatus {
     /// Racks in which every node is ready, out of all racks, such as `2/3`.
     #[serde(default)]
     pub racks_ready: String,
+    /// The nodes of each rack. During a change of size, it includes the nodes that own no keys.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub nodes_per_rack: Option<u32>,
+    /// Selects the pods of the first rack, because an autoscaler multiplies by the pods that it finds.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub selector: Option<String>,
+    /// The change of nodesPerRack, until it has ended.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rescale: Option<super::RescaleStatus>,
     /// Where clients inside Kubernetes connect, `host:port`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub endpoint: Option<String>,
@@ -53,6 +62,10 @@ pub struct DynomiteClusterStatus {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["token"]))]
     pub tokens: Vec<TokenStatus>,
+    /// The owners of the keys, once the ring has changed its size. Absent: each range ends at its token.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(extend("x-kubernetes-list-type" = "atomic"))]
+    pub ranges: Vec<super::RangeStatus>,
     /// The two characters around the part of a key that is hashed. Absent if whole keys are hashed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hash_tag: Option<String>,
@@ -214,7 +227,7 @@ pub struct RackStatus {
 pub struct NodeStatus {
     /// The node's name, which is its pod's name.
     pub name: String,
-    /// The token it owns for life.
+    /// The token that it keeps for life. After a change of size, status.ranges says which keys it owns.
     pub token: Token,
     /// The pod's UID.
     #[serde(default, skip_serializing_if = "Option::is_none")]

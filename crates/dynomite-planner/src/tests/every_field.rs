@@ -44,7 +44,9 @@ use Comes::{Later, Live, Objects, Refused, ToPods};
 const TABLE: &[(&str, Comes)] = &[
     ("clusterDomain", Live),
     ("datacenter", Refused("datacenter cannot be changed")),
-    ("nodesPerRack", Refused("nodesPerRack cannot be changed")),
+    // The example gives tokens, which must change with it. The tests of `rescale` change sizes.
+    ("nodesPerRack", Refused("one token for each node")),
+    ("rescale", Later),
     ("racks[].name", Live),
     ("racks[].tokens", Refused("tokens cannot be changed")),
     ("racks[]", ToPods),

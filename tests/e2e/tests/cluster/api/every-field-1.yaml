@@ -11,6 +11,7 @@ spec:
   clusterDomain: blue.local
   datacenter: dc1
   nodesPerRack: 1
+  rescale: {paused: true, maxBytesPerSecond: 50Mi, allowSeparateKeys: true}
   backup:
     bandwidthLimit: 1Mi
     compression: Zstd

@@ -11,6 +11,7 @@ spec:
   clusterDomain: green.local
   datacenter: dc2
   nodesPerRack: 2
+  rescale: {paused: false, maxBytesPerSecond: 20Mi, allowSeparateKeys: false}
   backup:
     bandwidthLimit: 2Mi
     compression: None

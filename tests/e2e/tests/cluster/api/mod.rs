@@ -436,9 +436,9 @@ fn wrong_as_a_change() -> Vec<(&'static str, Value, &'static [&'static str])> {
     let spec = |patch: Value| json!({ "spec": patch });
     vec![
         (
-            "nodesPerRack",
-            spec(json!({"nodesPerRack": 3})),
-            &["nodesPerRack cannot be changed"],
+            "a size with a rate that never ends",
+            spec(json!({"nodesPerRack": 3, "rescale": {"maxBytesPerSecond": "50m"}})),
+            &["rescale.maxBytesPerSecond must be at least 64Ki"],
         ),
         (
             "datacenter",

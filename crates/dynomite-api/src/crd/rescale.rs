@@ -1,0 +1,83 @@
+//! A change of `nodesPerRack`: its settings, its progress, and the ranges that it leaves.
+
+use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use kube::KubeSchema;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::Token;
+
+/// How keys move when nodesPerRack changes.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, KubeSchema)]
+#[serde(rename_all = "camelCase")]
+#[x_kube(
+    validation = Rule::new("!has(self.maxBytesPerSecond) || (isQuantity(string(self.maxBytesPerSecond)) && quantity(string(self.maxBytesPerSecond)).compareTo(quantity('64Ki')) >= 0)").message("rescale.maxBytesPerSecond must be at least 64Ki, such as 50Mi: to stop the copy, set rescale.paused")
+)]
+pub struct RescaleSpec {
+    /// `true` stops the change, and gives up the copy of the current range. Finished moves stay.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub paused: bool,
+    /// The limit for the copy of a range, such as 50Mi. Absent: no limit.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub max_bytes_per_second: Option<Quantity>,
+    /// `true` lets a ring grow from one node per rack although that breaks some requests. Afterwards,
+    /// the keys of a transaction, a script or a command such as RENAME need a common hash tag.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub allow_separate_keys: bool,
+}
+
+/// A change of size that has not ended.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct RescaleStatus {
+    /// The nodes per rack before the change.
+    pub from: u32,
+    /// The nodes per rack afterwards.
+    pub to: u32,
+    /// What the change does or waits for, in one `CamelCase` word.
+    pub reason: String,
+    /// The same in full.
+    pub message: String,
+    /// How much of the data that must move has moved.
+    pub percent: u32,
+    /// The ranges that have yet to move, including the current range.
+    pub moves_left: u32,
+    /// The range that moves now.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub moving: Option<MoveStatus>,
+    /// The speed of the current copy.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub bytes_per_second: Option<u64>,
+    /// An estimate of the time that the remaining copies take at that speed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub seconds_left: Option<u64>,
+    /// Why the last attempt to move a range has failed. A completed move clears it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_failure: Option<String>,
+    /// When the figures last changed. During a copy they change every 5 s at most.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub updated_at: Option<Time>,
+}
+
+/// A range that moves between the nodes of two ordinals, in all racks at once.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct MoveStatus {
+    /// The ordinal of the pods that give the range.
+    pub source: u32,
+    /// The ordinal of the pods that take it.
+    pub target: u32,
+    /// The range begins after this hash.
+    pub after: Token,
+    /// The last hash of the range.
+    pub end: Token,
+}
+
+/// The keys whose hashes lie after the end of the previous range, up to this end.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct RangeStatus {
+    /// The last hash of the range. Backups and token-aware clients see it as the nodes' token.
+    pub end: Token,
+    /// The owners' token in status.tokens and status.racks.
+    pub token: Token,
+}
