@@ -13,6 +13,7 @@ use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 
 use dynomite_protocol::hash::Placement;
+use dynomite_protocol::rescale::MOVE_KEY_PREFIX;
 use jiff::Timestamp;
 
 use crate::limits::MAX_HELD;
@@ -298,6 +299,10 @@ fn judge(
     untagged: bool,
     key: &RdbKey,
 ) -> KeyFate {
+    // A file from a node's volume may have them.
+    if key.name.starts_with(MOVE_KEY_PREFIX) {
+        return KeyFate::No;
+    }
     let token = placement.token(&key.name);
     let owned = |source: &Ownership| {
         source.owns(token) || untagged && source.owns(placement.hash.token(&key.name))

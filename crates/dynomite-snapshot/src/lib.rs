@@ -4,7 +4,7 @@
 //! | files, in reading order | contents |
 //! |---|---|
 //! | `rdb/` | reading and verifying an RDB stream |
-//! | `bookmark` | leaving a follower's position out of its snapshot |
+//! | `hidden_keys` | leaving a follower's position, and what a move has left behind, out of a snapshot |
 //! | `envelope`, `transfer`, `sha256` | compression and encryption, to an object and back |
 //! | `manifest`, `layout` | the manifest of a backup, and the keys of its objects |
 //! | `catalog`, `retention` | the backups in a bucket, and which may be deleted |
@@ -18,13 +18,13 @@
 //! Everything takes bytes in whatever pieces they come and holds a bounded part of them. Times,
 //! random suffixes, keys and salts are arguments.
 
-pub mod bookmark;
 pub mod catalog;
 pub mod commands;
 pub mod envelope;
 pub mod filter;
 pub mod fit;
 pub mod future_times;
+pub mod hidden_keys;
 pub mod layout;
 pub mod limits;
 pub mod manager_files;

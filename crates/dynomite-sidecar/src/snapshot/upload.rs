@@ -15,13 +15,16 @@ use dynomite_api::contract::{
 };
 use dynomite_bucket::{Bucket, Throttle, Upload};
 use dynomite_lifecycle::room_for_copy;
+use dynomite_protocol::hash::Placement;
+use dynomite_protocol::rescale::RescaleTask;
 use dynomite_protocol::store::Info;
 use dynomite_protocol::token::Token;
-use dynomite_snapshot::bookmark::BookmarkRemover;
 use dynomite_snapshot::envelope::{self, EncryptionKey, SALT, Secret};
+use dynomite_snapshot::hidden_keys::HiddenKeyRemover;
 use dynomite_snapshot::layout::{BackupId, BackupObject, Directory, Place};
 use dynomite_snapshot::manifest::{Cipher, Compression, Encryption, Extent, Snapshot, SourceNode};
 use dynomite_snapshot::rdb::Summary;
+use dynomite_snapshot::token_ranges::Ownership;
 use dynomite_snapshot::transfer::{SnapshotEncoder, TransferError};
 use jiff::Timestamp;
 use rustls::crypto::ring::default_provider;
@@ -30,7 +33,7 @@ use tokio::sync::{oneshot, watch};
 use super::catch_up::{self, CatchUp, Moment};
 use super::failure::JobFailure;
 use super::orphaned_uploads::sweep;
-use super::{SnapshotService, bgsave, psync, volume_room};
+use super::{SnapshotService, bgsave, psync, staging, volume_room};
 use crate::driver_channels::SidecarView;
 use crate::launch;
 use crate::store::facts;
@@ -54,6 +57,7 @@ struct SnapshotInputs {
 
 /// The object's location, and the context that binds its encryption to that location.
 struct Target {
+    token: Token,
     directory: Directory,
     key: String,
     name: String,
@@ -122,7 +126,7 @@ impl SnapshotJob {
         let backup = &self.order.backup;
         let id = BackupId::parse(backup)
             .ok_or_else(|| invalid(format!("`{backup}` is no name of a backup's directory")))?;
-        let token = token_of(&self.desired);
+        let token = token_of(&self.desired)?;
         let object = BackupObject::Snapshot {
             token,
             attempt: self.order.attempt,
@@ -131,6 +135,7 @@ impl SnapshotJob {
         };
         let directory = Directory { place, id };
         Ok(Target {
+            token,
             key: directory.key(object),
             directory,
             name: object.to_string(),
@@ -211,7 +216,7 @@ impl SnapshotJob {
             Compression::None
         };
         let pack = SnapshotEncoder::new(compression, secret.as_ref(), started)?;
-        let attempt = (token_of(&self.desired), self.order.attempt);
+        let attempt = (target.token, self.order.attempt);
         sweep(&ready.bucket, &target.directory, attempt).await;
         // Start the upload first, so that a failure there costs the store no fork.
         let object = ready.bucket.upload(&target.key, ready.store.memory).await?;
@@ -225,7 +230,7 @@ impl SnapshotJob {
             key_id,
         });
         Ok(Snapshot {
-            token: token_of(&self.desired),
+            token: target.token,
             object: target.name.clone(),
             stored: sent.stored,
             raw: Extent::from(&sent.summary),
@@ -278,7 +283,7 @@ impl SnapshotJob {
             throttle: Throttle::new(self.order.bytes_per_second),
             pack,
             object,
-            remover: BookmarkRemover::default(),
+            remover: HiddenKeyRemover::new(range_of(&self.desired)),
             kept: Vec::new(),
             packed: Vec::new(),
         }
@@ -370,7 +375,7 @@ struct Pipeline<'a> {
     throttle: Throttle,
     pack: SnapshotEncoder,
     object: Upload,
-    remover: BookmarkRemover,
+    remover: HiddenKeyRemover,
     kept: Vec<u8>,
     packed: Vec<u8>,
 }
@@ -401,8 +406,26 @@ impl Pipeline<'_> {
     }
 }
 
-fn token_of(desired: &NodeDesired) -> Token {
-    Token(desired.node.token.0)
+/// A backup knows no groups. It names each snapshot by the token at which its range ends.
+fn token_of(desired: &NodeDesired) -> Result<Token, JobFailure> {
+    let group = Token(desired.node.token.0);
+    let Some(wish) = &desired.rescale else {
+        return Ok(group);
+    };
+    let is_settled = !matches!(wish.task, Some(RescaleTask::HandOver(_)));
+    let token = wish.map.owners.token_of(group).filter(|_| is_settled);
+    token.ok_or_else(|| JobFailure::retryable("RingMoving", "the node's range is changing"))
+}
+
+/// The node's keys, if the ring is rescaled. Its store may then hold other keys too.
+fn range_of(desired: &NodeDesired) -> Option<(Placement, Ownership)> {
+    let owners = &desired.rescale.as_ref()?.map.owners;
+    let tokens: Vec<Token> = owners.list().iter().map(|it| it.token).collect();
+    let end = owners.token_of(Token(desired.node.token.0))?;
+    Some((
+        staging::placement(&desired.engine.settings),
+        Ownership::new(&tokens, end),
+    ))
 }
 
 fn salt() -> Result<[u8; SALT], JobFailure> {

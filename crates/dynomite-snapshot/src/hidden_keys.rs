@@ -1,13 +1,15 @@
-//! Takes a follower's bookmark out of its snapshot while that streams, so that no backup has it.
+//! Takes the keys that no client sees out of a snapshot while it streams, so that no backup has them.
+//! These are a follower's bookmark and, in a rescaled ring, the keys of other groups and of moves.
 //!
 //! All other bytes stay as they are, except for the checksum.
 
+use dynomite_protocol::hash::Placement;
 use dynomite_protocol::order::{BOOKMARK_DATABASE, BOOKMARK_KEY};
+use dynomite_protocol::rescale::MOVE_KEY_PREFIX;
 
-use crate::rdb::{Checksum, RdbError, RdbEvent, Reader, RecordKind, crc64};
-
-/// A record with more bytes before its value is not the bookmark.
-const HEAD_BYTES: usize = 128;
+use crate::limits::MAX_HELD;
+use crate::rdb::{Checksum, RdbError, RdbEvent, RdbKey, Reader, RecordKind, crc64};
+use crate::token_ranges::Ownership;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Fate {
@@ -16,8 +18,10 @@ enum Fate {
     Removed,
 }
 
-/// Copies an RDB without the key [`BOOKMARK_KEY`].
-pub struct BookmarkRemover {
+/// Copies an RDB without its hidden keys.
+pub struct HiddenKeyRemover {
+    /// The keys of the node's group, in a rescaled ring.
+    range: Option<(Placement, Ownership)>,
     reader: Reader,
     digest: crc_fast::Digest,
     database: u32,
@@ -26,9 +30,11 @@ pub struct BookmarkRemover {
     held: Vec<u8>,
 }
 
-impl Default for BookmarkRemover {
-    fn default() -> Self {
+impl HiddenKeyRemover {
+    /// Without a `range`, only the bookmark is removed.
+    pub fn new(range: Option<(Placement, Ownership)>) -> Self {
         Self {
+            range,
             reader: Reader::new(),
             digest: crc64(),
             database: 0,
@@ -36,9 +42,7 @@ impl Default for BookmarkRemover {
             held: Vec::new(),
         }
     }
-}
 
-impl BookmarkRemover {
     /// Takes the next bytes, and replaces `out` by the next bytes of the copy. The copy of an RDB that is
     /// cut short has no end either.
     pub fn push(&mut self, mut bytes: &[u8], out: &mut Vec<u8>) -> Result<(), RdbError> {
@@ -55,7 +59,7 @@ impl BookmarkRemover {
             let is_last = event.is_none();
             match event {
                 Some(RdbEvent::Key(key))
-                    if self.fate == Fate::Unknown && key.name == BOOKMARK_KEY.as_bytes() =>
+                    if self.fate == Fate::Unknown && is_hidden(key, self.range.as_ref()) =>
                 {
                     self.held.clear();
                     self.fate = Fate::Removed;
@@ -73,7 +77,7 @@ impl BookmarkRemover {
                     self.fate = Fate::Kept;
                 }
                 Some(RdbEvent::Key(_)) => self.fate = Fate::Kept,
-                None | Some(RdbEvent::Began(_)) if self.held.len() > HEAD_BYTES => {
+                None | Some(RdbEvent::Began(_)) if self.held.len() > MAX_HELD => {
                     self.fate = Fate::Kept;
                 }
                 None | Some(RdbEvent::Began(_)) => {}
@@ -83,7 +87,7 @@ impl BookmarkRemover {
                         self.database = database;
                     }
                     out.append(&mut self.held);
-                    self.fate = if self.database == BOOKMARK_DATABASE {
+                    self.fate = if self.database == BOOKMARK_DATABASE || self.range.is_some() {
                         Fate::Unknown
                     } else {
                         Fate::Kept
@@ -101,13 +105,35 @@ impl BookmarkRemover {
     }
 }
 
+/// A key whose name is too long to find its owner stays.
+fn is_hidden(key: &RdbKey, range: Option<&(Placement, Ownership)>) -> bool {
+    match (key.database, range) {
+        (BOOKMARK_DATABASE, _) => key.name == BOOKMARK_KEY.as_bytes(),
+        (0, Some((placement, owned))) => {
+            key.name.starts_with(MOVE_KEY_PREFIX)
+                || key.whole && !owned.owns(placement.token(&key.name))
+        }
+        _ => false,
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::rdb::crc64_of;
 
     fn copy(source: &[u8], piece: usize) -> Result<Vec<u8>, RdbError> {
-        let (mut remover, mut all, mut out) = (BookmarkRemover::default(), Vec::new(), Vec::new());
+        copy_range(source, piece, None)
+    }
+
+    fn copy_range(
+        source: &[u8],
+        piece: usize,
+        owned: Option<Ownership>,
+    ) -> Result<Vec<u8>, RdbError> {
+        let range = owned.map(|it| (Placement::default(), it));
+        let (mut remover, mut all, mut out) =
+            (HiddenKeyRemover::new(range), Vec::new(), Vec::new());
         for piece in source.chunks(piece) {
             remover.push(piece, &mut out)?;
             all.extend_from_slice(&out);
@@ -117,6 +143,10 @@ mod tests {
 
     /// An RDB with the bookmark's name in database 0, and these keys in database 1.
     fn rdb(keys: &[&str]) -> Vec<u8> {
+        rdb_with(&[BOOKMARK_KEY], keys)
+    }
+
+    fn rdb_with(visible: &[&str], keys: &[&str]) -> Vec<u8> {
         let entry = |key: &&str| {
             [
                 &[0, key.len().try_into().unwrap()],
@@ -127,7 +157,7 @@ mod tests {
         };
         let mut bytes = [
             b"REDIS0009\xfe\x00",
-            &entry(&BOOKMARK_KEY)[..],
+            &visible.iter().flat_map(entry).collect::<Vec<_>>()[..],
             b"\xfe\x01\xfb\x01\x00",
         ]
         .concat();
@@ -146,6 +176,24 @@ mod tests {
                 Ok(rdb(&["a", "b"]))
             );
             assert!(copy(real, piece).is_ok_and(|copy| copy == real));
+        }
+    }
+
+    #[test]
+    fn a_rescaled_node_gives_only_the_keys_of_its_range() {
+        let tokens = [b"a", b"b"].map(|key| Placement::default().token(key));
+        let source = rdb_with(&["a", "\0dynomite:move:1", "b"], &[BOOKMARK_KEY, "c"]);
+        let real = include_bytes!("../fixtures/valkey-9.1.rdb");
+        for piece in [1, 7, 100_000] {
+            for (token, key) in tokens.into_iter().zip(["a", "b"]) {
+                let owned = Some(Ownership::new(&tokens, token));
+                assert_eq!(
+                    copy_range(&source, piece, owned),
+                    Ok(rdb_with(&[key], &["c"]))
+                );
+            }
+            let all = Some(Ownership::everything());
+            assert!(copy_range(real, piece, all).is_ok_and(|copy| copy == real));
         }
     }
 
