@@ -128,6 +128,7 @@ impl Lifecycle {
             Command::KeepFiles => self.files_kept(now),
             Command::Expose
             | Command::EngineState(_)
+            | Command::SaveStore
             | Command::ReadDonor
             | Command::ReadCut
             | Command::Provide { .. }
@@ -138,6 +139,7 @@ impl Lifecycle {
     pub(crate) fn failed(&mut self, now: Timestamp, command: &Command, why: String) {
         match command {
             Command::KillScript => self.slow_request.kill_failed(&why),
+            Command::SaveStore => self.rescale.snapshot_refused(),
             // A failed command for the engine's state does not end a load: it is repeated.
             _ if !matches!(command, Command::EngineState(_))
                 && self.load_command_failed(now, &why) => {}

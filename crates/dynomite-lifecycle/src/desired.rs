@@ -24,6 +24,10 @@ pub enum DesiredRefusal {
     /// The document comes from an older version of the resource than the current document.
     #[error("the node holds a document of cluster generation {held}, this one is of {given}")]
     ClusterGeneration { held: i64, given: i64 },
+    #[error(
+        "the node's ring was rescaled, and the document has no ring map: use an operator that can rescale rings"
+    )]
+    RingMap,
     /// The document changes the node's identity, but the node's data belongs to its token.
     #[error("{what} is {held} for life, the document says {given}")]
     Identity {
@@ -56,6 +60,9 @@ pub fn accept(
     let Some(held) = held else {
         return follows(expected, given);
     };
+    if held.rescale.is_some() && given.rescale.is_none() {
+        return Err(DesiredRefusal::RingMap);
+    }
     if held.cluster.uid == given.cluster.uid {
         same_identity(held, given)?;
         follows(expected, given)?;
@@ -189,6 +196,7 @@ mod tests {
         match accept("p1", held, given) {
             Ok(()) => "taken",
             Err(DesiredRefusal::Pod { .. }) => "pod",
+            Err(DesiredRefusal::RingMap) => "ring map",
             Err(DesiredRefusal::Cluster { .. }) => "cluster",
             Err(DesiredRefusal::Generation { .. }) => "generation",
             Err(DesiredRefusal::ClusterGeneration { .. }) => "cluster generation",

@@ -60,6 +60,8 @@ pub enum Command {
     Detach,
     /// Kill the store's script or function. Fails with the store's error, such as `UNKILLABLE`.
     KillScript,
+    /// Have the store begin a snapshot. Fails if a snapshot is running.
+    SaveStore,
     /// Make the store a replica of its own engine, which feeds it the entries of the token's leader.
     FollowFeed,
     /// Start saving the store's data to a separate file. [`Data`](crate::Event::Data) reports the
@@ -134,6 +136,7 @@ impl Command {
             Self::CopyDonor
             | Self::Detach
             | Self::KillScript
+            | Self::SaveStore
             | Self::FollowFeed
             | Self::StoreSetting { .. } => Addressee::Store,
             Self::EngineState(_)

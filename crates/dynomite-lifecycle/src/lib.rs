@@ -11,6 +11,7 @@
 //! - `proof/`: when the data counts as complete, and when it stops counting
 //! - `warm_up/`: resuming, or the choice of a donor, the copy and the cut; acting as a donor
 //! - `restore/`: loading a backup, and reverting
+//! - `rescale`: saving the ring map, and the keys that a move brings
 //! - `store_files/`: when the store's files are moved aside
 //! - `hold`, `drain`: staying out of service, and shutting down
 //! - `process`, `settings`: restarting the processes, and changing their settings
@@ -64,6 +65,7 @@ mod process;
 mod proof;
 pub mod reason;
 mod record;
+mod rescale;
 mod restore;
 mod settings;
 mod state;

@@ -17,6 +17,7 @@ use crate::health::wait_log::WaitLog;
 use crate::process::{Process, ProcessChange};
 use crate::proof::account::Accounting;
 use crate::record::{ProofRecord, Record};
+use crate::rescale::Rescale;
 use crate::restore::Restore;
 use crate::settings::AppliedSettings;
 use crate::state::{Failure, State};
@@ -58,6 +59,7 @@ pub struct Lifecycle {
     pub(crate) accounting: Accounting,
     pub(crate) warm_ups: WarmUps,
     pub(crate) restore: Restore,
+    pub(crate) rescale: Rescale,
     pub(crate) files: StoreFiles,
     pub(crate) volume: VolumeUse,
     pub(crate) wait_log: WaitLog,
@@ -81,6 +83,7 @@ impl Lifecycle {
             engine_process: Process::new(ProcessName::Engine),
             store: Watched::new(),
             engine: Watched::new(),
+            rescale: Rescale::new(beginning.record.rescale.clone()),
             record: beginning.record,
             exposed: beginning.exposed,
             failure: None,
@@ -102,6 +105,7 @@ impl Lifecycle {
     pub fn handle(&mut self, now: Timestamp, event: Event) -> Vec<NodeEffect> {
         self.absorb(now, event);
         self.expire_command(now);
+        self.save_wish(now);
         for _ in 0..STEPS_LIMIT {
             match self.step(now) {
                 Some(next) => self.enter(next),
@@ -109,6 +113,7 @@ impl Lifecycle {
             }
         }
         self.end_unkillable_script(now);
+        self.save_copy(now);
         self.note_findings(now);
         self.log_wait(now);
         self.note_service(now);
@@ -132,6 +137,8 @@ impl Lifecycle {
             Event::Process(name, event) => self.take_process_event(now, name, event),
             Event::Store(observation) => self.saw_store(now, observation),
             Event::Engine(observation) => self.saw_engine(now, observation),
+            Event::Done(id) if self.rescale.awaits(id) => self.rescale.wish_saved(),
+            Event::Failed(id, why) if self.rescale.awaits(id) => self.wish_not_saved(now, &why),
             Event::Done(id) => {
                 if let Some(command) = self.answered(id) {
                     self.done(now, &command);

@@ -2,7 +2,8 @@
 //! is proven.
 //!
 //! Format 2 adds `account`, with the position in one order, and `accepted` to format 1, and format 3
-//! adds `resumable`. The file holds no number, because each release reads all formats.
+//! adds `resumable`. These files hold no number, because each release reads all three formats.
+//! Format 4 adds `rescale`. Only a node with a wish writes it, as `[4, record]`, which earlier releases refuse.
 //! `dynomite-sim/tests/recorded/` has samples.
 
 use std::collections::BTreeMap;
@@ -10,6 +11,7 @@ use std::collections::BTreeMap;
 use dynomite_api::contract::{
     Account, EngineSettings, Grant, ProofKind, RestoreGoal, StoreSettings,
 };
+use dynomite_protocol::rescale::RescaleWish;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
@@ -58,6 +60,9 @@ pub struct Record {
     /// this field, as it must.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub resumable: bool,
+    /// The latest wish of a ring that changes its size, or has changed it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rescale: Option<RescaleWish>,
 }
 
 /// The proof of one store's data.

@@ -96,6 +96,8 @@ pub(crate) struct SidecarView {
     /// Whether peers may copy this node. Their streams end at once when this turns false, because
     /// later data is not proven.
     pub(crate) donates: bool,
+    /// Whether the engine may get the peers of the desired document.
+    pub(crate) serves_seeds: bool,
     /// Where this node's store can be reached now.
     pub(crate) store_socket: PathBuf,
     /// When the operator last called.
@@ -113,6 +115,7 @@ impl SidecarView {
             live: true,
             donor: None,
             donates: false,
+            serves_seeds: false,
             store_socket: site.store_private_socket(),
             operator_heard_at: None,
         }

@@ -119,6 +119,13 @@ pub(crate) fn donor(name: &str) -> Donor {
     }
 }
 
+/// A wish in which only this node's group has a range. It ends at token 77.
+pub(crate) fn rescale() -> dynomite_protocol::rescale::RescaleWish {
+    let owners = [serde_json::json!({"token": 77, "group": desired().node.token})];
+    let wish = serde_json::json!({"map": {"epoch": 2, "changedAt": 2, "owners": owners}});
+    serde_json::from_value(wish).expect("a wish")
+}
+
 pub(crate) fn report() -> NodeReport {
     let process = ProcessFacts {
         running: true,
@@ -165,6 +172,7 @@ pub(crate) fn report() -> NodeReport {
 pub(crate) fn view() -> SidecarView {
     let desired = desired();
     SidecarView {
+        serves_seeds: true,
         report: report(),
 
         desired: Some(Arc::new(desired)),

@@ -87,7 +87,7 @@ pub struct NodeDesired {
     #[serde(default, skip_serializing_if = "super::DesiredLog::is_default")]
     pub log: super::DesiredLog,
     /// The map and the task of a ring that changes its size, or has changed it. Only a sidecar with
-    /// [`Self::FEATURE_RESCALE`] gets it. Without this field the node keeps the wish that it has.
+    /// [`Self::FEATURE_RESCALE`] gets it. From then on, the node refuses a document without it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rescale: Option<RescaleWish>,
     /// The epoch of a move whose keys have all reached this node's group. The node brings them to

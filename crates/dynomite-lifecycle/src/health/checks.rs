@@ -203,6 +203,7 @@ impl Lifecycle {
 
     pub(crate) fn saw_engine(&mut self, now: Timestamp, observation: EngineObservation) {
         let settled = self.commands.is_settled(Addressee::Engine);
+        let observation = self.rescale.refuse_earlier_engine(observation);
         match refuse_open_engine(self.desired(), observation) {
             EngineObservation::Facts(sight) => match sight.ping.clone() {
                 // The engine passes `PING` on to the store.

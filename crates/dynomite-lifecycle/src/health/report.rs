@@ -4,6 +4,7 @@ use dynomite_api::contract::{
     Awaiting, EngineFacts, Finding, Grant, NodePhase, ProcessFacts, Proof, ProofKind, Remedy,
     StoreFacts, Unproven, WarmUpProgress, WarmUpStage,
 };
+use dynomite_protocol::rescale::RescaleWish;
 use jiff::Timestamp;
 
 use crate::health::readiness::Why;
@@ -39,6 +40,8 @@ pub struct Outline {
     pub findings: Vec<Finding>,
     pub remedies: Vec<Remedy>,
     pub last_warm_up: Option<Remedy>,
+    pub rescale: Option<RescaleWish>,
+    pub saved_copy: Option<u64>,
 }
 
 impl Lifecycle {
@@ -70,6 +73,8 @@ impl Lifecycle {
             findings: self.findings(now),
             remedies: self.findings.remedies.clone(),
             last_warm_up: self.warm_ups.last().cloned(),
+            rescale: self.rescale().cloned(),
+            saved_copy: self.saved_copy(),
         }
     }
 

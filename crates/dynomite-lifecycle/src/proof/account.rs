@@ -245,7 +245,7 @@ impl Lifecycle {
         })
     }
 
-    fn persistence(&self) -> Persistence {
+    pub(crate) fn persistence(&self) -> Persistence {
         let started = self.record.store.as_ref();
         started.map_or(Persistence::Aof, |store| store.settings.persistence)
     }

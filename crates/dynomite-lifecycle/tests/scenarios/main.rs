@@ -9,6 +9,7 @@ mod grants;
 mod home;
 mod missed_writes;
 mod readiness;
+mod rescale;
 mod restarts;
 mod settings;
 mod slow_requests;

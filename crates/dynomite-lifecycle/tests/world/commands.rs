@@ -21,7 +21,8 @@ Command::Resume => assert!(self.is_fed, "only a store that its engine feeds can 
                 }
                 self.record = *record;
             }
-            Command::Expose | Command::SavePrevious { .. } => {}
+            Command::SaveStore if !self.disk_full => self.saved_at = Some(self.step),
+            Command::Expose | Command::SaveStore | Command::SavePrevious { .. } => {}
             Command::KeepFiles if self.disk_full => return Event::NoRoomToKeep(id, "no room".to_owned()),
             Command::KeepFiles if self.moves_fail => return failed("input/output error"),
             Command::KeepFiles => {
@@ -192,7 +193,7 @@ Command::Resume => assert!(self.is_fed, "only a store that its engine feeds can 
             durable: store.durable_at.is_none_or(|at| at <= self.step),
             changes: store.has.len() as u64,
             saving: false,
-            saved_at: None,
+            saved_at: self.saved_at,
             log_failed: store.durable_at == Some(u64::MAX),
             replication_id: store.history.clone(),
             link: (store.role == StoreRole::Replica).then(|| ReplicaLink {

@@ -132,6 +132,8 @@ pub struct World {
     /// The engine answers, but takes no other state.
     pub engine_deaf: bool,
     pub disk_full: bool,
+    /// The step of the store's last snapshot.
+    saved_at: Option<u64>,
     pub moves_fail: bool,
     pub settings_time_out: bool,
     /// The store cannot load its files.
@@ -345,6 +347,7 @@ impl World {
             link_stands: false,
             engine_deaf: false,
             disk_full: false,
+            saved_at: None,
             moves_fail: false,
             settings_time_out: false,
             files_spoilt: false,

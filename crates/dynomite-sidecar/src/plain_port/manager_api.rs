@@ -6,7 +6,9 @@ use dynomite_api::contract::{
     NodeDesired, NodePhase, NodeReport, PORT_SECURE, PREFIX_ADMIN, ProofKind,
 };
 use dynomite_protocol::order::{FEED_HEADER, ORDER_HEADER};
+use dynomite_protocol::rescale::RESCALE_HEADER;
 use dynomite_protocol::seeds::{QUORUM_RACKS_HEADER, Seed};
+use dynomite_protocol::token::Token;
 use hyper::StatusCode;
 use hyper::header::HeaderValue;
 use serde::Serialize;
@@ -66,6 +68,18 @@ pub(super) struct RingFacts<'a> {
     pub(super) client_port: u16,
     /// Where the engine is to feed its store.
     pub(super) feed: SocketAddr,
+}
+
+impl RingFacts<'_> {
+    /// The token at which a node's range ends; `None` while its group has no range.
+    fn range_end(&self, datacenter: &str, group: Token) -> Option<Token> {
+        match &self.report.rescale {
+            Some(wish) if datacenter == self.desired.node.datacenter => {
+                wish.map.owners.token_of(group)
+            }
+            _ => Some(group),
+        }
+    }
 }
 
 /// One node in `cluster_describe`; the manager wrote every field as text.
@@ -142,9 +156,11 @@ fn seeds(ring: &RingFacts<'_>) -> Answer {
     }
     // The feed is named without the wish too: the engine needs it until the order has ended.
     let wish = ring.desired.wish().map(|wish| wish.to_string());
+    let rescale = ring.report.rescale.as_ref().map(|it| json!(it).to_string());
     for (name, text) in [
         (FEED_HEADER, Some(ring.feed.to_string())),
         (ORDER_HEADER, wish),
+        (RESCALE_HEADER, rescale),
     ] {
         if let Some(value) = text.and_then(|text| HeaderValue::from_str(&text).ok()) {
             answer.headers_mut().insert(name, value);
@@ -162,14 +178,21 @@ fn cluster_describe(ring: &RingFacts<'_>) -> Vec<Described> {
         port: dynomite_api::contract::PORT_PEER,
         rack: node.rack.clone(),
         datacenter: node.datacenter.clone(),
-        token: dynomite_protocol::token::Token(node.token.0),
+        token: Token(node.token.0),
     };
     let peers = ring.desired.peers.iter().map(|peer| peer.host.clone());
     let others = peers.zip(&ring.seeds);
     std::iter::once((node.host.clone(), &own))
         .chain(others)
-        .map(|(hostname, seed)| Described {
-            token: seed.token.to_string(),
+        .filter_map(|(hostname, seed)| {
+            Some((
+                hostname,
+                seed,
+                ring.range_end(&seed.datacenter, seed.token)?,
+            ))
+        })
+        .map(|(hostname, seed, token)| Described {
+            token: token.to_string(),
             hostname,
             port: ring.client_port.to_string(),
             // There is only one client port, so a client that prefers the secure port gets it too.
@@ -190,6 +213,8 @@ fn status(ring: &RingFacts<'_>) -> Value {
     let report = ring.report;
     let dynomite = report.engine_process.running && report.engine.is_some();
     let storage = report.store_process.running && report.store.is_some();
+    let node = &ring.desired.node;
+    let token = ring.range_end(&node.datacenter, Token(node.token.0));
     let never = json!({"status": "not started", "time": ""});
     let mut status = json!({
         "warmup": {"status": warm_up(report), "time": report.since.to_string()},
@@ -204,7 +229,7 @@ fn status(ring: &RingFacts<'_>) -> Value {
             "storageAlive": storage,
             "Overall": report.ready,
         },
-        "tokens": ring.desired.node.token.to_string(),
+        "tokens": token.map(|it| it.to_string()).unwrap_or_default(),
         "storage engine": "Redis",
     });
     if let Some(tag) = hashtag(ring) {

@@ -145,6 +145,14 @@ impl PlainServer {
         let Some(desired) = view.desired.as_deref() else {
             return ring_unknown();
         };
+        if !view.serves_seeds && matches!(admin, Admin::Seeds | Admin::ClusterDescribe) {
+            let remedy = "ask again; if this lasts, check that the data volume has space";
+            return failure(
+                StatusCode::SERVICE_UNAVAILABLE,
+                "the ring map is not saved yet",
+                remedy,
+            );
+        }
         let fresh = resolver::is_operator_fresh(&view);
         let ring = RingFacts {
             desired,

@@ -358,3 +358,36 @@ async fn metrics_are_closed_until_the_first_document() {
     };
     assert_eq!((refusal("/metrics"), refusal(PATH_LIVE)), (Some(503), None));
 }
+
+#[tokio::test]
+async fn the_engine_gets_the_saved_map_and_clients_get_its_tokens() {
+    let node = node();
+    let path = "/v1/admin/get_seeds";
+    let before = node.ask("GET", path, HERE).await;
+    node.view.send_modify(|view| view.serves_seeds = false);
+    assert_eq!(node.ask("GET", path, HERE).await.0, 503);
+    node.view.send_modify(|view| {
+        view.serves_seeds = true;
+        view.report.rescale = Some(fixture::rescale());
+    });
+    assert_eq!(
+        node.ask("GET", path, HERE).await,
+        before,
+        "seeds name groups"
+    );
+    let answer = node.server.admin(Admin::Seeds, HERE.parse().unwrap());
+    let header = answer.headers()[dynomite_protocol::rescale::RESCALE_HEADER].as_bytes();
+    assert_eq!(
+        serde_json::from_slice(header).ok(),
+        Some(fixture::rescale())
+    );
+    let nodes = node.json("/v1/admin/cluster_describe").await;
+    let tokens: Vec<_> = nodes
+        .as_array()
+        .unwrap()
+        .iter()
+        .map(|it| &it["token"])
+        .collect();
+    assert_eq!(tokens, ["77", "77"]);
+    assert_eq!(node.json("/v1/admin/status").await["tokens"], "77");
+}

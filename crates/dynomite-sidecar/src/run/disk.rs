@@ -15,6 +15,10 @@ use serde::de::DeserializeOwned;
 use crate::config_files;
 use crate::site::Site;
 
+/// In a rescaled ring, the record and the desired document are saved as `[4, content]`. An earlier
+/// sidecar cannot parse that. It would ignore a new field, and route by the wrong tokens.
+const RESCALED_FORMAT: u32 = 4;
+
 #[derive(Debug, thiserror::Error)]
 pub(super) enum DiskError {
     #[error("{}: {source}", path.display())]
@@ -86,18 +90,36 @@ pub(super) fn load<T: DeserializeOwned>(path: &Path) -> Option<T> {
             return None;
         }
     };
-    serde_json::from_slice(&bytes)
+    parse(&bytes)
         .inspect_err(
             |error| tracing::warn!(path = %path.display(), %error, "cannot parse a state file"),
         )
         .ok()
 }
 
+fn parse<T: DeserializeOwned>(bytes: &[u8]) -> serde_json::Result<T> {
+    if !bytes.starts_with(b"[") {
+        return serde_json::from_slice(bytes);
+    }
+    match serde_json::from_slice(bytes)? {
+        (RESCALED_FORMAT, content) => Ok(content),
+        (format, _) => Err(serde::de::Error::custom(format!(
+            "it has format {format}: use the release that wrote it"
+        ))),
+    }
+}
+
 pub(super) fn save_desired(site: &Site, desired: &NodeDesired) -> io::Result<()> {
+    if desired.rescale.is_some() {
+        return save(&desired_path(site), &(RESCALED_FORMAT, desired));
+    }
     save(&desired_path(site), desired)
 }
 
 pub(super) fn save_record(site: &Site, record: &Record) -> io::Result<()> {
+    if record.rescale.is_some() {
+        return save(&record_path(site), &(RESCALED_FORMAT, record));
+    }
     save(&record_path(site), record)
 }
 
@@ -203,6 +225,36 @@ mod tests {
         written("temp-rewriteaof-7.aof", 190);
         let last = last_written(&site).map(Timestamp::as_second);
         assert_eq!(last, Some(130));
+    }
+
+    #[test]
+    fn the_files_of_a_rescaled_node_are_unreadable_for_earlier_sidecars() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let site = super::super::tests::site_in(directory.path());
+        prepare(&site).expect("can be made");
+        for rescale in [None, Some(crate::fixture::rescale())] {
+            let is_plain = rescale.is_none();
+            let desired = NodeDesired {
+                rescale: rescale.clone(),
+                ..crate::fixture::desired()
+            };
+            let record = Record {
+                rescale,
+                ..Record::default()
+            };
+            save_desired(&site, &desired).expect("can be written");
+            save_record(&site, &record).expect("can be written");
+            assert_eq!(load_desired(&site), Some(desired));
+            assert_eq!(load(&record_path(&site)), Some(record));
+            let [desired, record] = [desired_path(&site), record_path(&site)]
+                .map(|path| fs::read(path).expect("is there"));
+            assert_eq!(
+                serde_json::from_slice::<NodeDesired>(&desired).is_ok(),
+                is_plain
+            );
+            assert_eq!(serde_json::from_slice::<Record>(&record).is_ok(), is_plain);
+        }
+        assert!(parse::<Record>(b"[5, {}]").is_err());
     }
 
     #[test]

@@ -26,6 +26,7 @@ pub(super) enum StoreCommand {
     CopyDonor,
     Detach,
     KillScript,
+    Save,
     /// Become a replica of the engine's feed, and keep the data.
     FollowFeed,
     Setting {
@@ -120,6 +121,7 @@ impl StoreTask {
         match command {
             StoreCommand::CopyDonor => answer(id, self.copy_donor().await),
             StoreCommand::KillScript => answer(id, self.kill_script().await),
+            StoreCommand::Save => answer(id, self.query(redis::cmd("BGSAVE")).await),
             StoreCommand::Detach => answer(id, self.detach().await),
             StoreCommand::FollowFeed => answer(id, self.follow_feed().await),
             StoreCommand::Setting { name, value } => match self.set(&name, &value).await {

@@ -326,6 +326,8 @@ impl Ring {
             findings: outline.findings,
             remedies: outline.remedies,
             last_warm_up: outline.last_warm_up,
+            rescale: outline.rescale,
+            saved_copy: outline.saved_copy,
             ..NodeReport::new(&pod.name, &pod.uid, "1", clock)
         };
         self.without.hide_in(&mut report);

@@ -123,6 +123,7 @@ impl Driver {
                 .is_ok(),
             Command::CopyDonor => store(StoreCommand::CopyDonor),
             Command::KillScript => store(StoreCommand::KillScript),
+            Command::SaveStore => store(StoreCommand::Save),
             Command::Detach => store(StoreCommand::Detach),
             Command::FollowFeed => store(StoreCommand::FollowFeed),
             Command::StoreSetting { name, value } => store(StoreCommand::Setting { name, value }),

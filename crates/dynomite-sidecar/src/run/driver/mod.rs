@@ -398,6 +398,7 @@ impl Driver {
             live: true,
             donor: self.life.donor().cloned(),
             donates: self.life.donates(),
+            serves_seeds: self.life.may_serve_seeds(),
             store_socket: sockets::current(&self.site),
             operator_heard_at: self.operator_heard_at,
         };
@@ -436,6 +437,8 @@ impl Driver {
             findings: outline.findings,
             remedies: outline.remedies,
             last_warm_up: outline.last_warm_up,
+            rescale: outline.rescale,
+            saved_copy: outline.saved_copy,
             restore: outline.restore,
             ..NodeReport::new(node, &self.site.pod_uid, env!("CARGO_PKG_VERSION"), now)
         };
@@ -475,6 +478,7 @@ fn differs(shown: &SidecarView, view: &SidecarView) -> bool {
         && shown.ready == view.ready
         && shown.donor == view.donor
         && shown.donates == view.donates
+        && shown.serves_seeds == view.serves_seeds
         && shown.store_socket == view.store_socket
         && shown.operator_heard_at == view.operator_heard_at)
 }
