@@ -1612,14 +1612,11 @@ spec:
               nodesPerRack:
                 description: |-
                   How many nodes each rack has; the data of a rack is spread over them.
-                  It cannot be changed yet.
+                  A change moves keys while the ring serves. `kubectl scale` sets this field.
                 format: int64
                 maximum: 128.0
                 minimum: 1.0
                 type: integer
-                x-kubernetes-validations:
-                - message: 'nodesPerRack cannot be changed: the tokens of a ring are fixed when it is made; create a ring of the new size and load a backup into it'
-                  rule: self == oldSelf
               paused:
                 default: false
                 description: '`true` keeps the operator from changing anything in this cluster. The nodes keep serving.'
@@ -2457,7 +2454,7 @@ spec:
                     tokens:
                       description: |-
                         The nodes' tokens, in the order of the pods. Absent: spread evenly, as
-                        Dynomite-manager did it. They cannot be changed.
+                        Dynomite-manager did it. They can change only together with nodesPerRack.
                       items:
                         format: int64
                         maximum: 4294967295.0
@@ -2521,8 +2518,6 @@ spec:
                   x-kubernetes-validations:
                   - message: 'a rack cannot be called ''nodes'': ''<cluster>-nodes'' is the Service of the peers; choose another name'
                     rule: self.name != 'nodes'
-                  - message: 'a rack''s tokens cannot be changed: each node keeps its token for life; restore the list as it was'
-                    rule: has(self.tokens) == has(oldSelf.tokens) && (!has(self.tokens) || self.tokens == oldSelf.tokens)
                   - message: 'racks[].tokens holds a token twice: every node of a rack needs a token of its own'
                     rule: '!has(self.tokens) || self.tokens.all(t, self.tokens.exists_one(u, u == t))'
                 maxItems: 16
@@ -2712,6 +2707,24 @@ spec:
                 x-kubernetes-list-map-keys:
                 - name
                 x-kubernetes-list-type: map
+              rescale:
+                description: How keys move when nodesPerRack changes.
+                properties:
+                  allowSeparateKeys:
+                    description: |-
+                      `true` lets a ring grow from one node per rack although that breaks some requests. Afterwards,
+                      the keys of a transaction, a script or a command such as RENAME need a common hash tag.
+                    type: boolean
+                  maxBytesPerSecond:
+                    description: 'The limit for the copy of a range, such as 50Mi. Absent: no limit.'
+                    x-kubernetes-int-or-string: true
+                  paused:
+                    description: '`true` stops the change, and gives up the copy of the current range. Finished moves stay.'
+                    type: boolean
+                type: object
+                x-kubernetes-validations:
+                - message: 'rescale.maxBytesPerSecond must be at least 64Ki, such as 50Mi: to stop the copy, set rescale.paused'
+                  rule: '!has(self.maxBytesPerSecond) || (isQuantity(string(self.maxBytesPerSecond)) && quantity(string(self.maxBytesPerSecond)).compareTo(quantity(''64Ki'')) >= 0)'
               service:
                 description: 'How clients reach the ring. Absent: by a ClusterIP Service.'
                 properties:
@@ -3243,6 +3256,8 @@ spec:
               rule: self.racks.all(r, has(r.tokens) == has(self.racks[0].tokens) && (!has(r.tokens) || r.tokens == self.racks[0].tokens))
             - message: 'racks[].tokens must have one token for each node: give nodesPerRack tokens, or none to have them spread evenly'
               rule: self.racks.all(r, !has(r.tokens) || size(r.tokens) == self.nodesPerRack)
+            - message: 'a rack''s tokens cannot be changed, except together with nodesPerRack: restore the list as it was'
+              rule: self.nodesPerRack != oldSelf.nodesPerRack || has(self.racks[0].tokens) == has(oldSelf.racks[0].tokens) && (!has(self.racks[0].tokens) || self.racks[0].tokens == oldSelf.racks[0].tokens)
             - message: 'a linkSecret carries writes only with a home: name the same datacenter in home.datacenter of every ring'
               rule: has(self.home) || self.remoteDatacenters.all(d, has(d.seeds) || has(d.describe))
             - message: 'a ring with a home or a gateway cannot have a rack called ''gateway'': ''<cluster>-gateway'' is the Service for other datacenters; replace that rack first'
@@ -3571,6 +3586,11 @@ spec:
                 default: ''
                 description: Ready nodes out of all nodes, such as `5/6`.
                 type: string
+              nodesPerRack:
+                description: The nodes of each rack. During a change of size, it includes the nodes that own no keys.
+                format: int64
+                minimum: 0.0
+                type: integer
               observedGeneration:
                 description: The `metadata.generation` this status was made from.
                 format: int64
@@ -3733,7 +3753,7 @@ spec:
                             format: date-time
                             type: string
                           token:
-                            description: The token it owns for life.
+                            description: The token that it keeps for life. After a change of size, status.ranges says which keys it owns.
                             format: int64
                             maximum: 4294967295.0
                             minimum: 0.0
@@ -3805,6 +3825,29 @@ spec:
                 default: ''
                 description: Racks in which every node is ready, out of all racks, such as `2/3`.
                 type: string
+              ranges:
+                description: 'The owners of the keys, once the ring has changed its size. Absent: each range ends at its token.'
+                items:
+                  description: The keys whose hashes lie after the end of the previous range, up to this end.
+                  properties:
+                    end:
+                      description: The last hash of the range. Backups and token-aware clients see it as the nodes' token.
+                      format: int64
+                      maximum: 4294967295.0
+                      minimum: 0.0
+                      type: integer
+                    token:
+                      description: The owners' token in status.tokens and status.racks.
+                      format: int64
+                      maximum: 4294967295.0
+                      minimum: 0.0
+                      type: integer
+                  required:
+                  - end
+                  - token
+                  type: object
+                type: array
+                x-kubernetes-list-type: atomic
               refresh:
                 description: The cluster's refresh, if its spec has one.
                 properties:
@@ -3885,6 +3928,94 @@ spec:
                 x-kubernetes-list-map-keys:
                 - name
                 x-kubernetes-list-type: map
+              rescale:
+                description: The change of nodesPerRack, until it has ended.
+                properties:
+                  bytesPerSecond:
+                    description: The speed of the current copy.
+                    format: int64
+                    minimum: 0.0
+                    type: integer
+                  from:
+                    description: The nodes per rack before the change.
+                    format: int64
+                    minimum: 0.0
+                    type: integer
+                  lastFailure:
+                    description: Why the last attempt to move a range has failed. A completed move clears it.
+                    type: string
+                  message:
+                    description: The same in full.
+                    type: string
+                  movesLeft:
+                    description: The ranges that have yet to move, including the current range.
+                    format: int64
+                    minimum: 0.0
+                    type: integer
+                  moving:
+                    description: The range that moves now.
+                    properties:
+                      after:
+                        description: The range begins after this hash.
+                        format: int64
+                        maximum: 4294967295.0
+                        minimum: 0.0
+                        type: integer
+                      end:
+                        description: The last hash of the range.
+                        format: int64
+                        maximum: 4294967295.0
+                        minimum: 0.0
+                        type: integer
+                      source:
+                        description: The ordinal of the pods that give the range.
+                        format: int64
+                        minimum: 0.0
+                        type: integer
+                      target:
+                        description: The ordinal of the pods that take it.
+                        format: int64
+                        minimum: 0.0
+                        type: integer
+                    required:
+                    - after
+                    - end
+                    - source
+                    - target
+                    type: object
+                  percent:
+                    description: How much of the data that must move has moved.
+                    format: int64
+                    minimum: 0.0
+                    type: integer
+                  reason:
+                    description: What the change does or waits for, in one `CamelCase` word.
+                    type: string
+                  secondsLeft:
+                    description: An estimate of the time that the remaining copies take at that speed.
+                    format: int64
+                    minimum: 0.0
+                    type: integer
+                  to:
+                    description: The nodes per rack afterwards.
+                    format: int64
+                    minimum: 0.0
+                    type: integer
+                  updatedAt:
+                    description: When the figures last changed. During a copy they change every 5 s at most.
+                    format: date-time
+                    type: string
+                required:
+                - from
+                - message
+                - movesLeft
+                - percent
+                - reason
+                - to
+                type: object
+              selector:
+                description: Selects the pods of the first rack, because an autoscaler multiplies by the pods that it finds.
+                type: string
               servedSince:
                 description: |-
                   Since when the ring has served clients. While it is absent the ring is
@@ -3973,4 +4104,8 @@ spec:
     served: true
     storage: true
     subresources:
+      scale:
+        labelSelectorPath: .status.selector
+        specReplicasPath: .spec.nodesPerRack
+        statusReplicasPath: .status.nodesPerRack
       status: {}
