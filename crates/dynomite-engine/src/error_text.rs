@@ -49,6 +49,14 @@ pub const NO_SCRIPT: &[u8] = b"-NOSCRIPT No matching script. Please use EVAL.\r\
 pub const LONG_SCRIPT: &[u8] =
     b"-ERR Dynomite: Scripts above 256 KiB are not loaded: send them by EVAL\r\n";
 
+/// The outcome of a handover is not known in time.
+pub const MOVING: &[u8] =
+    b"-TRYAGAIN Dynomite: Not executed: the keys are moving to a node that does not answer; try again\r\n";
+
+/// A write of a move or a sweep has come after its time. No client gets this reply.
+pub const OLD_STAMP: &[u8] =
+    b"-ERR Dynomite: The group has had an election, or the move has ended\r\n";
+
 /// A cursor of a scan that no store can go on with.
 pub const OLD_CURSOR: &[u8] =
     b"-ERR Dynomite: The nodes of the ring have changed since this scan began, or the scanned store is away or has restarted: begin again with cursor 0\r\n";

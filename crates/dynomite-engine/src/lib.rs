@@ -51,6 +51,7 @@
 //! | `engine` | [`Engine`] | owns the parts, and passes events between them |
 //! | `feature` | `Features` | transactions, scripts, blocking, subscribers, tracking, local commands |
 //! | `route` | | turns a command and the ring into a plan |
+//! | `rescale` | `Rescale` | the ring map, and moves of ranges between groups |
 //! | `replicate` | `Replication` | one order, classical replication, other datacenters |
 //! | `job` | `Jobs` | the requests in flight, and quorums |
 //! | `users` | `Users` | logins and permissions |
@@ -79,6 +80,7 @@ mod job;
 pub mod limits;
 mod link;
 mod replicate;
+mod rescale;
 mod ring;
 mod route;
 mod session;

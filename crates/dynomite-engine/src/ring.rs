@@ -11,17 +11,33 @@
 //! Two coordinators may use two lists for a moment. The operator changes the list by one rack and
 //! only when every coordinator has the current list: then two majorities always share a rack.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
-use dynomite_protocol::topology::{Member, Topology};
+use dynomite_protocol::hash::Placement;
+use dynomite_protocol::ring_map::{Owners, RingMap};
+use dynomite_protocol::token::Token;
+use dynomite_protocol::topology::{Member, Rack, Topology};
 use smallvec::SmallVec;
 
 use crate::error_text;
-use crate::interface::LinkId;
+use crate::interface::{LinkId, Range};
+
+/// A range that is being handed over.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Hold {
+    pub range: Range,
+    /// The hold has outlasted the timeout of requests, so they fail at once.
+    pub is_overdue: bool,
+}
 
 #[derive(Debug)]
 pub(crate) struct Ring {
     own: Member<LinkId>,
     topology: Topology<LinkId>,
+    owners: Option<Arc<Owners>>,
+    changed_at: u64,
+    hold: Option<Hold>,
     /// Whether the file or a seeds provider has named the peers.
     is_known: bool,
     /// The racks that count for a quorum; empty means all.
@@ -37,6 +53,9 @@ impl Ring {
             own,
             voters: Voters::new(&topology, &[]),
             topology,
+            owners: None,
+            changed_at: 0,
+            hold: None,
             is_known: false,
             quorum_racks: Vec::new(),
         }
@@ -44,6 +63,9 @@ impl Ring {
 
     pub(crate) fn set_peers(&mut self, peers: &[Member<LinkId>]) {
         self.topology = Topology::new(&self.own, peers);
+        if let Some(owners) = &self.owners {
+            self.topology.set_owners(owners);
+        }
         self.is_known = true;
         self.voters = Voters::new(&self.topology, &self.quorum_racks);
     }
@@ -82,12 +104,62 @@ impl Ring {
         self.is_known.then_some(()).ok_or_else(unknown)
     }
 
-    /// The segment of this node, for requests without keys.
+    /// The segment for requests without keys: that of this node, if it has a range.
     pub(crate) fn own_segment(&self) -> usize {
-        self.topology.segment_of(self.own.token)
+        self.segment_of_group(self.own.token).unwrap_or(0)
     }
 
-    /// Whether a rack of this datacenter has its keys on several nodes.
+    /// The last segment of a group; `None` if the group has no range.
+    pub(crate) fn segment_of_group(&self, group: Token) -> Option<usize> {
+        let token = self.owners().map_or(Some(group), |it| it.token_of(group))?;
+        Some(self.topology.segment_of(token))
+    }
+
+    /// The nodes of a rack that have a range, each with the id of its group.
+    pub(crate) fn owners_in<'a>(
+        &'a self,
+        rack: &'a Rack<LinkId>,
+    ) -> impl Iterator<Item = (Token, LinkId)> + 'a {
+        rack.nodes
+            .iter()
+            .copied()
+            .filter(|(group, _)| self.segment_of_group(*group).is_some())
+    }
+
+    /// `None` in a ring that has never changed its size.
+    pub(crate) fn owners(&self) -> Option<&Owners> {
+        self.owners.as_deref()
+    }
+
+    /// The keys of a group; `None` if its stores have no others.
+    pub(crate) fn range_of(&self, placement: Placement, group: Token) -> Option<Range> {
+        Some(Range::owned_by(placement, self.owners.clone()?, group))
+    }
+
+    /// The epoch since which the owners are the same.
+    pub(crate) fn changed_at(&self) -> u64 {
+        self.changed_at
+    }
+
+    /// Returns whether keys have got another owner.
+    pub(crate) fn set_map(&mut self, map: &RingMap) -> bool {
+        let has_moved = std::mem::replace(&mut self.changed_at, map.changed_at) != map.changed_at;
+        if has_moved || self.owners.is_none() {
+            self.topology.set_owners(&map.owners);
+            self.owners = Some(map.owners.clone().into());
+        }
+        has_moved
+    }
+
+    pub(crate) fn hold(&self) -> Option<&Hold> {
+        self.hold.as_ref()
+    }
+
+    pub(crate) fn replace_hold(&mut self, hold: Option<Hold>) -> Option<Hold> {
+        std::mem::replace(&mut self.hold, hold)
+    }
+
+    /// Whether a rack of this datacenter has its keys on several nodes, or is about to.
     pub(crate) fn is_spread(&self) -> bool {
         let mut racks = self.topology.racks().iter();
         racks.any(|rack| rack.nodes.len() > 1)

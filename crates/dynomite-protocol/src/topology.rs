@@ -12,6 +12,7 @@
 
 use std::cmp::Ordering;
 
+use crate::ring_map::Owners;
 use crate::token::Token;
 
 /// A node's position in the ring, and the caller's name for it.
@@ -51,7 +52,7 @@ pub struct Datacenter<N> {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Segment<N> {
     pub last: Token,
-    /// The token of the local datacenter that these keys belong to. In a rack without that token,
+    /// The id of the local group that these keys belong to. In a rack without that group,
     /// the next node covers for it.
     pub home: Token,
     /// The owner in each rack of the local datacenter, in the order of the racks.
@@ -95,13 +96,23 @@ impl<N: Copy> Topology<N> {
             position(datacenters.iter().position(|dc| dc.name == own.datacenter));
         let racks = &datacenters[local_datacenter].racks;
         let local_rack = position(racks.iter().position(|rack| rack.name == own.rack));
-        let segments = segments(&datacenters, local_datacenter, local_rack);
+        let segments = segments(&datacenters, local_datacenter, local_rack, None);
         Self {
             datacenters,
             segments,
             local_datacenter,
             local_rack,
         }
+    }
+
+    /// Gives the keys of the local datacenter to these owners. Its nodes' tokens then only name groups.
+    pub fn set_owners(&mut self, owners: &Owners) {
+        self.segments = segments(
+            &self.datacenters,
+            self.local_datacenter,
+            self.local_rack,
+            Some(owners),
+        );
     }
 
     pub fn segment_of(&self, token: Token) -> usize {
@@ -175,11 +186,15 @@ fn segments<N: Copy>(
     datacenters: &[Datacenter<N>],
     local_datacenter: usize,
     local_rack: usize,
+    map: Option<&Owners>,
 ) -> Vec<Segment<N>> {
     let mut bounds: Vec<Token> = datacenters
         .iter()
-        .flat_map(|datacenter| &datacenter.racks)
+        .enumerate()
+        .filter(|(index, _)| map.is_none() || *index != local_datacenter)
+        .flat_map(|(_, datacenter)| &datacenter.racks)
         .flat_map(|rack| rack.nodes.iter().map(|(token, _)| *token))
+        .chain(map.into_iter().flat_map(Owners::list).map(|it| it.token))
         .collect();
     bounds.sort_unstable();
     bounds.dedup();
@@ -190,6 +205,9 @@ fn segments<N: Copy>(
         .collect();
     homes.sort_unstable();
     let home = |last: Token| {
+        if let Some(map) = map {
+            return map.group_of(last);
+        }
         let at = homes.partition_point(|token| *token < last);
         *homes.get(at).unwrap_or(&homes[0])
     };
@@ -198,7 +216,7 @@ fn segments<N: Copy>(
         .map(|last| Segment {
             last,
             home: home(last),
-            local: owners(&datacenters[local_datacenter], 0, last),
+            local: owners(&datacenters[local_datacenter], 0, home(last)),
             remote: datacenters
                 .iter()
                 .enumerate()

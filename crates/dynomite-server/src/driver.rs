@@ -224,6 +224,7 @@ impl Driver {
                 self.engine.set_quorum_racks(known.quorum_racks);
                 // Before the peers, so that no write is distributed in a ring with one order.
                 self.engine.set_order(now, known.order, known.feed);
+                self.engine.set_rescale(now, known.rescale.map(|it| *it));
                 self.engine.handle_seeds(now, known.seeds);
             }
             DriverEvent::Volume(event) => self.engine.handle_volume(now, event),

@@ -81,8 +81,8 @@ pub(crate) const SEEDS_TIMEOUT: Duration = Duration::from_secs(2);
 /// its peers yet, and a ring that forgets its peers acknowledges writes that no other rack gets.
 pub(crate) const EMPTY_SEEDS: u32 = 3;
 
-/// Bytes of a seeds provider's answer before its body.
-pub(crate) const MAX_HTTP_HEAD: usize = 16 * 1024;
+/// The head of a seeds provider's answer may have two ring maps, with 42 bytes for each group.
+pub(crate) const MAX_SEEDS_HEAD: usize = 256 * 1024;
 
 /// Bytes of a body sent to the admin port, which is the `received` of a cut.
 pub(crate) const MAX_ADMIN_BODY: usize = 4 * 1024 * 1024;

@@ -7,13 +7,14 @@ use anyhow::{Context as _, bail};
 use dynomite_protocol::config::Endpoint;
 use dynomite_protocol::limits::MAX_SEEDS_LIST;
 use dynomite_protocol::order::{FEED_HEADER, ORDER_HEADER, OrderWish};
+use dynomite_protocol::rescale::{RESCALE_HEADER, RescaleWish};
 use dynomite_protocol::seeds::{QUORUM_RACKS_HEADER, Seed, parse_list};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use crate::driver_event::{DriverEvent, EventSender};
-use crate::limits::{EMPTY_SEEDS, MAX_HTTP_HEAD, SEEDS_INTERVAL_MIN, SEEDS_TIMEOUT};
+use crate::limits::{EMPTY_SEEDS, MAX_SEEDS_HEAD, SEEDS_INTERVAL_MIN, SEEDS_TIMEOUT};
 use crate::listener;
 
 const DEFAULT_REQUEST: &str = "GET /REST/v1/admin/get_seeds HTTP/1.0\r\nHost: 127.0.0.1\r\n\
@@ -27,6 +28,7 @@ pub(crate) struct ProvidedRing {
     /// The racks that count for a quorum; all when the provider names none.
     pub(crate) quorum_racks: Vec<String>,
     pub(crate) order: Option<OrderWish>,
+    pub(crate) rescale: Option<Box<RescaleWish>>,
     /// The loopback address at which the store is fed.
     pub(crate) feed: Option<(String, u16)>,
 }
@@ -62,7 +64,7 @@ impl Florida {
         let mut stream = TcpStream::connect((self.host.as_str(), self.port)).await?;
         stream.write_all(self.request.as_bytes()).await?;
         let mut answer = Vec::new();
-        let mut limited = stream.take((MAX_HTTP_HEAD + MAX_SEEDS_LIST) as u64);
+        let mut limited = stream.take((MAX_SEEDS_HEAD + MAX_SEEDS_LIST) as u64);
         let mut chunk = [0; 4096];
         loop {
             let count = limited.read(&mut chunk).await?;
@@ -72,6 +74,11 @@ impl Florida {
                     seeds: parse_list(&list).context("the list is not usable")?,
                     quorum_racks: quorum_racks(&answer),
                     order: header(&answer, ORDER_HEADER).and_then(|it| OrderWish::parse(&it)),
+                    // Seeds without their map would give keys to the wrong nodes.
+                    rescale: header(&answer, RESCALE_HEADER)
+                        .map(|it| serde_json::from_str(&it))
+                        .transpose()
+                        .context("the ring map is not usable")?,
                     feed: feed(&answer),
                 });
             }
@@ -83,7 +90,7 @@ impl Florida {
 /// the connection.
 fn body(answer: &[u8], ended: bool) -> anyhow::Result<Option<String>> {
     let Some(end) = answer.windows(4).position(|window| window == b"\r\n\r\n") else {
-        if ended || answer.len() > MAX_HTTP_HEAD {
+        if ended || answer.len() > MAX_SEEDS_HEAD {
             bail!("the answer is not HTTP");
         }
         return Ok(None);
@@ -176,9 +183,10 @@ pub(crate) async fn poll(provider: Florida, every: Duration, events: EventSender
                 complained = true;
             }
         }
-        // A node without a ring serves nothing, so it polls at the shortest interval.
+        // A node without a ring serves nothing, and a move waits for its next task.
         let usual = every.max(SEEDS_INTERVAL_MIN);
-        let pause = if last.is_none() {
+        let has_task = |it: &ProvidedRing| it.rescale.as_ref().is_some_and(|it| it.task.is_some());
+        let pause = if last.as_ref().is_none_or(has_task) {
             SEEDS_INTERVAL_MIN
         } else {
             usual
@@ -224,6 +232,6 @@ mod tests {
         assert!(parsed("HTTP/1.1 503 Service Unavailable\r\n\r\nx", true).is_err());
         assert!(parsed("HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\nx", true).is_err());
         assert!(parsed("hello", true).is_err());
-        assert!(parsed(&"x".repeat(MAX_HTTP_HEAD + 1), false).is_err());
+        assert!(parsed(&"x".repeat(MAX_SEEDS_HEAD + 1), false).is_err());
     }
 }

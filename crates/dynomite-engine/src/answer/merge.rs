@@ -5,10 +5,12 @@ use dynomite_protocol::resp::{Request, reply, write};
 
 use super::cursor::Continuation;
 use super::info::KeyCounts;
+use super::owned_keys::filtered;
 use super::resp3::Shape;
 use super::store_question::StoreQuestion;
 use crate::command::Command;
 use crate::error_text;
+use crate::interface::Range;
 
 /// How the answers of the parts become the answer to the client.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -34,6 +36,10 @@ pub(crate) enum Merge {
     Transaction(Box<ExecLayout>),
     /// One part, for the blocked client with this ticket.
     Attempt(u64),
+    /// One part, which a move or a sweep has sent.
+    Errand,
+    /// Each part counts only with the keys in its range.
+    Owned(Box<(Merge, Vec<Range>)>),
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -86,7 +92,16 @@ fn merged(merge: &Merge, answers: &[Bytes]) -> Option<Bytes> {
         | Merge::AllOk
         | Merge::Libraries
         | Merge::Transaction(_)
-        | Merge::Attempt(_) => answers.first()?.clone(),
+        | Merge::Attempt(_)
+        | Merge::Errand => answers.first()?.clone(),
+        Merge::Owned(owned) => {
+            let (merge, ranges) = &**owned;
+            let answers = answers
+                .iter()
+                .zip(ranges)
+                .map(|(answer, range)| filtered(merge, answer, range));
+            merged(merge, &answers.collect::<Option<Vec<_>>>()?)?
+        }
         Merge::Info(counts) => super::info::merged(*counts, answers.first()?, &answers[1..]),
         Merge::Question(question) => question.answer(answers.first()?),
 

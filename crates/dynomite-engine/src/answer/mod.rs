@@ -11,6 +11,7 @@ mod cursor;
 mod errors;
 mod info;
 mod merge;
+mod owned_keys;
 pub(crate) mod resp3;
 mod store_question;
 

@@ -130,6 +130,8 @@ impl Engine {
                 .handle_store_link(now, id, attempt, event)
         } else if id >= LinkId::FIRST_WATCH {
             self.links.handle_watch(id, attempt, event)
+        } else if id == LinkId::MOVER {
+            self.rescale.handle_store(attempt, event)
         } else if id == LinkId::URGENT {
             self.links.handle_busy_store(attempt, event)
         } else {

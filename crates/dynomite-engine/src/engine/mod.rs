@@ -5,12 +5,14 @@
 //! | `mod` | requests, replies, outputs and the tick |
 //! | `connections` | sessions and links that begin and end |
 //! | `control` | what the sidecar and the admin port change |
+//! | `moves` | the ring map, and the range that is held |
 //! | `report` | what they read |
 
 mod connections;
 mod control;
 #[cfg(test)]
 mod inspection;
+mod moves;
 mod report;
 
 use std::time::Duration;
@@ -19,6 +21,7 @@ use bytes::BytesMut;
 use dynomite_protocol::dnode::{Header, Kind};
 use dynomite_protocol::resp::Request;
 
+use crate::answer::Merge;
 use crate::buffer::inbox;
 use crate::command::Catalog;
 use crate::feature::Features;
@@ -26,8 +29,9 @@ use crate::interface::{
     Attempt, Conn, Counters, Histogram, LinkId, Now, Output, SessionId, Settings,
 };
 use crate::job::{Jobs, RequestPlan};
-use crate::link::{Link, LinkEvent, Links};
+use crate::link::{Link, LinkEvent, Links, OrderMessage};
 use crate::replicate::Replication;
+use crate::rescale::Rescale;
 use crate::ring::Ring;
 use crate::session::{Input, ParkedStep, Sessions};
 use crate::store::SideEvent;
@@ -53,6 +57,8 @@ pub struct Engine {
     users: Users,
     jobs: Jobs,
     replication: Replication,
+    rescale: Rescale,
+    last_errand: u64,
     features: Features,
     counters: Counters,
     /// The sizes of requests.
@@ -73,6 +79,8 @@ impl Engine {
             users: Users::default(),
             jobs: Jobs::default(),
             replication: Replication::new(&settings),
+            rescale: Rescale::new(settings.store.clone()),
+            last_errand: 0,
             features: Features::new(&settings.store),
             counters: Counters::default(),
             payload: Histogram::default(),
@@ -123,6 +131,7 @@ impl Engine {
             }
         }
         self.sessions.make_room();
+        self.rescale.touch(now);
     }
 
     /// Takes messages from a session until its input is empty or it must wait.
@@ -141,8 +150,12 @@ impl Engine {
                     self.follow(now, id, sequence, plan);
                 }
                 Some(Input::Order(message)) => {
+                    let is_hello = matches!(message, OrderMessage::Hello(_));
                     let (replication, mut cx) = self.replication(now);
                     replication.take_order_message(&mut cx, id, message);
+                    if is_hello {
+                        self.with_rescale(now, |rescale, cx| rescale.take_stance(cx, id));
+                    }
                 }
                 Some(Input::Control(tag)) => {
                     let (replication, mut cx) = self.replication(now);
@@ -181,7 +194,7 @@ impl Engine {
         let plan = match header {
             None => features.plan_for_client(&mut cx, id, request),
             Some(header) if header.kind == Kind::Forward => {
-                features.plan_for_forward(&mut cx, request).into()
+                features.plan_for_forward(&mut cx, id, request)
             }
             Some(header) => features.plan_for_peer(&mut cx, id, header, request).into(),
         };
@@ -214,7 +227,11 @@ impl Engine {
                 features.advance_blocked(&mut cx, ticket, is_leaving);
             }
             ParkedStep::Turn(sequence, request) => {
-                let plan = features.plan_for_client(&mut cx, id, &request);
+                let plan = if cx.sessions.peer(id).is_some() {
+                    features.plan_for_forward(&mut cx, id, &request)
+                } else {
+                    features.plan_for_client(&mut cx, id, &request)
+                };
                 self.follow(now, id, sequence, plan);
             }
         }
@@ -223,10 +240,18 @@ impl Engine {
     /// The next thing to do, or `None` until something happens.
     pub fn poll_output(&mut self) -> Option<Output> {
         // The order works only now, so that all requests of one turn share a batch.
-        while let Some(now) = self.replication.due_at() {
-            let (replication, mut cx) = self.replication(now);
-            replication.advance(&mut cx);
-            self.settle(now);
+        loop {
+            if let Some(now) = self.replication.due_at() {
+                let (replication, mut cx) = self.replication(now);
+                replication.advance(&mut cx);
+                self.settle(now);
+            } else if let Some(now) = self.rescale.take_due() {
+                if self.with_rescale(now, Rescale::advance) {
+                    self.settle(now);
+                }
+            } else {
+                break;
+            }
         }
         // The order sends to the store over a session, and those bytes must leave before it is closed.
         self.links
@@ -289,6 +314,10 @@ impl Engine {
     /// Passes the results of finished jobs on to their sessions.
     fn deliver_answers(&mut self, now: Now) {
         while let Some(job) = self.jobs.poll_finished() {
+            if matches!(job.merge, Merge::Errand) {
+                self.rescale.take_answer(job.sequence, &job.answer);
+                continue;
+            }
             if job.has_started && self.replication.note_finished(job.session) {
                 self.sessions.wake(job.session);
             }

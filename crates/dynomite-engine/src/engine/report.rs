@@ -91,7 +91,12 @@ impl Engine {
     }
 
     pub fn order_facts(&self) -> OrderFacts {
-        self.replication.order_facts(self.view())
+        let term = self.replication.ordered().leading_term();
+        let rescale = self.rescale.facts(term, self.features.separable().clone());
+        OrderFacts {
+            rescale: Some(Box::new(rescale)),
+            ..self.replication.order_facts(self.view())
+        }
     }
 
     /// The numbered writes that this node has received; an error if some engine does not number its

@@ -36,6 +36,9 @@ impl Features {
                 return RequestPlan::Answer(answer);
             }
         };
+        if let Some(plan) = self.plan_held(cx, id, command, request) {
+            return plan;
+        }
         let has_mode = cx.sessions.client_mut(id).is_some_and(|client| {
             client.note_command(command, request);
             client.has_mode()
@@ -71,6 +74,9 @@ impl Features {
         if let Some(answer) = answer_subscriber(cx, id, command, request) {
             return Some(RequestPlan::Answer(answer));
         }
+        if command.name == "exec" {
+            self.count_separable_transaction(cx, id);
+        }
         let Self {
             transactions,
             scripts,
@@ -93,6 +99,7 @@ impl Features {
         request: &Request,
     ) -> RequestPlan {
         self.used_keys.note(cx, id, command, request);
+        self.count_separable(cx, command, request);
         match command.access {
             Access::Read => cx.counters.client_read_requests += 1,
             Access::Write => cx.counters.client_write_requests += 1,
@@ -164,15 +171,23 @@ impl Features {
     pub(crate) fn plan_for_forward(
         &mut self,
         cx: &mut Context<'_>,
+        id: SessionId,
         request: &Request,
-    ) -> JobOrAnswer {
-        let command = cx.catalog.command_to_pass_on(request)?;
-        match command.class {
+    ) -> RequestPlan {
+        let command = match cx.catalog.command_to_pass_on(request) {
+            Ok(command) => command,
+            Err(answer) => return RequestPlan::Answer(answer),
+        };
+        if let Some(plan) = self.plan_held(cx, id, command, request) {
+            return plan;
+        }
+        let plan = match command.class {
             Class::Store | Class::Own | Class::WholeRing(_) | Class::Scan(_) => {
                 self.plan_own_store(cx, command, request)
             }
             _ => self.plan_by_keys(cx, command, request, Reach::LOCAL),
-        }
+        };
+        plan.into()
     }
 
     /// Plans a coordinator's request for the local store, without checking who owns the keys.

@@ -6,6 +6,7 @@
 //! | `dispatch` | which feature or route takes a request |
 //! | `context` | the lower parts, as a feature may use them |
 //! | `refusals` | requests that a client's rights or earlier refusals forbid |
+//! | `hold`, `separable` | requests that wait for a handover, or that would fail in a larger ring |
 //! | `connection`, `description` | commands that the engine answers itself |
 //! | `transaction/`, `script/` | `MULTI` and `WATCH`; scripts and functions |
 //! | `blocking/`, `pubsub/`, `tracking/` | clients that wait for data, subscribe, or cache |
@@ -18,15 +19,18 @@ mod connection;
 mod context;
 mod description;
 mod dispatch;
+mod hold;
 mod pubsub;
 mod refusals;
 mod script;
+mod separable;
 mod tracking;
 mod transaction;
 mod used_keys;
 
 use bytes::Bytes;
 use dynomite_protocol::config::Endpoint;
+use dynomite_protocol::rescale::SeparableRequests;
 use dynomite_protocol::resp::{reply, write};
 
 use self::blocking::Blocking;
@@ -55,6 +59,7 @@ pub(crate) struct Features {
     tracker: Tracker,
     client_lists: ClientLists,
     used_keys: UsedKeys,
+    separable: SeparableRequests,
 }
 
 impl Features {
@@ -67,6 +72,7 @@ impl Features {
             tracker: Tracker::new(store.clone()),
             client_lists: ClientLists::default(),
             used_keys: UsedKeys::new(store.clone()),
+            separable: SeparableRequests::default(),
         }
     }
 

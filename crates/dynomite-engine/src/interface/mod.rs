@@ -5,6 +5,7 @@ mod cut;
 mod now;
 mod output;
 mod protection;
+mod range;
 mod run_state;
 mod settings;
 
@@ -16,4 +17,5 @@ pub use self::protection::Protection;
 pub use self::run_state::RunState;
 pub use self::settings::Settings;
 
+pub(crate) use self::range::Range;
 pub use dynomite_order::{CutId, Now};

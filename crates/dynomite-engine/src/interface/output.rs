@@ -44,8 +44,10 @@ impl LinkId {
     /// The link on which the store is told of keys that were read in other racks.
     pub(crate) const USED_KEYS: Self = Self(Self::REPORTER.0 - 1);
 
+    /// The link on which a move or a sweep reads keys.
+    pub(crate) const MOVER: Self = Self(Self::USED_KEYS.0 - 1);
     /// The link to a store that runs a long script.
-    pub(crate) const URGENT: Self = Self(Self::USED_KEYS.0 - 1);
+    pub(crate) const URGENT: Self = Self(Self::MOVER.0 - 1);
 
     pub(crate) fn is_side_link(self) -> bool {
         self >= Self::URGENT

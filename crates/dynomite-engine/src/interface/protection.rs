@@ -28,4 +28,20 @@ pub enum Protection {
     Admission,
     /// The leader executes a request id once.
     Duplicates,
+    /// During a handover, coordinators start no request for the range.
+    Hold,
+    /// They finish their open requests before they say so.
+    Drain,
+    /// The source sends all changes before it completes the move.
+    LastChanges,
+    /// An engine that gives up on a handover asks the target for the outcome.
+    Ticket,
+    /// A leader executes the writes of a move only in their epoch and term.
+    MoveFence,
+    /// An engine that starts during a handover holds the range.
+    HoldAtStart,
+    /// An engine that has missed a handover gets no answers.
+    StalePeers,
+    /// Only the leader that the operator has named copies a range.
+    SourceTerm,
 }

@@ -107,13 +107,19 @@ impl Jobs {
             .filter(|_| self.by_id.len() < MAX_IN_FLIGHT)
     }
 
-    /// Answers a job for which there is no room.
-    pub(crate) fn refuse(&mut self, session: SessionId, sequence: u64, plan: JobPlan) {
+    /// Answers a job that does not start.
+    pub(crate) fn refuse(
+        &mut self,
+        session: SessionId,
+        sequence: u64,
+        plan: JobPlan,
+        error: &'static [u8],
+    ) {
         self.finished.push_back(Finished {
             session,
             sequence,
             merge: plan.merge,
-            answer: error_text::reply(error_text::OVERLOADED),
+            answer: error_text::reply(error),
             has_started: false,
         });
     }
@@ -158,6 +164,10 @@ impl Jobs {
         {
             self.by_age.pop_front();
         }
+    }
+
+    pub(crate) fn ids(&self) -> Vec<JobId> {
+        self.by_id.keys().collect()
     }
 
     pub(crate) fn get(&self, id: JobId) -> Option<&Job> {

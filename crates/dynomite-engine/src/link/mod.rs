@@ -21,6 +21,7 @@ mod notice;
 mod order_message;
 mod renewal;
 mod seeds;
+mod stance;
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -45,6 +46,7 @@ pub(crate) use self::load::Load;
 pub(crate) use self::message::{InFlight, JobId, Leg, Message, Purpose, SourceId, WriteNumber};
 pub(crate) use self::notice::{Ability, Asker, Notice, Publication, Topic, TopicKind};
 pub(crate) use self::order_message::{CommitProgress, Hello, OrderMessage};
+pub(crate) use self::stance::{Stance, Step};
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("no peer is called `{0}`")]

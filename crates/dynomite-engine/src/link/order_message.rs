@@ -7,6 +7,7 @@ use dynomite_order::{Message, Operation, Reply};
 use dynomite_protocol::dnode::{Kind, Tag};
 use dynomite_protocol::resp::{reply, write};
 
+use super::stance::Stance;
 use crate::buffer::Outgoing;
 
 /// The first message to every engine of the datacenter, repeated when it changes.
@@ -18,6 +19,8 @@ pub(crate) struct Hello {
     pub wants: bool,
     /// It distributes no more writes.
     pub agreed: bool,
+    /// Only an engine with a ring map has one. Earlier releases ignore it.
+    pub stance: Option<Stance>,
 }
 
 impl Field for Hello {
@@ -26,6 +29,9 @@ impl Field for Hello {
             .field(&self.token)
             .field(&self.wants)
             .field(&self.agreed);
+        if let Some(stance) = &self.stance {
+            to.field(stance);
+        }
     }
 
     fn take(from: &mut Bytes) -> Option<Self> {
@@ -34,6 +40,11 @@ impl Field for Hello {
             token: Field::take(from)?,
             wants: Field::take(from)?,
             agreed: Field::take(from)?,
+            stance: if from.is_empty() {
+                None
+            } else {
+                Some(Field::take(from)?)
+            },
         })
     }
 }

@@ -25,6 +25,15 @@ pub(super) enum Way {
     Direct,
 }
 
+#[derive(Debug)]
+pub(super) struct Waiting {
+    /// Grows with each job that has to wait, in any lane.
+    number: u64,
+    /// The position of its answer.
+    pub sequence: u64,
+    pub plan: JobPlan,
+}
+
 /// The jobs of a connection.
 #[derive(Debug, Default)]
 struct Lane {
@@ -36,8 +45,8 @@ struct Lane {
     repeatable_read: Option<bool>,
     /// How many more reads are logged.
     logged_reads: u16,
-    /// Jobs that wait for the open jobs, each with the position of its answer.
-    waiting: VecDeque<(u64, JobPlan)>,
+    /// Jobs that wait for the open jobs.
+    waiting: VecDeque<Waiting>,
     waiting_bytes: usize,
 }
 
@@ -50,11 +59,14 @@ impl Lane {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Lanes(SecondaryMap<SessionId, Lane>);
+pub(super) struct Lanes {
+    by_session: SecondaryMap<SessionId, Lane>,
+    last_number: u64,
+}
 
 impl Lanes {
     pub(super) fn open(&mut self, id: SessionId, is_client: bool) {
-        self.0.insert(
+        self.by_session.insert(
             id,
             Lane {
                 is_client,
@@ -64,8 +76,8 @@ impl Lanes {
     }
 
     /// Returns the jobs that still wait.
-    pub(super) fn close(&mut self, id: SessionId) -> VecDeque<(u64, JobPlan)> {
-        self.0
+    pub(super) fn close(&mut self, id: SessionId) -> VecDeque<Waiting> {
+        self.by_session
             .remove(id)
             .map(|lane| lane.waiting)
             .unwrap_or_default()
@@ -73,14 +85,14 @@ impl Lanes {
 
     /// The way of the connection's jobs that have no answer yet.
     pub(super) fn open_way(&self, id: SessionId) -> Option<Way> {
-        self.0
+        self.by_session
             .get(id)
             .filter(|lane| lane.open > 0)
             .map(|lane| lane.way)
     }
 
     pub(super) fn waiting_bytes(&self, id: SessionId) -> usize {
-        self.0.get(id).map_or(0, |lane| lane.waiting_bytes)
+        self.by_session.get(id).map_or(0, |lane| lane.waiting_bytes)
     }
 
     /// Gives a job back if it may start now, and keeps it otherwise.
@@ -91,7 +103,7 @@ impl Lanes {
         plan: JobPlan,
         way: Way,
     ) -> Option<JobPlan> {
-        let Some(lane) = self.0.get_mut(id) else {
+        let Some(lane) = self.by_session.get_mut(id) else {
             return Some(plan);
         };
         if plan.access == Access::Write
@@ -103,29 +115,55 @@ impl Lanes {
             return Some(plan);
         }
         lane.waiting_bytes += plan.bytes();
-        lane.waiting.push_back((sequence, plan));
+        self.last_number += 1;
+        lane.waiting.push_back(Waiting {
+            number: self.last_number,
+            sequence,
+            plan,
+        });
         None
     }
 
+    pub(super) fn last_number(&self) -> u64 {
+        self.last_number
+    }
+
+    pub(super) fn has_waiting_up_to(&self, number: u64) -> bool {
+        let mut first = self
+            .by_session
+            .values()
+            .filter_map(|lane| lane.waiting.front());
+        first.any(|it| it.number <= number)
+    }
+
+    pub(super) fn take_all(&mut self) -> impl Iterator<Item = (SessionId, u64, JobPlan)> {
+        self.by_session.iter_mut().flat_map(|(id, lane)| {
+            lane.waiting_bytes = 0;
+            lane.waiting
+                .drain(..)
+                .map(move |it| (id, it.sequence, it.plan))
+        })
+    }
+
     pub(super) fn first_waiting(&self, id: SessionId) -> Option<&JobPlan> {
-        self.0.get(id)?.waiting.front().map(|(_, plan)| plan)
+        self.by_session.get(id)?.waiting.front().map(|it| &it.plan)
     }
 
     /// The first waiting job, if it may start now on this way.
     pub(super) fn take_first(&mut self, id: SessionId, way: Way) -> Option<(u64, JobPlan)> {
         let access = self.first_waiting(id)?.access;
         let lane = self
-            .0
+            .by_session
             .get_mut(id)
             .filter(|lane| lane.may_start(access, way))?;
-        let (sequence, plan) = lane.waiting.pop_front()?;
+        let Waiting { sequence, plan, .. } = lane.waiting.pop_front()?;
         lane.waiting_bytes -= plan.bytes();
         Some((sequence, plan))
     }
 
     /// A job starts. Returns whether it is a read that a leader may execute again.
     pub(super) fn enter(&mut self, id: SessionId, way: Way, access: Access) -> bool {
-        let Some(lane) = self.0.get_mut(id) else {
+        let Some(lane) = self.by_session.get_mut(id) else {
             return false;
         };
         lane.open += 1;
@@ -141,7 +179,7 @@ impl Lanes {
 
     /// A job has its answer. Returns whether waiting jobs may start.
     pub(super) fn leave(&mut self, id: SessionId) -> bool {
-        let Some(lane) = self.0.get_mut(id) else {
+        let Some(lane) = self.by_session.get_mut(id) else {
             return false;
         };
         lane.open -= 1;

@@ -14,12 +14,14 @@
 //! | `mod` | the choice, and the events of links |
 //! | `lanes` | a connection's requests stay in order, although they take two ways |
 //! | `timeout` | jobs that wait too long |
+//! | `earlier_jobs` | jobs that were planned by an earlier ring map |
 //! | `peers` | other coordinators that have connected to this node |
 //! | `warm_up` | run states, cuts and copies |
 //! | `context` | the lower parts, as this folder may use them |
 
 mod classical;
 mod context;
+mod earlier_jobs;
 mod lanes;
 mod ordered;
 mod peers;
@@ -34,11 +36,12 @@ use dynomite_protocol::resp::Request;
 use dynomite_protocol::token::Token;
 
 use self::classical::Classical;
-use self::lanes::{Lanes, Way};
+use self::lanes::{Lanes, Waiting, Way};
 use self::ordered::{OrderEvent, Ordered};
 use self::remote::{Remote, note_outcome};
 use crate::answer::Merge;
 use crate::command::{Access, Command, StreamClock, rewrite};
+use crate::error_text;
 #[cfg(any(test, feature = "mutations"))]
 use crate::interface::Protection;
 use crate::interface::{LinkId, Now, Output, RunState, SessionId, Settings};
@@ -48,6 +51,7 @@ use crate::ring::Ring;
 use crate::session::Mode;
 
 pub(crate) use self::context::{Context, View};
+pub(crate) use self::earlier_jobs::EarlierJobs;
 
 #[derive(Debug)]
 pub(crate) struct Replication {
@@ -117,7 +121,7 @@ impl Replication {
         let Some(charge) = cx.jobs.reserve(&plan) else {
             cx.counters.client_dropped_requests += 1;
             self.classical.note_refused(&plan);
-            return cx.jobs.refuse(id, sequence, plan);
+            return cx.jobs.refuse(id, sequence, plan, error_text::OVERLOADED);
         };
         let has_remotes = cx.ring.topology().datacenters().len() > 1;
         let copies = std::mem::take(&mut plan.copies);
@@ -166,7 +170,7 @@ impl Replication {
 
     /// Starts the waiting jobs of a connection that has ended: a client may close it after a write.
     pub(crate) fn close_lane(&mut self, cx: &mut Context<'_>, id: SessionId) {
-        for (sequence, plan) in self.lanes.close(id) {
+        for Waiting { sequence, plan, .. } in self.lanes.close(id) {
             // A client that has left must not take an element.
             if !matches!(plan.merge, Merge::Attempt(_)) {
                 self.start(cx, id, sequence, plan);

@@ -41,9 +41,14 @@ impl Router<'_> {
             place.unwrap_or_default()
         } else {
             let prefix = given.checked_sub(1).filter(|prefix| *prefix < PREFIXES);
-            usize::try_from(prefix.ok_or_else(old_cursor)? % count).unwrap_or_default()
+            usize::try_from(
+                prefix
+                    .and_then(|it| it.checked_rem(count))
+                    .ok_or_else(old_cursor)?,
+            )
+            .unwrap_or_default()
         };
-        let target = places[place];
+        let target = *places.get(place).ok_or_else(old_cursor)?;
         let sent = request.with_arg(at, store_cursor.to_string().as_bytes());
         if target != LinkId::STORE && !may_send(self.settings, &sent) || count > MAX_PLACES {
             return Err(not_for_netflix(command.name));
@@ -68,6 +73,12 @@ impl Router<'_> {
             given: if store_cursor == 0 { 0 } else { small(given) },
             has_next: scanned == Scanned::Ring && self.next_in_rack(target).is_some(),
         });
+        let merge = match (scanned, self.links.token_of(target)) {
+            (Scanned::Ring, Some(group)) => {
+                self.without_foreign_keys(merge, [group; 2].into_iter())
+            }
+            _ => merge,
+        };
         Ok(JobPlan::new(command, parts.collect(), merge))
     }
 
@@ -83,32 +94,34 @@ impl Router<'_> {
             return Ok(first.or(serving).unwrap_or(owners[own]));
         }
         let serves = |rack: &usize| {
-            racks[*rack]
-                .nodes
-                .iter()
-                .all(|(_, node)| self.is_trusted(*node))
+            self.ring
+                .owners_in(&racks[*rack])
+                .all(|(_, node)| self.is_trusted(node))
         };
         let rack = Some(own)
             .filter(serves)
             .or_else(|| (0..racks.len()).find(serves))
             .unwrap_or(own);
-        Ok(racks[rack].nodes[0].1)
+        self.check_rack(&racks[rack])?;
+        let first = self.ring.owners_in(&racks[rack]).next();
+        Ok(first.unwrap_or(racks[rack].nodes[0]).1)
     }
 
     fn next_in_rack(&self, node: LinkId) -> Option<LinkId> {
         self.ring.topology().racks().iter().find_map(|rack| {
-            let place = rack.nodes.iter().position(|(_, other)| *other == node)?;
-            rack.nodes.get(place + 1).map(|(_, next)| *next)
+            let nodes = self.ring.owners_in(rack).map(|(_, node)| node);
+            nodes.skip_while(|other| *other != node).nth(1)
         })
     }
 
-    /// In another ring, a place is another node's.
+    /// In another ring, a place is another node's, or has other keys.
     fn ring_digest(&self) -> u32 {
         let racks = self.ring.topology().racks().iter();
-        racks.fold(0x811c_9dc5, |so_far, rack| {
-            let tokens = rack
-                .nodes
-                .iter()
+        let changes = u32::try_from(self.ring.changed_at()).unwrap_or(u32::MAX);
+        racks.fold(0x811c_9dc5 ^ changes, |so_far, rack| {
+            let tokens = self
+                .ring
+                .owners_in(rack)
                 .flat_map(|(token, _)| token.0.to_le_bytes());
             digest(so_far, rack.name.bytes().chain(tokens))
         })
@@ -117,6 +130,6 @@ impl Router<'_> {
     /// The nodes of the local datacenter, in an order that all nodes agree on.
     fn places(&self) -> impl Iterator<Item = LinkId> + '_ {
         let racks = self.ring.topology().racks().iter();
-        racks.flat_map(|rack| rack.nodes.iter().map(|(_, node)| *node))
+        racks.flat_map(|rack| self.ring.owners_in(rack).map(|(_, node)| node))
     }
 }

@@ -10,6 +10,8 @@
 use bytes::Bytes;
 use dynomite_order::identify;
 use dynomite_protocol::resp::Request;
+use dynomite_protocol::token::Token;
+use dynomite_protocol::topology::Rack;
 use smallvec::{SmallVec, smallvec};
 
 use super::{Reach, Router, store_only, store_question};
@@ -30,18 +32,21 @@ impl Router<'_> {
     ) -> JobOrAnswer {
         self.ring.check_known()?;
         let own = &self.ring.topology().racks()[self.ring.topology().local_rack()];
+        self.check_rack(own)?;
         if own.nodes.len() > 1 && !may_send(self.settings, request) {
             return Err(not_for_netflix(command.name));
         }
         // If all racks have the same tokens, a replica in another rack can answer for a node.
         let are_alike = self.ring.topology().has_equal_racks();
         let payload = request.raw();
-        let parts: Vec<JobPart> = own
-            .nodes
-            .iter()
-            .map(|&(token, node)| {
-                if are_alike && may_send(self.settings, request) {
-                    let segment = self.ring.topology().segment_of(token);
+        let parts: Vec<JobPart> = self
+            .ring
+            .owners_in(own)
+            .map(|(group, node)| {
+                if are_alike
+                    && may_send(self.settings, request)
+                    && let Some(segment) = self.ring.segment_of_group(group)
+                {
                     self.part(command, payload.clone(), segment, Reach::LOCAL)
                 } else {
                     JobPart::new(payload.clone(), store_question(command), smallvec![node])
@@ -49,7 +54,7 @@ impl Router<'_> {
             })
             .collect();
         let merge = match gather {
-            _ if parts.len() == 1 => Merge::Only,
+            _ if parts.len() == 1 && self.ring.owners().is_none() => Merge::Only,
             Gather::Lists => Merge::Lists,
             Gather::Sum => Merge::Sum,
             // The counter itself rises by the number of parts, and would always choose the same part.
@@ -57,7 +62,36 @@ impl Router<'_> {
                 usize::try_from(identify(&[self.links.next_message()]) >> 32).unwrap_or_default(),
             ),
         };
-        Ok(JobPlan::fragmented(command, parts, merge))
+        let groups = self.ring.owners_in(own).map(|(group, _)| group);
+        Ok(JobPlan::fragmented(
+            command,
+            parts,
+            self.without_foreign_keys(merge, groups),
+        ))
+    }
+
+    /// Fails with the client's error if the seeds lack an owner in this rack.
+    pub(super) fn check_rack(&self, rack: &Rack<LinkId>) -> Result<(), Bytes> {
+        let is_whole = self
+            .ring
+            .owners()
+            .is_none_or(|it| it.list().len() == self.ring.owners_in(rack).count());
+        is_whole
+            .then_some(())
+            .ok_or_else(|| error_text::reply(error_text::PEER_NOT_CONNECTED))
+    }
+
+    /// `groups` has the group that answers each part.
+    pub(super) fn without_foreign_keys(
+        &self,
+        merge: Merge,
+        groups: impl Iterator<Item = Token>,
+    ) -> Merge {
+        let ranges = groups.map(|group| self.ring.range_of(self.settings.placement, group));
+        match ranges.collect() {
+            Some(ranges) => Merge::Owned(Box::new((merge, ranges))),
+            None => merge,
+        }
     }
 
     pub(crate) fn plan_info(&self, command: &'static Command, request: &Request) -> JobPlan {

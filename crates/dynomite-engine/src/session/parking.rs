@@ -19,7 +19,12 @@ pub(crate) enum Parked {
     /// The end of the blocking command with this ticket.
     Blocked(u64),
     /// The answers to the requests before this request, which begins only then.
-    Turn { request: Request, _charge: Charge },
+    Turn {
+        request: Request,
+        /// It waits for the end of a handover too.
+        is_held: bool,
+        _charge: Charge,
+    },
 }
 
 /// The next step for a parked client.
@@ -62,12 +67,32 @@ impl Sessions {
         if bytes > BOOKKEEPING_BYTES && !self.kept.has_room(bytes) {
             return Err(error_text::reply(error_text::OVERLOADED));
         }
+        self.park_request(id, request, false);
+        Ok(true)
+    }
+
+    /// Makes the newest request wait for [`release_held`](Self::release_held).
+    pub(crate) fn hold(&mut self, id: SessionId, request: &Request) {
+        self.park_request(id, request, true);
+    }
+
+    fn park_request(&mut self, id: SessionId, request: &Request, is_held: bool) {
         let turn = Parked::Turn {
             request: request.clone(),
-            _charge: self.kept.charge(bytes),
+            is_held,
+            _charge: self.kept.charge(request.raw().len()),
         };
         self.park(id, turn);
-        Ok(true)
+    }
+
+    pub(crate) fn release_held(&mut self) {
+        for (id, session) in &mut self.by_id {
+            if let Some(Parked::Turn { is_held, .. }) = session.parked.as_deref_mut()
+                && std::mem::take(is_held)
+            {
+                self.woken.push_back(id);
+            }
+        }
     }
 
     /// Ends a wait that is over. Returns what the engine must do for the client, if anything.
@@ -75,7 +100,7 @@ impl Sessions {
         let session = self.get(id)?;
         let is_over = match *session.parked.as_deref()? {
             Parked::Answers => session.in_flight() == 0,
-            Parked::Turn { .. } => session.in_flight() == 1,
+            Parked::Turn { is_held, .. } => !is_held && session.in_flight() == 1,
             Parked::Blocked(ticket) => {
                 let is_leaving = session.closing || session.has_ended;
                 return Some(ParkedStep::Blocked { ticket, is_leaving });

@@ -5,6 +5,7 @@
 //! |---|---|
 //! | `pipe`, `block`, `watches` | transactions over a connection that all clients share |
 //! | `effect_request` | a write that is answered together with its effects |
+//! | `stamp` | a write that is valid only in one epoch of the ring map |
 //! | `fence` | the end of an answer that may not be valid RESP |
 //! | `side_connection` | further connections, each for one purpose |
 //! | `own/` | the store under one order: a primary, or a replica of this engine |
@@ -15,6 +16,7 @@ mod fence;
 mod own;
 mod pipe;
 mod side_connection;
+mod stamp;
 mod watches;
 
 pub(crate) use self::block::{Block, READS, Verb, WRITES, command_of_block, is_block};
@@ -25,3 +27,4 @@ pub(crate) use self::fence::Fence;
 pub(crate) use self::own::{OwnStore, commands};
 pub(crate) use self::pipe::StorePipe;
 pub(crate) use self::side_connection::{SideConnection, SideEvent, StoreValue};
+pub(crate) use self::stamp::Stamp;

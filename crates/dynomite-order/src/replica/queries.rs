@@ -1,7 +1,7 @@
 //! What a host may ask a replica.
 
 use dynomite_protocol::dnode::OrderState;
-use dynomite_protocol::order::{OrderFacts, OrderPosition};
+use dynomite_protocol::order::{OrderFacts, OrderPosition, Term};
 
 use super::Replica;
 use crate::state::{Life, Role};
@@ -78,6 +78,11 @@ impl<S: Store> Replica<S> {
                     || is_outside && self.group.stances().any(|it| it.majority)
             }
         }
+    }
+
+    /// The term in which it is the elected leader. It may have been deposed without knowing.
+    pub fn elected_term(&self) -> Option<Term> {
+        Some(self.role.elected_leader()?.term())
     }
 
     /// The entries that the store has executed; `None` if its data is not known to the order.

@@ -28,12 +28,25 @@ pub(super) fn describe(report: &Report<'_>) -> String {
         };
         json!({"name": host, "host": host, "port": port, "token": token})
     };
-    let rack = |rack: &Rack<LinkId>| {
-        let servers: Value = rack.nodes.iter().map(server).collect();
+    let map = report.order.rescale.as_ref().and_then(|it| it.map.as_ref());
+    let rack = |rack: &Rack<LinkId>, is_local: bool| {
+        let nodes = map.filter(|_| is_local).map_or_else(
+            || rack.nodes.clone(),
+            |map| {
+                let owners = map.owners.list().iter();
+                owners.map(|it| (it.token, rack.owner(it.group))).collect()
+            },
+        );
+        let servers: Value = nodes.iter().map(server).collect();
         json!({"name": rack.name, "servers": servers})
     };
     let datacenters = report.datacenters.iter().map(|datacenter| {
-        let racks: Value = datacenter.racks.iter().map(rack).collect();
+        let is_local = datacenter.name == report.settings.datacenter;
+        let racks: Value = datacenter
+            .racks
+            .iter()
+            .map(|it| rack(it, is_local))
+            .collect();
         json!({"name": datacenter.name, "racks": racks})
     });
     pretty(&json!({"dcs": datacenters.collect::<Value>()}))

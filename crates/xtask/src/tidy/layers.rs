@@ -10,6 +10,7 @@ pub(crate) const LAYERS: &[&str] = &[
     "engine",
     "feature",
     "route",
+    "rescale",
     "replicate",
     "job",
     "users",

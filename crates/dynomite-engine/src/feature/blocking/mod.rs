@@ -27,6 +27,7 @@ use dynomite_protocol::config::Endpoint;
 use dynomite_protocol::dnode::OrderState;
 use dynomite_protocol::resp::Request;
 use dynomite_protocol::token::Token;
+use smallvec::SmallVec;
 
 use self::attempt::{AttemptOutcome, BlockingCommand};
 use self::lines::WaitingLines;
@@ -34,6 +35,7 @@ use super::context::{Context, Correspondent};
 use crate::answer::Merge;
 use crate::budget::Charge;
 use crate::command::Command;
+use crate::interface::Range;
 use crate::interface::{Attempt, LinkId, SessionId};
 use crate::job::JobOrAnswer;
 use crate::limits::{BLOCKED_RETRY, BOOKKEEPING_BYTES, SILENT_COORDINATOR};
@@ -76,6 +78,16 @@ struct Blocked {
 }
 
 impl Blocked {
+    fn is_in(&self, range: &Range) -> bool {
+        self.key_places()
+            .iter()
+            .any(|at| range.contains(self.request.1.arg(*at)))
+    }
+
+    fn key_places(&self) -> SmallVec<[usize; 4]> {
+        command::all_keys_of(self.request.0, &self.request.1).unwrap_or_default()
+    }
+
     /// Whether an attempt has found nothing.
     fn has_waited(&self) -> bool {
         !self.alarm.is_zero()
@@ -190,6 +202,13 @@ impl Blocking {
         true
     }
 
+    pub(super) fn wake_in(&mut self, cx: &mut Context<'_>, range: &Range) {
+        for blocked in self.by_ticket.values_mut().filter(|it| it.is_in(range)) {
+            blocked.is_woken = true;
+            cx.sessions.wake(blocked.session);
+        }
+    }
+
     pub(crate) fn wake(&mut self, cx: &mut Context<'_>, ticket: u64) {
         if let Some(blocked) = self.by_ticket.get_mut(&ticket) {
             blocked.is_woken = true;
@@ -238,10 +257,26 @@ impl Blocking {
         let Some(blocked) = self.by_ticket.get_mut(&ticket) else {
             return;
         };
+        if let Some(hold) = cx.ring.hold().filter(|it| blocked.is_in(&it.range)) {
+            // Otherwise the end of the hold wakes the client.
+            if hold.is_overdue {
+                self.unblock(cx, ticket, error_text::reply(error_text::MOVING));
+            }
+            return;
+        }
         (blocked.step, blocked.is_woken) = (AttemptState::Trying, false);
         let (id, sequence) = (blocked.session, blocked.sequence);
         let (command, payload) = (blocked.wanted.command, blocked.wanted.payload());
         let segment = cx.ring.topology().segment_of(blocked.token);
+        // A move may have separated the keys.
+        if cx
+            .router()
+            .common_segment(&blocked.request.1, &blocked.key_places())
+            == Ok(None)
+        {
+            let answer = cx.router().cross_slot("this command");
+            return self.unblock(cx, ticket, answer);
+        }
         if let Err(answer) = cx.router().check_decider(command.name, segment) {
             return self.unblock(cx, ticket, answer);
         }

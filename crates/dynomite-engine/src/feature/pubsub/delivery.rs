@@ -95,6 +95,7 @@ impl Topics {
         let served = cx
             .replication
             .served_racks(cx.ring, cx.links, cx.settings.token);
+        let owned = cx.ring.range_of(cx.settings.placement, cx.settings.token);
         for publication in &heard {
             let Publication {
                 topic,
@@ -103,6 +104,11 @@ impl Topics {
             } = publication;
             let is_event =
                 channel.starts_with(b"__keyspace@") || channel.starts_with(b"__keyevent@");
+            // The copy of a move and the deletions of a sweep are no news for clients.
+            let key = channel.strip_prefix(b"__keyspace@0__:").unwrap_or(payload);
+            if is_event && owned.as_ref().is_some_and(|it| !it.contains(key)) {
+                continue;
+            }
             let is_marker = channel.starts_with(b"dynomite:") && payload == "x";
             let racks = match (has_home, is_event) {
                 (false, _) | (true, true) if leads => Racks::All,

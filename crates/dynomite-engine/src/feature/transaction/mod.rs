@@ -31,6 +31,7 @@ use super::tracking::{Tracker, read_keys};
 use crate::answer::{AnswerSource, ExecLayout, Merge, resp3};
 use crate::budget::{Budget, Charge};
 use crate::command::{Access, Class, Command};
+use crate::interface::Range;
 use crate::interface::SessionId;
 use crate::job::{JobOrAnswer, RequestPlan};
 use crate::limits::BOOKKEEPING_BYTES;
@@ -171,6 +172,24 @@ impl Transactions {
         self.watches.end(cx, id);
     }
 
+    /// The tokens of a client's queued and watched keys.
+    fn tokens(&self, id: SessionId) -> impl Iterator<Item = Token> {
+        let queued = self.queues.get(&id).into_iter().flat_map(|it| &it.tokens);
+        queued.copied().chain(self.watches.token_of(id))
+    }
+
+    pub(super) fn touches(&self, id: SessionId, range: &Range) -> bool {
+        self.watches.has_several_tokens(id) || self.tokens(id).any(|it| range.contains_token(it))
+    }
+
+    pub(super) fn has_several_tokens(&self, id: SessionId) -> bool {
+        self.watches.has_several_tokens(id) || self.tokens(id).min() != self.tokens(id).max()
+    }
+
+    pub(super) fn lose_watches(&mut self) {
+        self.watches.lose_all();
+    }
+
     /// The commands and the bytes that a client has queued.
     pub(crate) fn size_of(&self, id: SessionId) -> (usize, usize) {
         self.queues
@@ -297,7 +316,9 @@ fn segment_of_all(
     cx: &Context<'_>,
     mut tokens: impl Iterator<Item = Token>,
 ) -> Result<usize, Bytes> {
-    let first = tokens.next().unwrap_or(cx.settings.token);
+    let Some(first) = tokens.next() else {
+        return Ok(cx.ring.own_segment());
+    };
     let segment = cx.ring.topology().segment_of(first);
     if tokens.all(|token| cx.ring.topology().segment_of(token) == segment) {
         return Ok(segment);

@@ -40,6 +40,8 @@ struct SentWatch {
     /// The store compares this count with the commands that it has executed.
     count: u64,
     token: Token,
+    /// Whether some keys have another token.
+    has_others: bool,
 }
 
 #[derive(Debug, Default)]
@@ -53,6 +55,19 @@ impl Watches {
         match self.by_client.get(&id)? {
             Watch::Sent(it) => Some(it.token),
             Watch::Refused { .. } => None,
+        }
+    }
+
+    pub(super) fn has_several_tokens(&self, id: SessionId) -> bool {
+        matches!(self.by_client.get(&id), Some(Watch::Sent(it)) if it.has_others)
+    }
+
+    /// Counts a command that no store has seen, so that each `EXEC` fails as if a key had changed.
+    pub(super) fn lose_all(&mut self) {
+        for watch in self.by_client.values_mut() {
+            if let Watch::Sent(it) = watch {
+                it.count += 1;
+            }
         }
     }
 
@@ -91,12 +106,14 @@ impl Watches {
                 (self.last_number, 1, tokens[0])
             }
         };
+        let has_others = self.has_several_tokens(id) || tokens.iter().any(|it| *it != token);
         let segment = segment_of_all(cx, tokens.into_iter().chain([token]))?;
         cx.router().check_decider("watch", segment)?;
         let sent = SentWatch {
             number,
             count,
             token,
+            has_others,
         };
         self.set(cx, id, Watch::Sent(sent));
         let block = Block {

@@ -385,7 +385,7 @@ impl Classical {
     }
 
     /// Whether a protection is on: always, except in tests.
-    fn protects_by(&self, protection: Protection) -> bool {
+    pub(crate) fn protects_by(&self, protection: Protection) -> bool {
         !cfg!(any(test, feature = "mutations")) || self.without != Some(protection)
     }
 }

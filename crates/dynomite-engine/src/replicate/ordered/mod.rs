@@ -16,10 +16,12 @@
 //! | `switch` | how the engines of a datacenter begin and end the order |
 //! | `membership` | which replicas count |
 //! | `channels` | the connections to replicas in other datacenters |
+//! | `moves` | what the move of a range needs of the order |
 
 mod channels;
 mod commit_reports;
 mod membership;
+mod moves;
 mod routes;
 mod switch;
 
@@ -142,6 +144,7 @@ impl Ordered {
     pub(super) fn advance(&mut self, cx: &mut Context<'_>) {
         self.is_due = false;
         self.routes.send(cx, &mut self.replica);
+        self.renew_stamp();
         self.replica.advance();
     }
 
@@ -428,6 +431,7 @@ impl Ordered {
             Protection::Repair => OfOrder::Repair,
             Protection::Admission => OfOrder::Admission,
             Protection::Duplicates => OfOrder::Duplicates,
+            Protection::MoveFence => return self.replica.store_mut().moves_mut().ignore_stamps(),
 
             _ => return,
         });

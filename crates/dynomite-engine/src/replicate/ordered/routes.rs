@@ -324,11 +324,8 @@ pub(super) fn replicas_of(
     token: Token,
 ) -> impl Iterator<Item = (LinkId, OrderState)> {
     let topology = ring.topology();
-    let (before, from) = topology
-        .segment(topology.segment_of(token))
-        .local
-        .split_at(topology.local_rack());
-    let owners = from.iter().chain(before).copied();
+    let (before, from) = topology.racks().split_at(topology.local_rack());
+    let owners = from.iter().chain(before).map(move |rack| rack.owner(token));
     owners
         .filter(move |owner| links.token_of(*owner) == Some(token))
         .filter_map(|id| match id {

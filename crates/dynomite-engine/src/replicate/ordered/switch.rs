@@ -20,7 +20,7 @@ use dynomite_protocol::token::Token;
 use super::Replica;
 use crate::command::StoreAbility;
 use crate::interface::{LinkId, SessionId};
-use crate::link::{Hello, Link, OrderMessage};
+use crate::link::{Hello, Link, OrderMessage, Stance};
 use crate::replicate::context::{Context, View};
 use crate::session::{PeerSpeaks, Sessions};
 
@@ -48,6 +48,7 @@ pub(super) struct Switch {
     heard: u64,
     /// This engine's last hello: whether it wants the order, and whether it has agreed.
     said: (bool, bool),
+    stance: Option<Stance>,
 }
 
 impl Switch {
@@ -99,6 +100,21 @@ impl Switch {
         its.max_by_key(|(_, (_, heard))| *heard).map(|(id, _)| *id)
     }
 
+    pub(super) fn stance(&self) -> Option<&Stance> {
+        self.stance.as_ref()
+    }
+
+    pub(super) fn set_stance(&mut self, cx: &mut Context<'_>, stance: Stance) {
+        self.stance = Some(stance);
+        self.say_hello_to_all(cx);
+    }
+
+    fn say_hello_to_all(&self, cx: &mut Context<'_>) {
+        for link in cx.links.ids_where(Link::takes_order_messages) {
+            self.say_hello(cx, link);
+        }
+    }
+
     pub(super) fn say_hello(&self, cx: &mut Context<'_>, link: LinkId) {
         let (wants, agreed) = self.said;
         let hello = Hello {
@@ -106,6 +122,7 @@ impl Switch {
             token: u64::from(cx.settings.token.0),
             wants,
             agreed,
+            stance: self.stance.clone(),
         };
         cx.links
             .send_order(cx.now, link, &OrderMessage::Hello(hello));
@@ -136,9 +153,7 @@ impl Switch {
                     .is_none());
         let words = (wish.is_some(), self.agreed);
         if std::mem::replace(&mut self.said, words) != words {
-            for link in cx.links.ids_where(Link::takes_order_messages) {
-                self.say_hello(cx, link);
-            }
+            self.say_hello_to_all(cx);
         }
         if !serves || replica.holds_store() {
             return false;

@@ -10,6 +10,7 @@ mod effect_stream;
 mod feed;
 mod info;
 mod limits;
+mod moves;
 mod pace;
 mod replica_buffer;
 mod replies;
@@ -32,6 +33,7 @@ use self::effect_stream::EffectStream;
 use self::feed::Feed;
 
 use self::limits::LARGE_BYTES;
+use self::moves::Moves;
 use self::pace::StorePace;
 use self::replies::Expected;
 use self::request_window::RequestWindow;
@@ -102,6 +104,7 @@ pub(crate) struct OwnStore {
     declines: bool,
     /// Other stores or a backup replicate it.
     is_copied: bool,
+    moves: Moves,
     events: VecDeque<StoreEvent>,
     outputs: Vec<Output>,
 }
@@ -172,6 +175,10 @@ impl OwnStore {
         let overrun = !self.batches.is_empty() || self.open.is_some();
         self.reset();
         self.events.push_back(StoreEvent::Lost { why, overrun });
+    }
+
+    pub(crate) fn moves_mut(&mut self) -> &mut Moves {
+        &mut self.moves
     }
 
     pub(crate) fn rewinds(&self) -> u64 {

@@ -23,8 +23,8 @@ pub(super) enum Expected {
     AnswerWithEffects(Requester),
     /// The answer to a piece of a client's `XREADGROUP`.
     Piece(Requester),
-    /// `PING` in place of a request for which the stores have no room.
-    NoRoom(Requester),
+    /// `PING` in place of a request that gets this error.
+    Refused(Requester, &'static [u8]),
     /// The reply to a write from the other side of a partition.
     Repeated,
     /// `PING` before a change of role.
@@ -110,8 +110,8 @@ impl OwnStore {
                 self.reports_effects &= !self.answers.is_empty();
             }
             Expected::Piece(requester) => self.take_piece(requester, answer),
-            Expected::NoRoom(requester) => {
-                self.take_answer(requester, error_text::reply(error_text::NO_ROOM));
+            Expected::Refused(requester, error) => {
+                self.take_answer(requester, error_text::reply(error));
             }
             Expected::Marker => {
                 self.answer_bytes = 0;

@@ -13,7 +13,9 @@ use super::bookmark::marked;
 use super::dialect::{LIBRARIES, Redis};
 use super::limits::{SECOND, STORE_BYTES};
 use super::replies::Expected;
+use crate::error_text;
 use crate::store::effect_request::write_in;
+use crate::store::stamp::Stamp;
 
 impl Store for OwnStore {
     type Dialect = Redis;
@@ -36,7 +38,11 @@ impl Store for OwnStore {
     }
 
     fn poll_event(&mut self) -> Option<StoreEvent> {
-        self.events.pop_front()
+        let event = self.events.pop_front()?;
+        if let StoreEvent::Executed(effects, _) = &event {
+            self.moves.note_effects(effects);
+        }
+        Some(event)
     }
 
     fn phase(&self) -> StorePhase {
@@ -150,7 +156,7 @@ impl Store for OwnStore {
         let old = std::mem::replace(self, fresh);
         (self.feed_at, self.marker, self.feed) = (old.feed_at, old.marker, old.feed);
         (self.commands, self.effects, self.pipe) = (old.commands, old.effects, old.pipe);
-        (self.usual_limit, self.rank) = (old.usual_limit, old.rank);
+        (self.usual_limit, self.rank, self.moves) = (old.usual_limit, old.rank, old.moves);
         self.rewinds = old.rewinds + 1;
         self.pipe.reset();
         (self.events, self.outputs) = (old.events, old.outputs);
@@ -211,7 +217,7 @@ impl Store for OwnStore {
             && bytes > STORE_BYTES
             && self.largest_write.is_some_and(|it| bytes as u64 > it)
         {
-            return self.ask(&["PING"], Expected::NoRoom(requester));
+            return self.ask(&["PING"], Expected::Refused(requester, error_text::NO_ROOM));
         }
         if let Some(write) = write_in(&operation.payload) {
             return self.execute_alone(
@@ -225,7 +231,18 @@ impl Store for OwnStore {
         {
             return self.ask_for_piece(read, requester);
         }
-        self.pipe.push(&operation.payload, &mut self.commands.out);
+        match Stamp::take_off(&operation.payload) {
+            None => self.pipe.push(&operation.payload, &mut self.commands.out),
+            Some((stamp, write)) if self.moves.accepts(stamp) => {
+                self.pipe.push(&write, &mut self.commands.out)
+            }
+            Some(_) => {
+                return self.ask(
+                    &["PING"],
+                    Expected::Refused(requester, error_text::OLD_STAMP),
+                );
+            }
+        }
         self.expected.push_back(Expected::Answer(requester));
     }
 

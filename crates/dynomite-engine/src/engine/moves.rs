@@ -1,0 +1,57 @@
+//! Passes events to the rescaling, and makes the other parts follow its map and its hold.
+
+use dynomite_protocol::rescale::RescaleWish;
+
+use super::Engine;
+use crate::interface::Now;
+use crate::rescale::Rescale;
+use crate::ring::Hold;
+use crate::{replicate, rescale};
+
+impl Engine {
+    /// Takes the ring map and the operator's task. Call it for each answer of the seeds provider, before
+    /// [`handle_seeds`](Self::handle_seeds). A map that the engine knows stays until a later map arrives.
+    pub fn set_rescale(&mut self, now: Now, wish: Option<RescaleWish>) {
+        self.with_rescale(now, |rescale, cx| rescale.set_wish(cx, wish));
+        self.settle(now);
+    }
+
+    /// Returns whether the map or the hold has changed, so that requests may go on.
+    pub(super) fn with_rescale(
+        &mut self,
+        now: Now,
+        act: impl FnOnce(&mut Rescale, &mut rescale::Context<'_>),
+    ) -> bool {
+        let mut cx = rescale::Context {
+            replication: &mut self.replication,
+            last_errand: &mut self.last_errand,
+            lower: replicate::Context {
+                now,
+                timeout: self.timeout,
+                settings: &self.settings,
+                catalog: &self.catalog,
+                ring: &self.ring,
+                links: &mut self.links,
+                sessions: &mut self.sessions,
+                jobs: &mut self.jobs,
+                counters: &mut self.counters,
+            },
+        };
+        act(&mut self.rescale, &mut cx);
+        let has_moved = self.rescale.map().is_some_and(|it| self.ring.set_map(it));
+        let hold = self.rescale.held().map(|(range, since)| Hold {
+            range: range.clone(),
+            is_overdue: now.since_start >= *since + self.timeout,
+        });
+        let former = self.ring.replace_hold(hold);
+        let released = former.filter(|it| Some(it) != self.ring.hold());
+        let (features, mut cx) = self.features(now);
+        if has_moved {
+            features.note_new_owners(&mut cx);
+        }
+        if let Some(hold) = &released {
+            features.release(&mut cx, &hold.range);
+        }
+        has_moved || released.is_some()
+    }
+}

@@ -1,0 +1,64 @@
+//! Requests for a range that is being handed over wait before they are planned. So no job ever has to
+//! change its group, and each connection keeps its order.
+
+use dynomite_protocol::resp::Request;
+
+use super::Features;
+use super::context::Context;
+use crate::command::{Class, Command, Scanned};
+use crate::interface::{Range, SessionId};
+use crate::job::RequestPlan;
+use crate::session::Mode;
+use crate::{command, error_text};
+
+impl Features {
+    /// The plan for a request that must not start now.
+    pub(super) fn plan_held(
+        &mut self,
+        cx: &mut Context<'_>,
+        id: SessionId,
+        command: &Command,
+        request: &Request,
+    ) -> Option<RequestPlan> {
+        let hold = cx.ring.hold()?;
+        let is_held = if cx.sessions.is_in(id, Mode::Transaction) {
+            command.name == "exec" && self.transactions.touches(id, &hold.range)
+        } else {
+            touches(command, request, &hold.range)
+        };
+        if !is_held {
+            return None;
+        }
+        if !hold.is_overdue {
+            cx.sessions.hold(id, request);
+            return Some(RequestPlan::Later);
+        }
+        match command.name {
+            "exec" => self.transactions.end(cx, id),
+            "watch" => self.transactions.refuse_watch(cx, id),
+            _ => {}
+        }
+        Some(RequestPlan::Answer(error_text::reply(error_text::MOVING)))
+    }
+
+    /// Has the requests for this range planned again.
+    pub(crate) fn release(&mut self, cx: &mut Context<'_>, range: &Range) {
+        self.blocking.wake_in(cx, range);
+        cx.sessions.release_held();
+    }
+
+    /// A former owner does not notice what happens to its watched or tracked keys.
+    pub(crate) fn note_new_owners(&mut self, cx: &mut Context<'_>) {
+        self.transactions.lose_watches();
+        self.tracker.take_changed(cx, &[]);
+    }
+}
+
+fn touches(command: &Command, request: &Request, range: &Range) -> bool {
+    match command.class {
+        Class::WholeRing(_) | Class::Flush | Class::Function | Class::Scan(Scanned::Ring) => true,
+        Class::Transaction => request.args_from(1).any(|key| range.contains(key)),
+        _ => command::all_keys_of(command, request)
+            .is_some_and(|keys| keys.iter().any(|at| range.contains(request.arg(*at)))),
+    }
+}

@@ -1,0 +1,42 @@
+//! The jobs that were planned before some moment, and so by the ring map of that moment.
+
+use super::{Context, Replication};
+use crate::error_text;
+use crate::job::Jobs;
+use crate::link::JobId;
+
+#[derive(Debug)]
+pub(crate) enum EarlierJobs {
+    /// Some may still wait in their lanes, with numbers up to this one.
+    Waiting(u64),
+    Started(Vec<JobId>),
+}
+
+impl Replication {
+    pub(crate) fn earlier_jobs(&self) -> EarlierJobs {
+        EarlierJobs::Waiting(self.lanes.last_number())
+    }
+
+    pub(crate) fn has_finished(&self, jobs: &Jobs, earlier: &mut EarlierJobs) -> bool {
+        if matches!(earlier, EarlierJobs::Waiting(last) if !self.lanes.has_waiting_up_to(*last)) {
+            *earlier = EarlierJobs::Started(jobs.ids());
+        }
+        let EarlierJobs::Started(open) = earlier else {
+            return false;
+        };
+        while open.pop_if(|it| jobs.get(*it).is_none()).is_some() {}
+        open.is_empty()
+    }
+
+    /// Keeps all clients from answers that a former owner of their keys may give.
+    pub(crate) fn fail_all_jobs(&mut self, cx: &mut Context<'_>) {
+        for (id, sequence, plan) in self.lanes.take_all() {
+            cx.jobs.refuse(id, sequence, plan, error_text::MOVING);
+        }
+        for job in cx.jobs.ids() {
+            for index in 0..cx.jobs.get(job).map_or(0, |it| it.parts().len()) {
+                cx.finish_part(job, index, error_text::reply(error_text::UNKNOWN_OUTCOME));
+            }
+        }
+    }
+}

@@ -1,0 +1,169 @@
+//! What a leader does for the operator's task: one sweep in each epoch and term, and one copy in each epoch.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use dynomite_protocol::config::Endpoint;
+use dynomite_protocol::order::Term;
+use dynomite_protocol::rescale::{MoveFailure, Progress};
+use dynomite_protocol::ring_map::RingMap;
+
+use super::Context;
+use super::assignment::Assignment;
+use super::source::{Source, Stage};
+use super::sweep::Sweep;
+use super::work::{Failure, Work as _};
+use super::worker::Worker;
+use crate::interface::{Attempt, LinkId, Now, Protection, Range};
+use crate::link::Step;
+use crate::store::{SideConnection, SideEvent};
+
+const SWEEP_RETRY: Duration = Duration::from_secs(1);
+
+#[derive(Debug)]
+enum Activity {
+    None,
+    Sweep(Box<Worker<Sweep>>),
+    Move(Box<Source>),
+}
+
+#[derive(Debug)]
+pub(super) struct Duty {
+    activity: Activity,
+    store: SideConnection,
+    /// The epoch and the term of the last finished sweep. A second sweep would delete a move's copy.
+    swept: Option<(u64, Term)>,
+    sweep_at: Duration,
+    /// The last epoch in which it has begun a copy. A second copy would not know of deleted keys.
+    copied: Option<u64>,
+    failure: Option<MoveFailure>,
+}
+
+impl Duty {
+    pub(super) fn new(store: Endpoint) -> Self {
+        Self {
+            activity: Activity::None,
+            store: SideConnection::new(LinkId::MOVER, store),
+            swept: None,
+            sweep_at: Duration::ZERO,
+            copied: None,
+            failure: None,
+        }
+    }
+
+    pub(super) fn stop(&mut self, cx: &mut Context<'_>) {
+        self.activity = Activity::None;
+        self.store.close();
+        cx.lower.links.flush(&mut self.store);
+        cx.replication.ordered_mut().tap_effects(false);
+    }
+
+    pub(super) fn sweep(&mut self, cx: &mut Context<'_>, map: &RingMap) {
+        let Some(term) = cx.term().filter(|term| !self.has_swept(map.epoch, *term)) else {
+            return self.stop(cx);
+        };
+        if matches!(self.activity, Activity::None) && cx.time() >= self.sweep_at {
+            let settings = cx.lower.settings;
+            let foreign = Range::foreign_to(settings.placement, &map.owners, settings.token);
+            let sweep = Sweep::new(cx.lower.now, foreign);
+            self.activity =
+                Activity::Sweep(Box::new(Worker::new(cx, sweep, map.epoch, term, None)));
+            self.store.open();
+        }
+        let Activity::Sweep(worker) = &mut self.activity else {
+            return;
+        };
+        match worker.advance(cx, &mut self.store) {
+            Ok(()) if worker.work().is_done() => self.swept = Some((map.epoch, term)),
+            Ok(()) => return cx.lower.links.flush(&mut self.store),
+            Err(failure) => {
+                tracing::warn!(
+                    why = failure.message,
+                    "the sweep of foreign keys begins again"
+                );
+                self.sweep_at = cx.time() + SWEEP_RETRY;
+            }
+        }
+        self.stop(cx);
+    }
+
+    /// Begins the copy, if this engine is the one that the order names.
+    pub(super) fn begin_move(&mut self, cx: &mut Context<'_>, of: &Assignment) {
+        let is_named =
+            |term: &Term| *term == of.source_term || !cx.protects_by(Protection::SourceTerm);
+        if let Some(term) = cx.term().filter(is_named)
+            && cx.lower.settings.token == of.source
+            && self.copied.replace(of.epoch) != Some(of.epoch)
+        {
+            tracing::info!(epoch = of.epoch, target = %of.target, "copying a range");
+            self.stop(cx);
+            self.store.open();
+            cx.replication.ordered_mut().tap_effects(true);
+            self.activity = Activity::Move(Box::new(Source::new(cx, of, term)));
+        }
+    }
+
+    pub(super) fn advance_move(
+        &mut self,
+        cx: &mut Context<'_>,
+        of: &Assignment,
+        rate: Option<u64>,
+        reached: Step,
+    ) {
+        let Activity::Move(source) = &mut self.activity else {
+            return self.stop(cx);
+        };
+        source.set_rate(rate);
+        match source.advance(cx, &mut self.store, of, reached) {
+            Ok(()) => cx.lower.links.flush(&mut self.store),
+            Err(failure) => self.fail(cx, of.epoch, failure),
+        }
+    }
+
+    pub(super) fn fail(&mut self, cx: &mut Context<'_>, epoch: u64, failure: Failure) {
+        let Failure { cause, message } = failure;
+        tracing::warn!(epoch, why = message, "a move has failed");
+        self.failure = Some(MoveFailure {
+            epoch,
+            cause,
+            message,
+        });
+        self.stop(cx);
+    }
+
+    pub(super) fn take_answer(&mut self, number: u64, answer: &Bytes) {
+        match &mut self.activity {
+            Activity::None => {}
+            Activity::Sweep(worker) => worker.take_answer(number, answer),
+            Activity::Move(source) => source.take_answer(number, answer),
+        }
+    }
+
+    pub(super) fn handle_store(&mut self, attempt: Attempt, event: SideEvent) -> bool {
+        self.store.handle(attempt, event)
+    }
+
+    pub(super) fn has_swept(&self, epoch: u64, term: Term) -> bool {
+        self.swept == Some((epoch, term))
+    }
+
+    /// `None` unless it leads a move.
+    pub(super) fn stage(&self) -> Option<Stage> {
+        match &self.activity {
+            Activity::Move(source) => Some(source.stage()),
+            _ => None,
+        }
+    }
+
+    pub(super) fn progress(&self, now: Now) -> Option<Progress> {
+        match &self.activity {
+            Activity::None => None,
+            Activity::Sweep(worker) => Some(worker.work().progress(now)),
+            Activity::Move(source) => Some(source.progress(now)),
+        }
+    }
+
+    pub(super) fn failure(&self) -> Option<&MoveFailure> {
+        self.failure.as_ref()
+    }
+}

@@ -1,0 +1,99 @@
+//! The part of every engine in a handover: it holds its requests for the range until it knows the outcome.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use super::Context;
+use super::assignment::Assignment;
+use super::rules::{Sight, next_step};
+use super::ticket::{Inquiry, Outcome};
+use crate::interface::Protection;
+use crate::link::Step;
+use crate::replicate::EarlierJobs;
+
+/// How long an engine waits for the call. The operator gives the task to one node after the other.
+const CALL_PATIENCE: Duration = Duration::from_secs(15);
+/// How long an engine holds requests before it tries to abandon the move.
+const HOLD_PATIENCE: Duration = Duration::from_secs(2);
+
+#[derive(Debug)]
+pub(super) struct Handover {
+    step: Step,
+    earlier: Option<EarlierJobs>,
+    gives_up_at: Duration,
+    inquiry: Inquiry,
+}
+
+impl Handover {
+    pub(super) fn prepared(now: Duration) -> Self {
+        Self {
+            step: Step::Prepared,
+            earlier: None,
+            gives_up_at: now + CALL_PATIENCE,
+            inquiry: Inquiry::default(),
+        }
+    }
+
+    /// For an engine whose predecessor may have held the range, so that the move may be completed.
+    pub(super) fn inherited(now: Duration) -> Self {
+        Self {
+            step: Step::Closed,
+            gives_up_at: now,
+            ..Self::prepared(now)
+        }
+    }
+
+    pub(super) fn step(&self) -> Step {
+        self.step
+    }
+
+    pub(super) fn give_up(&mut self) {
+        self.gives_up_at = Duration::ZERO;
+    }
+
+    pub(super) fn take_answer(&mut self, number: u64, answer: &Bytes) {
+        self.inquiry.take_answer(number, answer);
+    }
+
+    /// `others` is the lowest step of the other engines.
+    pub(super) fn advance(
+        &mut self,
+        cx: &mut Context<'_>,
+        of: &Assignment,
+        others: Step,
+        is_called: bool,
+    ) -> Option<Outcome> {
+        let is_level = cx.lower.settings.token != of.source
+            || cx.replication.ordered().is_level_in(of.source_term)
+            || !cx.protects_by(Protection::SourceTerm);
+        loop {
+            let is_drained = self
+                .earlier
+                .as_mut()
+                .is_some_and(|it| cx.replication.has_finished(cx.lower.jobs, it))
+                || !cx.protects_by(Protection::Drain);
+            let Some(next) = next_step(
+                self.step,
+                Sight {
+                    is_called,
+                    is_drained,
+                    others,
+                    is_level,
+                },
+            ) else {
+                break;
+            };
+            self.step = next;
+            self.earlier = (next == Step::Holding).then(|| cx.replication.earlier_jobs());
+            self.gives_up_at = self.gives_up_at.min(cx.time() + HOLD_PATIENCE);
+        }
+        if cx.time() < self.gives_up_at {
+            None
+        } else if cx.protects_by(Protection::Ticket) {
+            self.inquiry.advance(cx, of)
+        } else {
+            Some(Outcome::Abandoned)
+        }
+    }
+}

@@ -1,0 +1,344 @@
+//! Moves a range of keys from one group to another while both serve. `docs/internals/rescale.md` has
+//! the steps, and the argument for their safety.
+//!
+//! | files | contents |
+//! |---|---|
+//! | `mod`, `assignment` | the latest map, and the operator's task in its epoch |
+//! | `handover`, `rules`, `ticket` | every engine: holding the range, and learning the outcome |
+//! | `duty`, `source` | a leader: when it sweeps, copies and completes a move |
+//! | `transfer/`, `sweep` | copying keys, and deleting foreign keys |
+//! | `work`, `worker`, `courier`, `context` | how their requests reach the stores |
+
+mod assignment;
+mod context;
+mod courier;
+mod duty;
+mod handover;
+#[cfg(test)]
+mod model;
+mod rules;
+mod source;
+mod sweep;
+mod ticket;
+mod transfer;
+mod work;
+mod worker;
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use dynomite_protocol::config::Endpoint;
+use dynomite_protocol::order::Term;
+use dynomite_protocol::rescale::{RescaleFacts, RescaleTask, RescaleWish, SeparableRequests};
+use dynomite_protocol::ring_map::RingMap;
+
+use self::assignment::Assignment;
+pub(crate) use self::context::Context;
+use self::courier::{Address, Courier};
+use self::duty::Duty;
+use self::handover::Handover;
+use self::rules::Standing;
+use self::source::Stage;
+use self::ticket::Outcome;
+use self::work::interrupted;
+use crate::interface::{Attempt, Now, Protection, Range, SessionId};
+use crate::link::{Stance, Step};
+use crate::store::SideEvent;
+
+#[derive(Debug, Default)]
+enum Task {
+    #[default]
+    None,
+    Sweep,
+    Copy(Assignment),
+    HandOver(Assignment, Handover),
+}
+
+#[derive(Debug)]
+pub(crate) struct Rescale {
+    map: Option<RingMap>,
+    task: Task,
+    rate: Option<u64>,
+    /// Whether the sidecar has answered since this engine's start.
+    has_heard_sidecar: bool,
+    duty: Duty,
+    /// The range whose requests wait, and since when.
+    held: Option<(Range, Duration)>,
+    /// After a completed move, the range stays held until the nearest replica of the target has answered.
+    /// That replica then has all keys, so a client at `DC_ONE` still reads its own writes.
+    arrival: Courier<()>,
+    last_hold: Duration,
+    /// The time of the last event while there was a task.
+    now: Now,
+    is_due: bool,
+}
+
+impl Rescale {
+    pub(crate) fn new(store: Endpoint) -> Self {
+        Self {
+            map: None,
+            task: Task::None,
+            rate: None,
+            has_heard_sidecar: false,
+            duty: Duty::new(store),
+            held: None,
+            arrival: Courier::default(),
+            last_hold: Duration::ZERO,
+            now: Now::default(),
+            is_due: false,
+        }
+    }
+
+    pub(crate) fn set_wish(&mut self, cx: &mut Context<'_>, wish: Option<RescaleWish>) {
+        let is_first = !std::mem::replace(&mut self.has_heard_sidecar, true);
+        let Some(wish) = wish else { return };
+        self.rate = wish.bytes_per_second;
+        self.learn(cx, &wish.map);
+        if self.map.as_ref() != Some(&wish.map) {
+            return;
+        }
+        let assign = |order| Assignment::new(cx.lower.settings.placement, &wish.map, order);
+        let task = match (wish.task, &self.task) {
+            (_, Task::HandOver(..)) => None,
+            (Some(RescaleTask::HandOver(order)), _) => {
+                let handover = if is_first && cx.protects_by(Protection::HoldAtStart) {
+                    Handover::inherited(cx.time())
+                } else {
+                    Handover::prepared(cx.time())
+                };
+                assign(order).map(|it| Task::HandOver(it, handover))
+            }
+            (_, Task::Copy(_)) => None,
+            (Some(RescaleTask::Copy(order)), _) => assign(order).map(Task::Copy),
+            (Some(RescaleTask::Sweep), _) => Some(Task::Sweep),
+            (None, _) => {
+                self.duty.stop(cx);
+                Some(Task::None)
+            }
+        };
+        if let Some(task) = task {
+            self.task = task;
+        }
+        self.announce(cx);
+    }
+
+    /// Takes what a peer says before its requests. Hangs up if those may be for the wrong group.
+    pub(crate) fn take_stance(&mut self, cx: &mut Context<'_>, peer: SessionId) {
+        let stance = cx.replication.ordered().stance_of(peer).cloned();
+        if let Some(stance) = &stance {
+            self.learn(cx, &stance.map);
+        }
+        if !self.standing().admits(standing_of(stance.as_ref())) {
+            hang_up(cx, peer);
+        }
+    }
+
+    /// Takes a map if it is later than the present map. That ends the task.
+    fn learn(&mut self, cx: &mut Context<'_>, map: &RingMap) {
+        if self
+            .map
+            .as_ref()
+            .is_some_and(|own| own.rank() >= map.rank())
+        {
+            return;
+        }
+        tracing::info!(
+            epoch = map.epoch,
+            changed_at = map.changed_at,
+            "new ring map"
+        );
+        if !self.standing().is_ready_for(map.changed_at) && cx.protects_by(Protection::StalePeers) {
+            cx.replication.fail_all_jobs(&mut cx.lower);
+        }
+        self.map = Some(map.clone());
+        if let Task::HandOver(of, _) = std::mem::take(&mut self.task) {
+            if map.changed_at > of.epoch {
+                let to = Address {
+                    group: of.target,
+                    stamp: None,
+                };
+                self.arrival.ask(cx, to, &[b"PING"], ());
+            } else if self.duty.stage().is_some() {
+                let why = "the handover has timed out: a node was away, or a request was slow";
+                self.duty.fail(cx, of.epoch, interrupted(why));
+            }
+        }
+        self.duty.stop(cx);
+        self.announce(cx);
+    }
+
+    /// Something has happened that the task must look at before the next output.
+    pub(crate) fn touch(&mut self, now: Now) {
+        if !matches!(self.task, Task::None) || self.held.is_some() {
+            (self.now, self.is_due) = (now, true);
+        }
+    }
+
+    pub(crate) fn take_due(&mut self) -> Option<Now> {
+        std::mem::take(&mut self.is_due).then_some(self.now)
+    }
+
+    /// Does all that the last events have made possible. The replica must have nothing to send.
+    pub(crate) fn advance(&mut self, cx: &mut Context<'_>) {
+        let Some(map) = &self.map else { return };
+        while self.arrival.next_answer().is_some() {}
+        match &mut self.task {
+            Task::None => {}
+            Task::Sweep => self.duty.sweep(cx, map),
+            Task::Copy(of) => {
+                self.duty.begin_move(cx, of);
+                self.duty.advance_move(cx, of, self.rate, Step::Idle);
+            }
+            Task::HandOver(of, handover) => {
+                let next =
+                    hand_over(cx, of, handover, &mut self.duty, self.rate).map(|it| match it {
+                        Outcome::Completed => map.completed(of.owners_after.clone()),
+                        Outcome::Abandoned => map.abandoned(),
+                    });
+                if let Some(next) = next {
+                    self.learn(cx, &next);
+                }
+            }
+        }
+        self.announce(cx);
+    }
+
+    /// Does what the present map and step promise, and tells the peers if they are new.
+    fn announce(&mut self, cx: &mut Context<'_>) {
+        let own = self.standing();
+        if let Task::HandOver(of, _) = &self.task
+            && own.step >= Step::Holding
+        {
+            let is_new = self
+                .held
+                .as_ref()
+                .is_none_or(|(range, _)| *range != of.range);
+            if is_new && cx.protects_by(Protection::Hold) {
+                self.held = Some((of.range.clone(), cx.time()));
+            }
+        } else if let Some((_, since)) = self.held.take_if(|_| self.arrival.is_idle()) {
+            self.last_hold = cx.time().saturating_sub(since);
+        }
+        let (order, calls) = (
+            cx.replication.ordered(),
+            self.duty.stage() >= Some(Stage::Calling),
+        );
+        let is_said = order
+            .stance()
+            .is_some_and(|it| (standing_of(Some(it)), it.calls) == (own, calls));
+        let Some(map) = self.map.as_ref().filter(|_| !is_said) else {
+            return;
+        };
+        let stale = order
+            .heard_stances()
+            .filter(|(_, it)| !own.admits(standing_of(*it)));
+        for peer in stale.map(|(peer, _)| peer).collect::<Vec<_>>() {
+            hang_up(cx, peer);
+        }
+        let stance = Stance {
+            map: map.clone(),
+            step: own.step,
+            calls,
+        };
+        cx.replication
+            .ordered_mut()
+            .set_stance(&mut cx.lower, stance);
+        // A new step may allow the next one.
+        self.touch(cx.lower.now);
+    }
+
+    fn standing(&self) -> Standing {
+        let (epoch, changed_at) = self.map.as_ref().map(RingMap::rank).unwrap_or_default();
+        let step = match &self.task {
+            Task::HandOver(_, handover) => handover.step(),
+            _ => Step::Idle,
+        };
+        Standing {
+            epoch,
+            changed_at,
+            step,
+        }
+    }
+
+    /// Takes the answer of a job with [`Merge::Errand`](crate::answer::Merge::Errand).
+    pub(crate) fn take_answer(&mut self, number: u64, answer: &Bytes) {
+        self.duty.take_answer(number, answer);
+        self.arrival.take_answer(number, answer);
+        if let Task::HandOver(_, handover) = &mut self.task {
+            handover.take_answer(number, answer);
+        }
+    }
+
+    /// Returns whether the connection of the event is still wanted.
+    pub(crate) fn handle_store(&mut self, attempt: Attempt, event: SideEvent) -> bool {
+        self.duty.handle_store(attempt, event)
+    }
+
+    pub(crate) fn map(&self) -> Option<&RingMap> {
+        self.map.as_ref()
+    }
+
+    /// The range whose requests must wait, and since when.
+    pub(crate) fn held(&self) -> Option<&(Range, Duration)> {
+        self.held.as_ref()
+    }
+
+    pub(crate) fn facts(&self, term: Option<Term>, separable: SeparableRequests) -> RescaleFacts {
+        let millis = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
+        RescaleFacts {
+            map: self.map.clone(),
+            term,
+            is_swept: term.is_some_and(|it| self.duty.has_swept(self.standing().epoch, it)),
+            progress: self.duty.progress(self.now),
+            is_copied: self.duty.stage() >= Some(Stage::Copied),
+            failure: self.duty.failure().cloned(),
+            holding_ms: self
+                .held()
+                .map(|(_, since)| millis(self.now.since_start.saturating_sub(*since))),
+            last_hold_ms: millis(self.last_hold),
+            separable,
+        }
+    }
+}
+
+fn hand_over(
+    cx: &mut Context<'_>,
+    of: &Assignment,
+    handover: &mut Handover,
+    duty: &mut Duty,
+    rate: Option<u64>,
+) -> Option<Outcome> {
+    let (mut others, mut is_called) = (Step::Closed, false);
+    for stance in cx.replication.ordered().listed_stances(cx.lower.links) {
+        let stance = stance.filter(|it| it.map.epoch == of.epoch);
+        others = others.min(stance.map_or(Step::Idle, |it| it.step));
+        is_called |= stance.is_some_and(|it| it.calls);
+    }
+    let has_led = duty.stage().is_some();
+    duty.advance_move(cx, of, rate, others.min(handover.step()));
+    match duty.stage() {
+        Some(Stage::Completed) => return Some(Outcome::Completed),
+        Some(stage) => is_called |= stage >= Stage::Calling,
+        None if has_led || cx.lower.settings.token == of.source && cx.term().is_some() => {
+            handover.give_up()
+        }
+        None => {}
+    }
+    handover.advance(cx, of, others, is_called)
+}
+
+/// A peer without a map is at the first epoch.
+fn standing_of(stance: Option<&Stance>) -> Standing {
+    stance.map_or_else(Standing::default, |it| Standing {
+        epoch: it.map.epoch,
+        changed_at: it.map.changed_at,
+        step: it.step,
+    })
+}
+
+fn hang_up(cx: &mut Context<'_>, peer: SessionId) {
+    if cx.lower.sessions.takes_input(peer) && cx.protects_by(Protection::StalePeers) {
+        tracing::warn!("closing the connection of a peer: it has missed a change of the ring map");
+        cx.lower.sessions.reject_peer(peer, cx.lower.counters);
+    }
+}

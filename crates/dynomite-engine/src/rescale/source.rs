@@ -1,0 +1,143 @@
+//! The source's leader in one move, from the first copied key to the renamed ticket.
+
+use bytes::Bytes;
+use dynomite_protocol::order::Term;
+use dynomite_protocol::rescale::{FailureCause, Progress};
+use dynomite_protocol::resp::reply;
+
+use super::assignment::Assignment;
+use super::courier::Courier;
+use super::transfer::Transfer;
+use super::work::{Failure, Work as _};
+use super::worker::Worker;
+use super::{Context, ticket};
+use crate::interface::{Now, Protection};
+use crate::link::Step;
+use crate::store::SideConnection;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Stage {
+    Copying,
+    /// The target has the ticket, and all keys but the latest changes.
+    Copied,
+    /// All engines are called on to hold the range.
+    Calling,
+    /// The last request for the range is committed, and the last changes are on their way.
+    Finishing,
+    Completed,
+}
+
+#[derive(Debug)]
+pub(super) struct Source {
+    worker: Worker<Transfer>,
+    stage: Stage,
+    /// The request whose success leads to the next stage.
+    courier: Courier<Stage>,
+}
+
+impl Source {
+    pub(super) fn new(cx: &Context<'_>, of: &Assignment, term: Term) -> Self {
+        let transfer = Transfer::new(cx.lower.now, of.range.clone(), of.is_target_new);
+        Self {
+            worker: Worker::new(cx, transfer, of.epoch, term, Some(of.target_in_its_term())),
+            stage: Stage::Copying,
+            courier: Courier::default(),
+        }
+    }
+
+    pub(super) fn stage(&self) -> Stage {
+        self.stage
+    }
+
+    pub(super) fn progress(&self, now: Now) -> Progress {
+        self.worker.work().progress(now)
+    }
+
+    pub(super) fn set_rate(&mut self, bytes_per_second: Option<u64>) {
+        self.worker.work_mut().set_rate(bytes_per_second);
+    }
+
+    pub(super) fn take_answer(&mut self, number: u64, answer: &Bytes) {
+        self.worker.take_answer(number, answer);
+        self.courier.take_answer(number, answer);
+    }
+
+    /// All engines of the ring, this one included, have reached the step `reached`.
+    pub(super) fn advance(
+        &mut self,
+        cx: &mut Context<'_>,
+        store: &mut SideConnection,
+        of: &Assignment,
+        reached: Step,
+    ) -> Result<(), Failure> {
+        for effects in cx.replication.ordered_mut().take_tapped_effects() {
+            if self.stage < Stage::Calling || cx.protects_by(Protection::LastChanges) {
+                self.worker
+                    .work_mut()
+                    .take_effects(cx.lower.now, &effects)?;
+            }
+        }
+        if let Some((next, answer)) = self.courier.next_answer() {
+            check(&answer)?;
+            self.stage = next;
+            if next == Stage::Finishing {
+                self.worker.work_mut().finish();
+            }
+        }
+        // Clients may write at the target as soon as the ticket is renamed, so no value may follow it.
+        let is_last = self.stage == Stage::Finishing && !self.courier.is_idle();
+        if is_last || self.stage == Stage::Completed {
+            return Ok(());
+        }
+        self.worker.advance(cx, store)?;
+        if self.courier.is_idle() {
+            self.begin_next_stage(cx, of, reached);
+        }
+        Ok(())
+    }
+
+    fn begin_next_stage(&mut self, cx: &mut Context<'_>, of: &Assignment, reached: Step) {
+        let (transfer, target) = (self.worker.work(), of.target_in_its_term());
+        match self.stage {
+            Stage::Copying if transfer.is_caught_up() => {
+                let [ticket, _] = ticket::names(of.epoch);
+                self.courier
+                    .ask(cx, target, &[b"SET", &ticket, b"1"], Stage::Copied);
+            }
+            Stage::Copied if reached >= Step::Prepared && transfer.is_caught_up() => {
+                self.stage = Stage::Calling;
+            }
+            // Its answer shows that this replica still leads, and follows the effects of all requests.
+            Stage::Calling if reached == Step::Closed => {
+                self.courier
+                    .ask(cx, self.worker.own_address(), &[b"PING"], Stage::Finishing);
+            }
+            Stage::Finishing if transfer.is_done() => {
+                let [ticket, given] = ticket::names(of.epoch);
+                self.courier
+                    .ask(cx, target, &[b"RENAME", &ticket, &given], Stage::Completed);
+            }
+            _ => {}
+        }
+    }
+}
+
+fn check(answer: &[u8]) -> Result<(), Failure> {
+    if !reply::is_error(answer) {
+        return Ok(());
+    }
+    let cause = if answer.starts_with(b"-OOM") {
+        FailureCause::TargetFull
+    } else {
+        FailureCause::Interrupted
+    };
+    let message = if answer.starts_with(b"-ERR no such key") {
+        "a node has given up waiting for the handover, or the target evicts keys".to_owned()
+    } else {
+        format!(
+            "the handover has failed: {}",
+            String::from_utf8_lossy(&answer[1..]).trim()
+        )
+    };
+    Err(Failure { cause, message })
+}

@@ -1,0 +1,67 @@
+//! The outcome of a handover, which the target's log decides.
+//!
+//! The source puts a key, the *ticket*, into the target's store. To complete the move it renames the
+//! ticket, and to abandon the move any engine deletes it. A full store refuses neither, and the outcome
+//! is on the target's disks before any write that follows from it.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use dynomite_protocol::rescale::MOVE_KEY_PREFIX;
+use dynomite_protocol::resp::reply;
+
+use super::Context;
+use super::assignment::Assignment;
+use super::courier::Courier;
+
+const RETRY: Duration = Duration::from_millis(100);
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Outcome {
+    Completed,
+    Abandoned,
+}
+
+/// The ticket's name before and after the move is completed. Old files may have those of other epochs.
+pub(super) fn names(epoch: u64) -> [Vec<u8>; 2] {
+    ["ticket", "given"].map(|it| [MOVE_KEY_PREFIX, format!("{it}:{epoch}").as_bytes()].concat())
+}
+
+#[derive(Debug)]
+enum Asked {
+    Deletion,
+    Outcome,
+}
+
+/// Abandons a move unless it is completed, and finds out which it is.
+#[derive(Debug, Default)]
+pub(super) struct Inquiry {
+    courier: Courier<Asked>,
+    retry_at: Duration,
+}
+
+impl Inquiry {
+    pub(super) fn take_answer(&mut self, number: u64, answer: &Bytes) {
+        self.courier.take_answer(number, answer);
+    }
+
+    pub(super) fn advance(&mut self, cx: &mut Context<'_>, of: &Assignment) -> Option<Outcome> {
+        let ([ticket, given], to) = (names(of.epoch), of.target_in_any_term());
+        let answer = self.courier.next_answer();
+        match answer.and_then(|(asked, answer)| Some((asked, reply::integer(&answer)?))) {
+            Some((Asked::Deletion, _)) => {
+                self.courier
+                    .ask(cx, to, &[b"EXISTS", &given], Asked::Outcome)
+            }
+            Some((Asked::Outcome, 0)) => return Some(Outcome::Abandoned),
+            Some((Asked::Outcome, _)) => return Some(Outcome::Completed),
+            None if self.courier.is_idle() && cx.time() >= self.retry_at => {
+                self.retry_at = cx.time() + RETRY;
+                self.courier
+                    .ask(cx, to, &[b"DEL", &ticket], Asked::Deletion);
+            }
+            None => {}
+        }
+        None
+    }
+}

@@ -1,0 +1,80 @@
+//! Reads the replies of stores. A reply of another form fails the move.
+
+use bytes::Bytes;
+use dynomite_protocol::rescale::FailureCause;
+use dynomite_protocol::resp::reply;
+
+use crate::rescale::work::Failure;
+
+/// Bytes of a key or a reply that a message repeats.
+const SHOWN_BYTES: usize = 160;
+
+pub(super) fn shown(text: &[u8]) -> String {
+    let head = &text[..text.len().min(SHOWN_BYTES)];
+    head.trim_ascii_end().escape_ascii().to_string()
+}
+
+pub(in crate::rescale) fn unexpected(reply: &[u8]) -> Failure {
+    // Any other reply may contain a client's value.
+    let message = match reply.strip_prefix(b"-") {
+        Some(error) => format!("a store answered: {}", shown(error)),
+        None => "a store gave an answer of an unknown form".to_owned(),
+    };
+    Failure {
+        cause: FailureCause::Interrupted,
+        message,
+    }
+}
+
+pub(super) fn integer(reply: &[u8]) -> Result<i64, Failure> {
+    reply::integer(reply).ok_or_else(|| unexpected(reply))
+}
+
+pub(super) fn string(reply: &Bytes) -> Result<Bytes, Failure> {
+    reply::string(reply).ok_or_else(|| unexpected(reply))
+}
+
+pub(super) fn is_nil(reply: &[u8]) -> bool {
+    reply == b"$-1\r\n"
+}
+
+pub(super) fn string_or_nil(reply: &Bytes) -> Result<Option<Bytes>, Failure> {
+    (!is_nil(reply)).then(|| string(reply)).transpose()
+}
+
+pub(super) fn elements(reply: &Bytes) -> Result<Vec<Bytes>, Failure> {
+    reply::elements(reply).ok_or_else(|| unexpected(reply))
+}
+
+pub(super) fn tuple<const N: usize>(reply: &Bytes) -> Result<[Bytes; N], Failure> {
+    elements(reply)?.try_into().map_err(|_| unexpected(reply))
+}
+
+pub(super) fn strings(reply: &Bytes) -> Result<Vec<Bytes>, Failure> {
+    elements(reply)?.iter().map(string).collect()
+}
+
+/// The next cursor of a scan, if there is one, and what the scan has found.
+pub(super) fn page(reply: &Bytes) -> Result<(Option<Bytes>, Vec<Bytes>), Failure> {
+    let [cursor, found] = tuple(reply)?;
+    let cursor = Some(string(&cursor)?).filter(|it| it != "0");
+    Ok((cursor, strings(&found)?))
+}
+
+pub(super) fn is_out_of_memory(error: &[u8]) -> bool {
+    reply::is_error(error) && memchr::memmem::find(error, b"OOM ").is_some()
+}
+
+/// Fails if the target has refused any command of a write.
+pub(super) fn check_target(answer: &[u8]) -> Result<(), Failure> {
+    match reply::pieces(answer).find(|it| reply::is_error(it)) {
+        None => Ok(()),
+        Some(error) if is_out_of_memory(error) => Err(Failure {
+            cause: FailureCause::TargetFull,
+            message: "the store that takes the keys is full: give the stores more memory, or \
+                      delete keys"
+                .to_owned(),
+        }),
+        Some(error) => Err(unexpected(error)),
+    }
+}

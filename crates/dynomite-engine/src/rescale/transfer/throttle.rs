@@ -1,0 +1,41 @@
+//! Limits the bytes or keys per second.
+
+use std::time::Duration;
+
+use crate::interface::Now;
+use crate::limits::TICK;
+
+#[derive(Debug)]
+pub(in crate::rescale) struct Throttle {
+    per_second: Option<u64>,
+    /// When the rate has made up for all that was spent.
+    opens_at: Duration,
+}
+
+impl Throttle {
+    pub(in crate::rescale) fn new(per_second: Option<u64>) -> Self {
+        Self {
+            per_second,
+            opens_at: Duration::ZERO,
+        }
+    }
+
+    pub(super) fn set_rate(&mut self, per_second: Option<u64>) {
+        if per_second != self.per_second {
+            *self = Self::new(per_second);
+        }
+    }
+
+    pub(in crate::rescale) fn is_open(&mut self, now: Now) -> bool {
+        // An idle engine asks only at each tick, so the time since the last tick still counts.
+        self.opens_at = self.opens_at.max(now.since_start.saturating_sub(TICK));
+        self.opens_at <= now.since_start
+    }
+
+    pub(in crate::rescale) fn spend(&mut self, amount: usize) {
+        if let Some(rate) = self.per_second {
+            let nanos = (amount as u64).saturating_mul(1_000_000_000) / rate.max(1);
+            self.opens_at += Duration::from_nanos(nanos);
+        }
+    }
+}

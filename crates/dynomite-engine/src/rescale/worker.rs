@@ -1,0 +1,101 @@
+//! Runs a sweep or a transfer at a leader, for as long as its term lasts.
+
+use bytes::Bytes;
+use dynomite_protocol::order::Term;
+
+use super::Context;
+use super::courier::{Address, Courier};
+use super::work::{Errand, Failure, Work, interrupted};
+use crate::store::{SideConnection, Stamp};
+
+#[derive(Debug)]
+enum Written {
+    Own,
+    Target,
+}
+
+#[derive(Debug)]
+pub(super) struct Worker<W> {
+    work: W,
+    term: Term,
+    own: Address,
+    target: Address,
+    courier: Courier<Written>,
+}
+
+impl<W: Work> Worker<W> {
+    /// Work without a target has only its own group.
+    pub(super) fn new(
+        cx: &Context<'_>,
+        work: W,
+        epoch: u64,
+        term: Term,
+        target: Option<Address>,
+    ) -> Self {
+        let stamp = Some(Stamp {
+            epoch,
+            term: Some(term),
+        });
+        let own = Address {
+            group: cx.lower.settings.token,
+            stamp,
+        };
+        Self {
+            work,
+            term,
+            own,
+            target: target.unwrap_or(own),
+            courier: Courier::default(),
+        }
+    }
+
+    pub(super) fn work(&self) -> &W {
+        &self.work
+    }
+
+    pub(super) fn work_mut(&mut self) -> &mut W {
+        &mut self.work
+    }
+
+    pub(super) fn own_address(&self) -> Address {
+        self.own
+    }
+
+    pub(super) fn take_answer(&mut self, number: u64, answer: &Bytes) {
+        self.courier.take_answer(number, answer);
+    }
+
+    pub(super) fn advance(
+        &mut self,
+        cx: &mut Context<'_>,
+        store: &mut SideConnection,
+    ) -> Result<(), Failure> {
+        let now = cx.lower.now;
+        if cx.term() != Some(self.term) {
+            return Err(interrupted("the group has had an election"));
+        }
+        while let Some(reply) = store.next_reply() {
+            self.work.take_reply(now, reply)?;
+        }
+        if !store.is_open() {
+            return Err(interrupted("the store has closed its connection"));
+        }
+        store.shrink();
+        while let Some((written, answer)) = self.courier.next_answer() {
+            match written {
+                Written::Own => self.work.take_own_answer(now, answer)?,
+                Written::Target => self.work.take_target_answer(now, answer)?,
+            }
+        }
+        while let Some(errand) = self.work.poll(now) {
+            match errand {
+                Errand::Read(request) => store.send(&request),
+                Errand::WriteOwn(write) => self.courier.send(cx, self.own, &write, Written::Own),
+                Errand::WriteTarget(write) => {
+                    self.courier.send(cx, self.target, &write, Written::Target)
+                }
+            }
+        }
+        Ok(())
+    }
+}
