@@ -165,6 +165,7 @@ mod tests {
     #[test]
     fn a_message_is_read_as_it_was_written() {
         let hello = Hello {
+            stance: None,
             rack: "a".into(),
             token: 7,
             wants: true,

@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use super::Context;
 use super::assignment::Assignment;
-use super::rules::{Sight, next_step};
+use super::rules::{Sight, inherited_step, next_step};
 use super::ticket::{Inquiry, Outcome};
 use crate::interface::Protection;
 use crate::link::Step;
@@ -36,9 +36,9 @@ impl Handover {
     }
 
     /// For an engine whose predecessor may have held the range, so that the move may be completed.
-    pub(super) fn inherited(now: Duration) -> Self {
+    pub(super) fn inherited(now: Duration, is_source: bool) -> Self {
         Self {
-            step: Step::Closed,
+            step: inherited_step(is_source),
             gives_up_at: now,
             ..Self::prepared(now)
         }

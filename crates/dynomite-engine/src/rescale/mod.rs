@@ -100,14 +100,14 @@ impl Rescale {
         let assign = |order| Assignment::new(cx.lower.settings.placement, &wish.map, order);
         let task = match (wish.task, &self.task) {
             (_, Task::HandOver(..)) => None,
-            (Some(RescaleTask::HandOver(order)), _) => {
+            (Some(RescaleTask::HandOver(order)), _) => assign(order).map(|of| {
                 let handover = if is_first && cx.protects_by(Protection::HoldAtStart) {
-                    Handover::inherited(cx.time())
+                    Handover::inherited(cx.time(), of.source == cx.lower.settings.token)
                 } else {
                     Handover::prepared(cx.time())
                 };
-                assign(order).map(|it| Task::HandOver(it, handover))
-            }
+                Task::HandOver(of, handover)
+            }),
             (_, Task::Copy(_)) => None,
             (Some(RescaleTask::Copy(order)), _) => assign(order).map(Task::Copy),
             (Some(RescaleTask::Sweep), _) => Some(Task::Sweep),
@@ -320,7 +320,7 @@ fn hand_over(
         Some(Stage::Completed) => return Some(Outcome::Completed),
         Some(stage) => is_called |= stage >= Stage::Calling,
         None if has_led || cx.lower.settings.token == of.source && cx.term().is_some() => {
-            handover.give_up()
+            handover.give_up();
         }
         None => {}
     }

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
-use super::rules::{Sight, Standing, next_step};
+use super::rules::{Sight, Standing, inherited_step, next_step};
 use super::source::Stage;
 use crate::interface::Protection;
 use crate::link::Step;
@@ -217,7 +217,7 @@ impl World {
             own.step = if without == Some(Protection::HoldAtStart) {
                 Step::Prepared
             } else {
-                Step::Closed
+                inherited_step(at == SOURCE)
             };
         }
         self.nodes[at] = Node {

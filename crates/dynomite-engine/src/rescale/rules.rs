@@ -25,6 +25,16 @@ pub(super) fn next_step(step: Step, sight: Sight) -> Option<Step> {
     }
 }
 
+/// The step of an engine that starts during a handover. Only the source's replicas are closed, because
+/// the target needs its peers to decide the outcome.
+pub(super) fn inherited_step(is_source: bool) -> Step {
+    if is_source {
+        Step::Closed
+    } else {
+        Step::Drained
+    }
+}
+
 /// An engine's place in the history of the ring: the rank of its map, and its step.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Standing {

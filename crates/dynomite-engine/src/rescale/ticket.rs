@@ -51,7 +51,7 @@ impl Inquiry {
         match answer.and_then(|(asked, answer)| Some((asked, reply::integer(&answer)?))) {
             Some((Asked::Deletion, _)) => {
                 self.courier
-                    .ask(cx, to, &[b"EXISTS", &given], Asked::Outcome)
+                    .ask(cx, to, &[b"EXISTS", &given], Asked::Outcome);
             }
             Some((Asked::Outcome, 0)) => return Some(Outcome::Abandoned),
             Some((Asked::Outcome, _)) => return Some(Outcome::Completed),

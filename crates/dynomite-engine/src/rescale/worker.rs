@@ -92,7 +92,7 @@ impl<W: Work> Worker<W> {
                 Errand::Read(request) => store.send(&request),
                 Errand::WriteOwn(write) => self.courier.send(cx, self.own, &write, Written::Own),
                 Errand::WriteTarget(write) => {
-                    self.courier.send(cx, self.target, &write, Written::Target)
+                    self.courier.send(cx, self.target, &write, Written::Target);
                 }
             }
         }

@@ -234,7 +234,7 @@ impl Store for OwnStore {
         match Stamp::take_off(&operation.payload) {
             None => self.pipe.push(&operation.payload, &mut self.commands.out),
             Some((stamp, write)) if self.moves.accepts(stamp) => {
-                self.pipe.push(&write, &mut self.commands.out)
+                self.pipe.push(&write, &mut self.commands.out);
             }
             Some(_) => {
                 return self.ask(
