@@ -30,6 +30,8 @@ pub const ANNOTATION_APPLIED_HASH: &str = "dynomite.io/applied-hash";
 pub const ANNOTATION_SETTINGS_HASH: &str = "dynomite.io/settings-hash";
 /// Annotation on a `PersistentVolumeClaim`: the token its data belongs to.
 pub const ANNOTATION_TOKEN: &str = "dynomite.io/token";
+/// Annotation on the claims and `StatefulSet`s of a rescaled ring: the ids of its groups, as JSON.
+pub const ANNOTATION_GROUPS: &str = "dynomite.io/groups";
 /// Annotation on a `PersistentVolumeClaim`: the hash tag that its keys were placed with.
 pub const ANNOTATION_HASH_TAG: &str = "dynomite.io/hash-tag";
 /// Annotation on the token record: when the ring first served, RFC 3339.

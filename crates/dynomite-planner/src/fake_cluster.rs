@@ -4,6 +4,7 @@ mod access;
 mod actions;
 mod controllers;
 mod datacenters;
+mod engines;
 mod incidents;
 mod invariants;
 mod person;
@@ -32,6 +33,8 @@ use crate::status::status;
 use crate::step::Pass;
 use crate::steps::plan;
 use crate::wait::Wait;
+
+pub(crate) use engines::Engines;
 
 /// Where people read what a finding means and what they can do.
 const PAGE: &str = include_str!("../../../docs/runbooks/index.md");
@@ -74,6 +77,8 @@ pub(crate) struct FakeCluster {
     pub(crate) wiped: u32,
     /// The API server's verdict on a dry run.
     pub(crate) judge: fn(&Pod) -> TrialVerdict,
+    /// Without them, a test sets what the engines report.
+    pub(crate) engines: Option<Engines>,
     /// The linked datacenter.
     far: Option<datacenters::Far>,
     count: u64,
@@ -187,6 +192,7 @@ impl FakeCluster {
             storage: storage::Storage::default(),
             wiped: 0,
             judge: |pod| TrialVerdict::Comes(Some(Resources::of(pod.spec.as_ref()))),
+            engines: None,
             far: None,
             count: 0,
         }
@@ -288,6 +294,7 @@ impl FakeCluster {
             self.live(name, &before);
             self.live_with_far(name);
         }
+        self.run_engines();
         for name in &names {
             storage::live(self, name);
             self.report(name);

@@ -19,7 +19,7 @@ use crate::wait::Wait;
 
 /// The key of [`RecordedPlacement`] in the token record. Records of format 1 lack it.
 pub(crate) const PLACEMENT_KEY: &str = "placement.json";
-/// The format of the token record.
+/// The format of the token record that brought this entry.
 const FORMAT: u32 = 2;
 /// The engine's setting.
 pub(crate) const SETTING: &str = "hash_tag";
@@ -64,7 +64,11 @@ pub(crate) fn engine_settings(cluster: &Cluster, ring: &Ring<'_>) -> EngineSetti
 }
 
 /// The ring's tag, and a wait if the spec would hide keys that the ring has.
-pub(crate) fn resolve(cluster: &Cluster, observed: &Observed) -> (Option<String>, Option<Wait>) {
+pub(crate) fn resolve(
+    cluster: &Cluster,
+    observed: &Observed,
+    groups: usize,
+) -> (Option<String>, Option<Wait>) {
     let declared = declared(cluster).cloned();
     if cluster.begins_with_backup() && recreated_ring::ignores_old_record(cluster, observed) {
         // The restore records the backup's tag once it has read the manifest.
@@ -78,8 +82,7 @@ pub(crate) fn resolve(cluster: &Cluster, observed: &Observed) -> (Option<String>
         },
         Err(wait) => return (marked(cluster, observed).or(declared), Some(wait)),
     };
-    let has_placed_keys =
-        cluster.tokens.len() > 1 && recreated_ring::served_since(cluster, observed).is_some();
+    let has_placed_keys = groups > 1 && recreated_ring::served_since(cluster, observed).is_some();
     let conflict = || placement_conflict(cluster, observed, tag.as_ref(), recorded_hash);
     match has_placed_keys.then(conflict).flatten() {
         Some(wait) => (tag, Some(wait)),
@@ -163,7 +166,8 @@ mod tests {
     }
 
     fn resolved(world: &FakeCluster) -> Option<String> {
-        let (tag, problem) = resolve(&world.cluster(), &world.observed);
+        let cluster = world.cluster();
+        let (tag, problem) = resolve(&cluster, &world.observed, cluster.tokens.len());
         assert_eq!(problem, None);
         tag
     }

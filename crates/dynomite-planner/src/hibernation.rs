@@ -70,7 +70,7 @@ fn start(pass: &Pass<'_>, sets: &[&StatefulSet]) -> Step {
     let mut step = Step::default();
     for set in sets.iter().filter(|set| is_stopped(set)) {
         step.apply(
-            scaled(pass, set, pass.cluster.tokens.len()),
+            scaled(pass, set, pass.ring.tokens.by_ordinal.len()),
             "spec.hibernated is false",
         );
         step.stop = true;

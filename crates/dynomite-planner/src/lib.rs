@@ -27,6 +27,7 @@
 //! | datacenters that follow a home | `home/` |
 //! | replicas differ | `repair/` |
 //! | a change of the spec | `pod_resources/`, `roll/`, `trial/` (dry runs), `removed_racks` |
+//! | a change of size | `rescale/` |
 //! | the whole ring stops and starts | `hibernation` |
 //! | a node is lost | `replacement/` |
 //! | backups | `backup/`, `restore/`, `backup_store`, `damaged_backups`, `bucket_tasks`, `rest_calls`, `orphans` |
@@ -65,6 +66,7 @@ mod remotes;
 mod removed_racks;
 mod repair;
 mod replacement;
+mod rescale;
 mod rest_calls;
 mod restore;
 mod ring;
@@ -108,6 +110,7 @@ pub use provisioning::certificates::renewal_time;
 pub use provisioning::drift::{FieldDifference, differences};
 pub use provisioning::foreign_changes::CONTEST_LOST;
 pub use remotes::{DescribeUrl, Described, REMOTE_NODES_MAX, Remote, read_description};
+pub use rescale::{ChangeProgress, RescaleState};
 pub use ring::missed_writes::{Behind, SyncState};
 pub use ring::quorum_racks::{Counted, Headroom};
 pub use ring::{Node, Ring};

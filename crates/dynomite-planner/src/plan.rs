@@ -110,6 +110,8 @@ pub enum StepName {
     Restore,
     Snapshot,
     Compare,
+    /// Another number of nodes in each rack.
+    Rescale,
 }
 
 impl StepName {
@@ -133,6 +135,7 @@ impl StepName {
             Self::Restore => "restore",
             Self::Snapshot => "snapshot",
             Self::Compare => "compare",
+            Self::Rescale => "rescale",
         }
     }
 }
@@ -143,7 +146,7 @@ impl StepName {
 pub enum Action {
     /// Server-side apply with [`FIELD_MANAGER`](dynomite_api::annotations::FIELD_MANAGER), forced
     /// on the operator's own objects ([`is_ours`](crate::is_ours)). An object with `metadata.uid`
-    /// must exist with that UID.
+    /// must exist with that UID, and likewise with its `metadata.resourceVersion`.
     Apply(Box<Object>),
     Delete {
         kind: ObjectKind,

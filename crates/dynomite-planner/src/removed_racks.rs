@@ -28,7 +28,7 @@ pub(crate) fn retire(pass: &Pass<'_>) -> Step {
         step.wait(Wait::PodsLeaving { pods: vec![name] });
         return step;
     }
-    if pass.is_moving() {
+    if pass.is_moving() || pass.ring.rescale.moving().is_some() {
         return step;
     }
     if let Err(refusal) = safety::may_do_without(pass.cluster, pass.ring) {

@@ -11,10 +11,13 @@ use crate::cluster::{Cluster, Violation, push};
 use crate::hash_tag;
 use crate::object_names::CLAIM;
 use crate::observed::{Observed, Seen};
-use crate::recreated_ring::ignores_old_record;
+use crate::ownership::owned_by;
+use crate::recreated_ring::{has_served_itself, ignores_old_record};
+use crate::rescale::{Groups, Record, id_on_claim};
 use crate::wait::Wait;
 
-/// The key of the tokens in the token record: a JSON object from node name to token.
+/// The key of the tokens in the token record: a JSON object from node name to token. A rescaled
+/// ring has its groups and its ring map there.
 pub const RECORD_KEY: &str = "tokens.json";
 /// The key of [`LastServed`] in the token record.
 pub(crate) const LAST_SERVED_KEY: &str = "last-served.json";
@@ -60,7 +63,8 @@ pub type TokenRecord = BTreeMap<String, Token>;
 /// The tokens of a ring, and any conflict between their records.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Tokens {
-    /// The token of each ordinal, the same in every rack.
+    /// The token of each ordinal that the ring has now, the same in every rack. In a rescaled ring
+    /// it is only the id of a group.
     pub by_ordinal: Vec<Token>,
     /// Every token that is or was assigned, those of removed racks too.
     pub record: TokenRecord,
@@ -68,6 +72,10 @@ pub struct Tokens {
     pub hash_tag: Option<String>,
     /// Why tokens must not be handed out as they are.
     pub problem: Option<Wait>,
+    /// The record of a rescaled ring.
+    pub(crate) rescaled: Option<Record>,
+    /// The groups of a rescaled ring, also if its record is lost.
+    pub(crate) groups: Option<Groups>,
 }
 
 struct Recorded {
@@ -91,23 +99,17 @@ pub(crate) fn by_formula(nodes: u32) -> Vec<Token> {
 /// over the formula and must agree with the spec. The status is asked last, for
 /// backups of resources leave it out.
 pub fn resolve(cluster: &Cluster, observed: &Observed) -> Tokens {
-    let (hash_tag, problem) = hash_tag::resolve(cluster, observed);
     let mut tokens = Tokens {
         by_ordinal: cluster.tokens.clone(),
         record: TokenRecord::new(),
-        hash_tag,
-        problem,
+        hash_tag: None,
+        problem: None,
+        rescaled: None,
+        groups: None,
     };
     let mut racks: BTreeSet<&String> = cluster.racks.iter().map(|rack| &rack.name).collect();
     if !ignores_old_record(cluster, observed) {
-        let found = recorded(cluster, observed);
-        match found.and_then(|(recorded, complete)| agree(cluster, &recorded, complete)) {
-            Ok(by_ordinal) => tokens.by_ordinal = by_ordinal,
-            Err(wait) => tokens.problem = Some(wait),
-        }
-        if let Ok(Some(record)) = read_record(cluster, observed) {
-            tokens.record = record;
-        }
+        tokens.problem = read_into(&mut tokens, cluster, observed).err();
         // A lost record must come back with the racks that have left the spec: they may still serve.
         let claims = observed.claims.values().map(ResourceExt::labels);
         let pods = observed.pods.values().map(ResourceExt::labels);
@@ -123,7 +125,67 @@ pub fn resolve(cluster: &Cluster, observed: &Observed) -> Tokens {
             tokens.record.entry(name).or_insert(*token);
         }
     }
+    let (hash_tag, problem) = hash_tag::resolve(cluster, observed, tokens.by_ordinal.len());
+    tokens.hash_tag = hash_tag;
+    tokens.problem = tokens.problem.or(problem);
     tokens
+}
+
+/// Takes over as much as the records say, even if they have a problem.
+fn read_into(tokens: &mut Tokens, cluster: &Cluster, observed: &Observed) -> Result<(), Wait> {
+    let rescaled = entry(cluster, observed, RECORD_KEY).map_or(Ok(None), Record::read);
+    tokens.rescaled = rescaled.clone().unwrap_or_default();
+    tokens.groups = Groups::latest(
+        cluster,
+        observed,
+        tokens.rescaled.as_ref().map(Record::groups),
+    );
+    if let Some(groups) = &tokens.groups {
+        tokens.by_ordinal = groups.ids().to_vec();
+    }
+    if rescaled.map_err(|why| unreadable(cluster, why))?.is_none() {
+        tokens.record = read_record(cluster, observed)?.unwrap_or_default();
+    }
+    if tokens.groups.is_some() {
+        return claims_agree(cluster, observed, &tokens.by_ordinal);
+    }
+    let (recorded, complete) = recorded(cluster, observed)?;
+    tokens.by_ordinal = agree(cluster, observed, &recorded, complete)?;
+    Ok(())
+}
+
+/// Whether each claim of a rescaled ring belongs to the group of its ordinal.
+fn claims_agree(cluster: &Cluster, observed: &Observed, ids: &[Token]) -> Result<(), Wait> {
+    let mismatch = observed.claims.iter().find_map(|(name, claim)| {
+        let (node, text) = (
+            node_of_claim(name)?,
+            claim.annotations().get(ANNOTATION_TOKEN)?,
+        );
+        let wanted = ids.get(ordinal_of(cluster, node)?)?.to_string();
+        (id_on_claim(text) != wanted).then(|| Wait::TokenMismatch {
+            node: node.to_owned(),
+            recorded: format!("{text} in PersistentVolumeClaim {name}"),
+            wanted,
+        })
+    });
+    mismatch.map_or(Ok(()), Err)
+}
+
+pub(crate) fn node_of_claim(claim: &str) -> Option<&str> {
+    claim.strip_prefix(CLAIM)?.strip_prefix('-')
+}
+
+/// Whether this resource has run with so many nodes per rack. Only then does another size in the spec
+/// ask for a change. A ring that is created again must name the size of its volumes.
+fn has_run_with(cluster: &Cluster, observed: &Observed, nodes: usize, has_record: bool) -> bool {
+    let sets = observed
+        .stateful_sets
+        .values()
+        .filter(|set| owned_by(&set.metadata, &cluster.id.uid));
+    let sizes = sets.filter_map(|set| usize::try_from(set.spec.as_ref()?.replicas?).ok());
+    let sizes: Vec<usize> = sizes.filter(|size| *size > 0).collect();
+    let has_served = || has_record && has_served_itself(cluster, observed) == Some(true);
+    sizes.contains(&nodes) || sizes.is_empty() && has_served()
 }
 
 /// The tokens in the record; `None` if there is no record.
@@ -147,8 +209,7 @@ fn recorded(cluster: &Cluster, observed: &Observed) -> Result<(Vec<Recorded>, bo
     }
     for (name, claim) in &observed.claims {
         let text = claim.annotations().get(ANNOTATION_TOKEN);
-        let node = name.strip_prefix(CLAIM).and_then(|n| n.strip_prefix('-'));
-        let (Some(node), Some(text)) = (node, text) else {
+        let (Some(node), Some(text)) = (node_of_claim(name), text) else {
             continue;
         };
         let place = format!("PersistentVolumeClaim {name}");
@@ -195,13 +256,18 @@ fn add(
 }
 
 /// The ordinal in a node's name, if it is a name of this cluster.
-fn ordinal_of(cluster: &Cluster, node: &str) -> Option<usize> {
+pub(crate) fn ordinal_of(cluster: &Cluster, node: &str) -> Option<usize> {
     let rest = node.strip_prefix(&cluster.id.name)?.strip_prefix('-')?;
     rest.rsplit_once('-')?.1.parse().ok()
 }
 
 /// The tokens by ordinal, if everything recorded agrees with them.
-fn agree(cluster: &Cluster, recorded: &[Recorded], complete: bool) -> Result<Vec<Token>, Wait> {
+fn agree(
+    cluster: &Cluster,
+    observed: &Observed,
+    recorded: &[Recorded],
+    complete: bool,
+) -> Result<Vec<Token>, Wait> {
     let mut by_ordinal: BTreeMap<usize, &Recorded> = BTreeMap::new();
     for entry in recorded {
         let first = by_ordinal.entry(entry.ordinal).or_insert(entry);
@@ -213,6 +279,14 @@ fn agree(cluster: &Cluster, recorded: &[Recorded], complete: bool) -> Result<Vec
         }
     }
     let nodes = cluster.tokens.len();
+    let present = by_ordinal.len();
+    if present != nodes
+        && present > 0
+        && by_ordinal.keys().copied().eq(0..present)
+        && has_run_with(cluster, observed, present, complete)
+    {
+        return Ok(by_ordinal.values().map(|entry| entry.token).collect());
+    }
     let whole = by_ordinal.keys().copied().eq(0..nodes);
     if let Some((_, last)) = by_ordinal.last_key_value()
         && (last.ordinal >= nodes || (complete && !whole))

@@ -30,10 +30,13 @@ fn unwanted<'r>(cluster: &Cluster, ring: &'r Ring<'_>) -> Option<Unwanted<'r>> {
     if ring.home.wish().is_some() {
         return None;
     }
-    if cluster.spec.consistency.order == Some(WriteOrder::Classical) {
+    // Moves and sweeps go through the log.
+    let needs_log = ring.rescale.is_changing();
+    if cluster.spec.consistency.order == Some(WriteOrder::Classical) && !needs_log {
         return Some(Unwanted::Classical);
     }
     if cluster.racks.len() < 2
+        && !needs_log
         && cluster.spec.home.is_none()
         && ring.leaving.is_empty()
         && declared_backlog(cluster).unwrap_or(0) == 0

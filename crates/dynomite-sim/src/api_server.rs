@@ -72,6 +72,10 @@ impl Server {
             }
             Object::ConfigMap(mut new) => {
                 let old = o.config_maps.get(&name);
+                let seen = &new.metadata.resource_version;
+                if seen.is_some() && old.is_some_and(|old| old.metadata.resource_version != *seen) {
+                    return Err(CallRefused::Conflict);
+                }
                 stamp(&mut new.metadata, old.map(|o| &o.metadata));
                 o.config_maps.insert(name, new);
             }

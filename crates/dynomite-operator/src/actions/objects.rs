@@ -135,6 +135,8 @@ async fn patch<K: Namespaced + Serialize>(
         .patch(&object.name_any(), &parameters, &Patch::Apply(&object))
         .await;
     let written = applied.map_err(ApplyError::of_write)?;
+    // The version was a precondition, and is no field that another party has changed.
+    object.meta_mut().resource_version = None;
     changed.always = differences(&object, &written);
     index.absorb(written);
     Ok(changed)

@@ -28,6 +28,9 @@ pub(super) fn begin(
     if let Some(message) = awaited_roll(cluster, view.ring, &place.store) {
         return Err((reason::RING_MOVING, message));
     }
+    if let Some(message) = crate::rescale::backup_obstacle(view.ring) {
+        return Err((reason::RESCALING, message.to_owned()));
+    }
     let name = backup.metadata.name.as_deref().unwrap_or_default();
     let unnameable =
         |why: dynomite_snapshot::layout::LayoutError| (reason::UNNAMEABLE, why.to_string());

@@ -122,6 +122,14 @@ impl FakeCluster {
                 o.services.insert(name, new);
             }
             Object::ConfigMap(mut new) => {
+                let seen = new.metadata.resource_version.replace(fresh.clone());
+                if seen.is_some()
+                    && o.config_maps
+                        .get(&name)
+                        .is_some_and(|it| it.metadata.resource_version != seen)
+                {
+                    return;
+                }
                 keep(
                     &mut new.metadata,
                     o.config_maps.get(&name).map(|s| &s.metadata),
@@ -258,6 +266,7 @@ impl FakeCluster {
                     let node = name.strip_prefix("data-").unwrap_or(name);
                     if let Some(life) = self.lives.get_mut(node) {
                         (life.before, life.keys) = (false, 0);
+                        life.desired.take_if(|it| it.rescale.is_some());
                     }
                 }
             }

@@ -37,6 +37,25 @@ impl FakeCluster {
                 self.observed.pods.insert(pod, made);
             }
         }
+        let is_surplus = |pod: &&String| {
+            let ordinal = pod
+                .strip_prefix(&format!("{name}-"))
+                .and_then(|it| it.parse().ok());
+            ordinal.is_some() && ordinal >= spec.replicas
+        };
+        let surplus: Vec<String> = self
+            .observed
+            .pods
+            .keys()
+            .filter(is_surplus)
+            .cloned()
+            .collect();
+        for pod in surplus {
+            self.kill(&pod);
+            if spec.volume_claim_templates.is_none() {
+                self.lives.remove(&pod);
+            }
+        }
         self.observed.stateful_sets.insert(name, set);
     }
 

@@ -184,6 +184,13 @@ impl FakeCluster {
                     said.restart_required = vec!["dynomite.hash_tag".to_owned()];
                 }
             }
+            said.rescale = life.wish().cloned();
+            let saves = !self.unwritten.iter().any(|it| it == name);
+            said.saved_copy = life
+                .desired
+                .as_ref()
+                .and_then(|it| it.save_copy)
+                .filter(|_| saves);
             if life.proof.is_none() {
                 said.at = self.now;
             }

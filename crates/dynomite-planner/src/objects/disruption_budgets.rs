@@ -37,7 +37,7 @@ pub(crate) fn disruption_budgets(
     if racks < 2 {
         return Vec::new();
     }
-    let ordinals = 0..cluster.tokens.len();
+    let ordinals = 0..ring.tokens.by_ordinal.len();
     ordinals
         .map(|ordinal| {
             // Kubernetes counts ready pods. A ready pod without a vote has used the budget already.

@@ -34,7 +34,7 @@ pub use services::knows_same_zone;
 pub(crate) use services::{services, single_stack_notice};
 pub(crate) use statefulset::{Template, stateful_set, template_class, template_size};
 pub(crate) use template_origin::changes_template;
-pub(crate) use token_record::token_record;
+pub(crate) use token_record::{rescaled_token_record, token_record};
 pub(crate) use trial_pod::successor;
 
 pub(crate) type Pairs = BTreeMap<String, String>;

@@ -24,6 +24,8 @@ use crate::object_names::CLAIM;
 use crate::observed::Observed;
 use crate::pod_blockers::try_again;
 use crate::provisioning::volume_size;
+use crate::rescale::Groups;
+use crate::tokens::Tokens;
 
 /// Old revisions that are kept: enough to see what a roll came from.
 const REVISIONS: i32 = 3;
@@ -35,6 +37,7 @@ const REVISIONS: i32 = 3;
 pub(crate) fn stateful_set(
     cluster: &Cluster,
     observed: &Observed,
+    tokens: &Tokens,
     rack: &DeclaredRack,
     template: Template,
     now: Timestamp,
@@ -50,6 +53,7 @@ pub(crate) fn stateful_set(
         (ANNOTATION_TEMPLATE, &template.origin.text()),
     ]);
     annotations.extend(try_again.map(|at| (ANNOTATION_TRY_AGAIN.to_owned(), at)));
+    annotations.extend(tokens.groups.as_ref().map(Groups::annotation));
     metadata.annotations = Some(annotations);
     if let Some(labels) = &mut metadata.labels {
         labels.insert(LABEL_COMPONENT.to_owned(), COMPONENT_NODE.to_owned());
@@ -57,7 +61,7 @@ pub(crate) fn stateful_set(
     let set = StatefulSet {
         metadata,
         spec: Some(StatefulSetSpec {
-            replicas: i32::try_from(cluster.tokens.len()).ok(),
+            replicas: i32::try_from(tokens.by_ordinal.len()).ok(),
             service_name: Some(cluster.nodes_service()),
             selector: LabelSelector {
                 match_labels: Some(selector(cluster, Some(&rack.name))),
@@ -176,7 +180,15 @@ mod tests {
         let cluster = world.cluster();
         let rack = &cluster.racks[0];
         let template = Template::of(&cluster, &world.observed, rack);
-        let set = stateful_set(&cluster, &world.observed, rack, template, world.now);
+        let tokens = crate::tokens::resolve(&cluster, &world.observed);
+        let set = stateful_set(
+            &cluster,
+            &world.observed,
+            &tokens,
+            rack,
+            template,
+            world.now,
+        );
         serde_json::to_value(set).expect("it serialises")
     }
 

@@ -11,6 +11,7 @@ use crate::cluster::Cluster;
 use crate::hash_tag::{self, PLACEMENT_KEY};
 use crate::observed::Observed;
 use crate::recreated_ring::ignores_old_record;
+use crate::rescale::Record;
 use crate::ring::Ring;
 use crate::tokens::{self, LAST_SERVED_KEY, LastServed, RECORD_KEY};
 
@@ -22,8 +23,41 @@ pub(crate) fn token_record(
     served_since: Option<Timestamp>,
     tag: Option<&str>,
 ) -> ConfigMap {
-    // A map from strings to numbers always serialises.
-    let text = serde_json::to_string_pretty(&ring.tokens.record).unwrap_or_default();
+    build(
+        cluster,
+        observed,
+        ring,
+        served_since,
+        tag,
+        ring.rescale.record(),
+    )
+}
+
+/// The record with the next state of a change of size.
+pub(crate) fn rescaled_token_record(
+    cluster: &Cluster,
+    observed: &Observed,
+    ring: &Ring<'_>,
+    next: &Record,
+) -> ConfigMap {
+    let tag = ring.tokens.hash_tag.as_deref();
+    build(cluster, observed, ring, ring.served_since, tag, Some(next))
+}
+
+fn build(
+    cluster: &Cluster,
+    observed: &Observed,
+    ring: &Ring<'_>,
+    served_since: Option<Timestamp>,
+    tag: Option<&str>,
+    rescaled: Option<&Record>,
+) -> ConfigMap {
+    let text = match rescaled {
+        Some(record) => serde_json::to_string_pretty(record),
+        None => serde_json::to_string_pretty(&ring.tokens.record),
+    };
+    // Strings and numbers always serialise.
+    let text = text.unwrap_or_default();
     let placement = hash_tag::record_text(cluster, tag);
     let mut data = pairs([(RECORD_KEY, &text), (PLACEMENT_KEY, &placement)]);
     let last = if ring.serves() {
@@ -55,5 +89,12 @@ pub(crate) fn token_record(
         data: Some(data),
         ..ConfigMap::default()
     };
-    seal(map)
+    let mut map = seal(map);
+    // Any ring that has served may have begun a change of size, which a stale write must not undo.
+    let seen = observed
+        .config_maps
+        .get(&cluster.token_record())
+        .filter(|_| ring.served_since.is_some());
+    map.metadata.resource_version = seen.and_then(|it| it.metadata.resource_version.clone());
+    map
 }

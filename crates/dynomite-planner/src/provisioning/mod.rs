@@ -72,9 +72,17 @@ pub(crate) fn provision(pass: &Pass<'_>) -> Step {
     for rack in &cluster.racks {
         let template = objects::Template::of(cluster, observed, rack);
         old = old.or_else(|| template.upgrade_awaits(cluster));
-        let set = objects::stateful_set(cluster, observed, rack, template, pass.now);
-        if !lacks_memory
-            && !crate::roll::successor_check::accepts_template(pass, rack, &set, &mut step)
+        let set = objects::stateful_set(
+            cluster,
+            observed,
+            &pass.ring.tokens,
+            rack,
+            template,
+            pass.now,
+        );
+        if !crate::rescale::accepts_engine(pass, rack, &mut step)
+            || !lacks_memory
+                && !crate::roll::successor_check::accepts_template(pass, rack, &set, &mut step)
         {
             step.held_racks.push(rack.name.clone());
             continue;
@@ -84,7 +92,7 @@ pub(crate) fn provision(pass: &Pass<'_>) -> Step {
             continue;
         }
         let seen = observed.stateful_sets.get(&set.name_any());
-        if seen.is_some() && lacks_memory {
+        if seen.is_some() && (lacks_memory || pass.ring.rescale.is_outdated()) {
             continue;
         }
         if seen.is_none()
@@ -113,6 +121,10 @@ pub(crate) fn provision(pass: &Pass<'_>) -> Step {
 /// Keeps the token record. Returns whether an existing record is rewritten.
 fn token_record(pass: &Pass<'_>, step: &mut Step) -> bool {
     let (cluster, observed) = (pass.cluster, pass.observed);
+    if pass.ring.rescale.is_outdated() {
+        // Only the nodes can tell the ring map: see `rescale::rebuild`.
+        return false;
+    }
     let exists = tokens::has_record(cluster, observed);
     // Nodes become ready only after the record says that the ring serves. So this view of the
     // record is stale, and a rewrite would remove that mark.

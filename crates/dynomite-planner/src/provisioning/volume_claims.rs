@@ -82,7 +82,11 @@ fn marked(
     seen: &PersistentVolumeClaim,
 ) -> PersistentVolumeClaim {
     let mut annotations = metadata::annotations_for(&seen.metadata);
-    annotations.insert(ANNOTATION_TOKEN.to_owned(), token);
+    if let Some(groups) = &pass.ring.tokens.groups {
+        annotations.extend(groups.claim_annotations(&token));
+    } else {
+        annotations.insert(ANNOTATION_TOKEN.to_owned(), token);
+    }
     if let Some(tag) = &pass.ring.tokens.hash_tag {
         annotations.insert(ANNOTATION_HASH_TAG.to_owned(), tag.clone());
     }

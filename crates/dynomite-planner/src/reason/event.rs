@@ -2,7 +2,7 @@
 
 /// The ring opens for the first time.
 pub(crate) const RING_SERVES: &str = "RingServes";
-/// All nodes of a memory-only token restarted.
+/// All nodes of a memory-only token restarted, or the ring has grown by new nodes.
 pub(crate) const BEGAN_EMPTY: &str = "BeganEmpty";
 /// An outdated or stuck pod was deleted.
 pub(crate) const POD_REPLACED: &str = "PodReplaced";
@@ -10,6 +10,14 @@ pub(crate) const POD_REPLACED: &str = "PodReplaced";
 pub(crate) const POD_RESIZED: &str = "PodResized";
 /// A removed rack is gone.
 pub(crate) const RACK_RETIRED: &str = "RackRetired";
+/// A change of size begins.
+pub(crate) const RESCALE_STARTED: &str = "RescaleStarted";
+/// A range of keys has a new owner.
+pub(crate) const RANGE_MOVED: &str = "RangeMoved";
+/// A range stays with its owner for now. A warning if its move has failed.
+pub(crate) const MOVE_ABANDONED: &str = "MoveAbandoned";
+/// The ring has reached the size in its spec.
+pub(crate) const RESCALE_COMPLETED: &str = "RescaleCompleted";
 /// A user has a new password.
 pub(crate) const PASSWORD_CHANGED: &str = "PasswordChanged";
 /// The Secret for applications gets a new CA.

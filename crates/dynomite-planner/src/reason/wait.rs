@@ -95,6 +95,8 @@ pub(crate) const MEMORY_IN_USE: &str = "MemoryInUse";
 pub(crate) const MERGING_REPLICAS: &str = "MergingReplicas";
 /// A label or annotation of the spec is overridden by the operator or by Kubernetes.
 pub(crate) const METADATA_IGNORED: &str = "MetadataIgnored";
+/// A range could not move, and stays with its owner. The message says why, and when it is tried again.
+pub(crate) const MOVE_FAILED: &str = "MoveFailed";
 /// An object of another owner has a name that the ring needs.
 pub(crate) const NAME_TAKEN: &str = "NameTaken";
 /// A node has a configuration from a newer spec than the operator has seen.
@@ -159,6 +161,10 @@ pub(crate) const REMOTE_UNREACHED: &str = "RemoteUnreached";
 pub(crate) const REPLICA_MISSING: &str = "ReplicaMissing";
 /// A comparison found keys that differ between replicas.
 pub(crate) const REPLICAS_DIFFER: &str = "ReplicasDiffer";
+/// `spec.rescale.paused` holds a change of size.
+pub(crate) const RESCALE_PAUSED: &str = "RescalePaused";
+/// The ring changes its size. The message says what it does, or waits for.
+pub(crate) const RESCALING: &str = "Rescaling";
 /// A running pod gets other resources.
 pub(crate) const RESIZING: &str = "Resizing";
 /// A setting takes effect only when the node restarts.
@@ -167,6 +173,8 @@ pub(crate) const RESTART_REQUIRED: &str = "RestartRequired";
 pub(crate) const RESTORING: &str = "Restoring";
 /// A `StatefulSet` has not taken over its newest spec yet.
 pub(crate) const REVISION_PENDING: &str = "RevisionPending";
+/// The token record of a rescaled ring is lost or outdated, and the nodes have not supplied the ring map.
+pub(crate) const RING_MAP_UNKNOWN: &str = "RingMapUnknown";
 /// A new ring waits for its nodes before it begins to serve.
 pub(crate) const SERVE_GATE: &str = "ServeGate";
 /// A store setting is accepted, but does not have the effect that it names.

@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! memory only            -> begins empty, or with a copy that lost its donor
+//! the group has no range -> any replica begins, and the others copy it
 //! every replica heard    -> the freshest serves, and the others copy it
 //!   each lacks writes    -> the freshest merges the values of the others first
 //! one missing that may be fresher
@@ -363,6 +364,13 @@ impl<'r, 'a> Candidates<'r, 'a> {
         let Some((node, known)) = self.best else {
             return Decision::Asks(self.lost(pass));
         };
+        if pass.ring.rescale.is_vacant(self.token) {
+            let message = format!(
+                "the nodes of ordinal {} own no keys, and begin without data",
+                node.ordinal
+            );
+            return Decision::Serves(node, (EventKind::Normal, reason::BEGAN_EMPTY, message));
+        }
         let in_memory = !pass.cluster.persistent();
         let was_empty = !in_memory && node.heard().is_some_and(ended_empty);
         let may_serve = |found: Self| match known {

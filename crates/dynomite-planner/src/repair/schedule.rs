@@ -55,6 +55,10 @@ pub(crate) struct NextComparison {
 }
 
 impl NextComparison {
+    pub(crate) fn is_running(&self) -> bool {
+        self.round.is_some()
+    }
+
     /// Whether a token is to be compared before a node of it is renewed.
     pub(crate) fn goes_first(&self, token: Token) -> bool {
         self.first.contains(&token)
@@ -138,6 +142,7 @@ fn is_quiet(cluster: &Cluster, observed: &Observed, ring: &Ring<'_>) -> bool {
         && cluster.racks.len() > 1
         && ring.served_since.is_some()
         && ring.leaving.is_empty()
+        && ring.rescale.is_swept()
         && ring.nodes.iter().all(Node::ready)
         // Without the home, replicas stop at different entries, and no repair can be written.
         && ring.nodes.iter().all(|it| !it.follows_home() || it.reaches_home())

@@ -83,6 +83,9 @@ pub(super) fn check(
             view.now,
         );
     }
+    if let Some(message) = crate::rescale::restore_obstacle(view.ring) {
+        return status.set_phase(RestorePhase::Checking, reason::RESCALING, message, view.now);
+    }
     let token = |load: &source::TokenLoad| RestoreTokenStatus {
         token: load.token,
         state: TokenState::Waiting.name().to_owned(),

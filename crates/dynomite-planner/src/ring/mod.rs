@@ -36,6 +36,7 @@ use crate::plan::ObjectKind;
 use crate::pod_blockers::{self, Blocker};
 use crate::pod_status::{self, may_run};
 use crate::recreated_ring;
+use crate::rescale::RescaleState;
 use crate::ring::missed_writes::SyncState;
 use crate::ring::quorum_racks::Counted;
 use crate::tokens::{self, Tokens};
@@ -54,6 +55,7 @@ pub struct Ring<'a> {
     /// Which nodes have missed writes that their replicas have.
     pub sync: SyncState,
     pub counted: Counted,
+    pub rescale: RescaleState,
     pub(crate) access: RingAccess,
     pub(crate) home: Home,
 }
@@ -92,9 +94,11 @@ impl<'a> Ring<'a> {
         nodes.extend(leaving(cluster, observed, &tokens));
         // A node that leaves may have what the others missed.
         let sync = SyncState::new(&nodes);
+        let rescale = RescaleState::new(&tokens, &nodes);
         let leaving = nodes.split_off(declared);
         let mut ring = Self {
             sync,
+            rescale,
             nodes,
             leaving,
             served_since: recreated_ring::served_since(cluster, observed),

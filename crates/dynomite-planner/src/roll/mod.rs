@@ -55,6 +55,10 @@ pub(crate) fn roll(pass: &Pass<'_>) -> Step {
         replace(&mut step, broken, &format!("{why}, and does not run"));
         return step;
     }
+    // The restart of a leader would end the move of a range. The roll goes before the next move.
+    if pass.ring.rescale.moving().is_some() {
+        outdated.retain(|(node, _)| !node.ready());
+    }
     window::defer(pass, &mut outdated, &mut step);
     // A store that is too old for its leader blocks all other pods. A pod that is down already costs
     // nothing. The rest go rack by rack.

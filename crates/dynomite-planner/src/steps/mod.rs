@@ -6,7 +6,7 @@
 //! changes of a `StatefulSet`, and do one thing in a pass. Backups begin when nothing
 //! is being deleted, and comparisons (`comparison`) when no backup runs. A step that finds the state
 //! unsafe, such as contradicting tokens, stops the pass. While a restore runs, some steps wait:
-//! see `suspension`.
+//! see `suspension`. A change of size comes after all other steps, and gives way to them.
 
 mod backup;
 pub(crate) mod node_documents;
@@ -38,6 +38,7 @@ const STEPS: &[(StepName, StepFn)] = &[
     (StepName::Delete, deletion::delete),
     (StepName::Hibernate, crate::hibernation::hibernate),
     (StepName::Provision, provisioning::provision),
+    (StepName::Rescale, crate::rescale::rebuild),
     (StepName::Access, crate::access::access),
     (StepName::Bind, crate::access::bind_open_ring),
     (StepName::AssignTokens, volume_claims::assign_tokens),
@@ -53,6 +54,7 @@ const STEPS: &[(StepName, StepFn)] = &[
     (StepName::Roll, roll::roll),
     (StepName::Snapshot, backup::snapshot),
     (StepName::Compare, comparison::order_and_report),
+    (StepName::Rescale, crate::rescale::rescale),
 ];
 
 /// Decides what to do now.

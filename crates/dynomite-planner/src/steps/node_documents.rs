@@ -15,7 +15,7 @@ use crate::wait::Wait;
 use crate::warm_up::donors::donors;
 use crate::warm_up::grant;
 use crate::warm_up::queue::turn;
-use crate::{home, remotes, write_order};
+use crate::{home, remotes, rescale, write_order};
 
 /// Sends documents. A silent node gets none, because its current document is unknown.
 pub(crate) fn configure(pass: &Pass<'_>) -> Step {
@@ -105,7 +105,11 @@ pub(crate) fn orders(pass: &Pass<'_>, step: &mut Step) {
 /// Whether everything is known that a node's document needs.
 fn is_known(pass: &Pass<'_>, node: &Node<'_>, report: &NodeReport) -> bool {
     let access = &pass.ring.access;
+    // An earlier sidecar would drop the ring map, and its engine would route by the ids.
+    let takes_map =
+        pass.ring.rescale.wish().is_none() || report.has_feature(NodeDesired::FEATURE_RESCALE);
     restore_terms(pass, node, report).is_some()
+        && takes_map
         && !remotes::are_unknown(pass.cluster, pass.observed)
         && links::are_known(pass)
         && !access.holds_back(pass.cluster, pass.observed, report)
@@ -212,8 +216,8 @@ pub(crate) fn desired(pass: &Pass<'_>, node: &Node<'_>, report: &NodeReport) -> 
         quorum_racks: pass.ring.counted.wanted.clone(),
         order: write_order::desired(cluster, pass.ring),
         log: write_order::desired_log(cluster, pass.ring, node),
-        rescale: None,
-        save_copy: None,
+        rescale: pass.ring.rescale.wish().cloned(),
+        save_copy: rescale::save_copy(pass.ring, node),
         access: pass.ring.access.for_node(report),
         engine: crate::hash_tag::engine_settings(cluster, pass.ring),
         store,
@@ -264,7 +268,7 @@ fn holds(pass: &Pass<'_>, node: &Node<'_>, report: &NodeReport, desired: &NodeDe
     holds && holds_undigested(report, desired)
 }
 
-/// All other nodes, sorted: declared nodes, nodes of leaving racks that have pods, and remote
+/// All other nodes, sorted: declared nodes, leaving nodes that still have pods, and remote
 /// nodes.
 fn peers(pass: &Pass<'_>, node: &Node<'_>) -> Vec<Peer> {
     let cluster = pass.cluster;
@@ -272,7 +276,9 @@ fn peers(pass: &Pass<'_>, node: &Node<'_>) -> Vec<Peer> {
         let last = cluster.status_addresses.get(&other.name);
         other.as_peer(cluster, other.address().or(last.map(String::as_str)))
     });
-    let local = declared.chain(crate::removed_racks::leaving_peers(pass));
+    let local = declared
+        .chain(crate::removed_racks::leaving_peers(pass))
+        .chain(rescale::draining_peers(pass));
     let mut peers: Vec<Peer> = local.filter(|peer| peer.host != node.host).collect();
     if pass.ring.home.wish().is_none() {
         peers.extend(remotes::peers(cluster, pass.observed).unwrap_or_default());

@@ -286,6 +286,7 @@ fn a_node_that_does_not_answer_names_the_mesh_and_its_annotations() {
         let set = stateful_set(
             &cluster,
             &meshed.observed,
+            &crate::tokens::resolve(&cluster, &meshed.observed),
             &cluster.racks[0],
             template,
             meshed.now,

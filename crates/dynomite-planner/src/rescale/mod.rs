@@ -1,0 +1,43 @@
+//! Changes the number of nodes in each rack while the ring serves.
+//!
+//! ```text
+//! the spec names another size -> checks -> goal -> new groups
+//!   -> sweep -> copy -> hand over -> sweep -> ... -> emptied groups leave -> last sweep
+//! ```
+//!
+//! Each decision is one write of the token record, by compare-and-set. Pods and desired documents
+//! follow from the record in a later pass, so a decision on a stale read has no effect.
+//! `docs/internals/rescale.md` has the engines' part.
+//!
+//! | part | files |
+//! |---|---|
+//! | what is stored | `record`, `groups`, and `state` as the other steps read it |
+//! | which range moves where | `goal`, `pieces` |
+//! | the step | `change`, then `moves`, `setback` and `removal` |
+//! | what must hold first | `checks`, `readiness`, `engine_image` |
+//! | the record is lost | `lost_record` |
+
+mod change;
+mod engine_image;
+mod goal;
+mod groups;
+mod lost_record;
+mod moves;
+mod pieces;
+mod readiness;
+mod record;
+mod removal;
+mod setback;
+mod state;
+#[cfg(test)]
+mod tests;
+
+pub(crate) use change::rescale;
+pub(crate) use engine_image::accepts_engine;
+pub(crate) use groups::{Groups, id_on_claim};
+pub(crate) use lost_record::rebuild;
+pub(crate) use moves::save_copy;
+pub(crate) use readiness::{backup_obstacle, restore_obstacle};
+pub(crate) use record::Record;
+pub(crate) use removal::draining_peers;
+pub use state::{ChangeProgress, RescaleState};

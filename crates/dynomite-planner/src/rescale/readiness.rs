@@ -1,0 +1,171 @@
+//! What must hold before a change of size goes on, and how it takes turns with other work.
+//!
+//! Repairs and recovery never wait for a move. Comparisons and rolls wait for the current move, and go
+//! before the next. A backup and a handover exclude each other. A restore or the removal
+//! of a rack ends a copy.
+
+use dynomite_api::crd::BackupPhase;
+use dynomite_protocol::rescale::{RescaleFacts, RescaleTask};
+use dynomite_protocol::ring_map::RingMap;
+use jiff::SignedDuration;
+use kube::ResourceExt;
+
+use super::record::Record;
+use super::state::saved;
+use crate::plan::{Action, Planned, StepName};
+use crate::removed_racks::leaving_sets;
+use crate::ring::handover::{Gap, have_all};
+use crate::ring::{Node, Ring};
+use crate::step::Pass;
+use crate::wait::{Notice, Wait};
+use crate::{backup, hash_tag, reason, restore};
+
+/// How long comparisons may delay a move. In a large ring, some comparison is always due.
+const COMPARISON_TURN: SignedDuration = SignedDuration::from_mins(10);
+
+const AWAITS_MOVE: &str =
+    "waits until the move of a range has ended: see status.rescale of the ring";
+
+pub(super) fn until(condition: &str) -> Notice {
+    Notice::waits(
+        reason::RESCALING,
+        format!("the change of size goes on when {condition}"),
+    )
+}
+
+pub(super) fn facts<'a>(node: &Node<'a>) -> Option<&'a RescaleFacts> {
+    node.engine()?.order.as_ref()?.rescale.as_deref()
+}
+
+/// The engine's report, if it refers to this map.
+pub(super) fn facts_under<'a>(node: &Node<'a>, map: &RingMap) -> Option<&'a RescaleFacts> {
+    facts(node).filter(|it| it.map.as_ref() == Some(map))
+}
+
+fn has_saved(node: &Node<'_>, map: &RingMap) -> bool {
+    saved(node).is_some_and(|it| it.map == *map)
+}
+
+/// Each of these nodes routes by the map, and would do so after a restart.
+pub(super) fn have_map<'n, 'a: 'n>(
+    mut nodes: impl Iterator<Item = &'n Node<'a>>,
+    map: &RingMap,
+) -> Result<(), Notice> {
+    match nodes.find(|node| !has_saved(node, map) || facts_under(node, map).is_none()) {
+        Some(node) => Err(until(&format!(
+            "node {} runs with the current ring map",
+            node.name
+        ))),
+        None => Ok(()),
+    }
+}
+
+/// All nodes serve in one order, and have their group's data in memory and on disk.
+pub(super) fn healthy(pass: &Pass<'_>) -> Result<(), Notice> {
+    no_rack_leaves(pass)?;
+    have_all(pass.cluster, pass.ring).map_err(|gap| {
+        until(&match gap {
+            Gap::NotReady(node) | Gap::InDoubt(node, _) => format!("node {} is ready", node.name),
+            Gap::Behind(node) | Gap::CutOff(node) => {
+                format!("node {} is in sync with its leader", node.name)
+            }
+            Gap::NotOnDisk(node) => format!("node {} has saved the data that it copied", node.name),
+            Gap::TooFew { required, .. } => format!("each token has {required} ready replicas"),
+        })
+    })?;
+    for node in &pass.ring.nodes {
+        if node.order().is_none() || !node.takes_part(pass.cluster) || !pass.ring.counts(node) {
+            return Err(until(&format!(
+                "node {} takes part in one order",
+                node.name
+            )));
+        }
+        let mut pending = node.heard().into_iter().flat_map(|it| &it.restart_required);
+        let places_keys = |name: &&String| {
+            matches!(
+                name.strip_prefix("dynomite."),
+                Some("hash" | hash_tag::SETTING)
+            )
+        };
+        if let Some(setting) = pending.find(places_keys) {
+            return Err(until(&format!(
+                "node {} has restarted with the new {setting}",
+                node.name
+            )));
+        }
+    }
+    Ok(())
+}
+
+pub(super) fn no_rack_leaves(pass: &Pass<'_>) -> Result<(), Notice> {
+    match leaving_sets(pass).next() {
+        Some(set) => Err(until(&format!(
+            "StatefulSet {} has left the ring",
+            set.name_any()
+        ))),
+        None => Ok(()),
+    }
+}
+
+/// No backup runs, and none begins in this pass.
+pub(super) fn no_backup(pass: &Pass<'_>) -> Result<(), Notice> {
+    let mut backups = pass.observed.backups.values();
+    let running = backups.find(|it| backup::is_taken(it) && !backup::is_new(it));
+    let beginning = pass.earlier.actions.iter().find_map(|it| match &it.action {
+        Action::WriteBackup { seen, status } if status.phase == Some(BackupPhase::Running) => {
+            Some(seen.name.clone())
+        }
+        _ => None,
+    });
+    match running.map(ResourceExt::name_any).or(beginning) {
+        Some(name) => Err(until(&format!("DynomiteBackup {name} has ended"))),
+        None => Ok(()),
+    }
+}
+
+pub(super) fn no_restore(pass: &Pass<'_>) -> Result<(), Notice> {
+    match restore::active(pass.cluster, pass.observed) {
+        Some(it) => Err(until(&format!(
+            "DynomiteRestore {} has ended",
+            it.name_any()
+        ))),
+        None => Ok(()),
+    }
+}
+
+/// No other work is due, so a move or a new group may begin.
+pub(super) fn has_turn(pass: &Pass<'_>, record: &Record) -> Result<(), Notice> {
+    use StepName::{AssignTokens, Provision, Resize, Roll};
+    no_restore(pass)?;
+    no_backup(pass)?;
+    healthy(pass)?;
+    let goes_first = |it: &&Planned| {
+        let changes_objects = matches!(it.step, Provision | AssignTokens | Resize | Roll);
+        it.action.disrupts() || changes_objects && !matches!(it.action, Action::Event { .. })
+    };
+    if let Some(planned) = pass.earlier.actions.iter().find(goes_first) {
+        return Err(until(&format!("{} is up to date", planned.action.target())));
+    }
+    let mut waits = pass.earlier.waits.iter();
+    if pass.is_resizing() || waits.any(|it| matches!(it.wait, Wait::RevisionPending { .. })) {
+        return Err(until("the pods are up to date"));
+    }
+    let is_recent = |at| pass.now.duration_since(at).abs() < COMPARISON_TURN;
+    if pass.compared.is_running() && record.swept_at.is_some_and(is_recent) {
+        return Err(until("the comparison of replicas has ended"));
+    }
+    Ok(())
+}
+
+/// Why a backup may not begin. A snapshot leaves foreign keys out, so only the owners must be settled.
+pub(crate) fn backup_obstacle(ring: &Ring<'_>) -> Option<&'static str> {
+    let wish = ring.rescale.wish()?;
+    let lacks_map = |node: &Node<'_>| node.ready() && !has_saved(node, &wish.map);
+    let waits = matches!(wish.task, Some(RescaleTask::HandOver(_))) || ring.all().any(lacks_map);
+    waits.then_some(AWAITS_MOVE)
+}
+
+/// Why a restore may not begin. It waits for no sweep, because a ring that has lost data cannot sweep.
+pub(crate) fn restore_obstacle(ring: &Ring<'_>) -> Option<&'static str> {
+    backup_obstacle(ring).or(ring.rescale.moving().map(|_| AWAITS_MOVE))
+}
