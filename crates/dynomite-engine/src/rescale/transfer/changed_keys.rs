@@ -1,33 +1,42 @@
 //! The keys that must be sent again, oldest change first.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 
 use crate::limits::BOOKKEEPING_BYTES;
 
+/// Why a key is sent. The later the reason in this list, the larger a key that still moves whole.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Reason {
+    Edited,
+    Scanned,
+    Replaced,
+}
+
 #[derive(Debug, Default)]
 pub(super) struct ChangedKeys {
-    known: BTreeSet<Bytes>,
+    reasons: BTreeMap<Bytes, Reason>,
     queue: VecDeque<Bytes>,
     memory: usize,
 }
 
 impl ChangedKeys {
-    pub(super) fn insert(&mut self, key: &[u8]) {
-        if !self.known.contains(key) {
+    pub(super) fn insert(&mut self, key: &[u8], reason: Reason) {
+        if let Some(known) = self.reasons.get_mut(key) {
+            *known = reason.max(*known);
+        } else {
             let key = Bytes::copy_from_slice(key);
             self.memory += key.len() + BOOKKEEPING_BYTES;
-            self.known.insert(key.clone());
+            self.reasons.insert(key.clone(), reason);
             self.queue.push_back(key);
         }
     }
 
-    pub(super) fn pop(&mut self) -> Option<Bytes> {
+    pub(super) fn pop(&mut self) -> Option<(Bytes, Reason)> {
         let key = self.queue.pop_front()?;
-        self.known.remove(&key);
         self.memory -= key.len() + BOOKKEEPING_BYTES;
-        Some(key)
+        self.reasons.remove_entry(&key)
     }
 
     pub(super) fn len(&self) -> usize {

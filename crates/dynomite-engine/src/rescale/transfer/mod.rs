@@ -1,238 +1,324 @@
 //! Copies a range from the leader's store to another group, and keeps the copy current.
 //!
-//! Every change of a key is followed by a read of that key, and writes reach the target in the order
-//! of their reads. So the last write of each key has its last value.
+//! ```text
+//!   the scan ─────────────────┐           ┌─ small ─▶ whole values ─┐
+//!                             ├─▶ size? ──┤                         ├─▶ the target's log
+//!   effects ─┬▶ changed keys ─┘           └─ large ─▶ large keys ───┘
+//!            └─ edits of a large key ────────────────────▲
+//! ```
+//!
+//! Reads do not pass through the log, so a read may see a change before its effect arrives. That does
+//! no harm: every effect is followed by another read, and writes reach the target in the order of
+//! their reads. So the last write of each key has its last value.
 
+mod change;
 mod changed_keys;
+mod commands;
+mod errands;
+mod expiry;
 mod key_scan;
+mod large;
+mod limits;
+mod pace;
 mod replies;
 mod throttle;
+mod whole_values;
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use dynomite_protocol::rescale::{FailureCause, Progress};
-use dynomite_protocol::resp::{reply, write};
+use dynomite_protocol::resp::Request;
 
-use self::changed_keys::ChangedKeys;
+use self::change::{Change, is_any, written_keys};
+use self::changed_keys::{ChangedKeys, Reason};
+use self::commands::Commands;
+use self::errands::{Errands, Purpose};
+use self::expiry::ExpiryReader;
 pub(super) use self::key_scan::KeyScan;
+use self::large::LargeKeys;
+use self::limits::{
+    BATCH_KEYS, CAUGHT_UP_BYTES, CHANGES_INTERVAL, MAX_CHANGES_BYTES, URGENT_BATCHES,
+    URGENT_CHANGES_BYTES,
+};
+use self::pace::{Activity, Pace};
 pub(super) use self::replies::unexpected;
 pub(super) use self::throttle::Throttle;
+use self::whole_values::WholeValues;
 use super::work::{Errand, Failure, Range, Work};
-use crate::command;
-use crate::interface::{Now, millis};
-use crate::store::{Block, Verb, commands};
+use crate::interface::Now;
+use crate::store;
 
-const BATCH_KEYS: usize = 128;
-const OPEN_BATCHES: usize = 4;
-const CAUGHT_UP_KEYS: usize = 1024;
-const MAX_CHANGED_BYTES: usize = 48 << 20;
-
+/// The parts that both whole values and large keys use.
 #[derive(Debug)]
-enum Question {
-    Scan,
-    Libraries,
-    Values(Vec<Bytes>),
+struct Context {
+    errands: Errands,
+    expiry: ExpiryReader,
+    changed: ChangedKeys,
+    pace: Pace,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Libraries {
+    Unwanted,
+    Changed,
+    Sent,
 }
 
 #[derive(Debug)]
 pub(super) struct Transfer {
     range: Range,
-    with_libraries: bool,
-    libraries_changed: bool,
+    libraries: Libraries,
     is_finishing: bool,
     scan: KeyScan,
-    changed: ChangedKeys,
-    throttle: Throttle,
-    errands: VecDeque<Errand>,
-    questions: VecDeque<Question>,
-    replies: Vec<Bytes>,
-    open_writes: usize,
-    sent_keys: u64,
-    sent_bytes: u64,
-    started: Duration,
+    scanned: VecDeque<Bytes>,
+    whole: WholeValues,
+    large: LargeKeys,
+    cx: Context,
+    /// When the next changes are sent, and how many changed keys need not wait until then.
+    changes_at: Duration,
+    due_changes: usize,
+    /// Batches of changed keys since the scan's last turn.
+    urgent_batches: u32,
 }
 
 impl Transfer {
     pub(super) fn new(now: Now, range: Range, with_libraries: bool) -> Self {
+        // This is the first read, so its replies come before any key's size, and before any expiry.
+        let mut errands = Errands::new();
+        errands.read(Purpose::Probe, ExpiryReader::probe(), 0);
         Self {
             range,
-            with_libraries,
-            libraries_changed: with_libraries,
+            libraries: if with_libraries {
+                Libraries::Changed
+            } else {
+                Libraries::Unwanted
+            },
             is_finishing: false,
             scan: KeyScan::default(),
-            changed: ChangedKeys::default(),
-            throttle: Throttle::new(None),
-            errands: VecDeque::new(),
-            questions: VecDeque::new(),
-            replies: Vec::new(),
-            open_writes: 0,
-            sent_keys: 0,
-            sent_bytes: 0,
-            started: now.since_start,
+            scanned: VecDeque::new(),
+            whole: WholeValues::default(),
+            large: LargeKeys::default(),
+            cx: Context {
+                errands,
+                expiry: ExpiryReader::default(),
+                changed: ChangedKeys::default(),
+                pace: Pace::new(now),
+            },
+            changes_at: now.since_start,
+            due_changes: 0,
+            urgent_batches: 0,
         }
     }
 
     pub(super) fn set_rate(&mut self, bytes_per_second: Option<u64>) {
-        self.throttle.set_rate(bytes_per_second);
+        let rate = bytes_per_second.filter(|_| !self.is_finishing);
+        self.cx.errands.set_rate(rate);
     }
 
-    pub(super) fn take_effects(&mut self, _: Now, effects: &Bytes) -> Result<(), Failure> {
-        for effect in commands(effects) {
-            let is_any = |names: &[&str]| names.iter().any(|name| effect.arg_is(0, name));
-            if is_any(&["flushall", "flushdb", "swapdb"]) {
+    /// Takes each batch of effects of the leader's store, before the answers of that batch.
+    pub(super) fn take_effects(&mut self, now: Now, effects: &Bytes) -> Result<(), Failure> {
+        let mut in_other_database = false;
+        for effect in store::commands(effects) {
+            if is_any(&effect, &["flushall", "flushdb", "swapdb"]) {
                 return Err(Failure {
                     cause: FailureCause::Interrupted,
                     message: "a client has flushed the ring".to_owned(),
                 });
-            }
-            self.libraries_changed |= self.with_libraries && is_any(&["function"]);
-            let places = match command::lookup(effect.arg(0)) {
-                Some(known) => command::all_keys_of(known, &effect).unwrap_or_default(),
-                None => (1..effect.len()).collect(),
-            };
-            for key in places.into_iter().map(|at| effect.arg(at)) {
-                if !self.is_finishing && self.range.contains(key) {
-                    self.changed.insert(key);
-                }
+            } else if effect.arg_is(0, "select") {
+                in_other_database = effect.arg(1) != b"0";
+            } else if effect.arg_is(0, "function") && self.libraries == Libraries::Sent {
+                self.libraries = Libraries::Changed;
+            } else if in_other_database {
+                // An edit there must not be replayed, but `MOVE` and `COPY` reach database 0.
+                self.note_change(&effect, Change::Replacement)?;
+            } else {
+                self.large.note_cut(&effect);
+                self.note_change(&effect, Change::of(&effect))?;
             }
         }
-        if self.changed.memory() > MAX_CHANGED_BYTES {
-            return Err(Failure {
-                cause: FailureCause::Outrun,
-                message: "clients change keys faster than they are copied".to_owned(),
-            });
+        let (pace, memory) = (&self.cx.pace, self.cx.changed.memory());
+        if pace.is_outrun(now) || memory + self.large.memory() > MAX_CHANGES_BYTES {
+            return Err(pace.failure(now, self.cx.errands.sent_bytes(), self.large.busiest()));
         }
         Ok(())
     }
 
-    pub(super) fn is_caught_up(&self) -> bool {
-        self.scan.is_done() && self.changed.len() <= CAUGHT_UP_KEYS
+    fn note_change(&mut self, effect: &Request, change: Change) -> Result<(), Failure> {
+        // Only expiries and evictions are left, and the target makes its own.
+        if self.is_finishing {
+            return Ok(());
+        }
+        let keys = written_keys(effect, change).into_iter();
+        for key in keys.filter(|key| self.range.contains(key)) {
+            self.cx.pace.note_change();
+            if self.large.contains(key) {
+                self.large.note_change(key, effect, change, &mut self.cx)?;
+            } else if change == Change::Replacement {
+                self.cx.changed.insert(key, Reason::Replaced);
+            } else {
+                self.cx.changed.insert(key, Reason::Edited);
+            }
+        }
+        Ok(())
     }
 
+    /// Whether the rest would take some tens of milliseconds.
+    pub(super) fn is_caught_up(&self) -> bool {
+        self.activity() == Activity::OnlyChanges && self.backlog() <= CAUGHT_UP_BYTES
+    }
+
+    /// Sends the rest at full speed. Clients' writes to the range have stopped, and
+    /// [`Self::take_effects`] has had all their effects.
     pub(super) fn finish(&mut self) {
         self.is_finishing = true;
+        self.set_rate(None);
     }
 
-    fn read(&mut self, words: [&[u8]; 2]) {
-        let command = write::strings_reply(words);
-        self.errands.push_back(Errand::Read(command));
-    }
-
-    fn ask(&mut self) {
-        if std::mem::take(&mut self.libraries_changed) {
-            self.read([b"FUNCTION", b"DUMP"]);
-            self.questions.push_back(Question::Libraries);
-        }
-        if self.changed.len() < CAUGHT_UP_KEYS
-            && let Some(command) = self.scan.next_command()
-        {
-            self.errands.push_back(Errand::Read(command));
-            self.questions.push_back(Question::Scan);
-        }
-        let keys = std::iter::from_fn(|| self.changed.pop());
-        let keys: Vec<_> = keys.take(BATCH_KEYS).collect();
-        for key in &keys {
-            self.read([b"DUMP", key]);
-            self.read([b"PTTL", key]);
-        }
-        if !keys.is_empty() {
-            self.questions.push_back(Question::Values(keys));
+    fn activity(&self) -> Activity {
+        if !self.scan.is_done() || !self.scanned.is_empty() || self.whole.measures_scanned_keys() {
+            Activity::Scan
+        } else if self.large.copies_large_key() {
+            Activity::LargeKey
+        } else {
+            Activity::OnlyChanges
         }
     }
 
-    fn send(&mut self, payload: Bytes) {
-        self.open_writes += 1;
-        self.sent_bytes += payload.len() as u64;
-        self.throttle.spend(payload.len());
-        self.errands.push_back(Errand::WriteTarget(payload));
+    /// The known work that is left, in bytes.
+    fn backlog(&self) -> usize {
+        let keys = self.scanned.len() + self.cx.changed.len();
+        self.whole.backlog(keys) + self.large.backlog() + self.cx.errands.backlog()
     }
 
-    fn send_values(&mut self, now: Now, keys: &[Bytes], found: &[Bytes]) -> Result<(), Failure> {
-        let mut out = BytesMut::new();
-        for (key, pair) in keys.iter().zip(found.chunks(2)) {
-            let left = replies::integer(&pair[1])?;
-            let Some(dump) = replies::string_or_nil(&pair[0])?.filter(|_| left != -2) else {
-                write::strings(&mut out, [&b"UNLINK"[..], key]);
-                continue;
-            };
-            let at = u64::try_from(left).map_or(0, |left| now.unix_millis + left);
-            let at = at.to_string();
-            let words: [&[u8]; 6] = [b"RESTORE", key, at.as_bytes(), &dump, b"REPLACE", b"ABSTTL"];
-            write::strings(&mut out, words);
+    fn advance(&mut self, now: Now) {
+        let (backlog, activity) = (self.backlog(), self.activity());
+        self.cx.pace.note_backlog(now, backlog, activity);
+        if self.is_finishing || now.since_start >= self.changes_at {
+            self.changes_at = now.since_start + CHANGES_INTERVAL;
+            self.large.wake();
+            // A key that waits for the end of the scan is sent once for many changes.
+            let waits =
+                activity == Activity::Scan && self.cx.changed.memory() < URGENT_CHANGES_BYTES;
+            self.due_changes = if waits { 0 } else { self.cx.changed.len() };
         }
-        self.sent_keys += keys.len() as u64;
-        let block = Block {
-            verb: Verb::Exec,
-            watch: Bytes::new(),
-            count: 0,
-            requests: out.freeze(),
+        if self.libraries == Libraries::Changed && self.cx.errands.has_room(now) {
+            self.libraries = Libraries::Sent;
+            let reads = Commands::of(&[b"FUNCTION", b"DUMP"]);
+            self.cx.errands.read(Purpose::Libraries, reads, 0);
+        }
+        while self.cx.errands.has_room(now) {
+            // Each part has a turn, so that none starves.
+            let turns = [
+                self.large.advance(&mut self.cx),
+                self.whole.advance(&mut self.cx),
+                self.measure_next_keys(),
+                self.scan_next_page(),
+            ];
+            if !turns.contains(&true) {
+                break;
+            }
+        }
+    }
+
+    fn measure_next_keys(&mut self) -> bool {
+        if !self.whole.takes_keys() {
+            return false;
+        }
+        let scan_has_turn = self.due_changes == 0 || self.urgent_batches >= URGENT_BATCHES;
+        let keys = if scan_has_turn && !self.scanned.is_empty() {
+            self.urgent_batches = 0;
+            let keys = self.scanned.drain(..self.scanned.len().min(BATCH_KEYS));
+            keys.map(|key| (key, Reason::Scanned)).collect()
+        } else if self.due_changes > 0 {
+            let count = self.due_changes.min(BATCH_KEYS);
+            self.due_changes -= count;
+            self.urgent_batches = self.urgent_batches.saturating_add(1);
+            (0..count).filter_map(|_| self.cx.changed.pop()).collect()
+        } else {
+            return false;
         };
-        self.send(block.write());
-        Ok(())
+        self.whole.add(keys, &mut self.cx);
+        true
+    }
+
+    fn scan_next_page(&mut self) -> bool {
+        if self.scanned.len() >= 2 * BATCH_KEYS {
+            return false;
+        }
+        let Some(command) = self.scan.next_command() else {
+            return false;
+        };
+        let mut reads = Commands::default();
+        reads.push_encoded(&command);
+        self.cx.errands.read(Purpose::Scan, reads, 0);
+        true
     }
 }
 
 impl Work for Transfer {
     fn poll(&mut self, now: Now) -> Option<Errand> {
-        if self.errands.is_empty()
-            && self.questions.len() + self.open_writes < OPEN_BATCHES
-            && (self.is_finishing || self.throttle.is_open(now))
-        {
-            self.ask();
-        }
-        self.errands.pop_front()
+        self.cx.errands.pop().or_else(|| {
+            self.advance(now);
+            self.cx.errands.pop()
+        })
     }
 
     fn take_reply(&mut self, now: Now, reply: Bytes) -> Result<(), Failure> {
-        self.replies.push(reply);
-        if matches!(self.questions.front(), Some(Question::Values(keys)) if self.replies.len() < 2 * keys.len())
-        {
+        let cx = &mut self.cx;
+        let Some((purpose, found)) = cx.errands.take_reply(reply) else {
             return Ok(());
-        }
-        let found = std::mem::take(&mut self.replies);
-        match self.questions.pop_front() {
-            Some(Question::Scan) => {
-                for key in self.scan.take_reply(&found[0])? {
-                    if self.range.contains(&key) {
-                        self.changed.insert(&key);
-                    }
-                }
+        };
+        match purpose {
+            Purpose::Probe => cx.expiry = ExpiryReader::from_probe(&found)?,
+            Purpose::Scan => {
+                let keys = self.scan.take_reply(&found[0])?.into_iter();
+                self.scanned
+                    .extend(keys.filter(|key| self.range.contains(key)));
             }
-            Some(Question::Libraries) => {
-                if let Some(dump) = reply::string(&found[0]) {
-                    let words: [&[u8]; 4] = [b"FUNCTION", b"RESTORE", &dump, b"FLUSH"];
-                    self.send(write::strings_reply(words));
-                }
+            Purpose::Libraries if replies::knows_command(&found[0])? => {
+                let dump = replies::string(&found[0])?;
+                let writes = Commands::of(&[b"FUNCTION", b"RESTORE", &dump, b"FLUSH"]);
+                cx.errands.write_target(None, writes);
             }
-            Some(Question::Values(keys)) => self.send_values(now, &keys, &found)?,
-            None => return Err(unexpected(&found[0])),
+            Purpose::Libraries => {}
+            Purpose::WholeValues(batch) => {
+                self.whole
+                    .take_replies(now, batch, &found, &mut self.large, cx)?;
+            }
+            Purpose::LargeKey(id) => self.large.take_replies(now, &id, &found, cx)?,
         }
         Ok(())
     }
 
     fn take_own_answer(&mut self, _: Now, answer: Bytes) -> Result<(), Failure> {
-        Err(unexpected(&answer))
+        match self.cx.errands.end_own_write() {
+            Some(id) => self.large.take_own_answer(&id, &answer, &mut self.cx),
+            None => replies::integer(&answer).map(drop),
+        }
     }
 
     fn take_target_answer(&mut self, _: Now, answer: Bytes) -> Result<(), Failure> {
-        self.open_writes -= 1;
-        replies::check_target(&answer)
+        match self.cx.errands.end_target_write() {
+            Some(id) => self.large.take_target_answer(&id, &answer, &mut self.cx),
+            None => replies::check_target(&answer),
+        }
     }
 
     fn is_done(&self) -> bool {
         self.scan.is_done()
-            && !self.libraries_changed
-            && self.changed.len() + self.questions.len() + self.open_writes == 0
+            && self.libraries != Libraries::Changed
+            && self.backlog() == 0
+            && self.cx.errands.is_idle()
     }
 
     fn progress(&self, now: Now) -> Progress {
         Progress {
-            keys: self.sent_keys,
-            bytes: self.sent_bytes,
-            changed_keys: self.changed.len() as u64,
-            elapsed_ms: millis(now.since_start.saturating_sub(self.started)),
+            keys: self.cx.pace.keys(),
+            bytes: self.cx.errands.sent_bytes(),
+            changed_keys: self.cx.changed.len() as u64,
+            elapsed_ms: self.cx.pace.elapsed_ms(now),
             ..self.scan.progress()
         }
     }

@@ -46,6 +46,11 @@ pub(super) fn elements(reply: &Bytes) -> Result<Vec<Bytes>, Failure> {
     reply::elements(reply).ok_or_else(|| unexpected(reply))
 }
 
+pub(super) fn list(reply: &Bytes, length: usize) -> Result<Vec<Bytes>, Failure> {
+    let found = reply::elements(reply).filter(|it| it.len() == length);
+    found.ok_or_else(|| unexpected(reply))
+}
+
 pub(super) fn tuple<const N: usize>(reply: &Bytes) -> Result<[Bytes; N], Failure> {
     elements(reply)?.try_into().map_err(|_| unexpected(reply))
 }
@@ -77,4 +82,26 @@ pub(super) fn check_target(answer: &[u8]) -> Result<(), Failure> {
         }),
         Some(error) => Err(unexpected(error)),
     }
+}
+
+/// Whether the store has executed a command that earlier stores lack.
+pub(super) fn knows_command(reply: &[u8]) -> Result<bool, Failure> {
+    if reply.starts_with(b"-ERR unknown command") {
+        Ok(false)
+    } else if reply::is_error(reply) {
+        Err(unexpected(reply))
+    } else {
+        Ok(true)
+    }
+}
+
+pub(super) fn count(reply: &[u8]) -> Result<usize, Failure> {
+    usize::try_from(integer(reply)?).map_err(|_| unexpected(reply))
+}
+
+/// A value in a list of names and values, as `XINFO` gives it. Empty if the name is missing.
+pub(super) fn field(pairs: &[Bytes], name: &str) -> Bytes {
+    let is_name = |it: &Bytes| reply::string(it).is_some_and(|it| it == name);
+    let pair = pairs.as_chunks().0.iter().find(|[it, _]| is_name(it));
+    pair.map(|[_, value]| value.clone()).unwrap_or_default()
 }

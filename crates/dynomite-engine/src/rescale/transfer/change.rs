@@ -1,0 +1,113 @@
+//! What an effect does to each of its keys.
+
+use dynomite_protocol::resp::Request;
+use smallvec::SmallVec;
+
+use crate::command;
+
+/// The types that can move in pieces.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Type {
+    String,
+    List,
+    Stream,
+    Hash,
+    Set,
+    SortedSet,
+}
+
+impl Type {
+    pub(super) fn of_reply(reply: &[u8]) -> Option<Self> {
+        Some(match reply.trim_ascii_end() {
+            b"+string" => Self::String,
+            b"+list" => Self::List,
+            b"+stream" => Self::Stream,
+            b"+hash" => Self::Hash,
+            b"+set" => Self::Set,
+            b"+zset" => Self::SortedSet,
+            _ => return None,
+        })
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Change {
+    Expiry,
+    /// Changes a part of a value of this type.
+    Edit(Type),
+    /// Any other change, after which the whole value is sent again.
+    Replacement,
+}
+
+impl Change {
+    #[rustfmt::skip]
+    pub(super) fn of(effect: &Request) -> Self {
+        let mut name = SmallVec::<[u8; 24]>::from_slice(effect.arg(0));
+        name.make_ascii_lowercase();
+        Self::Edit(match &name[..] {
+            b"expire" | b"expireat" | b"persist" | b"pexpire" | b"pexpireat" => return Self::Expiry,
+            b"append" | b"bitfield" | b"setbit" | b"setrange" => Type::String,
+            b"linsert" | b"lmove" | b"lpop" | b"lpush" | b"lpushx" | b"lrem" | b"lset" | b"ltrim"
+            | b"rpop" | b"rpoplpush" | b"rpush" | b"rpushx" => Type::List,
+            b"xack" | b"xackdel" | b"xadd" | b"xclaim" | b"xdel" | b"xdelex" | b"xgroup"
+            | b"xsetid" | b"xtrim" => Type::Stream,
+            b"hdel" | b"hexpireat" | b"hincrby" | b"hmset" | b"hpersist" | b"hpexpireat" | b"hset"
+            | b"hsetex" | b"hsetnx" => Type::Hash,
+            b"sadd" | b"smove" | b"srem" => Type::Set,
+            b"zadd" | b"zincrby" | b"zpopmax" | b"zpopmin" | b"zrem" | b"zremrangebylex"
+            | b"zremrangebyrank" | b"zremrangebyscore" => Type::SortedSet,
+            _ => return Self::Replacement,
+        })
+    }
+}
+
+pub(super) fn is_any(effect: &Request, names: &[&str]) -> bool {
+    names.iter().any(|name| effect.arg_is(0, name))
+}
+
+/// The keys that an effect may have written. A key that it has only read is left out.
+pub(super) fn written_keys(effect: &Request, change: Change) -> SmallVec<[&[u8]; 4]> {
+    let known = command::lookup(effect.arg(0));
+    let name = known.map_or("", |it| it.name);
+    let found = known.and_then(|it| command::all_keys_of(it, effect));
+    let places = match (name, found) {
+        ("function" | "publish" | "script" | "select" | "spublish", _) => SmallVec::new(),
+        ("bitop" | "copy", _) => SmallVec::from_slice(&[2]),
+        ("georadius" | "georadiusbymember" | "sort", Some(all)) => SmallVec::from_slice(&all[1..]),
+        (_, Some(all)) if !name.ends_with("store") => all,
+        // Any word of a module's command may be a key. Sending a key needlessly does no harm.
+        (_, None) if change == Change::Replacement => (1..effect.len()).collect(),
+        _ => SmallVec::from_slice(&[1]),
+    };
+    let mut keys: SmallVec<_> = places.into_iter().map(|at| effect.arg(at)).collect();
+    keys.dedup();
+    keys
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_written_keys_count() {
+        for (text, keys) in [
+            ("MSET a 1 b 2", "ab"),
+            ("RENAME a b", "ab"),
+            ("LMOVE a a LEFT RIGHT", "a"),
+            ("ZUNIONSTORE a 2 b c", "a"),
+            ("COPY a b", "b"),
+            ("BITOP OR a b c", "a"),
+            ("SORT a STORE b", "b"),
+            ("XGROUP SETID a g 0", "a"),
+            ("XDELEX a IDS 1 1-1", "a"),
+            ("MOVE a 1", "a1"),
+            ("TS.MADD a 1 2 b 3 4", "a12b34"),
+            ("PUBLISH a b", ""),
+            ("MULTI", ""),
+        ] {
+            let effect = Request::from_args(&text.split(' ').collect::<Vec<_>>());
+            let found = written_keys(&effect, Change::of(&effect));
+            assert_eq!(found.concat(), keys.as_bytes(), "{text}");
+        }
+    }
+}

@@ -1,0 +1,132 @@
+//! The reads and writes that wait for an answer, each with its purpose.
+
+use std::collections::VecDeque;
+
+use bytes::Bytes;
+
+use super::commands::Commands;
+use super::large::KeyId;
+use super::limits::{KEY_COST, WINDOW_BYTES};
+use super::throttle::Throttle;
+use super::whole_values::Batch;
+use crate::interface::Now;
+use crate::rescale::work::Errand;
+
+#[derive(Debug)]
+pub(super) enum Purpose {
+    Probe,
+    Scan,
+    Libraries,
+    WholeValues(Batch),
+    LargeKey(KeyId),
+}
+
+#[derive(Debug)]
+struct OpenRead {
+    purpose: Purpose,
+    commands: usize,
+    replies: Vec<Bytes>,
+    cost: usize,
+}
+
+#[derive(Debug)]
+pub(super) struct Errands {
+    unsent: VecDeque<Errand>,
+    reads: VecDeque<OpenRead>,
+    /// A write names the large key that waits for its answer.
+    own_writes: VecDeque<Option<KeyId>>,
+    target_writes: VecDeque<(Option<KeyId>, usize)>,
+    /// The used part of the window.
+    cost: usize,
+    throttle: Throttle,
+    sent_bytes: u64,
+}
+
+impl Errands {
+    pub(super) fn new() -> Self {
+        Self {
+            unsent: VecDeque::new(),
+            reads: VecDeque::new(),
+            own_writes: VecDeque::new(),
+            target_writes: VecDeque::new(),
+            cost: 0,
+            throttle: Throttle::new(None),
+            sent_bytes: 0,
+        }
+    }
+
+    pub(super) fn set_rate(&mut self, bytes_per_second: Option<u64>) {
+        self.throttle.set_rate(bytes_per_second);
+    }
+
+    /// Whether the window and the rate allow another read. A write never waits, so that writes keep
+    /// the order of their reads.
+    pub(super) fn has_room(&mut self, now: Now) -> bool {
+        self.cost < WINDOW_BYTES && self.throttle.is_open(now)
+    }
+
+    pub(super) fn read(&mut self, purpose: Purpose, reads: Commands, expected_bytes: usize) {
+        let cost = expected_bytes + reads.bytes() + KEY_COST;
+        self.cost += cost;
+        self.reads.push_back(OpenRead {
+            purpose,
+            commands: reads.count(),
+            replies: Vec::with_capacity(reads.count()),
+            cost,
+        });
+        self.unsent.extend(reads.into_each().map(Errand::Read));
+    }
+
+    pub(super) fn write_own(&mut self, waiter: Option<KeyId>, writes: Commands) {
+        self.own_writes.push_back(waiter);
+        self.unsent.push_back(Errand::WriteOwn(writes.into_write()));
+    }
+
+    pub(super) fn write_target(&mut self, waiter: Option<KeyId>, writes: Commands) {
+        let cost = writes.bytes() + KEY_COST;
+        self.cost += cost;
+        self.sent_bytes += writes.bytes() as u64;
+        self.throttle.spend(writes.bytes());
+        self.target_writes.push_back((waiter, cost));
+        self.unsent
+            .push_back(Errand::WriteTarget(writes.into_write()));
+    }
+
+    pub(super) fn pop(&mut self) -> Option<Errand> {
+        self.unsent.pop_front()
+    }
+
+    /// Returns the oldest read when it has a reply for each of its commands.
+    pub(super) fn take_reply(&mut self, reply: Bytes) -> Option<(Purpose, Vec<Bytes>)> {
+        let read = self.reads.front_mut()?;
+        read.replies.push(reply);
+        if read.replies.len() < read.commands {
+            return None;
+        }
+        let read = self.reads.pop_front()?;
+        self.cost -= read.cost;
+        Some((read.purpose, read.replies))
+    }
+
+    pub(super) fn end_own_write(&mut self) -> Option<KeyId> {
+        self.own_writes.pop_front()?
+    }
+
+    pub(super) fn end_target_write(&mut self) -> Option<KeyId> {
+        let (waiter, cost) = self.target_writes.pop_front()?;
+        self.cost -= cost;
+        waiter
+    }
+
+    pub(super) fn is_idle(&self) -> bool {
+        self.reads.is_empty() && self.own_writes.is_empty() && self.target_writes.is_empty()
+    }
+
+    pub(super) fn backlog(&self) -> usize {
+        self.cost
+    }
+
+    pub(super) fn sent_bytes(&self) -> u64 {
+        self.sent_bytes
+    }
+}

@@ -1,0 +1,299 @@
+//! One large key, which moves in rounds: some reads at the source, and one transaction at the target.
+//!
+//! ```text
+//!   PERSIST key    so that the key cannot expire within the transaction
+//!   EXISTS key     must be what the last round has left
+//!   …              a piece, or edits
+//!   EXISTS key
+//!   PEXPIREAT key  once the key is complete
+//! ```
+//!
+//! The target may expire or evict the key between two rounds, and the next piece would then build half
+//! a value. The two `EXISTS` show that, and the key begins again.
+
+use bytes::Bytes;
+use dynomite_protocol::resp::{Request, reply};
+
+use super::members::Members;
+use super::sequence::Sequence;
+use crate::interface::Now;
+use crate::rescale::transfer::change::{Change, Type};
+use crate::rescale::transfer::commands::{Commands, decimal};
+use crate::rescale::transfer::errands::Purpose;
+use crate::rescale::transfer::expiry::Expiry;
+use crate::rescale::transfer::limits::{KEY_COST, PIECE_BYTES};
+use crate::rescale::transfer::{Context, replies};
+use crate::rescale::work::Failure;
+
+/// A round without content takes about as long as this many bytes.
+const ROUND_COST: usize = 4 * KEY_COST;
+
+/// One attempt to move a key.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(in crate::rescale::transfer) struct KeyId {
+    pub(super) name: Bytes,
+    pub(super) serial: u64,
+}
+
+/// Why an attempt ends. A text follows the word "because" in a message.
+#[derive(Debug)]
+pub(super) enum Setback {
+    /// The next attempt may work.
+    Replaced(String),
+    Evicted,
+    /// The key can only move whole.
+    NoPieces(String),
+    Failed(Failure),
+}
+
+impl From<Failure> for Setback {
+    fn from(failure: Failure) -> Self {
+        Self::Failed(failure)
+    }
+}
+
+impl Setback {
+    pub(super) fn rewritten_by(effect: &Request) -> Self {
+        let name = replies::shown(effect.arg(0)).to_ascii_uppercase();
+        Self::Replaced(format!(
+            "clients keep rewriting it with {name}: pause those clients, or split the key"
+        ))
+    }
+
+    pub(super) fn deleted() -> Self {
+        Self::Replaced("clients keep replacing it: pause those clients, or split the key".into())
+    }
+
+    /// An error mostly means that the key has changed, and that the effect is still on its way.
+    pub(super) fn check(found: &[Bytes]) -> Result<(), Self> {
+        match found.iter().find(|it| reply::is_error(it)) {
+            None => Ok(()),
+            Some(error) if error == reply::TOO_LARGE => Err(Self::NoPieces(
+                "its elements are too large: split them, or delete the key".into(),
+            )),
+            Some(error) => Err(Self::Replaced(replies::unexpected(error).message)),
+        }
+    }
+}
+
+#[derive(Debug)]
+enum Content {
+    NotBegun,
+    /// The store has been asked for the type.
+    Unknown,
+    Members(Type, Box<Members>),
+    Sequence(Type, Box<Sequence>),
+}
+
+#[derive(Debug)]
+pub(super) struct LargeKey {
+    id: KeyId,
+    size: usize,
+    content: Content,
+    /// Whether the key is in a queue, or has an errand open.
+    is_active: bool,
+    /// Whether the key has changed since the last round began.
+    needs_round: bool,
+    /// Whether the target has the key after the last round; `None` before the first round.
+    is_at_target: Option<bool>,
+    /// The commands of the open round, without the one for its expiry.
+    round_commands: usize,
+}
+
+impl LargeKey {
+    pub(super) fn new(id: KeyId, size: usize) -> Self {
+        Self {
+            id,
+            size,
+            content: Content::NotBegun,
+            is_active: true,
+            needs_round: false,
+            is_at_target: None,
+            round_commands: 0,
+        }
+    }
+
+    pub(super) fn id(&self) -> &KeyId {
+        &self.id
+    }
+
+    pub(super) fn size(&self) -> usize {
+        self.size
+    }
+
+    /// Whether all pieces were sent, so that only edits are left.
+    pub(super) fn is_complete(&self) -> bool {
+        match &self.content {
+            Content::NotBegun | Content::Unknown => false,
+            Content::Members(_, members) => members.is_complete(),
+            Content::Sequence(_, sequence) => sequence.is_complete(),
+        }
+    }
+
+    pub(super) fn is_copying(&self) -> bool {
+        !matches!(self.content, Content::NotBegun) && !self.is_complete()
+    }
+
+    pub(super) fn memory(&self) -> usize {
+        match &self.content {
+            Content::NotBegun | Content::Unknown => 0,
+            Content::Members(_, members) => members.memory(),
+            Content::Sequence(_, sequence) => sequence.memory(),
+        }
+    }
+
+    fn unsent_bytes(&self) -> usize {
+        match &self.content {
+            Content::Members(_, members) if members.is_complete() => members.backlog(),
+            Content::Sequence(_, sequence) if sequence.is_complete() => sequence.backlog(),
+            _ => self.size + self.memory(),
+        }
+    }
+
+    pub(super) fn backlog(&self) -> usize {
+        self.unsent_bytes() + if self.is_active { ROUND_COST } else { 0 }
+    }
+
+    /// Whether the next round should not wait for more edits.
+    pub(super) fn is_behind(&self) -> bool {
+        !self.is_complete() || self.unsent_bytes() >= PIECE_BYTES
+    }
+
+    /// Returns whether the caller must put the key into a queue.
+    pub(super) fn enqueue(&mut self) -> bool {
+        let has_work = self.needs_round || self.unsent_bytes() > 0;
+        has_work && !std::mem::replace(&mut self.is_active, true)
+    }
+
+    pub(super) fn note_cut(&mut self, helper: &[u8]) {
+        if let Content::Sequence(_, sequence) = &mut self.content {
+            sequence.note_cut(helper);
+        }
+    }
+
+    pub(super) fn note_change(&mut self, effect: &Request, change: Change) -> Result<(), Setback> {
+        self.needs_round = true;
+        match (&mut self.content, change) {
+            (Content::NotBegun | Content::Unknown, _) | (_, Change::Expiry) => Ok(()),
+            (Content::Members(own, members), Change::Edit(edited)) if *own == edited => {
+                members.note_edit(effect);
+                Ok(())
+            }
+            (Content::Sequence(own, sequence), Change::Edit(edited)) if *own == edited => {
+                sequence.note_edit(effect, self.size)
+            }
+            _ => Err(Setback::rewritten_by(effect)),
+        }
+    }
+
+    pub(super) fn ask(&mut self, cx: &mut Context) {
+        let (mut reads, expected) = (Commands::default(), self.backlog().min(PIECE_BYTES));
+        match &mut self.content {
+            Content::NotBegun | Content::Unknown => {
+                self.content = Content::Unknown;
+                reads.push(&[b"TYPE", &self.id.name]);
+            }
+            Content::Members(_, members) => members.ask(&mut reads),
+            Content::Sequence(_, sequence) => {
+                if let Some(writes) = sequence.next_own_write() {
+                    if sequence.begins_again() {
+                        self.is_at_target = None;
+                    }
+                    self.needs_round = true;
+                    return cx.errands.write_own(Some(self.id.clone()), writes);
+                }
+                sequence.ask(&mut reads);
+            }
+        }
+        // As the last read, it also shows that the key had not expired during the others.
+        cx.expiry.ask(&self.id.name, &mut reads);
+        self.needs_round = false;
+        cx.errands
+            .read(Purpose::LargeKey(self.id.clone()), reads, expected);
+    }
+
+    pub(super) fn take_replies(
+        &mut self,
+        now: Now,
+        found: &[Bytes],
+        cx: &mut Context,
+    ) -> Result<(), Setback> {
+        let (found, expiry) = found.split_at(found.len() - 1);
+        let expiry = cx.expiry.read(now, &expiry[0])?;
+        if expiry == Expiry::Gone {
+            return Err(Setback::deleted());
+        }
+        Setback::check(found)?;
+        let name = &self.id.name;
+        let mut writes = match self.is_at_target {
+            None => Commands::of(&[b"UNLINK", name]),
+            Some(_) => Commands::of(&[b"PERSIST", name]),
+        };
+        writes.push(&[b"EXISTS", name]);
+        match &mut self.content {
+            Content::NotBegun | Content::Unknown => return self.take_type(&found[0], cx),
+            Content::Members(_, members) => members.take_replies(found, &mut writes)?,
+            Content::Sequence(_, sequence) => sequence.take_replies(now, found, &mut writes)?,
+        }
+        writes.push(&[b"EXISTS", name]);
+        self.round_commands = writes.count();
+        if let (Expiry::At(time), true) = (expiry, self.is_complete()) {
+            writes.push(&[b"PEXPIREAT", name, &decimal(time)]);
+        }
+        cx.errands.write_target(Some(self.id.clone()), writes);
+        Ok(())
+    }
+
+    fn take_type(&mut self, reply: &[u8], cx: &Context) -> Result<(), Setback> {
+        self.content = match Type::of_reply(reply) {
+            Some(kind @ (Type::Hash | Type::Set | Type::SortedSet)) => {
+                let members = Members::new(self.id.name.clone(), kind, cx.expiry);
+                Content::Members(kind, Box::new(members))
+            }
+            Some(kind) => Content::Sequence(kind, Box::new(Sequence::new(&self.id, kind))),
+            None if reply == b"+none\r\n" => return Err(Setback::deleted()),
+            None => {
+                return Err(Setback::NoPieces(format!(
+                    "its type {} cannot be read in pieces: split or delete the key",
+                    replies::shown(&reply[1..])
+                )));
+            }
+        };
+        self.is_active = false;
+        Ok(())
+    }
+
+    pub(super) fn take_own_answer(&mut self, answer: &Bytes) -> Result<(), Setback> {
+        self.is_active = false;
+        match &mut self.content {
+            Content::Sequence(_, sequence) => sequence.take_own_answer(answer),
+            _ => Err(replies::unexpected(answer).into()),
+        }
+    }
+
+    pub(super) fn take_target_answer(&mut self, answer: &Bytes) -> Result<(), Setback> {
+        self.is_active = false;
+        let all = replies::elements(answer)?;
+        let Some([_, before, results @ .., after]) = all.get(..self.round_commands) else {
+            return Err(replies::unexpected(answer).into());
+        };
+        if (replies::integer(before)? == 1) != self.is_at_target.unwrap_or(false) {
+            return Err(Setback::Evicted);
+        }
+        Setback::check(&all)?;
+        self.is_at_target = Some(replies::integer(after)? == 1);
+        if let Content::Members(_, members) = &mut self.content {
+            members.take_results(results)?;
+        }
+        Ok(())
+    }
+
+    /// Frees what the attempt has written. Overwriting a large value would block the target.
+    pub(super) fn clean_up(&self, cx: &mut Context) {
+        cx.errands
+            .write_target(None, Commands::of(&[b"UNLINK", &self.id.name]));
+        if let Content::Sequence(_, sequence) = &self.content {
+            cx.errands.write_own(None, sequence.drop_snapshot());
+        }
+    }
+}
