@@ -28,6 +28,7 @@ mod repertoire;
 mod restarts;
 mod ring;
 mod server;
+mod steady_load;
 mod usage;
 
 mod each_store;
@@ -38,6 +39,7 @@ mod load;
 mod measured;
 mod measured_datacenters;
 mod races;
+mod rescale;
 mod side_by_side;
 mod store_upgrade;
 mod threads;

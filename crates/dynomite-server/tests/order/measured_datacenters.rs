@@ -1,30 +1,24 @@
 //! The measurements of `cargo xtask bench datacenters`. Without its parameters, one short round runs.
 
-use std::io::{BufRead as _, BufReader, Write as _};
-use std::net::{SocketAddr, TcpStream};
 use std::path::Path;
-use std::sync::Arc;
-use std::sync::mpsc::channel;
-use std::thread::{self, JoinHandle};
+use std::thread;
 use std::time::{Duration, Instant};
 
-use dynomite_protocol::resp::Request;
 use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
 use serde_json::{Value, json};
 
 use crate::connection::Connection;
 use crate::datacenters::Datacenters;
 use crate::measured::processor_seconds;
-use crate::rig::{PATIENCE, eventually};
+use crate::rig::eventually;
 use crate::ring::{Ring, Shape};
 use crate::server::programs;
+use crate::steady_load::{CLOCK, Load, percentiles};
 use crate::threads::set_of;
 use crate::usage;
 
 /// The variable with the parameters: `rate`, `delay_ms`, `load_ms` and `rounds`.
 const WANTED: &str = "DYNOMITE_BENCH_DATACENTERS";
-/// Every fifth write of one connection sets this key to the microseconds since the start of the load.
-const CLOCK: &str = "clock";
 const LAG_INTERVAL: Duration = Duration::from_millis(5);
 
 #[test]
@@ -123,7 +117,7 @@ fn round(program: &Path, rate: u32, delay: Duration, time: Duration, of_home: &C
 fn measure(ring: &Ring, home: &Ring, rate: u32, meanwhile: impl FnOnce(Instant)) -> Value {
     let before = processor_seconds(home);
     let load = Load::start(ring, rate);
-    meanwhile(*load.start);
+    meanwhile(load.started());
     let mut figures = percentiles(load.finish());
     figures["processor"] =
         json!((processor_seconds(home) - before) * 1e6 / figures["count"].as_f64().unwrap());
@@ -156,76 +150,4 @@ fn time_to_catch_up(both: &Datacenters) -> Duration {
             .all(|it| it.text() == last)
     });
     start.elapsed()
-}
-
-/// The times are in milliseconds.
-fn percentiles(mut times: Vec<Duration>) -> Value {
-    times.sort();
-    let at = |percent: usize| times[(times.len() - 1) * percent / 100].as_secs_f64() * 1e3;
-    json!({"count": times.len(), "p50": at(50), "p99": at(99), "max": at(100)})
-}
-
-/// Writes at a fixed rate, over one connection to each node. No write waits for an earlier answer, so a
-/// slow ring does not lower the load.
-struct Load {
-    /// The writers stop when this is dropped.
-    start: Arc<Instant>,
-    connections: Vec<JoinHandle<Vec<Duration>>>,
-}
-
-impl Load {
-    fn start(ring: &Ring, rate: u32) -> Self {
-        let (start, racks) = (Arc::new(Instant::now()), ring.racks());
-        let interval = Duration::from_secs(racks.len() as u64) / rate;
-        let connect = |rack| write(ring.node(rack).clients, &start, interval, rack == 0);
-        Self {
-            connections: racks.into_iter().map(connect).collect(),
-            start,
-        }
-    }
-
-    /// The latency of each write, from the time at which it was due.
-    fn finish(self) -> Vec<Duration> {
-        drop(self.start);
-        self.connections
-            .into_iter()
-            .flat_map(|it| it.join().unwrap())
-            .collect()
-    }
-}
-
-fn write(
-    node: SocketAddr,
-    start: &Arc<Instant>,
-    interval: Duration,
-    sets_clock: bool,
-) -> JoinHandle<Vec<Duration>> {
-    let mut stream = TcpStream::connect(node).unwrap();
-    stream.set_nodelay(true).unwrap();
-    stream.set_read_timeout(Some(PATIENCE)).unwrap();
-    let answers = BufReader::new(stream.try_clone().unwrap()).lines();
-    let (running, start, (sent, due_times)) = (Arc::downgrade(start), **start, channel());
-    thread::spawn(move || {
-        for count in (0..u32::MAX).take_while(|it| *it == 0 || running.strong_count() > 0) {
-            let due = interval * count;
-            thread::sleep(due.saturating_sub(start.elapsed()));
-            let key = if sets_clock && count % 5 == 0 {
-                CLOCK.to_owned()
-            } else {
-                format!("key:{}", count % 1000)
-            };
-            let value = format!("{:0100}", due.as_micros());
-            sent.send(start + due).unwrap();
-            stream
-                .write_all(Request::from_args(&["SET", &key, &value]).raw())
-                .unwrap();
-        }
-    });
-    thread::spawn(move || {
-        let latencies = due_times.into_iter().zip(answers).map(|(due, answer)| {
-            assert_eq!(answer.unwrap(), "+OK");
-            due.elapsed()
-        });
-        latencies.collect()
-    })
 }

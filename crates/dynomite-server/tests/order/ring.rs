@@ -27,7 +27,7 @@ pub const TOKEN: u32 = 1_383_429_731;
 const OWN_ENGINE: &str = env!("CARGO_BIN_EXE_dynomite");
 
 /// Two rings at once starve a small machine, and a starved leader is replaced.
-static ONE_RING: Mutex<()> = Mutex::new(());
+pub static ONE_RING: Mutex<()> = Mutex::new(());
 
 /// The kind of ring that a test wants.
 #[derive(Clone, Copy)]

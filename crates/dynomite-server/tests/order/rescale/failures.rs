@@ -1,0 +1,73 @@
+//! A move that cannot succeed says why, and leaves the keys where they were.
+
+use dynomite_protocol::rescale::FailureCause;
+
+use super::content::{assert_same, keys};
+use super::groups::{Groups, NEW, OLD};
+use super::{ask, repeat};
+use crate::connection::Reply;
+use crate::rig::eventually;
+use crate::server::programs;
+
+#[track_caller]
+fn assert_fails(groups: &mut Groups, cause: FailureCause, text: &str) {
+    let failure = groups.abandon();
+    assert!(
+        failure.cause == cause && failure.message.contains(text),
+        "{failure:?}"
+    );
+    assert_eq!(keys(&mut groups.store(NEW)), [""; 0]);
+    assert_eq!(keys(&mut groups.store(OLD)), keys(&mut groups.client(NEW)));
+}
+
+/// Repeats requests until the source's leader reports another failure.
+fn provoke(groups: &Groups, requests: &str) {
+    let (mut client, source) = (groups.client(OLD), groups.leader(OLD));
+    eventually("the requests stop the move", || {
+        ask(&mut client, requests);
+        let facts = source.facts();
+        facts.failure.map(|it| it.epoch) == facts.map.map(|it| it.epoch)
+    });
+}
+
+#[test]
+fn a_full_target_fails_the_move_until_it_has_room() {
+    for program in programs() {
+        let mut groups = Groups::start(&program, 1);
+        let mut target = groups.store(NEW);
+        repeat(&mut groups.client(OLD), 100, "SETRANGE key# 100000 x");
+        let limit = target.info("used_memory").parse::<usize>().unwrap() + (2 << 20);
+        ask(&mut target, &format!("CONFIG SET maxmemory {limit}"));
+        groups.begin(&[NEW]);
+        assert_fails(&mut groups, FailureCause::TargetFull, "more memory");
+        ask(&mut target, "CONFIG SET maxmemory 0");
+        groups.begin(&[NEW]);
+        groups.hand_over();
+        assert_same(&mut groups.store(OLD), &mut target);
+    }
+}
+
+#[test]
+fn clients_can_stop_a_move_and_the_report_says_how() {
+    let Some(program) = programs().pop() else {
+        return;
+    };
+    let mut groups = Groups::start(&program, 1);
+    let mut client = groups.client(OLD);
+    groups.set_rate(Some(1 << 20));
+
+    ask(&mut client, "SETRANGE bits 9000000 x");
+    groups.begin(&[NEW]);
+    provoke(&groups, "BITOP NOT bits bits");
+    assert_fails(&mut groups, FailureCause::UnmovableKey, "\"bits\"");
+
+    groups.set_rate(Some(100_000));
+    groups.begin(&[NEW]);
+    provoke(&groups, &format!("SETRANGE bits 0 {}", "x".repeat(2 << 20)));
+    assert_fails(&mut groups, FailureCause::Outrun, "\"bits\"");
+    assert_eq!(ask(&mut client, "STRLEN bits"), Reply::Number(9_000_001));
+
+    groups.begin(&[NEW]);
+    provoke(&groups, "FLUSHALL");
+    assert_fails(&mut groups, FailureCause::Interrupted, "flushed");
+}

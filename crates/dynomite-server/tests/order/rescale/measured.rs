@@ -1,0 +1,123 @@
+//! The measurements of `cargo xtask bench rescale`. Without its parameters, one short round runs.
+
+use std::path::Path;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use serde_json::{Value, json};
+
+use super::groups::{Groups, NEW, OLD, tag_of};
+use super::{ask, dice};
+use crate::connection::{Connection, Reply};
+use crate::rig::eventually;
+use crate::server::programs;
+use crate::steady_load::{Load, percentiles};
+use crate::usage;
+
+/// The variable with the parameters: a list of rounds, each like the short round below.
+const WANTED: &str = "DYNOMITE_BENCH_RESCALE";
+const RACKS: usize = 3;
+
+#[test]
+fn no_write_fails_during_a_move() {
+    let Some(program) = programs().into_iter().next() else {
+        return;
+    };
+    let short = json!([
+        {"keys": 200, "value_bytes": 10_240, "writes": 300, "load_ms": 100, "bytes_per_second": null}
+    ]);
+    let wanted = std::env::var(WANTED).map_or(short, |text| serde_json::from_str(&text).unwrap());
+    for wanted in wanted.as_array().unwrap() {
+        println!("\nmeasured {}", round(&program, wanted));
+    }
+}
+
+fn round(program: &Path, wanted: &Value) -> Value {
+    let number = |name: &str| u32::try_from(wanted[name].as_u64().unwrap()).unwrap();
+    let fill = |client| fill(client, number("keys"), number("value_bytes") as usize);
+    let mut groups = Groups::start(program, RACKS);
+    let nodes = groups.addresses(OLD);
+    let start_loads =
+        || [OLD, NEW].map(|it| Load::with_prefix(&nodes, number("writes") / 2, &tag_of(it)));
+    let finish = |loads: [Load; 2]| loads.map(|it| percentiles(it.finish()));
+
+    let primary = groups.bare_store(program, "primary");
+    fill(primary.client());
+    let bare = replicate(&groups, program, primary.client(), primary.port);
+    drop(primary);
+
+    fill(groups.client(OLD));
+    let loads = start_loads();
+    thread::sleep(Duration::from_millis(number("load_ms").into()));
+    let [before, _] = finish(loads);
+    let resident = engine_kibibytes(&groups, "VmRSS");
+
+    groups.set_rate(wanted["bytes_per_second"].as_u64());
+    let (loads, start) = (start_loads(), Instant::now());
+    groups.begin(&[OLD, NEW]);
+    groups.hand_over();
+    let moved = start.elapsed();
+    let [others, range] = finish(loads);
+    let peaks = engine_kibibytes(&groups, "VmHWM").into_iter().zip(resident);
+    let more = peaks
+        .map(|(peak, before)| peak.saturating_sub(before))
+        .max();
+    let holds = groups.members().iter().map(|it| it.facts().last_hold_ms);
+    for member in groups.of(NEW) {
+        eventually("the replica has all keys", || {
+            let keys = member.store.client().ask(&["KEYS", "*value:*"]);
+            keys.list().len() == number("keys") as usize
+        });
+    }
+    json!({
+        "bare": bare.as_secs_f64(), "moved": moved.as_secs_f64(), "hold": holds.max(),
+        "p99_before": before["p99"], "p99_during": others["p99"], "slowest": range["max"],
+        "kibibytes": more,
+    })
+}
+
+/// Writes keys of the moving range. A store cannot compress their values.
+fn fill(mut client: Connection, keys: u32, bytes: usize) {
+    let (tag, mut roll) = (tag_of(NEW), dice(1));
+    let letters: Vec<char> = ('!'..='~').collect();
+    let value: String = (0..bytes).map(|_| letters[roll(letters.len())]).collect();
+    let names: Vec<_> = (0..keys).map(|it| format!("{tag}value:{it}")).collect();
+    for some in names.chunks(64) {
+        let pairs = some.iter().flat_map(|name| [name.as_str(), &value]);
+        let words: Vec<_> = ["MSET"].into_iter().chain(pairs).collect();
+        assert_eq!(client.ask(&words), Reply::of("OK"));
+    }
+}
+
+/// The time from the primary's one fork until as many replicas as a group has have loaded its data.
+fn replicate(groups: &Groups, program: &Path, mut primary: Connection, port: u16) -> Duration {
+    ask(&mut primary, "CONFIG SET repl-diskless-sync-delay 1000");
+    let replicas: [_; RACKS] =
+        std::array::from_fn(|it| groups.bare_store(program, &format!("replica{it}")));
+    for replica in &replicas {
+        // Like the stores of the ring, they write no files.
+        let requests =
+            format!("CONFIG SET repl-diskless-load on-empty-db; REPLICAOF 127.0.0.1 {port}");
+        ask(&mut replica.client(), &requests);
+    }
+    eventually("all replicas wait", || {
+        primary.info("connected_slaves") == RACKS.to_string()
+    });
+    ask(&mut primary, "CONFIG SET repl-diskless-sync-delay 0");
+    eventually("the primary forks", || primary.info("total_forks") != "0");
+    let start = Instant::now();
+    for replica in &replicas {
+        let mut client = replica.client();
+        eventually("the replica has the data", || {
+            client.info("master_link_status") == "up"
+        });
+    }
+    start.elapsed()
+}
+
+fn engine_kibibytes(groups: &Groups, field: &str) -> Vec<usize> {
+    let members = groups.members().iter();
+    members
+        .map(|it| usage::kibibytes(it.node.pid(), field))
+        .collect()
+}

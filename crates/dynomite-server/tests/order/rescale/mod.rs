@@ -1,0 +1,55 @@
+//! Moves of a range between two groups. The test takes the operator's part.
+
+mod content;
+mod groups;
+
+mod clients;
+mod failures;
+mod measured;
+mod values;
+
+use crate::connection::{Connection, Reply};
+
+fn is_long() -> bool {
+    std::env::var_os("DYNOMITE_TEST_LONG").is_some()
+}
+
+/// Sends requests that have `; ` between them, and returns their replies.
+fn ask_all(client: &mut Connection, requests: &str) -> Vec<Reply> {
+    let requests = requests.split("; ").map(|it| it.split(' ').collect());
+    let requests: Vec<Vec<_>> = requests.collect();
+    let requests: Vec<_> = requests.iter().map(Vec::as_slice).collect();
+    client.pipeline(&requests).unwrap()
+}
+
+/// Returns the last reply. A request may fail only if the store lacks its command.
+#[track_caller]
+fn ask(client: &mut Connection, requests: &str) -> Reply {
+    let mut replies = ask_all(client, requests);
+    for reply in &replies {
+        if let Reply::Error(error) = reply {
+            assert!(error.contains("unknown command"), "{requests}: {error}");
+        }
+    }
+    replies.pop().unwrap()
+}
+
+/// Sends a request for each number from 1 to `count`, with the number in the place of `#`.
+fn repeat(client: &mut Connection, count: usize, request: &str) {
+    let requests: Vec<_> = (1..=count)
+        .map(|it| request.replace('#', &it.to_string()))
+        .collect();
+    for some in requests.chunks(500) {
+        ask(client, &some.join("; "));
+    }
+}
+
+/// Numbers that look random, and are the same in each run.
+fn dice(mut state: u64) -> impl FnMut(usize) -> usize {
+    move |below| {
+        state = state
+            .wrapping_mul(6_364_136_223_846_793_005)
+            .wrapping_add(1);
+        usize::try_from(state >> 33).unwrap() % below
+    }
+}

@@ -1,0 +1,100 @@
+//! Writes at a fixed rate, and their latencies.
+
+use std::io::{BufRead as _, BufReader, Write as _};
+use std::net::{SocketAddr, TcpStream};
+use std::sync::Arc;
+use std::sync::mpsc::channel;
+use std::thread::{self, JoinHandle};
+use std::time::{Duration, Instant};
+
+use dynomite_protocol::resp::Request;
+use serde_json::{Value, json};
+
+use crate::rig::PATIENCE;
+use crate::ring::Ring;
+
+/// Every fifth write of one connection sets this key to the microseconds since the start of the load.
+pub const CLOCK: &str = "clock";
+
+/// The times are in milliseconds.
+pub fn percentiles(mut times: Vec<Duration>) -> Value {
+    times.sort();
+    let at = |percent: usize| times[(times.len() - 1) * percent / 100].as_secs_f64() * 1e3;
+    json!({"count": times.len(), "p50": at(50), "p99": at(99), "max": at(100)})
+}
+
+/// Writes at a fixed rate, over one connection to each node. No write waits for an earlier answer, so a
+/// slow ring does not lower the load.
+pub struct Load {
+    /// The writers stop when this is dropped.
+    start: Arc<Instant>,
+    connections: Vec<JoinHandle<Vec<Duration>>>,
+}
+
+impl Load {
+    pub fn start(ring: &Ring, rate: u32) -> Self {
+        let nodes = ring.racks().into_iter().map(|it| ring.node(it).clients);
+        Self::with_prefix(&nodes.collect::<Vec<_>>(), rate, "")
+    }
+
+    /// All keys begin with `prefix`.
+    pub fn with_prefix(nodes: &[SocketAddr], rate: u32, prefix: &str) -> Self {
+        let start = Arc::new(Instant::now());
+        let interval = Duration::from_secs(nodes.len() as u64) / rate;
+        let connect = |&node| write(node, &start, interval, prefix.to_owned(), node == nodes[0]);
+        Self {
+            connections: nodes.iter().map(connect).collect(),
+            start,
+        }
+    }
+
+    pub fn started(&self) -> Instant {
+        *self.start
+    }
+
+    /// The latency of each write, from the time at which it was due.
+    pub fn finish(self) -> Vec<Duration> {
+        drop(self.start);
+        self.connections
+            .into_iter()
+            .flat_map(|it| it.join().unwrap())
+            .collect()
+    }
+}
+
+fn write(
+    node: SocketAddr,
+    start: &Arc<Instant>,
+    interval: Duration,
+    prefix: String,
+    sets_clock: bool,
+) -> JoinHandle<Vec<Duration>> {
+    let mut stream = TcpStream::connect(node).unwrap();
+    stream.set_nodelay(true).unwrap();
+    stream.set_read_timeout(Some(PATIENCE)).unwrap();
+    let answers = BufReader::new(stream.try_clone().unwrap()).lines();
+    let (running, start, (sent, due_times)) = (Arc::downgrade(start), **start, channel());
+    thread::spawn(move || {
+        for count in (0..u32::MAX).take_while(|it| *it == 0 || running.strong_count() > 0) {
+            let due = interval * count;
+            thread::sleep(due.saturating_sub(start.elapsed()));
+            let key = if sets_clock && count % 5 == 0 {
+                format!("{prefix}{CLOCK}")
+            } else {
+                format!("{prefix}key:{}", count % 1000)
+            };
+            let value = format!("{:0100}", due.as_micros());
+            sent.send(start + due).unwrap();
+            stream
+                .write_all(Request::from_args(&["SET", &key, &value]).raw())
+                .unwrap();
+        }
+    });
+    thread::spawn(move || {
+        let latencies = due_times.into_iter().zip(answers).map(|(due, answer)| {
+            assert_eq!(answer.unwrap(), "+OK");
+            due.elapsed()
+        });
+        latencies.collect()
+    })
+}
