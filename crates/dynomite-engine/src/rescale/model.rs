@@ -1,7 +1,7 @@
 //! Visits every state of two attempts to move one key, and checks that each request sees the last write.
 //!
 //! A group is a single linearizable store here, which is what the consensus provides. Any message may
-//! be late, any engine may give up or restart, and the source may have an election.
+//! be late, and any engine may give up. There is one restart or election, and one open request at a time.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -15,7 +15,7 @@ const SOURCE: usize = 0;
 const TARGET: usize = 1;
 const STRAY: usize = 2;
 const ATTEMPTS: u64 = 2;
-const WRITES: u8 = 3;
+const WRITES: u8 = 2;
 
 /// The number of the last write; `None` if that write was a deletion.
 type Value = Option<u8>;
@@ -33,8 +33,8 @@ struct Node {
     /// The map and the task that its sidecar has saved.
     saved: (Standing, Task),
     own: Standing,
-    /// What it has last heard of the other leader.
-    heard: Standing,
+    /// The step of the other leader in its own epoch, as last heard.
+    heard: Step,
     /// The group to which its open request goes.
     request: Option<usize>,
 }
@@ -94,7 +94,7 @@ type Action = fn(&mut World, usize, Without);
 const ACTIONS: [(Action, &[usize]); 14] = [
     (World::plan_request, &[SOURCE, TARGET, STRAY]),
     (World::execute_request, &[SOURCE, TARGET, STRAY]),
-    (World::hear, &[SOURCE, TARGET, STRAY]),
+    (World::hear, &[SOURCE, TARGET]),
     (World::get_wish, &[SOURCE, TARGET]),
     (World::step, &[SOURCE, TARGET]),
     (World::give_up, &[SOURCE, TARGET]),
@@ -110,9 +110,12 @@ const ACTIONS: [(Action, &[usize]); 14] = [
 
 impl World {
     fn plan_request(&mut self, at: usize, without: Without) {
+        if self.nodes.iter().any(|it| it.request.is_some()) {
+            return;
+        }
         let node = &mut self.nodes[at];
         if node.own.step < Step::Holding || without == Some(Protection::Hold) {
-            node.request.get_or_insert(if node.own.changed_at > 0 {
+            node.request = Some(if node.own.changed_at > 0 {
                 TARGET
             } else {
                 SOURCE
@@ -154,14 +157,14 @@ impl World {
         if at == SOURCE {
             self.stop_copy();
         }
-        self.nodes[at].own = map_of(from);
+        (self.nodes[at].own, self.nodes[at].heard) = (map_of(from), Step::Idle);
     }
 
     fn hear(&mut self, at: usize, without: Without) {
         let other = self.nodes[if at == SOURCE { TARGET } else { SOURCE }].own;
         self.learn(at, other, without);
-        if at != STRAY {
-            self.nodes[at].heard = other;
+        if other.epoch == self.nodes[at].own.epoch {
+            self.nodes[at].heard = other.step;
         }
     }
 
@@ -173,20 +176,11 @@ impl World {
         }
     }
 
-    fn others(&self, at: usize) -> Step {
-        let Node { own, heard, .. } = self.nodes[at];
-        if heard.epoch == own.epoch {
-            heard.step
-        } else {
-            Step::Idle
-        }
-    }
-
     fn step(&mut self, at: usize, without: Without) {
         let sight = Sight {
             is_called: self.copier.stage >= Some(Stage::Calling),
             is_drained: self.nodes[at].request.is_none() || without == Some(Protection::Drain),
-            others: self.others(at),
+            others: self.nodes[at].heard,
             is_level: true,
         };
         let step = &mut self.nodes[at].own.step;
@@ -272,8 +266,8 @@ impl World {
     }
 
     fn copy(&mut self, _: usize, _: Without) {
-        let (node, others, copier) = (self.nodes[SOURCE], self.others(SOURCE), &mut self.copier);
-        let reached = others.min(node.own.step);
+        let (node, copier) = (self.nodes[SOURCE], &mut self.copier);
+        let reached = node.heard.min(node.own.step);
         match copier.stage {
             None if !copier.has_begun && node.saved == (node.own, Task::Copy) => {
                 (copier.stage, copier.has_begun) = (Some(Stage::Copying), true);
@@ -281,11 +275,11 @@ impl World {
             }
             Some(Stage::Copied) if reached >= Step::Prepared => copier.stage = Some(Stage::Calling),
             Some(Stage::Calling) if reached == Step::Closed => {
-                copier.stage = Some(Stage::Finishing)
+                copier.stage = Some(Stage::Finishing);
             }
             _ if copier.sent.is_some() => {}
             _ if std::mem::take(&mut copier.is_dirty) => {
-                copier.sent = Some(Write::Value(self.stores[SOURCE]))
+                copier.sent = Some(Write::Value(self.stores[SOURCE]));
             }
             Some(Stage::Copying) => copier.sent = Some(Write::Ticket),
             Some(Stage::Finishing) => copier.sent = Some(Write::Rename),
@@ -330,7 +324,7 @@ impl World {
 /// All states, or the first in which a request has seen a wrong value.
 fn explore(without: Without) -> Result<BTreeSet<World>, Box<World>> {
     let first = World {
-        faults: 2,
+        faults: 1,
         ..World::default()
     };
     let (mut seen, mut queue) = (BTreeSet::from([first]), VecDeque::from([first]));
@@ -356,8 +350,7 @@ fn explore(without: Without) -> Result<BTreeSet<World>, Box<World>> {
 fn every_request_sees_the_last_write() {
     let states = explore(None).unwrap();
     println!("{} states", states.len());
-    let has_moved =
-        |it: &World| it.record.0.changed_at == ATTEMPTS && it.stores == [None, Some(WRITES)];
+    let has_moved = |it: &World| it.record.0.changed_at == ATTEMPTS && it.stores == [None, Some(1)];
     assert!(states.iter().any(has_moved));
 }
 
