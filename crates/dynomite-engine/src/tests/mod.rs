@@ -13,6 +13,7 @@ mod pubsub;
 mod pxat_fallback;
 mod quorum;
 mod replication;
+mod ring_map;
 mod run_states;
 mod scripts;
 mod sessions;
