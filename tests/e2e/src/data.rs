@@ -41,7 +41,7 @@ local content = {
 }
 local seen, keys, sums, cursor = {}, 0, {0, 0, 0, 0}, '0'
 repeat
-  local page = redis.call('SCAN', cursor, 'COUNT', 1000)
+  local page = redis.call('SCAN', cursor, 'MATCH', ARGV[1], 'COUNT', 1000)
   cursor = page[1]
   for _, key in ipairs(page[2]) do
     if not seen[key] then
@@ -255,10 +255,14 @@ fn commands(seed: &str, keys: usize) -> String {
 
 /// The data digest of each node's store, by node.
 pub fn held(ring: &TestRing<'_>) -> Result<BTreeMap<String, DataDigest>> {
+    held_of(ring, "*")
+}
+
+fn held_of(ring: &TestRing<'_>, pattern: &str) -> Result<BTreeMap<String, DataDigest>> {
     let pods = ring.pod_uids()?;
     pods.into_keys()
         .map(|pod| {
-            let said = ring.redis_cli(&pod, &["EVAL", DIGEST, "0"])?;
+            let said = ring.redis_cli(&pod, &["EVAL", DIGEST, "0", pattern])?;
             let held = said
                 .parse()
                 .with_context(|| format!("the store of {pod}"))?;
@@ -269,8 +273,13 @@ pub fn held(ring: &TestRing<'_>) -> Result<BTreeMap<String, DataDigest>> {
 
 /// Waits until all racks hold the same data; returns each token's digest, by ordinal.
 pub fn level(ring: &TestRing<'_>) -> Result<Vec<DataDigest>> {
+    level_of(ring, "*")
+}
+
+/// Like [`level`], for the keys that match a pattern.
+pub fn level_of(ring: &TestRing<'_>, pattern: &str) -> Result<Vec<DataDigest>> {
     wait_for("all racks to hold the same", LEVEL_WITHIN, || {
-        let all = held(ring)?;
+        let all = held_of(ring, pattern)?;
         let mut tokens = BTreeMap::new();
         for (pod, held) in &all {
             let ordinal = pod.rsplit('-').next().unwrap_or_default();
@@ -283,4 +292,16 @@ pub fn level(ring: &TestRing<'_>) -> Result<Vec<DataDigest>> {
             Err(format!("{all:?}"))
         })
     })
+}
+
+/// The names of all keys in a node's store.
+pub fn key_names(ring: &TestRing<'_>, pod: &str) -> Result<Vec<Vec<u8>>> {
+    const AS_BYTES: &str = "local keys = redis.call('KEYS', '*')
+        for i, key in ipairs(keys) do keys[i] = cjson.encode({key:byte(1, -1)}) end
+        return keys";
+    let names = ring.redis_cli(pod, &["EVAL", AS_BYTES, "0"])?;
+    names
+        .lines()
+        .map(|name| Ok(serde_json::from_str(name)?))
+        .collect()
 }

@@ -2,7 +2,7 @@
 //!
 //! It prints `started`. `write` ends with its standard input or after `--seconds`, and
 //! saves the history to a file. `read` prints each rack's data, and `backups` prints
-//! verdicts on the backups taken meanwhile, as JSON. `race`, `heavy` and `probe` end like `write`,
+//! verdicts on the backups taken meanwhile, as JSON. `race`, `mixed`, `heavy` and `probe` end like `write`,
 //! and print their results.
 
 use std::collections::BTreeMap;
@@ -50,6 +50,16 @@ enum Command {
         #[arg(long, default_value_t = 7200)]
         seconds: u64,
     },
+    /// Writes several kinds of data, and checks each answer.
+    Mixed {
+        #[arg(long, value_delimiter = ',')]
+        targets: Vec<String>,
+        /// The name of the long list.
+        #[arg(long)]
+        list: String,
+        #[arg(long, default_value_t = 7200)]
+        seconds: u64,
+    },
     /// Sends requests with large effects, large answers or a long run.
     Heavy {
         #[arg(long, value_delimiter = ',')]
@@ -90,7 +100,10 @@ enum Command {
 
 fn main() -> Result<()> {
     let arguments = Arguments::parse();
-    println!("started");
+    let started = || println!("started");
+    if !matches!(arguments.command, Command::Mixed { .. }) {
+        started();
+    }
     match arguments.command {
         Command::Write {
             targets,
@@ -116,6 +129,14 @@ fn main() -> Result<()> {
         } => {
             let history = chaos::race(&targets, seed, &until_input_ends(seconds))?;
             println!("{}", serde_json::to_string(&history)?);
+        }
+        Command::Mixed {
+            targets,
+            list,
+            seconds,
+        } => {
+            let tally = chaos::mixed_load(&targets, &list, started, &until_input_ends(seconds))?;
+            println!("{}", serde_json::to_string(&tally)?);
         }
         Command::Heavy {
             targets,

@@ -13,12 +13,13 @@
 //!
 //! A ring with one order also gets a [`race()`] for shared keys, which must be linearizable,
 //! and [`heavy_requests()`]. [`check_status`] compares the condition `Available` with the results of
-//! [`probe_tokens`].
+//! [`probe_tokens`]. A ring that changes its size gets the [`mixed_load`].
 
 mod backup;
 mod check;
 mod heavy_requests;
 mod history;
+mod mixed;
 mod race;
 mod random;
 mod status_oracle;
@@ -30,6 +31,7 @@ pub use backup::{Judged, judge};
 pub use check::{HistoryVerdict, check};
 pub use heavy_requests::heavy_requests;
 pub use history::{History, Operation, OperationEffect, OperationOutcome, RackData, Value, digest};
+pub use mixed::{LIST_LENGTH, mixed_load};
 pub use race::{RaceHistory, race};
 pub use random::ChaosRandom;
 pub use status_oracle::check_status;

@@ -239,3 +239,32 @@ fn no_write_is_lost(load: Load) -> Result<()> {
     ensure!(wrote.lost == 0, "acknowledged writes are lost");
     Ok(())
 }
+
+#[test]
+fn an_earlier_operator_leaves_a_rescaled_ring_alone() -> Result<()> {
+    let cluster = TestCluster::from_env()?;
+    Operator::ensure(&cluster)?;
+    let namespace = Namespace::create(&cluster, "e2e-earlier-rescaled")?;
+    let ring = TestRing::manifest(&cluster, &namespace, &manifest()?)?;
+    ring.wait_ready()?;
+    let world = World {
+        cluster: &cluster,
+        ring,
+    };
+    let ring = &world.ring;
+    world.fill("first")?;
+    ring.patch(&json!({"spec": {"nodesPerRack": 2, "rescale": {"allowSeparateKeys": true}}}))?;
+    ring.wait_settled(2 * PODS, RENEWED_WITHIN)?;
+    let (pods, ranges) = (ring.pod_uids()?, ring.get()?["status"]["ranges"].take());
+    assert_eq!(ranges.as_array().map(Vec::len), Some(2));
+
+    let load = Load::new_keys(&ring.rack_targets()?.join(","), "refused", 2)?;
+    Operator::earlier(&cluster)?;
+    ring.wait_status(&["TokenRecordUnreadable"], DONE_WITHIN)?;
+    Operator::ensure(&cluster)?;
+    ring.wait_settled(2 * PODS, DONE_WITHIN)?;
+    no_write_is_lost(load)?;
+    assert_eq!(ring.pod_uids()?, pods);
+    assert_eq!(ring.get()?["status"]["ranges"], ranges);
+    namespace.delete(DONE_WITHIN)
+}

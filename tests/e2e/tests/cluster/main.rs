@@ -21,6 +21,7 @@ mod platforms;
 mod plugin;
 mod quorum;
 mod recovery;
+mod rescale;
 mod restarts;
 mod ring;
 mod snapshots;

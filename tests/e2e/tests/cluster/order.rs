@@ -171,7 +171,12 @@ fn a_new_ring_in_one_order_is_rolled_and_restored_in_long_runs() -> Result<()> {
 }
 
 /// Creates a backup or a restore with the name `saved`, and waits until it is completed.
-fn complete(cluster: &TestCluster, ring: &TestRing, kind: &str, spec: &Value) -> Result<()> {
+pub(crate) fn complete(
+    cluster: &TestCluster,
+    ring: &TestRing,
+    kind: &str,
+    spec: &Value,
+) -> Result<()> {
     let object = json!({
         "apiVersion": "dynomite.io/v1alpha1", "kind": kind,
         "metadata": {"name": "saved"}, "spec": spec,

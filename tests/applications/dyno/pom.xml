@@ -1,0 +1,21 @@
+<project xmlns="http://maven.apache.org/POM/4.0.0">
+  <modelVersion>4.0.0</modelVersion>
+  <groupId>io.dynomite.tests</groupId>
+  <artifactId>dyno</artifactId>
+  <version>1</version>
+  <dependencies>
+    <dependency>
+      <groupId>com.netflix.dyno</groupId>
+      <artifactId>dyno-jedis</artifactId>
+      <version>1.9.1</version>
+    </dependency>
+  </dependencies>
+  <build>
+    <plugins>
+      <plugin>
+        <artifactId>maven-dependency-plugin</artifactId>
+        <version>3.8.1</version>
+      </plugin>
+    </plugins>
+  </build>
+</project>

@@ -1,0 +1,375 @@
+//! Rings that grow and shrink while they serve.
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, Result, ensure};
+use dynomite_e2e::chaos::{LIST_LENGTH, RaceHistory};
+use dynomite_e2e::cluster::{run, variable};
+use dynomite_e2e::data::{DataDigest, fill, key_names, level, level_of};
+use dynomite_e2e::harm::{self, ENGINE, STORE};
+use dynomite_e2e::order::{facts, wait_ordered};
+use dynomite_e2e::storage::{BUCKET, ENDPOINT, SECRET};
+use dynomite_e2e::{
+    Load, Namespace, ObjectStorage, Operator, Tally, TestCluster, TestRing, wait_for,
+};
+use dynomite_protocol::hash::{HashTag, Placement};
+use dynomite_protocol::rescale::MOVE_KEY_PREFIX;
+use dynomite_protocol::ring_map::Owners;
+use dynomite_protocol::token::Token;
+use serde_json::{Value, json};
+
+use crate::order::complete;
+
+/// The time limit for one change of size.
+const RESCALED_WITHIN: Duration = Duration::from_mins(5);
+const RACKS: [&str; 3] = ["dc1-a", "dc1-b", "dc1-c"];
+const FIRST_POD: &str = "ring-dc1-a-0";
+
+struct Scene<'a> {
+    cluster: &'a TestCluster,
+    namespace: &'a Namespace,
+    ring: TestRing<'a>,
+    racks: usize,
+    /// The digest of the keys that no load changes.
+    resting: DataDigest,
+    begun: Instant,
+}
+
+fn token_of(key: &[u8]) -> Token {
+    let hash_tag = Some(HashTag {
+        open: b'{',
+        close: b'}',
+    });
+    Placement {
+        hash_tag,
+        ..Placement::default()
+    }
+    .token(key)
+}
+
+impl<'a> Scene<'a> {
+    /// Starts and fills a ring with one node in each rack.
+    fn new(
+        cluster: &'a TestCluster,
+        namespace: &'a Namespace,
+        racks: usize,
+        persistence: &str,
+    ) -> Result<Self> {
+        let names: Vec<Value> = RACKS[..racks]
+            .iter()
+            .map(|name| json!({"name": name}))
+            .collect();
+        let consistency = if racks == 1 { "DC_ONE" } else { "DC_QUORUM" };
+        let manifest = json!({
+            "apiVersion": "dynomite.io/v1alpha1", "kind": "DynomiteCluster",
+            "metadata": {"name": "ring"},
+            "spec": {
+                "datacenter": "dc1", "nodesPerRack": 1, "racks": names,
+                "consistency": {"read": consistency, "write": consistency},
+                // A comparison would repair a difference before the test could see it.
+                "compare": {"enabled": false},
+                "store": {
+                    "persistence": persistence,
+                    "resources": {"requests": {"cpu": "20m", "memory": "32Mi"}},
+                },
+                "storage": {"size": "1Gi"},
+                "backup": {"stores": [{
+                    "name": "main",
+                    "s3": {"bucket": BUCKET, "endpoint": ENDPOINT, "pathStyle": true},
+                    "credentialsSecret": SECRET,
+                }]},
+            },
+        });
+        let begun = Instant::now();
+        let ring = TestRing::manifest(cluster, namespace, &manifest.to_string())?;
+        ObjectStorage::start(cluster, namespace)?;
+        ring.wait_ready()?;
+        if racks > 1 {
+            wait_ordered(cluster, &ring, RESCALED_WITHIN)?;
+        }
+        fill(cluster, &ring, FIRST_POD, "resting", 200)?;
+        let resting = level(&ring)?.into_iter().sum();
+        Ok(Self {
+            cluster,
+            namespace,
+            ring,
+            racks,
+            resting,
+            begun,
+        })
+    }
+
+    /// Runs a command through an engine.
+    fn ask(&self, command: &[&str]) -> Result<String> {
+        let client = [
+            "exec",
+            FIRST_POD,
+            "-c",
+            "store",
+            "--",
+            "redis-cli",
+            "-p",
+            "8102",
+        ];
+        Ok(self
+            .namespace
+            .kubectl(&[&client, command].concat())?
+            .trim()
+            .to_owned())
+    }
+
+    fn set(&self, field: &str, value: impl Into<Value>) -> Result<()> {
+        self.ring
+            .patch(&json!({"spec": {"rescale": {field: value.into()}}}))
+    }
+
+    fn scale(&self, nodes: usize) -> Result<()> {
+        let replicas = format!("--replicas={nodes}");
+        self.namespace
+            .kubectl(&["scale", "dyn", "ring", &replicas])
+            .map(drop)
+    }
+
+    /// Waits for a status of the current spec, and prints the steps on the way.
+    fn wait(&self, what: &str, holds: impl Fn(&Value) -> bool) -> Result<Value> {
+        let mut last = Value::Null;
+        wait_for(what, RESCALED_WITHIN, || {
+            let ring = self.ring.get()?;
+            let (status, change) = (&ring["status"], &ring["status"]["rescale"]);
+            if change["reason"] != last {
+                last = change["reason"].clone();
+                println!(
+                    "{} s: {last} {}",
+                    self.begun.elapsed().as_secs(),
+                    change["message"]
+                );
+            }
+            let is_current = status["observedGeneration"] == ring["metadata"]["generation"];
+            Ok(if is_current && holds(status) {
+                Ok(status.clone())
+            } else {
+                Err(change.to_string())
+            })
+        })
+        .with_context(|| self.ring.describe())
+    }
+
+    fn wait_size(&self, nodes: usize) -> Result<()> {
+        self.wait("the change to end", |status| {
+            status["rescale"].is_null() && range_count(status) == nodes
+        })?;
+        self.ring.wait_settled(self.racks * nodes, RESCALED_WITHIN)
+    }
+
+    fn resize(&self, nodes: usize) -> Result<()> {
+        self.scale(nodes)?;
+        self.wait_size(nodes)
+    }
+
+    fn owners(&self) -> Result<Owners> {
+        let ring = self.ring.get()?;
+        let ranges = ring["status"]["ranges"].as_array().into_iter().flatten();
+        let owners = ranges.map(|it| json!({"token": it["end"], "group": it["token"]}));
+        Ok(serde_json::from_value(owners.collect())?)
+    }
+
+    fn group_of(&self, pod: &str) -> Result<Token> {
+        Ok(Token(self.ring.tokens()?[pod].try_into()?))
+    }
+
+    /// The replicas are equal, the resting keys are unchanged, and no node holds a foreign key.
+    fn check_stores(&self) -> Result<()> {
+        level(&self.ring)?;
+        let resting: DataDigest = level_of(&self.ring, "resting:*")?.into_iter().sum();
+        assert_eq!(resting, self.resting);
+        let owners = self.owners()?;
+        for pod in self.ring.pod_uids()?.keys() {
+            let group = self.group_of(pod)?;
+            for key in key_names(&self.ring, pod)? {
+                let is_own =
+                    owners.group_of(token_of(&key)) == group && !key.starts_with(MOVE_KEY_PREFIX);
+                ensure!(is_own, "{pod} holds {}", key.escape_ascii());
+            }
+        }
+        Ok(())
+    }
+
+    /// The name of the long list. It lies in the half that the first node gives away.
+    fn long_list(&self) -> Result<String> {
+        let first = self.group_of(FIRST_POD)?.0;
+        let tenth = |key: &String| token_of(key.as_bytes()).0.wrapping_sub(first) / (u32::MAX / 10);
+        let mut names = (0..1000).map(|number| format!("long:{number}"));
+        names.find(|key| tenth(key) == 4).context("no name fits")
+    }
+
+    /// Runs `change` under both loads, and checks their answers and the stores.
+    fn under_load(&self, change: impl FnOnce() -> Result<()>) -> Result<Tally> {
+        let (targets, list) = (self.ring.rack_targets()?.join(","), self.long_list()?);
+        let mixed = Load::start_program(
+            "dynomite-history",
+            &["mixed", "--targets", &targets, "--list", &list],
+        )?;
+        let race = Load::start_program("dynomite-history", &["race", "--targets", &targets])?;
+        change()?;
+        let (race, tally) = (race.end()?, mixed.stop()?);
+        println!("{} s: {tally:?}", self.begun.elapsed().as_secs());
+        serde_json::from_slice::<RaceHistory>(&race)?.judge()?;
+        self.check_stores()?;
+        Ok(tally)
+    }
+
+    fn back_up(&self) -> Result<()> {
+        complete(
+            self.cluster,
+            &self.ring,
+            "DynomiteBackup",
+            &json!({"cluster": "ring"}),
+        )
+    }
+
+    fn restore(&self) -> Result<()> {
+        assert_eq!(self.ask(&["SET", "resting:later", "1"])?, "OK");
+        let restore = json!({"cluster": "ring", "from": {"backup": "saved"}});
+        complete(self.cluster, &self.ring, "DynomiteRestore", &restore)?;
+        self.ring.wait_ready()?;
+        self.check_stores()
+    }
+
+    /// Waits for a copy, and returns the pod that leads its `source` or its `target`.
+    fn leader_in_move(&self, side: &str) -> Result<String> {
+        let status = self.wait("a copy", |status| status["rescale"]["moving"].is_object())?;
+        let ordinal = &status["rescale"]["moving"][side];
+        wait_for("a leader", RESCALED_WITHIN, || {
+            let facts = facts(self.cluster, &self.ring, &format!("ring-dc1-a-{ordinal}"))?;
+            let rack = facts["leader"].as_str().filter(|rack| !rack.is_empty());
+            Ok(rack
+                .map(|rack| format!("ring-{rack}-{ordinal}"))
+                .ok_or(facts.to_string()))
+        })
+    }
+}
+
+fn range_count(status: &Value) -> usize {
+    status["ranges"].as_array().map_or(0, Vec::len)
+}
+
+#[test]
+fn three_racks_grow_and_shrink_under_load() -> Result<()> {
+    let cluster = TestCluster::from_env()?;
+    Operator::ensure(&cluster)?;
+    let namespace = Namespace::create(&cluster, "e2e-rescale")?;
+    let scene = Scene::new(&cluster, &namespace, 3, "aof")?;
+    let (first_pods, list) = (scene.ring.pod_uids()?, scene.long_list()?);
+
+    scene.ask(&["SUNIONSTORE", "here", "there"])?;
+    scene.scale(2)?;
+    scene.wait("the request for consent", |status| {
+        let message = status["rescale"]["message"].to_string();
+        message.contains("allowSeparateKeys") && message.to_uppercase().contains("SUNIONSTORE")
+    })?;
+    let tally = scene.under_load(|| {
+        assert_eq!(scene.ring.pod_uids()?, first_pods);
+        scene.set("allowSeparateKeys", true)?;
+        scene.wait_size(2)?;
+        let owner = scene.owners()?.group_of(token_of(list.as_bytes()));
+        assert_ne!(owner, scene.group_of(FIRST_POD)?, "the long list moves");
+
+        scene.scale(3)?;
+        scene.wait("the first of two moves", |status| range_count(status) == 3)?;
+        scene.set("paused", true)?;
+        scene.back_up()?;
+        let halfway = scene.owners()?;
+        scene.set("paused", false)?;
+        scene.wait_size(3)?;
+        assert_ne!(
+            scene.owners()?,
+            halfway,
+            "the backup lies between two moves"
+        );
+        scene.resize(2)
+    })?;
+    ensure!(tally.failed * 10_000 < tally.acknowledged, "{tally:?}");
+    let pods = scene.ring.pod_uids()?;
+    assert!(first_pods.iter().all(|(pod, uid)| pods[pod] == *uid));
+
+    scene.restore()?;
+    assert_eq!(scene.ask(&["LLEN", &list])?, LIST_LENGTH.to_string());
+    Ok(())
+}
+
+#[test]
+fn one_rack_with_snapshots_grows_restores_and_shrinks() -> Result<()> {
+    let cluster = TestCluster::from_env()?;
+    Operator::ensure(&cluster)?;
+    let namespace = Namespace::create(&cluster, "e2e-rescale-one")?;
+    let scene = Scene::new(&cluster, &namespace, 1, "rdb")?;
+    let resize = |nodes: usize| {
+        let targets = scene.ring.rack_targets()?.join(",");
+        let load = Load::start_program("dynomite-history", &["race", "--targets", &targets])?;
+        scene.resize(nodes)?;
+        serde_json::from_slice::<RaceHistory>(&load.end()?)?.judge()?;
+        scene.check_stores()
+    };
+    scene.back_up()?;
+    scene.set("allowSeparateKeys", true)?;
+    resize(2)?;
+
+    // The new node has no replica, so only its snapshot has the moved keys.
+    let new = &scene.ring.pod_uids()?["ring-dc1-a-1"];
+    harm::kill_and_see_others(new, STORE, RESCALED_WITHIN)?;
+    scene.wait_size(2)?;
+    scene.check_stores()?;
+    scene.restore()?;
+    resize(1)
+}
+
+#[test]
+fn five_nodes_come_and_go_while_pods_are_killed_in_long_runs() -> Result<()> {
+    let cluster = TestCluster::from_env()?;
+    let operator = Operator::ensure(&cluster)?;
+    let namespace = Namespace::create(&cluster, "e2e-rescale-five")?;
+    let scene = Scene::new(&cluster, &namespace, 3, "aof")?;
+    scene.set("allowSeparateKeys", true)?;
+    let tally = scene.under_load(|| {
+        for (nodes, side) in [(3, "source"), (5, "target")] {
+            scene.scale(nodes)?;
+            let leader = scene.leader_in_move(side)?;
+            let uid = &scene.ring.pod_uids()?[&leader];
+            harm::kill(uid, ENGINE)?;
+            harm::kill(uid, STORE)?;
+            scene.wait_size(nodes)?;
+        }
+        scene.scale(2)?;
+        namespace.kubectl(&["delete", "pod", &scene.leader_in_move("source")?])?;
+        scene.wait("an emptied group", |status| range_count(status) < 5)?;
+        operator.kill()?;
+        scene.wait_size(2)
+    })?;
+    ensure!(tally.failed * 10_000 < tally.acknowledged, "{tally:?}");
+    Ok(())
+}
+
+#[test]
+fn the_dyno_client_works_through_changes_of_size_in_long_runs() -> Result<()> {
+    let cluster = TestCluster::from_env()?;
+    Operator::ensure(&cluster)?;
+    let app = format!("{}/tests/applications/app", variable("DYNOMITE_E2E_ROOT")?);
+    let mut install = std::process::Command::new(&app);
+    install.args(["install", "dyno"]);
+    let installed = run(install, None)?;
+    ensure!(installed.success, "{installed:?}");
+    let namespace = Namespace::create(&cluster, "e2e-rescale-dyno")?;
+    let scene = Scene::new(&cluster, &namespace, 3, "aof")?;
+    scene.set("allowSeparateKeys", true)?;
+    let host = namespace.kubectl(&["get", "service", "ring", "-o=jsonpath={.spec.clusterIP}"])?;
+    for nodes in [3, 2] {
+        let load = Load::start_program(&app, &["run", "dyno", &host, "8102", &nodes.to_string()])?;
+        scene.resize(nodes)?;
+        let tally = load.stop()?;
+        ensure!(
+            tally.right > 100 && (tally.failed, tally.lost) == (0, 0),
+            "to {nodes} nodes: {tally:?}"
+        );
+    }
+    scene.check_stores()
+}
