@@ -218,6 +218,12 @@ fn run(view: &BackupView<'_>, status: &mut DynomiteBackupStatus, busy: &mut Busy
         }
         Err(why) => return fail(status, why.reason(), &why.message(), view.now),
     };
+    // A handover waits for a backup, unless a stale read has hidden one from the other.
+    let (rescale, begun_with) = (&view.ring.rescale, status.tokens.iter().map(|it| it.token));
+    if rescale.wish().is_some() && !begun_with.eq(rescale.ends(&view.ring.tokens)) {
+        let message = "a range has moved during the backup: create another DynomiteBackup";
+        return fail(status, reason::RESCALING, message, view.now);
+    }
     let id = status.id.clone();
     let taken = status.tokens.iter().any(snapshot::was_taken);
     for token in &mut status.tokens {

@@ -240,9 +240,10 @@ fn again(
 
 /// Chooses the node for the snapshot. Returns whether a node was found.
 pub(super) fn choose(view: &BackupView<'_>, token: &mut BackupTokenStatus) -> bool {
-    let of_token = || view.ring.replicas(token.token);
+    let group = view.ring.rescale.group_at(token.token);
+    let of_token = || view.ring.replicas(group);
     let since = wait_start(&mut token.unheard_since, view.now);
-    if let Some((reason, message)) = yields_to(view, token.token, since) {
+    if let Some((reason, message)) = yields_to(view, group, since) {
         wait(token, reason, &message);
         return false;
     }

@@ -52,8 +52,7 @@ pub(super) fn begin(
     // Structs and strings always serialise.
     status.place = serde_json::to_string(&place).unwrap_or_default();
     status.started_at = Some(Time(view.now));
-    let mut tokens = view.ring.tokens.by_ordinal.clone();
-    tokens.sort_unstable();
+    let tokens = view.ring.rescale.ends(&view.ring.tokens);
     status.tokens = tokens.into_iter().map(snapshot::waiting).collect();
     count(status);
     set_phase(status, BackupPhase::Running, "", "", view.now);

@@ -30,7 +30,7 @@ mod removal;
 mod setback;
 mod state;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 
 pub(crate) use change::rescale;
 pub(crate) use engine_image::accepts_engine;

@@ -65,6 +65,21 @@ impl RescaleState {
         Some(Token(end.0))
     }
 
+    /// The group whose range ends at this token.
+    pub(crate) fn group_at(&self, end: Token) -> Token {
+        let key = dynomite_protocol::token::Token(end.0);
+        self.record()
+            .map_or(end, |it| Token(it.owners().group_of(key).0))
+    }
+
+    /// The ends of all ranges, ascending. A backup has these tokens.
+    pub(crate) fn ends(&self, tokens: &Tokens) -> Vec<Token> {
+        let ids = tokens.by_ordinal.iter();
+        let mut ends: Vec<Token> = ids.filter_map(|id| self.token_of(*id)).collect();
+        ends.sort_unstable();
+        ends
+    }
+
     /// Whether a change of size or a sweep has yet to end.
     pub fn is_changing(&self) -> bool {
         self.record()

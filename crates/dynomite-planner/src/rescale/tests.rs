@@ -114,6 +114,16 @@ fn grown() -> FakeCluster {
     world
 }
 
+/// Shrinks a ring of three nodes per rack, and pauses before the emptied nodes leave.
+pub(crate) fn with_an_emptied_group(world: FakeCluster) -> FakeCluster {
+    let mut world = copying(with_engines(world), 2);
+    run_until(&mut world, |world| {
+        record(world).is_some_and(|it| it.owners().list().len() == 2)
+    });
+    world.edit(|spec| spec.rescale.get_or_insert_default().paused = true);
+    world
+}
+
 fn skip_checks(world: &mut FakeCluster) {
     let generation = world.cluster().generation.to_string();
     world

@@ -87,7 +87,7 @@ pub(super) fn check(
         return status.set_phase(RestorePhase::Checking, reason::RESCALING, message, view.now);
     }
     let token = |load: &source::TokenLoad| RestoreTokenStatus {
-        token: load.token,
+        token: view.ring.rescale.group_at(load.token),
         state: TokenState::Waiting.name().to_owned(),
         node: String::new(),
         pod_uid: String::new(),

@@ -63,7 +63,7 @@ pub(super) fn wish(
     let disk = disk.map(|size| {
         size.saturating_sub(crate::write_order::declared_backlog(cluster).unwrap_or(0))
     });
-    let tokens = &view.ring.tokens.by_ordinal;
+    let tokens = view.ring.rescale.ends(&view.ring.tokens);
     Ok(TargetRing {
         tokens: tokens.iter().map(|token| FitToken(token.0)).collect(),
         placement,
@@ -78,7 +78,7 @@ pub(super) fn wish(
     })
 }
 
-/// The tokens to restore; empty for all tokens.
+/// The ends of the ranges to restore; empty for all ranges.
 fn scope(view: &RestoreView<'_>, restore: &DynomiteRestore) -> Result<BTreeSet<Token>, NoSource> {
     let spec = &restore.spec;
     let mut tokens: BTreeSet<Token> = spec.tokens.iter().copied().collect();
@@ -97,7 +97,13 @@ fn scope(view: &RestoreView<'_>, restore: &DynomiteRestore) -> Result<BTreeSet<T
                    ring has never served: leave them out";
         return Err(NoSource::never(reason::NEVER_SERVED, why.to_owned()));
     }
-    Ok(tokens)
+    let end = |id| {
+        view.ring.rescale.token_of(id).ok_or_else(|| {
+let why = format!("token {id} owns no keys: name a token from status.ranges of the DynomiteCluster, or one of its nodes");
+NoSource::never(reason::DOES_NOT_FIT, why)
+})
+    };
+    tokens.into_iter().map(end).collect()
 }
 
 /// The newest format that a store is known to read. If it reads less, it refuses the data and the ring
@@ -117,15 +123,18 @@ fn read_by_both(one: Version, other: Version) -> Version {
     }
 }
 
-/// Whether a restore replaces the data of a node. It may be limited to some tokens.
+/// Whether a restore replaces the data of a node. It may be limited to some tokens, and it leaves
+/// out the nodes that have no range.
 pub(super) fn concerns(
     restore: &DynomiteRestore,
     status: &DynomiteRestoreStatus,
     node: &Node<'_>,
 ) -> bool {
     let spec = &restore.spec;
-    let whole = spec.tokens.is_empty() && spec.nodes.is_empty();
-    whole || status.tokens.iter().any(|token| token.token == node.token)
+    if status.tokens.is_empty() {
+        return spec.tokens.is_empty() && spec.nodes.is_empty();
+    }
+    status.tokens.iter().any(|token| token.token == node.token)
 }
 
 /// The declared and leaving nodes with data that a restore replaces.

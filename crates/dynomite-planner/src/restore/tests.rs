@@ -26,6 +26,7 @@ mod node_data;
 mod outcome;
 mod random;
 mod refresh;
+mod rescaled;
 mod rest_call;
 mod run_once;
 mod scope;

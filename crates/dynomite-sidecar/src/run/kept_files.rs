@@ -173,7 +173,7 @@ mod tests {
             ..quiet(4000)
         };
         let week = 7 * 86_400;
-        for (report, stays) in [
+        for (report, stays) in vec![
             (quiet(4000), true),
             (saved(1500), true),
             (quiet(2000 + week), true),

@@ -134,6 +134,38 @@ fn a_backup_takes_one_node_of_each_token_and_ends_with_its_manifest() {
 }
 
 #[test]
+fn a_backup_of_a_rescaled_ring_has_the_tokens_of_one_map() {
+    let mut world = crate::rescale::tests::with_an_emptied_group(with_backups(2, 3));
+    ask_for(&mut world, "whole");
+    let status = until_ended(&mut world, "whole");
+    assert_eq!(status.phase, Some(BackupPhase::Completed), "{status:#?}");
+    let text = &world.storage.objects[&format!("{}manifest.json", status.directory)];
+    let manifest = Manifest::read(text.as_bytes()).expect("it can be read");
+    let owners = world.lives["ring-a-0"]
+        .wish()
+        .expect("a wish")
+        .map
+        .owners
+        .list();
+    assert_eq!(manifest.ring.tokens, [owners[0].token, owners[1].token]);
+
+    ask_for(&mut world, "torn");
+    let mut begun = DynomiteBackupStatus {
+        phase: Some(BackupPhase::Running),
+        ..status
+    };
+    begun.tokens[0].token.0 += 1;
+    world
+        .observed
+        .backups
+        .get_mut("torn")
+        .expect("it is there")
+        .status = Some(begun);
+    let status = until_ended(&mut world, "torn");
+    assert!(status.message.contains("a range has moved"), "{status:#?}");
+}
+
+#[test]
 fn no_order_goes_out_before_it_stands_in_the_status() {
     let mut world = with_backups(3, 1);
     ask_for(&mut world, "b");

@@ -280,22 +280,13 @@ pub(crate) fn live(world: &mut FakeCluster, name: &str) {
             retry,
         },
         None => SnapshotState::Done {
-            entry: entry(
-                &order,
-                life.desired.as_ref().expect("it has one").node.token.0,
-                name,
-            ),
+            entry: entry(&order, range_end(life), name),
         },
     };
     if begun && failing.is_none() {
         let directory = directory(&world.cluster().id.uid, &order);
-        let token = world.lives[name]
-            .desired
-            .as_ref()
-            .expect("it has one")
-            .node
-            .token;
-        let key = format!("{directory}{}", object_name(&order, token.0));
+        let token = range_end(&world.lives[name]);
+        let key = format!("{directory}{}", object_name(&order, token));
         world.storage.objects.insert(key, "data".to_owned());
     }
     let report = SnapshotReport {
@@ -318,6 +309,16 @@ fn directory(uid: &str, order: &SnapshotOrder) -> String {
         format!("{prefix}/")
     };
     format!("{prefix}data/ring/{uid}/{}/", order.backup)
+}
+
+fn range_end(life: &crate::fake_cluster::Life) -> u32 {
+    let desired = life.desired.as_ref().expect("it has one");
+    let group = dynomite_protocol::token::Token(desired.node.token.0);
+    let end = desired
+        .rescale
+        .as_ref()
+        .and_then(|it| it.map.owners.token_of(group));
+    end.unwrap_or(group).0
 }
 
 fn object_name(order: &SnapshotOrder, token: u32) -> String {
