@@ -205,6 +205,9 @@ impl Rescale {
 
     /// Does what the present map and step promise, and tells the peers if they are new.
     fn announce(&mut self, cx: &mut Context<'_>) {
+        cx.replication
+            .ordered_mut()
+            .set_task(!matches!(self.task, Task::None));
         let own = self.standing();
         if let Task::HandOver(of, _) = &self.task
             && own.step >= Step::Holding

@@ -35,6 +35,11 @@ impl Ordered {
         }
     }
 
+    /// A leader with a task does not hand back to the preferred rack, because an election ends the task.
+    pub(crate) fn set_task(&mut self, exists: bool) {
+        self.replica.store_mut().moves_mut().set_task(exists);
+    }
+
     pub(crate) fn tap_effects(&mut self, is_on: bool) {
         self.replica.store_mut().moves_mut().tap(is_on);
     }

@@ -29,7 +29,7 @@ impl Store for OwnStore {
             is_endless: self.pace.is_endless(),
             cannot_save: self.cannot_save,
             declines: self.declines,
-            is_copied: self.is_copied,
+            is_copied: self.is_copied || self.moves.has_task(),
         }
     }
 
