@@ -11,11 +11,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use jiff::Timestamp;
 
 use crate::plan::Resources;
+use crate::trial::Obstacle;
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct LatestReplies {
     /// The trials by node; `None` in simulations without dry runs.
     pub trials: Option<BTreeMap<String, Trial>>,
+    /// The last trial of the new pods of a growing ring.
+    pub growth: Option<GrowthTrial>,
     /// Evictions that a disruption budget has refused, by pod.
     pub evictions: BTreeMap<String, EvictionRefused>,
     /// By object, as [`Action::target`](crate::Action::target) names it, and by field: how often
@@ -38,6 +41,15 @@ pub struct Trial {
     /// Since when the node's next pod has been refused.
     pub refused_since: Option<Timestamp>,
     pub verdict: TrialVerdict,
+}
+
+/// The result of [`Action::TryGrowth`](crate::Action::TryGrowth).
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct GrowthTrial {
+    /// A digest of the growth that was tried.
+    pub tried: String,
+    pub at: Timestamp,
+    pub obstacle: Option<Obstacle>,
 }
 
 /// Whether a pod could be made, and would find a place.

@@ -88,7 +88,7 @@ pub use access::{
     AccessSources, AccessWrite, CertificateFacts, Content, SourceKind, SourceName, SourceObject,
     password_of,
 };
-pub use api_replies::{Contest, EvictionRefused, LatestReplies, Trial, TrialVerdict};
+pub use api_replies::{Contest, EvictionRefused, GrowthTrial, LatestReplies, Trial, TrialVerdict};
 pub use backup::{Due, backups_need_stores, due};
 pub use orphans::{Orphaned, orphaned_backup, orphaned_restore};
 

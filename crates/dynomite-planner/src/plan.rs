@@ -176,6 +176,8 @@ pub enum Action {
         /// The pod that would come.
         pod: Box<Pod>,
     },
+    /// Check that the new pods of a growing ring could be made, and would find room.
+    TryGrowth(Box<crate::trial::Growth>),
     /// Delete a `StatefulSet` and orphan its pods. It is recreated with other immutable fields, and
     /// adopts the pods.
     Orphan {
@@ -336,6 +338,7 @@ impl Action {
             | Self::TakePodAnnotation { pod: name, .. } => format!("Pod {name}"),
             Self::MakeScratch(pod) => format!("Pod {}", pod.name_any()),
             Self::TrySuccessor { node, .. } => format!("successor of Pod {node}"),
+            Self::TryGrowth(_) => "the new pods".to_owned(),
             Self::Assign { node, .. } => format!("node {node}"),
             Self::Orphan { name, .. } => format!("StatefulSet {name}"),
             Self::IssueCertificates(what) if what.new_node => {

@@ -8,6 +8,7 @@ mod outage_cause;
 mod phase;
 mod plan_entries;
 mod replicas;
+mod rescale;
 mod token_availability;
 pub(crate) mod write_conflicts;
 
@@ -91,8 +92,8 @@ pub fn status(
         racks_ready: format!("{racks_ready}/{}", cluster.racks.len()),
         nodes_per_rack: ring.tokens.by_ordinal.len().try_into().ok(),
         selector: selector_of_first_rack(cluster),
-        rescale: None,
-        ranges: Vec::new(),
+        rescale: view.rescale(),
+        ranges: view.ranges(),
         endpoint: Some(format!("{}:{PORT_CLIENT}", cluster.client_host())),
         binding: access::condition::binding(cluster, observed),
         access: access::condition::access(cluster, observed, &ring),

@@ -304,6 +304,7 @@ impl Server {
             Action::Resize { .. }
             | Action::Evict { .. }
             | Action::TrySuccessor { .. }
+            | Action::TryGrowth(_)
             | Action::Orphan { .. }
             | Action::Assign { .. }
             | Action::WriteAccess(_)

@@ -1,11 +1,13 @@
 //! Checks that a pod's replacement can start before the old pod is removed: by a dry
 //! run, and by the room on Kubernetes nodes.
 //!
-//! It creates nothing, and reads only while a pod is due for replacement.
+//! It creates nothing, and reads only while a pod is due for replacement or the ring is about to grow.
 
 use dynomite_api::annotations::FIELD_MANAGER;
-use dynomite_planner::trial::{self, CandidateNode, Judgement, Obstacle, QuotaSeen};
-use dynomite_planner::{Cluster, Resources, Trial, TrialVerdict, digest, pod_status};
+use dynomite_planner::trial::{
+    self, CandidateNode, Growth, Judgement, Obstacle, Packing, PackingStep, QuotaSeen,
+};
+use dynomite_planner::{Cluster, GrowthTrial, Resources, Trial, TrialVerdict, digest, pod_status};
 use futures::FutureExt;
 use k8s_openapi::api::core::v1::{
     Event, Node, PersistentVolume, PersistentVolumeClaim, Pod, PodSpec, ResourceQuota,
@@ -49,19 +51,79 @@ pub async fn successor(
     Ok(())
 }
 
+/// Tries the pods that a growing ring would add.
+pub async fn growth(
+    ctx: &Context,
+    memory: &mut Memory,
+    cluster: &Cluster,
+    growth: &Growth,
+) -> Result<(), ApplyError> {
+    ctx.leadership.check()?;
+    // Admission adds the namespace's defaults and a mesh's containers, which need room too.
+    let mut admitted = growth.clone();
+    let mut refusal = None;
+    for pod in &mut admitted.pods {
+        match admit(ctx, cluster, pod).await {
+            Ok(answer) => *pod = answer,
+            Err(kube::Error::Api(status)) => {
+                match trial::judge_addition((status.code, &status.message), pod) {
+                    Judgement::Refused(obstacle) => refusal = Some(obstacle),
+                    Judgement::Again => return Err(kube::Error::Api(status).into()),
+                    Judgement::Comes | Judgement::NotPossible(_) => {}
+                }
+            }
+            Err(error) => return Err(error.into()),
+        }
+    }
+    let obstacle = match admitted.exceeds(&quotas(ctx, cluster).await).or(refusal) {
+        None => lack_of_places(ctx, cluster, &admitted).await,
+        found => found,
+    };
+    memory.tried.replies.growth = Some(GrowthTrial {
+        tried: digest(growth),
+        at: ctx.now(),
+        obstacle,
+    });
+    Ok(())
+}
+
+/// An unreadable fact is no obstacle, because a new pod that stays pending harms no data.
+async fn lack_of_places(ctx: &Context, cluster: &Cluster, growth: &Growth) -> Option<Obstacle> {
+    ctx.watches.nodes.as_ref()?;
+    let all = ListParams::default();
+    let nodes = known(ctx, Api::<Node>::all(ctx.client.clone()).list(&all).await)?.items;
+    let mut neighbours = Vec::new();
+    if growth.pods.iter().any(trial::requires_neighbours) {
+        let pods: Api<Pod> = ctx.api(&cluster.id.namespace);
+        neighbours = known(ctx, pods.list(&all).await)?.items;
+    }
+    let mut packing = Packing::new(growth, &nodes, neighbours);
+    loop {
+        match packing.advance() {
+            PackingStep::Fits => return None,
+            PackingStep::Refused(obstacle) => return Some(obstacle),
+            PackingStep::NeedsPodsOf(node) => packing.add_pods_of(node, pods_on(ctx, node).await?),
+        }
+    }
+}
+
+/// The pod as the API server would store it.
+async fn admit(ctx: &Context, cluster: &Cluster, pod: &Pod) -> Result<Pod, kube::Error> {
+    let api: Api<Pod> = ctx.api(&cluster.id.namespace);
+    let parameters = PostParams {
+        dry_run: true,
+        field_manager: Some(FIELD_MANAGER.to_owned()),
+    };
+    api.create(&parameters, pod).await
+}
+
 async fn verdict(
     ctx: &Context,
     cluster: &Cluster,
     goes: &Pod,
     comes: &Pod,
 ) -> Result<TrialVerdict, ApplyError> {
-    let api: Api<Pod> = ctx.api(&cluster.id.namespace);
-    let parameters = PostParams {
-        dry_run: true,
-        field_manager: Some(FIELD_MANAGER.to_owned()),
-    };
-    let tried = api.create(&parameters, comes).await;
-    let (admitted, verdict) = match tried {
+    let (admitted, verdict) = match admit(ctx, cluster, comes).await {
         Ok(admitted) => {
             let resources = Resources::of(admitted.spec.as_ref());
             (admitted, TrialVerdict::Comes(Some(resources)))
@@ -171,10 +233,13 @@ async fn lacking(
     goes: &str,
     comes: &Pod,
 ) -> Option<String> {
+    trial::lacks_room(place, &pods_on(ctx, place.name).await?, goes, comes)
+}
+
+async fn pods_on(ctx: &Context, node: &str) -> Option<Vec<Pod>> {
     let api: Api<Pod> = Api::all(ctx.client.clone());
-    let of_node = ListParams::default().fields(&format!("spec.nodeName={}", place.name));
-    let there = known(ctx, api.list(&of_node).await)?.items;
-    trial::lacks_room(place, &there, goes, comes)
+    let of_node = ListParams::default().fields(&format!("spec.nodeName={node}"));
+    Some(known(ctx, api.list(&of_node).await)?.items)
 }
 
 /// The value of a read; counts a failure.

@@ -325,6 +325,7 @@ async fn carry_out(
         Action::TrySuccessor { node, uid, pod } => {
             dry_run::successor(ctx, memory, cluster, (node, uid), pod).await
         }
+        Action::TryGrowth(growth) => dry_run::growth(ctx, memory, cluster, growth).await,
         Action::IssueCertificates(wanted) => {
             secrets::certificates(ctx, memory, resource, wanted).await
         }

@@ -11,6 +11,7 @@ use crate::backup::tests::storage;
 use crate::digest;
 use crate::observed::{SecretFacts, Seen};
 use crate::plan::{Action, Object, ObjectKind, Resources};
+use crate::trial::{Growth, Obstacle};
 
 impl FakeCluster {
     pub(crate) fn act(&mut self, action: &Action) {
@@ -74,6 +75,7 @@ impl FakeCluster {
                 resource_version,
             } => self.delete(ObjectKind::Pod, name, uid, resource_version.as_deref()),
             Action::TrySuccessor { node, uid, pod } => self.try_successor(node, uid, pod),
+            Action::TryGrowth(growth) => self.try_growth(growth),
             Action::Orphan { name, uid } => self.orphan(name, uid),
             Action::Resize {
                 pod,
@@ -184,6 +186,18 @@ impl FakeCluster {
             verdict,
         };
         trials.insert(node.to_owned(), trial);
+    }
+
+    fn try_growth(&mut self, growth: &Growth) {
+        let obstacle = growth.pods.iter().find_map(|pod| match (self.judge)(pod) {
+            TrialVerdict::Refused { why, remedy } => Some(Obstacle { why, remedy }),
+            _ => None,
+        });
+        self.observed.replies.growth = Some(crate::GrowthTrial {
+            tried: digest(growth),
+            at: self.now,
+            obstacle,
+        });
     }
 
     /// A `StatefulSet` goes and its pods stay, owned by nobody.

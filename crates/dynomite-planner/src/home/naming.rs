@@ -47,7 +47,7 @@ pub(super) fn obstacle(cluster: &Cluster, ring: &Ring<'_>, wish: HomeWish) -> Op
         let is_heard = node.engine().is_some() && node.store().is_some_and(|it| !it.loading);
         !is_heard && !ring.counted.is_dispensable(node)
     };
-    if let Some(notice) = too_old(ring) {
+    if let Some(notice) = moved_ranges(ring).or_else(|| too_old(ring)) {
         Some(notice)
     } else if let Some(node) = ring.all().find(is_unknown) {
         Some(waits(format!(
@@ -61,6 +61,15 @@ pub(super) fn obstacle(cluster: &Cluster, ring: &Ring<'_>, wish: HomeWish) -> Op
     } else {
         request_for_consent(cluster, ring, wish)
     }
+}
+
+/// Linked datacenters match their groups by id, and know nothing of each other's ring maps.
+fn moved_ranges(ring: &Ring<'_>) -> Option<Notice> {
+    let mut ids = ring.tokens.by_ordinal.iter();
+    (ring.rescale.is_changing() || ids.any(|id| ring.rescale.token_of(*id) != Some(*id))).then(|| {
+        let message = "spec.home cannot take effect, because a change of size has moved this ring's ranges or still runs. Remove spec.home. To link this data, stop the writes, take a backup, and start a new ring from it";
+        Notice::asks_person(reason::HOME_HELD_BACK, message)
+    })
 }
 
 pub(super) fn too_old(ring: &Ring<'_>) -> Option<Notice> {

@@ -10,7 +10,7 @@ use crate::cluster::{Cluster, DeclaredRack};
 use crate::ring::Ring;
 
 /// The label that Kubernetes gives the pods of a `StatefulSet`: their ordinal.
-pub(super) const LABEL_ORDINAL: &str = "apps.kubernetes.io/pod-index";
+pub(crate) const LABEL_ORDINAL: &str = "apps.kubernetes.io/pod-index";
 
 /// The budgets. A ring of one rack has none: they would block every drain and protect nothing.
 ///

@@ -24,7 +24,7 @@ use serde::Serialize;
 
 use crate::digest;
 
-pub(crate) use disruption_budgets::disruption_budgets;
+pub(crate) use disruption_budgets::{LABEL_ORDINAL, disruption_budgets};
 pub(crate) use image_check_pod::image_check;
 pub(crate) use images::Images;
 pub(crate) use metadata::{owned, selector};
@@ -35,7 +35,7 @@ pub(crate) use services::{services, single_stack_notice};
 pub(crate) use statefulset::{Template, stateful_set, template_class, template_size};
 pub(crate) use template_origin::changes_template;
 pub(crate) use token_record::{rescaled_token_record, token_record};
-pub(crate) use trial_pod::successor;
+pub(crate) use trial_pod::{additional_pod, successor};
 
 pub(crate) type Pairs = BTreeMap<String, String>;
 

@@ -18,14 +18,28 @@ pub(super) const LABEL_POD: &str = "statefulset.kubernetes.io/pod-name";
 ///
 /// With a `fresh` volume the pod is not bound to the place of the present volume.
 pub(crate) fn successor(set: &StatefulSet, node: &Node<'_>, fresh: bool) -> Option<Pod> {
+    trial_pod(set, &node.name, node.ordinal, fresh)
+}
+
+/// The pod of an ordinal that the rack does not have yet.
+pub(crate) fn additional_pod(set: &StatefulSet, ordinal: usize) -> Option<Pod> {
+    trial_pod(
+        set,
+        &Cluster::pod_of_set(&set.name_any(), ordinal),
+        ordinal,
+        true,
+    )
+}
+
+fn trial_pod(set: &StatefulSet, node: &str, ordinal: usize, fresh: bool) -> Option<Pod> {
     let spec = set.spec.as_ref()?;
     let template = spec.template.clone();
     let mut metadata = template.metadata.unwrap_or_default();
-    metadata.name = Some(Cluster::trial_pod(&node.name));
+    metadata.name = Some(Cluster::trial_pod(node));
     metadata.namespace.clone_from(&set.metadata.namespace);
     let labels = metadata.labels.get_or_insert_default();
-    labels.insert(LABEL_POD.to_owned(), node.name.clone());
-    labels.insert(LABEL_ORDINAL.to_owned(), node.ordinal.to_string());
+    labels.insert(LABEL_POD.to_owned(), node.to_owned());
+    labels.insert(LABEL_ORDINAL.to_owned(), ordinal.to_string());
     // Policies may check a pod's owner. `blockOwnerDeletion` would need another permission.
     metadata.owner_references = Some(vec![OwnerReference {
         api_version: "apps/v1".to_owned(),
@@ -36,14 +50,14 @@ pub(crate) fn successor(set: &StatefulSet, node: &Node<'_>, fresh: bool) -> Opti
         block_owner_deletion: None,
     }]);
     let mut pod = template.spec?;
-    pod.hostname = Some(node.name.clone());
+    pod.hostname = Some(node.to_owned());
     pod.subdomain.clone_from(&spec.service_name);
     let volumes = pod.volumes.get_or_insert_default();
     for claim in spec.volume_claim_templates.iter().flatten() {
         let name = claim.name_any();
         volumes.retain(|volume| volume.name != name);
         let claim = PersistentVolumeClaimVolumeSource {
-            claim_name: Cluster::claim_of_template(&name, &node.name),
+            claim_name: Cluster::claim_of_template(&name, node),
             ..PersistentVolumeClaimVolumeSource::default()
         };
         volumes.push(Volume {

@@ -126,7 +126,7 @@ fn advice_for(cluster: &Cluster, object: &Object, difference: &FieldDifference) 
     }
     if field == "spec.replicas" {
         return format!(
-            "The number of nodes is spec.nodesPerRack, which is fixed when a ring is made: make a ring of the new size and load a backup into it{}",
+            "The number of nodes is spec.nodesPerRack, and keys must move when it changes: kubectl scale dyn {name} --namespace {namespace} --replicas=N{}",
             surplus_claims(cluster, object, difference)
         );
     }

@@ -78,3 +78,5 @@ pub(crate) const SCHEDULE_INVALID: &str = "ScheduleInvalid";
 pub(crate) const NOT_PAUSED: &str = "NotPaused";
 /// `DatacentersLevel`: the following side has the writes of the home.
 pub(crate) const IN_STEP_WITH_HOME: &str = "InStepWithHome";
+/// `Rescaled`: the ring has the size in its spec.
+pub(crate) const SIZE_REACHED: &str = "SizeReached";

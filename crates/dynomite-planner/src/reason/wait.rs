@@ -33,6 +33,8 @@ pub(crate) const CERTIFICATES_UNKNOWN: &str = "CertificatesUnknown";
 pub(crate) const CHECKING_CHANGE: &str = "CheckingChange";
 /// Changed images are tried in a pod of their own before any node gets them.
 pub(crate) const CHECKING_IMAGES: &str = "CheckingImages";
+/// A change of size waits for its checks.
+pub(crate) const CHECKING_SIZE: &str = "CheckingSize";
 /// The clock of a node is more than a second off the clocks of its replicas.
 pub(crate) const CLOCK_DIFFERS: &str = "ClockDiffers";
 /// No replica of a token has all writes, so their keys are compared before a node copies.
@@ -70,7 +72,7 @@ pub(crate) const HIBERNATING: &str = "Hibernating";
 pub(crate) const HIBERNATION_WAITS: &str = "HibernationWaits";
 /// The home lacks data that another datacenter may have. Promote that datacenter, or accept the loss.
 pub(crate) const HOME_EMPTY: &str = "HomeEmpty";
-/// `spec.home` waits for a node that is too old, silent or behind.
+/// `spec.home` waits for a node that is too old, silent or behind. Or the ring has changed its size.
 pub(crate) const HOME_HELD_BACK: &str = "HomeHeldBack";
 /// `spec.home` differs from the home that is in force.
 pub(crate) const HOME_SPEC_STALE: &str = "HomeSpecStale";
@@ -78,6 +80,8 @@ pub(crate) const HOME_SPEC_STALE: &str = "HomeSpecStale";
 pub(crate) const HOME_UNREACHABLE: &str = "HomeUnreachable";
 /// An image cannot be pulled.
 pub(crate) const IMAGE_NOT_PULLED: &str = "ImageNotPulled";
+/// Leaving one node per rack can break requests with several keys, and needs `spec.rescale.allowSeparateKeys`.
+pub(crate) const KEYS_WOULD_SEPARATE: &str = "KeysWouldSeparate";
 /// The ring's CA is renewed within 30 days, and linked datacenters then need its link Secret again.
 pub(crate) const LINK_CA_DUE: &str = "LinkCaDue";
 /// A node reaches no replica through the gateway of another datacenter. The message has the error.
@@ -163,6 +167,8 @@ pub(crate) const REPLICA_MISSING: &str = "ReplicaMissing";
 pub(crate) const REPLICAS_DIFFER: &str = "ReplicasDiffer";
 /// `spec.rescale.paused` holds a change of size.
 pub(crate) const RESCALE_PAUSED: &str = "RescalePaused";
+/// The ring cannot move keys: it is classical, has a home, or runs a foreign or old engine or sidecar.
+pub(crate) const RESCALE_UNSUPPORTED: &str = "RescaleUnsupported";
 /// The ring changes its size. The message says what it does, or waits for.
 pub(crate) const RESCALING: &str = "Rescaling";
 /// A running pod gets other resources.
@@ -181,6 +187,8 @@ pub(crate) const SERVE_GATE: &str = "ServeGate";
 pub(crate) const SETTING_OVERRIDDEN: &str = "SettingOverridden";
 /// The Service asks for two IP families, but pods of an earlier operator may accept only IPv4.
 pub(crate) const SINGLE_STACK_PODS: &str = "SingleStackPods";
+/// A change of size lacks memory, room on volumes, quota, or places for its pods.
+pub(crate) const SIZE_DOES_NOT_FIT: &str = "SizeDoesNotFit";
 /// A rack may not leave while engines count it for a quorum.
 pub(crate) const STILL_COUNTED: &str = "StillCounted";
 /// A new image failed its check, for example because its store cannot read the ring's data.

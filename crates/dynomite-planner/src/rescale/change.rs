@@ -11,7 +11,7 @@ use jiff::Timestamp;
 use super::groups::Groups;
 use super::readiness::{has_turn, have_map, until};
 use super::record::{Change, Record};
-use super::{goal, moves, pieces, removal};
+use super::{checks, goal, moves, pieces, removal};
 use crate::plan::Action;
 use crate::step::{Pass, Step};
 use crate::wait::Notice;
@@ -93,7 +93,7 @@ fn decide(pass: &Pass<'_>, record: &mut Record, step: &mut Step) -> Decided {
     if is_due
         && goal.is_none()
         && !is_paused(pass)
-        && let Some(event) = choose_goal(pass, record)
+        && let Some(event) = choose_goal(pass, record, step)
     {
         return Ok(Some(event));
     }
@@ -129,10 +129,13 @@ pub(super) fn is_paused(pass: &Pass<'_>) -> bool {
 }
 
 /// Records the goal for the spec, unless the checks refuse it.
-fn choose_goal(pass: &Pass<'_>, record: &mut Record) -> Option<Action> {
+fn choose_goal(pass: &Pass<'_>, record: &mut Record, step: &mut Step) -> Option<Action> {
     let start = record.owners().clone();
     let goal = goal::of_spec(pass.cluster, &start, &record.groups)?;
     let (width, moves) = pieces::distance(&start, &goal);
+    if moves > 0 && !checks::allows(pass, &start, &goal, step) {
+        return None;
+    }
     let message = format!(
         "the ring goes from {} to {} nodes per rack: {} % of the keys move (ranges: {moves})",
         record.groups.ids.len(),

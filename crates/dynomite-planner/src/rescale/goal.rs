@@ -54,7 +54,7 @@ fn even(present: &Owners, ids: &[Token], size: usize) -> Option<Owners> {
 }
 
 /// The present owners, and the owners after each move.
-fn route(present: &Owners, goal: &Owners) -> impl Iterator<Item = Owners> {
+pub(super) fn route(present: &Owners, goal: &Owners) -> impl Iterator<Item = Owners> {
     successors(Some(present.clone()), |it| pieces::next(it, goal))
 }
 

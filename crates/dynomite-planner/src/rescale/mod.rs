@@ -14,10 +14,12 @@
 //! | what is stored | `record`, `groups`, and `state` as the other steps read it |
 //! | which range moves where | `goal`, `pieces` |
 //! | the step | `change`, then `moves`, `setback` and `removal` |
-//! | what must hold first | `checks`, `readiness`, `engine_image` |
+//! | what must hold first | `checks`, `capacity`, `readiness`, `engine_image` |
 //! | the record is lost | `lost_record` |
 
+mod capacity;
 mod change;
+mod checks;
 mod engine_image;
 mod goal;
 mod groups;

@@ -6,6 +6,7 @@
 //! ```
 
 use dynomite_api::Token;
+use dynomite_api::crd::QUOTE_OF_KEYS;
 use dynomite_protocol::order::Term;
 use dynomite_protocol::rescale::{FailureCause, Move, MoveFailure, RescaleTask};
 use dynomite_protocol::ring_map::{Owners, RingMap};
@@ -207,7 +208,7 @@ fn note_failure(pass: &Pass<'_>, record: &mut Record, otherwise: &str) -> Action
             message: otherwise.to_owned(),
         });
     let message = format!(
-        "the move of {} will be tried again. The engine reports: {}",
+        "the move of {} will be tried again. {QUOTE_OF_KEYS}{}",
         range(pass.ring),
         failure.message
     );

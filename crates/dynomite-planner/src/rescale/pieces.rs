@@ -18,7 +18,7 @@ pub(super) const RING: u64 = 1 << 32;
 /// Adjacent hashes that have one owner in the map, and one owner in the goal.
 #[derive(Clone, Copy)]
 pub(super) struct Piece {
-    end: Token,
+    pub(super) end: Token,
     pub(super) width: u64,
     pub(super) from: Token,
     pub(super) to: Token,

@@ -1,5 +1,6 @@
 //! The pause after a failed move. Each attempt costs a copy and a sweep, and most causes last.
 
+use dynomite_api::crd::QUOTE_OF_KEYS;
 use dynomite_protocol::rescale::{FailureCause, MoveFailure};
 use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -62,7 +63,7 @@ impl Setback {
             && self.generation == pass.cluster.generation;
         lasts.then(|| {
             let message = format!(
-                "a range has not moved, and stays with its owner. {advice}. The next attempt begins after {pause:#}, or when the spec changes. The engine reports: {}",
+                "a range has not moved, and stays with its owner. {advice}. The next attempt begins after {pause:#}, or when the spec changes. {QUOTE_OF_KEYS}{}",
                 self.failure.message
             );
             Notice::waits(reason::MOVE_FAILED, message)

@@ -1,10 +1,11 @@
 //! What the other steps and the status know about a ring's changes of size.
 
 use dynomite_api::Token;
+use dynomite_api::crd::MoveStatus;
 use dynomite_protocol::rescale::{Move, MoveFailure, RescaleTask, RescaleWish};
 use jiff::Timestamp;
 
-use super::pieces::distance;
+use super::pieces::{cut, distance};
 use super::record::{Record, sequence};
 use crate::ring::Node;
 use crate::tokens::Tokens;
@@ -105,6 +106,28 @@ impl RescaleState {
             .owners()
             .move_to(&self.current_move()?.owners)?;
         Some((Token(source.0), Token(target.0)))
+    }
+
+    /// The current move, as the status shows it.
+    pub(crate) fn moving_range(&self) -> Option<MoveStatus> {
+        let (record, (source, target)) = (self.record()?, self.moving()?);
+        let ordinal = |id| {
+            record
+                .groups
+                .ids
+                .iter()
+                .position(|it| *it == id)?
+                .try_into()
+                .ok()
+        };
+        let pieces = cut(record.owners(), &self.current_move()?.owners);
+        let piece = pieces.iter().find(|it| it.from != it.to)?;
+        Some(MoveStatus {
+            source: ordinal(source)?,
+            target: ordinal(target)?,
+            after: Token(piece.end.0.wrapping_sub(piece.width.try_into().ok()?)),
+            end: Token(piece.end.0),
+        })
     }
 
     fn current_move(&self) -> Option<&Move> {

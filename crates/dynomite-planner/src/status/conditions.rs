@@ -79,6 +79,7 @@ impl StatusInput<'_> {
             (ConditionType::Stalled, Some(self.stalled())),
             (ConditionType::Available, Some(self.availability())),
             (ConditionType::TokensAssigned, Some(self.tokens_assigned())),
+            (ConditionType::Rescaled, self.rescaled()),
             (ConditionType::Paused, Some(self.paused())),
             (ConditionType::ReplicasLevel, in_sync),
             (ConditionType::OneOrder, order.map(value)),

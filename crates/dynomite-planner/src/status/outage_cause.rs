@@ -34,7 +34,7 @@ impl<'a> StatusInput<'a> {
 
     /// The cause of an outage that the nodes' own waits do not explain.
     pub(super) fn wait_for_majority(&self) -> Option<Notice> {
-        let mut tokens = self.ring.tokens.by_ordinal.iter().copied();
+        let mut tokens = self.owning_tokens();
         let token = tokens.find(|token| self.lacks_only_majority(*token))?;
         Some(self.outage_cause(token))
     }

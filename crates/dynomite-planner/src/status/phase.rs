@@ -40,7 +40,10 @@ impl StatusInput<'_> {
             ClusterPhase::Unavailable
         } else if all_ready && self.settled() {
             ClusterPhase::Ready
-        } else if all_ready
+        } else if self
+            .owning_tokens()
+            .flat_map(|it| self.ring.replicas(it))
+            .all(|node| self.serves(node))
             || self.obstacles().any(rolling)
             || self.changes().any(|p| p.action.disrupts())
         {

@@ -54,6 +54,7 @@ fn verb(action: &Action) -> Option<&'static str> {
         Action::Assign { .. }
         | Action::Event { .. }
         | Action::TrySuccessor { .. }
+        | Action::TryGrowth(_)
         | Action::HandCredentials { .. }
         | Action::RunBucketTask { .. }
         | Action::AnswerCall { .. }

@@ -116,8 +116,9 @@ impl StatusInput<'_> {
 
     /// A token that is not served, or else a token that may not be served, with that verdict.
     pub(super) fn scarcest(&self) -> Option<(Token, Option<bool>)> {
-        let tokens = self.ring.tokens.by_ordinal.iter();
-        let judged = tokens.map(|token| (*token, self.is_served(*token)));
+        let judged = self
+            .owning_tokens()
+            .map(|token| (token, self.is_served(token)));
         let scarce = judged.filter(|(_, is_served)| *is_served != Some(true));
         scarce.min_by_key(|(token, is_served)| (is_served.is_none(), *token))
     }
@@ -133,10 +134,10 @@ impl StatusInput<'_> {
     pub(super) fn writes_refused(&self) -> Option<String> {
         let write = self.cluster.consistency.write;
         let required = write.required(self.ring.counted.racks(self.cluster));
-        self.ring.tokens.by_ordinal.iter().find_map(|token| {
+        self.owning_tokens().find_map(|token| {
             let replicas: Vec<_> = self
                 .ring
-                .holders(*token)
+                .holders(token)
                 .filter(|it| self.ring.counts(it))
                 .collect();
             let why = why_busy(&replicas, required).or_else(|| why(&replicas, required))?;

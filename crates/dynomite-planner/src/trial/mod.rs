@@ -1,15 +1,17 @@
 //! Interprets the dry run of a pod and the state of the Kubernetes nodes.
 
 mod amounts;
+mod growth;
 mod neighbours;
 mod quota;
 mod refusal;
 mod room;
 
+pub use growth::{Growth, Packing, PackingStep};
 pub use neighbours::{has_right_neighbours, requires_neighbours};
 pub use quota::{QuotaSeen, quota_remedy};
 pub(crate) use refusal::remedy_for_warning;
-pub use refusal::{Judgement, judge};
+pub use refusal::{Judgement, judge, judge_addition};
 pub(crate) use room::zone_without_nodes;
 pub use room::{CandidateNode, candidates, lacks_room};
 
@@ -23,7 +25,7 @@ pub struct Obstacle {
 }
 
 impl Obstacle {
-    fn new(why: impl Into<String>, remedy: impl Into<String>) -> Self {
+    pub(crate) fn new(why: impl Into<String>, remedy: impl Into<String>) -> Self {
         Self {
             why: why.into(),
             remedy: remedy.into(),

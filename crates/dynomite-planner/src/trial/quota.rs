@@ -142,7 +142,7 @@ pub(super) fn refuses(
 }
 
 /// A pod's usage of one quota resource.
-fn usage(pod: &PodSpec, counted: &str) -> i128 {
+pub(super) fn usage(pod: &PodSpec, counted: &str) -> i128 {
     if matches!(counted, "pods" | "count/pods") {
         return NANO;
     }
@@ -158,7 +158,7 @@ fn usage(pod: &PodSpec, counted: &str) -> i128 {
 }
 
 /// An amount as a person would write it.
-fn words(name: &str, amount: i128) -> String {
+pub(super) fn words(name: &str, amount: i128) -> String {
     let whole = amount / NANO;
     if name.ends_with("cpu") {
         return format!("{}m", amount / (NANO / 1000));

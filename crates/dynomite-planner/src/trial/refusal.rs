@@ -58,6 +58,17 @@ pub fn judge(
     Judgement::Refused(Obstacle::new(why, remedy))
 }
 
+/// Judges the error for a pod that replaces no other pod, so that no quota gains room.
+pub fn judge_addition((code, message): (u16, &str), comes: &Pod) -> Judgement {
+    if message.contains("exceeded quota: ") {
+        return Judgement::Refused(Obstacle::new(
+            plain(message, comes),
+            quota::quota_remedy(message),
+        ));
+    }
+    judge((code, message), &PodSpec::default(), comes, &[])
+}
+
 /// A message without the name of the trial pod, which would confuse people.
 fn plain<'a>(message: &'a str, pod: &Pod) -> &'a str {
     let name = pod.metadata.name.as_deref().unwrap_or_default();

@@ -1,0 +1,221 @@
+//! A change of size in the status: its figures, its condition, and the ranges that it leaves.
+
+use dynomite_api::Token;
+use dynomite_api::crd::{ConditionType, QUOTE_OF_KEYS, RangeStatus, RescaleStatus, condition};
+use dynomite_protocol::rescale::Progress;
+use jiff::SignedDuration;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+
+use super::StatusInput;
+use super::conditions::ConditionValue;
+use crate::plan::StepName;
+use crate::rescale::ChangeProgress;
+use crate::{reason, write_order};
+
+/// The figures of a copy differ in every report, and each change is a write to the API server.
+const FIGURES_HOLD: SignedDuration = SignedDuration::from_secs(5);
+
+impl StatusInput<'_> {
+    pub(super) fn ranges(&self) -> Vec<RangeStatus> {
+        let owners = self
+            .ring
+            .rescale
+            .wish()
+            .into_iter()
+            .flat_map(|it| it.map.owners.list());
+        owners
+            .map(|it| RangeStatus {
+                end: Token(it.token.0),
+                token: Token(it.group.0),
+            })
+            .collect()
+    }
+
+    /// The groups that own keys. Clients do not need a new or an emptied group.
+    pub(super) fn owning_tokens(&self) -> impl Iterator<Item = Token> {
+        let ids = self.ring.tokens.by_ordinal.iter().copied();
+        ids.filter(|id| self.ring.rescale.token_of(*id).is_some())
+    }
+
+    pub(super) fn rescale(&self) -> Option<RescaleStatus> {
+        let state = &self.ring.rescale;
+        let (change, present) = (state.progress(), self.ring.tokens.by_ordinal.len());
+        let previous = self.previous.and_then(|it| it.rescale.as_ref());
+        // A sweep alone is no change of size.
+        let goes_on = change.is_some() || state.is_changing() && previous.is_some();
+        if !goes_on && present == self.cluster.tokens.len() {
+            return None;
+        }
+        // The recorded goal is stale while another size waits for its checks.
+        let change = change.filter(|it| it.to == self.cluster.tokens.len());
+        let (reason, message) = self.rescale_activity();
+        let mut status = RescaleStatus {
+            from: u32::try_from(change.map_or(present, |it| it.from)).ok()?,
+            to: self.cluster.spec.nodes_per_rack,
+            reason: reason.to_owned(),
+            message,
+            moves_left: u32::try_from(change.map_or(0, |it| it.moves_left)).ok()?,
+            moving: state.moving_range(),
+            last_failure: state
+                .last_failure()
+                .map(|it| format!("The last attempt has failed. {QUOTE_OF_KEYS}{}", it.message)),
+            ..RescaleStatus::default()
+        };
+        let figures = change
+            .map(|it| Figures::new(&it, self.copy_progress()))
+            .unwrap_or_default();
+        let kept = previous.filter(|old| {
+            let is_recent = old
+                .updated_at
+                .as_ref()
+                .is_some_and(|at| self.now.duration_since(at.0).abs() < FIGURES_HOLD);
+            let is_same_copy = old.bytes_per_second.is_some() && old.moving == status.moving;
+            Figures::of(old) == figures || is_recent && is_same_copy
+        });
+        status.updated_at = kept.map_or(Some(Time(self.now)), |it| it.updated_at.clone());
+        let figures = kept.map_or(figures, Figures::of);
+        Some(RescaleStatus {
+            percent: figures.percent,
+            bytes_per_second: figures.bytes_per_second,
+            seconds_left: figures.seconds_left,
+            ..status
+        })
+    }
+
+    /// The step's own wait, or else the wait that has kept the step from running.
+    fn rescale_activity(&self) -> (&str, String) {
+        let own = self.waits.iter().find(|it| it.step == StepName::Rescale);
+        match own.map(|it| &it.wait).or_else(|| self.obstacles().last()) {
+            Some(wait) => (wait.reason(), wait.message()),
+            None => (reason::RESCALING, "the change of size goes on".to_owned()),
+        }
+    }
+
+    fn copy_progress(&self) -> Option<Progress> {
+        let state = &self.ring.rescale;
+        let ((source, _), map) = (state.moving()?, &state.wish()?.map);
+        let reports = self
+            .ring
+            .holders(source)
+            .filter_map(|node| write_order::facts(node)?.rescale.as_ref());
+        let leader = reports
+            .filter(|it| it.map.as_ref() == Some(map))
+            .max_by_key(|it| it.term)?;
+        // Until the copy begins, the leader may report its sweep, which sends nothing.
+        leader.progress.filter(|it| it.bytes > 0)
+    }
+
+    /// `None` for a ring whose size nobody has ever changed.
+    pub(super) fn rescaled(&self) -> Option<ConditionValue> {
+        if let Some(change) = self.rescale() {
+            return Some(ConditionValue::new(
+                Some(false),
+                change.reason,
+                change.message,
+            ));
+        }
+        let before = self
+            .previous
+            .and_then(|it| condition(&it.conditions, ConditionType::Rescaled));
+        (before.is_some() || self.ring.rescale.wish().is_some()).then(|| {
+            let message = format!(
+                "the ring has its size: nodesPerRack is {}",
+                self.cluster.spec.nodes_per_rack
+            );
+            ConditionValue::new(Some(true), reason::SIZE_REACHED, message)
+        })
+    }
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+struct Figures {
+    percent: u32,
+    bytes_per_second: Option<u64>,
+    seconds_left: Option<u64>,
+}
+
+impl Figures {
+    /// Takes the hashes that have moved as the measure of the data that has moved.
+    fn new(change: &ChangeProgress, copy: Option<Progress>) -> Self {
+        let copied = copy
+            .and_then(|it| {
+                scaled(
+                    change.width_moving,
+                    it.scanned_keys.min(it.total_keys),
+                    it.total_keys,
+                )
+            })
+            .unwrap_or(0);
+        let percent = scaled(
+            100,
+            change.width_done + copied,
+            change.width_done + change.width_left,
+        );
+        let millis_left = copy.and_then(|it| {
+            scaled(
+                it.elapsed_ms,
+                change.width_left.saturating_sub(copied),
+                copied,
+            )
+        });
+        Self {
+            percent: percent.and_then(|it| it.try_into().ok()).unwrap_or(100),
+            bytes_per_second: copy.and_then(|it| scaled(it.bytes, 1000, it.elapsed_ms)),
+            seconds_left: millis_left.map(|it| it.div_ceil(1000)),
+        }
+    }
+
+    fn of(status: &RescaleStatus) -> Self {
+        Self {
+            percent: status.percent,
+            bytes_per_second: status.bytes_per_second,
+            seconds_left: status.seconds_left,
+        }
+    }
+}
+
+/// `value * part / whole`; `None` if `whole` is 0.
+fn scaled(value: u64, part: u64, whole: u64) -> Option<u64> {
+    (u128::from(value) * u128::from(part))
+        .checked_div(whole.into())?
+        .try_into()
+        .ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_current_copy_predicts_the_remaining_moves() {
+        let change = ChangeProgress {
+            from: 1,
+            to: 5,
+            started: jiff::Timestamp::UNIX_EPOCH,
+            moves_done: 1,
+            moves_left: 3,
+            width_done: 100,
+            width_left: 300,
+            width_moving: 100,
+        };
+        for (total_keys, scanned_keys, elapsed_ms, expected) in [
+            (80, 40, 10_000, (37, Some(500), Some(50))),
+            // Clients have added keys during the scan.
+            (80, 999, 10_000, (50, Some(500), Some(20))),
+            (0, 0, 0, (25, None, None)),
+        ] {
+            let copy = Progress {
+                total_keys,
+                scanned_keys,
+                elapsed_ms,
+                bytes: 5000,
+                ..Progress::default()
+            };
+            let found = Figures::new(&change, Some(copy));
+            assert_eq!(
+                (found.percent, found.bytes_per_second, found.seconds_left),
+                expected
+            );
+        }
+    }
+}
