@@ -113,6 +113,7 @@ rules:
     resources:
       - dynomiteclusters
       - dynomiteclusters/status
+      - dynomiteclusters/scale
       - dynomitebackups
       - dynomitebackups/status
       - dynomiterestores
@@ -133,6 +134,9 @@ rules:
   - apiGroups: [dynomite.io]
     resources: [dynomiteclusters, dynomitebackups, dynomiterestores]
     verbs: [create, update, patch, delete, deletecollection]
+  - apiGroups: [dynomite.io]
+    resources: [dynomiteclusters/scale]
+    verbs: [update, patch]
 ---
 # Lets a controller of ServiceBindings find the Secret of a ring.
 apiVersion: rbac.authorization.k8s.io/v1

@@ -188,3 +188,17 @@ tests:
       - eval_time: 5h
         expr: count by (alertname, cluster) (ALERTS{alertstate="firing"})
         exp_samples: [{labels: '{alertname="DynomiteWritesUndelivered",cluster="ring"}', value: 1}]
+  - name: DynomiteRescaleStuck
+    interval: 1m
+    input_series:
+      - {series: 'dynomite_cluster_rescaling{cluster="ring"}', values: 0x9 1x299 0x120}
+      - {series: 'dynomite_cluster_rescale_progress_ratio{cluster="ring"}', values: 0x9 0.4x299 0x120}
+      - {series: 'dynomite_cluster_rescaling{cluster="slow"}', values: 1x430}
+      - {series: 'dynomite_cluster_rescale_progress_ratio{cluster="slow"}', values: 0+0.002x430}
+    alert_rule_test:
+      - {eval_time: 10m, alertname: DynomiteRescaleStuck, exp_alerts: []}
+      - {eval_time: 7h, alertname: DynomiteRescaleStuck, exp_alerts: []}
+    promql_expr_test:
+      - eval_time: 5h
+        expr: count by (alertname, cluster) (ALERTS{alertstate="firing"})
+        exp_samples: [{labels: '{alertname="DynomiteRescaleStuck",cluster="ring"}', value: 1}]

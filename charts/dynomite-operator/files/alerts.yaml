@@ -30,6 +30,13 @@ groups:
         annotations:
           summary: Ring {{ $labels.namespace }}/{{ $labels.cluster }} is not as declared.
           runbook_url: not-ready.md
+      - alert: DynomiteRescaleStuck
+        expr: dynomite_cluster_rescaling == 1 and max_over_time(dynomite_cluster_rescale_progress_ratio[30m]) <= max_over_time(dynomite_cluster_rescale_progress_ratio[30m] offset 30m) unless dynomite_cluster_hibernated == 1
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: Ring {{ $labels.namespace }}/{{ $labels.cluster }} makes no progress in its change of size.
+          runbook_url: rescale.md
       - alert: DynomiteStoreNearlyFull
         expr: dynomite_store_memory_used_bytes / (dynomite_store_memory_limit_bytes > 0) > 0.9 unless rate(dynomite_store_keys_evicted_total[15m]) > 0
         for: 15m

@@ -2,6 +2,7 @@
 
 mod datacenters;
 mod order;
+mod rescale;
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;
@@ -21,6 +22,7 @@ use prometheus_client::registry::{Metric, Registry, Unit};
 
 use self::datacenters::DatacenterMetrics;
 use self::order::OrderMetrics;
+use self::rescale::RescaleMetrics;
 use crate::reconcile::context::lock;
 use crate::watch::cache::ClusterKey;
 
@@ -50,6 +52,7 @@ pub struct Metrics {
     backup_verified_at: Family<ClusterLabels, Gauge>,
     hibernated: Family<ClusterLabels, Gauge>,
     order: OrderMetrics,
+    rescale: RescaleMetrics,
     datacenters: DatacenterMetrics,
     findings: Family<FindingLabels, Gauge>,
     copied: Family<NodeLabels, Gauge<f64, AtomicU64>>,
@@ -244,6 +247,7 @@ impl Default for Metrics {
                 "1 while the ring stops or has stopped for spec.hibernated",
             ),
             order: OrderMetrics::new(ring),
+            rescale: RescaleMetrics::new(ring),
             datacenters: DatacenterMetrics::new(ring),
             findings: add(ring, "findings", "Nodes with a problem, by its reason"),
             copied: add(
@@ -332,6 +336,7 @@ impl Metrics {
         self.lag.clear();
         self.spent.clear();
         self.order.clear();
+        self.rescale.clear();
         self.datacenters.clear();
     }
 
@@ -383,7 +388,11 @@ impl Metrics {
             &self.nodes_ready,
             count(nodes().filter(|node| node.ready).count()),
         );
-        if let Some(least) = status.tokens.iter().map(|token| token.headroom).min() {
+        // A new or an emptied group serves no keys, so its missing replicas must not page anybody.
+        let owners = status.tokens.iter().filter(|it| {
+            status.ranges.is_empty() || status.ranges.iter().any(|range| range.token == it.token)
+        });
+        if let Some(least) = owners.map(|token| token.headroom).min() {
             set(&self.headroom, i64::from(least));
         }
         let copies = nodes().filter(|node| node.warm_up.is_some()).count();
@@ -440,6 +449,7 @@ impl Metrics {
                 family.remove(&labels);
             }
         }
+        self.rescale.update(&labels, status.rescale.as_ref());
         self.show_passing(&mut shown.passing, key, status);
     }
 
@@ -509,6 +519,7 @@ impl Metrics {
         self.order.forget(key);
         self.datacenters.forget(key);
         let labels = ClusterLabels::of(key);
+        self.rescale.forget(&labels);
         for family in self.of_clusters() {
             family.remove(&labels);
         }
@@ -663,6 +674,22 @@ mod tests {
         metrics.cluster(&key, &DynomiteClusterStatus::default());
         let text = metrics.text().expect("text");
         assert!(!text.contains("ring-a-0") && !text.contains("reason=\"NodeBehind\""));
+    }
+
+    #[test]
+    fn a_change_of_size_is_exported_until_it_ends() {
+        let metrics = Metrics::default();
+        let mut changing = DynomiteClusterStatus::default();
+        changing.rescale.get_or_insert_default().percent = 25;
+        for (status, value) in [
+            (changing, "0.25"),
+            (DynomiteClusterStatus::default(), "0.0"),
+        ] {
+            metrics.cluster(&ring(), &status);
+            let line =
+                format!(r#"rescale_progress_ratio{{namespace="db",cluster="ring"}} {value}"#);
+            assert!(metrics.text().expect("text").contains(&line), "{line}");
+        }
     }
 
     #[test]

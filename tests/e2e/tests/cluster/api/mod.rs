@@ -550,6 +550,30 @@ fn invalid_manifests_are_refused_with_the_field_and_the_remedy() -> Result<()> {
 }
 
 #[test]
+fn the_size_changes_by_kubectl_scale_and_takes_tokens_along() -> Result<()> {
+    let cluster = cluster_with_definition()?;
+    let namespace = Namespace::create(&cluster, "e2e-api-scale")?;
+    let racks = ["dc1-a", "dc1-b", "dc1-c"].map(|name| json!({"name": name, "tokens": [1, 2, 3]}));
+    let with_tokens = merged(
+        valid(),
+        &json!({"spec": {"nodesPerRack": 3, "racks": racks}}),
+    );
+    cluster.apply(&namespace.name, &valid().to_string())?;
+    assert_eq!(refusal(&cluster, &namespace.name, &with_tokens)?, None);
+    cluster.kubectl(&[
+        "scale",
+        "dyn",
+        "ring",
+        "-n",
+        &namespace.name,
+        "--replicas=1",
+    ])?;
+    let stored = cluster.json(&["get", "dyn", "ring", "-n", &namespace.name])?;
+    assert_eq!(stored["spec"]["nodesPerRack"], 1);
+    Ok(())
+}
+
+#[test]
 fn defaults_are_filled_in_by_the_server() -> Result<()> {
     let cluster = cluster_with_definition()?;
     let namespace = Namespace::create(&cluster, "e2e-api-defaults")?;
