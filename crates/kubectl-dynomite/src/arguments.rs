@@ -182,6 +182,19 @@ pub(crate) enum Command {
         #[command(flatten)]
         waiting: Waiting,
     },
+    /// Change the number of nodes in each rack, while the ring serves
+    Scale {
+        /// The new spec.nodesPerRack
+        #[arg(value_parser = clap::value_parser!(u32).range(1..=128))]
+        nodes: u32,
+        #[command(flatten)]
+        target: Target,
+        /// Grow from one node, although transactions and scripts then need hash tags
+        #[arg(long)]
+        allow_separate_keys: bool,
+        #[command(flatten)]
+        waiting: Waiting,
+    },
     /// Restart all nodes, one at a time
     Restart {
         #[command(flatten)]
@@ -307,6 +320,7 @@ impl Command {
             | Self::Switchover { target, .. }
             | Self::Promote { target, .. }
             | Self::Maintenance { target, .. }
+            | Self::Scale { target, .. }
             | Self::Pause { target }
             | Self::Hibernate { target, .. }
             | Self::Resume { target, .. }

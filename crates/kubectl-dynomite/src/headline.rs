@@ -32,11 +32,12 @@ const CAUSES: [(&str, &str); 13] = [
 ];
 
 /// Conditions that can be false while every node serves, with their runbooks.
-const LESSER: [(ConditionType, &str); 4] = [
+const LESSER: [(ConditionType, &str); 5] = [
     (ConditionType::ReplicasLevel, "replicas-differ"),
     (ConditionType::RemotesKnown, "unreachable"),
     (ConditionType::BackupHealthy, "backup-fails"),
     (ConditionType::WritesForwarded, "missed-writes"),
+    (ConditionType::Rescaled, "rescale"),
 ];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -87,7 +88,7 @@ impl Headline {
         if let Some(stalled) = with_status(status, ConditionType::Stalled, "True", "index") {
             return Self {
                 health: Health::Critical,
-                ..stalled
+                ..change_of_size(status, &stalled).unwrap_or(stalled)
             };
         }
         if let Some(seconds) = silence {
@@ -156,7 +157,7 @@ fn problem(ring: &Ring, status: &DynomiteClusterStatus, scrapes: &Scrapes) -> Op
     let unready = |value| with_status(status, ConditionType::Ready, value, "not-ready");
     deepest_cause(ring)
         .or_else(|| datacenters_apart(status))
-        .or_else(|| unready("False"))
+        .or_else(|| unready("False").map(|it| change_of_size(status, &it).unwrap_or(it)))
         .or_else(|| unready("Unknown"))
         .or_else(|| finding(ring, |_| true, "index"))
         .or_else(|| unnoticed_failure(scrapes))
@@ -166,6 +167,12 @@ fn problem(ring: &Ring, status: &DynomiteClusterStatus, scrapes: &Scrapes) -> Op
                 .find_map(|(of, runbook)| with_status(status, *of, "False", runbook))
         })
         .or_else(|| with_status(status, ConditionType::Paused, "True", "not-ready"))
+}
+
+/// The same headline with the runbook for changes of size, if such a change is its cause.
+fn change_of_size(status: &DynomiteClusterStatus, headline: &Headline) -> Option<Headline> {
+    with_status(status, ConditionType::Rescaled, "False", "rescale")
+        .filter(|it| it.reason == headline.reason)
 }
 
 fn datacenters_apart(status: &DynomiteClusterStatus) -> Option<Headline> {

@@ -4,6 +4,7 @@ use anyhow::{Context as _, Result, bail, ensure};
 use dynomite_api::annotations::{APP_NAME, LABEL_INSTANCE, LABEL_NAME};
 use dynomite_api::crd::{
     ClusterPhase, DynomiteCluster, DynomiteClusterSpec, DynomiteClusterStatus, NodeStatus,
+    RangeStatus,
 };
 use kube::ResourceExt;
 use serde_json::{Value, json};
@@ -97,6 +98,23 @@ impl Ring {
 
     pub(crate) fn nodes(&self) -> impl Iterator<Item = &NodeStatus> {
         nodes(&self.resource)
+    }
+
+    /// The ranges by ascending end. During a change of size, some nodes have no range.
+    pub(crate) fn ranges(&self) -> Vec<RangeStatus> {
+        let mut ranges = self
+            .status()
+            .map(|it| it.ranges.clone())
+            .unwrap_or_default();
+        if ranges.is_empty() {
+            ranges.extend(self.nodes().map(|node| RangeStatus {
+                end: node.token,
+                token: node.token,
+            }));
+        }
+        ranges.sort_unstable_by_key(|it| it.end);
+        ranges.dedup();
+        ranges
     }
 
     pub(crate) fn node(&self, name: &str) -> Result<&NodeStatus> {

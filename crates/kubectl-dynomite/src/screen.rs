@@ -145,6 +145,30 @@ fn share(usage: Option<Usage>) -> String {
     }
 }
 
+/// The part of the keys that each ordinal owns, while the size changes.
+fn shares(view: &View) -> Option<String> {
+    let rack = view.racks.first().filter(|_| !view.rescale.is_empty())?;
+    let percent = |node: &Node| {
+        let previous = view.ranges.last().into_iter().chain(&view.ranges);
+        let (range, previous) = view
+            .ranges
+            .iter()
+            .zip(previous)
+            .find(|(it, _)| it.token == node.token)?;
+        // One less, so that the only range of a ring does not wrap to the length 0.
+        let hashes = range.end.0.wrapping_sub(previous.end.0).wrapping_sub(1);
+        Some(f64::from(hashes) * 100.0 / f64::from(u32::MAX))
+    };
+    let nodes = view
+        .nodes
+        .iter()
+        .filter(|node| node.rack == *rack)
+        .enumerate();
+    let parts = nodes
+        .map(|(ordinal, node)| format!("N={ordinal} owns {:.0}%", percent(node).unwrap_or(0.0)));
+    Some(parts.collect::<Vec<_>>().join(", "))
+}
+
 fn details(view: &View) -> String {
     let is_planned = |problem: &&String| {
         view.plan
@@ -182,6 +206,8 @@ fn details(view: &View) -> String {
     let sections = [
         ("Nodes", problems.collect()),
         ("Copies", copies.collect()),
+        ("Size", view.rescale.clone()),
+        ("Shares", shares(view).into_iter().collect()),
         ("Home", view.home.iter().cloned().collect()),
         ("Datacenters", datacenters.collect()),
         ("Backups", vec![view.backups.clone()]),

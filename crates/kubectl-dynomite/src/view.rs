@@ -2,13 +2,16 @@
 //! show this view. A value that could not be read is `None`, and `gaps` says why.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use dynomite_api::Token;
 use dynomite_api::contract::{HomeRole, NodePhase};
 use dynomite_api::crd::{
-    ClusterPhase, ConditionType, DynomiteClusterStatus, HomeStatus, NodeStatus, PlanStatus,
-    RemoteDatacenter, RemoteLagStatus, WarmUpStatus, condition,
+    ClusterPhase, ConditionType, DynomiteClusterStatus, HomeStatus, MoveStatus, NodeStatus,
+    PlanStatus, RangeStatus, RemoteDatacenter, RemoteLagStatus, RescaleStatus, WarmUpStatus,
+    condition,
 };
+use indicatif::HumanDuration;
 use serde::Serialize;
 
 use crate::headline::{Headline, Health};
@@ -30,6 +33,9 @@ pub(crate) struct View {
     pub consistency: String,
     pub racks: Vec<String>,
     pub tokens: Vec<Token>,
+    pub ranges: Vec<RangeStatus>,
+    pub moving: Option<MoveStatus>,
+    pub rescale: Vec<String>,
     pub nodes: Vec<Node>,
     pub home: Option<String>,
     pub datacenters: Vec<Datacenter>,
@@ -106,6 +112,9 @@ impl View {
             ),
             racks: status.racks.iter().map(|rack| rack.name.clone()).collect(),
             tokens,
+            ranges: ring.ranges(),
+            moving: status.rescale.as_ref().and_then(|it| it.moving),
+            rescale: status.rescale.as_ref().map(rescale).unwrap_or_default(),
             nodes,
             home: status.home.as_ref().map(home),
             datacenters: spec
@@ -125,9 +134,13 @@ impl View {
 
     /// The keys of the whole ring, if a replica of each token has answered.
     pub(crate) fn keys(&self) -> Option<u64> {
-        self.tokens
+        self.ranges
             .iter()
-            .map(|token| self.replicas(*token).filter_map(|node| node.keys).max())
+            .map(|range| {
+                self.replicas(range.token)
+                    .filter_map(|node| node.keys)
+                    .max()
+            })
             .sum()
     }
 }
@@ -263,6 +276,26 @@ impl Datacenter {
             state: state.to_owned(),
         }
     }
+}
+
+fn rescale(change: &RescaleStatus) -> Vec<String> {
+    let mut parts = vec![format!(
+        "{} → {} nodes per rack: {}% moved",
+        change.from, change.to, change.percent
+    )];
+    parts.extend(
+        change
+            .bytes_per_second
+            .map(|it| format!("{}/s", text::bytes(Some(it)))),
+    );
+    parts.extend(
+        change
+            .seconds_left
+            .map(|it| format!("about {} left", HumanDuration(Duration::from_secs(it)))),
+    );
+    let mut lines = vec![parts.join(", ")];
+    lines.extend(change.last_failure.clone());
+    lines
 }
 
 fn home(home: &HomeStatus) -> String {

@@ -70,11 +70,12 @@ pub(super) async fn show(
         name.into()
     };
     let hash = placement(ring)?.token(key).0;
-    // The owner has the next token at or above the hash, going round the ring.
+    // The key's range has the next end at or above the hash, going round the ring.
     let token = ring
-        .nodes()
-        .map(|node| node.token)
-        .min_by_key(|token| token.0.wrapping_sub(hash));
+        .ranges()
+        .iter()
+        .min_by_key(|range| range.end.0.wrapping_sub(hash))
+        .map(|range| range.token);
     let token = token.context("the ring has no tokens yet: `kubectl dynomite status` says why")?;
     let mut replicas = Vec::new();
     for _ in 0..ATTEMPTS {

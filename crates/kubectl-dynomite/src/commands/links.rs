@@ -25,6 +25,12 @@ pub(super) async fn join(
     for side in [ring, other] {
         side.ensure_active()?;
         ensure!(
+            side.status().is_none_or(|it| it.rescale.is_none())
+                && side.ranges().iter().all(|it| it.end == it.token),
+            "the ring of datacenter {} has changed its size, so it cannot be linked: start a new ring from its backup, and link that ring",
+            side.spec().datacenter
+        );
+        ensure!(
             to.context.is_none() || side.spec().gateway.is_some(),
             "the ring of datacenter {} cannot be reached from another Kubernetes cluster: set its spec.gateway, for example to {{type: LoadBalancer}}",
             side.spec().datacenter

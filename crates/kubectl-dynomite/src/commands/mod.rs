@@ -9,6 +9,7 @@ mod logs;
 mod pods;
 mod promotion;
 mod report;
+mod size;
 mod status;
 mod suspension;
 mod top;
@@ -59,6 +60,12 @@ pub(crate) async fn run(arguments: Arguments) -> Result<ExitCode> {
             waiting,
             ..
         } => backups::restore(ring, &backup, consent, waiting).await,
+        Command::Scale {
+            nodes,
+            allow_separate_keys,
+            waiting,
+            ..
+        } => size::scale(ring, nodes, allow_separate_keys, waiting).await,
         Command::Restart { waiting, .. } => pods::restart(ring, waiting).await,
         Command::Replace {
             node,

@@ -8,6 +8,7 @@ use std::path::PathBuf;
 
 use anyhow::{Context as _, Result};
 use dynomite_api::annotations::LABEL_NAME;
+use dynomite_api::crd::QUOTE_OF_KEYS;
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use futures::{StreamExt as _, stream};
@@ -167,8 +168,9 @@ async fn operator_log(ring: &Ring, api: &Kubernetes) -> Result<String> {
             .text(CORE, &logs::path((pod, "operator"), LOG_RANGE))
             .await?;
         lines.extend(
-            log.split_inclusive('\n')
-                .filter(|line| line.contains(&name) && line.contains(ring.api().namespace())),
+            log.lines()
+                .filter(|line| line.contains(&name) && line.contains(ring.api().namespace()))
+                .map(|line| without_keys(line) + "\n"),
         );
     }
     Ok(lines)
@@ -197,7 +199,15 @@ fn redact(parent: &str, value: &mut Value) {
         Value::String(text) if text.contains("://") && text.contains('@') => {
             REMOVED.clone_into(text);
         }
+        Value::String(text) => *text = without_keys(text),
         _ => {}
+    }
+}
+
+fn without_keys(message: &str) -> String {
+    match message.split_once(QUOTE_OF_KEYS) {
+        Some((start, _)) => format!("{start}{QUOTE_OF_KEYS}{REMOVED}"),
+        None => message.to_owned(),
     }
 }
 

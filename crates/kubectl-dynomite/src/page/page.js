@@ -42,16 +42,28 @@ function point(radius, share) {
   return [radius * Math.sin(angle), -radius * Math.cos(angle)];
 }
 
-function ring({ racks, tokens, nodes, datacenters }) {
+// The range that moves, as a line around the racks.
+function move({ after, end, source, target }, shareAt) {
+  const [from, to] = [shareAt(after) % 1, shareAt(end)];
+  const [start, middle, stop] = [from, (from + to) / 2, to].map((share) => point(194, share));
+  const d = `M${start} A194,194 0 0 1 ${middle} A194,194 0 0 1 ${stop}`;
+  const title = svg('title', {}, `These keys move from node ${source} to node ${target} of each rack.`);
+  return svg('path', { d, class: 'copy move first' }, title);
+}
+
+function ring({ racks, ranges, moving, nodes, datacenters }) {
+  const tokens = ranges.map((range) => range.token);
+  const owners = nodes.filter((node) => tokens.includes(node.token));
+  const shareAt = (hash) => ((hash + HASHES - ranges.at(-1).end) % HASHES) / HASHES || 1;
   const band = Math.min(36, 120 / racks.length);
   const radiusOf = (rack) => 190 - band * (racks.indexOf(rack) + 0.5);
-  const ends = tokens.map((token) => (token + HASHES - tokens.at(-1)) / HASHES);
+  const ends = ranges.map((range) => shareAt(range.end));
   const range = (node) => [0, ...ends].slice(tokens.indexOf(node.token));
   const along = (node, part) => {
     const [start, end] = range(node);
     return point(radiusOf(node.rack), start + (end - start) * part);
   };
-  const arcs = nodes.flatMap((node) => {
+  const arcs = owners.flatMap((node) => {
     const radius = radiusOf(node.rack);
     const gap = Math.min(0.1, tokens.length * 0.003);
     const turn = `A${radius},${radius} 0 0 1`;
@@ -64,7 +76,7 @@ function ring({ racks, tokens, nodes, datacenters }) {
       svg('text', { x, y, class: 'mark' }, mark),
     ];
   });
-  const copies = nodes.flatMap((node) => {
+  const copies = owners.flatMap((node) => {
     const donor = nodes.find((other) => other.name === node.copy?.donor);
     if (!donor) return [];
     const [cx, cy] = along(node, 0.35);
@@ -84,7 +96,7 @@ function ring({ racks, tokens, nodes, datacenters }) {
   return svg(
     'svg',
     { viewBox: `-200 -200 400 ${remotes.length ? 470 : 400}`, role: 'img', 'aria-label': `${ready} nodes ready` },
-    ...arcs, ...copies, ...remotes,
+    ...arcs, ...copies, ...remotes, ...(moving ? [move(moving, shareAt)] : []),
     ...racks.map((rack) => svg('text', { y: 2 - radiusOf(rack) }, short(rack))),
     svg('text', { y: -8, class: 'count' }, ready),
     svg('text', { y: 20 }, 'nodes ready'),
@@ -144,6 +156,7 @@ function details(view) {
   const isNews = (problem) => !plan.some((entry) => entry.includes(problem));
   const sections = {
     Nodes: view.nodes.flatMap((node) => node.problems.filter(isNews).map((problem) => `${node.name}: ${problem}`)),
+    Size: view.rescale,
     Home: view.home ? [view.home] : [],
     Datacenters: view.datacenters.map(({ name, nodes, state }) => `${name}${nodes === null ? '' : ` (${nodes} nodes)`}: ${state}`),
     Backups: [view.backups],

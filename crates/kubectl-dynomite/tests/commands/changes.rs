@@ -217,3 +217,29 @@ fn a_forced_promotion_shows_the_last_write_and_needs_consent() {
     );
     assert_eq!(server.get(RING)["spec"]["home"]["forceEpoch"], 4);
 }
+
+#[test]
+fn scale_waits_until_the_keys_have_moved() {
+    let server = Server::healthy();
+    server.put(RING, &json!({"status": {"nodesPerRack": null}}));
+    server.expect("scale 3", 1, "upgrade it");
+    server.expect("scale 0", 2, "1..=128");
+    assert!(server.writes().is_empty());
+    let change = json!({"from": 2, "to": 3, "percent": 40, "movesLeft": 2, "reason": "R", "message": "keys move"});
+    server.put(
+        RING,
+        &json!({"status": {"nodesPerRack": 3, "rescale": change}}),
+    );
+    server.expect("scale 3 --timeout 0s", 1, "stays requested: keys move");
+    assert!(server.get(RING)["spec"]["rescale"].is_null());
+    server.after_write(|objects| ring(objects)["status"]["rescale"] = Value::Null);
+    server.expect(
+        "scale 3 --allow-separate-keys --timeout 1m",
+        0,
+        "nodesPerRack is 3",
+    );
+    assert_eq!(
+        server.get(RING)["spec"]["rescale"]["allowSeparateKeys"],
+        true
+    );
+}

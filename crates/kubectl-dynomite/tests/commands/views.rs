@@ -289,3 +289,22 @@ fn completion_offers_commands_flags_and_names() {
         );
     }
 }
+
+#[test]
+fn a_ring_that_changes_its_size_is_shown_by_its_ranges() {
+    let server = Server::healthy();
+    let change = json!({"from": 1, "to": 2, "percent": 40, "movesLeft": 1, "reason": "R", "message": "m",
+        "bytesPerSecond": 2 << 20, "secondsLeft": 180});
+    for (ordinal, token) in [(0, 1_383_429_731_u32), (1, 3_530_913_378)] {
+        server.put(
+            RING,
+            &json!({"status": {"rescale": change, "ranges": [{"end": 7, "token": token}]}}),
+        );
+        let screen = server.expect("status", 0, "40% moved, 2.00 MiB/s, about 3 minutes left");
+        assert!(
+            screen.contains(&format!("N={ordinal} owns 100%")),
+            "{screen}"
+        );
+        server.expect("key greeting", 3, &format!("ring-dc1-a-{ordinal}"));
+    }
+}
