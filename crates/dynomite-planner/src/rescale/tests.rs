@@ -1,10 +1,13 @@
 //! Changes of size in the fake cluster, whose engines check after each pass that no key is lost.
 
 use dynomite_api::Token;
-use dynomite_api::annotations::{ANNOTATION_SKIP_CHECKS, ANNOTATION_TOKEN};
-use dynomite_api::crd::{ClusterPhase, StorageMedium};
+use dynomite_api::annotations::{
+    ANNOTATION_BACKUP, ANNOTATION_RESTORE, ANNOTATION_SKIP_CHECKS, ANNOTATION_TOKEN,
+};
+use dynomite_api::crd::{BackupPhase, ClusterPhase, RestorePhase, StorageMedium};
 use dynomite_protocol::rescale::{FailureCause, RescaleTask};
 use kube::ResourceExt;
+use serde_json::{from_value, json};
 
 use super::Record;
 use crate::fake_cluster::{Engines, FakeCluster, resource, summary};
@@ -398,6 +401,144 @@ fn new_pods_that_cannot_start_leave_when_the_size_is_set_back() {
     scale(&mut world, 1);
     finish(&mut world);
     assert_eq!(world.observed.claims.len(), 2);
+}
+
+/// The sample is of a second attempt at a handover, from the release that brought this format.
+#[test]
+fn the_recorded_sample_is_read_and_written_unchanged() {
+    let sample = include_str!("record-format-3.json");
+    let record = Record::read(sample).unwrap().unwrap();
+    assert!(matches!(record.wish.task, Some(RescaleTask::HandOver(_))));
+    assert_eq!(
+        serde_json::to_string_pretty(&record).unwrap(),
+        sample.trim_end()
+    );
+}
+
+fn ring_with_backups() -> FakeCluster {
+    let mut resource = resource(2, 2);
+    resource.spec.backup =
+        from_value(json!({"stores": [{"name": "main", "s3": {"bucket": "backups"}}]})).unwrap();
+    with_engines(FakeCluster::new(resource))
+}
+
+fn ask(world: &mut FakeCluster, annotation: &str) {
+    world
+        .resource
+        .annotations_mut()
+        .insert(annotation.to_owned(), "monday".to_owned());
+}
+
+fn backup_is(phase: BackupPhase) -> impl Fn(&FakeCluster) -> bool {
+    move |world| {
+        world
+            .observed
+            .backups
+            .values()
+            .any(|it| crate::backup::phase(it) == Some(phase))
+    }
+}
+
+#[test]
+fn a_backup_and_a_handover_exclude_each_other() {
+    let mut world = copying(ring_with_backups(), 3);
+    let mut late = world.clone();
+    world.unwritten.push("ring-b-2".to_owned());
+    ask(&mut world, ANNOTATION_BACKUP);
+    run_until(&mut world, backup_is(BackupPhase::Running));
+    world.unwritten.clear();
+    run_until(&mut world, hands_over);
+    assert!(backup_is(BackupPhase::Completed)(&world));
+
+    run_until(&mut late, hands_over);
+    late.deaf.push("ring-b-2".to_owned());
+    ask(&mut late, ANNOTATION_BACKUP);
+    run_until(&mut late, backup_is(BackupPhase::Pending));
+    stays(&mut late, backup_is(BackupPhase::Pending));
+    late.deaf.clear();
+    run_until(&mut late, copies);
+    assert!(backup_is(BackupPhase::Completed)(&late));
+}
+
+#[test]
+fn a_restore_ends_the_copy_and_goes_first() {
+    let mut world = ring_with_backups();
+    "7.0.15".clone_into(&mut world.stores.version);
+    ask(&mut world, ANNOTATION_BACKUP);
+    run_until(&mut world, backup_is(BackupPhase::Completed));
+    let mut world = copying(world, 3);
+    world.unwritten.push("ring-b-2".to_owned());
+    ask(&mut world, ANNOTATION_RESTORE);
+    let phase = |it: &FakeCluster| {
+        it.observed
+            .restores
+            .values()
+            .map(crate::restore::phase)
+            .next()
+    };
+    run_until(&mut world, |it| !copies(it));
+    assert_eq!(phase(&world), Some(RestorePhase::Checking));
+    world.unwritten.clear();
+    run_until(&mut world, copies);
+    assert_eq!(phase(&world), Some(RestorePhase::Completed));
+    finish(&mut world);
+}
+
+#[test]
+fn emptied_pods_stay_until_other_datacenters_can_know() {
+    let mut world = ring(1, 2);
+    let seed = "far.example:8101:x:dc2:7";
+    world.edit(|spec| {
+        spec.remote_datacenters = from_value(json!([{"name": "dc2", "seeds": [seed]}])).unwrap()
+    });
+    scale(&mut world, 1);
+    run_until(&mut world, |it| says(it, "out of the seeds there"));
+    stays(&mut world, |it| it.observed.pods.len() == 2);
+    let mut described = world.clone();
+    skip_checks(&mut world);
+    finish(&mut world);
+
+    let remote = json!([{"name": "dc2", "describe": "http://far.example:8081/REST/v1/admin/cluster_describe"}]);
+    described.edit(|spec| spec.remote_datacenters = from_value(remote).unwrap());
+    let swept_at = record(&described).unwrap().swept_at.unwrap();
+    run_until(&mut described, |it| it.observed.pods.len() == 1);
+    assert_eq!(described.now.duration_since(swept_at).as_mins(), 2);
+}
+
+#[test]
+fn a_draining_pod_stays_in_the_seeds_and_keeps_its_claim() {
+    let mut world = copying(ring(1, 2), 1);
+    let pod = world.observed.pods["ring-a-1"].clone();
+    run_until(&mut world, |it| it.observed.pods.len() == 1);
+    let peers = |it: &FakeCluster| it.lives["ring-a-0"].desired.as_ref().unwrap().peers.len();
+    world.observed.pods.insert(pod.name_any(), pod);
+    world.pass();
+    assert_eq!((peers(&world), world.wiped), (1, 0));
+    finish(&mut world);
+    assert_eq!((peers(&world), world.wiped), (0, 1));
+}
+
+#[test]
+fn a_comparison_goes_between_two_moves_for_a_limited_time() {
+    let mut world = copying(ring(2, 2), 3);
+    for life in world.lives.values_mut() {
+        life.compare.get_or_insert_default();
+    }
+    world.now += jiff::SignedDuration::from_hours(48);
+    let is_compared = |it: &FakeCluster| {
+        it.lives
+            .values()
+            .flat_map(|life| &life.desired)
+            .any(|it| it.compare.is_some())
+    };
+    run_until(&mut world, is_compared);
+    assert!(!engines(&mut world).has_foreign_keys());
+    stays(&mut world, |it| {
+        says(it, "the comparison of replicas has ended")
+    });
+    world.now += jiff::SignedDuration::from_mins(10);
+    run_until(&mut world, hands_over);
+    assert!(!is_compared(&world));
 }
 
 #[test]
