@@ -489,7 +489,7 @@ fn emptied_pods_stay_until_other_datacenters_can_know() {
     let mut world = ring(1, 2);
     let seed = "far.example:8101:x:dc2:7";
     world.edit(|spec| {
-        spec.remote_datacenters = from_value(json!([{"name": "dc2", "seeds": [seed]}])).unwrap()
+        spec.remote_datacenters = from_value(json!([{"name": "dc2", "seeds": [seed]}])).unwrap();
     });
     scale(&mut world, 1);
     run_until(&mut world, |it| says(it, "out of the seeds there"));
