@@ -3,14 +3,13 @@
 //! It increments each key `w…` once, so a lost write and a repeated write both show in any mode. It
 //! reads those keys back. Where the ring promises linearizability, it also races for shared keys.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use dynomite_api::Token;
 use dynomite_protocol::consistency::Consistency;
-use dynomite_protocol::hash::Placement;
 
-use crate::history::Mix;
-use crate::ring::{Node, Reply};
+use crate::history::{Mix, send_pipeline};
+use crate::ring::Reply;
 use crate::world::{World, WorldConfig};
 
 pub(crate) struct Application {
@@ -27,14 +26,14 @@ pub(crate) struct Application {
 struct Call {
     operation: usize,
     node: usize,
-    token: Token,
     is_quorum: bool,
 }
 
 impl Application {
     pub(crate) fn new(config: &WorldConfig) -> Self {
+        let mix = config.grows_to.map_or_else(Mix::default, |_| Mix::wide());
         Self {
-            races: (config.quorum && !config.classical).then(Mix::default),
+            races: (config.quorum && !config.classical).then_some(mix),
             pools: BTreeMap::new(),
             open: Vec::new(),
             writes: 0,
@@ -48,12 +47,15 @@ impl World {
         for call in std::mem::take(&mut self.application.open) {
             self.take_reply(call);
         }
-        if self.config.write_every == 0 || !self.random.one_in(self.config.write_every) {
-            return;
+        if self.config.write_every > 0 && self.random.one_in(self.config.write_every) {
+            self.send_requests();
         }
+    }
+
+    pub(crate) fn send_requests(&mut self) {
         self.application.writes += 1;
         let key = format!("w{}", self.application.writes);
-        let Some(token) = self.owner(&key) else {
+        let Some(token) = self.ring.group_of(&key) else {
             return;
         };
         self.send("INCR", &key, token);
@@ -70,12 +72,12 @@ impl World {
                 self.ring.call(client, &request);
             }
         }
-    }
-
-    fn owner(&self, key: &str) -> Option<Token> {
-        let tokens: BTreeSet<Token> = self.ring.nodes.iter().filter_map(Node::token).collect();
-        let place = Token(Placement::default().token(key.as_bytes()).0);
-        tokens.range(place..).next().or(tokens.first()).copied()
+        if self.config.grows_to.is_some()
+            && self.application.races.is_some()
+            && let Some((_, client)) = self.connection()
+        {
+            send_pipeline(&mut self.ring, client);
+        }
     }
 
     /// A random node of the Service, and an idle connection to that node.
@@ -103,7 +105,6 @@ impl World {
         self.application.open.push(Call {
             operation,
             node,
-            token,
             is_quorum,
         });
     }
@@ -115,17 +116,20 @@ impl World {
             return self.application.open.push(call);
         };
         let (is_write, key) = (operation.word(0) == "INCR", operation.word(1).to_owned());
+        let Some(token) = self.ring.group_of(&key) else {
+            return;
+        };
         if is_write {
             self.oracle
                 .experience
-                .note(call.token, self.now, operation.is_acknowledged());
+                .note(token, self.now, operation.is_acknowledged());
         }
         match reply {
             Reply::Text(count) if count != "1" => self
                 .oracle
                 .fail(format!("one write of {key} was executed {count} times")),
-            Reply::Text(_) if is_write => self.note_acknowledged(call.token, key, call.is_quorum),
-            Reply::Nil => self.check_missed_read(call.node, call.token, &key),
+            Reply::Text(_) if is_write => self.note_acknowledged(token, key, call.is_quorum),
+            Reply::Nil => self.check_missed_read(call.node, token, &key),
             _ => {}
         }
     }

@@ -149,7 +149,17 @@ impl World {
             if self.claim_leaves(&pod) {
                 continue;
             }
+            self.check_new_pod(&pod, ordinal.cast_unsigned());
             self.make_pod(&pod, set, &revision);
+        }
+        for ordinal in replicas.cast_unsigned()..self.config.grows_to.unwrap_or(0) {
+            let pod = format!("{name}-{ordinal}");
+            self.collect_claim(&pod);
+            let found = self.server.objects.pods.get(&pod);
+            if found.is_some_and(|it| it.metadata.deletion_timestamp.is_none()) {
+                self.check_scaled_away(&pod);
+                self.begin_deletion(&pod);
+            }
         }
     }
 

@@ -40,6 +40,8 @@ pub enum Without {
     Admission,
     /// The planner takes every replica for an admitted member of a majority.
     Votes,
+    /// No engine sweeps, and the planner takes every leader for swept.
+    Sweep,
     /// The engines lack one of their protections.
     Engine(Protection),
 }
@@ -59,6 +61,7 @@ impl Without {
             (Self::Votes, Some(facts)) => {
                 (facts.admitted, facts.majority, facts.refuses_quorum) = (true, true, false);
             }
+            (Self::Sweep, Some(facts)) => facts.rescale.get_or_insert_default().is_swept = true,
             _ => {}
         }
     }

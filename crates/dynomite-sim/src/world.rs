@@ -37,6 +37,8 @@ pub struct WorldConfig {
     pub racks: usize,
     /// Nodes in each.
     pub nodes: u32,
+    /// The most nodes in each rack, if the ring changes its size.
+    pub grows_to: Option<u32>,
     /// Whether data survives.
     pub persistent: bool,
     /// Whether writes need a quorum.
@@ -79,6 +81,7 @@ impl Default for WorldConfig {
             follows: false,
             racks: 3,
             nodes: 2,
+            grows_to: None,
             persistent: true,
             quorum: true,
             starts_normal: true,
@@ -97,6 +100,12 @@ impl Default for WorldConfig {
 
             without: Without::Nothing,
         }
+    }
+}
+
+impl WorldConfig {
+    fn most_nodes(&self) -> u32 {
+        self.grows_to.unwrap_or(self.nodes)
     }
 }
 
@@ -140,7 +149,12 @@ fn resource(config: &WorldConfig) -> DynomiteCluster {
         .take(config.racks)
         .map(|letter| json!({"name": format!("{datacenter}-{letter}"), "zone": format!("zone-{letter}")}))
         .collect();
-    let level = if config.quorum { "DC_QUORUM" } else { "DC_ONE" };
+    // The only replica of a single rack is a quorum, but the spec must not call it that.
+    let level = if config.quorum && config.racks > 1 {
+        "DC_QUORUM"
+    } else {
+        "DC_ONE"
+    };
     let order = config.classical.then_some("Classical");
     let medium = if config.persistent { "Volume" } else { "None" };
     serde_json::from_value(json!({
@@ -164,8 +178,8 @@ pub(crate) fn new_ring(seed: u64, config: &WorldConfig, datacenters: usize) -> R
     let racks = DATACENTERS[..datacenters]
         .iter()
         .flat_map(|name| RACKS.map(|rack| format!("{name}-{rack}")));
-    let names =
-        racks.flat_map(|rack| (0..config.nodes).map(move |node| format!("ring-{rack}-{node}")));
+    let names = racks
+        .flat_map(|rack| (0..config.most_nodes()).map(move |node| format!("ring-{rack}-{node}")));
     let mut ring = Ring::new(!seed, names, config.without);
     ring.starts_normal = config.starts_normal;
     ring.network.delay = ms(ring.random.choose(&[1, 4, 15]));
@@ -237,15 +251,17 @@ impl World {
         self.say("the spec is changed");
     }
 
-    /// Lets one step of time pass; `Err` names a violated invariant.
+    /// Lets the time up to the next step pass; `Err` names a violated invariant.
     pub fn step(&mut self) -> Result<(), String> {
-        self.ring.run(ms(STEP_MS));
+        self.ring
+            .run(ms(self.now + STEP_MS).saturating_sub(self.ring.now));
         self.follow_ring()
     }
 
     /// The rest of a step, after the ring has taken its own.
     pub(crate) fn follow_ring(&mut self) -> Result<(), String> {
         self.now += STEP_MS;
+        self.oracle.ledger.follow_map(&self.ring);
         self.kubernetes();
         self.run_application();
         self.operate();
@@ -318,7 +334,7 @@ impl World {
 
     /// The numbers of this datacenter's nodes.
     pub(crate) fn own(&self) -> Range<usize> {
-        let count = RACKS.len() * self.config.nodes as usize;
+        let count = RACKS.len() * self.config.most_nodes() as usize;
         let first = self.config.datacenter * count;
         first..first + count
     }

@@ -190,6 +190,31 @@ fn a_deposed_leader_that_keeps_its_uncommitted_writes() {
 }
 
 #[test]
+fn a_change_of_size_without_sweeps() {
+    expect_complaint(Scenario::Rescale, Without::Sweep, &["foreign key"]);
+}
+
+#[test]
+fn a_rack_with_too_many_or_too_few_pods() {
+    for (replicas, complaint) in [(3, "one pod more"), (1, "its group owns a range")] {
+        let config = WorldConfig {
+            racks: 1,
+            grows_to: Some(3),
+            ..WorldConfig::default()
+        };
+        let mut world = World::new(1, config);
+        world.settle().expect("the ring starts");
+        world.operator_dies(10_000);
+        for set in world.server.objects.stateful_sets.values_mut() {
+            set.spec.get_or_insert_default().replicas = Some(replicas);
+        }
+        world.server.bump();
+        let what = world.steps(1000).expect_err("the pods change");
+        assert!(what.contains(complaint), "{what}");
+    }
+}
+
+#[test]
 fn a_world_that_never_settles() {
     let mut world = World::new(1, WorldConfig::default());
     for name in world.declared() {

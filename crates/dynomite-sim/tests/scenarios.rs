@@ -249,6 +249,41 @@ fn emptied_home() {
 }
 
 #[test]
+fn rescale() {
+    seeds(Scenario::Rescale, 2);
+}
+
+#[test]
+fn rescale_crashes() {
+    seeds(Scenario::RescaleCrashes, 2);
+}
+
+#[test]
+fn rescale_troubles() {
+    seeds(Scenario::RescaleTroubles, 1);
+}
+
+#[test]
+fn rescale_power_cut() {
+    seeds(Scenario::RescalePowerCut, 1);
+}
+
+#[test]
+fn rescale_stale_reads() {
+    seeds(Scenario::RescaleStaleReads, 1);
+}
+
+#[test]
+fn rescale_second_thoughts() {
+    seeds(Scenario::RescaleSecondThoughts, 1);
+}
+
+#[test]
+fn rescale_other_work() {
+    seeds(Scenario::RescaleOtherWork, 1);
+}
+
+#[test]
 fn a_seed_gives_the_same_history_again() {
     let first = run(Scenario::KillThings, 7, Without::Nothing).expect("it holds");
     let again = run(Scenario::KillThings, 7, Without::Nothing).expect("it holds");

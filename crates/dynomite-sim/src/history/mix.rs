@@ -17,35 +17,53 @@ struct Series {
 
 #[derive(Default)]
 pub struct Mix {
-    series: BTreeMap<&'static str, Series>,
+    series: BTreeMap<String, Series>,
+    is_wide: bool,
 }
 
 impl Mix {
+    /// A mix with several sets of keys, so that any range which moves has some of them.
+    pub fn wide() -> Self {
+        Self {
+            is_wide: true,
+            ..Self::default()
+        }
+    }
+
     /// The next request. Send it before asking for another.
     pub fn request(&mut self, ring: &mut Ring) -> String {
         let unique = ring.operations.len();
-        let register = ring.random.choose(&["ra", "rb"]);
+        let set = if self.is_wide {
+            ring.random.choose(&["A", "B", "C", "D", "E"])
+        } else {
+            ""
+        };
+        let counter = &format!("c{set}");
+        let register = &format!("{}{set}", ring.random.choose(&["ra", "rb"]));
         let expiring = ring.random.below(3);
         match ring.random.below(22) {
-            0..=3 => format!("INCR {}", self.written(ring, "c")),
-            4..=5 => format!("GET {}", self.read(ring, "c")),
+            0..=3 => format!("INCR {}", self.written(ring, counter)),
+            4..=5 => format!("GET {}", self.read(ring, counter)),
             6..=8 => format!("GET {}", self.read(ring, register)),
             9 => format!("SET {} v{unique}", self.written(ring, register)),
             10 => format!("SETNX {} v{unique}", self.written(ring, register)),
             11 => format!("GETSET {} v{unique}", self.written(ring, register)),
             12 => format!("DEL {}", self.written(ring, register)),
-            13..=14 => format!("RPUSH list v{unique}"),
-            15..=16 => format!("SADD pool v{unique}"),
-            17 => "SPOP pool".to_owned(),
-            18 => format!("SET e{expiring} 1 NX PX {}", 1 + ring.random.below(900)),
+            13..=14 => format!("RPUSH list{set} v{unique}"),
+            15..=16 => format!("SADD pool{set} v{unique}"),
+            17 => format!("SPOP pool{set}"),
+            18 => format!(
+                "SET e{set}{expiring} 1 NX PX {}",
+                1 + ring.random.below(900)
+            ),
             19 | 20 => format!("SET u{unique} 1"),
-            _ if ring.random.one_in(2) => format!("INCR e{expiring}"),
-            _ => format!("PEXPIRE e{expiring} {}", 1 + ring.random.below(900)),
+            _ if ring.random.one_in(2) => format!("INCR e{set}{expiring}"),
+            _ => format!("PEXPIRE e{set}{expiring} {}", 1 + ring.random.below(900)),
         }
     }
 
-    fn written(&mut self, ring: &Ring, name: &'static str) -> String {
-        let series = self.series.entry(name).or_default();
+    fn written(&mut self, ring: &Ring, name: &str) -> String {
+        let series = self.series.entry(name.to_owned()).or_default();
         let open = &mut series.open_writes;
         open.retain(|it| !ring.operations[*it].is_acknowledged());
         if open.len() >= MAX_UNKNOWN {
@@ -56,8 +74,8 @@ impl Mix {
         format!("{name}{}", series.number)
     }
 
-    fn read(&mut self, ring: &mut Ring, name: &'static str) -> String {
-        let last = self.series.entry(name).or_default().number;
+    fn read(&mut self, ring: &mut Ring, name: &str) -> String {
+        let last = self.series.entry(name.to_owned()).or_default().number;
         let back = u64::from(ring.random.one_in(4));
         format!("{name}{}", last.saturating_sub(back))
     }

@@ -4,19 +4,22 @@
 //! |---|---|---|
 //! | `r…` | `GET`, `SET`, `SETNX`, `GETSET`, `DEL` | the checker |
 //! | `c…` | `INCR`, `GET` | the checker, and `judge_counter` |
-//! | `list` | `RPUSH` | `judge_list` |
-//! | `pool` | `SADD`, `SPOP` | `judge_pool` |
+//! | `list…` | `RPUSH` | `judge_list` |
+//! | `pool…` | `SADD`, `SPOP` | `judge_pool` |
 //! | `u…` | `SET`, once for each key | `judge_unique` |
 //! | `e…` | `SET … PX`, `PEXPIRE`, `INCR` | equal stores |
+//! | `own…` | `MSET`, `MGET`, `DEL`, `APPEND`, `MULTI`, from one client | `private_keys` |
 
 mod checker;
 mod mix;
+mod private_keys;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 pub use self::checker::Checker;
 pub use self::mix::Mix;
+pub use self::private_keys::send_pipeline;
 use crate::ring::{Operation, Ring};
 use crate::store::Value;
 
@@ -26,23 +29,32 @@ pub fn check(holds: bool, fault: impl FnOnce() -> String) -> Result<(), String> 
 
 /// Judges the replies, and the data of a ring that has settled.
 pub fn judge(ring: &Ring) -> Result<(), String> {
+    judge_operations(ring, |_| true)
+}
+
+/// The same without reads of shared keys, which may be stale at `DC_ONE` even without a fault.
+pub fn judge_writes(ring: &Ring) -> Result<(), String> {
+    judge_operations(ring, |it| it.word(0) != "GET")
+}
+
+fn judge_operations(ring: &Ring, counts: fn(&&Operation) -> bool) -> Result<(), String> {
     let mut by_key: BTreeMap<&str, Vec<&Operation>> = BTreeMap::new();
-    for operation in &ring.operations {
+    for operation in ring.operations.iter().filter(counts) {
         by_key.entry(operation.word(1)).or_default().push(operation);
     }
     for (key, operations) in by_key {
-        let item = ring.all().find_map(|node| ring.keys(node).get(key));
-        let elements: Vec<&str> = match item.map(|item| &item.value) {
+        let elements: Vec<&str> = match ring.item(key).map(|item| &item.value) {
             Some(Value::List(all) | Value::Set(all)) => all.iter().map(String::as_str).collect(),
             _ => Vec::new(),
         };
         match key {
-            "list" => judge_list(&operations, &elements)?,
-            "pool" => judge_pool(&operations, &elements)?,
+            _ if key.starts_with("list") => judge_list(&operations, &elements)?,
+            _ if key.starts_with("pool") => judge_pool(&operations, &elements)?,
             _ if key.starts_with('c') => judge_counter(&operations)?,
             _ => {}
         }
     }
+    private_keys::judge(ring)?;
     judge_unique(ring)
 }
 
@@ -56,9 +68,8 @@ pub fn judge_dc_one(ring: &Ring) -> Result<(), String> {
 
 /// Every key that was acknowledged, and written only once, is there.
 fn judge_unique(ring: &Ring) -> Result<(), String> {
-    let has = |key: &str| ring.all().any(|node| ring.keys(node).contains_key(key));
     let mut writes = ring.sent("SET u");
-    let lost = writes.find(|it| it.is_acknowledged() && !has(it.word(1)));
+    let lost = writes.find(|it| it.is_acknowledged() && ring.item(it.word(1)).is_none());
     check(lost.is_none(), || format!("write lost: {lost:?}"))
 }
 

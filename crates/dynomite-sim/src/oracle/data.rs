@@ -13,7 +13,7 @@ use dynomite_api::contract::{OrderRole, ProofKind};
 use dynomite_lifecycle::ProcessName;
 
 use crate::history::{Checker, check, judge};
-use crate::ring::{Node, Operation};
+use crate::ring::{Node, Operation, Ring};
 use crate::store::Value;
 use crate::world::World;
 
@@ -38,6 +38,8 @@ struct Write {
 #[derive(Clone, Default)]
 pub(crate) struct Ledger {
     owed: BTreeMap<Token, Vec<Write>>,
+    /// The epoch of the owners by which the writes are sorted.
+    map_changed_at: u64,
     /// Writes at `DC_ONE` that are on their way to the replicas.
     spreading: VecDeque<(Token, Write)>,
     /// The nodes that answered reads at the last step.
@@ -60,6 +62,36 @@ impl Ledger {
             "{} acknowledged writes, the first is {key} of {at} ms",
             1 + missing.count()
         ))
+    }
+
+    /// After a move, the new owner of each key owes its write.
+    pub(crate) fn follow_map(&mut self, ring: &Ring) {
+        let changed_at = ring.map().map_or(0, |it| it.changed_at);
+        if std::mem::replace(&mut self.map_changed_at, changed_at) == changed_at {
+            return;
+        }
+        let owner = |write: &Write| ring.group_of(&write.key).expect("a map has owners");
+        let mut writes: Vec<Write> = std::mem::take(&mut self.owed)
+            .into_values()
+            .flatten()
+            .collect();
+        writes.sort_by_key(|it| it.at);
+        for write in writes {
+            self.owed.entry(owner(&write)).or_default().push(write);
+        }
+        for (token, write) in &mut self.spreading {
+            *token = owner(write);
+        }
+    }
+
+    /// The ledger with only the writes up to a time.
+    pub(crate) fn until(&self, time: u64) -> Self {
+        let mut earlier = self.clone();
+        for owed in earlier.owed.values_mut() {
+            owed.retain(|it| it.at <= time);
+        }
+        earlier.spreading.retain(|it| it.1.at <= time);
+        earlier
     }
 
     /// Excuses the loss of these writes.
@@ -196,6 +228,8 @@ impl World {
             .accepted
             .insert((run_id.to_owned(), proof.since))
             || self.config.follows
+            // A new group begins in this way, and has no keys to lose.
+            || !self.ring.has_range(desired.node.token)
         {
             return;
         }
@@ -263,6 +297,7 @@ impl World {
         if let Some(difference) = self.ring.difference(false) {
             return Err(format!("replicas have different writes: {difference}"));
         }
+        self.ring.check_no_foreign_key()?;
         check(self.ring.complaints.is_empty(), || {
             self.ring.complaints.join("; ")
         })

@@ -1,10 +1,11 @@
 //! The invariants after every step, judged by the world's true state and not by any component's
 //! belief.
 //!
-//! This file judges nodes, plans and documents. `data` judges acknowledged writes, and `status`
-//! judges what the operator publishes.
+//! This file judges nodes, plans and documents. `data` judges acknowledged writes, `status`
+//! judges what the operator publishes, and `rescale` judges a change of size.
 
 mod data;
+mod rescale;
 mod status;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -43,6 +44,10 @@ pub(crate) struct Oracle {
     with_serve_order: BTreeSet<String>,
     /// Pods with data that a person has accepted.
     pub permitted: BTreeSet<String>,
+    /// The most nodes in each rack that the spec has had since the last change of size ended.
+    pub largest_size: u32,
+    /// Whether a person has deleted the token record of the serving ring.
+    pub record_was_deleted: bool,
 }
 
 impl Oracle {
@@ -51,11 +56,12 @@ impl Oracle {
         self.violation.get_or_insert(what);
     }
 
-    /// Remembers the engine settings of this generation of the resource.
+    /// Remembers the size and the engine settings of this generation of the resource.
     pub fn learn_spec(&mut self, resource: &DynomiteCluster) {
         let generation = resource.metadata.generation.unwrap_or_default();
         let settings = resource.spec.dynomite.settings.texts();
         self.settings.insert(generation, settings);
+        self.largest_size = self.largest_size.max(resource.spec.nodes_per_rack);
     }
 }
 
@@ -96,6 +102,7 @@ impl World {
         let record = self.server.objects.config_maps.get("ring-tokens");
         let annotations = record.and_then(|record| record.metadata.annotations.as_ref());
         annotations.is_some_and(|all| all.contains_key(ANNOTATION_SERVED_SINCE))
+            || (record.is_none() && self.oracle.record_was_deleted)
     }
 
     fn check_node(&self, node: &Node) -> Option<String> {
@@ -142,6 +149,7 @@ impl World {
                 self.oracle.served.insert(*token);
             }
         }
+        self.oracle.served.retain(|it| self.ring.has_range(*it));
         let poor = |token: &&Token| ready.get(token).copied().unwrap_or(0) < required;
         let served = self.oracle.served.iter();
         served
@@ -217,7 +225,11 @@ impl World {
         if !began || !self.node(name).is_some_and(counts) {
             return;
         }
-        let declared = self.declared();
+        // While the size changes, the spec names nodes that do not exist yet, or omits nodes that serve.
+        let declared = self
+            .config
+            .grows_to
+            .map_or_else(|| self.declared(), |_| self.pods_of_sets());
         let mut others = declared.iter().filter(|other| *other != name);
         let down = others.find(|other| !self.node(other).is_some_and(Node::is_ready));
         if let Some(other) = down {
@@ -302,6 +314,9 @@ impl World {
 
     /// Checks a document that a node has accepted.
     pub(crate) fn check_document(&mut self, name: &str, given: &NodeDesired) {
+        if let Some(wish) = &given.rescale {
+            self.check_wish(wish);
+        }
         let token = *self
             .oracle
             .tokens

@@ -3,9 +3,9 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
 use dynomite_protocol::resp::Request;
-use dynomite_protocol::resp::reply::ReplyParser;
+use dynomite_protocol::resp::reply::{ReplyParser, elements};
 
 use super::Ring;
 use super::network::Part;
@@ -13,7 +13,7 @@ use super::network::Part;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Reply {
     Nil,
-    /// A status, a number or a string.
+    /// A status, a number, a string, or the elements of an array with commas between them.
     Text(String),
     /// An error, or the end of the connection: a write may or may not have happened.
     Error(String),
@@ -24,7 +24,16 @@ impl Reply {
         Self::Text(text.into())
     }
 
-    fn parse(bytes: &[u8]) -> Self {
+    fn parse(bytes: &Bytes) -> Self {
+        if let Some(elements) = elements(bytes) {
+            let texts = elements.iter().map(|it| match Self::parse(it) {
+                Self::Nil => Ok(String::new()),
+                Self::Text(text) => Ok(text),
+                Self::Error(error) => Err(error),
+            });
+            let texts: Result<Vec<_>, _> = texts.collect();
+            return texts.map_or_else(Self::Error, |it| Self::Text(it.join(",")));
+        }
         let text = String::from_utf8_lossy(bytes);
         let mut lines = text.lines();
         match lines.next().unwrap_or_default().split_at(1) {
@@ -85,6 +94,12 @@ impl Ring {
             ..Client::default()
         });
         self.clients.len() - 1
+    }
+
+    pub(super) fn move_clients(&mut self, from: usize, to: usize) {
+        for client in self.clients.iter_mut().filter(|it| it.node == from) {
+            client.node = to;
+        }
     }
 
     /// Whether a client has the replies to all its requests.

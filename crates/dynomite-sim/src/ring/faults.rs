@@ -1,7 +1,7 @@
 //! Partitions and frozen processes, and their ends.
 
 use super::network::Part;
-use super::{Freeze, Ring};
+use super::{Freeze, Node, Ring};
 use crate::time::ms;
 
 impl Ring {
@@ -24,7 +24,7 @@ impl Ring {
     }
 
     /// Cuts some nodes off from all other nodes. The operator and clients reach both sides.
-    pub(crate) fn cut_off(&mut self, side: &[usize]) {
+    pub fn cut_off(&mut self, side: &[usize]) {
         for &node in side {
             self.say(format!("{} is cut off", self.nodes[node].name));
             for other in self.all().filter(|other| !side.contains(other)) {
@@ -69,6 +69,21 @@ impl Ring {
             self.release();
             self.wake(node, ms(40));
         }
+    }
+
+    /// Kubernetes gives a pod up, although its machine only stands still. The pod keeps its connections
+    /// and its clients, and gets a new number, which is returned. The node is left without pod and volume.
+    pub fn orphan_pod(&mut self, node: usize) -> usize {
+        self.freeze(node, Freeze::Pod);
+        let (orphan, name) = (self.nodes.len(), self.nodes[node].name.clone());
+        let mut pod = std::mem::replace(&mut self.nodes[node], Node::new(name));
+        pod.name.push_str("-orphan");
+        pod.address.clone_from(&pod.name);
+        self.nodes.push(pod);
+        self.network.renumber(node, orphan);
+        self.move_clients(node, orphan);
+        self.start_ticks(orphan);
+        orphan
     }
 
     pub(super) fn is_frozen(&self, node: usize, part: Part) -> bool {

@@ -11,6 +11,7 @@ mod health;
 mod launcher;
 mod network;
 mod node;
+mod ownership;
 mod server;
 mod sidecar;
 mod tunnel;
@@ -21,6 +22,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use dynomite_engine::limits::TICK;
+use dynomite_protocol::ring_map::RingMap;
 
 use self::clients::Client;
 pub use self::clients::{Operation, Reply};
@@ -85,6 +87,7 @@ pub struct Ring {
     /// The transcript.
     pub log: Vec<String>,
     without: Without,
+    map: Option<RingMap>,
     clients: Vec<Client>,
     /// The latest wire between each two replicas in different datacenters.
     channels: BTreeMap<(usize, usize), usize>,
@@ -113,18 +116,23 @@ impl Ring {
             complaints: Vec::new(),
             log: Vec::new(),
             without,
+            map: None,
             clients: Vec::new(),
             verbosity: verbosity.and_then(|it| it.parse().ok()).unwrap_or(0),
             queue: BTreeMap::new(),
             timers: 0,
         };
         for node in ring.all() {
-            for timer in [Timer::Tick, Timer::StoreTick] {
-                let delay = ring.random.millis(50);
-                ring.after(delay, timer(node));
-            }
+            ring.start_ticks(node);
         }
         ring
+    }
+
+    fn start_ticks(&mut self, node: usize) {
+        for timer in [Timer::Tick, Timer::StoreTick] {
+            let delay = self.random.millis(50);
+            self.after(delay, timer(node));
+        }
     }
 
     pub fn all(&self) -> Range<usize> {
@@ -159,6 +167,7 @@ impl Ring {
             self.fire(timer);
         }
         self.now = end;
+        self.note_maps();
     }
 
     fn after(&mut self, delay: Duration, timer: Timer) {

@@ -73,6 +73,20 @@ pub struct Network {
     stuck: BTreeSet<(usize, usize)>,
 }
 
+impl Network {
+    pub(super) fn renumber(&mut self, old: usize, new: usize) {
+        let ends = self.wires.iter_mut().flat_map(|wire| &mut wire.ends);
+        for end in ends.filter(|it| it.node == old) {
+            end.node = new;
+            if let Some(conn) = end.conn
+                && let Some(place) = self.ends.remove(&(old, conn))
+            {
+                self.ends.insert((new, conn), place);
+            }
+        }
+    }
+}
+
 impl Ring {
     pub(super) fn perform(&mut self, node: usize, output: Output) {
         let now = self.clock(node);

@@ -7,6 +7,7 @@ use dynomite_api::contract::{Proof, ProofKind};
 use dynomite_engine::{Engine, RunState};
 use dynomite_lifecycle::{Lifecycle, Outline, ProcessName};
 use dynomite_protocol::order::OrderFacts;
+use dynomite_protocol::rescale::{RescaleFacts, RescaleWish};
 
 use super::launcher::Launcher;
 use super::server::Server;
@@ -82,6 +83,15 @@ impl Node {
 
     pub fn facts(&self) -> OrderFacts {
         self.engine().map(Engine::order_facts).unwrap_or_default()
+    }
+
+    pub fn rescale_facts(&self) -> RescaleFacts {
+        self.facts().rescale.map(|it| *it).unwrap_or_default()
+    }
+
+    /// The wish that the node has saved.
+    pub fn rescale_wish(&self) -> Option<&RescaleWish> {
+        self.disk.record.rescale.as_ref()
     }
 
     /// The lifecycle; `None` while the sidecar is down.
@@ -181,8 +191,14 @@ impl Node {
             .home
             .map(|it| format!(" {:?} in epoch {}", it.role, it.epoch.number));
         let home = home.unwrap_or_default();
+        let rescale = facts.rescale.and_then(|it| {
+            let holds = it.holding_ms.map_or("", |_| " holds");
+            let failure = it.failure.map(|it| format!(" {it:?}")).unwrap_or_default();
+            Some(format!(" map {:?}{holds}{failure}", it.map?.rank()))
+        });
+        let rescale = rescale.unwrap_or_default();
         format!(
-            "{state} {:?} {}{flags}{home} {}",
+            "{state} {:?} {}{flags}{home}{rescale} {}",
             facts.role, facts.leader, facts.obstacle
         )
     }

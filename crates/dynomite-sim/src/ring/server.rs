@@ -10,6 +10,7 @@ use dynomite_lifecycle::{Command, EngineSight, PingAnswer, ProcessName};
 use dynomite_protocol::config::Config;
 use dynomite_protocol::consistency::Consistency;
 use dynomite_protocol::order::OrderWish;
+use dynomite_protocol::rescale::{RescaleTask, RescaleWish};
 use dynomite_protocol::seeds::Seed;
 use dynomite_protocol::token::Token;
 use serde_json::json;
@@ -21,6 +22,8 @@ use crate::time::{ms, unix_millis};
 
 /// How often an engine reads its seeds.
 const SEEDS_INTERVAL: Duration = ms(1000);
+/// The same while the ring changes its size.
+const SEEDS_INTERVAL_WITH_TASK: Duration = ms(250);
 /// How long a sidecar prefers the operator's addresses after the last contact.
 const OPERATOR_FRESH: Duration = ms(30_000);
 
@@ -49,6 +52,7 @@ struct Provided {
     seeds: Vec<Seed>,
     quorum_racks: Vec<String>,
     wish: Option<OrderWish>,
+    rescale: Option<RescaleWish>,
 }
 
 /// The moment at which an engine took over from a donor.
@@ -188,7 +192,8 @@ impl Ring {
         else {
             return;
         };
-        server.seeds_at = self.now + SEEDS_INTERVAL;
+        let task = provided.rescale.as_ref().and_then(|it| it.task.as_ref());
+        server.seeds_at = self.now + task.map_or(SEEDS_INTERVAL, |_| SEEDS_INTERVAL_WITH_TASK);
         if server.provided.as_ref() == Some(&provided) {
             return;
         }
@@ -200,13 +205,17 @@ impl Ring {
                 provided.wish,
                 Some(("127.0.0.1".to_owned(), FEED_PORT)),
             );
+            engine.set_rescale(now, provided.rescale);
             engine.handle_seeds(now, provided.seeds);
         });
     }
 
     fn provide(&self, node: usize) -> Option<Provided> {
         let sidecar = self.nodes[node].sidecar.as_ref()?;
-        let desired = sidecar.life.desired()?;
+        let desired = sidecar
+            .life
+            .desired()
+            .filter(|_| sidecar.life.may_serve_seeds())?;
         let is_fresh = sidecar
             .heard_at
             .is_some_and(|at| self.now < at + OPERATOR_FRESH);
@@ -226,10 +235,15 @@ impl Ring {
                 token: Token(peer.token.0),
             }
         });
+        let mut rescale = sidecar.life.rescale().cloned();
+        if let (Without::Sweep, Some(wish)) = (self.without, &mut rescale) {
+            wish.task.take_if(|it| *it == RescaleTask::Sweep);
+        }
         Some(Provided {
             seeds: seeds.collect(),
             quorum_racks: desired.quorum_racks.clone(),
             wish: desired.wish(),
+            rescale,
         })
     }
 

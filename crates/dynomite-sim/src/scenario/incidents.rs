@@ -106,6 +106,13 @@ impl World {
         self.say(format!("somebody deletes the claim of {name}"));
     }
 
+    pub(super) fn somebody_deletes_record(&mut self) {
+        self.server.bump();
+        self.server.objects.config_maps.remove("ring-tokens");
+        self.oracle.record_was_deleted = true;
+        self.say("somebody deletes the token record");
+    }
+
     pub(super) fn annotate_replace(&mut self, name: &str) {
         let version = self.server.bump();
         if let Some(pod) = self.server.objects.pods.get_mut(name) {

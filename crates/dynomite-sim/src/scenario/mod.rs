@@ -5,6 +5,7 @@ mod datacenters;
 mod incidents;
 mod network_faults;
 mod node_faults;
+mod rescale;
 mod total_outage;
 
 use std::fmt;
@@ -93,6 +94,20 @@ pub enum Scenario {
     TwoHomes,
     /// The home loses all its data.
     EmptiedHome,
+    /// The ring grows and shrinks, and no request fails.
+    Rescale,
+    /// The operator, a sidecar, an engine or a store crashes at every step of a change of size.
+    RescaleCrashes,
+    /// Two faults at once hit a change of size.
+    RescaleTroubles,
+    /// A group or the whole ring loses its power during a change of size.
+    RescalePowerCut,
+    /// The operator changes the size while it sees old objects.
+    RescaleStaleReads,
+    /// A person pauses a change of size, or asks for another size half-way.
+    RescaleSecondThoughts,
+    /// A roll, a replacement, a restart of all pods or a lost record interrupts a change of size.
+    RescaleOtherWork,
 }
 
 pub const SCENARIOS: &[(&str, Scenario)] = &[
@@ -132,6 +147,13 @@ pub const SCENARIOS: &[(&str, Scenario)] = &[
     ("forced_promotion", Scenario::ForcedPromotion),
     ("two_homes", Scenario::TwoHomes),
     ("emptied_home", Scenario::EmptiedHome),
+    ("rescale", Scenario::Rescale),
+    ("rescale_crashes", Scenario::RescaleCrashes),
+    ("rescale_troubles", Scenario::RescaleTroubles),
+    ("rescale_power_cut", Scenario::RescalePowerCut),
+    ("rescale_stale_reads", Scenario::RescaleStaleReads),
+    ("rescale_second_thoughts", Scenario::RescaleSecondThoughts),
+    ("rescale_other_work", Scenario::RescaleOtherWork),
 ];
 
 impl Scenario {
@@ -205,7 +227,7 @@ pub fn run(scenario: Scenario, seed: u64, without: Without) -> Result<FinishedRu
     }
     let mut world = World::new(seed, config_of(scenario, seed, without));
     world.say(format!("{:?}", world.config));
-    let went = play(scenario, &mut world)
+    let went = play(scenario, seed, &mut world)
         .and_then(|()| ends_in_sync(&mut world))
         .and_then(|()| world.check_history(seed));
     conclude(scenario, seed, &mut world, went)
@@ -292,12 +314,21 @@ fn config_of(scenario: Scenario, seed: u64, without: Without) -> WorldConfig {
         Scenario::VolumesFill => {
             (config.misses_writes, config.quorum, config.calm) = (true, true, true);
         }
+        Scenario::Rescale
+        | Scenario::RescaleCrashes
+        | Scenario::RescaleTroubles
+        | Scenario::RescalePowerCut
+        | Scenario::RescaleStaleReads
+        | Scenario::RescaleSecondThoughts
+        | Scenario::RescaleOtherWork => {
+            rescale::configure(scenario, seed, &mut chance, &mut config);
+        }
         _ => {}
     }
     config
 }
 
-fn play(scenario: Scenario, world: &mut World) -> Result<(), String> {
+fn play(scenario: Scenario, seed: u64, world: &mut World) -> Result<(), String> {
     match scenario {
         Scenario::Provision => changes::provision(world),
         Scenario::MuteNode => network_faults::mute_node(world),
@@ -325,6 +356,13 @@ fn play(scenario: Scenario, world: &mut World) -> Result<(), String> {
         Scenario::OrderSwitch => changes::order_switch(world),
         Scenario::RackReturns => changes::rack_returns(world),
         Scenario::SilentRack => changes::silent_rack(world),
+        Scenario::Rescale => rescale::calm(world),
+        Scenario::RescaleCrashes => rescale::crashes(world, seed),
+        Scenario::RescaleTroubles => rescale::troubles(world),
+        Scenario::RescalePowerCut => rescale::power_cuts(world),
+        Scenario::RescaleStaleReads => rescale::stale_reads(world),
+        Scenario::RescaleSecondThoughts => rescale::second_thoughts(world),
+        Scenario::RescaleOtherWork => rescale::other_work(world),
         _ => unreachable!("{scenario:?} makes its own worlds"),
     }
 }

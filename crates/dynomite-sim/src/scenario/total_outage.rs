@@ -3,10 +3,29 @@
 use super::SETTLES_MS;
 use super::changes::set_zone;
 use crate::oracle::{ARRIVES_MS, Ledger};
-use crate::ring::Node;
 use crate::world::{RACKS, World};
 
 impl World {
+    /// Within `most` milliseconds, these nodes lose their power, and all that their stores write from now on.
+    pub(super) fn cut_power(&mut self, names: Vec<String>, most: u64) -> Result<(), String> {
+        let files = |name: String| {
+            (
+                self.ring.nodes[self.index(&name)].files(self.ring.now),
+                name,
+            )
+        };
+        let synced: Vec<_> = names.into_iter().map(files).collect();
+        let since_sync = self.pause(0, most)?;
+        for (files, name) in synced {
+            self.remove_pod(&name);
+            self.node_mut(&name).disk.files = files;
+        }
+        self.say(format!(
+            "the power is cut, {since_sync} ms after the last sync"
+        ));
+        Ok(())
+    }
+
     /// Waits until the ring is back. It is an error if the operator asks a person.
     fn comes_back(&mut self) -> Result<(), String> {
         self.operator.quiet = 0;
@@ -112,23 +131,14 @@ pub(super) fn power_cut(world: &mut World) -> Result<(), String> {
     world.steps(3000)?;
     let owed = world.oracle.ledger.clone();
     world.steps(ARRIVES_MS)?;
-    let files = |node: &Node| (node.name.clone(), node.files(world.ring.now));
-    let synced: Vec<_> = world.nodes().map(files).collect();
-    let since_sync = world.pause(0, 1000)?;
-    for (name, files) in synced {
-        world.remove_pod(&name);
-        world.node_mut(&name).disk.files = files;
-    }
-    world.say(format!(
-        "the power is cut, {since_sync} ms after the last sync"
-    ));
+    world.cut_power(world.running(), 1000)?;
     world.comes_back()?;
     holds(world, &owed)?;
     world.ends_whole()
 }
 
 /// Whether every node has the writes that were acknowledged by some moment.
-fn holds(world: &World, owed: &Ledger) -> Result<(), String> {
+pub(super) fn holds(world: &World, owed: &Ledger) -> Result<(), String> {
     for node in world.nodes() {
         if let Some(lack) = owed.lack(node, world.now) {
             return Err(format!("{} has lost {lack}", node.name));

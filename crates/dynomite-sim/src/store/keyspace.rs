@@ -2,7 +2,8 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
+use dynomite_protocol::hash::Placement;
 use dynomite_protocol::resp::{Request, write};
 
 use crate::random::Random;
@@ -48,6 +49,8 @@ type Outcome = Result<Bytes, &'static str>;
 
 const WRONG_TYPE: &str = "WRONGTYPE Operation against a key holding the wrong kind of value";
 const NO_NUMBER: &str = "ERR value is not an integer or out of range";
+/// A page of `SCAN` is short, so that clients change keys between the pages.
+const PAGE_KEYS: usize = 24;
 
 pub(super) fn is_write(name: &str) -> bool {
     matches!(
@@ -57,6 +60,8 @@ pub(super) fn is_write(name: &str) -> bool {
             | "GETSET"
             | "INCR"
             | "DEL"
+            | "UNLINK"
+            | "RENAME"
             | "PEXPIRE"
             | "PEXPIREAT"
             | "MSET"
@@ -84,6 +89,13 @@ pub(super) fn bulk(text: Option<&str>) -> Bytes {
 
 fn count(count: usize) -> Bytes {
     write::integer_reply(i64::try_from(count).unwrap())
+}
+
+fn array(elements: Vec<Bytes>) -> Bytes {
+    let mut reply = BytesMut::new();
+    write::array(&mut reply, elements.len());
+    reply.extend(elements);
+    reply.freeze()
 }
 
 fn number(word: &str) -> Result<i64, &'static str> {
@@ -147,7 +159,7 @@ impl Execution<'_> {
                 self.effect(words);
                 Ok(count(length))
             }
-            ["DEL", ref keys @ ..] => {
+            ["DEL" | "UNLINK", ref keys @ ..] => {
                 let gone = |key: &&&str| self.item(key).is_some() && self.delete(key);
                 Ok(count(keys.iter().filter(gone).count()))
             }
@@ -208,8 +220,45 @@ impl Execution<'_> {
             ["RESTORE", key, time, dump, ref options @ ..] => {
                 self.restore(key, number(time)?, dump, options)
             }
+            ["MGET", ref keys @ ..] => {
+                let value = |key: &&str| bulk(self.text(key).unwrap_or_default().as_deref());
+                Ok(array(keys.iter().map(value).collect()))
+            }
+            ["EXISTS", key] => Ok(count(self.item(key).is_some().into())),
+            ["RENAME", from, to] => {
+                let item = self.item(from).ok_or("ERR no such key")?.clone();
+                self.keys.remove(from);
+                self.put(to, item.value, item.expires);
+                self.effect(words);
+                Ok(ok())
+            }
+            ["DBSIZE"] => Ok(count(self.keys.len())),
+            ["SCAN", cursor, "COUNT", _] => Ok(self.scan(number(cursor)?)),
+            ["KEYS", pattern] => {
+                let prefix = pattern.trim_end_matches('*');
+                Ok(write::strings_reply(
+                    self.keys.keys().filter(|key| key.starts_with(prefix)),
+                ))
+            }
+            ["MEMORY", "USAGE", key, ..] => Ok(self
+                .item(key)
+                .map_or(bulk(None), |it| count(it.value.dump().len()))),
+            ["FUNCTION" | "HPEXPIRETIME", ..] => Err("ERR unknown command"),
             _ => panic!("the model store does not know {words:?}"),
         }
+    }
+
+    /// The cursor is a place in an order of hashes, so a key that exists all the time is not missed.
+    fn scan(&self, cursor: i64) -> Bytes {
+        let place =
+            |key: &str| i64::from(Placement::default().token(key.as_bytes()).0.reverse_bits());
+        let keys = self.keys.keys().map(|key| (place(key), key));
+        let mut rest: Vec<_> = keys.filter(|it| it.0 >= cursor).collect();
+        rest.sort_unstable();
+        let next = rest.get(PAGE_KEYS).map_or(0, |it| it.0).to_string();
+        // A real store may repeat a key too.
+        let page = rest.iter().take(PAGE_KEYS + 1).map(|it| it.1);
+        array(vec![bulk(Some(&next)), write::strings_reply(page)])
     }
 
     /// Deletes every expired key.

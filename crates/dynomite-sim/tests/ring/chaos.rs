@@ -256,7 +256,7 @@ impl Chaos {
 }
 
 #[track_caller]
-fn expect_none(mut failures: Vec<String>) {
+pub(super) fn expect_none(mut failures: Vec<String>) {
     let count = failures.len();
     failures.truncate(20);
     assert!(count == 0, "{count} failures:\n{}", failures.join("\n\n"));

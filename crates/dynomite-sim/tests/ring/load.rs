@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use dynomite_sim::history::{Mix, check};
+use dynomite_sim::history::{Mix, check, send_pipeline};
 use dynomite_sim::ring::Operation;
 use dynomite_sim::time::ms;
 
@@ -21,6 +21,7 @@ struct Worker {
 pub(super) struct Load {
     workers: Vec<Worker>,
     mix: Mix,
+    has_private_keys: bool,
 }
 
 impl Load {
@@ -35,21 +36,37 @@ impl Load {
         Self {
             workers: nodes.map(worker).collect(),
             mix: Mix::default(),
+            has_private_keys: false,
+        }
+    }
+
+    /// A load with keys all around the ring, commands with several keys, and transactions.
+    pub(super) fn wide(world: &mut Testbed) -> Self {
+        Self {
+            mix: Mix::wide(),
+            has_private_keys: true,
+            ..Self::new(world)
         }
     }
 
     pub(super) fn run(&mut self, world: &mut Testbed, time: Duration) {
         let end = world.now + time;
         while world.now < end {
-            for worker in 0..self.workers.len() {
-                self.poll(world, worker);
-            }
+            self.poll_all(world, 25 * world.nodes.len() as u64);
             world.run(ms(5));
         }
     }
 
-    fn poll(&mut self, world: &mut Testbed, index: usize) {
+    /// The clients that are due send a request, and then pause for up to `longest` milliseconds.
+    pub(super) fn poll_all(&mut self, world: &mut Testbed, longest: u64) {
+        for worker in 0..self.workers.len() {
+            self.poll(world, worker, longest);
+        }
+    }
+
+    fn poll(&mut self, world: &mut Testbed, index: usize, longest: u64) {
         let worker = &mut self.workers[index];
+        worker.next = worker.next.min(world.now + ms(longest));
         if world.now < worker.next {
             return;
         }
@@ -61,9 +78,11 @@ impl Load {
                 worker.client = world.client(worker.node);
             }
         }
-        let longest = 25 * world.nodes.len() as u64;
         worker.next = world.now + world.random.millis(longest);
         let client = worker.client;
+        if self.has_private_keys && world.random.one_in(3) {
+            send_pipeline(world, client);
+        }
         // Now and then a pipeline.
         for _ in 0..if world.random.one_in(10) { 3 } else { 1 } {
             let request = self.mix.request(world);

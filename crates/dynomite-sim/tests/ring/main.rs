@@ -8,6 +8,7 @@
 //! | `reported_facts` | what the engines tell sidecars and the operator |
 //! | `chaos` | random faults in one order |
 //! | `cut/` | random faults around the exact cut of the classical mode |
+//! | `rescale/` | faults around the move of a range |
 
 mod chaos;
 mod clients;
@@ -18,5 +19,6 @@ mod load;
 mod races;
 mod renewal;
 mod reported_facts;
+mod rescale;
 mod restarts;
 mod testbed;

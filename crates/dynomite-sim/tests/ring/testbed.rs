@@ -10,6 +10,7 @@ use dynomite_engine::{Engine, RunState};
 use dynomite_lifecycle::Event;
 use dynomite_protocol::consistency::Consistency;
 use dynomite_protocol::order::{OrderFacts, OrderRole, OrderWish};
+use dynomite_protocol::rescale::RescaleWish;
 use dynomite_sim::mutation::Without;
 use dynomite_sim::ring::{Disk, Freeze, Node, Pace, Ring};
 use dynomite_sim::store::StoreFiles;
@@ -46,6 +47,7 @@ pub(super) struct Plan {
     pub(super) tokens: usize,
     pub(super) level: Consistency,
     pub(super) wish: Option<OrderWish>,
+    pub(super) rescale: Option<RescaleWish>,
     /// The longest time that a message takes between two nodes.
     pub(super) delay: Duration,
     /// By how much the clock of each rack is ahead of the rack before it.
@@ -67,6 +69,7 @@ impl Plan {
             tokens: 1,
             level: Consistency::DcQuorum,
             wish: Some(OrderWish::default()),
+            rescale: None,
             delay: ms(2),
             skew: Duration::ZERO,
             abroad: false,
@@ -107,7 +110,7 @@ impl Plan {
             "peers": others().map(member).collect::<Vec<_>>(),
             "donors": others().filter(is_replica).map(member).collect::<Vec<_>>(),
             "consistency": {"read": level, "write": level},
-            "order": self.order(),
+            "order": self.order(), "rescale": self.rescale,
             "engine": {"timeoutMs": self.timeout.as_millis(), "settings": {"share_clients": "false"}},
             "store": {"kind": "redis", "persistence": if self.lasting { "aof" } else { "none" }, "maxMemoryBytes": 0},
             "log": {"backlogBytes": self.lasting.then_some(1 << 20)},
@@ -194,9 +197,14 @@ impl Testbed {
         world
     }
 
+    /// The nodes of the plan, without orphaned pods.
+    pub(super) fn all(&self) -> Range<usize> {
+        0..self.plan.racks * self.plan.tokens
+    }
+
     /// The nodes with the same token, this node included.
     pub(super) fn replicas(&self, node: usize) -> impl Iterator<Item = usize> + use<> {
-        (node % self.plan.tokens..self.nodes.len()).step_by(self.plan.tokens)
+        (node % self.plan.tokens..self.all().end).step_by(self.plan.tokens)
     }
 
     /// Starts a pod. Any replica may be its donor, also a replica that is behind.
@@ -211,6 +219,9 @@ impl Testbed {
         let disk = &mut self.ring.nodes[node].disk;
         if !self.plan.lasting {
             *disk = Disk::default();
+        }
+        if let Some(saved) = &disk.desired {
+            document.rescale.clone_from(&saved.rescale);
         }
         disk.desired = Some(document);
         self.synced[node] = disk.files.clone();

@@ -1,0 +1,66 @@
+//! Which group truly owns a key: by the latest ring map that any node has had.
+
+use dynomite_api::Token;
+use dynomite_protocol::hash::Placement;
+use dynomite_protocol::rescale::MOVE_KEY_PREFIX;
+use dynomite_protocol::ring_map::RingMap;
+
+use super::{Node, Ring};
+use crate::store::Item;
+
+impl Ring {
+    /// `None` until the ring begins to change its size.
+    pub fn map(&self) -> Option<&RingMap> {
+        self.map.as_ref()
+    }
+
+    /// A power cut can make all nodes forget that a move was completed. They then end its epoch again.
+    pub(super) fn note_maps(&mut self) {
+        let maps = self.nodes.iter().filter_map(|node| {
+            Some([
+                Some(node.rescale_wish()?.map.clone()),
+                node.rescale_facts().map,
+            ])
+        });
+        if let Some(latest) = maps.flatten().flatten().max_by_key(RingMap::rank)
+            && self.map.as_ref().is_none_or(|it| it.epoch <= latest.epoch)
+        {
+            self.map = Some(latest);
+        }
+    }
+
+    /// The id of the group that owns a key.
+    pub fn group_of(&self, key: &str) -> Option<Token> {
+        let place = Placement::default().token(key.as_bytes());
+        if let Some(map) = &self.map {
+            return Some(Token(map.owners.group_of(place).0));
+        }
+        let ids = self.nodes.iter().filter_map(Node::token);
+        ids.min_by_key(|id| id.0.wrapping_sub(place.0))
+    }
+
+    pub(crate) fn has_range(&self, group: Token) -> bool {
+        let is_listed = |map: &RingMap| map.owners.list().iter().any(|it| it.group.0 == group.0);
+        self.map.as_ref().is_none_or(is_listed)
+    }
+
+    /// A key as the replicas of its owner have it.
+    pub fn item(&self, key: &str) -> Option<&Item> {
+        let group = self.group_of(key);
+        let mut replicas = self.nodes.iter().filter(|it| it.token() == group);
+        replicas.find_map(|it| it.keys().get(key))
+    }
+
+    /// Fails if a store has a key of another group, or a key that a move has kept for itself.
+    pub fn check_no_foreign_key(&self) -> Result<(), String> {
+        for node in &self.nodes {
+            let is_foreign = |key: &&String| {
+                key.as_bytes().starts_with(MOVE_KEY_PREFIX) || self.group_of(key) != node.token()
+            };
+            if let Some(key) = node.keys().keys().find(is_foreign) {
+                return Err(format!("{} holds the foreign key {key:?}", node.name));
+            }
+        }
+        Ok(())
+    }
+}

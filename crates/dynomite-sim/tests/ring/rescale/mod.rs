@@ -1,0 +1,211 @@
+//! Real engines move a range under load, with a fault at each moment of the handover.
+
+mod faults;
+mod mover;
+mod rules;
+
+use dynomite_protocol::consistency::Consistency;
+use dynomite_sim::history::{Checker, check, judge_writes};
+use dynomite_sim::random::Random;
+use dynomite_sim::time::ms;
+
+use self::faults::{FAULTS, ROLES, Role};
+use self::mover::{Mover, OLD_KEYS, SOURCE, TARGET};
+use crate::chaos::expect_none;
+use crate::testbed::{Plan, Testbed, seeds};
+
+/// No handover without faults holds requests for longer, if a message takes up to 2 ms.
+const HANDOVER_MS: usize = 40;
+const CASES: usize = ROLES.len() * FAULTS.len() * HANDOVER_MS;
+
+type Story = fn(&mut Mover) -> Result<(), String>;
+
+fn plan(seed: u64) -> Plan {
+    Plan {
+        seed,
+        lasting: Random::new(!seed).one_in(2),
+        ..Plan::racks(3)
+    }
+}
+
+fn at_dc_one(seed: u64) -> Plan {
+    Plan {
+        level: Consistency::DcOne,
+        ..plan(seed)
+    }
+}
+
+/// Plays a story, ends its faults, and lets the operator finish the move.
+fn play(mover: &mut Mover, story: Story) -> Result<(), String> {
+    story(mover)?;
+    mover.heal();
+    mover.finish()
+}
+
+#[track_caller]
+fn expect_safe(plans: impl Iterator<Item = Plan>, story: Story) {
+    let mut checker = Checker::from_environment();
+    let mut failures = Vec::new();
+    for plan in plans {
+        let (seed, level) = (plan.seed, plan.level);
+        let mut mover = Mover::new(&plan);
+        if let Err(fault) = play(&mut mover, story).and_then(|()| mover.judge()) {
+            failures.push(format!("seed {seed}: {fault}\n{}", mover.world.report()));
+        }
+        if let Some(checker) = checker.as_mut().filter(|_| level != Consistency::DcOne) {
+            checker.add(seed, &mover.world);
+            failures.extend(checker.check());
+        }
+    }
+    expect_none(failures);
+}
+
+fn no_fault(mover: &mut Mover) -> Result<(), String> {
+    mover.finish()?;
+    let failed = mover.world.sent("").find(|it| !it.is_acknowledged());
+    check(failed.is_none(), || format!("a request fails: {failed:?}"))?;
+    check(mover.wish.map.epoch == 1, || {
+        "an attempt is abandoned".to_owned()
+    })
+}
+
+/// The seeds go through every role, fault and millisecond.
+fn fault_in_the_handover(mover: &mut Mover) -> Result<(), String> {
+    // The factor is prime to the number of cases, and spreads the first seeds over all three.
+    let case = usize::try_from(mover.world.plan.seed).unwrap() * 357 % CASES;
+    let (role, rest) = (ROLES[case % ROLES.len()], case / ROLES.len());
+    let (fault, millis) = (FAULTS[rest % FAULTS.len()], rest / FAULTS.len());
+    mover.until("an engine holds", Mover::any_holds)?;
+    mover.run(ms(millis as u64));
+    let node = mover.node(role);
+    mover.strike(node, fault);
+    let time = mover.world.random.choose(&[20, 300, 1200, 3500]);
+    mover.run(ms(time));
+    Ok(())
+}
+
+/// Two faults, each at any step of the move. The operator may be away, or miss the nodes that are hit.
+fn two_faults(mover: &mut Mover) -> Result<(), String> {
+    let moments: [fn(&Mover) -> bool; 5] = [
+        Mover::copies,
+        Mover::hands_over,
+        Mover::any_holds,
+        Mover::any_holds,
+        |it| it.wish.map.epoch > 0,
+    ];
+    let moment = mover.world.random.choose(&moments);
+    mover.until("the moment of the faults", moment)?;
+    mover.decides = !mover.world.random.one_in(3);
+    let mut weakened = Vec::new();
+    for longest in [30, mover.world.random.choose(&[10, 100, 2500])] {
+        let random = &mut mover.world.random;
+        let (delay, role, fault) = (
+            random.millis(longest),
+            random.choose(&ROLES),
+            random.choose(&FAULTS),
+        );
+        mover.run(delay);
+        let node = mover.node(role);
+        if fault.is_crash() {
+            if weakened.contains(&node) {
+                continue;
+            }
+            weakened.extend(mover.world.replicas(node));
+        }
+        mover.strike(node, fault);
+        if mover.world.random.one_in(2) {
+            mover.unreached.push(node);
+        }
+    }
+    let time = mover.world.random.choose(&[100, 1200, 3500, 6000]);
+    mover.run(ms(time));
+    Ok(())
+}
+
+#[test]
+fn a_move_without_faults_fails_no_request() {
+    let shaped = |seed| {
+        let mut random = Random::new(seed);
+        Plan {
+            racks: random.choose(&[1, 2, 3, 5]),
+            delay: ms(random.choose(&[1, 4, 15])),
+            ..plan(seed)
+        }
+    };
+    expect_safe(seeds(6, 200).map(shaped), no_fault);
+}
+
+#[test]
+fn a_move_at_dc_one_keeps_every_write_and_each_client_reads_its_own() {
+    expect_safe(seeds(3, 200).map(at_dc_one), |mover| {
+        // One replica of the target lags behind.
+        let [leader, follower] =
+            [Role::Leader(TARGET), Role::Follower(TARGET)].map(|it| mover.node(it));
+        mover.world.network.slow.insert((leader, follower), ms(60));
+        no_fault(mover)?;
+        judge_writes(&mover.world)
+    });
+}
+
+#[test]
+fn a_handover_is_short_and_each_key_is_listed_once() {
+    expect_safe(seeds(3, 200).map(plan), |mover| {
+        let clients = mover.world.clients_at(mover.world.all());
+        for client in clients.into_iter().cycle().take(400) {
+            mover.world.call(client, "KEYS old*");
+            mover.run(ms(3));
+        }
+        no_fault(mover)?;
+        let wrong = mover.world.sent("KEYS").find(|it| {
+            it.text()
+                .is_none_or(|keys| keys.split(',').count() != OLD_KEYS)
+        });
+        check(wrong.is_none(), || format!("{wrong:?}"))?;
+        let longest = mover
+            .world
+            .all()
+            .map(|node| mover.facts(node).last_hold_ms)
+            .max();
+        check(longest <= Some(HANDOVER_MS as u64), || {
+            format!("requests are held for {longest:?} ms")
+        })
+    });
+}
+
+#[test]
+fn a_leader_hands_back_to_the_preferred_rack_only_after_a_long_copy() {
+    expect_safe(seeds(1, 20).map(plan), |mover| {
+        let preferred = [SOURCE, TARGET].map(|group| mover.node(Role::Leader(group)));
+        let leads = |world: &Testbed| preferred.map(|node| world.leader(node) == Some(node));
+        mover.world.cut_off(&preferred);
+        mover.world.run(ms(2000));
+        mover.heal();
+        mover.world.settle(ms(5000));
+        mover.stop_after_the_copy()?;
+        mover.world.run(ms(40_000));
+        check(leads(&mover.world) == [false; 2], || {
+            "a leader has changed".to_owned()
+        })?;
+        no_fault(mover)?;
+        mover.decides = false;
+        mover.order(None);
+        mover.until("the preferred racks lead", |it| {
+            leads(&it.world) == [true; 2]
+        })
+    });
+}
+
+#[test]
+fn a_fault_at_any_moment_of_the_handover_loses_nothing() {
+    expect_safe(seeds(20, CASES as u64).map(plan), fault_in_the_handover);
+}
+
+#[test]
+fn a_fault_in_a_handover_at_dc_one_ends_in_equal_stores() {
+    expect_safe(seeds(4, 400).map(at_dc_one), fault_in_the_handover);
+}
+
+#[test]
+fn two_faults_in_a_move_lose_nothing() {
+    expect_safe(seeds(5, 1000).map(plan), two_faults);
+}
