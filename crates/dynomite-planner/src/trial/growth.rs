@@ -230,7 +230,7 @@ mod tests {
         loop {
             match packing.advance() {
                 PackingStep::NeedsPodsOf(node) => {
-                    packing.add_pods_of(node, growth.pods[..1].to_vec())
+                    packing.add_pods_of(node, growth.pods[..1].to_vec());
                 }
                 PackingStep::Fits => return (None, packing.pods_by_node.len()),
                 PackingStep::Refused(it) => return (Some(it.why), packing.pods_by_node.len()),

@@ -222,7 +222,8 @@ fn the_report_drops_what_other_tools_have_put_into_objects() {
     server.put(
         RING,
         &json!({"spec": {"store": {"settings": {"requirepas": "canary"}}},
-            "status": {"plan": [{"step": "roll", "reason": "SettingRefused", "message": "canary"}]}}),
+            "status": {"plan": [{"step": "roll", "reason": "SettingRefused", "message": "canary"},
+                {"step": "rescale", "reason": "MoveFailed", "message": "The engine reports: key user:7"}]}}),
     );
     let container =
         json!({"name": "agent", "args": ["canary"], "env": [{"name": "A", "value": "canary"}]});
@@ -236,6 +237,7 @@ fn the_report_drops_what_other_tools_have_put_into_objects() {
         .read_to_string(&mut content)
         .unwrap();
     assert!(content.contains("agent") && !content.contains("canary"));
+    assert!(content.contains("MoveFailed") && !content.contains("user:7"));
 }
 
 #[test]

@@ -77,8 +77,8 @@ fn a_ring_that_cannot_move_keys_is_told_another_way() {
         (
             |world| {
                 edit_reports(world, |it| {
-                    it.engine.as_mut().expect("an engine").order = None
-                })
+                    it.engine.as_mut().expect("an engine").order = None;
+                });
             },
             ["Netflix", "backup"],
         ),

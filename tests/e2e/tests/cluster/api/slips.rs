@@ -296,6 +296,7 @@ fn a_slip_without_one_meaning_gets_its_own_sentence() -> Result<()> {
         (".limits", json!({"cpu": 2000}), "did you mean 2000m?"),
         (".requests", json!({"cpu": 2000}), "did you mean 2000m?"),
         (".bandwidthLimit", json!("50MB/s"), "50Mi"),
+        (".maxBytesPerSecond", json!("50MB/s"), "50Mi"),
         (".labels", json!({"my team": "a"}), "a label's key"),
         (".annotations", json!({"a/b/c": "a"}), "an annotation's key"),
         (".seeds[]", json!("h:99999:r:blue-far:1"), "1 to 65535"),
