@@ -182,6 +182,18 @@ fn only_a_node_record_of_format_3_lets_its_node_resume() {
     );
 }
 
+/// The sample is from a ring that has grown to two nodes.
+#[test]
+fn a_node_record_of_format_4_has_the_ring_map_and_is_no_earlier_record() {
+    let (format, record): (u32, Record) = read("record-format-4.json");
+    let map = record.rescale.expect("a wish").map;
+    assert_eq!(
+        (format, map.rank(), map.owners.list().len()),
+        (4, (3, 2), 2)
+    );
+    assert!(serde_json::from_str::<Record>(&text("record-format-4.json")).is_err());
+}
+
 #[test]
 fn the_answers_of_the_plain_port_name_the_nodes() {
     let seeds = seeds::parse_list(&text("plain-seeds.txt")).expect("seeds");

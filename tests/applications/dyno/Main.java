@@ -2,25 +2,50 @@ package shop;
 
 import com.netflix.dyno.connectionpool.Host;
 import com.netflix.dyno.connectionpool.HostBuilder;
+import com.netflix.dyno.connectionpool.TokenMapSupplier;
 import com.netflix.dyno.connectionpool.exception.DynoException;
 import com.netflix.dyno.connectionpool.impl.ConnectionPoolConfigurationImpl;
 import com.netflix.dyno.connectionpool.impl.RetryNTimes;
+import com.netflix.dyno.connectionpool.impl.lb.HostToken;
 import com.netflix.dyno.connectionpool.impl.lb.HttpEndpointBasedTokenMapSupplier;
 import com.netflix.dyno.jedis.DynoJedisClient;
 import java.util.ArrayList;
 import java.util.List;
+import java.util.Set;
 import java.util.concurrent.FutureTask;
+import java.util.stream.IntStream;
 
-/** Netflix's token-aware client writes new keys until its input ends. A new client then reads them. */
+/**
+ * Netflix's token-aware client writes new keys until its input ends. A new client then reads them.
+ *
+ * RING_HOST is the ring's Service, which describes the pods, or a list of the racks' Services.
+ */
 public class Main {
-    static final String RING = System.getenv("RING_HOST");
-    static final HttpEndpointBasedTokenMapSupplier TOKENS = new HttpEndpointBasedTokenMapSupplier(
-            "http://" + RING + ":8080/REST/v1/admin/cluster_describe", 8080);
+    static final String[] SERVICES = System.getenv("RING_HOST").split(",");
+    static final TokenMapSupplier TOKENS = SERVICES.length > 1
+            ? new RackServices()
+            : new HttpEndpointBasedTokenMapSupplier(
+                    "http://" + SERVICES[0] + ":8080/REST/v1/admin/cluster_describe", 8080);
+
+    /** Dyno never forgets the token of a removed pod. With one host in each rack, the ring may shrink. */
+    static class RackServices implements TokenMapSupplier {
+        public List<HostToken> getTokens(Set<Host> hosts) {
+            return IntStream.range(0, SERVICES.length).mapToObj(rack -> new HostToken(0L, service(rack))).toList();
+        }
+
+        public HostToken getTokenForHost(Host host, Set<Host> hosts) {
+            return new HostToken(0L, host);
+        }
+    }
+
+    static Host service(int rack) {
+        return new HostBuilder().setHostname(SERVICES[rack]).setPort(8102)
+                .setRack("dc1-" + (char) ('a' + rack)).setStatus(Host.Status.Up).createHost();
+    }
 
     static List<Host> hosts() {
-        Host service = new HostBuilder().setHostname(RING).setRack("dc1-a").setStatus(Host.Status.Up).createHost();
         List<Host> hosts = new ArrayList<>();
-        TOKENS.getTokens(java.util.Set.of(service)).forEach(token -> hosts.add(token.getHost()));
+        TOKENS.getTokens(Set.of(service(0))).forEach(token -> hosts.add(token.getHost()));
         return hosts;
     }
 

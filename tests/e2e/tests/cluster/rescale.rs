@@ -362,8 +362,9 @@ fn the_dyno_client_works_through_changes_of_size_in_long_runs() -> Result<()> {
     let scene = Scene::new(&cluster, &namespace, 3, "aof")?;
     scene.set("allowSeparateKeys", true)?;
     let host = namespace.kubectl(&["get", "service", "ring", "-o=jsonpath={.spec.clusterIP}"])?;
-    for nodes in [3, 2] {
-        let load = Load::start_program(&app, &["run", "dyno", &host, "8102", &nodes.to_string()])?;
+    let racks = scene.ring.rack_targets()?.join(",").replace(":8102", "");
+    for (nodes, host) in [(2, &host), (3, &host), (2, &racks)] {
+        let load = Load::start_program(&app, &["run", "dyno", host, "8102", &nodes.to_string()])?;
         scene.resize(nodes)?;
         let tally = load.stop()?;
         ensure!(
