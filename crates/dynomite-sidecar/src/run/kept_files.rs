@@ -173,15 +173,15 @@ mod tests {
             ..quiet(4000)
         };
         let week = 7 * 86_400;
-        for (report, stays) in vec![
-            (quiet(4000), true),
-            (saved(1500), true),
-            (quiet(2000 + week), true),
-            (saved(3000), false),
-            (full, false),
-            (quiet(2001 + week), false),
+        for (report, stays) in [
+            (&quiet(4000), true),
+            (&saved(1500), true),
+            (&quiet(2000 + week), true),
+            (&saved(3000), false),
+            (&full, false),
+            (&quiet(2001 + week), false),
         ] {
-            release(&site, &report);
+            release(&site, report);
             assert_eq!(kept.exists(), stays, "{report:?}");
             if !stays {
                 fs::write(&log, "again").expect("can be written");

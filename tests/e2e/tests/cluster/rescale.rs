@@ -339,6 +339,7 @@ fn five_nodes_come_and_go_while_pods_are_killed_in_long_runs() -> Result<()> {
             harm::kill(uid, STORE)?;
             scene.wait_size(nodes)?;
         }
+        scene.back_up()?;
         scene.scale(2)?;
         namespace.kubectl(&["delete", "pod", &scene.leader_in_move("source")?])?;
         scene.wait("an emptied group", |status| range_count(status) < 5)?;
@@ -346,7 +347,14 @@ fn five_nodes_come_and_go_while_pods_are_killed_in_long_runs() -> Result<()> {
         scene.wait_size(2)
     })?;
     ensure!(tally.failed * 10_000 < tally.acknowledged, "{tally:?}");
-    Ok(())
+
+    // All replicas stop at once, and come back from their volumes.
+    let (pods, data) = (scene.ring.pod_uids()?, level(&scene.ring)?);
+    namespace.kubectl(&["delete", "pod", "-l", "app.kubernetes.io/instance=ring"])?;
+    scene.ring.wait_replaced(&pods, RESCALED_WITHIN)?;
+    scene.wait_size(2)?;
+    assert_eq!(level(&scene.ring)?, data);
+    scene.restore()
 }
 
 #[test]
