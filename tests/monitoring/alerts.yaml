@@ -195,6 +195,7 @@ tests:
       - {series: 'dynomite_cluster_rescale_progress_ratio{cluster="ring"}', values: 0x9 0.4x299 0x120}
       - {series: 'dynomite_cluster_rescaling{cluster="slow"}', values: 1x430}
       - {series: 'dynomite_cluster_rescale_progress_ratio{cluster="slow"}', values: 0+0.002x430}
+      - {series: 'dynomite_cluster_ready{cluster="slow"}', values: 0x430}
     alert_rule_test:
       - {eval_time: 10m, alertname: DynomiteRescaleStuck, exp_alerts: []}
       - {eval_time: 7h, alertname: DynomiteRescaleStuck, exp_alerts: []}

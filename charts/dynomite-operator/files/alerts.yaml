@@ -24,7 +24,7 @@ groups:
           summary: Ring {{ $labels.namespace }}/{{ $labels.cluster }} has lost a node and cannot lose another.
           runbook_url: lost-zone.md
       - alert: DynomiteNotReady
-        expr: dynomite_cluster_ready == 0 unless dynomite_cluster_hibernated == 1
+        expr: dynomite_cluster_ready == 0 unless dynomite_cluster_hibernated == 1 unless delta(dynomite_cluster_rescale_progress_ratio[10m]) > 0
         for: 30m
         labels: {severity: warning}
         annotations:
