@@ -49,6 +49,7 @@ use crate::link::{Links, Notice};
 use crate::store::SideEvent;
 
 pub(crate) use self::context::Context;
+pub(crate) use self::script::guard_libraries;
 
 #[derive(Debug)]
 pub(crate) struct Features {

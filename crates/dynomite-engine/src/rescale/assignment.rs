@@ -20,6 +20,7 @@ pub(super) struct Assignment {
     pub target_term: Term,
     /// A group without a range has missed the changes of function libraries.
     pub is_target_new: bool,
+    pub is_source_alone: bool,
     pub owners_after: Owners,
 }
 
@@ -35,6 +36,7 @@ impl Assignment {
             target,
             target_term: order.target_term,
             is_target_new: map.owners.token_of(target).is_none(),
+            is_source_alone: map.owners.list().len() == 1,
             owners_after: order.owners,
         })
     }

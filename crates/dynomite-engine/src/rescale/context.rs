@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use dynomite_protocol::hash::HashTag;
 use dynomite_protocol::order::Term;
 
 use crate::interface::Protection;
@@ -13,6 +14,8 @@ pub(crate) struct Context<'a> {
     pub lower: replicate::Context<'a>,
     /// Numbers the requests of all couriers.
     pub last_errand: &'a mut u64,
+    /// Prepares a dump of function libraries for a rack of several nodes.
+    pub guard_libraries: fn(&[u8], Option<HashTag>) -> Option<Vec<u8>>,
 }
 
 impl Context<'_> {

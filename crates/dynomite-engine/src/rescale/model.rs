@@ -349,7 +349,7 @@ fn explore(without: Without) -> Result<BTreeSet<World>, Box<World>> {
 #[test]
 fn every_request_sees_the_last_write() {
     let states = explore(None).unwrap();
-    println!("{} states", states.len());
+    assert_eq!(states.len(), 120_510, "the manual has this figure");
     let has_moved = |it: &World| it.record.0.changed_at == ATTEMPTS && it.stores == [None, Some(1)];
     assert!(states.iter().any(has_moved));
 }

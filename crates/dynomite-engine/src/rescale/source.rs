@@ -22,6 +22,8 @@ pub(super) enum Stage {
     Copied,
     /// All engines are called on to hold the range.
     Calling,
+    /// A source that has owned all keys gives its function libraries their guards.
+    Guarding,
     /// The last request for the range is committed, and the last changes are on their way.
     Finishing,
     Completed,
@@ -78,7 +80,11 @@ impl Source {
             }
         }
         if let Some((next, answer)) = self.courier.next_answer() {
-            check(&answer)?;
+            if next == Stage::Guarding {
+                self.guard_libraries(cx, &answer)?;
+            } else {
+                check(&answer)?;
+            }
             self.stage = next;
             if next == Stage::Finishing {
                 self.worker.work_mut().finish();
@@ -96,6 +102,23 @@ impl Source {
         Ok(())
     }
 
+    /// Changes of libraries are held, so none is overwritten. The transfer sends the result to the target.
+    fn guard_libraries(&mut self, cx: &mut Context<'_>, answer: &Bytes) -> Result<(), Failure> {
+        if answer.starts_with(b"-ERR unknown command") {
+            return Ok(());
+        }
+        check(answer)?;
+        let dump = reply::string(answer).unwrap_or_default();
+        let guarded = (cx.guard_libraries)(&dump, cx.lower.settings.placement.hash_tag).ok_or_else(|| Failure { cause: FailureCause::UnmovableKey,
+message: "the function libraries exceed 8 MiB: delete some, and load them again afterwards".to_owned() })?;
+        if guarded != dump {
+            let words: [&[u8]; 4] = [b"FUNCTION", b"RESTORE", &guarded, b"FLUSH"];
+            self.courier
+                .ask(cx, self.worker.own_address(), &words, Stage::Finishing);
+        }
+        Ok(())
+    }
+
     fn begin_next_stage(&mut self, cx: &mut Context<'_>, of: &Assignment, reached: Step) {
         let (transfer, target) = (self.worker.work(), of.target_in_its_term());
         match self.stage {
@@ -107,8 +130,16 @@ impl Source {
             Stage::Copied if reached >= Step::Prepared && transfer.is_caught_up() => {
                 self.stage = Stage::Calling;
             }
+            Stage::Calling if reached == Step::Closed && of.is_source_alone => {
+                self.courier.ask(
+                    cx,
+                    self.worker.own_address(),
+                    &[b"FUNCTION", b"DUMP"],
+                    Stage::Guarding,
+                );
+            }
             // Its answer shows that this replica still leads, and follows the effects of all requests.
-            Stage::Calling if reached == Step::Closed => {
+            Stage::Calling | Stage::Guarding if reached == Step::Closed => {
                 self.courier
                     .ask(cx, self.worker.own_address(), &[b"PING"], Stage::Finishing);
             }

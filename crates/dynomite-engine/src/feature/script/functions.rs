@@ -4,9 +4,10 @@
 //! So a change is a write at every token, and the engine remembers nothing.
 
 use bytes::{Bytes, BytesMut};
+use dynomite_protocol::hash::HashTag;
 use dynomite_protocol::resp::{Request, reply, write};
 
-use super::key_guard::{guarded_library, unguarded_library};
+use super::key_guard::{KeyScope, guarded_library, unguarded_library};
 use super::{dump, key_scope};
 use crate::answer::Merge;
 use crate::command::{Access, Command};
@@ -62,6 +63,13 @@ pub(crate) fn plan_function(
     );
     plan.parts[0].is_urgent = cx.links.is_urgent(command, request);
     Ok(plan)
+}
+
+/// The payload of `FUNCTION DUMP`, with the guards that its libraries need in a rack of several nodes.
+pub(crate) fn guard_libraries(payload: &[u8], tag: Option<HashTag>) -> Option<Vec<u8>> {
+    dump::with_libraries(payload, |text| {
+        guarded_library(text, KeyScope::Declared(tag))
+    })
 }
 
 /// A change of libraries in the form that stores get.

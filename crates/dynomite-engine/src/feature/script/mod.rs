@@ -27,7 +27,9 @@ use crate::session::Mode;
 use crate::{command, error_text};
 
 pub(crate) use self::cache::Scripts;
-pub(crate) use self::functions::{libraries_to_send, plan_function, without_guards};
+pub(crate) use self::functions::{
+    guard_libraries, libraries_to_send, plan_function, without_guards,
+};
 
 impl Scripts {
     pub(crate) fn plan(

@@ -91,6 +91,31 @@ fn all_types_and_libraries_move_with_each_store() {
     }
 }
 
+#[test]
+fn a_library_from_the_time_of_one_node_gets_its_guard() {
+    const LIBRARY: &str = "FUNCTION LOAD #!lua\tname=l\n\
+        redis.register_function('f',function()return\tredis.call('INCR','other')end)";
+    for program in programs() {
+        let mut groups = Groups::start(&program, 1);
+        assert_eq!(ask(&mut groups.client(OLD), "INCR other"), Reply::Number(1));
+        // Straight at the store, because these engines have two nodes already, and would add the guard.
+        if ask(&mut groups.store(OLD), LIBRARY) != Reply::of("l") {
+            continue;
+        }
+        assert_eq!(
+            ask(&mut groups.client(OLD), "FCALL f 1 key"),
+            Reply::Number(2)
+        );
+        groups.begin(&[OLD, NEW]);
+        groups.wait_until_copied();
+        groups.hand_over();
+        for group in [OLD, NEW] {
+            let answer = format!("{:?}", groups.store(group).ask(&["FCALL", "f", "1", "key"]));
+            assert!(answer.contains("undeclared key"), "{answer}");
+        }
+    }
+}
+
 /// `#` is the number of an element, `%` a number that grows, and `~` the padding.
 const EDITS: &str = "APPEND string %; SETRANGE string #00 %; SETBIT string # 1; \
     RPUSH list % %; LPUSH list %; LPOP list; RPOP list 2; LSET list 7 %; LREM list 1 #~; \
