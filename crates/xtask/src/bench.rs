@@ -4,6 +4,7 @@
 mod datacenters;
 mod engine;
 mod order;
+mod rescale;
 mod rings;
 mod roll;
 mod snapshot;
@@ -57,6 +58,9 @@ pub(crate) enum Command {
         #[arg(long, default_value_t = 3)]
         rounds: usize,
     },
+    /// The move of a range against a bare `REPLICAOF`: its time, its pause, the latency of other
+    /// writes, and the memory of the engines.
+    Rescale(rescale::RescaleBenchOptions),
     /// Snapshots and their loading against `redis-cli --rdb`, a plain upload, and a start from a file.
     Snapshot {
         /// Data of the store, MiB.
@@ -108,6 +112,7 @@ pub(crate) fn run(command: &Command) -> Result<()> {
             requests,
             rounds,
         } => order::run(from, *requests, *rounds),
+        Command::Rescale(options) => rescale::run(options),
         Command::Snapshot {
             mebibytes,
             rounds,

@@ -4,7 +4,7 @@ use dynomite_protocol::rescale::FailureCause;
 
 use super::content::{assert_same, keys};
 use super::groups::{Groups, NEW, OLD};
-use super::{ask, repeat};
+use super::{ask, repeat, some_programs};
 use crate::connection::Reply;
 use crate::rig::eventually;
 use crate::server::programs;
@@ -32,7 +32,7 @@ fn provoke(groups: &Groups, requests: &str) {
 
 #[test]
 fn a_full_target_fails_the_move_until_it_has_room() {
-    for program in programs() {
+    for program in some_programs() {
         let mut groups = Groups::start(&program, 1);
         let mut target = groups.store(NEW);
         repeat(&mut groups.client(OLD), 100, "SETRANGE key# 100000 x");

@@ -86,16 +86,36 @@ impl Groups {
             dir,
             _turn: turn,
         };
-        groups.sweep();
+        groups.set_task(None);
+        groups.wait_for_leaders();
+        // Otherwise each group would elect its preferred rack half a minute later, which ends a move.
+        for (place, group) in [OLD, NEW].into_iter().enumerate() {
+            eventually("the preferred rack leads", || {
+                let leader = groups.leader(group);
+                let is_preferred = leader.rack == format!("r{}", place % racks);
+                if !is_preferred {
+                    leader.node.get("/state/standby").unwrap();
+                    eventually("another rack leads", || {
+                        groups.leader(group).rack != leader.rack
+                    });
+                    leader.node.get("/state/normal").unwrap();
+                    groups.wait_for_leaders();
+                }
+                is_preferred
+            });
+        }
+        groups
+    }
+
+    fn wait_for_leaders(&self) {
         eventually("every node has its peers and a leader", || {
-            groups.members.iter().all(|it| {
+            self.members.iter().all(|it| {
                 let order = it.order();
                 order.majority
                     && order.admitted
-                    && it.node.info()["peers_connected"] == 2 * racks - 1
+                    && it.node.info()["peers_connected"] == self.members.len() - 1
             })
         });
-        groups
     }
 
     pub fn members(&self) -> &[Member] {

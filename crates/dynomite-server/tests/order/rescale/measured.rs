@@ -1,6 +1,7 @@
 //! The measurements of `cargo xtask bench rescale`. Without its parameters, one short round runs.
 
 use std::path::Path;
+use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -16,6 +17,8 @@ use crate::usage;
 
 /// The variable with the parameters: a list of rounds, each like the short round below.
 const WANTED: &str = "DYNOMITE_BENCH_RESCALE";
+/// The variable with the number of elements of each large key.
+const ELEMENTS: &str = "DYNOMITE_BENCH_ELEMENTS";
 const RACKS: usize = 3;
 
 #[test]
@@ -30,6 +33,58 @@ fn no_write_fails_during_a_move() {
     for wanted in wanted.as_array().unwrap() {
         println!("\nmeasured {}", round(&program, wanted));
     }
+}
+
+#[test]
+fn busy_collections_keep_their_length() {
+    const FILL: &str = "for i = ARGV[1] + 1, ARGV[1] + 1000 do \
+        redis.call('RPUSH', KEYS[1], 'element:' .. i) redis.call('ZADD', KEYS[2], i, i) \
+        redis.call('HSET', KEYS[3], i, i) redis.call('XADD', KEYS[4], '*', 'field', i) end";
+    const EDITS: &str = "RPUSH list #; LPOP list; ZADD ranks # #; ZPOPMIN ranks; HSET hash 1 #; \
+        XADD stream MAXLEN % * field #";
+    let Some(program) = programs().into_iter().next() else {
+        return;
+    };
+    let elements = std::env::var(ELEMENTS).map_or(2000, |it| it.parse::<i64>().unwrap());
+    let mut groups = Groups::start(&program, RACKS);
+    let mut client = groups.client(OLD);
+    for first in (0..elements).step_by(1000).map(|it| it.to_string()) {
+        let words = ["EVAL", FILL, "4", "list", "ranks", "hash", "stream", &first];
+        assert_eq!(client.ask(&words), Reply::Nil);
+    }
+    let mut stores = [OLD, NEW].map(|it| groups.store(it));
+    for store in &mut stores {
+        ask(store, "CONFIG SET latency-monitor-threshold 1");
+    }
+    let (resident, start) = (engine_kibibytes(&groups, "VmRSS"), Arc::new(Instant::now()));
+    let (running, edits) = (
+        Arc::downgrade(&start),
+        EDITS.replace('%', &elements.to_string()),
+    );
+    let editor = thread::spawn(move || {
+        for number in (elements + 1..i64::MAX).take_while(|_| running.strong_count() > 0) {
+            ask(&mut client, &edits.replace('#', &number.to_string()));
+        }
+    });
+    groups.begin(&[NEW]);
+    groups.hand_over();
+    let moved = start.elapsed();
+    drop(start);
+    editor.join().unwrap();
+    for length in ["LLEN list", "ZCARD ranks", "HLEN hash", "XLEN stream"] {
+        assert_eq!(
+            ask(&mut groups.client(NEW), length),
+            Reply::Number(elements)
+        );
+    }
+    let events = stores.map(|mut it| ask(&mut it, "LATENCY LATEST"));
+    let events = events.iter().flat_map(Reply::list);
+    let blocked = events.map(|it| it.list()[3].text().parse::<u32>().unwrap());
+    let figures = json!({
+        "moved": moved.as_secs_f64(), "blocked": blocked.max().unwrap_or(0),
+        "hold": longest_hold(&groups), "kibibytes": growth(&groups, &resident),
+    });
+    println!("\nmeasured {figures}");
 }
 
 fn round(program: &Path, wanted: &Value) -> Value {
@@ -58,11 +113,6 @@ fn round(program: &Path, wanted: &Value) -> Value {
     groups.hand_over();
     let moved = start.elapsed();
     let [others, range] = finish(loads);
-    let peaks = engine_kibibytes(&groups, "VmHWM").into_iter().zip(resident);
-    let more = peaks
-        .map(|(peak, before)| peak.saturating_sub(before))
-        .max();
-    let holds = groups.members().iter().map(|it| it.facts().last_hold_ms);
     for member in groups.of(NEW) {
         eventually("the replica has all keys", || {
             let keys = member.store.client().ask(&["KEYS", "*value:*"]);
@@ -70,9 +120,9 @@ fn round(program: &Path, wanted: &Value) -> Value {
         });
     }
     json!({
-        "bare": bare.as_secs_f64(), "moved": moved.as_secs_f64(), "hold": holds.max(),
+        "bare": bare.as_secs_f64(), "moved": moved.as_secs_f64(), "hold": longest_hold(&groups),
         "p99_before": before["p99"], "p99_during": others["p99"], "slowest": range["max"],
-        "kibibytes": more,
+        "kibibytes": growth(&groups, &resident),
     })
 }
 
@@ -113,6 +163,20 @@ fn replicate(groups: &Groups, program: &Path, mut primary: Connection, port: u16
         });
     }
     start.elapsed()
+}
+
+fn longest_hold(groups: &Groups) -> u64 {
+    let holds = groups.members().iter().map(|it| it.facts().last_hold_ms);
+    holds.max().unwrap()
+}
+
+/// The most KiB by which an engine has exceeded its earlier memory.
+fn growth(groups: &Groups, earlier: &[usize]) -> usize {
+    let peaks = engine_kibibytes(groups, "VmHWM").into_iter().zip(earlier);
+    peaks
+        .map(|(peak, it)| peak.saturating_sub(*it))
+        .max()
+        .unwrap()
 }
 
 fn engine_kibibytes(groups: &Groups, field: &str) -> Vec<usize> {

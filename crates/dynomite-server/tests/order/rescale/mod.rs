@@ -8,10 +8,19 @@ mod failures;
 mod measured;
 mod values;
 
+use std::path::PathBuf;
+
 use crate::connection::{Connection, Reply};
+use crate::server::programs;
 
 fn is_long() -> bool {
     std::env::var_os("DYNOMITE_TEST_LONG").is_some()
+}
+
+/// All stores in a long run, and otherwise the last store.
+fn some_programs() -> impl Iterator<Item = PathBuf> {
+    let count = if is_long() { usize::MAX } else { 1 };
+    programs().into_iter().rev().take(count)
 }
 
 /// Sends requests that have `; ` between them, and returns their replies.

@@ -6,7 +6,7 @@ use std::thread;
 
 use super::content::{assert_same, calls, content, keys};
 use super::groups::{Groups, NEW, OLD};
-use super::{ask, ask_all, dice, is_long, repeat};
+use super::{ask, ask_all, dice, is_long, repeat, some_programs};
 use crate::connection::{Connection, Reply};
 use crate::repertoire::{REPERTOIRES, play, prepare};
 use crate::rig::eventually;
@@ -131,9 +131,9 @@ const EDITS: &str = "APPEND string %; SETRANGE string #00 %; SETBIT string # 1; 
 
 #[test]
 fn large_keys_move_while_a_client_edits_them() {
-    for (index, program) in programs().iter().enumerate() {
-        let mut groups = Groups::start(program, if is_long() { 3 } else { 1 });
-        let twin = groups.bare_store(program, "twin");
+    for (index, program) in some_programs().enumerate() {
+        let mut groups = Groups::start(&program, if is_long() { 3 } else { 1 });
+        let twin = groups.bare_store(&program, "twin");
         let mut both = [groups.client(NEW), twin.client()];
         for client in &mut both {
             fill(client, "", LARGE);
@@ -188,9 +188,9 @@ fn large_keys_move_while_a_client_edits_them() {
 #[test]
 fn the_copy_of_a_large_key_follows_every_write_command() {
     const SIZE: usize = 7000;
-    let (stores, step) = if is_long() { (usize::MAX, 1) } else { (1, 20) };
-    for program in programs().iter().rev().take(stores) {
-        let mut groups = Groups::start(program, 1);
+    let step = if is_long() { 1 } else { 20 };
+    for program in some_programs() {
+        let mut groups = Groups::start(&program, 1);
         let mut client = groups.client(OLD);
         let mut stores = [OLD, NEW].map(|it| groups.store(it));
         let mut wait_until_same = |after: &str| {
