@@ -79,6 +79,13 @@ impl Socket {
         }
     }
 
+    /// Acknowledges the received bytes now. The kernel would wait up to 40 ms for bytes to send.
+    pub(crate) fn acknowledge(&self) {
+        if let Err(error) = self.0.set_tcp_quickack(true) {
+            tracing::trace!(%error, "cannot hasten a connection's acknowledgement");
+        }
+    }
+
     pub(crate) fn shutdown_write(&self) {
         if let Err(error) = self.0.shutdown(Shutdown::Write) {
             tracing::trace!(%error, "cannot shut down a connection");

@@ -159,6 +159,7 @@ impl Connection {
         Some(Reading {
             stream,
             is_first: !self.has_spoken,
+            is_feed: self.party == Party::Store && matches!(self.owner, Some(Conn::Session(_))),
             arrival: Ok(Arrival::default()),
         })
     }

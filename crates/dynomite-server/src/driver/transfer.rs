@@ -19,6 +19,8 @@ pub(super) struct Stream {
 pub(super) struct Reading {
     pub(super) stream: Stream,
     pub(super) is_first: bool,
+    /// Whether the other side is a following store.
+    pub(super) is_feed: bool,
     pub(super) arrival: io::Result<Arrival>,
 }
 
@@ -41,6 +43,11 @@ impl Reading {
             scratch.len()
         };
         self.arrival = self.stream.read(&mut scratch[..room]);
+        // A store that resumes its replication leaves Nagle's algorithm on. It then holds back its
+        // next offset, for which a client waits, until this offset is acknowledged.
+        if self.is_feed {
+            self.stream.socket.acknowledge();
+        }
     }
 }
 
