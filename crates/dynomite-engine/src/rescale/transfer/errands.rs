@@ -67,6 +67,8 @@ impl Errands {
 
     pub(super) fn read(&mut self, purpose: Purpose, reads: Commands, expected_bytes: usize) {
         let cost = expected_bytes + reads.bytes() + KEY_COST;
+        // Without this deposit, a whole window would leave at once whenever the rate allows a read.
+        self.throttle.spend(cost);
         self.cost += cost;
         self.reads.push_back(OpenRead {
             purpose,
@@ -105,6 +107,7 @@ impl Errands {
         }
         let read = self.reads.pop_front()?;
         self.cost -= read.cost;
+        self.throttle.refund(read.cost);
         Some((read.purpose, read.replies))
     }
 

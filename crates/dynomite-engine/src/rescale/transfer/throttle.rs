@@ -33,9 +33,15 @@ impl Throttle {
     }
 
     pub(in crate::rescale) fn spend(&mut self, amount: usize) {
-        if let Some(rate) = self.per_second {
-            let nanos = (amount as u64).saturating_mul(1_000_000_000) / rate.max(1);
-            self.opens_at += Duration::from_nanos(nanos);
-        }
+        self.opens_at += self.time_for(amount);
+    }
+
+    pub(super) fn refund(&mut self, amount: usize) {
+        self.opens_at = self.opens_at.saturating_sub(self.time_for(amount));
+    }
+
+    fn time_for(&self, amount: usize) -> Duration {
+        let nanos = |rate: u64| (amount as u64).saturating_mul(1_000_000_000) / rate.max(1);
+        Duration::from_nanos(self.per_second.map_or(0, nanos))
     }
 }
