@@ -364,6 +364,11 @@ impl Store {
         match words[..] {
             ["PING"] if self.refusal == Some(VOLUME_FULL) => write::error_reply(VOLUME_FULL),
             ["PING"] => write::status_reply("PONG"),
+            // The engine finds its place among the replies by the name in this error.
+            [fence] if fence.starts_with("DYNOMITE_FENCE_") => {
+                let name = request.arg(0).escape_ascii();
+                write::error_reply(&format!("ERR unknown command '{name}'"))
+            }
             ["CLIENT", "NO-EVICT", _] => write::status_reply("OK"),
             // No copy has unread bytes here.
             ["CLIENT", "LIST", ..] => write::bulk_reply(b""),
