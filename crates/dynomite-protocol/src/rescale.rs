@@ -81,8 +81,8 @@ pub struct Progress {
     /// Keys that were sent, or deleted by a sweep.
     pub keys: u64,
     pub bytes: u64,
-    /// Keys that have changed and must be sent again.
-    pub changed_keys: u64,
+    /// An estimate of what is left of the scanned keys: large keys, and changes.
+    pub backlog_bytes: u64,
     pub elapsed_ms: u64,
 }
 

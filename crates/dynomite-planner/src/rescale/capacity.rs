@@ -46,7 +46,10 @@ pub(super) fn obstacle(pass: &Pass<'_>, present: &Owners, goal: &Owners) -> Opti
         .iter()
         .filter(|node| goal.token_of(Token(node.token.0)).is_some());
     staying.find_map(|node| {
-        let holds = format!("a node would hold about {} of data", rounded(data));
+        let holds = format!(
+            "a node would hold about {} of data and buffers",
+            rounded(data)
+        );
         let memory = node.store()?.max_memory_bytes;
         let needed = data.saturating_mul(100) / FILL_PERCENT;
         if memory != 0 && needed > memory {

@@ -136,10 +136,14 @@ fn choose_goal(pass: &Pass<'_>, record: &mut Record, step: &mut Step) -> Option<
     if moves > 0 && !checks::allows(pass, &start, &goal, step) {
         return None;
     }
+    let (from, to) = (record.groups.ids.len(), goal.list().len());
+    let course = if from == to {
+        format!("settles at {to}")
+    } else {
+        format!("goes from {from} to {to}")
+    };
     let message = format!(
-        "the ring goes from {} to {} nodes per rack: {} % of the keys move (ranges: {moves})",
-        record.groups.ids.len(),
-        goal.list().len(),
+        "the ring {course} nodes per rack: {} % of the keys move (ranges: {moves})",
         (width * 100 + pieces::RING / 2) / pieces::RING
     );
     record.change = Some(Change {

@@ -96,9 +96,13 @@ pub(super) fn follow_copy(pass: &Pass<'_>, record: &mut Record, copy: Move) -> D
         return Ok(Some(Action::normal(reason::MOVE_ABANDONED, message)));
     }
     let Some(epoch) = copied_epoch(ring) else {
+        let limit = record.wish.bytes_per_second.map_or(
+            "",
+            |_| ". Clients' changes count against spec.rescale.maxBytesPerSecond too",
+        );
         return Err(Notice::waits(
             reason::RESCALING,
-            format!("the nodes copy {}", range(ring)),
+            format!("the nodes copy {}{limit}", range(ring)),
         ));
     };
     healthy(pass)?;
@@ -129,6 +133,8 @@ fn reason_to_yield(pass: &Pass<'_>, record: &Record) -> Option<&'static str> {
     let restore = restore::active(cluster, observed).and_then(|it| it.status.as_ref());
     if is_paused(pass) {
         Some("spec.rescale.paused is true")
+    } else if record.goal().is_none() {
+        Some("the token record was rebuilt")
     } else if !record.goal().is_some_and(|it| goal::fits_spec(cluster, it)) {
         Some("the goal has changed")
     } else if restore.is_some_and(|it| it.reason == reason::RESCALING)

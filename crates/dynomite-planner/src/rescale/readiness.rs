@@ -52,6 +52,7 @@ pub(super) fn have_map<'n, 'a: 'n>(
     map: &RingMap,
 ) -> Result<(), Notice> {
     match nodes.find(|node| !has_saved(node, map) || facts_under(node, map).is_none()) {
+        Some(node) if facts(node).is_none() => Err(until(&format!("node {} is up", node.name))),
         Some(node) => Err(until(&format!(
             "node {} runs with the current ring map",
             node.name

@@ -73,7 +73,7 @@ fn remotes_know(pass: &Pass<'_>, record: &Record) -> Result<(), Notice> {
                 cluster.tokens.len(),
                 cluster.skip_checks_command()
             );
-            Err(Notice::waits(reason::RESCALING, message))
+            Err(Notice::asks_person(reason::RESCALING, message))
         }
     }
 }

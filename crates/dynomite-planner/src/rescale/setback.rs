@@ -66,7 +66,14 @@ impl Setback {
                 "a range has not moved, and stays with its owner. {advice}. The next attempt begins after {pause:#}, or when the spec changes. {QUOTE_OF_KEYS}{}",
                 self.failure.message
             );
-            Notice::waits(reason::MOVE_FAILED, message)
+            match self.failure.cause {
+                FailureCause::Interrupted | FailureCause::Outrun => {
+                    Notice::waits(reason::MOVE_FAILED, message)
+                }
+                FailureCause::TargetFull | FailureCause::UnmovableKey => {
+                    Notice::asks_person(reason::MOVE_FAILED, message)
+                }
+            }
         })
     }
 }

@@ -281,6 +281,8 @@ fn a_damaged_or_later_record_stops_everything() {
         *record_text(&mut world) = text;
         assert_eq!(world.reasons(), ["TokenRecordUnreadable"]);
         assert!(world.plan().actions.is_empty());
+        world.pass();
+        assert!(!world.resource.status.as_ref().unwrap().ranges.is_empty());
     }
 }
 
@@ -367,6 +369,7 @@ fn a_lasting_failure_is_named_and_tried_ever_more_rarely() {
     for (minutes, is_edited) in [(1, false), (2, false), (4, false), (0, true)] {
         let began = world.now;
         run_until(&mut world, |it| says(it, "key big"));
+        assert!(world.plan().waits.iter().any(|it| it.wait.stalls()));
         assert!(!engines(&mut world).has_foreign_keys());
         if is_edited {
             scale(&mut world, 2);

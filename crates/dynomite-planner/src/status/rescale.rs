@@ -17,13 +17,17 @@ const FIGURES_HOLD: SignedDuration = SignedDuration::from_secs(5);
 
 impl StatusInput<'_> {
     pub(super) fn ranges(&self) -> Vec<RangeStatus> {
-        let owners = self
-            .ring
-            .rescale
-            .wish()
-            .into_iter()
-            .flat_map(|it| it.map.owners.list());
-        owners
+        let Some(wish) = self.ring.rescale.wish() else {
+            // While the record is unreadable, an empty list would say that each range ends at its token.
+            return self
+                .previous
+                .map(|it| it.ranges.clone())
+                .unwrap_or_default();
+        };
+        wish.map
+            .owners
+            .list()
+            .iter()
             .map(|it| RangeStatus {
                 end: Token(it.token.0),
                 token: Token(it.group.0),
@@ -139,11 +143,12 @@ impl Figures {
     fn new(change: &ChangeProgress, copy: Option<Progress>) -> Self {
         let copied = copy
             .and_then(|it| {
-                scaled(
+                let scanned = scaled(
                     change.width_moving,
                     it.scanned_keys.min(it.total_keys),
                     it.total_keys,
-                )
+                )?;
+                scaled(scanned, it.bytes, it.bytes.saturating_add(it.backlog_bytes))
             })
             .unwrap_or(0);
         let percent = scaled(
@@ -198,17 +203,20 @@ mod tests {
             width_left: 300,
             width_moving: 100,
         };
-        for (total_keys, scanned_keys, elapsed_ms, expected) in [
-            (80, 40, 10_000, (37, Some(500), Some(50))),
+        for (total_keys, scanned_keys, backlog_bytes, elapsed_ms, expected) in [
+            (80, 40, 0, 10_000, (37, Some(500), Some(50))),
             // Clients have added keys during the scan.
-            (80, 999, 10_000, (50, Some(500), Some(20))),
-            (0, 0, 0, (25, None, None)),
+            (80, 999, 0, 10_000, (50, Some(500), Some(20))),
+            // The scan has ended long before its large keys.
+            (80, 80, 45_000, 10_000, (27, Some(500), Some(290))),
+            (0, 0, 0, 0, (25, None, None)),
         ] {
             let copy = Progress {
                 total_keys,
                 scanned_keys,
                 elapsed_ms,
                 bytes: 5000,
+                backlog_bytes,
                 ..Progress::default()
             };
             let found = Figures::new(&change, Some(copy));

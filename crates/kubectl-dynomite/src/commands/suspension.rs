@@ -69,6 +69,11 @@ async fn request_hibernation(ring: &Ring, consent: Consent) -> Result<()> {
 
 pub(super) async fn resume(ring: &Ring, waiting: Waiting) -> Result<()> {
     if !ring.spec().paused && !ring.spec().hibernated {
+        if ring.spec().rescale.as_ref().is_some_and(|it| it.paused) {
+            return output::sentence(
+                "Only the change of size is paused: set spec.rescale.paused to false to go on.",
+            );
+        }
         return output::sentence("The ring is neither paused nor hibernated.");
     }
     ring.patch(json!({"spec": {"paused": false, "hibernated": null}}))

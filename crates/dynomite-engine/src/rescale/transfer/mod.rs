@@ -317,7 +317,7 @@ impl Work for Transfer {
         Progress {
             keys: self.cx.pace.keys(),
             bytes: self.cx.errands.sent_bytes(),
-            changed_keys: self.cx.changed.len() as u64,
+            backlog_bytes: self.backlog() as u64,
             elapsed_ms: self.cx.pace.elapsed_ms(now),
             ..self.scan.progress()
         }
