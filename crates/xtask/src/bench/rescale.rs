@@ -52,6 +52,8 @@ struct MoveFigures {
 struct LargeKeyFigures {
     moved: f64,
     blocked: u32,
+    /// A store names only commands that take 10 ms or more.
+    command: Option<String>,
     hold: u32,
     kibibytes: u32,
 }
@@ -120,9 +122,14 @@ fn sentences(large: &LargeKeyFigures) -> String {
     format!(
         "A list, a hash, a sorted set and a stream of a million elements each move in {:.1} s, while \
          a client edits them without a pause (one round).\nThe slowest command of a leader's store \
-         takes {} ms, the range is held for {} ms, and an engine grows by {} MiB.\n",
+         takes {} ms{}, the range is held for {} ms, and an engine grows by {} MiB.\n",
         large.moved,
         large.blocked,
+        large
+            .command
+            .as_ref()
+            .map(|it| format!(" (`{it}`)"))
+            .unwrap_or_default(),
         large.hold,
         large.kibibytes / 1024
     )

@@ -6,9 +6,10 @@ use bytes::Bytes;
 
 use super::commands::Commands;
 use super::large::KeyId;
-use super::limits::{KEY_COST, WINDOW_BYTES};
+use super::limits::KEY_COST;
 use super::throttle::Throttle;
 use super::whole_values::Batch;
+use super::window::Window;
 use crate::interface::Now;
 use crate::rescale::work::Errand;
 
@@ -38,6 +39,7 @@ pub(super) struct Errands {
     target_writes: VecDeque<(Option<KeyId>, usize)>,
     /// The used part of the window.
     cost: usize,
+    window: Window,
     throttle: Throttle,
     sent_bytes: u64,
 }
@@ -50,6 +52,7 @@ impl Errands {
             own_writes: VecDeque::new(),
             target_writes: VecDeque::new(),
             cost: 0,
+            window: Window::default(),
             throttle: Throttle::new(None),
             sent_bytes: 0,
         }
@@ -59,10 +62,19 @@ impl Errands {
         self.throttle.set_rate(bytes_per_second);
     }
 
+    pub(super) fn set_urgent(&mut self, is_urgent: bool) {
+        self.window.set_urgent(is_urgent);
+    }
+
+    /// Three batches share the window, so that source and target work at the same time.
+    pub(super) fn batch_bytes(&self) -> usize {
+        self.window.bytes() / 3
+    }
+
     /// Whether the window and the rate allow another read. A write never waits, so that writes keep
     /// the order of their reads.
     pub(super) fn has_room(&mut self, now: Now) -> bool {
-        self.cost < WINDOW_BYTES && self.throttle.is_open(now)
+        self.cost < self.window.bytes() && self.throttle.is_open(now)
     }
 
     pub(super) fn read(&mut self, purpose: Purpose, reads: Commands, expected_bytes: usize) {
@@ -94,8 +106,12 @@ impl Errands {
             .push_back(Errand::WriteTarget(writes.into_write()));
     }
 
-    pub(super) fn pop(&mut self) -> Option<Errand> {
-        self.unsent.pop_front()
+    pub(super) fn pop(&mut self, now: Now) -> Option<Errand> {
+        let errand = self.unsent.pop_front()?;
+        if matches!(errand, Errand::WriteTarget(_)) {
+            self.window.note_write(now);
+        }
+        Some(errand)
     }
 
     /// Returns the oldest read when it has a reply for each of its commands.
@@ -115,7 +131,8 @@ impl Errands {
         self.own_writes.pop_front()?
     }
 
-    pub(super) fn end_target_write(&mut self) -> Option<KeyId> {
+    pub(super) fn end_target_write(&mut self, now: Now) -> Option<KeyId> {
+        self.window.note_answer(now);
         let (waiter, cost) = self.target_writes.pop_front()?;
         self.cost -= cost;
         waiter

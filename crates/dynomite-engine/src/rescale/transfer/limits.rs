@@ -2,12 +2,9 @@
 
 use std::time::Duration;
 
-/// Bytes of the reads and writes without an answer. A client's request may wait behind them.
-pub(super) const WINDOW_BYTES: usize = 256 << 10;
 /// Bytes of a large key in one write, unless a single element is larger.
 pub(super) const PIECE_BYTES: usize = 128 << 10;
-/// Bytes and keys at which a write of whole values is full.
-pub(super) const BATCH_BYTES: usize = 64 << 10;
+/// Keys at which a write of whole values is full.
 pub(super) const BATCH_KEYS: usize = 128;
 /// Elements of a large key in one write.
 pub(super) const PIECE_ELEMENTS: usize = 2048;

@@ -23,6 +23,7 @@ mod pace;
 mod replies;
 mod throttle;
 mod whole_values;
+mod window;
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -202,6 +203,9 @@ impl Transfer {
             let waits =
                 activity == Activity::Scan && self.cx.changed.memory() < URGENT_CHANGES_BYTES;
             self.due_changes = if waits { 0 } else { self.cx.changed.len() };
+            self.cx
+                .errands
+                .set_urgent(!waits || self.large.backlog() > 0);
         }
         if self.libraries == Libraries::Changed && self.cx.errands.has_room(now) {
             self.libraries = Libraries::Sent;
@@ -259,9 +263,9 @@ impl Transfer {
 
 impl Work for Transfer {
     fn poll(&mut self, now: Now) -> Option<Errand> {
-        self.cx.errands.pop().or_else(|| {
+        self.cx.errands.pop(now).or_else(|| {
             self.advance(now);
-            self.cx.errands.pop()
+            self.cx.errands.pop(now)
         })
     }
 
@@ -299,8 +303,8 @@ impl Work for Transfer {
         }
     }
 
-    fn take_target_answer(&mut self, _: Now, answer: Bytes) -> Result<(), Failure> {
-        match self.cx.errands.end_target_write() {
+    fn take_target_answer(&mut self, now: Now, answer: Bytes) -> Result<(), Failure> {
+        match self.cx.errands.end_target_write(now) {
             Some(id) => self.large.take_target_answer(&id, &answer, &mut self.cx),
             None => replies::check_target(&answer),
         }

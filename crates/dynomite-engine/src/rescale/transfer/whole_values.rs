@@ -13,7 +13,7 @@ use super::commands::{Commands, decimal};
 use super::errands::Purpose;
 use super::expiry::Expiry;
 use super::large::LargeKeys;
-use super::limits::{BATCH_BYTES, BATCH_KEYS, KEY_COST, MAX_WHOLE_KEY};
+use super::limits::{BATCH_KEYS, KEY_COST, MAX_WHOLE_KEY};
 use super::{Context, replies};
 use crate::interface::Now;
 use crate::rescale::work::Failure;
@@ -66,7 +66,7 @@ impl WholeValues {
     pub(super) fn advance(&mut self, cx: &mut Context) -> bool {
         let (mut batch, mut bytes) = (Vec::new(), 0);
         while batch.len() < BATCH_KEYS
-            && bytes < BATCH_BYTES
+            && bytes < cx.errands.batch_bytes()
             && let Some((key, size)) = self.measured.pop_front()
         {
             bytes += size;

@@ -54,7 +54,10 @@ fn busy_collections_keep_their_length() {
     }
     let mut stores = [OLD, NEW].map(|it| groups.store(it));
     for store in &mut stores {
-        ask(store, "CONFIG SET latency-monitor-threshold 1");
+        ask(
+            store,
+            "CONFIG SET latency-monitor-threshold 1; SLOWLOG RESET",
+        );
     }
     let (resident, start) = (engine_kibibytes(&groups, "VmRSS"), Arc::new(Instant::now()));
     let (running, edits) = (
@@ -77,11 +80,17 @@ fn busy_collections_keep_their_length() {
             Reply::Number(elements)
         );
     }
+    let logs = stores.each_mut().map(|it| ask(it, "SLOWLOG GET 128"));
+    let slowest = logs
+        .iter()
+        .flat_map(Reply::list)
+        .max_by_key(|it| it.list()[2].text().parse::<u64>().unwrap());
+    let command = slowest.map(|it| it.list()[3].list()[0].text());
     let events = stores.map(|mut it| ask(&mut it, "LATENCY LATEST"));
     let events = events.iter().flat_map(Reply::list);
     let blocked = events.map(|it| it.list()[3].text().parse::<u32>().unwrap());
     let figures = json!({
-        "moved": moved.as_secs_f64(), "blocked": blocked.max().unwrap_or(0),
+        "moved": moved.as_secs_f64(), "command": command, "blocked": blocked.max().unwrap_or(0),
         "hold": longest_hold(&groups), "kibibytes": growth(&groups, &resident),
     });
     println!("\nmeasured {figures}");

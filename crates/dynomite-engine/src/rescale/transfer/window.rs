@@ -1,0 +1,71 @@
+//! How many bytes a copy may have on their way. A client's request may wait behind them.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use crate::interface::Now;
+
+const NARROWEST: usize = 48 << 10;
+const WIDEST: usize = 256 << 10;
+/// The window lets a scan reach this speed over a long round trip.
+const BYTES_PER_MICROSECOND: u128 = 96;
+
+#[derive(Debug, Default)]
+pub(super) struct Window {
+    /// When the target's unanswered writes were sent.
+    sent_at: VecDeque<Duration>,
+    shortest_round_trip: Option<Duration>,
+    is_urgent: bool,
+}
+
+impl Window {
+    /// Changes are urgent, because clients could outrun them. A scan is not.
+    pub(super) fn set_urgent(&mut self, is_urgent: bool) {
+        self.is_urgent = is_urgent;
+    }
+
+    pub(super) fn note_write(&mut self, now: Now) {
+        self.sent_at.push_back(now.since_start);
+    }
+
+    pub(super) fn note_answer(&mut self, now: Now) {
+        let took = self
+            .sent_at
+            .pop_front()
+            .map(|at| now.since_start.saturating_sub(at));
+        self.shortest_round_trip = took.into_iter().chain(self.shortest_round_trip).min();
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        let round_trip = self.shortest_round_trip.unwrap_or_default().as_micros();
+        match usize::try_from(round_trip * BYTES_PER_MICROSECOND) {
+            Ok(bytes) if !self.is_urgent => bytes.clamp(NARROWEST, WIDEST),
+            _ => WIDEST,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_window_follows_the_shortest_round_trip_until_changes_are_urgent() {
+        let mut window = Window::default();
+        for (micros, bytes) in [
+            (9000, WIDEST),
+            (1000, 96_000),
+            (5000, 96_000),
+            (100, NARROWEST),
+        ] {
+            window.note_write(Now::default());
+            window.note_answer(Now {
+                since_start: Duration::from_micros(micros),
+                ..Now::default()
+            });
+            assert_eq!(window.bytes(), bytes);
+        }
+        window.set_urgent(true);
+        assert_eq!(window.bytes(), WIDEST);
+    }
+}
