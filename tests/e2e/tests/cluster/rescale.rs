@@ -318,7 +318,10 @@ fn one_rack_with_snapshots_grows_restores_and_shrinks() -> Result<()> {
     let new = &scene.ring.pod_uids()?["ring-dc1-a-1"];
     harm::kill_and_see_others(new, STORE, RESCALED_WITHIN)?;
     scene.wait_size(2)?;
-    scene.check_stores()?;
+    // The snapshot is older than the last sweep, so the operator orders another.
+    wait_for("the sweep after the restart", RESCALED_WITHIN, || {
+        scene.check_stores().map(Ok)
+    })?;
     scene.restore()?;
     resize(1)
 }
