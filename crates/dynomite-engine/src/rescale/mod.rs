@@ -41,7 +41,7 @@ use self::rules::Standing;
 use self::source::Stage;
 use self::ticket::Outcome;
 use self::work::interrupted;
-use crate::interface::{Attempt, Now, Protection, Range, SessionId};
+use crate::interface::{Attempt, Now, Protection, Range, SessionId, millis};
 use crate::link::{Stance, Step};
 use crate::store::SideEvent;
 
@@ -287,7 +287,6 @@ impl Rescale {
     }
 
     pub(crate) fn facts(&self, term: Option<Term>, separable: SeparableRequests) -> RescaleFacts {
-        let millis = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
         RescaleFacts {
             map: self.map.clone(),
             term,

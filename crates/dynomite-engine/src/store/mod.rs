@@ -24,7 +24,7 @@ pub(crate) use self::effect_request::{ask_for_effects, take_effects};
 #[cfg(test)]
 pub(crate) use self::fence::FENCE_PREFIX;
 pub(crate) use self::fence::Fence;
-pub(crate) use self::own::{OwnStore, commands};
+pub(crate) use self::own::{OwnStore, commands, is_any};
 pub(crate) use self::pipe::StorePipe;
 pub(crate) use self::side_connection::{SideConnection, SideEvent, StoreValue};
 pub(crate) use self::stamp::Stamp;

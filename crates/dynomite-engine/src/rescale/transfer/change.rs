@@ -61,10 +61,6 @@ impl Change {
     }
 }
 
-pub(super) fn is_any(effect: &Request, names: &[&str]) -> bool {
-    names.iter().any(|name| effect.arg_is(0, name))
-}
-
 /// The keys that an effect may have written. A key that it has only read is left out.
 pub(super) fn written_keys(effect: &Request, change: Change) -> SmallVec<[&[u8]; 4]> {
     let known = command::lookup(effect.arg(0));

@@ -32,7 +32,7 @@ use bytes::Bytes;
 use dynomite_protocol::rescale::{FailureCause, Progress};
 use dynomite_protocol::resp::Request;
 
-use self::change::{Change, is_any, written_keys};
+use self::change::{Change, written_keys};
 use self::changed_keys::{ChangedKeys, Reason};
 use self::commands::Commands;
 use self::errands::{Errands, Purpose};
@@ -50,6 +50,7 @@ use self::whole_values::WholeValues;
 use super::work::{Errand, Failure, Range, Work};
 use crate::interface::Now;
 use crate::store;
+use crate::store::is_any;
 
 /// The parts that both whole values and large keys use.
 #[derive(Debug)]

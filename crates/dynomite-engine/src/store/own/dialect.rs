@@ -87,7 +87,7 @@ impl Dialect for Redis {
     }
 }
 
-fn is_any(command: &Request, names: &[&str]) -> bool {
+pub(crate) fn is_any(command: &Request, names: &[&str]) -> bool {
     names.iter().any(|name| command.arg_is(0, name))
 }
 

@@ -44,7 +44,7 @@ use crate::store::fence::Fence;
 use crate::store::pipe::StorePipe;
 use crate::store::side_connection::{SideEvent, SideLink};
 
-pub(crate) use self::dialect::commands;
+pub(crate) use self::dialect::{commands, is_any};
 
 #[derive(Debug, Default)]
 #[expect(clippy::struct_excessive_bools, reason = "independent facts")]

@@ -7,9 +7,9 @@ use bytes::Bytes;
 use dynomite_protocol::resp::{Request, write};
 
 use super::key::Setback;
-use crate::rescale::transfer::change::is_any;
 use crate::rescale::transfer::commands::{Commands, decimal};
 use crate::rescale::transfer::replies;
+use crate::store::is_any;
 
 const LEFT: usize = 0;
 const RIGHT: usize = 1;

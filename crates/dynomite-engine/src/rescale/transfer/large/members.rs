@@ -9,12 +9,13 @@ use dynomite_protocol::resp::Request;
 use super::piece_size::PieceSize;
 use super::surplus::Surplus;
 use crate::limits::BOOKKEEPING_BYTES;
-use crate::rescale::transfer::change::{Type, is_any};
+use crate::rescale::transfer::change::Type;
 use crate::rescale::transfer::commands::{Commands, decimal};
 use crate::rescale::transfer::expiry::{Expiry, ExpiryReader};
 use crate::rescale::transfer::limits::PIECE_BYTES;
 use crate::rescale::transfer::replies;
 use crate::rescale::work::Failure;
+use crate::store::is_any;
 
 /// The commands of one type.
 #[derive(Debug)]

@@ -15,10 +15,11 @@ use super::list_ends::ListEnds;
 use super::ranges::Ranges;
 use crate::interface::Now;
 use crate::limits::BOOKKEEPING_BYTES;
-use crate::rescale::transfer::change::{Type, is_any};
+use crate::rescale::transfer::change::Type;
 use crate::rescale::transfer::commands::Commands;
 use crate::rescale::transfer::limits::{MAX_SNAPSHOT, PIECE_BYTES};
 use crate::rescale::transfer::replies;
+use crate::store::is_any;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Phase {
