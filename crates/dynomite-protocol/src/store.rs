@@ -6,6 +6,7 @@
 
 mod format;
 mod info;
+mod kind;
 pub mod lifted_limits;
 pub mod log;
 pub mod main_thread;
@@ -14,6 +15,7 @@ use std::fmt;
 
 pub use format::{Format, Unreadable};
 pub use info::Info;
+pub use kind::{Ability, MissingAbility, StoreKind};
 
 /// The vendor of a store. Each vendor counts its own versions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

@@ -10,6 +10,7 @@ use dynomite_protocol::acl::User;
 use dynomite_protocol::config::{Config, Endpoint};
 use dynomite_protocol::order::{OrderRole, OrderWish};
 use dynomite_protocol::seeds::Seed;
+use dynomite_protocol::store::StoreKind;
 
 use crate::canned_store::{CannedStore, FEED_PORT};
 
@@ -78,6 +79,7 @@ impl RingForm {
         let mut engine = Engine::new(Settings {
             seeds: Some(others.map(|other| self.seed(other)).collect()),
             allow_flush: true,
+            store_kind: StoreKind::Redis,
             ring: Some("ring".to_owned()),
             ..Settings::from_config(&config, host)
         });

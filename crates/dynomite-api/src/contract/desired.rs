@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 use dynomite_protocol::rescale::RescaleWish;
+pub use dynomite_protocol::store::StoreKind;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
@@ -336,16 +337,6 @@ pub struct EngineSettings {
     /// Further keys of `dynomite.yml`; they take effect when the engine starts.
     #[serde(default)]
     pub settings: SettingsByName,
-}
-
-/// Which store a node runs.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "crd", derive(schemars::JsonSchema))]
-#[serde(rename_all = "lowercase")]
-pub enum StoreKind {
-    /// Redis, Valkey or another server that reads a `redis.conf` and speaks its replication.
-    #[default]
-    Redis,
 }
 
 /// How much data survives the loss of all replicas.

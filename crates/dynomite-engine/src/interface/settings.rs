@@ -7,6 +7,7 @@ use dynomite_protocol::consistency::Consistency;
 use dynomite_protocol::hash::Placement;
 use dynomite_protocol::limits::{Limits, MAX_ARGS};
 use dynomite_protocol::seeds::Seed;
+use dynomite_protocol::store::StoreKind;
 use dynomite_protocol::token::Token;
 use dynomite_protocol::topology::Member;
 
@@ -25,6 +26,7 @@ pub struct Settings {
     /// Own peer port.
     pub port: u16,
     pub store: Endpoint,
+    pub store_kind: StoreKind,
     pub placement: Placement,
     /// How long a request may take, before the timeout factor.
     pub timeout: Duration,
@@ -67,6 +69,7 @@ impl Settings {
             host,
             port,
             store: config.server.clone(),
+            store_kind: config.store_kind,
             placement: config.placement,
             timeout: config.timeout,
             read_consistency: config.read_consistency,

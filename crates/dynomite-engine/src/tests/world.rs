@@ -9,6 +9,7 @@ use dynomite_protocol::consistency::Consistency;
 use dynomite_protocol::hash::Placement;
 use dynomite_protocol::resp::Request;
 use dynomite_protocol::seeds::Seed;
+use dynomite_protocol::store::StoreKind;
 use dynomite_protocol::token::Token;
 
 use super::store::{Store, StoreSession};
@@ -540,6 +541,7 @@ pub(super) fn settings(own: &Seed, seeds: &[Seed]) -> Settings {
         max_clients: 100,
         share_clients: true,
         allow_flush: false,
+        store_kind: StoreKind::Redis,
         seeds: Some(seeds.to_vec()),
         ring: None,
         incarnation: own.host.replace('.', "-"),

@@ -10,6 +10,7 @@ use crate::consistency::Consistency;
 use crate::hash::Placement;
 use crate::limits::DEFAULT_MAX_REQUEST;
 use crate::seeds::Seed;
+use crate::store::StoreKind;
 use crate::token::Token;
 
 pub use parser::{ConfigError, check_directive};
@@ -68,6 +69,8 @@ pub struct Config {
     pub stats_listen: Endpoint,
     /// The local store. Of several entries the last counts, as in the C engine.
     pub server: Endpoint,
+    /// From `data_store`.
+    pub store_kind: StoreKind,
     pub token: Token,
     pub datacenter: String,
     pub rack: String,
@@ -116,6 +119,7 @@ impl Config {
             dyn_listen: Endpoint::default(),
             stats_listen: Endpoint::Tcp("0.0.0.0".to_owned(), 22222),
             server: Endpoint::default(),
+            store_kind: StoreKind::default(),
             token: Token(0),
             datacenter: "localdc".to_owned(),
             rack: "localrack".to_owned(),

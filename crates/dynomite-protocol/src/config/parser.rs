@@ -10,6 +10,7 @@ use super::{Config, Endpoint, SecureLinks, SeedProvider, StartState};
 use crate::hash::HashTag;
 use crate::limits::MAX_CONFIG_FILE;
 use crate::seeds::{self, InvalidSeed, Seed};
+use crate::store::StoreKind;
 use crate::token::Token;
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -88,7 +89,7 @@ impl Draft {
             "rack" => config.rack = name(entry)?,
             "dyn_seeds" => config.seeds = seed_list(entry)?,
             "dyn_seed_provider" => config.seed_provider = provider(entry)?,
-            "data_store" => data_store(entry)?,
+            "data_store" => config.store_kind = data_store(entry)?,
             "hash" => config.placement.hash = parsed(entry)?,
             "hash_tag" => config.placement.hash_tag = Some(hash_tag(entry)?),
             "timeout" => config.timeout = millis(entry)?,
@@ -255,11 +256,15 @@ fn provider(entry: &Directive<'_>) -> Result<SeedProvider, ConfigError> {
     }
 }
 
-fn data_store(entry: &Directive<'_>) -> Result<(), ConfigError> {
-    match entry.number(0_u8, 1)? {
-        0 => Ok(()),
-        _ => Err(entry.wrong("must be 0 (redis): memcache is not built")),
-    }
+fn data_store(entry: &Directive<'_>) -> Result<StoreKind, ConfigError> {
+    let number = entry.number(0, u8::MAX)?;
+    let found = StoreKind::ALL
+        .into_iter()
+        .find(|kind| kind.data_store() == number);
+    found.ok_or_else(|| {
+        let known = StoreKind::ALL.map(|kind| format!("{} ({kind})", kind.data_store()));
+        entry.wrong(format!("must be one of {}", known.join(", ")))
+    })
 }
 
 fn hash_tag(entry: &Directive<'_>) -> Result<HashTag, ConfigError> {

@@ -126,7 +126,7 @@ fn every_refusal_names_the_directive_and_the_remedy() {
         ("servers: h:1:1", "must be a list"),
         ("dyn_seed_provider: dns_provider", "florida_provider"),
         ("dyn_seed_provider: florida", "florida_provider"),
-        ("data_store: 1", "memcache"),
+        ("data_store: 3", "1 (memcached)"),
         ("data_store: redis", "plain digits"),
         ("redis: true", "data_store: 0"),
         ("secure_server_option: dc", "none, datacenter, rack or all"),

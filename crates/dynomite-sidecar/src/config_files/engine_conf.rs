@@ -31,7 +31,7 @@ pub(crate) fn engine_conf(desired: &NodeDesired, site: &Site) -> Result<String, 
     put("stats_listen", site.admin().to_string().into());
     let store = format!("{}:1", site.store_socket().display());
     put("servers", vec![Value::from(store)].into());
-    put("data_store", 0.into());
+    put("data_store", desired.store.kind.data_store().into());
     put("dyn_seed_provider", "florida_provider".into());
     put("gos_interval", SEEDS_INTERVAL_MS.into());
     put("server_retry_timeout", STORE_RETRY_MS.into());

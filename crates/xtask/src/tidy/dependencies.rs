@@ -58,7 +58,7 @@ const PURE: &[&str] = &[
 const KUBERNETES_TYPES: &[&str] = &["k8s-openapi", "kube", "schemars"];
 
 const TABLE: &[Allowed] = &[
-    without_io("dynomite-protocol", &[], &["x509-parser"]),
+    without_io("dynomite-protocol", &[], &["schemars", "x509-parser"]),
     without_io("dynomite-api", &["dynomite-protocol"], KUBERNETES_TYPES),
     without_io(
         "dynomite-planner",
