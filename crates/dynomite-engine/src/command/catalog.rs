@@ -8,7 +8,7 @@ use dynomite_protocol::resp::{Request, reply, write};
 
 use super::refusal::{Refusal, unknown};
 use super::table::row;
-use super::{Access, Class, Command, Keys, MAX_NAME, lookup};
+use super::{Access, Class, Command, Keys, MAX_NAME, Vocabulary, lookup};
 use crate::error_text::wrong_arity;
 use crate::limits::MAX_LEARNED_COMMANDS;
 
@@ -71,6 +71,14 @@ fn described(description: &Bytes) -> Option<Command> {
 }
 
 impl Catalog {
+    pub(crate) fn new(vocabulary: &'static Vocabulary) -> Self {
+        let commands = vocabulary.commands.iter();
+        Self {
+            by_name: commands.map(|it| (it.name.into(), it)).collect(),
+            ..Self::default()
+        }
+    }
+
     /// Takes the store's answer to [`STORE_GREETING`].
     pub(crate) fn take_greeting(&mut self, answer: &[u8]) {
         self.lacks.clear();

@@ -7,6 +7,7 @@ mod keys;
 mod netflix;
 mod refusal;
 mod table;
+mod vocabulary;
 mod weight;
 
 use std::sync::LazyLock;
@@ -21,6 +22,7 @@ pub(crate) use self::keys::{all_keys_of, is, key_error, keys_of, sort_pattern, s
 pub(crate) use self::netflix::may_send;
 pub(crate) use self::refusal::{Refusal, unknown, unknown_subcommand};
 pub(crate) use self::table::row;
+pub(crate) use self::vocabulary::Vocabulary;
 pub(crate) use self::weight::is_heavy;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -34,7 +34,7 @@ use crate::replicate::Replication;
 use crate::rescale::Rescale;
 use crate::ring::Ring;
 use crate::session::{Input, ParkedStep, Sessions};
-use crate::store::SideEvent;
+use crate::store::{SideEvent, StoreProfile};
 use crate::users::Users;
 use crate::{feature, replicate};
 
@@ -72,7 +72,7 @@ impl Engine {
         let mut engine = Self {
             timeout_factor: 1,
             timeout: settings.timeout,
-            catalog: Catalog::default(),
+            catalog: Catalog::new(&StoreProfile::of(settings.store_kind).vocabulary),
             ring: Ring::new(settings.member()),
             links: Links::new(&settings),
             sessions: Sessions::new(&settings.incarnation),

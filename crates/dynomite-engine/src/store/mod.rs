@@ -1,8 +1,8 @@
-//! What the engine knows about the local store's side of a connection. Another kind of store needs
-//! another version of this folder.
+//! What the engine knows about the local store's side of a connection.
 //!
 //! | files | contents |
 //! |---|---|
+//! | `kind`, `redis/`, `kvrocks/`, `memcached/` | what differs between the kinds of store |
 //! | `pipe`, `block`, `watches` | transactions over a connection that all clients share |
 //! | `effect_request` | a write that is answered together with its effects |
 //! | `stamp` | a write that is valid only in one epoch of the ring map |
@@ -13,8 +13,12 @@
 mod block;
 mod effect_request;
 mod fence;
+mod kind;
+mod kvrocks;
+mod memcached;
 mod own;
 mod pipe;
+mod redis;
 mod side_connection;
 mod stamp;
 mod watches;
@@ -24,6 +28,7 @@ pub(crate) use self::effect_request::{ask_for_effects, take_effects};
 #[cfg(test)]
 pub(crate) use self::fence::FENCE_PREFIX;
 pub(crate) use self::fence::Fence;
+pub(crate) use self::kind::StoreProfile;
 pub(crate) use self::own::{OwnStore, commands, is_any};
 pub(crate) use self::pipe::StorePipe;
 pub(crate) use self::side_connection::{SideConnection, SideEvent, StoreValue};

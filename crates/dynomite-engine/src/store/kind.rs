@@ -1,0 +1,22 @@
+//! The engine's only match from a kind of store to its folder.
+
+use dynomite_protocol::store::StoreKind;
+
+use super::{kvrocks, memcached, redis};
+use crate::command::Vocabulary;
+
+/// How the engine deals with a kind of store. Each kind's folder fills one in.
+#[derive(Debug)]
+pub(crate) struct StoreProfile {
+    pub vocabulary: Vocabulary,
+}
+
+impl StoreProfile {
+    pub(crate) fn of(kind: StoreKind) -> &'static Self {
+        match kind {
+            StoreKind::Redis => &redis::PROFILE,
+            StoreKind::Kvrocks => &kvrocks::PROFILE,
+            StoreKind::Memcached => &memcached::PROFILE,
+        }
+    }
+}

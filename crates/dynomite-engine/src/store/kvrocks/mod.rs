@@ -1,0 +1,8 @@
+//! Apache Kvrocks, which keeps Redis' data types on disk.
+
+use super::kind::StoreProfile;
+use crate::command::Vocabulary;
+
+pub(super) static PROFILE: StoreProfile = StoreProfile {
+    vocabulary: Vocabulary::TABLE,
+};

@@ -1,0 +1,8 @@
+//! Redis and Valkey.
+
+use super::kind::StoreProfile;
+use crate::command::Vocabulary;
+
+pub(super) static PROFILE: StoreProfile = StoreProfile {
+    vocabulary: Vocabulary::TABLE,
+};
