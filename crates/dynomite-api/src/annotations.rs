@@ -34,6 +34,8 @@ pub const ANNOTATION_TOKEN: &str = "dynomite.io/token";
 pub const ANNOTATION_GROUPS: &str = "dynomite.io/groups";
 /// Annotation on a `PersistentVolumeClaim`: the hash tag that its keys were placed with.
 pub const ANNOTATION_HASH_TAG: &str = "dynomite.io/hash-tag";
+/// Annotation on claims, pods and the token record: the ring's kind of store, unless it is `redis`.
+pub const ANNOTATION_STORE_KIND: &str = "dynomite.io/store-kind";
 /// Annotation on the token record: when the ring first served, RFC 3339.
 pub const ANNOTATION_SERVED_SINCE: &str = "dynomite.io/served-since";
 /// Annotation on a pod, set by a person: serve this node's data as it is. The value is the pod's

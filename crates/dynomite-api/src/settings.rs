@@ -5,14 +5,16 @@
 //! all check settings against these tables.
 
 mod effective;
+mod listed;
 mod replication_buffers;
 mod store_keys;
 
 use dynomite_protocol::store::lifted_limits::BUFFER_LIMIT;
 
-use crate::contract::Persistence;
+use crate::contract::{Persistence, StoreKind};
 
 pub use effective::EffectiveSettings;
+pub use listed::check_listed;
 pub use replication_buffers::{backlog_bytes, replica_buffer_bytes};
 pub use store_keys::{STORE_OWNED, STORE_OWNED_PREFIXES, Treatment, treatment};
 
@@ -138,6 +140,28 @@ pub enum SettingError {
         /// The setting.
         key: String,
     },
+    /// Only another kind of store has it.
+    #[error(
+        "store setting {key:?} is for a store of kind {owner}, and this store's kind is {kind}: remove it"
+    )]
+    OtherKind {
+        /// The setting.
+        key: String,
+        /// The ring's kind of store.
+        kind: StoreKind,
+        /// The kind that has the setting.
+        owner: StoreKind,
+    },
+    /// The list of the store's kind lacks it.
+    #[error(
+        "store setting {key:?} is unknown, or belongs to the operator: remove it (docs/reference/stores.md lists the settings of kind {kind})"
+    )]
+    Unlisted {
+        /// The setting.
+        key: String,
+        /// The ring's kind of store.
+        kind: StoreKind,
+    },
     /// Its value is of the wrong kind.
     #[error("{file} setting {key:?} cannot be {value:?}: give {want}")]
     Value {
@@ -148,7 +172,7 @@ pub enum SettingError {
         /// The given value, or its beginning.
         value: String,
         /// A description of a valid value.
-        want: &'static str,
+        want: String,
     },
 }
 
@@ -281,12 +305,12 @@ fn number(text: &str) -> Option<u32> {
     text.parse().ok().filter(|_| digits)
 }
 
-fn wrong(file: &'static str, key: &str, value: &str, want: &'static str) -> SettingError {
+fn wrong(file: &'static str, key: &str, value: &str, want: &str) -> SettingError {
     SettingError::Value {
         file,
         key: key.to_owned(),
         value: value.chars().take(80).collect(),
-        want,
+        want: want.to_owned(),
     }
 }
 

@@ -1,4 +1,4 @@
-//! Everything that differs between releases of Redis and Valkey.
+//! Everything that differs between kinds and releases of stores.
 //!
 //! A store names its [`Release`] in `INFO` and in its log; the name of an image is never trusted.
 //! A new release is a line in [`RELEASES`], and its new value types are lines in the RDB grammar
@@ -8,6 +8,7 @@ mod format;
 mod info;
 mod kind;
 pub mod lifted_limits;
+pub mod listed_settings;
 pub mod log;
 pub mod main_thread;
 
@@ -15,13 +16,15 @@ use std::fmt;
 
 pub use format::{Format, Unreadable};
 pub use info::Info;
-pub use kind::{Ability, MissingAbility, StoreKind};
+pub use kind::{Ability, ClientProtocol, MissingAbility, Program, StoreKind};
 
 /// The vendor of a store. Each vendor counts its own versions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Vendor {
     Redis,
     Valkey,
+    Kvrocks,
+    Memcached,
 }
 
 /// The known releases (major, minor) and the RDB format that each writes, oldest first.
@@ -52,6 +55,17 @@ impl Vendor {
         own.map(|(_, series, format)| (*series, *format))
     }
 
+    /// Major and minor version of the oldest supported release.
+    fn oldest(self) -> (u16, u16) {
+        match self {
+            Self::Redis | Self::Valkey => {
+                self.releases().next().map_or((0, 0), |(series, _)| series)
+            }
+            Self::Kvrocks => (2, 14),
+            Self::Memcached => (1, 6),
+        }
+    }
+
     /// Major and minor version of the newest known release.
     pub fn newest(self) -> (u16, u16) {
         let newest = self.releases().next_back();
@@ -64,6 +78,8 @@ impl fmt::Display for Vendor {
         f.write_str(match self {
             Self::Redis => "Redis",
             Self::Valkey => "Valkey",
+            Self::Kvrocks => "Kvrocks",
+            Self::Memcached => "memcached",
         })
     }
 }
@@ -112,12 +128,17 @@ impl Release {
 
     /// Whether the release is older than every supported release of its vendor.
     pub fn is_too_old(self) -> bool {
-        self.vendor
-            .releases()
-            .all(|(series, _)| self.series < series)
+        self.series < self.vendor.oldest()
     }
 
-    /// Whether the release is newer than the table, so that its format is unknown.
+    /// The supported releases of its vendor, for messages.
+    pub fn supported(self) -> String {
+        let (major, minor) = self.vendor.oldest();
+        format!("{} {major}.{minor} or later", self.vendor)
+    }
+
+    /// Whether the release is newer than the table, so that its format is unknown. The table has only
+    /// stores that write RDB files.
     pub fn is_unknown(self) -> bool {
         self.series > self.vendor.newest()
     }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use dynomite_protocol::order::OrderFacts;
 use dynomite_protocol::received::Received;
 use dynomite_protocol::rescale::RescaleWish;
-use dynomite_protocol::store::{Release, Vendor};
+use dynomite_protocol::store::{Release, StoreKind, Vendor};
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
@@ -118,7 +118,12 @@ impl NodeReport {
             super::DesiredLog::FEATURE_HOME,
             super::NodeDesired::FEATURE_RESCALE,
         ];
-        features.map(str::to_owned).into()
+        let kinds = StoreKind::ALL.into_iter().filter_map(StoreKind::feature);
+        features
+            .into_iter()
+            .chain(kinds)
+            .map(str::to_owned)
+            .collect()
     }
 
     /// Whether the sidecar knows an optional part of the contract.
@@ -431,7 +436,7 @@ pub struct StoreFacts {
     pub role: StoreRole,
     /// Whether it is still loading its files.
     pub loading: bool,
-    /// Keys in database 0.
+    /// Keys in database 0. A store that cannot count them says 0 only if it is surely empty.
     pub keys: u64,
     /// `used_memory`, bytes.
     pub used_memory_bytes: u64,
@@ -444,7 +449,7 @@ pub struct StoreFacts {
     pub complaint: Option<String>,
 }
 
-/// The vendor of a store. Both vendors have a version 8, and neither reads everything that the
+/// The vendor of a store. Redis and Valkey have a version 8, and neither reads everything that the
 /// other writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -453,6 +458,10 @@ pub enum StoreMake {
     Redis,
     /// Valkey.
     Valkey,
+    /// Apache Kvrocks.
+    Kvrocks,
+    /// memcached.
+    Memcached,
 }
 
 impl From<StoreMake> for Vendor {
@@ -460,6 +469,19 @@ impl From<StoreMake> for Vendor {
         match make {
             StoreMake::Redis => Self::Redis,
             StoreMake::Valkey => Self::Valkey,
+            StoreMake::Kvrocks => Self::Kvrocks,
+            StoreMake::Memcached => Self::Memcached,
+        }
+    }
+}
+
+impl From<Vendor> for StoreMake {
+    fn from(vendor: Vendor) -> Self {
+        match vendor {
+            Vendor::Redis => Self::Redis,
+            Vendor::Valkey => Self::Valkey,
+            Vendor::Kvrocks => Self::Kvrocks,
+            Vendor::Memcached => Self::Memcached,
         }
     }
 }

@@ -7,7 +7,7 @@ use kube::CustomResourceExt;
 
 use super::{
     DynomiteBackup, DynomiteCluster, DynomiteRestore, quantities, schema, settings_spec,
-    text_formats,
+    store_abilities, text_formats,
 };
 
 /// The definition of `DynomiteCluster`: the derived schema, with rules for text fields, amounts
@@ -35,6 +35,9 @@ fn finished(mut definition: CustomResourceDefinition) -> CustomResourceDefinitio
     }
     visit_fields(&mut definition, |schema, path| {
         simplify(schema, path);
+        if is_cluster && path == ".spec" {
+            store_abilities::constrain(schema);
+        }
         if path.starts_with(".spec.") {
             text_formats::constrain(schema, path);
             if is_cluster {

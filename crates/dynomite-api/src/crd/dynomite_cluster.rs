@@ -254,7 +254,7 @@ pub struct ConsistencySpec {
     pub write: ConsistencyLevel,
     /// One: the writes of a token go through one of its replicas, so locks, counters and queues
     /// are right across racks. Classical: each node distributes its own writes, with the lowest
-    /// latency. One when absent. A change restarts nothing.
+    /// latency. One when absent, except for memcached. A change restarts nothing.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub order: Option<WriteOrder>,
 }
@@ -300,19 +300,23 @@ pub struct EngineSpec {
 #[serde(rename_all = "camelCase")]
 pub struct StoreSpec {
     /// The kind of store: `redis` is any server that reads a `redis.conf` and supports Redis
-    /// replication.
+    /// replication, `kvrocks` keeps Redis' data types on disk, and `memcached` is a cache for
+    /// memcached's clients. It cannot be changed.
     #[serde(default)]
+    #[x_kube(validation = Rule::new("self == oldSelf").message("store.kind cannot be changed, because no kind reads the data of another: create a second ring with that kind"))]
     pub kind: StoreKind,
-    /// The image with `redis-server`, such as Valkey's or Redis' own.
+    /// The image with `redis-server`, `kvrocks` or `memcached`, such as the maker's own. For the other kinds, the
+    /// default stands for `apache/kvrocks:2.14.0` or `memcached:1.6`.
     #[serde(default = "default_store_image")]
     #[schemars(length(min = 1, max = 512))]
     pub image: String,
     /// CPU and memory of the store's container. The memory limit decides how
-    /// much data fits.
+    /// much data fits, or how large the caches of Kvrocks are.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub resources: Option<ResourceRequirements>,
     /// The percentage of the memory limit that the data may fill. The rest is for the copies that
-    /// the store makes while it sends to a replica or takes a snapshot.
+    /// the store makes while it sends to a replica or takes a snapshot. For Kvrocks, this is the share
+    /// of its caches and write buffers.
     #[serde(default = "default_memory_percent")]
     #[schemars(range(min = 10, max = 90))]
     pub memory_percent: u32,
@@ -403,7 +407,7 @@ pub struct WarmUpSpec {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct CompareSpec {
-    /// Whether the replicas are compared at all.
+    /// Whether the replicas are compared at all. Replicas of memcached never are.
     #[serde(default = "yes")]
     pub enabled: bool,
     /// The time between two comparisons of a token, in seconds. A token is also compared soon after
@@ -460,7 +464,7 @@ fn default_timeout_ms() -> u32 {
 }
 
 fn default_store_image() -> String {
-    "docker.io/valkey/valkey:8".into()
+    StoreKind::default().program().image.into()
 }
 
 fn default_memory_percent() -> u32 {

@@ -28,6 +28,7 @@ mod schema;
 mod service;
 mod settings_spec;
 mod status;
+mod store_abilities;
 mod text_formats;
 mod time_formats;
 mod volume;

@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 )]
 pub struct StorageSpec {
     /// `Volume` gives each node a PersistentVolumeClaim; `None` keeps the data
-    /// in memory only.
+    /// in memory only. A ring of memcached never has volumes.
     #[serde(default)]
     pub medium: StorageMedium,
     /// Size of each node's volume. It can grow later, and shrink only until the

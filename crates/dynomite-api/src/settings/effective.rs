@@ -28,6 +28,10 @@ impl EffectiveSettings {
     /// Applies the table. An invalid limit stays as it is, so that the store rejects it.
     pub fn of(store: &StoreSettings) -> Self {
         let mut effective = Self::default();
+        if store.kind.listed_settings().is_some() {
+            effective.settings.clone_from(&store.settings);
+            return effective;
+        }
         let mut record = None;
         for (name, value) in &store.settings {
             let key = name.to_ascii_lowercase();

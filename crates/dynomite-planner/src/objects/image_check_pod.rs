@@ -1,7 +1,6 @@
 //! The pod that runs changed images once, before any node gets them.
 
 use dynomite_api::annotations::{APP_SCRATCH, LABEL_COMPONENT, LABEL_NAME};
-use dynomite_protocol::store::log::LOG_AND_EXIT;
 use k8s_openapi::api::core::v1::{Container, Pod, PodSpec, ResourceRequirements};
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 
@@ -12,8 +11,8 @@ use crate::digest;
 
 /// The pod. Its name changes with its spec, so a result never counts for another image.
 pub(crate) fn image_check(cluster: &Cluster) -> Pod {
-    let command = [&["redis-server"][..], &LOG_AND_EXIT].concat();
-    let store = container("store", &cluster.spec.store.image, &command);
+    let kind = cluster.store.kind;
+    let store = container("store", &cluster.spec.store.image, kind.program().trial);
     let engine = cluster.spec.dynomite.image.as_deref();
     let engine = engine.map(|image| container("dynomite", image, &["dynomite", "--version"]));
     let spec = PodSpec {

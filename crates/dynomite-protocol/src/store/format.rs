@@ -112,7 +112,9 @@ impl Release {
     /// # Errors
     /// When it cannot, or is not known to.
     pub fn reads(self, writer: Self) -> Result<(), Unreadable> {
-        let is_upgrade = self.vendor == writer.vendor && self.series >= writer.series;
+        // memcached is copied by its commands, which every release reads.
+        let is_upgrade = self.vendor == writer.vendor
+            && (self.series >= writer.series || self.vendor == Vendor::Memcached);
         if is_upgrade || !writer.is_unknown() && self.format().covers(writer.format()) {
             return Ok(());
         }

@@ -5,6 +5,8 @@
 
 use std::fmt;
 
+use super::listed_settings::{self, ListedSetting};
+
 /// Which store a node runs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
@@ -27,12 +29,17 @@ pub enum Ability {
     ClassicalRing,
     Volume,
     MemoryOnly,
+    PeriodicSaves,
+    /// Without it, a change of settings or of memory replaces the pods.
+    LiveSettings,
     Backups,
     Resharding,
     Comparison,
     Passwords,
     Datacenters,
     NetflixEngine,
+    /// Without it, a reported number of keys only tells an empty store from any other.
+    KeyCount,
 }
 
 impl Ability {
@@ -43,14 +50,56 @@ impl Ability {
             Self::ClassicalRing => "a classical ring",
             Self::Volume => "data on a volume",
             Self::MemoryOnly => "data in memory only",
+            Self::PeriodicSaves => "periodic saves",
+            Self::LiveSettings => "changing settings without a restart",
             Self::Backups => "backups",
             Self::Resharding => "moving keys between tokens",
             Self::Comparison => "comparing replicas",
             Self::Passwords => "passwords",
             Self::Datacenters => "several datacenters",
             Self::NetflixEngine => "Netflix's engine",
+            Self::KeyCount => "counting keys",
         }
     }
+}
+
+/// How a container runs a store.
+#[derive(Debug)]
+pub struct Program {
+    /// The image where the spec names none. It is frozen, because another image would replace pods.
+    pub image: &'static str,
+    /// The words before the path of the configuration.
+    pub command: &'static [&'static str],
+    /// The text directly before that path. The launcher replaces `@FILE` with the file's lines.
+    pub path_prefix: &'static str,
+    /// A command that exits at once. A store with files logs its release and fails, because
+    /// Kubernetes reports only the log of a failure.
+    pub trial: &'static [&'static str],
+    /// The lowest memory limit that is accepted, in mebibytes.
+    pub least_memory_mib: Option<u64>,
+}
+
+/// The protocol of a ring's clients.
+#[derive(Debug, PartialEq, Eq)]
+pub struct ClientProtocol {
+    /// The name of its port, and the scheme of its URIs.
+    pub name: &'static str,
+    pub tls_scheme: &'static str,
+    /// The type of the Secret for applications.
+    pub binding: &'static str,
+}
+
+impl ClientProtocol {
+    pub const REDIS: Self = Self {
+        name: "redis",
+        tls_scheme: "rediss",
+        binding: "servicebinding.io/redis",
+    };
+    pub const MEMCACHED: Self = Self {
+        name: "memcached",
+        tls_scheme: "memcached",
+        binding: "servicebinding.io/memcached",
+    };
 }
 
 /// A row of the table of kinds.
@@ -58,6 +107,11 @@ impl Ability {
 struct Row {
     name: &'static str,
     data_store: u8,
+    program: Program,
+    clients: ClientProtocol,
+    settings: Option<&'static [ListedSetting]>,
+    feature: Option<&'static str>,
+    is_cache: bool,
     /// The abilities that it lacks, each with the reason.
     lacks: &'static [(Ability, &'static str)],
 }
@@ -65,29 +119,81 @@ struct Row {
 const REDIS: Row = Row {
     name: "redis",
     data_store: 0,
+    program: Program {
+        image: "docker.io/valkey/valkey:8",
+        command: &["redis-server"],
+        path_prefix: "",
+        trial: &["redis-server", "--port", "0"],
+        least_memory_mib: None,
+    },
+    clients: ClientProtocol::REDIS,
+    settings: None,
+    feature: None,
+    is_cache: false,
     lacks: &[],
 };
 
 const KVROCKS: Row = Row {
     name: "kvrocks",
     data_store: 2,
+    program: Program {
+        image: "docker.io/apache/kvrocks:2.14.0",
+        command: &["kvrocks", "-c"],
+        path_prefix: "",
+        trial: &[
+            "kvrocks",
+            "--dir",
+            "/",
+            "--log-dir",
+            "stdout",
+            "--pidfile",
+            "/dev/null/pid",
+        ],
+        least_memory_mib: Some(128),
+    },
+    clients: ClientProtocol::REDIS,
+    settings: Some(listed_settings::KVROCKS),
+    feature: Some("kvrocks"),
+    is_cache: false,
     lacks: &[
         (
             Ability::ClassicalRing,
             "every restart would copy the whole node",
         ),
         (Ability::MemoryOnly, "Kvrocks keeps its data in files"),
+        (Ability::PeriodicSaves, "Kvrocks logs every write"),
+        (
+            Ability::LiveSettings,
+            "RocksDB sizes its caches when it starts",
+        ),
         (Ability::Resharding, "Kvrocks cannot dump every type of key"),
         (Ability::NetflixEngine, "that engine has no order of writes"),
+        (Ability::KeyCount, "a count would read the whole volume"),
     ],
 };
 
 const MEMCACHED: Row = Row {
     name: "memcached",
     data_store: 1,
+    program: Program {
+        image: "docker.io/library/memcached:1.6",
+        command: &["memcached"],
+        path_prefix: "@",
+        trial: &["memcached", "--version"],
+        least_memory_mib: None,
+    },
+    clients: ClientProtocol::MEMCACHED,
+    settings: Some(listed_settings::MEMCACHED),
+    feature: Some("memcached"),
+    is_cache: true,
     lacks: &[
         (Ability::OneOrder, "memcached does not report its changes"),
         (Ability::Volume, "memcached saves nothing"),
+        (Ability::PeriodicSaves, "memcached saves nothing"),
+        (
+            Ability::LiveSettings,
+            "memcached reads its options when it starts",
+        ),
         (Ability::Backups, "memcached takes no snapshots"),
         (Ability::Resharding, "moves need one order of writes"),
         (Ability::Comparison, "each memcached evicts other keys"),
@@ -134,6 +240,29 @@ impl StoreKind {
     /// The value of `data_store` in `dynomite.yml`.
     pub fn data_store(self) -> u8 {
         self.row().data_store
+    }
+
+    pub fn program(self) -> &'static Program {
+        &self.row().program
+    }
+
+    pub fn client_protocol(self) -> &'static ClientProtocol {
+        &self.row().clients
+    }
+
+    /// The only settings that people may give; `None` if the running store judges them itself.
+    pub fn listed_settings(self) -> Option<&'static [ListedSetting]> {
+        self.row().settings
+    }
+
+    /// The feature of a sidecar that runs this kind; `None` if every sidecar and engine does.
+    pub fn feature(self) -> Option<&'static str> {
+        self.row().feature
+    }
+
+    /// Whether the store always evicts keys when its memory is full.
+    pub fn is_cache(self) -> bool {
+        self.row().is_cache
     }
 
     pub fn has(self, ability: Ability) -> bool {

@@ -40,14 +40,19 @@ pub fn rejected_setting(line: &str) -> Option<&str> {
     found.map(|(_, setting)| *setting)
 }
 
-/// Arguments with which a store logs its release and exits, because it has nowhere to listen.
-pub const LOG_AND_EXIT: [&str; 2] = ["--port", "0"];
+/// The words before a store's version.
+const VERSION_MARKS: [(Vendor, &str); 3] = [
+    (Vendor::Valkey, "Valkey version="),
+    (Vendor::Redis, "Redis version="),
+    (Vendor::Kvrocks, "kvrocks version "),
+];
 
 pub fn release(log: &str) -> Option<Release> {
-    [Vendor::Valkey, Vendor::Redis]
-        .into_iter()
-        .find_map(|vendor| {
-            let (_, rest) = log.split_once(&format!("{vendor} version="))?;
-            Some(Release::new(Some(vendor), rest.split_once(',')?.0))
-        })
+    VERSION_MARKS.into_iter().find_map(|(vendor, mark)| {
+        let (_, rest) = log.split_once(mark)?;
+        Some(Release::new(
+            Some(vendor),
+            rest.split_once([',', ' ', '\n'])?.0,
+        ))
+    })
 }

@@ -64,7 +64,7 @@ fn name(key: &str, text: &str) -> Result<Value, SettingError> {
             file: "dynomite",
             key: key.to_owned(),
             value: text.chars().take(80).collect(),
-            want: "a name without blanks, colons and bars",
+            want: "a name without blanks, colons and bars".to_owned(),
         });
     }
     Ok(text.into())

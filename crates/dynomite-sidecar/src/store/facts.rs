@@ -2,7 +2,7 @@
 
 use dynomite_api::contract::{PORT_STORE_FEED, StoreFacts, StoreMake, StoreRole};
 use dynomite_lifecycle::{DonorSight, ReplicaLink, StoreSight};
-use dynomite_protocol::store::{Info, Vendor};
+use dynomite_protocol::store::Info;
 
 /// False while the append-only file is not yet rewritten after a copy.
 fn is_durable(info: &Info<'_>) -> bool {
@@ -45,10 +45,7 @@ pub(crate) fn store(info: &Info<'_>, complaint: Option<String>) -> Option<StoreS
     let facts = StoreFacts {
         run_id: run_id.to_owned(),
         version: info.version().to_owned(),
-        make: Some(match info.vendor() {
-            Vendor::Redis => StoreMake::Redis,
-            Vendor::Valkey => StoreMake::Valkey,
-        }),
+        make: Some(StoreMake::from(info.vendor())),
         role,
         loading: info.flag("loading") || info.flag("async_loading"),
         keys: info.count("keys"),

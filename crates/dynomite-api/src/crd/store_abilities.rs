@@ -1,0 +1,229 @@
+//! The fields of a spec that need an ability of the store, and the defaults that follow its kind.
+//!
+//! One table gives the rules of the schema, and the operator's check of a resource that came by an
+//! older schema.
+
+use dynomite_protocol::store::{Ability, StoreKind};
+use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::JSONSchemaProps;
+
+use super::schema::{require, rule};
+use super::{DynomiteClusterSpec, StorageMedium, StorageSpec, WriteOrder};
+use crate::contract::Persistence;
+
+/// A use of a field that needs an ability.
+struct Demand {
+    field: &'static str,
+    ability: Ability,
+    /// Whether the spec makes the demand, in CEL.
+    cel: &'static str,
+    is_made: fn(&DynomiteClusterSpec) -> bool,
+    remedy: &'static str,
+}
+
+const REMOVE: &str = "remove this field";
+
+const DEMANDS: &[Demand] = &[
+    Demand {
+        field: "consistency.order",
+        ability: Ability::OneOrder,
+        cel: "has(self.consistency.order) && self.consistency.order == 'One'",
+        is_made: |spec| spec.consistency.order == Some(WriteOrder::One),
+        remedy: REMOVE,
+    },
+    Demand {
+        field: "consistency.order",
+        ability: Ability::ClassicalRing,
+        cel: "has(self.consistency.order) && self.consistency.order == 'Classical'",
+        is_made: |spec| spec.consistency.order == Some(WriteOrder::Classical),
+        remedy: REMOVE,
+    },
+    Demand {
+        field: "storage.backlogSize",
+        ability: Ability::OneOrder,
+        cel: "has(self.storage.backlogSize)",
+        is_made: |spec| spec.storage.backlog_size.is_some(),
+        remedy: REMOVE,
+    },
+    Demand {
+        field: "storage.medium",
+        ability: Ability::MemoryOnly,
+        cel: "self.storage.medium == 'None'",
+        is_made: |spec| spec.storage.medium == StorageMedium::None,
+        remedy: REMOVE,
+    },
+    Demand {
+        field: "storage",
+        ability: Ability::Volume,
+        cel: "has(self.storage.className) || string(self.storage.size) != '10Gi'",
+        is_made: |spec| {
+            spec.storage.class_name.is_some() || spec.storage.size != StorageSpec::default().size
+        },
+        remedy: "remove size and className",
+    },
+    Demand {
+        field: "store.persistence",
+        ability: Ability::MemoryOnly,
+        cel: "has(self.store.persistence) && self.store.persistence == 'none'",
+        is_made: |spec| spec.store.persistence == Some(Persistence::None),
+        remedy: REMOVE,
+    },
+    Demand {
+        field: "store.persistence",
+        ability: Ability::PeriodicSaves,
+        cel: "has(self.store.persistence) && self.store.persistence == 'rdb'",
+        is_made: |spec| spec.store.persistence == Some(Persistence::Rdb),
+        remedy: REMOVE,
+    },
+    Demand {
+        field: "store.persistence",
+        ability: Ability::Volume,
+        cel: "has(self.store.persistence) && self.store.persistence == 'aof'",
+        is_made: |spec| spec.store.persistence == Some(Persistence::Aof),
+        remedy: REMOVE,
+    },
+    Demand {
+        field: "hibernated",
+        ability: Ability::Volume,
+        cel: "has(self.hibernated) && self.hibernated",
+        is_made: |spec| spec.hibernated,
+        remedy: "delete the ring, and create it again when you need it",
+    },
+    Demand {
+        field: "backup",
+        ability: Ability::Backups,
+        cel: "has(self.backup)",
+        is_made: |spec| spec.backup.is_some(),
+        remedy: REMOVE,
+    },
+    Demand {
+        field: "bootstrap",
+        ability: Ability::Backups,
+        cel: "has(self.bootstrap)",
+        is_made: |spec| spec.bootstrap.is_some(),
+        remedy: REMOVE,
+    },
+    Demand {
+        field: "refresh",
+        ability: Ability::Backups,
+        cel: "has(self.refresh)",
+        is_made: |spec| spec.refresh.is_some(),
+        remedy: REMOVE,
+    },
+    Demand {
+        field: "access",
+        ability: Ability::Passwords,
+        cel: "has(self.access) && (has(self.access.passwordSecret) || has(self.access.users) && size(self.access.users) > 0 || !has(self.tls) || !has(self.tls.clientCertificates) || !self.tls.clientCertificates.required)",
+        is_made: relies_on_passwords,
+        remedy: "close the ring with tls.clientCertificates.required, and give neither passwordSecret nor users",
+    },
+    Demand {
+        field: "remoteDatacenters",
+        ability: Ability::Datacenters,
+        cel: "size(self.remoteDatacenters) > 0",
+        is_made: |spec| !spec.remote_datacenters.is_empty(),
+        remedy: "run a separate ring in each datacenter",
+    },
+    Demand {
+        field: "home",
+        ability: Ability::Datacenters,
+        cel: "has(self.home)",
+        is_made: |spec| spec.home.is_some(),
+        remedy: REMOVE,
+    },
+    Demand {
+        field: "gateway",
+        ability: Ability::Datacenters,
+        cel: "has(self.gateway)",
+        is_made: |spec| spec.gateway.is_some(),
+        remedy: REMOVE,
+    },
+    Demand {
+        field: "remoteDatacenters",
+        ability: Ability::ClassicalRing,
+        cel: "size(self.remoteDatacenters) > 0 && !has(self.home)",
+        is_made: |spec| !spec.remote_datacenters.is_empty() && spec.home.is_none(),
+        remedy: "link the datacenters, and name their home",
+    },
+    Demand {
+        field: "tls.netflix",
+        ability: Ability::NetflixEngine,
+        cel: "has(self.tls) && has(self.tls.netflix)",
+        is_made: |spec| spec.tls.as_ref().is_some_and(|tls| tls.netflix.is_some()),
+        remedy: REMOVE,
+    },
+    Demand {
+        field: "nodesPerRack",
+        ability: Ability::Resharding,
+        cel: "self.nodesPerRack != oldSelf.nodesPerRack",
+        // The operator refuses the change itself, and keeps healing the ring.
+        is_made: |_| false,
+        remedy: "keep the number and give the nodes more room, or create a second ring",
+    },
+];
+
+/// Beside required certificates, `access` may be there for its tokens alone.
+fn relies_on_passwords(spec: &DynomiteClusterSpec) -> bool {
+    let certificates = spec
+        .tls
+        .as_ref()
+        .and_then(|tls| tls.client_certificates.as_ref());
+    spec.access.as_ref().is_some_and(|access| {
+        access.password_secret.is_some()
+            || !access.users.is_empty()
+            || !certificates.is_some_and(|it| it.required)
+    })
+}
+
+/// The demands that a kind cannot meet, each with the message for a spec that makes it.
+fn refusals(kind: StoreKind) -> impl Iterator<Item = (&'static Demand, String)> {
+    DEMANDS.iter().filter_map(move |demand| {
+        let missing = kind.require(demand.ability).err()?;
+        Some((demand, format!("{missing}: {}", demand.remedy)))
+    })
+}
+
+pub(super) fn constrain(spec: &mut JSONSchemaProps) {
+    for kind in StoreKind::ALL {
+        for (Demand { field, cel, .. }, message) in refusals(kind) {
+            let allowed = format!("self.store.kind != '{kind}' || !({cel})");
+            require(spec, rule(allowed, format!("{field}: {message}")));
+        }
+        if let Some(least) = kind.program().least_memory_mib {
+            let limit = "string(self.store.?resources.?limits[?'memory'].orValue('0'))";
+            let allowed = format!(
+                "self.store.kind != '{kind}' || {limit} == '0' || !isQuantity({limit}) || !quantity({limit}).isLessThan(quantity('{least}Mi'))"
+            );
+            let message = format!(
+                "store.resources.limits.memory is too low for {kind}: give at least {least}Mi"
+            );
+            require(spec, rule(allowed, message));
+        }
+    }
+}
+
+impl DynomiteClusterSpec {
+    /// Each field that needs an ability which the store lacks, with the reason and the remedy.
+    pub fn missing_abilities(&self) -> impl Iterator<Item = (&'static str, String)> {
+        refusals(self.store.kind)
+            .filter(|(demand, _)| (demand.is_made)(self))
+            .map(|(demand, message)| (demand.field, message))
+    }
+
+    /// The spec with the defaults of its kind of store. A default in a schema cannot depend on
+    /// another field, so the API server fills in the defaults of Redis.
+    #[must_use]
+    pub fn with_defaults_of_kind(mut self) -> Self {
+        let kind = self.store.kind;
+        if self.store.image == StoreKind::default().program().image {
+            kind.program().image.clone_into(&mut self.store.image);
+        }
+        if !kind.has(Ability::Volume) {
+            self.storage.medium = StorageMedium::None;
+        }
+        if !kind.has(Ability::OneOrder) {
+            self.consistency.order.get_or_insert(WriteOrder::Classical);
+        }
+        self.compare.enabled &= kind.has(Ability::Comparison);
+        self
+    }
+}

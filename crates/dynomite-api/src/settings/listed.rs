@@ -1,0 +1,38 @@
+//! Checks a store setting against the lists in the table of kinds.
+
+use dynomite_protocol::store::listed_settings::Shape;
+
+use super::{STORE, SettingError, Treatment, treatment, wrong};
+use crate::contract::StoreKind;
+
+/// Checks that a kind of store takes a setting. A kind without a list takes every setting that is
+/// not another kind's.
+///
+/// # Errors
+/// When the setting is another kind's or is not listed, or its value is invalid.
+pub fn check_listed(kind: StoreKind, name: &str, value: &str) -> Result<(), SettingError> {
+    if let Some(shape) = shape(kind, name).filter(|shape| !shape.allows(value)) {
+        return Err(wrong(STORE, name, value, &shape.to_string()));
+    }
+    if takes(kind, name) {
+        return Ok(());
+    }
+    let key = name.chars().take(80).collect();
+    match StoreKind::ALL.into_iter().find(|other| takes(*other, name)) {
+        Some(owner) => Err(SettingError::OtherKind { key, kind, owner }),
+        None if kind.listed_settings().is_some() => Err(SettingError::Unlisted { key, kind }),
+        None => Ok(()),
+    }
+}
+
+fn shape(kind: StoreKind, name: &str) -> Option<Shape> {
+    let mut list = kind.listed_settings()?.iter();
+    list.find_map(|(listed, shape)| (*listed == name).then_some(*shape))
+}
+
+fn takes(kind: StoreKind, name: &str) -> bool {
+    match kind.listed_settings() {
+        Some(_) => shape(kind, name).is_some(),
+        None => treatment(name).is_some_and(|it| !matches!(it, Treatment::Refused(_))),
+    }
+}
