@@ -35,11 +35,12 @@ def add(numbers: list[int]) -> int:
 
 
 def send(number: int) -> object:
-    # Celery's own retries end if the next connection fails too.
+    # Celery's own retries end if the next connection fails too. If that connection breaks while
+    # kombu declares the queue, kombu publishes on the closed channel and raises AttributeError.
     for _ in range(10):
         try:
             return work.delay(number)
-        except OperationalError:
+        except (OperationalError, AttributeError):
             time.sleep(0.5)
     return work.delay(number)
 
