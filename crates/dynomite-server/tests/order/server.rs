@@ -33,6 +33,22 @@ pub fn programs() -> Vec<PathBuf> {
     servers
 }
 
+/// The Kvrocks that `DYNOMITE_KVROCKS` names.
+#[allow(dead_code, reason = "not all tests run Kvrocks")]
+pub fn kvrocks() -> Option<PathBuf> {
+    let named = env::var_os("DYNOMITE_KVROCKS");
+    if named.is_none() {
+        println!("no Kvrocks on this machine: set DYNOMITE_KVROCKS");
+    }
+    named.map(PathBuf::from)
+}
+
+pub fn is_kvrocks(program: &Path) -> bool {
+    program
+        .file_name()
+        .is_some_and(|it| it.as_encoded_bytes().starts_with(b"kvrocks"))
+}
+
 pub struct Server {
     child: Child,
     pub socket: PathBuf,
@@ -63,10 +79,22 @@ impl Server {
         }
         // A copy leaves this file, and the next store of the rack must begin empty.
         let _ = fs::remove_file(dir.join(format!("{name}.rdb")));
+        let mut command = Command::new(program);
+        if is_kvrocks(program) {
+            let files = dir.join(format!("{name}-files"));
+            let _ = fs::remove_dir_all(&files);
+            settings = format!(
+                "bind 127.0.0.1\nport {port}\nunixsocket {}\ndir {}\nlog-dir stdout\nworkers 1\n\
+                 rocksdb.disable_auto_compactions yes\n{extra}",
+                socket.display(),
+                files.display()
+            );
+            command.arg("-c");
+        }
         let file = dir.join(format!("{name}.conf"));
         fs::write(&file, settings).unwrap();
         let log = File::create(dir.join(format!("{name}-store.log"))).unwrap();
-        let child = Command::new(program).arg(file).stdout(log).spawn().unwrap();
+        let child = command.arg(file).stdout(log).spawn().unwrap();
         let server = Self {
             child,
             socket,

@@ -78,7 +78,7 @@ pub fn config(
     };
     format!(
         "dyn_o_mite:\n{datacenter}  rack: {rack}\n  listen: {}\n  dyn_listen: {}\n  \
-         stats_listen: {}\n  servers:\n  - {}:1\n  tokens: '{token}'\n  data_store: 0\n  \
+         stats_listen: {}\n  servers:\n  - {}:1\n  tokens: '{token}'\n  \
          timeout: 5000\n{extra}",
         at[0],
         at[1],
