@@ -34,6 +34,8 @@ pub enum Ability {
     LiveSettings,
     Backups,
     Resharding,
+    /// Without it, a warm-up copies key by key.
+    ReplicationStream,
     Comparison,
     Passwords,
     Datacenters,
@@ -54,6 +56,7 @@ impl Ability {
             Self::LiveSettings => "changing settings without a restart",
             Self::Backups => "backups",
             Self::Resharding => "moving keys between tokens",
+            Self::ReplicationStream => "a replication stream",
             Self::Comparison => "comparing replicas",
             Self::Passwords => "passwords",
             Self::Datacenters => "several datacenters",
@@ -195,6 +198,10 @@ const MEMCACHED: Row = Row {
             "memcached reads its options when it starts",
         ),
         (Ability::Backups, "memcached takes no snapshots"),
+        (
+            Ability::ReplicationStream,
+            "memcached does not report its changes",
+        ),
         (Ability::Resharding, "moves need one order of writes"),
         (Ability::Comparison, "each memcached evicts other keys"),
         (
@@ -287,5 +294,55 @@ impl StoreKind {
 impl fmt::Display for StoreKind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.name())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+
+    const PAGE: &str = include_str!("../../../../docs/reference/stores.md");
+
+    /// The first table with this head has exactly these rows.
+    fn assert_table(head: &str, rows: &BTreeSet<String>) {
+        let table = PAGE.lines().skip_while(|line| !line.starts_with(head));
+        let shown = table.skip(2).take_while(|line| !line.is_empty());
+        let rows: Vec<&str> = rows.iter().map(String::as_str).collect();
+        assert!(
+            shown.eq(rows.clone()),
+            "docs/reference/stores.md needs these rows:\n{}\n",
+            rows.join("\n")
+        );
+    }
+
+    #[test]
+    fn the_manual_has_the_abilities_and_images() {
+        let lacks = StoreKind::ALL.iter().flat_map(|kind| kind.row().lacks);
+        let rows = lacks.map(|(ability, _)| {
+            let cells = StoreKind::ALL.map(|kind| match kind.require(*ability) {
+                Ok(()) => "yes".to_owned(),
+                Err(missing) => format!("no: {}", missing.why),
+            });
+            format!("| {} | {} |", ability.name(), cells.join(" | "))
+        });
+        assert_table("| ability |", &rows.collect());
+        assert!(
+            PAGE.contains(
+                &StoreKind::ALL
+                    .map(|kind| kind.program().image)
+                    .join("` | `")
+            )
+        );
+    }
+
+    #[test]
+    fn the_manual_has_the_listed_settings() {
+        let rows = StoreKind::ALL.iter().flat_map(|kind| {
+            let settings = kind.listed_settings().into_iter().flatten();
+            settings.map(move |(name, shape)| format!("| {kind} | `{name}` | {shape} |"))
+        });
+        assert_table("| kind | setting |", &rows.collect());
     }
 }

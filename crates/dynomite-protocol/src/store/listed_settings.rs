@@ -57,7 +57,6 @@ pub(super) const KVROCKS: &[ListedSetting] = &[
     ("rocksdb.write_options.sync", SWITCH),
     ("slowlog-log-slower-than", Number(-1, i32::MAX)),
     ("slowlog-max-len", Number(0, 100_000)),
-    ("workers", Number(1, 256)),
 ];
 
 /// Each name is a long option.
