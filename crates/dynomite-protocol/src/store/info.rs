@@ -71,6 +71,7 @@ impl<'a> Info<'a> {
         self.text(match self.vendor() {
             Vendor::Redis => "redis_version",
             Vendor::Valkey => "valkey_version",
+            Vendor::Kvrocks | Vendor::Memcached => "version",
         })
     }
 
