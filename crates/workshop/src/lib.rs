@@ -10,7 +10,7 @@
 //! | [`tools`] | the distribution's programs, installed where they are missing |
 //! | [`prebuilt`] | prebuilt programs from conda-forge, pinned by digest |
 //! | [`image`] | container images as archives |
-//! | [`stores`] | releases of Redis and Valkey for tests |
+//! | [`stores`] | releases of the stores for tests |
 //! | [`checker`] | the checker of linearizability, for tests |
 //! | [`cluster`] | clusters: an existing one, kind, or the embedded one |
 //! | [`workspace`] | where checkout, build output and cache are |

@@ -106,6 +106,16 @@ pub const VALKEY: PackageSet = PackageSet {
     }],
 };
 
+/// A store on disk. Each of its programs has 450 MB of debug symbols.
+pub(crate) const KVROCKS: PackageSet = PackageSet {
+    name: "kvrocks",
+    version: "2.14.0",
+    packages: &[Package {
+        file: "kvrocks-2.14.0-h6b71135_0.conda",
+        digest: "70d9894c05b6e78d21dd9187c4cab3ecd1e4d7449594ad58acf392f720406b7a",
+    }],
+};
+
 /// An S3 server.
 pub const SEAWEEDFS: PackageSet = PackageSet {
     name: "seaweedfs",
@@ -212,6 +222,25 @@ impl PackageSet {
 
     /// Downloads the programs within `stage`, unless the cache has them.
     pub fn fetch(&self, stage: &Stage) -> Result<PathBuf> {
+        self.fetch_with(stage, |archive, into| unpack(archive, &[], into, stage))
+    }
+
+    /// Like [`fetch`](Self::fetch), but keeps only `program`, without its symbols, and returns its path.
+    pub(crate) fn fetch_stripped(&self, program: &str, stage: &Stage) -> Result<PathBuf> {
+        let member = format!("bin/{program}");
+        let programs = self.fetch_with(stage, |archive, into| {
+            tools::ensure(&[need("strip", "binutils", "shrinks programs")], stage)?;
+            unpack(archive, &[&member], into, stage)?;
+            process::run(Command::new("strip").arg(into.join(&member)), stage).map(drop)
+        })?;
+        Ok(programs.join(program))
+    }
+
+    fn fetch_with(
+        &self,
+        stage: &Stage,
+        unpack: impl Fn(&Path, &Path) -> Result<()>,
+    ) -> Result<PathBuf> {
         let programs = self.directory();
         if programs.is_dir() {
             return Ok(programs);
@@ -233,7 +262,7 @@ impl PackageSet {
         for package in self.packages {
             let archive = partial.join(package.file);
             download(package, &archive, stage)?;
-            unpack(&archive, &partial, stage)?;
+            unpack(&archive, &partial)?;
             fs::remove_file(&archive)?;
         }
         fs::rename(&partial, directory)
@@ -268,10 +297,10 @@ fn verify(package: &Package, file: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Unpacks the files of a package; its description stays behind.
-fn unpack(archive: &Path, into: &Path, stage: &Stage) -> Result<()> {
+/// Unpacks the named files of a package, or else all files. Its description stays behind.
+fn unpack(archive: &Path, members: &[&str], into: &Path, stage: &Stage) -> Result<()> {
     let mut tar = Command::new("tar");
-    tar.arg("-x").arg("-C").arg(into);
+    tar.arg("-x").arg("-C").arg(into).args(members);
     if archive.extension().is_some_and(|ending| ending == "conda") {
         // The format is a zip file with one archive of files and one of descriptions.
         let files = into.join("files.tar.zst");
@@ -318,7 +347,7 @@ mod tests {
         assert!(ETCD.directory().ends_with("bin"));
         for programs in [
             KUBERNETES, ETCD, COREDNS, HELM, HELM_3, VALKEY, SEAWEEDFS, GO, COSIGN, ACTIONLINT,
-            ZIZMOR, MDBOOK,
+            ZIZMOR, MDBOOK, KVROCKS,
         ] {
             for package in programs.packages {
                 assert!(package.file.contains(programs.version), "{}", package.file);

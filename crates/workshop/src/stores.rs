@@ -1,11 +1,11 @@
-//! Releases of Redis and Valkey as programs of this machine, for tests without a cluster.
+//! Releases of the stores as programs of this machine, for tests without a cluster.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 
-use crate::image::{self, unpacked};
+use crate::image::{self, Name, unpacked};
 use crate::prebuilt::{self, Package, PackageSet, VALKEY};
 use crate::stage::Stages;
 
@@ -77,13 +77,13 @@ const BETWEEN: &[PackageSet] = &[
     },
 ];
 
-/// The servers for tests, each with a `redis-cli` beside it.
+/// The servers for tests, each with `redis-cli` or `memccapable` beside it.
 #[derive(Clone, Default)]
 pub struct StoreServers {
     /// The servers with which tests are repeated.
     pub each: Vec<PathBuf>,
-    /// Redis 7.2, for the test of a roll between releases.
-    pub older: Option<PathBuf>,
+    /// The servers and tools for particular tests, each with the environment variable that names it.
+    pub named: Vec<(&'static str, PathBuf)>,
 }
 
 /// Fetches the servers. Machines that cannot run conda-forge's programs get the stores of the images.
@@ -95,11 +95,21 @@ pub fn servers(all: bool, stages: &mut Stages) -> Result<StoreServers> {
         for release in ENDS.iter().chain(if all { BETWEEN } else { &[] }) {
             servers.each.push(server(release, root, stages)?);
         }
-        servers.older = Some(server(&OLDER, root, stages)?);
+        let older = server(&OLDER, root, stages)?;
+        servers.named.push(("DYNOMITE_OLDER_STORE", older));
     } else {
         servers.each = of_images;
     }
-    servers.each.extend(image::default_store(stages)?);
+    let default_store = image::server(Name::Valkey8, "valkey-server", stages)?;
+    servers.each.extend(default_store);
+    if let Some(server) = image::server(Name::Kvrocks, "kvrocks", stages)? {
+        servers.named.push(("DYNOMITE_KVROCKS", server));
+    }
+    if let Some(server) = image::server(Name::Memcached, "memcached", stages)? {
+        let tester = server.with_file_name("memccapable");
+        servers.named.push(("DYNOMITE_MEMCCAPABLE", tester));
+        servers.named.push(("DYNOMITE_MEMCACHED", server));
+    }
     Ok(servers)
 }
 

@@ -18,6 +18,7 @@ mod bench;
 mod book;
 mod crds;
 mod demo;
+mod downloads;
 mod fuzz;
 mod manifests;
 mod plugin;

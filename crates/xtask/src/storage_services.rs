@@ -9,8 +9,9 @@ use std::process::Command;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Error, Result, bail};
+use anyhow::{Error, Result, bail};
 
+use crate::downloads::{self, fetch, partial};
 use crate::process::BackgroundProcess;
 use crate::stage::{Stage, Stages};
 use crate::{filesystem, image, process, workspace};
@@ -174,23 +175,7 @@ fn azurite(stage: &Stage) -> Result<Service> {
 /// S3 over TLS, with STS for role credentials. Accounts are isolated from each other.
 fn moto(stage: &Stage) -> Result<Service> {
     needs(&["python3", "openssl"])?;
-    // Some of the packages are compiled for one version of Python.
-    let python = process::read(Command::new("python3").arg("--version"))?;
-    let digest = image::sha256_digits(format!("{MOTO}{python}").as_bytes());
-    let packages = workspace::cache().join(format!("tools/moto-{}", &digest[..16]));
-    if !packages.join("moto/server.py").is_file() {
-        fetch(
-            &packages,
-            "the Python package index",
-            Command::new("python3")
-                .args(["-m", "pip", "install", "--quiet", "--no-deps"])
-                .args(["--only-binary", ":all:", "--disable-pip-version-check"])
-                .args(["--root-user-action", "ignore", "--target"])
-                .arg(partial(&packages))
-                .args(MOTO.lines().filter(|line| !line.starts_with('#'))),
-            stage,
-        )?;
-    }
+    let packages = downloads::python_packages("moto", MOTO, stage)?;
     let directory = scratch("moto")?;
     let file = |name: &str| directory.join(name).display().to_string();
     let (certificate, key) = (file("tls.crt"), file("tls.key"));
@@ -248,25 +233,6 @@ fn fake_gcs(stage: &Stage) -> Result<Service> {
         .args(["-public-host", "127.0.0.1"]);
     let environment = vec![("DYNOMITE_SERVICE_FAKE_GCS", address(port))];
     start(command, directory, &[port], environment)
-}
-
-/// Fetches into a temporary directory first, so that an interrupted fetch leaves nothing
-/// at `to`.
-fn fetch(to: &Path, from: &str, command: &mut Command, stage: &Stage) -> Result<()> {
-    let partial = partial(to);
-    filesystem::empty_directory(&partial)?;
-    stage.note(&format!("fetching into {}", to.display()));
-    let fetched = process::run(command, stage);
-    fetched.with_context(|| {
-        format!("the download from {from} failed; check the connection and try again")
-    })?;
-    fs::rename(&partial, to).with_context(|| format!("naming {}", to.display()))
-}
-
-fn partial(to: &Path) -> PathBuf {
-    let mut name = to.file_name().unwrap_or_default().to_owned();
-    name.push(".partial");
-    to.with_file_name(name)
 }
 
 fn start(

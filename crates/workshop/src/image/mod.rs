@@ -3,6 +3,8 @@
 mod debian;
 mod dynomite;
 mod elf;
+mod kvrocks;
+mod memcached;
 pub(crate) mod oci;
 mod redis;
 mod seaweedfs;
@@ -16,6 +18,7 @@ use std::fs;
 use std::path::PathBuf;
 
 use anyhow::{Context, Result, ensure};
+use clap::ValueEnum as _;
 use serde::{Deserialize, Serialize};
 
 use crate::stage::{Stage, Stages};
@@ -54,6 +57,10 @@ pub enum Name {
     Valkey,
     /// Valkey 8, the default store, from the packages of Debian 13.
     Valkey8,
+    /// Kvrocks from conda-forge's package.
+    Kvrocks,
+    /// memcached from the distribution's packages.
+    Memcached,
     /// The S3 server `SeaweedFS` from conda-forge's package.
     Seaweedfs,
 }
@@ -153,10 +160,12 @@ pub fn build(arguments: &Arguments, stages: &mut Stages) -> Result<()> {
             Ok(())
         })?;
     }
-    let stores: [(Name, &str, bool, Build); 4] = [
+    let stores: [(Name, &str, bool, Build); 6] = [
         (Name::Redis, "image redis", false, redis::build),
         (Name::Valkey, "image valkey", true, valkey::build),
         (Name::Valkey8, "image valkey8", false, valkey::build_8),
+        (Name::Kvrocks, "image kvrocks", true, kvrocks::build),
+        (Name::Memcached, "image memcached", false, memcached::build),
         (Name::Seaweedfs, "image seaweedfs", true, seaweedfs::build),
     ];
     for (name, stage, is_prebuilt, build) in stores {
@@ -199,14 +208,15 @@ pub fn stores(stages: &mut Stages) -> Result<Vec<PathBuf>> {
         .collect()
 }
 
-/// Unpacks the image of the default store, if this machine can build it.
-pub(crate) fn default_store(stages: &mut Stages) -> Result<Option<PathBuf>> {
+/// Unpacks the program `server` of an image, if this machine can build the image.
+pub fn server(name: Name, server: &str, stages: &mut Stages) -> Result<Option<PathBuf>> {
     let arguments = Arguments {
-        names: vec![Name::Valkey8],
+        names: vec![name],
         ..Arguments::default()
     };
     build(&arguments, stages)?;
-    unpack("valkey8", "valkey-server").transpose()
+    let name = name.to_possible_value().context("an image has a name")?;
+    unpack(name.get_name(), server).transpose()
 }
 
 /// The server of the image `name` as a program of this machine, once the image was built.

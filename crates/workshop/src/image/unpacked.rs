@@ -16,6 +16,7 @@ pub(crate) const CLIENT: &str = "redis-cli";
 
 /// Unpacks an image's layer into `directory`. Returns a script that runs `server` with
 /// the image's libraries, because the machine's libraries may differ or be missing.
+/// The image's other programs get such scripts beside it.
 pub(super) fn program(archive: &Path, server: &str, directory: &Path) -> Result<PathBuf> {
     let program = directory.join(server);
     if program.is_file() {
@@ -24,7 +25,11 @@ pub(super) fn program(archive: &Path, server: &str, directory: &Path) -> Result<
     filesystem::remove_directory(directory)?;
     tar::Archive::new(GzDecoder::new(&*layer(archive)?)).unpack(directory)?;
     let binaries = directory.join("usr/local/bin");
-    wrap(&binaries.join(CLIENT), directory, &directory.join(CLIENT))?;
+    for tool in filesystem::list(&binaries)? {
+        if let Some(name) = tool.file_name().filter(|name| *name != server) {
+            wrap(&tool, directory, &directory.join(name))?;
+        }
+    }
     // Written last: the script's presence marks the directory as complete.
     wrap(&binaries.join(server), directory, &program)?;
     Ok(program)

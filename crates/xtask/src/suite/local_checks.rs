@@ -9,7 +9,7 @@ use super::test_programs::{self, Level, Program};
 use super::urgency::Urgency;
 use super::{Part, Run, chart, checkov, deny, guides, workflows};
 use crate::stage::Stage;
-use crate::{book, cluster, image, process, release, storage_services, tidy, workspace};
+use crate::{book, cluster, downloads, image, process, release, storage_services, tidy, workspace};
 
 /// The program of the sidecar's tests, and which of them run again with each further store.
 const SIDECAR: &str = "dynomite-sidecar dynomite-sidecar";
@@ -22,6 +22,21 @@ impl Run<'_> {
         self.inputs.stores = self.note("stores", stores).unwrap_or_default();
         let checker = checker::ensure(&mut self.stages);
         self.inputs.checker = self.note("checker", checker);
+        self.fetch_pymemcache();
+    }
+
+    fn fetch_pymemcache(&mut self) {
+        const NAME: &str = "pymemcache";
+        let has_pip = process::succeeds(Command::new("python3").args(["-c", "import pip"]));
+        if !has_pip.unwrap_or(false) {
+            return self.stages.skip(NAME, "Python with pip is missing");
+        }
+        let packages = self.stages.run(NAME, |stage| {
+            downloads::python_packages(NAME, include_str!("pymemcache.txt"), stage)
+        });
+        if let Some(path) = self.note(NAME, packages) {
+            self.inputs.stores.named.push(("DYNOMITE_PYMEMCACHE", path));
+        }
     }
 
     /// Runs the unit tests of one level, one program after the other.
@@ -36,13 +51,7 @@ impl Run<'_> {
                 .args(&arguments.filter)
                 .envs(arguments.long.then_some(("DYNOMITE_TEST_LONG", "1")))
                 .envs(inputs.checker.iter().map(|it| (CHECKER_VARIABLE, it)))
-                .envs(
-                    inputs
-                        .stores
-                        .older
-                        .iter()
-                        .map(|it| ("DYNOMITE_OLDER_STORE", it)),
-                )
+                .envs(inputs.stores.named.iter().cloned())
                 .envs((!stores.is_empty()).then_some(("DYNOMITE_STORES", &stores)));
         };
         let urgency = if level == Level::Pure {
