@@ -102,7 +102,9 @@ pub(crate) fn run(
     driver.apply_access(access)?;
     background.spawn(admin::serve(stats, events.clone()));
     background.spawn(source.watch(events.clone()));
-    background.spawn(store_limits::watch(config.server.clone(), events.clone()));
+    if driver.engine.lifts_store_limits() {
+        background.spawn(store_limits::watch(config.server.clone(), events.clone()));
+    }
     if config.seed_provider == SeedProvider::Florida {
         let provider = seeds_provider::Florida::from_env();
         background.spawn(seeds_provider::poll(provider, config.gos_interval, events));
@@ -202,7 +204,9 @@ impl Driver {
                 if let Some(limits) = limits {
                     self.enforce(limits);
                 }
-                self.engine.handle_store_greeting(&answer);
+                if let Err(why) = self.engine.handle_store_greeting(&answer) {
+                    return self.reject_store(attempt, why);
+                }
                 self.add_clear_link(LinkId::STORE, attempt, socket, ClearLinkTo::Store);
                 self.store_activity.find_process(&self.background);
             }

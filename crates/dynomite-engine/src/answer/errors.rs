@@ -38,6 +38,11 @@ pub(crate) fn is_lost_write(reply: &[u8]) -> bool {
     is_missed_write(reply) || reply.starts_with(b"-NOSCRIPT")
 }
 
+/// Whether the text of an error says that a key has another type. Kvrocks puts words before the code.
+pub(crate) fn is_wrong_type(error: &[u8]) -> bool {
+    memchr::memmem::find(error, b"WRONGTYPE").is_some()
+}
+
 /// Whether a reply leaves open if the write took effect.
 pub(crate) fn is_unknown_outcome(reply: &[u8]) -> bool {
     matches!(

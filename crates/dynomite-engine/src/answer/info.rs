@@ -67,8 +67,12 @@ pub(crate) fn with_counts(info: &Bytes, line: Option<&str>) -> Bytes {
     let Some((before, rest)) = text.and_then(|text| text.split_once(HEADING)) else {
         return info.clone();
     };
-    let lines = rest.split_inclusive('\n');
-    let after: String = lines.skip_while(|line| line.starts_with("db")).collect();
+    // Kvrocks has further lines in this section, before and after the counts.
+    let is_count = |line: &str| line.starts_with("db") && line.contains(":keys=");
+    let after: String = rest
+        .split_inclusive('\n')
+        .filter(|line| !is_count(line))
+        .collect();
     let section = line.map_or_else(String::new, |line| format!("{HEADING}{line}"));
     write::bulk_reply(format!("{before}{section}{after}").as_bytes())
 }

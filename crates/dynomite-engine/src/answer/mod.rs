@@ -18,7 +18,9 @@ mod store_question;
 pub(crate) use self::cursor::{
     Continuation, MAX_PLACES, PREFIX_SHIFT, PREFIXES, ScannedNode, digest,
 };
-pub(crate) use self::errors::{is_lost_write, is_missed_write, is_refusal, is_unknown_outcome};
+pub(crate) use self::errors::{
+    is_lost_write, is_missed_write, is_refusal, is_unknown_outcome, is_wrong_type,
+};
 pub(crate) use self::info::{KeyCounts, with_counts};
 pub(crate) use self::merge::{AnswerSource, ExecLayout, Merge};
 pub(crate) use self::resp3::Shape;

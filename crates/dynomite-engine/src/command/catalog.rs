@@ -8,7 +8,7 @@ use dynomite_protocol::resp::{Request, reply, write};
 
 use super::refusal::{Refusal, unknown};
 use super::table::row;
-use super::{Access, Class, Command, Keys, MAX_NAME, Vocabulary, lookup};
+use super::{Access, Class, Command, Keys, MAX_NAME, Vocabulary};
 use crate::error_text::wrong_arity;
 use crate::limits::MAX_LEARNED_COMMANDS;
 
@@ -22,13 +22,20 @@ pub(crate) enum StoreAbility {
     AbsoluteExpiry,
     /// The commands of Redis 7, such as `LMPOP`.
     MultiPop,
+    /// `CLIENT TRACKING`.
+    Tracking,
+    /// `COMMAND` has the true keys and flags of each command.
+    Descriptions,
+    /// Its limits for clients can be lifted, so that the engine enforces them.
+    LiftedLimits,
 }
 
 /// Flags of commands that could disturb the shared connection, or have no fixed places for keys.
 const UNSUITABLE: &[&str] = &["admin", "blocking", "movablekeys", "noscript", "pubsub"];
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Catalog {
+    vocabulary: &'static Vocabulary,
     by_name: HashMap<Vec<u8>, &'static Command>,
     /// A store that does not list its commands is presumed to lack nothing.
     lacks: Vec<StoreAbility>,
@@ -72,11 +79,17 @@ fn described(description: &Bytes) -> Option<Command> {
 
 impl Catalog {
     pub(crate) fn new(vocabulary: &'static Vocabulary) -> Self {
-        let commands = vocabulary.commands.iter();
         Self {
-            by_name: commands.map(|it| (it.name.into(), it)).collect(),
-            ..Self::default()
+            vocabulary,
+            by_name: HashMap::new(),
+            lacks: Vec::new(),
+            is_before_redis_7: false,
+            has_touch: false,
         }
+    }
+
+    pub(crate) fn vocabulary(&self) -> &'static Vocabulary {
+        self.vocabulary
     }
 
     /// Takes the store's answer to [`STORE_GREETING`].
@@ -85,7 +98,9 @@ impl Catalog {
         let Some(commands) = reply::elements(&Bytes::copy_from_slice(answer)) else {
             return;
         };
-        self.learn(&commands);
+        if self.has(StoreAbility::Descriptions) {
+            self.learn(&commands);
+        }
         let lacks = |name| !commands.iter().filter_map(name_of).any(|it| it == name);
         self.has_touch = !lacks("touch");
         if lacks("getex") {
@@ -118,14 +133,14 @@ impl Catalog {
 
     /// The command of this name, from the table or from the store.
     pub(crate) fn find(&self, name: &[u8]) -> Option<&'static Command> {
-        lookup(name).or_else(|| {
+        self.vocabulary.find(name).or_else(|| {
             let name = (name.len() <= MAX_NAME).then(|| name.to_ascii_lowercase())?;
             self.by_name.get(&name).copied()
         })
     }
 
     pub(crate) fn has(&self, ability: StoreAbility) -> bool {
-        !self.lacks.contains(&ability)
+        !self.lacks.contains(&ability) && !self.vocabulary.lacks.contains(&ability)
     }
 
     pub(crate) fn is_before_redis_7(&self) -> bool {
@@ -146,7 +161,10 @@ impl Catalog {
         }
         match command.objection(request) {
             Some(why) => Err(write::error_reply(&why)),
-            None => Ok(command),
+            None => self
+                .vocabulary
+                .review
+                .map_or(Ok(command), |review| review(command, request)),
         }
     }
 
@@ -179,7 +197,7 @@ mod tests {
                 "*6\r\n${}\r\n{name}\r\n:-2\r\n*1\r\n+{flag}\r\n:{first}\r\n:{last}\r\n:1\r\n",
                 name.len()
             );
-            let mut learned = Catalog::default();
+            let mut learned = Catalog::new(&Vocabulary::TABLE);
             learned.learn(&[description.into(), Bytes::from_static(b"$-1\r\n")]);
             let found = learned.find(name.as_bytes()).map(|it| it.class);
             assert_eq!(found, Some(class), "{name}");

@@ -51,7 +51,7 @@ pub(crate) fn rewrite(
 }
 
 /// Parses a request in wire form, if it has one of these names. Other requests are not copied.
-fn parse_if_named(payload: &[u8], names: &[&str], limits: &Limits) -> Option<Request> {
+pub(crate) fn parse_if_named(payload: &[u8], names: &[&str], limits: &Limits) -> Option<Request> {
     let mut lines = payload.split(|&byte| byte == b'\n');
     let (count, name) = (lines.next()?, lines.nth(1)?.trim_ascii_end());
     let is = |wanted: &&str| name.eq_ignore_ascii_case(wanted.as_bytes());

@@ -6,6 +6,23 @@ use smallvec::SmallVec;
 
 use super::{Class, Command, Keys, Scanned, Split};
 
+impl Keys {
+    /// The first key, the last key and the step, as in `COMMAND`. Keys that move are left out.
+    pub(crate) fn fixed_places(self) -> (i64, i64, i64) {
+        match self {
+            Self::First | Self::FirstAndStore | Self::CountedWithDestination => (1, 1, 1),
+            Self::Second => (2, 2, 1),
+            Self::FirstTwo => (1, 2, 1),
+            Self::AllButLast => (1, -2, 1),
+            Self::All => (1, -1, 1),
+            Self::Pairs => (1, -1, 2),
+            Self::Triples => (1, -1, 3),
+            Self::FromSecond => (2, -1, 1),
+            Self::CountedPairs | Self::Counted(_) | Self::Streams => (0, 0, 0),
+        }
+    }
+}
+
 /// The positions of the keys, in order; `None` when the request does not have the shape of its
 /// command (a count that is not there, a `STORE` without a name).
 pub fn keys_of(keys: Keys, request: &Request) -> Option<SmallVec<[usize; 4]>> {
@@ -17,6 +34,7 @@ pub fn keys_of(keys: Keys, request: &Request) -> Option<SmallVec<[usize; 4]>> {
         Keys::All => (1..count).collect(),
         Keys::AllButLast => (1..count - 1).collect(),
         Keys::Pairs => (1..count).step_by(2).collect(),
+        Keys::Triples => (1..count).step_by(3).collect(),
         Keys::CountedPairs => {
             let pairs = counted(request, 1)?.len();
             (2..2 + 2 * pairs).step_by(2).collect()

@@ -16,8 +16,10 @@ use dynomite_protocol::resp::Request;
 use smallvec::SmallVec;
 
 pub use self::catalog::STORE_GREETING;
-pub(crate) use self::catalog::{Catalog, StoreAbility};
-pub(crate) use self::deterministic::{StreamClock, absolute_times, rewrite, without_pxat};
+pub(crate) use self::catalog::{Catalog, StoreAbility, name_of};
+pub(crate) use self::deterministic::{
+    StreamClock, absolute_times, parse_if_named, rewrite, without_pxat,
+};
 pub(crate) use self::keys::{all_keys_of, is, key_error, keys_of, sort_pattern, stream_option};
 pub(crate) use self::netflix::may_send;
 pub(crate) use self::refusal::{Refusal, unknown, unknown_subcommand};
@@ -47,6 +49,8 @@ pub enum Keys {
     AllButLast,
     /// Every second argument from 1 on.
     Pairs,
+    /// Every third argument from 1 on.
+    Triples,
     /// A count at 1, followed by that many pairs of key and value.
     CountedPairs,
     /// Every argument from 2 on.

@@ -5,6 +5,7 @@
 //! Other files decide these refusals:
 //!
 //! - `command/catalog`: a command of the store that the table lacks and that a ring cannot route
+//! - `store/kvrocks/vocabulary`: commands that a ring of Kvrocks cannot support
 //! - `feature/connection`, `feature/description`: `SELECT` of another database; `CONFIG SET` and `REWRITE`
 //! - `route/whole_ring`: `FLUSHALL` and `FLUSHDB` without `allow_flush`
 //! - `route/decider`: transactions, blocking commands and consumer groups, if no single store decides
@@ -135,6 +136,8 @@ pub enum Refusal {
     NoCluster,
     /// A command of the store that a ring cannot route.
     NotBuilt,
+    /// The ring's kind of store cannot support it, for this reason.
+    KindOfStore(&'static str),
 }
 
 impl Refusal {
@@ -161,6 +164,7 @@ impl Refusal {
                  their only key, or a store outside the ring"
             }
             Self::NotBuilt => "is not supported",
+            Self::KindOfStore(why) => &format!("is not supported with this kind of store: {why}"),
         };
         error_text::about(name, &format!("{why}{advice}"))
     }

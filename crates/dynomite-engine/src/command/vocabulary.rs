@@ -1,14 +1,46 @@
 //! How the commands of a kind of store differ from the table.
 
-use super::Command;
+use bytes::Bytes;
+use dynomite_protocol::resp::Request;
+
+use super::{Class, Command, StoreAbility, all, lookup};
+
+/// Takes a request that has the arity of its command. Returns the command by which the request is
+/// routed, or the client's error.
+type Review = fn(&'static Command, &Request) -> Result<&'static Command, Bytes>;
 
 #[derive(Debug)]
 pub(crate) struct Vocabulary {
     /// Further commands, and replacements for rows of the table.
     pub commands: &'static [Command],
+    /// A command that only this kind of store has.
+    pub signature: Option<&'static str>,
+    pub lacks: &'static [StoreAbility],
+    pub review: Option<Review>,
 }
 
 impl Vocabulary {
     /// The table as it is.
-    pub(crate) const TABLE: Self = Self { commands: &[] };
+    pub(crate) const TABLE: Self = Self {
+        commands: &[],
+        signature: None,
+        lacks: &[],
+        review: None,
+    };
+
+    fn own(&self, name: &[u8]) -> Option<&'static Command> {
+        let mut commands = self.commands.iter();
+        commands.find(|it| it.name.as_bytes().eq_ignore_ascii_case(name))
+    }
+
+    pub(crate) fn find(&self, name: &[u8]) -> Option<&'static Command> {
+        self.own(name).or_else(|| lookup(name))
+    }
+
+    /// The commands that a ring does not refuse.
+    pub(crate) fn usable(&self) -> impl Iterator<Item = &'static Command> {
+        let kept = all().filter(|it| self.own(it.name.as_bytes()).is_none());
+        kept.chain(self.commands)
+            .filter(|it| !matches!(it.class, Class::Refused(_)))
+    }
 }

@@ -1,10 +1,11 @@
 //! Sessions and links that begin and end.
 
 use super::Engine;
+use crate::command::StoreAbility;
 use crate::interface::{Attempt, LinkId, Now, SessionId};
 use crate::link::{LinkEvent, UnknownPeer};
 use crate::session::{Refused, SessionKind};
-use crate::store::SideEvent;
+use crate::store::{SideEvent, check_greeting};
 
 impl Engine {
     /// Accepts a new connection, or turns it away: the node is full, or it stops.
@@ -143,9 +144,17 @@ impl Engine {
     }
 
     /// Takes the store's answer to [`STORE_GREETING`](crate::STORE_GREETING), before the store gets a request.
-    pub fn handle_store_greeting(&mut self, answer: &[u8]) {
+    /// Fails with the reason if the store must not be used.
+    pub fn handle_store_greeting(&mut self, answer: &[u8]) -> Result<(), String> {
+        check_greeting(self.settings.store_kind, answer)?;
         self.catalog.take_greeting(answer);
         self.features.note_store(&self.catalog);
+        Ok(())
+    }
+
+    /// Whether the driver must lift the store's limits for clients, and report them.
+    pub fn lifts_store_limits(&self) -> bool {
+        self.catalog.has(StoreAbility::LiftedLimits)
     }
 
     /// The store uses processor time: it works on a request, and is not frozen.

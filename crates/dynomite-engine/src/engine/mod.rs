@@ -69,10 +69,10 @@ impl Engine {
     /// An engine that has not connected to anything yet; the first tick does.
     pub fn new(settings: Settings) -> Self {
         let seeds = settings.seeds.clone();
+        let catalog = Catalog::new(&StoreProfile::of(settings.store_kind).vocabulary);
         let mut engine = Self {
             timeout_factor: 1,
             timeout: settings.timeout,
-            catalog: Catalog::new(&StoreProfile::of(settings.store_kind).vocabulary),
             ring: Ring::new(settings.member()),
             links: Links::new(&settings),
             sessions: Sessions::new(&settings.incarnation),
@@ -81,7 +81,8 @@ impl Engine {
             replication: Replication::new(&settings),
             rescale: Rescale::new(settings.store.clone()),
             last_errand: 0,
-            features: Features::new(&settings.store),
+            features: Features::new(&settings.store, &catalog),
+            catalog,
             counters: Counters::default(),
             payload: Histogram::default(),
             settings,

@@ -51,7 +51,7 @@ impl Features {
                 return plan.unwrap_or_else(RequestPlan::Answer);
             }
             "client" => self.client_command(cx, id, command, request),
-            "command" => describe_commands(command, request),
+            "command" => describe_commands(cx.catalog.vocabulary(), command, request),
             "config" => config(command, request),
             "dyno_config:conn_consistency" => connection_consistency(cx, id, request),
             _ => authenticate(cx, id, request).err().unwrap_or(write::OK),

@@ -7,7 +7,10 @@ use dynomite_protocol::resp::write::error_reply;
 use dynomite_protocol::resp::{Request, write};
 
 use crate::command;
-use crate::command::{Access, Class, Command, Keys, Refusal, Scanned, Split, unknown_subcommand};
+use crate::command::{
+    Access, Catalog, Class, Command, Keys, Refusal, Scanned, Split, StoreAbility, Vocabulary,
+    unknown_subcommand,
+};
 use crate::error_text::wrong_arity;
 
 /// Settings that clients ask for, for when the store cannot be asked.
@@ -20,11 +23,13 @@ const CONFIG: &[(&str, &str)] = &[
 ];
 
 /// Whether the store is asked, although the engine has an answer.
-pub(super) fn is_for_store(command: &Command, request: &Request) -> bool {
+pub(super) fn is_for_store(catalog: &Catalog, command: &Command, request: &Request) -> bool {
     let is = |word: &str| request.arg_is(1, word);
     match command.name {
         "config" => is("get") && request.len() > 2 || is("resetstat") || is("help"),
-        "command" => is("docs") || is("help") || request.len() > 2,
+        "command" if catalog.has(StoreAbility::Descriptions) => {
+            is("docs") || is("help") || request.len() > 2
+        }
         _ => false,
     }
 }
@@ -49,11 +54,12 @@ pub(crate) fn config(command: &Command, request: &Request) -> Bytes {
     write::strings_reply(found.flat_map(|(name, value)| [name, value]))
 }
 
-fn usable() -> impl Iterator<Item = &'static Command> {
-    command::all().filter(|command| !matches!(command.class, Class::Refused(_)))
-}
-
-pub(super) fn describe_commands(command: &Command, request: &Request) -> Bytes {
+pub(super) fn describe_commands(
+    vocabulary: &Vocabulary,
+    command: &Command,
+    request: &Request,
+) -> Bytes {
+    let usable = || vocabulary.usable();
     let mut out = BytesMut::new();
     if request.len() == 1 || request.len() == 2 && request.arg_is(1, "info") {
         write::array(&mut out, usable().count());
@@ -70,22 +76,23 @@ pub(super) fn describe_commands(command: &Command, request: &Request) -> Bytes {
         b"info" => {
             write::array(&mut out, request.len() - 2);
             for name in request.args_from(2) {
-                match command::lookup(name) {
+                match vocabulary.find(name) {
                     Some(command) => describe(&mut out, command),
                     None => out.extend_from_slice(b"*-1\r\n"),
                 }
             }
         }
-        b"getkeys" => return keys_of_request(request),
+        b"getkeys" => return keys_of_request(vocabulary, request),
         _ => return unknown_subcommand(command, request),
     }
     out.freeze()
 }
 
-fn keys_of_request(request: &Request) -> Bytes {
+fn keys_of_request(vocabulary: &Vocabulary, request: &Request) -> Bytes {
     let inner = request.copy_from(2);
-    let keys =
-        command::lookup(inner.arg(0)).and_then(|command| command::all_keys_of(command, &inner));
+    let keys = vocabulary
+        .find(inner.arg(0))
+        .and_then(|command| command::all_keys_of(command, &inner));
     let Some(keys) = keys else {
         return error_reply("ERR The command has no key arguments");
     };
@@ -95,14 +102,10 @@ fn keys_of_request(request: &Request) -> Bytes {
 /// Name, arity, flags, first key, last key, step: what clients of Redis 2.8 and later read.
 fn describe(out: &mut BytesMut, command: &Command) {
     let (first, last, step) = match command.class {
-        Class::Keyed(Keys::First | Keys::FirstAndStore | Keys::CountedWithDestination)
-        | Class::Scan(Scanned::Key) => (1, 1, 1),
-        Class::Keyed(Keys::Second) => (2, 2, 1),
-        Class::Keyed(Keys::FirstTwo) | Class::Blocking(Keys::FirstTwo) => (1, 2, 1),
-        Class::Blocking(Keys::AllButLast) => (1, -2, 1),
-        Class::Keyed(Keys::All) | Class::Split(Split::Array | Split::Sum) => (1, -1, 1),
-        Class::Keyed(Keys::Pairs) | Class::Split(Split::Pairs) => (1, -1, 2),
-        Class::Keyed(Keys::FromSecond) => (2, -1, 1),
+        Class::Keyed(keys) | Class::Blocking(keys) => keys.fixed_places(),
+        Class::Scan(Scanned::Key) => Keys::First.fixed_places(),
+        Class::Split(Split::Array | Split::Sum) => Keys::All.fixed_places(),
+        Class::Split(Split::Pairs) => Keys::Pairs.fixed_places(),
         _ => (0, 0, 0),
     };
     let flag: &[u8] = match command.access {

@@ -109,7 +109,7 @@ impl Features {
                 self.plan_client_list(cx, id, request)
             }
             Class::Own => match self.answer_own(cx, id, command, request) {
-                RequestPlan::Answer(own) if is_for_store(command, request) => {
+                RequestPlan::Answer(own) if is_for_store(cx.catalog, command, request) => {
                     RequestPlan::Ask(cx.router().plan_question(command, request, own))
                 }
                 plan => plan,

@@ -64,11 +64,11 @@ pub(crate) struct Features {
 }
 
 impl Features {
-    pub(crate) fn new(store: &Endpoint) -> Self {
+    pub(crate) fn new(store: &Endpoint, catalog: &Catalog) -> Self {
         Self {
             transactions: Transactions::default(),
             scripts: Scripts::default(),
-            blocking: Blocking::new(store.clone()),
+            blocking: Blocking::new(store.clone(), catalog),
             topics: Topics::new(store.clone()),
             tracker: Tracker::new(store.clone()),
             client_lists: ClientLists::default(),

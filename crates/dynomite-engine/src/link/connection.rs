@@ -16,6 +16,7 @@ use dynomite_protocol::dnode::{Header, HeaderParser, Kind, OrderState, Tag};
 use dynomite_protocol::limits::MAX_REPLY;
 use dynomite_protocol::resp::ReplyParser;
 use dynomite_protocol::seeds::Seed;
+use dynomite_protocol::store::StoreKind;
 
 use super::message::InFlight;
 use super::notice::Ability;
@@ -167,8 +168,8 @@ impl Link {
         }
     }
 
-    pub(super) fn to_store(endpoint: Endpoint, fence: Fence) -> Self {
-        let pipe = StorePipe::new(endpoint.clone(), LinkId::FIRST_WATCH, fence);
+    pub(super) fn to_store(endpoint: Endpoint, kind: StoreKind, fence: Fence) -> Self {
+        let pipe = StorePipe::new(endpoint.clone(), LinkId::FIRST_WATCH, fence).for_kind(kind);
         Self {
             pipe: Some(Box::new(pipe)),
             ..Self::new(endpoint, None, true)

@@ -91,7 +91,11 @@ pub(crate) struct Links {
 
 impl Links {
     pub(crate) fn new(settings: &Settings) -> Self {
-        let store = Link::to_store(settings.store.clone(), Fence::new(&settings.incarnation));
+        let store = Link::to_store(
+            settings.store.clone(),
+            settings.store_kind,
+            Fence::new(&settings.incarnation),
+        );
         Self {
             by_id: vec![Some(store)],
             own_token: settings.token,

@@ -2,6 +2,7 @@
 
 use dynomite_protocol::store::StoreKind;
 
+use super::pipe::Adapter;
 use super::{kvrocks, memcached, redis};
 use crate::command::Vocabulary;
 
@@ -9,6 +10,7 @@ use crate::command::Vocabulary;
 #[derive(Debug)]
 pub(crate) struct StoreProfile {
     pub vocabulary: Vocabulary,
+    pub(super) adapter: Option<Adapter>,
 }
 
 impl StoreProfile {

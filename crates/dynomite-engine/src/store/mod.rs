@@ -3,6 +3,7 @@
 //! | files | contents |
 //! |---|---|
 //! | `kind`, `redis/`, `kvrocks/`, `memcached/` | what differs between the kinds of store |
+//! | `greeting` | whether the store is of the expected kind |
 //! | `pipe`, `block`, `watches` | transactions over a connection that all clients share |
 //! | `effect_request` | a write that is answered together with its effects |
 //! | `stamp` | a write that is valid only in one epoch of the ring map |
@@ -13,6 +14,7 @@
 mod block;
 mod effect_request;
 mod fence;
+mod greeting;
 mod kind;
 mod kvrocks;
 mod memcached;
@@ -28,6 +30,7 @@ pub(crate) use self::effect_request::{ask_for_effects, take_effects};
 #[cfg(test)]
 pub(crate) use self::fence::FENCE_PREFIX;
 pub(crate) use self::fence::Fence;
+pub(crate) use self::greeting::check_greeting;
 pub(crate) use self::kind::StoreProfile;
 pub(crate) use self::own::{OwnStore, commands, is_any};
 pub(crate) use self::pipe::StorePipe;

@@ -15,12 +15,14 @@ use std::collections::VecDeque;
 
 use bytes::{Bytes, BytesMut};
 use dynomite_protocol::config::Endpoint;
-use dynomite_protocol::resp::{ProtocolError, reply, write};
+use dynomite_protocol::resp::{ProtocolError, Request, reply, write};
+use dynomite_protocol::store::StoreKind;
 
 use super::block::{Block, BlockContent, Verb, is_block, outcome};
 use super::fence::{AnswerReader, Fence, needs_fence};
 use super::side_connection::SideEvent;
 use super::watches::WatchConnections;
+use super::{StoreProfile, commands};
 use crate::buffer::Outgoing;
 use crate::interface::{Attempt, LinkId, Output};
 
@@ -32,6 +34,35 @@ const PING: Bytes = Bytes::from_static(b"*1\r\n$4\r\nPING\r\n");
 
 const INVALID: &str = "ERR Dynomite: the transaction has a command that the owner of its keys \
     refuses: give all engines the same release";
+
+/// For a kind of store that cannot take every request of a client as it is.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Adapter {
+    /// The request that the store gets instead. It has the answer that the client expects.
+    pub(super) rewrite: fn(&[u8]) -> Option<Request>,
+    /// Whether a request other than a script needs a fence.
+    pub(super) needs_fence: fn(&[u8]) -> bool,
+}
+
+impl Adapter {
+    /// The request for the store, and whether it needs a fence.
+    fn adapt(self, payload: &Bytes) -> (Bytes, bool) {
+        let payload =
+            (self.rewrite)(payload).map_or_else(|| payload.clone(), |it| it.raw().clone());
+        let is_fenced = needs_fence(&payload) || (self.needs_fence)(&payload);
+        (payload, is_fenced)
+    }
+
+    fn adapt_block(self, block: &mut Block, content: &mut BlockContent) {
+        let mut requests = BytesMut::with_capacity(block.requests.len());
+        for request in commands(&block.requests) {
+            let (payload, is_fenced) = self.adapt(request.raw());
+            requests.extend_from_slice(&payload);
+            content.needs_fence |= is_fenced;
+        }
+        block.requests = requests.freeze();
+    }
+}
 
 /// Answers on the shared connection that are not passed on as they are.
 #[derive(Debug)]
@@ -65,6 +96,7 @@ pub(crate) struct StorePipe {
     waiting: VecDeque<(Bytes, bool)>,
     waiting_bytes: usize,
     watches: WatchConnections,
+    adapter: Option<Adapter>,
 }
 
 impl StorePipe {
@@ -73,6 +105,13 @@ impl StorePipe {
         Self {
             watches: WatchConnections::new(endpoint, first_link, fence),
             ..Self::default()
+        }
+    }
+
+    pub(crate) fn for_kind(self, kind: StoreKind) -> Self {
+        Self {
+            adapter: StoreProfile::of(kind).adapter,
+            ..self
         }
     }
 
@@ -107,6 +146,10 @@ impl StorePipe {
     }
 
     pub(crate) fn push(&mut self, payload: &Bytes, out: &mut Outgoing) {
+        if let Some(adapter) = self.adapter {
+            let (payload, is_fenced) = adapter.adapt(payload);
+            return self.push_request(&payload, is_fenced, out);
+        }
         self.push_request(payload, needs_fence(payload), out);
     }
 
@@ -135,9 +178,12 @@ impl StorePipe {
     }
 
     fn push_block(&mut self, payload: &Bytes, out: &mut Outgoing) {
-        let Some((block, content)) = Block::read(payload) else {
+        let Some((mut block, mut content)) = Block::read(payload) else {
             return self.substitute(write::error_reply(INVALID), out);
         };
+        if let Some(adapter) = self.adapter.filter(|_| block.verb == Verb::Exec) {
+            adapter.adapt_block(&mut block, &mut content);
+        }
         if block.verb == Verb::Exec && block.watch.is_empty() {
             for bytes in [&MULTI, &block.requests, &EXEC] {
                 out.push(bytes);

@@ -7,7 +7,8 @@ fn only_the_store_without_pxat_gets_relative_times() {
     let mut world = ring(2, 1);
     world.nodes[1]
         .engine
-        .handle_store_greeting(b"*1\r\n$-1\r\n");
+        .handle_store_greeting(b"*1\r\n$-1\r\n")
+        .unwrap();
     for node in 0..2 {
         for (sent, new, old) in [
             (

@@ -21,7 +21,12 @@ const ANSWER_MAX: usize = 4 << 20;
 
 /// Resolves the name at every attempt, so that a changed address is found, and a name that does
 /// not exist yet does not block the start.
-pub(super) async fn store(link: LinkId, attempt: Attempt, endpoint: Endpoint) -> DriverEvent {
+pub(super) async fn store(
+    link: LinkId,
+    attempt: Attempt,
+    endpoint: Endpoint,
+    lifts_limits: bool,
+) -> DriverEvent {
     let dialled = in_time(async {
         let socket = Socket::connect(&endpoint).await?;
         if link != LinkId::STORE {
@@ -29,13 +34,16 @@ pub(super) async fn store(link: LinkId, attempt: Attempt, endpoint: Endpoint) ->
             return Ok(DriverEvent::ClearLinkUp(link, attempt, socket, to));
         }
         let socket = AsyncSocket::new(socket)?;
-        // Protects the shared connection until a new `maxmemory-clients` is noticed.
-        ask(
-            &socket,
-            Request::from_args(&["CLIENT", "NO-EVICT", "on"]).raw(),
-        )
-        .await?;
-        let limits = store_limits::take_over(&socket, &mut RejectedLifts::new()).await?;
+        let mut limits = None;
+        if lifts_limits {
+            // Protects the shared connection until a new `maxmemory-clients` is noticed.
+            ask(
+                &socket,
+                Request::from_args(&["CLIENT", "NO-EVICT", "on"]).raw(),
+            )
+            .await?;
+            limits = store_limits::take_over(&socket, &mut RejectedLifts::new()).await?;
+        }
         let answer = ask(&socket, STORE_GREETING).await?;
         Ok(DriverEvent::StoreUp(
             attempt,

@@ -22,7 +22,7 @@ pub(super) struct Links {
     connecting: BTreeMap<LinkId, (Attempt, AbortHandle)>,
     /// By link and attempt: a link has two connections while it moves.
     clear: BTreeMap<(LinkId, u32), ClearLink>,
-    /// The last logged reason why a link has no TLS: a peer fails the same way at every retry.
+    /// The last logged reason why a link is unfit: a peer or a store fails the same way at every retry.
     logged: BTreeMap<LinkId, String>,
     /// The last logged reason why `pem_key_file` is unusable.
     logged_key: Option<String>,
@@ -89,7 +89,12 @@ impl Driver {
 
     pub(super) fn connect(&mut self, id: LinkId, attempt: Attempt, endpoint: Endpoint) {
         let task = if endpoint == self.links.store {
-            self.in_background(dialer::store(id, attempt, endpoint))
+            self.in_background(dialer::store(
+                id,
+                attempt,
+                endpoint,
+                self.engine.lifts_store_limits(),
+            ))
         } else {
             let keys = self.dialling_keys().cloned();
             self.in_background(dialer::peer(id, attempt, endpoint, keys))
@@ -165,6 +170,13 @@ impl Driver {
         };
         self.engine.note_link_trouble(id, &why);
         self.end(Conn::Link(id, attempt));
+    }
+
+    pub(super) fn reject_store(&mut self, attempt: Attempt, why: String) {
+        if self.links.is_news(LinkId::STORE, &why) {
+            tracing::warn!(why, "the store cannot be used");
+        }
+        self.fail_link(LinkId::STORE, attempt, LinkFailure::Unreachable(why));
     }
 
     pub(super) fn note_peer_needs_tls(&mut self, id: LinkId, attempt: Attempt) {

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use dynomite_protocol::limits::MAX_ARGS;
 use dynomite_protocol::resp::{Request, reply, write};
 
+use crate::answer::is_wrong_type;
 use crate::command;
 use crate::command::{Command, stream_option};
 
@@ -161,7 +162,7 @@ impl BlockingCommand {
     }
 
     pub(super) fn take(&mut self, answer: Bytes) -> AttemptOutcome {
-        if matches!(&answer[..], b"$-1\r\n" | b"*-1\r\n") {
+        if matches!(&answer[..], b"$-1\r\n" | b"*-1\r\n") || self.has_no_new_entry(&answer) {
             return AttemptOutcome::Empty;
         }
         let Some(ids) = self.last_ids.take().and_then(|_| reply::elements(&answer)) else {
@@ -178,11 +179,23 @@ impl BlockingCommand {
         AttemptOutcome::Prepared
     }
 
+    /// Where Redis answers `XREADGROUP` with nil, Kvrocks lists each stream without entries.
+    fn has_no_new_entry(&self, answer: &Bytes) -> bool {
+        let is_empty = |stream: &Bytes| {
+            reply::elements(stream).is_some_and(|it| it.last().is_some_and(|it| it == "*0\r\n"))
+        };
+        let mut ids = self.attempt.args_from(self.attempt.len() - self.keys.len());
+        self.command.name == "xreadgroup"
+            && answer.ends_with(b"*0\r\n")
+            && ids.all(|id| id == b">")
+            && reply::elements(answer).is_some_and(|streams| streams.iter().all(is_empty))
+    }
+
     /// Whether a client that waits goes on waiting after this answer. As in Redis, a key that gets
     /// another type ends no wait. With several keys, it would hide the other keys from every attempt.
     pub(super) fn outlasts(&self, answer: &[u8]) -> bool {
         let ends = matches!(self.command.name, "blmove" | "brpoplpush" | "xreadgroup");
-        answer.starts_with(b"-WRONGTYPE") && self.keys.len() == 1 && !ends
+        reply::is_error(answer) && is_wrong_type(answer) && self.keys.len() == 1 && !ends
     }
 }
 

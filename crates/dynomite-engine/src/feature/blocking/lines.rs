@@ -49,13 +49,13 @@ fn bytes_of(lines: &[LineId]) -> usize {
 }
 
 impl WaitingLines {
-    pub(crate) fn new(store: Endpoint) -> Self {
+    pub(crate) fn new(store: Endpoint, has_tracking: bool) -> Self {
         Self {
             by_id: BTreeMap::new(),
             clients: BTreeMap::new(),
             last_place: 0,
             bytes: 0,
-            sensor: Sensor::new(store),
+            sensor: Sensor::new(store, has_tracking),
         }
     }
 
@@ -118,7 +118,18 @@ impl WaitingLines {
         }
     }
 
-    fn review_all(&mut self) {
+    pub(super) fn review_key(&mut self, key: &Bytes) {
+        let first = LineId {
+            key: key.clone(),
+            kind: Bytes::new(),
+        };
+        let ids = self.by_id.range(first..).map(|(id, _)| id.clone());
+        for id in ids.take_while(|id| id.key == key).collect::<Vec<_>>() {
+            self.review(&id);
+        }
+    }
+
+    pub(super) fn review_all(&mut self) {
         for id in self.by_id.keys().cloned().collect::<Vec<_>>() {
             self.review(&id);
         }
@@ -151,16 +162,7 @@ impl WaitingLines {
     fn take(&mut self, sensed: Sensed, heard: impl Fn(Asker) -> bool) -> Vec<LineMember> {
         match sensed {
             Sensed::AllChanged => self.review_all(),
-            Sensed::Changed(key) => {
-                let first = LineId {
-                    key: key.clone(),
-                    kind: Bytes::new(),
-                };
-                let ids = self.by_id.range(first..).map(|(id, _)| id.clone());
-                for id in ids.take_while(|id| id.key == key).collect::<Vec<_>>() {
-                    self.review(&id);
-                }
-            }
+            Sensed::Changed(key) => self.review_key(&key),
             Sensed::Ready(id, count) => {
                 let Some(line) = self.by_id.get_mut(&id) else {
                     return Vec::new();
@@ -188,7 +190,7 @@ mod tests {
 
     #[test]
     fn the_oldest_clients_of_living_coordinators_are_woken_and_nothing_stays() {
-        let mut lines = WaitingLines::new(Endpoint::Unix("/store".to_owned()));
+        let mut lines = WaitingLines::new(Endpoint::Unix("/store".to_owned()), true);
         let peer = Some(SessionId::from(KeyData::from_ffi(1)));
         let id = LineId {
             key: "k".into(),

@@ -34,7 +34,7 @@ use self::lines::WaitingLines;
 use super::context::{Context, Correspondent};
 use crate::answer::Merge;
 use crate::budget::Charge;
-use crate::command::Command;
+use crate::command::{Catalog, Command, StoreAbility};
 use crate::interface::Range;
 use crate::interface::{Attempt, LinkId, SessionId};
 use crate::job::JobOrAnswer;
@@ -106,13 +106,13 @@ pub(crate) struct Blocking {
 }
 
 impl Blocking {
-    pub(crate) fn new(store: Endpoint) -> Self {
+    pub(crate) fn new(store: Endpoint, catalog: &Catalog) -> Self {
         Self {
             by_ticket: BTreeMap::new(),
             last_ticket: 0,
             alarms: BTreeSet::new(),
             keepers: Vec::new(),
-            lines: WaitingLines::new(store),
+            lines: WaitingLines::new(store, catalog.has(StoreAbility::Tracking)),
         }
     }
 
@@ -317,6 +317,9 @@ impl Blocking {
 
     pub(crate) fn tick(&mut self, cx: &mut Context<'_>) {
         self.lines.connect_if_needed();
+        if !cx.catalog.has(StoreAbility::Tracking) {
+            self.lines.review_all();
+        }
         self.lines.flush(cx.links);
         while let Some(&(_, ticket)) = self.alarms.first().filter(|it| it.0 <= cx.now.since_start) {
             self.alarms.pop_first();

@@ -2,6 +2,8 @@
 //!
 //! The store reports the first change after each question about a key, whatever made the change: a
 //! client, a script, or the leader's entry. So the engine looks at no write itself.
+//!
+//! A store without tracking only answers the questions. The order then names the changed keys.
 
 use std::collections::VecDeque;
 
@@ -11,6 +13,7 @@ use dynomite_protocol::resp::Request;
 
 use super::attempt::{LIST, SORTED_SET};
 use super::lines::LineId;
+use crate::answer::is_wrong_type;
 use crate::interface::{Attempt, LinkId};
 use crate::limits::TRACKED_KEYS;
 use crate::store::{SideConnection, SideEvent, StoreValue};
@@ -35,19 +38,24 @@ enum Asked {
 pub(super) struct Sensor {
     pub(super) store: SideConnection,
     asked: VecDeque<Asked>,
+    has_tracking: bool,
 }
 
 impl Sensor {
-    pub(super) fn new(endpoint: Endpoint) -> Self {
+    pub(super) fn new(endpoint: Endpoint, has_tracking: bool) -> Self {
         Self {
             store: SideConnection::new(LinkId::SENSOR, endpoint),
             asked: VecDeque::new(),
+            has_tracking,
         }
     }
 
     pub(super) fn open(&mut self) {
         self.store.open();
         self.asked.clear();
+        if !self.has_tracking {
+            return;
+        }
         self.send(&["HELLO", "3"], Asked::Success);
         self.send(&["CLIENT", "TRACKING", "ON"], Asked::Success);
         // A key that never changes would stay in the store's table, of a million keys by default.
@@ -100,9 +108,7 @@ impl Sensor {
             (Some(Asked::Line(line)), StoreValue::Number(count)) => {
                 sensed.push(Sensed::Ready(line, count));
             }
-            (Some(Asked::Line(line)), StoreValue::Error(text))
-                if text.starts_with(b"WRONGTYPE") =>
-            {
+            (Some(Asked::Line(line)), StoreValue::Error(text)) if is_wrong_type(&text) => {
                 sensed.push(Sensed::Ready(line, 0));
             }
             // A store that loads or is busy tracks nothing. The next tick begins again.
@@ -120,7 +126,7 @@ mod tests {
 
     #[test]
     fn answers_and_changes_are_read_byte_by_byte() {
-        let mut sensor = Sensor::new(Endpoint::Unix("/store".to_owned()));
+        let mut sensor = Sensor::new(Endpoint::Unix("/store".to_owned()), true);
         let line = LineId {
             key: "k\n".into(),
             kind: LIST.into(),

@@ -1,8 +1,12 @@
 //! Apache Kvrocks, which keeps Redis' data types on disk.
 
+mod requests;
+mod scripts;
+mod vocabulary;
+
 use super::kind::StoreProfile;
-use crate::command::Vocabulary;
 
 pub(super) static PROFILE: StoreProfile = StoreProfile {
-    vocabulary: Vocabulary::TABLE,
+    vocabulary: vocabulary::VOCABULARY,
+    adapter: Some(requests::ADAPTER),
 };

@@ -5,4 +5,5 @@ use crate::command::Vocabulary;
 
 pub(super) static PROFILE: StoreProfile = StoreProfile {
     vocabulary: Vocabulary::TABLE,
+    adapter: None,
 };

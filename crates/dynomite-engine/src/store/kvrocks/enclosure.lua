@@ -1,0 +1,142 @@
+-- Runs a client's script apart from the store's Lua state. ARGV ends with EVAL or EVAL_RO, and the script.
+--
+-- A script in Kvrocks can call APPLYBATCH, CONFIG or MULTI, and can change the globals of later
+-- scripts. Here it gets globals of its own, and only the commands that a ring takes from clients.
+-- The guard for keys and the sandbox of a user are part of the script, and find what Redis 7 offers.
+local function build()
+  local MAX_DEPTH = 100
+  local commands, shared = {}, {}
+  for names, command in pairs(COMMANDS) do
+    for name in names:gmatch('%S+') do commands[name] = command end
+  end
+  for name in ([[_VERSION assert bit cjson cmsgpack collectgarbage coroutine error gcinfo ipairs math
+      next pairs pcall rawequal rawget rawset select setmetatable string struct table tonumber
+      tostring type unpack xpcall]]):gmatch('%S+') do
+    shared[name] = _G[name]
+  end
+  -- All scripts share the metatable of strings.
+  function shared.getmetatable(t) return type(t) == 'table' and getmetatable(t) or nil end
+
+  -- A copy without metatables. A cycle or a failing metamethod in an answer would end the store.
+  local function copy(value, depth)
+    if type(value) ~= 'table' then return value end
+    if depth > MAX_DEPTH then error('reached lua stack limit', 0) end
+    local new = {}
+    for k, v in next, value do new[copy(k, depth + 1)] = copy(v, depth + 1) end
+    return new
+  end
+
+  -- An argument as the store gets it.
+  local function text(v)
+    return type(v) == 'number' and ('%.17g'):format(v) or type(v) == 'string' and v or ''
+  end
+  local function word(v) return text(v):lower() end
+
+  -- Returns nil for arguments that Kvrocks would misread, or on which it would block.
+  local function keys_of(name, ...)
+    local command, args, keys = commands[word(name)] or {}, {...}, {}
+    local function add(first, last, step)
+      for i = first, last, step or 1 do keys[#keys + 1] = args[i] and text(args[i]) end
+    end
+    local first, last, step = unpack(command)
+    if first then add(first, last < 0 and #args + 1 + last or last, step) end
+    if command.count then
+      local at, count = command.count, tonumber(args[command.count] or 0) or 0
+      if not (count >= 1 and at + count <= #args) then return end
+      add(at + 1, at + count)
+    elseif command.store then
+      for i = 2, #args do
+        if word(args[i]) == 'store' or word(args[i]) == 'storedist' then add(i + 1, i + 1) end
+      end
+    elseif command.streams then
+      local at = command.writes and 4 or 1
+      while word(args[at]) ~= 'streams' do
+        local width = ({count = 2, noack = 1})[word(args[at])]
+        if not width then return end
+        at = at + width
+      end
+      add(at + 1, (at + #args) / 2)
+    end
+    return keys, command.writes
+  end
+
+  -- COMMAND GETKEYS and GETKEYSANDFLAGS. A write counts as reading and changing all of its keys.
+  local function describe(form, ...)
+    local keys, writes = keys_of(...)
+    if not keys or #keys == 0 then return {err = 'The command has no key arguments'} end
+    if word(form) ~= 'getkeys' then
+      for i, key in ipairs(keys) do keys[i] = {key, {{ok = 'access'}, writes and {ok = 'update'}}} end
+    end
+    return keys
+  end
+
+  local function objection(may_write, name, ...)
+    local command = commands[name]
+    if not command then
+      return 'Dynomite: ' .. name:match('^[%w._]*'):upper() .. ' is not supported in scripts with Kvrocks'
+    elseif command.writes and not may_write then
+      return 'Write commands are not allowed from read-only scripts'
+    -- The following mistakes would end the store, or block its connection.
+    elseif (command.count or command.streams) and not keys_of(name, ...)
+        or name == 'xrevrange' and select('#', ...) < 3 then
+      return 'syntax error, or BLOCK in a script'
+    elseif name == 'pfmerge' then
+      for _, key in ipairs({...}) do
+        local count = redis.pcall('pfcount', key)
+        if type(count) == 'table' then return count.err end
+      end
+    end
+  end
+
+  local function checked(may_write, call, fail)
+    return function(name, ...)
+      name = word(name)
+      if name == 'command' and word((...)):find('^getkeys') then return describe(...) end
+      local why = objection(may_write, name, ...)
+      if why then return fail(why, 0) end
+      return call(name, ...)
+    end
+  end
+
+  -- The blank keeps bytecode out.
+  local function compile(code, name) return loadstring(' ' .. text(code), name) end
+
+  -- The table itself stays empty, so that every assignment to a global fails.
+  local function globals_for(may_write)
+    local globals, api = {}, copy(redis, 0)
+    api.call = checked(may_write, redis.call, error)
+    api.pcall = checked(may_write, redis.pcall, function(why) return {err = why} end)
+    api.register_function = nil
+    function api.replicate_commands() return true end
+    local own = {KEYS = KEYS, ARGV = ARGV, redis = api, server = api, _G = globals}
+    function own.loadstring(...)
+      local f, why = compile(...)
+      return f and setfenv(f, globals), why
+    end
+    return setmetatable(globals, {
+      __metatable = false,
+      __newindex = function() error('Attempt to modify a readonly table', 2) end,
+      __index = function(_, name)
+        own[name] = own[name] or copy(shared[name], 0)
+        return own[name] or error("Script attempted to access nonexistent global variable '" .. text(name) .. "'", 2)
+      end,
+    })
+  end
+
+  -- The collector empties this cache, which bounds its memory.
+  local compiled = setmetatable({}, {__mode = 'v'})
+  return function()
+    local script = table.remove(ARGV)
+    local flags = script:match('^#![^\n]*') or ''
+    local may_write = word(table.remove(ARGV)) == 'eval' and not flags:find('no%-writes')
+    local f, why = compiled[script]
+    if not f then f, why = compile(script:sub(#flags + 1), '@user_script') end
+    if not f then return {err = 'ERR Error while compiling new script: ' .. why} end
+    compiled[script] = f
+    return copy(setfenv(f, globals_for(may_write))(), 0)
+  end
+end
+
+local run = rawget(_G, 'dynomite_RELEASE') or build()
+rawset(_G, 'dynomite_RELEASE', run)
+return run()

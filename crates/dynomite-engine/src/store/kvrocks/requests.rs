@@ -1,0 +1,121 @@
+//! The form in which Kvrocks gets the requests of clients.
+
+use dynomite_protocol::limits::Limits;
+use dynomite_protocol::resp::Request;
+use memchr::memchr2_iter;
+
+use super::scripts::{ENCLOSURE, SCAN};
+use crate::command::{all_keys_of, lookup, parse_if_named};
+use crate::store::pipe::Adapter;
+
+pub(super) const ADAPTER: Adapter = Adapter {
+    rewrite,
+    needs_fence,
+};
+
+#[rustfmt::skip]
+const REWRITTEN: &[&str] = &[
+    "eval", "eval_ro", "script", "scan", "hscan", "sscan", "zscan", "pfmerge", "sort", "zdiffstore",
+    "flushall", "flushdb",
+];
+
+/// Frequent commands with binary values. Their errors repeat no argument.
+const NEVER_FENCED: &[&str] = &["set", "setex", "mset", "hset", "lpush", "rpush"];
+
+/// `SCRIPT LOAD` without its write. A first line with `#!` is no Lua.
+const COMPILE: &str = "local f,why=loadstring(' '..ARGV[1]:gsub('^#![^\\n]*',''),'@user_script') \
+    return f and redis.sha1hex(ARGV[1]) or {err='ERR Error while compiling new script: '..why}";
+
+/// Executes its arguments. Within a script, an error has lost its code.
+const CALL: &str = "local a=redis.pcall(unpack(ARGV)) \
+    return type(a)=='table' and a.err and {err='ERR '..a.err} or a";
+
+fn rewrite(payload: &[u8]) -> Option<Request> {
+    let request = parse_if_named(payload, REWRITTEN, &Limits::ANY_SIZE)?;
+    let command = lookup(request.arg(0)).filter(|it| it.accepts(request.len()))?;
+    let ends_with_mode =
+        |at| request.len() == at + 1 && (request.arg_is(at, "sync") || request.arg_is(at, "async"));
+    match command.name {
+        "eval" | "eval_ro" => {
+            // The store rejects a script that lacks keys, but would take further arguments for them.
+            let count = request.number(2).and_then(|it| usize::try_from(it).ok());
+            count
+                .is_none_or(|it| it <= request.len() - 3)
+                .then(|| enclosed(&request))
+        }
+        // Only the engines remember scripts: a store would write them to its files, outside the log.
+        "script" if request.len() == 3 && request.arg_is(1, "load") => {
+            Some(script("EVAL_RO", COMPILE, &[], request.args_from(2)))
+        }
+        "script" if request.arg_is(1, "flush") && (request.len() == 2 || ends_with_mode(2)) => {
+            Some(Request::from_args(&["SELECT", "0"]))
+        }
+        "scan" | "hscan" | "sscan" | "zscan" => {
+            Some(script("EVAL_RO", &SCAN, &[], request.args_from(0)))
+        }
+        // A watch overlooks the destination of `SORT` and `ZDIFFSTORE`, but not the keys of a script.
+        // `PFMERGE` needs the enclosure's check of types.
+        "pfmerge" | "sort" | "zdiffstore" => {
+            let places = all_keys_of(command, &request).filter(|it| it.len() > 1)?;
+            let written = &places[usize::from(command.name == "sort")..];
+            let keys: Vec<&[u8]> = written.iter().map(|at| request.arg(*at)).collect();
+            Some(enclosed(&script("EVAL", CALL, &keys, request.args_from(0))))
+        }
+        "flushall" | "flushdb" if ends_with_mode(1) => Some(Request::from_args(&[command.name])),
+        _ => None,
+    }
+}
+
+fn script<'a>(
+    command: &str,
+    text: &str,
+    keys: &[&[u8]],
+    arguments: impl Iterator<Item = &'a [u8]>,
+) -> Request {
+    let count = keys.len().to_string();
+    let head = [command, text, &count].map(str::as_bytes);
+    Request::from_args(&[&head[..], keys, &arguments.collect::<Vec<_>>()].concat())
+}
+
+/// The store runs only the enclosure. The command's name and the script are its last arguments.
+fn enclosed(eval: &Request) -> Request {
+    let mut args: Vec<&[u8]> = eval.args_from(0).collect();
+    args.extend([eval.arg(0), eval.arg(1)]);
+    args[1] = ENCLOSURE.as_bytes();
+    Request::from_args(&args)
+}
+
+/// Kvrocks repeats arguments in errors with their line ends, such as the name of an unknown group.
+fn needs_fence(payload: &[u8]) -> bool {
+    let mut lines = payload
+        .split(|byte| *byte == b'\n')
+        .map(<[u8]>::trim_ascii_end);
+    let count = lines
+        .next()
+        .and_then(|it| str::from_utf8(it.get(1..)?).ok()?.parse::<usize>().ok());
+    let name = lines.nth(1).unwrap_or_default();
+    // The count takes one line, and each argument takes two.
+    let regular = 2 * (1 + 2 * count.unwrap_or_default());
+    !NEVER_FENCED
+        .iter()
+        .any(|it| name.eq_ignore_ascii_case(it.as_bytes()))
+        && memchr2_iter(b'\r', b'\n', payload).nth(regular).is_some()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_an_argument_with_a_line_end_needs_a_fence() {
+        let judge = |words: [&str; 3]| needs_fence(Request::from_args(&words).raw());
+        assert_eq!(
+            [["XACK", "k", "\r"], ["XACK", "\n", ""]].map(judge),
+            [true; 2]
+        );
+        assert_eq!(
+            [["XACK", "k", ""], ["SET", "k", "\r\n"]].map(judge),
+            [false; 2]
+        );
+    }
+}

@@ -1,0 +1,72 @@
+//! The engine's scripts for Kvrocks, as the store gets them. Each Lua file says what it is for.
+
+use std::collections::BTreeMap;
+use std::sync::LazyLock;
+
+use sha1::{Digest as _, Sha1};
+
+use super::vocabulary::VOCABULARY;
+use crate::command::{Access, Class, Command, Keys, Scanned, Split};
+use crate::error_text::OLD_CURSOR;
+
+pub(super) static SCAN: LazyLock<String> = LazyLock::new(|| {
+    let error = String::from_utf8_lossy(OLD_CURSOR[1..].trim_ascii_end());
+    one_line(include_str!("scan.lua")).replace("OLD_CURSOR", &error)
+});
+
+pub(super) static ENCLOSURE: LazyLock<String> = LazyLock::new(|| {
+    let text = one_line(include_str!("enclosure.lua")).replace("COMMANDS", &callable_commands());
+    // A store may outlive an engine of another release.
+    let digest = Sha1::digest(&text);
+    let release = u32::from_be_bytes([digest[0], digest[1], digest[2], digest[3]]);
+    text.replace("RELEASE", &release.to_string())
+});
+
+/// The store hashes the whole text at each call, so comments and indentation stay here.
+fn one_line(source: &str) -> String {
+    let lines = source.lines().map(str::trim);
+    let code: Vec<&str> = lines
+        .filter(|it| !it.is_empty() && !it.starts_with("--"))
+        .collect();
+    code.join(" ")
+}
+
+/// A Lua table from the names of alike commands to their description.
+fn callable_commands() -> String {
+    let mut groups = BTreeMap::<_, Vec<&str>>::new();
+    for command in VOCABULARY.usable() {
+        if let Some(keys) = key_fields(command) {
+            // A message takes a place in the store's log.
+            let writes = command.access == Access::Write || command.name == "publish";
+            groups.entry((writes, keys)).or_default().push(command.name);
+        }
+    }
+    let entries = groups.iter().map(|((writes, keys), names)| {
+        let writes = if *writes { "writes=1," } else { "" };
+        format!("['{}']={{{writes}{keys}}}", names.join(" "))
+    });
+    format!("{{{}}}", entries.collect::<Vec<_>>().join(","))
+}
+
+/// Where the keys are, for `keys_of` in the enclosure; `None` if no script may call the command.
+fn key_fields(command: &Command) -> Option<String> {
+    let keys = match (command.class, command.name) {
+        (Class::Keyed(keys), _) => keys,
+        (Class::Split(Split::Pairs), _) => Keys::Pairs,
+        (Class::Split(_), _) => Keys::All,
+        (Class::Scan(Scanned::Key), _) => Keys::First,
+        (Class::WholeRing(_) | Class::Scan(_), _)
+        | (_, "echo" | "info" | "ping" | "publish" | "time") => return Some(String::new()),
+        _ => return None,
+    };
+    let (first, last, step) = keys.fixed_places();
+    let further = match keys {
+        Keys::Counted(at) => return Some(format!("count={at}")),
+        Keys::Streams => return Some("streams=1".to_owned()),
+        Keys::CountedPairs => return None,
+        Keys::CountedWithDestination => ",count=2",
+        Keys::FirstAndStore => ",store=1",
+        _ => "",
+    };
+    Some(format!("{first},{last},{step}{further}"))
+}
