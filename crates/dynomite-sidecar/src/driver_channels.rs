@@ -1,18 +1,20 @@
 //! How servers and launcher clients talk to the driver: they send it [`Input`]s, and read the
 //! [`SidecarView`] that it publishes.
 
+use std::fmt::Display;
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
 use dynomite_api::Token;
 use dynomite_api::contract::{Donor, NodeDesired, NodeReport};
-use dynomite_lifecycle::{CopyRefusal, DesiredRefusal, ProcessCall};
+use dynomite_lifecycle::{CommandId, CopyRefusal, DesiredRefusal, Event, ProcessCall};
 pub(crate) use dynomite_lifecycle::{ProcessEvent, ProcessName};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use crate::site::Site;
+use crate::store::{self, Store};
 
 /// Inputs that may queue for the driver. A sender waits while the queue is full.
 pub(crate) const INPUT_QUEUE: usize = 256;
@@ -56,6 +58,14 @@ pub(crate) enum Input {
     /// A readiness probe was answered with "not ready".
     NotReadySeen,
     Terminate,
+}
+
+/// The answer to a command that has no result. The lifecycle takes an error as text.
+pub(crate) fn answer<T>(id: CommandId, outcome: Result<T, impl Display>) -> Event {
+    match outcome {
+        Ok(_) => Event::Done(id),
+        Err(error) => Event::Failed(id, error.to_string()),
+    }
 }
 
 /// Why a desired document was refused, and the node's current report.
@@ -105,6 +115,10 @@ pub(crate) struct SidecarView {
 }
 
 impl SidecarView {
+    pub(crate) fn store(&self) -> &'static dyn Store {
+        store::of_node(self.desired.as_deref())
+    }
+
     pub(crate) fn empty(site: &Site) -> Self {
         let version = env!("CARGO_PKG_VERSION");
         Self {

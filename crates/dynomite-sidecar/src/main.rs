@@ -3,8 +3,8 @@
 //! - `launch`: PID 1 of each container; starts and stops one process.
 //! - `site`: the node's paths and ports. `driver_channels`: the driver's inputs, and its view.
 //! - `run`: the driver, which runs the lifecycle, and its tasks for store, engine, donor and disk.
-//! - `config_files`: the configuration files of store and engine.
-//! - `store`, `engine_rest`, `peer_client`: the clients of store, engine and other sidecars.
+//! - `store`: the seam for a kind of store. `engine_conf`: the engine's configuration file.
+//! - `engine_rest`, `peer_client`: the clients of the engine and of other sidecars.
 //! - `plain_port`: probes, metrics, seeds. `secure_port`: the mutual-TLS port. Both use `http`
 //!   and `connection_limits`.
 //! - `certificates`: the node's certificate and its ring's CA, reloaded when they change.
@@ -16,9 +16,9 @@
 
 mod certificates;
 mod comparison;
-mod config_files;
 mod connection_limits;
 mod driver_channels;
+mod engine_conf;
 mod engine_rest;
 mod export;
 #[cfg(test)]

@@ -9,7 +9,7 @@ use dynomite_protocol::store::Info;
 use redis::aio::MultiplexedConnection;
 use redis::{Cmd, ConnectionAddr, FromRedisValue, Value};
 
-use crate::store::{self, StoreError, facts};
+use crate::store::{self, StoreError, redis::facts};
 
 static VOTES: LazyLock<String> =
     LazyLock::new(|| [DIGEST_SCRIPT, include_str!("votes.lua")].concat());

@@ -65,7 +65,8 @@ pub(crate) struct Arguments {
     /// termination grace period
     #[arg(long, default_value_t = 25)]
     pub(crate) grace: u64,
-    /// The program and its arguments; for `sidecar`, further arguments of `run`
+    /// The program and its arguments, where `@FILE` stands for the lines of that file; for
+    /// `sidecar`, further arguments of `run`
     #[arg(last = true)]
     pub(crate) program: Vec<OsString>,
 }

@@ -36,7 +36,25 @@ pub(super) fn spawn_captured(
     let mut command = std::process::Command::new(program);
     command.stdin(Stdio::null());
     command.stdout(writer.try_clone()?).stderr(writer);
-    Ok((start(&mut command, args)?, output))
+    Ok((start(&mut command, &expand(args)?)?, output))
+}
+
+/// Replaces an argument `@FILE` with the lines of that file. A program without a configuration
+/// file thus gets new settings at each start, while its pod stays the same.
+fn expand(args: &[OsString]) -> io::Result<Vec<OsString>> {
+    let mut expanded = Vec::new();
+    for arg in args {
+        match arg.to_str().and_then(|arg| arg.strip_prefix('@')) {
+            Some(path) => {
+                let named =
+                    |error: io::Error| io::Error::new(error.kind(), format!("{path}: {error}"));
+                let text = std::fs::read_to_string(path).map_err(named)?;
+                expanded.extend(text.lines().map(OsString::from));
+            }
+            None => expanded.push(arg.clone()),
+        }
+    }
+    Ok(expanded)
 }
 
 fn start(command: &mut std::process::Command, args: &[OsString]) -> io::Result<i32> {
@@ -93,5 +111,21 @@ impl EndSignals {
             _ = terminate.recv() => {}
             _ = interrupt.recv() => {}
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_line_of_a_named_file_is_one_argument() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, "-s\n/a b\n@c\n").unwrap();
+        let path = file.path().display().to_string();
+        let args = ["-v".into(), format!("@{path}").into()];
+        assert_eq!(expand(&args).unwrap(), ["-v", "-s", "/a b", "@c"]);
+        drop(file);
+        assert!(expand(&args).unwrap_err().to_string().contains(&path));
     }
 }

@@ -4,16 +4,12 @@
 //! left out, and the sidecar's own metrics are still served.
 
 use std::collections::BTreeSet;
-use std::fmt::Write as _;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;
 
-use dynomite_protocol::store::Info;
-use redis::ConnectionAddr;
-
 use crate::engine_rest;
-use crate::store;
+use crate::store::Store;
 
 /// Timeout for engine and store; shorter than a scraper's timeout.
 const PATIENCE: Duration = Duration::from_secs(1);
@@ -21,138 +17,15 @@ const PATIENCE: Duration = Duration::from_secs(1);
 /// The prefix of our engine's metrics. Other lines are dropped: another engine may answer anything.
 const ENGINE: &str = "dynomite_engine_";
 
-/// A field of the store's `INFO`, its metric name, and the help text. Names that end in `_total`
-/// are counters.
-type Figure = (&'static str, &'static str, &'static str);
-
-/// The store metrics that Dynomite-manager exported, except those that come from the report.
-const FIGURES: [Figure; 23] = [
-    (
-        "uptime_in_seconds",
-        "uptime_seconds",
-        "Time since the store started",
-    ),
-    (
-        "connected_clients",
-        "clients",
-        "Connections of the engine and the sidecar to the store, not of applications",
-    ),
-    (
-        "blocked_clients",
-        "clients_blocked",
-        "Connections that wait in a blocking command",
-    ),
-    (
-        "client_recent_max_input_buffer",
-        "client_input_buffer_max_bytes",
-        "The largest input buffer of a connection lately",
-    ),
-    (
-        "client_recent_max_output_buffer",
-        "client_output_buffer_max_bytes",
-        "The largest output buffer of a connection lately",
-    ),
-    (
-        "used_memory_rss",
-        "memory_resident_bytes",
-        "Memory that the system has given to the store",
-    ),
-    (
-        "used_memory_lua",
-        "memory_scripts_bytes",
-        "Memory of the engine that runs scripts",
-    ),
-    (
-        "rdb_changes_since_last_save",
-        "changes_unsaved",
-        "Changes since the store last saved a file",
-    ),
-    (
-        "rdb_last_save_time",
-        "last_save_seconds",
-        "When the store last saved a file, Unix time",
-    ),
-    (
-        "rdb_last_save_time",
-        "last_save_timestamp_seconds",
-        "When the store last saved a file",
-    ),
-    (
-        "aof_enabled",
-        "log_enabled",
-        "Whether the store writes an append-only file",
-    ),
-    (
-        "aof_rewrite_in_progress",
-        "log_rewriting",
-        "Whether the store is rewriting its append-only file",
-    ),
-    (
-        "total_connections_received",
-        "connections_total",
-        "Connections the store has accepted",
-    ),
-    (
-        "rejected_connections",
-        "connections_rejected_total",
-        "Connections rejected at the store's limit",
-    ),
-    (
-        "total_commands_processed",
-        "commands_total",
-        "Commands the store has executed",
-    ),
-    ("expired_keys", "keys_expired_total", "Keys that expired"),
-    (
-        "evicted_keys",
-        "keys_evicted_total",
-        "Keys evicted because memory was full",
-    ),
-    (
-        "keyspace_hits",
-        "lookups_total{found=\"true\"}",
-        "Lookups of keys",
-    ),
-    ("keyspace_misses", "lookups_total{found=\"false\"}", ""),
-    (
-        "used_cpu_sys",
-        "processor_seconds_total{mode=\"system\"}",
-        "Processor time of the store",
-    ),
-    (
-        "used_cpu_user",
-        "processor_seconds_total{mode=\"user\"}",
-        "",
-    ),
-    (
-        "db0.expires",
-        "keys_expiring",
-        "Keys of database 0 that have a time to live",
-    ),
-    (
-        "db0.avg_ttl",
-        "keys_time_to_live_seconds",
-        "Mean time to live of the expiring keys",
-    ),
-];
-
 /// Appends the metrics of engine and store to a page.
-pub(super) async fn add_to(page: &mut String, admin: SocketAddr, socket: &Path) {
+pub(super) async fn add_to(page: &mut String, admin: SocketAddr, store: &dyn Store, socket: &Path) {
     let engine = tokio::time::timeout(PATIENCE, engine_rest::get(admin, "/metrics"));
-    let store = tokio::time::timeout(PATIENCE, info(socket));
+    let store = tokio::time::timeout(PATIENCE, store.metrics(socket));
     let (engine, store) = tokio::join!(engine, store);
     if let Ok(Ok(theirs)) = engine {
         pass_on(page, &String::from_utf8_lossy(&theirs));
     }
-    if let Ok(Some(info)) = store {
-        figures(page, &Info::parse(&info));
-    }
-}
-
-async fn info(socket: &Path) -> Option<String> {
-    let address = ConnectionAddr::Unix(socket.to_owned());
-    let mut connection = store::connect(address).await.ok()?;
-    redis::cmd("INFO").query_async(&mut connection).await.ok()
+    page.extend(store.ok().flatten());
 }
 
 fn name(line: &str) -> &str {
@@ -174,79 +47,9 @@ fn pass_on(page: &mut String, theirs: &str) {
     }
 }
 
-/// Appends the store's metrics. A missing field gets no sample.
-fn figures(page: &mut String, info: &Info<'_>) {
-    let mut described = "";
-    for (field, sample, help) in FIGURES {
-        let Some(value) = value(info, field) else {
-            continue;
-        };
-        let name = name(sample);
-        // Writing to a string cannot fail.
-        if described != name {
-            described = name;
-            let kind = if name.ends_with("_total") {
-                "counter"
-            } else {
-                "gauge"
-            };
-            let _ = writeln!(page, "# HELP dynomite_store_{name} {help}.");
-            let _ = writeln!(page, "# TYPE dynomite_store_{name} {kind}");
-        }
-        let _ = writeln!(page, "dynomite_store_{sample} {value}");
-    }
-}
-
-fn value(info: &Info<'_>, field: &str) -> Option<f64> {
-    let Some((line, part)) = field.split_once('.') else {
-        return info.text(field).parse().ok();
-    };
-    let parts = info.text(line).split(',');
-    let value: f64 = parts
-        .filter_map(|pair| pair.split_once('='))
-        .find(|(name, _)| *name == part)
-        .and_then(|(_, value)| value.parse().ok())?;
-    // The only duration that stores report in milliseconds.
-    Some(if part == "avg_ttl" {
-        value / 1000.0
-    } else {
-        value
-    })
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn store_metrics_use_base_units_and_are_documented() {
-        let fields = FIGURES.map(|(field, ..)| field);
-        let plain = fields.iter().filter(|field| !field.contains('.'));
-        let lines: Vec<String> = plain.map(|field| format!("{field}:7\r\n")).collect();
-        let mut info = lines.concat();
-        info.push_str("db0:keys=3,expires=2,avg_ttl=1500\r\nused_cpu_children:x\r\n");
-        let mut page = String::new();
-        figures(&mut page, &Info::parse(&info));
-        for want in [
-            "# TYPE dynomite_store_commands_total counter",
-            "dynomite_store_commands_total 7",
-            "dynomite_store_lookups_total{found=\"false\"} 7",
-            "# TYPE dynomite_store_keys_expiring gauge",
-            "dynomite_store_keys_expiring 2",
-            "dynomite_store_keys_time_to_live_seconds 1.5",
-        ] {
-            assert!(page.lines().any(|line| line == want), "{want}: {page}");
-        }
-        let described = page.lines().filter(|line| line.starts_with("# TYPE "));
-        let described: Vec<&str> = described.map(name).collect();
-        let once: BTreeSet<&str> = described.iter().copied().collect();
-        assert_eq!(described.len(), once.len(), "described twice: {page}");
-        crate::metrics_page::check("Store", &page);
-        // An older store lacks some fields, and a missing field is not zero.
-        let mut page = String::new();
-        figures(&mut page, &Info::parse("expired_keys:1\r\n"));
-        assert_eq!(page.lines().count(), 3, "{page}");
-    }
 
     #[test]
     fn the_engine_adds_its_own_metrics_and_nothing_else() {

@@ -131,8 +131,9 @@ impl PlainServer {
 
     async fn metrics(&self) -> Answer {
         let mut body = metrics::text(&self.view.borrow(), &self.traffic, Instant::now());
-        let store = self.view.borrow().store_socket.clone();
-        forwarded_metrics::add_to(&mut body, self.site.admin(), &store).await;
+        let store = self.view.borrow().store();
+        let socket = self.view.borrow().store_socket.clone();
+        forwarded_metrics::add_to(&mut body, self.site.admin(), store, &socket).await;
         let desired = self.view.borrow().desired.clone();
         if desired.is_some_and(|it| it.store.persistence != Persistence::None) {
             body.extend(volume_metrics::text(self.site.data_dir.clone()).await);

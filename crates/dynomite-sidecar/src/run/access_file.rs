@@ -142,7 +142,7 @@ mod tests {
     use dynomite_protocol::config::Config;
 
     use super::*;
-    use crate::{config_files, fixture};
+    use crate::{engine_conf, fixture};
 
     fn identity(certificate: &str, authorities: &str) -> Arc<PemFiles> {
         Arc::new(PemFiles {
@@ -223,7 +223,7 @@ mod tests {
         AccessFiles::default()
             .write(&site, Some(access), None, Instant::now())
             .expect("written");
-        let text = config_files::engine_conf(&desired, &site).expect("rendered");
+        let text = engine_conf::engine_conf(&desired, &site).expect("rendered");
         assert!(text.contains("secure_server_option: rack\n"), "{text}");
         let config: Config = text.parse().expect("our engine reads it");
         assert_eq!(

@@ -12,8 +12,9 @@ use jiff::Timestamp;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::config_files;
+use crate::engine_conf::engine_conf;
 use crate::site::Site;
+use crate::store::{self, Store};
 
 /// In a rescaled ring, the record and the desired document are saved as `[4, content]`. An earlier
 /// sidecar cannot parse that. It would ignore a new field, and route by the wrong tokens.
@@ -142,16 +143,15 @@ fn save<T: Serialize>(path: &Path, value: &T) -> io::Result<()> {
 
 /// The last modification of the files that a store loads. For a killed store, this is the time of
 /// its last write.
-fn last_written(site: &Site) -> Option<Timestamp> {
-    let store = site.store_dir();
-    let log = fs::read_dir(store.join("appendonlydir"));
-    let log = log
-        .into_iter()
-        .flatten()
-        .flatten()
-        .map(|entry| entry.path());
-    let files = ["dump.rdb", "appendonly.aof"].map(|name| store.join(name));
-    let times = files.into_iter().chain(log).filter_map(|path| {
+fn last_written(site: &Site, store: &dyn Store) -> Option<Timestamp> {
+    let files = store.data_files().iter().flat_map(|name| {
+        let path = site.store_dir().join(name);
+        match fs::read_dir(&path) {
+            Ok(folder) => folder.flatten().map(|entry| entry.path()).collect(),
+            Err(_) => vec![path],
+        }
+    });
+    let times = files.filter_map(|path| {
         // A store does not load the leftovers of an unfinished save or rewrite.
         let is_loaded = !path.file_name()?.to_str()?.starts_with("temp-");
         let facts = fs::metadata(&path).ok().filter(|_| is_loaded)?;
@@ -161,10 +161,9 @@ fn last_written(site: &Site) -> Option<Timestamp> {
 }
 
 /// Removes all files that a store loads at startup.
-fn remove_outlived(site: &Site) -> Result<(), DiskError> {
-    let store = site.store_dir();
-    for name in ["dump.rdb", "appendonly.aof", "appendonlydir"] {
-        let path = store.join(name);
+fn remove_outlived(site: &Site, store: &dyn Store) -> Result<(), DiskError> {
+    for name in store.data_files() {
+        let path = site.store_dir().join(name);
         let removed = if path.is_dir() {
             fs::remove_dir_all(&path)
         } else {
@@ -181,8 +180,8 @@ fn remove_outlived(site: &Site) -> Result<(), DiskError> {
 
 /// Writes the configuration of store and engine. If rendering fails, both files stay unchanged.
 pub(super) fn render(site: &Site, desired: &NodeDesired) -> Result<(), DiskError> {
-    let engine = config_files::engine_conf(desired, site)?;
-    let store = config_files::store_conf(desired, site)?;
+    let engine = engine_conf(desired, site)?;
+    let store = store::of(desired.store.kind).configuration(desired, site)?;
     for (path, text) in [(site.engine_conf(), engine), (site.store_conf(), store)] {
         let fresh = path.with_extension("new");
         fs::write(&fresh, text)
@@ -196,12 +195,13 @@ pub(super) fn render(site: &Site, desired: &NodeDesired) -> Result<(), DiskError
 /// persistence. Otherwise returns when the files were last written.
 pub(super) fn before_store_starts(
     site: &Site,
+    store: &dyn Store,
     outlived: bool,
 ) -> Result<Option<Timestamp>, DiskError> {
     if outlived {
-        return remove_outlived(site).map(|()| None);
+        return remove_outlived(site, store).map(|()| None);
     }
-    Ok(last_written(site))
+    Ok(last_written(site, store))
 }
 
 #[cfg(test)]
@@ -212,7 +212,7 @@ mod tests {
     fn the_newest_of_the_files_that_are_loaded_tells_the_last_write() {
         let directory = tempfile::tempdir().expect("a directory");
         let site = super::super::tests::site_in(directory.path());
-        assert_eq!(last_written(&site), None);
+        assert_eq!(last_written(&site, &store::redis::Redis), None);
         let log = site.data_dir.join("store/appendonlydir");
         fs::create_dir_all(&log).expect("can be made");
         let written = |name: &str, second: u64| {
@@ -223,7 +223,7 @@ mod tests {
         written("appendonly.aof.1.base.rdb", 100);
         written("appendonly.aof.1.incr.aof", 130);
         written("temp-rewriteaof-7.aof", 190);
-        let last = last_written(&site).map(Timestamp::as_second);
+        let last = last_written(&site, &store::redis::Redis).map(Timestamp::as_second);
         assert_eq!(last, Some(130));
     }
 

@@ -7,9 +7,8 @@ use dynomite_api::contract::{NodeDesired, NodeReport};
 use dynomite_lifecycle::{CommandId, Event, Record};
 use tokio::sync::{mpsc, oneshot, watch};
 
-use super::tasks::answer;
 use super::{disk, kept_files};
-use crate::driver_channels::{RefusedDesired, SaveResult, SidecarView};
+use crate::driver_channels::{RefusedDesired, SaveResult, SidecarView, answer};
 use crate::site::Site;
 
 pub(super) type DesiredReply = oneshot::Sender<Result<NodeReport, RefusedDesired>>;

@@ -8,18 +8,14 @@ use std::time::Duration;
 
 use dynomite_api::contract::{Peer, ProofKind, WarmUpStage};
 use dynomite_lifecycle::{CommandId, DonorSight, Event};
-use dynomite_protocol::store::{Info, Release, Unreadable};
 use jiff::Timestamp;
-use redis::{ConnectionAddr, RedisError};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
-use super::store_task::connect_own;
-use super::tasks::{COMMAND_LIMIT, answer};
-use crate::driver_channels::SidecarView;
+use super::tasks::COMMAND_LIMIT;
+use crate::driver_channels::{SidecarView, answer};
 use crate::peer_client::{PeerClient, PeerError};
 use crate::site::Site;
-use crate::store::{StoreError, connect, describe, facts, is_reply};
 use crate::tunnel::{self, Gate};
 
 const PEERS_AT_A_TIME: usize = 32;
@@ -30,9 +26,6 @@ const PEERS_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// Timeout for the donor's report, which says how its data was proven.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(4);
-
-/// How long a busy store may delay the reading of its donor.
-const RELEASE_LIMIT: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Debug)]
 pub(crate) struct PeerAccess {
@@ -98,7 +91,11 @@ async fn read(
     client: &PeerClient,
     view: &watch::Receiver<SidecarView>,
 ) -> Event {
-    let sight = match read_donor(site, || begins_copy(&view.borrow())).await {
+    let store = view.borrow().store();
+    let sight = match store
+        .read_donor(site, &|| begins_copy(&view.borrow()))
+        .await
+    {
         Ok(sight) => sight,
         Err(error) => return Event::Failed(id, error.to_string()),
     };
@@ -189,82 +186,22 @@ async fn knows(client: PeerClient, peer: Peer, port: u16, own: IpAddr) -> Option
     ring.addresses.iter().any(known).then_some(peer.host)
 }
 
-/// Reads the donor over a new stream, so that the donor's sidecar decides each time.
-///
-/// `begins_copy` says whether the copy follows this reading. Only then must the own store answer: a
-/// node also searches for a donor because its store hangs.
-async fn read_donor(
-    site: &Site,
-    begins_copy: impl FnOnce() -> bool,
-) -> Result<DonorSight, DonorError> {
-    let tunnel = site.replication();
-    let read = async {
-        let address = ConnectionAddr::Tcp(tunnel.ip().to_string(), tunnel.port());
-        let mut connection = connect(address).await?;
-        let mut beside = connection.clone();
-        let (ping, info) = (redis::cmd("PING"), redis::cmd("INFO"));
-        let (ping, info) = tokio::join!(
-            ping.query_async::<redis::Value>(&mut beside),
-            info.query_async::<String>(&mut connection),
-        );
-        // A store that refuses writes also replies to PING with an error.
-        let refuses = ping.err().filter(is_reply).map(|error| describe(&error));
-        info.map(|text| (text, refuses))
-    };
-    let read = tokio::time::timeout(COMMAND_LIMIT, read).await;
-    let (text, refuses) = read.map_err(|_| DonorError::Timeout)??;
-    let info = Info::parse(&text);
-    // A store drops its data before it finds out that it cannot read the copy.
-    match (own_release(site).await, info.release()) {
-        (Ok(Some(own)), Some(donor)) => own.reads(donor)?,
-        (Err(error), _) if begins_copy() => return Err(DonorError::OwnStore(error)),
-        _ => {}
-    }
-    facts::donor(&info, refuses).ok_or(DonorError::NoReplication)
-}
-
-/// The release of this node's store; `None` for a store that names no version.
-async fn own_release(site: &Site) -> Result<Option<Release>, StoreError> {
-    let ask = async {
-        let mut connection = connect_own(site).await?;
-        redis::cmd("INFO")
-            .query_async::<String>(&mut connection)
-            .await
-    };
-    let text = tokio::time::timeout(RELEASE_LIMIT, ask).await;
-    Ok(Info::parse(&text.map_err(|_| StoreError::Timeout)??).release())
-}
-
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum DonorError {
-    #[error("the donor cannot be read: {}", describe(.0))]
-    Redis(#[from] RedisError),
-    #[error("the donor did not answer")]
-    Timeout,
-    #[error("{0} as spec.store.image")]
-    Format(#[from] Unreadable),
-    #[error("the donor's INFO says nothing of its replication")]
-    NoReplication,
-    #[error("this node's store did not say its version, so it may be too old for the copy: {0}")]
-    OwnStore(StoreError),
-}
-
 #[cfg(test)]
 mod tests {
-
-    use super::*;
     use crate::run::fakes::Fakes;
     use crate::run::tests::site_in;
+    use crate::store::{DonorError, Store as _, redis::Redis};
 
     #[tokio::test]
     async fn a_node_with_a_silent_store_finds_a_donor_and_begins_no_copy() {
         let directory = tempfile::tempdir().expect("a directory");
         let mut site = site_in(directory.path());
         let _fakes = Fakes::start(&mut site).await;
-        read_donor(&site, || false)
+        Redis
+            .read_donor(&site, &|| false)
             .await
             .expect("the donor answers");
-        let read = read_donor(&site, || true).await;
+        let read = Redis.read_donor(&site, &|| true).await;
         assert!(matches!(read, Err(DonorError::OwnStore(_))), "{read:?}");
     }
 }

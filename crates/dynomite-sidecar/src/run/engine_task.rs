@@ -14,7 +14,8 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpStream, UnixStream};
 use tokio::sync::mpsc;
 
-use super::tasks::{COMMAND_LIMIT, Inbox, Pace, TaskAction, answer};
+use super::tasks::{COMMAND_LIMIT, Inbox, Pace, TaskAction};
+use crate::driver_channels::answer;
 use crate::engine_rest::{EngineError, get, post};
 use crate::site::Site;
 

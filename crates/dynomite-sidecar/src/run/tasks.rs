@@ -1,9 +1,8 @@
 //! Shared by the tasks for store, engine and donor: their pace and their inbox.
 
-use std::fmt::Display;
 use std::time::Duration;
 
-use dynomite_lifecycle::{CommandId, Event};
+use dynomite_lifecycle::CommandId;
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 
@@ -17,14 +16,6 @@ pub(super) struct Pace {
     pub(super) timeout: Duration,
     /// Whether to ask the engine's client port too.
     pub(super) client_port: bool,
-}
-
-/// The answer to a command that has no result. The lifecycle takes an error as text.
-pub(super) fn answer<T>(id: CommandId, outcome: Result<T, impl Display>) -> Event {
-    match outcome {
-        Ok(_) => Event::Done(id),
-        Err(error) => Event::Failed(id, error.to_string()),
-    }
 }
 
 /// The commands and the polling timer of one task.

@@ -18,10 +18,8 @@ use tokio::net::UnixStream;
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::handlers::SecureServer;
-use super::replication_filter::guarded;
 use crate::driver_channels::ReplicationAsk;
 use crate::peer_client::{PeerClient, PeerError};
-use crate::tunnel::pipe;
 
 /// Copies of the store at a time; each costs the store a child process or a
 /// buffer, so more would only slow each other down.
@@ -161,10 +159,11 @@ impl SecureServer {
         let mut view = self.view.clone();
         let desired = view.borrow().desired.clone();
         let over = until_over(&self.client, desired.as_deref(), &ask, self.asked_again);
+        let (kind, mut peer) = (view.borrow().store(), TokioIo::new(peer));
         let sent = &self.traffic.sent;
         let before = sent.load(Ordering::Relaxed);
         let end = tokio::select! {
-            ended = pipe(store, guarded(TokioIo::new(peer)), sent) => match ended {
+            ended = kind.donate(store, &mut peer, &self.addresses.scratch, sent) => match ended {
                 Ok(()) => "closed by the peer".to_owned(),
                 Err(error) => error.to_string(),
             },

@@ -27,12 +27,12 @@ mod caller;
 mod calls;
 mod copies;
 mod handlers;
-mod replication_filter;
 mod routes;
 #[cfg(test)]
 pub(crate) mod tests;
 
 use std::net::SocketAddr;
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use tokio::sync::{mpsc, watch};
@@ -54,8 +54,8 @@ pub(crate) struct Backends {
     pub(crate) comparer: Arc<Comparer>,
 }
 
-/// The places that the server connects to.
-#[derive(Clone, Copy, Debug)]
+/// The places that the server uses.
+#[derive(Clone, Debug)]
 struct Addresses {
     /// The engine's REST.
     admin: SocketAddr,
@@ -63,6 +63,8 @@ struct Addresses {
     feed: SocketAddr,
     /// The mutual-TLS port of the other nodes.
     peers_port: u16,
+    /// The directory for a donor's temporary files.
+    scratch: PathBuf,
 }
 
 /// Serves the mutual-TLS port. Fails if the port cannot be bound.
@@ -84,6 +86,7 @@ pub(crate) async fn serve(
             admin: site.admin(),
             feed: site.feed(),
             peers_port: site.ports.secure,
+            scratch: site.data_dir.clone(),
         },
         backends,
     );

@@ -16,7 +16,7 @@ use super::bgsave::ask;
 use super::failure::{JobFailure, unwritable};
 use super::psync::SnapshotStream;
 
-use crate::store::facts;
+use crate::store::redis::facts;
 
 impl SnapshotService {
     /// Starts to save the rollback file. [`Self::previous`] reports the progress.

@@ -36,7 +36,7 @@ use super::orphaned_uploads::sweep;
 use super::{SnapshotService, bgsave, psync, staging, volume_room};
 use crate::driver_channels::SidecarView;
 use crate::launch;
-use crate::store::facts;
+use crate::store::redis::facts;
 
 /// Pause between two checks whether the snapshot can start.
 const LOOK: Duration = Duration::from_millis(500);

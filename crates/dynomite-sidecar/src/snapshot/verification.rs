@@ -29,10 +29,10 @@ use super::SnapshotService;
 use super::failure::JobFailure;
 use super::psync;
 use super::staging::{self, Staging};
-use crate::config_files;
 use crate::launch;
 use crate::site::Site;
 use crate::store::connect;
+use crate::store::redis::scratch_conf;
 use crate::tunnel::{FileSource, Gate, Opened, Play, Source, fresh_history};
 
 /// The name of the staged file. A pod loads one object at a time.
@@ -192,7 +192,7 @@ impl Scratch {
             std::fs::remove_dir_all(&directory)?;
             std::fs::create_dir_all(&directory)?;
             let highest = expected.keys.keys().max().map_or(0, |last| last + 1);
-            let text = config_files::scratch_conf(&self.site, highest.max(DATABASES));
+            let text = scratch_conf(&self.site, highest.max(DATABASES));
             std::fs::write(self.site.store_conf(), text)
         };
         write().map_err(|error| {

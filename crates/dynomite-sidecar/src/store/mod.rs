@@ -1,55 +1,131 @@
-//! Access to a store: its sockets, a connection, and its `INFO`.
+//! The seam between the sidecar and a kind of store.
+//!
+//! Each kind has a folder that implements [`Store`], and [`of`] is the only place that chooses
+//! between them. [`sockets`], [`figures`] and [`resp`] have what the kinds share.
 
-pub(crate) mod facts;
+mod figures;
+pub(crate) mod redis;
+mod resp;
 pub(crate) mod sockets;
 
-use std::time::Duration;
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 
-use redis::aio::MultiplexedConnection;
-use redis::{
-    AsyncConnectionConfig, Client, ConnectionAddr, ErrorKind, IntoConnectionInfo, RedisError,
-    RedisResult,
-};
+use async_trait::async_trait;
+use dynomite_api::contract::NodeDesired;
+use dynomite_api::settings::SettingError;
+use dynomite_lifecycle::{CommandId, DonorSight, Event, StoreObservation};
+use dynomite_protocol::store::{StoreKind, Unreadable};
+use tokio::net::{TcpStream, UnixStream};
 
-/// Timeout for connecting, and for each reply.
-const TIMEOUT: Duration = Duration::from_secs(4);
+use crate::site::Site;
+use crate::tunnel::{Duplex, Gate, pipe};
+
+pub(crate) use resp::{StoreError, connect, describe, is_reply};
+
+pub(crate) fn of(kind: StoreKind) -> &'static dyn Store {
+    match kind {
+        StoreKind::Redis | StoreKind::Kvrocks | StoreKind::Memcached => &redis::Redis,
+    }
+}
+
+/// A node without a desired document starts no store, so any kind will do for it.
+pub(crate) fn of_node(desired: Option<&NodeDesired>) -> &'static dyn Store {
+    of(desired.map(|it| it.store.kind).unwrap_or_default())
+}
+
+/// What the sidecar must know about a kind of store.
+#[async_trait]
+pub(crate) trait Store: Sync {
+    /// The text of the file from which the store starts. An error says what to change in the
+    /// resource.
+    fn configuration(&self, desired: &NodeDesired, site: &Site) -> Result<String, SettingError>;
+
+    /// The files and folders in the store's directory from which it loads its data.
+    fn data_files(&self) -> &'static [&'static str];
+
+    fn client(&self, site: Arc<Site>, gate: Arc<Gate>) -> Box<dyn StoreClient>;
+
+    /// The store's part of the metrics page; `None` if the store does not answer.
+    async fn metrics(&self, socket: &Path) -> Option<String>;
+
+    /// Reads the donor over a new stream, so that the donor's sidecar decides each time.
+    ///
+    /// `begins_copy` says whether the copy follows this reading. Only then must the own store
+    /// answer: a node also searches for a donor because its store hangs.
+    async fn read_donor(
+        &self,
+        site: &Site,
+        begins_copy: &(dyn Fn() -> bool + Sync),
+    ) -> Result<DonorSight, DonorError>;
+
+    /// Whether a donor needs memory for a second process.
+    fn forks_for_copy(&self) -> bool {
+        false
+    }
+
+    /// Serves one stream of a peer, and allows only the requests of a copy. Temporary files go
+    /// into `scratch`.
+    ///
+    /// All nodes of a cluster have the same certificate. Without a filter, an attacker who
+    /// controls one node could empty all other nodes through their streams.
+    async fn donate(
+        &self,
+        store: UnixStream,
+        peer: &mut dyn Duplex,
+        scratch: &Path,
+        sent: &AtomicU64,
+    ) -> io::Result<()>;
+
+    /// Carries one connection of the tunnel until it ends, and adds the donor's bytes to `count`.
+    async fn relay(
+        &self,
+        _site: &Site,
+        donor: &mut dyn Duplex,
+        store: TcpStream,
+        _gate: &Gate,
+        count: &AtomicU64,
+    ) -> io::Result<()> {
+        pipe(donor, store, count).await
+    }
+}
+
+/// Checks and commands the local store. A client is replaced after a check without facts.
+#[async_trait]
+pub(crate) trait StoreClient: Send {
+    /// The caller limits the time.
+    async fn observe(&mut self) -> StoreObservation;
+
+    async fn obey(&mut self, id: CommandId, command: StoreCommand) -> Event;
+}
+
+#[derive(Clone, Debug)]
+pub(crate) enum StoreCommand {
+    /// Become a replica of the tunnel's port.
+    CopyDonor,
+    Detach,
+    KillScript,
+    Save,
+    /// Become a replica of the engine's feed, and keep the data.
+    FollowFeed,
+    Setting {
+        name: String,
+        value: String,
+    },
+}
 
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum StoreError {
-    /// An error reply, or a failed connection.
-    #[error("{}", describe(.0))]
-    Redis(#[from] RedisError),
-    #[error("the store did not answer")]
+pub(crate) enum DonorError {
+    #[error("the donor cannot be read: {}", describe(.0))]
+    Redis(#[from] ::redis::RedisError),
+    #[error("the donor did not answer")]
     Timeout,
-    #[error("the store's answer cannot be understood")]
-    BadReply,
-}
-
-pub(crate) async fn connect(address: ConnectionAddr) -> RedisResult<MultiplexedConnection> {
-    let mut info = address.into_connection_info()?;
-    // Send no extra commands: the store may be of any vendor and version.
-    let settings = info.redis_settings().clone().set_skip_set_lib_name();
-    info = info.set_redis_settings(settings);
-    let config = AsyncConnectionConfig::new()
-        .set_connection_timeout(Some(TIMEOUT))
-        .set_response_timeout(Some(TIMEOUT));
-    Client::open(info)?
-        .get_multiplexed_async_connection_with_config(&config)
-        .await
-}
-
-/// Whether the error is a reply of the store, and not a failure of the connection.
-pub(crate) fn is_reply(error: &RedisError) -> bool {
-    matches!(
-        error.kind(),
-        ErrorKind::Server(_) | ErrorKind::Extension | ErrorKind::AuthenticationFailed
-    )
-}
-
-/// The store's error code and text.
-pub(crate) fn describe(error: &RedisError) -> String {
-    match (error.code(), error.detail()) {
-        (Some(code), Some(detail)) => format!("{code} {detail}"),
-        _ => error.to_string(),
-    }
+    #[error("{0} as spec.store.image")]
+    Format(#[from] Unreadable),
+    #[error("the donor's INFO says nothing of its replication")]
+    NoReplication,
+    #[error("this node's store did not say its version, so it may be too old for the copy: {0}")]
+    OwnStore(StoreError),
 }

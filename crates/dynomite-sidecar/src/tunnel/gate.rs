@@ -75,7 +75,7 @@ impl Gate {
     }
 
     /// Watches the data that replaces a donor's stream.
-    pub(super) fn playing(&self) -> watch::Receiver<Option<Arc<Play>>> {
+    pub(crate) fn playing(&self) -> watch::Receiver<Option<Arc<Play>>> {
         self.play.subscribe()
     }
 
@@ -123,7 +123,7 @@ impl Gate {
     }
 
     /// A connection that may carry a stream.
-    pub(super) fn connect(&self) -> Passage<'_> {
+    pub(crate) fn connect(&self) -> Passage<'_> {
         let mut id = 0;
         self.state.send_modify(|state| {
             state.connections += 1;
@@ -176,7 +176,7 @@ impl GateState {
 
 /// One connection through the gate.
 #[derive(Debug)]
-pub(super) struct Passage<'a> {
+pub(crate) struct Passage<'a> {
     gate: &'a Gate,
     id: u64,
 }
@@ -184,7 +184,7 @@ pub(super) struct Passage<'a> {
 impl Passage<'_> {
     /// Starts a full copy. Fails while the stream is paused, because the copy would go beyond the
     /// limit.
-    pub(super) fn begins(&self, history: &str, offset: u64) -> Result<(), GateError> {
+    pub(crate) fn begins(&self, history: &str, offset: u64) -> Result<(), GateError> {
         let mut outcome = Ok(());
         self.gate.state.send_modify(|state| {
             if state.limit.is_some() {
@@ -201,7 +201,7 @@ impl Passage<'_> {
     }
 
     /// Resumes an earlier stream. Fails if it resumes beyond the limit.
-    pub(super) fn resumes(&self, history: &str, offset: u64) -> Result<(), GateError> {
+    pub(crate) fn resumes(&self, history: &str, offset: u64) -> Result<(), GateError> {
         let mut outcome = Ok(());
         self.gate.state.send_modify(|state| {
             let limit = state.limit.as_ref();
@@ -215,14 +215,14 @@ impl Passage<'_> {
     }
 
     /// Records the length of the copy, if the donor announces it.
-    pub(super) fn copy_has(&self, total: Option<u64>) {
+    pub(crate) fn copy_has(&self, total: Option<u64>) {
         self.gate
             .state
             .send_modify(|state| state.copied.total = total);
     }
 
     /// Counts bytes of the copy that go to the store.
-    pub(super) fn copied(&self, bytes: u64) {
+    pub(crate) fn copied(&self, bytes: u64) {
         self.gate.state.send_if_modified(|state| {
             state.copied.done += bytes;
             // Nobody waits for this.
@@ -232,7 +232,7 @@ impl Passage<'_> {
 
     /// Claims up to `length` bytes of the stream for the store, and waits until at least one byte
     /// is allowed. Fails if another connection has taken over the stream.
-    pub(super) async fn claim(&self, length: usize) -> Result<usize, GateError> {
+    pub(crate) async fn claim(&self, length: usize) -> Result<usize, GateError> {
         let mut seen = self.gate.state.subscribe();
         loop {
             seen.mark_unchanged();

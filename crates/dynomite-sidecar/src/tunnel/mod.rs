@@ -8,7 +8,6 @@
 
 mod gate;
 pub(crate) mod primary;
-mod relay;
 mod streams;
 
 use std::sync::Arc;
@@ -25,12 +24,13 @@ use crate::http;
 use crate::peer_client::PeerClient;
 use crate::site::Site;
 
-pub(crate) use gate::Gate;
+#[cfg(test)]
+pub(crate) use gate::Copied;
+pub(crate) use gate::{Gate, Passage};
 #[cfg(test)]
 pub(crate) use primary::{Ended, play as play_to};
 pub(crate) use primary::{FileSource, Opened, Play, Source, fresh_history};
-pub(crate) use relay::relay;
-pub(crate) use streams::{Tapped, pipe};
+pub(crate) use streams::{DATA_BUFFER, Duplex, REPLY_BUFFER, Tapped, garbled, pipe};
 
 /// Bytes of replication since the sidecar began.
 #[derive(Debug, Default)]
@@ -44,6 +44,7 @@ pub(crate) struct Traffic {
 /// The tunnel; clones share its counts.
 #[derive(Clone, Debug)]
 pub(crate) struct Tunnel {
+    site: Arc<Site>,
     client: PeerClient,
     inputs: mpsc::Sender<Input>,
     view: watch::Receiver<SidecarView>,
@@ -53,7 +54,7 @@ pub(crate) struct Tunnel {
 
 /// Serves the tunnel. Fails if the port cannot be bound.
 pub(crate) async fn serve(
-    site: &Site,
+    site: &Arc<Site>,
     credentials: Certificates,
     view: watch::Receiver<SidecarView>,
     inputs: mpsc::Sender<Input>,
@@ -62,7 +63,14 @@ pub(crate) async fn serve(
 ) -> anyhow::Result<()> {
     let address = site.replication();
     let listener = http::listen(address.ip(), address.port())?;
-    let tunnel = Tunnel::new(PeerClient::new(credentials), inputs, view, traffic, gate);
+    let tunnel = Tunnel::new(
+        Arc::clone(site),
+        PeerClient::new(credentials),
+        inputs,
+        view,
+        traffic,
+        gate,
+    );
     tunnel.run(listener).await;
     Ok(())
 }
@@ -70,6 +78,7 @@ pub(crate) async fn serve(
 impl Tunnel {
     /// A tunnel through `gate` that tells the driver through `inputs` when a donor refuses.
     pub(crate) fn new(
+        site: Arc<Site>,
         client: PeerClient,
         inputs: mpsc::Sender<Input>,
         view: watch::Receiver<SidecarView>,
@@ -77,6 +86,7 @@ impl Tunnel {
         gate: Arc<Gate>,
     ) -> Self {
         Self {
+            site,
             client,
             inputs,
             view,
@@ -139,7 +149,7 @@ impl Tunnel {
 
     async fn carry(&self, local: TcpStream, donor: &Donor, ask: &ReplicationAsk) {
         let client = self.client.with_links(self.view.borrow().desired.clone());
-        let stream = match client.replicate(donor, ask).await {
+        let mut stream = match client.replicate(donor, ask).await {
             Ok(stream) => stream,
             Err(error) => {
                 let (donor, why) = (donor.name.clone(), error.to_string());
@@ -149,7 +159,11 @@ impl Tunnel {
             }
         };
         let received = &self.traffic.received;
-        if let Err(error) = relay(stream, local, &self.gate, received).await {
+        let store = self.view.borrow().store();
+        if let Err(error) = store
+            .relay(&self.site, &mut stream, local, &self.gate, received)
+            .await
+        {
             tracing::debug!(donor = donor.name, %error, "the stream from the donor ended");
         }
     }

@@ -9,12 +9,16 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 /// The buffer of the direction that carries the data, bytes: large, because a
 /// whole store passes through it.
-pub(super) const DATA_BUFFER: usize = 256 * 1024;
+pub(crate) const DATA_BUFFER: usize = 256 * 1024;
 
 /// The buffer of the other direction, bytes: it carries acknowledgements.
-pub(super) const REPLY_BUFFER: usize = 8 * 1024;
+pub(crate) const REPLY_BUFFER: usize = 8 * 1024;
 
-pub(super) fn garbled(error: impl std::error::Error + Send + Sync + 'static) -> io::Error {
+pub(crate) trait Duplex: AsyncRead + AsyncWrite + Send + Unpin {}
+
+impl<S: AsyncRead + AsyncWrite + Send + Unpin> Duplex for S {}
+
+pub(crate) fn garbled(error: impl std::error::Error + Send + Sync + 'static) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, error)
 }
 

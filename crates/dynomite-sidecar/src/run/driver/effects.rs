@@ -9,15 +9,14 @@ use dynomite_lifecycle::{
 };
 
 use super::Driver;
+use crate::driver_channels::answer;
 use crate::run::disk::{self, DiskError};
 use crate::run::disk_task::WriteRequest;
 use crate::run::donor_task::DonorCommand;
 use crate::run::engine_task::EngineCommand;
 use crate::run::kept_files;
-use crate::run::store_task::StoreCommand;
-use crate::run::tasks::answer;
 use crate::run::unloadable_files::set_aside;
-use crate::store::sockets;
+use crate::store::{StoreCommand, sockets};
 use crate::{launch, tunnel};
 
 impl Driver {
@@ -79,7 +78,7 @@ impl Driver {
 
     fn start_store(&self) -> Option<Event> {
         let outlived = self.life.has_outlived_files();
-        match disk::before_store_starts(&self.site, outlived) {
+        match disk::before_store_starts(&self.site, self.store(), outlived) {
             Ok(written) => {
                 self.store_launcher.start();
                 written.map(Event::FilesFound)

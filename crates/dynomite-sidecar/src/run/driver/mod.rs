@@ -23,7 +23,7 @@ use super::disk::{self, DiskError};
 use super::disk_task::{self, WriteRequest};
 use super::donor_task::{self, DonorCommand, PeerAccess};
 use super::engine_task::{self, EngineCommand};
-use super::store_task::{self, StoreCommand};
+use super::store_task;
 use super::tasks::{Inbox, Pace};
 use super::unreadable_record::load_record;
 use super::volume_task;
@@ -34,7 +34,7 @@ use crate::launch;
 use crate::run::disk_task::{DesiredReply, reply};
 use crate::site::Site;
 use crate::snapshot::SnapshotService;
-use crate::store::sockets;
+use crate::store::{self, Store, StoreCommand, sockets};
 use crate::tunnel::Gate;
 
 /// Capacity of the queues between the driver and its tasks. Only one command is active at a time; the
@@ -128,9 +128,13 @@ impl Driver {
         };
         let (to_driver, events) = mpsc::channel(QUEUE);
         let pace = watch::Sender::new(pace_of(&life));
+        let desired = desired.map(Arc::new);
+        let view = watch::Sender::new(SidecarView::empty(&site));
         let (store_commands, commands) = mpsc::channel(QUEUE);
         tokio::spawn(store_task::attend(
             Arc::clone(&site),
+            Arc::clone(&reach.gate),
+            view.subscribe(),
             Inbox::new(commands, pace.subscribe()),
             to_driver.clone(),
         ));
@@ -140,9 +144,6 @@ impl Driver {
             Inbox::new(commands, pace.subscribe()),
             to_driver.clone(),
         ));
-
-        let desired = desired.map(Arc::new);
-        let view = watch::Sender::new(SidecarView::empty(&site));
         let (disk_requests, to_write) = mpsc::channel(RECORD_QUEUE);
         let shown = view.subscribe();
         tokio::spawn(disk_task::attend(
@@ -196,6 +197,10 @@ impl Driver {
 
     pub(super) fn view(&self) -> watch::Receiver<SidecarView> {
         self.view.subscribe()
+    }
+
+    fn store(&self) -> &'static dyn Store {
+        store::of_node(self.desired.as_deref())
     }
 
     /// Runs until the node has left the ring.
@@ -271,7 +276,7 @@ impl Driver {
         begun: bool,
         mut outcome: Result<(), CopyRefusal>,
     ) -> Result<(), CopyRefusal> {
-        if !begun {
+        if !begun && self.store().forks_for_copy() {
             outcome = outcome.and_then(|()| self.has_room());
         }
         match &outcome {

@@ -43,7 +43,7 @@ pub(super) struct SecureServer {
     channels: Arc<Semaphore>,
     entrance: Entrance,
     dialer: Dialer,
-    addresses: Addresses,
+    pub(super) addresses: Addresses,
     backends: Backends,
     pub(super) calls: Calls,
     pub(super) client: PeerClient,

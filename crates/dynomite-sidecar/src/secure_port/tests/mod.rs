@@ -165,6 +165,7 @@ fn serve_at(
             admin,
             feed,
             peers_port: address.port(),
+            scratch: std::env::temp_dir(),
         },
         Backends {
             snapshots,

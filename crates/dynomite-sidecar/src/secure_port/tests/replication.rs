@@ -220,7 +220,14 @@ fn tunnel(
     let listener = http::listen(IpAddr::V4(Ipv4Addr::LOCALHOST), 0).unwrap();
     let address = listener.local_addr().unwrap();
     let client = PeerClient::new(node.credentials.clone());
-    let tunnel = Tunnel::new(client, inputs, shown, node.traffic.clone(), Arc::default());
+    let tunnel = Tunnel::new(
+        Arc::new(crate::fixture::site()),
+        client,
+        inputs,
+        shown,
+        node.traffic.clone(),
+        Arc::default(),
+    );
     tokio::spawn(tunnel.run(listener));
     (address, view, received)
 }

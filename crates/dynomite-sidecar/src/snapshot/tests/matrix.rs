@@ -14,7 +14,8 @@ use super::entry;
 use super::scratch_load::ScratchPod;
 use crate::fixture;
 use crate::fixture::real_store::{Store, connect};
-use crate::tunnel::{FileSource, Gate, relay};
+use crate::store::redis::relay;
+use crate::tunnel::{FileSource, Gate};
 
 /// A write that not every release knows, and the read that shows its value. `|` separates arguments.
 const FEATURES: &[(&str, &str)] = &[

@@ -110,7 +110,14 @@ impl ScratchPod {
         let view = watch::Sender::new(fixture::view());
         let client = PeerClient::new(Certificates::default());
         let traffic = Arc::default();
-        let tunnel = Tunnel::new(client, inputs, view.subscribe(), traffic, gate);
+        let tunnel = Tunnel::new(
+            Arc::new(crate::fixture::site()),
+            client,
+            inputs,
+            view.subscribe(),
+            traffic,
+            gate,
+        );
         tokio::spawn(tunnel.run(port));
         Self {
             snapshots,

@@ -1,35 +1,53 @@
 //! Allows a peer to send only replication commands to this node's store.
-//!
-//! All nodes of a cluster have the same certificate. Without this filter, an attacker who controls
-//! one node could empty all other nodes through their replication streams.
 
 use std::io;
+use std::sync::atomic::AtomicU64;
 
-use crate::tunnel::Tapped;
+use tokio::net::UnixStream;
+
+use crate::tunnel::{Duplex, Tapped, pipe};
 
 /// The longest line of a request, bytes; replication needs far less.
 const LINE_LIMIT: usize = 512;
 
 const ARGUMENTS_LIMIT: u64 = 16;
 
-/// The longest argument, bytes.
-const ARGUMENT_LIMIT: u64 = 512;
+/// What a peer may send to a kind of store.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Rules {
+    /// The longest argument, bytes.
+    pub(crate) argument_limit: u64,
+    /// Judges a request by its name in lower case, and by its first argument.
+    pub(crate) allows: fn(&str, &str) -> bool,
+}
 
-/// The commands of a replica, and of a sidecar that reads its donor's offset. A second word
-/// restricts a command to that subcommand.
-const ALLOWED: [(&str, Option<&str>); 7] = [
-    ("client", Some("setinfo")),
-    ("info", None),
-    ("ping", None),
-    ("psync", None),
-    ("quit", None),
-    ("replconf", None),
-    ("sync", None),
-];
+impl Rules {
+    /// Joins a peer to the store, and fails at the first forbidden request.
+    pub(crate) async fn serve(
+        self,
+        store: UnixStream,
+        peer: &mut dyn Duplex,
+        sent: &AtomicU64,
+    ) -> io::Result<()> {
+        pipe(store, Tapped::new(peer, self.filter()), sent).await
+    }
+
+    fn filter(self) -> impl FnMut(&[u8]) -> io::Result<()> {
+        let mut guard = Guard {
+            rules: self,
+            line: Vec::new(),
+            missing: 0,
+            argument: None,
+            words: Vec::new(),
+        };
+        move |bytes| guard.pass(bytes)
+    }
+}
 
 /// Parses requests as they pass, in pieces of any size.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct Guard {
+    rules: Rules,
     line: Vec<u8>,
     /// Arguments of the request that are still to come; none between requests.
     missing: u64,
@@ -56,7 +74,7 @@ impl Guard {
         let line = line.trim_end_matches('\r');
         if self.missing > 0 {
             let length = number(line, '$')?;
-            limit(length, ARGUMENT_LIMIT, "argument")?;
+            limit(length, self.rules.argument_limit, "argument")?;
             self.argument = Some(length + 2);
             return Ok(());
         }
@@ -100,11 +118,8 @@ impl Guard {
         let Some(name) = words.first() else {
             return Ok(());
         };
-        let allowed = ALLOWED.iter().any(|(command, second)| {
-            let follows = |want: &str| words.get(1).is_some_and(|is| is.eq_ignore_ascii_case(want));
-            name.eq_ignore_ascii_case(command) && second.is_none_or(follows)
-        });
-        if allowed {
+        let argument = words.get(1).map_or("", String::as_str);
+        if (self.rules.allows)(&name.to_ascii_lowercase(), argument) {
             return Ok(());
         }
         Err(refused(&format!("the peer may not say {name:?}")))
@@ -129,24 +144,19 @@ fn refused(why: &str) -> io::Error {
     io::Error::new(io::ErrorKind::PermissionDenied, why)
 }
 
-/// Wraps a peer's stream, so that reading fails at the first forbidden request.
-pub(super) fn guarded<S>(stream: S) -> Tapped<S, impl FnMut(&[u8]) -> io::Result<()>> {
-    let mut guard = Guard::default();
-    Tapped::new(stream, move |bytes: &[u8]| guard.pass(bytes))
-}
-
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
 
     use super::*;
+    use crate::store::redis::PEER_RULES;
 
     /// Splits the text at every position; all splits must give the same result.
     fn passes(text: &[u8]) -> bool {
         let outcome = |cut: usize| {
-            let mut guard = Guard::default();
+            let mut guard = PEER_RULES.filter();
             let (first, second) = text.split_at(cut);
-            guard.pass(first).and_then(|()| guard.pass(second)).is_ok()
+            guard(first).and_then(|()| guard(second)).is_ok()
         };
         let whole = outcome(0);
         for cut in 0..=text.len() {
@@ -187,8 +197,8 @@ mod tests {
 
     #[test]
     fn an_endless_line_is_refused() {
-        let mut guard = Guard::default();
-        assert!(guard.pass(&[b'x'; LINE_LIMIT + 1]).is_err());
+        let mut guard = PEER_RULES.filter();
+        assert!(guard(&[b'x'; LINE_LIMIT + 1]).is_err());
     }
 
     proptest! {
@@ -201,7 +211,7 @@ mod tests {
         fn no_other_command_passes(name in "[a-zA-Z]{1,12}") {
             let request = format!("*1\r\n${}\r\n{name}\r\n", name.len());
             let lower = name.to_lowercase();
-            let known = ALLOWED.iter().any(|(command, second)| *command == lower && second.is_none());
+            let known = ["info", "ping", "psync", "quit", "replconf", "sync"].contains(&&*lower);
             prop_assert_eq!(passes(request.as_bytes()), known);
         }
     }

@@ -9,7 +9,7 @@ use dynomite_api::settings::{EffectiveSettings, Treatment, treatment};
 use dynomite_protocol::store::lifted_limits::{BUFFER_LIMIT, ClientLimits, lift_all};
 use redis::ConnectionAddr;
 
-use super::store_conf::store_conf;
+use super::configuration::store_conf;
 use crate::fixture;
 use crate::store::connect;
 

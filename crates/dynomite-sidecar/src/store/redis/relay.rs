@@ -8,8 +8,7 @@ use bytes::BytesMut;
 use dynomite_protocol::replication::{Piece, Replies, Requests, What};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
-use super::gate::{Gate, Passage};
-use super::streams::{DATA_BUFFER, REPLY_BUFFER, garbled};
+use crate::tunnel::{DATA_BUFFER, Gate, Passage, REPLY_BUFFER, garbled};
 
 /// Relays both ways until either end closes, and adds the donor's bytes to `count`. Fails on
 /// invalid replication data, or if the gate refuses the stream.
@@ -192,7 +191,7 @@ mod tests {
         between.says("PSYNC ? -1\r\n", &full_resync()).await;
         between.gives("one").await;
         between.takes("one").await;
-        let copied = crate::tunnel::gate::Copied {
+        let copied = crate::tunnel::Copied {
             done: 3,
             total: Some(3),
             begun: 1,

@@ -1,0 +1,32 @@
+//! Writes a store's own counters as metrics.
+
+use std::fmt::Write as _;
+
+/// A field of the store, its metric name, and the help text. Names that end in `_total` are
+/// counters.
+pub(super) type Figure = (&'static str, &'static str, &'static str);
+
+/// A missing field gets no sample.
+pub(super) fn text(figures: &[Figure], value: impl Fn(&str) -> Option<f64>) -> String {
+    let mut page = String::new();
+    let mut described = "";
+    for (field, sample, help) in figures {
+        let Some(value) = value(field) else {
+            continue;
+        };
+        let name = sample.split('{').next().unwrap_or_default();
+        // Writing to a string cannot fail.
+        if described != name {
+            described = name;
+            let kind = if name.ends_with("_total") {
+                "counter"
+            } else {
+                "gauge"
+            };
+            let _ = writeln!(page, "# HELP dynomite_store_{name} {help}.");
+            let _ = writeln!(page, "# TYPE dynomite_store_{name} {kind}");
+        }
+        let _ = writeln!(page, "dynomite_store_{sample} {value}");
+    }
+    page
+}

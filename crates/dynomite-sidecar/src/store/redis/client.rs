@@ -1,0 +1,91 @@
+//! Checks a Redis store, and carries out the lifecycle's commands.
+
+use async_trait::async_trait;
+use dynomite_lifecycle::{CommandId, Event, StoreObservation};
+use dynomite_protocol::store::Info;
+use dynomite_protocol::store::lifted_limits::{
+    BUFFER_LIMIT, ClientClass, ClientLimits, UnreadLimit,
+};
+
+use super::facts;
+use crate::driver_channels::answer;
+use crate::store::resp::connection::{OwnStore, detach, follow, is_busy, miss};
+use crate::store::resp::{TIMEOUT, connect_own};
+use crate::store::{StoreClient, StoreCommand, StoreError};
+
+pub(super) struct Client(pub(super) OwnStore);
+
+#[async_trait]
+impl StoreClient for Client {
+    async fn observe(&mut self) -> StoreObservation {
+        let (info, complaint) = match self.0.check().await {
+            Ok(answers) => answers,
+            Err(error) => return miss(&error),
+        };
+        match facts::store(&Info::parse(&info), complaint) {
+            Some(sight) => StoreObservation::Facts(Box::new(sight)),
+            None => StoreObservation::Unreachable {
+                why: "gave an INFO without a run_id".to_owned(),
+            },
+        }
+    }
+
+    async fn obey(&mut self, id: CommandId, command: StoreCommand) -> Event {
+        match command {
+            StoreCommand::CopyDonor => answer(id, self.copy_donor().await),
+            StoreCommand::KillScript => answer(id, self.kill_script().await),
+            StoreCommand::Save => answer(id, self.0.query(redis::cmd("BGSAVE")).await),
+            StoreCommand::Detach => answer(id, self.0.query(detach()).await),
+            StoreCommand::FollowFeed => answer(id, self.follow_feed().await),
+            StoreCommand::Setting { name, value } => {
+                self.0.set(id, &name, &whole_value(&name, &value)).await
+            }
+        }
+    }
+}
+
+impl Client {
+    /// A store that runs a function answers `SCRIPT KILL` with `BUSY`.
+    async fn kill_script(&mut self) -> Result<redis::Value, StoreError> {
+        let kill = |kind| redis::cmd(kind).arg("KILL").clone();
+        match self.0.query(kill("SCRIPT")).await {
+            Err(StoreError::Redis(error)) if is_busy(&error) => {
+                self.0.query(kill("FUNCTION")).await
+            }
+            outcome => outcome,
+        }
+    }
+
+    async fn copy_donor(&mut self) -> Result<redis::Value, StoreError> {
+        // Do not resume a copy from another donor.
+        self.0.query(detach()).await?;
+        self.0.query(follow(self.0.site().replication())).await
+    }
+
+    /// The copy gets a replication id of its own: under the donor's id, the donor could later resume
+    /// from this store's different stream. Both commands go in one write, so no key expires between.
+    async fn follow_feed(&mut self) -> Result<redis::Value, StoreError> {
+        let mut both = redis::pipe();
+        both.add_command(detach());
+        both.add_command(follow(self.0.site().feed()));
+        let send = async {
+            both.query_async(&mut connect_own(self.0.site()).await?)
+                .await
+        };
+        let reply = tokio::time::timeout(TIMEOUT, send).await;
+        Ok(reply.map_err(|_| StoreError::Timeout)??)
+    }
+}
+
+/// A store keeps the limit of a class that a new value leaves out. So the defaults come first.
+fn whole_value(name: &str, value: &str) -> String {
+    if !name.eq_ignore_ascii_case(BUFFER_LIMIT) {
+        return value.to_owned();
+    }
+    let ClientLimits { normal, pubsub, .. } = ClientLimits::default();
+    let defaults = [
+        (ClientClass::Normal, normal),
+        (ClientClass::Pubsub, pubsub.lifted()),
+    ];
+    format!("{} {value}", UnreadLimit::text(defaults))
+}

@@ -1,0 +1,172 @@
+//! The metrics from a Redis store's `INFO`.
+
+use dynomite_protocol::store::Info;
+
+use crate::store::figures::{self, Figure};
+
+/// The store metrics that Dynomite-manager exported, except those that come from the report.
+const FIGURES: [Figure; 23] = [
+    (
+        "uptime_in_seconds",
+        "uptime_seconds",
+        "Time since the store started",
+    ),
+    (
+        "connected_clients",
+        "clients",
+        "Connections of the engine and the sidecar to the store, not of applications",
+    ),
+    (
+        "blocked_clients",
+        "clients_blocked",
+        "Connections that wait in a blocking command",
+    ),
+    (
+        "client_recent_max_input_buffer",
+        "client_input_buffer_max_bytes",
+        "The largest input buffer of a connection lately",
+    ),
+    (
+        "client_recent_max_output_buffer",
+        "client_output_buffer_max_bytes",
+        "The largest output buffer of a connection lately",
+    ),
+    (
+        "used_memory_rss",
+        "memory_resident_bytes",
+        "Memory that the system has given to the store",
+    ),
+    (
+        "used_memory_lua",
+        "memory_scripts_bytes",
+        "Memory of the engine that runs scripts",
+    ),
+    (
+        "rdb_changes_since_last_save",
+        "changes_unsaved",
+        "Changes since the store last saved a file",
+    ),
+    (
+        "rdb_last_save_time",
+        "last_save_seconds",
+        "When the store last saved a file, Unix time",
+    ),
+    (
+        "rdb_last_save_time",
+        "last_save_timestamp_seconds",
+        "When the store last saved a file",
+    ),
+    (
+        "aof_enabled",
+        "log_enabled",
+        "Whether the store writes an append-only file",
+    ),
+    (
+        "aof_rewrite_in_progress",
+        "log_rewriting",
+        "Whether the store is rewriting its append-only file",
+    ),
+    (
+        "total_connections_received",
+        "connections_total",
+        "Connections the store has accepted",
+    ),
+    (
+        "rejected_connections",
+        "connections_rejected_total",
+        "Connections rejected at the store's limit",
+    ),
+    (
+        "total_commands_processed",
+        "commands_total",
+        "Commands the store has executed",
+    ),
+    ("expired_keys", "keys_expired_total", "Keys that expired"),
+    (
+        "evicted_keys",
+        "keys_evicted_total",
+        "Keys evicted because memory was full",
+    ),
+    (
+        "keyspace_hits",
+        "lookups_total{found=\"true\"}",
+        "Lookups of keys",
+    ),
+    ("keyspace_misses", "lookups_total{found=\"false\"}", ""),
+    (
+        "used_cpu_sys",
+        "processor_seconds_total{mode=\"system\"}",
+        "Processor time of the store",
+    ),
+    (
+        "used_cpu_user",
+        "processor_seconds_total{mode=\"user\"}",
+        "",
+    ),
+    (
+        "db0.expires",
+        "keys_expiring",
+        "Keys of database 0 that have a time to live",
+    ),
+    (
+        "db0.avg_ttl",
+        "keys_time_to_live_seconds",
+        "Mean time to live of the expiring keys",
+    ),
+];
+
+pub(super) fn text(info: &Info<'_>) -> String {
+    figures::text(&FIGURES, |field| value(info, field))
+}
+
+fn value(info: &Info<'_>, field: &str) -> Option<f64> {
+    let Some((line, part)) = field.split_once('.') else {
+        return info.text(field).parse().ok();
+    };
+    let parts = info.text(line).split(',');
+    let value: f64 = parts
+        .filter_map(|pair| pair.split_once('='))
+        .find(|(name, _)| *name == part)
+        .and_then(|(_, value)| value.parse().ok())?;
+    // The only duration that stores report in milliseconds.
+    Some(if part == "avg_ttl" {
+        value / 1000.0
+    } else {
+        value
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+
+    #[test]
+    fn store_metrics_use_base_units_and_are_documented() {
+        let fields = FIGURES.map(|(field, ..)| field);
+        let plain = fields.iter().filter(|field| !field.contains('.'));
+        let lines: Vec<String> = plain.map(|field| format!("{field}:7\r\n")).collect();
+        let mut info = lines.concat();
+        info.push_str("db0:keys=3,expires=2,avg_ttl=1500\r\nused_cpu_children:x\r\n");
+        let page = text(&Info::parse(&info));
+        for want in [
+            "# TYPE dynomite_store_commands_total counter",
+            "dynomite_store_commands_total 7",
+            "dynomite_store_lookups_total{found=\"false\"} 7",
+            "# TYPE dynomite_store_keys_expiring gauge",
+            "dynomite_store_keys_expiring 2",
+            "dynomite_store_keys_time_to_live_seconds 1.5",
+        ] {
+            assert!(page.lines().any(|line| line == want), "{want}: {page}");
+        }
+        let described = page.lines().filter(|line| line.starts_with("# TYPE "));
+        let described: Vec<&str> = described.collect();
+        let once: BTreeSet<&str> = described.iter().copied().collect();
+        assert_eq!(described.len(), once.len(), "described twice: {page}");
+        crate::metrics_page::check("Store", &page);
+        // An older store lacks some fields, and a missing field is not zero.
+        let page = text(&Info::parse("expired_keys:1\r\n"));
+        assert_eq!(page.lines().count(), 3, "{page}");
+    }
+}

@@ -1,0 +1,102 @@
+//! Redis and Valkey.
+
+mod client;
+mod configuration;
+pub(crate) mod facts;
+mod metrics;
+mod relay;
+#[cfg(test)]
+mod settings_tests;
+
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+
+use async_trait::async_trait;
+use dynomite_api::contract::NodeDesired;
+use dynomite_api::settings::SettingError;
+use dynomite_lifecycle::DonorSight;
+use dynomite_protocol::store::Info;
+use tokio::net::{TcpStream, UnixStream};
+
+use super::resp::{self, connection::OwnStore, filter::Rules};
+use super::{DonorError, Store, StoreClient};
+use crate::site::Site;
+use crate::tunnel::{Duplex, Gate};
+
+pub(crate) use configuration::scratch_conf;
+pub(crate) use relay::relay;
+
+/// The commands of a replica, and of a sidecar that reads its donor's offset.
+pub(super) const PEER_RULES: Rules = Rules {
+    argument_limit: 512,
+    allows: |name, argument| match name {
+        "info" | "ping" | "psync" | "quit" | "replconf" | "sync" => true,
+        "client" => argument.eq_ignore_ascii_case("setinfo"),
+        _ => false,
+    },
+};
+
+pub(crate) struct Redis;
+
+#[async_trait]
+impl Store for Redis {
+    fn configuration(&self, desired: &NodeDesired, site: &Site) -> Result<String, SettingError> {
+        configuration::store_conf(desired, site)
+    }
+
+    fn data_files(&self) -> &'static [&'static str] {
+        &["dump.rdb", "appendonly.aof", "appendonlydir"]
+    }
+
+    fn client(&self, site: Arc<Site>, _gate: Arc<Gate>) -> Box<dyn StoreClient> {
+        Box::new(client::Client(OwnStore::new(site)))
+    }
+
+    async fn metrics(&self, socket: &Path) -> Option<String> {
+        Some(metrics::text(&Info::parse(&resp::info(socket).await?)))
+    }
+
+    async fn read_donor(
+        &self,
+        site: &Site,
+        begins_copy: &(dyn Fn() -> bool + Sync),
+    ) -> Result<DonorSight, DonorError> {
+        let (text, refuses) = resp::donor_info(site).await?;
+        let info = Info::parse(&text);
+        let own = resp::own_info(site).await;
+        // A store drops its data before it finds out that it cannot read the copy.
+        match (own.map(|own| Info::parse(&own).release()), info.release()) {
+            (Ok(Some(own)), Some(donor)) => own.reads(donor)?,
+            (Err(error), _) if begins_copy() => return Err(DonorError::OwnStore(error)),
+            _ => {}
+        }
+        facts::donor(&info, refuses).ok_or(DonorError::NoReplication)
+    }
+
+    fn forks_for_copy(&self) -> bool {
+        true
+    }
+
+    async fn donate(
+        &self,
+        store: UnixStream,
+        peer: &mut dyn Duplex,
+        _scratch: &Path,
+        sent: &AtomicU64,
+    ) -> io::Result<()> {
+        PEER_RULES.serve(store, peer, sent).await
+    }
+
+    async fn relay(
+        &self,
+        _site: &Site,
+        donor: &mut dyn Duplex,
+        store: TcpStream,
+        gate: &Gate,
+        count: &AtomicU64,
+    ) -> io::Result<()> {
+        relay(donor, store, gate, count).await
+    }
+}

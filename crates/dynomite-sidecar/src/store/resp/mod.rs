@@ -1,0 +1,105 @@
+//! What the stores that speak Redis' protocol have in common.
+
+pub(super) mod connection;
+pub(super) mod filter;
+
+use std::path::Path;
+use std::time::Duration;
+
+use redis::aio::MultiplexedConnection;
+use redis::{
+    AsyncConnectionConfig, Client, ConnectionAddr, ErrorKind, IntoConnectionInfo, RedisError,
+    RedisResult,
+};
+
+use super::DonorError;
+use crate::site::Site;
+
+/// Timeout for connecting, and for each reply.
+pub(super) const TIMEOUT: Duration = Duration::from_secs(4);
+
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum StoreError {
+    /// An error reply, or a failed connection.
+    #[error("{}", describe(.0))]
+    Redis(#[from] RedisError),
+    #[error("the store did not answer")]
+    Timeout,
+    #[error("the store's answer cannot be understood")]
+    BadReply,
+}
+
+pub(crate) async fn connect(address: ConnectionAddr) -> RedisResult<MultiplexedConnection> {
+    let mut info = address.into_connection_info()?;
+    // Send no extra commands: the store may be of any vendor and version.
+    let settings = info.redis_settings().clone().set_skip_set_lib_name();
+    info = info.set_redis_settings(settings);
+    let config = AsyncConnectionConfig::new()
+        .set_connection_timeout(Some(TIMEOUT))
+        .set_response_timeout(Some(TIMEOUT));
+    Client::open(info)?
+        .get_multiplexed_async_connection_with_config(&config)
+        .await
+}
+
+/// Whether the error is a reply of the store, and not a failure of the connection.
+pub(crate) fn is_reply(error: &RedisError) -> bool {
+    matches!(
+        error.kind(),
+        ErrorKind::Server(_) | ErrorKind::Extension | ErrorKind::AuthenticationFailed
+    )
+}
+
+/// The store's error code and text.
+pub(crate) fn describe(error: &RedisError) -> String {
+    match (error.code(), error.detail()) {
+        (Some(code), Some(detail)) => format!("{code} {detail}"),
+        _ => error.to_string(),
+    }
+}
+
+/// Connects to this node's store, whether its socket is private or exposed.
+pub(super) async fn connect_own(site: &Site) -> RedisResult<MultiplexedConnection> {
+    match connect(ConnectionAddr::Unix(site.store_private_socket())).await {
+        Ok(connection) => Ok(connection),
+        Err(_) => connect(ConnectionAddr::Unix(site.store_socket())).await,
+    }
+}
+
+pub(super) async fn info(socket: &Path) -> Option<String> {
+    let mut connection = connect(ConnectionAddr::Unix(socket.to_owned()))
+        .await
+        .ok()?;
+    redis::cmd("INFO").query_async(&mut connection).await.ok()
+}
+
+/// The `INFO` of this node's store. A busy store must not delay the reading of its donor for long.
+pub(super) async fn own_info(site: &Site) -> Result<String, StoreError> {
+    let ask = async {
+        redis::cmd("INFO")
+            .query_async(&mut connect_own(site).await?)
+            .await
+    };
+    let text = tokio::time::timeout(Duration::from_secs(1), ask).await;
+    Ok(text.map_err(|_| StoreError::Timeout)??)
+}
+
+/// The donor's `INFO`, and its error reply to `PING`, if any.
+pub(super) async fn donor_info(site: &Site) -> Result<(String, Option<String>), DonorError> {
+    let tunnel = site.replication();
+    let read = async {
+        let address = ConnectionAddr::Tcp(tunnel.ip().to_string(), tunnel.port());
+        let mut connection = connect(address).await?;
+        let mut beside = connection.clone();
+        let (ping, info) = (redis::cmd("PING"), redis::cmd("INFO"));
+        let (ping, info) = tokio::join!(
+            ping.query_async::<redis::Value>(&mut beside),
+            info.query_async::<String>(&mut connection),
+        );
+        // A store that refuses writes also replies to PING with an error.
+        let refuses = ping.err().filter(is_reply).map(|error| describe(&error));
+        info.map(|text| (text, refuses))
+    };
+    let read = tokio::time::timeout(TIMEOUT, read).await;
+    Ok(read.map_err(|_| DonorError::Timeout)??)
+}
