@@ -10,6 +10,7 @@ use std::time::Duration;
 use dynomite_api::contract::{
     EngineSettings, NodeDesired, Persistence, ReadWriteConsistency, StoreSettings,
 };
+use dynomite_protocol::store::Ability;
 use dynomite_protocol::store::lifted_limits::BUFFER_LIMIT;
 use dynomite_protocol::store::log;
 use jiff::Timestamp;
@@ -67,7 +68,9 @@ fn settable(settings: &StoreSettings) -> BTreeMap<&str, String> {
         .collect();
     all.insert(MAX_MEMORY, settings.max_memory_bytes.to_string());
     let mut own = settings.settings.keys();
-    if !own.any(|name| name.eq_ignore_ascii_case(BUFFER_LIMIT)) {
+    if settings.kind.has(Ability::RedisReplication)
+        && !own.any(|name| name.eq_ignore_ascii_case(BUFFER_LIMIT))
+    {
         // The limit depends on the memory, so it changes together with `maxmemory`.
         all.insert(BUFFER_LIMIT, buffer_limit(settings.max_memory_bytes));
     }
@@ -75,6 +78,10 @@ fn settable(settings: &StoreSettings) -> BTreeMap<&str, String> {
 }
 
 impl Lifecycle {
+    pub(crate) fn store_has(&self, ability: Ability) -> bool {
+        self.desired().is_none_or(|it| it.store.kind.has(ability))
+    }
+
     pub(crate) fn rendered(&mut self, outcome: Result<(), NotRendered>) {
         self.settings.invalid = outcome.err().map(|NotRendered(why)| why);
         if let Some(why) = &self.settings.invalid {
@@ -142,7 +149,9 @@ impl Lifecycle {
     }
 
     fn next_setting(&self, now: Timestamp) -> Option<(String, String)> {
-        let (wanted, _) = self.wanted()?;
+        let (wanted, _) = self
+            .wanted()
+            .filter(|_| self.store_has(Ability::LiveSettings))?;
         settable(wanted)
             .into_iter()
             .find(|(name, value)| {
@@ -313,6 +322,12 @@ impl Lifecycle {
                 names.push("store.persistence".to_owned());
             }
             let wanted = settable(store);
+            if !self.store_has(Ability::LiveSettings) {
+                let changed = wanted
+                    .iter()
+                    .filter(|(name, value)| self.in_force(name).as_ref() != Some(value));
+                names.extend(changed.map(|(name, _)| format!("store.{name}")));
+            }
             for (name, refused) in &self.settings.refused {
                 if !refused.fault.is_bad() && wanted.get(name.as_str()) == Some(&refused.value) {
                     names.push(format!("store.{name}"));

@@ -5,11 +5,13 @@
 //!
 //! A script counts as endless when the store has answered `BUSY` for [`ENDLESS_SCRIPT`]. The store
 //! can kill the script only if it has not written. Otherwise only a restart ends the script.
+//! A store that cannot kill scripts never says `BUSY`, so any request of that length counts.
 
 use std::time::Duration;
 
 use dynomite_api::contract::Persistence;
 use dynomite_protocol::limits::ENDLESS_SCRIPT;
+use dynomite_protocol::store::Ability;
 use jiff::Timestamp;
 
 use super::findings::Symptom;
@@ -63,7 +65,11 @@ impl SlowRequest {
 impl Lifecycle {
     pub(super) fn saw_store_work(&mut self, now: Timestamp) {
         if self.slow_request.is_unkillable {
-            let why = "runs an endless script that has written";
+            let why = if self.store_has(Ability::ScriptKill) {
+                "runs an endless script that has written"
+            } else {
+                "runs an endless request"
+            };
             return self.store.saw_unreachable(why.to_owned());
         }
         if self.loads_copy() {
@@ -71,6 +77,9 @@ impl Lifecycle {
             self.store.was_slow();
         } else {
             self.store.saw_working(now);
+        }
+        if !self.store_has(Ability::ScriptKill) && !self.loads_copy() {
+            self.slow_request.busy_since.get_or_insert(now);
         }
         let busy_since = self.slow_request.busy_since;
         if busy_since.is_some_and(|since| elapsed(now, since) >= ENDLESS_SCRIPT) {
@@ -96,11 +105,20 @@ impl Lifecycle {
         if self.store_has_nothing() || self.is_alone_with_log() || self.find_donor(now).is_some() {
             let message = format!(
                 "the store is restarted: a script kept it busy for {LIMIT_SECONDS} s, and cannot be \
-                 killed because it has written; the script's writes are discarded: correct the script"
+                 killed{}: correct the script",
+                self.why_unkillable(" because it has written; the script's writes are discarded")
             );
             self.remedied(now, reason::ENDLESS_SCRIPT, message);
             // A store ignores SIGTERM while a script runs.
             self.stop(now, ProcessName::Store, Duration::ZERO);
+        }
+    }
+
+    fn why_unkillable(&self, usual: &'static str) -> &'static str {
+        if self.store_has(Ability::ScriptKill) {
+            usual
+        } else {
+            " because this store cannot interrupt scripts or other slow requests"
         }
     }
 
@@ -116,9 +134,10 @@ impl Lifecycle {
         if self.slow_request.is_unkillable {
             let refusal = self.search_refusal().map(|why| format!(" ({why})"));
             let message = format!(
-                "a script has kept the store busy for over {LIMIT_SECONDS} s, and cannot be killed \
-                 because it has written; the store is restarted when a replica can be copied{}; \
+                "a script has kept the store busy for over {LIMIT_SECONDS} s, and cannot be \
+                 killed{}; the store is restarted when a replica can be copied{}; \
                  deleting the pod ends the script at once, but loses what the store has not saved",
+                self.why_unkillable(" because it has written"),
                 refusal.unwrap_or_default()
             );
             return Some(Symptom::new(reason::ENDLESS_SCRIPT, message));

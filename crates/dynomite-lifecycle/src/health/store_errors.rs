@@ -36,7 +36,12 @@ pub(super) fn complaint(facts: &StoreFacts) -> Option<Symptom> {
         });
     }
     let text = facts.complaint.as_deref().filter(|text| !text.is_empty())?;
-    let (reason, remedy) = if text.starts_with("OOM") {
+    let (reason, remedy) = if text.starts_with("OOM No space left") {
+        (
+            reason::STORE_FULL,
+            "raise spec.storage.size, or delete keys",
+        )
+    } else if text.starts_with("OOM") {
         let remedy = "give it more memory, let keys expire, or set maxmemory-policy";
         (reason::STORE_FULL, remedy)
     } else if text.starts_with("MISCONF") {

@@ -4,6 +4,7 @@
 //! Grants: when a node may serve without a copy, and when a grant is used up.
 
 use dynomite_api::contract::{EngineState, Grant, ProofKind, StoreRole};
+use dynomite_protocol::store::Ability;
 use jiff::Timestamp;
 
 use super::validity::Remembered;
@@ -50,7 +51,8 @@ impl Lifecycle {
             }
             self.save();
         }
-        if self.record.resumable && !store.is_fed {
+        // A store that is always a primary loses its bookmark before it leads.
+        if self.record.resumable && !store.is_fed && self.store_has(Ability::RedisReplication) {
             self.rule_out_resumption(
                 "its store was a primary, and may hold writes that never committed",
             );

@@ -6,7 +6,7 @@
 //! about to replace them. The store then starts empty and unproven. Until then it keeps trying its
 //! files, because a person may have repaired them.
 
-use dynomite_protocol::store::log;
+use dynomite_protocol::store::{Ability, log};
 use jiff::Timestamp;
 
 use crate::effect::Command;
@@ -119,6 +119,12 @@ impl Lifecycle {
             None if log::is_newer_format(&spoilt.said) => format!(
                 "the store is older than its files ({}) and no replica can be copied{refusal}: set \
                  spec.store.image to the store that wrote them, or a later one",
+                spoilt.said
+            ),
+            None if !self.store_has(Ability::RedisReplication) => format!(
+                "the store cannot load its files ({}) and no replica can be copied{refusal}: bring \
+                 a replica back, restore a backup, or remove them from the data volume to begin \
+                 without them",
                 spoilt.said
             ),
             None => format!(

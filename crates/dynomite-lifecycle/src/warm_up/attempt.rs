@@ -21,6 +21,7 @@ pub(crate) struct WarmUp {
     pub(crate) donor_keys: u64,
     pub(crate) progress: CopyProgress,
     pub(crate) lag: Option<u64>,
+    pub(crate) least_lag: Option<u64>,
     /// Memory that the donor's data took when it was first read, bytes.
     pub(crate) donor_bytes: u64,
     /// When the store was told to copy.

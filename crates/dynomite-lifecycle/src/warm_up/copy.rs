@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use dynomite_api::contract::{EngineState, WarmUpProgress};
+use dynomite_protocol::store::Ability;
 use jiff::Timestamp;
 
 use crate::effect::Command;
@@ -29,6 +30,8 @@ const COPIES: u64 = 2;
 
 /// With a lag this small, the rest arrives while the engine holds writes.
 const NEAR_BYTES: u64 = 1 << 20;
+/// The assumed size of a record, where offsets count records.
+const RECORD_BYTES: u64 = 512;
 /// After following for this long, the cut is tried at any lag. Under constant writes, some lag
 /// always remains.
 const FOLLOW_LIMIT: Duration = Duration::from_secs(20);
@@ -201,7 +204,19 @@ impl Lifecycle {
         if sight.replication_id != donor.replication_id {
             return again;
         }
-        let lag = donor.offset.saturating_sub(link.offset);
+        let mut lag = donor.offset.saturating_sub(link.offset);
+        if !self.store_has(Ability::RedisReplication) {
+            lag = lag.saturating_mul(RECORD_BYTES);
+            // The donor's log is on disk and may hold hours of writes, so the limit starts over
+            // while the copy gains on it.
+            if lag > NEAR_BYTES && copy.least_lag.is_none_or(|least| lag < least) {
+                (copy.lag, copy.least_lag) = (Some(lag), Some(lag));
+                return Turn::Advance(WarmUpStep::Follow {
+                    since: now,
+                    read_at: after(now, FOLLOW_PAUSE),
+                });
+            }
+        }
         copy.lag = Some(lag);
         let near = lag <= NEAR_BYTES || elapsed(now, since) >= FOLLOW_LIMIT;
         let engine_waits =

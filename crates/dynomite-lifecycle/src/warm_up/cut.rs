@@ -26,6 +26,7 @@ use std::time::Duration;
 
 use dynomite_api::contract::{CutPoint, EngineState, StoreRole};
 use dynomite_protocol::backoff::doubled;
+use dynomite_protocol::store::Ability;
 use jiff::Timestamp;
 
 use crate::effect::{Command, NodeEffect};
@@ -179,7 +180,7 @@ impl Lifecycle {
         if link.offset < cut.offset {
             return Turn::Stay;
         }
-        if sight.facts.keys != cut.keys {
+        if sight.facts.keys != cut.keys && self.store_has(Ability::KeyCount) {
             let why = format!(
                 "at offset {} the donor had {} keys and the copy has {}",
                 cut.offset, cut.keys, sight.facts.keys

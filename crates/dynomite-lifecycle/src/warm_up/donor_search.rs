@@ -214,6 +214,7 @@ impl Lifecycle {
             donor_keys: 0,
             progress: CopyProgress::new(now),
             lag: None,
+            least_lag: None,
             donor_bytes: 0,
             copies_since: None,
             copies_before: None,

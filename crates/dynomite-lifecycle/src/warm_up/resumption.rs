@@ -10,6 +10,7 @@ use dynomite_api::contract::{
     EngineState, Grant, OrderFacts, REASON_COPIED, REASON_RESUMED, Remedy,
 };
 use dynomite_protocol::order::Resumption;
+use dynomite_protocol::store::Ability;
 use jiff::Timestamp;
 
 use crate::effect::Command;
@@ -115,7 +116,8 @@ impl Lifecycle {
         now: Timestamp,
         until: Timestamp,
     ) -> Option<OpeningCause> {
-        if !self.store.fresh()?.is_fed {
+        let has_feed = self.store_has(Ability::RedisReplication);
+        if !self.store.fresh()?.is_fed && has_feed {
             return Some(OpeningCause::Grant);
         }
         let facts = self.order_facts();
@@ -125,7 +127,8 @@ impl Lifecycle {
         match facts.and_then(|it| it.resumption.as_ref()) {
             None if now < until => self.command(now, Command::Resume),
             Some(Resumption::Running { .. }) if now < until => {}
-            _ => self.command(now, Command::Detach),
+            _ if has_feed => self.command(now, Command::Detach),
+            _ => return Some(OpeningCause::Grant),
         }
         None
     }

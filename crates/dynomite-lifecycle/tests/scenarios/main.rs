@@ -1,5 +1,6 @@
 //! Scenarios of one node's life, judged by the state of a simulated pod.
 
+mod abilities;
 mod access;
 mod cut;
 mod drain;

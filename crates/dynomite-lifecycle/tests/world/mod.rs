@@ -90,6 +90,8 @@ pub struct Ring {
     /// Donors that are no longer proven.
     pub unproven: Vec<String>,
     pub run: u64,
+    /// How far the donor's offset is ahead of its stream.
+    pub unsent: u64,
     /// The donor's position in the order of its token.
     pub position: Option<OrderPosition>,
     pub writes: bool,
@@ -323,6 +325,7 @@ impl World {
             exposed_at: None,
             ring: Ring {
                 reachable: true,
+                unsent: 0,
                 position: None,
                 refuses: None,
                 accepted: None,

@@ -55,7 +55,7 @@ impl World {
     }
 
     pub(super) fn donor_offset(&self) -> u64 {
-        self.offset_of(self.ring.applied.len())
+        self.offset_of(self.ring.applied.len()) + self.ring.unsent
     }
 
     pub(super) fn offset_of(&self, length: usize) -> u64 {

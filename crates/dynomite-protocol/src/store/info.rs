@@ -61,6 +61,7 @@ impl<'a> Info<'a> {
 
     pub fn vendor(&self) -> Vendor {
         match self.text("valkey_version") {
+            "" if !self.text("kvrocks_version").is_empty() => Vendor::Kvrocks,
             "" => Vendor::Redis,
             _ => Vendor::Valkey,
         }

@@ -42,6 +42,10 @@ pub enum Ability {
     NetflixEngine,
     /// Without it, a reported number of keys only tells an empty store from any other.
     KeyCount,
+    /// Without it, a store is never a replica of its engine, and its offsets count records.
+    RedisReplication,
+    /// Without it, only a restart ends an endless request.
+    ScriptKill,
 }
 
 impl Ability {
@@ -62,6 +66,8 @@ impl Ability {
             Self::Datacenters => "several datacenters",
             Self::NetflixEngine => "Netflix's engine",
             Self::KeyCount => "counting keys",
+            Self::RedisReplication => "Redis' replication protocol",
+            Self::ScriptKill => "killing a script",
         }
     }
 }
@@ -172,6 +178,11 @@ const KVROCKS: Row = Row {
         (Ability::Resharding, "Kvrocks cannot dump every type of key"),
         (Ability::NetflixEngine, "that engine has no order of writes"),
         (Ability::KeyCount, "a count would read the whole volume"),
+        (
+            Ability::RedisReplication,
+            "Kvrocks has a protocol of its own",
+        ),
+        (Ability::ScriptKill, "Kvrocks cannot interrupt a request"),
     ],
 };
 
@@ -198,6 +209,8 @@ const MEMCACHED: Row = Row {
             "memcached reads its options when it starts",
         ),
         (Ability::Backups, "memcached takes no snapshots"),
+        (Ability::RedisReplication, "memcached has no replicas"),
+        (Ability::ScriptKill, "memcached runs no scripts"),
         (
             Ability::ReplicationStream,
             "memcached does not report its changes",

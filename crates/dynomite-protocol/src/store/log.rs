@@ -14,6 +14,11 @@ const DAMAGED: &[&str] = &[
     "Unexpected end of file reading the append only file",
     "AOF MANIFEST FILE ERROR",
     "Unable to obtain the AOF file",
+    // Kvrocks. A full volume or a held lock is no damage.
+    "open the database: Corruption",
+    "open the database: IO error: No such file",
+    "column families: Corruption",
+    "column families: IO error: No such file",
 ];
 
 const NEWER_FORMAT: &str = "Can't handle RDB format version";

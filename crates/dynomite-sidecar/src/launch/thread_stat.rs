@@ -1,10 +1,11 @@
 //! Shows the other containers whether a launcher's program uses its processor. They cannot see the
 //! program's process themselves.
 
-use std::fs::File;
+use std::fs::{self, File};
 use std::io::{self, IoSlice, Read};
 use std::mem::MaybeUninit;
 use std::os::fd::AsFd;
+use std::path::PathBuf;
 
 use dynomite_protocol::store::main_thread::{MAX_STAT, STAT_SOCKET, ThreadSample, stat_path};
 use rustix::net::{SendAncillaryBuffer, SendAncillaryMessage, SendFlags, sendmsg};
@@ -13,10 +14,10 @@ use tokio::net::UnixStream;
 
 use crate::site::Site;
 
-/// Sends the text of the main thread's `stat` file, and attaches the open file. The engine keeps the
+/// Sends the text of the serving thread's `stat` file, and attaches the open file. The engine keeps the
 /// file, because it cannot wait for a launcher that is throttled together with the store.
 pub(crate) fn send(caller: &UnixStream, pid: i32) -> io::Result<()> {
-    let mut stat = File::open(stat_path(pid))?;
+    let mut stat = File::open(serving_thread(pid))?;
     let mut text = Vec::new();
     stat.read_to_end(&mut text)?;
     let files = [stat.as_fd()];
@@ -30,6 +31,18 @@ pub(crate) fn send(caller: &UnixStream, pid: i32) -> io::Result<()> {
         SendFlags::NOSIGNAL,
     )?;
     Ok(())
+}
+
+/// The `stat` file of the thread that runs requests: a thread named `worker`, or else the main thread.
+fn serving_thread(pid: i32) -> PathBuf {
+    let threads = fs::read_dir(format!("/proc/{pid}/task"))
+        .into_iter()
+        .flatten()
+        .flatten();
+    let is_worker =
+        |thread: &PathBuf| fs::read(thread.join("comm")).is_ok_and(|it| it == b"worker\n");
+    let worker = threads.map(|thread| thread.path()).find(is_worker);
+    worker.map_or_else(|| stat_path(pid).into(), |thread| thread.join("stat"))
 }
 
 /// Asks the store's launcher. The launcher of a frozen container never answers.

@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use dynomite_api::contract::{Peer, ProofKind, WarmUpStage};
 use dynomite_lifecycle::{CommandId, DonorSight, Event};
-use jiff::Timestamp;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
@@ -99,8 +98,8 @@ async fn read(
         Ok(sight) => sight,
         Err(error) => return Event::Failed(id, error.to_string()),
     };
-    match tokio::time::timeout(REPORT_TIMEOUT, accepted(client, view)).await {
-        Ok(Ok(accepted)) => Event::Donor(id, DonorSight { accepted, ..sight }),
+    match tokio::time::timeout(REPORT_TIMEOUT, add_report(sight, client, view)).await {
+        Ok(Ok(sight)) => Event::Donor(id, sight),
         // Without the report the copy could replace files that must be kept.
         Ok(Err(error)) => Event::Failed(id, format!("its report could not be read: {error}")),
         Err(_) => Event::Failed(id, "the donor's sidecar did not answer".to_owned()),
@@ -112,17 +111,21 @@ fn begins_copy(view: &SidecarView) -> bool {
     copy.is_some_and(|copy| copy.stage == WarmUpStage::Connecting)
 }
 
-/// When the donor's unproven data was accepted, if it was. Asked only before the copy begins.
-async fn accepted(
+/// Adds when the donor's unproven data was accepted, which matters before the copy begins. Also
+/// identifies a store that has no id of its own.
+async fn add_report(
+    mut sight: DonorSight,
     client: &PeerClient,
     view: &watch::Receiver<SidecarView>,
-) -> Result<Option<Timestamp>, PeerError> {
+) -> Result<DonorSight, PeerError> {
     let donor = {
         let view = view.borrow();
-        view.donor.clone().filter(|_| begins_copy(&view))
+        view.donor
+            .clone()
+            .filter(|_| begins_copy(&view) || sight.run_id.is_empty())
     };
     let Some(donor) = donor else {
-        return Ok(None);
+        return Ok(sight);
     };
     // The donor has just answered at the same port, so a failure is most likely one lost connection.
     let proof = match client.report(&donor).await {
@@ -133,7 +136,12 @@ async fn accepted(
     let own = proof
         .since
         .filter(|_| proof.kind == ProofKind::AcceptedLocal);
-    Ok(proof.accepted.or(own))
+    sight.accepted = proof.accepted.or(own);
+    if sight.run_id.is_empty() {
+        // A restart, a copy and a restore each end the proof.
+        sight.run_id = format!("proven at {}", proof.since.unwrap_or_default());
+    }
+    Ok(sight)
 }
 
 /// The hosts in this datacenter that are unreachable, or have an engine that lacks this node's

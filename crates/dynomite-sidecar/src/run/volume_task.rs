@@ -1,13 +1,18 @@
-//! The task that measures how full the data volume is.
+//! The tasks that measure how full the data volume is, and look after the store's files.
 
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 use dynomite_lifecycle::Event;
 use rustix::fs::{StatVfs, statvfs};
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
+
+use crate::driver_channels::SidecarView;
+use crate::site::Site;
 
 const INTERVAL: Duration = Duration::from_secs(5);
+const UPKEEP_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Measures until the driver ends, and off its thread, because a network volume may hang.
 pub(super) async fn attend(directory: PathBuf, events: mpsc::Sender<Event>) {
@@ -23,6 +28,28 @@ pub(super) async fn attend(directory: PathBuf, events: mpsc::Sender<Event>) {
             Err(_) => return,
         }
         tokio::time::sleep(INTERVAL).await;
+    }
+}
+
+/// Repeats the store's upkeep until the driver ends.
+pub(super) async fn keep_up(site: Arc<Site>, mut view: watch::Receiver<SidecarView>) {
+    let store = view
+        .wait_for(|it| it.desired.is_some())
+        .await
+        .map(|it| it.store());
+    let Some(mut upkeep) = store.ok().and_then(|store| store.upkeep(&site)) else {
+        return;
+    };
+    let mut has_failed = false;
+    while view.has_changed().is_ok() {
+        let Ok((outcome, again)) = tokio::task::spawn_blocking(|| (upkeep(), upkeep)).await else {
+            return;
+        };
+        if let (Err(error), false) = (&outcome, has_failed) {
+            tracing::error!(%error, "cannot sync or trim the store's files: check the data volume");
+        }
+        (upkeep, has_failed) = (again, outcome.is_err());
+        tokio::time::sleep(UPKEEP_INTERVAL).await;
     }
 }
 

@@ -23,7 +23,11 @@ use crate::peer_client::{PeerClient, PeerError};
 
 /// Copies of the store at a time; each costs the store a child process or a
 /// buffer, so more would only slow each other down.
-pub(super) const STREAMS: usize = 4;
+pub(super) const COPIES: usize = 4;
+
+/// A copy of files has up to four streams, and the stream before them may still be open. The one
+/// stream of a store that forks counts as that many.
+pub(super) const STREAMS_PER_COPY: u32 = 5;
 
 /// Failed checks in a row that end a stream. The peer's sidecar may only be restarting.
 const SILENCES: u32 = 3;

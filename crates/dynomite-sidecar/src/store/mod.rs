@@ -4,6 +4,7 @@
 //! between them. [`sockets`], [`figures`] and [`resp`] have what the kinds share.
 
 mod figures;
+pub(crate) mod kvrocks;
 pub(crate) mod redis;
 mod resp;
 pub(crate) mod sockets;
@@ -27,7 +28,8 @@ pub(crate) use resp::{StoreError, connect, describe, is_reply};
 
 pub(crate) fn of(kind: StoreKind) -> &'static dyn Store {
     match kind {
-        StoreKind::Redis | StoreKind::Kvrocks | StoreKind::Memcached => &redis::Redis,
+        StoreKind::Redis | StoreKind::Memcached => &redis::Redis,
+        StoreKind::Kvrocks => &kvrocks::Kvrocks,
     }
 }
 
@@ -45,6 +47,10 @@ pub(crate) trait Store: Sync {
 
     /// The files and folders in the store's directory from which it loads its data.
     fn data_files(&self) -> &'static [&'static str];
+
+    fn upkeep(&self, _site: &Site) -> Option<Upkeep> {
+        None
+    }
 
     fn client(&self, site: Arc<Site>, gate: Arc<Gate>) -> Box<dyn StoreClient>;
 
@@ -91,6 +97,9 @@ pub(crate) trait Store: Sync {
         pipe(donor, store, count).await
     }
 }
+
+/// Work on a store's files that is repeated every second, and may block.
+pub(crate) type Upkeep = Box<dyn FnMut() -> io::Result<()> + Send>;
 
 /// Checks and commands the local store. A client is replaced after a check without facts.
 #[async_trait]

@@ -6,6 +6,7 @@
 
 use std::fs;
 use std::io;
+use std::os::unix::fs::MetadataExt as _;
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 
@@ -24,6 +25,18 @@ pub(crate) fn current(site: &Site) -> PathBuf {
     } else {
         site.store_socket()
     }
+}
+
+/// Identifies the run of a store that has no id of its own. Each run creates its socket's file, and
+/// a rename keeps that file's inode and time. Read the id before and after the facts that it labels.
+pub(crate) fn run_id(site: &Site) -> io::Result<String> {
+    let file = fs::metadata(current(site))?;
+    Ok(format!(
+        "{:x}-{:x}-{:x}",
+        file.ino(),
+        file.mtime(),
+        file.mtime_nsec()
+    ))
 }
 
 /// Opens the store to the engine.

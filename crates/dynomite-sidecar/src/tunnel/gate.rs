@@ -1,5 +1,7 @@
 //! Limits the donor's replication stream: lets all of it through, or stops it at an exact offset.
 //!
+//! Offsets count bytes with Redis, and records with Kvrocks.
+//!
 //! Bytes that reached the store cannot be taken back. A limit therefore also applies to later
 //! connections, because a store reconnects automatically if its link breaks during a cut.
 
@@ -16,6 +18,16 @@ struct Position {
     offset: u64,
 }
 
+/// How far a store that copies files has come with its current donor. A late request of an earlier
+/// attempt cannot skip a step.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum FileCopy {
+    #[default]
+    Unknown,
+    Demanded,
+    Begun,
+}
+
 #[derive(Debug, Default)]
 struct GateState {
     /// The connection that carries the stream, and the position that it has been allowed to reach.
@@ -23,6 +35,7 @@ struct GateState {
     limit: Option<Position>,
     connections: u64,
     copied: Copied,
+    files: FileCopy,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -117,6 +130,12 @@ impl Gate {
         }
     }
 
+    /// Makes a store that copies files begin again, because its donor or its data may change.
+    pub(crate) fn forget_copy(&self) {
+        self.state
+            .send_modify(|state| state.files = FileCopy::Unknown);
+    }
+
     /// The progress of the full copy on the newest connection.
     pub(crate) fn copied(&self) -> Copied {
         self.state.borrow().copied
@@ -196,6 +215,36 @@ impl Passage<'_> {
                 ..Copied::default()
             };
             state.stream = Some((self.id, position(history, offset)));
+        });
+        outcome
+    }
+
+    /// Returns whether the store must be refused, because it has yet to ask for its donor's files.
+    pub(crate) fn demand_files(&self) -> bool {
+        self.gate.state.send_if_modified(|state| {
+            let lacks = state.files != FileCopy::Begun;
+            if lacks {
+                state.files = FileCopy::Demanded;
+            }
+            lacks
+        })
+    }
+
+    /// Starts a full copy of about `bytes` in files. Its stream comes later, on another connection.
+    pub(crate) fn begins_files(&self, bytes: u64) -> Result<(), GateError> {
+        let mut outcome = Err(GateError::CopyDuringCut);
+        self.gate.state.send_modify(|state| {
+            if state.limit.is_none() {
+                state.copied = Copied {
+                    done: 0,
+                    total: Some(bytes),
+                    begun: state.copied.begun + 1,
+                };
+                outcome = Ok(());
+                if state.files == FileCopy::Demanded {
+                    state.files = FileCopy::Begun;
+                }
+            }
         });
         outcome
     }

@@ -165,6 +165,10 @@ impl Tunnel {
             .await
         {
             tracing::debug!(donor = donor.name, %error, "the stream from the donor ended");
+            if error.kind() == std::io::ErrorKind::StorageFull {
+                let (donor, why) = (donor.name.clone(), error.to_string());
+                let _ = self.inputs.send(Input::DonorRefused { donor, why }).await;
+            }
         }
     }
 }

@@ -156,6 +156,7 @@ impl Driver {
             site.data_dir.clone(),
             to_driver.clone(),
         ));
+        tokio::spawn(volume_task::keep_up(Arc::clone(&site), view.subscribe()));
         let gate = Arc::clone(&reach.gate);
         let (donor_commands, commands) = mpsc::channel(QUEUE);
         let shown = view.subscribe();
@@ -407,6 +408,9 @@ impl Driver {
             store_socket: sockets::current(&self.site),
             operator_heard_at: self.operator_heard_at,
         };
+        if self.view.borrow().report.copies != view.report.copies {
+            self.gate.forget_copy();
+        }
         let is_new = differs(&self.view.borrow(), &view);
         if is_new {
             self.view.send_replace(view);

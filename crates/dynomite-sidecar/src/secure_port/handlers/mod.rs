@@ -21,7 +21,7 @@ use self::limits::{
 };
 use super::caller::CallerRole;
 use super::calls::Calls;
-use super::copies::{ASKED_AGAIN, OpenStreams, STREAMS};
+use super::copies::{ASKED_AGAIN, COPIES, OpenStreams, STREAMS_PER_COPY};
 use super::routes::{SecureRoute, log_call};
 use super::{Addresses, Backends};
 use crate::certificates::Certificates;
@@ -79,7 +79,7 @@ impl SecureServer {
             inputs,
             view,
             traffic,
-            streams: Arc::new(Semaphore::new(STREAMS)),
+            streams: Arc::new(Semaphore::new(COPIES * STREAMS_PER_COPY as usize)),
             channels: Arc::new(Semaphore::new(CHANNELS)),
             entrance: Entrance::new(addresses.peers_port),
             dialer: Dialer::new(addresses.feed),

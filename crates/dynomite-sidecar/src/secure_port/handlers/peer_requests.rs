@@ -8,7 +8,7 @@ use hyper::{HeaderMap, Request, StatusCode};
 use serde::Serialize;
 use tokio::net::UnixStream;
 
-use super::{STREAMS, SecureServer};
+use super::{COPIES, STREAMS_PER_COPY, SecureServer};
 use crate::comparison::CompareReply;
 use crate::driver_channels::{Input, ReplicationAsk};
 use crate::engine_rest::{self as engine, EngineError};
@@ -131,9 +131,11 @@ impl SecureServer {
         let unavailable =
             |error: String| refusal(StatusCode::SERVICE_UNAVAILABLE, error, OTHER_DONOR);
         check_upgrade(request.headers(), UPGRADE_REPLICATION)?;
-        let slot = self.streams.clone().try_acquire_owned();
+        let forks = self.view.borrow().store().forks_for_copy();
+        let weight = if forks { STREAMS_PER_COPY } else { 1 };
+        let slot = self.streams.clone().try_acquire_many_owned(weight);
         let slot =
-            slot.map_err(|_| unavailable(format!("{STREAMS} copies are under way already")))?;
+            slot.map_err(|_| unavailable(format!("{COPIES} copies are under way already")))?;
         let ask = self.grant(request.headers(), identity).await?;
         let socket = self.view.borrow().store_socket.clone();
         let store = UnixStream::connect(&socket).await.map_err(|error| {

@@ -115,7 +115,7 @@ const FIGURES: [Figure; 23] = [
     ),
 ];
 
-pub(super) fn text(info: &Info<'_>) -> String {
+pub(crate) fn text(info: &Info<'_>) -> String {
     figures::text(&FIGURES, |field| value(info, field))
 }
 

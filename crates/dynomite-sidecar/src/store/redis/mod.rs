@@ -3,7 +3,7 @@
 mod client;
 mod configuration;
 pub(crate) mod facts;
-mod metrics;
+pub(super) mod metrics;
 mod relay;
 #[cfg(test)]
 mod settings_tests;
@@ -65,13 +65,7 @@ impl Store for Redis {
     ) -> Result<DonorSight, DonorError> {
         let (text, refuses) = resp::donor_info(site).await?;
         let info = Info::parse(&text);
-        let own = resp::own_info(site).await;
-        // A store drops its data before it finds out that it cannot read the copy.
-        match (own.map(|own| Info::parse(&own).release()), info.release()) {
-            (Ok(Some(own)), Some(donor)) => own.reads(donor)?,
-            (Err(error), _) if begins_copy() => return Err(DonorError::OwnStore(error)),
-            _ => {}
-        }
+        resp::check_release(site, &info, begins_copy).await?;
         facts::donor(&info, refuses).ok_or(DonorError::NoReplication)
     }
 

@@ -6,6 +6,7 @@ pub(super) mod filter;
 use std::path::Path;
 use std::time::Duration;
 
+use dynomite_protocol::store::Info;
 use redis::aio::MultiplexedConnection;
 use redis::{
     AsyncConnectionConfig, Client, ConnectionAddr, ErrorKind, IntoConnectionInfo, RedisError,
@@ -74,7 +75,7 @@ pub(super) async fn info(socket: &Path) -> Option<String> {
 }
 
 /// The `INFO` of this node's store. A busy store must not delay the reading of its donor for long.
-pub(super) async fn own_info(site: &Site) -> Result<String, StoreError> {
+async fn own_info(site: &Site) -> Result<String, StoreError> {
     let ask = async {
         redis::cmd("INFO")
             .query_async(&mut connect_own(site).await?)
@@ -82,6 +83,22 @@ pub(super) async fn own_info(site: &Site) -> Result<String, StoreError> {
     };
     let text = tokio::time::timeout(Duration::from_secs(1), ask).await;
     Ok(text.map_err(|_| StoreError::Timeout)??)
+}
+
+/// Refuses a donor whose data is too new for this node's store.
+pub(super) async fn check_release(
+    site: &Site,
+    donor: &Info<'_>,
+    begins_copy: impl Fn() -> bool,
+) -> Result<(), DonorError> {
+    let own = own_info(site).await;
+    // A store drops its data before it finds out that it cannot read the copy.
+    match (own.map(|own| Info::parse(&own).release()), donor.release()) {
+        (Ok(Some(own)), Some(donor)) => own.reads(donor)?,
+        (Err(error), _) if begins_copy() => return Err(DonorError::OwnStore(error)),
+        _ => {}
+    }
+    Ok(())
 }
 
 /// The donor's `INFO`, and its error reply to `PING`, if any.

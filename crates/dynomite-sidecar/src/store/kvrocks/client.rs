@@ -1,0 +1,100 @@
+//! Checks a Kvrocks store, and carries out the lifecycle's commands.
+
+use std::io;
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use dynomite_lifecycle::{CommandId, Event, StoreObservation};
+use dynomite_protocol::store::Info;
+use redis::{Cmd, RedisResult};
+
+use super::configuration::{EMPTY_BEFORE_COPY, NO_COMPACTION};
+use super::{facts, files};
+use crate::driver_channels::answer;
+use crate::site::Site;
+use crate::store::resp::connection::{OwnStore, detach, follow, miss};
+use crate::store::{StoreClient, StoreCommand, StoreError, is_reply, sockets};
+use crate::tunnel::Gate;
+
+pub(super) struct Client {
+    store: OwnStore,
+    gate: Arc<Gate>,
+}
+
+#[async_trait]
+impl StoreClient for Client {
+    async fn observe(&mut self) -> StoreObservation {
+        self.look().await.unwrap_or_else(|error| miss(&error))
+    }
+
+    async fn obey(&mut self, id: CommandId, command: StoreCommand) -> Event {
+        match command {
+            StoreCommand::CopyDonor => answer(id, self.copy_donor().await),
+            // The engine writes to a primary.
+            StoreCommand::Detach | StoreCommand::FollowFeed => answer(id, self.detach().await),
+            StoreCommand::KillScript => Event::Failed(
+                id,
+                "UNKILLABLE Kvrocks cannot interrupt a request".to_owned(),
+            ),
+            other => Event::Failed(id, format!("Kvrocks has no command for {other:?}")),
+        }
+    }
+}
+
+impl Client {
+    pub(super) fn new(site: Arc<Site>, gate: Arc<Gate>) -> Self {
+        Self {
+            store: OwnStore::new(site),
+            gate,
+        }
+    }
+
+    async fn look(&mut self) -> RedisResult<StoreObservation> {
+        let run_id = sockets::run_id(self.store.site())?;
+        let (text, complaint) = self.store.check().await?;
+        let info = Info::parse(&text);
+        let empty = facts::may_be_empty(&info) && self.finds_no_key().await?;
+        if sockets::run_id(self.store.site())? != run_id {
+            return Err(io::Error::other("it has restarted during the check").into());
+        }
+        Ok(StoreObservation::Facts(Box::new(facts::store(
+            &info, run_id, empty, complaint,
+        ))))
+    }
+
+    async fn finds_no_key(&mut self) -> RedisResult<bool> {
+        match self.store.ask(command("SCAN", &["0", "COUNT", "1"])).await {
+            Ok(reply) => {
+                let page = redis::from_redis_value::<(String, Vec<redis::Value>)>(reply);
+                Ok(page.is_ok_and(|(cursor, keys)| cursor == "0" && keys.is_empty()))
+            }
+            Err(error) if is_reply(&error) => Ok(false),
+            Err(error) => Err(error),
+        }
+    }
+
+    async fn detach(&mut self) -> Result<(), StoreError> {
+        self.store.query(detach()).await?;
+        self.gate.forget_copy();
+        let removed = files::discard_partial_copy(self.store.site()).await;
+        Ok(removed.map_err(redis::RedisError::from)?)
+    }
+
+    async fn copy_donor(&mut self) -> Result<(), StoreError> {
+        self.detach().await?;
+        for step in [
+            // The engine must neither write to the copy, nor allow compactions again.
+            command("CLIENT", &["KILL", "TYPE", "normal"]),
+            command("CONFIG", &["SET", NO_COMPACTION, "yes"]),
+            command("CONFIG", &["SET", EMPTY_BEFORE_COPY, "no"]),
+            follow(self.store.site().replication()),
+        ] {
+            self.store.query(step).await?;
+        }
+        Ok(())
+    }
+}
+
+pub(super) fn command(name: &str, arguments: &[&str]) -> Cmd {
+    redis::cmd(name).arg(arguments).clone()
+}

@@ -1,0 +1,129 @@
+//! The text of `kvrocks.conf`, with caches and buffers that fit the container's memory.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+use dynomite_api::contract::StoreSettings;
+use dynomite_api::settings::{SettingError, check_listed};
+use dynomite_protocol::store::StoreKind;
+
+use crate::site::Site;
+
+pub(super) const NO_COMPACTION: &str = "rocksdb.disable_auto_compactions";
+pub(super) const EMPTY_BEFORE_COPY: &str = "slave-empty-db-before-fullsync";
+
+/// The budget of a store without a memory limit.
+const DEFAULT_MIB: u64 = 512;
+/// The memory of an empty store and of its running compactions.
+const OVERHEAD_MIB: u64 = 32;
+
+const DEFAULTS: [(&str, &str); 20] = [
+    // With a Unix socket and no `bind`, the store opens no port. Only its first worker serves the socket.
+    ("unixsocketperm", "700"),
+    ("workers", "1"),
+    ("log-dir", "stdout"),
+    ("log-level", "warning"),
+    ("rocksdb.dump_malloc_stats", "no"),
+    // A compaction drops expired keys by the local clock. The engine allows it while the store keeps up.
+    (NO_COMPACTION, "yes"),
+    // Files pile up until then. A stall would also block reads and health checks, so it comes late.
+    ("rocksdb.level0_slowdown_writes_trigger", "256"),
+    ("rocksdb.level0_stop_writes_trigger", "1024"),
+    // Each part of a compaction has such a buffer for each of those files.
+    ("rocksdb.compaction_readahead_size", "131072"),
+    ("rocksdb.max_subcompactions", "1"),
+    ("rocksdb.max_write_buffer_number", "4"),
+    ("rocksdb.cache_index_and_filter_blocks", "yes"),
+    ("rocksdb.compression", "lz4"),
+    // The sidecar trims the archived log, because `RocksDB` checks these limits only every ten minutes.
+    ("rocksdb.wal_ttl_seconds", "86400"),
+    ("rocksdb.wal_size_limit_mb", "1048576"),
+    // A replication id would be a write at each start.
+    ("use-rsid-psync", "no"),
+    // Otherwise a copy drops its stream whenever its write buffers are full.
+    ("replication-no-slowdown", "no"),
+    (EMPTY_BEFORE_COPY, "no"),
+    ("max-backup-to-keep", "1"),
+    ("max-db-size", "0"),
+];
+
+/// An error says what to change in the resource.
+pub(crate) fn text(store: &StoreSettings, site: &Site) -> Result<String, SettingError> {
+    let mut lines = BTreeMap::from(DEFAULTS.map(|(name, value)| (name, value.to_owned())));
+    let paths: [(_, PathBuf); 3] = [
+        ("unixsocket", site.store_private_socket()),
+        ("dir", site.store_dir()),
+        ("pidfile", site.store_private_socket().with_extension("pid")),
+    ];
+    lines.extend(paths.map(|(name, path)| (name, path.display().to_string())));
+    lines.extend(sizes(store.max_memory_bytes).map(|(name, size)| (name, size.to_string())));
+    for (name, value) in &store.settings {
+        check_listed(StoreKind::Kvrocks, name, value)?;
+        lines.insert(name, value.clone());
+    }
+    let line = |(name, value): (&str, String)| {
+        let value = value.replace('\\', "\\\\").replace('"', "\\\"");
+        format!("{name} \"{value}\"\n")
+    };
+    Ok(lines.into_iter().map(line).collect())
+}
+
+/// Splits a budget of memory. The rest of the container's limit is for requests and the page cache.
+fn sizes(budget_bytes: u64) -> [(&'static str, u64); 5] {
+    let budget = match budget_bytes >> 20 {
+        0 => DEFAULT_MIB,
+        budget => budget,
+    };
+    let usable = budget.saturating_sub(OVERHEAD_MIB);
+    let buffer = (usable / 24).clamp(4, 64);
+    // Kvrocks has no limit on the buffers of all column families together, but a full log flushes
+    // them all. Small records take twice their logged size, and a flush keeps its buffers meanwhile.
+    let log = 2 * buffer;
+    let cache = usable.saturating_sub(4 * log).max(8);
+    [
+        ("rocksdb.block_cache_size", cache),
+        ("rocksdb.write_buffer_size", buffer),
+        ("rocksdb.max_total_wal_size", log),
+        ("rocksdb.target_file_size_base", (4 * buffer).min(128)),
+        (
+            "rocksdb.max_bytes_for_level_base",
+            (16 * buffer).min(256) << 20,
+        ),
+    ]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_cache_gets_what_the_buffers_leave_of_the_budget() {
+        for (budget, cache, buffer) in [(12, 8, 4), (83, 19, 4), (0, 320, 20), (10_000, 9456, 64)] {
+            let [(_, has_cache), (_, has_buffer), ..] = sizes(budget << 20);
+            assert_eq!((has_cache, has_buffer), (cache, buffer), "{budget}");
+        }
+    }
+
+    #[test]
+    fn a_setting_replaces_a_default_but_no_rule() {
+        let with = |name: &str, value: &str| {
+            let settings = [(name.to_owned(), value.to_owned())].into();
+            text(
+                &StoreSettings {
+                    settings,
+                    ..StoreSettings::default()
+                },
+                &crate::fixture::site(),
+            )
+        };
+        let text = with("rocksdb.compression", "zstd").unwrap();
+        assert!(text.contains("rocksdb.compression \"zstd\"\n") && !text.contains("lz4"));
+        for (name, value) in [
+            (NO_COMPACTION, "no"),
+            ("bind", "::"),
+            ("log-level", "info\nbind ::"),
+        ] {
+            assert!(with(name, value).is_err(), "{name}");
+        }
+    }
+}

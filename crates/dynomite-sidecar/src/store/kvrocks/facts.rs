@@ -1,0 +1,118 @@
+//! The facts that the lifecycle needs from the `INFO` of Kvrocks. Offsets are sequence numbers.
+
+use dynomite_api::contract::{StoreFacts, StoreMake, StoreRole};
+use dynomite_lifecycle::{DonorSight, ReplicaLink, StoreSight};
+use dynomite_protocol::store::Info;
+
+use super::HISTORY;
+use super::files::reserve;
+
+/// After more writes than this, a search for one live key may have to skip too many deleted keys.
+const FEW_WRITES: u64 = 50_000;
+
+/// `RocksDB` subtracts each deletion twice, so a store with data may estimate zero.
+fn estimated_keys(info: &Info<'_>) -> u64 {
+    info.number("estimate_keys[metadata]")
+}
+
+fn sequence(info: &Info<'_>) -> Option<u64> {
+    info.text("master_repl_offset").parse().ok()
+}
+
+/// Whether a quick search can show that the store is empty. Any other store counts as having data.
+pub(super) fn may_be_empty(info: &Info<'_>) -> bool {
+    estimated_keys(info) == 0 && sequence(info).is_some_and(|it| it <= FEW_WRITES)
+}
+
+/// The approximate size of a checkpoint.
+pub(super) fn data_bytes(info: &Info<'_>) -> u64 {
+    info.number("used_db_size")
+        .saturating_add(info.number("all_mem_tables"))
+}
+
+pub(super) fn store(
+    info: &Info<'_>,
+    run_id: String,
+    empty: bool,
+    complaint: Option<String>,
+) -> StoreSight {
+    let offset = sequence(info).unwrap_or_default();
+    // Only a replica loads while it listens. It names no role meanwhile.
+    let loading = info.flag("loading") || info.text("role").is_empty();
+    let link = (!info.is_primary()).then(|| ReplicaLink {
+        up: info.text("master_link_status") == "up",
+        copying: loading || info.flag("master_sync_in_progress"),
+        offset,
+        ..ReplicaLink::default()
+    });
+    let keys = estimated_keys(info).max(u64::from(!empty));
+    let follows = link.is_some_and(|link| link.up);
+    StoreSight {
+        facts: StoreFacts {
+            run_id,
+            version: info.version().to_owned(),
+            make: Some(StoreMake::Kvrocks),
+            role: link.map_or(StoreRole::Primary, |_| StoreRole::Replica),
+            loading,
+            keys,
+            used_memory_bytes: info.number("used_memory_rss"),
+            max_memory_bytes: 0,
+            replication_offset: offset,
+            complaint: complaint.or_else(|| full_volume(info)),
+        },
+        empty,
+        all_keys: keys,
+        durable: true,
+        changes: offset,
+        saving: info.flag("bgsave_in_progress"),
+        // Without a link, nothing shows whose data the store has.
+        replication_id: if follows { HISTORY } else { "" }.to_owned(),
+        link,
+        ..StoreSight::default()
+    }
+}
+
+/// The engine refuses these writes, so `PING` does not show it.
+fn full_volume(info: &Info<'_>) -> Option<String> {
+    let capacity = info.number("disk_capacity");
+    let free = capacity.saturating_sub(info.number("used_disk_size"));
+    (free < reserve(capacity))
+        .then(|| "OOM No space left on the data volume for writes other than deletions".to_owned())
+}
+
+/// `refuses` is the donor's error reply to `PING`, if any.
+pub(super) fn donor(info: &Info<'_>, refuses: Option<String>) -> Option<DonorSight> {
+    Some(DonorSight {
+        run_id: String::new(),
+        replication_id: HISTORY.to_owned(),
+        offset: sequence(info)?,
+        keys: estimated_keys(info),
+        primary: info.is_primary(),
+        // The tunnel knows the size of the copy, which has nothing to do with memory.
+        data_bytes: 0,
+        refuses,
+        accepted: None,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_loading_store_is_a_replica_with_data() {
+        let info = Info::parse("loading:1\r\n");
+        assert!(!may_be_empty(&info));
+        let sight = store(&info, String::new(), false, None);
+        assert!(sight.link.is_some_and(|link| link.copying && !link.up));
+        assert_eq!((sight.facts.keys, sight.facts.complaint), (1, None));
+    }
+
+    #[test]
+    fn a_nearly_full_volume_is_a_complaint() {
+        for (used, is_full) in [(900, false), (901, true)] {
+            let text = format!("disk_capacity:1000\r\nused_disk_size:{used}\r\n");
+            assert_eq!(full_volume(&Info::parse(&text)).is_some(), is_full);
+        }
+    }
+}

@@ -1,0 +1,240 @@
+//! The store's files: brings them to the disk, and keeps logs from filling the volume.
+//!
+//! Kvrocks syncs its write-ahead log either with every write or never, and never syncs a copy.
+
+use std::fs::{self, File, Metadata};
+use std::io::{self, ErrorKind};
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use crate::site::Site;
+use crate::snapshot::{bytes_below, make_room};
+
+pub(super) const DATABASE: &str = "db";
+/// Where a replica collects its donor's files.
+const PARTIAL_COPY: &str = "sync_checkpoint";
+/// Exists while peers fetch this store's files, and for half a minute afterwards.
+const CHECKPOINT: &str = "checkpoint";
+
+/// How long the engine has to read an archived write-ahead log.
+const ARCHIVE_AGE: Duration = Duration::from_mins(1);
+/// How long a peer has to catch up after it has fetched the files.
+const CATCH_UP: Duration = Duration::from_hours(1);
+/// The limit of the text in which `RocksDB` describes its work. Its own limit is 3 GiB.
+const TEXT_LOG_BYTES: u64 = 16 << 20;
+
+/// With fewer free bytes, the engine refuses writes.
+pub(super) fn reserve(capacity: u64) -> u64 {
+    (capacity / 10).min(4 << 30)
+}
+
+pub(super) struct Files {
+    directory: PathBuf,
+    /// The inode of the database's folder when all its files were synced. A copy replaces the folder.
+    synced: Option<u64>,
+    copied_at: Option<Instant>,
+}
+
+impl Files {
+    pub(super) fn new(directory: PathBuf) -> Self {
+        Self {
+            directory,
+            synced: None,
+            copied_at: None,
+        }
+    }
+
+    pub(super) fn tend(&mut self) -> io::Result<()> {
+        // On a full volume, either part may fail, and the other is still needed.
+        let trimmed = unless_gone(self.trim());
+        unless_gone(self.sync()).and(trimmed)
+    }
+
+    fn sync(&mut self) -> io::Result<()> {
+        let database = self.directory.join(DATABASE);
+        let folder = Some(fs::metadata(&database)?.ino());
+        for file in fs::read_dir(&database)? {
+            let path = file?.path();
+            if self.synced != folder || path.extension().is_some_and(|it| it == "log") {
+                unless_gone(File::open(path).and_then(|file| file.sync_data()))?;
+            }
+        }
+        File::open(database)?.sync_all()?;
+        if self.synced != folder {
+            File::open(&self.directory)?.sync_all()?;
+        }
+        self.synced = folder;
+        Ok(())
+    }
+
+    fn trim(&mut self) -> io::Result<()> {
+        for (path, facts) in list(&self.directory.join(DATABASE), "LOG")? {
+            if !path.ends_with("LOG") {
+                fs::remove_file(path)?;
+            } else if facts.blocks() * 512 > TEXT_LOG_BYTES {
+                File::options().write(true).open(path)?.set_len(0)?;
+            }
+        }
+        let volume = rustix::fs::statvfs(&self.directory)?;
+        let [free, capacity] =
+            [volume.f_bavail, volume.f_blocks].map(|it| it.saturating_mul(volume.f_frsize));
+        self.trim_archive(free, reserve(capacity))
+    }
+
+    /// A peer needs the log since its checkpoint. Even then, the log gets only half of the room.
+    fn trim_archive(&mut self, free: u64, reserve: u64) -> io::Result<()> {
+        if self.directory.join(CHECKPOINT).exists() {
+            self.copied_at = Some(Instant::now());
+        }
+        let is_copied = self.copied_at.is_some_and(|at| at.elapsed() < CATCH_UP);
+        let mut logs = list(&self.directory.join(DATABASE).join("archive"), "")?;
+        logs.retain(|(_, facts)| facts.len() > 0);
+        // The names are numbers of at least six digits.
+        logs.sort_by_cached_key(|(path, _)| (path.as_os_str().len(), path.clone()));
+        let mut bytes: u64 = logs.iter().map(|(_, facts)| facts.len()).sum();
+        let limit = (free + bytes).saturating_sub(reserve) / 2;
+        // The engine may be about to open the newest file.
+        logs.pop();
+        for (path, facts) in logs {
+            let is_old = facts
+                .modified()?
+                .elapsed()
+                .is_ok_and(|age| age > ARCHIVE_AGE);
+            if bytes <= limit && (is_copied || !is_old) {
+                break;
+            }
+            // `RocksDB` remembers a file until it deletes the file itself, as it does with empty
+            // files. Truncating would also empty a checkpoint's link to the file.
+            let empty = self.directory.join("empty");
+            let replaced = File::create(&empty).and_then(|_| fs::rename(&empty, &path));
+            replaced.or_else(|_| fs::remove_file(&path))?;
+            bytes -= facts.len();
+        }
+        Ok(())
+    }
+}
+
+fn list(folder: &Path, prefix: &str) -> io::Result<Vec<(PathBuf, Metadata)>> {
+    let files = fs::read_dir(folder)?.flatten();
+    let named = files.filter(|file| file.file_name().to_string_lossy().starts_with(prefix));
+    Ok(named
+        .filter_map(|file| Some((file.path(), file.metadata().ok()?)))
+        .collect())
+}
+
+/// The store creates, moves and deletes its files at any time.
+fn unless_gone(outcome: io::Result<()>) -> io::Result<()> {
+    match outcome {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+        outcome => outcome,
+    }
+}
+
+/// The store would take a file of an earlier checkpoint for the file of the same name in a later one.
+pub(super) async fn discard_partial_copy(site: &Site) -> io::Result<()> {
+    let folder = site.store_dir().join(PARTIAL_COPY);
+    unless_gone(tokio::task::spawn_blocking(|| fs::remove_dir_all(folder)).await?)
+}
+
+/// Where the volume has room for a copy.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Room {
+    BesideOldData,
+    InPlaceOfOldData,
+}
+
+impl Room {
+    /// The store ignores write errors in a copy, so the check must come first.
+    pub(super) async fn for_copy(site: &Site, bytes: u64) -> io::Result<Self> {
+        let site = site.clone();
+        // The donor goes on writing.
+        let needed = bytes.saturating_add(reserve(bytes) / 2);
+        let measure = move || {
+            let old = bytes_below(&site.store_dir().join(DATABASE));
+            let mut free = make_room(&site, needed)?;
+            if free < needed {
+                free = make_room(&site, needed.saturating_sub(old))?;
+            }
+            Self::of(needed, free, old)
+        };
+        tokio::task::spawn_blocking(measure).await?
+    }
+
+    fn of(needed: u64, free: u64, old: u64) -> io::Result<Self> {
+        let room = free.saturating_add(old);
+        if needed <= free {
+            Ok(Self::BesideOldData)
+        } else if needed <= room {
+            Ok(Self::InPlaceOfOldData)
+        } else {
+            let why = format!(
+                "a copy needs {needed} bytes, and this node's volume has room for {room}: raise spec.storage.size"
+            );
+            Err(io::Error::new(ErrorKind::StorageFull, why))
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::SystemTime;
+
+    use super::*;
+
+    #[test]
+    fn the_archive_keeps_what_a_reader_needs_and_the_volume_allows() {
+        for (is_copied, free, expected) in [
+            (false, 9000, [0, 0, 100, 100]),
+            (true, 9000, [100; 4]),
+            (true, 1200, [0, 100, 100, 100]),
+            (true, 0, [0, 0, 0, 100]),
+        ] {
+            let directory = tempfile::tempdir().unwrap();
+            let at = |name: &str| directory.path().join(name);
+            fs::create_dir_all(at("db/archive")).unwrap();
+            let logs = [(999_998, 3), (999_999, 2), (1_000_000, 0), (1_000_001, 0)].map(
+                |(number, age)| {
+                    let path = at(&format!("db/archive/{number}.log"));
+                    let file = File::create(&path).unwrap();
+                    file.set_len(100).unwrap();
+                    file.set_modified(SystemTime::now() - ARCHIVE_AGE * age)
+                        .unwrap();
+                    path
+                },
+            );
+            fs::hard_link(&logs[0], at("link")).unwrap();
+            if is_copied {
+                fs::create_dir(at(CHECKPOINT)).unwrap();
+            }
+            Files::new(at("")).trim_archive(free, 1000).unwrap();
+            let length = |path| fs::metadata(path).unwrap().len();
+            assert_eq!(logs.map(length), expected, "{is_copied} {free}");
+            assert_eq!(length(at("link")), 100);
+        }
+    }
+
+    #[test]
+    fn text_logs_are_trimmed_and_data_stays() {
+        let directory = tempfile::tempdir().unwrap();
+        let mut files = Files::new(directory.path().to_owned());
+        files.tend().expect("a store may have no files yet");
+        let database = directory.path().join(DATABASE);
+        fs::create_dir(&database).unwrap();
+        for (name, length) in [("LOG", 17 << 20), ("LOG.old.1", 5), ("000004.log", 7)] {
+            fs::write(database.join(name), vec![1; length]).unwrap();
+        }
+        files.tend().unwrap();
+        assert_eq!(bytes_below(&database), 7);
+    }
+
+    #[test]
+    fn old_data_goes_only_if_that_makes_room_for_the_copy() {
+        assert_eq!(Room::of(60, 60, 40).unwrap(), Room::BesideOldData);
+        assert_eq!(Room::of(60, 40, 60).unwrap(), Room::InPlaceOfOldData);
+        assert_eq!(
+            Room::of(60, 40, 10).unwrap_err().kind(),
+            ErrorKind::StorageFull
+        );
+    }
+}

@@ -1,0 +1,105 @@
+//! Apache Kvrocks, which keeps its data in `RocksDB`.
+//!
+//! Only the engine may write to the store. Replicas compare sequence numbers, so any other write
+//! would cost a copy.
+
+mod client;
+pub(crate) mod configuration;
+mod facts;
+mod files;
+mod metrics;
+mod relay;
+#[cfg(test)]
+mod tests;
+
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+
+use async_trait::async_trait;
+use dynomite_api::contract::NodeDesired;
+use dynomite_api::settings::SettingError;
+use dynomite_lifecycle::DonorSight;
+use dynomite_protocol::store::Info;
+use tokio::net::{TcpStream, UnixStream};
+
+use super::resp::{self, filter::Rules};
+use super::{DonorError, Store, StoreClient, Upkeep};
+use crate::site::Site;
+use crate::tunnel::{Duplex, Gate};
+
+/// Stands for the replication id, because the batches that engines apply carry none.
+const HISTORY: &str = "kvrocks";
+
+/// The commands of a replica, and of a sidecar that reads its donor's sequence number.
+const PEER_RULES: Rules = Rules {
+    // A replica asks for a quarter of all files at once. This allows 380,000 files.
+    argument_limit: 1 << 20,
+    allows: |name, argument| match name {
+        "info" | "ping" | "psync" | "replconf" | "_db_name" | "_fetch_meta" => true,
+        // A path could lead out of the checkpoint, for example to the node's keys.
+        "_fetch_file" => argument
+            .bytes()
+            .all(|byte| byte.is_ascii_alphanumeric() || b",.-".contains(&byte)),
+        _ => false,
+    },
+};
+
+pub(crate) struct Kvrocks;
+
+#[async_trait]
+impl Store for Kvrocks {
+    fn configuration(&self, desired: &NodeDesired, site: &Site) -> Result<String, SettingError> {
+        configuration::text(&desired.store, site)
+    }
+
+    fn data_files(&self) -> &'static [&'static str] {
+        &[files::DATABASE]
+    }
+
+    fn upkeep(&self, site: &Site) -> Option<Upkeep> {
+        let mut files = files::Files::new(site.store_dir());
+        Some(Box::new(move || files.tend()))
+    }
+
+    fn client(&self, site: Arc<Site>, gate: Arc<Gate>) -> Box<dyn StoreClient> {
+        Box::new(client::Client::new(site, gate))
+    }
+
+    async fn metrics(&self, socket: &Path) -> Option<String> {
+        Some(metrics::text(&resp::info(socket).await?))
+    }
+
+    async fn read_donor(
+        &self,
+        site: &Site,
+        begins_copy: &(dyn Fn() -> bool + Sync),
+    ) -> Result<DonorSight, DonorError> {
+        let (text, refuses) = resp::donor_info(site).await?;
+        let info = Info::parse(&text);
+        resp::check_release(site, &info, begins_copy).await?;
+        facts::donor(&info, refuses).ok_or(DonorError::NoReplication)
+    }
+
+    async fn donate(
+        &self,
+        store: UnixStream,
+        peer: &mut dyn Duplex,
+        _scratch: &Path,
+        sent: &AtomicU64,
+    ) -> io::Result<()> {
+        PEER_RULES.serve(store, peer, sent).await
+    }
+
+    async fn relay(
+        &self,
+        site: &Site,
+        donor: &mut dyn Duplex,
+        store: TcpStream,
+        gate: &Gate,
+        count: &AtomicU64,
+    ) -> io::Result<()> {
+        relay::relay(site, donor, store, gate, count).await
+    }
+}

@@ -1,0 +1,318 @@
+//! The sidecar's handling of a real Kvrocks.
+
+use std::fs;
+use std::process::{Child, Command, Stdio};
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use dynomite_api::contract::StoreSettings;
+use dynomite_lifecycle::{CommandId, Event, StoreObservation, StoreSight};
+use dynomite_protocol::store::log;
+use tokio::net::TcpListener;
+
+use super::client::command;
+use super::*;
+use crate::run::tests::site_in;
+use crate::store::{StoreCommand, sockets};
+
+const MEMORY_LIMIT: u64 = 128 << 20;
+
+struct Node {
+    site: Arc<Site>,
+    gate: Arc<Gate>,
+    tunnel: Option<TcpListener>,
+    program: Command,
+    process: Child,
+    _directory: tempfile::TempDir,
+}
+
+impl Drop for Node {
+    fn drop(&mut self) {
+        self.kill();
+    }
+}
+
+impl Node {
+    async fn start() -> Option<Self> {
+        let Some(program) = std::env::var_os("DYNOMITE_KVROCKS") else {
+            println!("no Kvrocks on this machine: set DYNOMITE_KVROCKS");
+            return None;
+        };
+        let directory = tempfile::tempdir().unwrap();
+        let mut site = site_in(directory.path());
+        let tunnel = TcpListener::bind((site.local, 0)).await.unwrap();
+        site.ports.replication = tunnel.local_addr().unwrap().port();
+        let settings = StoreSettings {
+            max_memory_bytes: MEMORY_LIMIT * 65 / 100,
+            ..StoreSettings::default()
+        };
+        fs::write(
+            site.store_conf(),
+            configuration::text(&settings, &site).unwrap(),
+        )
+        .unwrap();
+        let mut program = Command::new(program);
+        program
+            .arg("-c")
+            .arg(site.store_conf())
+            .stdout(Stdio::null());
+        let node = Self {
+            site: Arc::new(site),
+            gate: Arc::default(),
+            tunnel: Some(tunnel),
+            process: program.spawn().unwrap(),
+            program,
+            _directory: directory,
+        };
+        node.until(|_| true).await;
+        Some(node)
+    }
+
+    fn kill(&mut self) {
+        self.process.kill().unwrap();
+        self.process.wait().unwrap();
+    }
+
+    async fn restart(&mut self) -> StoreSight {
+        self.kill();
+        self.process = self.program.spawn().unwrap();
+        self.until(|_| true).await
+    }
+
+    fn client(&self) -> Box<dyn StoreClient> {
+        Kvrocks.client(Arc::clone(&self.site), Arc::clone(&self.gate))
+    }
+
+    async fn until(&self, holds: impl Fn(&StoreSight) -> bool) -> StoreSight {
+        let began = std::time::Instant::now();
+        loop {
+            match self.client().observe().await {
+                StoreObservation::Facts(sight) if holds(&sight) => return *sight,
+                seen => assert!(began.elapsed() < Duration::from_mins(2), "{seen:?}"),
+            }
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    }
+
+    async fn obey(&self, command: StoreCommand) {
+        let id = CommandId(1);
+        assert_eq!(self.client().obey(id, command).await, Event::Done(id));
+    }
+
+    async fn ask<T: redis::FromRedisValue>(&self, line: &str) -> T {
+        let words: Vec<_> = line.split(' ').collect();
+        let mut store = resp::connect_own(&self.site).await.unwrap();
+        command(words[0], &words[1..])
+            .query_async(&mut store)
+            .await
+            .unwrap()
+    }
+
+    /// Returns the sequence number after the write.
+    async fn write(&self, line: &str) -> u64 {
+        self.ask::<()>(line).await;
+        self.until(|_| true).await.facts.replication_offset
+    }
+
+    /// Joins the tunnel to a donor, and returns the count of the donor's bytes.
+    fn join(&mut self, donor: &Self) -> Arc<AtomicU64> {
+        let (tunnel, count) = (self.tunnel.take().unwrap(), Arc::<AtomicU64>::default());
+        let shared = (
+            self.site.clone(),
+            self.gate.clone(),
+            donor.site.clone(),
+            count.clone(),
+        );
+        tokio::spawn(async move {
+            while let Ok((store, _)) = tunnel.accept().await {
+                let (site, gate, donor, count) = shared.clone();
+                let (mut near, mut far) = tokio::io::duplex(1 << 16);
+                tokio::spawn(
+                    async move { Kvrocks.relay(&site, &mut near, store, &gate, &count).await },
+                );
+                tokio::spawn(async move {
+                    let store = UnixStream::connect(sockets::current(&donor)).await?;
+                    Kvrocks
+                        .donate(store, &mut far, &donor.data_dir, &AtomicU64::default())
+                        .await
+                });
+            }
+        });
+        count
+    }
+
+    async fn reaches(&self, sequence: u64) {
+        self.until(|it| {
+            it.link
+                .is_some_and(|link| link.up && link.offset == sequence)
+        })
+        .await;
+    }
+
+    fn peak_memory(&self) -> u64 {
+        let status = fs::read_to_string(format!("/proc/{}/status", self.process.id())).unwrap();
+        let peak = Info::parse(&status).text("VmHWM").trim_end_matches("kB");
+        peak.trim().parse::<u64>().unwrap() << 10
+    }
+}
+
+#[tokio::test]
+async fn a_store_with_data_never_passes_as_empty_and_each_run_has_its_own_id() {
+    let Some(mut node) = Node::start().await else {
+        return;
+    };
+    let new = node.until(|_| true).await;
+    assert!(new.empty && new.facts.keys == 0 && new.facts.version.starts_with("2."));
+    assert_eq!(
+        node.ask::<Vec<String>>("CONFIG GET bind").await,
+        ["bind", ""]
+    );
+    let metrics = Kvrocks
+        .metrics(&sockets::current(&node.site))
+        .await
+        .unwrap();
+    assert!(metrics.contains("\ndynomite_store_compaction_pending_bytes 0\n"));
+    // The flush at each start leaves one deletion beside one key, so the estimate is zero.
+    node.write("MSET a 1 b 2").await;
+    let sequence = node.write("DEL b").await;
+    sockets::expose(&node.site).unwrap();
+    assert_eq!(node.until(|_| true).await.facts.run_id, new.facts.run_id);
+    let again = node.restart().await;
+    assert!(facts::may_be_empty(&Info::parse(
+        &node.ask::<String>("INFO").await
+    )));
+    assert!(!again.empty && again.facts.keys == 1);
+    assert_ne!(again.facts.run_id, new.facts.run_id);
+    assert_eq!(
+        again.facts.replication_offset, sequence,
+        "a start writes nothing"
+    );
+}
+
+#[tokio::test]
+async fn a_copy_replaces_other_data_and_stops_exactly_at_the_cut() {
+    let (Some(donor), Some(mut node)) = tokio::join!(Node::start(), Node::start()) else {
+        return;
+    };
+    node.join(&donor);
+    for round in 1..=2 {
+        // The donor's log continues the sequence number of the node.
+        node.write("SET stale 1").await;
+        node.write("CONFIG SET rocksdb.disable_auto_compactions no")
+            .await;
+        let copied = donor.write("SET n 0").await;
+        assert_eq!(
+            Kvrocks
+                .read_donor(&node.site, &|| true)
+                .await
+                .unwrap()
+                .offset,
+            copied
+        );
+        node.obey(StoreCommand::CopyDonor).await;
+        node.reaches(copied).await;
+        assert_eq!(node.gate.copied().begun, round);
+        node.gate.pause().unwrap();
+        let cut = donor.write("MSET n 1 m 1").await;
+        donor.write("INCR n").await;
+        node.gate.let_through(HISTORY, cut).await.unwrap();
+        node.reaches(cut).await;
+        node.obey(StoreCommand::FollowFeed).await;
+        node.gate.open();
+        assert_eq!(
+            node.until(|it| it.link.is_none())
+                .await
+                .facts
+                .replication_offset,
+            cut
+        );
+        assert_eq!(
+            node.ask::<Vec<Option<u8>>>("MGET n stale").await,
+            [Some(1), None]
+        );
+        let setting: Vec<String> = node
+            .ask("CONFIG GET rocksdb.disable_auto_compactions")
+            .await;
+        assert_eq!(setting[1], "yes");
+    }
+}
+
+#[tokio::test]
+async fn a_store_keeps_to_its_memory_while_it_compacts_and_is_copied() {
+    let (Some(donor), Some(mut node)) = tokio::join!(Node::start(), Node::start()) else {
+        return;
+    };
+    let is_long = std::env::var_os("DYNOMITE_TEST_LONG").is_some();
+    let mebibytes: u64 = if is_long { 1280 } else { 48 };
+    let received = node.join(&donor);
+    let mut state = 1_u64;
+    let noise = std::iter::repeat_with(|| {
+        state = state
+            .wrapping_mul(6_364_136_223_846_793_005)
+            .wrapping_add(1);
+        state.to_be_bytes()[0]
+    });
+    let noise: Vec<u8> = noise.take(1 << 19).collect();
+    let mut store = resp::connect_own(&donor.site).await.unwrap();
+    store.set_response_timeout(Duration::from_mins(1));
+    for round in 0..mebibytes {
+        if round == mebibytes / 4 {
+            donor
+                .write("CONFIG SET rocksdb.disable_auto_compactions no")
+                .await;
+        } else if round == mebibytes * 3 / 4 {
+            node.obey(StoreCommand::CopyDonor).await;
+        }
+        let mut writes = redis::pipe();
+        for (index, value) in noise.chunks(4096).enumerate() {
+            let key = format!("{}-{index}", round.reverse_bits());
+            writes
+                .set(&key, value)
+                .hset(format!("{key}h"), "field", value);
+        }
+        writes.exec_async(&mut store).await.unwrap();
+    }
+    node.reaches(donor.write("SET last 1").await).await;
+    assert!(received.load(Ordering::Relaxed) > mebibytes << 20);
+    assert!(node.gate.copied().done > mebibytes << 19);
+    let peaks = [donor.peak_memory(), node.peak_memory()];
+    assert!(
+        peaks.iter().all(|peak| *peak < MEMORY_LIMIT * 4 / 5),
+        "{peaks:?}"
+    );
+}
+
+#[tokio::test]
+async fn damaged_files_are_recognised_in_the_last_words() {
+    let Some(mut node) = Node::start().await else {
+        return;
+    };
+    let last_words = |node: &mut Node| {
+        let output = node.program.stdout(Stdio::piped()).output().unwrap();
+        String::from_utf8(output.stdout).unwrap()
+    };
+    let locked = last_words(&mut node);
+    assert!(!log::cannot_load(&locked), "{locked}");
+    node.kill();
+    for damage in ["x", "MANIFEST-9\n"] {
+        fs::write(node.site.store_dir().join("db/CURRENT"), damage).unwrap();
+        let said = last_words(&mut node);
+        assert!(said.lines().any(log::cannot_load), "{said}");
+    }
+}
+
+#[test]
+fn a_peer_may_fetch_only_the_files_of_a_checkpoint() {
+    for (name, argument, allowed) in [
+        ("_fetch_file", "000012.sst,MANIFEST-000005,CURRENT", true),
+        ("_fetch_file", "CURRENT,../db/LOG", false),
+        ("applybatch", "", false),
+        ("replicaof", "no", false),
+    ] {
+        assert_eq!(
+            (PEER_RULES.allows)(name, argument),
+            allowed,
+            "{name} {argument}"
+        );
+    }
+}
