@@ -58,6 +58,7 @@ impl Lifecycle {
         if command == Command::Expose {
             // The socket counts as exposed from now on, so a failure always withdraws it.
             self.exposed = true;
+            self.warm_ups.set_emptied(false);
         }
         if command == Command::PauseStream {
             self.warm_ups.stream_held = true;
@@ -121,7 +122,9 @@ impl Lifecycle {
             Command::PauseStream | Command::CheckCapture(_) | Command::LetThrough { .. } => {
                 self.cut_command_done(now, command);
             }
+            Command::CommitCapture(_) if self.fills_by_key() => self.begin_fill(now),
             Command::CommitCapture(_) => self.committed(),
+            Command::EmptyStore => self.warm_ups.set_emptied(true),
             Command::Resume => self.warm_up_command_done(now, command),
             Command::KillScript => self.script_killed(now),
             Command::SetAside => self.files_set_aside(now),
@@ -132,6 +135,7 @@ impl Lifecycle {
             | Command::ReadDonor
             | Command::ReadCut
             | Command::Provide { .. }
+            | Command::Fill { .. }
             | Command::AskPeers => {}
         }
     }
@@ -145,10 +149,15 @@ impl Lifecycle {
                 && self.load_command_failed(now, &why) => {}
             Command::Record(_) => self.record_failed(now, &why),
             Command::Expose => self.exposed_failed(now, &why),
+            Command::EmptyStore => self.cache_not_emptied(now, &why),
             Command::SetAside => self.files_not_set_aside(now, &why),
             Command::KeepFiles => self.files_not_moved(now, &why),
             Command::StoreSetting { name, .. } => self.setting_unanswered(now, name, &why),
-            Command::CopyDonor | Command::Detach | Command::FollowFeed | Command::ReadDonor => {
+            Command::CopyDonor
+            | Command::Detach
+            | Command::FollowFeed
+            | Command::Fill { .. }
+            | Command::ReadDonor => {
                 self.warm_up_command_failed(now, command, &why);
             }
             Command::AskPeers

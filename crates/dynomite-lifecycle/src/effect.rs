@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use dynomite_api::contract::{EngineState, ReadWriteConsistency, Received};
+use jiff::Timestamp;
 
 use crate::event::{CommandId, ProcessName, WhichData};
 use crate::record::Record;
@@ -56,6 +57,14 @@ pub enum Command {
     Expose,
     /// Make the store a replica of the donor, through the tunnel.
     CopyDonor,
+    /// Empty the store, and copy the donor's items while the engine applies writes.
+    /// [`Filling`](crate::Event::Filling) reports the progress.
+    Fill {
+        /// The start of the warm-up attempt. The command fails when that attempt ends.
+        began: Timestamp,
+    },
+    /// Remove all items of a cache.
+    EmptyStore,
     /// Make the store a primary.
     Detach,
     /// Kill the store's script or function. Fails with the store's error, such as `UNKILLABLE`.
@@ -134,6 +143,7 @@ impl Command {
             | Self::Expose
             | Self::SavePrevious { .. } => Addressee::Files,
             Self::CopyDonor
+            | Self::EmptyStore
             | Self::Detach
             | Self::KillScript
             | Self::SaveStore
@@ -145,7 +155,9 @@ impl Command {
             | Self::Resume
             | Self::CheckCapture(_)
             | Self::CommitCapture(_) => Addressee::Engine,
-            Self::ReadDonor | Self::ReadCut | Self::AskPeers => Addressee::Donor,
+            Self::ReadDonor | Self::ReadCut | Self::AskPeers | Self::Fill { .. } => {
+                Addressee::Donor
+            }
             Self::PauseStream | Self::LetThrough { .. } | Self::Provide { .. } => Addressee::Tunnel,
         }
     }

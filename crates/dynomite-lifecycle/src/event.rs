@@ -169,6 +169,14 @@ pub struct DonorSight {
     pub accepted: Option<Timestamp>,
 }
 
+/// How much of the donor's data a store without a replication stream has got.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct FillProgress {
+    pub bytes_done: u64,
+    /// `None` while the donor lists its keys.
+    pub bytes_total: Option<u64>,
+}
+
 /// The donor's answer to a request for a cut.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum CutSight {
@@ -254,6 +262,7 @@ pub enum Event {
     Done(CommandId),
     Donor(CommandId, DonorSight),
     Cut(CommandId, CutSight),
+    Filling(CommandId, FillProgress),
     /// The names of the nodes that do not know this node's address, or did not answer.
     Introduced(CommandId, Vec<String>),
     Failed(CommandId, String),

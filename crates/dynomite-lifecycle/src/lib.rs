@@ -81,9 +81,9 @@ pub use comparison::{
 pub use desired::{DesiredRefusal, accept};
 pub use effect::{Addressee, Command, NodeEffect, Note};
 pub use event::{
-    CommandId, CutSight, DataSight, DonorSight, EngineObservation, EngineSight, Event, KILLED_BY,
-    NotRendered, PingAnswer, ProcessEvent, ProcessName, Provided, ReplicaLink, SettingFault,
-    StoreObservation, StoreSight, WhichData,
+    CommandId, CutSight, DataSight, DonorSight, EngineObservation, EngineSight, Event,
+    FillProgress, KILLED_BY, NotRendered, PingAnswer, ProcessEvent, ProcessName, Provided,
+    ReplicaLink, SettingFault, StoreObservation, StoreSight, WhichData,
 };
 pub use health::report::Outline;
 pub use hold::{HaltedProcesses, HeldRecord, ProcessCall, Stopped};

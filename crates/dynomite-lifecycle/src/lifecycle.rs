@@ -16,6 +16,7 @@ use crate::health::slow_request::SlowRequest;
 use crate::health::wait_log::WaitLog;
 use crate::process::{Process, ProcessChange};
 use crate::proof::account::Accounting;
+use crate::reason;
 use crate::record::{ProofRecord, Record};
 use crate::rescale::Rescale;
 use crate::restore::Restore;
@@ -24,6 +25,7 @@ use crate::state::{Failure, State};
 use crate::store_files::StoreFiles;
 use crate::time::after;
 use crate::warm_up::WarmUps;
+use crate::warm_up::fill::FillStep;
 
 /// The most state changes in one call. More would mean a loop.
 const STEPS_LIMIT: usize = 16;
@@ -139,6 +141,13 @@ impl Lifecycle {
             Event::Engine(observation) => self.saw_engine(now, observation),
             Event::Done(id) if self.rescale.awaits(id) => self.rescale.wish_saved(),
             Event::Failed(id, why) if self.rescale.awaits(id) => self.wish_not_saved(now, &why),
+            Event::Filling(id, seen) => self.fill_advanced(now, id, FillStep::Running(id, seen)),
+            Event::Done(id) if self.awaits_fill(id) => {
+                self.fill_advanced(now, id, FillStep::Complete)
+            }
+            Event::Failed(id, why) if self.awaits_fill(id) => {
+                self.give_up_donor(now, reason::DONOR_UNAVAILABLE, &why);
+            }
             Event::Done(id) => {
                 if let Some(command) = self.answered(id) {
                     self.done(now, &command);

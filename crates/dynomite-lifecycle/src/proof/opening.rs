@@ -142,7 +142,7 @@ impl Lifecycle {
 
     /// The engine could not adopt the donor's received writes, so its capture may be incomplete.
     pub(crate) fn commit_failed(&mut self, now: Timestamp, why: &str) {
-        if let State::Opening { .. } = self.state {
+        if let State::Opening { .. } | State::WarmUp(_) = self.state {
             let message = format!("the engine could not take over from the donor: {why}");
             self.unprove(now, reason::CAPTURE_LOST, message);
         }

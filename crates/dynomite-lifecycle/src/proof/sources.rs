@@ -106,7 +106,7 @@ impl Lifecycle {
             return None;
         }
 
-        if self.commands.is_busy() || self.pauses(now) {
+        if self.commands.is_busy() || self.pauses(now) || !self.empty_cache(now) {
             return None;
         }
         let kind = match grant {

@@ -6,6 +6,7 @@ use dynomite_api::contract::{CutPoint, Donor, WarmUpStage};
 use jiff::Timestamp;
 
 use crate::state::CopyProgress;
+use crate::warm_up::fill::FillStep;
 
 /// One attempt to copy a donor.
 #[derive(Clone, Debug)]
@@ -93,7 +94,7 @@ pub(crate) enum WarmUpStep {
         until: Timestamp,
         at: Timestamp,
     },
-    /// The stream passes up to the cut.
+    /// The stream passes up to the cut. Without a stream, the engine releases the writes after the cut.
     LetThrough {
         until: Timestamp,
         cut: Box<CutPoint>,
@@ -122,13 +123,15 @@ pub(crate) enum WarmUpStep {
         until: Timestamp,
         cut: Option<Box<CutPoint>>,
     },
+    /// A store without a stream is copied after the cut.
+    Fill(FillStep),
 }
 
 impl WarmUpStep {
     pub(crate) fn stage(&self) -> WarmUpStage {
         match self {
             Self::Connect | Self::Resume { .. } | Self::Attach => WarmUpStage::Connecting,
-            Self::Copy => WarmUpStage::Copying,
+            Self::Copy | Self::Fill(_) => WarmUpStage::Copying,
             Self::Follow { .. } | Self::Introduce { .. } => WarmUpStage::Following,
             _ => WarmUpStage::Cutting,
         }
@@ -157,6 +160,7 @@ impl WarmUpStep {
             | Self::Resume { .. }
             | Self::Attach
             | Self::Copy
+            | Self::Fill(_)
             | Self::Follow { .. }
             | Self::Introduce { .. } => None,
         }

@@ -14,6 +14,7 @@ use crate::reason;
 use crate::state::{CopyProgress, State};
 use crate::time::{after, elapsed};
 use crate::warm_up::attempt::{WarmUp, WarmUpStep};
+use crate::warm_up::fill::FillStep;
 use crate::warm_up::{FOLLOW_PAUSE, Turn, cut};
 
 /// A copy without progress for this long is given up.
@@ -234,12 +235,14 @@ impl Lifecycle {
         self.why_copy()?;
         let sight = self.store.last();
         let link = sight.and_then(|sight| sight.link);
-        let done = link.map_or(0, |link| link.bytes_done);
-        let known = link.and_then(|link| link.bytes_total);
+        let (done, known) = match copy.step {
+            WarmUpStep::Fill(FillStep::Running(_, fill)) => (fill.bytes_done, fill.bytes_total),
+            _ => link.map_or((0, None), |link| (link.bytes_done, link.bytes_total)),
+        };
         let own = sight.map_or(0, |sight| sight.facts.used_memory_bytes);
         let estimate = copy_estimate(done, own, copy.donor_bytes);
         let total = known.or(estimate).map(|total| total.max(done));
-        let copying = copy.step == WarmUpStep::Copy;
+        let copying = matches!(copy.step, WarmUpStep::Copy | WarmUpStep::Fill(_));
         let rate = copy.copies_since.filter(|_| copying).and_then(|since| {
             let passed = u64::try_from(elapsed(now, since).as_millis()).ok()?;
             done.saturating_mul(1000).checked_div(passed)

@@ -36,8 +36,8 @@ use crate::reason;
 
 use crate::state::{OpeningCause, State};
 use crate::time::{after, elapsed};
-use crate::warm_up::Turn;
 use crate::warm_up::attempt::{WarmUp, WarmUpStep};
+use crate::warm_up::{Turn, fill};
 
 /// The wait between holding writes and the last read of the donor. A write that this node still
 /// refused has reached the donor by then.
@@ -386,6 +386,7 @@ impl Lifecycle {
     pub(crate) fn engine_left_the_cut(&mut self, now: Timestamp) {
         self.turn_copy(now, |copy| match copy.step.cut_until() {
             Some(_) => Turn::CutFailed,
+            None if matches!(copy.step, WarmUpStep::Fill(_)) => fill::missed_writes(),
             None => Turn::Stay,
         });
     }

@@ -3,6 +3,7 @@
 //! - `donor_search`: which donor is copied next, and when
 //! - `attempt`: the state of one attempt
 //! - `copy`, `cut`: the running copy, and its end
+//! - `fill`: the copy of a store without a replication stream
 //! - `resumption`: going on from the node's own files instead
 //! - `renewal`: giving up a proof after missed writes
 //! - `donor`: this node as a donor
@@ -13,6 +14,7 @@ mod copy;
 mod cut;
 pub(crate) mod donor;
 mod donor_search;
+pub(crate) mod fill;
 mod home;
 mod renewal;
 mod resumption;
@@ -44,6 +46,8 @@ pub(crate) enum Turn {
     Resumed(u64),
     NotResumed(String),
     CutFailed,
+    /// The store has all items of the donor, and the engine applies writes.
+    Filled,
     /// The copy is complete, at `cut` if that is known. The engine holds writes until `until`.
     Whole {
         until: Timestamp,
@@ -67,6 +71,8 @@ pub(crate) struct WarmUps {
     /// Why the node must copy, once that is decided.
     why_copy: Option<String>,
     last: Option<Remedy>,
+    /// Whether the store was emptied since the engine could last reach it.
+    is_emptied: bool,
 }
 
 impl WarmUps {
@@ -79,6 +85,10 @@ impl WarmUps {
     /// How the last warm-up got the data.
     pub(crate) fn last(&self) -> Option<&Remedy> {
         self.last.as_ref()
+    }
+
+    pub(crate) fn set_emptied(&mut self, is_emptied: bool) {
+        self.is_emptied = is_emptied;
     }
 
     /// Forgets a renewal, whatever step it has reached.
@@ -129,6 +139,7 @@ impl Lifecycle {
                 self.begin_keep_aside(now);
                 None
             }
+            Turn::Filled => self.prove_fill(now),
             Turn::Resumed(entries) => self.prove_resumed(now, entries),
             Turn::NotResumed(why) => {
                 self.give_up_resumption(now, &why);
@@ -146,6 +157,9 @@ impl Lifecycle {
     }
 
     fn turn(&mut self, now: Timestamp, copy: &mut WarmUp) -> Turn {
+        if let WarmUpStep::Fill(step) = copy.step {
+            return self.fill_turn(now, copy, step);
+        }
         if self.hold_has_ended(now, &copy.step) {
             return Turn::CutFailed;
         }
@@ -157,6 +171,9 @@ impl Lifecycle {
             if self.commands.is_busy() {
                 return Turn::Stay;
             }
+        }
+        if self.fills_by_key() {
+            return self.turn_without_stream(now, copy);
         }
         match copy.step.clone() {
             WarmUpStep::Connect => self.ask(now, Command::ReadDonor),

@@ -4,6 +4,7 @@ mod abilities;
 mod access;
 mod cut;
 mod drain;
+mod fill;
 mod findings;
 mod full_volume;
 mod grants;

@@ -38,6 +38,8 @@ Command::Resume => assert!(self.is_fed, "only a store that its engine feeds can 
                 self.set_aside.push(files.unwrap_or_default());
                 self.files_spoilt = false;
             }
+            Command::Fill { .. } => return self.begin_fill(id),
+            Command::EmptyStore => self.empty_store(),
             Command::CopyDonor => {
                 let Some(store) = &mut self.store else {
                     return failed("no store");

@@ -170,6 +170,9 @@ pub struct World {
     pub given_cut: bool,
     /// The store has no room for a copy, and keeps asking for it.
     pub no_room: bool,
+    /// The running fill, and the step at which it began.
+    pub fill: Option<(CommandId, u64)>,
+    pub fill_steps: u64,
     /// How many copies were begun.
     pub copies: u64,
     /// The store cannot rewrite its log.
@@ -370,6 +373,8 @@ impl World {
             given_cut: false,
             no_room: false,
             copies: 0,
+            fill: None,
+            fill_steps: 10,
             log_fails: false,
             twice: Vec::new(),
             probing: true,
@@ -465,6 +470,7 @@ impl World {
     /// The sidecar crashes and starts again with what is on disk.
     pub fn sidecar_restarts(&mut self) {
         self.commands.clear();
+        self.fill = None;
         self.limit = None;
         self.given = None;
         let desired = Some(self.desired.clone());
@@ -577,6 +583,7 @@ impl World {
         self.ring_writes();
         self.replicate();
         self.engine_flushes();
+        self.advance_fill();
         for (id, order) in std::mem::take(&mut self.commands) {
             let event = self.obey(id, order);
             self.send(event);

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use dynomite_api::contract::{CutPoint, EngineState, Received, StoreRole};
-use dynomite_lifecycle::CutSight;
+use dynomite_lifecycle::{CommandId, CutSight, Event, FillProgress};
 
 use super::{
     CONNECT_STEPS, COORDINATOR, COPY_STEPS, DONOR_DELAY, HOLD_STEPS, POSITION_DELAY, REPLICA_LAG,
@@ -133,6 +133,40 @@ impl World {
         {
             files.clone_from(&store.has);
         }
+    }
+
+    pub(super) fn empty_store(&mut self) {
+        if let Some(store) = &mut self.store {
+            store.has.clear();
+        }
+    }
+
+    pub(super) fn begin_fill(&mut self, id: CommandId) -> Event {
+        self.empty_store();
+        self.fill = Some((id, self.step));
+        Event::Filling(id, FillProgress::default())
+    }
+
+    pub(super) fn advance_fill(&mut self) {
+        let Some((id, began)) = self.fill.take() else {
+            return;
+        };
+        let event = match &mut self.store {
+            Some(_) if self.ring.reachable && self.step - began < self.fill_steps => {
+                self.fill = Some((id, began));
+                let progress = FillProgress {
+                    bytes_done: self.step - began,
+                    bytes_total: Some(self.fill_steps),
+                };
+                Event::Filling(id, progress)
+            }
+            Some(store) if self.ring.reachable => {
+                store.has.extend(&self.ring.applied);
+                Event::Done(id)
+            }
+            _ => Event::Failed(id, "the connection was closed".to_owned()),
+        };
+        self.send(event);
     }
 
     pub(super) fn engine_flushes(&mut self) {

@@ -11,6 +11,7 @@ use dynomite_lifecycle::{CommandId, DonorSight, Event};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
+use super::fill_watch::RunningFill;
 use super::tasks::COMMAND_LIMIT;
 use crate::driver_channels::{SidecarView, answer};
 use crate::peer_client::{PeerClient, PeerError};
@@ -40,6 +41,10 @@ pub(super) enum DonorCommand {
     Cut,
     /// Ask the peers whether they know this node's address.
     Peers,
+    /// Copy the donor key by key, for the warm-up attempt with this start.
+    Fill {
+        began: jiff::Timestamp,
+    },
     /// Let the donor's stream through up to an offset.
     LetThrough {
         history: String,
@@ -68,6 +73,16 @@ pub(super) async fn attend(
                     },
                     None => Event::Failed(id, "there is no donor".to_owned()),
                 }
+            }
+            DonorCommand::Fill { began } => {
+                let fill = RunningFill {
+                    id,
+                    site: &site,
+                    client: &client,
+                    view: &view,
+                    events: &events,
+                };
+                fill.run(began).await
             }
             DonorCommand::Peers => Event::Introduced(id, unaware(&site, &client, &view).await),
             DonorCommand::LetThrough { history, offset } => {

@@ -217,19 +217,12 @@ async fn push(peer: SocketAddr) -> io::Result<()> {
 
 /// Sends PING as a client would, over a new connection.
 async fn ping(site: &Site, pace: Pace) -> PingAnswer {
-    if !pace.client_port {
+    let Some(ping) = pace.client_port else {
         return PingAnswer::NotAsked;
-    }
-    let answer = tokio::time::timeout(pace.timeout, ping_once(site)).await;
+    };
+    let answer = tokio::time::timeout(pace.timeout, ping_once(site, ping.request)).await;
     match answer {
-        Ok(Ok(line)) if line.starts_with("+PONG") => PingAnswer::Pong,
-        // Our engine forwards PING to a store. A store that cannot save replies MISCONF, but still
-        // serves reads.
-        Ok(Ok(line)) if line.starts_with("-MISCONF") => PingAnswer::Pong,
-        // A full engine serves its clients, and a restart would only drop them.
-        Ok(Ok(line)) if line.starts_with("-ERR max number of clients") => PingAnswer::Pong,
-        // A long script is no fault of the engine. The store's own check limits the script.
-        Ok(Ok(line)) if line.starts_with("-BUSY ") => PingAnswer::Pong,
+        Ok(Ok(line)) if ping.healthy.iter().any(|it| line.starts_with(it)) => PingAnswer::Pong,
         Ok(Ok(line)) => PingAnswer::Refused {
             why: format!("answers PING at its client port with {:?}", line.trim_end()),
         },
@@ -241,20 +234,23 @@ async fn ping(site: &Site, pace: Pace) -> PingAnswer {
 }
 
 /// An engine that wants a password or TLS has a socket for its own node.
-async fn ping_once(site: &Site) -> io::Result<String> {
+async fn ping_once(site: &Site, request: &[u8]) -> io::Result<String> {
     match UnixStream::connect(site.engine_socket()).await {
-        Ok(stream) => ping_over(stream).await,
-        Err(_) => ping_over(TcpStream::connect(site.client()).await?).await,
+        Ok(stream) => ping_over(stream, request).await,
+        Err(_) => ping_over(TcpStream::connect(site.client()).await?, request).await,
     }
 }
 
-async fn ping_over(mut stream: impl AsyncRead + AsyncWrite + Unpin) -> io::Result<String> {
-    /// No answer to PING is longer.
-    const LINE_LIMIT: usize = 512;
-    stream.write_all(b"*1\r\n$4\r\nPING\r\n").await?;
+async fn ping_over(
+    mut stream: impl AsyncRead + AsyncWrite + Unpin,
+    request: &[u8],
+) -> io::Result<String> {
+    /// No answer is longer. Unread bytes would reset the connection, which the engine counts as an error.
+    const ANSWER_LIMIT: usize = 4096;
+    stream.write_all(request).await?;
     let mut line = Vec::new();
-    let mut buffer = [0; 128];
-    while !line.ends_with(b"\n") && line.len() < LINE_LIMIT {
+    let mut buffer = vec![0; ANSWER_LIMIT];
+    while !line.ends_with(b"\n") && line.len() < ANSWER_LIMIT {
         match stream.read(&mut buffer).await? {
             0 => return Err(io::ErrorKind::UnexpectedEof.into()),
             count => line.extend_from_slice(&buffer[..count]),
@@ -350,7 +346,7 @@ mod tests {
         let pace = Pace {
             interval: second,
             timeout: 30 * second,
-            client_port: true,
+            client_port: Some(crate::store::of_node(None).ping()),
         };
         assert!(matches!(ping(&site, pace).await, PingAnswer::Pong));
     }

@@ -2,6 +2,7 @@
 //!
 //! - [`driver`] runs the lifecycle. Its tasks are [`store_task`], [`engine_task`], [`donor_task`],
 //!   [`volume_task`] and [`disk_task`]; [`tasks`] has what they share.
+//! - [`fill_watch`]: the copy of a store without a replication stream.
 //! - [`disk`], [`access_file`], [`kept_files`],
 //!   [`unloadable_files`], [`unreadable_record`]: the files that the driver writes and moves.
 //! - [`desired_file`]: the desired document of a node without an operator.
@@ -15,6 +16,7 @@ mod driver;
 mod engine_task;
 #[cfg(test)]
 mod fakes;
+mod fill_watch;
 mod kept_files;
 mod store_task;
 mod tasks;

@@ -6,6 +6,8 @@ use dynomite_lifecycle::CommandId;
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 
+use crate::store::Ping;
+
 pub(super) const COMMAND_LIMIT: Duration = Duration::from_secs(4);
 
 /// How often a task polls, and how long it waits for an answer.
@@ -14,8 +16,8 @@ pub(super) struct Pace {
     pub(super) interval: Duration,
     /// Timeout for one answer.
     pub(super) timeout: Duration,
-    /// Whether to ask the engine's client port too.
-    pub(super) client_port: bool,
+    /// The request for the engine's client port, if that is checked too.
+    pub(super) client_port: Option<Ping>,
 }
 
 /// The commands and the polling timer of one task.

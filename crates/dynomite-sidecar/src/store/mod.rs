@@ -5,6 +5,7 @@
 
 mod figures;
 pub(crate) mod kvrocks;
+mod memcached;
 pub(crate) mod redis;
 mod resp;
 pub(crate) mod sockets;
@@ -17,7 +18,7 @@ use std::sync::atomic::AtomicU64;
 use async_trait::async_trait;
 use dynomite_api::contract::NodeDesired;
 use dynomite_api::settings::SettingError;
-use dynomite_lifecycle::{CommandId, DonorSight, Event, StoreObservation};
+use dynomite_lifecycle::{CommandId, DonorSight, Event, FillProgress, StoreObservation};
 use dynomite_protocol::store::{StoreKind, Unreadable};
 use tokio::net::{TcpStream, UnixStream};
 
@@ -28,8 +29,9 @@ pub(crate) use resp::{StoreError, connect, describe, is_reply};
 
 pub(crate) fn of(kind: StoreKind) -> &'static dyn Store {
     match kind {
-        StoreKind::Redis | StoreKind::Memcached => &redis::Redis,
+        StoreKind::Redis => &redis::Redis,
         StoreKind::Kvrocks => &kvrocks::Kvrocks,
+        StoreKind::Memcached => &memcached::Memcached,
     }
 }
 
@@ -53,6 +55,11 @@ pub(crate) trait Store: Sync {
     }
 
     fn client(&self, site: Arc<Site>, gate: Arc<Gate>) -> Box<dyn StoreClient>;
+
+    /// How the engine's client port is checked.
+    fn ping(&self) -> Ping {
+        resp::PING
+    }
 
     /// The store's part of the metrics page; `None` if the store does not answer.
     async fn metrics(&self, socket: &Path) -> Option<String>;
@@ -96,6 +103,30 @@ pub(crate) trait Store: Sync {
     ) -> io::Result<()> {
         pipe(donor, store, count).await
     }
+
+    /// Replaces the store's items with the donor's, while the engine applies the ring's writes.
+    /// Only a store without a replication stream needs this.
+    async fn fill(&self, _site: &Site, _watch: &dyn FillWatch) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+}
+
+/// What a fill needs from the rest of the node.
+#[async_trait]
+pub(crate) trait FillWatch: Sync {
+    /// Waits until the donor's store has applied every write that this node has received by now.
+    /// Fails if either node has missed a write.
+    async fn await_donor(&self) -> io::Result<()>;
+
+    async fn report(&self, progress: FillProgress);
+}
+
+/// A request that the engine passes to its store.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Ping {
+    pub(crate) request: &'static [u8],
+    /// How the replies of a healthy engine begin.
+    pub(crate) healthy: &'static [&'static str],
 }
 
 /// Work on a store's files that is repeated every second, and may block.
@@ -115,6 +146,8 @@ pub(crate) enum StoreCommand {
     /// Become a replica of the tunnel's port.
     CopyDonor,
     Detach,
+    /// Remove all items of a cache.
+    Empty,
     KillScript,
     Save,
     /// Become a replica of the engine's feed, and keep the data.
@@ -129,6 +162,8 @@ pub(crate) enum StoreCommand {
 pub(crate) enum DonorError {
     #[error("the donor cannot be read: {}", describe(.0))]
     Redis(#[from] ::redis::RedisError),
+    #[error("the donor cannot be read: {0}")]
+    Stream(io::Error),
     #[error("the donor did not answer")]
     Timeout,
     #[error("{0} as spec.store.image")]

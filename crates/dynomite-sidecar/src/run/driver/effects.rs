@@ -123,6 +123,7 @@ impl Driver {
             Command::CopyDonor => store(StoreCommand::CopyDonor),
             Command::KillScript => store(StoreCommand::KillScript),
             Command::SaveStore => store(StoreCommand::Save),
+            Command::EmptyStore => store(StoreCommand::Empty),
             Command::Detach => store(StoreCommand::Detach),
             Command::FollowFeed => store(StoreCommand::FollowFeed),
             Command::StoreSetting { name, value } => store(StoreCommand::Setting { name, value }),
@@ -147,6 +148,7 @@ impl Driver {
                 return Some(Event::Done(id));
             }
             Command::ReadDonor => donor(DonorCommand::Read),
+            Command::Fill { began } => donor(DonorCommand::Fill { began }),
             Command::ReadCut => donor(DonorCommand::Cut),
             Command::AskPeers => donor(DonorCommand::Peers),
         };

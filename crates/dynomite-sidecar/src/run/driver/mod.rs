@@ -464,7 +464,9 @@ fn pace_of(life: &Lifecycle) -> Pace {
     Pace {
         interval: life.interval(),
         timeout,
-        client_port: life.asks_client_port(),
+        client_port: life
+            .asks_client_port()
+            .then(|| crate::store::of_node(life.desired()).ping()),
     }
 }
 

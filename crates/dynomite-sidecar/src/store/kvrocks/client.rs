@@ -32,6 +32,7 @@ impl StoreClient for Client {
             StoreCommand::CopyDonor => answer(id, self.copy_donor().await),
             // The engine writes to a primary.
             StoreCommand::Detach | StoreCommand::FollowFeed => answer(id, self.detach().await),
+            StoreCommand::Empty => Event::Failed(id, "only a cache is emptied".to_owned()),
             StoreCommand::KillScript => Event::Failed(
                 id,
                 "UNKILLABLE Kvrocks cannot interrupt a request".to_owned(),

@@ -33,6 +33,7 @@ impl StoreClient for Client {
     async fn obey(&mut self, id: CommandId, command: StoreCommand) -> Event {
         match command {
             StoreCommand::CopyDonor => answer(id, self.copy_donor().await),
+            StoreCommand::Empty => Event::Failed(id, "only a cache is emptied".to_owned()),
             StoreCommand::KillScript => answer(id, self.kill_script().await),
             StoreCommand::Save => answer(id, self.0.query(redis::cmd("BGSAVE")).await),
             StoreCommand::Detach => answer(id, self.0.query(detach()).await),

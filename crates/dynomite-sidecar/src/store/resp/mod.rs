@@ -19,6 +19,19 @@ use crate::site::Site;
 /// Timeout for connecting, and for each reply.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(4);
 
+pub(super) const PING: super::Ping = super::Ping {
+    request: b"*1\r\n$4\r\nPING\r\n",
+    healthy: &[
+        "+PONG",
+        // A store that cannot save still serves reads.
+        "-MISCONF",
+        // A full engine serves its clients, and a restart would only drop them.
+        "-ERR max number of clients",
+        // A long script is no fault of the engine. The store's own check limits the script.
+        "-BUSY ",
+    ],
+};
+
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum StoreError {
     /// An error reply, or a failed connection.

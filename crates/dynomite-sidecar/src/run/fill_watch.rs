@@ -1,0 +1,174 @@
+//! Runs the fill of a store for one warm-up attempt, and keeps its donor and its engine in step.
+
+use std::io;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use dynomite_api::contract::{CutPoint, Received};
+use dynomite_lifecycle::{CommandId, CutSight, Event, FillProgress};
+use jiff::Timestamp;
+use tokio::sync::{mpsc, watch};
+use tokio::time::Instant;
+
+use crate::driver_channels::{SidecarView, answer};
+use crate::peer_client::PeerClient;
+use crate::site::Site;
+use crate::store::FillWatch;
+use crate::{engine_rest, tunnel};
+
+/// How long the donor may lack a write that this node has, or either engine may fail to answer.
+const LAG_LIMIT: Duration = Duration::from_secs(10);
+const LAG_PAUSE: Duration = Duration::from_millis(20);
+
+pub(super) struct RunningFill<'a> {
+    pub(super) id: CommandId,
+    pub(super) site: &'a Site,
+    pub(super) client: &'a PeerClient,
+    pub(super) view: &'a watch::Receiver<SidecarView>,
+    pub(super) events: &'a mpsc::Sender<Event>,
+}
+
+impl RunningFill<'_> {
+    pub(super) async fn run(self, began: Timestamp) -> Event {
+        let mut view = self.view.clone();
+        let is_over = |view: &SidecarView| {
+            view.report
+                .warm_up
+                .as_ref()
+                .is_none_or(|it| it.started_at != began)
+        };
+        tokio::select! {
+            // A late command must not empty a store that serves by now.
+            biased;
+            _ = view.wait_for(is_over) => Event::Failed(self.id, "the warm-up has ended".to_owned()),
+            outcome = self.fill() => answer(self.id, outcome),
+        }
+    }
+
+    async fn fill(&self) -> io::Result<()> {
+        // The engine never sees the stamps of copied items. It must not take a late write for a newer one.
+        let floor = format!("/capture/floor/{}", patiently(|| self.cut()).await?.offset);
+        engine_rest::get(self.site.admin(), &floor)
+            .await
+            .map_err(|error| of_engine(&error))?;
+        let store = self.view.borrow().store();
+        store.fill(self.site, self).await
+    }
+
+    async fn own_writes(&self) -> io::Result<Received> {
+        match engine_rest::read_received(self.site.admin()).await {
+            Ok(received) => {
+                received.ok_or_else(|| io::Error::other("this node's engine numbers no writes"))
+            }
+            Err(error) => Err(of_engine(&error)),
+        }
+    }
+
+    /// A cut names only writes that the donor's store has executed.
+    async fn cut(&self) -> io::Result<Box<CutPoint>> {
+        let wanted = tunnel::wanted(&self.view.borrow());
+        let (donor, ask) = wanted.ok_or_else(|| io::Error::other("it is no longer a donor"))?;
+        match self
+            .client
+            .cut(&donor, &ask)
+            .await
+            .map_err(io::Error::other)?
+        {
+            CutSight::Cut(cut) => Ok(cut),
+            CutSight::Unnumbered { why } => Err(io::Error::other(why)),
+        }
+    }
+}
+
+#[async_trait]
+impl FillWatch for RunningFill<'_> {
+    async fn await_donor(&self) -> io::Result<()> {
+        let own = patiently(|| self.own_writes()).await?;
+        await_writes(&own, || async { Ok(self.cut().await?.received) }).await
+    }
+
+    async fn report(&self, progress: FillProgress) {
+        // An error means that the driver is gone, and the node with it.
+        let _ = self.events.send(Event::Filling(self.id, progress)).await;
+    }
+}
+
+fn of_engine(error: &engine_rest::EngineError) -> io::Error {
+    io::Error::other(format!("this node's engine: {error}"))
+}
+
+async fn await_writes<F>(own: &Received, read_donor: impl Fn() -> F) -> io::Result<()>
+where
+    F: Future<Output = io::Result<Received>>,
+{
+    let donor = patiently(|| async {
+        let donor = read_donor().await?;
+        match donor.awaits(own) {
+            0 => Ok(donor),
+            count => Err(io::Error::other(format!(
+                "it lacks {count} writes that this node has"
+            ))),
+        }
+    })
+    .await?;
+    match own.lacks(&donor) {
+        0 => Ok(()),
+        count => Err(io::Error::other(format!(
+            "this node has missed {count} writes meanwhile"
+        ))),
+    }
+}
+
+/// One lost connection should not cost a whole copy.
+async fn patiently<T, F: Future<Output = io::Result<T>>>(attempt: impl Fn() -> F) -> io::Result<T> {
+    let began = Instant::now();
+    loop {
+        match attempt().await {
+            Err(_) if began.elapsed() < LAG_LIMIT => {
+                tokio::time::sleep(LAG_PAUSE + began.elapsed() / 4).await
+            }
+            outcome => return outcome,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn writes(numbers: &[u64]) -> Received {
+        let mut received = Received::default();
+        for number in numbers {
+            received.source_mut("c").arrived(*number);
+        }
+        received
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_late_donor_is_awaited() {
+        let began = Instant::now();
+        let donor = || async {
+            match began.elapsed().as_secs() {
+                0 => Ok(writes(&[1])),
+                1 => Err(io::ErrorKind::ConnectionReset.into()),
+                _ => Ok(writes(&[1, 2, 3])),
+            }
+        };
+        await_writes(&writes(&[1, 2]), donor).await.unwrap();
+        assert_eq!(began.elapsed().as_secs(), 2);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_write_that_either_side_has_missed_ends_the_fill() {
+        let (whole, gapped) = (writes(&[1, 2, 3]), writes(&[1, 3]));
+        for (own, donor, why) in [
+            (&whole, &gapped, "it lacks 1"),
+            (&gapped, &whole, "has missed 1"),
+        ] {
+            let error = await_writes(own, || async { Ok(donor.clone()) })
+                .await
+                .unwrap_err();
+            assert!(error.to_string().contains(why), "{error}");
+        }
+    }
+}

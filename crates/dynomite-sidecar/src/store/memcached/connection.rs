@@ -1,0 +1,197 @@
+//! A connection that speaks memcached's text protocol.
+
+use std::io;
+use std::str::FromStr;
+use std::time::Duration;
+
+use tokio::io::{
+    AsyncBufRead, AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader,
+    BufWriter, ReadHalf, WriteHalf,
+};
+use tokio::net::UnixStream;
+
+use crate::site::Site;
+
+/// Timeout for a single command.
+pub(super) const TIMEOUT: Duration = Duration::from_secs(4);
+
+/// The longest line, bytes. A listed key has up to 750 bytes with its escapes.
+const LINE_LIMIT: u64 = 2048;
+
+const BUFFER: usize = 32 * 1024;
+
+/// Ends a pipeline of meta commands. The store answers with [`LAST_REPLY`].
+pub(super) const LAST_REQUEST: &[u8] = b"mn\r\n";
+pub(super) const LAST_REPLY: &str = "MN";
+
+/// A line without its line end. Keys need not be UTF-8.
+#[derive(Debug)]
+pub(super) struct Line(Vec<u8>);
+
+impl Line {
+    pub(super) async fn read(reader: &mut (impl AsyncBufRead + Unpin)) -> io::Result<Self> {
+        let (mut line, mut limited) = (Vec::new(), reader.take(LINE_LIMIT));
+        limited.read_until(b'\n', &mut line).await?;
+        if line.pop_if(|it| *it == b'\n').is_none() {
+            return Err(if limited.limit() == 0 {
+                io::Error::other(format!("a line has more than {LINE_LIMIT} bytes"))
+            } else {
+                closed()
+            });
+        }
+        line.pop_if(|it| *it == b'\r');
+        Ok(Self(line))
+    }
+
+    fn words(&self) -> impl Iterator<Item = &[u8]> {
+        self.0.split(|it| *it == b' ')
+    }
+
+    /// Empty if the line is shorter.
+    pub(super) fn word(&self, index: usize) -> &[u8] {
+        self.words().nth(index).unwrap_or_default()
+    }
+
+    pub(super) fn is(&self, first_word: &str) -> bool {
+        self.word(0) == first_word.as_bytes()
+    }
+
+    /// The rest of the first word that begins with `name`, such as `60` of the flag `t60`.
+    pub(super) fn field(&self, name: &str) -> io::Result<&[u8]> {
+        let found = self.words().find_map(|it| it.strip_prefix(name.as_bytes()));
+        found.ok_or_else(|| self.unexpected())
+    }
+
+    pub(super) fn number<T: FromStr>(&self, name: &str) -> io::Result<T> {
+        self.parse(self.field(name)?)
+    }
+
+    pub(super) fn number_at<T: FromStr>(&self, index: usize) -> io::Result<T> {
+        self.parse(self.word(index))
+    }
+
+    fn parse<T: FromStr>(&self, digits: &[u8]) -> io::Result<T> {
+        String::from_utf8_lossy(digits)
+            .parse()
+            .map_err(|_| self.unexpected())
+    }
+
+    /// Only an error reply is quoted. Other lines may hold keys, which must not reach the status.
+    pub(super) fn unexpected(&self) -> io::Error {
+        if self.word(0).ends_with(b"ERROR") {
+            io::Error::other(String::from_utf8_lossy(&self.0))
+        } else {
+            io::Error::other("a line of memcached's protocol cannot be understood")
+        }
+    }
+}
+
+pub(super) fn closed() -> io::Error {
+    io::Error::new(io::ErrorKind::UnexpectedEof, "the connection was closed")
+}
+
+/// A meta command with its line end.
+pub(super) fn meta(command: &str, key: &[u8], flags: &str) -> Vec<u8> {
+    [
+        command.as_bytes(),
+        b" ",
+        key,
+        b" ",
+        flags.as_bytes(),
+        b"\r\n",
+    ]
+    .concat()
+}
+
+pub(super) async fn send(writer: &mut (impl AsyncWrite + Unpin), bytes: &[u8]) -> io::Result<()> {
+    writer.write_all(bytes).await?;
+    writer.flush().await
+}
+
+/// The replies to a pipeline of at most `limit` commands that return no values.
+pub(super) async fn replies(
+    reader: &mut (impl AsyncBufRead + Unpin),
+    limit: usize,
+) -> io::Result<Vec<Line>> {
+    let mut lines = Vec::new();
+    loop {
+        match Line::read(reader).await? {
+            line if line.is(LAST_REPLY) => return Ok(lines),
+            line if lines.len() == limit => return Err(line.unexpected()),
+            line => lines.push(line),
+        }
+    }
+}
+
+pub(super) struct Connection<S> {
+    reader: BufReader<ReadHalf<S>>,
+    writer: BufWriter<WriteHalf<S>>,
+}
+
+impl<S: AsyncRead + AsyncWrite> Connection<S> {
+    pub(super) fn new(stream: S) -> Self {
+        let (reader, writer) = tokio::io::split(stream);
+        Self {
+            reader: BufReader::with_capacity(BUFFER, reader),
+            writer: BufWriter::with_capacity(BUFFER, writer),
+        }
+    }
+
+    /// A long pipeline must use both halves at once: a store with unread replies stops reading.
+    pub(super) fn halves(&mut self) -> (&mut BufReader<ReadHalf<S>>, &mut BufWriter<WriteHalf<S>>) {
+        (&mut self.reader, &mut self.writer)
+    }
+
+    pub(super) async fn say(&mut self, line: &str) -> io::Result<()> {
+        self.writer.write_all(line.as_bytes()).await?;
+        send(&mut self.writer, b"\r\n").await
+    }
+
+    pub(super) async fn line(&mut self) -> io::Result<Line> {
+        Line::read(&mut self.reader).await
+    }
+
+    /// Sends meta commands that return no values, and returns one reply for each.
+    pub(super) async fn pipeline(&mut self, requests: &[Vec<u8>]) -> io::Result<Vec<Line>> {
+        let write = async {
+            for request in requests {
+                self.writer.write_all(request).await?;
+            }
+            send(&mut self.writer, LAST_REQUEST).await
+        };
+        let ((), lines) = tokio::try_join!(write, replies(&mut self.reader, requests.len()))?;
+        one_each(lines, requests.len())
+    }
+}
+
+/// Replies belong to their requests only by their position.
+pub(super) fn one_each(replies: Vec<Line>, requests: usize) -> io::Result<Vec<Line>> {
+    if replies.len() == requests {
+        return Ok(replies);
+    }
+    Err(io::Error::other(format!(
+        "{requests} requests got {} replies",
+        replies.len()
+    )))
+}
+
+impl Connection<UnixStream> {
+    /// Connects to this node's store, whether its socket is private or exposed.
+    pub(super) async fn to_own(site: &Site) -> io::Result<Self> {
+        match UnixStream::connect(site.store_private_socket()).await {
+            Ok(stream) => Ok(Self::new(stream)),
+            Err(_) => UnixStream::connect(site.store_socket())
+                .await
+                .map(Self::new),
+        }
+    }
+
+    pub(super) async fn empty(&mut self) -> io::Result<()> {
+        self.say("flush_all").await?;
+        let reply = self.line().await?;
+        reply
+            .is("OK")
+            .then_some(())
+            .ok_or_else(|| reply.unexpected())
+    }
+}

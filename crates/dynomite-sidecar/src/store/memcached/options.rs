@@ -1,0 +1,31 @@
+//! memcached's command line. The launcher reads it from a file, one argument on each line.
+
+use dynomite_api::contract::StoreSettings;
+use dynomite_api::settings::{SettingError, check_listed};
+
+use crate::site::Site;
+
+/// memcached always has a limit. This is the limit in a container without one, MiB.
+const DEFAULT_MEMORY: u64 = 1024;
+
+/// memcached does not start with less than twice its largest item, MiB.
+const LEAST_MEMORY: u64 = 2;
+
+pub(super) fn text(store: &StoreSettings, site: &Site) -> Result<String, SettingError> {
+    let memory = match store.max_memory_bytes {
+        0 => DEFAULT_MEMORY,
+        bytes => (bytes >> 20).max(LEAST_MEMORY),
+    };
+    let mut options = vec![
+        // With a Unix socket, memcached opens no port.
+        format!("--unix-socket={}\n", site.store_private_socket().display()),
+        format!("--memory-limit={memory}\n"),
+        // The store must stay the sidecar's user. memcached reads this only if that user is root.
+        "--user=root\n".to_owned(),
+    ];
+    for (name, value) in &store.settings {
+        check_listed(store.kind, name, value)?;
+        options.push(format!("--{name}={value}\n"));
+    }
+    Ok(options.concat())
+}
