@@ -8,6 +8,7 @@
 //! | `access` | `access.json`: users and keys |
 //! | `acl/` | users and their rules, as in an `aclfile` of Redis |
 //! | `resp/` | requests and replies of Redis |
+//! | `memcached/` | requests and replies of memcached |
 //! | `dnode` | the peer protocol |
 //! | `received` | which numbered writes a node has, and which it lacks |
 //! | `order` | one order for a token's writes: positions, and an engine's report |
@@ -35,6 +36,7 @@ pub mod dnode;
 pub mod hash;
 pub mod home;
 pub mod limits;
+pub mod memcached;
 pub mod order;
 pub mod received;
 pub mod replication;

@@ -10,7 +10,7 @@ use super::{Config, Endpoint, SecureLinks, SeedProvider, StartState};
 use crate::hash::HashTag;
 use crate::limits::MAX_CONFIG_FILE;
 use crate::seeds::{self, InvalidSeed, Seed};
-use crate::store::StoreKind;
+use crate::store::{Ability, StoreKind};
 use crate::token::Token;
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -123,6 +123,14 @@ impl Draft {
         config.dyn_listen = self.dyn_listen.ok_or(ConfigError::Missing("dyn_listen"))?;
         config.server = self.server.ok_or(ConfigError::Missing("servers"))?;
         config.token = self.token.ok_or(ConfigError::Missing("tokens"))?;
+        if config.netflix_peers
+            && let Err(missing) = config.store_kind.require(Ability::NetflixEngine)
+        {
+            return Err(ConfigError::Value {
+                key: "netflix_peers".to_owned(),
+                why: format!("must be false: {missing}"),
+            });
+        }
         Ok(config)
     }
 }

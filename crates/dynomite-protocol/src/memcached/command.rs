@@ -1,0 +1,297 @@
+//! What a command line means.
+//!
+//! All clients share one connection to a store. A store that rejects the line of a `set` executes
+//! the value as commands, and other clients would get those replies. So every line is checked here,
+//! and reaches a store only in its plainest spelling.
+
+use std::fmt::{Arguments, Write as _};
+
+use bytes::{Bytes, BytesMut};
+use smallvec::SmallVec;
+
+use super::{MAX_KEY, MAX_TOUCHED_KEYS, number, words};
+
+pub const TOO_LARGE: &str = "SERVER_ERROR object too large for cache\r\n";
+
+const UNKNOWN: &str = "ERROR\r\n";
+const BAD_LINE: &str = "CLIENT_ERROR bad command line format\r\n";
+const BAD_DELETE: &str = "CLIENT_ERROR bad command line format.  Usage: delete <key> [noreply]\r\n";
+const BAD_DELTA: &str = "CLIENT_ERROR invalid numeric delta argument\r\n";
+const BAD_LIFETIME: &str = "CLIENT_ERROR invalid exptime argument\r\n";
+const MANY_KEYS: &str =
+    "CLIENT_ERROR Dynomite: gat takes at most 256 keys: send several requests\r\n";
+const META: &str = "CLIENT_ERROR Dynomite: meta commands are not supported: \
+                    set the client to the classic text protocol\r\n";
+const ADMINISTRATION: &str = "CLIENT_ERROR Dynomite: this command would reach only one store \
+                              of the ring: change the settings of all stores instead\r\n";
+const OTHER_STATS: &str =
+    "CLIENT_ERROR Dynomite: stats takes only settings, items, slabs, sizes and cachedump\r\n";
+const DELAYED_FLUSH: &str = "CLIENT_ERROR Dynomite: a node that restarts would miss a delayed \
+                             flush_all: send it without a delay\r\n";
+const HTTP: &str = "CLIENT_ERROR Dynomite: HTTP is not spoken here\r\n";
+
+/// One whole request of a client.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Request {
+    pub command: Command,
+    /// The client reads no answer, not even an error.
+    pub noreply: bool,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Command {
+    /// The line of a `get`.
+    Get(Bytes),
+    /// The line of a `gets`.
+    Gets(Bytes),
+    /// `gat` or `gats`, as one change for each key.
+    GetAndTouch(Vec<Change>),
+    Change(Box<Change>),
+    /// A `set` of this key, with a value that was skipped for its size.
+    OversizedSet(Bytes),
+    Flush,
+    /// The line of a `stats`.
+    Stats(Bytes),
+    Version,
+    /// A request with a fixed answer, which is mostly an error.
+    Answer(&'static str),
+    /// The connection ends with this answer.
+    Close(Bytes),
+}
+
+/// A command that changes one key, or all keys if `key` is empty.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Change {
+    pub kind: ChangeKind,
+    pub key: Bytes,
+    /// The line for a store, without `noreply`.
+    pub line: Bytes,
+    /// The value with its line end; empty for a command without a value.
+    pub data: Bytes,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ChangeKind {
+    /// `set`, `delete` and `flush_all`, after which the former item does not matter.
+    Overwrite,
+    /// `touch` and `gat`, which depend on the item but may be repeated.
+    Touch,
+    /// `cas`, `incr` and the others that must be executed at most once.
+    Conditional,
+}
+
+impl Change {
+    /// `name` and `rest` stand before and after the key.
+    fn new(kind: ChangeKind, name: &[u8], key: &[u8], rest: Arguments<'_>) -> Self {
+        let mut line = BytesMut::with_capacity(key.len() + 64);
+        for piece in [name, b" ", key] {
+            line.extend_from_slice(piece);
+        }
+        // Writing to memory cannot fail.
+        let _ = write!(line, "{rest}\r\n");
+        let line = line.freeze();
+        Self {
+            kind,
+            key: line.slice(name.len() + 1..=name.len() + key.len()),
+            line,
+            data: Bytes::new(),
+        }
+    }
+
+    pub fn delete(key: &[u8]) -> Self {
+        Self::new(ChangeKind::Overwrite, b"delete", key, format_args!(""))
+    }
+
+    pub fn flush() -> Self {
+        Self::new(ChangeKind::Overwrite, b"flush_all", b"", format_args!("0"))
+    }
+
+    pub fn set(key: &[u8], flags: u32, lifetime: i32, data: Bytes) -> Self {
+        let length = data.len().saturating_sub(2);
+        Self {
+            data,
+            ..Self::new(
+                ChangeKind::Overwrite,
+                b"set",
+                key,
+                format_args!(" {flags} {lifetime} {length}"),
+            )
+        }
+    }
+}
+
+impl From<Command> for Request {
+    fn from(command: Command) -> Self {
+        Self {
+            command,
+            noreply: false,
+        }
+    }
+}
+
+impl Command {
+    /// The memory that the command keeps alive.
+    pub fn bytes(&self) -> usize {
+        match self {
+            Self::Get(line) | Self::Gets(line) => line.len(),
+            Self::GetAndTouch(changes) => changes.iter().map(|it| it.line.len()).sum(),
+            Self::Change(change) => change.line.len() + change.data.len(),
+            _ => 0,
+        }
+    }
+}
+
+/// The request of a line, and the length of the value that follows the line.
+pub(super) fn read(line: Bytes) -> (Request, Option<usize>) {
+    if is_plain_get(&line) {
+        return (Command::Get(line).into(), None);
+    }
+    let all: SmallVec<[&[u8]; 8]> = words(&line).collect();
+    let Some((&name, args)) = all.split_first() else {
+        return (Command::Answer(UNKNOWN).into(), None);
+    };
+    let is_storage = matches!(
+        name,
+        b"set" | b"add" | b"replace" | b"append" | b"prepend" | b"cas"
+    );
+    let may_be_silent = match name {
+        // A key may be called `noreply`.
+        b"delete" | b"incr" | b"decr" | b"touch" => args.len() > 1,
+        b"flush_all" | b"verbosity" | b"cache_memlimit" => true,
+        _ => is_storage,
+    };
+    let noreply = may_be_silent && matches!(args, [.., b"noreply"]);
+    let args = &args[..args.len() - usize::from(noreply)];
+    let (command, length) = match name {
+        _ if is_storage => (storage(name, args), args.get(3)),
+        b"ms" => (Err(META), args.get(1)),
+        _ => (without_value(name, args), None),
+    };
+    let command = command.unwrap_or_else(Command::Answer);
+    (
+        Request { command, noreply },
+        length.and_then(|word| value_length(word)),
+    )
+}
+
+/// Whether a store can take the line as it is. This is the most frequent request.
+fn is_plain_get(line: &[u8]) -> bool {
+    let keys = line
+        .strip_prefix(b"get ")
+        .and_then(|it| it.strip_suffix(b"\r\n"));
+    keys.is_some_and(|keys| {
+        keys.split(|byte| *byte == b' ')
+            .all(|key| checked(key).is_ok())
+    })
+}
+
+/// Like memcached, this accepts most control characters. NUL and CR could end a store's line.
+fn checked(key: &[u8]) -> Result<&[u8], &'static str> {
+    let is_valid =
+        (1..=MAX_KEY).contains(&key.len()) && !key.iter().any(|byte| matches!(byte, 0 | b'\r'));
+    is_valid.then_some(key).ok_or(BAD_LINE)
+}
+
+fn value_length(word: &[u8]) -> Option<usize> {
+    number::<i32>(word)
+        .filter(|length| *length <= i32::MAX - 2)?
+        .try_into()
+        .ok()
+}
+
+fn storage(name: &[u8], args: &[&[u8]]) -> Result<Command, &'static str> {
+    let cas = match (name == b"cas", args) {
+        (true, [_, _, _, _, cas]) => format!(" {}", number::<u64>(cas).ok_or(BAD_LINE)?),
+        (false, [_, _, _, _]) => String::new(),
+        _ => return Err(UNKNOWN),
+    };
+    let key = checked(args[0])?;
+    let flags: u32 = number(args[1]).ok_or(BAD_LINE)?;
+    let lifetime: i32 = number(args[2]).ok_or(BAD_LINE)?;
+    let length = value_length(args[3]).ok_or(BAD_LINE)?;
+    let kind = if name == b"set" {
+        ChangeKind::Overwrite
+    } else {
+        ChangeKind::Conditional
+    };
+    let change = Change::new(
+        kind,
+        name,
+        key,
+        format_args!(" {flags} {lifetime} {length}{cas}"),
+    );
+    Ok(Command::Change(change.into()))
+}
+
+fn without_value(name: &[u8], args: &[&[u8]]) -> Result<Command, &'static str> {
+    Ok(match (name, args) {
+        (b"get", [_, ..]) => Command::Get(joined(name, args)?),
+        (b"gets", [_, ..]) => Command::Gets(joined(name, args)?),
+        (b"gat" | b"gats", [lifetime, keys @ ..]) => get_and_touch(name, lifetime, keys)?,
+        (b"delete", [key] | [key, b"0"]) => Command::Change(Change::delete(checked(key)?).into()),
+        (b"delete", [_, _] | [_, _, _]) => return Err(BAD_DELETE),
+        (b"incr" | b"decr", [key, delta]) => {
+            let (key, delta) = (checked(key)?, number::<u64>(delta).ok_or(BAD_DELTA)?);
+            Command::Change(
+                Change::new(ChangeKind::Conditional, name, key, format_args!(" {delta}")).into(),
+            )
+        }
+        (b"touch", [key, lifetime]) => {
+            let (key, lifetime) = (checked(key)?, number::<i32>(lifetime).ok_or(BAD_LIFETIME)?);
+            Command::Change(
+                Change::new(ChangeKind::Touch, name, key, format_args!(" {lifetime}")).into(),
+            )
+        }
+        (b"flush_all", []) => Command::Flush,
+        (b"flush_all", [delay]) => match number::<i32>(delay).ok_or(BAD_LIFETIME)? {
+            ..=0 => Command::Flush,
+            _ => return Err(DELAYED_FLUSH),
+        },
+        (b"stats", [] | [b"settings" | b"items" | b"slabs" | b"sizes"] | [b"cachedump", _, _]) => {
+            Command::Stats(joined(name, args)?)
+        }
+        (b"stats", [b"reset" | b"conns" | b"detail" | b"extstore", ..]) => return Err(OTHER_STATS),
+        (b"version", _) => Command::Version,
+        (b"verbosity", [_]) => Command::Answer("OK\r\n"),
+        (b"quit", _) => Command::Close(Bytes::new()),
+        (b"mg" | b"md" | b"ma" | b"mn" | b"me", _) => return Err(META),
+        (b"cache_memlimit" | b"shutdown" | b"slabs" | b"lru" | b"lru_crawler" | b"watch", _) => {
+            return Err(ADMINISTRATION);
+        }
+        // A web page can make a browser send commands in a body, so the connection closes before that.
+        (_, [.., last]) if last.starts_with(b"HTTP/") => Command::Close(HTTP.into()),
+        _ => return Err(UNKNOWN),
+    })
+}
+
+fn get_and_touch(name: &[u8], lifetime: &[u8], keys: &[&[u8]]) -> Result<Command, &'static str> {
+    let lifetime: i32 = number(lifetime).ok_or(BAD_LIFETIME)?;
+    let head = [name, format!(" {lifetime}").as_bytes()].concat();
+    let touch = |key: &&[u8]| {
+        Ok(Change::new(
+            ChangeKind::Touch,
+            &head,
+            checked(key)?,
+            format_args!(""),
+        ))
+    };
+    match keys.len() {
+        0 => Ok(Command::Answer("END\r\n")),
+        1..=MAX_TOUCHED_KEYS => keys
+            .iter()
+            .map(touch)
+            .collect::<Result<_, _>>()
+            .map(Command::GetAndTouch),
+        _ => Err(MANY_KEYS),
+    }
+}
+
+fn joined(name: &[u8], args: &[&[u8]]) -> Result<Bytes, &'static str> {
+    let mut line = BytesMut::from(name);
+    for arg in args {
+        line.extend_from_slice(b" ");
+        line.extend_from_slice(checked(arg)?);
+    }
+    line.extend_from_slice(b"\r\n");
+    Ok(line.freeze())
+}

@@ -1,0 +1,136 @@
+//! Finds a store's replies in a stream, and reads their items.
+
+use bytes::{Buf as _, Bytes, BytesMut};
+use memchr::memchr;
+
+use super::{number, words};
+use crate::limits::MAX_LINE;
+
+pub const END: &[u8] = b"END\r\n";
+
+/// Replaces a reply that is too large.
+pub const TOO_LARGE: &[u8] = b"SERVER_ERROR Dynomite: the answer is too large to be passed on: ask for fewer keys at once\r\n";
+
+/// A line after which replies can no longer be matched with their requests.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("unexpected reply of memcached: {0}")]
+pub struct BrokenReply(String);
+
+impl BrokenReply {
+    fn new(line: &[u8]) -> Self {
+        Self(line[..line.len().min(80)].escape_ascii().to_string())
+    }
+}
+
+/// An incremental parser of the replies to classic commands, `mg` and `mn`.
+#[derive(Debug, Default)]
+pub struct ReplyParser {
+    /// Where the next line begins. That may be beyond the bytes that have arrived.
+    position: usize,
+    /// The reply ends at `position`.
+    has_end: bool,
+    /// The reply is too large: its bytes are dropped as they arrive.
+    dropping: bool,
+}
+
+impl ReplyParser {
+    /// Takes one reply from the front of `buffer`, or `None` when it has not fully arrived. A reply
+    /// above `max_bytes` is skipped and replaced by [`TOO_LARGE`].
+    pub fn parse(
+        &mut self,
+        buffer: &mut BytesMut,
+        max_bytes: usize,
+    ) -> Result<Option<Bytes>, BrokenReply> {
+        while !self.has_end
+            && let Some(rest) = buffer.get(self.position..)
+        {
+            match first_line(rest) {
+                Some(line) => self.pass(line).ok_or_else(|| BrokenReply::new(line))?,
+                None if rest.len() > MAX_LINE => return Err(BrokenReply::new(rest)),
+                None => break,
+            }
+        }
+        self.dropping |= self.position > max_bytes;
+        if self.dropping {
+            let count = self.position.min(buffer.len());
+            buffer.advance(count);
+            self.position -= count;
+        }
+        if !self.has_end || self.position > buffer.len() {
+            return Ok(None);
+        }
+        let Self {
+            position, dropping, ..
+        } = std::mem::take(self);
+        Ok(Some(if dropping {
+            Bytes::from_static(TOO_LARGE)
+        } else {
+            buffer.split_to(position).freeze()
+        }))
+    }
+
+    /// Moves past a line and its value.
+    fn pass(&mut self, line: &[u8]) -> Option<()> {
+        let (data, is_last) = if line.starts_with(b"VALUE ") {
+            (data_length(words(line).nth(3)?)?, false)
+        } else if line.starts_with(b"VA ") {
+            (data_length(words(line).nth(1)?)?, true)
+        } else if line.starts_with(b"ERROR")
+            || line.starts_with(b"SERVER_ERROR out of memory writing")
+        {
+            // With the second error, memcached also drops its unsent replies to earlier requests.
+            return None;
+        } else {
+            (
+                0,
+                !line.starts_with(b"STAT ") && !line.starts_with(b"ITEM "),
+            )
+        };
+        self.position += line.len() + data;
+        self.has_end = is_last;
+        Some(())
+    }
+
+    /// Bytes that `buffer` lacks of a reply whose last value has begun to arrive.
+    pub fn missing(&self, buffer: &[u8]) -> usize {
+        match self.position.saturating_sub(buffer.len()) {
+            missing @ 1.. if !self.has_end => missing + END.len(),
+            missing => missing,
+        }
+    }
+}
+
+/// The first line, with its end.
+pub fn first_line(bytes: &[u8]) -> Option<&[u8]> {
+    memchr(b'\n', bytes).map(|end| &bytes[..=end])
+}
+
+fn data_length(word: &[u8]) -> Option<usize> {
+    (number::<u32>(word)? as usize).checked_add(2)
+}
+
+pub fn is_error(reply: &[u8]) -> bool {
+    reply.starts_with(b"SERVER_ERROR") || reply.starts_with(b"CLIENT_ERROR")
+}
+
+/// One hit in the reply to a retrieval.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Item<'a> {
+    pub key: &'a [u8],
+    /// The `VALUE` line, with its end.
+    pub line: &'a [u8],
+    /// The value, with its line end.
+    pub data: &'a [u8],
+}
+
+/// The hits of a whole reply, in order.
+pub fn items(mut reply: &[u8]) -> impl Iterator<Item = Item<'_>> {
+    std::iter::from_fn(move || {
+        let line = first_line(reply)?;
+        let mut words = words(line.strip_prefix(b"VALUE ")?);
+        let key = words.next()?;
+        let (data, rest) = reply[line.len()..].split_at_checked(data_length(words.nth(1)?)?)?;
+        reply = rest;
+        Some(Item { key, line, data })
+    })
+}

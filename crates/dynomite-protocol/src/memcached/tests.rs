@@ -1,0 +1,158 @@
+use bytes::{Bytes, BytesMut};
+use proptest::prelude::*;
+use proptest::sample::select;
+
+use super::reply::{ReplyParser, items};
+use super::*;
+
+const MAX_VALUE: usize = 16;
+
+fn parse(stream: &[u8], piece: usize) -> Vec<Request> {
+    let (mut parser, mut buffer) = (RequestParser::default(), BytesMut::new());
+    let mut found = Vec::new();
+    for chunk in stream.chunks(piece) {
+        buffer.extend_from_slice(chunk);
+        while let Some(request) = parser.parse(&mut buffer, MAX_VALUE) {
+            let is_last = matches!(request.command, Command::Close(_));
+            found.push(request);
+            if is_last {
+                return found;
+            }
+        }
+        assert!(buffer.len() < MAX_COMMAND_LINE);
+    }
+    found
+}
+
+/// What a store gets for a command.
+fn for_store(command: &Command) -> Option<Vec<u8>> {
+    match command {
+        Command::Get(line) | Command::Gets(line) | Command::Stats(line) => Some(line.to_vec()),
+        Command::Change(change) => Some([&change.line[..], &change.data].concat()),
+        _ => None,
+    }
+}
+
+#[test]
+fn a_store_gets_the_plainest_spelling() {
+    for (sent, plain, noreply) in [
+        ("  get  a   b \n", "get a b\r\n", false),
+        ("get noreply\r\n", "get noreply\r\n", false),
+        ("delete noreply\r\n", "delete noreply\r\n", false),
+        ("delete a 0 noreply\r\n", "delete a\r\n", true),
+        (
+            "cas a 007 -1 +2 9 noreply\nxy\r\n",
+            "cas a 7 -1 2 9\r\nxy\r\n",
+            true,
+        ),
+    ] {
+        let request = &parse(sent.as_bytes(), 1)[0];
+        assert_eq!(for_store(&request.command).unwrap(), plain.as_bytes());
+        assert_eq!(request.noreply, noreply, "{sent}");
+    }
+}
+
+#[test]
+fn the_value_of_a_refused_line_is_never_a_command() {
+    let long_key = format!("set {} 0 0 9", "k".repeat(MAX_KEY + 1));
+    for line in [
+        &long_key,
+        "set a\0b 0 0 9",
+        "set a x 0 9",
+        "set a 4294967296 0 9",
+        "cas a 0 0 9",
+        "ms a 9",
+    ] {
+        let found = parse(format!("{line}\r\nflush_all\r\nversion\r\n").as_bytes(), 3);
+        let found: Vec<_> = found.into_iter().map(|it| it.command).collect();
+        assert!(
+            matches!(found[..], [Command::Answer(_), Command::Version]),
+            "{line}: {found:?}"
+        );
+    }
+}
+
+#[test]
+fn each_limit_has_its_error_and_takes_no_memory() {
+    let huge = "x".repeat(3 * MAX_COMMAND_LINE);
+    let first = |text: String| parse(text.as_bytes(), 4096).remove(0).command;
+    let store = |name| first(format!("{name} a 0 0 {}\r\n{huge}\r\n", huge.len()));
+    assert_eq!(store("set"), Command::OversizedSet("a".into()));
+    assert_eq!(store("add"), Command::Answer(TOO_LARGE));
+    assert!(matches!(first(format!("get {huge}")), Command::Close(_)));
+    let gat = |keys| first(format!("gat 0{}\r\n", " k".repeat(keys)));
+    assert!(matches!(gat(MAX_TOUCHED_KEYS), Command::GetAndTouch(_)));
+    assert!(
+        matches!(gat(MAX_TOUCHED_KEYS + 1), Command::Answer(text) if text.contains(&MAX_TOUCHED_KEYS.to_string()))
+    );
+}
+
+#[test]
+fn a_reply_that_breaks_the_order_is_an_error() {
+    for line in [
+        "ERROR\r\n",
+        "VALUE a 0 x\r\n",
+        "SERVER_ERROR out of memory writing get response\r\n",
+    ] {
+        assert!(
+            ReplyParser::default().parse(&mut line.into(), 100).is_err(),
+            "{line}"
+        );
+    }
+}
+
+/// Lines that are often valid, and otherwise nearly so.
+fn streams() -> impl Strategy<Value = Vec<u8>> {
+    let names: Vec<_> = "get gets gat set cas append delete incr touch stats ms"
+        .split(' ')
+        .collect();
+    let word = prop_oneof![
+        8 => select(&["0", "2", "02", "20", "-1", "", "noreply"][..]).prop_map(Vec::from),
+        1 => prop::collection::vec(any::<u8>(), 0..4),
+    ];
+    let line = (
+        select(names),
+        prop::collection::vec(word, 0..6),
+        select(&["\n", "\r\n", "\r\nxy\r\n"][..]),
+    );
+    let line = line.prop_map(|(name, words, end)| {
+        [name.as_bytes(), b" ", &words.join(&b' '), end.as_bytes()].concat()
+    });
+    prop::collection::vec(line, 1..30).prop_map(|lines| lines.concat())
+}
+
+proptest! {
+    #[test]
+    fn requests_do_not_depend_on_how_the_stream_is_cut(stream in streams(), piece in 1..20_usize) {
+        prop_assert_eq!(parse(&stream, piece), parse(&stream, usize::MAX));
+    }
+
+    #[test]
+    fn a_store_gets_exactly_one_command_that_it_must_answer(stream in streams()) {
+        for request in parse(&stream, usize::MAX) {
+            if let Some(text) = for_store(&request.command) {
+                prop_assert_eq!(parse(&text, usize::MAX), [request.command.into()]);
+            }
+        }
+    }
+
+    #[test]
+    fn replies_are_found_whatever_their_values_hold(
+        values in prop::collection::vec("(END\r\n|ERROR\r\n|x){0,4}", 0..5),
+        piece in 1..20_usize,
+        limit in 20..200_usize,
+    ) {
+        let hits: Vec<_> = values.iter().map(|it| format!("VALUE k 1 {}\r\n{it}\r\n", it.len())).collect();
+        let mut replies = [hits.concat() + "END\r\n", "VA 1 t5\r\nx\r\n".into(), "STAT a 1\r\nEND\r\n".into()].map(Bytes::from);
+        prop_assert_eq!(items(&replies[0]).count(), values.len());
+        let (mut parser, mut buffer, mut found) = (ReplyParser::default(), BytesMut::new(), Vec::new());
+        for chunk in replies.concat().chunks(piece) {
+            buffer.extend_from_slice(chunk);
+            found.extend(std::iter::from_fn(|| parser.parse(&mut buffer, limit).unwrap()));
+        }
+        if replies[0].len() > limit {
+            replies[0] = reply::TOO_LARGE.into();
+        }
+        prop_assert_eq!(found, replies);
+    }
+}
