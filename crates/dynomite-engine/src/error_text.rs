@@ -68,6 +68,10 @@ pub const SORT_SPANS: &[u8] =
 pub const NO_DECIDER: &[u8] =
     b"-ERR Dynomite: Not executed: this request needs one order of writes (spec.consistency.order), and the ring has none now\r\n";
 
+/// No replica of a memcached ring can decide a request.
+pub const NO_REPLICA: &[u8] =
+    b"-ERR Dynomite: Not executed: no replica of the key is in service; try again\r\n";
+
 /// `INFO keyspace` cannot ask every token.
 pub const NO_COUNTS: &[u8] =
     b"-ERR Dynomite: The keys of the ring cannot be counted: a node is away, or runs Netflix's engine\r\n";

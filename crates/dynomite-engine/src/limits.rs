@@ -188,3 +188,12 @@ pub const LOGIN_PATIENCE_WHEN_FULL: Duration = Duration::from_secs(2);
 
 /// How often the engine looks for clients that have not authenticated.
 pub const LOGIN_CHECK: Duration = Duration::from_secs(1);
+
+/// Keys whose last write a replica of memcached remembers at least; twice as many take 4.3 MiB.
+pub const STAMPED_KEYS: usize = 114_000;
+
+/// Open writes of one client of memcached; the next write waits for their answers.
+pub const MAX_OPEN_MEMCACHED_WRITES: usize = 256;
+
+/// Bytes of one reply of memcached. A decider's answer has two replies, and must fit between peers.
+pub const MAX_MEMCACHED_REPLY: usize = 128 * 1024 * 1024;

@@ -200,6 +200,7 @@ impl Driver {
         match event {
             DriverEvent::Handshake(id, port, end) => self.end_handshake(id, port, end),
             DriverEvent::StoreLimits(limits) => self.enforce(limits),
+            DriverEvent::StoreUnfit(attempt, why) => self.reject_store(attempt, why),
             DriverEvent::StoreUp(attempt, socket, answer, limits) => {
                 if let Some(limits) = limits {
                     self.enforce(limits);

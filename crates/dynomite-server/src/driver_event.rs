@@ -20,6 +20,8 @@ pub(crate) enum DriverEvent {
     Handshake(SessionId, Port, HandshakeEnd),
     /// The store is connected, and has answered the greeting.
     StoreUp(Attempt, Socket, Bytes, Option<ClientLimits>),
+    /// The store answers, but cannot be used for this reason.
+    StoreUnfit(Attempt, String),
     StoreLimits(ClientLimits),
     ClearLinkUp(LinkId, Attempt, Socket, ClearLinkTo),
     SecuredLinkUp(LinkId, Attempt, Secured),

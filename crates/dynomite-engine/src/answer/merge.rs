@@ -11,6 +11,7 @@ use super::store_question::StoreQuestion;
 use crate::command::Command;
 use crate::error_text;
 use crate::interface::Range;
+use crate::store::memcached::HitOrder;
 
 /// How the answers of the parts become the answer to the client.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -19,6 +20,8 @@ pub(crate) enum Merge {
     Only,
     /// Part and element of it, for each element of the answer.
     Array(Vec<(u32, u32)>),
+    /// The hits of memcached.
+    Hits(Box<HitOrder>),
     /// One list of all elements.
     Lists,
     /// The first non-null answer, starting at this index.
@@ -106,6 +109,7 @@ fn merged(merge: &Merge, answers: &[Bytes]) -> Option<Bytes> {
         Merge::Question(question) => question.answer(answers.first()?),
 
         Merge::Page(continuation) => continuation.apply(answers)?,
+        Merge::Hits(order) => order.merge(answers),
         Merge::Sum => {
             let numbers = answers.iter().map(|answer| reply::integer(answer));
             write::integer_reply(numbers.sum::<Option<i64>>()?)

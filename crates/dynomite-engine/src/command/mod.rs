@@ -83,6 +83,8 @@ pub enum Compare {
     AsSets,
     /// One value per key or field; each value needs its own majority.
     ByElement,
+    /// The hits of memcached; a key without a majority is a miss.
+    ByHit,
     /// The replies are random or change over time: any reply will do.
     NotAtAll,
 }

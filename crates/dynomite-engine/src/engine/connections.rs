@@ -17,6 +17,11 @@ impl Engine {
         Ok(id)
     }
 
+    /// Whether clients and store speak memcached's protocol, and not RESP.
+    pub fn speaks_memcached(&self) -> bool {
+        self.settings.speaks_memcached()
+    }
+
     /// Tells the engine about the socket of a client that it has just accepted.
     pub fn describe_client(
         &mut self,

@@ -9,10 +9,12 @@ use dynomite_protocol::consistency::Consistency;
 use dynomite_protocol::order::OrderWish;
 use dynomite_protocol::received::Received;
 use dynomite_protocol::seeds::Seed;
+use dynomite_protocol::store::Ability;
 use dynomite_protocol::store::lifted_limits::ClientLimits;
 
 use super::Engine;
 use crate::interface::{Committed, CutId, CutRefused, Histogram, NotCaptured, Now, RunState};
+use crate::store::memcached::WriteStamp;
 
 impl Engine {
     /// Replaces the list of peers. The local node is skipped if listed. A node with a new address
@@ -48,6 +50,7 @@ impl Engine {
     /// Sets whether the ring is to have one order, and the address at which the driver accepts the
     /// store as a [`SessionKind::Store`](crate::SessionKind::Store). No order begins without it.
     pub fn set_order(&mut self, now: Now, wish: Option<OrderWish>, feed: Option<(String, u16)>) {
+        let wish = wish.filter(|_| self.settings.store_kind.has(Ability::OneOrder));
         let (replication, mut cx) = self.replication(now);
         replication.ordered_mut().set_wish(wish, feed);
         replication.review_order(&mut cx);
@@ -113,6 +116,12 @@ impl Engine {
         let committed = replication.commit(&mut cx, donor)?;
         self.settle(now);
         Ok(committed)
+    }
+
+    /// The store of a memcached ring is about to get the items of a donor whose cut had this offset.
+    /// A write from before that cut then only deletes its key.
+    pub fn handle_copy_floor(&mut self, offset: u64) {
+        self.links.begin_copy(WriteStamp(offset));
     }
 
     /// Goes on from the position in the store's files; [`order_facts`](Self::order_facts) shows how that

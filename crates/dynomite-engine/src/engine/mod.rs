@@ -19,6 +19,7 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use dynomite_protocol::dnode::{Header, Kind};
+use dynomite_protocol::memcached;
 use dynomite_protocol::resp::Request;
 
 use crate::answer::Merge;
@@ -150,6 +151,9 @@ impl Engine {
                     let plan = self.plan(now, id, &request, header.as_ref());
                     self.follow(now, id, sequence, plan);
                 }
+                Some(Input::Memcached(sequence, command)) => {
+                    self.take_memcached(now, id, sequence, command);
+                }
                 Some(Input::Order(message)) => {
                     let is_hello = matches!(message, OrderMessage::Hello(_));
                     let (replication, mut cx) = self.replication(now);
@@ -178,6 +182,18 @@ impl Engine {
         }
     }
 
+    fn take_memcached(
+        &mut self,
+        now: Now,
+        id: SessionId,
+        sequence: u64,
+        command: memcached::Command,
+    ) {
+        self.payload.record(command.bytes() as u64);
+        let plan = feature::memcached::plan_for_client(&mut self.features(now).1, id, command);
+        self.follow(now, id, sequence, plan);
+    }
+
     /// Decides what to do for a request. Only a peer's request has a header.
     fn plan(
         &mut self,
@@ -194,6 +210,9 @@ impl Engine {
         let (features, mut cx) = self.features(now);
         let plan = match header {
             None => features.plan_for_client(&mut cx, id, request),
+            Some(header) if cx.sessions.speaks_memcached(id) => {
+                feature::memcached::plan_for_peer(&mut cx, id, header, request).into()
+            }
             Some(header) if header.kind == Kind::Forward => {
                 features.plan_for_forward(&mut cx, id, request)
             }
@@ -226,6 +245,9 @@ impl Engine {
         match step {
             ParkedStep::Blocked { ticket, is_leaving } => {
                 features.advance_blocked(&mut cx, ticket, is_leaving);
+            }
+            ParkedStep::MemcachedTurn(sequence, command) => {
+                self.take_memcached(now, id, sequence, command);
             }
             ParkedStep::Turn(sequence, request) => {
                 let plan = if cx.sessions.peer(id).is_some() {

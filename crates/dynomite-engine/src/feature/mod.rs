@@ -4,6 +4,7 @@
 //! | files | contents |
 //! |---|---|
 //! | `dispatch` | which feature or route takes a request |
+//! | `memcached` | the same in a ring of memcached, which has none of the other features |
 //! | `context` | the lower parts, as a feature may use them |
 //! | `refusals` | requests that a client's rights or earlier refusals forbid |
 //! | `hold`, `separable` | requests that wait for a handover, or that would fail in a larger ring |
@@ -20,6 +21,7 @@ mod context;
 mod description;
 mod dispatch;
 mod hold;
+pub(crate) mod memcached;
 mod pubsub;
 mod refusals;
 mod script;

@@ -7,7 +7,7 @@ use dynomite_protocol::consistency::Consistency;
 use dynomite_protocol::hash::Placement;
 use dynomite_protocol::limits::{Limits, MAX_ARGS};
 use dynomite_protocol::seeds::Seed;
-use dynomite_protocol::store::StoreKind;
+use dynomite_protocol::store::{ClientProtocol, StoreKind};
 use dynomite_protocol::token::Token;
 use dynomite_protocol::topology::Member;
 
@@ -88,6 +88,11 @@ impl Settings {
             ring: None,
             incarnation,
         }
+    }
+
+    /// Whether clients and store speak memcached's protocol, and not RESP.
+    pub(crate) fn speaks_memcached(&self) -> bool {
+        *self.store_kind.client_protocol() == ClientProtocol::MEMCACHED
     }
 
     pub(crate) fn request_limits(&self) -> Limits {

@@ -5,8 +5,10 @@
 //! |---|---|
 //! | `mod` | all jobs, from their start to their answer |
 //! | `plan` | a job and its parts before they start |
+//! | `decision` | a part that one replica of memcached decides first |
 //! | `quorum` | which reply wins when several racks execute a part |
 
+mod decision;
 mod plan;
 mod quorum;
 
@@ -39,7 +41,7 @@ pub(crate) struct Job {
     parts: Vec<JobPart>,
     merge: Merge,
     started: Duration,
-    _charge: Charge,
+    charge: Charge,
 }
 
 impl Job {
@@ -150,7 +152,7 @@ impl Jobs {
             parts,
             merge,
             started,
-            _charge: charge,
+            charge,
         });
         self.of_clients += usize::from(from_client);
         self.forget_finished();

@@ -2,15 +2,18 @@
 
 use bytes::Bytes;
 use dynomite_protocol::consistency::Consistency;
+use dynomite_protocol::resp::reply::is_error;
 use dynomite_protocol::token::Token;
 use smallvec::SmallVec;
 
+use super::decision::Stage;
 use super::quorum::{Question, Rule, Verdict, Vote, verdict};
 use crate::answer::Merge;
-use crate::command::{Access, Class, Command};
+use crate::command::{Access, Class, Command, Compare};
 use crate::error_text;
 use crate::interface::{CommandKind, LinkId};
 use crate::link::WriteNumber;
+use crate::store::memcached::agreed_hits;
 
 pub(crate) enum RequestPlan {
     Answer(Bytes),
@@ -64,7 +67,7 @@ impl JobPlan {
     }
 
     pub(crate) fn bytes(&self) -> usize {
-        self.parts.iter().map(|part| part.payload.len()).sum()
+        self.parts.iter().map(JobPart::bytes).sum()
     }
 }
 
@@ -86,6 +89,8 @@ pub(crate) struct JobPart {
     pub targets: SmallVec<[LinkId; 3]>,
     pub(super) votes: SmallVec<[Vote; 3]>,
     pub(super) answer: Option<Bytes>,
+    /// Only a part that one replica decides first has stages.
+    pub(super) stage: Option<Box<Stage>>,
     pub numbering: Numbering,
     /// The token of its keys, if it may go through that token's leader.
     pub home: Option<Token>,
@@ -121,6 +126,7 @@ impl JobPart {
             targets,
             votes,
             answer: None,
+            stage: None,
             numbering: Numbering::None,
             home: None,
             is_submitted: false,
@@ -137,8 +143,32 @@ impl JobPart {
             (Verdict::Wait, Some(error)) if !self.votes.contains(&Vote::Pending) => {
                 Verdict::Done(error_text::reply(error))
             }
+            (Verdict::Done(reply), _) => Verdict::Done(self.answer_for(reply)),
             (verdict, _) => verdict,
         }
+    }
+
+    /// The answer, when this reply has won the vote.
+    fn answer_for(&self, reply: Bytes) -> Bytes {
+        match self.stage.as_deref() {
+            Some(Stage::Replicating(_)) if is_error(&reply) => {
+                error_text::reply(error_text::UNKNOWN_OUTCOME)
+            }
+            Some(Stage::Replicating(answer)) => answer.clone(),
+            None if self.question.compare == Compare::ByHit
+                && self.needs_quorum()
+                && !is_error(&reply) =>
+            {
+                let replies: SmallVec<[&Bytes; 3]> =
+                    self.votes.iter().filter_map(Vote::good).collect();
+                agreed_hits(&self.payload, &replies, self.question.needed)
+            }
+            _ => reply,
+        }
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        self.payload.len() + self.deciding().map_or(0, |it| it.decision.bytes())
     }
 
     pub(crate) fn votes(&self) -> &[Vote] {

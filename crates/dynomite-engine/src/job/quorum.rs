@@ -45,7 +45,7 @@ impl Vote {
         Self::Gone(error_text::reply(text))
     }
 
-    fn good(&self) -> Option<&Bytes> {
+    pub(super) fn good(&self) -> Option<&Bytes> {
         match self {
             Self::Good(reply) => Some(reply),
             _ => None,

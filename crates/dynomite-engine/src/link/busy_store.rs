@@ -98,6 +98,10 @@ impl Links {
     }
 
     pub(crate) fn tick_busy_store(&mut self, now: Now, order_awaits_store: bool) {
+        // memcached has no slow requests, and would not understand the question.
+        if self.memcached_pipe().is_some() {
+            return;
+        }
         let since = self.store_silent_since();
         let is_long = since.is_some_and(|since| now.since_start >= since + ASK_IF_BUSY_AFTER);
         self.busy.is_awaited = is_long || order_awaits_store;

@@ -16,16 +16,15 @@ use dynomite_protocol::dnode::{Header, HeaderParser, Kind, OrderState, Tag};
 use dynomite_protocol::limits::MAX_REPLY;
 use dynomite_protocol::resp::ReplyParser;
 use dynomite_protocol::seeds::Seed;
-use dynomite_protocol::store::StoreKind;
 
+use super::codec::Codec;
 use super::message::InFlight;
 use super::notice::Ability;
 use super::order_message::OrderMessage;
 use super::renewal::LinkRenewal;
 use crate::buffer::{Outgoing, inbox};
-use crate::interface::{Attempt, LinkId, millis};
+use crate::interface::{Attempt, LinkId, Settings, millis};
 use crate::limits::{PEER_RETRY_MAX, PEER_RETRY_MIN, STORE_RETRY, TICK};
-use crate::store::{Fence, StorePipe};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum LinkState {
@@ -90,8 +89,7 @@ pub(crate) struct Link {
     pub(super) backoff: Duration,
     pub(super) in_flight: VecDeque<InFlight>,
     pub(super) out: Outgoing,
-    /// Unpacks transactions and reads answers; only the link to the store has it.
-    pub(super) pipe: Option<Box<StorePipe>>,
+    pub(super) codec: Codec,
     pub(super) inbox: BytesMut,
     replies: ReplyParser,
     headers: HeaderParser,
@@ -168,11 +166,10 @@ impl Link {
         }
     }
 
-    pub(super) fn to_store(endpoint: Endpoint, kind: StoreKind, fence: Fence) -> Self {
-        let pipe = StorePipe::new(endpoint.clone(), LinkId::FIRST_WATCH, fence).for_kind(kind);
+    pub(super) fn to_store(settings: &Settings) -> Self {
         Self {
-            pipe: Some(Box::new(pipe)),
-            ..Self::new(endpoint, None, true)
+            codec: Codec::for_store(settings),
+            ..Self::new(settings.store.clone(), None, true)
         }
     }
 
@@ -276,7 +273,7 @@ impl Link {
 
     /// Bytes of requests that have not left.
     pub(crate) fn backlog(&self) -> usize {
-        self.out.unsent() + self.pipe.as_ref().map_or(0, |pipe| pipe.waiting_bytes())
+        self.out.unsent() + self.codec.waiting_bytes()
     }
 
     pub(super) fn new_attempt(&mut self) -> Attempt {
@@ -305,13 +302,10 @@ impl Link {
                 _ if self.is_counted() => Tag::Offer,
                 _ => Tag::Where,
             };
-            self.out
-                .header(message.id, kind, self.same_dc, tag, payload.len());
+            let bytes = self.codec.bytes_of(payload);
+            self.out.header(message.id, kind, self.same_dc, tag, bytes);
         }
-        match &mut self.pipe {
-            Some(pipe) => pipe.push(payload, &mut self.out),
-            None => self.out.push(payload),
-        }
+        self.codec.push(payload, &mut self.out);
         self.counters.requests += 1;
         self.counters.request_bytes += payload.len() as u64;
         self.in_flight.push_back(message);
@@ -352,8 +346,11 @@ impl Link {
 
     /// Bytes that are missing of a string in the next message.
     pub(crate) fn missing_bytes(&self) -> usize {
-        let pipe = self.pipe.as_ref();
-        pipe.map_or(self.replies.missing(), |pipe| pipe.missing())
+        match &self.codec {
+            Codec::RespStore(pipe) => pipe.missing(),
+            Codec::MemcachedStore(pipe) => pipe.missing(&self.inbox),
+            Codec::RespPeer | Codec::MemcachedPeer => self.replies.missing(),
+        }
     }
 
     pub(crate) fn receive(&mut self, now: Duration, bytes: BytesMut) {
@@ -414,9 +411,14 @@ impl Link {
             }
             id = self.header.as_ref().map(|header| header.id);
         }
-        let reply = match &mut self.pipe {
-            Some(pipe) => pipe.read(&mut self.inbox),
-            None => self.replies.parse(&mut self.inbox, MAX_REPLY),
+        let reply = match &mut self.codec {
+            Codec::RespStore(pipe) => pipe.read(&mut self.inbox),
+            Codec::MemcachedStore(pipe) => Ok(pipe
+                .read(&mut self.inbox)
+                .map_err(|error| error.to_string())?),
+            Codec::RespPeer | Codec::MemcachedPeer => {
+                self.replies.parse(&mut self.inbox, MAX_REPLY)
+            }
         };
         let Some(reply) = reply.map_err(|error| error.to_string())? else {
             return Ok(None);
@@ -433,10 +435,7 @@ impl Link {
         if is_order {
             return Ok(Some(Heard::Order(OrderMessage::read(&reply)?)));
         }
-        let reply = match &mut self.pipe {
-            Some(pipe) => pipe.take(reply, &mut self.out),
-            None => Some(reply),
-        };
+        let reply = self.codec.take(reply, &mut self.out);
         let answer = reply.map(|reply| Heard::Answer(id, reply));
         Ok(Some(answer.unwrap_or(Heard::Queued)))
     }
@@ -499,9 +498,7 @@ impl Link {
             retry_at: now + wait,
         };
         self.out.clear();
-        if let Some(pipe) = &mut self.pipe {
-            pipe.reset();
-        }
+        self.codec.reset();
         self.forget_input();
         std::mem::take(&mut self.in_flight)
     }

@@ -74,6 +74,18 @@ impl Purpose {
 }
 
 impl Leg {
+    /// The attempts to find a decider are numbered from here on, apart from all votes.
+    const FIRST_ATTEMPT: usize = 1 << 16;
+
+    pub(crate) fn to_decider(job: JobId, part: usize, attempt: usize) -> Self {
+        Self::new(job, part, Self::FIRST_ATTEMPT + attempt)
+    }
+
+    /// `None` for a vote.
+    pub(crate) fn attempt(self) -> Option<usize> {
+        (self.vote as usize).checked_sub(Self::FIRST_ATTEMPT)
+    }
+
     pub(crate) fn new(job: JobId, part: usize, vote: usize) -> Self {
         let [part, vote] = [part, vote].map(|index| u32::try_from(index).unwrap_or(u32::MAX));
         Self { job, part, vote }

@@ -7,12 +7,13 @@
 //! | files | contents |
 //! |---|---|
 //! | `mod` | all links: sending, receiving, connecting |
-//! | `connection`, `renewal` | one link, and its move to a new connection |
+//! | `connection`, `codec`, `renewal` | one link, its bytes, and its move to a new connection |
 //! | `message`, `order_message`, `notice` | what links carry |
 //! | `seeds` | which peers there are |
 //! | `health`, `load`, `busy_store` | links that are silent or full, and a store that runs a long script |
 
 mod busy_store;
+mod codec;
 mod connection;
 mod health;
 mod load;
@@ -31,13 +32,15 @@ use dynomite_protocol::dnode::{Introduction, Tag};
 use dynomite_protocol::token::Token;
 
 use self::busy_store::BusyStore;
+use self::codec::Codec;
 use self::connection::{Heard, LinkState};
 use crate::answer::is_missed_write;
 use crate::command::Access;
 use crate::error_text;
 use crate::interface::{Attempt, Conn, Counters, LinkId, Now, Output, Settings};
 use crate::limits::PEER_RETRY_MIN;
-use crate::store::{Fence, SideConnection, SideEvent, is_block};
+use crate::store::memcached::{MemcachedPipe, WriteStamp};
+use crate::store::{SideConnection, SideEvent, is_block};
 
 pub(crate) use self::connection::Link;
 pub use self::connection::{LinkCounters, LinkReport};
@@ -91,11 +94,7 @@ pub(crate) struct Links {
 
 impl Links {
     pub(crate) fn new(settings: &Settings) -> Self {
-        let store = Link::to_store(
-            settings.store.clone(),
-            settings.store_kind,
-            Fence::new(&settings.incarnation),
-        );
+        let store = Link::to_store(settings);
         Self {
             by_id: vec![Some(store)],
             own_token: settings.token,
@@ -268,7 +267,7 @@ impl Links {
         let Some(Some(link)) = self.by_id.first_mut() else {
             return;
         };
-        if let Some(pipe) = link.pipe.as_mut() {
+        if let Some(pipe) = link.codec.resp_pipe() {
             self.outputs.extend(pipe.take_outputs());
         }
         if link.out.unsent() > 0 {
@@ -276,10 +275,24 @@ impl Links {
         }
     }
 
+    fn memcached_pipe(&mut self) -> Option<&mut MemcachedPipe> {
+        match &mut self.get_mut(LinkId::STORE)?.codec {
+            Codec::MemcachedStore(pipe) => Some(pipe),
+            _ => None,
+        }
+    }
+
+    /// See [`MemcachedPipe::begin_copy`].
+    pub(crate) fn begin_copy(&mut self, cut: WriteStamp) {
+        if let Some(pipe) = self.memcached_pipe() {
+            pipe.begin_copy(cut);
+        }
+    }
+
     /// An event on the connection of a watch. Returns whether that connection is still wanted.
     pub(crate) fn handle_watch(&mut self, id: LinkId, attempt: Attempt, event: SideEvent) -> bool {
         let is_wanted = self.get_mut(LinkId::STORE).is_some_and(|link| {
-            let pipe = link.pipe.as_mut();
+            let pipe = link.codec.resp_pipe();
             pipe.is_some_and(|pipe| pipe.handle(id, attempt, event, &mut link.out))
         });
         self.flush_store_pipe();

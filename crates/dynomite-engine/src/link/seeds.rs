@@ -8,6 +8,7 @@ use dynomite_protocol::token::Token;
 use dynomite_protocol::topology::Member;
 
 use super::Links;
+use super::codec::Codec;
 use super::connection::{Link, LinkState};
 use crate::interface::{Attempt, LinkId, Now, Output, Settings};
 
@@ -73,6 +74,7 @@ impl Links {
         let endpoint = Endpoint::Tcp(seed.host.clone(), seed.port);
         let same_dc = seed.datacenter == settings.datacenter;
         let mut link = Link::new(endpoint, Some(seed), same_dc);
+        link.codec = Codec::for_peer(settings);
         link.state = LinkState::Down {
             retry_at: now.since_start,
         };

@@ -53,7 +53,7 @@ impl Replication {
         let Some(part) = cx.jobs.part(job, index).filter(|part| part.is_open()) else {
             return;
         };
-        if part.is_submitted() {
+        if part.is_submitted() || part.deciding().is_some() {
             cx.counters.peer_timedout_requests += 1;
             return cx.finish_part(job, index, error_text::reply(error_text::UNKNOWN_OUTCOME));
         }

@@ -6,8 +6,10 @@
 //! | `split` | requests with keys of several nodes |
 //! | `decider` | requests that one store must decide |
 //! | `whole_ring`, `scan` | requests without keys |
+//! | `memcached` | the commands of memcached |
 
 mod decider;
+mod memcached;
 mod scan;
 mod split;
 mod whole_ring;
@@ -28,6 +30,8 @@ use crate::replicate::Replication;
 use crate::ring::Ring;
 use crate::session::{Client, Sessions};
 use crate::{command, error_text};
+
+pub(crate) use self::memcached::own_memcached;
 
 /// How far a request travels, and at which consistency level.
 #[derive(Clone, Copy)]

@@ -65,7 +65,9 @@ impl Sessions {
         };
         let links = links.local_peers().filter(in_rack);
         let fewest = links.filter_map(Link::clients).min();
-        let serves = state == RunState::Normal && settings.share_clients;
+        // memcached's clients do not check a connection before they use it, and would lose a `noreply`.
+        let serves =
+            state == RunState::Normal && settings.share_clients && !settings.speaks_memcached();
         let own = self.outside_clients() as u64;
         let count = fewest.filter(|_| serves).map_or(0, |few| leaving(own, few));
         let leaving = self.choose_leaving(now.since_start, count);

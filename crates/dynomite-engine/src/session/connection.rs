@@ -8,14 +8,17 @@ use dynomite_protocol::dnode::{Header, Kind, Tag};
 use dynomite_protocol::resp::{Request, RequestParser};
 
 use super::client::{Client, Mode, ReplyMode};
+use super::memcached::{MemcachedSession, for_client};
 use super::parking::Parked;
 use super::peer::Peer;
 use crate::answer::{Shape, resp3};
 use crate::budget::{Budget, Charge};
 use crate::buffer::Outgoing;
+use crate::interface::Settings;
 use crate::limits::{
     FIRST_WINDOW, LARGE_ANSWER, MAX_SESSION_IN_FLIGHT, PAUSE_BEFORE_LOGIN_BYTES, PAUSE_OUTPUT_BYTES,
 };
+use crate::store::memcached::Envelope;
 
 #[derive(Debug)]
 pub(crate) enum Role {
@@ -42,6 +45,8 @@ pub(crate) struct Session {
     pub(super) role: Role,
     pub(super) inbox: BytesMut,
     pub(super) parser: RequestParser,
+    /// Present in a ring of memcached.
+    pub(super) memcached: Option<Box<MemcachedSession>>,
     pub(super) out: Outgoing,
     slots: VecDeque<Slot>,
     /// Messages for a subscriber, each with the sequence number of the answer that follows it.
@@ -70,11 +75,12 @@ pub(crate) struct Session {
 }
 
 impl Session {
-    pub(super) fn new(role: Role, input: &Budget, unread: &Budget) -> Self {
+    pub(super) fn new(settings: &Settings, role: Role, input: &Budget, unread: &Budget) -> Self {
         Self {
             role,
             inbox: BytesMut::new(),
             parser: RequestParser::default(),
+            memcached: settings.speaks_memcached().then(Box::default),
             out: Outgoing::default(),
             slots: VecDeque::new(),
             messages: VecDeque::new(),
@@ -186,6 +192,12 @@ impl Session {
         }
     }
 
+    pub(super) fn mute_newest(&mut self) {
+        if let Some(slot) = self.slots.back_mut() {
+            slot.is_muted = true;
+        }
+    }
+
     /// Sends the answer to the newest request in spite of `CLIENT REPLY`.
     pub(crate) fn unmute_newest(&mut self) {
         if let Some(slot) = self.slots.back_mut() {
@@ -228,14 +240,13 @@ impl Session {
             self.waiting -= answer.len();
             let answer = match slot.shape {
                 Some(shape) => resp3::convert(&answer, shape),
+                None if self.memcached.is_some() && self.is_client() => for_client(answer),
                 None => answer,
             };
             self.learn(answer.len());
             if let Some((id, same_dc)) = slot.message {
-                self.out
-                    .header(id, Kind::Response, same_dc, Tag::None, answer.len());
-            }
-            if !slot.is_muted {
+                self.push_for_peer(id, same_dc, &answer);
+            } else if !slot.is_muted {
                 self.out.push(&answer);
             }
             while let Some((_, message)) = self.messages.pop_front_if(|it| it.0 <= self.first) {
@@ -245,6 +256,20 @@ impl Session {
             sends = true;
         }
         sends
+    }
+
+    fn push_for_peer(&mut self, id: u64, same_dc: bool, answer: &Bytes) {
+        let envelope = self
+            .memcached
+            .as_ref()
+            .and_then(|_| Envelope::of_answer(answer));
+        let bytes = envelope.map_or(answer.len(), Envelope::bytes);
+        self.out
+            .header(id, Kind::Response, same_dc, Tag::None, bytes);
+        match envelope {
+            Some(envelope) => envelope.write(&mut self.out),
+            None => self.out.push(answer),
+        }
     }
 
     pub(super) fn push_behind(&mut self, earlier: u64, message: &Bytes) {

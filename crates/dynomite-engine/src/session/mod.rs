@@ -8,6 +8,7 @@
 //! | `mod` | all sessions: accepting, answering, closing |
 //! | `connection`, `client`, `peer` | one session, and what belongs to its role |
 //! | `input`, `parser` | the next request, and when a session must wait with it |
+//! | `memcached` | the order of requests and the form of errors, for memcached's clients |
 //! | `parking` | clients that wait for their last request |
 //! | `limits`, `balance` | clients that are disconnected, or sent to another node |
 //! | `client_line` | a client in `CLIENT LIST` |
@@ -18,6 +19,7 @@ mod client_line;
 mod connection;
 mod input;
 mod limits;
+mod memcached;
 mod parking;
 mod parser;
 mod peer;
@@ -132,7 +134,7 @@ impl Sessions {
         };
         Ok(self
             .by_id
-            .insert(Session::new(role, &self.input, &self.unread)))
+            .insert(Session::new(settings, role, &self.input, &self.unread)))
     }
 
     pub(crate) fn get(&self, id: SessionId) -> Option<&Session> {
@@ -170,6 +172,10 @@ impl Sessions {
     pub(crate) fn peers(&self) -> impl Iterator<Item = (SessionId, &Peer)> {
         self.iter()
             .filter_map(|(id, session)| Some((id, session.peer()?)))
+    }
+
+    pub(crate) fn speaks_memcached(&self, id: SessionId) -> bool {
+        self.get(id).is_some_and(|it| it.memcached.is_some())
     }
 
     pub(crate) fn is_store(&self, id: SessionId) -> bool {

@@ -3,6 +3,7 @@
 //! The engine still reads from a parked client, to notice when that client leaves.
 
 use bytes::Bytes;
+use dynomite_protocol::memcached;
 use dynomite_protocol::resp::Request;
 
 use super::Sessions;
@@ -25,14 +26,23 @@ pub(crate) enum Parked {
         is_held: bool,
         _charge: Charge,
     },
+    /// The same for a command of memcached.
+    MemcachedTurn {
+        command: memcached::Command,
+        _charge: Charge,
+    },
 }
 
 /// The next step for a parked client.
 pub(crate) enum ParkedStep {
     /// Its blocking command may go on. `is_leaving` says that it must not wait any more.
-    Blocked { ticket: u64, is_leaving: bool },
+    Blocked {
+        ticket: u64,
+        is_leaving: bool,
+    },
     /// The request with this sequence number has its turn.
     Turn(u64, Request),
+    MemcachedTurn(u64, memcached::Command),
 }
 
 impl Sessions {
@@ -101,15 +111,22 @@ impl Sessions {
         let is_over = match *session.parked.as_deref()? {
             Parked::Answers => session.in_flight() == 0,
             Parked::Turn { is_held, .. } => !is_held && session.in_flight() == 1,
+            Parked::MemcachedTurn { .. } => session.in_flight() == 1,
             Parked::Blocked(ticket) => {
                 let is_leaving = session.closing || session.has_ended;
                 return Some(ParkedStep::Blocked { ticket, is_leaving });
             }
         };
-        if is_over && let Some(Parked::Turn { request, .. }) = self.unpark(id) {
-            return Some(ParkedStep::Turn(self.newest(id), request));
+        if !is_over {
+            return None;
         }
-        None
+        match self.unpark(id)? {
+            Parked::Turn { request, .. } => Some(ParkedStep::Turn(self.newest(id), request)),
+            Parked::MemcachedTurn { command, .. } => {
+                Some(ParkedStep::MemcachedTurn(self.newest(id), command))
+            }
+            Parked::Answers | Parked::Blocked(_) => None,
+        }
     }
 
     /// Keeps the session of a disconnected client until its input is used up: a client may close its
@@ -119,7 +136,7 @@ impl Sessions {
             return false;
         };
         let has_requests = match session.parked.as_deref() {
-            Some(Parked::Turn { .. }) => true,
+            Some(Parked::Turn { .. } | Parked::MemcachedTurn { .. }) => true,
             Some(Parked::Answers) => !session.inbox.is_empty(),
             Some(Parked::Blocked(_)) | None => session.is_gone,
         };

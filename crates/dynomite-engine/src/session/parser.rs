@@ -2,6 +2,7 @@
 
 use dynomite_protocol::dnode::{Header, Kind, Tag};
 use dynomite_protocol::limits::Limits;
+use dynomite_protocol::memcached;
 use dynomite_protocol::resp::{ProtocolError, Request};
 
 use super::connection::{Role, Session};
@@ -11,6 +12,7 @@ use crate::link::OrderMessage;
 pub(super) enum Next {
     Nothing,
     Request(Request, Option<Header>),
+    Memcached(memcached::Request),
     Control(Tag),
     /// A message of the order; `None` for one of a later release.
     Order(Option<OrderMessage>),
@@ -22,7 +24,13 @@ pub(super) enum Next {
 
 pub(super) fn next_request(session: &mut Session, limits: &Limits) -> Next {
     let Role::Peer(peer) = &mut session.role else {
-        let parsed = if session.lacks_login() {
+        let lacks_login = session.lacks_login();
+        if let Some(memcached) = &mut session.memcached {
+            let limits = if lacks_login { &BEFORE_LOGIN } else { limits };
+            let parsed = memcached.parser.parse(&mut session.inbox, limits.max_bytes);
+            return parsed.map_or(Next::Nothing, Next::Memcached);
+        }
+        let parsed = if lacks_login {
             let parsed = session.parser.parse(&mut session.inbox, &BEFORE_LOGIN);
             within_login_limits(parsed, session.inbox.len())
         } else {

@@ -17,7 +17,7 @@ mod fence;
 mod greeting;
 mod kind;
 mod kvrocks;
-mod memcached;
+pub(crate) mod memcached;
 mod own;
 mod pipe;
 mod redis;

@@ -63,6 +63,7 @@ const HELP: &str = "\
 /cut
 POST /capture/check
 POST /capture/commit
+/capture/floor/<offset>
 POST /resume
 /state/get_state
 /state/normal
@@ -107,6 +108,7 @@ pub(crate) fn answer(
         },
         (["capture", "check"], Some(body)) => Reply::Now(capture(engine, now, false, body)),
         (["capture", "commit"], Some(body)) => Reply::Now(capture(engine, now, true, body)),
+        (["capture", "floor", offset], _) => Reply::Now(set_floor(engine, offset)),
         (["resume"], Some(_)) if engine.handle_resume(now) => Reply::Now(ok()),
         (["resume"], _) => Reply::Now(refused(
             &"POST this to a node on standby, in a ring with leaders",
@@ -198,6 +200,17 @@ fn set_consistency(engine: &mut Engine, which: &str, level: &str) -> AdminAnswer
         (_, Err(error)) => tracing::warn!(%error, "/set_consistency failed"),
         _ => {}
     }
+    ok()
+}
+
+fn set_floor(engine: &mut Engine, offset: &str) -> AdminAnswer {
+    let Ok(offset) = offset.parse() else {
+        return AdminAnswer::plain(
+            StatusCode::BAD_REQUEST,
+            "give the `offset` of a cut\n".to_owned(),
+        );
+    };
+    engine.handle_copy_floor(offset);
     ok()
 }
 

@@ -24,8 +24,22 @@ use crate::listener;
 use crate::socket::Socket;
 use crate::tls_handshake::{self, NO_TLS_ALERT, Offer, Port, QUESTION, TLS_BEGINS};
 
-const CLIENT_NEEDS_TLS: &[u8] = b"-ERR this ring requires TLS: connect to the same port with TLS, \
-    for example by a rediss:// address or with redis-cli --tls\r\n";
+/// The errors that a client gets before it reaches the engine, in its own protocol.
+struct ClientErrors {
+    needs_tls: &'static [u8],
+    is_full: &'static [u8],
+}
+
+const REDIS_ERRORS: ClientErrors = ClientErrors {
+    needs_tls: b"-ERR this ring requires TLS: connect to the same port with TLS, \
+        for example by a rediss:// address or with redis-cli --tls\r\n",
+    is_full: b"-ERR max number of clients reached\r\n",
+};
+
+const MEMCACHED_ERRORS: ClientErrors = ClientErrors {
+    needs_tls: b"SERVER_ERROR this ring requires TLS: connect to the same port with TLS\r\n",
+    is_full: b"SERVER_ERROR max number of clients reached\r\n",
+};
 
 /// Engines that do not know this line skip it as garbage.
 pub(super) const PEER_NEEDS_TLS: &[u8] = b"!TLS is required\r\n";
@@ -127,6 +141,14 @@ fn remove_socket_file(path: Option<&str>) {
 }
 
 impl Driver {
+    fn client_errors(&self) -> ClientErrors {
+        if self.engine.speaks_memcached() {
+            MEMCACHED_ERRORS
+        } else {
+            REDIS_ERRORS
+        }
+    }
+
     /// A connection is a session from the start, so the limits of sessions bound handshakes too.
     pub(super) fn admit(&mut self, socket: Socket, address: String, party: Party) {
         let kind = match party {
@@ -141,7 +163,7 @@ impl Driver {
                 tracing::debug!(%error, "a connection is refused");
                 // A dialling engine would take any answer for "no TLS here".
                 if party != Party::At(Port::Peers) {
-                    socket.say(b"-ERR max number of clients reached\r\n");
+                    socket.say(self.client_errors().is_full);
                 }
                 return;
             }
@@ -198,9 +220,10 @@ impl Driver {
     }
 
     fn refuse_clear(&mut self, key: ConnectionKey, id: SessionId, port: Port) {
+        let needs_tls = self.client_errors().needs_tls;
         let refusals = &mut self.doors.refusals;
         let (count, answer) = match port {
-            Port::Clients => (&mut refusals.clear_clients, CLIENT_NEEDS_TLS),
+            Port::Clients => (&mut refusals.clear_clients, needs_tls),
             Port::Peers => (&mut refusals.clear_peers, PEER_NEEDS_TLS),
         };
         *count += 1;

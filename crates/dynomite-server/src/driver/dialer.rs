@@ -57,6 +57,32 @@ pub(super) async fn store(
     })
 }
 
+/// The engine needs meta commands, so the store must answer the simplest of them.
+pub(super) async fn memcached(attempt: Attempt, endpoint: Endpoint) -> DriverEvent {
+    let dialled = in_time(async {
+        let socket = AsyncSocket::new(Socket::connect(&endpoint).await?)?;
+        socket.write_all(b"mn\r\n").await?;
+        let (mut answer, mut count) = ([0; 4], 0);
+        while count < answer.len() {
+            count += socket.read(&mut answer[count..]).await?;
+        }
+        if answer != *b"MN\r\n" {
+            let why =
+                format!("the store at {endpoint} is not memcached 1.6 or later: check data_store");
+            return Ok(DriverEvent::StoreUnfit(attempt, why));
+        }
+        Ok(DriverEvent::ClearLinkUp(
+            LinkId::STORE,
+            attempt,
+            socket.into_socket()?,
+            ClearLinkTo::Store,
+        ))
+    });
+    dialled.await.unwrap_or_else(|error| {
+        DriverEvent::LinkFailed(LinkId::STORE, attempt, unreachable(&endpoint, &error))
+    })
+}
+
 /// Connects with TLS if there are `keys` and the peer can. Only the peer's own answer leads to a
 /// clear link, never its silence.
 pub(super) async fn peer(

@@ -88,7 +88,9 @@ impl Driver {
     }
 
     pub(super) fn connect(&mut self, id: LinkId, attempt: Attempt, endpoint: Endpoint) {
-        let task = if endpoint == self.links.store {
+        let task = if id == LinkId::STORE && self.engine.speaks_memcached() {
+            self.in_background(dialer::memcached(attempt, endpoint))
+        } else if endpoint == self.links.store {
             self.in_background(dialer::store(
                 id,
                 attempt,

@@ -8,8 +8,10 @@
 //! | `gate`, `held_writes`, `cuts` | which requests reach the own store; the exact copy of a warm-up |
 //! | `numbers`, `late_writes` | detecting missed and late writes |
 //! | `staleness` | which replica answers a read |
+//! | `deciders` | which replica of memcached decides a write |
 
 mod cuts;
+mod deciders;
 mod gate;
 mod held_writes;
 mod late_writes;
@@ -39,6 +41,7 @@ use crate::job::{JobPart, JobPlan, Numbering, Rule, Verdict, Vote};
 use crate::limits::{PROBE_INTERVAL, SILENCE_MIN};
 use crate::link::{InFlight, JobId, Leg, Link, Links, Message, Purpose, SourceId, WriteNumber};
 use crate::session::{PeerSpeaks, Sessions};
+use crate::store::memcached::WriteStamp;
 
 pub(crate) use self::numbers::Capture;
 
@@ -50,6 +53,8 @@ pub(crate) struct Classical {
     newest: RecentWrites,
     staleness: Staleness,
     cuts: Cuts,
+    /// The newest stamp that a decider has given, as far as this coordinator knows.
+    newest_stamp: WriteStamp,
     /// See [`StoreUse::has_distributed`].
     has_distributed: bool,
     /// The protection that a test has taken out.
@@ -65,6 +70,7 @@ impl Classical {
             newest: RecentWrites::default(),
             staleness: Staleness::default(),
             cuts: Cuts::default(),
+            newest_stamp: WriteStamp::default(),
             has_distributed: false,
             without: None,
         }
@@ -81,6 +87,9 @@ impl Classical {
         let Some(part) = cx.jobs.launch(job, index, false) else {
             return;
         };
+        if part.deciding().is_some() {
+            return self.ask_decider(cx, job, index, 0);
+        }
         if !may_distribute(cx.links, part) {
             return cx.finish_part(job, index, error_text::reply(error_text::NO_DECIDER));
         }
@@ -208,7 +217,8 @@ impl Classical {
         match message.purpose {
             Purpose::Leg(leg) => self.vote(cx, order, leg, Vote::from_reply(answer)),
             Purpose::Cut(cut) => self.cuts.finish(cut, &answer),
-            Purpose::Copy { .. } | Purpose::Probe => {}
+            Purpose::Probe => self.take_probe(&answer),
+            Purpose::Copy { .. } => {}
         }
     }
 
@@ -245,6 +255,9 @@ impl Classical {
 
     /// Records a node's reply to a part, or that no reply will come.
     pub(super) fn vote(&mut self, cx: &mut Context<'_>, order: &Ordered, leg: Leg, vote: Vote) {
+        if leg.attempt().is_some() {
+            return self.take_decision(cx, order, leg, vote);
+        }
         cx.jobs.set_vote(leg, vote);
         self.settle_part(cx, order, leg.job, leg.part as usize);
     }

@@ -40,6 +40,17 @@ impl Classical {
         self.staleness.missing
     }
 
+    pub(super) fn is_stale(&self, node: LinkId) -> bool {
+        self.staleness.stale.contains(&node)
+    }
+
+    /// Whether a replica may have more than the local store, also by what was learned since the last tick.
+    pub(super) fn lacks_writes(&self) -> bool {
+        self.staleness.is_behind
+            || self.is_stale(LinkId::STORE)
+            || self.numbers.missing() > self.staleness.missing
+    }
+
     pub(super) fn note_stale_stores(&mut self, cx: &Context<'_>, order: &Ordered) {
         let missing = self.missing_writes(order);
         let own = &mut self.staleness;
@@ -88,8 +99,7 @@ impl Classical {
                 .is_some_and(Link::takes_requests)
         };
         let serves = |vote: &usize| self.is_trusted(links, order, part.targets[*vote]);
-        let is_fresh =
-            |vote: &usize| serves(vote) && !self.staleness.stale.contains(&part.targets[*vote]);
+        let is_fresh = |vote: &usize| serves(vote) && !self.is_stale(part.targets[*vote]);
         unasked()
             .find(is_fresh)
             .or_else(|| unasked().find(serves))

@@ -1,9 +1,48 @@
-//! memcached.
+//! memcached, as the store of a classical ring.
+//!
+//! Each store has its own CAS numbers, and evicts other keys. So one replica of a token, its *decider*,
+//! executes every write first, and the coordinator sends the result to all replicas as an ordinary
+//! numbered write:
+//!
+//! ```text
+//!   client      coordinator                           decider          every replica
+//!   incr k 1 ──▶     ── Decide: incr k 1 ───────────▶ incr, mg
+//!                    ◀─ stamp 7, reply 42, item ─────
+//!                    ── Apply: stamp 7, set k 42 ────────────────────▶ set, unless k has stamp 7 or more
+//!   42 ◀───────      ◀─ as many replies as the consistency level needs
+//! ```
+//!
+//! `set` and `delete` take this way too. Otherwise the result of an `incr` could arrive after a later
+//! `delete`, and bring the key back. Lifetimes travel as the seconds that remain, because memcached's
+//! clock drifts away from the wall clock.
+//!
+//! | files | contents |
+//! |---|---|
+//! | `operation` | what the engines exchange |
+//! | `decision`, `hits` | the coordinator's side of a write, and of a read |
+//! | `pipe` | the connection to the store |
+//! | `stamps`, `cas` | the order of a key's writes; CAS numbers |
+
+mod cas;
+mod decision;
+mod hits;
+mod operation;
+mod pipe;
+mod stamps;
 
 use super::kind::StoreProfile;
-use crate::command::Vocabulary;
+use crate::command::{StoreAbility, Vocabulary};
+
+pub(crate) use self::decision::Decision;
+pub(crate) use self::hits::{HitOrder, agreed_hits};
+pub(crate) use self::operation::{Envelope, Operation};
+pub(crate) use self::pipe::MemcachedPipe;
+pub(crate) use self::stamps::WriteStamp;
 
 pub(super) static PROFILE: StoreProfile = StoreProfile {
-    vocabulary: Vocabulary::TABLE,
+    vocabulary: Vocabulary {
+        lacks: &[StoreAbility::LiftedLimits],
+        ..Vocabulary::TABLE
+    },
     adapter: None,
 };

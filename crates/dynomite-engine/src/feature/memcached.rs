@@ -1,0 +1,91 @@
+//! Gives each request of a memcached ring to the route that plans it.
+
+use bytes::Bytes;
+use dynomite_protocol::dnode::Header;
+use dynomite_protocol::memcached::Command;
+use dynomite_protocol::resp::Request;
+
+use super::context::Context;
+use crate::command::Access;
+use crate::error_text;
+use crate::interface::SessionId;
+use crate::job::{JobOrAnswer, RequestPlan};
+use crate::route::own_memcached;
+use crate::session::Mode;
+use crate::store::memcached::{Decision, Envelope, Operation};
+
+const VERSION: Bytes = Bytes::from_static(b"version\r\n");
+const NO_RIGHTS: &str = "CLIENT_ERROR Dynomite: this ring has users, and memcached's protocol has no \
+                         login: connect with the certificate of a user who has all rights\r\n";
+const OTHER_STORE: &str =
+    "-ERR Dynomite: a peer's store is memcached: give all nodes the same data_store\r\n";
+
+pub(crate) fn plan_for_client(
+    cx: &mut Context<'_>,
+    id: SessionId,
+    command: Command,
+) -> RequestPlan {
+    let is_in = |mode| cx.sessions.is_in(id, mode);
+    let router = cx.router();
+    let planned = match command {
+        Command::Close(answer) => return RequestPlan::AnswerAndClose(answer),
+        _ if is_in(Mode::Anonymous) => {
+            cx.counters.refused_anonymous += 1;
+            return RequestPlan::AnswerAndClose(NO_RIGHTS.into());
+        }
+        _ if is_in(Mode::Restricted) => {
+            cx.counters.refused_permissions += 1;
+            return RequestPlan::AnswerAndClose(NO_RIGHTS.into());
+        }
+        Command::Answer(answer) => Err(answer.into()),
+        Command::Get(line) => router.plan_get(id, line),
+        Command::Gets(line) => router.plan_gets(id, line),
+        Command::GetAndTouch(changes) => router.plan_touches(id, changes),
+        Command::Change(change) => router.plan_change(id, Decision::of(*change)),
+        Command::OversizedSet(key) => router.plan_change(id, Decision::of_oversized_set(&key)),
+        Command::Flush => router.plan_flush_all(id),
+        Command::Stats(line) => Ok(own_memcached(Access::Read, line)),
+        Command::Version => Ok(router.plan_any_replica(VERSION)),
+    };
+    match planned.as_ref().map(|plan| plan.access) {
+        Ok(Access::Read) => cx.counters.client_read_requests += 1,
+        Ok(Access::Write) => cx.counters.client_write_requests += 1,
+        Err(_) => {}
+    }
+    planned.into()
+}
+
+/// Plans a coordinator's request for the local store.
+pub(crate) fn plan_for_peer(
+    cx: &mut Context<'_>,
+    id: SessionId,
+    header: &Header,
+    request: &Request,
+) -> JobOrAnswer {
+    let (replication, mut lower) = cx.replication();
+    // Stamps put the writes of a key in order, so only the number is checked.
+    let number = replication.check_arrival(&mut lower, id, header, None, request)?;
+    let planned = plan_own_store(cx, request);
+    match number {
+        Some(number) => cx.replication.with_number(planned, number),
+        None => planned,
+    }
+}
+
+fn plan_own_store(cx: &Context<'_>, request: &Request) -> JobOrAnswer {
+    let probe = || request.arg_is(0, "ping").then(|| request.raw().clone());
+    let payload = Envelope::open(request).or_else(probe).ok_or(OTHER_STORE)?;
+    let access = match Operation::read(&payload) {
+        Some((operation, _)) if !operation.action.is_for_decider() => Access::Write,
+        Some((operation, _))
+            if !cx
+                .replication
+                .classical()
+                .may_decide(cx.links, operation.insists) =>
+        {
+            return Err(error_text::reply(error_text::STATE));
+        }
+        _ => Access::Read,
+    };
+    Ok(own_memcached(access, payload))
+}

@@ -1,0 +1,91 @@
+//! How the requests and answers of a link become bytes.
+
+use bytes::Bytes;
+use dynomite_protocol::resp::reply::string;
+
+use crate::buffer::Outgoing;
+use crate::interface::{LinkId, Settings};
+use crate::store::memcached::{Envelope, MemcachedPipe};
+use crate::store::{Fence, StorePipe};
+
+#[derive(Debug, Default)]
+pub(super) enum Codec {
+    /// Requests and answers pass as they are.
+    #[default]
+    RespPeer,
+    RespStore(Box<StorePipe>),
+    /// Requests and answers pass in envelopes.
+    MemcachedPeer,
+    MemcachedStore(Box<MemcachedPipe>),
+}
+
+impl Codec {
+    pub(super) fn for_store(settings: &Settings) -> Self {
+        if settings.speaks_memcached() {
+            return Self::MemcachedStore(MemcachedPipe::new(&settings.incarnation).into());
+        }
+        let fence = Fence::new(&settings.incarnation);
+        let pipe = StorePipe::new(settings.store.clone(), LinkId::FIRST_WATCH, fence);
+        Self::RespStore(pipe.for_kind(settings.store_kind).into())
+    }
+
+    pub(super) fn for_peer(settings: &Settings) -> Self {
+        if settings.speaks_memcached() {
+            Self::MemcachedPeer
+        } else {
+            Self::RespPeer
+        }
+    }
+
+    pub(super) fn resp_pipe(&mut self) -> Option<&mut StorePipe> {
+        match self {
+            Self::RespStore(pipe) => Some(pipe),
+            _ => None,
+        }
+    }
+
+    fn envelope<'a>(&self, payload: &'a Bytes) -> Option<Envelope<'a>> {
+        matches!(self, Self::MemcachedPeer).then(|| Envelope::of_request(payload))?
+    }
+
+    /// The bytes that a payload takes on its way to a peer.
+    pub(super) fn bytes_of(&self, payload: &Bytes) -> usize {
+        self.envelope(payload)
+            .map_or(payload.len(), Envelope::bytes)
+    }
+
+    pub(super) fn push(&mut self, payload: &Bytes, out: &mut Outgoing) {
+        match (self.envelope(payload), self) {
+            (_, Self::RespStore(pipe)) => pipe.push(payload, out),
+            (_, Self::MemcachedStore(pipe)) => pipe.push(payload, out),
+            (Some(envelope), _) => envelope.write(out),
+            (None, _) => out.push(payload),
+        }
+    }
+
+    /// The answer that a reply completes.
+    pub(super) fn take(&mut self, reply: Bytes, out: &mut Outgoing) -> Option<Bytes> {
+        match self {
+            Self::RespStore(pipe) => pipe.take(reply, out),
+            Self::MemcachedPeer => string(&reply).or(Some(reply)),
+            Self::RespPeer | Self::MemcachedStore(_) => Some(reply),
+        }
+    }
+
+    /// Bytes of requests that are not in the link's output yet.
+    pub(super) fn waiting_bytes(&self) -> usize {
+        match self {
+            Self::RespStore(pipe) => pipe.waiting_bytes(),
+            _ => 0,
+        }
+    }
+
+    /// The connection has ended.
+    pub(super) fn reset(&mut self) {
+        match self {
+            Self::RespStore(pipe) => pipe.reset(),
+            Self::MemcachedStore(pipe) => pipe.reset(),
+            Self::RespPeer | Self::MemcachedPeer => {}
+        }
+    }
+}

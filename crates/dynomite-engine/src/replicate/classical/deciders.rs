@@ -1,0 +1,175 @@
+//! Finds the replica that decides a part, in a ring whose stores cannot have one order.
+//!
+//! There is no election. Every coordinator asks the replicas in the same order, and a replica declines
+//! while it warms up or lacks writes. So all coordinators change their decider at the same moment,
+//! unless the network divides them. If all replicas decline, a second round insists.
+
+use bytes::Bytes;
+use dynomite_protocol::dnode::Kind;
+use dynomite_protocol::resp::reply;
+
+use super::Classical;
+use crate::command::Access;
+use crate::error_text;
+use crate::interface::{LinkId, RunState};
+use crate::job::{JobPart, Vote};
+use crate::link::{JobId, Leg, Link, Links, Message, Purpose};
+use crate::replicate::context::Context;
+use crate::replicate::ordered::Ordered;
+use crate::store::memcached::WriteStamp;
+
+impl Classical {
+    /// Whether the own store takes a decision.
+    pub(crate) fn may_decide(&self, links: &Links, insists: bool) -> bool {
+        let is_fit =
+            || links.get(LinkId::STORE).is_some_and(Link::is_trusted) && !self.lacks_writes();
+        self.state == RunState::Normal
+            && self.held.len() == 0
+            && links.store_has_room()
+            && (insists || is_fit())
+    }
+
+    /// Asks the next replica that may decide, from this attempt on.
+    pub(super) fn ask_decider(&self, cx: &mut Context<'_>, job: JobId, index: usize, first: usize) {
+        let Some((part, deciding)) = cx
+            .jobs
+            .part(job, index)
+            .and_then(|part| Some((part, part.deciding()?)))
+        else {
+            return;
+        };
+        let replicas = part.targets.len();
+        let has_quorum = can_reach_quorum(cx.links, part);
+        let asked = (first..2 * replicas)
+            .filter(|_| has_quorum)
+            .find(|&attempt| {
+                let (rank, insists) = (attempt % replicas, attempt >= replicas);
+                let target = part.targets[rank];
+                if !self.is_candidate(cx.links, target, insists) {
+                    return false;
+                }
+                let stamp = WriteStamp::at(cx.now, rank).after(self.newest_stamp);
+                let payload = deciding.decision.question(stamp, insists);
+                let message = unnumbered(Leg::to_decider(job, index, attempt), &payload);
+                cx.links.send(cx.now, target, message, cx.counters).is_ok()
+            });
+        let error = match (deciding.is_in_doubt, has_quorum) {
+            (true, _) => error_text::UNKNOWN_OUTCOME,
+            (false, true) => error_text::NO_REPLICA,
+            (false, false) => error_text::NO_QUORUM,
+        };
+        match asked.zip(cx.jobs.deciding_mut(job, index)) {
+            Some((attempt, deciding)) => deciding.attempt = attempt,
+            None => cx.finish_part(job, index, error_text::reply(error)),
+        }
+    }
+
+    /// A peer is asked even if it last said that it does not serve, because that may be a second ago.
+    fn is_candidate(&self, links: &Links, target: LinkId, insists: bool) -> bool {
+        if insists && self.is_stale(target) {
+            false
+        } else if target == LinkId::STORE {
+            self.may_decide(links, insists)
+        } else {
+            links
+                .get(target)
+                .is_some_and(|link| link.takes_requests() && (insists || !link.is_suspect()))
+        }
+    }
+
+    /// Takes a decider's answer, or its silence.
+    pub(super) fn take_decision(
+        &mut self,
+        cx: &mut Context<'_>,
+        order: &Ordered,
+        leg: Leg,
+        vote: Vote,
+    ) {
+        let (job, index) = (leg.job, leg.part as usize);
+        let Some(part) = cx.jobs.part(job, index) else {
+            return;
+        };
+        let Some(deciding) = part
+            .deciding()
+            .filter(|it| Some(it.attempt) == leg.attempt())
+        else {
+            return;
+        };
+        let (next, rank) = (deciding.attempt + 1, deciding.attempt % part.targets.len());
+        let has_successor = || {
+            part.targets[rank + 1..]
+                .iter()
+                .any(|it| self.is_trusted(cx.links, order, *it))
+        };
+        match vote {
+            Vote::Good(answer) => {
+                let Some(decided) = deciding.decision.conclude(cx.now, answer) else {
+                    return cx.finish_part(
+                        job,
+                        index,
+                        error_text::reply(error_text::UNKNOWN_OUTCOME),
+                    );
+                };
+                self.newest_stamp = self.newest_stamp.max(decided.stamp);
+                let Some(write) = decided.write else {
+                    return cx.finish_part(job, index, decided.answer);
+                };
+                cx.jobs.note_decided(job, index, write, decided.answer);
+                self.distribute(cx, order, job, index);
+            }
+            Vote::Gone(error) if error == error_text::STATE => {
+                self.ask_decider(cx, job, index, next);
+            }
+            // A decider that is only overloaded goes on deciding for other coordinators.
+            Vote::Gone(error) if error == error_text::OVERLOADED => {
+                cx.finish_part(job, index, error);
+            }
+            Vote::Bad(error) => cx.finish_part(job, index, error),
+            Vote::Doubtful if !has_successor() => {}
+            Vote::Doubtful | Vote::Gone(_) => {
+                abandon_decider(cx, leg, part.targets[rank]);
+                self.ask_decider(cx, job, index, next);
+            }
+            Vote::Unsent | Vote::Pending => {}
+        }
+    }
+
+    /// Learns a peer's newest stamp, so that new writes are newer even if this node's clock is slow.
+    pub(super) fn take_probe(&mut self, answer: &[u8]) {
+        if let Some(stamp) = reply::integer(answer).and_then(|it| it.try_into().ok()) {
+            self.newest_stamp = self.newest_stamp.max(WriteStamp(stamp));
+        }
+    }
+}
+
+/// A silent decider may execute the request much later, on top of newer writes.
+fn abandon_decider(cx: &mut Context<'_>, leg: Leg, decider: LinkId) {
+    let Some(deciding) = cx.jobs.deciding_mut(leg.job, leg.part as usize) else {
+        return;
+    };
+    deciding.is_in_doubt = true;
+    if let Some(undo) = deciding.decision.abandon() {
+        // A node that cannot be reached also misses the numbered write that follows, and notices that.
+        let _ = cx
+            .links
+            .send(cx.now, decider, unnumbered(leg, &undo), cx.counters);
+    }
+}
+
+/// The minority of a divided ring must not change its replica for a write that will fail.
+fn can_reach_quorum(links: &Links, part: &JobPart) -> bool {
+    let voters = part.targets.iter().take(part.question.voters);
+    let connected = voters.filter(|it| links.get(**it).is_some_and(Link::takes_requests));
+    !part.needs_quorum() || connected.count() >= part.question.needed
+}
+
+/// It travels as a read: a node that refuses it has missed nothing.
+fn unnumbered(leg: Leg, payload: &Bytes) -> Message<'_> {
+    Message {
+        purpose: Purpose::Leg(leg),
+        access: Access::Read,
+        kind: Kind::Request,
+        payload,
+        tag: None,
+    }
+}

@@ -1,0 +1,70 @@
+//! What a session of a memcached ring has in addition.
+//!
+//! A write goes to its decider first, and a read goes straight to a replica, so the requests of a
+//! pipeline could overtake each other. A request therefore waits if an open request of its client has
+//! the same key, unless both are reads.
+
+use std::collections::VecDeque;
+
+use bytes::Bytes;
+use dynomite_protocol::memcached::{Command, RequestParser};
+
+use crate::limits::MAX_OPEN_MEMCACHED_WRITES;
+
+/// The digest for a request with several keys, which is treated as if it had all keys.
+const ALL_KEYS: u32 = 0;
+
+#[derive(Debug, Default)]
+pub(super) struct MemcachedSession {
+    pub(super) parser: RequestParser,
+    /// The sequence number of each open request, and the digest of its key.
+    reads: VecDeque<(u64, u32)>,
+    writes: VecDeque<(u64, u32)>,
+}
+
+impl MemcachedSession {
+    /// Records a request, and returns whether it may start beside the requests from `oldest` on.
+    pub(super) fn admit(&mut self, oldest: u64, sequence: u64, command: &Command) -> bool {
+        for open in [&mut self.reads, &mut self.writes] {
+            while open.pop_front_if(|it| it.0 < oldest).is_some() {}
+        }
+        let (key, is_write) = match command {
+            Command::Get(line) => (digest(&line["get ".len()..line.len() - 2]), false),
+            Command::Gets(line) => (digest(&line["gets ".len()..line.len() - 2]), false),
+            Command::Stats(_) => (ALL_KEYS, false),
+            Command::Change(change) => (digest(&change.key), true),
+            Command::GetAndTouch(changes) if changes.len() == 1 => (digest(&changes[0].key), true),
+            Command::GetAndTouch(_) | Command::OversizedSet(_) | Command::Flush => (ALL_KEYS, true),
+            _ => return true,
+        };
+        let meets = |open: &VecDeque<(u64, u32)>| {
+            open.iter()
+                .any(|it| it.1 == key || it.1 == ALL_KEYS || key == ALL_KEYS)
+        };
+        let waits = meets(&self.writes)
+            || is_write && (meets(&self.reads) || self.writes.len() >= MAX_OPEN_MEMCACHED_WRITES);
+        let open = if is_write {
+            &mut self.writes
+        } else {
+            &mut self.reads
+        };
+        open.push_back((sequence, key));
+        !waits
+    }
+}
+
+/// A collision only makes a request wait.
+fn digest(keys: &[u8]) -> u32 {
+    let mix = |sum: u32, byte: &u8| {
+        (*byte != b' ').then(|| sum.wrapping_mul(31).wrapping_add((*byte).into()))
+    };
+    keys.iter().try_fold(1, mix).unwrap_or(ALL_KEYS)
+}
+
+/// An answer for a client of memcached. The engine's own errors are RESP until here.
+pub(super) fn for_client(answer: Bytes) -> Bytes {
+    match answer.strip_prefix(b"-ERR ") {
+        Some(text) => [b"SERVER_ERROR ", text].concat().into(),
+        None => answer,
+    }
+}

@@ -1,0 +1,169 @@
+//! A request that one replica decides: what the decider is asked, and what all replicas then get.
+
+use bytes::Bytes;
+use dynomite_protocol::memcached::reply::{first_line, is_error};
+use dynomite_protocol::memcached::{
+    Change, ChangeKind, MAX_RELATIVE_LIFETIME, TOO_LARGE, number, words,
+};
+
+use super::operation::{Action, Operation, Ruling};
+use super::pipe::NO_OP;
+use super::stamps::WriteStamp;
+use crate::error_text;
+use crate::interface::Now;
+
+#[derive(Debug)]
+pub(crate) struct Decision {
+    action: Action,
+    change: Change,
+    /// The client's answer, if it does not depend on the decider's reply.
+    answer: Option<Bytes>,
+}
+
+/// The result of a decision.
+#[derive(Debug)]
+pub(crate) struct Decided {
+    pub answer: Bytes,
+    pub stamp: WriteStamp,
+    /// The payload for all replicas; `None` after a read.
+    pub write: Option<Bytes>,
+}
+
+impl Decision {
+    pub(crate) fn of(change: Change) -> Self {
+        let action = match change.kind {
+            ChangeKind::Overwrite => Action::Order,
+            ChangeKind::Touch | ChangeKind::Conditional => Action::Decide,
+        };
+        Self {
+            action,
+            change,
+            answer: None,
+        }
+    }
+
+    pub(crate) fn of_gets(line: Bytes) -> Self {
+        let change = Change {
+            kind: ChangeKind::Touch,
+            key: Bytes::new(),
+            line,
+            data: Bytes::new(),
+        };
+        Self {
+            action: Action::Consult,
+            change,
+            answer: None,
+        }
+    }
+
+    /// As in memcached, a `set` that fails must not leave the former value.
+    pub(crate) fn of_oversized_set(key: &[u8]) -> Self {
+        Self {
+            answer: Some(TOO_LARGE.into()),
+            ..Self::of(Change::delete(key))
+        }
+    }
+
+    pub(crate) fn key(&self) -> &[u8] {
+        &self.change.key
+    }
+
+    pub(crate) fn bytes(&self) -> usize {
+        self.change.line.len() + self.change.data.len()
+    }
+
+    /// The payload for a decider.
+    pub(crate) fn question(&self, stamp: WriteStamp, insists: bool) -> Bytes {
+        let operation = Operation {
+            action: self.action,
+            insists,
+            stamp,
+            key: self.key(),
+        };
+        operation.payload(&self.change.line, &self.change.data)
+    }
+
+    /// Gives up on a decider that may have executed the request, and returns the payload that undoes
+    /// it there. If the request must not be repeated, the next decider only reports its item.
+    pub(crate) fn abandon(&mut self) -> Option<Bytes> {
+        if self.change.kind == ChangeKind::Conditional {
+            (self.change.line, self.change.data) = (NO_OP, Bytes::new());
+            self.answer = Some(error_text::reply(error_text::UNKNOWN_OUTCOME));
+        }
+        (!self.key().is_empty())
+            .then(|| Operation::new(Action::Forget, self.key()).payload(b"", b""))
+    }
+
+    /// Reads a decider's answer; `None` if that is no ruling.
+    ///
+    /// The decider's item goes to all replicas even if the command has changed nothing. Otherwise a
+    /// client whose rack has evicted a key would see `get` miss and `add` fail for ever.
+    pub(crate) fn conclude(&self, now: Now, answer: Bytes) -> Option<Decided> {
+        let Ruling { stamp, reply, item } = Ruling::read(answer)?;
+        let key = self.key();
+        let apply = |change: &Change| {
+            Operation {
+                stamp,
+                ..Operation::new(Action::Apply, key)
+            }
+            .payload(&change.line, &change.data)
+        };
+        let write = match self.action {
+            Action::Order if !is_error(&reply) => Some(apply(&self.change)),
+            _ if key.is_empty() => None,
+            _ => Some(apply(
+                &set_of(now, key, &item).unwrap_or_else(|| Change::delete(key)),
+            )),
+        };
+        Some(Decided {
+            answer: self.answer.clone().unwrap_or(reply),
+            stamp,
+            write,
+        })
+    }
+}
+
+/// The `set` that repeats the item in a reply to `mg`; `None` if there is no item, or it expires now.
+fn set_of(now: Now, key: &[u8], item: &Bytes) -> Option<Change> {
+    let line = first_line(item).filter(|line| line.starts_with(b"VA "))?;
+    let field = |letter: &[u8]| words(line).find_map(|word| word.strip_prefix(letter));
+    let lifetime = match field(b"t")? {
+        b"-1" => 0,
+        seconds => match u64::try_from(number::<i32>(seconds)?).ok()? {
+            0 => return None,
+            seconds @ ..=MAX_RELATIVE_LIFETIME => seconds,
+            seconds => now.unix_millis / 1000 + seconds,
+        },
+    };
+    let lifetime = lifetime.try_into().unwrap_or(i32::MAX);
+    Some(Change::set(
+        key,
+        number(field(b"f")?)?,
+        lifetime,
+        item.slice(line.len()..),
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn replicas_get_the_flags_and_the_remaining_lifetime() {
+        let now = Now {
+            unix_millis: 1_700_000_000_000,
+            ..Now::default()
+        };
+        for (left, lifetime) in [
+            ("-1", Some(0)),
+            ("0", None),
+            ("4294967295", None),
+            ("2592000", Some(2_592_000)),
+            ("2592001", Some(1_702_592_001)),
+        ] {
+            let item = format!("VA 1 f7 t{left}\r\nx\r\n").into();
+            let expected = lifetime.map(|it| Change::set(b"k", 7, it, "x\r\n".into()));
+            assert_eq!(set_of(now, b"k", &item), expected, "{left}");
+        }
+    }
+}

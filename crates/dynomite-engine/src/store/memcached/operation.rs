@@ -1,0 +1,216 @@
+//! The requests and answers that the engines of a memcached ring exchange.
+//!
+//! A read is the client's own line, and its answer is the store's own reply, so neither is copied to
+//! be translated. Every other request is an [`Operation`]. The engine's errors and probes are RESP,
+//! as in every ring. Between peers, everything else travels inside a RESP string.
+
+use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
+use dynomite_protocol::resp::{Request, write};
+
+use super::stamps::WriteStamp;
+use crate::buffer::Outgoing;
+
+/// The name of the RESP request around a payload. Another format needs another name.
+const ENVELOPE: &str = "mc1";
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Action {
+    /// The decider answers `gets`.
+    Consult = 1,
+    /// The decider executes a write, and gives it a stamp.
+    Order,
+    /// The same, and it reports the resulting item.
+    Decide,
+    /// A replica executes a write, unless it has a newer write of the key.
+    Apply,
+    /// A decider deletes a key, because its decision was not awaited.
+    Forget,
+}
+
+impl Action {
+    const ALL: [Self; 5] = [
+        Self::Consult,
+        Self::Order,
+        Self::Decide,
+        Self::Apply,
+        Self::Forget,
+    ];
+
+    pub(crate) fn is_for_decider(self) -> bool {
+        matches!(self, Self::Consult | Self::Order | Self::Decide)
+    }
+}
+
+/// The head of a payload. The command for the store follows it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Operation<'a> {
+    pub action: Action,
+    /// Every replica has declined to decide, so a replica that has missed writes must not decline.
+    pub insists: bool,
+    /// The stamp of a write, or the least stamp that a decider may give.
+    pub stamp: WriteStamp,
+    /// Empty for all keys.
+    pub key: &'a [u8],
+}
+
+impl<'a> Operation<'a> {
+    pub(crate) fn new(action: Action, key: &'a [u8]) -> Self {
+        Self {
+            action,
+            insists: false,
+            stamp: WriteStamp::default(),
+            key,
+        }
+    }
+
+    pub(crate) fn payload(&self, line: &[u8], data: &[u8]) -> Bytes {
+        let head = [
+            self.action as u8,
+            self.insists.into(),
+            u8::try_from(self.key.len()).unwrap_or(u8::MAX),
+        ];
+        [&head[..], &self.stamp.0.to_be_bytes(), self.key, line, data]
+            .concat()
+            .into()
+    }
+
+    /// The head and the command; `None` for a read or a probe.
+    pub(crate) fn read(payload: &'a [u8]) -> Option<(Self, &'a [u8])> {
+        let (&[action, insists, key_length], mut rest) = payload.split_first_chunk()?;
+        let action = Action::ALL.into_iter().find(|it| *it as u8 == action)?;
+        let stamp = WriteStamp(rest.try_get_u64().ok()?);
+        let (key, command) = rest.split_at_checked(key_length.into())?;
+        Some((
+            Self {
+                action,
+                insists: insists != 0,
+                stamp,
+                key,
+            },
+            command,
+        ))
+    }
+}
+
+/// A decider's answer.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Ruling {
+    pub stamp: WriteStamp,
+    /// The store's reply to the command.
+    pub reply: Bytes,
+    /// The store's reply to `mg`, after [`Action::Decide`].
+    pub item: Bytes,
+}
+
+impl Ruling {
+    const MARK: u8 = b'@';
+
+    pub(super) fn answer(&self) -> Bytes {
+        let length = (self.reply.len() as u64).to_be_bytes();
+        [
+            &[Self::MARK][..],
+            &self.stamp.0.to_be_bytes(),
+            &length,
+            &self.reply,
+            &self.item,
+        ]
+        .concat()
+        .into()
+    }
+
+    pub(super) fn read(mut answer: Bytes) -> Option<Self> {
+        answer
+            .try_get_u8()
+            .ok()
+            .filter(|mark| *mark == Self::MARK)?;
+        let stamp = WriteStamp(answer.try_get_u64().ok()?);
+        let length = usize::try_from(answer.try_get_u64().ok()?).ok()?;
+        let reply = (length <= answer.len()).then(|| answer.split_to(length))?;
+        Some(Self {
+            stamp,
+            reply,
+            item: answer,
+        })
+    }
+}
+
+/// A payload or an answer on its way to a peer.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Envelope<'a> {
+    prefix: &'static [u8],
+    content: &'a Bytes,
+}
+
+impl<'a> Envelope<'a> {
+    /// `None` for a probe, which is RESP already.
+    pub(crate) fn of_request(content: &'a Bytes) -> Option<Self> {
+        (!content.starts_with(b"*")).then_some(Self {
+            prefix: b"*2\r\n$3\r\nmc1\r\n",
+            content,
+        })
+    }
+
+    /// `None` for an error of the engine, and for the answer to a probe.
+    pub(crate) fn of_answer(content: &'a Bytes) -> Option<Self> {
+        (!matches!(content.first(), Some(b'-' | b':'))).then_some(Self {
+            prefix: b"",
+            content,
+        })
+    }
+
+    /// The payload in a peer's request.
+    pub(crate) fn open(request: &Request) -> Option<Bytes> {
+        (request.len() == 2 && request.arg_is(0, ENVELOPE))
+            .then(|| request.raw().slice_ref(request.arg(1)))
+    }
+
+    pub(crate) fn bytes(self) -> usize {
+        let digits = self.content.len().checked_ilog10().unwrap_or(0) as usize + 1;
+        self.prefix.len() + "$\r\n\r\n".len() + digits + self.content.len()
+    }
+
+    pub(crate) fn write(self, out: &mut Outgoing) {
+        out.write(|out: &mut BytesMut| {
+            out.put_slice(self.prefix);
+            write::bulk_head(out, self.content.len());
+        });
+        out.push(self.content);
+        out.write(|out| out.put_slice(b"\r\n"));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_format_between_peers_is_the_recorded_format() {
+        let operation = Operation {
+            stamp: WriteStamp(258),
+            ..Operation::new(Action::Apply, b"k")
+        };
+        let payload = operation.payload(b"delete k\r\n", b"");
+        let (envelope, mut out) = (Envelope::of_request(&payload).unwrap(), Outgoing::default());
+        envelope.write(&mut out);
+        let recorded = "*2\r\n$3\r\nmc1\r\n$22\r\n\x04\0\x01\0\0\0\0\0\0\x01\x02kdelete k\r\n\r\n";
+        assert_eq!(
+            (out.pop().unwrap(), envelope.bytes()),
+            (recorded.into(), recorded.len())
+        );
+        assert_eq!(
+            Operation::read(&payload),
+            Some((operation, &b"delete k\r\n"[..]))
+        );
+        assert!((0..12).all(|end| Operation::read(&payload[..end]).is_none()));
+
+        let recorded = Bytes::from("@\0\0\0\0\0\0\x01\x02\0\0\0\0\0\0\0\x04OK\r\nEN\r\n");
+        let ruling = Ruling {
+            stamp: WriteStamp(258),
+            reply: "OK\r\n".into(),
+            item: "EN\r\n".into(),
+        };
+        assert_eq!(ruling.answer(), recorded);
+        assert!((0..21).all(|end| Ruling::read(recorded.slice(..end)).is_none()));
+        assert_eq!(Ruling::read(recorded), Some(ruling));
+    }
+}
