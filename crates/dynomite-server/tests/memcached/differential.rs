@@ -1,0 +1,100 @@
+//! A ring answers as a bare memcached does.
+
+use proptest::prelude::*;
+use proptest::strategy::ValueTree as _;
+use proptest::test_runner::TestRunner;
+
+use crate::client::Client;
+use crate::ring::{FLUSH, Memcached, QUORUM, Ring, scaled};
+
+fn requests() -> impl Strategy<Value = String> {
+    let value = "[0-9]{1,3}|18446744073709551615|(END\r\n|-|é){0,3}";
+    let line = "(set|set|add|replace|append|prepend) k[0-7] (0|7|4294967295) (0|0|9000|-1|2592001|2147483000)";
+    let storage = (line, value, "( noreply)?");
+    prop_oneof![
+        40 => storage.prop_map(|(line, value, end)| format!("{line} {}{end}\r\n{value}", value.len())),
+        30 => " ?(get|get|gets|gat 9000|gats 0)( {1,2}k[0-7]){1,5}",
+        20 => "((incr|decr) k[0-7] (1|95|x|-1)|delete k[0-7]( 0)?|touch k[0-7] (0|9000|-1|x))( noreply)?",
+        3 => "cas k[0-7] 0 0 1 (0|99999999999)\r\nx",
+        3 => "get|gat|gat 1|gat x k1|incr k1|delete|delete k1 5|GET k1|verbosity 0|stats x|set k1 0 0||delete noreply",
+        1 => "flush_all( 0)?( noreply)?",
+    ]
+}
+
+/// The answers to a pipeline, without CAS numbers.
+fn answers(client: &mut Client, pipeline: &str) -> Vec<String> {
+    client.send(&format!("{pipeline}\r\nversion"));
+    let answers =
+        std::iter::repeat_with(|| client.answer()).take_while(|it| !it.starts_with("VERSION"));
+    let plain = |line: &str| {
+        let words = if line.starts_with("VALUE") {
+            4
+        } else {
+            usize::MAX
+        };
+        line.split(' ').take(words).collect::<Vec<_>>().join(" ") + "\n"
+    };
+    answers
+        .map(|answer| answer.lines().map(plain).collect())
+        .collect()
+}
+
+fn compare(name: &str, settings: &str, nodes: &[usize]) {
+    let Some(ring) = Ring::start(name, 3, 2, &format!("{FLUSH}{settings}")) else {
+        return;
+    };
+    let bare = Memcached::start(&ring.dir.join("bare.sock")).unwrap();
+    let (mut bare_client, mut runner) = (bare.client(), TestRunner::deterministic());
+    let pipelines = prop::collection::vec(requests(), 1..30);
+    for &node in nodes.iter().cycle().take(scaled(80)) {
+        let pipeline = pipelines
+            .new_tree(&mut runner)
+            .unwrap()
+            .current()
+            .join("\r\n");
+        assert_eq!(
+            answers(&mut ring.client(node), &pipeline),
+            answers(&mut bare_client, &pipeline),
+            "{pipeline}"
+        );
+    }
+}
+
+#[test]
+fn pipelines_in_one_rack_get_the_answers_of_a_bare_store() {
+    compare("same-one", "", &[2, 3]);
+}
+
+#[test]
+fn pipelines_with_quorums_get_the_answers_of_a_bare_store() {
+    compare("same-quorum", QUORUM, &[0, 1, 2, 3, 4, 5]);
+}
+
+#[test]
+fn large_requests_get_the_answers_of_a_bare_store() {
+    let Some(ring) = Ring::start("large", 2, 2, "  max_request_bytes: 2000000\n") else {
+        return;
+    };
+    let bare = Memcached::start(&ring.dir.join("bare.sock")).unwrap();
+    let keys: Vec<String> = (0..scaled(1000)).map(|it| format!("key:{it}")).collect();
+    let sets: Vec<String> = keys
+        .iter()
+        .step_by(2)
+        .map(|it| format!("set {it} 0 0 1 noreply\r\nx"))
+        .collect();
+    let mut pipelines = vec![format!("{}\r\nget {}", sets.join("\r\n"), keys.join(" "))];
+    // The store refuses the second size, and the engine refuses the third size.
+    for size in [1_000_000, 1_500_000, 2_500_000] {
+        for (name, end) in [("set", ""), ("set", " noreply"), ("append", "")] {
+            let value = "v".repeat(size);
+            pipelines.push(format!(
+                "set k 0 0 1\r\nx\r\n{name} k 0 0 {size}{end}\r\n{value}\r\nget k"
+            ));
+        }
+    }
+    for pipeline in pipelines {
+        let is_same =
+            answers(&mut ring.client(3), &pipeline) == answers(&mut bare.client(), &pipeline);
+        assert!(is_same, "{}", &pipeline[..60]);
+    }
+}

@@ -1,0 +1,109 @@
+//! The replicas of a healthy ring agree.
+
+use crate::client::{MISS, STORED, hit};
+use crate::rig::eventually;
+use crate::ring::{QUORUM, Ring, scaled};
+
+fn at_each_node(ring: &Ring, work: impl Fn(usize) + Sync) {
+    std::thread::scope(|scope| {
+        for node in 0..ring.nodes.len() {
+            let work = &work;
+            scope.spawn(move || work(node));
+        }
+    });
+}
+
+#[test]
+fn concurrent_clients_in_all_racks_lose_no_update() {
+    let Some(ring) = Ring::start("updates", 3, 1, "") else {
+        return;
+    };
+    ring.client(0).set("n", "1000");
+    at_each_node(&ring, |node| {
+        let mut client = ring.client(node);
+        for _ in 0..scaled(50) {
+            client.ask("incr n 1");
+            eventually("a cas succeeds", || {
+                let (value, cas) = client.gets("n");
+                client.cas("n", &(value.parse::<u32>().unwrap() + 1).to_string(), &cas) == STORED
+            });
+        }
+    });
+    ring.await_stores("get n", &hit("n", &(1000 + 6 * scaled(50)).to_string()));
+}
+
+#[test]
+fn a_result_that_races_with_a_delete_brings_no_key_back() {
+    let Some(ring) = Ring::start("races", 3, 1, "") else {
+        return;
+    };
+    let keys: Vec<String> = (0..scaled(300)).map(|it| format!("k{it}")).collect();
+    let mut clients = [0, 1, 2].map(|node| ring.client(node));
+    for key in &keys {
+        clients[0].set(key, "1");
+        clients[0].send(&format!("incr {key} 1"));
+        clients[1].send(&format!("touch {key} 0"));
+        assert_eq!(clients[2].ask(&format!("delete {key}")), "DELETED\r\n");
+        clients[0].answer();
+        clients[1].answer();
+        clients.rotate_left(1);
+    }
+    ring.await_stores(&format!("get {}", keys.join(" ")), MISS);
+}
+
+#[test]
+fn a_result_reaches_replicas_with_its_flags_and_lifetime() {
+    let Some(ring) = Ring::start("lifetime", 2, 1, "") else {
+        return;
+    };
+    let mut client = ring.client(1);
+    for (request, lifetime) in [
+        ("add k 7 1000 1\r\n1", 1000),
+        ("incr k 1", 1000),
+        ("gat 5000 k", 5000),
+    ] {
+        client.ask(request);
+        let item = ring.stores[1].client().ask("mg k f t");
+        let left: u32 = item
+            .trim()
+            .strip_prefix("HD f7 t")
+            .unwrap()
+            .parse()
+            .unwrap();
+        assert!(
+            (lifetime - 200..=lifetime).contains(&left),
+            "{request}: {item}"
+        );
+    }
+}
+
+#[test]
+fn evictions_cause_only_misses_and_a_failed_add_repairs_them() {
+    let Some(ring) = Ring::start("evicted", 3, 1, QUORUM) else {
+        return;
+    };
+    let mut client = ring.client(1);
+    for key in ["a", "b", "c", "d"] {
+        client.set(key, "1");
+        ring.await_stores(&format!("get {key}"), &hit(key, "1"));
+    }
+    let expected = client.ask("get a b c");
+    for (store, key) in [(0, "a"), (1, "b"), (2, "c"), (1, "d"), (2, "d")] {
+        ring.stores[store].client().ask(&format!("delete {key}"));
+    }
+    assert_eq!(client.ask("get a d b c"), expected);
+    assert_eq!(client.ask("add d 0 0 1\r\n2"), "NOT_STORED\r\n");
+    ring.await_stores("get d", &hit("d", "1"));
+}
+
+#[test]
+fn the_writes_of_a_client_that_leaves_at_once_reach_all_replicas() {
+    let Some(ring) = Ring::start("leaves", 2, 1, "") else {
+        return;
+    };
+    ring.client(1).send(&format!(
+        "set n 0 0 1 noreply\r\n0{}",
+        "\r\nincr n 1 noreply".repeat(100)
+    ));
+    ring.await_stores("get n", &hit("n", "100"));
+}
