@@ -10,7 +10,7 @@ use clap::Args;
 use crate::stage::{Stage, Stages};
 use crate::{process, workspace};
 
-const TARGETS: [&str; 4] = ["requests", "peers", "rdb", "acl"];
+const TARGETS: [&str; 5] = ["requests", "memcached", "peers", "rdb", "acl"];
 
 #[derive(Args)]
 pub(crate) struct FuzzArguments {

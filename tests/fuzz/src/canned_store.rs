@@ -7,6 +7,9 @@ use dynomite_engine::Conn;
 use dynomite_protocol::acl::{AclCommand, find_category};
 use dynomite_protocol::limits::Limits;
 use dynomite_protocol::resp::{Request, RequestParser, write};
+use dynomite_protocol::store::StoreKind;
+
+use crate::memcached_requests::CannedMemcached;
 
 pub(crate) const FEED_PORT: u16 = 22123;
 
@@ -39,9 +42,18 @@ pub(crate) struct CannedStore {
     /// The effects that the leader's engine has not read yet.
     effects: BytesMut,
     effects_to: Option<Conn>,
+    /// It answers in place of all the above.
+    memcached: Option<CannedMemcached>,
 }
 
 impl CannedStore {
+    pub(crate) fn new(kind: StoreKind) -> Self {
+        Self {
+            memcached: (kind == StoreKind::Memcached).then(CannedMemcached::default),
+            ..Self::default()
+        }
+    }
+
     /// The first request to the engine's feed, once after the store has become a replica.
     pub(crate) fn take_feed_request(&mut self) -> Option<Bytes> {
         std::mem::take(&mut self.wants_feed)
@@ -53,6 +65,9 @@ impl CannedStore {
     }
 
     pub(crate) fn receive(&mut self, from: Conn, bytes: &[u8]) -> Bytes {
+        if let Some(memcached) = &mut self.memcached {
+            return memcached.receive(bytes);
+        }
         if matches!(from, Conn::Session(_)) {
             return self.receive_feed(bytes);
         }

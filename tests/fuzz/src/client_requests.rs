@@ -29,6 +29,10 @@ fn answers(input: &[u8]) -> Option<String> {
     let (form, turns) = input.split_first()?;
     let mut ring = MemoryRing::new(FORMS[usize::from(*form) % FORMS.len()], identity);
     ring.set_users(&parse_users(USERS).expect("the users are valid"));
+    Some(take_turns(ring, turns))
+}
+
+pub(crate) fn take_turns(mut ring: MemoryRing<'_>, turns: &[u8]) -> String {
     let clients = [ring.client(0), ring.client(1)];
     for (turn, bytes) in turns.splitn(16, |byte| *byte == TURN).enumerate() {
         ring.send(clients[turn % 2], bytes);
@@ -37,7 +41,7 @@ fn answers(input: &[u8]) -> Option<String> {
     ring.close(clients[1]);
     // Requests that still wait time out.
     ring.pass(Duration::from_secs(10));
-    Some(ring.answers())
+    ring.answers()
 }
 
 pub(crate) fn starting_inputs() -> Vec<Vec<u8>> {

@@ -2,12 +2,13 @@
 //!
 //! | files | contents |
 //! |---|---|
-//! | `client_requests`, `peer_messages`, `rdb_files`, `acl_rules` | a target, and its starting inputs |
+//! | `client_requests`, `memcached_requests`, `peer_messages`, `rdb_files`, `acl_rules` | a target, and its starting inputs |
 //! | `memory_ring`, `canned_store` | real engines without sockets, and their stores |
 
 mod acl_rules;
 mod canned_store;
 mod client_requests;
+mod memcached_requests;
 mod memory_ring;
 mod peer_messages;
 mod rdb_files;
@@ -30,6 +31,7 @@ impl FuzzTarget {
         };
         let target = match env::var("DYNOMITE_FUZZ_TARGET").as_deref() {
             Ok("requests") => new(client_requests::run, client_requests::starting_inputs),
+            Ok("memcached") => new(memcached_requests::run, memcached_requests::starting_inputs),
             Ok("peers") => new(peer_messages::run, peer_messages::starting_inputs),
             Ok("rdb") => new(rdb_files::run, rdb_files::starting_inputs),
             Ok("acl") => new(acl_rules::run, acl_rules::starting_inputs),

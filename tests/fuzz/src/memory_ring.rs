@@ -25,6 +25,7 @@ pub(crate) struct RingForm {
     tokens: u16,
     is_ordered: bool,
     level: &'static str,
+    kind: StoreKind,
 }
 
 impl RingForm {
@@ -34,6 +35,7 @@ impl RingForm {
             tokens,
             is_ordered: false,
             level,
+            kind: StoreKind::Redis,
         }
     }
 
@@ -43,6 +45,14 @@ impl RingForm {
             tokens,
             is_ordered: true,
             level,
+            kind: StoreKind::Redis,
+        }
+    }
+
+    pub(crate) const fn memcached(racks: u16, tokens: u16, level: &'static str) -> Self {
+        Self {
+            kind: StoreKind::Memcached,
+            ..Self::classical(racks, tokens, level)
         }
     }
 
@@ -79,7 +89,7 @@ impl RingForm {
         let mut engine = Engine::new(Settings {
             seeds: Some(others.map(|other| self.seed(other)).collect()),
             allow_flush: true,
-            store_kind: StoreKind::Redis,
+            store_kind: self.kind,
             ring: Some("ring".to_owned()),
             ..Settings::from_config(&config, host)
         });
@@ -121,7 +131,7 @@ pub(crate) struct MemoryRing<'a> {
 
 impl<'a> MemoryRing<'a> {
     pub(crate) fn new(form: RingForm, tamper: impl FnMut(Bytes) -> Bytes + 'a) -> Self {
-        let node = |node| (form.engine(node), CannedStore::default());
+        let node = |node| (form.engine(node), CannedStore::new(form.kind));
         let mut ring = Self {
             nodes: (0..form.racks * form.tokens).map(node).collect(),
             wires: Vec::new(),
