@@ -102,7 +102,22 @@ impl Lifecycle {
         })
     }
 
+    /// A donor may hand out a checkpoint that is older than the files that it replaces. A recovery
+    /// must then not credit this node with its earlier writes.
+    fn note_replaced_files(&mut self) {
+        let is_replaced = self
+            .store
+            .fresh()
+            .is_some_and(|it| it.facts.loading || it.link.is_some_and(|link| link.up));
+        if is_replaced && self.record.before && !self.store_has(Ability::RedisReplication) {
+            (self.record.before, self.record.account) = (false, None);
+            self.record.served_until = None;
+            self.save();
+        }
+    }
+
     pub(super) fn watch_copy(&mut self, now: Timestamp, copy: &mut WarmUp) -> Turn {
+        self.note_replaced_files();
         if self.store.is_slow(&self.health_settings()) {
             copy.patience = SILENCE_LIMIT;
         }

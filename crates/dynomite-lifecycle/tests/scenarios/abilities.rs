@@ -32,7 +32,7 @@ fn changed_settings_wait_for_a_restart() {
         world.life.restart_required(),
         ["store.max-io-mb", "store.maxmemory"]
     );
-    assert_eq!(ordered(&world, "StoreSetting"), 0);
+    assert_eq!(ordered(&world, "StoreSetting {"), 0);
 }
 
 #[test]
@@ -63,4 +63,22 @@ fn a_copy_may_catch_up_for_as_long_as_it_gains_on_its_donor() {
     world.ring.unsent = 0;
     world.until_ready();
     assert_eq!(copies(&world), 1);
+}
+
+#[test]
+fn the_account_ends_when_a_checkpoint_replaces_the_files() {
+    let mut world = kvrocks();
+    world.until_ready();
+    world.until("an account", |world| world.record.account.is_some());
+    world.ring.unsent = 1 << 20;
+    crate::distrust(&mut world);
+    world.until("a second copy", |world| copies(world) == 2);
+    assert!(world.record.before && world.record.account.is_some());
+    world.until("its stream", |world| {
+        world
+            .outline()
+            .warm_up
+            .is_some_and(|it| it.lag_bytes.is_some())
+    });
+    assert!(!world.record.before && world.record.account.is_none());
 }

@@ -53,3 +53,17 @@ pub(crate) async fn of_store(site: &Site) -> Option<ThreadSample> {
     answer.read_to_end(&mut text).await.ok()?;
     ThreadSample::parse(&text)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_worker_is_watched_in_place_of_the_main_thread() {
+        let pid = i32::try_from(std::process::id()).unwrap();
+        assert_eq!(serving_thread(pid), PathBuf::from(stat_path(pid)));
+        let worker = std::thread::Builder::new().name("worker".to_owned());
+        let stat = worker.spawn(move || fs::read_to_string(serving_thread(pid)).unwrap());
+        assert!(stat.unwrap().join().unwrap().contains("(worker)"));
+    }
+}
