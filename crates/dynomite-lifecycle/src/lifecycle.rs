@@ -143,7 +143,7 @@ impl Lifecycle {
             Event::Failed(id, why) if self.rescale.awaits(id) => self.wish_not_saved(now, &why),
             Event::Filling(id, seen) => self.fill_advanced(now, id, FillStep::Running(id, seen)),
             Event::Done(id) if self.awaits_fill(id) => {
-                self.fill_advanced(now, id, FillStep::Complete)
+                self.fill_advanced(now, id, FillStep::Complete);
             }
             Event::Failed(id, why) if self.awaits_fill(id) => {
                 self.give_up_donor(now, reason::DONOR_UNAVAILABLE, &why);

@@ -125,7 +125,7 @@ async fn patiently<T, F: Future<Output = io::Result<T>>>(attempt: impl Fn() -> F
     loop {
         match attempt().await {
             Err(_) if began.elapsed() < LAG_LIMIT => {
-                tokio::time::sleep(LAG_PAUSE + began.elapsed() / 4).await
+                tokio::time::sleep(LAG_PAUSE + began.elapsed() / 4).await;
             }
             outcome => return outcome,
         }
