@@ -22,7 +22,9 @@ impl Run<'_> {
         self.inputs.stores = self.note("stores", stores).unwrap_or_default();
         let checker = checker::ensure(&mut self.stages);
         self.inputs.checker = self.note("checker", checker);
-        self.fetch_pymemcache();
+        if self.arguments.long {
+            self.fetch_pymemcache();
+        }
     }
 
     fn fetch_pymemcache(&mut self) {
