@@ -34,6 +34,10 @@ pub const NOT_SENT_AGAIN: &[u8] =
 pub const NO_ROOM: &[u8] =
     b"-OOM Dynomite: Not executed: a store needs up to four times the size of a request to replicate it: send less at once, or give the stores more memory\r\n";
 
+/// A store on disk needs the rest of its volume for compactions.
+pub const VOLUME_FULL: &[u8] =
+    b"-OOM Dynomite: Not executed: the store's volume is nearly full: delete keys, or grow the volume (spec.storage.size)\r\n";
+
 pub const PEER_NOT_CONNECTED: &[u8] = b"-ERR Peer: Peer Node is not connected\r\n";
 
 /// The connection to the peer broke, or it did not answer in time.

@@ -75,8 +75,8 @@ pub use protection::Protection;
 pub use replica::Replica;
 pub use request::{Operation, Reply, Waiter, in_messages};
 pub use store::{
-    Dialect, Failure, Marking, Requester, Store, StoreCut, StoreEvent, StoreHealth, StorePhase,
-    Unit,
+    Dialect, EffectFormat, Failure, Marking, Requester, Store, StoreCut, StoreEvent, StoreHealth,
+    StorePhase, Unit,
 };
 pub use volume::{Backlog, BacklogJob, BacklogPiece, Files, VolumeEvent, VolumeJob};
 

@@ -16,18 +16,22 @@ use bytes::{Bytes, BytesMut};
 use crate::limits::REPAIR_KEYS;
 use crate::log::{Entry, Log};
 use crate::message::Join;
-use crate::{Dialect, Unit};
+use crate::{EffectFormat, Unit};
 
-fn units<'a, D: Dialect>(entries: impl Iterator<Item = &'a Entry>) -> impl Iterator<Item = Unit> {
-    entries.flat_map(|entry| D::units(&entry.effects))
+fn units<'a>(
+    format: &'static dyn EffectFormat,
+    entries: impl Iterator<Item = &'a Entry>,
+) -> impl Iterator<Item = Unit> {
+    entries.flat_map(|entry| format.units(&entry.effects))
 }
 
 /// The keys that these entries change; `None` if they are too many, or all.
-pub(crate) fn keys_of<'a, D: Dialect>(
+pub(crate) fn keys_of<'a>(
+    format: &'static dyn EffectFormat,
     entries: impl Iterator<Item = &'a Entry>,
 ) -> Option<BTreeSet<Bytes>> {
     let mut keys = BTreeSet::new();
-    for unit in units::<D>(entries) {
+    for unit in units(format, entries) {
         keys.extend(unit.keys);
         if unit.unbounded || keys.len() > REPAIR_KEYS {
             return None;
@@ -55,20 +59,29 @@ pub(crate) fn acknowledged(log: &Log, common: u64) -> Bytes {
 
 /// The keys whose values the leader sends: those of the suffix, and all that its own later entries
 /// have mixed with them.
-pub(crate) fn damaged_keys<D: Dialect>(log: &Log, join: &Join) -> BTreeSet<Bytes> {
+pub(crate) fn damaged_keys(
+    format: &'static dyn EffectFormat,
+    log: &Log,
+    join: &Join,
+) -> BTreeSet<Bytes> {
     let mut damaged = join.keys.iter().cloned().collect();
     spread(
         &mut damaged,
-        units::<D>(log.after(join.common.number)),
+        units(format, log.after(join.common.number)),
         drop,
     );
     damaged
 }
 
 /// The effects after `common`, for a follower's store in which the `damaged` keys are wrong.
-pub(crate) fn replay<D: Dialect>(log: &Log, common: u64, mut damaged: BTreeSet<Bytes>) -> BytesMut {
+pub(crate) fn replay(
+    format: &'static dyn EffectFormat,
+    log: &Log,
+    common: u64,
+    mut damaged: BTreeSet<Bytes>,
+) -> BytesMut {
     let mut commands = BytesMut::new();
-    for unit in units::<D>(log.after(common)) {
+    for unit in units(format, log.after(common)) {
         // The leader sends the values of damaged keys. A flush also concerns all other keys.
         if unit.spreads(&mut damaged) {
             unit.write_flushes(&mut commands);
@@ -81,26 +94,34 @@ pub(crate) fn replay<D: Dialect>(log: &Log, common: u64, mut damaged: BTreeSet<B
 
 /// The acknowledged effects of an uncommitted suffix that the leader repeats, and how many keys lose a write because
 /// the leader has written them too.
-pub(crate) fn merge<D: Dialect>(log: &Log, join: &Join, acknowledged: &Bytes) -> (Vec<Unit>, u64) {
+pub(crate) fn merge(
+    format: &'static dyn EffectFormat,
+    log: &Log,
+    join: &Join,
+    acknowledged: &Bytes,
+) -> (Vec<Unit>, u64) {
     let of_suffix: BTreeSet<&Bytes> = join.keys.iter().collect();
     let mut written = BTreeSet::new();
-    for unit in units::<D>(log.after(join.common.number)) {
+    for unit in units(format, log.after(join.common.number)) {
         if unit.unbounded {
             // A flush keeps the functions.
             written.extend(
                 join.keys
                     .iter()
-                    .filter(|key| !D::survives_flush(key))
+                    .filter(|key| !format.survives_flush(key))
                     .cloned(),
             );
         }
         written.extend(unit.keys.into_iter().filter(|key| of_suffix.contains(key)));
     }
     let mut repeated = Vec::new();
-    spread(&mut written, D::units(acknowledged), |unit| {
+    spread(&mut written, format.units(acknowledged), |unit| {
         repeated.push(unit);
     });
-    let keys: BTreeSet<Bytes> = D::units(acknowledged).flat_map(|unit| unit.keys).collect();
+    let keys: BTreeSet<Bytes> = format
+        .units(acknowledged)
+        .flat_map(|unit| unit.keys)
+        .collect();
     (repeated, keys.intersection(&written).count() as u64)
 }
 
@@ -115,36 +136,28 @@ mod tests {
     /// One command on each line.
     struct Lines;
 
-    impl Dialect for Lines {
-        fn units(effects: &[u8]) -> impl Iterator<Item = Unit> {
-            effects
-                .split_inclusive(|byte| *byte == b'\n')
-                .map(|line| Unit {
-                    commands: vec![Bytes::copy_from_slice(line)],
-                    keys: match &line[..3] {
-                        b"FUN" => vec!["libraries".into()],
-                        b"SET" => vec!["a".into()],
-                        _ => Vec::new(),
-                    },
-                    unbounded: line == b"FLUSHALL\n",
-                    flushes: Vec::new(),
-                })
+    impl EffectFormat for Lines {
+        fn units<'a>(&self, effects: &'a [u8]) -> Box<dyn Iterator<Item = Unit> + 'a> {
+            Box::new(
+                effects
+                    .split_inclusive(|byte| *byte == b'\n')
+                    .map(|line| Unit {
+                        commands: vec![Bytes::copy_from_slice(line)],
+                        keys: match &line[..3] {
+                            b"FUN" => vec!["libraries".into()],
+                            b"SET" => vec!["a".into()],
+                            _ => Vec::new(),
+                        },
+                        unbounded: line == b"FLUSHALL\n",
+                        flushes: Vec::new(),
+                    }),
+            )
         }
-        fn survives_flush(key: &[u8]) -> bool {
+        fn survives_flush(&self, key: &[u8]) -> bool {
             key == b"libraries"
         }
-        fn shifted(effects: &Bytes, _: i64) -> Bytes {
+        fn shifted(&self, effects: &Bytes, _: i64) -> Bytes {
             effects.clone()
-        }
-        fn is_heavy(_: &[u8]) -> bool {
-            false
-        }
-        fn no_home(_: Option<&str>) -> Bytes {
-            Bytes::new()
-        }
-
-        fn error(_: crate::Failure) -> Bytes {
-            Bytes::new()
         }
     }
 
@@ -158,7 +171,8 @@ mod tests {
             attempt: 1,
             common: EntryId::default(),
             has_suffix: true,
-            keys: Lines::units(&acknowledged)
+            keys: Lines
+                .units(&acknowledged)
                 .flat_map(|unit| unit.keys)
                 .collect(),
             acknowledged: Bytes::new(),
@@ -170,7 +184,7 @@ mod tests {
             let mut entry = Entry::default();
             (entry.id.number, entry.effects) = (log.last() + 1, effect(words));
             log.append(Duration::ZERO, entry);
-            let (repeated, conflicts) = merge::<Lines>(&log, &join, &acknowledged);
+            let (repeated, conflicts) = merge(&Lines, &log, &join, &acknowledged);
             let mut commands = BytesMut::new();
             for unit in repeated {
                 unit.write(&mut commands);

@@ -221,17 +221,22 @@ impl View<'_> {
         (sends || self.health.has_heavy_work) && !self.health.is_stuck
     }
 
-    /// The entries that the store has executed.
-    pub(crate) fn position(&self) -> Option<OrderPosition> {
-        let log = self.life.based_log()?;
-        let is_in_sync = match self.role {
+    /// See [`OrderPosition::level`].
+    pub(crate) fn is_level(&self) -> bool {
+        match self.role {
             Role::Leader(_) => true,
             Role::Follower(_) | Role::Reader(_) => self.lag.is_in_sync(self.now),
             Role::Waiting => false,
-        };
+        }
+    }
+
+    /// The entries that the store has executed.
+    pub(crate) fn position(&self) -> Option<OrderPosition> {
+        let log = self.life.based_log()?;
+
         Some(OrderPosition {
             unconfirmed: log.unconfirmed(),
-            level: is_in_sync,
+            level: self.is_level(),
             ..log.position_at(self.applied)
         })
     }

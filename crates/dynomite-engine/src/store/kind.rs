@@ -2,6 +2,7 @@
 
 use dynomite_protocol::store::StoreKind;
 
+use super::own::Backend;
 use super::pipe::Adapter;
 use super::{kvrocks, memcached, redis};
 use crate::command::Vocabulary;
@@ -11,9 +12,16 @@ use crate::command::Vocabulary;
 pub(crate) struct StoreProfile {
     pub vocabulary: Vocabulary,
     pub(super) adapter: Option<Adapter>,
+    /// The store under one order, if it has that ability.
+    pub(super) backend: Option<fn() -> Box<dyn Backend>>,
 }
 
 impl StoreProfile {
+    /// Every engine has a replica. Without a backend of its own kind, that replica never begins.
+    pub(super) fn new_backend(&self) -> Box<dyn Backend> {
+        self.backend.unwrap_or(redis::order::backend)()
+    }
+
     pub(crate) fn of(kind: StoreKind) -> &'static Self {
         match kind {
             StoreKind::Redis => &redis::PROFILE,

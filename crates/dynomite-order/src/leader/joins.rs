@@ -8,7 +8,7 @@ use crate::log::Log;
 use crate::message::{Body, Join, Welcome};
 use crate::output::Outbox;
 use crate::store::Driver;
-use crate::{Dialect, Store, repair};
+use crate::{EffectFormat, Store, repair};
 
 /// A request to join that needs the leader's store.
 #[derive(Debug, Clone)]
@@ -19,8 +19,9 @@ pub(super) struct Repair {
 }
 
 impl Leader {
-    pub(crate) fn take_join<D: Dialect>(
+    pub(crate) fn take_join(
         &mut self,
+        format: &dyn EffectFormat,
         peer: &Peer,
         mut join: Join,
         log: &Log,
@@ -43,7 +44,7 @@ impl Leader {
             // A repair may write, and nothing is written after a seal.
             self.welcome(&join, common, None, log, out);
         } else {
-            join.acknowledged = D::shifted(&join.acknowledged, shift);
+            join.acknowledged = format.shifted(&join.acknowledged, shift);
             self.repairs.push_back(Repair {
                 join,
                 dumped_at: None,
@@ -54,6 +55,7 @@ impl Leader {
     /// Takes the next step of each repair. Returns false while requests must wait for a repair: it
     /// needs a log that has all effects of the store.
     pub(crate) fn prepare_repairs<S: Store>(&mut self, log: &Log, driver: &mut Driver<S>) -> bool {
+        let format = driver.store().effect_format();
         self.repairs.retain(|repair| {
             self.followers
                 .iter()
@@ -64,7 +66,7 @@ impl Leader {
         {
             if driver.store().is_idle() && !join.acknowledged.is_empty() {
                 let acknowledged = std::mem::take(&mut join.acknowledged);
-                let (repeated, conflicts) = repair::merge::<S::Dialect>(log, join, &acknowledged);
+                let (repeated, conflicts) = repair::merge(format, log, join, &acknowledged);
                 let mut origins = std::mem::take(&mut join.origins);
                 origins.retain(|(origin, id)| *id > log.last_id(*origin));
                 driver.merge(&repeated, origins, conflicts);
@@ -72,7 +74,7 @@ impl Leader {
             if !driver.store().is_idle() {
                 return false;
             }
-            let damaged = repair::damaged_keys::<S::Dialect>(log, join);
+            let damaged = repair::damaged_keys(format, log, join);
             *dumped_at = Some(log.last());
             driver.store_mut().dump(join.attempt, damaged.into_iter());
         }

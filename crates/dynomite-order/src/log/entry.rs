@@ -4,7 +4,7 @@ use bytes::{BufMut as _, Bytes, BytesMut};
 use dynomite_protocol::home::Tally;
 use dynomite_protocol::order::EntryId;
 
-use crate::Dialect;
+use crate::EffectFormat;
 use crate::limits::MESSAGE_BYTES;
 use crate::wire::Field;
 
@@ -43,14 +43,14 @@ impl Entry {
     }
 
     /// The entry of a message as a follower keeps it, with expiry times by the follower's clock.
-    pub(crate) fn received<D: Dialect>(mut self, clock_shift: i64) -> Self {
+    pub(crate) fn received(mut self, format: &dyn EffectFormat, clock_shift: i64) -> Self {
         for bytes in [&mut self.effects, &mut self.answers] {
             // A slice would keep its whole message in memory.
             if bytes.len() < MESSAGE_BYTES {
                 *bytes = Bytes::copy_from_slice(bytes);
             }
         }
-        self.effects = D::shifted(&self.effects, clock_shift);
+        self.effects = format.shifted(&self.effects, clock_shift);
         self
     }
 }

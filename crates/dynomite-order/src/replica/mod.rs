@@ -163,7 +163,8 @@ impl<S: Store> Replica<S> {
             (Body::Status(status), _) => self.take_status(from, *status),
             (Body::Join(join), Role::Leader(leader)) => {
                 if let Some(log) = self.life.log() {
-                    leader.take_join::<S::Dialect>(peer, *join, log, &mut self.out);
+                    let format = self.driver.store().effect_format();
+                    leader.take_join(format, peer, *join, log, &mut self.out);
                 }
             }
             (
@@ -299,7 +300,8 @@ impl<S: Store> Replica<S> {
     pub fn tick(&mut self, now: Now) {
         self.set_time(now);
         self.ticks = self.ticks.wrapping_add(1);
-        self.store_mut().tick();
+        let is_level = self.view().is_level();
+        self.store_mut().tick(is_level);
         self.watch_slow_requests();
         self.lag.backfill_mut().tick();
         self.tick_channels();

@@ -177,7 +177,7 @@ impl<S: Store> Replica<S> {
             if entry.id.number != log.last() + 1 {
                 return false;
             }
-            let entry = entry.received::<S::Dialect>(clock_shift);
+            let entry = entry.received(self.driver.store().effect_format(), clock_shift);
             self.election.learn(entry.id.term);
             self.pending.note_answers(&entry);
             log.append(self.now.since_start, entry);

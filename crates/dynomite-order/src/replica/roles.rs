@@ -12,7 +12,7 @@ use crate::log::Log;
 use crate::message::{Join, Welcome};
 use crate::remote::epoch;
 use crate::state::Role;
-use crate::{Beginning, Dialect as _, Protection, Store, StorePhase, identify, repair};
+use crate::{Beginning, Protection, Store, StorePhase, identify, repair};
 
 impl<S: Store> Replica<S> {
     /// Asks each rule in turn, and carries out its decision before it asks the next.
@@ -156,7 +156,8 @@ impl<S: Store> Replica<S> {
         let (Role::Follower(follower), Some(log)) = (&mut self.role, self.life.log()) else {
             return;
         };
-        let Some(keys) = repair::keys_of::<S::Dialect>(log.after(common.number)) else {
+        let format = self.driver.store().effect_format();
+        let Some(keys) = repair::keys_of(format, log.after(common.number)) else {
             self.lag.give_up_repair(follower.term());
             self.must_review = true;
             return;
@@ -211,7 +212,8 @@ impl<S: Store> Replica<S> {
             return;
         };
         let repairs = self.protections.has(Protection::Repair);
-        let damaged = repair::keys_of::<S::Dialect>(log.after(common.number))
+        let format = self.driver.store().effect_format();
+        let damaged = repair::keys_of(format, log.after(common.number))
             .filter(|_| repairs)
             .unwrap_or_default();
         if !damaged.is_empty() {
@@ -223,9 +225,9 @@ impl<S: Store> Replica<S> {
         log.truncate(common);
         self.append(welcome.entries, clock_shift);
         let Some(log) = self.life.log() else { return };
-        let mut commands = repair::replay::<S::Dialect>(log, common.number, damaged);
+        let mut commands = repair::replay(format, log, common.number, damaged);
         if repairs {
-            commands.extend_from_slice(&S::Dialect::shifted(&welcome.values, clock_shift));
+            commands.extend_from_slice(&format.shifted(&welcome.values, clock_shift));
         }
         self.driver
             .repair(common.number, commands.freeze(), log.last());

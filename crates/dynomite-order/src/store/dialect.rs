@@ -4,17 +4,20 @@ use std::collections::BTreeSet;
 
 use bytes::{Bytes, BytesMut};
 
-/// The format of a store's requests, effects and answers. Two effects in a row are effects too.
-pub trait Dialect {
+/// The format of a store's effects. Two effects in a row are effects too.
+pub trait EffectFormat {
     /// Splits effects into their atomic parts. Only a repair calls it.
-    fn units(effects: &[u8]) -> impl Iterator<Item = Unit>;
+    fn units<'a>(&self, effects: &'a [u8]) -> Box<dyn Iterator<Item = Unit> + 'a>;
 
     /// Whether this key keeps its value through an [unbounded](Unit::unbounded) unit.
-    fn survives_flush(key: &[u8]) -> bool;
+    fn survives_flush(&self, key: &[u8]) -> bool;
 
     /// The effects for a clock that is `ahead_ms` ahead of their author's.
-    fn shifted(effects: &Bytes, ahead_ms: i64) -> Bytes;
+    fn shifted(&self, effects: &Bytes, ahead_ms: i64) -> Bytes;
+}
 
+/// The format of a store's requests and answers.
+pub trait Dialect {
     /// Whether a request could stall a store or exhaust its memory.
     fn is_heavy(payload: &[u8]) -> bool;
 

@@ -6,7 +6,7 @@ mod driver;
 use bytes::Bytes;
 use dynomite_protocol::order::OrderPosition;
 
-pub use self::dialect::{Dialect, Failure, Unit};
+pub use self::dialect::{Dialect, EffectFormat, Failure, Unit};
 pub(crate) use self::driver::Driver;
 use crate::{CutId, Now, Operation};
 
@@ -20,8 +20,11 @@ use crate::{CutId, Now, Operation};
 ///
 /// A store that cannot keep them reports [`StoreEvent::Lost`] or [`StoreEvent::Deviated`].
 pub trait Store {
-    /// The format of its requests, effects and answers.
+    /// The format of its requests and answers.
     type Dialect: Dialect;
+
+    /// The format of its effects.
+    fn effect_format(&self) -> &'static dyn EffectFormat;
 
     /// Its present role.
     fn phase(&self) -> StorePhase;
@@ -38,8 +41,8 @@ pub trait Store {
     /// Takes its oldest event.
     fn poll_event(&mut self) -> Option<StoreEvent>;
 
-    /// Called with each tick of the replica.
-    fn tick(&mut self);
+    /// Called with each tick of the replica. See [`OrderPosition::level`].
+    fn tick(&mut self, is_level: bool);
 
     /// Begins to follow. Its data is the result of the entries up to `applied`.
     fn attach(&mut self, applied: u64);

@@ -35,6 +35,7 @@ mod each_store;
 mod following;
 mod forwarding;
 mod heavy;
+mod kvrocks;
 mod load;
 mod measured;
 mod measured_datacenters;

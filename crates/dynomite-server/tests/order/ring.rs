@@ -20,7 +20,7 @@ use crate::clock;
 use crate::connection::{Connection, Reply};
 use crate::relay::Relay;
 use crate::rig::{Dir, Node, PATIENCE, Provider, eventually, socket_dir};
-use crate::server::{Server, programs};
+use crate::server::{Server, is_kvrocks, programs};
 use crate::usage;
 
 pub const TOKEN: u32 = 1_383_429_731;
@@ -147,11 +147,15 @@ impl Member {
         if engine == OWN_ENGINE {
             extra += "  allow_flush: true\n";
         }
+        if is_kvrocks(program) {
+            extra += "  data_store: 2\n";
+        }
         let provider = Provider::start();
         let (volume, feed_port) = (dir.join(&name), free_port());
         let files = format!("dir {}\nappendonly yes\n", volume.display());
         let settings = match (volume.is_dir(), state) {
             (false, _) => String::new(),
+            _ if is_kvrocks(program) => format!("dir {}\n", volume.display()),
             (true, "normal") => files,
             (true, _) => format!("{files}replicaof 127.0.0.1 {feed_port}\n"),
         };
@@ -450,6 +454,9 @@ impl Ring {
             .collect();
         eventually("all stores have the same digest", || {
             let digest = |store: &mut Connection| {
+                if !store.info("kvrocks_version").is_empty() {
+                    return format!("{:?}", crate::kvrocks::contents(store));
+                }
                 if !self.dir.join(name_of(0)).is_dir() {
                     return store.ask(&["DEBUG", "DIGEST"]).text();
                 }

@@ -121,15 +121,18 @@ impl Channels {
 
 #[cfg(test)]
 mod tests {
+    use dynomite_protocol::config::Endpoint;
+    use dynomite_protocol::store::StoreKind;
     use std::time::Duration;
 
     use super::*;
-    use crate::store::OwnStore;
+    use crate::store::{Fence, OwnStore};
 
     /// Reads a new session byte by byte. Returns how many bytes wait for the rest of their message.
     fn read(bytes: &[u8]) -> Result<usize, &'static str> {
         let (mut channels, id) = (Channels::default(), SessionId::default());
-        let mut replica = Replica::new(1, OwnStore::default(), Duration::ZERO);
+        let store = OwnStore::new(StoreKind::Redis, Endpoint::default(), 1, Fence::default());
+        let mut replica = Replica::new(1, store, Duration::ZERO);
         for byte in bytes.chunks(1) {
             assert!(channels.recognises(id, byte));
             channels.read(id, byte, &mut replica)?;

@@ -87,6 +87,7 @@ impl Ordered {
     pub(super) fn new(settings: &Settings) -> Self {
         let id = identify_bytes(settings.incarnation.as_bytes());
         let store = OwnStore::new(
+            settings.store_kind,
             settings.store.clone(),
             id,
             Fence::new(&settings.incarnation),

@@ -1,5 +1,6 @@
 //! Apache Kvrocks, which keeps Redis' data types on disk.
 
+mod order;
 mod requests;
 mod scripts;
 mod vocabulary;
@@ -9,4 +10,5 @@ use super::kind::StoreProfile;
 pub(super) static PROFILE: StoreProfile = StoreProfile {
     vocabulary: vocabulary::VOCABULARY,
     adapter: Some(requests::ADAPTER),
+    backend: Some(order::backend),
 };

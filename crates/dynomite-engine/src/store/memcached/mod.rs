@@ -45,4 +45,5 @@ pub(super) static PROFILE: StoreProfile = StoreProfile {
         ..Vocabulary::TABLE
     },
     adapter: None,
+    backend: None,
 };

@@ -1,15 +1,15 @@
 //! The waits and sizes of the local store under one order.
 
-pub(super) use dynomite_order::limits::{LARGE_BYTES, MESSAGE_BYTES, SECOND};
+pub(in crate::store) use dynomite_order::limits::{LARGE_BYTES, MESSAGE_BYTES, SECOND};
 
 /// Ticks of silence after which the local store counts as stuck.
 pub(super) const STORE_STUCK: u32 = 20;
 /// Bytes of requests in the leader's store at a time, unless one request is larger.
-pub(super) const STORE_BYTES: usize = 4 << 20;
+pub(in crate::store) const STORE_BYTES: usize = 4 << 20;
 /// Requests in the leader's store at a time: after a rest, and at most.
 pub(super) const FIRST_STORE_REQUESTS: usize = 32;
 pub(super) const STORE_REQUESTS: usize = 512;
 /// Bytes of the answers of one batch. The leader holds them until the batch ends.
 pub(super) const ANSWER_BYTES: usize = 256 << 20;
 /// Bytes of the values of one repair; beyond, the store is copied.
-pub(super) const REPAIR_BYTES: usize = 128 << 20;
+pub(in crate::store) const REPAIR_BYTES: usize = 128 << 20;

@@ -1,44 +1,46 @@
-//! What the replica asks of the local store, as commands of Redis.
+//! What the replica asks of the local store.
 
 use bytes::Bytes;
 use dynomite_order::{
-    CutId, Marking, Now, Operation, Requester, Store, StoreEvent, StoreHealth, StorePhase,
+    CutId, EffectFormat, Marking, Now, Operation, Requester, Store, StoreEvent, StoreHealth,
+    StorePhase,
 };
 use dynomite_protocol::order::OrderPosition;
-use dynomite_protocol::resp::Request;
 
 use super::OwnStore;
 use super::backlog_read::BacklogRead;
-use super::bookmark::marked;
-use super::dialect::{LIBRARIES, Redis};
-use super::limits::{SECOND, STORE_BYTES};
+use super::dialect::Resp;
 use super::replies::Expected;
 use crate::error_text;
 use crate::store::effect_request::write_in;
 use crate::store::stamp::Stamp;
 
 impl Store for OwnStore {
-    type Dialect = Redis;
+    type Dialect = Resp;
+
+    fn effect_format(&self) -> &'static dyn EffectFormat {
+        self.backend.effect_format()
+    }
 
     fn health(&self) -> StoreHealth {
         StoreHealth {
-            rank: self.rank.into(),
+            rank: self.backend.rank().into(),
             silent_ticks: self.pace.silent_ticks(),
             is_stuck: self.pace.is_stuck(),
             has_heavy_work: self.has_heavy_work(),
             is_endless: self.pace.is_endless(),
             cannot_save: self.cannot_save,
             declines: self.declines,
-            is_copied: self.is_copied || self.moves.has_task(),
+            is_copied: self.backend.is_copied() || self.moves.has_task(),
         }
     }
 
     fn has_events(&self) -> bool {
-        !self.events.is_empty()
+        self.links.has_events()
     }
 
     fn poll_event(&mut self) -> Option<StoreEvent> {
-        let event = self.events.pop_front()?;
+        let event = self.links.poll_event()?;
         if let StoreEvent::Executed(effects, _) = &event {
             self.moves.note_effects(effects);
         }
@@ -46,238 +48,150 @@ impl Store for OwnStore {
     }
 
     fn phase(&self) -> StorePhase {
-        self.phase
+        self.backend.phase()
     }
 
-    /// Whether the store has executed all that it was sent, and the log has all of its effects.
     fn is_idle(&self) -> bool {
-        self.feed.is_idle() && self.batches.is_empty() && self.open.is_none()
+        self.batches.is_empty() && self.backend.is_idle()
     }
 
-    fn tick(&mut self) {
+    fn tick(&mut self, is_level: bool) {
         self.window.tick();
-        self.repeat_markers();
-        if std::mem::take(&mut self.was_busy) {
-            self.ask(&["PING"], Expected::Awake);
+        // A marker between two pieces would put effects into an entry without their request.
+        if self.backlog_read.is_none() {
+            self.links.repeat_markers();
         }
-        let owes = !self.expected.is_empty() || !self.is_idle();
-        let waits = owes || matches!(self.phase, StorePhase::Attaching | StorePhase::Promoting);
-        self.pace.tick(waits);
-        self.ask_for_rejections();
-        self.watch_copies();
+        let changes_role = matches!(self.phase(), StorePhase::Attaching | StorePhase::Promoting);
+        self.pace
+            .tick(changes_role || self.links.awaits_reply() || !self.is_idle());
         self.ticks = self.ticks.wrapping_add(1);
-        if self.ticks.is_multiple_of(SECOND)
-            && !self.awaits(|it| matches!(it, Expected::Check { .. }))
-        {
-            self.check();
-        }
-        if self.ticks.is_multiple_of(SECOND / 4) && self.stream.flows() && self.effects.up.is_some()
-        {
-            let offset = self.stream.offset().to_string();
-            self.effects
-                .out
-                .push(Request::from_args(&["REPLCONF", "ACK", &offset]).raw());
-        }
-        if self.ticks.is_multiple_of(SECOND)
-            && self.phase == StorePhase::Following
-            && self.is_idle()
-        {
-            self.feed
-                .send(Vec::new(), self.feed.applied(), &mut self.outputs);
-        }
+        self.backend.tick(&mut self.links, self.ticks, is_level);
     }
 
-    /// Makes the store a replica of this engine. It has the entries up to `applied`.
     fn attach(&mut self, applied: u64) {
         self.reset();
-        self.attached_at = applied;
-        self.commands.connect(&self.endpoint, &mut self.outputs);
-        self.ask(&["CLIENT", "NO-EVICT", "on"], Expected::Anything);
-        // By default a replica with a full disk ends itself. Redis 6.2 has no such setting.
-        let setting = ["CONFIG", "SET", "replica-ignore-disk-write-errors", "yes"];
-        self.ask(&setting, Expected::Anything);
-        // Whatever the store's settings say, only the leader evicts, and a follower answers reads.
-        for name in ["replica-ignore-maxmemory", "replica-serve-stale-data"] {
-            self.ask(&["CONFIG", "SET", name, "yes"], Expected::Anything);
-        }
-        self.follow_engine();
-        self.ask(&["INFO"], Expected::Attached);
+        self.links.connect();
+        self.backend.attach(&mut self.links, applied);
     }
 
     fn promote(&mut self) {
-        self.phase = StorePhase::Promoting;
         self.declines = false;
-        self.ask(&["PING"], Expected::Awake);
+        self.backend.promote(&mut self.links);
     }
 
     fn demote(&mut self) {
-        // The pause would hold up the next piece.
-        if self.backlog_read.is_some() {
-            return;
+        // A demoted store would not execute the next piece.
+        if self.backlog_read.is_none() {
+            self.end_batch();
+            self.backend.demote(&mut self.links);
         }
-        self.end_batch();
-        (self.phase, self.last_offset) = (StorePhase::Demoting, None);
-        self.ask(&["PING"], Expected::Awake);
     }
 
-    /// Ends a demotion once the log, which ends at `last`, has all effects.
     fn finish_demotion(&mut self, now: Now, last: u64) {
-        let (StorePhase::Demoting, Some(offset)) = (self.phase, self.last_offset) else {
-            return;
-        };
-        if self.stream.offset() >= offset && self.batches.is_empty() && self.events.is_empty() {
-            self.effects.disconnect(&mut self.outputs);
-            self.pipe.end_watches();
-            self.attached_at = last;
-            self.follow_engine();
-            self.unpause(now);
-            self.put_limit_back();
-            self.ask(&["INFO"], Expected::Attached);
+        if self.phase() == StorePhase::Demoting && self.batches.is_empty() && !self.has_events() {
+            self.backend.finish_demotion(&mut self.links, now, last);
         }
     }
 
-    /// Makes the store a primary for writes that coordinators distribute.
     fn release(&mut self) {
-        if self.commands.up.is_none() {
-            self.commands.connect(&self.endpoint, &mut self.outputs);
-        }
-        self.effects.disconnect(&mut self.outputs);
-        self.phase = StorePhase::Releasing;
-        self.put_limit_back();
-        self.ask(&["REPLICAOF", "NO", "ONE"], Expected::Released);
+        self.links.connect();
+        self.links.close_stream();
+        self.backend.release(&mut self.links);
     }
 
-    /// Lets go of the store as it is.
     fn reset(&mut self) {
-        self.commands.disconnect(&mut self.outputs);
-        self.effects.disconnect(&mut self.outputs);
-        self.feed.stop(&mut self.outputs);
-        let fresh = Self::new(self.endpoint.clone(), 0, self.pipe.fence().clone());
-        let old = std::mem::replace(self, fresh);
-        (self.feed_at, self.marker, self.feed) = (old.feed_at, old.marker, old.feed);
-        (self.commands, self.effects, self.pipe) = (old.commands, old.effects, old.pipe);
-        (self.usual_limit, self.rank, self.moves) = (old.usual_limit, old.rank, old.moves);
-        self.rewinds = old.rewinds + 1;
-        self.pipe.reset();
-        (self.events, self.outputs) = (old.events, old.outputs);
+        self.links.reset();
+        self.backend.reset(&mut self.links);
+        (self.batches, self.window, self.backlog_read, self.pace) = Default::default();
+        (self.ticks, self.cannot_save, self.declines) = (0, false, false);
+        self.rewinds += 1;
     }
 
-    /// Sends a following store the effects of the entries up to `number`.
-    fn feed(&mut self, mut effects: Vec<Bytes>, number: u64, marking: Marking) {
-        effects.retain(|bytes| !bytes.is_empty());
-        let effects = marked(effects, marking);
-        if effects.is_empty() {
-            self.feed.skip_to(number);
-        } else {
-            self.feed.send(effects, number, &mut self.outputs);
-        }
+    fn feed(&mut self, effects: Vec<Bytes>, number: u64, marking: Marking) {
+        self.backend.feed(&mut self.links, effects, number, marking);
     }
 
-    /// The last entry that the store has executed, while it follows.
     fn applied(&self) -> Option<u64> {
-        (self.phase == StorePhase::Following).then_some(self.feed.applied())
+        (self.phase() == StorePhase::Following).then(|| self.backend.applied())
     }
 
     fn read_bookmark(&mut self) {
         self.reset();
-        self.ask_for_bookmark();
+        self.links.connect();
+        self.backend.read_bookmark(&mut self.links);
     }
 
     fn rewind_to(&mut self, number: u64) {
         self.rewinds += 1;
-        self.feed.rewind_to(number);
+        self.backend.rewind_to(number);
     }
 
-    /// Whether the leader's store takes another request now.
     fn has_room(&self) -> bool {
-        let open = self.open.map_or(0, |(bytes, _)| bytes);
-        let used = self.batches.iter().sum::<usize>() + open;
-        self.phase == StorePhase::Leading
-            && used < STORE_BYTES
+        self.phase() == StorePhase::Leading
+            && self.batches.has_room()
             && self.window.has_room()
             && self.backlog_read.is_none()
             && !self.declines
     }
 
     fn execute(&mut self, operation: &Operation, requester: Requester) {
+        let payload = &operation.payload;
         // An entry has the writes of one level only: after a partition, those at `DC_ONE` are
         // repeated as a whole, and the others are sent again by their coordinators.
-        let level = operation.write.then_some(operation.quorum);
-        if level.is_some()
-            && self
-                .open
-                .is_some_and(|(_, open)| open == level.map(|it| !it))
-        {
+        if operation.write && self.batches.open_level() == Some(!operation.quorum) {
             self.end_batch();
         }
-        self.add_to_batch(&operation.payload, level);
+        let level = operation.write.then_some(operation.quorum);
+        let may_have_effects = operation.write || self.backend.reads_have_effects();
+        self.batches.add(payload, level, may_have_effects);
         self.window.note_request();
-        let bytes = operation.payload.len();
         if operation.write
-            && bytes > STORE_BYTES
-            && self.largest_write.is_some_and(|it| bytes as u64 > it)
+            && let Some(error) = self.backend.refusal_of(payload)
         {
-            return self.ask(&["PING"], Expected::Refused(requester, error_text::NO_ROOM));
+            return self.links.ping(Expected::Refused(requester, error));
         }
-        if let Some(write) = write_in(&operation.payload) {
-            return self.execute_alone(
-                &operation.payload.slice_ref(write),
-                operation.quorum,
-                requester,
-            );
+        if let Some(write) = write_in(payload) {
+            return self.execute_alone(&payload.slice_ref(write), operation.quorum, requester);
         }
         if operation.write
-            && let Some(read) = BacklogRead::of(&operation.payload)
+            && let Some(read) = BacklogRead::of(payload)
         {
             return self.ask_for_piece(read, requester);
         }
-        match Stamp::take_off(&operation.payload) {
-            None => self.pipe.push(&operation.payload, &mut self.commands.out),
+        match Stamp::take_off(payload) {
+            None => self.links.send(payload, Expected::Answer(requester)),
             Some((stamp, write)) if self.moves.accepts(stamp) => {
-                self.pipe.push(&write, &mut self.commands.out);
+                self.links.send(&write, Expected::Answer(requester));
             }
-            Some(_) => {
-                return self.ask(
-                    &["PING"],
-                    Expected::Refused(requester, error_text::OLD_STAMP),
-                );
-            }
+            Some(_) => self
+                .links
+                .ping(Expected::Refused(requester, error_text::OLD_STAMP)),
         }
-        self.expected.push_back(Expected::Answer(requester));
     }
 
-    /// Executes an effect of another replica.
     fn repeat(&mut self, effect: &Bytes) {
-        self.add_to_batch(effect, None);
+        self.batches.add(effect, None, true);
+        self.backend.prepare_repeat(&mut self.links, effect);
         // The effect may stand between `MULTI` and `EXEC`, where a fence would abort the transaction.
-        self.pipe.push_unfenced(effect, &mut self.commands.out);
-        self.expected.push_back(Expected::Repeated);
+        self.links.send_as_it_is(effect, Expected::Repeated);
     }
 
     fn end_batch(&mut self) {
-        if let Some((bytes, _)) = self.open.take_if(|_| self.backlog_read.is_none()) {
-            self.batches.push_back(bytes);
-            self.send_marker();
-        }
-    }
-
-    /// Reads the present values of these keys; [`StoreEvent::Dumped`] names the ticket.
-    fn dump(&mut self, ticket: u64, keys: impl Iterator<Item = Bytes>) {
-        for key in keys {
-            if key == LIBRARIES {
-                self.ask(&["FUNCTION", "DUMP"], Expected::Libraries);
+        if self.backlog_read.is_none() {
+            match self.batches.end() {
+                Some(true) => self.links.send_marker(),
+                Some(false) => self.links.ping(Expected::Marker),
+                None => {}
             }
-            self.ask(&[&b"PEXPIRETIME"[..], &key], Expected::ExpiryTime);
-            self.ask(&[&b"PTTL"[..], &key], Expected::TimeToLive(None));
-            self.ask(&[&b"DUMP"[..], &key], Expected::Value(key.clone(), 0));
         }
-        self.ask(&["PING"], Expected::Dumped(ticket));
     }
 
-    /// Asks an idle store for its offset. It has exactly the entries up to `position`, apart from
-    /// keys that expire meanwhile; the next entry deletes those again.
+    fn dump(&mut self, ticket: u64, keys: impl Iterator<Item = Bytes>) {
+        self.backend.dump(&mut self.links, ticket, keys.collect());
+    }
+
     fn cut(&mut self, id: CutId, position: OrderPosition) {
-        self.ask(&["INFO"], Expected::Cut(id, Box::new(position)));
+        self.backend.cut(&mut self.links, id, position);
     }
 
     fn set_substitute(&mut self, exists: bool) {

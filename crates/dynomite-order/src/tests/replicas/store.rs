@@ -9,8 +9,8 @@ use bytes::Bytes;
 use dynomite_protocol::order::OrderPosition;
 
 use crate::{
-    CutId, Dialect, Failure, Marking, Now, Operation, Requester, Store, StoreEvent, StoreHealth,
-    StorePhase, Unit,
+    CutId, Dialect, EffectFormat, Failure, Marking, Now, Operation, Requester, Store, StoreEvent,
+    StoreHealth, StorePhase, Unit,
 };
 
 pub(super) type Lists = [Vec<u8>; 2];
@@ -18,26 +18,30 @@ pub(super) const ERROR: &[u8] = &[0];
 
 pub(super) struct Pairs;
 
-impl Dialect for Pairs {
-    fn units(effects: &[u8]) -> impl Iterator<Item = Unit> {
-        effects
-            .chunks(2)
-            .map(Bytes::copy_from_slice)
-            .map(|pair| Unit {
-                keys: vec![pair.slice(..1)],
-                commands: vec![pair],
-                ..Unit::default()
-            })
+impl EffectFormat for Pairs {
+    fn units<'a>(&self, effects: &'a [u8]) -> Box<dyn Iterator<Item = Unit> + 'a> {
+        Box::new(
+            effects
+                .chunks(2)
+                .map(Bytes::copy_from_slice)
+                .map(|pair| Unit {
+                    keys: vec![pair.slice(..1)],
+                    commands: vec![pair],
+                    ..Unit::default()
+                }),
+        )
     }
 
-    fn survives_flush(_: &[u8]) -> bool {
+    fn survives_flush(&self, _: &[u8]) -> bool {
         false
     }
 
-    fn shifted(effects: &Bytes, _: i64) -> Bytes {
+    fn shifted(&self, effects: &Bytes, _: i64) -> Bytes {
         effects.clone()
     }
+}
 
+impl Dialect for Pairs {
     fn is_heavy(_: &[u8]) -> bool {
         false
     }
@@ -156,6 +160,10 @@ impl ListStore {
 impl Store for ListStore {
     type Dialect = Pairs;
 
+    fn effect_format(&self) -> &'static dyn EffectFormat {
+        &Pairs
+    }
+
     fn phase(&self) -> StorePhase {
         self.phase
     }
@@ -176,7 +184,7 @@ impl Store for ListStore {
         self.events.pop_front()
     }
 
-    fn tick(&mut self) {}
+    fn tick(&mut self, _: bool) {}
 
     fn attach(&mut self, applied: u64) {
         (self.phase, self.jobs) = (StorePhase::Attaching, vec![Job::Attach(applied)]);

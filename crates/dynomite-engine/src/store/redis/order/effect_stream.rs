@@ -6,11 +6,11 @@ use bytes::{Buf as _, Bytes, BytesMut};
 use dynomite_protocol::limits::Limits;
 use dynomite_protocol::resp::{Request, RequestParser};
 
-use super::limits::MESSAGE_BYTES;
 use super::stream_claims::StreamClaims;
 use crate::buffer::inbox;
 use crate::command;
 use crate::interface::Now;
+use crate::store::own::limits::MESSAGE_BYTES;
 
 /// Every entry begins and ends in database 0.
 pub(super) const SELECT_ZERO: &[u8] = b"*2\r\n$6\r\nSELECT\r\n$1\r\n0\r\n";
@@ -56,12 +56,7 @@ impl EffectStream {
         self.marked.pop_front()
     }
 
-    pub(super) fn read(
-        &mut self,
-        now: Now,
-        bytes: BytesMut,
-        marker: &Request,
-    ) -> Result<(), String> {
+    pub(super) fn read(&mut self, now: Now, bytes: BytesMut, marker: &[u8]) -> Result<(), String> {
         for piece in inbox::pieces(bytes, self.parser.missing(&self.inbox)) {
             inbox::append(&mut self.inbox, piece);
             self.read_inbox(now, marker)?;
@@ -69,7 +64,7 @@ impl EffectStream {
         Ok(())
     }
 
-    fn read_inbox(&mut self, now: Now, marker: &Request) -> Result<(), String> {
+    fn read_inbox(&mut self, now: Now, marker: &[u8]) -> Result<(), String> {
         while !self.flows {
             let Some(end) = self.inbox.iter().position(|&byte| byte == b'\n') else {
                 return Ok(());
@@ -96,8 +91,8 @@ impl EffectStream {
         }
     }
 
-    fn take(&mut self, now: Now, command: Request, marker: &Request) {
-        if command.arg_is(0, "publish") && command.arg(1) == marker.arg(1) {
+    fn take(&mut self, now: Now, command: Request, marker: &[u8]) {
+        if command.arg_is(0, "publish") && command.arg(1) == marker {
             let effects = self.seal();
             self.marked.push_back(effects);
         } else if command.arg_is(0, "select") {

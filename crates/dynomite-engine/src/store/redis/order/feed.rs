@@ -8,16 +8,18 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::{Buf as _, Bytes, BytesMut};
+use dynomite_order::{StoreEvent, StorePhase};
 use dynomite_protocol::limits::Limits;
 use dynomite_protocol::replication::Handshake;
 use dynomite_protocol::resp::{Request, RequestParser};
 use dynomite_protocol::store::Info;
 
+use super::Redis;
 use super::effect_stream::SELECT_ZERO;
 use super::info::rejected_effects;
 use super::replies::Expected;
-use super::{OwnStore, StoreEvent, StorePhase};
 use crate::interface::{Conn, Output, SessionId};
+use crate::store::own::StoreLinks;
 
 const ASK_OFFSET: &[u8] = b"*3\r\n$8\r\nREPLCONF\r\n$6\r\nGETACK\r\n$1\r\n*\r\n";
 
@@ -226,20 +228,25 @@ fn to(session: SessionId, bytes: Bytes) -> Output {
     }
 }
 
-impl OwnStore {
-    pub(super) fn ask_for_rejections(&mut self) {
+impl Redis {
+    pub(super) fn ask_for_rejections(&mut self, links: &mut StoreLinks) {
         if let Some(offset) = self.feed.unchecked()
             && !self.awaits(|it| matches!(it, Expected::Rejections(_)))
         {
-            self.ask(&["INFO", "stats"], Expected::Rejections(offset));
+            self.ask(links, &["INFO", "stats"], Expected::Rejections(offset));
         }
     }
 
-    pub(super) fn note_rejections(&mut self, offset: u64, info: &Info<'_>) -> Result<(), String> {
+    pub(super) fn note_rejections(
+        &mut self,
+        links: &mut StoreLinks,
+        offset: u64,
+        info: &Info<'_>,
+    ) -> Result<(), String> {
         let count = rejected_effects(info);
         // `CONFIG RESETSTAT` sets the count to 0.
         if std::mem::replace(&mut self.rejected_effects, count) != count && count > 0 {
-            self.events.push_back(StoreEvent::Rejected);
+            links.report(StoreEvent::Rejected);
             return Err(
                 "the store has rejected a command of the leader's store; its log names the command"
                     .to_owned(),
@@ -249,17 +256,17 @@ impl OwnStore {
         if self.phase == StorePhase::Attaching {
             self.phase = StorePhase::Following;
         }
-        self.ask_for_rejections();
+        self.ask_for_rejections(links);
         Ok(())
     }
 
-    pub(super) fn follow_engine(&mut self) {
+    pub(super) fn follow_engine(&mut self, links: &mut StoreLinks) {
         self.phase = StorePhase::Attaching;
-        self.ask_to_follow();
+        ask_to_follow(links);
     }
+}
 
-    pub(super) fn ask_to_follow(&mut self) {
-        let (host, port) = self.feed_at.clone().unwrap_or_default();
-        self.ask(&["REPLICAOF", &host, &port.to_string()], Expected::Success);
-    }
+pub(super) fn ask_to_follow(links: &mut StoreLinks) {
+    let (host, port) = links.feed_address().cloned().unwrap_or_default();
+    links.demand(&["REPLICAOF", &host, &port.to_string()]);
 }

@@ -5,11 +5,13 @@
 //! a slow copy or backup from filling the store's memory, and the engine does that in its place.
 
 use bytes::Bytes;
+use dynomite_order::StorePhase;
 use dynomite_protocol::resp::reply;
 use dynomite_protocol::store::lifted_limits::{BUFFER_LIMIT, ClientClass, UnreadLimit};
 
+use super::Redis;
 use super::replies::Expected;
-use super::{OwnStore, StorePhase};
+use crate::store::own::StoreLinks;
 
 /// The name of the connection on which the engine reads the effects.
 pub(super) const OWN_STREAM: &str = "dynomite-effects";
@@ -20,13 +22,13 @@ fn limit_for_replicas(answer: &Bytes) -> Option<UnreadLimit> {
     classes.find_map(|(class, limit)| (class == ClientClass::Replica).then_some(limit))
 }
 
-impl OwnStore {
-    pub(super) fn ask_for_limit(&mut self) {
-        self.ask(&["CONFIG", "GET", BUFFER_LIMIT], Expected::Limit);
+impl Redis {
+    pub(super) fn ask_for_limit(&mut self, links: &mut StoreLinks) {
+        self.ask(links, &["CONFIG", "GET", BUFFER_LIMIT], Expected::Limit);
     }
 
     /// Gives the store the limit for its role, also after another program has changed the setting.
-    pub(super) fn note_limit(&mut self, answer: &Bytes) {
+    pub(super) fn note_limit(&mut self, links: &mut StoreLinks, answer: &Bytes) {
         let Some(found) = limit_for_replicas(answer) else {
             return;
         };
@@ -37,29 +39,28 @@ impl OwnStore {
             _ => usual,
         };
         if wanted != found {
-            self.set_limit(wanted);
+            set_limit(links, wanted);
         }
     }
 
-    pub(super) fn put_limit_back(&mut self) {
+    pub(super) fn put_limit_back(&mut self, links: &mut StoreLinks) {
         if let Some(usual) = self.usual_limit {
-            self.set_limit(usual);
+            set_limit(links, usual);
         }
     }
 
-    fn set_limit(&mut self, limit: UnreadLimit) {
-        let value = UnreadLimit::text([(ClientClass::Replica, limit)]);
-        self.ask(&["CONFIG", "SET", BUFFER_LIMIT, &value], Expected::Anything);
-    }
-
-    pub(super) fn watch_copies(&mut self) {
+    pub(super) fn watch_copies(&mut self, links: &mut StoreLinks) {
         let is_due = self.is_copied && self.phase == StorePhase::Leading;
         if is_due && !self.awaits(|it| matches!(it, Expected::Copies)) {
-            self.ask(&["CLIENT", "LIST", "TYPE", "replica"], Expected::Copies);
+            self.ask(
+                links,
+                &["CLIENT", "LIST", "TYPE", "replica"],
+                Expected::Copies,
+            );
         }
     }
 
-    pub(super) fn end_slow_copies(&mut self, list: &Bytes) {
+    pub(super) fn end_slow_copies(&mut self, links: &mut StoreLinks, list: &Bytes) {
         let limit = self.usual_limit.map(|it| it.hard).filter(|hard| *hard > 0);
         let (Some(limit), Some(list)) = (limit, reply::string(list)) else {
             return;
@@ -70,8 +71,13 @@ impl OwnStore {
             let is_slow = unread > Some(limit) && field("name=") != Some(OWN_STREAM);
             if let Some(id) = field("id=").filter(|_| is_slow) {
                 tracing::warn!(unread, limit, "ending a copy that lags behind the writes");
-                self.ask(&["CLIENT", "KILL", "ID", id], Expected::Anything);
+                links.tell(&["CLIENT", "KILL", "ID", id]);
             }
         }
     }
+}
+
+fn set_limit(links: &mut StoreLinks, limit: UnreadLimit) {
+    let value = UnreadLimit::text([(ClientClass::Replica, limit)]);
+    links.tell(&["CONFIG", "SET", BUFFER_LIMIT, &value]);
 }

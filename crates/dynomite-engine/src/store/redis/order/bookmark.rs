@@ -8,11 +8,13 @@ use dynomite_protocol::order::{BOOKMARK_DATABASE, BOOKMARK_KEY};
 use dynomite_protocol::resp::Request;
 use memchr::memmem;
 
-use super::OwnStore;
-use super::dialect::commands;
+use super::Redis;
 use super::effect_stream::SELECT_ZERO;
-use super::limits::MESSAGE_BYTES;
+use super::feed::ask_to_follow;
 use super::replies::Expected;
+use crate::store::commands;
+use crate::store::own::StoreLinks;
+use crate::store::own::limits::MESSAGE_BYTES;
 
 const MULTI: &[u8] = b"*1\r\n$5\r\nMULTI\r\n";
 const EXEC: &[u8] = b"*1\r\n$4\r\nEXEC\r\n";
@@ -66,18 +68,14 @@ fn transaction(effects: &[Bytes], change: &[&[u8]]) -> Bytes {
     out.freeze()
 }
 
-impl OwnStore {
+impl Redis {
     /// A store that has just loaded its files would ask for a whole copy. After a moment as a primary it
     /// offers to continue, and takes nothing more from an earlier feed. It reads all these commands at
     /// once, so no key expires in that moment.
-    pub(super) fn ask_for_bookmark(&mut self) {
-        self.commands.connect(&self.endpoint, &mut self.outputs);
-        self.ask(&["REPLICAOF", "NO", "ONE"], Expected::Success);
-        self.ask_to_follow();
-        self.ask(
-            &["SELECT", &BOOKMARK_DATABASE.to_string()],
-            Expected::Success,
-        );
-        self.ask(&["GET", BOOKMARK_KEY], Expected::Bookmark);
+    pub(super) fn ask_for_bookmark(&mut self, links: &mut StoreLinks) {
+        links.demand(&["REPLICAOF", "NO", "ONE"]);
+        ask_to_follow(links);
+        links.demand(&["SELECT", &BOOKMARK_DATABASE.to_string()]);
+        self.ask(links, &["GET", BOOKMARK_KEY], Expected::Bookmark);
     }
 }

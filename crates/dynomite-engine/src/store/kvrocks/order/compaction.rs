@@ -1,0 +1,142 @@
+//! Keeps compactions from deleting what the leader still has.
+//!
+//! A compaction drops every key that has expired by the local clock, and then its elements. If the
+//! leader has extended the key's lifetime meanwhile, that effect brings back the metadata, but no element.
+//! So a store does not compact while it lags. A compaction that could not be prevented, as in a
+//! partition, matters only if it ended after such a [`Renewal`], and the key had expired here.
+
+use bytes::Buf as _;
+
+use super::layout::{Metadata, split_key};
+use super::write_batch::{Operation, Record, records};
+use crate::store::own::limits::SECOND;
+
+/// The store's setting.
+pub(super) const HOLD: &str = "rocksdb.disable_auto_compactions";
+/// The library that keeps a [`LastCompaction`] in the store's files.
+pub(super) const LAST_COMPACTION: &str = "dynomite.io/compaction";
+
+/// Changing the setting stalls a store, so it must not follow every election.
+const HOLD_AFTER_TICKS: u32 = 2 * SECOND;
+/// Clocks differ by so much without being corrected, and the store is asked about compactions so often.
+const TOLERANCE_MS: u64 = 1000;
+
+/// How Kvrocks' note begins for a command that works on every type of key, such as `EXPIRE`.
+pub(super) const ANY_TYPE: &[u8] = b"0 ";
+/// It begins like Kvrocks' own note, so that a repeated effect is recognised again.
+const RENEWAL: &[u8] = b"0 at";
+
+/// The leader's note before a record that changes only the lifetime of a collection.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Renewal {
+    /// `None` for the first lifetime of a new collection.
+    at_millis: Option<u64>,
+}
+
+impl Renewal {
+    pub(super) fn new(record: Record<'_>, now_millis: u64) -> Option<Self> {
+        let age = now_millis.abs_diff(Metadata::of(record)?.created_at_millis()?);
+        Some(Self {
+            at_millis: (age > TOLERANCE_MS).then_some(now_millis),
+        })
+    }
+
+    pub(super) fn of(note: Record<'_>) -> Option<Self> {
+        let text = (note.operation == Operation::Note).then_some(note.value)?;
+        Some(Self {
+            at_millis: text.strip_prefix(RENEWAL)?.try_get_u64().ok(),
+        })
+    }
+
+    pub(super) fn note(self) -> Vec<u8> {
+        let time = self.at_millis.into_iter().flat_map(u64::to_be_bytes);
+        RENEWAL.iter().copied().chain(time).collect()
+    }
+
+    pub(super) fn shifted(self, ahead_ms: i64) -> Self {
+        Self {
+            at_millis: self.at_millis.map(|it| it.saturating_add_signed(ahead_ms)),
+        }
+    }
+}
+
+/// The keys that a batch renews, each with the time of its [`Renewal`].
+pub(super) fn renewals(batch: &[u8]) -> impl Iterator<Item = (&[u8], Option<u64>)> {
+    let mut before = None;
+    records(batch).filter_map(move |record| {
+        let renewal = std::mem::replace(&mut before, Renewal::of(record))?;
+        Some((split_key(record)?.0, renewal.at_millis))
+    })
+}
+
+/// Whether something came so long after a renewal that the key may have been dropped before.
+pub(super) fn is_late(millis: u64, renewed_at: u64) -> bool {
+    millis.saturating_sub(renewed_at) > TOLERANCE_MS
+}
+
+/// The store's count of compactions, and when the engine first saw that count.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) struct LastCompaction {
+    count: u64,
+    seen_at_millis: u64,
+}
+
+impl LastCompaction {
+    const FORMAT: &str = "1 ";
+
+    /// A text that cannot be read stands for a compaction that has just ended.
+    pub(super) fn parse(text: &[u8], now_millis: u64) -> Self {
+        let numbers = || {
+            let (count, at) = str::from_utf8(text)
+                .ok()?
+                .strip_prefix(Self::FORMAT)?
+                .split_once(' ')?;
+            Some((count.parse().ok()?, at.parse().ok()?))
+        };
+        let (count, seen_at_millis) = numbers().unwrap_or((0, now_millis));
+        Self {
+            count,
+            seen_at_millis,
+        }
+    }
+
+    pub(super) fn text(self) -> String {
+        format!("{}{} {}", Self::FORMAT, self.count, self.seen_at_millis)
+    }
+
+    /// Returns whether that is news. A store counts from 0 after each start.
+    pub(super) fn note_count(&mut self, count: u64, now_millis: u64) -> bool {
+        let is_news = std::mem::replace(&mut self.count, count) != count;
+        if is_news && count > 0 {
+            self.seen_at_millis = now_millis;
+        }
+        is_news
+    }
+
+    pub(super) fn may_have_dropped(self, renewed_at: u64) -> bool {
+        is_late(self.seen_at_millis, renewed_at)
+    }
+}
+
+/// Ticks since the store last kept up with its leader; `None` if it has not done so yet.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Lag(Option<u32>);
+
+impl Lag {
+    pub(super) fn tick(&mut self, is_level: bool) {
+        self.0 = if is_level {
+            Some(0)
+        } else {
+            self.0.map(|it| it.saturating_add(1))
+        };
+    }
+
+    /// The value for [`HOLD`]; `None` if either will do.
+    pub(super) fn setting(self) -> Option<&'static str> {
+        match self.0 {
+            Some(0) => Some("no"),
+            Some(1..HOLD_AFTER_TICKS) => None,
+            _ => Some("yes"),
+        }
+    }
+}

@@ -1,0 +1,123 @@
+//! How Kvrocks keeps keys in `RocksDB`.
+//!
+//! ```text
+//!   metadata   namespace, key                           flags, expiry, then a value or a version
+//!   element    namespace, key's length, key, version, …
+//! ```
+//!
+//! A store invents a version for each new collection, and elements of other versions are garbage. So a
+//! collection can go from one replica to another only as records, never as commands.
+
+use bytes::Buf as _;
+
+use super::write_batch::{Operation, Record};
+
+/// The column families.
+const ELEMENTS: usize = 0;
+pub(super) const METADATA: usize = 1;
+const SCORES: usize = 2;
+pub(super) const MESSAGES: usize = 3;
+pub(super) const SCRIPTS: usize = 4;
+const STREAMS: usize = 5;
+
+/// The default namespace, behind its length.
+const NAMESPACE: &[u8] = b"\x0b__namespace";
+
+/// The flags of metadata: a type, and whether the expiry has 64 bits of milliseconds or 32 of seconds.
+const TYPE: u8 = 0x0f;
+const WIDE: u8 = 0x80;
+const STRING: u8 = 1;
+const SORTED_SET: u8 = 5;
+const STREAM: u8 = 8;
+const JSON: u8 = 10;
+
+/// A version has the microseconds of its creation above a counter of so many bits.
+const COUNTER_BITS: u32 = 11;
+
+/// The client's key that a record belongs to, and the rest of the record's key.
+pub(super) fn split_key(record: Record<'_>) -> Option<(&[u8], &[u8])> {
+    let mut rest = record.key.strip_prefix(NAMESPACE)?;
+    let length = match (record.operation, record.family) {
+        (Operation::DeleteRange, _) => return None,
+        (_, METADATA) => rest.len(),
+        (_, ELEMENTS | SCORES | STREAMS) => rest.try_get_u32().ok()? as usize,
+        _ => return None,
+    };
+    rest.split_at_checked(length)
+}
+
+/// The opposite of [`split_key`].
+pub(super) fn join_key(family: usize, key: &[u8], rest: &[u8]) -> Vec<u8> {
+    let length = u32::try_from(key.len()).unwrap_or(u32::MAX).to_be_bytes();
+    let length: &[u8] = if family == METADATA { &[] } else { &length };
+    [NAMESPACE, length, key, rest].concat()
+}
+
+/// The key of a library of functions. No client of a ring reaches it, and it survives a flush, so the
+/// engine keeps its own texts there.
+pub(super) fn library_key(name: &str) -> Vec<u8> {
+    format!("lua_lib_code_{name}").into()
+}
+
+pub(super) struct Metadata<'a> {
+    flags: u8,
+    /// In milliseconds; 0 for a key that does not expire.
+    expiry: u64,
+    rest: &'a [u8],
+}
+
+impl<'a> Metadata<'a> {
+    pub(super) fn of(record: Record<'a>) -> Option<Self> {
+        if (record.operation, record.family) != (Operation::Put, METADATA) {
+            return None;
+        }
+        let (&flags, mut rest) = record.value.split_first()?;
+        let expiry = if flags & WIDE == 0 {
+            u64::from(rest.try_get_u32().ok()?) * 1000
+        } else {
+            rest.try_get_u64().ok()?
+        };
+        Some(Self {
+            flags,
+            expiry,
+            rest,
+        })
+    }
+
+    /// The column families of the key's elements.
+    pub(super) fn families(&self) -> &'static [usize] {
+        match self.flags & TYPE {
+            STRING | JSON => &[],
+            SORTED_SET => &[ELEMENTS, SCORES],
+            STREAM => &[STREAMS],
+            _ => &[ELEMENTS],
+        }
+    }
+
+    /// `None` for a key without elements.
+    pub(super) fn version(&self) -> Option<u64> {
+        let bytes = self
+            .rest
+            .first_chunk()
+            .filter(|_| !self.families().is_empty());
+        bytes.copied().map(u64::from_be_bytes)
+    }
+
+    pub(super) fn created_at_millis(&self) -> Option<u64> {
+        Some((self.version()? >> COUNTER_BITS) / 1000)
+    }
+
+    /// The value for a clock that is ahead; `None` if it stays as it is.
+    pub(super) fn shifted(&self, ahead_ms: i64) -> Option<Vec<u8>> {
+        let millis =
+            (self.expiry > 0).then(|| self.expiry.saturating_add_signed(ahead_ms).max(1))?;
+        // Rounded up, so that no key expires early.
+        let seconds = u32::try_from(millis.div_ceil(1000)).unwrap_or(u32::MAX);
+        let expiry: &[u8] = if self.flags & WIDE == 0 {
+            &seconds.to_be_bytes()
+        } else {
+            &millis.to_be_bytes()
+        };
+        Some([&[self.flags], expiry, self.rest].concat())
+    }
+}

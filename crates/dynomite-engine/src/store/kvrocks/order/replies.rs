@@ -1,0 +1,202 @@
+//! The store's replies to the order's own commands, each by what was asked.
+
+use bytes::Bytes;
+use dynomite_order::{CutId, StoreCut, StoreEvent, StorePhase};
+use dynomite_protocol::order::OrderPosition;
+use dynomite_protocol::resp::reply;
+use dynomite_protocol::store::{Info, StoreKind};
+
+use super::Kvrocks;
+use super::compaction::{HOLD, LAST_COMPACTION, LastCompaction, is_late};
+use super::layout::{SCRIPTS, library_key};
+use super::stream::BatchStream;
+use super::volume_room::is_nearly_full;
+use super::write_batch::{APPLY, Record, WriteBatch};
+use crate::store::own::{ChangedKeys, StoreLinks, refusal};
+
+#[derive(Debug)]
+pub(super) enum Expected {
+    Info(Occasion),
+    Bookmark,
+    LastCompaction,
+    /// The value of the setting that holds compactions.
+    Hold,
+    Applied(ChangedKeys),
+    /// Whether a key exists, before a renewal of this time.
+    Renewed(u64),
+    /// The same, before a renewal from the other side of a partition.
+    RenewedApart(Bytes),
+    Dumped(u64),
+    Released,
+}
+
+/// Why the store was asked for its `INFO`.
+#[derive(Debug)]
+pub(super) enum Occasion {
+    Attached,
+    Promoted,
+    Check,
+    Cut(CutId, Box<OrderPosition>),
+    /// The store has renewed a key that had expired there.
+    Revival,
+}
+
+/// The text of the library in an answer to `FUNCTION LIST`.
+fn library_text(answer: &Bytes) -> Option<Bytes> {
+    reply::string(reply::elements(reply::elements(answer)?.first()?)?.last()?)
+}
+
+fn rank_of(version: &str) -> u32 {
+    let parts = version
+        .split('.')
+        .take(3)
+        .map(|it| it.parse().unwrap_or(u8::MAX));
+    parts.fold(0, |rank, part| rank << u8::BITS | u32::from(part))
+}
+
+impl Kvrocks {
+    pub(super) fn take_expected(
+        &mut self,
+        links: &mut StoreLinks,
+        now_millis: u64,
+        expected: Expected,
+        answer: &Bytes,
+    ) -> Result<(), String> {
+        let is_one = reply::integer(answer) == Some(1);
+        match expected {
+            Expected::Dumped(ticket) => {
+                self.answered_dumps.push_back((ticket, is_one));
+                self.report_dumps(links);
+            }
+            Expected::Bookmark => links.report(StoreEvent::Bookmark(library_text(answer))),
+            _ if reply::is_error(answer) => {
+                // A later batch may still move the bookmark.
+                if matches!(expected, Expected::Applied(_)) {
+                    links.report(StoreEvent::Rejected);
+                }
+                return Err(refusal(answer));
+            }
+            Expected::Info(occasion) => {
+                let text = String::from_utf8_lossy(answer);
+                self.take_info(links, now_millis, occasion, &Info::parse(&text))?;
+            }
+            Expected::LastCompaction => {
+                let saved = library_text(answer).map(|it| LastCompaction::parse(&it, now_millis));
+                self.last_compaction = saved.unwrap_or_default();
+            }
+            Expected::Hold => {
+                let found = reply::elements(answer).and_then(|it| reply::string(it.get(1)?));
+                if let Some(wanted) = self
+                    .lag
+                    .setting()
+                    .filter(|it| found.is_some_and(|found| found != it))
+                {
+                    links.tell(&["CONFIG", "SET", HOLD, wanted]);
+                }
+            }
+            Expected::Applied(changed) => {
+                self.applied = self.applying.pop_front().unwrap_or(self.applied);
+                self.changed.append(changed);
+            }
+            Expected::Renewed(at)
+                if !is_one && is_late(now_millis, at) && self.revival.is_none() =>
+            {
+                self.revival = Some((at, self.applied));
+                self.ask_for_info(links, Occasion::Revival);
+            }
+            Expected::RenewedApart(key) if !is_one => {
+                // Its elements may be gone, so the key stays expired, as it does with Redis.
+                links.demand(&[&b"DEL"[..], &key]);
+                self.send_barrier(links, None);
+                links.report(StoreEvent::NotRepeated(
+                    "its key has expired here".to_owned(),
+                ));
+            }
+            Expected::Renewed(_) | Expected::RenewedApart(_) => {}
+            Expected::Released => self.phase = StorePhase::Detached,
+        }
+        Ok(())
+    }
+
+    fn take_info(
+        &mut self,
+        links: &mut StoreLinks,
+        now_millis: u64,
+        occasion: Occasion,
+        info: &Info<'_>,
+    ) -> Result<(), String> {
+        // Only a copy or a restore makes the store a replica.
+        if !info.is_primary() {
+            return Err("the store was given other data".to_owned());
+        }
+        self.is_copied = info.number("connected_slaves") > u64::from(self.stream.flows());
+        self.is_nearly_full = is_nearly_full(info);
+        if self
+            .last_compaction
+            .note_count(info.number("compaction_count"), now_millis)
+        {
+            self.save_last_compaction(links);
+        }
+        let sequence = info.number("master_repl_offset");
+        match occasion {
+            Occasion::Check => {}
+            Occasion::Attached => {
+                (self.phase, self.rank) =
+                    (StorePhase::Following, rank_of(info.text("kvrocks_version")));
+                // Kvrocks does not count its keys, but stores with the same files have the same sequence.
+                links.report(StoreEvent::Attached {
+                    keys: Some(sequence),
+                });
+            }
+            Occasion::Promoted => {
+                let next = sequence.saturating_add(1);
+                self.stream = BatchStream::new(next);
+                links.open_stream();
+                links.send_on_stream(&["PSYNC", &next.to_string()]);
+            }
+            Occasion::Cut(id, position) => {
+                let cut = StoreCut {
+                    position: *position,
+                    replication_id: StoreKind::Kvrocks.to_string(),
+                    offset: sequence,
+                    keys: 0,
+                };
+                links.report(StoreEvent::Cut(id, Some(cut)));
+            }
+            Occasion::Revival => {
+                if self
+                    .revival
+                    .take()
+                    .is_some_and(|(at, _)| self.last_compaction.may_have_dropped(at))
+                {
+                    links.report(StoreEvent::Rejected);
+                    return Err("a compaction may have dropped a key whose lifetime the leader had extended".to_owned());
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn save_last_compaction(&self, links: &mut StoreLinks) {
+        let (mut batch, text) = (WriteBatch::default(), self.last_compaction.text());
+        batch.push(Record::put(
+            SCRIPTS,
+            &library_key(LAST_COMPACTION),
+            text.as_bytes(),
+        ));
+        links.tell(&[APPLY, &batch.take().unwrap_or_default()]);
+    }
+
+    /// A dump's answer and its records arrive on different connections, in either order.
+    pub(super) fn report_dumps(&mut self, links: &mut StoreLinks) {
+        while let Some(&(ticket, is_whole)) = self.answered_dumps.front()
+            && let Some(dump) = self.stream.take_dump()
+        {
+            self.answered_dumps.pop_front();
+            links.report(StoreEvent::Dumped(
+                ticket,
+                dump.finish().filter(|_| is_whole),
+            ));
+        }
+    }
+}

@@ -1,0 +1,148 @@
+//! Reads the write batches of the leader's store, and cuts them at the leader's markers.
+
+use std::collections::VecDeque;
+
+use bytes::{Bytes, BytesMut};
+use dynomite_protocol::resp::{ReplyParser, reply};
+
+use super::compaction::{ANY_TYPE, Renewal};
+use super::dump::Dump;
+use super::effects::note_change;
+use super::layout::{MESSAGES, SCRIPTS, split_key};
+use super::write_batch::{Operation, Record, WriteBatch, records, sequences};
+use crate::buffer::inbox;
+use crate::store::own::{ChangedKeys, refusal};
+
+/// A *barrier* is a marker with this ending, which belongs to no batch of requests.
+const BARRIER: &[u8] = b":barrier";
+
+#[derive(Debug, Default)]
+pub(super) struct BatchStream {
+    inbox: BytesMut,
+    parser: ReplyParser,
+    flows: bool,
+    next_sequence: u64,
+    /// The effects since the last marker, and those before each marker that has arrived.
+    open: BytesMut,
+    marked: VecDeque<Bytes>,
+    /// The barriers on their way, each with the dump that it ends.
+    barriers: VecDeque<Option<Dump>>,
+    dumps: VecDeque<Dump>,
+    changed: ChangedKeys,
+}
+
+impl BatchStream {
+    pub(super) fn new(next_sequence: u64) -> Self {
+        Self {
+            next_sequence,
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn flows(&self) -> bool {
+        self.flows
+    }
+
+    /// Returns the channel on which the barrier must be published.
+    pub(super) fn expect_barrier(&mut self, marker: &[u8], dump: Option<Dump>) -> Vec<u8> {
+        self.barriers.push_back(dump);
+        [marker, BARRIER].concat()
+    }
+
+    pub(super) fn awaits_barrier(&self) -> bool {
+        !self.barriers.is_empty()
+    }
+
+    pub(super) fn read(
+        &mut self,
+        now_millis: u64,
+        bytes: BytesMut,
+        marker: &[u8],
+    ) -> Result<(), String> {
+        inbox::append(&mut self.inbox, bytes);
+        let invalid = |error| format!("the store's stream is invalid: {error}");
+        while let Some(frame) = self
+            .parser
+            .parse(&mut self.inbox, usize::MAX)
+            .map_err(invalid)?
+        {
+            self.flows = true;
+            match reply::string(&frame).as_deref() {
+                _ if frame.starts_with(b"+") => {}
+                Some(b"ping" | b"_getack") => {}
+                Some(batch) => self.take(now_millis, batch, marker)?,
+                None => return Err(refusal(&frame)),
+            }
+        }
+        if self.inbox.is_empty() {
+            self.inbox = BytesMut::new();
+        }
+        Ok(())
+    }
+
+    fn take(&mut self, now_millis: u64, batch: &[u8], marker: &[u8]) -> Result<(), String> {
+        let numbers = sequences(batch).ok_or("the store writes records that this engine does not know: use a supported release of Kvrocks")?;
+        if std::mem::replace(&mut self.next_sequence, numbers.end) != numbers.start {
+            return Err("the store's stream has a gap".to_owned());
+        }
+        let (mut effect, mut may_renew) = (WriteBatch::default(), false);
+        for record in records(batch) {
+            let copy =
+                split_key(record).and_then(|(key, rest)| Some((key.strip_prefix(marker)?, rest)));
+            match (record.family, record.key.strip_prefix(marker)) {
+                _ if record.operation == Operation::Note => {
+                    may_renew = record.value.starts_with(ANY_TYPE);
+                }
+                // Engines bring scripts to every store, and their own texts describe only one store.
+                (SCRIPTS, _) => {}
+                (MESSAGES, Some(b"")) => {
+                    let effects = self.seal();
+                    self.marked.push_back(effects);
+                }
+                (MESSAGES, Some(BARRIER)) => self.dumps.extend(self.barriers.pop_front().flatten()),
+                _ => {
+                    if let (Some((key, rest)), Some(Some(dump))) = (copy, self.barriers.front_mut())
+                    {
+                        dump.take(record, key, rest);
+                        continue;
+                    }
+                    if may_renew && let Some(renewal) = Renewal::new(record, now_millis) {
+                        effect.push(Record::note(&renewal.note()));
+                    }
+                    effect.push(record);
+                    note_change(record, &mut self.changed);
+                    may_renew = false;
+                }
+            }
+        }
+        effect.write(&mut self.open);
+        Ok(())
+    }
+
+    pub(super) fn take_changed_keys(&mut self) -> ChangedKeys {
+        std::mem::take(&mut self.changed)
+    }
+
+    pub(super) fn take_dump(&mut self) -> Option<Dump> {
+        self.dumps.pop_front()
+    }
+
+    pub(super) fn take_marked(&mut self) -> Option<Bytes> {
+        self.marked.pop_front()
+    }
+
+    pub(super) fn take_unmarked(&mut self) -> Option<Bytes> {
+        (!self.open.is_empty()).then(|| self.seal())
+    }
+
+    pub(super) fn open_bytes(&self) -> usize {
+        self.open.len() + self.inbox.len()
+    }
+
+    fn seal(&mut self) -> Bytes {
+        // The log counts only the bytes, so the spare capacity must go.
+        Vec::from(std::mem::take(&mut self.open))
+            .into_boxed_slice()
+            .into()
+    }
+}

@@ -1,0 +1,81 @@
+//! What one order needs from a kind of store.
+
+use std::fmt::Debug;
+
+use bytes::{Bytes, BytesMut};
+use dynomite_order::{CutId, EffectFormat, Marking, StorePhase};
+use dynomite_protocol::order::OrderPosition;
+
+use super::{ChangedKeys, StoreLinks};
+use crate::interface::{Now, SessionId};
+
+/// Takes effects out of a leading store, and brings them into a following one.
+///
+/// Methods without a comment are those of [`dynomite_order::Store`]. An error says why the store is lost.
+pub(in crate::store) trait Backend: Debug + Send {
+    fn effect_format(&self) -> &'static dyn EffectFormat;
+    fn phase(&self) -> StorePhase;
+    fn is_idle(&self) -> bool;
+    fn applied(&self) -> u64;
+    /// See [`dynomite_order::StoreHealth`].
+    fn rank(&self) -> u32;
+    /// Whether other stores or a backup replicate it.
+    fn is_copied(&self) -> bool;
+
+    /// `ticks` counts from the last reset.
+    fn tick(&mut self, links: &mut StoreLinks, ticks: u32, is_level: bool);
+    fn attach(&mut self, links: &mut StoreLinks, applied: u64);
+    fn promote(&mut self, links: &mut StoreLinks);
+    fn demote(&mut self, links: &mut StoreLinks);
+    /// Called only when all batches are in the log.
+    fn finish_demotion(&mut self, links: &mut StoreLinks, now: Now, last: u64);
+    fn release(&mut self, links: &mut StoreLinks);
+    fn reset(&mut self, links: &mut StoreLinks);
+
+    fn feed(&mut self, links: &mut StoreLinks, effects: Vec<Bytes>, number: u64, marking: Marking);
+    fn read_bookmark(&mut self, links: &mut StoreLinks);
+    fn rewind_to(&mut self, number: u64);
+    fn dump(&mut self, links: &mut StoreLinks, ticket: u64, keys: Vec<Bytes>);
+    fn cut(&mut self, links: &mut StoreLinks, id: CutId, position: OrderPosition);
+
+    /// The error for a write that the stores have no room for.
+    fn refusal_of(&self, write: &Bytes) -> Option<&'static [u8]>;
+    /// Whether a batch of reads may have effects, as when a read deletes an expired key.
+    fn reads_have_effects(&self) -> bool;
+    /// The store gets this effect of another replica next.
+    fn prepare_repeat(&mut self, _links: &mut StoreLinks, _effect: &Bytes) {}
+
+    /// Takes the reply to the oldest [`StoreLinks::ask`]. A store that is detached afterwards is reset.
+    fn take_reply(
+        &mut self,
+        links: &mut StoreLinks,
+        now: Now,
+        answer: &Bytes,
+    ) -> Result<(), String>;
+    /// Takes bytes of the store's replication stream.
+    fn read_effects(
+        &mut self,
+        links: &mut StoreLinks,
+        now: Now,
+        bytes: BytesMut,
+    ) -> Result<(), String>;
+    /// The effects before the oldest marker.
+    fn take_marked(&mut self) -> Option<Bytes>;
+    /// Effects that no batch has caused.
+    fn take_unmarked(&mut self) -> Option<Bytes>;
+    /// Bytes of the effects that have no marker yet.
+    fn open_bytes(&self) -> usize;
+    /// The keys whose changes are in the store by now.
+    fn take_changed_keys(&mut self) -> ChangedKeys {
+        ChangedKeys::None
+    }
+
+    /// Takes bytes from a store that has connected to the engine's feed address.
+    fn feed_bytes(&mut self, _links: &mut StoreLinks, _caller: SessionId, _bytes: &[u8]) {}
+    /// Such a connection has ended.
+    fn feed_closed(&mut self, _links: &mut StoreLinks, _caller: SessionId) {}
+    /// Whether the store still waits for the feed of an earlier engine.
+    fn is_left_attached(&self) -> bool {
+        false
+    }
+}

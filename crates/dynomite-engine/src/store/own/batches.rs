@@ -1,0 +1,115 @@
+//! The requests in a leading store, and their answers, until each batch has its effects.
+
+use std::collections::VecDeque;
+
+use bytes::Bytes;
+use dynomite_order::{Requester, StoreEvent};
+
+use super::limits::{ANSWER_BYTES, LARGE_BYTES, STORE_BYTES};
+use crate::error_text;
+use crate::limits::LARGE_ANSWER;
+use crate::store::effect_request::with_effects;
+
+#[derive(Debug, Default)]
+struct Batch {
+    /// Bytes of its requests.
+    bytes: usize,
+    /// Whether its writes are for a quorum.
+    level: Option<bool>,
+    may_have_effects: bool,
+}
+
+#[derive(Debug, Default)]
+struct Answers {
+    list: Vec<(Requester, Bytes)>,
+    bytes: usize,
+    /// Whether the batch is a write that asks for its effects.
+    reports_effects: bool,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Batches {
+    open: Option<Batch>,
+    ended: VecDeque<Batch>,
+    /// The answers since the last marker, and those before each earlier marker.
+    answers: Answers,
+    answered: VecDeque<Answers>,
+}
+
+impl Batches {
+    pub(super) fn is_empty(&self) -> bool {
+        self.ended.is_empty() && self.open.is_none()
+    }
+
+    pub(super) fn has_room(&self) -> bool {
+        self.ended
+            .iter()
+            .chain(&self.open)
+            .map(|it| it.bytes)
+            .sum::<usize>()
+            < STORE_BYTES
+    }
+
+    /// Whether the oldest requests are large, or their answers with those that are still `unread`.
+    pub(super) fn are_large(&self, unread: usize) -> bool {
+        let requests = self.ended.front().map_or(0, |it| it.bytes);
+        requests.max(unread + self.answers.bytes) >= LARGE_BYTES
+    }
+
+    pub(super) fn open_level(&self) -> Option<bool> {
+        self.open.as_ref()?.level
+    }
+
+    pub(super) fn add(&mut self, payload: &[u8], level: Option<bool>, may_have_effects: bool) {
+        let open = self.open.get_or_insert_default();
+        open.bytes += payload.len();
+        open.level = level.or(open.level);
+        open.may_have_effects |= may_have_effects;
+    }
+
+    /// Ends the open batch, and returns whether it needs a marker in the store's stream.
+    pub(super) fn end(&mut self) -> Option<bool> {
+        let batch = self.open.take()?;
+        let needs_marker = batch.may_have_effects;
+        self.ended.push_back(batch);
+        Some(needs_marker)
+    }
+
+    pub(super) fn note_answer(
+        &mut self,
+        requester: Requester,
+        mut answer: Bytes,
+        reports_effects: bool,
+    ) {
+        let answers = &mut self.answers;
+        if answer.len() > LARGE_ANSWER && answers.bytes + answer.len() > ANSWER_BYTES {
+            answer = error_text::reply(error_text::ANSWER_TOO_LARGE);
+        }
+        answers.bytes += answer.len();
+        answers.reports_effects = reports_effects;
+        answers.list.push((requester, answer));
+    }
+
+    pub(super) fn note_last_answer(&mut self) {
+        self.answered.push_back(std::mem::take(&mut self.answers));
+    }
+
+    /// The oldest batch, once it has its answers, and `marked` has its effects.
+    pub(super) fn finish(&mut self, marked: impl FnOnce() -> Option<Bytes>) -> Option<StoreEvent> {
+        self.answered.front()?;
+        let effects = if self.ended.front()?.may_have_effects {
+            marked()?
+        } else {
+            Bytes::new()
+        };
+        self.ended.pop_front();
+        let mut answers = self.answered.pop_front()?;
+        // After a refused marker, a batch may have the effects of other requests too.
+        if answers.reports_effects
+            && let [(_, answer)] = &mut answers.list[..]
+        {
+            *answer = with_effects(answer, &effects);
+        }
+        Some(StoreEvent::Executed(effects, answers.list))
+    }
+}

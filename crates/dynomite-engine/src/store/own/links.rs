@@ -1,0 +1,233 @@
+//! The order's two connections to the store: one for commands, and one for the replication stream.
+
+use std::collections::VecDeque;
+
+use bytes::{Bytes, BytesMut};
+use dynomite_order::StoreEvent;
+use dynomite_protocol::config::Endpoint;
+use dynomite_protocol::resp::Request;
+use dynomite_protocol::store::StoreKind;
+
+use super::replies::Expected;
+use crate::buffer::inbox;
+use crate::interface::{Attempt, LinkId, Output};
+use crate::store::fence::Fence;
+use crate::store::pipe::StorePipe;
+use crate::store::side_connection::{SideEvent, SideLink};
+
+/// What an event on a connection means for the order.
+pub(super) enum Arrival {
+    Nothing,
+    /// The connection is not wanted any more.
+    Stale,
+    Replies,
+    Effects(BytesMut),
+    Closed,
+}
+
+#[derive(Debug, Default)]
+pub(in crate::store) struct StoreLinks {
+    endpoint: Endpoint,
+    /// Where the store connects to this engine.
+    feed_at: Option<(String, u16)>,
+    commands: SideLink,
+    /// All requests on `commands` go through it.
+    pipe: StorePipe,
+    effects: SideLink,
+    inbox: BytesMut,
+    expected: VecDeque<Expected>,
+    /// Ends a batch of requests in the replication stream.
+    marker: Request,
+    /// Markers that the store refused during a long script.
+    refused_markers: usize,
+    events: VecDeque<StoreEvent>,
+    outputs: Vec<Output>,
+}
+
+impl StoreLinks {
+    pub(super) fn new(kind: StoreKind, endpoint: Endpoint, id: u64, fence: Fence) -> Self {
+        Self {
+            pipe: StorePipe::new(endpoint.clone(), LinkId::FIRST_ORDER_WATCH, fence).for_kind(kind),
+            endpoint,
+            commands: SideLink::new(LinkId::COMMANDS),
+            effects: SideLink::new(LinkId::EFFECTS),
+            marker: Request::from_args(&["PUBLISH", &format!("dynomite:{id:x}"), "x"]),
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn connect(&mut self) {
+        if self.commands.up.is_none() {
+            self.commands.connect(&self.endpoint, &mut self.outputs);
+        }
+    }
+
+    pub(super) fn reset(&mut self) {
+        self.commands.disconnect(&mut self.outputs);
+        self.effects.disconnect(&mut self.outputs);
+        self.pipe.reset();
+        (self.inbox, self.expected, self.refused_markers) = Default::default();
+    }
+
+    pub(super) fn set_feed_address(&mut self, address: (String, u16)) {
+        self.feed_at = Some(address);
+    }
+
+    pub(in crate::store) fn feed_address(&self) -> Option<&(String, u16)> {
+        self.feed_at.as_ref()
+    }
+
+    /// Sends a client's request.
+    pub(super) fn send(&mut self, request: &Bytes, expected: Expected) {
+        self.pipe.push(request, &mut self.commands.out);
+        self.expected.push_back(expected);
+    }
+
+    /// Sends a command without a fence, and without the changes that a kind of store needs for clients.
+    pub(super) fn send_as_it_is(&mut self, command: &Bytes, expected: Expected) {
+        self.pipe.push_unfenced(command, &mut self.commands.out);
+        self.expected.push_back(expected);
+    }
+
+    pub(super) fn ping(&mut self, expected: Expected) {
+        self.send_as_it_is(&Bytes::from_static(b"*1\r\n$4\r\nPING\r\n"), expected);
+    }
+
+    /// Sends a command whose reply goes to the backend.
+    pub(in crate::store) fn ask<A: AsRef<[u8]>>(&mut self, words: &[A]) {
+        self.send_as_it_is(Request::from_args(words).raw(), Expected::Backend);
+    }
+
+    /// Sends a command that may fail.
+    pub(in crate::store) fn tell<A: AsRef<[u8]>>(&mut self, words: &[A]) {
+        self.send_as_it_is(Request::from_args(words).raw(), Expected::Anything);
+    }
+
+    /// Sends a command without which the store is lost.
+    pub(in crate::store) fn demand<A: AsRef<[u8]>>(&mut self, words: &[A]) {
+        self.send_as_it_is(Request::from_args(words).raw(), Expected::Success);
+    }
+
+    pub(in crate::store) fn ask_if_it_can_save(&mut self) {
+        self.ping(Expected::Health);
+    }
+
+    /// Markers are messages on this channel.
+    pub(in crate::store) fn marker_channel(&self) -> &[u8] {
+        self.marker.arg(1)
+    }
+
+    pub(super) fn send_marker(&mut self) {
+        self.pipe
+            .push_unfenced(self.marker.raw(), &mut self.commands.out);
+        self.expected.push_back(Expected::Marker);
+    }
+
+    pub(super) fn note_refused_marker(&mut self) {
+        self.refused_markers += 1;
+    }
+
+    pub(in crate::store) fn repeat_markers(&mut self) {
+        for _ in 0..std::mem::take(&mut self.refused_markers) {
+            self.send_marker();
+        }
+    }
+
+    pub(in crate::store) fn open_stream(&mut self) {
+        self.effects.connect(&self.endpoint, &mut self.outputs);
+    }
+
+    pub(in crate::store) fn send_on_stream(&mut self, words: &[&str]) {
+        if self.effects.up.is_some() {
+            self.effects.out.push(Request::from_args(words).raw());
+        }
+    }
+
+    /// The store no longer decides, so the watches end too.
+    pub(in crate::store) fn close_stream(&mut self) {
+        self.effects.disconnect(&mut self.outputs);
+        self.pipe.end_watches();
+    }
+
+    pub(super) fn handle(&mut self, link: LinkId, attempt: Attempt, event: SideEvent) -> Arrival {
+        let side = match link {
+            LinkId::COMMANDS => &mut self.commands,
+            LinkId::EFFECTS => &mut self.effects,
+            _ => {
+                let is_wanted = self
+                    .pipe
+                    .handle(link, attempt, event, &mut self.commands.out);
+                return if is_wanted {
+                    Arrival::Nothing
+                } else {
+                    Arrival::Stale
+                };
+            }
+        };
+        match event {
+            _ if !side.is(link, attempt) => Arrival::Stale,
+            SideEvent::Up => {
+                side.up = Some(true);
+                Arrival::Nothing
+            }
+            SideEvent::Bytes(bytes) if link == LinkId::EFFECTS => Arrival::Effects(bytes),
+            SideEvent::Bytes(bytes) => {
+                inbox::append(&mut self.inbox, bytes);
+                Arrival::Replies
+            }
+            SideEvent::Down => Arrival::Closed,
+        }
+    }
+
+    pub(super) fn next_reply(&mut self) -> Result<Option<(Expected, Bytes)>, String> {
+        while let Some(answer) = self
+            .pipe
+            .read(&mut self.inbox)
+            .map_err(|it| it.to_string())?
+        {
+            if let Some(answer) = self.pipe.take(answer, &mut self.commands.out) {
+                let expected = self.expected.pop_front();
+                return Ok(Some((
+                    expected.ok_or("an answer without a request")?,
+                    answer,
+                )));
+            }
+        }
+        if self.inbox.is_empty() {
+            // An empty inbox would keep the buffer of a large answer.
+            self.inbox = BytesMut::new();
+        }
+        Ok(None)
+    }
+
+    pub(super) fn awaits_reply(&self) -> bool {
+        !self.expected.is_empty()
+    }
+
+    pub(super) fn unread_bytes(&self) -> usize {
+        self.inbox.len()
+    }
+
+    pub(in crate::store) fn report(&mut self, event: StoreEvent) {
+        self.events.push_back(event);
+    }
+
+    pub(super) fn has_events(&self) -> bool {
+        !self.events.is_empty()
+    }
+
+    pub(super) fn poll_event(&mut self) -> Option<StoreEvent> {
+        self.events.pop_front()
+    }
+
+    pub(in crate::store) fn outputs(&mut self) -> &mut Vec<Output> {
+        &mut self.outputs
+    }
+
+    pub(super) fn take_outputs(&mut self) -> Vec<Output> {
+        self.commands.flush(&mut self.outputs);
+        self.effects.flush(&mut self.outputs);
+        self.outputs.extend(self.pipe.take_outputs());
+        std::mem::take(&mut self.outputs)
+    }
+}

@@ -1,0 +1,290 @@
+//! Redis under one order. It is always a replica of this engine, or a primary that streams its
+//! effects to this engine. So the log has every change of the store.
+
+mod bookmark;
+mod effect_stream;
+mod effects;
+mod feed;
+mod info;
+mod replica_buffer;
+mod replies;
+mod role;
+mod stream_claims;
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use bytes::{Bytes, BytesMut};
+use dynomite_order::{CutId, EffectFormat, Marking, StorePhase};
+use dynomite_protocol::order::OrderPosition;
+use dynomite_protocol::store::lifted_limits::UnreadLimit;
+
+use self::bookmark::marked;
+use self::effect_stream::EffectStream;
+use self::effects::{Commands, LIBRARIES};
+use self::feed::Feed;
+use self::replies::Expected;
+use crate::error_text;
+use crate::interface::{Now, SessionId};
+use crate::store::own::limits::{SECOND, STORE_BYTES};
+use crate::store::own::{Backend, StoreLinks};
+
+pub(in crate::store) fn backend() -> Box<dyn Backend> {
+    Box::<Redis>::default()
+}
+
+#[derive(Debug, Default)]
+struct Redis {
+    phase: StorePhase,
+    expected: VecDeque<Expected>,
+    feed: Feed,
+    stream: EffectStream,
+    replication_id: String,
+    /// The last entry that the store has when it begins to follow.
+    attached_at: u64,
+    paused_at: Duration,
+    /// A demotion reads the effects up to this offset, once it is known.
+    last_offset: Option<u64>,
+    /// The store refused the `PING` before a change of role during a long script.
+    was_busy: bool,
+    dumped: BytesMut,
+    /// The limit to put back when the store no longer leads.
+    usual_limit: Option<UnreadLimit>,
+    /// From the store's last `INFO`.
+    rejected_effects: u64,
+    largest_write: Option<u64>,
+    rank: u32,
+    is_copied: bool,
+}
+
+impl Redis {
+    fn awaits(&self, is_meant: impl Fn(&Expected) -> bool) -> bool {
+        self.expected.iter().any(is_meant)
+    }
+
+    fn ask<A: AsRef<[u8]>>(&mut self, links: &mut StoreLinks, words: &[A], expected: Expected) {
+        links.ask(words);
+        self.expected.push_back(expected);
+    }
+
+    /// Asks whether the store is still what this engine has made it.
+    fn check(&mut self, links: &mut StoreLinks) {
+        if matches!(
+            self.phase,
+            StorePhase::Attaching | StorePhase::Following | StorePhase::Leading
+        ) {
+            let leads = self.phase == StorePhase::Leading;
+            links.ask_if_it_can_save();
+            self.ask(links, &["INFO"], Expected::Check { leads });
+            self.ask_for_limit(links);
+        }
+    }
+}
+
+impl Backend for Redis {
+    fn effect_format(&self) -> &'static dyn EffectFormat {
+        &Commands
+    }
+
+    fn phase(&self) -> StorePhase {
+        self.phase
+    }
+
+    fn is_idle(&self) -> bool {
+        self.feed.is_idle()
+    }
+
+    fn applied(&self) -> u64 {
+        self.feed.applied()
+    }
+
+    fn rank(&self) -> u32 {
+        self.rank
+    }
+
+    fn is_copied(&self) -> bool {
+        self.is_copied
+    }
+
+    fn tick(&mut self, links: &mut StoreLinks, ticks: u32, _: bool) {
+        if std::mem::take(&mut self.was_busy) {
+            self.ask(links, &["PING"], Expected::Awake);
+        }
+        self.ask_for_rejections(links);
+        self.watch_copies(links);
+        if ticks.is_multiple_of(SECOND) && !self.awaits(|it| matches!(it, Expected::Check { .. })) {
+            self.check(links);
+        }
+        if ticks.is_multiple_of(SECOND / 4) && self.stream.flows() {
+            links.send_on_stream(&["REPLCONF", "ACK", &self.stream.offset().to_string()]);
+        }
+        if ticks.is_multiple_of(SECOND) && self.phase == StorePhase::Following && self.is_idle() {
+            self.feed
+                .send(Vec::new(), self.feed.applied(), links.outputs());
+        }
+    }
+
+    /// Makes the store a replica of this engine. It has the entries up to `applied`.
+    fn attach(&mut self, links: &mut StoreLinks, applied: u64) {
+        self.attached_at = applied;
+
+        links.tell(&["CLIENT", "NO-EVICT", "on"]);
+        // By default a replica with a full disk ends itself. Redis 6.2 has no such setting.
+        let setting = ["CONFIG", "SET", "replica-ignore-disk-write-errors", "yes"];
+        links.tell(&setting);
+        // Whatever the store's settings say, only the leader evicts, and a follower answers reads.
+        for name in ["replica-ignore-maxmemory", "replica-serve-stale-data"] {
+            links.tell(&["CONFIG", "SET", name, "yes"]);
+        }
+        self.follow_engine(links);
+        self.ask(links, &["INFO"], Expected::Attached);
+    }
+
+    fn promote(&mut self, links: &mut StoreLinks) {
+        self.phase = StorePhase::Promoting;
+        self.ask(links, &["PING"], Expected::Awake);
+    }
+
+    fn demote(&mut self, links: &mut StoreLinks) {
+        (self.phase, self.last_offset) = (StorePhase::Demoting, None);
+        self.ask(links, &["PING"], Expected::Awake);
+    }
+
+    fn finish_demotion(&mut self, links: &mut StoreLinks, now: Now, last: u64) {
+        if self
+            .last_offset
+            .is_some_and(|it| self.stream.offset() >= it)
+        {
+            links.close_stream();
+            self.attached_at = last;
+            self.follow_engine(links);
+            self.unpause(links, now);
+            self.put_limit_back(links);
+            self.ask(links, &["INFO"], Expected::Attached);
+        }
+    }
+
+    /// Makes the store a primary for writes that coordinators distribute.
+    fn release(&mut self, links: &mut StoreLinks) {
+        self.phase = StorePhase::Releasing;
+        self.put_limit_back(links);
+        self.ask(links, &["REPLICAOF", "NO", "ONE"], Expected::Released);
+    }
+
+    fn reset(&mut self, links: &mut StoreLinks) {
+        self.feed.stop(links.outputs());
+        let old = std::mem::take(self);
+        (self.feed, self.usual_limit, self.rank) = (old.feed, old.usual_limit, old.rank);
+    }
+
+    /// Sends a following store the effects of the entries up to `number`.
+    fn feed(
+        &mut self,
+        links: &mut StoreLinks,
+        mut effects: Vec<Bytes>,
+        number: u64,
+        marking: Marking,
+    ) {
+        effects.retain(|bytes| !bytes.is_empty());
+        let effects = marked(effects, marking);
+        if effects.is_empty() {
+            self.feed.skip_to(number);
+        } else {
+            self.feed.send(effects, number, links.outputs());
+        }
+    }
+
+    fn read_bookmark(&mut self, links: &mut StoreLinks) {
+        self.ask_for_bookmark(links);
+    }
+
+    fn rewind_to(&mut self, number: u64) {
+        self.feed.rewind_to(number);
+    }
+
+    fn dump(&mut self, links: &mut StoreLinks, ticket: u64, keys: Vec<Bytes>) {
+        for key in keys {
+            if key == LIBRARIES {
+                self.ask(links, &["FUNCTION", "DUMP"], Expected::Libraries);
+            }
+            self.ask(links, &[&b"PEXPIRETIME"[..], &key], Expected::ExpiryTime);
+            self.ask(links, &[&b"PTTL"[..], &key], Expected::TimeToLive(None));
+            self.ask(
+                links,
+                &[&b"DUMP"[..], &key],
+                Expected::Value(key.clone(), 0),
+            );
+        }
+        self.ask(links, &["PING"], Expected::Dumped(ticket));
+    }
+
+    /// Asks an idle store for its offset. It has exactly the entries up to `position`, apart from
+    /// keys that expire meanwhile; the next entry deletes those again.
+    fn cut(&mut self, links: &mut StoreLinks, id: CutId, position: OrderPosition) {
+        self.ask(links, &["INFO"], Expected::Cut(id, Box::new(position)));
+    }
+
+    fn refusal_of(&self, write: &Bytes) -> Option<&'static [u8]> {
+        let bytes = write.len();
+        (bytes > STORE_BYTES && self.largest_write.is_some_and(|it| bytes as u64 > it))
+            .then_some(error_text::NO_ROOM)
+    }
+
+    fn reads_have_effects(&self) -> bool {
+        true
+    }
+
+    fn take_reply(
+        &mut self,
+        links: &mut StoreLinks,
+        now: Now,
+        answer: &Bytes,
+    ) -> Result<(), String> {
+        let expected = self
+            .expected
+            .pop_front()
+            .ok_or("an answer without a request")?;
+        self.take_expected(links, now, expected, answer)
+    }
+
+    fn read_effects(
+        &mut self,
+        links: &mut StoreLinks,
+        now: Now,
+        bytes: BytesMut,
+    ) -> Result<(), String> {
+        self.stream.read(now, bytes, links.marker_channel())?;
+        if self.phase == StorePhase::Promoting && self.stream.flows() {
+            self.phase = StorePhase::Leading;
+            self.unpause(links, now);
+        }
+        Ok(())
+    }
+
+    fn take_marked(&mut self) -> Option<Bytes> {
+        self.stream.take_marked()
+    }
+
+    fn take_unmarked(&mut self) -> Option<Bytes> {
+        self.stream.take_unmarked()
+    }
+
+    fn open_bytes(&self) -> usize {
+        self.stream.open_bytes()
+    }
+
+    fn feed_bytes(&mut self, links: &mut StoreLinks, caller: SessionId, bytes: &[u8]) {
+        self.feed.read(caller, bytes, links.outputs());
+        self.ask_for_rejections(links);
+    }
+
+    fn feed_closed(&mut self, links: &mut StoreLinks, caller: SessionId) {
+        if self.feed.closed(caller) {
+            self.check(links);
+        }
+    }
+
+    fn is_left_attached(&self) -> bool {
+        self.phase == StorePhase::Detached && self.feed.has_stray_caller()
+    }
+}

@@ -1,0 +1,201 @@
+//! The store's replies to the order's own commands, each by what was asked.
+
+use bytes::Bytes;
+use dynomite_order::{CutId, StoreCut, StoreEvent, StorePhase};
+use dynomite_protocol::order::OrderPosition;
+use dynomite_protocol::resp::{Request, reply};
+use dynomite_protocol::store::{Info, Release};
+
+use super::Redis;
+use super::info::{deletes_keys, largest_write, rejected_effects};
+use crate::interface::Now;
+use crate::store::own::limits::REPAIR_BYTES;
+use crate::store::own::{Backend as _, StoreLinks, refusal};
+
+#[derive(Debug)]
+pub(super) enum Expected {
+    /// `PING` before a change of role.
+    Awake,
+
+    /// `INFO` after a change of role, or before it.
+    Attached,
+    Promoted,
+    Paused,
+    Released,
+    Bookmark,
+    Check {
+        leads: bool,
+    },
+    Limit,
+    /// The list of the store's replicas.
+    Copies,
+    /// `INFO` after a follower's store has reached this offset.
+    Rejections(u64),
+    Cut(CutId, Box<OrderPosition>),
+    /// The three questions about a key of a repair. Each answer is passed to the next question.
+    ExpiryTime,
+    TimeToLive(Option<i64>),
+    Value(Bytes, i64),
+    Libraries,
+    Dumped(u64),
+}
+
+impl Redis {
+    pub(super) fn take_expected(
+        &mut self,
+        links: &mut StoreLinks,
+        now: Now,
+        expected: Expected,
+        answer: &Bytes,
+    ) -> Result<(), String> {
+        match expected {
+            Expected::Awake if answer.starts_with(b"-BUSY") => self.was_busy = true,
+            Expected::Awake => self.change_role(links, now),
+
+            Expected::Cut(id, _) if reply::is_error(answer) => {
+                links.report(StoreEvent::Cut(id, None));
+            }
+            Expected::Released if reply::is_error(answer) => {
+                return Err(refusal(answer));
+            }
+            Expected::Attached => {
+                self.attached(links, &Info::parse(&String::from_utf8_lossy(answer)))?;
+            }
+            Expected::Promoted => {
+                self.promoted(links, &Info::parse(&String::from_utf8_lossy(answer)))?;
+            }
+            Expected::Paused => {
+                let text = String::from_utf8_lossy(answer);
+                let info = Info::parse(&text);
+                self.verify(links, &info, true)?;
+                self.phase = StorePhase::Demoting;
+                self.last_offset = Some(info.number("master_repl_offset"));
+            }
+            Expected::Released => {
+                self.reset(links);
+                self.feed.hang_up_all(links.outputs());
+            }
+            Expected::Bookmark => {
+                links.report(StoreEvent::Bookmark(reply::string(answer)));
+            }
+
+            // A store that runs a long script answers BUSY, and is asked again later.
+            Expected::Check { .. } | Expected::Rejections(_) if reply::is_error(answer) => {}
+            Expected::Rejections(offset) => {
+                self.note_rejections(
+                    links,
+                    offset,
+                    &Info::parse(&String::from_utf8_lossy(answer)),
+                )?;
+            }
+            Expected::Check { leads } => {
+                self.checked(links, &Info::parse(&String::from_utf8_lossy(answer)), leads)?;
+            }
+            Expected::Limit => self.note_limit(links, answer),
+            Expected::Copies => self.end_slow_copies(links, answer),
+
+            Expected::Cut(id, position) => {
+                let text = String::from_utf8_lossy(answer);
+                let info = Info::parse(&text);
+                self.verify(links, &info, info.is_primary())?;
+                let cut = StoreCut {
+                    position: *position,
+                    replication_id: self.replication_id.clone(),
+                    offset: info.number("master_repl_offset"),
+                    keys: info.count("keys"),
+                };
+                links.report(StoreEvent::Cut(id, Some(cut)));
+            }
+            Expected::ExpiryTime => {
+                if let Some(Expected::TimeToLive(exact)) = self.expected.front_mut() {
+                    *exact = reply::integer(answer);
+                }
+            }
+            Expected::TimeToLive(exact) => {
+                // Redis 6.2 has no PEXPIRETIME.
+                let left = reply::integer(answer).filter(|left| *left >= 0);
+                let estimate = left.map(|left| left.saturating_add_unsigned(now.unix_millis));
+                if let Some(Expected::Value(_, expiry)) = self.expected.front_mut() {
+                    *expiry = exact.or(estimate).unwrap_or(0).max(0);
+                }
+            }
+            Expected::Value(..) if reply::is_error(answer) => return Err(refusal(answer)),
+            Expected::Value(key, expiry) => self.note_value(&key, expiry, answer),
+            Expected::Libraries => self.note_libraries(answer),
+            Expected::Dumped(ticket) => {
+                let values = std::mem::take(&mut self.dumped).freeze();
+                let values = (values.len() <= REPAIR_BYTES).then_some(values);
+                links.report(StoreEvent::Dumped(ticket, values));
+            }
+        }
+        Ok(())
+    }
+
+    fn note_value(&mut self, key: &[u8], expiry: i64, dump: &Bytes) {
+        if self.dumped.len() > REPAIR_BYTES {
+            return;
+        }
+        let expiry = expiry.to_string();
+        let command = match reply::string(dump) {
+            Some(dump) => {
+                let words = [
+                    &b"RESTORE"[..],
+                    key,
+                    expiry.as_bytes(),
+                    &dump,
+                    b"REPLACE",
+                    b"ABSTTL",
+                ];
+                Request::from_args(&words)
+            }
+            None => Request::from_args(&[&b"DEL"[..], key]),
+        };
+        self.dumped.extend_from_slice(command.raw());
+    }
+
+    /// A store without functions answers with an error.
+    fn note_libraries(&mut self, dump: &Bytes) {
+        if let Some(dump) = reply::string(dump) {
+            let words = [&b"FUNCTION"[..], b"RESTORE", &dump, b"FLUSH"];
+            self.dumped
+                .extend_from_slice(Request::from_args(&words).raw());
+        }
+    }
+
+    /// Fails if another program has given the store another role or other data, as a copy or a restore
+    /// does.
+    fn verify(&self, links: &StoreLinks, info: &Info<'_>, leads: bool) -> Result<(), String> {
+        let port = links.feed_address().map_or(0, |(_, port)| *port);
+        let has_role = if leads {
+            info.is_primary()
+        } else {
+            info.follows(port)
+        };
+        let id = &self.replication_id;
+        let is_same = id.is_empty() || info.text("master_replid") == id;
+        (has_role && is_same)
+            .then_some(())
+            .ok_or_else(|| "the store was given other data".to_owned())
+    }
+
+    fn attached(&mut self, links: &mut StoreLinks, info: &Info<'_>) -> Result<(), String> {
+        self.verify(links, info, false)?;
+        info.text("master_replid")
+            .clone_into(&mut self.replication_id);
+        self.rejected_effects = rejected_effects(info);
+        self.largest_write = largest_write(info);
+        self.rank = info.release().map_or(0, Release::rank);
+        let id = Bytes::from(self.replication_id.clone());
+        self.feed.expect(id, self.attached_at, links.outputs());
+        let keys = (!deletes_keys(info)).then(|| info.count("keys"));
+        links.report(StoreEvent::Attached { keys });
+        Ok(())
+    }
+
+    fn checked(&mut self, links: &StoreLinks, info: &Info<'_>, leads: bool) -> Result<(), String> {
+        self.verify(links, info, leads)?;
+        self.is_copied = info.number("connected_slaves") > u64::from(leads);
+        self.largest_write = largest_write(info);
+        Ok(())
+    }
+}
