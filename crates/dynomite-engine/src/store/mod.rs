@@ -9,7 +9,7 @@
 //! | `stamp` | a write that is valid only in one epoch of the ring map |
 //! | `fence` | the end of an answer that may not be valid RESP |
 //! | `side_connection` | further connections, each for one purpose |
-//! | `own/` | the store under one order: a primary, or a replica of this engine |
+//! | `own/` | the store under one order, as far as all kinds are alike |
 
 mod block;
 mod effect_request;
