@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use clap::CommandFactory;
+use dynomite_api::contract::StoreKind;
 use dynomite_operator::rbac::{RULES, RuleScope};
 use dynomite_operator::runtime::flags::Options;
 use k8s_openapi::api::apps::v1::Deployment;
@@ -175,7 +176,9 @@ fn every_example_names_a_minor_version_of_the_store() {
             let object = Value::deserialize(document).expect("YAML");
             if object["kind"] == "DynomiteCluster" {
                 let image = &object["spec"]["store"]["image"];
-                assert_eq!(image, "docker.io/valkey/valkey:8.1", "{}", path.display());
+                let kind = StoreKind::deserialize(&object["spec"]["store"]["kind"]);
+                let expected = kind.map_or("docker.io/valkey/valkey:8.1", |it| it.program().image);
+                assert_eq!(image, expected, "{}", path.display());
             }
         }
     }

@@ -17,6 +17,7 @@ use dynomite_api::crd::{
     AccessStatus, DynomiteCluster, DynomiteClusterSpec, HomeStatus, MAX_STATEFULSET_NAME, RackSpec,
     RefreshStatus, StorageMedium, StorageSpec,
 };
+use dynomite_protocol::store::Ability;
 use jiff::Timestamp;
 use kube::ResourceExt;
 use serde::Serialize;
@@ -173,12 +174,13 @@ impl Cluster {
         defaults: &Defaults,
         found: &mut Vec<Violation>,
     ) -> Self {
-        let spec = &resource.spec;
+        let spec = &resource.spec.clone().with_defaults_of_kind();
         let meta = &resource.metadata;
         let id = identity(resource, found);
         check_racks(&id.name, spec, found);
         let (tokens, tokens_given) = declared_tokens(spec, found);
         check_consistency(spec, found);
+        crate::store_kind::check(spec, found);
         crate::home::naming::check(spec, found);
         let mut left_out = Vec::new();
         check_refresh(&id, spec, &mut left_out);
@@ -215,6 +217,7 @@ impl Cluster {
         }
         let nodes = || status.iter().flat_map(|s| &s.racks).flat_map(|r| &r.nodes);
         let annotation = |key: &str| resource.annotations().get(key).cloned();
+        let request = |key| annotation(key).filter(|_| spec.store.kind.has(Ability::Backups));
         Self {
             id,
             generation: meta.generation.unwrap_or_default(),
@@ -228,9 +231,9 @@ impl Cluster {
             accepted_missed_writes: annotation(ANNOTATION_ACCEPT_MISSED_WRITES)
                 .and_then(|it| it.parse().ok()),
             maintenance_until: annotation(ANNOTATION_MAINTENANCE_UNTIL),
-            backup_asked: annotation(ANNOTATION_BACKUP),
-            restore_asked: annotation(ANNOTATION_RESTORE),
-            catalog_asked: annotation(ANNOTATION_CATALOG),
+            backup_asked: request(ANNOTATION_BACKUP),
+            restore_asked: request(ANNOTATION_RESTORE),
+            catalog_asked: request(ANNOTATION_CATALOG),
             no_leaders_in: crate::write_order::rack_names(
                 &annotation(ANNOTATION_NO_LEADERS_IN).unwrap_or_default(),
             ),

@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 
 use dynomite_api::contract::{
     Account, Call, CallOutcome, CompareReport, NodeDesired, OrderFacts, ProofKind, Received,
-    RestoreReport, SnapshotReport, StoreFacts,
+    RestoreReport, SnapshotReport, StoreFacts, StoreKind,
 };
 use dynomite_api::crd::DynomiteCluster;
 use jiff::{SignedDuration, Timestamp};
@@ -196,6 +196,13 @@ impl FakeCluster {
             far: None,
             count: 0,
         }
+    }
+
+    /// A new ring of one node per rack, whose store has nothing but its kind.
+    pub(crate) fn of_kind(kind: StoreKind, racks: usize) -> Self {
+        let mut resource = resource(racks, 1);
+        resource.spec.store = serde_json::from_value(json!({"kind": kind})).expect("a store");
+        Self::new(resource)
     }
 
     /// A ring that has settled.

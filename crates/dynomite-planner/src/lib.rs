@@ -15,7 +15,7 @@
 //!
 //! | part | files |
 //! |---|---|
-//! | input | `cluster`, `settings`, `remotes`, `observed`, `api_replies` |
+//! | input | `cluster`, `settings`, `store_kind`, `remotes`, `observed`, `api_replies` |
 //! | the ring | `object_names`, `tokens`, `hash_tag`, `recreated_ring`, `ring/` (with missed writes and quorum racks), `pod_status`, `pod_blockers`, `ownership` |
 //! | output | `plan`, `wait`, `reason/`, `status` |
 //! | a pass | `steps/` (the order, and the desired documents in `node_documents`), `step` |
@@ -76,6 +76,7 @@ mod settings;
 mod status;
 mod step;
 mod steps;
+mod store_kind;
 #[cfg(test)]
 mod tests;
 mod tokens;

@@ -3,9 +3,12 @@
 mod overrides;
 mod restart;
 
-use dynomite_api::contract::{Persistence, SettingsByName, StoreSettings, check_directive};
+use dynomite_api::contract::{
+    Persistence, SettingsByName, StoreKind, StoreSettings, check_directive,
+};
 use dynomite_api::crd::{DynomiteClusterSpec, StorageMedium};
-use dynomite_api::settings::{engine_value, store_lines};
+use dynomite_api::settings::{check_listed, engine_value, store_lines};
+use dynomite_protocol::store::Ability;
 use serde_json::Value;
 
 use crate::cluster::{Defaults, Violation, push};
@@ -56,14 +59,14 @@ pub(crate) fn faults(
         .entries()
         .filter_map(|(name, value)| {
             let why = match value {
-                Ok(text) => engine_fault(name, &text, ours)?,
+                Ok(text) => engine_fault(spec.store.kind, name, &text, ours)?,
                 Err(value) => not_text(name, value, ["true", "false"]),
             };
             Some(("dynomite.settings", name, why))
         });
     let store = spec.store.settings.entries().filter_map(|(name, value)| {
         let why = match value {
-            Ok(text) => store_fault(name, &text, persistence)?,
+            Ok(text) => store_fault(spec.store.kind, name, &text, persistence)?,
             Err(value) => not_text(name, value, ["yes", "no"]),
         };
         Some(("store.settings", name, why))
@@ -89,7 +92,12 @@ fn not_text(name: &str, value: &Value, [on, off]: [&str; 2]) -> String {
 }
 
 /// The error in an engine setting. Values are checked only for our engine.
-fn engine_fault(name: &str, value: &str, ours: bool) -> Option<String> {
+fn engine_fault(kind: StoreKind, name: &str, value: &str, ours: bool) -> Option<String> {
+    if (name, value) == ("netflix_peers", "true")
+        && let Err(missing) = kind.require(Ability::NetflixEngine)
+    {
+        return Some(missing.to_string());
+    }
     match engine_value(name, value) {
         Err(refused) => Some(refused.to_string()),
         // Pods have no other way to get the key, and the engine would not start without it.
@@ -102,7 +110,16 @@ fn engine_fault(name: &str, value: &str, ours: bool) -> Option<String> {
 }
 
 /// The error in a store setting. The sidecar lets the store validate the live settings.
-fn store_fault(name: &str, value: &str, persistence: Persistence) -> Option<String> {
+fn store_fault(
+    kind: StoreKind,
+    name: &str,
+    value: &str,
+    persistence: Persistence,
+) -> Option<String> {
+    let listed = check_listed(kind, name, value);
+    if listed.is_err() || kind.listed_settings().is_some() {
+        return listed.err().map(|refused| refused.to_string());
+    }
     if let Err(refused) = store_lines(name, value, persistence) {
         return Some(refused.to_string());
     }

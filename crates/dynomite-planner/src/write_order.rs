@@ -5,6 +5,7 @@
 
 use dynomite_api::contract::{DesiredLog, DesiredWriteOrder, OrderFacts, OrderRole};
 use dynomite_api::crd::{Afterwards, WriteOrder};
+use dynomite_protocol::store::Ability;
 
 use crate::cluster::Cluster;
 use crate::pod_status::may_run;
@@ -27,7 +28,7 @@ enum Unwanted<'a> {
 }
 
 fn unwanted<'r>(cluster: &Cluster, ring: &'r Ring<'_>) -> Option<Unwanted<'r>> {
-    if ring.home.wish().is_some() {
+    if ring.home.wish().is_some() || !cluster.store.kind.has(Ability::ClassicalRing) {
         return None;
     }
     // Moves and sweeps go through the log.
@@ -127,7 +128,10 @@ pub(crate) fn condition(
         None => return progress(ring),
         Some(Unwanted::Classical) => (
             reason::CLASSICAL,
-            "each node distributes its own writes; set spec.consistency.order to One for locks, counters and queues across racks".to_owned(),
+            match cluster.store.kind.require(Ability::OneOrder) {
+                Ok(()) => "each node distributes its own writes; set spec.consistency.order to One for locks, counters and queues across racks".to_owned(),
+                Err(missing) => format!("each node distributes its own writes: {missing}"),
+            },
         ),
         Some(Unwanted::SingleRack) => (
             reason::SINGLE_RACK,

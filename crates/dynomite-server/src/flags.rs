@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use clap::Parser;
+use dynomite_protocol::store::StoreKind;
 
 /// A Dynamo-style layer in front of Redis: replicates it over racks and datacenters.
 #[derive(Debug, Parser)]
@@ -18,6 +19,9 @@ pub(crate) struct Flags {
     /// Check the configuration file and the access file, and exit
     #[arg(short = 't', long)]
     pub(crate) test_conf: bool,
+    /// Check that this engine supports a kind of store, and exit
+    #[arg(long, value_name = "KIND", value_parser = StoreKind::ALL.map(StoreKind::name))]
+    pub(crate) test_store: Option<String>,
     /// Print the names of all statistics and what they count, and exit
     #[arg(short = 'D', long)]
     pub(crate) describe_stats: bool,

@@ -49,6 +49,10 @@ fn main() -> ExitCode {
         print!("{}", admin::DESCRIPTIONS);
         return ExitCode::SUCCESS;
     }
+    if let Some(kind) = &flags.test_store {
+        eprintln!("dynomite: a store of kind {kind} is supported");
+        return ExitCode::SUCCESS;
+    }
     if flags.test_conf {
         return test_config(&flags);
     }

@@ -14,12 +14,15 @@ use crate::reason;
 use crate::step::Step;
 use crate::wait::{Notice, Weight};
 
-pub(super) const TYPE: &str = "servicebinding.io/redis";
-
 pub(super) fn entries(cluster: &Cluster, binding: &Binding) -> BTreeMap<String, Hidden> {
     let host = cluster.client_host();
     let has_tls = binding.authorities.is_some();
-    let scheme = if has_tls { "rediss" } else { "redis" };
+    let protocol = cluster.store.kind.client_protocol();
+    let scheme = if has_tls {
+        protocol.tls_scheme
+    } else {
+        protocol.name
+    };
     let password = binding.password.as_ref().map(Hidden::reveal);
     let login = password.map_or_else(String::new, |password| {
         format!("{DEFAULT_USER}:{}@", percent_encoded(password))
@@ -27,7 +30,7 @@ pub(super) fn entries(cluster: &Cluster, binding: &Binding) -> BTreeMap<String, 
     let authorities = binding.authorities.as_ref().map(|all| all.concat());
     let authorities = authorities.filter(|pem| !pem.is_empty());
     let entries = [
-        ("type", Some("redis".to_owned())),
+        ("type", Some(protocol.name.to_owned())),
         ("provider", Some("dynomite".to_owned())),
         (
             "uri",
@@ -82,7 +85,7 @@ pub(super) fn publish(
         }
         Ok(seen) => {
             let content = Content::Entries {
-                kind: TYPE,
+                kind: cluster.store.kind.client_protocol().binding,
                 entries: entries(cluster, binding),
             };
             let why = "applications connect by it";

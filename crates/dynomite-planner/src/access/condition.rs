@@ -1,6 +1,7 @@
 //! The condition `Closed`, and the fields of the status that say what a ring demands.
 
 use dynomite_api::crd::{AccessStatus, BindingStatus, ClientTlsMode, PeerTlsMode};
+use dynomite_protocol::store::Ability;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
 use super::record::AccessRecord;
@@ -70,11 +71,19 @@ pub(crate) fn condition(
             "the nodes keep what they have, and new nodes wait; the condition Ready says why";
         return (None, reason::ACCESS_UNKNOWN, message.to_owned());
     }
-    let demands = [
+    let (credential, login) = if cluster.store.kind.has(Ability::Passwords) {
+        let is_made = record.is_some_and(AccessRecord::requires_password);
         (
-            record.is_some_and(AccessRecord::requires_password),
-            "clients need no password (spec.access)",
-        ),
+            "password",
+            (is_made, "clients need no password (spec.access)"),
+        )
+    } else {
+        let is_made = record.is_some_and(AccessRecord::requires_client_certificate);
+        let text = "clients need no certificate (spec.tls.clientCertificates.required)";
+        ("certificate", (is_made, text))
+    };
+    let demands = [
+        login,
         (
             record.is_some_and(AccessRecord::requires_client_tls),
             "clients need no TLS (spec.tls.clients)",
@@ -111,8 +120,8 @@ pub(crate) fn condition(
         open.push(format!("these links have no TLS: {clear}"));
     }
     if open.is_empty() {
-        let message = "clients need a password and TLS, and peers need mutual TLS";
-        return (Some(true), reason::ALL_CLOSED, message.to_owned());
+        let message = format!("clients need a {credential} and TLS, and peers need mutual TLS");
+        return (Some(true), reason::ALL_CLOSED, message);
     }
     (Some(false), reason, open.join("; "))
 }

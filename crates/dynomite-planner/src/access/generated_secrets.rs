@@ -26,8 +26,9 @@ pub(super) fn generate(
     let cluster = pass.cluster;
     let mut coming = BTreeSet::new();
     let access = cluster.spec.access.as_ref();
-    if access.is_some_and(|access| access.password_secret.is_none()) {
-        let name = SourceName::secret(cluster.password_secret());
+    if access.is_some_and(|access| access.password_secret.is_none())
+        && let Some(name) = cluster.password_source()
+    {
         match sources.get(&name) {
             Ok(None) => {
                 let content = Content::Entries {

@@ -315,6 +315,10 @@ impl AccessRecord {
             && !self.overlaps_with(&Earlier::NoTls)
     }
 
+    pub(super) fn requires_client_certificate(&self) -> bool {
+        self.goal.client_certificate_required && self.requires_client_tls()
+    }
+
     /// The nodes accept the goal, the published values, and the values in an overlap.
     pub(super) fn for_nodes(&self) -> NodeAccess {
         let goal = &self.goal;
@@ -329,7 +333,7 @@ impl AccessRecord {
                 key: shown.key.clone(),
                 required,
                 trusted: goal.client_authorities.clone(),
-                certificate_required: goal.client_certificate_required && required,
+                certificate_required: self.requires_client_certificate(),
             }),
             peer_tls_required: self.peer_tls_required,
             peer_authorities: goal.peer_authorities.clone(),

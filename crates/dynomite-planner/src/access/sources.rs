@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use dynomite_api::annotations::ANNOTATION_APPLIED_HASH;
 use dynomite_api::contract::Hidden;
 use dynomite_api::crd::{ClientTlsMode, TlsSpec};
+use dynomite_protocol::store::Ability;
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use serde_json::Value;
@@ -124,9 +125,11 @@ impl Cluster {
     /// The Secret with the default user's password, if there is to be one.
     pub(super) fn password_source(&self) -> Option<SourceName> {
         let given = self.spec.access.as_ref()?.password_secret.clone();
-        Some(SourceName::secret(
-            given.unwrap_or_else(|| self.password_secret()),
-        ))
+        let name = given.unwrap_or_else(|| self.password_secret());
+        self.store
+            .kind
+            .has(Ability::Passwords)
+            .then(|| SourceName::secret(name))
     }
 
     /// The Secret with the certificate that clients see, if there is to be one.

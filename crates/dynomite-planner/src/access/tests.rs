@@ -4,7 +4,7 @@ mod lost_facts;
 
 use std::collections::BTreeSet;
 
-use dynomite_api::contract::NodeAccess;
+use dynomite_api::contract::{NodeAccess, StoreKind};
 use dynomite_api::crd::{ConditionType, condition};
 use dynomite_protocol::acl::{parse_users, password_hash};
 use proptest::prelude::*;
@@ -772,4 +772,29 @@ fn the_password_stays_during_the_move_from_clear_text_to_client_certificates() {
         assert!(world.refuses(&Application::default()));
     }
     assert_eq!(world.binding("password"), None);
+}
+
+#[test]
+fn a_ring_without_passwords_is_closed_by_client_certificates() {
+    let mut world = FakeCluster::of_kind(StoreKind::Memcached, 3).with_access();
+    let closed = |world: &FakeCluster| {
+        let conditions = &world.resource.status.as_ref().unwrap().conditions;
+        condition(conditions, ConditionType::Closed)
+            .unwrap()
+            .message
+            .clone()
+    };
+    world.ask_for(&json!({"tls": {}}));
+    world.settle();
+    assert!(closed(&world).starts_with("clients need no certificate"));
+    world.put_certificate("clients", "theirs");
+    let certificates = json!({"caSecret": "clients", "required": true});
+    world.ask_for(&json!({"access": {}, "tls": {"clientCertificates": certificates}}));
+    world.settle();
+    assert!(closed(&world).starts_with("clients need a certificate and TLS"));
+    assert_eq!(world.binding("password"), None);
+    assert_eq!(
+        world.binding("uri").unwrap(),
+        "memcached://ring.data.svc.cluster.local:8102"
+    );
 }

@@ -14,7 +14,11 @@ pub(crate) fn image_check(cluster: &Cluster) -> Pod {
     let kind = cluster.store.kind;
     let store = container("store", &cluster.spec.store.image, kind.program().trial);
     let engine = cluster.spec.dynomite.image.as_deref();
-    let engine = engine.map(|image| container("dynomite", image, &["dynomite", "--version"]));
+    let command: &[&str] = match kind.feature() {
+        Some(_) => &["dynomite", "--test-store", kind.name()],
+        None => &["dynomite", "--version"],
+    };
+    let engine = engine.map(|image| container("dynomite", image, command));
     let spec = PodSpec {
         containers: [store].into_iter().chain(engine).collect(),
         restart_policy: Some("Never".to_owned()),

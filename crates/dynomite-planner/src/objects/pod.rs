@@ -126,6 +126,7 @@ pub(super) fn annotations(cluster: &Cluster) -> Pairs {
     if let Some(mesh) = cluster.spec.mesh {
         super::mesh::annotate(&mut annotations, mesh);
     }
+    annotations.extend(crate::store_kind::annotation(cluster));
     let hash = settings::restart_digest(cluster);
     annotations.insert(ANNOTATION_SETTINGS_HASH.to_owned(), hash);
     annotations.insert(
@@ -312,7 +313,9 @@ fn backup_volume(cluster: &Cluster, store: &BackupStore) -> String {
 }
 
 pub(super) fn store(cluster: &Cluster) -> Container {
-    let program = ["redis-server", FILE_STORE_CONF];
+    let program = cluster.store.kind.program();
+    let configuration = format!("{}{FILE_STORE_CONF}", program.path_prefix);
+    let program = [program.command, &[&configuration]].concat();
     Container {
         name: "store".to_owned(),
         image: Some(cluster.spec.store.image.clone()),
@@ -355,7 +358,10 @@ fn engine(cluster: &Cluster, images: &Images) -> Container {
         image: Some(own.unwrap_or_else(|| images.engine.clone())),
         command: Some(launch(cluster, "dynomite", &program)),
         env: Some(variables),
-        ports: Some(vec![port("redis", PORT_CLIENT), port("peer", PORT_PEER)]),
+        ports: Some(vec![
+            port(cluster.store.kind.client_protocol().name, PORT_CLIENT),
+            port("peer", PORT_PEER),
+        ]),
         resources: Some(resources(
             cluster.spec.dynomite.resources.as_ref(),
             "50m",

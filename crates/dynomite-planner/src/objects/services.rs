@@ -71,7 +71,7 @@ fn for_clients(cluster: &Cluster, rack: Option<&str>) -> ServiceSpec {
     let declared = cluster.spec.service.as_ref();
     ServiceSpec {
         selector: Some(selector(cluster, rack)),
-        ports: Some(client_ports()),
+        ports: Some(client_ports(cluster)),
         ip_family_policy: declared.and_then(|declared| name_of(declared.ip_family_policy?)),
         ..ServiceSpec::default()
     }
@@ -136,9 +136,12 @@ fn service(metadata: ObjectMeta, spec: ServiceSpec) -> Service {
     seal(service)
 }
 
-/// The ports for clients: Redis, and the REST paths that Netflix's Dyno client reads.
-fn client_ports() -> Vec<ServicePort> {
-    vec![port("redis", PORT_CLIENT), port("rest", PORT_PLAIN)]
+/// The ports for clients: the store's protocol, and the REST paths that Netflix's Dyno client reads.
+fn client_ports(cluster: &Cluster) -> Vec<ServicePort> {
+    vec![
+        port(cluster.store.kind.client_protocol().name, PORT_CLIENT),
+        port("rest", PORT_PLAIN),
+    ]
 }
 
 /// A port that leads to the container port of the same name.

@@ -75,6 +75,7 @@ fn build(
     };
     data.extend(last.map(|text| (LAST_SERVED_KEY.to_owned(), text)));
     let mut annotations = metadata::annotations();
+    annotations.extend(crate::store_kind::annotation(cluster));
     if let Some(since) = served_since {
         annotations.insert(ANNOTATION_SERVED_SINCE.to_owned(), since.to_string());
     }

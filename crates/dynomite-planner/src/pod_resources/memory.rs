@@ -3,6 +3,7 @@
 //! A lower memory limit waits until the data fits into it, and the ring can spare the node.
 
 use dynomite_api::contract::StoreSettings;
+use dynomite_protocol::store::Ability;
 use k8s_openapi::api::core::v1::{Container, Pod, ResourceRequirements};
 
 use super::given;
@@ -24,8 +25,13 @@ pub(crate) fn store_settings(cluster: &Cluster, ring: &Ring<'_>, node: &Node<'_>
         settings.max_memory_bytes = keeps;
         return settings;
     }
+    let kind = settings.kind;
+    if !kind.has(Ability::LiveSettings) && cluster.persistent() && settings.max_memory_bytes > 0 {
+        // The next pod starts with the document on the volume, and must not need a second restart.
+        return settings;
+    }
     let mut limit = node.pod.and_then(memory_limit);
-    if crate::write_order::is_wanted(cluster, ring) {
+    if kind.has(Ability::MemoryOnly) && crate::write_order::is_wanted(cluster, ring) {
         // A follower takes all that its leader has, whatever its own `maxmemory` says.
         let running = ring
             .replicas(node.token)
@@ -120,7 +126,8 @@ pub(crate) fn lacks_memory(cluster: &Cluster, ring: &Ring<'_>, node: &Node<'_>) 
         name.eq_ignore_ascii_case("maxmemory-policy") && !value.eq_ignore_ascii_case("noeviction")
     });
     let left = cluster.store.max_memory_bytes;
-    if evicts || left == 0 {
+    let kind = cluster.store.kind;
+    if evicts || kind.is_cache() || !kind.has(Ability::MemoryOnly) || left == 0 {
         return None;
     }
     ring.replicas(node.token).find_map(|replica| {

@@ -20,7 +20,7 @@ use crate::plan::{Action, Object, ObjectKind};
 use crate::reason;
 use crate::step::{Pass, Step, delete_seen};
 use crate::wait::Wait;
-use crate::{objects, pod_resources, recreated_ring, tokens};
+use crate::{objects, pod_resources, recreated_ring, store_kind, tokens};
 use certificates::certificates;
 use deletion::finalizer;
 use foreign_changes::ensure;
@@ -40,10 +40,11 @@ pub(crate) fn provision(pass: &Pass<'_>) -> Step {
         return step;
     }
     let (cluster, observed) = (pass.cluster, pass.observed);
-    if let Some(problem) =
-        foreign_record(cluster, observed).or_else(|| pass.ring.tokens.problem.clone())
+    if let Some(problem) = foreign_record(cluster, observed)
+        .or_else(|| store_kind::conflict(cluster, observed))
+        .or_else(|| pass.ring.tokens.problem.clone())
     {
-        // Nothing may start while the ring's tokens are in doubt.
+        // Nothing may start while the ring's kind or tokens are in doubt.
         step.wait(problem);
         step.stop = true;
         return step;

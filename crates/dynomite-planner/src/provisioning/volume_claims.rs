@@ -90,6 +90,7 @@ fn marked(
     if let Some(tag) = &pass.ring.tokens.hash_tag {
         annotations.insert(ANNOTATION_HASH_TAG.to_owned(), tag.clone());
     }
+    annotations.extend(crate::store_kind::annotation(pass.cluster));
     if let Some(noted) = volume_size::note(seen, &size) {
         annotations.insert(ANNOTATION_SIZE.to_owned(), noted.clone());
     }

@@ -193,6 +193,10 @@ pub(crate) const SIZE_DOES_NOT_FIT: &str = "SizeDoesNotFit";
 pub(crate) const STILL_COUNTED: &str = "StillCounted";
 /// A new image failed its check, for example because its store cannot read the ring's data.
 pub(crate) const STORE_IMAGE_REFUSED: &str = "StoreImageRefused";
+/// A volume or a pod of the ring has the data of another kind of store.
+pub(crate) const STORE_KIND_MISMATCH: &str = "StoreKindMismatch";
+/// The image of a sidecar or an engine is too old for the ring's kind of store.
+pub(crate) const STORE_KIND_UNSUPPORTED: &str = "StoreKindUnsupported";
 /// A node's store cannot load the data of any replica.
 pub(crate) const STORE_TOO_OLD: &str = "StoreTooOld";
 /// A node keeps its pod, because the next pod would be refused or find no room.

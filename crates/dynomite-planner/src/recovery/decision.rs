@@ -377,7 +377,8 @@ impl<'r, 'a> Candidates<'r, 'a> {
             _ if home::data::would_spread_loss(pass.cluster, node, was_empty) => {
                 Decision::EmptyHome(node)
             }
-            _ if in_memory && node.keys() == 0 => {
+            // A cache empties its store first, because it may have missed deletions.
+            _ if in_memory && (node.keys() == 0 || pass.cluster.store.kind.is_cache()) => {
                 let message = "every node that had a token's data was restarted or is missing, and \
                                the ring keeps its data in memory only: the token begins empty";
                 let message = found.with_missing(message.to_owned());

@@ -37,7 +37,8 @@ pub(super) fn progress(
     let can_merge = |node: &&Node<'_>| schedule::report_of(node).is_some_and(|said| said.can_merge);
     let (Ok(report), true) = (&leader.report, nodes.iter().all(can_merge)) else {
         return MergeProgress::Ended(
-            "The missing writes were not merged: a sidecar is too old".to_owned(),
+            "The missing writes were not merged: a sidecar is too old, or its store cannot merge"
+                .to_owned(),
         );
     };
     let stores = nodes.iter().map(|node| {

@@ -9,6 +9,7 @@
 use dynomite_api::contract::NodeDesired;
 use dynomite_api::crd::{QUOTE_OF_KEYS, WriteOrder};
 use dynomite_protocol::ring_map::Owners;
+use dynomite_protocol::store::Ability;
 use jiff::SignedDuration;
 
 use super::capacity;
@@ -44,6 +45,10 @@ fn refusal(pass: &Pass<'_>, reason: &'static str, Obstacle { why, remedy }: &Obs
 
 fn unsupported(pass: &Pass<'_>) -> Option<Obstacle> {
     let spec = &pass.cluster.spec;
+    if let Err(missing) = spec.store.kind.require(Ability::Resharding) {
+        let remedy = "Set nodesPerRack back. Give the nodes more room, or create a second ring";
+        return Some(Obstacle::new(missing.to_string(), remedy));
+    }
     if spec.home.is_some() {
         let why = "the ring has a home, and all its datacenters must keep the same tokens";
         return Some(Obstacle::new(

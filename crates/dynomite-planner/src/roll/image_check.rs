@@ -4,7 +4,7 @@
 //! or else from a small pod that runs it once.
 
 use dynomite_api::annotations::ANNOTATION_UPDATE_IMAGES;
-use dynomite_protocol::store::{Format, Release, log};
+use dynomite_protocol::store::{Ability, Format, Release, log};
 use jiff::SignedDuration;
 use k8s_openapi::api::core::v1::{Pod, PodSpec};
 
@@ -27,6 +27,8 @@ const OLD_SIDECAR_FORMAT: Format = Format::Redis(12);
 enum CheckResult {
     Pending,
     Store(Release),
+    /// The programs start, and there are no files that the store might not read.
+    Starts,
     /// The reason of the wait, and its message.
     Refused(&'static str, String),
     /// The check cannot be made, and why.
@@ -41,7 +43,9 @@ pub(crate) fn accepts(pass: &Pass<'_>, step: &mut Step) -> bool {
     let cluster = pass.cluster;
     let nodes = || pass.ring.all();
     let mut templates = nodes().filter_map(|node| node.set?.spec.as_ref()?.template.spec.as_ref());
-    let is_due = templates.any(|spec| !has_images(cluster, spec)) && is_worth_checking(pass);
+    let is_first = precedes_first_pods(pass);
+    let is_due =
+        is_first || templates.any(|spec| !has_images(cluster, spec)) && is_worth_checking(pass);
     let running = nodes()
         .find_map(|node| has_images(cluster, node.pod?.spec.as_ref()?).then(|| release(node))?);
     let wanted = (is_due && running.is_none()).then(|| objects::image_check(cluster));
@@ -62,6 +66,17 @@ pub(crate) fn accepts(pass: &Pass<'_>, step: &mut Step) -> bool {
     let image = &cluster.spec.store.image;
     let is_unheard = |node: &Node<'_>| node.may_serve() && release(node).is_none();
     let (reason, message) = match finding {
+        CheckResult::Starts => return true,
+        CheckResult::Store(store) if is_first => match reads_the_data(pass, store) {
+            Ok(()) => return true,
+            Err(why) => (
+                reason::STORE_IMAGE_REFUSED,
+                format!("{why} as spec.store.image"),
+            ),
+        },
+        CheckResult::Pending if is_first => {
+            (reason::CHECKING_IMAGES, "the images are tried".to_owned())
+        }
         CheckResult::Store(store)
             if !nodes().any(is_unheard) && nodes().any(|node| release(node).is_some()) =>
         {
@@ -80,24 +95,43 @@ pub(crate) fn accepts(pass: &Pass<'_>, step: &mut Step) -> bool {
         ),
         CheckResult::Refused(reason, message) => (reason, message),
         // With one rack, a wrong image would take the only replica.
-        CheckResult::Impossible(why) if cluster.racks.len() == 1 && !cluster.skips_checks() => (
-            reason::IMAGES_NOT_CHECKED,
-            format!(
-                "the changed images cannot be checked ({why}), and the ring has one rack. If you are sure of them: `{}`",
-                cluster.skip_checks_command()
-            ),
-        ),
+        CheckResult::Impossible(why)
+            if !is_first && cluster.racks.len() == 1 && !cluster.skips_checks() =>
+        {
+            (
+                reason::IMAGES_NOT_CHECKED,
+                format!(
+                    "the changed images cannot be checked ({why}), and the ring has one rack. If you are sure of them: `{}`",
+                    cluster.skip_checks_command()
+                ),
+            )
+        }
         CheckResult::Impossible(why) => {
             let message = format!("the changed images go to the nodes unchecked: {why}");
             warn_once(pass, step, reason::IMAGES_NOT_CHECKED, message);
             return true;
         }
     };
-    let message = format!(
-        "{message}. All nodes keep their pods, and other changes of pods wait until the image is accepted or set back"
-    );
-    step.wait(Notice::waits(reason, message));
+    let effect = if is_first {
+        "No node starts until the image is accepted"
+    } else {
+        "All nodes keep their pods, and other changes of pods wait until the image is accepted or set back"
+    };
+    step.wait(Notice::waits(reason, format!("{message}. {effect}")));
     false
+}
+
+/// Whether a new ring names images of its own for a kind that not every image supports.
+fn precedes_first_pods(pass: &Pass<'_>) -> bool {
+    let spec = &pass.cluster.spec;
+    let names_image =
+        spec.store.image != spec.store.kind.program().image || spec.dynomite.image.is_some();
+    spec.store.kind.feature().is_some()
+        && names_image
+        && pass
+            .ring
+            .all()
+            .all(|node| node.set.is_none() && node.pod.is_none())
 }
 
 /// A ring that never served, or that its present images keep down, needs new images at once.
@@ -156,10 +190,20 @@ fn read(pass: &Pass<'_>, pod: &Pod, step: &mut Step) -> CheckResult {
             );
         }
     }
+    let kind = pass.cluster.store.kind;
+    if kind.feature().is_some() && ended("dynomite").is_some_and(|end| end.exit_code != 0) {
+        return CheckResult::Refused(
+            reason::STORE_KIND_UNSUPPORTED,
+            format!(
+                "the engine in spec.dynomite.image does not support a store of kind {kind}: remove that field, or name an image of this release"
+            ),
+        );
+    }
     let engine_ran = pass.cluster.spec.dynomite.image.is_none() || ended("dynomite").is_some();
     if let Some(end) = ended("store").filter(|_| engine_ran) {
         return match end.message.as_deref().and_then(log::release) {
             Some(release) => CheckResult::Store(release),
+            None if !kind.has(Ability::Volume) && end.exit_code == 0 => CheckResult::Starts,
             None => CheckResult::Impossible("the store does not log its version".to_owned()),
         };
     }
@@ -203,7 +247,7 @@ fn reads_the_data(pass: &Pass<'_>, store: Release) -> Result<(), String> {
         .iter()
         .any(|node| release(node) == Some(store));
     if store.is_too_old() && !is_in_use {
-        return Err(format!("{store} is too old: use Redis 6.2 or later"));
+        return Err(format!("{store} is too old: use {}", store.supported()));
     }
     for token in &pass.ring.tokens.by_ordinal {
         let writers: Vec<Release> = pass.ring.holders(*token).filter_map(release).collect();

@@ -42,15 +42,17 @@ pub(crate) fn fault(image: &str) -> Option<&'static str> {
 
 /// Whether the vendors of stores move the image's tag to each new minor release.
 pub(crate) fn floats(image: &str) -> bool {
-    const MOVING: [&str; 6] = [
-        "latest", "unstable", "alpine", "bullseye", "bookworm", "trixie",
+    const MOVING: [&str; 7] = [
+        "latest", "unstable", "nightly", "alpine", "bullseye", "bookworm", "trixie",
     ];
     let name = image.rsplit('/').next().unwrap_or(image);
     let tag = name.split_once(':').map_or("latest", |(_, tag)| tag);
     let version = tag.split('-').next().unwrap_or(tag);
     // A longer number is a date or the number of a build.
     let is_major = version.len() <= 2 && version.parse::<u8>().is_ok();
-    let is_vendors = name.starts_with("redis") || name.starts_with("valkey");
+    let is_vendors = ["redis", "valkey", "kvrocks"]
+        .iter()
+        .any(|it| name.starts_with(it));
     is_vendors
         && !image.contains('@')
         && (is_major || MOVING.iter().any(|word| tag.starts_with(word)))

@@ -131,19 +131,21 @@ fn is_outdated(pass: &Pass<'_>, node: &Node<'_>) -> Option<String> {
     node.pod.filter(|_| !node.terminating())?;
     match pod_resources::fit(pass, node) {
         Fit::Replace(why) => Some(why),
-        _ if runs_older_settings(node) => Some("it runs with older settings".to_owned()),
+        _ if runs_older_settings(pass.cluster, node) => {
+            Some("it runs with older settings".to_owned())
+        }
         Fit::Same | Fit::Resize(..) | Fit::Underway(..) => None,
     }
 }
 
 /// Whether a pod of the newest revision runs with older settings, because it started with the
 /// document on its volume.
-fn runs_older_settings(node: &Node<'_>) -> bool {
+fn runs_older_settings(cluster: &Cluster, node: &Node<'_>) -> bool {
     node.report.as_ref().is_ok_and(|report| {
         // For a stopped process, the report describes its run in an earlier pod.
         let runs = report.store_process.running && report.engine_process.running;
         let mut names = report.restart_required.iter();
-        runs && names.any(|name| settings::restart_is_decided(name))
+        runs && names.any(|name| settings::restart_is_decided(cluster, name))
     })
 }
 

@@ -1,6 +1,7 @@
 //! Decides which settings are applied live, and which need a new pod.
 
 use dynomite_api::contract::SettingsByName;
+use dynomite_protocol::store::Ability;
 use dynomite_protocol::store::lifted_limits::MAX_CLIENTS_RECORD;
 use serde::Serialize;
 
@@ -39,12 +40,15 @@ const STORE_RESTART: &[&str] = &[
     "tcp-backlog",
 ];
 
+/// The name under which a node reports its budget of memory.
+const MEMORY: &str = "maxmemory";
+
 /// Whether a change of this setting changes the pod's revision. A new pod that reports such a
 /// setting as pending started with the old document on its volume.
-pub(crate) fn restart_is_decided(reported: &str) -> bool {
+pub(crate) fn restart_is_decided(cluster: &Cluster, reported: &str) -> bool {
     match reported.split_once('.') {
         Some(("dynomite", _)) => true,
-        Some(("store", key)) => key == "persistence" || is_read_at_start(key),
+        Some(("store", key)) => key == "persistence" || is_read_at_start(cluster, key),
         _ => false,
     }
 }
@@ -57,14 +61,16 @@ pub(crate) fn field_names(reported: &[String]) -> Vec<String> {
     let field = |name: &String| match name.split_once('.') {
         Some(("store", MAX_CLIENTS_RECORD)) if has_max_clients => None,
         Some(("store", "persistence")) | None => Some(name.clone()),
+        Some(("store", MEMORY)) => Some("store.resources.limits.memory".to_owned()),
         Some(("dynomite", "timeout")) => Some("dynomite.timeoutMilliseconds".to_owned()),
         Some((part, key)) => Some(format!("{part}.settings.{key}")),
     };
     reported.iter().filter_map(field).collect()
 }
 
-fn is_read_at_start(key: &str) -> bool {
-    STORE_RESTART.contains(&key.to_ascii_lowercase().as_str())
+fn is_read_at_start(cluster: &Cluster, key: &str) -> bool {
+    !cluster.store.kind.has(Ability::LiveSettings)
+        || STORE_RESTART.contains(&key.to_ascii_lowercase().as_str())
 }
 
 /// The digest's value for a timeout that is applied live. It equals the default, so that digests of
@@ -79,10 +85,12 @@ struct NeedsRestart<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     netflix: Option<&'a dynomite_api::crd::NetflixSpec>,
     store: SettingsByName,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    store_memory: Option<u64>,
 }
 
-/// A digest of the settings that need a restart: all engine settings, and the store settings in
-/// [`STORE_RESTART`]. Our engine takes its timeout live.
+/// A digest of the settings that need a restart: all engine settings, and the store settings that
+/// are read at the start. Our engine takes its timeout live.
 pub(crate) fn restart_digest(cluster: &Cluster) -> String {
     let store = &cluster.store.settings;
     let live = runs_our_engine(&cluster.spec, &cluster.defaults);
@@ -98,9 +106,10 @@ pub(crate) fn restart_digest(cluster: &Cluster) -> String {
             .tls
             .as_ref()
             .and_then(|tls| tls.netflix.as_ref()),
+        store_memory: is_read_at_start(cluster, MEMORY).then_some(cluster.store.max_memory_bytes),
         store: store
             .iter()
-            .filter(|(key, _)| is_read_at_start(key))
+            .filter(|(key, _)| is_read_at_start(cluster, key))
             .map(|(key, value)| (key.clone(), value.clone()))
             .collect(),
     })

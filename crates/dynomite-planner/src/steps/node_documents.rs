@@ -15,7 +15,7 @@ use crate::wait::Wait;
 use crate::warm_up::donors::donors;
 use crate::warm_up::grant;
 use crate::warm_up::queue::turn;
-use crate::{home, remotes, rescale, write_order};
+use crate::{home, remotes, rescale, store_kind, write_order};
 
 /// Sends documents. A silent node gets none, because its current document is unknown.
 pub(crate) fn configure(pass: &Pass<'_>) -> Step {
@@ -56,6 +56,9 @@ pub(crate) fn configure(pass: &Pass<'_>) -> Step {
             }
         };
         if !is_known(pass, node, report) {
+            if let Some(notice) = store_kind::old_sidecar(pass.cluster, report) {
+                step.wait(notice);
+            }
             // The node keeps its document until the new document can be built.
             continue;
         }
@@ -110,6 +113,7 @@ fn is_known(pass: &Pass<'_>, node: &Node<'_>, report: &NodeReport) -> bool {
         pass.ring.rescale.wish().is_none() || report.has_feature(NodeDesired::FEATURE_RESCALE);
     restore_terms(pass, node, report).is_some()
         && takes_map
+        && store_kind::old_sidecar(pass.cluster, report).is_none()
         && !remotes::are_unknown(pass.cluster, pass.observed)
         && links::are_known(pass)
         && !access.holds_back(pass.cluster, pass.observed, report)

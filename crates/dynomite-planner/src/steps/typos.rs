@@ -50,6 +50,7 @@ pub(super) fn notices(cluster: &Cluster, ring: &Ring<'_>) -> Vec<Notice> {
         .filter_map(|key| wrong_key(key, CLUSTER, CLUSTER))
         .chain(wrong_approval(cluster))
         .chain(wrong_racks(cluster))
+        .chain(crate::store_kind::refused_annotations(cluster))
         .chain(ring.nodes.iter().flat_map(|node| on_pod(cluster, node)));
     left_out
         .map(|message| Notice::waits(reason::FIELD_LEFT_OUT, message))

@@ -56,7 +56,7 @@ const TABLE: &[(&str, Comes)] = &[
     ("dynomite", ToPods),
     ("store.memoryPercent", Live),
     ("store.settings", Live),
-    ("store.kind", Later),
+    ("store.kind", Refused("store.kind cannot be changed")),
     ("store", ToPods),
     (
         "storage.medium",
