@@ -83,6 +83,17 @@ tests:
       - eval_time: 5h
         expr: count by (alertname, cluster) (ALERTS{alertstate="firing"})
         exp_samples: [{labels: '{alertname="DynomiteVolumeNearlyFull",cluster="ring"}', value: 1}]
+  - name: DynomiteWritesStall
+    interval: 1m
+    input_series:
+      - {series: 'dynomite_store_write_stalls_total{cluster="ring",kind="stop"}', values: 0x9 1+1x299 300x120}
+    alert_rule_test:
+      - {eval_time: 30m, alertname: DynomiteWritesStall, exp_alerts: []}
+      - {eval_time: 7h, alertname: DynomiteWritesStall, exp_alerts: []}
+    promql_expr_test:
+      - eval_time: 5h
+        expr: count by (alertname, cluster) (ALERTS{alertstate="firing"})
+        exp_samples: [{labels: '{alertname="DynomiteWritesStall",cluster="ring"}', value: 1}]
   - name: DynomiteProcessRestarts
     interval: 1m
     input_series:

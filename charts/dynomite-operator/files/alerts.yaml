@@ -51,6 +51,13 @@ groups:
         annotations:
           summary: Node {{ $labels.namespace }}/{{ $labels.pod }} uses over 80 % of its volume.
           runbook_url: full.md
+      - alert: DynomiteWritesStall
+        expr: sum by (namespace, cluster, pod) (rate(dynomite_store_write_stalls_total[10m])) > 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: Node {{ $labels.namespace }}/{{ $labels.pod }} delays writes, because its volume does not keep up.
+          runbook_url: full.md
       - alert: DynomiteProcessRestarts
         expr: increase(dynomite_process_starts_total[1h]) > 3
         for: 5m

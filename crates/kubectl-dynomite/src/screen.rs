@@ -1,6 +1,7 @@
 //! Draws the view in a terminal: a column for each rack, and a row for each token.
 
 use console::{Style, Term, measure_text_width, style};
+use dynomite_protocol::store::Ability;
 
 use crate::headline::Health;
 use crate::text::{self, GAP, columns, or_gap, plain};
@@ -23,12 +24,13 @@ pub(crate) fn draw(view: &View) -> String {
         .unwrap_or_default();
     let phase = or_gap(view.phase.map(|phase| format!("{phase:?}")));
     let facts = format!(
-        "{}/{} in {}: {phase}, {} keys, {}",
+        "{}/{} in {}: {phase}, {} keys, {}, store {}",
         view.namespace,
         view.name,
         view.datacenter,
         or_gap(view.keys()),
-        view.consistency
+        view.consistency,
+        view.store
     );
     let top = format!(
         "{reason} {}{runbook}\n{}",
@@ -96,7 +98,7 @@ fn grid(view: &View, racks: &[String]) -> String {
             or_gap(
                 view.replicas(first.token)
                     .find(|node| node.rack == *rack)
-                    .map(cell),
+                    .map(|node| cell(view, node)),
             )
         };
         rows.push(
@@ -109,7 +111,7 @@ fn grid(view: &View, racks: &[String]) -> String {
     columns(&rows)
 }
 
-fn cell(node: &Node) -> String {
+fn cell(view: &View, node: &Node) -> String {
     let (mark, colour) = look(node.health);
     let state = match node.copy.as_ref().and_then(|copy| copy.percent) {
         Some(percent) => format!("{mark} Copy {percent}%"),
@@ -125,11 +127,20 @@ fn cell(node: &Node) -> String {
         Some(entries @ 1000..) => format!("{}k", entries / 1000),
         entries => or_gap(entries),
     };
+    // A figure that the kind never has is no gap.
+    let with = |ability, figure| {
+        if view.store.has(ability) {
+            figure
+        } else {
+            "   -".to_owned()
+        }
+    };
+    let lag = with(Ability::OneOrder, lag);
     format!(
         "{:<12}{lag:>4} {} {}",
         colour.apply_to(state),
         share(node.memory),
-        share(node.disk)
+        with(Ability::Volume, share(node.disk))
     )
 }
 

@@ -3,18 +3,30 @@
 use std::process::Stdio;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, anyhow, bail};
+use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use dynomite_api::contract::DIR_RUN;
+use dynomite_protocol::store::ClientProtocol;
 use serde::de::DeserializeOwned;
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::process::{Child, ChildStdin, ChildStdout, Command};
 
 use crate::kubernetes::Kubernetes;
+use crate::ring::Ring;
 
 pub(crate) const NO_KUBECTL: &str =
     "kubectl cannot be started: put it on the PATH, or name it in KUBECTL_PATH";
 /// How many kubectl processes run at once.
 pub(crate) const SESSIONS_MAX: usize = 8;
+
+/// Fails unless redis-cli can talk to the ring's stores.
+pub(crate) fn ensure_client(ring: &Ring) -> Result<()> {
+    let kind = ring.spec().store.kind;
+    ensure!(
+        *kind.client_protocol() == ClientProtocol::REDIS,
+        "the image of {kind} has no client"
+    );
+    Ok(())
+}
 
 /// redis-cli in a node's pod. `flags` are those of `kubectl exec`.
 pub(crate) fn redis_cli(api: &Kubernetes, node: &str, flags: &[&str]) -> Command {

@@ -5,12 +5,13 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use dynomite_api::Token;
-use dynomite_api::contract::{HomeRole, NodePhase};
+use dynomite_api::contract::{HomeRole, NodePhase, StoreKind};
 use dynomite_api::crd::{
     ClusterPhase, ConditionType, DynomiteClusterStatus, HomeStatus, MoveStatus, NodeStatus,
     PlanStatus, RangeStatus, RemoteDatacenter, RemoteLagStatus, RescaleStatus, WarmUpStatus,
     condition,
 };
+use dynomite_protocol::store::Ability;
 use indicatif::HumanDuration;
 use serde::Serialize;
 
@@ -29,6 +30,7 @@ pub(crate) struct View {
     pub name: String,
     pub namespace: String,
     pub datacenter: String,
+    pub store: StoreKind,
     pub phase: Option<ClusterPhase>,
     pub consistency: String,
     pub racks: Vec<String>,
@@ -85,12 +87,13 @@ impl View {
 
     pub(crate) fn new(ring: &Ring, scrapes: &Scrapes) -> Self {
         let (spec, status) = (ring.spec(), &ring.status().cloned().unwrap_or_default());
+        let kind = spec.store.kind;
         let mut nodes = Vec::new();
         for rack in &status.racks {
             nodes.extend(
                 rack.nodes
                     .iter()
-                    .map(|node| Node::new(&rack.name, node, status, scrapes)),
+                    .map(|node| Node::new(kind, &rack.name, node, status, scrapes)),
             );
         }
         let mut tokens: Vec<Token> = nodes.iter().map(|node| node.token).collect();
@@ -104,6 +107,7 @@ impl View {
             name: ring.name(),
             namespace: ring.api().namespace().to_owned(),
             datacenter: spec.datacenter.clone(),
+            store: kind,
             phase: status.phase,
             consistency: format!(
                 "read {}, write {}",
@@ -122,9 +126,9 @@ impl View {
                 .iter()
                 .map(|it| Datacenter::new(it, status))
                 .collect(),
-            backups: backups(status),
+            backups: backups(kind, status),
             plan: status.plan.clone(),
-            gaps: gaps(scrapes),
+            gaps: gaps(kind, scrapes),
         }
     }
 
@@ -147,6 +151,7 @@ impl View {
 
 impl Node {
     fn new(
+        kind: StoreKind,
         rack: &str,
         node: &NodeStatus,
         status: &DynomiteClusterStatus,
@@ -190,7 +195,7 @@ impl Node {
             ready,
             leader: false,
             lag_entries: None,
-            keys: gauge("dynomite_store_keys"),
+            keys: gauge("dynomite_store_keys").filter(|_| kind.has(Ability::KeyCount)),
             memory: usage(
                 "dynomite_store_memory_used_bytes",
                 "dynomite_store_memory_limit_bytes",
@@ -351,7 +356,10 @@ fn lag(remote: &RemoteLagStatus) -> String {
     parts.into_iter().flatten().collect::<Vec<_>>().join(", ")
 }
 
-fn backups(status: &DynomiteClusterStatus) -> String {
+fn backups(kind: StoreKind, status: &DynomiteClusterStatus) -> String {
+    if !kind.has(Ability::Backups) {
+        return format!("{kind} has none");
+    }
     let Some(backup) = &status.backup else {
         return "not set up".to_owned();
     };
@@ -380,13 +388,13 @@ fn backups(status: &DynomiteClusterStatus) -> String {
     parts.join(", ")
 }
 
-fn gaps(scrapes: &Scrapes) -> Vec<String> {
+fn gaps(kind: StoreKind, scrapes: &Scrapes) -> Vec<String> {
     let lacks_disk = |it: &Scrape| it.gauge("dynomite_volume_used_bytes").is_none();
     let mut causes: BTreeMap<_, Vec<&str>> = BTreeMap::new();
     for (node, scrape) in scrapes {
         let cause = match scrape {
             Err(why) => ("metrics", *why),
-            Ok(it) if lacks_disk(it) => (
+            Ok(it) if lacks_disk(it) && kind.has(Ability::Volume) => (
                 "disk use",
                 "the sidecar is of an earlier release, or the ring has no persistence",
             ),
@@ -400,5 +408,9 @@ fn gaps(scrapes: &Scrapes) -> Vec<String> {
             ..=NAMED_MAX => format!("no {what} of {}: {why}", nodes.join(", ")),
             count => format!("no {what} of {count} nodes: {why}"),
         });
-    sentences.collect()
+    let uncounted = kind
+        .require(Ability::KeyCount)
+        .err()
+        .map(|why| format!("no number of keys: {why}"));
+    sentences.chain(uncounted).collect()
 }

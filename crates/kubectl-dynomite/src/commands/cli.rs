@@ -4,14 +4,18 @@
 use std::io::{IsTerminal as _, stdin, stdout};
 use std::process::ExitCode;
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, anyhow};
 use dynomite_api::contract::{DIR_RUN, PORT_CLIENT};
 
 use crate::ring::Ring;
 use crate::scrape;
-use crate::store::{NO_KUBECTL, redis_cli};
+use crate::store::{NO_KUBECTL, ensure_client, redis_cli};
 
 pub(super) async fn run(ring: &Ring, node: Option<&str>, words: &[String]) -> Result<ExitCode> {
+    ensure_client(ring).map_err(|why| {
+let (name, namespace) = (ring.name(), ring.api().namespace());
+anyhow!("{why}: run `kubectl port-forward --namespace {namespace} service/{name} {PORT_CLIENT}`, and connect your own")
+})?;
     let node = if let Some(name) = node {
         ring.node(name)?
     } else {

@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use crate::headline::Health;
 use crate::output::{self, Format};
 use crate::ring::Ring;
-use crate::store::StoreSession;
+use crate::store::{StoreSession, ensure_client};
 use crate::text::{self, or_gap, plain, table};
 
 /// The replicas are not read at one instant, so a write can make them seem to differ.
@@ -131,6 +131,7 @@ fn placement(ring: &Ring) -> Result<Placement> {
 
 async fn read(ring: &Ring, node: &NodeStatus, key: &[u8]) -> Replica {
     let value = async {
+        ensure_client(ring)?;
         ensure!(node.ready, "the node is not ready");
         let script = [DIGEST_SCRIPT, include_str!("key.lua")].concat();
         StoreSession::open(ring.api(), &node.name)?

@@ -17,6 +17,7 @@ mod top;
 use std::process::ExitCode;
 
 use anyhow::Result;
+use dynomite_protocol::store::Ability;
 
 use crate::arguments::{Arguments, Command};
 use crate::kubernetes::Kubernetes;
@@ -26,6 +27,9 @@ use crate::ring::Ring;
 pub(crate) async fn run(arguments: Arguments) -> Result<ExitCode> {
     let api = Kubernetes::connect(arguments.connection).await?;
     let ring = &Ring::find(api, arguments.command.target()).await?;
+    if let Some(ability) = needed_ability(&arguments.command) {
+        ring.spec().store.kind.require(ability)?;
+    }
     match arguments.command {
         Command::Status {
             format,
@@ -98,4 +102,17 @@ pub(crate) async fn run(arguments: Arguments) -> Result<ExitCode> {
         } => report::write(ring, file, &operator_namespace).await,
     }?;
     Ok(ExitCode::SUCCESS)
+}
+
+fn needed_ability(command: &Command) -> Option<Ability> {
+    match command {
+        Command::Backup { .. } | Command::Backups { .. } | Command::Restore { .. } => {
+            Some(Ability::Backups)
+        }
+        Command::Join { .. } | Command::Promote { .. } => Some(Ability::Datacenters),
+        Command::Scale { .. } => Some(Ability::Resharding),
+        Command::Switchover { clear: false, .. } => Some(Ability::OneOrder),
+        Command::Hibernate { .. } => Some(Ability::Volume),
+        _ => None,
+    }
 }

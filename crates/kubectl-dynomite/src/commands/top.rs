@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use crate::output::{self, Format};
 use crate::ring::Ring;
 use crate::scrape::{self, Traffic};
-use crate::store::{SESSIONS_MAX, StoreSession};
+use crate::store::{SESSIONS_MAX, StoreSession, ensure_client};
 use crate::text::{self, or_gap, plain, table};
 use crate::view::{Node, View};
 
@@ -113,6 +113,10 @@ pub(super) async fn show(ring: &Ring, keys_max: u64, format: Format) -> Result<(
 }
 
 async fn rank(ring: &Ring, view: &View, keys_max: u64, gaps: &mut Vec<String>) -> Result<Rankings> {
+    if let Err(why) = ensure_client(ring) {
+        gaps.push(format!("no commands and keys: {why}"));
+        return Ok(Rankings::default());
+    }
     // One replica of each token is searched: the leader, which sees every use of a key.
     let keys_at = |node: &Node| {
         let chosen = view
@@ -127,7 +131,7 @@ async fn rank(ring: &Ring, view: &View, keys_max: u64, gaps: &mut Vec<String>) -
     let expected = view
         .nodes
         .iter()
-        .map(|node| keys_at(node).min(node.keys.unwrap_or_default()));
+        .map(|node| keys_at(node).min(node.keys.unwrap_or(keys_max)));
     let style = ProgressStyle::with_template("{bar:30.green/dim} {pos} keys, about {eta} left")?;
     let bar = ProgressBar::new(expected.sum()).with_style(style);
     let searches = stream::iter(&view.nodes)
@@ -141,7 +145,7 @@ async fn rank(ring: &Ring, view: &View, keys_max: u64, gaps: &mut Vec<String>) -
     }
     bar.finish_and_clear();
     if rankings.hottest.is_empty() && rankings.examined_keys > 0 {
-        gaps.push("no hottest keys: stores count uses only with the maxmemory-policy allkeys-lfu or volatile-lfu".to_owned());
+        gaps.push("no hottest keys: only Redis and Valkey count uses, with the maxmemory-policy allkeys-lfu or volatile-lfu".to_owned());
     }
     Ok(rankings)
 }

@@ -176,7 +176,7 @@ function headline({ health, reason, message, runbook }) {
 
 function draw({ view, history }) {
   fill('name', view.name);
-  fill('facts', [`namespace ${view.namespace}`, view.datacenter, view.phase ?? '?', view.consistency].join(' · '));
+  fill('facts', [`namespace ${view.namespace}`, view.datacenter, view.store, view.phase ?? '?', view.consistency].join(' · '));
   fill('updated', `read-only · updated ${clock(history.at(-1)[0])}`);
   fill('ring', ring(view));
   fill('traffic', ...chart(history, { readsPerSecond: 'reads', writesPerSecond: 'writes' }, count));

@@ -310,3 +310,21 @@ fn a_ring_that_changes_its_size_is_shown_by_its_ranges() {
         server.expect("key greeting", 3, &format!("ring-dc1-a-{ordinal}"));
     }
 }
+
+#[test]
+fn each_kind_of_store_shows_what_it_has_and_refuses_the_rest() {
+    let server = Server::healthy();
+    server.put(RING, &json!({"spec": {"store": {"kind": "kvrocks"}}}));
+    assert!(
+        server
+            .expect("status", 0, "store kvrocks")
+            .contains("? keys")
+    );
+    server.put(RING, &json!({"spec": {"store": {"kind": "memcached"}}}));
+    server.expect("status", 0, "memcached has none");
+    server.expect("top", 0, "no commands and keys: the image of memcached");
+    server.expect("cli", 1, "kubectl port-forward");
+    server.expect("backup", 1, "lacks the ability \"backups\"");
+    server.expect("hibernate --yes", 1, "data on a volume");
+    assert!(server.writes().is_empty());
+}

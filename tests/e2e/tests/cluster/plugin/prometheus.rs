@@ -20,12 +20,16 @@ const VALUES: &str = "metrics:
     enabled: true
     for: {DynomiteUnavailable: 2s, DynomiteNoHeadroom: 2s, DynomiteNotReady: 2s}";
 
-/// Whether a query needs another datacenter, which the ring of these tests lacks.
-fn needs_datacenters(query: &str) -> bool {
+/// Whether a query needs another datacenter or a store on disk, which the ring of these tests lacks.
+fn needs_another_ring(query: &str) -> bool {
     [
         "cluster_remote_",
         "cluster_datacenters_",
         "cluster_undelivered_",
+        "store_block_cache_",
+        "store_compaction_",
+        "store_disk_",
+        "store_write_",
     ]
     .iter()
     .any(|it| query.contains(it))
@@ -168,7 +172,7 @@ impl Prometheus {
             serde_json::from_str(text(&render("dashboard")?["data"]["dynomite.json"]))?;
         for target in items(&dashboard["panels"]).flat_map(|it| items(&it["targets"])) {
             match text(&target["expr"]) {
-                query if needs_datacenters(query) => drop(self.query(query)?),
+                query if needs_another_ring(query) => drop(self.query(query)?),
                 query => self.wait_result(query)?,
             }
         }
@@ -182,7 +186,7 @@ impl Prometheus {
         ensure!(metrics.len() > 30, "{metrics:?}");
         let exported = include_str!("../../../../../docs/reference/metrics.md");
         metrics.iter().try_for_each(|name| {
-            if needs_datacenters(name) {
+            if needs_another_ring(name) {
                 ensure!(
                     exported.contains(&format!("`{name}`")),
                     "no program exports {name}"
