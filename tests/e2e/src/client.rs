@@ -1,9 +1,18 @@
 //! A Redis client as an application has it.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::Result;
-use redis::{Client, Connection, IntoConnectionInfo as _, RedisConnectionInfo};
+use redis::{
+    Client, Connection, ConnectionLike, IntoConnectionInfo as _, Parser, RedisConnectionInfo,
+    RedisResult, Value,
+};
+
+use crate::dial::{Dial, Stream};
+
+/// The entries of a Secret for applications.
+pub type Binding = BTreeMap<String, String>;
 
 /// How long a connection, and an answer, may take.
 pub const PATIENCE: Duration = Duration::from_secs(6);
@@ -18,4 +27,61 @@ pub fn connect(target: &str) -> Result<Connection> {
     connection.set_read_timeout(Some(PATIENCE))?;
     connection.set_write_timeout(Some(PATIENCE))?;
     Ok(connection)
+}
+
+/// A connection to `host:port`, with the TLS and the password of a closed ring's Secret.
+pub fn connect_by(
+    target: &str,
+    binding: Option<&Binding>,
+) -> Result<Box<dyn ConnectionLike + Send>> {
+    let Some(binding) = binding else {
+        return Ok(Box::new(connect(target)?));
+    };
+    let dial = Dial {
+        address: target.to_owned(),
+        ..Dial::by_secret(binding)
+    };
+    let mut connection = Dialled {
+        stream: dial.connect(PATIENCE)?,
+        parser: Parser::new(),
+    };
+    redis::cmd("AUTH")
+        .arg(&binding["password"])
+        .exec(&mut connection)?;
+    Ok(Box::new(connection))
+}
+
+/// The library's own TLS cannot dial an address and check the certificate for another name.
+struct Dialled {
+    stream: Box<dyn Stream>,
+    parser: Parser,
+}
+
+impl ConnectionLike for Dialled {
+    fn req_packed_command(&mut self, request: &[u8]) -> RedisResult<Value> {
+        Ok(self.req_packed_commands(request, 0, 1)?.remove(0))
+    }
+
+    fn req_packed_commands(
+        &mut self,
+        requests: &[u8],
+        offset: usize,
+        count: usize,
+    ) -> RedisResult<Vec<Value>> {
+        self.stream.write_all(requests)?;
+        let replies = (0..offset + count).map(|_| self.parser.parse_value(&mut self.stream));
+        Ok(replies.collect::<RedisResult<Vec<_>>>()?.split_off(offset))
+    }
+
+    fn get_db(&self) -> i64 {
+        0
+    }
+
+    fn check_connection(&mut self) -> bool {
+        redis::cmd("PING").exec(self).is_ok()
+    }
+
+    fn is_open(&self) -> bool {
+        true
+    }
 }

@@ -21,6 +21,7 @@ const FAR: u64 = 4_102_444_800_000;
 const DIGEST: &str = r"
 local content = {
   string = function(key) return {redis.call('GET', key)} end,
+  hyperloglog = function(key) return {redis.call('PFCOUNT', key)} end,
   list = function(key) return redis.call('LRANGE', key, 0, -1) end,
   zset = function(key) return redis.call('ZRANGE', key, 0, -1, 'WITHSCORES') end,
   stream = function(key)
@@ -104,6 +105,12 @@ pub fn fill(
     keys: usize,
 ) -> Result<()> {
     let text = commands(seed, keys);
+    let is_open = ring.get()?["status"]["access"].is_null();
+    let [flag, address] = if is_open {
+        ["-p", "8102"]
+    } else {
+        ["-s", "/run/dynomite/engine.sock"]
+    };
     let args = [
         "exec",
         "-i",
@@ -114,8 +121,8 @@ pub fn fill(
         "store",
         "--",
         "redis-cli",
-        "-p",
-        "8102",
+        flag,
+        address,
     ];
     let said = cluster.try_kubectl(&args, Some(&text))?;
     ensure!(said.success, "redis-cli: {}", said.stderr);

@@ -24,9 +24,9 @@ pub struct Dial {
 }
 
 /// Either kind of connection.
-pub trait Stream: Read + Write {}
+pub trait Stream: Read + Write + Send {}
 
-impl<T: Read + Write> Stream for T {}
+impl<T: Read + Write + Send> Stream for T {}
 
 impl Dial {
     /// The way that the entries of a Secret for applications describe.

@@ -3,7 +3,7 @@
 //! - [`cluster`], [`namespace`], [`operator`]: the environment of a test
 //! - [`ring`], [`shared_ring`], [`wait`], [`endpoints`], [`order`]: the ring under test,
 //!   and waiting for it
-//! - [`client`], [`dial`], [`load`], [`stop_flag`], [`data`]: clients and their data
+//! - [`client`], [`dial`], [`load`], [`stop_flag`], [`data`], [`bulk`]: clients and their data
 //! - [`mutual_tls`], [`storage`]: a node's admin port, and an S3 server
 //! - [`canary`]: secrets where they must not be
 //! - [`harm`], [`small_disk`], [`power`], [`trouble`]: faults
@@ -11,6 +11,7 @@
 //! - [`recording`]: the documents of a ring, saved as samples
 
 mod api;
+pub mod bulk;
 pub mod canary;
 pub mod chaos;
 pub mod client;

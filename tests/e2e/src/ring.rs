@@ -6,6 +6,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
 
 use crate::cluster::{TestCluster, variable};
@@ -99,6 +101,23 @@ impl<'a> TestRing<'a> {
             self.namespace(),
             self.name
         ))
+    }
+
+    /// The entries of a Secret in the ring's namespace.
+    pub fn secret(&self, name: &str) -> Result<BTreeMap<String, String>> {
+        let secret = self.cluster.read(&format!(
+            "/api/v1/namespaces/{}/secrets/{name}",
+            self.namespace.name
+        ))?;
+        let entries = secret["data"].as_object().into_iter().flatten();
+        entries
+            .map(|(key, value)| {
+                Ok((
+                    key.clone(),
+                    String::from_utf8(STANDARD.decode(value.as_str().context("text")?)?)?,
+                ))
+            })
+            .collect()
     }
 
     /// Lays a merge patch over the resource.

@@ -15,8 +15,9 @@ const LONG: &str = "_in_long_runs";
 const TIMED: [&str; 2] = ["chaos", "many"];
 
 /// The order of the other modules. The slowest come first, so that no cluster finishes long after the others.
-const ORDER: [&str; 10] = [
+const ORDER: [&str; 11] = [
     "snapshots",
+    "kvrocks",
     "rescale",
     "access",
     "plugin",

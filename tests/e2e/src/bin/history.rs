@@ -14,11 +14,15 @@ use std::time::Duration;
 use anyhow::{Context as _, Result};
 use clap::{Parser, Subcommand};
 use dynomite_e2e::chaos::{self, History, Judged, RackData, Rate};
+use dynomite_e2e::client::{Binding, connect_by};
 use dynomite_e2e::stop_flag::until_input_ends;
-use dynomite_e2e::storage;
+use dynomite_e2e::{bulk, storage};
 
 #[derive(Parser)]
 struct Arguments {
+    /// The entries of a closed ring's Secret for applications, as JSON; for `race` and `bulk`.
+    #[arg(long, global = true, value_parser = |text: &str| serde_json::from_str::<Binding>(text))]
+    binding: Option<Binding>,
     #[command(subcommand)]
     command: Command,
 }
@@ -49,6 +53,13 @@ enum Command {
         seed: u64,
         #[arg(long, default_value_t = 7200)]
         seconds: u64,
+    },
+    /// Writes values that cannot be compressed, or reads them back.
+    Bulk {
+        target: String,
+        mebibytes: u64,
+        #[arg(long)]
+        check: bool,
     },
     /// Writes several kinds of data, and checks each answer.
     Mixed {
@@ -104,7 +115,16 @@ fn main() -> Result<()> {
     if !matches!(arguments.command, Command::Mixed { .. }) {
         started();
     }
+    let binding = arguments.binding.as_ref();
     match arguments.command {
+        Command::Bulk {
+            target,
+            mebibytes,
+            check,
+        } => {
+            let work = if check { bulk::check } else { bulk::write };
+            work(&mut *connect_by(&target, binding)?, mebibytes)?;
+        }
         Command::Write {
             targets,
             history,
@@ -127,7 +147,7 @@ fn main() -> Result<()> {
             seed,
             seconds,
         } => {
-            let history = chaos::race(&targets, seed, &until_input_ends(seconds))?;
+            let history = chaos::race(&targets, binding, seed, &until_input_ends(seconds))?;
             println!("{}", serde_json::to_string(&history)?);
         }
         Command::Mixed {

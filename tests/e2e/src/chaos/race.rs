@@ -10,12 +10,12 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
-use redis::Connection;
+use redis::ConnectionLike;
 use serde::{Deserialize, Serialize};
 
 use super::random::ChaosRandom;
 use super::writers::Begin;
-use crate::client::connect;
+use crate::client::{Binding, connect_by};
 use crate::cluster::{run, variable};
 use crate::power::Unsynced;
 use crate::wait_for;
@@ -68,7 +68,12 @@ pub struct RaceHistory {
 
 /// Races until `ended` rises. Then each client reads the keys that it used, so that a lost write
 /// shows even after the race has left its key.
-pub fn race(targets: &[String], seed: u64, ended: &AtomicBool) -> Result<RaceHistory> {
+pub fn race(
+    targets: &[String],
+    binding: Option<&Binding>,
+    seed: u64,
+    ended: &AtomicBool,
+) -> Result<RaceHistory> {
     let begin = Begin::now();
     let clients = targets.len() * CLIENTS_PER_TARGET;
     let mut attempts = Vec::new();
@@ -77,6 +82,7 @@ pub fn race(targets: &[String], seed: u64, ended: &AtomicBool) -> Result<RaceHis
         for (number, target) in targets.iter().cycle().take(clients).enumerate() {
             let racer = Racer {
                 target,
+                binding,
                 number,
                 seed,
                 begin,
@@ -96,10 +102,11 @@ pub fn race(targets: &[String], seed: u64, ended: &AtomicBool) -> Result<RaceHis
 /// A client that stays with one rack.
 struct Racer<'a> {
     target: &'a str,
+    binding: Option<&'a Binding>,
     number: usize,
     seed: u64,
     begin: Begin,
-    connection: Option<Connection>,
+    connection: Option<Box<dyn ConnectionLike + Send>>,
     attempts: Vec<Attempt>,
 }
 
@@ -152,10 +159,10 @@ impl Racer<'_> {
     fn attempt(&mut self, key: &str, op: Verb, arg: Option<String>) -> Result<Option<String>> {
         let mut connection = match self.connection.take() {
             Some(connection) => connection,
-            None => connect_at_quorum(self.target)?,
+            None => connect_at_quorum(self.target, self.binding)?,
         };
         let call = self.now();
-        let answer = execute(&mut connection, key, op, arg.as_deref());
+        let answer = execute(&mut *connection, key, op, arg.as_deref());
         let returned = answer.is_ok().then(|| self.now());
         self.attempts.push(Attempt {
             history: format!("seed {}", self.seed),
@@ -173,17 +180,20 @@ impl Racer<'_> {
     }
 }
 
-fn connect_at_quorum(target: &str) -> Result<Connection> {
-    let mut connection = connect(target)?;
+fn connect_at_quorum(
+    target: &str,
+    binding: Option<&Binding>,
+) -> Result<Box<dyn ConnectionLike + Send>> {
+    let mut connection = connect_by(target, binding)?;
     redis::cmd("dyno_config:conn_consistency")
         .arg("dc_quorum")
-        .query::<redis::Value>(&mut connection)?;
+        .query::<redis::Value>(&mut *connection)?;
     Ok(connection)
 }
 
 /// Returns the answer in the checker's form.
 fn execute(
-    connection: &mut Connection,
+    connection: &mut dyn ConnectionLike,
     key: &str,
     verb: Verb,
     arg: Option<&str>,

@@ -13,6 +13,7 @@ mod clients;
 mod datacenters;
 mod earlier;
 mod faults;
+mod kvrocks;
 mod many;
 mod metrics;
 mod operator;

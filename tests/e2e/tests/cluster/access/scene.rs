@@ -10,8 +10,6 @@ use std::thread;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
 use dynomite_e2e::cluster::{run, variable};
 use dynomite_e2e::dial::Dial;
 use dynomite_e2e::{Load, Namespace, TestCluster, TestRing, wait_for};
@@ -37,19 +35,7 @@ pub struct Scene<'a> {
 
 impl Scene<'_> {
     pub fn secret(&self, name: &str) -> Result<Entries> {
-        let secret = self.cluster.read(&format!(
-            "/api/v1/namespaces/{}/secrets/{name}",
-            self.namespace.name
-        ))?;
-        let entries = secret["data"].as_object().into_iter().flatten();
-        entries
-            .map(|(key, value)| {
-                Ok((
-                    key.clone(),
-                    String::from_utf8(STANDARD.decode(value.as_str().context("text")?)?)?,
-                ))
-            })
-            .collect()
+        self.ring.secret(name)
     }
 
     pub fn put_secret(&self, name: &str, entries: &Value) -> Result<()> {

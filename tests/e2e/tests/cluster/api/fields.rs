@@ -14,7 +14,7 @@ const EXAMPLES: [&str; 2] = [
 
 /// Fields that have one value only, so far or here.
 const ONE_VALUE: &[&str] = &[
-    // Memcached and others have their place in the interface.
+    // The other kinds exclude fields of the examples; see `store_kinds`.
     "spec.store.kind",
     // The fields of a load balancer are allowed with one type only.
     "spec.service.type",

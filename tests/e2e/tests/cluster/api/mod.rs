@@ -4,6 +4,7 @@ mod fields;
 mod released;
 mod server;
 mod slips;
+mod store_kinds;
 mod stored;
 mod suggestions;
 

@@ -1,0 +1,261 @@
+//! A closed ring of Kvrocks with more data than memory: faults under load, a backup, and its restore.
+
+use std::fs;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, Result, ensure};
+use dynomite_e2e::chaos::RaceHistory;
+use dynomite_e2e::data::{DataDigest, fill, level_of};
+use dynomite_e2e::order::{facts, wait_ordered};
+use dynomite_e2e::storage::{BUCKET, ENDPOINT, SECRET};
+use dynomite_e2e::{
+    Load, Namespace, ObjectStorage, Operator, TestCluster, TestRing, harm, wait_for,
+};
+use serde_json::{Value, json};
+
+use crate::order::complete;
+
+const SETTLED_WITHIN: Duration = Duration::from_mins(3);
+const MEMORY_MIB: u64 = 128;
+const STORE: &[&str] = &["kvrocks"];
+
+fn manifest(name: &str, racks: &[&str]) -> Value {
+    let racks: Vec<Value> = racks.iter().map(|name| json!({ "name": name })).collect();
+    let write = if racks.len() < 3 {
+        "DC_ONE"
+    } else {
+        "DC_QUORUM"
+    };
+    json!({
+        "apiVersion": "dynomite.io/v1alpha1", "kind": "DynomiteCluster",
+        "metadata": {"name": name},
+        "spec": {
+            "nodesPerRack": 1, "racks": racks, "access": {}, "tls": {},
+            // Reads are local and nothing is repaired, so that the test sees each rack's data.
+            "consistency": {"read": "DC_ONE", "write": write},
+            "compare": {"repair": false},
+            "store": {"kind": "kvrocks", "resources": {"limits": {"memory": format!("{MEMORY_MIB}Mi")}}},
+            "storage": {"size": "4Gi"},
+            "backup": {"stores": [{
+                "name": "main",
+                "s3": {"bucket": BUCKET, "endpoint": ENDPOINT, "pathStyle": true},
+                "credentialsSecret": SECRET,
+            }]},
+        },
+    })
+}
+
+struct Scene<'a> {
+    cluster: &'a TestCluster,
+    namespace: &'a Namespace,
+    ring: TestRing<'a>,
+    mebibytes: u64,
+}
+
+impl Scene<'_> {
+    /// Does some work, and waits until the ring is whole again. A failure has the logs of all nodes.
+    fn step(&self, what: &str, work: impl FnOnce(&Self) -> Result<()>) -> Result<()> {
+        let (ring, start) = (&self.ring, Instant::now());
+        let done = work(self).and_then(|()| self.wait_whole());
+        println!("{what} took {:.0?}", start.elapsed());
+        done.with_context(|| {
+            let pods = ring.pod_uids().unwrap_or_default().into_keys();
+            format!(
+                "{what}\n{}",
+                pods.map(|pod| ring.logs(&pod)).collect::<String>()
+            )
+        })
+    }
+
+    fn wait_whole(&self) -> Result<()> {
+        wait_ordered(self.cluster, &self.ring, SETTLED_WITHIN)?;
+        self.ring
+            .wait_settled(self.ring.tokens()?.len(), SETTLED_WITHIN)
+    }
+
+    /// Starts a client that has the ring's password and CA.
+    fn client(&self, args: &[&str]) -> Result<Load> {
+        let binding = json!(self.ring.secret(&format!("{}-app", self.ring.name))?).to_string();
+        Load::start_program(
+            "dynomite-history",
+            &[args, &["--binding", &binding]].concat(),
+        )
+    }
+
+    fn fill(&self) -> Result<()> {
+        assert_eq!(self.ring.condition("Closed")?.0, "True");
+        let target = &self.ring.rack_targets()?[0];
+        self.client(&["bulk", target, &self.mebibytes.to_string()])?
+            .output()?;
+        fill(self.cluster, &self.ring, "ring-a-0", "typed", 100)
+    }
+
+    /// Reads the bulk back from every rack, and returns the digests of all other keys.
+    fn data(&self) -> Result<[Vec<DataDigest>; 2]> {
+        for target in self.ring.rack_targets()? {
+            self.client(&["bulk", &target, &self.mebibytes.to_string(), "--check"])?
+                .output()?;
+        }
+        Ok([
+            level_of(&self.ring, "typed:*")?,
+            level_of(&self.ring, "race:*")?,
+        ])
+    }
+
+    /// The name and the UID of the leader's pod.
+    fn leader(&self) -> Result<(String, String)> {
+        wait_for("a leader", SETTLED_WITHIN, || {
+            let leads = |pod: &str| {
+                facts(self.cluster, &self.ring, pod).is_ok_and(|it| it["role"] == "Leader")
+            };
+            let found = self
+                .ring
+                .pod_uids()?
+                .into_iter()
+                .find(|(pod, _)| leads(pod));
+            Ok(found.ok_or_else(|| "no node leads".to_owned()))
+        })
+    }
+
+    fn kill_leader(&self) -> Result<()> {
+        let (_, uid) = self.leader()?;
+        harm::kill_and_see_others(&uid, &[STORE, harm::ENGINE].concat(), SETTLED_WITHIN)
+    }
+
+    fn lose_volume(&self) -> Result<()> {
+        let (pod, uid) = self.leader()?;
+        let kubectl = |args: &[&str]| self.namespace.kubectl(args);
+        let volume = kubectl(&[
+            "get",
+            "pvc",
+            &format!("data-{pod}"),
+            "-o=jsonpath={.spec.volumeName}",
+        ])?;
+        kubectl(&["delete", "pv", &volume, "--wait=false"])?;
+        let unprotected = r#"{"metadata":{"finalizers":null}}"#;
+        kubectl(&["patch", "pv", &volume, "--type=merge", "-p", unprotected])?;
+        let percent = self.received_by_successor(&pod, uid)?;
+        ensure!(percent >= 100, "a copy took only {percent} % of the data");
+        Ok(())
+    }
+
+    fn roll(&self) -> Result<()> {
+        let pods = self.ring.pod_uids()?;
+        self.ring
+            .patch(&json!({"spec": {"store": {"settings": {"slowlog-max-len": 77}}}}))?;
+        for (pod, uid) in pods {
+            let percent = self.received_by_successor(&pod, uid)?;
+            ensure!(percent < 5, "a clean restart took {percent} % of the data");
+        }
+        let setting = self
+            .ring
+            .redis_cli("ring-c-0", &["CONFIG", "GET", "slowlog-max-len"])?;
+        ensure!(setting.ends_with("77"), "{setting}");
+        Ok(())
+    }
+
+    /// All bytes that a node's next pod receives until it serves, in percent of the data.
+    fn received_by_successor(&self, pod: &str, uid: String) -> Result<u64> {
+        self.ring
+            .wait_replaced(&[(pod.to_owned(), uid)].into(), SETTLED_WITHIN)?;
+        self.ring.wait_endpoint(pod, true, SETTLED_WITHIN)?;
+        let sidecar = harm::sidecar(&self.ring.pod_uids()?[pod])?;
+        let devices = fs::read_to_string(format!("/proc/{sidecar}/net/dev"))?;
+        let (_, counters) = devices.split_once("eth0:").context("the pod has no eth0")?;
+        let bytes: u64 = counters
+            .split_whitespace()
+            .next()
+            .unwrap_or_default()
+            .parse()?;
+        println!("{pod} has received {} KiB", bytes >> 10);
+        Ok(bytes * 100 / (self.mebibytes << 20))
+    }
+
+    fn back_up(&self) -> Result<()> {
+        complete(
+            self.cluster,
+            &self.ring,
+            "DynomiteBackup",
+            &json!({"cluster": "ring", "verify": true}),
+        )?;
+        let verification = wait_for("the verification", SETTLED_WITHIN, || {
+            let backup =
+                self.cluster
+                    .json(&["get", "dynb", "saved", "-n", self.ring.namespace()])?;
+            let verified = dynomite_e2e::ring::said(&backup, "Verified");
+            let has_ended = ["True", "False"].contains(&verified.0.as_str());
+            Ok(has_ended
+                .then_some(verified)
+                .ok_or_else(|| backup["status"].to_string()))
+        })?;
+        ensure!(verification.0 == "True", "{verification:?}");
+        Ok(())
+    }
+
+    /// The ring would hide a store that runs out of memory, because it heals.
+    fn check_no_store_has_ended(&self) -> Result<()> {
+        for pod in self.ring.pod_uids()?.keys() {
+            let log = self.namespace.kubectl(&["logs", pod, "-c", "store"])?;
+            ensure!(log.matches("kvrocks version").count() == 1, "{pod}: {log}");
+        }
+        for pod in self.ring.pods()? {
+            ensure!(
+                !pod["status"].to_string().contains("OOMKilled"),
+                "{}",
+                pod["status"]
+            );
+        }
+        Ok(())
+    }
+}
+
+fn survives_and_is_restored(mebibytes: u64, restored_racks: &[&str]) -> Result<()> {
+    let cluster = &TestCluster::from_env()?;
+    let _operator = Operator::ensure(cluster)?;
+    let namespace = &Namespace::create(cluster, "e2e-kvrocks")?;
+    let apply = |manifest: &Value| {
+        let ring = TestRing::manifest(cluster, namespace, &manifest.to_string())?;
+        anyhow::Ok(Scene {
+            cluster,
+            namespace,
+            ring,
+            mebibytes,
+        })
+    };
+    let scene = apply(&manifest("ring", &["a", "b", "c"]))?;
+    ObjectStorage::start(cluster, namespace)?;
+    scene.step("the start", |it| it.ring.wait_ready())?;
+    scene.step("the filling", Scene::fill)?;
+    scene.check_no_store_has_ended()?;
+
+    let race = scene.client(&["race", "--targets", &scene.ring.rack_targets()?.join(",")])?;
+    scene.step("a killed leader", Scene::kill_leader)?;
+    scene.step("a lost volume", Scene::lose_volume)?;
+    scene.step("a roll", Scene::roll)?;
+    serde_json::from_slice::<RaceHistory>(&race.end()?)?.judge()?;
+    let data = scene.data()?;
+    assert!(data.iter().all(|digests| digests[0].keys > 100), "{data:?}");
+    scene.step("a verified backup", Scene::back_up)?;
+    scene.check_no_store_has_ended()?;
+
+    let mut again = manifest("again", restored_racks);
+    again["spec"]["bootstrap"]["restoreFrom"] =
+        json!({"from": {"id": "saved"}, "sourceCluster": {"name": "ring"}});
+    // A named image is tried before the first pod starts.
+    again["spec"]["store"]["image"] = json!("apache/kvrocks:2.14.0");
+    let again = apply(&again)?;
+    again.step("the restore", |it| it.ring.wait_ready())?;
+    assert_eq!(again.data()?, data);
+    assert_eq!(again.ring.events("ImagesNotChecked")?, [""; 0]);
+    namespace.delete(SETTLED_WITHIN)
+}
+
+#[test]
+fn a_ring_on_disk_survives_faults_and_is_restored() -> Result<()> {
+    survives_and_is_restored(MEMORY_MIB / 2, &["a"])
+}
+
+#[test]
+fn a_ring_holds_four_times_its_memory_in_long_runs() -> Result<()> {
+    survives_and_is_restored(4 * MEMORY_MIB, &["a", "b", "c"])
+}
