@@ -8,6 +8,7 @@ mod rescale;
 mod rings;
 mod roll;
 mod snapshot;
+mod stores;
 
 use std::fmt::Write as _;
 use std::fs;
@@ -73,6 +74,9 @@ pub(crate) enum Command {
         #[arg(long, value_name = "PATH")]
         program: Option<PathBuf>,
     },
+    /// Each kind of store against its bare store, and memcached against nutcracker: throughput and
+    /// processor time.
+    Stores(stores::StoresBenchOptions),
 }
 
 /// One round of `dynomite-bench`; times in seconds, memory in MiB.
@@ -118,6 +122,7 @@ pub(crate) fn run(command: &Command) -> Result<()> {
             rounds,
             program,
         } => snapshot::run(*mebibytes, *rounds, program.as_deref()),
+        Command::Stores(options) => stores::run(options),
     }
 }
 

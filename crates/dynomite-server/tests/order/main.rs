@@ -29,6 +29,7 @@ mod restarts;
 mod ring;
 mod server;
 mod steady_load;
+mod uniform_load;
 mod usage;
 
 mod each_store;
@@ -39,6 +40,7 @@ mod kvrocks;
 mod load;
 mod measured;
 mod measured_datacenters;
+mod measured_stores;
 mod races;
 mod rescale;
 mod side_by_side;

@@ -134,7 +134,7 @@ pub fn fill(mut client: Connection, bytes: usize) {
     }
 }
 
-fn processor_seconds(candidate: &Candidate) -> f64 {
+pub fn processor_seconds(candidate: &Candidate) -> f64 {
     let proxies = candidate.proxies.iter().copied();
     proxies.map(usage::processor_seconds).sum()
 }

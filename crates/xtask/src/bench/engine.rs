@@ -26,11 +26,11 @@ const TEST: [&str; 6] = [
 const NETFLIX_VARIABLE: &str = "DYNOMITE_C";
 
 // The names of the candidates in the test's output.
-const BARE: &str = "bare";
-const NUTCRACKER: &str = "nutcracker";
+pub(super) const BARE: &str = "bare";
+pub(super) const NUTCRACKER: &str = "nutcracker";
 const NETFLIX: &str = "netflix";
-const ONE_NODE: &str = "one node";
-const THREE_RACKS: &str = "three racks";
+pub(super) const ONE_NODE: &str = "one node";
+pub(super) const THREE_RACKS: &str = "three racks";
 
 /// The size of the values in the summary, the picture, and the tables of threads and TLS.
 const TYPICAL_BYTES: u32 = 512;
@@ -129,10 +129,7 @@ pub(super) fn run(options: &EngineBenchOptions) -> Result<()> {
         .max(0.0)
         .round();
     let mut stages = Stages::new();
-    let engine = match &options.engine {
-        Some(engine) => existing(engine, "--engine")?,
-        None => stages.run("build the engine", build_engine)?,
-    };
+    let engine = named_or_built(options.engine.as_deref(), &mut stages)?;
     let stores = image::stores(&mut stages)?;
     let store = stores.first().context("no store can be had here")?;
     let (nutcracker, libyaml) = stages.run("nutcracker", unpack_nutcracker)?;
@@ -195,6 +192,13 @@ fn existing(program: &Path, source: &str) -> Result<PathBuf> {
     Ok(program.canonicalize()?)
 }
 
+pub(super) fn named_or_built(engine: Option<&Path>, stages: &mut Stages) -> Result<PathBuf> {
+    match engine {
+        Some(engine) => existing(engine, "--engine"),
+        None => stages.run("build the engine", build_engine),
+    }
+}
+
 fn build_engine(stage: &Stage) -> Result<PathBuf> {
     let build = ["build", "--release", "-p", "dynomite-server"];
     process::run(process::cargo().args(build), stage)?;
@@ -202,7 +206,7 @@ fn build_engine(stage: &Stage) -> Result<PathBuf> {
 }
 
 /// Returns the program and its libyaml, which is unpacked with the package.
-fn unpack_nutcracker(stage: &Stage) -> Result<(PathBuf, PathBuf)> {
+pub(super) fn unpack_nutcracker(stage: &Stage) -> Result<(PathBuf, PathBuf)> {
     let unpacked = std::path::absolute(workspace::target().join("images/nutcracker"))?;
     // A whole path, because a plain name is looked up in `usr/bin`.
     let program = unpacked.join("usr/sbin/nutcracker");
