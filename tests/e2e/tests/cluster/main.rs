@@ -15,6 +15,7 @@ mod earlier;
 mod faults;
 mod kvrocks;
 mod many;
+mod memcached;
 mod metrics;
 mod operator;
 mod order;

@@ -1,0 +1,137 @@
+//! A ring of memcached stays warm, and brings back no deleted or overwritten value.
+
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, ensure};
+use dynomite_e2e::harm::{self, CutOff, ENGINE};
+use dynomite_e2e::{Load, Namespace, Operator, Tally, TestCluster, TestRing, wait_for};
+use serde_json::{Value, json};
+
+const EXAMPLE: &str = include_str!("../../../../deploy/examples/memcached.yaml");
+const SETTLED_WITHIN: Duration = Duration::from_mins(3);
+const PODS: usize = 3;
+
+/// The example with one node in each rack. A read asks only its own rack, so the load sees every replica.
+fn start<'a>(
+    cluster: &'a TestCluster,
+    namespace: &'a Namespace,
+    write: &str,
+) -> Result<TestRing<'a>> {
+    let mut ring: Value = serde_yaml::from_str(EXAMPLE)?;
+    ring["spec"]["nodesPerRack"] = json!(1);
+    ring["spec"]["consistency"] = json!({"read": "DC_ONE", "write": write});
+    let ring = TestRing::manifest(cluster, namespace, &ring.to_string())?;
+    ring.wait_settled(PODS, SETTLED_WITHIN)?;
+    Ok(ring)
+}
+
+fn load(ring: &TestRing, thousands: &str) -> Result<Load> {
+    Load::start_program(
+        "dynomite-cache",
+        &[thousands, &ring.rack_targets()?.join(",")],
+    )
+}
+
+/// The tallies of the running load, and of its last reads.
+fn end(load: Load) -> Result<[Tally; 2]> {
+    let tallies: [Tally; 2] = serde_json::from_slice(&load.end()?)?;
+    println!("{tallies:?}");
+    ensure!(
+        tallies[0].acknowledged >= 100,
+        "too few changes: {tallies:?}"
+    );
+    Ok(tallies)
+}
+
+fn ensure_warm(tally: &Tally) -> Result<()> {
+    ensure!(tally.wrong == 0, "old values came back: {tally:?}");
+    ensure!(
+        tally.right > 99 * tally.lost,
+        "less than 99 % hits: {tally:?}"
+    );
+    Ok(())
+}
+
+#[test]
+fn a_roll_under_load_keeps_the_cache_warm_and_a_backup_is_refused() -> Result<()> {
+    let cluster = TestCluster::from_env()?;
+    let _operator = Operator::ensure(&cluster)?;
+    let namespace = Namespace::create(&cluster, "e2e-memcached")?;
+    let ring = start(&cluster, &namespace, "DC_ONE")?;
+    let backup = json!({
+        "apiVersion": "dynomite.io/v1alpha1", "kind": "DynomiteBackup",
+        "metadata": {"name": "refused"},
+        "spec": {"cluster": ring.name},
+    });
+    cluster.apply(&namespace.name, &backup.to_string())?;
+
+    let (load, before) = (load(&ring, "30")?, ring.pod_uids()?);
+    ring.patch(&json!({"spec": {"store": {"settings": {"threads": "3"}}}}))?;
+    ring.wait_replaced(&before, SETTLED_WITHIN)?;
+    ring.wait_settled(PODS, SETTLED_WITHIN)?;
+    end(load)?.iter().try_for_each(ensure_warm)?;
+
+    let status = namespace.kubectl(&["get", "dynb", "refused", "-o", "jsonpath={.status}"])?;
+    ensure!(
+        status.contains("Failed") && status.contains("memcached takes no snapshots"),
+        "{status}"
+    );
+    Ok(())
+}
+
+/// Harms a node, and waits until it has copied a replica and the ring is whole.
+fn heals(
+    namespace: &Namespace,
+    ring: &TestRing,
+    pod: &str,
+    harm: impl FnOnce() -> Result<()>,
+) -> Result<()> {
+    let copies = || {
+        let log = namespace.kubectl(&["logs", pod, "--all-containers"])?;
+        anyhow::Ok(log.matches("the node has copied").count())
+    };
+    let before = copies()?;
+    harm()?;
+    wait_for("the node to copy a replica", SETTLED_WITHIN, || {
+        Ok((copies()? > before).then_some(()).ok_or_else(String::new))
+    })
+    .with_context(|| ring.logs(pod))?;
+    ring.wait_settled(PODS, SETTLED_WITHIN)
+}
+
+#[test]
+fn crashes_and_a_partition_bring_no_value_back_in_long_runs() -> Result<()> {
+    let cluster = TestCluster::from_env()?;
+    let _operator = Operator::ensure(&cluster)?;
+    let namespace = Namespace::create(&cluster, "e2e-memcached-faults")?;
+    let ring = start(&cluster, &namespace, "DC_QUORUM")?;
+    let running = load(&ring, "300")?;
+    let pods: Vec<_> = ring.pod_uids()?.into_iter().collect();
+    let [(a, a_uid), (b, b_uid), (c, _)] = &pods[..] else {
+        anyhow::bail!("the ring has the pods {pods:?}");
+    };
+    heals(&namespace, &ring, a, || harm::kill(a_uid, ENGINE))?;
+    heals(&namespace, &ring, b, || {
+        harm::kill(b_uid, &["memcached"])?;
+        ring.wait_endpoint(b, false, SETTLED_WITHIN)?;
+        // This ends the copy on both sides, whichever node is the donor.
+        pods.iter()
+            .try_for_each(|(_, uid)| harm::replace_sidecar(uid, "KILL"))
+    })?;
+    heals(&namespace, &ring, c, || {
+        let machine = namespace.kubectl(&["get", "pod", c, "-o", "jsonpath={.spec.nodeName}"])?;
+        let _cut = CutOff::node(&machine)?;
+        ring.wait_endpoint(c, false, SETTLED_WITHIN)
+    })?;
+    ensure_warm(&end(running)?[1])?;
+
+    // No replica is proven after this, and the cache must serve again without a person.
+    pods.iter()
+        .try_for_each(|(_, uid)| harm::signal(uid, ENGINE, "STOP"))?;
+    pods.iter()
+        .try_for_each(|(_, uid)| harm::kill(uid, ENGINE))?;
+    let running = load(&ring, "1")?;
+    ring.wait_settled(PODS, SETTLED_WITHIN)?;
+    let [_, after]: [Tally; 2] = serde_json::from_slice(&running.end()?)?;
+    ensure_warm(&after)
+}
