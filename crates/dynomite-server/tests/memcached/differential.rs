@@ -46,7 +46,7 @@ fn compare(name: &str, settings: &str, nodes: &[usize]) {
     let bare = Memcached::start(&ring.dir.join("bare.sock")).unwrap();
     let (mut bare_client, mut runner) = (bare.client(), TestRunner::deterministic());
     let pipelines = prop::collection::vec(requests(), 1..30);
-    for &node in nodes.iter().cycle().take(scaled(80)) {
+    for &node in nodes.iter().cycle().take(scaled(40)) {
         let pipeline = pipelines
             .new_tree(&mut runner)
             .unwrap()

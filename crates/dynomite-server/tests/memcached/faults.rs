@@ -3,7 +3,7 @@
 use rustix::process::{Pid, Signal, WaitOptions, kill_process, waitpid};
 
 use crate::client::{MISS, STORED, hit};
-use crate::rig::eventually;
+use crate::rig::{Node, eventually};
 use crate::ring::{QUORUM, Ring};
 
 const EXISTS: &str = "EXISTS\r\n";
@@ -50,6 +50,34 @@ fn a_cas_number_ends_with_the_run_of_its_store() {
     assert_eq!(client.cas("k", "lost", &cas), EXISTS);
 }
 
+fn freeze(pid: Pid) {
+    kill_process(pid, Signal::STOP).unwrap();
+    waitpid(Some(pid), WaitOptions::UNTRACED).unwrap();
+}
+
+fn await_first_write(node: &Node) {
+    eventually("the node has taken the write", || {
+        node.info()["dyn_o_mite"]["client_write_requests"].as_u64() > Some(0)
+    });
+}
+
+#[test]
+fn a_decider_that_stands_by_before_it_ends_fails_no_request() {
+    let Some(ring) = Ring::start("roll", 2, 1, "") else {
+        return;
+    };
+    ring.client(0).set("n", "1");
+    ring.await_stores("get n", &hit("n", "1"));
+    ring.nodes[0].get("/state/standby");
+    let mut client = ring.client(1);
+    client.gets("n");
+    freeze(ring.nodes[0].pid());
+    client.send("incr n 1");
+    await_first_write(&ring.nodes[1]);
+    ring.nodes[0].signal(Signal::KILL);
+    assert_eq!(client.answer(), "2\r\n");
+}
+
 fn freeze_decider(name: &str, pid_in: impl Fn(&Ring) -> Pid) {
     let Some(ring) = Ring::start(name, 3, 1, "") else {
         return;
@@ -59,14 +87,17 @@ fn freeze_decider(name: &str, pid_in: impl Fn(&Ring) -> Pid) {
     ring.await_stores("get n", &hit("n", "5"));
 
     let pid = pid_in(&ring);
-    kill_process(pid, Signal::STOP).unwrap();
-    waitpid(Some(pid), WaitOptions::UNTRACED).unwrap();
+    freeze(pid);
+    // A thawed engine reads first from the peer that has sent first, so the `delete` overtakes the `set`.
+    late.send("delete first");
+    await_first_write(&ring.nodes[2]);
     let error = early.ask("incr n 1\r\nset k 0 0 3\r\nold");
     assert_eq!(early.answer(), STORED);
     assert!(
         error.contains("may or may not have been executed"),
         "{error}"
     );
+    assert_eq!(late.answer(), "NOT_FOUND\r\n");
     assert_eq!(late.ask("delete k"), "DELETED\r\n");
     kill_process(pid, Signal::CONT).unwrap();
 

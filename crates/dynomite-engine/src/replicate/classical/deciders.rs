@@ -127,7 +127,7 @@ impl Classical {
             Vote::Bad(error) => cx.finish_part(job, index, error),
             Vote::Doubtful if !has_successor() => {}
             Vote::Doubtful | Vote::Gone(_) => {
-                abandon_decider(cx, leg, part.targets[rank]);
+                abandon_decider(cx, leg, part.targets[rank], &vote);
                 self.ask_decider(cx, job, index, next);
             }
             Vote::Unsent | Vote::Pending => {}
@@ -143,12 +143,18 @@ impl Classical {
 }
 
 /// A silent decider may execute the request much later, on top of newer writes.
-fn abandon_decider(cx: &mut Context<'_>, leg: Leg, decider: LinkId) {
+fn abandon_decider(cx: &mut Context<'_>, leg: Leg, decider: LinkId, vote: &Vote) {
+    // A node stands by before it stops, so a roll fails no request.
+    let was_declining = *vote != Vote::gone(error_text::STORE_REFUSED)
+        && cx.links.get(decider).is_some_and(|link| !link.is_serving());
     let Some(deciding) = cx.jobs.deciding_mut(leg.job, leg.part as usize) else {
         return;
     };
-    deciding.is_in_doubt = true;
-    if let Some(undo) = deciding.decision.abandon() {
+    if !was_declining {
+        deciding.is_in_doubt = true;
+        deciding.decision.note_doubt();
+    }
+    if let Some(undo) = deciding.decision.undo() {
         // A node that cannot be reached also misses the numbered write that follows, and notices that.
         let _ = cx
             .links

@@ -83,13 +83,17 @@ impl Decision {
         operation.payload(&self.change.line, &self.change.data)
     }
 
-    /// Gives up on a decider that may have executed the request, and returns the payload that undoes
-    /// it there. If the request must not be repeated, the next decider only reports its item.
-    pub(crate) fn abandon(&mut self) -> Option<Bytes> {
+    /// A decider may have executed the request. If the request must not be repeated, the next decider
+    /// only reports its item.
+    pub(crate) fn note_doubt(&mut self) {
         if self.change.kind == ChangeKind::Conditional {
             (self.change.line, self.change.data) = (NO_OP, Bytes::new());
             self.answer = Some(error_text::reply(error_text::UNKNOWN_OUTCOME));
         }
+    }
+
+    /// The payload that removes the request's result from a decider.
+    pub(crate) fn undo(&self) -> Option<Bytes> {
         (!self.key().is_empty())
             .then(|| Operation::new(Action::Forget, self.key()).payload(b"", b""))
     }
