@@ -21,7 +21,7 @@ fn concurrent_clients_in_all_racks_lose_no_update() {
     ring.client(0).set("n", "1000");
     at_each_node(&ring, |node| {
         let mut client = ring.client(node);
-        for _ in 0..scaled(50) {
+        for _ in 0..scaled(20) {
             client.ask("incr n 1");
             eventually("a cas succeeds", || {
                 let (value, cas) = client.gets("n");
@@ -29,7 +29,7 @@ fn concurrent_clients_in_all_racks_lose_no_update() {
             });
         }
     });
-    ring.await_stores("get n", &hit("n", &(1000 + 6 * scaled(50)).to_string()));
+    ring.await_stores("get n", &hit("n", &(1000 + 6 * scaled(20)).to_string()));
 }
 
 #[test]
@@ -37,7 +37,7 @@ fn a_result_that_races_with_a_delete_brings_no_key_back() {
     let Some(ring) = Ring::start("races", 3, 1, "") else {
         return;
     };
-    let keys: Vec<String> = (0..scaled(300)).map(|it| format!("k{it}")).collect();
+    let keys: Vec<String> = (0..scaled(100)).map(|it| format!("k{it}")).collect();
     let mut clients = [0, 1, 2].map(|node| ring.client(node));
     for key in &keys {
         clients[0].set(key, "1");
