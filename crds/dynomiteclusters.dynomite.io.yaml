@@ -721,7 +721,7 @@ spec:
                 properties:
                   enabled:
                     default: true
-                    description: Whether the replicas are compared at all.
+                    description: Whether the replicas are compared at all. Replicas of memcached never are.
                     type: boolean
                   intervalSeconds:
                     default: 3600
@@ -2831,7 +2831,7 @@ spec:
                     default: Volume
                     description: |-
                       `Volume` gives each node a PersistentVolumeClaim; `None` keeps the data
-                      in memory only.
+                      in memory only. A ring of memcached never has volumes.
                     enum:
                     - Volume
                     - None
@@ -2874,7 +2874,9 @@ spec:
                 properties:
                   image:
                     default: docker.io/valkey/valkey:8
-                    description: The image with `redis-server`, such as Valkey's or Redis' own.
+                    description: |-
+                      The image with `redis-server`, `kvrocks` or `memcached`, such as the maker's own. For the other kinds, the
+                      default stands for `apache/kvrocks:2.14.0` or `memcached:1.6`.
                     maxLength: 512
                     minLength: 1
                     type: string
@@ -2885,15 +2887,22 @@ spec:
                     default: redis
                     description: |-
                       The kind of store: `redis` is any server that reads a `redis.conf` and supports Redis
-                      replication.
+                      replication, `kvrocks` keeps Redis' data types on disk, and `memcached` is a cache for
+                      memcached's clients. It cannot be changed.
                     enum:
                     - redis
+                    - kvrocks
+                    - memcached
                     type: string
+                    x-kubernetes-validations:
+                    - message: 'store.kind cannot be changed, because no kind reads the data of another: create a second ring with that kind'
+                      rule: self == oldSelf
                   memoryPercent:
                     default: 65
                     description: |-
                       The percentage of the memory limit that the data may fill. The rest is for the copies that
-                      the store makes while it sends to a replica or takes a snapshot.
+                      the store makes while it sends to a replica or takes a snapshot. For Kvrocks, this is the share
+                      of its caches and write buffers.
                     format: int64
                     maximum: 90.0
                     minimum: 10.0
@@ -2908,7 +2917,7 @@ spec:
                   resources:
                     description: |-
                       CPU and memory of the store's container. The memory limit decides how
-                      much data fits.
+                      much data fits, or how large the caches of Kvrocks are.
                     properties:
                       claims:
                         description: |-
@@ -3288,6 +3297,52 @@ spec:
               rule: '!has(self.home) || !has(self.consistency.order) || self.consistency.order == ''One'''
             - message: 'remoteDatacenters must not name this cluster''s own datacenter: give each datacenter a name of its own'
               rule: self.remoteDatacenters.all(d, d.name != self.datacenter)
+            - message: 'consistency.order: a store of kind kvrocks lacks the ability "a classical ring", because every restart would copy the whole node: remove this field'
+              rule: self.store.kind != 'kvrocks' || !(has(self.consistency.order) && self.consistency.order == 'Classical')
+            - message: 'storage.medium: a store of kind kvrocks lacks the ability "data in memory only", because Kvrocks keeps its data in files: remove this field'
+              rule: self.store.kind != 'kvrocks' || !(self.storage.medium == 'None')
+            - message: 'store.persistence: a store of kind kvrocks lacks the ability "data in memory only", because Kvrocks keeps its data in files: remove this field'
+              rule: self.store.kind != 'kvrocks' || !(has(self.store.persistence) && self.store.persistence == 'none')
+            - message: 'store.persistence: a store of kind kvrocks lacks the ability "periodic saves", because Kvrocks logs every write: remove this field'
+              rule: self.store.kind != 'kvrocks' || !(has(self.store.persistence) && self.store.persistence == 'rdb')
+            - message: 'remoteDatacenters: a store of kind kvrocks lacks the ability "a classical ring", because every restart would copy the whole node: link the datacenters, and name their home'
+              rule: self.store.kind != 'kvrocks' || !(size(self.remoteDatacenters) > 0 && !has(self.home))
+            - message: 'tls.netflix: a store of kind kvrocks lacks the ability "Netflix''s engine", because that engine has no order of writes: remove this field'
+              rule: self.store.kind != 'kvrocks' || !(has(self.tls) && has(self.tls.netflix))
+            - message: 'nodesPerRack: a store of kind kvrocks lacks the ability "moving keys between tokens", because Kvrocks cannot dump every type of key: keep the number and give the nodes more room, or create a second ring'
+              rule: self.store.kind != 'kvrocks' || !(self.nodesPerRack != oldSelf.nodesPerRack)
+            - message: 'store.resources.limits.memory is too low for kvrocks: give at least 128Mi'
+              rule: self.store.kind != 'kvrocks' || string(self.store.?resources.?limits[?'memory'].orValue('0')) == '0' || !isQuantity(string(self.store.?resources.?limits[?'memory'].orValue('0'))) || !quantity(string(self.store.?resources.?limits[?'memory'].orValue('0'))).isLessThan(quantity('128Mi'))
+            - message: 'consistency.order: a store of kind memcached lacks the ability "one order of writes", because memcached does not report its changes: remove this field'
+              rule: self.store.kind != 'memcached' || !(has(self.consistency.order) && self.consistency.order == 'One')
+            - message: 'storage.backlogSize: a store of kind memcached lacks the ability "one order of writes", because memcached does not report its changes: remove this field'
+              rule: self.store.kind != 'memcached' || !(has(self.storage.backlogSize))
+            - message: 'storage: a store of kind memcached lacks the ability "data on a volume", because memcached saves nothing: remove size and className'
+              rule: self.store.kind != 'memcached' || !(has(self.storage.className) || string(self.storage.size) != '10Gi')
+            - message: 'store.persistence: a store of kind memcached lacks the ability "periodic saves", because memcached saves nothing: remove this field'
+              rule: self.store.kind != 'memcached' || !(has(self.store.persistence) && self.store.persistence == 'rdb')
+            - message: 'store.persistence: a store of kind memcached lacks the ability "data on a volume", because memcached saves nothing: remove this field'
+              rule: self.store.kind != 'memcached' || !(has(self.store.persistence) && self.store.persistence == 'aof')
+            - message: 'hibernated: a store of kind memcached lacks the ability "data on a volume", because memcached saves nothing: delete the ring, and create it again when you need it'
+              rule: self.store.kind != 'memcached' || !(has(self.hibernated) && self.hibernated)
+            - message: 'backup: a store of kind memcached lacks the ability "backups", because memcached takes no snapshots: remove this field'
+              rule: self.store.kind != 'memcached' || !(has(self.backup))
+            - message: 'bootstrap: a store of kind memcached lacks the ability "backups", because memcached takes no snapshots: remove this field'
+              rule: self.store.kind != 'memcached' || !(has(self.bootstrap))
+            - message: 'refresh: a store of kind memcached lacks the ability "backups", because memcached takes no snapshots: remove this field'
+              rule: self.store.kind != 'memcached' || !(has(self.refresh))
+            - message: 'access: a store of kind memcached lacks the ability "passwords", because memcached''s text protocol has no login that clients agree on: close the ring with tls.clientCertificates.required, and give neither passwordSecret nor users'
+              rule: self.store.kind != 'memcached' || !(has(self.access) && (has(self.access.passwordSecret) || has(self.access.users) && size(self.access.users) > 0 || !has(self.tls) || !has(self.tls.clientCertificates) || !self.tls.clientCertificates.required))
+            - message: 'remoteDatacenters: a store of kind memcached lacks the ability "several datacenters", because only one replica can decide `cas`, `add` and `incr`: run a separate ring in each datacenter'
+              rule: self.store.kind != 'memcached' || !(size(self.remoteDatacenters) > 0)
+            - message: 'home: a store of kind memcached lacks the ability "several datacenters", because only one replica can decide `cas`, `add` and `incr`: remove this field'
+              rule: self.store.kind != 'memcached' || !(has(self.home))
+            - message: 'gateway: a store of kind memcached lacks the ability "several datacenters", because only one replica can decide `cas`, `add` and `incr`: remove this field'
+              rule: self.store.kind != 'memcached' || !(has(self.gateway))
+            - message: 'tls.netflix: a store of kind memcached lacks the ability "Netflix''s engine", because that engine crashes on memcached''s `get`: remove this field'
+              rule: self.store.kind != 'memcached' || !(has(self.tls) && has(self.tls.netflix))
+            - message: 'nodesPerRack: a store of kind memcached lacks the ability "moving keys between tokens", because moves need one order of writes: keep the number and give the nodes more room, or create a second ring'
+              rule: self.store.kind != 'memcached' || !(self.nodesPerRack != oldSelf.nodesPerRack)
           status:
             description: The observed state of the cluster, and the operator's next steps.
             properties:
