@@ -145,6 +145,9 @@ impl Features {
             return Err(reason.reply(command.name));
         }
         cx.ring.check_known()?;
+        if command.access == Access::Write {
+            cx.router().check_datacenters()?;
+        }
         let rewritten =
             cx.replication
                 .made_deterministic(cx.now, cx.settings, cx.ring, command, request);

@@ -5,6 +5,7 @@
 
 use bytes::Bytes;
 use dynomite_protocol::resp::write;
+use dynomite_protocol::store::Ability;
 
 use super::Router;
 use crate::answer::Merge;
@@ -55,6 +56,21 @@ impl Router<'_> {
         Err(write::error_reply(&format!(
             "ERR Dynomite: {name}{detail} {why}"
         )))
+    }
+
+    /// Fails with the client's error if other datacenters could not repeat a write of this store.
+    pub(crate) fn check_datacenters(&self) -> Result<(), Bytes> {
+        if self.ring.topology().datacenters().len() == 1 {
+            return Ok(());
+        }
+        self.settings
+            .store_kind
+            .require(Ability::ClassicalRing)
+            .map_err(|missing| {
+                write::error_reply(&format!(
+                    "ERR Dynomite: Several datacenters need a home, since {missing}: set spec.home"
+                ))
+            })
     }
 
     /// A client's request for the store that decides this segment.

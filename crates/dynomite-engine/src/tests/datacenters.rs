@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use dynomite_protocol::seeds::Seed;
+use dynomite_protocol::store::StoreKind;
 use dynomite_protocol::token::Token;
 
 use super::world::{CLIENT_PORT, World};
@@ -92,4 +93,13 @@ fn a_node_that_answers_for_another_datacenter_gets_nothing() {
         why.contains("datacenter dc2 answers there, not of dc3"),
         "{why}"
     );
+}
+
+#[test]
+fn kvrocks_takes_no_write_that_another_datacenter_could_not_repeat() {
+    let mut world = World::with_seeds(&[seed("dc1", "one"), seed("dc2", "two")], |settings| {
+        settings.store_kind = StoreKind::Kvrocks;
+    });
+    assert!(world.once(0, "SET k v").contains("set spec.home"));
+    assert_eq!(world.once(0, "GET k"), "$-1\r\n");
 }
