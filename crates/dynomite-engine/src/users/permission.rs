@@ -55,7 +55,7 @@ fn named(command: &Command, request: &Request) -> Option<&'static AclCommand> {
 }
 
 /// The categories that a learned command may be in. The engine passes on only commands with plain keys.
-fn possible_categories(command: &Command) -> Vec<usize> {
+pub(super) fn possible_categories(command: &Command) -> Vec<usize> {
     let other = match command.access {
         Access::Read => "write",
         Access::Write => "read",

@@ -15,13 +15,13 @@
 use std::fmt::Write as _;
 
 use bytes::Bytes;
-use dynomite_protocol::acl::{KeyUse, Selector, User};
+use dynomite_protocol::acl::{AclCommand, KeyUse, Selector, User};
 use dynomite_protocol::resp::{Request, write};
 
 use super::Users;
 use super::accounts::Rights;
 use super::key_use::reads_all_keys;
-use super::permission::NO_LOGIN;
+use super::permission::{NO_LOGIN, possible_categories};
 use crate::command::{Access, Catalog, Command, glob};
 use crate::interface::{SessionId, Settings};
 
@@ -170,10 +170,17 @@ fn lua_rules<'a>(rules: impl Iterator<Item = (&'a String, KeyUse)>) -> String {
 }
 
 /// A selector as a table. A missing field allows everything.
-fn lua_selector(selector: &Selector) -> String {
+fn lua_selector(selector: &Selector, catalog: &Catalog) -> String {
     let mut fields = vec![format!("reads_all={}", reads_all_keys(selector))];
     if !selector.has_all_commands() {
-        let names = selector.allowed_names().into_iter();
+        let of_store = catalog.vocabulary().commands.iter().filter(|it| {
+            AclCommand::named(it.name.as_bytes()).is_none()
+                && selector.allows_unknown(it.name, &possible_categories(it))
+        });
+        let names = selector
+            .allowed_names()
+            .into_iter()
+            .chain(of_store.map(|it| it.name.to_owned()));
         let names: Vec<String> = names.filter(|name| !name.contains(',')).collect();
         let list = format!(",{},", names.join(","));
         fields.push(format!("commands={}", quoted(list.as_bytes())));
@@ -190,8 +197,11 @@ fn lua_selector(selector: &Selector) -> String {
 }
 
 /// One line, so that Lua's own errors keep their line numbers.
-fn sandbox_of(user: &User) -> String {
-    let selectors: Vec<String> = user.selectors().map(lua_selector).collect();
+fn sandbox_of(user: &User, catalog: &Catalog) -> String {
+    let selectors: Vec<String> = user
+        .selectors()
+        .map(|it| lua_selector(it, catalog))
+        .collect();
     let (name, selectors) = (quoted(user.name.as_bytes()), selectors.join(","));
     format!(
         "local {REPLACED},{HIDDEN}=(function() local user,selectors={name},{{{selectors}}} \
@@ -231,7 +241,9 @@ impl Users {
         if catalog.is_before_redis_7() {
             return Err(write::error_reply(OLD_STORE));
         }
-        let sandbox = account.sandbox.get_or_init(|| sandbox_of(&account.user));
+        let sandbox = account
+            .sandbox
+            .get_or_init(|| sandbox_of(&account.user, catalog));
         let (first_line, code) = request.arg(1).split_at(first_line(request.arg(1)));
         let script = [first_line, sandbox.as_bytes(), code].concat();
         let request = request.with_arg(1, &script);

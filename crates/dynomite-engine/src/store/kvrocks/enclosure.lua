@@ -88,6 +88,15 @@ local function build()
     end
   end
 
+  -- Within a script, an error of Kvrocks has lost its code.
+  local function failure(why)
+    return {err = (why:find('^Operation against') and 'WRONGTYPE ' or 'ERR ') .. why}
+  end
+  local function protected(...)
+    local answer = redis.pcall(...)
+    return type(answer) == 'table' and answer.err and failure(answer.err) or answer
+  end
+
   local function checked(may_write, call, fail)
     return function(name, ...)
       name = word(name)
@@ -105,7 +114,7 @@ local function build()
   local function globals_for(may_write)
     local globals, api = {}, copy(redis, 0)
     api.call = checked(may_write, redis.call, error)
-    api.pcall = checked(may_write, redis.pcall, function(why) return {err = why} end)
+    api.pcall = checked(may_write, protected, failure)
     api.register_function = nil
     function api.replicate_commands() return true end
     local own = {KEYS = KEYS, ARGV = ARGV, redis = api, server = api, _G = globals}

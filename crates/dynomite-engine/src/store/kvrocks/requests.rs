@@ -26,9 +26,7 @@ const NEVER_FENCED: &[&str] = &["set", "setex", "mset", "hset", "lpush", "rpush"
 const COMPILE: &str = "local f,why=loadstring(' '..ARGV[1]:gsub('^#![^\\n]*',''),'@user_script') \
     return f and redis.sha1hex(ARGV[1]) or {err='ERR Error while compiling new script: '..why}";
 
-/// Executes its arguments. Within a script, an error has lost its code.
-const CALL: &str = "local a=redis.pcall(unpack(ARGV)) \
-    return type(a)=='table' and a.err and {err='ERR '..a.err} or a";
+const CALL: &str = "return redis.pcall(unpack(ARGV))";
 
 fn rewrite(payload: &[u8]) -> Option<Request> {
     let request = parse_if_named(payload, REWRITTEN, &Limits::ANY_SIZE)?;

@@ -51,6 +51,8 @@ fn callable_commands() -> String {
 /// Where the keys are, for `keys_of` in the enclosure; `None` if no script may call the command.
 fn key_fields(command: &Command) -> Option<String> {
     let keys = match (command.class, command.name) {
+        // Kvrocks sends its answer to the connection instead of the script.
+        (_, "zmpop") => return None,
         (Class::Keyed(keys), _) => keys,
         (Class::Split(Split::Pairs), _) => Keys::Pairs,
         (Class::Split(_), _) => Keys::All,

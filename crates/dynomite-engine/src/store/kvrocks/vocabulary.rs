@@ -112,6 +112,8 @@ fn review(command: &'static Command, request: &Request) -> Result<&'static Comma
     let is_valid = match command.name {
         "dbsize" if request.len() == 2 && request.arg_is(1, "scan") => return Ok(&COUNT_KEYS),
         "dbsize" => request.len() == 1,
+        // In a transaction, Kvrocks leaves out the answer to `COUNT 0`.
+        "blmpop" => request.number(request.len() - 1) != Some(0),
         "xread" => has_stream_options(request, 1),
         "xreadgroup" => request.arg_is(1, "group") && has_stream_options(request, 4),
         _ => true,
