@@ -267,6 +267,8 @@ impl Engine {
             if let Some(now) = self.replication.due_at() {
                 let (replication, mut cx) = self.replication(now);
                 replication.advance(&mut cx);
+                let changed = replication.ordered_mut().take_changed_keys();
+                self.features.note_changes(&mut self.links, changed);
                 self.settle(now);
             } else if let Some(now) = self.rescale.take_due() {
                 if self.with_rescale(now, Rescale::advance) {

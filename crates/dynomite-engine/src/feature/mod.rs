@@ -48,7 +48,7 @@ use crate::command::{Catalog, Class};
 use crate::interface::{Attempt, LinkId, Now, SessionId};
 use crate::job::RequestPlan;
 use crate::link::{Links, Notice};
-use crate::store::SideEvent;
+use crate::store::{ChangedKeys, SideEvent};
 
 pub(crate) use self::context::Context;
 pub(crate) use self::script::guard_libraries;
@@ -107,6 +107,10 @@ impl Features {
 
     pub(crate) fn advance_blocked(&mut self, cx: &mut Context<'_>, ticket: u64, is_leaving: bool) {
         self.blocking.advance(cx, ticket, is_leaving);
+    }
+
+    pub(crate) fn note_changes(&mut self, links: &mut Links, changed: ChangedKeys) {
+        self.blocking.note_changes(links, changed);
     }
 
     /// A client has sent bytes that are no request.

@@ -32,7 +32,7 @@ pub(crate) use self::fence::FENCE_PREFIX;
 pub(crate) use self::fence::Fence;
 pub(crate) use self::greeting::check_greeting;
 pub(crate) use self::kind::StoreProfile;
-pub(crate) use self::own::{OwnStore, commands, is_any};
+pub(crate) use self::own::{ChangedKeys, OwnStore, commands, is_any};
 pub(crate) use self::pipe::StorePipe;
 pub(crate) use self::side_connection::{SideConnection, SideEvent, StoreValue};
 pub(crate) use self::stamp::Stamp;

@@ -39,9 +39,9 @@ use crate::interface::Range;
 use crate::interface::{Attempt, LinkId, SessionId};
 use crate::job::JobOrAnswer;
 use crate::limits::{BLOCKED_RETRY, BOOKKEEPING_BYTES, SILENT_COORDINATOR};
-use crate::link::{Asker, Notice};
+use crate::link::{Asker, Links, Notice};
 use crate::session::Parked;
-use crate::store::SideEvent;
+use crate::store::{ChangedKeys, SideEvent};
 use crate::{command, error_text};
 
 const TIMED_OUT: Bytes = Bytes::from_static(b"*-1\r\n");
@@ -317,7 +317,8 @@ impl Blocking {
 
     pub(crate) fn tick(&mut self, cx: &mut Context<'_>) {
         self.lines.connect_if_needed();
-        if !cx.catalog.has(StoreAbility::Tracking) {
+        // Without tracking and without the order, nothing reports changes.
+        if !cx.catalog.has(StoreAbility::Tracking) && !cx.replication.ordered().holds_store() {
             self.lines.review_all();
         }
         self.lines.flush(cx.links);
@@ -336,6 +337,15 @@ impl Blocking {
                 self.stand_in_line(cx, ticket);
             }
         }
+    }
+
+    pub(super) fn note_changes(&mut self, links: &mut Links, changed: ChangedKeys) {
+        match changed {
+            ChangedKeys::None => return,
+            ChangedKeys::These(keys) => keys.iter().for_each(|key| self.lines.review_key(key)),
+            ChangedKeys::All => self.lines.review_all(),
+        }
+        self.lines.flush(links);
     }
 
     /// Returns whether the connection of the event is still wanted.

@@ -51,7 +51,7 @@ use crate::limits::MAX_CUTS;
 use crate::link::{CommitProgress, Hello, JobId, Link, Links, OrderMessage};
 use crate::ring::Ring;
 use crate::session::{Peer, Sessions};
-use crate::store::{Fence, OwnStore, SideEvent};
+use crate::store::{ChangedKeys, Fence, OwnStore, SideEvent};
 
 pub(crate) use self::switch::StoreUse;
 
@@ -488,7 +488,7 @@ impl Ordered {
     }
 
     /// Whether the store belongs to the order, so that distributed writes must not reach it.
-    pub(super) fn holds_store(&self) -> bool {
+    pub(crate) fn holds_store(&self) -> bool {
         self.replica.holds_store()
     }
 
@@ -507,6 +507,10 @@ impl Ordered {
 
     pub(crate) fn awaits_store(&self) -> bool {
         self.replica.store().is_awaited()
+    }
+
+    pub(crate) fn take_changed_keys(&mut self) -> ChangedKeys {
+        self.replica.store_mut().take_changed_keys()
     }
 
     /// Whether the order is in force, and other datacenters may share its log.

@@ -122,7 +122,6 @@ impl OwnStore {
         self.backend.is_left_attached()
     }
 
-    #[expect(dead_code, reason = "blocking commands do not ask yet")]
     pub(crate) fn take_changed_keys(&mut self) -> ChangedKeys {
         self.backend.take_changed_keys()
     }
