@@ -12,7 +12,7 @@ use crate::rig::eventually;
 use crate::server::programs;
 
 /// How often the stores have executed a command.
-fn calls(grid: &Grid, command: &str) -> usize {
+pub fn calls(grid: &Grid, command: &str) -> usize {
     let of = |node| {
         let stats = grid.store(node).ask(&["INFO", "commandstats"]).text();
         let rest = stats.split_once(&format!("cmdstat_{command}:calls="))?.1;

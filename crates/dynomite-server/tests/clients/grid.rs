@@ -10,8 +10,9 @@ use dynomite_protocol::order::{FEED_HEADER, ORDER_HEADER, OrderFacts, OrderRole,
 
 use crate::client::Client;
 use crate::connection::Connection;
+use crate::digest;
 use crate::rig::{Dir, Node, PATIENCE, Provider, eventually, socket_dir};
-use crate::server::{Server, programs};
+use crate::server::{Server, is_kvrocks, programs};
 
 /// Two rings at once starve a small machine, and a starved leader is replaced.
 static ONE_RING: Mutex<()> = Mutex::new(());
@@ -46,16 +47,18 @@ impl Grid {
         println!("{racks} racks of {per_rack} with {}", program.display());
         let dir = socket_dir("clients");
         let level = if racks > 2 { "safe_quorum" } else { "one" };
+        let data_store = if is_kvrocks(program) { 2 } else { 0 };
         let extra = format!(
             "  dyn_seed_provider: florida_provider\n  gos_interval: 250\n  hash_tag: \"{{}}\"\n  \
-             read_consistency: dc_{level}\n  write_consistency: dc_{level}\n  allow_flush: true\n"
+             read_consistency: dc_{level}\n  write_consistency: dc_{level}\n  allow_flush: true\n  \
+             data_store: {data_store}\n"
         );
         let start = |index: usize| {
             let (name, rack) = (format!("n{index}"), format!("r{}", index / per_rack));
             let token = u32::MAX as usize / per_rack * (index % per_rack) + 1000;
             let token = u32::try_from(token).unwrap();
             let provider = Provider::start();
-            let store = Server::start(program, &dir, &name, 0);
+            let store = Server::start(program, &dir, &name, port_for(program));
             let node = Node::start(&dir, &name, &rack, token, &extra, Some(&provider));
             Member {
                 node,
@@ -126,7 +129,7 @@ impl Grid {
             provider,
         } = self.members.remove(index);
         drop(store);
-        let store = Server::start(program, &self.dir, &format!("n{index}"), 0);
+        let store = Server::start(program, &self.dir, &format!("n{index}"), port_for(program));
         self.members.insert(
             index,
             Member {
@@ -196,7 +199,7 @@ impl Grid {
 
     /// Waits until the replicas of each token have the same data.
     pub fn wait_until_equal(&self) {
-        let digest = |index| self.store(index).ask(&["DEBUG", "DIGEST"]).text();
+        let digest = |index| digest::of_store(&mut self.store(index));
         eventually("all replicas have the same digest", || {
             self.all()
                 .all(|index| digest(index) == digest(index % self.per_rack))
@@ -210,6 +213,11 @@ impl Drop for Grid {
             println!("--- node {index}\n{}", self.log(index));
         }
     }
+}
+
+/// Kvrocks cannot do without a port.
+pub fn port_for(program: &Path) -> u16 {
+    if is_kvrocks(program) { free_port() } else { 0 }
 }
 
 /// A free port below the range of outgoing connections, which could take it before its server does.

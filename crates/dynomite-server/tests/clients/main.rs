@@ -18,6 +18,7 @@ mod connection;
 mod server;
 
 mod client;
+mod digest;
 mod grid;
 
 mod blocking;
@@ -27,6 +28,7 @@ mod differential;
 mod eviction;
 mod flush;
 mod functions;
+mod kvrocks;
 mod line_ends;
 mod pubsub;
 mod scan;

@@ -8,11 +8,6 @@ use self::Likeness::{AnyOrder, Equal, Outline, OwnWording, Shape};
 pub(super) const NOT_COMPARED: &[(&str, &str)] = &[
     ("dyno_config:conn_consistency", "no store has this command"),
     ("readonly readwrite", "Redis refuses them outside a cluster"),
-    (
-        "json.set json.get json.del json.type json.arrappend json.arrinsert json.arrlen \
-         json.objkeys json.objlen json.mget",
-        "the stores of the tests have no JSON module",
-    ),
 ];
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -36,15 +31,17 @@ pub(super) struct Group {
     /// Whether the commands change their connection, or cannot be queued in a transaction.
     pub(super) own_connection: bool,
     pub(super) may_be_damaged: bool,
+    pub(super) protocols: &'static [u8],
     pub(super) syntaxes: &'static [&'static str],
 }
 
-const fn data(likeness: Likeness, syntaxes: &'static [&'static str]) -> Group {
+pub(super) const fn data(likeness: Likeness, syntaxes: &'static [&'static str]) -> Group {
     Group {
         likeness,
         same_data: true,
         own_connection: false,
         may_be_damaged: true,
+        protocols: &[2, 3],
         syntaxes,
     }
 }
@@ -56,14 +53,14 @@ const fn random_write(likeness: Likeness, syntaxes: &'static [&'static str]) -> 
     }
 }
 
-const fn session(likeness: Likeness, syntaxes: &'static [&'static str]) -> Group {
+pub(super) const fn session(likeness: Likeness, syntaxes: &'static [&'static str]) -> Group {
     Group {
         own_connection: true,
         ..data(likeness, syntaxes)
     }
 }
 
-const fn undamaged(group: Group) -> Group {
+pub(super) const fn undamaged(group: Group) -> Group {
     Group {
         may_be_damaged: false,
         ..group
@@ -74,9 +71,9 @@ pub(super) fn name_of(syntax: &str) -> &str {
     syntax.split([' ', ';']).next().unwrap()
 }
 
-pub(super) fn all() -> impl Iterator<Item = (&'static Group, &'static str)> {
-    let with_group = |group: &'static Group| group.syntaxes.iter().map(move |it| (group, *it));
-    GROUPS.iter().flat_map(with_group)
+pub(super) fn all(groups: &'static [Group]) -> impl Iterator<Item = (Group, &'static str)> {
+    let with_group = |group: &'static Group| group.syntaxes.iter().map(move |it| (*group, *it));
+    groups.iter().flat_map(with_group)
 }
 
 #[rustfmt::skip]

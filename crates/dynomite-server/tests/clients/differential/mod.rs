@@ -3,6 +3,7 @@
 //! `DYNOMITE_TEST_LONG=1` runs more rounds, and each kind of ring with each store.
 //!
 //! - `commands`: the syntax of each command, and how alike its answers must be
+//! - `kvrocks`: the same for Kvrocks
 //! - `syntax`, `words`: random requests from a syntax
 //! - `answer`: answers with their exact types
 //! - `pair`: sends one case to both servers, and compares answers and data
@@ -10,28 +11,37 @@
 
 mod answer;
 mod commands;
+mod kvrocks;
 mod pair;
 mod rules;
 mod syntax;
 mod words;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
 
-use self::commands::{GROUPS, NOT_COMPARED, name_of};
+use self::commands::{GROUPS, Group, NOT_COMPARED, name_of};
 use self::pair::Pair;
 use self::syntax::Generator;
 use crate::client::strings;
 use crate::grid::{BOTH_KINDS, Grid};
-use crate::server::programs;
+use crate::server::{kvrocks, programs};
 
 /// A round is one case for each syntax and protocol. The cases of every third round are damaged.
-const FIRST_RING_ROUNDS: usize = 3;
-const LONG_ROUNDS: usize = 18;
+#[derive(Clone, Copy)]
+struct Rounds {
+    first_ring: usize,
+    long: usize,
+}
 
 #[test]
 fn every_command_of_the_table_has_a_syntax_or_a_reason() {
-    for grid in Grid::each(&[(1, 1)]) {
-        let syntaxes = GROUPS.iter().flat_map(|group| group.syntaxes);
+    for program in programs().into_iter().take(1).chain(kvrocks()) {
+        let grid = Grid::start(&program, (1, 1));
+        let syntaxes = GROUPS
+            .iter()
+            .chain(kvrocks::GROUPS)
+            .flat_map(|group| group.syntaxes);
         let mut known: BTreeSet<&str> = syntaxes.map(|syntax| name_of(syntax)).collect();
         known.extend(NOT_COMPARED.iter().flat_map(|(names, _)| names.split(' ')));
         let mut table = table(&grid);
@@ -52,17 +62,38 @@ fn table(grid: &Grid) -> Vec<String> {
 
 #[test]
 fn random_requests_get_the_answers_of_a_bare_store() {
+    let rounds = Rounds {
+        first_ring: 3,
+        long: 18,
+    };
+    compare_with(
+        &programs(),
+        rounds,
+        &commands::all(GROUPS).collect::<Vec<_>>(),
+    );
+}
+
+#[test]
+fn random_requests_get_the_answers_of_a_bare_kvrocks() {
+    let rounds = Rounds {
+        first_ring: 1,
+        long: 9,
+    };
+    compare_with(kvrocks().as_slice(), rounds, &kvrocks::syntaxes());
+}
+
+fn compare_with(programs: &[PathBuf], rounds: Rounds, syntaxes: &[(Group, &'static str)]) {
     let is_long = std::env::var_os("DYNOMITE_TEST_LONG").is_some();
     // The shortest example for each command.
     let mut differences: BTreeMap<&str, String> = BTreeMap::new();
     let mut seed = 0;
-    for (index, program) in programs().iter().enumerate() {
+    for (index, program) in programs.iter().enumerate() {
         // Stores differ in their answers, and rings in their paths. An election takes seconds.
         let kinds = if is_long || index == 0 { 2 } else { 1 };
         for &shape in &BOTH_KINDS[..kinds] {
             let rounds = match (is_long, seed) {
-                (true, _) => LONG_ROUNDS,
-                (false, 0) => FIRST_RING_ROUNDS,
+                (true, _) => rounds.long,
+                (false, 0) => rounds.first_ring,
                 (false, _) => 1,
             };
             let grid = Grid::start(program, shape);
@@ -72,7 +103,10 @@ fn random_requests_get_the_answers_of_a_bare_store() {
             for protocol in [2, 3] {
                 seed += 1;
                 let mut pair = Pair::new(&grid, shape, &bare, protocol);
-                for (group, syntax) in commands::all() {
+                for (group, syntax) in syntaxes
+                    .iter()
+                    .filter(|(it, _)| it.protocols.contains(&protocol))
+                {
                     let name = name_of(syntax);
                     let mut generator = Generator::new(seed, syntax, &tags);
                     for round in (0..rounds).filter(|_| table.iter().any(|it| it == name)) {

@@ -7,6 +7,7 @@ use super::commands::{Group, Likeness};
 use super::syntax::Case;
 use super::words::GARBAGE;
 use crate::connection::Connection;
+use crate::digest;
 use crate::grid::Grid;
 use crate::server::Server;
 
@@ -160,12 +161,10 @@ impl Side {
     }
 
     fn digests(&mut self, keys: &[String]) -> Vec<String> {
-        let mut question = vec!["debug", "digest-value"];
-        question.extend(keys.iter().map(String::as_str));
         let mut digests = vec![String::new(); keys.len()];
         for store in &mut self.stores {
-            // The digest of a missing key is all zeros, so the key's own store has the highest.
-            for (digest, found) in digests.iter_mut().zip(store.ask(&question).texts()) {
+            // The key's own store has the highest digest.
+            for (digest, found) in digests.iter_mut().zip(digest::of_keys(store, keys)) {
                 *digest = found.max(std::mem::take(digest));
             }
         }

@@ -32,7 +32,7 @@ fn users_may_send_what_a_store_lets_them_send() {
     with_same_users(&lines.join("\n"), |grid, _, mut bare| {
         let (mut client, tags) = (grid.client(0), ["{t}".to_owned()]);
         let (mut differences, mut denials) = (Vec::new(), 0);
-        for (_, syntax) in commands::all() {
+        for (_, syntax) in commands::all(commands::GROUPS) {
             let mut generator = Generator::new(1, syntax, &tags);
             for request in (0..2).flat_map(|_| generator.case(false).requests) {
                 for user in USERS.iter().filter_map(|it| it.split(' ').next()) {

@@ -12,6 +12,10 @@ pub(super) const CONTENTS: &[(&str, &str)] = &[
     ("zset", "zadd KEY {$score $member} {$score $member}"),
     ("hll", "pfadd KEY {$member}"),
     ("geo", "geoadd KEY $longitude $latitude 1 $longitude $latitude 2 {$longitude $latitude $member}"),
+    ("json", "json.set KEY $root $object"),
+    ("bloom", "bf.madd KEY {$member}"),
+    ("integers", "siadd KEY {$member}"),
+    ("sketch", "tdigest.create KEY; tdigest.add KEY {$member}"),
     ("stream", "xadd KEY 1-1 f $value; xadd KEY 2-1 f $value g $value; xadd KEY 3-1 f v; \
         xgroup create KEY g 0; xreadgroup group g c count 2 streams KEY > [; xdel KEY 2-1]"),
 ];
@@ -64,6 +68,10 @@ pub(super) const POOLS: &[(&str, &[&str])] = &[
     ("side", &["left", "RIGHT"]),
     ("timeout", &["0.01"]),
     ("channel", &["news", "news", "other", "a b"]),
+    ("root", &["$"]),
+    ("path", &["$", "$.a", "$.a", "$.*", "$.none"]),
+    ("object", &[r#"{"a":[1,2],"b":true,"n":3,"s":"x"}"#]),
+    ("document", &["1", "[]", "null", r#"{"a":1}"#]),
     ("name", &["me", "", "a b"]),
     // The answer of `DUMP` for the number 10.
     ("dump", &["\0\u{c0}\n\t\0\u{be}m\u{6}\u{89}Z(\0\n"]),

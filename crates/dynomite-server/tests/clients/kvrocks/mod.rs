@@ -1,0 +1,48 @@
+//! What differs for the clients of a ring of Kvrocks. The comparison of all commands is in `differential`.
+
+mod commands;
+mod scripts;
+
+use crate::grid::{BOTH_KINDS, Grid, port_for};
+use crate::rig::{Node, eventually, socket_dir};
+use crate::server::{Server, kvrocks, programs};
+
+/// One ring of each kind serves all checks, because an election takes seconds.
+#[test]
+fn a_ring_of_kvrocks_serves_its_clients() {
+    let Some(program) = kvrocks() else { return };
+    for shape in BOTH_KINDS {
+        let grid = Grid::start(&program, shape);
+        commands::scans_and_counts_find_every_key(&grid);
+        commands::every_command_of_the_store_is_routed_or_refused(&grid);
+        commands::mistakes_harm_only_their_request(&grid);
+        commands::watches_notice_destinations(&grid);
+        commands::writes_wake_blocked_clients(&grid);
+        scripts::reads_write_nothing(&grid);
+        scripts::scripts_do_not_affect_each_other(&grid);
+        scripts::messages_reach_subscribers(&grid);
+        scripts::scripts_have_the_rights_of_their_user(&grid);
+        if shape.1 > 1 {
+            scripts::scripts_keep_to_their_node(&grid);
+        }
+        grid.wait_until_equal();
+        grid.client(1).expect("FLUSHALL ASYNC; KEYS *", "+OK; *[]");
+        grid.wait_until_equal();
+    }
+}
+
+#[test]
+fn an_engine_says_that_its_store_is_of_another_kind() {
+    let stores = [(kvrocks(), 0, 2), (programs().into_iter().next(), 2, 0)];
+    for (program, wrong, right) in stores {
+        let Some(program) = program else { continue };
+        let dir = socket_dir("kind");
+        let _store = Server::start(&program, &dir, "n", port_for(&program));
+        let node = Node::start(&dir, "n", "r", 1, &format!("  data_store: {wrong}\n"), None);
+        eventually("the log names the right setting", || {
+            let log = std::fs::read_to_string(dir.join("n.log")).unwrap_or_default();
+            log.contains(&format!("set data_store to {right}"))
+        });
+        assert_eq!(node.info()["store_connected"], false);
+    }
+}
