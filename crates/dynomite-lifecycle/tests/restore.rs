@@ -328,6 +328,18 @@ fn a_copy_that_stands_still_or_is_not_what_was_staged_is_given_up() {
     });
 }
 
+#[test]
+fn an_estimated_number_of_keys_fails_no_load() {
+    let mut desired = desired();
+    desired.store.kind = dynomite_api::contract::StoreKind::Kvrocks;
+    let mut world = held(desired);
+    world.staged = Some([1_000_001].into());
+    tell(&mut world, RestoreGoal::Load, 0);
+    world.until("loaded", |world| {
+        matches!(state(world), Some(RestoreState::Loaded { .. }))
+    });
+}
+
 /// A store without room for its files keeps restarting the transfer, or cannot rewrite its log.
 /// Meanwhile the ring is held and serves no client.
 #[test]

@@ -13,6 +13,7 @@
 use dynomite_api::annotations::ANNOTATION_CALL;
 use dynomite_api::contract::{Call, CallAnswer, CallOutcome, Wish};
 use dynomite_api::crd::{DynomiteBackup, DynomiteRestore};
+use dynomite_protocol::store::Ability;
 use kube::ResourceExt;
 
 use crate::backup::annotation::{NAME_RULE, is_name, name_taken};
@@ -40,6 +41,11 @@ enum Reply {
 pub(crate) fn answer(cluster: &Cluster, observed: &Observed, ring: &Ring<'_>, step: &mut Step) {
     let mut made = false;
     for (node, call) in waiting(ring) {
+        if let Err(missing) = cluster.store.kind.require(Ability::Backups) {
+            let why = missing.to_string();
+            say(node, call, CallOutcome::Refused { why }, step);
+            continue;
+        }
         let reply = match &call.wish {
             _ if cluster.deleting => Reply::Refused("the cluster is being deleted".to_owned()),
             _ if cluster.spec.backup.is_none() => Reply::Refused(

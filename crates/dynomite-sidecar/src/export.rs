@@ -1,5 +1,5 @@
 //! `dynomite-sidecar export`: writes a backup as Redis commands, for people to read, search or
-//! pipe.
+//! pipe. A backup that consists of a store's files is written as a tar archive.
 //!
 //! It needs neither a ring nor Kubernetes. It takes the bucket's credentials from environment
 //! variables that are named like the entries of the store's Secret.
@@ -97,10 +97,18 @@ pub(crate) async fn export(arguments: &Arguments, out: &mut impl Write) -> anyho
     };
     let manifest = Manifest::read(&text)?;
     let has = |token: &u32| manifest.snapshots.iter().any(|part| part.token.0 == *token);
+    let tokens = manifest.ring.tokens.iter().map(ToString::to_string);
+    let tokens = tokens.collect::<Vec<_>>().join(", ");
     if let Some(missing) = arguments.token.iter().find(|token| !has(token)) {
-        let tokens = manifest.ring.tokens.iter().map(ToString::to_string);
-        let tokens = tokens.collect::<Vec<_>>().join(", ");
         bail!("the backup has no token {missing}, but {tokens}");
+    }
+    if let [first, _, ..] = &manifest.snapshots[..]
+        && first.archive.is_some()
+        && arguments.token.len() != 1
+    {
+        bail!(
+            "each token of this backup is a tar archive of its own: give one of {tokens} as --token"
+        );
     }
     for snapshot in &manifest.snapshots {
         if arguments.token.is_empty() || arguments.token.contains(&snapshot.token.0) {
@@ -150,7 +158,11 @@ async fn object(
     let (mut commands, mut text) = (Commands::new(LARGEST), BytesMut::new());
     let mut raw = Vec::new();
     let mut write = |raw: &mut Vec<u8>| -> anyhow::Result<()> {
-        commands.push(raw, &mut text)?;
+        if snapshot.archive.is_some() {
+            out.write_all(raw)?;
+        } else {
+            commands.push(raw, &mut text)?;
+        }
         raw.clear();
         out.write_all(&text)?;
         text.clear();
@@ -170,7 +182,9 @@ async fn object(
             break;
         }
     }
-    commands.finish(&mut text)?;
+    if snapshot.archive.is_none() {
+        commands.finish(&mut text)?;
+    }
     Ok(out.write_all(&text)?)
 }
 
@@ -248,6 +262,7 @@ mod tests {
     use std::io::{Read as _, Write as _};
     use std::os::unix::net::UnixStream;
 
+    use dynomite_snapshot::contents::SnapshotFormat;
     use dynomite_snapshot::envelope::{SALT, Secret, context};
     use dynomite_snapshot::manifest::{Compression, Extent};
     use dynomite_snapshot::transfer::SnapshotEncoder;
@@ -270,10 +285,12 @@ mod tests {
         };
         let now = Timestamp::UNIX_EPOCH;
         let mut upload =
-            SnapshotEncoder::new(Compression::Zstd, Some(&secret), now).expect("begins");
+            SnapshotEncoder::new(SnapshotFormat::Rdb, Compression::Zstd, Some(&secret), now)
+                .expect("begins");
         let mut object = Vec::new();
         upload.push(rdb, &mut object).expect("it is an RDB");
-        let (summary, stored) = upload.finish(&mut object).expect("it is whole");
+        let (contents, stored) = upload.finish(&mut object).expect("it is whole");
+        let summary = contents.rdb.expect("it is an RDB");
         let at = "2026-11-20T00:00:00Z";
         let manifest = json!({
             "formatVersion": 1,

@@ -186,6 +186,14 @@ pub(crate) fn view() -> SidecarView {
     }
 }
 
+pub(crate) fn kvrocks() -> Option<PathBuf> {
+    let program = env::var_os("DYNOMITE_KVROCKS");
+    if program.is_none() {
+        println!("no Kvrocks on this machine: set DYNOMITE_KVROCKS");
+    }
+    program.map(PathBuf::from)
+}
+
 /// The stores that `DYNOMITE_STORES` names, or else those of this machine.
 pub(crate) fn stores() -> Vec<PathBuf> {
     if let Some(named) = env::var_os("DYNOMITE_STORES") {

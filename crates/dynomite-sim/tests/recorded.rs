@@ -110,7 +110,7 @@ fn the_backup_agrees_with_its_manifest() {
     let manifest = Manifest::read(text("manifest.json").as_bytes()).expect("a manifest");
     assert_eq!(manifest.backup.id, BACKUP_ID);
     assert_eq!(manifest.ring.tokens[0].0, TOKEN.0);
-    assert_eq!(manifest.counts().total(), KEYS);
+    assert_eq!(manifest.keys(), Some(KEYS));
     assert_eq!(status.stored_bytes, Some(manifest.stored_bytes()));
 }
 

@@ -9,17 +9,21 @@
 //! Racks do not matter: each holds all the data.
 //!
 //! A backup is refused if its ring had another hash or hash tag than the ring that it is to fill.
+//! Data fits only its own kind of store, and other tokens need [`Ability::Resharding`].
+
+mod misfit;
 
 use std::collections::BTreeSet;
-use std::fmt;
 
 use dynomite_protocol::hash::Placement;
-use dynomite_protocol::store::Release;
+use dynomite_protocol::store::{Ability, Release, StoreKind, Vendor};
 use dynomite_protocol::token::Token;
 
 use crate::manifest::{Manifest, Snapshot};
 use crate::rdb::{Counts, Version};
 use crate::token_ranges::Ownership;
+
+pub use misfit::Misfit;
 
 /// A full store uses a little more than its limit, and must be able to restore its own data. So
 /// data may exceed the limit by 1/`FULL`.
@@ -27,6 +31,7 @@ const FULL: u64 = 8;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TargetRing {
+    pub store_kind: StoreKind,
     /// Tokens of each of its racks.
     pub tokens: Vec<Token>,
     pub placement: Placement,
@@ -103,108 +108,6 @@ pub struct File {
     pub unreachable: u64,
 }
 
-/// Why data cannot be restored onto a ring.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Misfit {
-    /// Data and ring place keys differently, so clients would not find them.
-    Placement {
-        data: String,
-        ring: String,
-    },
-    Format {
-        object: String,
-        rdb: Version,
-        /// The newest format that the stores read.
-        reads: Version,
-        /// The version of the store that wrote the object, if a manifest names it.
-        writer: Option<String>,
-        stores: BTreeSet<Release>,
-    },
-    /// Files must be merged, but no format among them covers all others.
-    Mixed {
-        newest: Version,
-        /// A format that the newest does not cover.
-        other: Version,
-    },
-    Token(Token),
-    /// There is nothing to restore, or no ring.
-    Empty(&'static str),
-    /// A token occurs twice, or files with and without tokens are mixed.
-    Ambiguous(String),
-    Key(String),
-    Room {
-        /// Memory or disk.
-        what: &'static str,
-        token: Token,
-        needed: u64,
-        has: u64,
-    },
-    Unknown {
-        /// Memory or disk.
-        what: &'static str,
-        why: String,
-    },
-}
-
-impl fmt::Display for Misfit {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Placement { data, ring } => write!(
-                f,
-                "the data was placed by {data}, the ring places by {ring}: restore onto a ring \
-                 with the same hash and hashTag"
-            ),
-            Self::Format {
-                object,
-                rdb,
-                reads,
-                writer,
-                stores,
-            } => {
-                write!(f, "{object} ")?;
-                if let Some(writer) = writer {
-                    write!(f, "comes from a store of version {writer} and ")?;
-                }
-                let stores: Vec<String> = stores.iter().map(Release::to_string).collect();
-                write!(
-                    f,
-                    "is written in {rdb}, and the ring's store reads up to {reads} ({}): restore \
-                     into a ring where spec.store.image has {}",
-                    stores.join(", "),
-                    rdb.readers()
-                )
-            }
-            Self::Mixed { newest, other } => write!(
-                f,
-                "snapshots in {newest} and in {other} cannot be put together: restore onto the \
-                 same tokens, back up again there, and re-shard that backup"
-            ),
-            Self::Token(token) => write!(f, "the ring has no token {token}: name one of its own"),
-            Self::Empty(what) => write!(f, "there is no {what}"),
-            Self::Ambiguous(why) => f.write_str(why),
-            Self::Key(id) => write!(
-                f,
-                "the encryption key `{id}` is missing: add it to the Secret of \
-                 spec.backup.encryption, which may hold old keys beside the new one"
-            ),
-            Self::Room {
-                what,
-                token,
-                needed,
-                has,
-            } => write!(
-                f,
-                "the node of token {token} needs about {needed} bytes of {what} and has {has}: \
-                 give it more, or restore onto more nodes"
-            ),
-            Self::Unknown { what, why } => write!(
-                f,
-                "it is unknown how much {what} the nodes have ({why}): restore when it is known"
-            ),
-        }
-    }
-}
-
 /// One object with data, from a manifest or from a plain file.
 struct Material<'a> {
     object: &'a str,
@@ -214,13 +117,35 @@ struct Material<'a> {
     raw: u64,
     memory: u64,
     writer: Option<&'a str>,
-    rdb: Version,
+    /// `None` for an archive.
+    rdb: Option<Version>,
     unreachable: u64,
+}
+
+/// Checks that data comes from the ring's kind of store.
+pub fn check_kind(data: StoreKind, ring: StoreKind) -> Result<(), Misfit> {
+    (data == ring)
+        .then_some(())
+        .ok_or(Misfit::Kind { data, ring })
+}
+
+/// Checks that a store reads the files in an archive. An RDB is judged by its format instead.
+pub fn check_release(snapshot: &Snapshot, store: Release) -> Result<(), Misfit> {
+    let writer = Release::new(Some(Vendor::Kvrocks), &snapshot.source.store_version);
+    if snapshot.archive.is_none() || store.reads(writer).is_ok() {
+        return Ok(());
+    }
+    Err(Misfit::Release { writer, store })
 }
 
 /// Plans the restore of a backup onto a ring, or returns all obstacles.
 pub fn fits(manifest: &Manifest, wish: &TargetRing) -> Result<LoadPlan, Vec<Misfit>> {
+    check_kind(manifest.store_kind(), wish.store_kind).map_err(|misfit| vec![misfit])?;
     let mut misfits = Vec::new();
+    for snapshot in &manifest.snapshots {
+        let stores = wish.stores.iter();
+        misfits.extend(stores.filter_map(|store| check_release(snapshot, *store).err()));
+    }
     let adds_hash_tag = check_hash_and_tag(manifest, wish, &mut misfits);
     let keys = manifest.snapshots.iter().filter_map(|snapshot| {
         let encryption = snapshot.encryption.as_ref()?;
@@ -239,6 +164,7 @@ pub fn fits(manifest: &Manifest, wish: &TargetRing) -> Result<LoadPlan, Vec<Misf
 /// cover all tokens of one ring. Two things are assumed here and checked during the load: the keys
 /// are placed as in the target ring, and files without tokens share no key.
 pub fn fits_files(files: &[File], wish: &TargetRing) -> Result<LoadPlan, Vec<Misfit>> {
+    check_kind(StoreKind::Redis, wish.store_kind).map_err(|misfit| vec![misfit])?;
     let tokens: Vec<Token> = files.iter().filter_map(|file| file.token).collect();
     let mut misfits = Vec::new();
     if tokens.iter().collect::<BTreeSet<_>>().len() != tokens.len() {
@@ -257,7 +183,7 @@ pub fn fits_files(files: &[File], wish: &TargetRing) -> Result<LoadPlan, Vec<Mis
         raw: file.bytes,
         memory: file.memory_bytes.unwrap_or(file.bytes),
         writer: None,
-        rdb: file.rdb,
+        rdb: Some(file.rdb),
         unreachable: file.unreachable,
     });
     // Files do not say whether their ring had a hash tag.
@@ -274,8 +200,12 @@ impl<'a> Material<'a> {
             token: Some(snapshot.token),
             stored: snapshot.stored.bytes,
             raw: snapshot.raw.bytes,
-            // Data takes more room in memory than in the file, never less by much.
-            memory: snapshot.memory_bytes.unwrap_or(snapshot.raw.bytes),
+            memory: match snapshot.archive {
+                // The files stay on the volume.
+                Some(_) => 0,
+                // Data takes more room in memory than in the file, never less by much.
+                None => snapshot.memory_bytes.unwrap_or(snapshot.raw.bytes),
+            },
             writer: Some(&snapshot.source.store_version),
             rdb: snapshot.rdb,
             unreachable: Counts::outside_default(&snapshot.keys),
@@ -289,6 +219,7 @@ fn plan(
     adds_hash_tag: bool,
     mut misfits: Vec<Misfit>,
 ) -> Result<LoadPlan, Vec<Misfit>> {
+    let data_tokens = materials.iter().filter_map(|part| part.token).collect();
     if adds_hash_tag {
         // Any object may have keys for any token.
         for material in &mut materials {
@@ -305,6 +236,9 @@ fn plan(
     misfits.extend(wish.only.difference(&tokens).copied().map(Misfit::Token));
     let of_ring: BTreeSet<Option<Token>> = materials.iter().map(|part| part.token).collect();
     let same = of_ring == tokens.iter().copied().map(Some).collect();
+    if !same && let Err(missing) = wish.store_kind.require(Ability::Resharding) {
+        misfits.push(Misfit::Resharding(data_tokens, missing));
+    }
     let wanted = tokens
         .iter()
         .filter(|token| wish.only.is_empty() || wish.only.contains(token));
@@ -403,20 +337,22 @@ fn load(
     // The copy has the header of its first part.
     parts.sort_by_key(|part| (std::cmp::Reverse(part.rdb), part.token));
     for part in &parts {
-        if let Some(reads) = wish.reads.filter(|reads| !reads.covers(part.rdb)) {
+        if let Some((reads, rdb)) = wish.reads.zip(part.rdb)
+            && !reads.covers(rdb)
+        {
             misfits.push(Misfit::Format {
                 object: part.object.to_owned(),
-                rdb: part.rdb,
+                rdb,
                 reads,
                 writer: part.writer.map(str::to_owned),
                 stores: wish.stores.clone(),
             });
         }
     }
-    if let Some(newest) = parts.first().map(|part| part.rdb)
-        && let Some(other) = parts.iter().find(|part| !newest.covers(part.rdb))
+    let mut formats = parts.iter().filter_map(|part| part.rdb);
+    if let Some(newest) = formats.next()
+        && let Some(other) = formats.find(|rdb| !newest.covers(*rdb))
     {
-        let other = other.rdb;
         misfits.push(Misfit::Mixed { newest, other });
     }
     let keep = (!same).then_some(target);

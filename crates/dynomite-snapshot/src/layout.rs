@@ -16,6 +16,8 @@ use dynomite_protocol::token::Token;
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 
+use crate::contents::SnapshotFormat;
+
 /// Names and UIDs are at most as long as Kubernetes lets them be.
 const MAX_NAME: usize = 253;
 
@@ -76,6 +78,7 @@ pub enum BackupObject {
         token: Token,
         /// Counts the attempts, from 0.
         attempt: u32,
+        format: SnapshotFormat,
         compressed: bool,
         encrypted: bool,
     },
@@ -206,12 +209,14 @@ impl fmt::Display for BackupObject {
             Self::Snapshot {
                 token,
                 attempt,
+                format,
                 compressed,
                 encrypted,
             } => {
                 let compressed = if *compressed { ".zst" } else { "" };
                 let encrypted = if *encrypted { ".enc" } else { "" };
-                write!(f, "{token}-{attempt}.rdb{compressed}{encrypted}")
+                let format = format.extension();
+                write!(f, "{token}-{attempt}{format}{compressed}{encrypted}")
             }
         }
     }
@@ -224,10 +229,14 @@ impl BackupObject {
         }
         let (rest, encrypted) = strip(text, ".enc");
         let (rest, compressed) = strip(rest, ".zst");
-        let (token, attempt) = rest.strip_suffix(".rdb")?.split_once('-')?;
+        let mut formats = SnapshotFormat::ALL.into_iter();
+        let (rest, format) =
+            formats.find_map(|it| Some((rest.strip_suffix(it.extension())?, it)))?;
+        let (token, attempt) = rest.split_once('-')?;
         let object = Self::Snapshot {
             token: token.parse().ok()?,
             attempt: attempt.parse().ok()?,
+            format,
             compressed,
             encrypted,
         };
@@ -323,6 +332,7 @@ mod tests {
         let object = BackupObject::Snapshot {
             token: Token(1_383_429_731),
             attempt: 2,
+            format: SnapshotFormat::Rdb,
             compressed: true,
             encrypted: true,
         };
@@ -416,7 +426,8 @@ mod tests {
             compressed in any::<bool>(),
             encrypted in any::<bool>(),
         ) {
-            let snapshot = BackupObject::Snapshot { token: Token(token), attempt, compressed, encrypted };
+            let format = SnapshotFormat::ALL[token as usize % 2];
+            let snapshot = BackupObject::Snapshot { token: Token(token), attempt, format, compressed, encrypted };
             for object in [BackupObject::Manifest, snapshot] {
                 let key = directory.key(object);
                 let found = find(&directory.place.prefix, &key);

@@ -4,6 +4,7 @@
 //! | files, in reading order | contents |
 //! |---|---|
 //! | `rdb/` | reading and verifying an RDB stream |
+//! | `archive`, `contents` | the files of a disk store as one stream, and the choice between the two formats |
 //! | `hidden_keys` | leaving a follower's position, and what a move has left behind, out of a snapshot |
 //! | `envelope`, `transfer`, `sha256` | compression and encryption, to an object and back |
 //! | `manifest`, `layout` | the manifest of a backup, and the keys of its objects |
@@ -18,8 +19,10 @@
 //! Everything takes bytes in whatever pieces they come and holds a bounded part of them. Times,
 //! random suffixes, keys and salts are arguments.
 
+pub mod archive;
 pub mod catalog;
 pub mod commands;
+pub mod contents;
 pub mod envelope;
 pub mod filter;
 pub mod fit;

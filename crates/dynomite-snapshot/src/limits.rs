@@ -18,3 +18,6 @@ pub const MAX_HELD: usize = 2 * MAX_KEY;
 
 /// Bytes of a manifest; a ring of a thousand nodes needs less than 1 MiB.
 pub const MAX_MANIFEST: usize = 4 << 20;
+
+/// Files of an archive. With tables of 128 MiB, that is enough for 12 TiB on one node.
+pub const MAX_FILES: usize = 100_000;

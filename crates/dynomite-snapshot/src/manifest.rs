@@ -9,24 +9,26 @@ mod validation;
 use std::collections::BTreeMap;
 
 use dynomite_protocol::hash::{Hash, HashTag, Placement};
+use dynomite_protocol::store::StoreKind;
 use dynomite_protocol::token::Token;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
+use crate::contents::SnapshotFormat;
 use crate::limits::MAX_MANIFEST;
 use crate::rdb::{Checksum, Counts, Summary, Version};
 use crate::sha256::Sha256;
 
 pub use validation::Flaw;
 
-/// The format that is written, and the newest that is read.
-pub const FORMAT_VERSION: u32 = 1;
+/// The newest format that is read.
+pub const FORMAT_VERSION: u32 = 2;
 
 /// A backup of a whole ring.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct Manifest {
-    /// The writer's [`FORMAT_VERSION`].
+    /// The [`SnapshotFormat::manifest_version`] of its snapshots.
     pub format_version: u32,
     pub backup: Backup,
     pub ring: RingShape,
@@ -79,12 +81,17 @@ pub struct Snapshot {
     pub object: String,
     /// The object: after compression and encryption.
     pub stored: Extent,
-    /// The RDB as the store wrote it.
+    /// The RDB or the archive.
     pub raw: Extent,
     /// Whether the store had written a checksum of its own.
-    pub checksum: Checksum,
-    pub rdb: Version,
-    /// Keys by database.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub checksum: Option<Checksum>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rdb: Option<Version>,
+    /// Present in place of `rdb` and `checksum`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub archive: Option<Archive>,
+    /// Keys by database. The keys in an archive are not counted.
     pub keys: BTreeMap<u32, Counts>,
     /// Libraries of functions.
     pub functions: u64,
@@ -99,6 +106,15 @@ pub struct Snapshot {
     pub started_at: Timestamp,
     /// When its object was complete.
     pub finished_at: Timestamp,
+}
+
+/// A snapshot that consists of a store's files: see [`archive`](crate::archive).
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub struct Archive {
+    pub store_kind: StoreKind,
+    /// Whether the store surely had no keys.
+    pub empty: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -215,9 +231,30 @@ impl Manifest {
         Ok(bytes)
     }
 
-    /// Keys of all tokens and databases.
-    pub fn counts(&self) -> Counts {
-        Counts::sum(self.snapshots.iter().flat_map(|it| it.keys.values()))
+    pub fn store_kind(&self) -> StoreKind {
+        self.snapshots
+            .first()
+            .map(Snapshot::store_kind)
+            .unwrap_or_default()
+    }
+
+    /// Keys of all tokens and databases; `None` if they were not counted.
+    pub fn keys(&self) -> Option<u64> {
+        let counts = Counts::sum(self.snapshots.iter().flat_map(|it| it.keys.values()));
+        self.snapshots
+            .iter()
+            .all(|it| it.archive.is_none())
+            .then(|| counts.total())
+    }
+
+    /// Whether it brings back any data.
+    pub fn has_keys(&self) -> bool {
+        self.snapshots
+            .iter()
+            .any(|snapshot| match snapshot.archive {
+                Some(archive) => !archive.empty,
+                None => snapshot.counts().total() > 0,
+            })
     }
 
     /// Bytes of all objects but the manifest.
@@ -262,6 +299,17 @@ impl RingShape {
 }
 
 impl Snapshot {
+    pub fn format(&self) -> SnapshotFormat {
+        self.archive
+            .map_or(SnapshotFormat::Rdb, |_| SnapshotFormat::Archive)
+    }
+
+    /// The kind of store that wrote it, and that can load it.
+    pub fn store_kind(&self) -> StoreKind {
+        self.archive
+            .map_or(StoreKind::Redis, |archive| archive.store_kind)
+    }
+
     /// Keys of all databases.
     pub fn counts(&self) -> Counts {
         Counts::sum(self.keys.values())

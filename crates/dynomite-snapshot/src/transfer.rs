@@ -2,15 +2,19 @@
 
 use jiff::Timestamp;
 
+use crate::archive::ArchiveError;
+use crate::contents::{ContentVerifier, Contents, SnapshotFormat};
 use crate::envelope::{self, EncryptionKey, Pack, Secret, Unpack, context};
 use crate::manifest::{Compression, Extent, Manifest, Snapshot};
-use crate::rdb::{self, Summary, Verifier};
+use crate::rdb;
 
 #[derive(Debug, thiserror::Error)]
 pub enum TransferError {
     /// The RDB is broken or incomplete.
     #[error(transparent)]
     Rdb(#[from] rdb::RdbError),
+    #[error(transparent)]
+    Archive(#[from] ArchiveError),
     /// The object cannot be made or unpacked.
     #[error(transparent)]
     Envelope(#[from] envelope::EnvelopeError),
@@ -33,20 +37,21 @@ impl Manifest {
 
 /// From the store to the object.
 pub struct SnapshotEncoder {
-    verifier: Verifier,
-    /// `None` if the object is the plain RDB; one digest then serves both.
+    verifier: ContentVerifier,
+    /// `None` if the object is the plain snapshot; one digest then serves both.
     pack: Option<Pack>,
 }
 
 impl SnapshotEncoder {
     /// Begins; keys that expire up to `now` are counted as expired.
     pub fn new(
+        format: SnapshotFormat,
         compression: Compression,
         secret: Option<&Secret<'_>>,
         now: Timestamp,
     ) -> Result<Self, TransferError> {
         Ok(Self {
-            verifier: Verifier::new(now),
+            verifier: ContentVerifier::new(format, now),
             pack: match (compression, secret) {
                 (Compression::None, None) => None,
                 _ => Some(Pack::new(compression, secret)?),
@@ -75,24 +80,24 @@ impl SnapshotEncoder {
         Ok(out)
     }
 
-    /// After the store's last byte: appends the rest of the object. Returns the RDB's summary and
+    /// After the store's last byte: appends the rest of the object. Returns the contents and
     /// the object's size and digest. Only now may the object be completed.
-    pub fn finish(self, out: &mut Vec<u8>) -> Result<(Summary, Extent), TransferError> {
-        let summary = self.verifier.finish()?;
+    pub fn finish(self, out: &mut Vec<u8>) -> Result<(Contents, Extent), TransferError> {
+        let contents = self.verifier.finish()?;
         let stored = match self.pack {
             Some(pack) => pack.finish(out)?,
-            None => Extent::from(&summary),
+            None => contents.raw,
         };
-        Ok((summary, stored))
+        Ok((contents, stored))
     }
 }
 
 /// From the object to the store.
 pub struct SnapshotDecoder {
     snapshot: Snapshot,
-    /// `None` if the object is the plain RDB.
+    /// `None` if the object is the plain snapshot.
     unpack: Option<Unpack>,
-    verifier: Option<Verifier>,
+    verifier: Option<ContentVerifier>,
     /// Bytes of the object that were taken.
     taken: u64,
 }
@@ -126,12 +131,12 @@ impl SnapshotDecoder {
                 (compression, secret) => Some(Unpack::new(compression, secret)?),
             },
             snapshot: snapshot.clone(),
-            verifier: Some(Verifier::new(now)),
+            verifier: Some(ContentVerifier::new(snapshot.format(), now)),
             taken: 0,
         })
     }
 
-    /// Consumes bytes of `object` and appends a bounded part of the RDB to `raw`. Call it until
+    /// Consumes bytes of `object` and appends a bounded part of the snapshot to `raw`. Call it until
     /// `object` is empty. The output may be staged, but loaded only after [`finish`](Self::finish)
     /// succeeds.
     pub fn push(&mut self, object: &mut &[u8], raw: &mut Vec<u8>) -> Result<(), TransferError> {
@@ -155,8 +160,8 @@ impl SnapshotDecoder {
         self.verify(&raw[from..])
     }
 
-    /// After the object's last byte: appends more of the RDB. Call it until it returns the summary.
-    pub fn finish(&mut self, raw: &mut Vec<u8>) -> Result<Option<Summary>, TransferError> {
+    /// After the object's last byte: appends more of the snapshot. Call it until it returns the contents.
+    pub fn finish(&mut self, raw: &mut Vec<u8>) -> Result<Option<Contents>, TransferError> {
         let from = raw.len();
         let packed = match &mut self.unpack {
             Some(unpack) => unpack.finish(raw)?.map(Some),
@@ -167,8 +172,8 @@ impl SnapshotDecoder {
         else {
             return Ok(None);
         };
-        let summary = verifier.finish()?;
-        let stored = packed.unwrap_or_else(|| Extent::from(&summary));
+        let contents = verifier.finish()?;
+        let stored = packed.unwrap_or(contents.raw);
         let Snapshot {
             stored: expected_stored,
             raw: expected,
@@ -180,10 +185,10 @@ impl SnapshotDecoder {
             &stored.sha256,
             &expected_stored.sha256,
         )?;
-        let raw = Extent::from(&summary);
-        same("the RDB's size", &raw.bytes, &expected.bytes)?;
-        same("the RDB's SHA-256", &raw.sha256, &expected.sha256)?;
-        Ok(Some(summary))
+        let raw = contents.raw;
+        same("the snapshot's size", &raw.bytes, &expected.bytes)?;
+        same("the snapshot's SHA-256", &raw.sha256, &expected.sha256)?;
+        Ok(Some(contents))
     }
 
     fn verify(&mut self, raw: &[u8]) -> Result<(), TransferError> {
@@ -237,15 +242,20 @@ mod tests {
             context: &context,
         };
         let secret = encrypted.then_some(&secret);
-        let mut upload =
-            SnapshotEncoder::new(compression, secret, Timestamp::UNIX_EPOCH).expect("begins");
+        let mut upload = SnapshotEncoder::new(
+            SnapshotFormat::Rdb,
+            compression,
+            secret,
+            Timestamp::UNIX_EPOCH,
+        )
+        .expect("begins");
         let (mut object, mut packed) = (Vec::new(), Vec::new());
         for piece in REDIS_7.chunks(100) {
             object.extend_from_slice(upload.push(piece, &mut packed).expect("in order"));
         }
-        let (summary, stored) = upload.finish(&mut object).expect("whole");
+        let (contents, stored) = upload.finish(&mut object).expect("whole");
         let snapshot = &mut manifest.snapshots[0];
-        snapshot.raw = Extent::from(&summary);
+        snapshot.raw = contents.raw;
         snapshot.stored = stored;
         snapshot.compression = compression;
         if !encrypted {
@@ -286,7 +296,8 @@ mod tests {
     #[test]
     fn broken_stream_completes_no_object() {
         let now = Timestamp::UNIX_EPOCH;
-        let mut upload = SnapshotEncoder::new(Compression::None, None, now).expect("begins");
+        let mut upload = SnapshotEncoder::new(SnapshotFormat::Rdb, Compression::None, None, now)
+            .expect("begins");
         let mut object = Vec::new();
         let cut = &REDIS_7[..REDIS_7.len() - 1];
         upload.push(cut, &mut object).expect("so far");

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use dynomite_protocol::store::Ability;
 use jiff::Timestamp;
 
 use super::{Fault, Load, LoadStep};
@@ -60,7 +61,8 @@ impl Lifecycle {
         }
         let (most, expiring) = load.keys;
         let least = most.saturating_sub(expiring);
-        if !(least..=most).contains(&sight.all_keys) {
+
+        if self.store_has(Ability::KeyCount) && !(least..=most).contains(&sight.all_keys) {
             let why = format!(
                 "the data has {most} keys, {expiring} of which expire, and the store took {}",
                 sight.all_keys

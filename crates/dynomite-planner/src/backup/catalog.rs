@@ -138,7 +138,7 @@ fn fill(
     status.bytes = Some(raw.fold(0, u64::saturating_add));
     status.stored_bytes = Some(stored);
     status.size = size(stored);
-    status.keys = Some(manifest.counts().total());
+    status.keys = manifest.keys();
     // Retention runs only after a backup that the ring has taken.
     status.retention_done = true;
 }

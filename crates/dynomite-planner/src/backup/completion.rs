@@ -60,7 +60,7 @@ pub(crate) fn finish(view: &BackupView<'_>, status: &mut DynomiteBackupStatus, s
         TaskProgress::Done(TaskOutput::Answer(BucketAnswer::Done)) => {
             status.manifest_digest = digest.to_string();
             status.completed_at = Some(Time(now));
-            status.keys = Some(manifest.counts().total());
+            status.keys = manifest.keys();
             status.cleaning = status.tokens.iter().any(|token| token.attempt > 0);
             let mut message = format!("{} tokens, {} stored", status.tokens.len(), status.size);
             for snapshot in &manifest.snapshots {
@@ -117,7 +117,9 @@ fn manifest(view: &BackupView<'_>, status: &DynomiteBackupStatus) -> Result<Mani
     let first = begins.chain(started).min();
     let tokens: Vec<_> = snapshots.iter().map(|snapshot| snapshot.token).collect();
     Ok(Manifest {
-        format_version: FORMAT_VERSION,
+        format_version: snapshots
+            .first()
+            .map_or(FORMAT_VERSION, |it| it.format().manifest_version()),
         backup: Backup {
             id: status.id.clone(),
             // A node's clock may be behind the operator's.

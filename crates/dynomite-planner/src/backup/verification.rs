@@ -18,6 +18,7 @@ use dynomite_api::crd::{
     BackupPhase, BackupVerification, CONDITION_VERIFIED, DynomiteBackup, DynomiteBackupStatus,
     VerificationPhase, period, set_verified,
 };
+use dynomite_snapshot::fit::check_kind;
 use dynomite_snapshot::future_times::is_ahead;
 use dynomite_snapshot::manifest::{Manifest, Snapshot};
 use dynomite_snapshot::sha256::Sha256;
@@ -249,6 +250,8 @@ fn advance_one(
         }
         other => return wait_or_fail(verification, other, reason::READING, "its manifest"),
     };
+    check_kind(manifest.store_kind(), view.cluster.store.kind)
+        .map_err(|misfit| Rejection(reason::DOES_NOT_FIT.to_owned(), misfit.to_string()))?;
     let left = |snapshot: &&Snapshot| !verification.tokens.iter().any(|t| t.0 == snapshot.token.0);
     let Some(next) = manifest.snapshots.iter().find(left) else {
         verification.phase = VerificationPhase::Verified;
@@ -459,8 +462,8 @@ fn progress(
     verification.finished_at = Some(Time(now));
     status.verified_at = Some(Time(now));
     let (tokens, keys) = (verification.tokens.len(), verification.keys);
-    let message =
-        format!("a store has loaded {tokens} tokens with {keys} keys, as the manifest says");
+    let compared = status.keys.map_or("", |_| ", as the manifest says");
+    let message = format!("a store has loaded {tokens} tokens with {keys} keys{compared}");
     let conditions = &mut status.conditions;
     set_verified(conditions, Some(true), (reason::LOADED, &message), now);
     Some(Action::normal(

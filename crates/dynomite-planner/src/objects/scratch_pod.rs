@@ -8,6 +8,8 @@ use dynomite_api::annotations::{
 };
 use dynomite_api::contract::PORT_SECURE;
 use dynomite_api::crd::{DynomiteBackup, GROUP};
+use dynomite_protocol::store::Ability;
+use dynomite_snapshot::archive::room_to_load;
 use k8s_openapi::api::core::v1::{
     Container, EmptyDirVolumeSource, Pod, PodReadinessGate, PodSpec, Probe, TCPSocketAction, Volume,
 };
@@ -87,6 +89,11 @@ fn repels(cluster: &Cluster, key: &str) -> bool {
 }
 
 fn spec(cluster: &Cluster, images: &Images, bytes: u64) -> PodSpec {
+    let bytes = if cluster.store.kind.has(Ability::MemoryOnly) {
+        bytes
+    } else {
+        room_to_load(bytes)
+    };
     PodSpec {
         init_containers: Some(vec![sidecar(cluster, images)]),
         containers: vec![store(cluster)],

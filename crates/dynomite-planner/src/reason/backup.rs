@@ -1,6 +1,8 @@
 //! The operator's reasons in a `DynomiteBackup` or a `DynomiteRestore`. A failure of a node or of
 //! the object storage keeps its own reason, and its message has the details.
 
+/// The ring's kind of store cannot do what was asked. The message names the ability.
+pub(crate) const ABILITY_MISSING: &str = "AbilityMissing";
 /// A person gave the restore up.
 pub(crate) const ABORTED: &str = "Aborted";
 /// The backup's manifest is no longer in the bucket.

@@ -6,6 +6,7 @@ use dynomite_api::contract::{BackupPlace, BucketAnswer};
 use dynomite_api::crd::{
     BackupPhase, DynomiteRestore, DynomiteRestoreStatus, RestorePhase, RestoreTokenStatus,
 };
+use dynomite_protocol::store::Ability;
 use dynomite_snapshot::manifest::Manifest;
 use dynomite_snapshot::sha256::Sha256;
 use dynomite_snapshot::task::{Choice, TaskOutput};
@@ -61,6 +62,14 @@ pub(super) fn check(
     status: &mut DynomiteRestoreStatus,
     step: &mut Step,
 ) {
+    if let Some(message) = missing_ability(view, restore) {
+        return status.end(
+            RestorePhase::Failed,
+            reason::ABILITY_MISSING,
+            &message,
+            view.now,
+        );
+    }
     if view.ring.home.is_followed() {
         let message = "this ring follows another datacenter, whose data would replace the backup again. Nothing was changed. Restore the backup in the home, or promote this ring first";
         return status.end(
@@ -118,6 +127,20 @@ pub(super) fn check(
     };
     count(status);
     status.set_phase(RestorePhase::Staging, "", &message, view.now);
+}
+
+fn missing_ability(view: &RestoreView<'_>, restore: &DynomiteRestore) -> Option<String> {
+    let kind = view.cluster.store.kind;
+    if let Err(missing) = kind.require(Ability::Backups) {
+        return Some(missing.to_string());
+    }
+    let missing = kind
+        .require(Ability::Resharding)
+        .err()
+        .filter(|_| restore.spec.remove_expiry)?;
+    Some(format!(
+        "removeExpiry rewrites each key as a move does, and {missing}: restore without removeExpiry"
+    ))
 }
 
 /// Finds the source of a restore, or writes the obstacle into the status.

@@ -42,6 +42,7 @@ use dynomite_api::crd::{
     DynomiteRestore, DynomiteRestoreSpec, DynomiteRestoreStatus, RESTORE_FINALIZER, RestorePhase,
     RestoreTokenStatus,
 };
+use dynomite_protocol::store::Ability;
 use jiff::Timestamp;
 use kube::ResourceExt;
 
@@ -118,6 +119,13 @@ pub(crate) fn advance(
         | RestorePhase::Failed
         | RestorePhase::Aborted
         | RestorePhase::RolledBack => {}
+    }
+    if !view.cluster.store.kind.has(Ability::KeyCount) {
+        // The nodes' numbers are no counts.
+        status.keys = None;
+        for token in &mut status.tokens {
+            (token.keys, token.expired_keys) = (None, None);
+        }
     }
     if (RestorePhase::Staging..=RestorePhase::RollingBack).contains(&phase) {
         hand_credentials(view, &status, step);

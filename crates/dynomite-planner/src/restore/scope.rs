@@ -65,6 +65,7 @@ pub(super) fn wish(
     });
     let tokens = view.ring.rescale.ends(&view.ring.tokens);
     Ok(TargetRing {
+        store_kind: cluster.store.kind,
         tokens: tokens.iter().map(|token| FitToken(token.0)).collect(),
         placement,
         // Sidecars of rings with a declared tag may be too old to place keys again.

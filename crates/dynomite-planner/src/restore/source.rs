@@ -5,7 +5,7 @@ use dynomite_api::Token;
 use dynomite_api::contract::{BackupPlace, RestorePart, TokenRange};
 use dynomite_api::crd::{DynomiteRestore, RestoreFileStatus};
 use dynomite_protocol::token::Token as FitToken;
-use dynomite_snapshot::fit::{Misfit, Part, PlannedLoad, TargetRing, fits};
+use dynomite_snapshot::fit::{Misfit, Part, PlannedLoad, TargetRing, check_kind, fits};
 use dynomite_snapshot::task::{
     BackupChoice, BackupSearch, BucketTask, Choice, FailureOrigin, TaskOutput,
 };
@@ -128,6 +128,9 @@ pub(crate) fn source(
         None => search(view, restore, &place, step)?,
     };
     skipped.truncate(SKIPPED);
+    // A ring must not take the hash tag of a backup that it cannot load.
+    check_kind(manifest.store_kind(), view.cluster.store.kind)
+        .map_err(|misfit| does_not_fit(&[misfit]))?;
     take_hash_tag(view, manifest.ring.hash_tag.as_deref(), step)?;
     let wish = wish(view, restore)?;
     let plan = fits(&manifest, &wish).map_err(|misfits| does_not_fit(&misfits))?;

@@ -31,6 +31,7 @@ mod rest_call;
 mod run_once;
 mod scope;
 mod staging;
+mod store_kinds;
 mod trouble;
 
 const NAME: &str = "back-to-monday";

@@ -4,6 +4,7 @@
 
 use dynomite_api::annotations::{APP_NAME, LABEL_NAME};
 use dynomite_api::crd::{BackupPhase, DynomiteBackup, DynomiteBackupStatus, missing_finished};
+use dynomite_protocol::store::Ability;
 use kube::ResourceExt;
 
 use crate::backup::completion::set_finalizer;
@@ -85,7 +86,18 @@ fn advance_one(view: &BackupView<'_>, backup: &DynomiteBackup, busy: &mut Busy, 
     if asked || backup::needs_finalizer(backup) && !backup::has_finalizer(backup) {
         return;
     }
-    let mut status = if backup::imported_directory(backup).is_some() {
+    let mut status = if let Err(missing) = view.cluster.store.kind.require(Ability::Backups)
+        && backup::is_active(backup)
+    {
+        let mut status = before;
+        backup::fail(
+            &mut status,
+            reason::ABILITY_MISSING,
+            &missing.to_string(),
+            view.now,
+        );
+        status
+    } else if backup::imported_directory(backup).is_some() {
         backup::import(view, backup, step)
     } else if let Some(restore) = restore::goes_before(view.cluster, view.observed, backup) {
         backup::queued_behind(backup, restore, view.now)

@@ -24,8 +24,6 @@ const RESCALED_FORMAT: u32 = 4;
 pub(super) enum DiskError {
     #[error("{}: {source}", path.display())]
     Move { path: PathBuf, source: io::Error },
-    #[error("{} cannot be read: {source}", path.display())]
-    Read { path: PathBuf, source: io::Error },
     #[error("the store would load old data from {}, which cannot be removed: {source}", path.display())]
     Stale { path: PathBuf, source: io::Error },
     #[error("cannot write {}: {source}", path.display())]

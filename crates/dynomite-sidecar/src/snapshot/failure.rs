@@ -7,7 +7,7 @@ use dynomite_api::contract::{
 
 /// A failure on its way to a report.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct JobFailure {
+pub(crate) struct JobFailure {
     /// One word, `CamelCase`.
     pub(super) reason: &'static str,
     /// For people, with advice.
@@ -17,7 +17,7 @@ pub(super) struct JobFailure {
 }
 
 impl JobFailure {
-    pub(super) fn retryable(reason: &'static str, message: impl Into<String>) -> Self {
+    pub(crate) fn retryable(reason: &'static str, message: impl Into<String>) -> Self {
         Self {
             reason,
             message: message.into(),
@@ -26,7 +26,7 @@ impl JobFailure {
     }
 
     /// A failure that needs a person.
-    pub(super) fn permanent(reason: &'static str, message: impl Into<String>) -> Self {
+    pub(crate) fn permanent(reason: &'static str, message: impl Into<String>) -> Self {
         Self {
             retry: false,
             ..Self::retryable(reason, message)
@@ -66,6 +66,12 @@ impl JobFailure {
     }
 }
 
+impl From<redis::RedisError> for JobFailure {
+    fn from(error: redis::RedisError) -> Self {
+        Self::retryable("StoreAway", error.to_string())
+    }
+}
+
 impl From<dynomite_bucket::BucketError> for JobFailure {
     fn from(error: dynomite_bucket::BucketError) -> Self {
         Self {
@@ -80,7 +86,7 @@ impl From<dynomite_snapshot::transfer::TransferError> for JobFailure {
     fn from(error: dynomite_snapshot::transfer::TransferError) -> Self {
         use dynomite_snapshot::transfer::TransferError as Of;
         let reason = match &error {
-            Of::Rdb(_) => FAILURE_NOT_WHOLE,
+            Of::Rdb(_) | Of::Archive(_) => FAILURE_NOT_WHOLE,
             Of::Envelope(_) => FAILURE_DAMAGED,
             Of::Key(_) => "EncryptionKeyMissing",
             Of::Differs { .. } => FAILURE_DIGEST_DIFFERS,
@@ -93,7 +99,7 @@ impl From<dynomite_snapshot::transfer::TransferError> for JobFailure {
     clippy::needless_pass_by_value,
     reason = "map_err passes the error by value"
 )]
-pub(super) fn unwritable(error: std::io::Error) -> JobFailure {
+pub(crate) fn unwritable(error: std::io::Error) -> JobFailure {
     let message = format!("it cannot be written to the data volume: {error}; give it more room");
     JobFailure::retryable("DiskFull", message)
 }

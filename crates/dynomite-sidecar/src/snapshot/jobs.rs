@@ -10,10 +10,10 @@ use dynomite_api::contract::{
 use jiff::Timestamp;
 use tokio::sync::{oneshot, watch};
 
-use super::SnapshotService;
 use super::failure::JobFailure;
 use super::staging::{self, Staging};
 use super::upload::SnapshotJob;
+use super::{SnapshotService, backups_of, restore_files};
 use crate::driver_channels::SidecarView;
 
 /// A running job. Dropping this makes the job remove what it has stored, and end.
@@ -37,6 +37,15 @@ pub(crate) fn attend(
 }
 
 async fn follow(snapshots: Arc<SnapshotService>, mut view: watch::Receiver<SidecarView>) {
+    // The first document names the kind of store.
+    let first = view
+        .wait_for(|view| view.desired.is_some())
+        .await
+        .ok()
+        .and_then(|view| view.desired.clone());
+    if let Some(store) = first.and_then(|desired| backups_of(desired.store.kind).ok()) {
+        store.remove_leftovers(&snapshots.site);
+    }
     let (mut taking, mut staging) = (None, Staged::default());
     loop {
         let desired = view.borrow_and_update().desired.clone();
@@ -181,7 +190,7 @@ fn follow_restore(
     // A held node may still have to roll back to its saved data.
     let kept = order.is_none() && desired.hold.is_some();
     if !kept && staged.tidied.as_ref() != Some(&only) {
-        staging::tidy(&snapshots.site.restore_dir(), &only);
+        restore_files::tidy(&snapshots.site.restore_dir(), &only);
         staged.tidied = Some(only);
     }
     let Some(order) = order.filter(|order| order.pod_uid == snapshots.site.pod_uid) else {

@@ -3,11 +3,12 @@
 //!
 //! - [`jobs`] follows the orders in the desired document.
 //! - [`upload`] uploads a snapshot: store, verify, compress, encrypt, bucket.
-//!   [`psync`] or [`bgsave`] gets it from the store, and [`orphaned_uploads`] cleans up.
+//!   [`StoreBackups`] gets it from the store, and [`orphaned_uploads`] cleans up.
 //! - [`catch_up`] delays it until the node has the writes of its replicas.
 //! - [`secrets`] decides what a missing or refused secret means.
 //! - [`staging`] downloads a backup: bucket, decrypt, verify, filter, file or store.
 //! - [`rollback_file`] saves the data that a restore replaces.
+//! - [`restore_files`] gives staged or saved data to the store, and removes it.
 //! - [`volume_room`] decides whether the volume has room for these files.
 //! - [`bucket_requests`] answers `POST /v1/bucket`: list, get, put, delete, inspect.
 //! - [`verification`] verifies a backup: stage, load, compare.
@@ -18,7 +19,6 @@
 //! signing and sending. A result is kept as long as its order exists. Credentials are kept only in
 //! memory.
 
-mod bgsave;
 mod bucket_requests;
 mod catch_up;
 mod failure;
@@ -26,7 +26,7 @@ mod file_head;
 mod file_writer;
 mod jobs;
 mod orphaned_uploads;
-mod psync;
+mod restore_files;
 mod rollback_file;
 mod secrets;
 mod staging;
@@ -34,13 +34,13 @@ mod staging;
 mod tests;
 mod upload;
 mod verification;
-mod volume_room;
+pub(crate) mod volume_room;
 
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use dynomite_api::contract::{
-    Credentials, NodeReport, RestoreOrder, RestoreReport, RestoreState, SnapshotReport,
+    Credentials, NodeReport, RestoreOrder, RestoreReport, RestoreState, SnapshotReport, StoreKind,
 };
 use dynomite_bucket::RetryPolicy;
 use dynomite_lifecycle::DataSight;
@@ -50,10 +50,13 @@ use tokio::sync::{Semaphore, oneshot, watch};
 use self::bucket_requests::SMALL_REQUESTS;
 use crate::peer_client::PeerClient;
 use crate::site::Site;
+use crate::store::{self, StoreBackups};
 
 pub(crate) use file_head::APPEND_ONLY_ADVICE;
 
+pub(crate) use failure::{JobFailure, unwritable};
 pub(crate) use jobs::attend;
+pub(crate) use restore_files::remove_data;
 pub(crate) use verification::{Scratch, ScratchProcess};
 pub(crate) use volume_room::{bytes_below, make_room};
 
@@ -178,4 +181,10 @@ impl SnapshotService {
         let results = self.results();
         results.previous.clone().unwrap_or(DataSight::Missing)
     }
+}
+
+fn backups_of(kind: StoreKind) -> Result<&'static dyn StoreBackups, JobFailure> {
+    let refusal =
+        || JobFailure::permanent("Invalid", format!("a store of kind {kind} has no backups"));
+    store::of(kind).backups().ok_or_else(refusal)
 }

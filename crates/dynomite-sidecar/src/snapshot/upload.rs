@@ -1,7 +1,7 @@
 //! Takes a snapshot and uploads it.
 //!
 //! ```text
-//! Waiting ──inputs ready─▶ Running ──RDB whole, object complete──▶ Done
+//! Waiting ──inputs ready─▶ Running ──all whole, object complete──▶ Done
 //!                             └──anything else──▶ parts and object removed ──▶ Failed
 //! ```
 //!
@@ -11,19 +11,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use dynomite_api::contract::{
-    BackupPlace, NodeDesired, SnapshotOrder, SnapshotReport, SnapshotSource, SnapshotState,
+    BackupPlace, NodeDesired, SnapshotOrder, SnapshotReport, SnapshotState,
 };
 use dynomite_bucket::{Bucket, Throttle, Upload};
-use dynomite_lifecycle::room_for_copy;
 use dynomite_protocol::hash::Placement;
 use dynomite_protocol::rescale::RescaleTask;
-use dynomite_protocol::store::Info;
 use dynomite_protocol::token::Token;
+use dynomite_snapshot::contents::{Contents, SnapshotFormat};
 use dynomite_snapshot::envelope::{self, EncryptionKey, SALT, Secret};
 use dynomite_snapshot::hidden_keys::HiddenKeyRemover;
 use dynomite_snapshot::layout::{BackupId, BackupObject, Directory, Place};
-use dynomite_snapshot::manifest::{Cipher, Compression, Encryption, Extent, Snapshot, SourceNode};
-use dynomite_snapshot::rdb::Summary;
+use dynomite_snapshot::manifest::{
+    Archive, Cipher, Compression, Encryption, Extent, Snapshot, SourceNode,
+};
 use dynomite_snapshot::token_ranges::Ownership;
 use dynomite_snapshot::transfer::{SnapshotEncoder, TransferError};
 use jiff::Timestamp;
@@ -33,10 +33,9 @@ use tokio::sync::{oneshot, watch};
 use super::catch_up::{self, CatchUp, Moment};
 use super::failure::JobFailure;
 use super::orphaned_uploads::sweep;
-use super::{SnapshotService, bgsave, psync, staging, volume_room};
+use super::{SnapshotService, backups_of, staging};
 use crate::driver_channels::SidecarView;
-use crate::launch;
-use crate::store::redis::facts;
+use crate::store::{StoreBackups, StoreBefore};
 
 /// Pause between two checks whether the snapshot can start.
 const LOOK: Duration = Duration::from_millis(500);
@@ -100,6 +99,10 @@ impl SnapshotJob {
         self.say(state);
     }
 
+    fn store(&self) -> Result<&'static dyn StoreBackups, JobFailure> {
+        backups_of(self.desired.store.kind)
+    }
+
     fn say(&self, state: SnapshotState) {
         self.update(|report| report.state = state);
     }
@@ -130,6 +133,7 @@ impl SnapshotJob {
         let object = BackupObject::Snapshot {
             token,
             attempt: self.order.attempt,
+            format: self.store()?.format(),
             compressed: self.order.compress,
             encrypted: self.order.encryption_key.is_some(),
         };
@@ -179,7 +183,10 @@ impl SnapshotJob {
         let bucket = self.snapshots.open(&self.current_place())?;
         let key = self.order.encryption_key.as_deref();
         let key = key.map(|id| self.snapshots.key(id)).transpose()?;
-        let store = self.ask_store().await?;
+        let store = self
+            .store()?
+            .prepare(&self.snapshots.site, self.order.source)
+            .await?;
         Ok((bucket, key, store))
     }
 
@@ -215,31 +222,35 @@ impl SnapshotJob {
         } else {
             Compression::None
         };
-        let pack = SnapshotEncoder::new(compression, secret.as_ref(), started)?;
+        let pack = SnapshotEncoder::new(
+            self.store()?.format(),
+            compression,
+            secret.as_ref(),
+            started,
+        )?;
         let attempt = (target.token, self.order.attempt);
         sweep(&ready.bucket, &target.directory, attempt).await;
         // Start the upload first, so that a failure there costs the store no fork.
-        let object = ready.bucket.upload(&target.key, ready.store.memory).await?;
-        let sent = match self.order.source {
-            SnapshotSource::Replication => self.send_stream(pack, object).await?,
-            SnapshotSource::File => self.send_file(ready, pack, object).await?,
-        };
+        let object = ready.bucket.upload(&target.key, ready.store.bytes).await?;
+        let sent = self.send(pack, object).await?;
         self.check(ready, target, sent.stored).await?;
         let encryption = self.order.encryption_key.clone().map(|key_id| Encryption {
             cipher: Cipher::Aes256GcmStream,
             key_id,
         });
+        let rdb = sent.contents.rdb.as_ref();
         Ok(Snapshot {
             token: target.token,
             object: target.name.clone(),
             stored: sent.stored,
-            raw: Extent::from(&sent.summary),
-            source: self.source(ready, &sent.summary, sent.history),
-            checksum: sent.summary.checksum,
-            rdb: sent.summary.version,
-            functions: sent.summary.functions,
-            keys: sent.summary.databases,
-            memory_bytes: Some(ready.store.memory),
+            raw: sent.contents.raw,
+            source: self.source(ready, &sent),
+            checksum: rdb.map(|it| it.checksum),
+            rdb: rdb.map(|it| it.version),
+            archive: sent.archive,
+            functions: rdb.map_or(0, |it| it.functions),
+            keys: rdb.map(|it| it.databases.clone()).unwrap_or_default(),
+            memory_bytes: ready.store.memory,
             compression,
             encryption,
             started_at: started,
@@ -247,46 +258,41 @@ impl SnapshotJob {
         })
     }
 
-    async fn send_stream(&self, pack: SnapshotEncoder, object: Upload) -> Result<Sent, JobFailure> {
-        let site = &self.snapshots.site;
-        let (private, open) = (site.store_private_socket(), site.store_socket());
-        let mut stream = psync::SnapshotStream::ask(&[&private, &open]).await?;
-        let mut pipeline = self.pipeline(pack, object);
-        while let Some(raw) = stream.next().await? {
-            pipeline.push(&raw).await?;
-        }
-        let history = (stream.id.clone(), stream.offset);
-        // The store need not keep the link while the last parts go up.
-        drop(stream);
-        pipeline.finish(history).await
-    }
-
-    async fn send_file(
+    async fn send(
         &self,
-        ready: &SnapshotInputs,
-        pack: SnapshotEncoder,
-        object: Upload,
+        mut pack: SnapshotEncoder,
+        mut object: Upload,
     ) -> Result<Sent, JobFailure> {
-        let socket = self.view.borrow().store_socket.clone();
+        let (store, site) = (self.store()?, &self.snapshots.site);
         let persistence = self.desired.store.persistence;
-        let mut file = bgsave::save(&self.snapshots.site, &socket, persistence).await?;
-        let mut pipeline = self.pipeline(pack, object);
-        while let Some(raw) = file.next().await? {
-            pipeline.push(&raw).await?;
+        let mut snapshot = store.snapshot(site, self.order.source, persistence).await?;
+        let mut throttle = Throttle::new(self.order.bytes_per_second);
+        let mut remover = (store.format() == SnapshotFormat::Rdb)
+            .then(|| HiddenKeyRemover::new(range_of(&self.desired)));
+        let (mut kept, mut packed) = (Vec::new(), Vec::new());
+        while let Some(piece) = snapshot.next().await? {
+            throttle.pass(piece.len()).await;
+            let mut raw = &piece[..];
+            if let Some(remover) = &mut remover {
+                remover.push(raw, &mut kept).map_err(TransferError::from)?;
+                raw = &kept;
+            }
+            object.push(pack.push(raw, &mut packed)?).await?;
+            self.progress(pack.bytes(), object.stored());
         }
-        pipeline.finish(ready.store.history.clone()).await
-    }
-
-    fn pipeline(&self, pack: SnapshotEncoder, object: Upload) -> Pipeline<'_> {
-        Pipeline {
-            work: self,
-            throttle: Throttle::new(self.order.bytes_per_second),
-            pack,
-            object,
-            remover: HiddenKeyRemover::new(range_of(&self.desired)),
-            kept: Vec::new(),
-            packed: Vec::new(),
-        }
+        let (history, archive) = (snapshot.history(), snapshot.archive());
+        // The store need not keep the link while the last parts go up.
+        drop(snapshot);
+        packed.clear();
+        let (contents, stored) = pack.finish(&mut packed)?;
+        object.push(&packed).await?;
+        self.progress(contents.raw.bytes, object.complete().await?);
+        Ok(Sent {
+            history,
+            archive,
+            contents,
+            stored,
+        })
     }
 
     /// Checks the stored size, to catch a storage that confirms an upload but keeps something else.
@@ -310,20 +316,16 @@ impl SnapshotJob {
 
     /// Describes the snapshot's origin. A saved file has its own replication id and offset, if the
     /// store had any.
-    fn source(
-        &self,
-        ready: &SnapshotInputs,
-        summary: &Summary,
-        history: (String, u64),
-    ) -> SourceNode {
-        let aux = |name: &str| summary.aux.get(name);
+    fn source(&self, ready: &SnapshotInputs, sent: &Sent) -> SourceNode {
+        let rdb = sent.contents.rdb.as_ref();
+        let aux = |name: &str| rdb?.aux.get(name);
         let in_file = aux("repl-id").cloned().zip(aux("repl-offset"));
         let in_file = in_file.and_then(|(id, offset)| Some((id, offset.parse().ok()?)));
-        let (id, offset) = match self.order.source {
-            SnapshotSource::File => in_file.unwrap_or(history),
-            SnapshotSource::Replication => history,
-        };
-        let version = summary.store_version().unwrap_or(&ready.store.version);
+        let history = sent.history.clone().or(in_file);
+        let (id, offset) = history.unwrap_or_else(|| ready.store.history.clone());
+        let version = rdb
+            .and_then(|it| it.store_version())
+            .unwrap_or(&ready.store.version);
         SourceNode {
             node: self.desired.node.name.clone(),
             rack: self.desired.node.rack.clone(),
@@ -333,77 +335,14 @@ impl SnapshotJob {
             doubt: ready.moment.doubt.clone(),
         }
     }
-
-    /// Asks the store whether it may fork now.
-    async fn ask_store(&self) -> Result<StoreBefore, JobFailure> {
-        let socket = self.view.borrow().store_socket.clone();
-        let text = bgsave::ask(&socket, &["INFO"]).await?;
-        let info = Info::parse(&text);
-        if let Some(busy) = facts::forks(&info) {
-            let message = format!("{busy}; the snapshot waits until that has ended");
-            return Err(JobFailure::retryable("StoreBusy", message));
-        }
-        let memory = info.number("used_memory");
-        if let Some(limit) = launch::memory_limit::of_store(&self.snapshots.site) {
-            room_for_copy(memory, limit)
-                .map_err(|why| JobFailure::retryable("NoMemory", why.to_string()))?;
-        }
-        if self.order.source == SnapshotSource::File {
-            volume_room::for_bgsave(&self.snapshots.site, memory)?;
-        }
-        Ok(StoreBefore {
-            version: info.version().to_owned(),
-            memory,
-            history: (
-                info.text("master_replid").to_owned(),
-                info.number("master_repl_offset"),
-            ),
-        })
-    }
 }
 
 struct Sent {
     /// Replication id and offset.
-    history: (String, u64),
-    summary: Summary,
+    history: Option<(String, u64)>,
+    archive: Option<Archive>,
+    contents: Contents,
     stored: Extent,
-}
-
-/// The pipeline from the store's bytes to the object.
-struct Pipeline<'a> {
-    work: &'a SnapshotJob,
-    throttle: Throttle,
-    pack: SnapshotEncoder,
-    object: Upload,
-    remover: HiddenKeyRemover,
-    kept: Vec<u8>,
-    packed: Vec<u8>,
-}
-
-impl Pipeline<'_> {
-    async fn push(&mut self, raw: &[u8]) -> Result<(), JobFailure> {
-        self.throttle.pass(raw.len()).await;
-        self.remover
-            .push(raw, &mut self.kept)
-            .map_err(TransferError::from)?;
-        let packed = self.pack.push(&self.kept, &mut self.packed)?;
-        self.object.push(packed).await?;
-        self.work.progress(self.pack.bytes(), self.object.stored());
-        Ok(())
-    }
-
-    async fn finish(mut self, history: (String, u64)) -> Result<Sent, JobFailure> {
-        self.packed.clear();
-        let (summary, stored) = self.pack.finish(&mut self.packed)?;
-        self.object.push(&self.packed).await?;
-        let bytes = self.object.complete().await?;
-        self.work.progress(summary.bytes, bytes);
-        Ok(Sent {
-            history,
-            summary,
-            stored,
-        })
-    }
 }
 
 /// A backup knows no groups. It names each snapshot by the token at which its range ends.
@@ -440,12 +379,4 @@ async fn remove(bucket: &Bucket, key: &str) {
     if let Err(error) = bucket.delete(key).await {
         tracing::warn!(key, %error, "cannot delete the object of a failed snapshot");
     }
-}
-
-/// The store's state just before the snapshot.
-pub(super) struct StoreBefore {
-    pub(super) version: String,
-    pub(super) memory: u64,
-    /// Replication id and offset.
-    pub(super) history: (String, u64),
 }

@@ -4,12 +4,14 @@ use std::path::Path;
 
 use dynomite_api::contract::{RestoreOrder, RestorePart};
 use dynomite_protocol::order::{BACKLOG_FOLDER, LOG_FOLDER};
+use dynomite_snapshot::archive;
 use dynomite_snapshot::token_ranges::Ownership;
 use rustix::fs::statvfs;
 
 use super::failure::{JobFailure, unwritable};
 use super::staging::ownership;
 use crate::site::Site;
+use crate::store::StoreBackups;
 
 /// Bytes of the volume that the store may need meanwhile.
 const SPARE: u64 = 64 << 20;
@@ -30,6 +32,26 @@ pub(super) fn for_restore(
     let needed = load_bytes(data, own)
         .saturating_add(staged)
         .saturating_add(saved);
+    for_staging(site, staged, needed)
+}
+
+/// Checks that the volume has room for the restore of an archive. The load and the rollback link
+/// the tables, so the data needs its room only once.
+pub(super) fn for_archive(
+    site: &Site,
+    store: &dyn StoreBackups,
+    data: u64,
+) -> Result<(), JobFailure> {
+    let volume = statvfs(&site.data_dir).map_err(|error| unwritable(error.into()))?;
+    let reserve = store.reserve(volume.f_blocks.saturating_mul(volume.f_frsize));
+    for_staging(
+        site,
+        data,
+        archive::room_to_load(data).saturating_add(reserve),
+    )
+}
+
+fn for_staging(site: &Site, staged: u64, needed: u64) -> Result<(), JobFailure> {
     let free = make_room(site, needed.saturating_add(SPARE)).map_err(unwritable)?;
     if needed.saturating_add(SPARE) <= free {
         return Ok(());
@@ -76,16 +98,16 @@ pub(crate) fn bytes_below(directory: &Path) -> u64 {
     bytes.fold(0, u64::saturating_add)
 }
 
-/// Checks that the volume has room for a file of `memory` bytes. With a full volume the node
+/// Checks that the volume has room for `bytes` more. With a full volume the node
 /// accepts no writes.
-pub(super) fn for_bgsave(site: &Site, memory: u64) -> Result<(), JobFailure> {
-    let free = make_room(site, memory.saturating_add(SPARE)).map_err(unwritable)?;
-    if memory.saturating_add(SPARE) <= free {
+pub(crate) fn for_save(site: &Site, bytes: u64, advice: &str) -> Result<(), JobFailure> {
+    let free = make_room(site, bytes.saturating_add(SPARE)).map_err(unwritable)?;
+    if bytes.saturating_add(SPARE) <= free {
         return Ok(());
     }
     let message = format!(
-        "the store is to save up to {memory} bytes beside its data, and the volume has {free} free: \
-         make it larger, or take backups with source: Replication, which need no room"
+        "the store is to save up to {bytes} bytes beside its data, and the volume has {free} free: \
+         {advice}"
     );
     Err(JobFailure::retryable("NoRoom", message))
 }

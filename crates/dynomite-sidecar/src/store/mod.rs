@@ -3,6 +3,7 @@
 //! Each kind has a folder that implements [`Store`], and [`of`] is the only place that chooses
 //! between them. [`sockets`], [`figures`] and [`resp`] have what the kinds share.
 
+mod backups;
 mod figures;
 pub(crate) mod kvrocks;
 mod memcached;
@@ -25,6 +26,7 @@ use tokio::net::{TcpStream, UnixStream};
 use crate::site::Site;
 use crate::tunnel::{Duplex, Gate, pipe};
 
+pub(crate) use backups::{SnapshotBytes, StoreBackups, StoreBefore};
 pub(crate) use resp::{StoreError, connect, describe, is_reply};
 
 pub(crate) fn of(kind: StoreKind) -> &'static dyn Store {
@@ -60,6 +62,9 @@ pub(crate) trait Store: Sync {
     fn ping(&self) -> Ping {
         resp::PING
     }
+
+/// `None` if the kind lacks the ability.
+fn backups(&self) -> Option<&dyn StoreBackups> { None }
 
     /// The store's part of the metrics page; `None` if the store does not answer.
     async fn metrics(&self, socket: &Path) -> Option<String>;

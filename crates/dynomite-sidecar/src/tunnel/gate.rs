@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use tokio::sync::watch;
 
-use super::primary::Play;
+use super::primary::Primary;
 
 /// A replication id and an offset in it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -73,13 +73,13 @@ pub(crate) enum GateError {
 #[derive(Debug, Default)]
 pub(crate) struct Gate {
     state: watch::Sender<GateState>,
-    play: watch::Sender<Option<Arc<Play>>>,
+    play: watch::Sender<Option<Arc<dyn Primary>>>,
 }
 
 impl Gate {
     /// Serves this data to the store instead of a donor's stream; `None` switches back. Ends the
     /// current stream.
-    pub(crate) fn plays(&self, play: Option<Arc<Play>>) {
+    pub(crate) fn plays(&self, play: Option<Arc<dyn Primary>>) {
         self.play.send_if_modified(|now| {
             let differs = play.is_some() || now.is_some();
             *now = play;
@@ -88,7 +88,7 @@ impl Gate {
     }
 
     /// Watches the data that replaces a donor's stream.
-    pub(crate) fn playing(&self) -> watch::Receiver<Option<Arc<Play>>> {
+    pub(crate) fn playing(&self) -> watch::Receiver<Option<Arc<dyn Primary>>> {
         self.play.subscribe()
     }
 

@@ -7,7 +7,7 @@
 //! A store replicates only from a donor that the desired document lists, and only during a warm-up.
 
 mod gate;
-pub(crate) mod primary;
+mod primary;
 mod streams;
 
 use std::sync::Arc;
@@ -27,9 +27,7 @@ use crate::site::Site;
 #[cfg(test)]
 pub(crate) use gate::Copied;
 pub(crate) use gate::{Gate, Passage};
-#[cfg(test)]
-pub(crate) use primary::{Ended, play as play_to};
-pub(crate) use primary::{FileSource, Opened, Play, Source, fresh_history};
+pub(crate) use primary::{Ended, FileSource, Opened, Primary, Source, fresh_history};
 pub(crate) use streams::{DATA_BUFFER, Duplex, REPLY_BUFFER, Tapped, garbled, pipe};
 
 /// Bytes of replication since the sidecar began.
@@ -108,7 +106,7 @@ impl Tunnel {
         let play = playing.borrow_and_update().clone();
         if let Some(play) = play {
             tokio::select! {
-                () = self.play(local, &play) => {}
+                () = self.play(local, &*play) => {}
                 // An error means that the driver is gone, and the node with it.
                 _ = playing.changed() => {}
             }
@@ -117,15 +115,15 @@ impl Tunnel {
         self.connect_to_donor(local).await;
     }
 
-    async fn play(&self, local: TcpStream, play: &Play) {
-        match primary::play(local, play, &self.gate).await {
+    async fn play(&self, local: TcpStream, play: &dyn Primary) {
+        match play.serve(local, &self.gate).await {
             Ok(()) => {}
-            Err(primary::Ended::Store(error)) => {
+            Err(Ended::Store(error)) => {
                 tracing::debug!(%error, "the store left the copy it was given");
             }
-            Err(primary::Ended::Source(error)) => {
-                tracing::warn!(%error, ?play, "the data of the copy cannot be read");
-                let donor = play.history.clone();
+            Err(Ended::Source(error)) => {
+                tracing::warn!(%error, history = play.history(), "the data of the copy cannot be read");
+                let donor = play.history().to_owned();
                 let why = format!("the data cannot be read: {error}");
                 let _ = self.inputs.send(Input::DonorRefused { donor, why }).await;
             }

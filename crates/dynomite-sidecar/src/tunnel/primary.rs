@@ -1,48 +1,26 @@
-//! Acts as the primary of this node's store: sends one full copy from a file or bucket, and no
-//! writes.
-//!
-//! ```text
-//!   store                            primary
-//!     PING, REPLCONF ...   ------->
-//!                          <-------  +PONG, +OK ...
-//!     PSYNC <any>          ------->
-//!                          <-------  +FULLRESYNC <history> 0
-//!                          <-------  $<length>, the data
-//!     REPLCONF ACK ...     ------->
-//!                          <-------  PING now and then, as a primary does
-//! ```
-//!
-//! Replication works with any persistence settings, and the store rewrites its own files
-//! afterwards. At startup, in contrast, the settings decide which kind of file a store loads. Each
-//! connection gets the full copy, because there is no backlog to resume from.
+//! What the tunnel serves in place of a donor: one full copy from the volume or a bucket.
 
 use std::fmt;
 use std::io;
 use std::path::PathBuf;
 use std::pin::Pin;
-use std::time::Duration;
 
-use bytes::BytesMut;
-use dynomite_protocol::limits::Limits;
-use dynomite_protocol::replication::Handshake;
-use dynomite_protocol::resp::RequestParser;
+use async_trait::async_trait;
 use dynomite_snapshot::sha256::Sha256;
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::io::AsyncRead;
+use tokio::net::TcpStream;
 
-use super::gate::{Gate, Passage};
-use super::streams::{DATA_BUFFER, REPLY_BUFFER, garbled};
+use super::Gate;
 
-/// A replica's handshake requests are short.
-const REQUESTS: Limits = Limits {
-    max_bytes: 4096,
-    max_args: 32,
-};
+/// Speaks a store's replication protocol, and sends no writes after the copy.
+#[async_trait]
+pub(crate) trait Primary: Send + Sync + fmt::Debug {
+    /// The replication id of the copy.
+    fn history(&self) -> &str;
 
-/// Time between two PINGs, the stores' default. A replica drops its link after a minute without
-/// one.
-const PING_PERIOD: Duration = Duration::from_secs(10);
-
-const PING: &[u8] = b"*1\r\n$4\r\nPING\r\n";
+    /// Serves one connection until the store closes it.
+    async fn serve(&self, store: TcpStream, gate: &Gate) -> Result<(), Ended>;
+}
 
 /// The data of a copy, from its beginning.
 pub(crate) struct Opened {
@@ -69,14 +47,6 @@ impl Source for FileSource {
     }
 }
 
-/// The data that the store gets instead of a donor's data.
-#[derive(Debug)]
-pub(crate) struct Play {
-    /// A new replication id for the copy, 40 hexadecimal digits.
-    pub(crate) history: String,
-    pub(crate) source: Box<dyn Source>,
-}
-
 /// Derives a new replication id from a unique text.
 pub(crate) fn fresh_history(once: &str) -> String {
     Sha256::of(once.as_bytes()).to_string()[..40].to_owned()
@@ -88,100 +58,3 @@ pub(crate) enum Ended {
     Store(io::Error),
     Source(io::Error),
 }
-
-/// Sends the copy to a connected store, and keeps the link up until the store disconnects.
-pub(crate) async fn play<S>(store: S, play: &Play, gate: &Gate) -> Result<(), Ended>
-where
-    S: AsyncRead + AsyncWrite,
-{
-    play_with_pings(store, play, gate, PING_PERIOD).await
-}
-
-async fn play_with_pings(
-    store: impl AsyncRead + AsyncWrite,
-    play: &Play,
-    gate: &Gate,
-    ping_period: Duration,
-) -> Result<(), Ended> {
-    let (mut from_store, mut to_store) = tokio::io::split(store);
-    handshake(&mut from_store, &mut to_store)
-        .await
-        .map_err(Ended::Store)?;
-    let mut opened = play.source.open().await.map_err(Ended::Source)?;
-    let passage = gate.connect();
-    tokio::select! {
-        ended = ignore(&mut from_store) => ended.map_err(Ended::Store),
-        ended = give(&mut to_store, &play.history, &mut opened, &passage, ping_period) => ended,
-    }
-}
-
-/// Answers a replica's requests until it asks for the copy.
-async fn handshake(
-    store: &mut (impl AsyncRead + Unpin),
-    answers: &mut (impl AsyncWrite + Unpin),
-) -> io::Result<()> {
-    let mut parser = RequestParser::default();
-    let mut buffer = BytesMut::with_capacity(REPLY_BUFFER);
-    loop {
-        while let Some(request) = parser.parse(&mut buffer, &REQUESTS).map_err(garbled)? {
-            match Handshake::of(&request) {
-                Handshake::Reply(answer) => answers.write_all(answer).await?,
-                Handshake::Psync(_) => return Ok(()),
-            }
-        }
-        answers.flush().await?;
-        if store.read_buf(&mut buffer).await? == 0 {
-            let why = "the store left before it asked for a copy";
-            return Err(io::Error::new(io::ErrorKind::UnexpectedEof, why));
-        }
-    }
-}
-
-/// Discards acknowledgements until the store disconnects.
-async fn ignore(store: &mut (impl AsyncRead + Unpin)) -> io::Result<()> {
-    let mut buffer = vec![0; REPLY_BUFFER];
-    while store.read(&mut buffer).await? > 0 {}
-    Ok(())
-}
-
-async fn give(
-    store: &mut (impl AsyncWrite + Unpin),
-    history: &str,
-    opened: &mut Opened,
-    passage: &Passage<'_>,
-    ping_period: Duration,
-) -> Result<(), Ended> {
-    let begins = passage.begins(history, 0).map_err(io::Error::other);
-    begins.map_err(Ended::Store)?;
-    passage.copy_has(Some(opened.length));
-    let head = format!("+FULLRESYNC {history} 0\r\n${}\r\n", opened.length);
-    to(store, head.as_bytes()).await?;
-    let mut buffer = vec![0; DATA_BUFFER];
-    let mut left = opened.length;
-    while left > 0 {
-        let most = usize::try_from(left).map_or(buffer.len(), |left| left.min(buffer.len()));
-        let length = opened.data.read(&mut buffer[..most]).await;
-        let length = length.map_err(Ended::Source)?;
-        if length == 0 {
-            let why = format!("the data ended {left} bytes before its end");
-            let why = io::Error::new(io::ErrorKind::UnexpectedEof, why);
-            return Err(Ended::Source(why));
-        }
-        to(store, &buffer[..length]).await?;
-        passage.copied(length as u64);
-        left -= length as u64;
-    }
-    drop(buffer);
-    loop {
-        tokio::time::sleep(ping_period).await;
-        to(store, PING).await?;
-    }
-}
-
-async fn to(store: &mut (impl AsyncWrite + Unpin), bytes: &[u8]) -> Result<(), Ended> {
-    store.write_all(bytes).await.map_err(Ended::Store)?;
-    store.flush().await.map_err(Ended::Store)
-}
-
-#[cfg(test)]
-pub(crate) mod tests;

@@ -1,11 +1,13 @@
 use super::*;
-use crate::manifest::tests::manifest;
+use crate::manifest::tests::{manifest, of_kvrocks};
+
 use dynomite_protocol::hash::HashTag;
 
 const HALF: u32 = 1 << 31;
 
 fn wish(tokens: &[u32]) -> TargetRing {
     TargetRing {
+        store_kind: StoreKind::Redis,
         tokens: tokens.iter().copied().map(Token).collect(),
         placement: Placement::default(),
         takes_untagged: true,
@@ -72,7 +74,7 @@ fn another_number_of_nodes_shares_the_snapshots() {
 #[test]
 fn all_obstacles_are_reported_at_once() {
     let mut manifest = manifest(&[0, HALF]);
-    manifest.snapshots[1].rdb = Version::Redis(11);
+    manifest.snapshots[1].rdb = Some(Version::Redis(11));
     manifest.snapshots[1].source.store_version = "7.2.4".to_owned();
     manifest.ring.hash_tag = Some("{}".to_owned());
     let mut wish = wish(&[0, HALF]);
@@ -151,8 +153,8 @@ fn a_store_that_was_full_gets_its_own_data_back() {
 #[test]
 fn snapshots_of_different_stores_can_be_loaded_but_not_put_together() {
     let mut manifest = manifest(&[0, HALF]);
-    manifest.snapshots[0].rdb = Version::Valkey(80);
-    manifest.snapshots[1].rdb = Version::Redis(12);
+    manifest.snapshots[0].rdb = Some(Version::Valkey(80));
+    manifest.snapshots[1].rdb = Some(Version::Redis(12));
     let mut wish = wish(&[77]);
     wish.reads = Some(Version::Valkey(80));
     let misfits = fits(&manifest, &wish).expect_err("mixed");
@@ -161,7 +163,7 @@ fn snapshots_of_different_stores_can_be_loaded_but_not_put_together() {
             .iter()
             .any(|found| matches!(found, Misfit::Mixed { .. }))
     );
-    manifest.snapshots[1].rdb = Version::Redis(11);
+    manifest.snapshots[1].rdb = Some(Version::Redis(11));
     let plan = fits(&manifest, &wish).expect("fits");
     // The newest first, because its header covers the rest.
     assert_eq!(objects(&plan.nodes[0])[0], "0-0.rdb.zst.enc");
@@ -207,4 +209,41 @@ fn files_of_the_old_manager_are_loaded_as_they_are() {
     assert!(plan.nodes.iter().all(|node| node.keep.is_none()));
     let plan = fits_files(&files, &wish(&[0, HALF / 2, HALF])).expect("fits");
     assert_eq!(objects(&plan.nodes[1]), [files[1].object.as_str()]);
+}
+
+#[test]
+fn an_archive_needs_its_kind_its_tokens_and_disk_but_no_memory() {
+    let backup = of_kvrocks();
+    let ring = |tokens: &[u32], version| TargetRing {
+        store_kind: StoreKind::Kvrocks,
+        stores: [Release::new(Some(Vendor::Kvrocks), version)].into(),
+        memory: Room::Bytes(1),
+        ..wish(tokens)
+    };
+    for version in ["2.14.0", "2.15.1"] {
+        let plan = fits(&backup, &ring(&[7], version)).expect("fits");
+        assert_eq!(plan.nodes[0].keep, None);
+    }
+    let same = ring(&[7], "2.14.0");
+    let small = TargetRing {
+        disk: Room::Bytes(1000),
+        ..same.clone()
+    };
+    for (outcome, advice) in [
+        (fits(&backup, &wish(&[7])), "spec.store.kind: kvrocks"),
+        (fits(&manifest(&[7]), &same), "spec.store.kind: redis"),
+        (fits_files(&[], &same), "spec.store.kind: redis"),
+        (fits(&backup, &ring(&[7, HALF], "2.14.0")), "its tokens, 7"),
+        (
+            fits(&backup, &ring(&[7], "2.13.0")),
+            "2.14.0 or a later release",
+        ),
+        (fits(&backup, &small), "bytes of disk"),
+    ] {
+        let misfits = outcome.expect_err(advice);
+        assert!(
+            misfits.len() == 1 && misfits[0].to_string().contains(advice),
+            "{misfits:?}"
+        );
+    }
 }

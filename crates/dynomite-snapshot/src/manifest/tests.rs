@@ -4,6 +4,8 @@ use serde_json::Value;
 use super::*;
 use crate::rdb::ValueType;
 
+const KVROCKS: &[u8] = include_bytes!("../../fixtures/kvrocks-2.14/manifest.json");
+
 pub(crate) fn at(second: i64) -> Timestamp {
     Timestamp::from_second(second).expect("in range")
 }
@@ -46,8 +48,9 @@ fn snapshot(token: u32, begin: i64) -> Snapshot {
             bytes: 1_000_000,
             sha256: Sha256([0xcd; 32]),
         },
-        checksum: Checksum::Right,
-        rdb: Version::Redis(10),
+        checksum: Some(Checksum::Right),
+        rdb: Some(Version::Redis(10)),
+        archive: None,
         keys: BTreeMap::from([(
             0,
             Counts {
@@ -76,6 +79,11 @@ fn snapshot(token: u32, begin: i64) -> Snapshot {
     }
 }
 
+/// The recorded manifest of a Kvrocks ring.
+pub(crate) fn of_kvrocks() -> Manifest {
+    Manifest::read(KVROCKS).expect("a manifest")
+}
+
 fn json(manifest: &Manifest) -> Value {
     serde_json::from_slice(&manifest.write().expect("fine")).expect("JSON")
 }
@@ -91,8 +99,32 @@ fn a_manifest_is_read_and_written_again_unchanged() {
     let again = Manifest::read(&bytes).expect("fine");
     assert_eq!(again, manifest);
     assert_eq!(again.write(), Ok(bytes));
-    assert_eq!(manifest.counts().total(), 20_000);
+    assert_eq!(manifest.keys(), Some(20_000));
     assert_eq!(manifest.stored_bytes(), 800_000);
+}
+
+#[test]
+fn an_archive_needs_format_2_and_has_keys_without_counts() {
+    let manifest = of_kvrocks();
+    assert_eq!(manifest.write().as_deref(), Ok(KVROCKS));
+    assert_eq!(
+        (manifest.format_version, manifest.store_kind()),
+        (2, StoreKind::Kvrocks)
+    );
+    assert_eq!((manifest.keys(), manifest.has_keys()), (None, true));
+    for (pointer, value) in [
+        ("/formatVersion", 1.into()),
+        ("/snapshots/0/archive", Value::Null),
+        ("/snapshots/0/archive/storeKind", "redis".into()),
+        ("/snapshots/0/object", "7-0.rdb.zst".into()),
+    ] {
+        let mut changed = json(&manifest);
+        *changed.pointer_mut(pointer).expect("a field") = value;
+        assert!(
+            matches!(read(&changed), Err(ManifestError::Flaws(_))),
+            "{pointer}"
+        );
+    }
 }
 
 #[test]
@@ -107,9 +139,9 @@ fn documented_example_is_a_manifest() {
 
 #[test]
 fn newer_formats_are_refused_whatever_else_they_hold() {
-    let newer = br#"{"formatVersion": 2, "something": "new"}"#;
+    let newer = br#"{"formatVersion": 3, "something": "new"}"#;
     let error = Manifest::read(newer).expect_err("newer");
-    assert_eq!(error, ManifestError::Newer(2));
+    assert_eq!(error, ManifestError::Newer(3));
     assert!(error.to_string().contains("update the operator"));
     assert!(matches!(
         Manifest::read(br#"{"formatVersion": 0}"#),

@@ -2,7 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use super::{Compression, FORMAT_VERSION, Manifest, Snapshot};
+use dynomite_protocol::store::StoreKind;
+
+use super::{Compression, Manifest, Snapshot};
 use crate::layout::{BackupId, BackupObject};
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -36,9 +38,11 @@ pub(super) fn flaws(manifest: &Manifest) -> Vec<Flaw> {
         snapshots,
     } = manifest;
     check(
-        *format_version == FORMAT_VERSION,
+        snapshots
+            .iter()
+            .all(|it| it.format().manifest_version() == *format_version),
         "formatVersion",
-        "there is no such format",
+        "is not the format of the snapshots",
     );
     let id = BackupId::parse(&backup.id);
     check(id.is_some(), "backup.id", "names no backup");
@@ -93,17 +97,39 @@ fn of_snapshot(snapshot: &Snapshot) -> Vec<(&'static str, &'static str)> {
     let object = match BackupObject::parse(&snapshot.object) {
         Some(BackupObject::Snapshot {
             token,
+            format,
             compressed: zst,
             encrypted: enc,
             ..
-        }) => token == snapshot.token && zst == compressed && enc == encrypted,
+        }) => {
+            (token, format) == (snapshot.token, snapshot.format())
+                && zst == compressed
+                && enc == encrypted
+        }
         _ => false,
     };
     if !object {
         flaws.push((
             "object",
-            "is not an object of this token, compression and encryption",
+            "is not an object of this token, format, compression and encryption",
         ));
+    }
+    for (field, is_present) in [
+        ("rdb", snapshot.rdb.is_some()),
+        ("checksum", snapshot.checksum.is_some()),
+    ] {
+        if is_present == snapshot.archive.is_some() {
+            flaws.push((
+                field,
+                "must be present for an RDB, and absent for an archive",
+            ));
+        }
+    }
+    if snapshot
+        .archive
+        .is_some_and(|it| it.store_kind != StoreKind::Kvrocks)
+    {
+        flaws.push(("archive.storeKind", "this kind of store writes no archives"));
     }
     if !compressed && !encrypted && snapshot.stored != snapshot.raw {
         flaws.push((

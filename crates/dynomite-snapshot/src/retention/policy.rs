@@ -5,6 +5,7 @@ use jiff::{SignedDuration, Timestamp};
 use crate::catalog::{BackupState, Catalog, CatalogEntry};
 use crate::future_times::is_ahead;
 use crate::layout::Directory;
+use crate::manifest::Manifest;
 
 /// A backup is kept while any rule wants it. Without rules it is kept forever.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -77,8 +78,7 @@ fn trouble(entry: &CatalogEntry) -> Option<String> {
 impl CatalogEntry {
     /// Whether it brings back any data.
     fn has_keys(&self) -> bool {
-        let manifest = self.manifest();
-        manifest.is_some_and(|manifest| manifest.counts().total() > 0)
+        self.manifest().is_some_and(Manifest::has_keys)
     }
 }
 

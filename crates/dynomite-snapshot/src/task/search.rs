@@ -86,7 +86,7 @@ impl BackupSearch {
             if let Some(why) = missing.filter(|_| !is_named) {
                 skipped.push(directory.id.to_string());
                 incomplete.get_or_insert_with(|| format!("{directory}: {why}"));
-            } else if self.selector == BackupChoice::Latest && manifest.counts().total() == 0 {
+            } else if self.selector == BackupChoice::Latest && !manifest.has_keys() {
                 empty.get_or_insert((directory.to_string(), manifest));
             } else {
                 let older = directories[index + 1..]

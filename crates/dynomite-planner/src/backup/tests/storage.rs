@@ -6,6 +6,7 @@ use std::task::{Context, Poll, Waker};
 use dynomite_api::annotations::BACKUP_FINALIZER;
 use dynomite_api::contract::{
     BucketAction, BucketAnswer, ObjectFacts, SnapshotOrder, SnapshotReport, SnapshotState,
+    StoreKind,
 };
 use dynomite_snapshot::task::{NoAnswer, TaskBucket};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -271,6 +272,7 @@ pub(crate) fn live(world: &mut FakeCluster, name: &str) {
     if known || (begun && world.storage.endless.iter().any(|node| node == name)) {
         return;
     }
+    let kind = world.resource.spec.store.kind;
     let failing = world.storage.failing.get(name).copied();
     let state = match failing {
         _ if !begun => SnapshotState::Running,
@@ -280,13 +282,13 @@ pub(crate) fn live(world: &mut FakeCluster, name: &str) {
             retry,
         },
         None => SnapshotState::Done {
-            entry: entry(&order, range_end(life), name),
+            entry: entry(&order, range_end(life), name, kind),
         },
     };
     if begun && failing.is_none() {
         let directory = directory(&world.cluster().id.uid, &order);
         let token = range_end(&world.lives[name]);
-        let key = format!("{directory}{}", object_name(&order, token));
+        let key = format!("{directory}{}", object_name(&order, token, kind));
         world.storage.objects.insert(key, "data".to_owned());
     }
     let report = SnapshotReport {
@@ -321,16 +323,21 @@ fn range_end(life: &crate::fake_cluster::Life) -> u32 {
     end.unwrap_or(group).0
 }
 
-fn object_name(order: &SnapshotOrder, token: u32) -> String {
+fn object_name(order: &SnapshotOrder, token: u32, kind: StoreKind) -> String {
+    let format = if kind == StoreKind::Kvrocks {
+        "tar"
+    } else {
+        "rdb"
+    };
     let sealed = order.encryption_key.as_ref().map_or("", |_| ".enc");
-    format!("{token}-{}.rdb.zst{sealed}", order.attempt)
+    format!("{token}-{}.{format}.zst{sealed}", order.attempt)
 }
 
-fn entry(order: &SnapshotOrder, token: u32, node: &str) -> Value {
+fn entry(order: &SnapshotOrder, token: u32, node: &str, kind: StoreKind) -> Value {
     let digest = "ab".repeat(32);
     let key = order.encryption_key.as_ref();
-    json!({
-        "token": token, "object": object_name(order, token),
+    let mut entry = json!({
+        "token": token, "object": object_name(order, token, kind),
         "encryption": key.map(|id| json!({"keyId": id, "cipher": "AES-256-GCM-STREAM"})),
         "stored": {"bytes": 400, "sha256": digest}, "raw": {"bytes": 1000, "sha256": digest},
         "checksum": "right", "rdb": "REDIS0010",
@@ -339,5 +346,17 @@ fn entry(order: &SnapshotOrder, token: u32, node: &str) -> Value {
                    "offset": 1, "storeVersion": "7.0.15"},
         "compression": "zstd",
         "startedAt": "2026-01-01T00:10:01Z", "finishedAt": "2026-01-01T00:10:40Z",
-    })
+    });
+    if kind == StoreKind::Kvrocks {
+        entry["archive"] = json!({"storeKind": kind, "empty": false});
+        entry["source"]["storeVersion"] = json!("2.14.0");
+        for (field, value) in [
+            ("rdb", Value::Null),
+            ("checksum", Value::Null),
+            ("keys", json!({})),
+        ] {
+            entry[field] = value;
+        }
+    }
+    entry
 }

@@ -1,8 +1,8 @@
 //! Carries out the lifecycle's effects, and passes its commands on to the tasks.
 
-use std::sync::Arc;
+use std::io;
 
-use dynomite_api::contract::NodeDesired;
+use dynomite_api::contract::{NodeDesired, StoreKind};
 use dynomite_lifecycle::{
     Command, CommandId, Event, NodeEffect, NotRendered, ProcessEvent, ProcessName, Provided,
     WhichData,
@@ -144,7 +144,9 @@ impl Driver {
                 });
             }
             Command::SavePrevious { restore } => {
-                self.services.snapshots.save_previous(restore);
+                self.services
+                    .snapshots
+                    .save_previous(self.store_kind(), restore);
                 return Some(Event::Done(id));
             }
             Command::ReadDonor => donor(DonorCommand::Read),
@@ -156,29 +158,21 @@ impl Driver {
     }
 
     /// Makes the tunnel serve the data of a restore to the store.
-    fn provide(&self, restore: &str, which: WhichData) -> Result<Provided, DiskError> {
-        let path = match which {
-            WhichData::Staged => self.site.staged(restore),
-            WhichData::Previous => self.site.previous(restore),
-        };
-        let direct = self.services.snapshots.direct(restore);
-        let direct = direct.filter(|_| which == WhichData::Staged);
-        let (bytes, source): (_, Box<dyn tunnel::Source>) = if let Some(direct) = direct {
-            (direct.length(), Box::new(direct))
-        } else {
-            let facts = std::fs::metadata(&path).map_err(|source| DiskError::Read {
-                path: path.clone(),
-                source,
-            })?;
-            (facts.len(), Box::new(tunnel::FileSource(path)))
-        };
+    fn provide(&self, restore: &str, which: WhichData) -> io::Result<Provided> {
         let now = self.clock.now();
         let history = tunnel::fresh_history(&format!("{} {restore} {now}", self.site.pod_uid));
-        self.gate.plays(Some(Arc::new(tunnel::Play {
-            history: history.clone(),
-            source,
-        })));
+        let snapshots = &self.services.snapshots;
+        let (primary, bytes) = snapshots.primary(self.store_kind(), restore, which, history)?;
+        let history = primary.history().to_owned();
+        self.gate.plays(Some(primary));
         Ok(Provided { history, bytes })
+    }
+
+    fn store_kind(&self) -> StoreKind {
+        self.desired
+            .as_ref()
+            .map(|it| it.store.kind)
+            .unwrap_or_default()
     }
 
     fn launcher(&self, name: ProcessName) -> &launch::LauncherClient {

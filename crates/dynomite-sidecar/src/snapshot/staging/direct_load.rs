@@ -1,4 +1,4 @@
-//! Streams a backup from the bucket into the store without staging it. Only for an empty store,
+//! Streams an RDB from the bucket into the store without staging it. Only for an empty store,
 //! which has no data to lose.
 //!
 //! ```text
@@ -24,7 +24,8 @@ use super::{StagedFile, Staging, StagingInputs, digest};
 use crate::snapshot::SnapshotService;
 use crate::snapshot::failure::JobFailure;
 use crate::snapshot::file_writer::Out;
-use crate::tunnel::{Opened, Source};
+use crate::store::redis::backup::primary::Play;
+use crate::tunnel::{Opened, Primary, Source};
 
 /// The most pieces that may queue for the store.
 const WAITING: usize = 8;
@@ -33,7 +34,9 @@ impl Staging {
     /// The manifest entry, if the store can load the object unchanged and without staging.
     pub(super) fn direct<'r>(&self, ready: &'r StagingInputs<'_>) -> Option<&'r Snapshot> {
         match &*ready.parts {
-            [part] if self.order.direct && self.keep().is_none() => part.entry.as_ref(),
+            [part] if self.order.direct && self.keep().is_none() => {
+                part.entry.as_ref().filter(|entry| entry.rdb.is_some())
+            }
             _ => None,
         }
     }
@@ -66,8 +69,9 @@ pub(crate) struct Direct {
 }
 
 impl Direct {
-    pub(crate) fn length(&self) -> u64 {
-        self.length
+    pub(crate) fn into_primary(self, history: String) -> (Arc<dyn Primary>, u64) {
+        let (length, source) = (self.length, Box::new(self));
+        (Arc::new(Play { history, source }), length)
     }
 
     async fn pour(&self, full: &Full, empty: mpsc::Receiver<Vec<u8>>) -> Result<(), JobFailure> {

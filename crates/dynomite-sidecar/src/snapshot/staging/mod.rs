@@ -8,19 +8,23 @@
 //! `ID.rdb` is always complete. `ID.json` records its order, so that a restarted sidecar need not
 //! stage it again. If the store is empty and the manifest gives the size, the data stays in the
 //! bucket until it is loaded ([`direct_load`]).
+//!
+//! An archive is unpacked into the directory `ID.files` instead ([`directory_writer`]).
 
 mod direct_load;
+mod directory_writer;
 mod duplicate_keys;
 mod placement;
 mod unpacker;
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use dynomite_api::contract::{RestoreOrder, RestorePart, RestoreReport, RestoreState};
 use dynomite_bucket::{Bucket, Throttle};
 use dynomite_protocol::hash::Placement;
+use dynomite_snapshot::contents::SnapshotFormat;
 use dynomite_snapshot::envelope::EncryptionKey;
 use dynomite_snapshot::manifest::Snapshot;
 use dynomite_snapshot::rdb::Counts;
@@ -30,10 +34,12 @@ use serde::{Deserialize, Serialize};
 use tokio::fs::{self, File};
 use tokio::sync::oneshot;
 
+use self::directory_writer::DirectoryWriter;
 use self::duplicate_keys::KeyMarks;
 use super::failure::{JobFailure, unwritable};
 use super::file_writer::{FileWriter, Out};
-use super::{SnapshotService, volume_room};
+use super::restore_files::in_format;
+use super::{SnapshotService, backups_of, bytes_below, remove_data, volume_room};
 use placement::{Keep, check_placement, unfiltered};
 use unpacker::Unpacker;
 
@@ -90,7 +96,7 @@ impl Staging {
                 elsewhere: note.elsewhere,
             },
             Err(broken) => {
-                let _ = fs::remove_file(self.part_file()).await;
+                let _ = remove_data(&self.part_file());
                 broken.retry_if_refused().into_restore()
             }
         };
@@ -111,8 +117,20 @@ impl Staging {
         self.tell(|report| report.state = state);
     }
 
+    fn format(&self) -> SnapshotFormat {
+        let entry = self
+            .order
+            .parts
+            .first()
+            .and_then(|part| read_entry(part.entry.as_ref()?).ok());
+        entry.map_or(SnapshotFormat::Rdb, |entry| entry.format())
+    }
+
     pub(super) fn file(&self) -> PathBuf {
-        self.snapshots.site.staged(&self.order.restore)
+        in_format(
+            self.snapshots.site.staged(&self.order.restore),
+            self.format(),
+        )
     }
 
     fn part_file(&self) -> PathBuf {
@@ -137,12 +155,7 @@ impl Staging {
             volume_room::for_restore(&self.snapshots.site, &self.order, needed, 0)?;
             return Ok(self.leave(entry));
         }
-        volume_room::for_restore(&self.snapshots.site, &self.order, needed, needed)?;
-        self.say(RestoreState::Downloading);
-        let part = self.part_file();
-        let mut out = FileWriter::create(&part).await.map_err(unwritable)?;
-        let (counts, elsewhere) = self.write(&ready, &mut out).await?;
-        let bytes = out.close().await.map_err(unwritable)?;
+        let ((counts, elsewhere), bytes) = self.download(&ready, needed).await?;
         let note = StagedFile {
             digest: digest(&self.order),
             bytes,
@@ -155,11 +168,39 @@ impl Staging {
         fs::write(self.note_file(), text)
             .await
             .map_err(unwritable)?;
-        fs::rename(part, self.file()).await.map_err(unwritable)?;
+        fs::rename(self.part_file(), self.file())
+            .await
+            .map_err(unwritable)?;
         // The new name is on disk only once its directory is.
         let directory = File::open(&directory).await.map_err(unwritable)?;
         directory.sync_all().await.map_err(unwritable)?;
         Ok(note)
+    }
+
+    /// Writes `ID.part`. Returns the result of [`Self::write`], and the bytes on the volume.
+    async fn download(
+        &self,
+        ready: &StagingInputs<'_>,
+        needed: u64,
+    ) -> Result<((Counts, u64), u64), JobFailure> {
+        let (site, part) = (&self.snapshots.site, self.part_file());
+        if let Some(archive) = ready
+            .parts
+            .first()
+            .and_then(|it| it.entry.as_ref()?.archive)
+        {
+            // The files of an earlier attempt must not count as used room.
+            remove_data(&self.file()).map_err(unwritable)?;
+            let mut out = DirectoryWriter::create(&part).await.map_err(unwritable)?;
+            volume_room::for_archive(site, backups_of(archive.store_kind)?, needed)?;
+            self.say(RestoreState::Downloading);
+            return Ok((self.write(ready, &mut out).await?, out.close().await?));
+        }
+        volume_room::for_restore(site, &self.order, needed, needed)?;
+        self.say(RestoreState::Downloading);
+        let mut out = FileWriter::create(&part).await.map_err(unwritable)?;
+        let keys = self.write(ready, &mut out).await?;
+        Ok((keys, out.close().await.map_err(unwritable)?))
     }
 
     /// Waits until all inputs are available. Fails on a permanent error.
@@ -184,6 +225,10 @@ impl Staging {
         if order.parts.is_empty() || (order.keep.is_none() && order.parts.len() > 1) {
             let message = "the order needs exactly one object, or a token range that says \
                            which keys are this node's";
+            return Err(JobFailure::permanent("Invalid", message));
+        }
+        if self.format() == SnapshotFormat::Archive && self.keep().is_some() {
+            let message = "the keys in a store's files cannot be filtered or changed";
             return Err(JobFailure::permanent("Invalid", message));
         }
         let mut parts = Vec::new();
@@ -262,16 +307,18 @@ impl Staging {
                     break;
                 }
             }
-            let summary = loop {
+            let contents = loop {
                 let ended = source.finish(unpacked(keep.as_ref(), &mut raw, out))?;
                 give(&mut keep, &mut raw, out).await?;
                 note(&mut keep, &mut marks).await?;
-                if let Some(summary) = ended {
-                    break summary;
+                if let Some(contents) = ended {
+                    break contents;
                 }
             };
-            counts.extend(&summary.counts());
-            outside += Counts::outside_default(&summary.databases);
+            if let Some(summary) = contents.rdb {
+                counts.extend(&summary.counts());
+                outside += Counts::outside_default(&summary.databases);
+            }
             if !part.ordered.untagged {
                 check_placement(part, before, keep.as_ref().and_then(Keep::so_far))?;
             }
@@ -296,7 +343,12 @@ impl Staging {
         let note = fs::read(self.note_file()).await.ok()?;
         let note: StagedFile = serde_json::from_slice(&note).ok()?;
         let facts = fs::metadata(self.file()).await.ok()?;
-        (note.digest == digest(&self.order) && facts.len() == note.bytes).then_some(note)
+        let bytes = if facts.is_dir() {
+            bytes_below(&self.file())
+        } else {
+            facts.len()
+        };
+        (note.digest == digest(&self.order) && bytes == note.bytes).then_some(note)
     }
 }
 
@@ -366,24 +418,4 @@ pub(crate) fn digest(order: &RestoreOrder) -> String {
         bytes.extend_from_slice(b"removeExpiry");
     }
     Sha256::of(&bytes).to_string()
-}
-
-/// Removes the files of all other restores. An empty `restore` removes all files.
-pub(crate) fn tidy(directory: &Path, restore: &str) {
-    let Ok(files) = std::fs::read_dir(directory) else {
-        return;
-    };
-    for file in files.flatten() {
-        let name = file.file_name();
-        let of = name.to_str().and_then(|name| name.split('.').next());
-        if !restore.is_empty() && of == Some(restore) {
-            continue;
-        }
-        match std::fs::remove_file(file.path()) {
-            Ok(()) => tracing::info!(file = %file.path().display(), "a restore's file is removed"),
-            Err(error) => {
-                tracing::warn!(file = %file.path().display(), %error, "cannot remove a restore's file");
-            }
-        }
-    }
 }

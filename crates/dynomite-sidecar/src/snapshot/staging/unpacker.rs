@@ -1,7 +1,8 @@
 //! Checks an object of a restore: its size before the download, and its content while it is unpacked.
 
 use dynomite_api::contract::{FAILURE_DIGEST_DIFFERS, FAILURE_NO_SUCH_OBJECT};
-use dynomite_snapshot::rdb::{Summary, Verifier};
+use dynomite_snapshot::contents::Contents;
+use dynomite_snapshot::rdb::Verifier;
 use dynomite_snapshot::transfer::{self, SnapshotDecoder};
 use jiff::Timestamp;
 
@@ -42,11 +43,13 @@ impl Unpacker {
         }
     }
 
-    pub(super) fn finish(&mut self, raw: &mut Vec<u8>) -> Result<Option<Summary>, JobFailure> {
+    pub(super) fn finish(&mut self, raw: &mut Vec<u8>) -> Result<Option<Contents>, JobFailure> {
         match self {
             Self::Ours(download) => download.finish(raw).map_err(damaged),
             Self::Foreign(verifier) => {
-                let finished = verifier.take().map(|verifier| verifier.finish());
+                let finished = verifier
+                    .take()
+                    .map(|verifier| verifier.finish().map(Contents::from));
                 finished.transpose().map_err(|error| damaged(error.into()))
             }
         }

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use dynomite_api::contract::{
     BackupPlace, Credentials, NodeDesired, NodeReport, Provider, RestoreGoal, RestoreOrder,
-    RestorePart, RestoreState, SnapshotOrder, SnapshotSource, SnapshotState,
+    RestorePart, RestoreState, SnapshotOrder, SnapshotSource, SnapshotState, StoreKind,
 };
 use dynomite_bucket::RetryPolicy;
 use dynomite_snapshot::envelope::EncryptionKey;
@@ -28,7 +28,8 @@ use crate::fixture;
 use crate::fixture::real_store::tells_digests;
 use crate::site::Site;
 use crate::snapshot::{SnapshotService, attend};
-use crate::tunnel::{Ended, Gate, Play, Source, fresh_history, play_to};
+use crate::store::redis::backup::primary::Play;
+use crate::tunnel::{Ended, Gate, Primary as _, Source, fresh_history};
 
 #[path = "../../../../dynomite-bucket/tests/fake/mod.rs"]
 pub(super) mod fake;
@@ -118,14 +119,37 @@ impl Bench {
     pub(super) async fn with_store(binary: &Path, ordered: bool) -> Self {
         let directory = tempfile::tempdir().expect("a directory");
         let site = crate::run::tests::site_in(directory.path());
-        let server = fake::S3::start().await;
-        let store = Command::new(binary)
+        let mut command = Command::new(binary);
+        command
             .args(["--port", "0", "--save", "", "--unixsocket"])
             .arg(site.store_private_socket())
             .args(tells_digests(binary))
             .args(["--repl-diskless-sync", "yes"])
             .args(["--repl-diskless-sync-delay", "0", "--dir"])
-            .arg(site.store_dir())
+            .arg(site.store_dir());
+        Self::around(command, (directory, site), fixture::desired(), ordered).await
+    }
+
+    pub(super) async fn with_kvrocks(binary: &Path) -> Self {
+        let directory = tempfile::tempdir().expect("a directory");
+        let site = crate::run::tests::site_in(directory.path());
+        let mut desired = fixture::desired();
+        desired.store.kind = StoreKind::Kvrocks;
+        let text = crate::store::of(desired.store.kind).configuration(&desired, &site);
+        std::fs::write(site.store_conf(), text.expect("valid")).expect("written");
+        let mut command = Command::new(binary);
+        command.arg("-c").arg(site.store_conf());
+        Self::around(command, (directory, site), desired, false).await
+    }
+
+    async fn around(
+        mut command: Command,
+        (directory, site): (tempfile::TempDir, Site),
+        mut desired: NodeDesired,
+        ordered: bool,
+    ) -> Self {
+        let server = fake::S3::start().await;
+        let store = command
             .process_group(0)
             .stdin(Stdio::null())
             .stdout(Stdio::null())
@@ -136,7 +160,6 @@ impl Bench {
         let snapshots =
             SnapshotService::with_patience(Arc::clone(&site), IMPATIENT).expect("a thread");
         let snapshots = Arc::new(snapshots);
-        let mut desired = fixture::desired();
         desired.snapshot = ordered.then(|| order(&server));
         let view = watch::Sender::new(SidecarView {
             store_socket: site.store_private_socket(),
@@ -239,6 +262,7 @@ impl Bench {
     fn desire(&self, change: impl FnOnce(&mut NodeDesired)) {
         self.view.send_modify(|view| {
             let mut desired = fixture::desired();
+            desired.store.kind = view.desired.as_ref().expect("it has one").store.kind;
             change(&mut desired);
             view.desired = Some(Arc::new(desired));
         });
@@ -484,7 +508,7 @@ pub(super) async fn plays(source: impl Source + 'static) -> (u16, JoinHandle<Res
     let playing = tokio::spawn(async move {
         let gate = Gate::default();
         let (stream, _) = listener.accept().await.expect("it comes");
-        play_to(stream, &play, &gate).await
+        play.serve(stream, &gate).await
     });
     (port, playing)
 }

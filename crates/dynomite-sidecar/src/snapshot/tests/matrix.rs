@@ -171,7 +171,7 @@ async fn every_pair_of_stores_carries_the_data_or_is_refused() {
         .collect();
     for (source, writer) in &stores {
         let origin = Origin::new(source, FEATURES).await;
-        assert_eq!(origin.backup.rdb, writer.format(), "{writer}");
+        assert_eq!(origin.backup.rdb, Some(writer.format()), "{writer}");
         for (command, read) in [
             ("XADD", "XPENDING"),
             ("FUNCTION", "FCALL"),

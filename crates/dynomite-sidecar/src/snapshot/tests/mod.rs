@@ -2,6 +2,7 @@
 //! `valkey-server` on the machine they say so and check nothing.
 
 mod bench;
+mod kvrocks;
 mod lagging_node;
 mod large;
 mod matrix;
@@ -58,7 +59,7 @@ async fn a_snapshot_goes_up_whole_and_is_described_as_it_is() {
         let state = bench.ended().await;
         let entry = entry(state);
         assert_eq!(entry.counts().total(), KEYS);
-        assert_eq!(entry.checksum, Checksum::Right);
+        assert_eq!(entry.checksum, Some(Checksum::Right));
         assert_eq!(entry.source.node, crate::fixture::NODE);
         assert_eq!(entry.source.replication_id.len(), 40);
         assert!(!entry.source.store_version.is_empty());

@@ -42,6 +42,7 @@ fn launcher(listener: &UnixListener, server: &Path, site: &Site) {
                 let line = String::from_utf8_lossy(&line).into_owned();
                 if line.contains("start") && child.is_none() {
                     let started = Command::new(server)
+                        .args(server.ends_with("kvrocks").then_some("-c"))
                         .arg(site.store_conf())
                         .stdin(Stdio::null())
                         .stdout(Stdio::null())
@@ -146,7 +147,7 @@ impl ScratchPod {
     }
 }
 
-fn refusal(answer: &BucketAnswer) -> (&str, bool) {
+pub(super) fn refusal(answer: &BucketAnswer) -> (&str, bool) {
     match answer {
         BucketAnswer::Failed { reason, retry, .. } => (reason, *retry),
         other => panic!("{other:?} is no refusal"),

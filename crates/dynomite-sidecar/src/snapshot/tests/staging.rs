@@ -350,7 +350,10 @@ async fn a_file_without_a_manifest_is_inspected_and_staged() {
     else {
         panic!("it is an RDB");
     };
-    assert_eq!((bytes, rdb), (entry.raw.bytes, entry.rdb.to_string()));
+    assert_eq!(
+        (bytes, rdb),
+        (entry.raw.bytes, entry.rdb.unwrap().to_string())
+    );
     assert!(saved_at.is_some() && memory_bytes > Some(100_000));
     assert_eq!(inspect("old/none").await, BucketAnswer::Missing);
     for (text, expected) in [

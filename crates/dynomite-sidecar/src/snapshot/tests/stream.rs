@@ -4,7 +4,8 @@ use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::UnixListener;
 
 use crate::snapshot::failure::JobFailure;
-use crate::snapshot::psync::SnapshotStream;
+use crate::store::SnapshotBytes as _;
+use crate::store::redis::backup::psync::SnapshotStream;
 
 const RESYNC: &str = "+FULLRESYNC 00112233445566778899aabbccddeeff00112233 5\r\n";
 const MARK: &str = "0123456789012345678901234567890123456789";

@@ -13,7 +13,7 @@ use crate::snapshot::{bytes_below, make_room};
 
 pub(super) const DATABASE: &str = "db";
 /// Where a replica collects its donor's files.
-const PARTIAL_COPY: &str = "sync_checkpoint";
+pub(super) const PARTIAL_COPY: &str = "sync_checkpoint";
 /// Exists while peers fetch this store's files, and for half a minute afterwards.
 const CHECKPOINT: &str = "checkpoint";
 

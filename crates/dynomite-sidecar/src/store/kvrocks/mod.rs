@@ -3,6 +3,7 @@
 //! Only the engine may write to the store. Replicas compare sequence numbers, so any other write
 //! would cost a copy.
 
+mod backup;
 mod client;
 pub(crate) mod configuration;
 mod facts;
@@ -25,7 +26,7 @@ use dynomite_protocol::store::Info;
 use tokio::net::{TcpStream, UnixStream};
 
 use super::resp::{self, filter::Rules};
-use super::{DonorError, Store, StoreClient, Upkeep};
+use super::{StoreBackups, DonorError, Store, StoreClient, Upkeep};
 use crate::site::Site;
 use crate::tunnel::{Duplex, Gate};
 
@@ -62,6 +63,8 @@ impl Store for Kvrocks {
         let mut files = files::Files::new(site.store_dir());
         Some(Box::new(move || files.tend()))
     }
+
+fn backups(&self) -> Option<&dyn StoreBackups> { Some(self) }
 
     fn client(&self, site: Arc<Site>, gate: Arc<Gate>) -> Box<dyn StoreClient> {
         Box::new(client::Client::new(site, gate))

@@ -1,5 +1,6 @@
 //! Redis and Valkey.
 
+pub(crate) mod backup;
 mod client;
 mod configuration;
 pub(crate) mod facts;
@@ -21,11 +22,10 @@ use dynomite_protocol::store::Info;
 use tokio::net::{TcpStream, UnixStream};
 
 use super::resp::{self, connection::OwnStore, filter::Rules};
-use super::{DonorError, Store, StoreClient};
+use super::{DonorError, Store, StoreBackups, StoreClient};
 use crate::site::Site;
 use crate::tunnel::{Duplex, Gate};
 
-pub(crate) use configuration::scratch_conf;
 pub(crate) use relay::relay;
 
 /// The commands of a replica, and of a sidecar that reads its donor's offset.
@@ -48,6 +48,10 @@ impl Store for Redis {
 
     fn data_files(&self) -> &'static [&'static str] {
         &["dump.rdb", "appendonly.aof", "appendonlydir"]
+    }
+
+    fn backups(&self) -> Option<&dyn StoreBackups> {
+        Some(self)
     }
 
     fn client(&self, site: Arc<Site>, _gate: Arc<Gate>) -> Box<dyn StoreClient> {

@@ -4,13 +4,15 @@ use std::io;
 use std::path::Path;
 use std::time::Duration;
 
+use async_trait::async_trait;
 use bytes::{Bytes, BytesMut};
 use dynomite_protocol::replication::{Psync, Replies, What};
 use dynomite_protocol::store::Vendor;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::UnixStream;
 
-use super::failure::JobFailure;
+use crate::snapshot::JobFailure;
+use crate::store::SnapshotBytes;
 
 /// How long the store may be silent. It sends newlines while it prepares the snapshot.
 const SILENCE: Duration = Duration::from_mins(1);
@@ -34,18 +36,18 @@ fn offers() -> [String; 3] {
 
 /// A snapshot that the store sends.
 #[derive(Debug)]
-pub(super) struct SnapshotStream {
+pub(crate) struct SnapshotStream {
     socket: UnixStream,
     replies: Replies,
     buffer: BytesMut,
-    pub(super) id: String,
-    pub(super) offset: u64,
+    pub(crate) id: String,
+    pub(crate) offset: u64,
     begun: bool,
 }
 
 impl SnapshotStream {
     /// Requests a snapshot, for which the store forks.
-    pub(super) async fn ask(sockets: &[&Path]) -> Result<Self, JobFailure> {
+    pub(crate) async fn ask(sockets: &[&Path]) -> Result<Self, JobFailure> {
         let mut snapshot = Self {
             socket: connect(sockets).await?,
             replies: Replies::default(),
@@ -80,20 +82,6 @@ impl SnapshotStream {
         said.map_err(|error| lost(&error))
     }
 
-    /// The next bytes of the snapshot; `None` after its last.
-    pub(super) async fn next(&mut self) -> Result<Option<Bytes>, JobFailure> {
-        loop {
-            let (what, raw) = self.piece().await?;
-            match what {
-                What::Snapshot => return Ok(Some(raw)),
-                What::SnapshotEnd => return Ok(None),
-                What::SnapshotHead { .. } => self.begun = true,
-                What::KeepAlive => {}
-                _ => return Err(refused(&raw)),
-            }
-        }
-    }
-
     async fn piece(&mut self) -> Result<(What, Bytes), JobFailure> {
         loop {
             let piece = self.replies.next(&mut self.buffer);
@@ -123,6 +111,26 @@ impl SnapshotStream {
                 }
             }
         }
+    }
+}
+
+#[async_trait]
+impl SnapshotBytes for SnapshotStream {
+    async fn next(&mut self) -> Result<Option<Bytes>, JobFailure> {
+        loop {
+            let (what, raw) = self.piece().await?;
+            match what {
+                What::Snapshot => return Ok(Some(raw)),
+                What::SnapshotEnd => return Ok(None),
+                What::SnapshotHead { .. } => self.begun = true,
+                What::KeepAlive => {}
+                _ => return Err(refused(&raw)),
+            }
+        }
+    }
+
+    fn history(&self) -> Option<(String, u64)> {
+        Some((self.id.clone(), self.offset))
     }
 }
 

@@ -4,16 +4,17 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use async_trait::async_trait;
 use bytes::{Bytes, BytesMut};
 use dynomite_api::contract::Persistence;
 use dynomite_protocol::store::Info;
-use redis::{Client, ConnectionAddr, IntoConnectionInfo as _, RedisError, Value};
+use redis::{Client, ConnectionAddr, IntoConnectionInfo as _, Value};
 use tokio::fs::File;
 use tokio::io::AsyncReadExt as _;
 
-use super::failure::JobFailure;
-
 use crate::site::Site;
+use crate::snapshot::JobFailure;
+use crate::store::SnapshotBytes;
 
 /// How often the store is asked whether it has saved.
 const LOOK: Duration = Duration::from_millis(200);
@@ -26,9 +27,9 @@ pub(super) struct SavedFile {
     file: File,
 }
 
-impl SavedFile {
-    /// The next bytes; `None` at the end.
-    pub(super) async fn next(&mut self) -> Result<Option<Bytes>, JobFailure> {
+#[async_trait]
+impl SnapshotBytes for SavedFile {
+    async fn next(&mut self) -> Result<Option<Bytes>, JobFailure> {
         let mut piece = BytesMut::with_capacity(PIECE);
         let read = self.file.read_buf(&mut piece).await;
         let length = read.map_err(|error| {
@@ -96,15 +97,14 @@ async fn identity(path: &PathBuf) -> Option<(u64, i64, i64)> {
 
 /// Runs a command. A reply with several values has one value per line.
 pub(super) async fn ask(socket: &Path, command: &[&str]) -> Result<String, JobFailure> {
-    let away = |error: RedisError| JobFailure::retryable("StoreAway", error.to_string());
     let address = ConnectionAddr::Unix(socket.to_owned()).into_connection_info();
-    let client = Client::open(address.map_err(away)?).map_err(away)?;
+    let client = Client::open(address?)?;
     let connected = client.get_multiplexed_async_connection().await;
-    let mut connection = connected.map_err(away)?;
+    let mut connection = connected?;
     let (name, arguments) = command.split_first().unwrap_or((&"PING", &[]));
     let mut command = redis::cmd(name);
     command.arg(arguments);
-    let answer: Value = command.query_async(&mut connection).await.map_err(away)?;
+    let answer: Value = command.query_async(&mut connection).await?;
     Ok(words(answer))
 }
 

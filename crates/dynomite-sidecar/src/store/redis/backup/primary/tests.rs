@@ -1,4 +1,5 @@
 use std::fs;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -7,6 +8,7 @@ use tokio::net::TcpListener;
 use super::*;
 use crate::fixture;
 use crate::fixture::real_store::Store;
+use crate::tunnel::FileSource;
 
 const HISTORY: &str = "00112233445566778899aabbccddeeff00112233";
 

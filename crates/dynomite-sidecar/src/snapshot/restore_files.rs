@@ -1,0 +1,71 @@
+//! The staged or saved data of a restore: its path, its way into the store, and its removal.
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use dynomite_api::contract::StoreKind;
+use dynomite_lifecycle::WhichData;
+use dynomite_snapshot::contents::SnapshotFormat;
+
+use super::{SnapshotService, backups_of};
+use crate::tunnel::Primary;
+
+/// An archive lies on the volume as a directory, in place of the RDB file.
+pub(super) fn in_format(rdb: PathBuf, format: SnapshotFormat) -> PathBuf {
+    match format {
+        SnapshotFormat::Rdb => rdb,
+        SnapshotFormat::Archive => rdb.with_extension("files"),
+    }
+}
+
+impl SnapshotService {
+    /// A primary that gives the store the data of a restore, and the size of that data.
+    pub(crate) fn primary(
+        self: &Arc<Self>,
+        kind: StoreKind,
+        restore: &str,
+        which: WhichData,
+        history: String,
+    ) -> io::Result<(Arc<dyn Primary>, u64)> {
+        let path = match (which, self.direct(restore)) {
+            (WhichData::Staged, Some(direct)) => return Ok(direct.into_primary(history)),
+            (WhichData::Staged, None) => self.site.staged(restore),
+            (WhichData::Previous, _) => self.site.previous(restore),
+        };
+        let store = backups_of(kind).map_err(|failure| io::Error::other(failure.message))?;
+        let path = in_format(path, store.format());
+        let primary = store.primary(&self.site, path.clone(), history);
+        primary
+            .map_err(|error| io::Error::other(format!("cannot read {}: {error}", path.display())))
+    }
+}
+
+/// Removes a file or a whole directory, if it exists.
+pub(crate) fn remove_data(path: &Path) -> io::Result<()> {
+    match path.symlink_metadata() {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        Ok(facts) if facts.is_dir() => std::fs::remove_dir_all(path),
+        _ => std::fs::remove_file(path),
+    }
+}
+
+/// Removes the files of all other restores. An empty `restore` removes all files.
+pub(super) fn tidy(directory: &Path, restore: &str) {
+    let Ok(files) = std::fs::read_dir(directory) else {
+        return;
+    };
+    for file in files.flatten() {
+        let name = file.file_name();
+        let of = name.to_str().and_then(|name| name.split('.').next());
+        if !restore.is_empty() && of == Some(restore) {
+            continue;
+        }
+        match remove_data(&file.path()) {
+            Ok(()) => tracing::info!(file = %file.path().display(), "a restore's file is removed"),
+            Err(error) => {
+                tracing::warn!(file = %file.path().display(), %error, "cannot remove a restore's file");
+            }
+        }
+    }
+}

@@ -1,0 +1,96 @@
+//! The part of the seam for backups: how a store gives a snapshot, and how it loads one.
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use dynomite_api::contract::{Persistence, SnapshotSource};
+use dynomite_snapshot::contents::SnapshotFormat;
+use dynomite_snapshot::manifest::{Archive, Snapshot};
+use dynomite_snapshot::rdb::Counts;
+
+use crate::site::Site;
+use crate::snapshot::JobFailure;
+use crate::tunnel::Primary;
+
+#[async_trait]
+pub(crate) trait StoreBackups: Sync {
+    fn format(&self) -> SnapshotFormat;
+
+    /// The bytes of a volume that must stay free for the node to accept writes.
+    fn reserve(&self, _capacity: u64) -> u64 {
+        0
+    }
+
+    /// Removes what a killed sidecar has left of a snapshot.
+    fn remove_leftovers(&self, _site: &Site) {}
+
+    /// Asks the store whether it can give a snapshot now.
+    async fn prepare(&self, site: &Site, source: SnapshotSource)
+    -> Result<StoreBefore, JobFailure>;
+
+    /// Begins a snapshot that has every write which the store has answered.
+    async fn snapshot(
+        &self,
+        site: &Site,
+        source: SnapshotSource,
+        persistence: Persistence,
+    ) -> Result<Box<dyn SnapshotBytes>, JobFailure>;
+
+    /// Saves the store's data as if it were staged at `path`. The data gets that name only when it
+    /// is complete and synced. `progress` gets the bytes so far.
+    async fn save(
+        &self,
+        site: &Site,
+        path: &Path,
+        progress: &(dyn Fn(u64) + Sync),
+    ) -> Result<Counts, JobFailure>;
+
+    /// A primary that gives the store the data at `path`, and the size of that data.
+    /// `history` is a new replication id, for a store that has such ids.
+    fn primary(
+        &self,
+        site: &Site,
+        path: PathBuf,
+        history: String,
+    ) -> io::Result<(Arc<dyn Primary>, u64)>;
+
+    /// The configuration of a store that only verifies this snapshot.
+    fn scratch_configuration(&self, site: &Site, entry: &Snapshot) -> io::Result<String>;
+
+    /// Checks that the scratch store is not too old for the snapshot.
+    async fn check_release(&self, site: &Site, entry: &Snapshot) -> Result<(), JobFailure>;
+
+    /// Compares the scratch store's data with the manifest, and returns the number of keys.
+    async fn check_loaded(&self, site: &Site, entry: &Snapshot) -> Result<u64, JobFailure>;
+}
+
+/// The store's state just before a snapshot.
+pub(crate) struct StoreBefore {
+    pub(crate) version: String,
+    /// An estimate of the snapshot's size.
+    pub(crate) bytes: u64,
+    /// The memory that the data takes; `None` if the data is on disk.
+    pub(crate) memory: Option<u64>,
+    /// Replication id and offset.
+    pub(crate) history: (String, u64),
+}
+
+/// A snapshot on its way out of the store.
+#[async_trait]
+pub(crate) trait SnapshotBytes: Send {
+    /// The next bytes; `None` after the last.
+    async fn next(&mut self) -> Result<Option<Bytes>, JobFailure>;
+
+    /// Its replication id and offset, if they are known without reading it.
+    fn history(&self) -> Option<(String, u64)> {
+        None
+    }
+
+    /// The manifest's description, if it is an archive.
+    fn archive(&self) -> Option<Archive> {
+        None
+    }
+}

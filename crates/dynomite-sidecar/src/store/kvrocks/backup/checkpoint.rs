@@ -1,0 +1,168 @@
+//! A new checkpoint of the store, and its files as one archive.
+//!
+//! It comes from `BGSAVE`. The checkpoint of a full sync would lack recent writes, because Kvrocks
+//! shares that checkpoint between replicas for up to an hour.
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use async_trait::async_trait;
+use bytes::{Bytes, BytesMut};
+use dynomite_protocol::store::{Info, StoreKind};
+use dynomite_snapshot::archive;
+use dynomite_snapshot::manifest::Archive;
+use jiff::Timestamp;
+use tokio::fs::{self, File};
+use tokio::io::AsyncReadExt as _;
+use tokio::sync::Mutex;
+
+use super::{HISTORY, connect_own, file_names, info, scan, sequence};
+use crate::site::Site;
+use crate::snapshot::{JobFailure, remove_data, unwritable};
+use crate::store::SnapshotBytes;
+
+/// How often the store is asked whether it has saved.
+const LOOK: Duration = Duration::from_millis(50);
+
+/// How long a store that flushes its memory may take to answer.
+const PATIENCE: Duration = Duration::from_mins(1);
+
+/// Bytes that are read and handed on at once.
+const PIECE: usize = 256 << 10;
+
+/// Every `BGSAVE` writes the same directory.
+static SAVING: Mutex<()> = Mutex::const_new(());
+
+/// Dropping it removes its files, which would keep the room of compacted data.
+pub(super) struct Checkpoint {
+    directory: PathBuf,
+    /// It has at least the writes up to this number.
+    sequence: u64,
+    is_empty: bool,
+    /// The unread files; `None` after the archive's end.
+    names: Option<std::vec::IntoIter<String>>,
+    /// The file that is being read, and its size.
+    open: Option<(File, u64)>,
+}
+
+fn saved(site: &Site) -> PathBuf {
+    site.store_dir().join("backup")
+}
+
+/// Checkpoints move here, where the store neither replaces nor purges them.
+fn taken(site: &Site) -> PathBuf {
+    site.data_dir.join(".dynomite/checkpoints")
+}
+
+pub(super) fn remove_leftovers(site: &Site) {
+    remove(&saved(site));
+    remove(&taken(site));
+}
+
+fn remove(directory: &Path) {
+    if let Err(error) = remove_data(directory) {
+        tracing::warn!(directory = %directory.display(), %error, "cannot remove a checkpoint");
+    }
+}
+
+impl Checkpoint {
+    pub(super) async fn create(site: &Site) -> Result<Self, JobFailure> {
+        // The store cannot cancel a save. So the task outlives a cancelled caller, and cleans up.
+        let saving = tokio::spawn(Self::save(site.clone())).await;
+        saving.map_err(|error| JobFailure::retryable("Interrupted", error.to_string()))?
+    }
+
+    async fn save(site: Site) -> Result<Self, JobFailure> {
+        let _turn = SAVING.lock().await;
+        // A scan over many deleted keys may time out. The store then counts as having keys.
+        let is_empty = matches!(scan(&mut connect_own(&site).await?, 0, 1).await, Ok((0, 0)));
+        // All answers come over one connection, and so from one run of the store.
+        let mut store = connect_own(&site).await?;
+        store.set_response_timeout(PATIENCE);
+        let sequence = sequence(&mut store).await?;
+        redis::cmd("BGSAVE").exec_async(&mut store).await?;
+        let mut text = info(&mut store).await?;
+        while Info::parse(&text).flag("bgsave_in_progress") {
+            tokio::time::sleep(LOOK).await;
+            text = info(&mut store).await?;
+        }
+        if Info::parse(&text).text("last_bgsave_status") != "ok" {
+            let message =
+                "the store could not write a checkpoint: its volume may be full; its log says why";
+            return Err(JobFailure::retryable("SaveFailed", message));
+        }
+        let names = file_names(&saved(&site)).map_err(|error| unreadable(&error))?;
+        let directory = taken(&site).join(Timestamp::now().as_nanosecond().to_string());
+        fs::create_dir_all(taken(&site)).await.map_err(unwritable)?;
+        fs::rename(saved(&site), &directory)
+            .await
+            .map_err(unwritable)?;
+        Ok(Self {
+            directory,
+            sequence,
+            is_empty,
+            names: Some(names.into_iter()),
+            open: None,
+        })
+    }
+
+    /// The store has synced the files already.
+    pub(super) fn keep_as(self, path: &Path) -> io::Result<()> {
+        remove_data(path)?;
+        std::fs::rename(&self.directory, path)
+    }
+
+    async fn read(&mut self) -> io::Result<Option<Bytes>> {
+        if let Some((file, bytes)) = &mut self.open {
+            let mut piece = BytesMut::with_capacity(PIECE);
+            if file.read_buf(&mut piece).await? == 0 {
+                piece.extend_from_slice(archive::padding(*bytes));
+                self.open = None;
+            }
+            return Ok(Some(piece.freeze()));
+        }
+        let Some(name) = self.names.as_mut().and_then(Iterator::next) else {
+            return Ok(self.names.take().map(|_| Bytes::from_static(archive::END)));
+        };
+        let path = self.directory.join(&name);
+        let file = File::open(&path).await?;
+        // A long upload gives the room of each file back as early as it can.
+        fs::remove_file(path).await?;
+        let bytes = file.metadata().await?.len();
+        self.open = Some((file, bytes));
+        let header = archive::header(&name, bytes).map_err(io::Error::other)?;
+        Ok(Some(Bytes::copy_from_slice(&header)))
+    }
+}
+
+#[async_trait]
+impl SnapshotBytes for Checkpoint {
+    async fn next(&mut self) -> Result<Option<Bytes>, JobFailure> {
+        self.read().await.map_err(|error| unreadable(&error))
+    }
+
+    fn history(&self) -> Option<(String, u64)> {
+        Some((HISTORY.to_owned(), self.sequence))
+    }
+
+    fn archive(&self) -> Option<Archive> {
+        Some(Archive {
+            store_kind: StoreKind::Kvrocks,
+            empty: self.is_empty,
+        })
+    }
+}
+
+impl Drop for Checkpoint {
+    fn drop(&mut self) {
+        remove(&self.directory);
+    }
+}
+
+fn unreadable(error: &io::Error) -> JobFailure {
+    JobFailure::retryable(
+        "FileUnreadable",
+        format!("the store's checkpoint cannot be read: {error}"),
+    )
+}

@@ -1,0 +1,200 @@
+//! The files of a `RocksDB` checkpoint as one stream: a tar archive without directories.
+//!
+//! Reading is stricter than `tar`, because a restore writes these files to a node's volume. An
+//! archive has only regular files with `RocksDB`'s names, in ascending order.
+
+use sha2::Digest as _;
+use tar::{EntryType, Header};
+
+use crate::limits::MAX_FILES;
+use crate::manifest::Extent;
+use crate::sha256::Sha256;
+
+const BLOCK: usize = 512;
+
+/// The usual limit of the logs in a checkpoint. A store flushes longer logs into tables first.
+const LOGS: u64 = 128 << 20;
+
+/// Follows the last file.
+pub const END: &[u8] = &[0; 2 * BLOCK];
+
+/// The file that names a database's manifest. Without it, `RocksDB` creates an empty database.
+pub const CURRENT: &str = "CURRENT";
+
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum ArchiveError {
+    #[error("{0:?} is not the name of a checkpoint's file")]
+    Name(String),
+    #[error("the archive has a damaged header, or an entry that is not a regular file")]
+    Header,
+    #[error("the archive has the file {0} twice, or out of order")]
+    Order(String),
+    #[error("the archive has more than {MAX_FILES} files")]
+    TooManyFiles,
+    #[error("the archive lacks the file {CURRENT}")]
+    NoDatabase,
+    #[error("the archive ends in the middle")]
+    Truncated,
+    #[error("bytes follow the end of the archive")]
+    Trailing,
+}
+
+fn check_name(name: &str) -> Result<(), ArchiveError> {
+    let number = match (name.split_once('-'), name.split_once('.')) {
+        (Some(("MANIFEST" | "OPTIONS", number)), _)
+        | (_, Some((number, "sst" | "blob" | "log"))) => number,
+        _ => "",
+    };
+    let is_numbered = !number.is_empty() && number.bytes().all(|byte| byte.is_ascii_digit());
+    if is_numbered || name == CURRENT {
+        return Ok(());
+    }
+    Err(ArchiveError::Name(name.to_owned()))
+}
+
+/// The bytes before a file's content.
+pub fn header(name: &str, bytes: u64) -> Result<[u8; BLOCK], ArchiveError> {
+    check_name(name)?;
+    let mut header = Header::new_gnu();
+    let named = header.set_path(name);
+    named.map_err(|_| ArchiveError::Name(name.to_owned()))?;
+    header.set_entry_type(EntryType::Regular);
+    header.set_size(bytes);
+    header.set_mode(0o644);
+    header.set_cksum();
+    Ok(*header.as_bytes())
+}
+
+/// The bytes after a file's content.
+pub fn padding(bytes: u64) -> &'static [u8] {
+    let length = bytes.wrapping_neg() % BLOCK as u64;
+    &END[..usize::try_from(length).unwrap_or_default()]
+}
+
+/// The room on a volume that an archive of this size needs until a store has opened it. The store
+/// shares the unpacked tables. It needs a copy of the logs, and writes them into new tables.
+pub fn room_to_load(bytes: u64) -> u64 {
+    bytes.saturating_add(2 * bytes.min(LOGS))
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub enum ArchiveEvent<'a> {
+    /// A file begins. Its name is safe to join to a directory.
+    File(String),
+    /// The next bytes of that file.
+    Content(&'a [u8]),
+}
+
+/// Reads an archive in whatever pieces it comes.
+#[derive(Debug, Default)]
+pub struct ArchiveReader {
+    block: Vec<u8>,
+    name: String,
+    content_left: u64,
+    padding_left: usize,
+    files: usize,
+    has_current: bool,
+    /// How many bytes of [`END`] were read.
+    end: usize,
+}
+
+impl ArchiveReader {
+    /// Consumes `input` up to the next event. `None` means that it needs more input.
+    pub fn read<'a>(
+        &mut self,
+        input: &mut &'a [u8],
+    ) -> Result<Option<ArchiveEvent<'a>>, ArchiveError> {
+        while !input.is_empty() {
+            if self.content_left > 0 {
+                let content = take(input, self.content_left.try_into().unwrap_or(usize::MAX));
+                self.content_left -= content.len() as u64;
+                return Ok(Some(ArchiveEvent::Content(content)));
+            }
+            if self.end == END.len() {
+                return Err(ArchiveError::Trailing);
+            }
+            self.padding_left -= take(input, self.padding_left).len();
+            let missing = BLOCK - self.block.len();
+            self.block.extend_from_slice(take(input, missing));
+            if self.block.len() == BLOCK {
+                let block = std::mem::take(&mut self.block);
+                if !END.starts_with(&block) {
+                    return self.begin(Header::from_byte_slice(&block)).map(Some);
+                }
+                self.end += BLOCK;
+            }
+        }
+        Ok(None)
+    }
+
+    fn begin(&mut self, header: &Header) -> Result<ArchiveEvent<'static>, ArchiveError> {
+        let mut summed = header.clone();
+        summed.set_cksum();
+        let is_intact = self.end == 0 && header.cksum().ok() == summed.cksum().ok();
+        if !is_intact || !header.entry_type().is_file() {
+            return Err(ArchiveError::Header);
+        }
+        let name = String::from_utf8_lossy(&header.path_bytes()).into_owned();
+        check_name(&name)?;
+        if name <= self.name {
+            return Err(ArchiveError::Order(name));
+        }
+        if self.files == MAX_FILES {
+            return Err(ArchiveError::TooManyFiles);
+        }
+        self.files += 1;
+        self.has_current |= name == CURRENT;
+        self.content_left = header.entry_size().map_err(|_| ArchiveError::Header)?;
+        self.padding_left = padding(self.content_left).len();
+        self.name.clone_from(&name);
+        Ok(ArchiveEvent::File(name))
+    }
+
+    /// Checks after the last byte that the archive was complete.
+    pub fn finish(&self) -> Result<(), ArchiveError> {
+        if self.end < END.len() {
+            return Err(ArchiveError::Truncated);
+        }
+        self.has_current
+            .then_some(())
+            .ok_or(ArchiveError::NoDatabase)
+    }
+}
+
+fn take<'a>(input: &mut &'a [u8], most: usize) -> &'a [u8] {
+    let (taken, rest) = input.split_at(most.min(input.len()));
+    *input = rest;
+    taken
+}
+
+/// Checks and digests an archive while it passes.
+#[derive(Default)]
+pub(crate) struct ArchiveVerifier {
+    reader: ArchiveReader,
+    sha256: sha2::Sha256,
+    bytes: u64,
+}
+
+impl ArchiveVerifier {
+    pub(crate) fn bytes(&self) -> u64 {
+        self.bytes
+    }
+
+    pub(crate) fn update(&mut self, mut bytes: &[u8]) -> Result<(), ArchiveError> {
+        self.sha256.update(bytes);
+        self.bytes += bytes.len() as u64;
+        while self.reader.read(&mut bytes)?.is_some() {}
+        Ok(())
+    }
+
+    pub(crate) fn finish(self) -> Result<Extent, ArchiveError> {
+        self.reader.finish()?;
+        Ok(Extent {
+            bytes: self.bytes,
+            sha256: Sha256(self.sha256.finalize().into()),
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests;

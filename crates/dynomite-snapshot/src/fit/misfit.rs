@@ -1,0 +1,140 @@
+//! The obstacles to a restore, each with its advice.
+
+use std::collections::BTreeSet;
+use std::fmt;
+
+use dynomite_protocol::store::{MissingAbility, Release, StoreKind};
+use dynomite_protocol::token::Token;
+
+use crate::rdb::Version;
+
+/// Why data cannot be restored onto a ring.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Misfit {
+    Kind {
+        data: StoreKind,
+        ring: StoreKind,
+    },
+    /// Keys would have to move between tokens. These are the tokens of the data.
+    Resharding(Vec<Token>, MissingAbility),
+    /// An archive comes from a later release than a store of the ring.
+    Release {
+        writer: Release,
+        store: Release,
+    },
+    /// Data and ring place keys differently, so clients would not find them.
+    Placement {
+        data: String,
+        ring: String,
+    },
+    Format {
+        object: String,
+        rdb: Version,
+        /// The newest format that the stores read.
+        reads: Version,
+        /// The version of the store that wrote the object, if a manifest names it.
+        writer: Option<String>,
+        stores: BTreeSet<Release>,
+    },
+    /// Files must be merged, but no format among them covers all others.
+    Mixed {
+        newest: Version,
+        /// A format that the newest does not cover.
+        other: Version,
+    },
+    Token(Token),
+    /// There is nothing to restore, or no ring.
+    Empty(&'static str),
+    /// A token occurs twice, or files with and without tokens are mixed.
+    Ambiguous(String),
+    Key(String),
+    Room {
+        /// Memory or disk.
+        what: &'static str,
+        token: Token,
+        needed: u64,
+        has: u64,
+    },
+    Unknown {
+        /// Memory or disk.
+        what: &'static str,
+        why: String,
+    },
+}
+
+impl fmt::Display for Misfit {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Kind { data, ring } => write!(
+                f,
+                "the data comes from a store of kind {data}, and this ring's kind is {ring}: use \
+                 a ring with spec.store.kind: {data}"
+            ),
+            Self::Resharding(tokens, missing) => {
+                let tokens: Vec<String> = tokens.iter().map(Token::to_string).collect();
+                write!(
+                    f,
+                    "{missing}: restore onto a ring with the backup's hash tag and its tokens, {}",
+                    tokens.join(", ")
+                )
+            }
+            Self::Release { writer, store } => write!(
+                f,
+                "the backup has the files of {writer}, which {store} may not read: use a ring \
+                 where spec.store.image has {writer} or a later release"
+            ),
+            Self::Placement { data, ring } => write!(
+                f,
+                "the data was placed by {data}, the ring places by {ring}: restore onto a ring \
+                 with the same hash and hashTag"
+            ),
+            Self::Format {
+                object,
+                rdb,
+                reads,
+                writer,
+                stores,
+            } => {
+                write!(f, "{object} ")?;
+                if let Some(writer) = writer {
+                    write!(f, "comes from a store of version {writer} and ")?;
+                }
+                let stores: Vec<String> = stores.iter().map(Release::to_string).collect();
+                write!(
+                    f,
+                    "is written in {rdb}, and the ring's store reads up to {reads} ({}): restore \
+                     into a ring where spec.store.image has {}",
+                    stores.join(", "),
+                    rdb.readers()
+                )
+            }
+            Self::Mixed { newest, other } => write!(
+                f,
+                "snapshots in {newest} and in {other} cannot be put together: restore onto the \
+                 same tokens, back up again there, and re-shard that backup"
+            ),
+            Self::Token(token) => write!(f, "the ring has no token {token}: name one of its own"),
+            Self::Empty(what) => write!(f, "there is no {what}"),
+            Self::Ambiguous(why) => f.write_str(why),
+            Self::Key(id) => write!(
+                f,
+                "the encryption key `{id}` is missing: add it to the Secret of \
+                 spec.backup.encryption, which may hold old keys beside the new one"
+            ),
+            Self::Room {
+                what,
+                token,
+                needed,
+                has,
+            } => write!(
+                f,
+                "the node of token {token} needs about {needed} bytes of {what} and has {has}: \
+                 give it more, or restore onto more nodes"
+            ),
+            Self::Unknown { what, why } => write!(
+                f,
+                "it is unknown how much {what} the nodes have ({why}): restore when it is known"
+            ),
+        }
+    }
+}
