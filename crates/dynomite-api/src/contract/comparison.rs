@@ -73,6 +73,9 @@ pub struct CompareReport {
     /// The merge that this node led last, or leads now.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub merge: Option<CompareRound>,
+    /// Whether the node's present data differs from the majority's, and only a copy can repair it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub outvoted: bool,
 }
 
 /// One comparison.

@@ -35,7 +35,7 @@ pub(crate) fn renew(pass: &Pass<'_>) -> Step {
 }
 
 fn wait_for_copy(node: &Node<'_>, behind: &Behind, refusal: Option<LeaveRefusal>) -> Wait {
-    if !behind.is_routine() {
+    if !behind.is_routine() && !behind.outvoted {
         return Wait::Behind {
             node: node.name.clone(),
             reference: behind.reference.clone(),
@@ -74,7 +74,7 @@ pub(crate) fn distrust(pass: &Pass<'_>, node: &Node<'_>, report: &NodeReport) ->
     Some(Distrust {
         pod_uid: node.pod_uid().to_owned(),
         proof_since: report.proof.since?,
-        why: if behind.is_routine() {
+        why: if behind.is_routine() || behind.outvoted {
             behind.describe(&node.name)
         } else {
             format!("node {} has writes that this node missed", behind.reference)
@@ -148,6 +148,7 @@ pub(crate) fn tell(pass: &Pass<'_>, node: &Node<'_>, step: &mut Step) {
     }
     let (name, reference) = (&node.name, &behind.reference);
     let why = match behind.lacks {
+        0 if behind.outvoted => "has keys that differ from most replicas".to_owned(),
         0 => "was missing when its token began to serve other data".to_owned(),
         lacks => format!("missed at least {lacks} writes that its replicas have"),
     };

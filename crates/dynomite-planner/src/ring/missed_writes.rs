@@ -58,6 +58,8 @@ pub struct Behind {
     pub drops: u64,
     /// Whether it lacks no write, but began the order of its token with other data.
     pub other_base: bool,
+    /// Whether a comparison found keys in which it differs from the majority.
+    pub outvoted: bool,
 }
 
 impl Behind {
@@ -68,6 +70,7 @@ impl Behind {
             lacks: 1,
             drops: 0,
             other_base: false,
+            outvoted: false,
         }
     }
 
@@ -85,6 +88,10 @@ impl Behind {
         let reference = &self.reference;
         if self.is_behind_home() {
             format!("node {node} needs a copy, because the home's log does not continue its data")
+        } else if self.outvoted {
+            format!(
+                "node {node} has keys that differ from most replicas, so it needs a copy of node {reference}"
+            )
         } else if self.other_base {
             format!(
                 "node {node} began one order with its own data: {NO_WRITE_MISSING}, and a copy of node {reference} makes the stores exactly equal"
@@ -198,6 +205,7 @@ impl SyncState {
                     lacks: 0,
                     drops: 0,
                     other_base: false,
+                    outvoted: false,
                 };
                 self.behind.insert(name.clone(), behind);
             }
@@ -334,6 +342,7 @@ impl SyncState {
                     lacks: most,
                     drops,
                     other_base: false,
+                    outvoted: false,
                 };
                 self.behind.insert(own.name.to_owned(), behind);
             }

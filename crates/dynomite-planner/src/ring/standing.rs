@@ -117,6 +117,7 @@ impl<'n> Member<'n> {
                     0
                 },
                 other_base: false,
+                outvoted: false,
             });
         }
         let is_in_sync = self.follows(leader) && self.position.level;
@@ -125,6 +126,7 @@ impl<'n> Member<'n> {
             lacks: 0,
             drops: 0,
             other_base: true,
+            outvoted: false,
         })
     }
 
@@ -166,12 +168,10 @@ pub(super) fn judge<'n, 'a: 'n>(
         .is_some_and(HomeFacts::follows)
     {
         let is_reached = members.iter().any(|it| it.facts.majority);
-        return Some(
-            members
-                .iter()
-                .map(|it| it.judge_as_follower_of_home(is_reached))
-                .collect(),
-        );
+        let judged = members
+            .iter()
+            .map(|it| it.judge_as_follower_of_home(is_reached));
+        return Some(with_outvoted(&members, judged.collect()));
     }
     let leaders = members
         .iter()
@@ -200,12 +200,39 @@ pub(super) fn judge<'n, 'a: 'n>(
                 && (own.facts.needs_copy || own.facts.apart || differs || is_cut_off),
         }
     });
-    Some(judged.collect())
+    Some(with_outvoted(&members, judged.collect()))
+}
+
+/// A replica that a comparison has outvoted copies a sound replica, even if it leads. Two releases
+/// of a store may describe equal data differently, and no copy would change that.
+fn with_outvoted<'n>(members: &[Member<'n>], mut judged: Vec<Judged<'n>>) -> Vec<Judged<'n>> {
+    let is_outvoted = |it: &Member<'_>| it.report.compare.as_ref().is_some_and(|it| it.outvoted);
+    let version = |it: &Member<'n>| it.report.store.as_ref().map(|store| &store.version);
+    let mut pairs = members.iter().zip(&judged);
+    let Some((sound, _)) =
+        pairs.find(|(it, judged)| it.serves && !is_outvoted(it) && !judged.is_poor_donor)
+    else {
+        return judged;
+    };
+    for (own, judged) in members.iter().zip(&mut judged) {
+        let takes_part = judged.standing == Standing::InSync || own.is_to_renew;
+        if is_outvoted(own) && takes_part && version(own) == version(sound) {
+            judged.is_poor_donor = true;
+            judged.standing = Standing::Behind(Behind {
+                reference: sound.name.to_owned(),
+                lacks: 0,
+                drops: 0,
+                other_base: false,
+                outvoted: true,
+            });
+        }
+    }
+    judged
 }
 
 #[cfg(test)]
 mod tests {
-    use dynomite_api::contract::Source;
+    use dynomite_api::contract::{CompareReport, Source};
 
     use super::*;
     use crate::fake_cluster::FakeCluster;
@@ -288,6 +315,33 @@ mod tests {
         assert_eq!((&*behind.reference, behind.lacks, behind.drops), (A, 40, 0));
         let told = distrusted(&world);
         assert_eq!((told.len(), &*told[0].0), (1, B));
+    }
+
+    #[test]
+    fn outvoted_replicas_copy_a_sound_replica_one_at_a_time() {
+        for (outvoted, renewed) in [
+            (&[C][..], Some((C, A))),
+            (&[A], Some((A, B))),
+            (&[A, B], Some((A, C))),
+            (&[A, B, C], None),
+        ] {
+            let mut world = world(|_, _, _| ());
+            for (name, life) in &mut world.lives {
+                life.compare = Some(CompareReport {
+                    outvoted: outvoted.contains(&name.as_str()),
+                    ..CompareReport::default()
+                });
+            }
+            world.tick();
+            let told = distrusted(&world);
+            assert_eq!(told.len(), renewed.iter().count(), "{outvoted:?}");
+            if let Some((node, reference)) = renewed {
+                assert!(
+                    told[0].0 == node && told[0].1.ends_with(reference),
+                    "{told:?}"
+                );
+            }
+        }
     }
 
     #[test]

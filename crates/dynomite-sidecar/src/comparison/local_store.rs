@@ -5,7 +5,7 @@ use std::sync::LazyLock;
 
 use dynomite_api::contract::{Broken, COMPARE_BODY_MAX, CompareKeys, DIGEST_SCRIPT, Key, KeyVote};
 use dynomite_lifecycle::vote_without_key;
-use dynomite_protocol::store::Info;
+use dynomite_protocol::store::{Info, StoreKind};
 use redis::aio::MultiplexedConnection;
 use redis::{Cmd, ConnectionAddr, FromRedisValue, Value};
 
@@ -33,16 +33,18 @@ pub(super) struct LocalStore {
     connection: MultiplexedConnection,
     /// Whether the store evicts keys when its memory is full.
     evicts: bool,
+    votes_script: Option<&'static str>,
 }
 
 impl LocalStore {
     /// Connects. Fails if reading keys would change which keys the store evicts.
-    pub(super) async fn open(socket: &Path) -> Result<Self, Broken> {
+    pub(super) async fn open(socket: &Path, kind: StoreKind) -> Result<Self, Broken> {
         let address = ConnectionAddr::Unix(socket.to_owned());
         let connection = store::connect(address).await;
         let mut own = Self {
             connection: connection.map_err(|error| away(&error.into()))?,
             evicts: false,
+            votes_script: store::of(kind).votes_script(),
         };
         let info: String = own
             .ask(&redis::cmd("INFO"))
@@ -95,8 +97,11 @@ impl LocalStore {
 
     /// Votes on the first of these keys: as many as fit into one script call, at least one.
     pub(super) async fn votes(&mut self, keys: &[Key]) -> Result<Vec<KeyVote>, StoreError> {
-        let mut script = redis::cmd("EVAL");
-        script.arg(VOTES.as_str()).arg(keys.len());
+        let (command, source) = self
+            .votes_script
+            .map_or(("EVAL", VOTES.as_str()), |it| ("EVAL_RO", it));
+        let mut script = redis::cmd(command);
+        script.arg(source).arg(keys.len());
         for key in keys {
             script.arg(&key.0);
         }

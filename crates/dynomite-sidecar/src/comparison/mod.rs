@@ -12,6 +12,7 @@
 //! own store, and only after it has checked the keys itself. An attacker who controls one node can
 //! therefore make the other nodes check keys, and nothing more. With one order for the token,
 //! a node asks the token's leader to write the key again instead.
+//! A store that cannot rewrite keys is only reported as outvoted, and the operator renews its node.
 
 mod local_store;
 mod merge;
@@ -21,7 +22,7 @@ mod round;
 #[cfg(test)]
 mod tests;
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -31,6 +32,7 @@ use dynomite_api::contract::{
     ProofKind,
 };
 use dynomite_lifecycle::{SETTLE, settle_time};
+use dynomite_protocol::store::{Ability, StoreKind};
 use jiff::Timestamp;
 use serde::Serialize;
 use tokio::sync::watch;
@@ -49,6 +51,8 @@ pub(crate) struct Comparer {
     site: Arc<Site>,
     client: PeerClient,
     state: Mutex<Rounds>,
+    /// Known from the first order on.
+    kind: OnceLock<StoreKind>,
     /// The lock lets only one request at a time reach the store.
     own: tokio::sync::Mutex<Option<LocalStore>>,
     settle: Duration,
@@ -61,6 +65,8 @@ struct Rounds {
     merge: Option<CompareRound>,
     left: u64,
     repaired_here: u64,
+    /// The start of the proof whose data was outvoted. A copy brings another proof.
+    outvoted: Option<Timestamp>,
 }
 
 impl Rounds {
@@ -83,6 +89,7 @@ struct Assignment {
     token: dynomite_api::Token,
     /// Whether the token has one order, so that repairs must go through the engine.
     is_ordered: bool,
+    proof_since: Option<Timestamp>,
     settle: Duration,
 }
 
@@ -106,6 +113,10 @@ pub(crate) enum CompareError {
     ValueChanged,
     #[error("it was written meanwhile: the next comparison looks again")]
     WrittenMeanwhile,
+    #[error("this store cannot repair a single key, so the node needs a copy of a replica")]
+    NeedsCopy,
+    #[error("no majority agrees on a key: replace the node whose data you trust least")]
+    NoMajority,
 }
 
 impl From<Broken> for CompareError {
@@ -126,10 +137,15 @@ impl Comparer {
             site,
             client,
             state: Mutex::default(),
+            kind: OnceLock::new(),
             own: tokio::sync::Mutex::default(),
             settle: SETTLE,
             longest_rest: LONGEST_REST,
         }
+    }
+
+    fn kind(&self) -> StoreKind {
+        self.kind.get().copied().unwrap_or_default()
     }
 
     fn state(&self) -> MutexGuard<'_, Rounds> {
@@ -143,7 +159,8 @@ impl Comparer {
             last: state.last.clone(),
             left: state.left,
             repaired_here: state.repaired_here,
-            can_merge: true,
+            can_merge: desired.is_none_or(|it| rewrites_keys(it.store.kind)),
+            outvoted: state.outvoted.is_some() && state.outvoted == report.proof.since,
             merge: state.merge.clone(),
         });
     }
@@ -153,7 +170,9 @@ impl Comparer {
         let mut place = self.own.lock().await;
         let own = match place.take() {
             Some(own) => own,
-            None => LocalStore::open(&crate::store::sockets::current(&self.site)).await?,
+            None => {
+                LocalStore::open(&crate::store::sockets::current(&self.site), self.kind()).await?
+            }
         };
         Ok(BorrowedStore { place, own })
     }
@@ -173,8 +192,9 @@ impl Comparer {
     fn work(&self, view: &SidecarView) -> Option<Assignment> {
         let desired = view.desired.as_deref()?;
         let order = self.order(Some(desired))?;
+        let kind = *self.kind.get_or_init(|| desired.store.kind);
         let takes_part = match order.merge {
-            Some(_) => view.report.proof.kind == ProofKind::Unproven,
+            Some(_) => rewrites_keys(kind) && view.report.proof.kind == ProofKind::Unproven,
             None => view.donates && view.ready,
         };
         if !takes_part {
@@ -184,6 +204,7 @@ impl Comparer {
         let facts = view.report.engine.as_ref().and_then(|it| it.order.as_ref());
         let has_role = facts.is_some_and(|facts| facts.role != OrderRole::Classical);
         Some(Assignment {
+            proof_since: view.report.proof.since,
             is_ordered: has_role && order.merge.is_none(),
             order: order.clone(),
             own: desired.node.name.clone(),
@@ -323,6 +344,11 @@ impl BorrowedStore<'_> {
         }
         answer
     }
+}
+
+/// Repairs and merges dump a key and write it again, as a move between tokens does.
+fn rewrites_keys(kind: StoreKind) -> bool {
+    kind.has(Ability::Resharding)
 }
 
 fn broken(reason: &str, message: impl Into<String>) -> Broken {

@@ -11,7 +11,7 @@ use redis::ConnectionAddr;
 
 use super::replicas::Replicas;
 use super::round::REST_LEAST;
-use super::{Assignment, CompareError, Comparer};
+use super::{Assignment, CompareError, Comparer, rewrites_keys};
 use crate::store::{self, StoreError};
 
 const REWRITE: &str = include_str!("rewrite.lua");
@@ -20,6 +20,10 @@ const REWRITE: &str = include_str!("rewrite.lua");
 const REPAIR_TRIES: u32 = 3;
 
 const REPAIR_PAUSE: Duration = Duration::from_secs(1);
+
+/// How often a difference must be seen again before it costs a whole copy. A busy lock may differ in
+/// the same way a few times by chance.
+const CONFIRMATIONS: usize = 32;
 
 /// Rewrites a key through the engine: by its socket if it has one, else by its client port. This
 /// changes no value at the leader, so it is safe beside any write of a client.
@@ -54,7 +58,7 @@ impl Comparer {
                 // Retry, so that a briefly busy store does not keep a difference until the next
                 // comparison. Keys that are already repaired stay unchanged.
                 for _ in 1..REPAIR_TRIES {
-                    if repairs.left == 0 {
+                    if repairs.left == 0 || !rewrites_keys(self.kind()) {
                         break;
                     }
                     tokio::time::sleep(REPAIR_PAUSE).await;
@@ -120,6 +124,12 @@ impl Comparer {
         before: &[KeyVote],
     ) -> Result<bool, CompareError> {
         let own = replicas.own.ok_or(CompareError::NoReplica)?;
+        if !rewrites_keys(self.kind()) {
+            return self
+                .ask_for_copy(replicas, own, key, before)
+                .await
+                .map(|()| false);
+        }
         let votes = replicas.votes(std::slice::from_ref(key)).await?;
         let votes = votes.into_iter().next().unwrap_or_default();
         // A rewrite cannot undo a write, so it needs no unchanged votes.
@@ -141,6 +151,38 @@ impl Comparer {
             .await?
             .then_some(true)
             .ok_or(CompareError::WrittenMeanwhile)
+    }
+
+    /// Reports this node as outvoted if the difference lasts. An error means that the key still differs.
+    async fn ask_for_copy(
+        &self,
+        replicas: &mut Replicas<'_>,
+        own: usize,
+        key: &Key,
+        before: &[KeyVote],
+    ) -> Result<(), CompareError> {
+        if self
+            .state()
+            .outvoted
+            .is_some_and(|since| Some(since) == replicas.proof_since)
+        {
+            return Err(CompareError::NeedsCopy);
+        }
+        let is_majority =
+            |vote: &&KeyVote| before.iter().filter(|it| it == vote).count() * 2 > before.len();
+        let majority = before
+            .iter()
+            .find(is_majority)
+            .ok_or(CompareError::NoMajority)?;
+        for _ in 0..CONFIRMATIONS {
+            let votes = replicas.votes(std::slice::from_ref(key)).await?;
+            if votes != [before] || before[own] == *majority {
+                return Ok(());
+            }
+            tokio::time::sleep(REST_LEAST).await;
+        }
+        self.state().outvoted = replicas.proof_since;
+        Err(CompareError::NeedsCopy)
     }
 
     /// Copies another replica's value into the local store; `false` if the key was written

@@ -4,6 +4,7 @@ use bytes::Bytes;
 use dynomite_api::contract::{
     Broken, CompareAsk, CompareKeys, CompareQuestion, Key, KeyVote, Repairs,
 };
+use jiff::Timestamp;
 use serde::de::DeserializeOwned;
 
 use super::{Assignment, Comparer, broken};
@@ -19,6 +20,8 @@ pub(super) struct Replicas<'a> {
     pub(super) own: Option<usize>,
     /// Whether their token has one order.
     pub(super) are_ordered: bool,
+    /// The start of this node's proof.
+    pub(super) proof_since: Option<Timestamp>,
 }
 
 impl<'a> Replicas<'a> {
@@ -40,6 +43,7 @@ impl<'a> Replicas<'a> {
             links: links.collect(),
             own: replicas.iter().position(|r| r.name == work.own),
             are_ordered: work.is_ordered,
+            proof_since: work.proof_since,
         }
     }
 

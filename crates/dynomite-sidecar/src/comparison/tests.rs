@@ -1,5 +1,7 @@
 //! Replicas with different data: real stores behind real mutual-TLS ports.
 
+mod kvrocks;
+
 use std::net::IpAddr;
 use std::path::Path;
 use std::time::Instant;

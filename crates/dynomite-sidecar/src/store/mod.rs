@@ -63,8 +63,15 @@ pub(crate) trait Store: Sync {
         resp::PING
     }
 
-/// `None` if the kind lacks the ability.
-fn backups(&self) -> Option<&dyn StoreBackups> { None }
+    /// `None` if the kind lacks the ability.
+    fn backups(&self) -> Option<&dyn StoreBackups> {
+        None
+    }
+
+    /// A read-only script that replaces Redis' script for the votes of a comparison.
+    fn votes_script(&self) -> Option<&'static str> {
+        None
+    }
 
     /// The store's part of the metrics page; `None` if the store does not answer.
     async fn metrics(&self, socket: &Path) -> Option<String>;

@@ -26,7 +26,7 @@ use dynomite_protocol::store::Info;
 use tokio::net::{TcpStream, UnixStream};
 
 use super::resp::{self, filter::Rules};
-use super::{StoreBackups, DonorError, Store, StoreClient, Upkeep};
+use super::{DonorError, Store, StoreBackups, StoreClient, Upkeep};
 use crate::site::Site;
 use crate::tunnel::{Duplex, Gate};
 
@@ -64,7 +64,13 @@ impl Store for Kvrocks {
         Some(Box::new(move || files.tend()))
     }
 
-fn backups(&self) -> Option<&dyn StoreBackups> { Some(self) }
+    fn backups(&self) -> Option<&dyn StoreBackups> {
+        Some(self)
+    }
+
+    fn votes_script(&self) -> Option<&'static str> {
+        Some(include_str!("votes.lua"))
+    }
 
     fn client(&self, site: Arc<Site>, gate: Arc<Gate>) -> Box<dyn StoreClient> {
         Box::new(client::Client::new(site, gate))

@@ -1,0 +1,79 @@
+//! Replicas of Kvrocks, which are compared without any write.
+
+use super::*;
+
+const EVERY_TYPE: &str = include_str!("../../../../dynomite-snapshot/fixtures/every-type.kvrocks");
+
+/// A change of each key. Most of them keep the key's version and its number of elements.
+const CHANGES: [&str; 15] = [
+    "SET string other",
+    "PERSIST expiring",
+    "HSET hash b 3",
+    "LSET list 2 d",
+    "SADD set c",
+    "ZADD zset 2.6 b",
+    "SETBIT bitmap 5 1",
+    "XGROUP SETID stream group 1-1",
+    "PFADD hll d",
+    "JSON.SET json $ [1,3]",
+    "BF.ADD bloom b",
+    "SIADD integers 3",
+    "TDIGEST.ADD digest 3",
+    "LSET long 4000 other",
+    "SET only here",
+];
+
+fn run(store: &Store, line: &str) {
+    let _: redis::Value = store.ask(&line.split(' ').map(str::as_bytes).collect::<Vec<_>>());
+}
+
+fn is_outvoted(replica: &Replica) -> bool {
+    let view = replica.view.borrow();
+    let mut report = view.report.clone();
+    replica
+        .comparer
+        .add_to(&mut report, view.desired.as_deref());
+    let said = report.compare.unwrap();
+    assert!(!said.can_merge);
+    said.outvoted
+}
+
+#[tokio::test]
+async fn a_replica_that_differs_in_any_type_is_outvoted_until_its_next_proof() {
+    let Some(server) = fixture::kvrocks() else {
+        return;
+    };
+    let first = Store::kvrocks(&server, None);
+    EVERY_TYPE.lines().for_each(|line| run(&first, line));
+    run(&first, &format!("RPUSH long{}", " x".repeat(50_000)));
+    let [second, third] = [(); 2].map(|()| Store::kvrocks(&server, Some(&first)));
+    let replicas = TestReplicas::new(vec![first, second, third]);
+    let prove = |view: &mut SidecarView| {
+        Arc::make_mut(view.desired.as_mut().unwrap()).store.kind = StoreKind::Kvrocks;
+        view.report.proof.since = Some(Timestamp::now());
+    };
+    replicas.0.iter().for_each(|it| it.view.send_modify(prove));
+    let outvoted = || [0, 1, 2].map(|at| is_outvoted(&replicas.0[at]));
+    let found = replicas.compare(1, true).await;
+    assert_eq!((found.compared, found.skipped, found.different), (14, 0, 0));
+
+    // No replica is better than another while all three differ.
+    replicas.at(0, &["SET", "disputed", "a"]);
+    replicas.at(1, &["SET", "disputed", "b"]);
+    for line in CHANGES {
+        run(&replicas.0[2].store, line);
+    }
+    let sequences = || [0, 1, 2].map(|at| replicas.0[at].store.info("sequence"));
+    let before = sequences();
+    for (round, repair) in [(2, false), (3, true)] {
+        let found = replicas.compare(round, repair).await;
+        assert_eq!(
+            (found.different, found.repaired),
+            (CHANGES.len() as u64 + 1, 0)
+        );
+        assert_eq!(outvoted(), [false, false, repair]);
+    }
+    assert_eq!(sequences(), before);
+    replicas.0[2].view.send_modify(prove);
+    assert_eq!(outvoted(), [false; 3]);
+}
