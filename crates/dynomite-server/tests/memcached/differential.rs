@@ -8,13 +8,15 @@ use crate::client::Client;
 use crate::ring::{FLUSH, Memcached, QUORUM, Ring, scaled};
 
 fn requests() -> impl Strategy<Value = String> {
-    let value = "[0-9]{1,3}|18446744073709551615|(END\r\n|-|é){0,3}";
+    // Two bare stores may differ in how they pad a number that gets shorter, and in whether they accept
+    // a number above 2^63. So these numbers do neither.
+    let value = "[5-8][0-9]{2}|(END\r\n|-|é){0,3}";
     let line = "(set|set|add|replace|append|prepend) k[0-7] (0|7|4294967295) (0|0|9000|-1|2592001|2147483000)";
     let storage = (line, value, "( noreply)?");
     prop_oneof![
         40 => storage.prop_map(|(line, value, end)| format!("{line} {}{end}\r\n{value}", value.len())),
         30 => " ?(get|get|gets|gat 9000|gats 0)( {1,2}k[0-7]){1,5}",
-        20 => "((incr|decr) k[0-7] (1|95|x|-1)|delete k[0-7]( 0)?|touch k[0-7] (0|9000|-1|x))( noreply)?",
+        20 => "((incr|decr) k[0-7] (1|5|x|-1)|delete k[0-7]( 0)?|touch k[0-7] (0|9000|-1|x))( noreply)?",
         3 => "cas k[0-7] 0 0 1 (0|99999999999)\r\nx",
         3 => "get|gat|gat 1|gat x k1|incr k1|delete|delete k1 5|GET k1|verbosity 0|stats x|set k1 0 0||delete noreply",
         1 => "flush_all( 0)?( noreply)?",
