@@ -33,11 +33,15 @@ pub fn wait_ordered(cluster: &TestCluster, ring: &TestRing<'_>, limit: Duration)
 
 /// The engine's report on the order, as its sidecar passes it on.
 pub fn facts(cluster: &TestCluster, ring: &TestRing<'_>, pod: &str) -> Result<Value> {
-    let report = cluster.read(&format!(
+    Ok(report(cluster, ring, pod)?["engine"]["order"].take())
+}
+
+/// A node's whole report.
+pub fn report(cluster: &TestCluster, ring: &TestRing<'_>, pod: &str) -> Result<Value> {
+    cluster.read(&format!(
         "/api/v1/namespaces/{}/pods/{pod}:8080/proxy/REST/v1/admin/info",
         ring.namespace()
-    ))?;
-    Ok(report["engine"]["order"].clone())
+    ))
 }
 
 /// Waits until `count` stores are primaries, and returns their pods. In one order, only the

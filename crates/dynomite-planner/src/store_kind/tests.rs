@@ -272,7 +272,7 @@ fn wrong_images_reach_neither_a_new_nor_a_running_ring() {
     running.tick();
     assert!(!accepts_images(&mut running, &logged("2.14.0"), 0));
     assert_says(&running, "use Kvrocks 2.15.0 or later");
-    for mut world in [FakeCluster::of_kind(Kvrocks, 3), running] {
+    for world in [&mut FakeCluster::of_kind(Kvrocks, 3), &mut running] {
         for (store, engine_code, words) in [
             (
                 json!({"reason": "StartError"}),
@@ -286,10 +286,10 @@ fn wrong_images_reach_neither_a_new_nor_a_running_ring() {
                 "does not support a store of kind kvrocks",
             ),
         ] {
-            assert!(!accepts_images(&mut world, &store, engine_code), "{words}");
-            assert_says(&world, words);
+            assert!(!accepts_images(world, &store, engine_code), "{words}");
+            assert_says(world, words);
         }
-        assert!(accepts_images(&mut world, &logged("2.16.0"), 0));
+        assert!(accepts_images(world, &logged("2.16.0"), 0));
     }
     assert!(accepts_images(
         &mut settled(Memcached, 1),

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, ensure};
 use dynomite_e2e::chaos::RaceHistory;
 use dynomite_e2e::data::{DataDigest, fill, level_of};
-use dynomite_e2e::order::{facts, wait_ordered};
+use dynomite_e2e::order::{facts, report, wait_ordered};
 use dynomite_e2e::storage::{BUCKET, ENDPOINT, SECRET};
 use dynomite_e2e::{
     Load, Namespace, ObjectStorage, Operator, TestCluster, TestRing, harm, wait_for,
@@ -194,9 +194,14 @@ impl Scene<'_> {
 
     /// The ring would hide a store that runs out of memory, because it heals.
     fn check_no_store_has_ended(&self) -> Result<()> {
-        for pod in self.ring.pod_uids()?.keys() {
-            let log = self.namespace.kubectl(&["logs", pod, "-c", "store"])?;
-            ensure!(log.matches("kvrocks version").count() == 1, "{pod}: {log}");
+        let uids = self.ring.pod_uids()?;
+        for pod in self.ring.tokens()?.keys() {
+            let process = &report(self.cluster, &self.ring, pod)?["storeProcess"];
+            ensure!(process["starts"] == 1, "{pod}: {process}");
+            for pid in harm::processes(&uids[pod], STORE)? {
+                let peak = harm::memory_kib(pid, "VmHWM")? >> 10;
+                println!("the store of {pod} has used {peak} MiB at most");
+            }
         }
         for pod in self.ring.pods()? {
             ensure!(
