@@ -17,7 +17,7 @@ local function build()
   -- All scripts share the metatable of strings.
   function shared.getmetatable(t) return type(t) == 'table' and getmetatable(t) or nil end
 
-  -- A copy without metatables. A cycle or a failing metamethod in an answer would end the store.
+  -- A copy without metatables. A cycle in an answer would end the store.
   local function copy(value, depth)
     if type(value) ~= 'table' then return value end
     if depth > MAX_DEPTH then error('reached lua stack limit', 0) end

@@ -37,7 +37,7 @@ const NOT_COMPARED: &[(&str, &str)] = &[
 /// In RESP3 a ring converts these answers by the rules of Redis, from which Kvrocks deviates.
 const ONLY_RESP2: &str = "bzmpop georadius georadius_ro georadiusbymember georadiusbymember_ro \
     geosearch kmetadata srandmember tdigest.info xread xreadgroup zdiff zinter zmpop zpopmax zpopmin zscan \
-    geodist hrandfield zrandmember zunion";
+    eval eval_ro geodist hrandfield zrandmember zunion";
 
 /// A damaged request meets one of the faults above, or ends the bare store. And in a
 /// transaction that stays open, Kvrocks queues the `QUIT` that ends the case.

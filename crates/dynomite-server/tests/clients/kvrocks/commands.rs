@@ -93,7 +93,7 @@ pub(super) fn every_command_of_the_store_is_routed_or_refused(grid: &Grid) {
     client.expect_error("CLIENT TRACKING on", "does not report changed keys");
 }
 
-/// Each of these would end a bare Kvrocks, block its connection, or get two answers.
+/// Each of these can end a bare Kvrocks, block its connection, or upset its answers.
 pub(super) fn mistakes_harm_only_their_request(grid: &Grid) {
     let mut client = grid.client(1);
     client.ask("SET {t}text v; PFADD {t}hll a; XADD {t}x 1-1 f v; JSON.SET {t}j $ {}");
