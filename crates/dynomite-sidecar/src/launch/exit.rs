@@ -2,7 +2,7 @@
 //! the cause. All output is forwarded to the launcher's output.
 
 use std::collections::VecDeque;
-use std::io::{self, BufRead, BufReader, PipeReader, PipeWriter, Write};
+use std::io::{self, BufRead, BufReader, PipeReader, PipeWriter, Read, Write};
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -15,6 +15,12 @@ const LINES: usize = 64;
 
 /// How much of a line is kept, bytes.
 const LINE_LENGTH: usize = 300;
+
+/// A longer line is passed on in pieces, because the launcher shares its program's memory limit.
+const PIECE: u64 = 64 << 10;
+
+/// When a stream of writes breaks, Kvrocks logs their keys and values after these words.
+const BEFORE_DATA: [&str; 3] = [". batches: 0x", ". batch: 0x", "write batch 0x"];
 
 /// How long to wait for the pipe to close after the program has ended. A child of the program may
 /// keep it open for ever.
@@ -49,7 +55,7 @@ impl ProgramOutput {
         let mut line = Vec::new();
         loop {
             line.clear();
-            match reader.read_until(b'\n', &mut line) {
+            match read_line(&mut reader, &mut line) {
                 Ok(0) | Err(_) => break,
                 Ok(_) => {}
             }
@@ -92,6 +98,23 @@ impl ProgramOutput {
             None => last.clone(),
         })
     }
+}
+
+/// Reads a line without the users' data, which readers of a log may not be allowed to see.
+fn read_line(reader: &mut impl BufRead, line: &mut Vec<u8>) -> io::Result<usize> {
+    let length = reader.take(PIECE).read_until(b'\n', line)?;
+    let text = line.utf8_chunks().next().map_or("", |chunk| chunk.valid());
+    if let Some(end) = BEFORE_DATA
+        .iter()
+        .find_map(|words| Some(text.find(words)? + words.len()))
+    {
+        if !line.ends_with(b"\n") {
+            reader.skip_until(b'\n')?;
+        }
+        line.truncate(end);
+        line.extend_from_slice(b"...\n");
+    }
+    Ok(length)
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -257,6 +280,19 @@ mod tests {
                 let more = ["--appendonly", "yes", "--aof-load-truncated", "no"];
                 let said = last_words_over(&server, directory.path(), &more);
                 assert!(log::cannot_load(&said), "{server:?}: {said}");
+            }
+        }
+    }
+
+    #[test]
+    fn logged_writes_are_left_out_at_any_length() {
+        for length in [1, 100_000] {
+            let log = format!("Broken pipe. batches: 0x{}\nnext\n", "6B".repeat(length));
+            let mut log = log.as_bytes();
+            for expected in ["Broken pipe. batches: 0x...\n", "next\n", ""] {
+                let mut line = Vec::new();
+                read_line(&mut log, &mut line).unwrap();
+                assert_eq!(line, expected.as_bytes());
             }
         }
     }
