@@ -11,6 +11,7 @@ pub mod lifted_limits;
 pub mod listed_settings;
 pub mod log;
 pub mod main_thread;
+pub mod volume;
 
 use std::fmt;
 

@@ -3,9 +3,9 @@
 use dynomite_api::contract::{StoreFacts, StoreMake, StoreRole};
 use dynomite_lifecycle::{DonorSight, ReplicaLink, StoreSight};
 use dynomite_protocol::store::Info;
+use dynomite_protocol::store::volume::is_nearly_full;
 
 use super::HISTORY;
-use super::files::reserve;
 
 /// After more writes than this, a search for one live key may have to skip too many deleted keys.
 const FEW_WRITES: u64 = 50_000;
@@ -74,9 +74,7 @@ pub(super) fn store(
 
 /// The engine refuses these writes, so `PING` does not show it.
 fn full_volume(info: &Info<'_>) -> Option<String> {
-    let capacity = info.number("disk_capacity");
-    let free = capacity.saturating_sub(info.number("used_disk_size"));
-    (free < reserve(capacity))
+    is_nearly_full(info)
         .then(|| "OOM No space left on the data volume for writes other than deletions".to_owned())
 }
 

@@ -8,6 +8,8 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
+use dynomite_protocol::store::volume::reserve;
+
 use crate::site::Site;
 use crate::snapshot::{bytes_below, make_room};
 
@@ -23,11 +25,6 @@ const ARCHIVE_AGE: Duration = Duration::from_mins(1);
 const CATCH_UP: Duration = Duration::from_hours(1);
 /// The limit of the text in which `RocksDB` describes its work. Its own limit is 3 GiB.
 const TEXT_LOG_BYTES: u64 = 16 << 20;
-
-/// With fewer free bytes, the engine refuses writes.
-pub(super) fn reserve(capacity: u64) -> u64 {
-    (capacity / 10).min(4 << 30)
-}
 
 pub(super) struct Files {
     directory: PathBuf,

@@ -5,6 +5,7 @@
 //! role.
 
 mod compaction;
+mod deletions;
 mod dump;
 mod effects;
 mod feed;
@@ -13,7 +14,6 @@ mod replies;
 mod stream;
 #[cfg(test)]
 mod tests;
-mod volume_room;
 mod write_batch;
 
 use std::collections::VecDeque;
@@ -23,11 +23,11 @@ use dynomite_order::{CutId, EffectFormat, Marking, StoreEvent, StorePhase};
 use dynomite_protocol::order::{BOOKMARK_KEY, OrderPosition};
 
 use self::compaction::{HOLD, LAST_COMPACTION, Lag, LastCompaction, renewals};
+use self::deletions::may_add_data;
 use self::dump::Dump;
 use self::effects::WriteBatches;
 use self::replies::{Expected, Occasion};
 use self::stream::BatchStream;
-use self::volume_room::may_add_data;
 use crate::error_text;
 use crate::interface::Now;
 use crate::store::commands;

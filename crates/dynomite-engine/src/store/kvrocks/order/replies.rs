@@ -4,13 +4,13 @@ use bytes::Bytes;
 use dynomite_order::{CutId, StoreCut, StoreEvent, StorePhase};
 use dynomite_protocol::order::OrderPosition;
 use dynomite_protocol::resp::reply;
+use dynomite_protocol::store::volume::is_nearly_full;
 use dynomite_protocol::store::{Info, StoreKind};
 
 use super::Kvrocks;
 use super::compaction::{HOLD, LAST_COMPACTION, LastCompaction, is_late};
 use super::layout::{SCRIPTS, library_key};
 use super::stream::BatchStream;
-use super::volume_room::is_nearly_full;
 use super::write_batch::{APPLY, Record, WriteBatch};
 use crate::store::own::{ChangedKeys, StoreLinks, refusal};
 

@@ -4,12 +4,13 @@ use bytes::{Bytes, BytesMut};
 use dynomite_order::EffectFormat as _;
 use dynomite_protocol::resp::{Request, write};
 use dynomite_protocol::store::Info;
+use dynomite_protocol::store::volume::is_nearly_full;
 use proptest::prelude::*;
 
 use super::compaction::{LastCompaction, renewals};
+use super::deletions::may_add_data;
 use super::effects::WriteBatches;
 use super::stream::BatchStream;
-use super::volume_room::{is_nearly_full, may_add_data};
 use super::write_batch::{APPLY, Record, WriteBatch, records};
 use crate::store::commands;
 

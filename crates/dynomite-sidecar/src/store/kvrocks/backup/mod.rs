@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use dynomite_api::contract::{Persistence, SnapshotSource, StoreKind, StoreSettings};
+use dynomite_protocol::store::volume;
 use dynomite_protocol::store::{Info, Release, Vendor};
 use dynomite_snapshot::contents::SnapshotFormat;
 use dynomite_snapshot::fit;
@@ -45,7 +46,7 @@ impl StoreBackups for Kvrocks {
     }
 
     fn reserve(&self, capacity: u64) -> u64 {
-        files::reserve(capacity)
+        volume::reserve(capacity)
     }
 
     fn remove_leftovers(&self, site: &Site) {
