@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use dynomite_api::contract::NodeDesired;
+use dynomite_protocol::store::Ability;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::driver_channels::{Input, SidecarView};
@@ -64,6 +65,11 @@ impl DesiredFile {
             Ok(desired) => desired,
             Err(error) => return ReadOutcome::Refused(format!("it cannot be understood: {error}")),
         };
+        if desired.order.is_classical()
+            && let Err(missing) = desired.store.kind.require(Ability::ClassicalRing)
+        {
+            return ReadOutcome::Refused(format!("{missing}: add `order: {{kind: one}}`"));
+        }
         let Some(desired) = self.following(desired) else {
             return ReadOutcome::Same;
         };

@@ -285,6 +285,12 @@ async fn a_node_without_an_operator_follows_its_file() {
     // A node's identity cannot change, and a partial file is refused.
     for (wrong, expected) in [
         (document.replace("rack: one", "rack: two"), "for life"),
+        (
+            document
+                .replace("kind: redis", "kind: kvrocks")
+                .replace("order:", "#"),
+            "add `order",
+        ),
         (document[..document.len() / 2].to_owned(), "understood"),
     ] {
         let looked = says(&wrong).await;
