@@ -358,6 +358,20 @@ mod tests {
         }
     }
 
+    #[tokio::test]
+    async fn a_backup_of_files_is_exported_as_its_archive() {
+        let backup = concat!(
+            env!("CARGO_MANIFEST_DIR"),
+            "/../dynomite-snapshot/fixtures/kvrocks-2.14"
+        );
+        let mut archive = Vec::new();
+        export(&arguments(backup), &mut archive)
+            .await
+            .expect("it is whole");
+        let object = std::fs::File::open(format!("{backup}/7-0.tar.zst")).expect("it is there");
+        assert!(archive == zstd::decode_all(object).expect("zstd reads it"));
+    }
+
     /// An append-only file with an expiry that was extended, one that was removed, and a transaction.
     fn append_only_file() -> Vec<u8> {
         let commands = "SELECT 0

@@ -79,7 +79,7 @@ enum Command {
     Run(run::Arguments),
     /// Load backups into a scratch store and compare, as the operator asks.
     Verify(site::PodArguments),
-    /// Write a backup as Redis commands to standard output.
+    /// Write a backup to standard output: as Redis commands, or as a tar archive for Kvrocks.
     Export(export::Arguments),
 }
 

@@ -65,7 +65,8 @@ impl Bench {
     }
 
     fn checkpoint_bytes(&self) -> u64 {
-        let places = [".dynomite/checkpoints", "store/backup"];
+        // In this order, a checkpoint that moves meanwhile is still found.
+        let places = ["store/backup", ".dynomite/checkpoints"];
         places
             .map(|it| bytes_below(&self.site().data_dir.join(it)))
             .iter()
@@ -83,7 +84,7 @@ impl Bench {
         assert!(matches!(state, RestoreState::Staged { .. }), "{state:?}");
     }
 
-    async fn load(&self, restore: &str, which: WhichData) {
+    pub(super) async fn load(&self, restore: &str, which: WhichData) {
         let primary = self
             .snapshots
             .primary(StoreKind::Kvrocks, restore, which, String::new());

@@ -1,8 +1,9 @@
-//! A value larger than the memory that a sidecar may take.
+//! Data that is larger than the memory that a sidecar may take.
 
 use std::time::Duration;
 
 use dynomite_api::contract::{BackupPlace, Provider, RestoreState};
+use dynomite_lifecycle::WhichData;
 
 use super::bench::{self, Bench};
 use super::entry;
@@ -46,14 +47,7 @@ async fn there_and_back() {
         .query::<usize>(&mut source);
     assert_eq!(huge, Ok(100_000_000));
     let directory = tempfile::tempdir().expect("a directory");
-    // A server in this program would be measured with it.
-    let place = BackupPlace {
-        provider: Provider::Local {
-            path: directory.path().to_string_lossy().into_owned(),
-            volume: None,
-        },
-        ..bench.server.place()
-    };
+    let place = local(&bench, &directory);
     for (attempt, packed) in [(0, false), (1, true)] {
         let meter = Meter::start();
         bench.order(|order| {
@@ -91,4 +85,48 @@ async fn there_and_back() {
             assert!(cost.resident - memory("RssFile:") < MEMORY, "{cost:?}");
         }
     }
+}
+
+/// A server in this program would be measured with it.
+fn local(bench: &Bench, directory: &tempfile::TempDir) -> BackupPlace {
+    BackupPlace {
+        provider: Provider::Local {
+            path: directory.path().to_string_lossy().into_owned(),
+            volume: None,
+        },
+        ..bench.server.place()
+    }
+}
+
+#[test]
+fn kvrocks_files_of_ten_times_the_memory_of_a_sidecar_are_restored_in_long_runs() {
+    if std::env::var_os("DYNOMITE_TEST_LONG").is_some() {
+        let name = "kvrocks_files_of_ten_times_the_memory_of_a_sidecar_are_restored_in_long_runs";
+        as_launched(name, files_there_and_back);
+    }
+}
+
+#[tokio::main(worker_threads = 2)]
+async fn files_there_and_back() {
+    let Some(server) = fixture::kvrocks() else {
+        return;
+    };
+    let mut bench = Bench::with_kvrocks(&server).await;
+    bench.fill(640);
+    let digests = "EVAL_RO \"local t={} for i=1,640,9 do t[#t+1]=redis.sha1hex(redis.call('GET','large:'..i)) end return t\" 0";
+    let before = bench.ask(digests);
+    let directory = tempfile::tempdir().expect("a directory");
+    let place = local(&bench, &directory);
+    let meter = Meter::start();
+    bench.order(|order| order.place = place.clone());
+    let entry = entry(bench.ended_within(PATIENCE).await);
+    assert!(entry.raw.bytes > 640 << 20, "{entry:?}");
+    bench.ask("FLUSHALL");
+    bench.order_restore(bench::staging("r", place, &entry));
+    let state = bench.staged_within(PATIENCE).await;
+    assert!(matches!(state, RestoreState::Staged { .. }), "{state:?}");
+    bench.load("r", WhichData::Staged).await;
+    let cost = meter.stop();
+    assert_eq!(bench.ask(digests), before);
+    assert!(cost.resident - memory("RssFile:") < MEMORY, "{cost:?}");
 }
