@@ -1,6 +1,6 @@
 //! Backups and restores of rings with another kind of store than Redis.
 
-use dynomite_api::contract::{StoreKind, Wish};
+use dynomite_api::contract::{StoreKind, StoreMake, Wish};
 use dynomite_api::crd::DynomiteBackupStatus;
 
 use super::*;
@@ -35,6 +35,8 @@ fn assert_refused(world: &mut FakeCluster, why: &str) {
 #[test]
 fn kvrocks_restores_only_its_own_kind_of_backup_and_only_unchanged() {
     let mut world = asked_of(of_kind(StoreKind::Kvrocks));
+    world.stores.make = Some(StoreMake::Kvrocks);
+    world.stores.version = "2.14.0".to_owned();
     assert_refused(
         &mut world,
         "DoesNotFit: the data comes from a store of kind redis",
