@@ -3312,7 +3312,7 @@ spec:
             - message: 'nodesPerRack: a store of kind kvrocks lacks the ability "moving keys between tokens", because Kvrocks cannot dump every type of key: keep the number and give the nodes more room, or create a second ring'
               rule: self.store.kind != 'kvrocks' || !(self.nodesPerRack != oldSelf.nodesPerRack)
             - message: 'store.resources.limits.memory is too low for kvrocks: give at least 128Mi'
-              rule: self.store.kind != 'kvrocks' || string(self.store.?resources.?limits[?'memory'].orValue('0')) == '0' || !isQuantity(string(self.store.?resources.?limits[?'memory'].orValue('0'))) || !quantity(string(self.store.?resources.?limits[?'memory'].orValue('0'))).isLessThan(quantity('128Mi'))
+              rule: self.store.kind != 'kvrocks' || !has(self.store.resources) || !has(self.store.resources.limits) || !('memory' in self.store.resources.limits) || string(self.store.resources.limits['memory']) == '0' || !isQuantity(string(self.store.resources.limits['memory'])) || !quantity(string(self.store.resources.limits['memory'])).isLessThan(quantity('128Mi'))
             - message: 'consistency.order: a store of kind memcached lacks the ability "one order of writes", because memcached does not report its changes: remove this field'
               rule: self.store.kind != 'memcached' || !(has(self.consistency.order) && self.consistency.order == 'One')
             - message: 'storage.backlogSize: a store of kind memcached lacks the ability "one order of writes", because memcached does not report its changes: remove this field'

@@ -189,9 +189,9 @@ pub(super) fn constrain(spec: &mut JSONSchemaProps) {
             require(spec, rule(allowed, format!("{field}: {message}")));
         }
         if let Some(least) = kind.program().least_memory_mib {
-            let limit = "string(self.store.?resources.?limits[?'memory'].orValue('0'))";
+            let limit = "string(self.store.resources.limits['memory'])";
             let allowed = format!(
-                "self.store.kind != '{kind}' || {limit} == '0' || !isQuantity({limit}) || !quantity({limit}).isLessThan(quantity('{least}Mi'))"
+                "self.store.kind != '{kind}' || !has(self.store.resources) || !has(self.store.resources.limits) || !('memory' in self.store.resources.limits) || {limit} == '0' || !isQuantity({limit}) || !quantity({limit}).isLessThan(quantity('{least}Mi'))"
             );
             let message = format!(
                 "store.resources.limits.memory is too low for {kind}: give at least {least}Mi"
