@@ -19,8 +19,11 @@ const SETTLED_WITHIN: Duration = Duration::from_mins(3);
 const MEMORY_MIB: u64 = 128;
 const STORE: &[&str] = &["kvrocks"];
 
-fn manifest(name: &str, racks: &[&str]) -> Value {
-    let racks: Vec<Value> = racks.iter().map(|name| json!({ "name": name })).collect();
+fn manifest(name: &str, racks: usize) -> Value {
+    let racks: Vec<Value> = ["a", "b", "c"][..racks]
+        .iter()
+        .map(|name| json!({ "name": name }))
+        .collect();
     let write = if racks.len() < 3 {
         "DC_ONE"
     } else {
@@ -214,7 +217,7 @@ impl Scene<'_> {
     }
 }
 
-fn survives_and_is_restored(mebibytes: u64, restored_racks: &[&str]) -> Result<()> {
+fn survives_and_is_restored(mebibytes: u64, restored_racks: &[usize]) -> Result<()> {
     let cluster = &TestCluster::from_env()?;
     let _operator = Operator::ensure(cluster)?;
     let namespace = &Namespace::create(cluster, "e2e-kvrocks")?;
@@ -227,7 +230,7 @@ fn survives_and_is_restored(mebibytes: u64, restored_racks: &[&str]) -> Result<(
             mebibytes,
         })
     };
-    let scene = apply(&manifest("ring", &["a", "b", "c"]))?;
+    let scene = apply(&manifest("ring", 3))?;
     ObjectStorage::start(cluster, namespace)?;
     scene.step("the start", |it| it.ring.wait_ready())?;
     scene.step("the filling", Scene::fill)?;
@@ -243,24 +246,26 @@ fn survives_and_is_restored(mebibytes: u64, restored_racks: &[&str]) -> Result<(
     scene.step("a verified backup", Scene::back_up)?;
     scene.check_no_store_has_ended()?;
 
-    let mut again = manifest("again", restored_racks);
-    again["spec"]["bootstrap"]["restoreFrom"] =
-        json!({"from": {"id": "saved"}, "sourceCluster": {"name": "ring"}});
-    // A named image is tried before the first pod starts.
-    again["spec"]["store"]["image"] = json!("apache/kvrocks:2.14.0");
-    let again = apply(&again)?;
-    again.step("the restore", |it| it.ring.wait_ready())?;
-    assert_eq!(again.data()?, data);
-    assert_eq!(again.ring.events("ImagesNotChecked")?, [""; 0]);
+    for racks in restored_racks {
+        let mut again = manifest(&format!("again{racks}"), *racks);
+        again["spec"]["bootstrap"]["restoreFrom"] =
+            json!({"from": {"id": "saved"}, "sourceCluster": {"name": "ring"}});
+        // A named image is tried before the first pod starts.
+        again["spec"]["store"]["image"] = json!("apache/kvrocks:2.14.0");
+        let again = apply(&again)?;
+        again.step("the restore", |it| it.ring.wait_ready())?;
+        assert_eq!(again.data()?, data);
+        assert_eq!(again.ring.events("ImagesNotChecked")?, [""; 0]);
+    }
     namespace.delete(SETTLED_WITHIN)
 }
 
 #[test]
 fn a_ring_on_disk_survives_faults_and_is_restored() -> Result<()> {
-    survives_and_is_restored(MEMORY_MIB / 2, &["a"])
+    survives_and_is_restored(MEMORY_MIB / 2, &[3])
 }
 
 #[test]
 fn a_ring_holds_four_times_its_memory_in_long_runs() -> Result<()> {
-    survives_and_is_restored(4 * MEMORY_MIB, &["a", "b", "c"])
+    survives_and_is_restored(4 * MEMORY_MIB, &[3, 1])
 }
