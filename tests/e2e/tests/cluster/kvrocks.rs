@@ -195,6 +195,12 @@ impl Scene<'_> {
         Ok(())
     }
 
+    fn restore_over_later_writes(&self) -> Result<()> {
+        fill(self.cluster, &self.ring, "ring-b-0", "typed:later", 100)?;
+        let restore = json!({"cluster": "ring", "from": {"backup": "saved"}});
+        complete(self.cluster, &self.ring, "DynomiteRestore", &restore)
+    }
+
     /// The ring would hide a store that runs out of memory, because it heals.
     fn check_no_store_has_ended(&self) -> Result<()> {
         let uids = self.ring.pod_uids()?;
@@ -217,7 +223,8 @@ impl Scene<'_> {
     }
 }
 
-fn survives_and_is_restored(mebibytes: u64, restored_racks: &[usize]) -> Result<()> {
+/// `new_rings` has the number of racks of each ring that starts from the backup.
+fn survives_and_is_restored(mebibytes: u64, new_rings: &[usize], in_place: bool) -> Result<()> {
     let cluster = &TestCluster::from_env()?;
     let _operator = Operator::ensure(cluster)?;
     let namespace = &Namespace::create(cluster, "e2e-kvrocks")?;
@@ -246,7 +253,11 @@ fn survives_and_is_restored(mebibytes: u64, restored_racks: &[usize]) -> Result<
     scene.step("a verified backup", Scene::back_up)?;
     scene.check_no_store_has_ended()?;
 
-    for racks in restored_racks {
+    if in_place {
+        scene.step("a restore in place", Scene::restore_over_later_writes)?;
+        assert_eq!(scene.data()?, data);
+    }
+    for racks in new_rings {
         let mut again = manifest(&format!("again{racks}"), *racks);
         again["spec"]["bootstrap"]["restoreFrom"] =
             json!({"from": {"id": "saved"}, "sourceCluster": {"name": "ring"}});
@@ -262,10 +273,10 @@ fn survives_and_is_restored(mebibytes: u64, restored_racks: &[usize]) -> Result<
 
 #[test]
 fn a_ring_on_disk_survives_faults_and_is_restored() -> Result<()> {
-    survives_and_is_restored(MEMORY_MIB / 2, &[3])
+    survives_and_is_restored(MEMORY_MIB / 2, &[3], false)
 }
 
 #[test]
 fn a_ring_holds_four_times_its_memory_in_long_runs() -> Result<()> {
-    survives_and_is_restored(4 * MEMORY_MIB, &[3, 1])
+    survives_and_is_restored(4 * MEMORY_MIB, &[3, 1], true)
 }
