@@ -2,7 +2,7 @@
 
 use memchr::memmem;
 
-use super::{Release, Vendor};
+use super::{Release, StoreKind, Vendor};
 use crate::order::BOOKMARK_DATABASE;
 
 /// The fields of an `INFO`, by name. A missing field reads as empty, zero or false.
@@ -80,6 +80,14 @@ impl<'a> Info<'a> {
     pub fn release(&self) -> Option<Release> {
         let version = self.version();
         (!version.is_empty()).then(|| Release::new(Some(self.vendor()), version))
+    }
+
+    /// Kvrocks has no such id, so the name of its kind stands for it.
+    pub fn replication_id(&self) -> &'a str {
+        match self.vendor() {
+            Vendor::Kvrocks => StoreKind::Kvrocks.name(),
+            _ => self.text("master_replid"),
+        }
     }
 
     pub fn is_primary(&self) -> bool {

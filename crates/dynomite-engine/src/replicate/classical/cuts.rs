@@ -152,7 +152,7 @@ fn position(answer: &[u8]) -> Result<(String, u64, u64), String> {
         "" => return Err("role is missing".to_owned()),
         role => return Err(format!("role is {role}")),
     }
-    let replication_id = Some(info.text("master_replid")).filter(|id| !id.is_empty());
+    let replication_id = Some(info.replication_id()).filter(|id| !id.is_empty());
     let offset = info.text("master_repl_offset").parse().ok();
     let (replication_id, offset) = replication_id.zip(offset).ok_or_else(words)?;
     // Without keys there is no line. A line that cannot be read must not pass for an empty store.
@@ -161,4 +161,17 @@ fn position(answer: &[u8]) -> Result<(String, u64, u64), String> {
         return Err(words());
     }
     Ok((replication_id.to_owned(), offset, keys))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A restored donor is copied before its order begins.
+    #[test]
+    fn a_store_without_replication_ids_is_cut_at_its_sequence_number() {
+        let info =
+            b"kvrocks_version:2.14.0\r\nrole:master\r\nmaster_repl_offset:7\r\ndb0:keys=0\r\n";
+        assert_eq!(position(info), Ok(("kvrocks".to_owned(), 7, 0)));
+    }
 }
