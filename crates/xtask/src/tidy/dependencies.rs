@@ -80,7 +80,7 @@ const TABLE: &[Allowed] = &[
     without_io(
         "dynomite-snapshot",
         &["dynomite-api", "dynomite-protocol"],
-        &[],
+        &["tar"],
     ),
     with_io("dynomite-bucket", &["dynomite-api", "dynomite-protocol"]),
     with_io(
