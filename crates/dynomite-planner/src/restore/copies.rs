@@ -1,6 +1,7 @@
 //! A restore after its commit: all nodes get the new data.
 
 use dynomite_api::annotations::{ANNOTATION_ACCEPT_LOSS, ANNOTATION_LOAD_AGAIN};
+use dynomite_api::contract::{Awaiting, NodePhase, NodeReport};
 use dynomite_api::crd::{DynomiteRestore, DynomiteRestoreStatus, RestorePhase, RestoreTokenStatus};
 use kube::ResourceExt;
 
@@ -202,6 +203,10 @@ fn nodes_behind(
             // A later pod starts without a proof.
             (Data::None, Err(_)) => return None,
             (Data::New, _) if !served || node.proven() => return None,
+            // The node's own message would advise accepting a loss.
+            (Data::None, Ok(report)) if awaits_donor(report) => {
+                "it waits to copy the restored data from a replica".to_owned()
+            }
             (Data::New | Data::None, _) => node.lacks(),
         };
         Some(format!("node {} ({why})", node.name))
@@ -212,4 +217,8 @@ fn nodes_behind(
     let all = view.ring.nodes.iter().chain(leaving);
     let all = all.filter(|node| concerns(restore, status, node));
     all.filter_map(behind).collect()
+}
+
+fn awaits_donor(report: &NodeReport) -> bool {
+    report.awaiting == Some(Awaiting::DonorOrGrant) && report.phase == NodePhase::Starting
 }
