@@ -40,8 +40,11 @@ pub(super) async fn take(
         let status = read(ring, &name).await?.status.unwrap_or_default();
         match status.phase.unwrap_or(BackupPhase::Pending) {
             BackupPhase::Completed => Ok(Progress::Done(format!(
-                "Backup {name} is complete: {} keys at {}",
-                or_gap(status.keys),
+                "Backup {name} is complete: {} at {}",
+                status.keys.map_or_else(
+                    || text::bytes(status.stored_bytes),
+                    |keys| format!("{keys} keys")
+                ),
                 status.location
             ))),
             BackupPhase::Failed => bail!("backup {name} has failed: {}", status.message),

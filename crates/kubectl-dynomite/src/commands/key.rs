@@ -198,7 +198,12 @@ fn draw(location: &Location) -> String {
         [
             replica.node.clone(),
             or_gap(value.map(|it| &it.kind)),
-            text::bytes(value.map(|it| it.bytes)),
+            // A store says 0 for a type that it cannot measure.
+            text::bytes(
+                value
+                    .filter(|it| it.bytes > 0 || it.digest.is_empty())
+                    .map(|it| it.bytes),
+            ),
             or_gap(expiry),
             or_gap(digest),
         ]
