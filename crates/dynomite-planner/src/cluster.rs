@@ -186,7 +186,7 @@ impl Cluster {
         check_refresh(&id, spec, &mut left_out);
         let refresh = spec.refresh.clone().filter(|_| left_out.is_empty());
         let mut store = store_settings(spec, found);
-        let faults = settings::faults(spec, store.persistence, defaults);
+        let faults = settings::faults(spec, &store, defaults);
         store.settings = settings::without(&faults, "store.settings", &store.settings);
         let engine = &spec.dynomite.settings.texts();
         let mut remote_peers = seeds(spec, found, &mut left_out);

@@ -49,7 +49,7 @@ pub struct InvalidSetting {
 /// no configuration, and its pod would never start.
 pub(crate) fn faults(
     spec: &DynomiteClusterSpec,
-    persistence: Persistence,
+    store: &StoreSettings,
     defaults: &Defaults,
 ) -> Vec<InvalidSetting> {
     let ours = runs_our_engine(spec, defaults);
@@ -66,7 +66,7 @@ pub(crate) fn faults(
         });
     let store = spec.store.settings.entries().filter_map(|(name, value)| {
         let why = match value {
-            Ok(text) => store_fault(spec.store.kind, name, &text, persistence)?,
+            Ok(text) => store_fault(store, name, &text)?,
             Err(value) => not_text(name, value, ["yes", "no"]),
         };
         Some(("store.settings", name, why))
@@ -110,17 +110,17 @@ fn engine_fault(kind: StoreKind, name: &str, value: &str, ours: bool) -> Option<
 }
 
 /// The error in a store setting. The sidecar lets the store validate the live settings.
-fn store_fault(
-    kind: StoreKind,
-    name: &str,
-    value: &str,
-    persistence: Persistence,
-) -> Option<String> {
-    let listed = check_listed(kind, name, value);
-    if listed.is_err() || kind.listed_settings().is_some() {
-        return listed.err().map(|refused| refused.to_string());
+fn store_fault(store: &StoreSettings, name: &str, value: &str) -> Option<String> {
+    if let Err(refused) = check_listed(store.kind, name, value) {
+        return Some(refused.to_string());
     }
-    if let Err(refused) = store_lines(name, value, persistence) {
+    if let Some(list) = store.kind.listed_settings() {
+        let (_, shape) = list.iter().find(|(listed, _)| *listed == name)?;
+        let (needed, given) = (shape.needed_memory(value), store.max_memory_bytes);
+        return (given != 0 && needed > given).then(|| format!(
+"it needs {} MiB for data, and the store has {} MiB: lower it, or raise the memory limit", needed >> 20, given >> 20));
+    }
+    if let Err(refused) = store_lines(name, value, store.persistence) {
         return Some(refused.to_string());
     }
     if value.contains(['\r', '\n']) {
@@ -225,7 +225,7 @@ mod tests {
         let mut netflix = defaults();
         netflix.engine_image = "netflix:1".to_owned();
         for defaults in [defaults(), netflix] {
-            let found = faults(&spec, Persistence::Rdb, &defaults);
+            let found = faults(&spec, &StoreSettings::default(), &defaults);
             assert_eq!(found.len(), owned.len());
             for &(part, &(name, instead)) in &owned {
                 let of = format!("{part}.settings");

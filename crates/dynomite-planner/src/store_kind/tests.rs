@@ -152,9 +152,17 @@ fn a_foreign_owned_or_invalid_setting_reaches_no_node() {
             "belongs to the operator",
         ),
         (Kvrocks, json!({"max-io-mb": "1\nport 1"}), "a whole number"),
-        (Memcached, json!({"max-item-size": "2Mi"}), "a size from"),
+        (
+            Memcached,
+            json!({"max-item-size": "2Mi"}),
+            "whole mebibytes",
+        ),
+        (Memcached, json!({"max-item-size": "84m"}), "needs 168 MiB"),
+        (Memcached, json!({"slab-growth-factor": 1.01}), "from 1.15"),
     ] {
-        let mut world = settled(kind, 3);
+        let mut world = FakeCluster::of_kind(kind, 3);
+        set(&mut world, "store.resources.limits.memory", json!("256Mi"));
+        world.settle();
         set(&mut world, "store.settings", settings);
         assert_refuses(&mut world, words);
         assert!(document(&world).store.settings.is_empty());

@@ -15,9 +15,10 @@ pub type ListedSetting = (&'static str, Shape);
 pub enum Shape {
     Number(i32, i32),
     Word(&'static [&'static str]),
-    /// Mebibytes, as in `2m`.
+    /// Mebibytes, as in `2m`. A store does not start with more than half of its memory.
     Size(i32, i32),
-    /// The ratio between two sizes of slabs.
+    /// The ratio between two sizes of slabs. memcached has only 63 sizes. If they end too early, each
+    /// larger item takes half a mebibyte.
     Factor,
 }
 
@@ -64,11 +65,19 @@ pub(super) const MEMCACHED: &[ListedSetting] = &[
     ("max-item-size", Size(1, 128)),
     ("max-reqs-per-event", Number(1, 100_000)),
     ("slab-growth-factor", Factor),
-    ("slab-min-size", Number(1, 65_536)),
+    ("slab-min-size", Number(48, 512)),
     ("threads", Number(1, 64)),
 ];
 
 impl Shape {
+    /// The bytes of memory that a store needs to start with a valid value.
+    pub fn needed_memory(self, value: &str) -> u64 {
+        match (self, value.trim_end_matches(['m', 'M']).parse::<u32>()) {
+            (Size(..), Ok(mebibytes)) => (2 * u64::from(mebibytes)) << 20,
+            _ => 0,
+        }
+    }
+
     pub fn allows(self, value: &str) -> bool {
         match self {
             // Stores read a leading zero as the mark of an octal number.
@@ -81,7 +90,7 @@ impl Shape {
                 .is_some_and(|digits| Number(least, most).allows(digits)),
             Factor => value
                 .parse::<f64>()
-                .is_ok_and(|it| (1.01..=4.0).contains(&it)),
+                .is_ok_and(|it| (1.15..=2.0).contains(&it)),
         }
     }
 }
@@ -91,8 +100,8 @@ impl fmt::Display for Shape {
         match self {
             Number(least, most) => write!(f, "a whole number from {least} to {most}"),
             Word(words) => write!(f, "one of {}", words.join(", ")),
-            Size(least, most) => write!(f, "a size from {least}m to {most}m"),
-            Factor => f.write_str("a number from 1.01 to 4"),
+            Size(least, most) => write!(f, "whole mebibytes from {least}m to {most}m"),
+            Factor => f.write_str("a number from 1.15 to 2"),
         }
     }
 }
