@@ -143,9 +143,10 @@ impl Leader {
         self.progress(peer.id())?.confirmed()
     }
 
-    /// A follower that the leader waits for.
+    /// A follower that the leader waits for. A leader that resigns begins no repair, so it waits for none.
     fn moving(&self, peer: &Peer) -> Option<&Progress> {
-        self.progress(peer.id()).filter(|it| it.is_moving(peer))
+        self.progress(peer.id())
+            .filter(|it| it.is_moving(peer) && !(self.is_resigning() && it.awaits_repair()))
     }
 
     /// The oldest entry that a follower in good health has.

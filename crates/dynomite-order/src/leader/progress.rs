@@ -87,6 +87,10 @@ impl Progress {
         self.application = application;
     }
 
+    pub(super) fn awaits_repair(&self) -> bool {
+        self.sent.is_none()
+    }
+
     pub(super) fn note_welcome(&mut self, until: u64) {
         self.sent = Some(until);
     }
@@ -134,5 +138,44 @@ impl Progress {
                 },
             );
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use dynomite_protocol::home::DatacenterId;
+
+    use super::*;
+    use crate::group::Group;
+    use crate::leader::Leader;
+    use crate::message::Status;
+    use crate::{CallerId, Member, Membership, Now};
+
+    #[test]
+    fn a_handover_does_not_wait_for_a_follower_that_waits_for_its_repair() {
+        let (mut group, id) = (Group::of_one(), PeerId(1));
+        group.set(Membership {
+            datacenter: DatacenterId::of("dc"),
+            peers: vec![Member {
+                id,
+                rack: "b".to_owned(),
+                votes: true,
+            }],
+            votes: true,
+            voters: 2,
+            preference: 0,
+        });
+        group[0].set_connected(true);
+        group[0].set_caller(Some(CallerId(1)));
+        group[0].note_bytes();
+        group[0].take_status(Now::default(), 1, Status::default());
+        let mut leader = Leader::default();
+        leader.followers.push(Progress::new(id, 1, 3));
+        leader.note_large_entry(5);
+        assert!(leader.sends_large_entry(&group));
+        leader.resign();
+        assert!(!leader.sends_large_entry(&group) && leader.followers_have(&group, 5));
+        leader.followers[0].note_welcome(5);
+        assert!(leader.sends_large_entry(&group));
     }
 }
