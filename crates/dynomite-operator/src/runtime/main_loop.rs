@@ -144,6 +144,7 @@ pub async fn reconcile_all(ctx: Arc<Context>, stop: CancellationToken) {
     let mut begun = FuturesUnordered::new();
     let mut leads = ctx.leadership.follow();
     ctx.metrics.leads(ctx.leadership.check().is_ok());
+    let mut has_led = *leads.borrow();
     loop {
         tokio::select! {
             () = stop.cancelled() => break,
@@ -153,6 +154,10 @@ pub async fn reconcile_all(ctx: Arc<Context>, stop: CancellationToken) {
                 let leading = *leads.borrow_and_update();
                 ctx.metrics.leads(leading);
                 if leading {
+                    // What has kept the lease away may also have frozen the watches.
+                    if std::mem::replace(&mut has_led, true) {
+                        ctx.watches.restart();
+                    }
                     ctx.watches.wake_all();
                 }
             }

@@ -3,6 +3,7 @@
 pub mod cache;
 pub mod compression;
 pub mod decoding;
+mod restart;
 
 use std::any::Any;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -25,7 +26,7 @@ use kube::{Client, Resource, ResourceExt};
 use kube_runtime::WatchStreamExt;
 use kube_runtime::watcher::{Config, Error, Event, watcher};
 use serde::Serialize;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 
 use crate::actions::api_errors::is_final;
 use crate::backup::restore_sources::{being_restored, unreadable_restore};
@@ -65,6 +66,7 @@ pub struct Watches {
     /// The cached result of [`being_restored`].
     restored: Mutex<Restored>,
     scopes: watch::Sender<BTreeMap<Scope, ListProgress>>,
+    restarts: Notify,
     metrics: Arc<Metrics>,
 }
 
@@ -108,6 +110,7 @@ impl Watches {
             hosts: Mutex::default(),
             restored: Mutex::default(),
             scopes: watch::Sender::default(),
+            restarts: Notify::new(),
             metrics,
         }
     }
@@ -140,6 +143,11 @@ impl Watches {
             running.push(self.watch_nodes(client));
         }
         running
+    }
+
+    /// Makes every watch list its objects again.
+    pub fn restart(&self) {
+        self.restarts.notify_waiters();
     }
 
     /// Waits until all permitted watches have finished their initial list.
@@ -215,7 +223,8 @@ impl Watches {
         let (watches, scope) = (Arc::clone(self), scope.clone());
         self.await_list(&scope);
         async move {
-            let events = watcher(api, config).default_backoff();
+            let begin = || watcher(api.clone(), config.clone()).default_backoff();
+            let events = restart::restarted(&watches.restarts, begin);
             let mut events = std::pin::pin!(events);
             let mut listed = false;
             while let Some(event) = events.next().await {
@@ -239,7 +248,8 @@ impl Watches {
         let watches = Arc::clone(self);
         self.await_list(&None);
         async move {
-            let events = watcher(api, config).default_backoff();
+            let begin = || watcher(api.clone(), config.clone()).default_backoff();
+            let events = restart::restarted(&watches.restarts, begin);
             let mut events = std::pin::pin!(events);
             let mut listed = false;
             while let Some(event) = events.next().await {
