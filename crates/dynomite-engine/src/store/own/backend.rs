@@ -21,6 +21,8 @@ pub(in crate::store) trait Backend: Debug + Send {
     fn rank(&self) -> u32;
     /// Whether other stores or a backup replicate it.
     fn is_copied(&self) -> bool;
+    /// After how many ticks of silence the store counts as stuck.
+    fn stuck_after_ticks(&self) -> u32;
 
     /// `ticks` counts from the last reset.
     fn tick(&mut self, links: &mut StoreLinks, ticks: u32, is_level: bool);

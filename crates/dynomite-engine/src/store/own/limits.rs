@@ -2,8 +2,6 @@
 
 pub(in crate::store) use dynomite_order::limits::{LARGE_BYTES, MESSAGE_BYTES, SECOND};
 
-/// Ticks of silence after which the local store counts as stuck.
-pub(super) const STORE_STUCK: u32 = 20;
 /// Bytes of requests in the leader's store at a time, unless one request is larger.
 pub(in crate::store) const STORE_BYTES: usize = 4 << 20;
 /// Requests in the leader's store at a time: after a rest, and at most.

@@ -2,7 +2,6 @@
 
 use dynomite_protocol::limits::ENDLESS_SCRIPT;
 
-use super::limits::STORE_STUCK;
 use crate::limits::{ASK_IF_BUSY_AFTER, SLOW_REQUEST, TICK};
 
 #[derive(Debug, Default)]
@@ -49,9 +48,5 @@ impl StorePace {
     /// Whether the store has worked on one request for longer than any request may take.
     pub(super) fn is_endless(&self) -> bool {
         self.is_slow() && TICK * self.awaited >= ENDLESS_SCRIPT
-    }
-
-    pub(super) fn is_stuck(&self) -> bool {
-        self.silent >= STORE_STUCK
     }
 }

@@ -26,7 +26,7 @@ impl Store for OwnStore {
         StoreHealth {
             rank: self.backend.rank().into(),
             silent_ticks: self.pace.silent_ticks(),
-            is_stuck: self.pace.is_stuck(),
+            is_stuck: self.pace.silent_ticks() >= self.backend.stuck_after_ticks(),
             has_heavy_work: self.has_heavy_work(),
             is_endless: self.pace.is_endless(),
             cannot_save: self.cannot_save,

@@ -110,6 +110,11 @@ impl Backend for Kvrocks {
         self.is_copied
     }
 
+    /// A store that waits for its disk shows no work.
+    fn stuck_after_ticks(&self) -> u32 {
+        3 * SECOND
+    }
+
     fn tick(&mut self, links: &mut StoreLinks, ticks: u32, is_level: bool) {
         self.lag.tick(is_level);
         if ticks.is_multiple_of(SECOND)

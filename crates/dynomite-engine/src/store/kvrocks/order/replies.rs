@@ -4,8 +4,8 @@ use bytes::Bytes;
 use dynomite_order::{CutId, StoreCut, StoreEvent, StorePhase};
 use dynomite_protocol::order::OrderPosition;
 use dynomite_protocol::resp::reply;
+use dynomite_protocol::store::Info;
 use dynomite_protocol::store::volume::is_nearly_full;
-use dynomite_protocol::store::{Info, StoreKind};
 
 use super::Kvrocks;
 use super::compaction::{HOLD, LAST_COMPACTION, LastCompaction, is_late};
@@ -157,7 +157,7 @@ impl Kvrocks {
             Occasion::Cut(id, position) => {
                 let cut = StoreCut {
                     position: *position,
-                    replication_id: StoreKind::Kvrocks.to_string(),
+                    replication_id: info.replication_id().to_owned(),
                     offset: sequence,
                     keys: 0,
                 };

@@ -106,6 +106,10 @@ impl Backend for Redis {
         self.is_copied
     }
 
+    fn stuck_after_ticks(&self) -> u32 {
+        SECOND
+    }
+
     fn tick(&mut self, links: &mut StoreLinks, ticks: u32, _: bool) {
         if std::mem::take(&mut self.was_busy) {
             self.ask(links, &["PING"], Expected::Awake);
