@@ -1,5 +1,7 @@
 //! When a leader hands over, and to which follower. The successor still needs an ordinary election.
 
+use dynomite_protocol::limits::ENDLESS_SCRIPT;
+
 use super::Leader;
 use crate::StorePhase;
 use crate::group::Peer;
@@ -47,6 +49,11 @@ pub(crate) fn awaits_older_store(view: &View, leader: &Leader) -> bool {
     leader.age < ALONE && voters.any(|(it, _)| it.can_lead() && it.store_rank() < view.health.rank)
 }
 
+fn has_majority_of_followers(view: &View, leader: &Leader) -> bool {
+    let counts = |peer: &&Peer| peer.follows(leader.term()) && peer.counts(view.history());
+    view.group.peers().filter(counts).count() >= view.group.majority()
+}
+
 /// Whether the leader stops executing requests now.
 pub(crate) fn is_due(view: &View) -> bool {
     let Some(leader) = view.role.leader().filter(|it| !it.is_resigning()) else {
@@ -56,7 +63,12 @@ pub(crate) fn is_due(view: &View) -> bool {
     // the request has timed out.
     let silent = view.health.silent_ticks;
     let had_time = TICK * leader.age.saturating_sub(silent).max(silent) >= view.config.timeout;
-    let is_unfit = !view.is_fit() && (had_time || !view.health.is_stuck) || !view.group.votes();
+    // Without this store no successor could commit either, and undoing a large write may cost a copy.
+    let is_needed = view.health.has_heavy_work
+        && TICK * silent < ENDLESS_SCRIPT
+        && !has_majority_of_followers(view, leader);
+    let is_unfit =
+        !view.is_fit() && (had_time && !is_needed || !view.health.is_stuck) || !view.group.votes();
     let yields = best_successor(view, leader)
         .is_some_and(|it| is_unfit || it.is_due && it.preference < view.preference());
     yields

@@ -34,3 +34,27 @@ fn a_store_keeps_its_lead_while_it_computes_and_loses_it_when_it_is_stopped() {
         ring.client(others[0]).ask(&["SET", "n", "1"]) == Reply::of("OK")
     });
 }
+
+#[test]
+fn a_leader_that_the_majority_needs_keeps_its_lead_while_its_store_stalls_on_a_large_write() {
+    let Some(ring) = Ring::start(Shape::THREE_AT_QUORUM) else {
+        return;
+    };
+    let leader = ring.leader();
+    ring.kill(ring.racks_without(leader)[0]);
+    ring.node(leader).get("/set_timeout/2000").unwrap();
+    let term = || ring.facts(ring.leader()).position.unwrap().term;
+    let (before, mut client) = (term(), ring.client(leader));
+
+    kill_process(ring.store_pid(leader), Signal::STOP).unwrap();
+    // Each request ends with its timeout, so the two outlast every other patience.
+    for value in ["x".repeat(9 << 20), "y".to_owned()] {
+        assert!(matches!(client.ask(&["SET", "k", &value]), Reply::Error(_)));
+    }
+    kill_process(ring.store_pid(leader), Signal::CONT).unwrap();
+
+    eventually("the ring takes writes again", || {
+        client.ask(&["SET", "n", "1"]) == Reply::of("OK")
+    });
+    assert_eq!(term(), before);
+}
