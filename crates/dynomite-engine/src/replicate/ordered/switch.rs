@@ -15,7 +15,6 @@ use bytes::Bytes;
 use dynomite_order::{Beginning, Config, Store as _};
 use dynomite_protocol::dnode::OrderState;
 use dynomite_protocol::order::OrderWish;
-use dynomite_protocol::store::Ability;
 use dynomite_protocol::token::Token;
 
 use super::Replica;
@@ -225,9 +224,7 @@ impl Switch {
 
 /// Why this engine stays classical although the ring asks for one order.
 pub(super) fn own_obstacle(view: View<'_>, replica: &Replica) -> Option<&'static str> {
-    if !view.settings.store_kind.has(Ability::OneOrder) {
-        Some("this kind of store cannot have one order")
-    } else if !replica.store().can_follow() {
+    if !replica.store().can_follow() {
         Some("the engine cannot listen for its store: see its log")
     } else if !view.catalog.has(StoreAbility::AbsoluteExpiry) {
         Some("the store is older than Redis 6.2")
