@@ -110,7 +110,7 @@ fn races_are_fair_while_leaders_stall_and_die() {
 }
 
 #[test]
-fn a_deposed_leader_is_repaired_without_a_copy_unless_a_key_is_large() {
+fn a_deposed_leader_is_repaired_without_a_copy_unless_a_collection_is_large() {
     let Some(ring) = start(Shape::THREE_AT_ONE.relayed()) else {
         return;
     };
@@ -152,14 +152,19 @@ fn a_deposed_leader_is_repaired_without_a_copy_unless_a_key_is_large() {
     );
     assert_eq!(contents(&mut ring.store(leader)).len(), 4 * 9);
 
-    let deposed = ring.leader();
-    run(&mut ring.client(deposed), "SETRANGE large 9000000 x");
-    ring.wait_until_level();
-    ring.isolate(deposed);
-    run(&mut ring.client(deposed), "DEL large");
-    let leader = ring.leader_among(&ring.racks_without(deposed));
-    run(&mut ring.client(leader), "APPEND large y");
-    ring.mend();
+    let write_on_both_sides = |write: &str| {
+        let deposed = ring.leader();
+        ring.isolate(deposed);
+        run(&mut ring.client(deposed), "SET large 1; DEL large");
+        let leader = ring.leader_among(&ring.racks_without(deposed));
+        run(&mut ring.client(leader), write);
+        ring.mend();
+        deposed
+    };
+    write_on_both_sides("SETRANGE large 9000000 x");
+    settle(&ring);
+
+    let deposed = write_on_both_sides(&format!("DEL large; RPUSH large{}", " x".repeat(100_001)));
     eventually("the deposed leader asks for a copy", || {
         ring.facts(deposed).needs_copy
     });

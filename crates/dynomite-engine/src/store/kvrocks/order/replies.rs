@@ -5,6 +5,7 @@ use dynomite_order::{CutId, StoreCut, StoreEvent, StorePhase};
 use dynomite_protocol::order::OrderPosition;
 use dynomite_protocol::resp::reply;
 use dynomite_protocol::store::Info;
+use dynomite_protocol::store::Release;
 use dynomite_protocol::store::volume::is_nearly_full;
 
 use super::Kvrocks;
@@ -44,14 +45,6 @@ pub(super) enum Occasion {
 /// The text of the library in an answer to `FUNCTION LIST`.
 fn library_text(answer: &Bytes) -> Option<Bytes> {
     reply::string(reply::elements(reply::elements(answer)?.first()?)?.last()?)
-}
-
-fn rank_of(version: &str) -> u32 {
-    let parts = version
-        .split('.')
-        .take(3)
-        .map(|it| it.parse().unwrap_or(u8::MAX));
-    parts.fold(0, |rank, part| rank << u8::BITS | u32::from(part))
 }
 
 impl Kvrocks {
@@ -141,8 +134,10 @@ impl Kvrocks {
         match occasion {
             Occasion::Check => {}
             Occasion::Attached => {
-                (self.phase, self.rank) =
-                    (StorePhase::Following, rank_of(info.text("kvrocks_version")));
+                (self.phase, self.rank) = (
+                    StorePhase::Following,
+                    info.release().map_or(0, Release::rank),
+                );
                 // Kvrocks does not count its keys, but stores with the same files have the same sequence.
                 links.report(StoreEvent::Attached {
                     keys: Some(sequence),
