@@ -257,6 +257,8 @@ fn survives_and_is_restored(mebibytes: u64, new_rings: &[usize], in_place: bool)
         scene.step("a restore in place", Scene::restore_over_later_writes)?;
         assert_eq!(scene.data()?, data);
     }
+    // Two rings at once would starve the tests on the other cluster.
+    namespace.kubectl(&["delete", "dyn", "ring", "--timeout=120s"])?;
     for racks in new_rings {
         let mut again = manifest(&format!("again{racks}"), *racks);
         again["spec"]["bootstrap"]["restoreFrom"] =
