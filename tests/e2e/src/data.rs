@@ -163,7 +163,7 @@ pub fn foreign(
         "-n",
         namespace,
         "--for=condition=Ready",
-        "--timeout=60s",
+        "--timeout=180s",
     ];
     cluster.kubectl(&[&ready[..], &[&format!("pod/{pod}")]].concat())?;
     let cli = ["exec", "-i", "-n", namespace, pod, "--", "redis-cli"];

@@ -138,7 +138,8 @@ impl<'a> TestRing<'a> {
 
     /// Waits with `kubectl wait`, as a user would. A timeout error describes the ring.
     pub fn wait_ready(&self) -> Result<()> {
-        let limit = format!("--timeout={}s", READY_WITHIN.as_secs());
+        // A whole ring starts here, perhaps while the other cluster starts one too.
+        let limit = format!("--timeout={}s", 2 * READY_WITHIN.as_secs());
         let ring = format!("dyn/{}", self.name);
         let args = [
             "wait",

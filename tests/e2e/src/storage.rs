@@ -21,7 +21,7 @@ const ACCESS_KEY: &str = "AKIDEXAMPLE";
 pub const ENDPOINT: &str = "http://s3:8333";
 
 /// How long the server may take to start.
-const STARTS_WITHIN: Duration = Duration::from_mins(1);
+const STARTS_WITHIN: Duration = Duration::from_mins(3);
 
 /// The bucket's place and credentials for a restore, at an address of the server.
 pub fn place(endpoint: &str) -> (BackupPlace, StoreCredentials) {

@@ -6,6 +6,8 @@ use anyhow::{Result, bail};
 
 /// The polling interval. Most polls start kubectl, which costs 0.1 s of processor time.
 const PERIOD: Duration = Duration::from_millis(500);
+/// A slow poll shows a busy machine, so the pause after it grows up to this length.
+const LONGEST_PAUSE: Duration = Duration::from_secs(2);
 
 /// Polls a condition until it holds, at most for `limit`.
 ///
@@ -18,6 +20,7 @@ pub fn wait_for<T>(
 ) -> Result<T> {
     let begin = Instant::now();
     loop {
+        let asked = Instant::now();
         let missing = match look() {
             Ok(Ok(value)) => return Ok(value),
             Ok(Err(missing)) => missing,
@@ -26,6 +29,6 @@ pub fn wait_for<T>(
         if begin.elapsed() >= limit {
             bail!("waited {} s for {what}: {missing}", limit.as_secs());
         }
-        std::thread::sleep(PERIOD);
+        std::thread::sleep((asked.elapsed() * 2).clamp(PERIOD, LONGEST_PAUSE));
     }
 }

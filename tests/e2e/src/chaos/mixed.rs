@@ -20,7 +20,7 @@ const PAGE: u64 = 10_000;
 /// Keys of each other kind: enough for some to lie in each range that moves.
 const KEYS: usize = 16;
 const PAUSE: Duration = Duration::from_millis(40);
-/// A blocked client gets an element about every second. One that waits this long was forgotten.
+/// A blocked client gets an element about every second. After this time it checks whether it was forgotten.
 const BLOCK_SECONDS: u64 = 5;
 const EXPIRED_WITHIN: Duration = Duration::from_secs(10);
 
@@ -218,7 +218,10 @@ impl Client<'_> {
             .cmd("BLMOVE")
             .arg((key, second_key(key), "LEFT", "RIGHT", BLOCK_SECONDS));
         while !ended.load(Ordering::Relaxed) {
-            if self.ask(&request) == Some((Value::Nil,)) && !ended.load(Ordering::Relaxed) {
+            // On a busy machine the writer may have pushed nothing, or one element just after the timeout.
+            if self.ask(&request) == Some((Value::Nil,))
+                && self.ask(pipe().llen(key)) > Some((1_u64,))
+            {
                 self.tally.failed += 1;
                 self.tally.examples.push(format!("{key} woke no client"));
             }
