@@ -3,6 +3,7 @@
 
 mod datacenters;
 mod engine;
+mod measurement;
 mod order;
 mod rescale;
 mod rings;
@@ -49,6 +50,9 @@ pub(crate) enum Command {
     /// One order against the classical mode and an earlier release: rates, processor time, latency,
     /// and a leader's failover.
     Order {
+        /// A `dynomite` that is already built; without it, the release engine is built.
+        #[arg(long, value_name = "PATH")]
+        engine: Option<PathBuf>,
         /// The earlier commit. It runs with a leader too, except for the first release, which has none.
         #[arg(long, value_name = "COMMIT", default_value = suite::FIRST_RELEASE)]
         from: String,
@@ -112,10 +116,11 @@ pub(crate) fn run(command: &Command) -> Result<()> {
             replace_section(&page, "rings", &table)
         }
         Command::Order {
+            engine,
             from,
             requests,
             rounds,
-        } => order::run(from, *requests, *rounds),
+        } => order::run(engine.as_deref(), from, *requests, *rounds),
         Command::Rescale(options) => rescale::run(options),
         Command::Snapshot {
             mebibytes,

@@ -10,7 +10,7 @@ use crate::connection::Reply;
 use crate::ring::{Ring, Shape};
 use crate::usage;
 
-/// The variable with the parameters: `benchmark` and `earlier` (programs), `earlier_has_order`,
+/// The variable with the parameters: `benchmark`, `engine` and `earlier` (programs), `earlier_has_order`,
 /// `requests` and `rounds`.
 const WANTED: &str = "DYNOMITE_BENCH_ORDER";
 /// Connections to all nodes together.
@@ -46,8 +46,9 @@ fn failover(ring: &Ring) -> Duration {
 
 /// Measures every load with the earlier engine, in the classical mode, and in one order.
 fn loads(wanted: &Value) -> Vec<Value> {
-    let earlier = wanted["earlier"].as_str().unwrap().to_owned().leak();
-    let three = Shape::THREE_AT_QUORUM.on_volumes();
+    let [engine, earlier] =
+        ["engine", "earlier"].map(|it| wanted[it].as_str().unwrap().to_owned().leak());
+    let three = Shape::THREE_AT_QUORUM.on_volumes().with_engine(engine);
     let modes = [
         (
             "earlier",

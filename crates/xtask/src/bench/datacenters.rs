@@ -4,10 +4,10 @@ use anyhow::{Context as _, Result};
 use clap::{Args, value_parser};
 use serde::Deserialize;
 
-use super::order::measure;
+use super::measurement::Measurement;
 use super::{load, median, replace_section};
 use crate::stage::Stages;
-use crate::{image, process, workspace};
+use crate::{image, workspace};
 
 /// The length of each load. Engines hang up after 5 s of silence, so catching up includes a reconnect.
 const LOAD_SECONDS: u32 = 8;
@@ -60,28 +60,19 @@ pub(super) fn run(options: &DatacentersBenchOptions) -> Result<()> {
     let mut stages = Stages::new();
     let stores = image::stores(&mut stages)?;
     let store = stores.first().context("no store can be had here")?;
-    let build = if options.quick {
-        ["--workspace", "--features", "dynomite-api/crd"]
-    } else {
-        ["--release", "-p", "dynomite-server"]
+    let measurement = Measurement {
+        test: "measured_datacenters::",
+        variable: "DYNOMITE_BENCH_DATACENTERS",
+        is_optimised: !options.quick,
     };
-    let test = [
-        &["test", "--test", "order", "measured_datacenters::"][..],
-        &build,
-    ]
-    .concat();
     let wanted = serde_json::json!({
         "rate": options.rate,
         "delay_ms": options.delay_ms,
         "load_ms": LOAD_SECONDS * 1000,
         "rounds": options.rounds,
     });
-    stages.run("build", |stage| {
-        process::run(process::cargo().args(&test).arg("--no-run"), stage)
-    })?;
-    let rounds: Vec<DatacentersRound> = stages.run("measure", |stage| {
-        measure(&test, store, ("DYNOMITE_BENCH_DATACENTERS", &wanted), stage)
-    })?;
+
+    let rounds: Vec<DatacentersRound> = measurement.run(store, &wanted, &mut stages)?;
     let section = format!(
         "Medians of {} rounds, at {} writes a second and with {} ms each way. {} processors; programs that \
          ran or waited in the last minute: {}.\n\n{}",

@@ -8,20 +8,17 @@ use anyhow::{Context as _, Result, ensure};
 use clap::value_parser;
 use serde::Deserialize;
 
-use super::order::{benchmark_beside, measure};
+use super::measurement::Measurement;
+use super::order::benchmark_beside;
 use super::{bars, load, median, replace_section};
 use crate::stage::{Stage, Stages};
 use crate::{image, process, workspace};
 
-/// Selects the test with the measurement. The test only starts programs, so it needs no optimisation.
-const TEST: [&str; 6] = [
-    "test",
-    "-p",
-    "dynomite-server",
-    "--test",
-    "order",
-    "side_by_side::",
-];
+const MEASUREMENT: Measurement = Measurement {
+    test: "side_by_side::",
+    variable: "DYNOMITE_BENCH_ENGINE",
+    is_optimised: false,
+};
 
 const NETFLIX_VARIABLE: &str = "DYNOMITE_C";
 
@@ -144,12 +141,8 @@ pub(super) fn run(options: &EngineBenchOptions) -> Result<()> {
         "rounds": options.rounds,
         "threads": free >= f64::from(options.free_processors),
     });
-    stages.run("build", |stage| {
-        process::run(process::cargo().args(TEST).arg("--no-run"), stage)
-    })?;
-    let rounds: Vec<EngineRound> = stages.run("measure", |stage| {
-        measure(&TEST, store, ("DYNOMITE_BENCH_ENGINE", &wanted), stage)
-    })?;
+
+    let rounds: Vec<EngineRound> = MEASUREMENT.run(store, &wanted, &mut stages)?;
     let mut proxies = vec![NUTCRACKER, ONE_NODE, THREE_RACKS];
     let mut remark = String::new();
     if netflix.is_some() {

@@ -6,22 +6,18 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, ensure};
 use serde::Deserialize;
-use serde::de::DeserializeOwned;
 
+use super::engine::named_or_built;
+use super::measurement::Measurement;
 use super::{load, median, replace_section};
 use crate::stage::{Stage, Stages};
 use crate::{filesystem, image, process, suite, workspace};
 
-/// Selects the test with the measurement.
-const TEST: [&str; 7] = [
-    "test",
-    "--release",
-    "-p",
-    "dynomite-server",
-    "--test",
-    "order",
-    "measured::",
-];
+const MEASUREMENT: Measurement = Measurement {
+    test: "measured::",
+    variable: "DYNOMITE_BENCH_ORDER",
+    is_optimised: false,
+};
 
 const MODES: [&str; 3] = ["earlier", "classical", "ordered"];
 
@@ -51,7 +47,7 @@ struct OrderRound {
 }
 
 /// Measures, prints, and writes the page.
-pub(super) fn run(from: &str, requests: u32, rounds: usize) -> Result<()> {
+pub(super) fn run(engine: Option<&Path>, from: &str, requests: u32, rounds: usize) -> Result<()> {
     let mut stages = Stages::new();
     let stores = image::stores(&mut stages)?;
     let store = stores.first().context("no store can be had here")?;
@@ -59,18 +55,15 @@ pub(super) fn run(from: &str, requests: u32, rounds: usize) -> Result<()> {
         build_earlier(from, stage)
     })?;
     let wanted = serde_json::json!({
+        "engine": named_or_built(engine, &mut stages)?,
         "earlier": earlier,
         "earlier_has_order": !from.starts_with(suite::FIRST_RELEASE),
         "benchmark": benchmark_beside(store)?,
         "requests": requests,
         "rounds": rounds,
     });
-    stages.run("build", |stage| {
-        process::run(process::cargo().args(TEST).arg("--no-run"), stage)
-    })?;
-    let rounds: Vec<OrderRound> = stages.run("measure", |stage| {
-        measure(&TEST, store, ("DYNOMITE_BENCH_ORDER", &wanted), stage)
-    })?;
+
+    let rounds: Vec<OrderRound> = MEASUREMENT.run(store, &wanted, &mut stages)?;
     let processors = std::thread::available_parallelism().map_or(1, usize::from);
     let section = format!(
         "{processors} processors for engines, stores and clients; programs that ran or waited in \
@@ -115,30 +108,6 @@ pub(super) fn benchmark_beside(store: &Path) -> Result<PathBuf> {
     let script = store.with_file_name("redis-benchmark");
     filesystem::write_script(&script, &text.replace(SERVER, "/redis-benchmark'"))?;
     Ok(script)
-}
-
-/// Runs a test with its parameters in a variable, and returns the rounds that the test prints.
-pub(super) fn measure<R: DeserializeOwned>(
-    test: &[&str],
-    store: &Path,
-    (variable, wanted): (&str, &serde_json::Value),
-    stage: &Stage,
-) -> Result<Vec<R>> {
-    let printed = process::run(
-        process::cargo()
-            .args(test)
-            .args(["--", "--nocapture"])
-            .env("DYNOMITE_STORES", store)
-            .env("DYNOMITE_THREADS", "")
-            .env(variable, wanted.to_string()),
-        stage,
-    )?;
-    let lines = printed
-        .lines()
-        .filter_map(|line| line.strip_prefix("measured "));
-    let rounds: Vec<R> = lines.map(serde_json::from_str).collect::<Result<_, _>>()?;
-    ensure!(!rounds.is_empty(), "nothing was measured: {printed}");
-    Ok(rounds)
 }
 
 fn table(from: &str, rounds: &[OrderRound]) -> String {

@@ -4,10 +4,10 @@ use anyhow::{Context as _, Result};
 use clap::{Args, value_parser};
 use serde::Deserialize;
 
-use super::order::measure;
+use super::measurement::Measurement;
 use super::{load, median, replace_section};
 use crate::stage::Stages;
-use crate::{image, process, workspace};
+use crate::{image, workspace};
 
 const SMALL_KEYS: &str = "rescale::measured::no_write_fails";
 const LARGE_KEYS: &str = "rescale::measured::busy_collections";
@@ -63,12 +63,11 @@ pub(super) fn run(options: &RescaleBenchOptions) -> Result<()> {
     let mut stages = Stages::new();
     let stores = image::stores(&mut stages)?;
     let store = stores.first().context("no store can be had here")?;
-    let build = if options.quick {
-        ["--workspace", "--features", "dynomite-api/crd"]
-    } else {
-        ["--release", "-p", "dynomite-server"]
+    let measurement = |test, variable| Measurement {
+        test,
+        variable,
+        is_optimised: !options.quick,
     };
-    let test = |name| [&["test", "--test", "order", name][..], &build].concat();
     let rates = [None, Some(options.limit << 20)].repeat(options.rounds);
     let wanted = rates.into_iter().map(|rate| {
         serde_json::json!({
@@ -80,24 +79,13 @@ pub(super) fn run(options: &RescaleBenchOptions) -> Result<()> {
         })
     });
     let wanted = wanted.collect();
-    stages.run("build", |stage| {
-        process::run(
-            process::cargo().args(test(SMALL_KEYS)).arg("--no-run"),
-            stage,
-        )
-    })?;
-    let moves: Vec<MoveFigures> = stages.run("measure", |stage| {
-        measure(
-            &test(SMALL_KEYS),
-            store,
-            ("DYNOMITE_BENCH_RESCALE", &wanted),
-            stage,
-        )
-    })?;
-    let large: Vec<LargeKeyFigures> = stages.run("measure large keys", |stage| {
-        let wanted = ("DYNOMITE_BENCH_ELEMENTS", &1_000_000.into());
-        measure(&test(LARGE_KEYS), store, wanted, stage)
-    })?;
+    let moves: Vec<MoveFigures> =
+        measurement(SMALL_KEYS, "DYNOMITE_BENCH_RESCALE").run(store, &wanted, &mut stages)?;
+    let large: Vec<LargeKeyFigures> = measurement(LARGE_KEYS, "DYNOMITE_BENCH_ELEMENTS").run(
+        store,
+        &1_000_000.into(),
+        &mut stages,
+    )?;
     let section = format!(
         "Medians of {} rounds, with {} MiB in values of {} bytes, and {} writes a second. \
          {} processors; programs that ran or waited in the last minute: {}.\n\n{}\n{}",

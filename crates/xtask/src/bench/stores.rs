@@ -8,21 +8,17 @@ use clap::value_parser;
 use serde::Deserialize;
 
 use super::engine::{BARE, NUTCRACKER, ONE_NODE, THREE_RACKS, named_or_built, unpack_nutcracker};
-use super::order::measure;
+use super::measurement::Measurement;
 use super::{load, median, replace_section};
 use crate::image::{self, Name};
 use crate::stage::Stages;
-use crate::{process, workspace};
+use crate::workspace;
 
-/// Selects the test with the measurement. The test needs no optimisation.
-const TEST: [&str; 6] = [
-    "test",
-    "-p",
-    "dynomite-server",
-    "--test",
-    "order",
-    "measured_stores::",
-];
+const MEASUREMENT: Measurement = Measurement {
+    test: "measured_stores::",
+    variable: "DYNOMITE_BENCH_STORES",
+    is_optimised: false,
+};
 
 /// The arguments of `cargo xtask bench stores`.
 #[derive(clap::Args)]
@@ -69,12 +65,8 @@ pub(super) fn run(options: &StoresBenchOptions) -> Result<()> {
         "millis": options.millis,
         "rounds": options.rounds,
     });
-    stages.run("build", |stage| {
-        process::run(process::cargo().args(TEST).arg("--no-run"), stage)
-    })?;
-    let runs = stages.run("measure", |stage| {
-        measure(&TEST, &redis, ("DYNOMITE_BENCH_STORES", &wanted), stage)
-    })?;
+
+    let runs = MEASUREMENT.run(&redis, &wanted, &mut stages)?;
     let section = format!(
         "{} processors for proxies, stores and the client; programs that ran or waited in the last \
          minute: {}.\nMedians of {} rounds. Each cell is thousand requests per second / µs of a \
