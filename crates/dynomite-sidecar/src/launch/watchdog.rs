@@ -1,11 +1,11 @@
 //! The sidecar's own launcher: restarts `run` when it crashes or hangs.
 //!
-//! `run` sends a heartbeat to its launcher, and takes over the plain port's listener:
+//! `run` sends a heartbeat whenever its launcher asks, and takes over the plain port's listener:
 //!
 //! ```text
 //!   launcher (PID 1)                                   run
 //!   holds the plain port's listener  -- stdin ------->  accepts there
-//!   counts its ticks without a beat  <-- stdout -----   beats while the driver lives
+//!   asks, and waits for a beat       <-- stdout ----->  beats while the driver lives
 //! ```
 //!
 //! The listener outlives the sidecar, so the kernel queues probes while a hung or crashed sidecar
@@ -13,7 +13,7 @@
 //! program can take those over without `unsafe`. Nothing else uses the two streams.
 
 use std::ffi::OsString;
-use std::io;
+use std::io::{self, Read, Write};
 use std::net::SocketAddr;
 use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::net::UnixStream;
@@ -23,22 +23,26 @@ use std::time::Duration;
 
 use anyhow::Context;
 use dynomite_protocol::backoff::doubled;
+use tokio::io::AsyncReadExt;
 use tokio::net::TcpListener;
 use tokio::signal::unix::{Signal, SignalKind, signal};
-use tokio::sync::watch;
-use tokio::time::{Instant, MissedTickBehavior};
+use tokio::sync::{oneshot, watch};
+use tokio::time::Instant;
 
 use super::{prepare, process};
 use crate::driver_channels::SidecarView;
 use crate::http;
 
-/// Time between two beats, and between two checks for them.
-const BEAT: Duration = Duration::from_millis(100);
+/// Time from a request for a beat to the first check, which sends the next request.
+const BEAT: Duration = Duration::from_millis(200);
+
+/// Time between further checks for an overdue beat.
+const RECHECK: Duration = Duration::from_millis(100);
 
 /// After this many checks without a beat the sidecar counts as hung. Checks are counted instead of
 /// time, because a frozen machine neither beats nor checks. Detection plus restart takes less than
 /// a probe's timeout.
-const MISSED_BEATS: u32 = 10;
+const MISSED_BEATS: u32 = 8;
 
 /// Checks that a starting sidecar may miss before its first beat.
 const FIRST_BEAT: u32 = 300;
@@ -92,20 +96,17 @@ async fn supervise(
     let mut terminating = false;
     loop {
         let begun = std::time::Instant::now();
-        let (stdin, stdout, mut beats) = launcher.next()?;
+        let (stdin, stdout, beats) = launcher.next()?;
         let pid = process::spawn(program, args, &ALLOCATOR, stdin, stdout)
             .with_context(|| format!("cannot start {}", program.display()))?;
-        let mut look = tokio::time::interval(BEAT);
-        look.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut hangs = false;
+        let mut hung = beats.watch().context("cannot watch the sidecar")?;
         let exit = loop {
             tokio::select! {
                 _ = children.recv() => if let Some(exit) = process::reap(Some(pid)) {
                     break exit;
                 },
-                _ = look.tick(), if !hangs => if beats.look() {
+                Ok(()) = &mut hung, if !hung.is_terminated() => {
                     tracing::error!(pid, "the sidecar hangs and is killed");
-                    hangs = true;
                     process::kill(pid);
                 },
                 () = ends.next() => {
@@ -150,7 +151,7 @@ impl PortHolder {
         let (here, there) = UnixStream::pair()?;
         here.set_nonblocking(true)?;
         let beats = Beats {
-            stream: tokio::net::UnixStream::from_std(here)?,
+            stream: here,
             missed: 0,
             heard: false,
         };
@@ -160,16 +161,32 @@ impl PortHolder {
 
 /// The beats of one sidecar.
 struct Beats {
-    stream: tokio::net::UnixStream,
+    stream: UnixStream,
     missed: u32,
     heard: bool,
 }
 
 impl Beats {
-    /// Whether the sidecar hangs. Call it every [`BEAT`].
+    /// Reports a hung sidecar. A sleeping thread wakes half as often as a timer of the runtime.
+    fn watch(mut self) -> io::Result<oneshot::Receiver<()>> {
+        let (report, hung) = oneshot::channel();
+        std::thread::Builder::new().spawn(move || {
+            while !report.is_closed() && !self.look() {
+                std::thread::sleep(if self.missed == 0 { BEAT } else { RECHECK });
+            }
+            // Nobody listens if the sidecar has ended.
+            let _ = report.send(());
+        })?;
+        Ok(hung)
+    }
+
+    /// Asks for a beat, and returns whether the sidecar hangs.
     fn look(&mut self) -> bool {
         let mut bytes = [0; 64];
-        if self.stream.try_read(&mut bytes).is_ok_and(|read| read > 0) {
+        let has_beaten = self.stream.read(&mut bytes).is_ok_and(|read| read > 0);
+        // If the socket is full, the sidecar has enough requests to read.
+        let _ = self.stream.write(&[0]);
+        if has_beaten {
             self.missed = 0;
             self.heard = true;
             return false;
@@ -192,18 +209,16 @@ pub(crate) fn heart() -> io::Result<tokio::net::UnixStream> {
     let given = io::stdout().as_fd().try_clone_to_owned()?;
     let stream = UnixStream::from(given);
     // The first beat: from here on the launcher expects them.
-    io::Write::write_all(&mut &stream, &[0])?;
+    (&stream).write_all(&[0])?;
     stream.set_nonblocking(true)?;
     tokio::net::UnixStream::from_std(stream)
 }
 
 /// Beats for as long as the driver lives.
-pub(crate) async fn beat(heart: tokio::net::UnixStream, view: watch::Receiver<SidecarView>) {
-    let mut tick = tokio::time::interval(BEAT);
-    tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
+pub(crate) async fn beat(mut heart: tokio::net::UnixStream, view: watch::Receiver<SidecarView>) {
     let mut shown = (view.borrow().report.at, Instant::now());
-    loop {
-        tick.tick().await;
+    let mut requests = [0; FIRST_BEAT as usize];
+    while let Ok(1..) = heart.read(&mut requests).await {
         let at = view.borrow().report.at;
         if at != shown.0 {
             shown = (at, Instant::now());
@@ -243,8 +258,8 @@ mod tests {
         assert!(beats.look());
         let heart = UnixStream::from(stdout);
         for _ in 0..3 {
-            io::Write::write_all(&mut &heart, &[0]).unwrap();
-            while beats.stream.readable().await.is_ok() && beats.look() {}
+            (&heart).write_all(&[0]).unwrap();
+            assert!(!beats.look());
             assert_eq!(beats.missed, 0);
             for _ in 1..MISSED_BEATS {
                 assert!(!beats.look());
@@ -261,18 +276,18 @@ mod tests {
         let (view, shown) = watch::channel(fixture::view());
         tokio::spawn(beat(heart, shown));
         here.set_nonblocking(true).unwrap();
-        let beats = || {
-            let mut bytes = [0; 4096];
-            io::Read::read(&mut &here, &mut bytes).unwrap_or_default()
+        let beats = async || {
+            (&here).write_all(&[0]).unwrap();
+            // The paused clock jumps ahead while the runtime is still finding the request.
+            for _ in 0..2 {
+                tokio::time::sleep(BEAT).await;
+            }
+            (&here).read(&mut [0; 64]).unwrap_or_default()
         };
-        tokio::time::sleep(BEAT * 20).await;
-        assert!(beats() >= 19);
+        assert_eq!(beats().await, 1);
         tokio::time::sleep(DRIVER_LIMIT).await;
-        beats();
-        tokio::time::sleep(DRIVER_LIMIT).await;
-        assert_eq!(beats(), 0);
+        assert_eq!(beats().await, 0);
         view.send_modify(|view| view.report.at += Duration::from_secs(1));
-        tokio::time::sleep(BEAT * 20).await;
-        assert!(beats() >= 19);
+        assert_eq!(beats().await, 1);
     }
 }
