@@ -1,4 +1,4 @@
-//! The client of the engine's REST port. Each request uses a new connection.
+//! The client of the engine's REST port. Only health checks keep their connection.
 
 use std::io;
 use std::net::SocketAddr;
@@ -8,10 +8,12 @@ use dynomite_api::contract::{CutPoint, Received, RingView};
 use dynomite_lifecycle::CutSight;
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::Bytes;
+use hyper::client::conn::http1::{self, SendRequest};
 use hyper::{Method, Request, StatusCode, header};
 use hyper_util::rt::TokioIo;
 use serde_json::Value;
 use tokio::net::TcpStream;
+use tokio::task::AbortHandle;
 use tokio::time::error::Elapsed;
 
 use crate::http::BoxError;
@@ -62,17 +64,53 @@ impl RestResponse {
         let body = &self.body[..self.body.len().min(WORDS_LIMIT)];
         String::from_utf8_lossy(body).trim().to_owned()
     }
+
+    fn into_success(self, path: &str) -> Result<Bytes, EngineError> {
+        if self.status != StatusCode::OK {
+            return Err(EngineError::Status {
+                path: path.to_owned(),
+                status: self.status,
+            });
+        }
+        Ok(self.body)
+    }
+}
+
+/// Reads `/info` repeatedly, over one connection if the engine keeps it open.
+#[derive(Default)]
+pub(crate) struct InfoReader {
+    kept: Option<Connection>,
+}
+
+impl InfoReader {
+    /// The engine may leave out its statistics. A cancelled call closes the connection, so a late
+    /// answer cannot be taken for the next.
+    pub(crate) async fn read(&mut self, admin: SocketAddr) -> Result<Value, EngineError> {
+        // The kept connection may belong to an earlier run of the engine.
+        if let Some(kept) = self.kept.take()
+            && let Ok(info) = self.read_over(kept).await
+        {
+            return Ok(info);
+        }
+        self.read_over(Connection::open(admin).await?).await
+    }
+
+    async fn read_over(&mut self, mut connection: Connection) -> Result<Value, EngineError> {
+        let request = Request::get("/info")
+            .header(header::HOST, "localhost")
+            .header("prefer", "return=minimal")
+            .body(Full::default())?;
+        let body = connection.send(request).await?.into_success("/info")?;
+        self.kept = Some(connection);
+        String::from_utf8_lossy(&body)
+            .parse()
+            .map_err(EngineError::BadInfo)
+    }
 }
 
 pub(crate) async fn get(admin: SocketAddr, path: &str) -> Result<Bytes, EngineError> {
     let answered = exchange(admin, Method::GET, path, Bytes::new()).await?;
-    if answered.status != StatusCode::OK {
-        return Err(EngineError::Status {
-            path: path.to_owned(),
-            status: answered.status,
-        });
-    }
-    Ok(answered.body)
+    answered.into_success(path)
 }
 
 /// Posts a document. If the engine refuses it, the error has the engine's text.
@@ -118,8 +156,7 @@ pub(crate) async fn read_received(admin: SocketAddr) -> Result<Option<Received>,
 }
 
 async fn received(admin: SocketAddr) -> Result<Option<Received>, EngineError> {
-    let info = get(admin, "/info").await?;
-    let mut info: Value = serde_json::from_slice(&info)?;
+    let mut info = InfoReader::default().read(admin).await?;
     let received = info.get_mut("received").map(Value::take);
     Ok(serde_json::from_value(received.unwrap_or_default())?)
 }
@@ -156,49 +193,100 @@ async fn exchange(
     path: &str,
     body: Bytes,
 ) -> Result<RestResponse, EngineError> {
-    let stream = TcpStream::connect(admin)
-        .await
-        .map_err(EngineError::Connect)?;
-    let broken = |source: BoxError| EngineError::Transport {
-        path: path.to_owned(),
-        source,
-    };
-    let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream))
-        .await
-        .map_err(|error| broken(error.into()))?;
     let request = Request::builder()
         .method(method)
         .uri(path)
         .header(header::HOST, "localhost")
         .header(header::CONNECTION, "close")
         .body(Full::new(body))?;
-    let exchange = async {
-        let response = sender
-            .send_request(request)
+    Connection::open(admin).await?.send(request).await
+}
+
+struct Connection {
+    sender: SendRequest<Full<Bytes>>,
+    transfer: AbortHandle,
+}
+
+impl Connection {
+    async fn open(admin: SocketAddr) -> Result<Self, EngineError> {
+        let open = async {
+            let stream = TokioIo::new(TcpStream::connect(admin).await?);
+            http1::handshake(stream).await.map_err(io::Error::other)
+        };
+        let (sender, transfer) = open.await.map_err(EngineError::Connect)?;
+        let transfer = tokio::spawn(transfer).abort_handle();
+        Ok(Self { sender, transfer })
+    }
+
+    async fn send(&mut self, request: Request<Full<Bytes>>) -> Result<RestResponse, EngineError> {
+        let path = request.uri().path().to_owned();
+        let exchange = async {
+            self.sender.ready().await?;
+            let response = self.sender.send_request(request).await?;
+            let status = response.status();
+            let body = Limited::new(response.into_body(), BODY_LIMIT);
+            let body = body.collect().await?.to_bytes();
+            Ok(RestResponse { status, body })
+        };
+        exchange
             .await
-            .map_err(|error| broken(error.into()))?;
-        let status = response.status();
-        let body = Limited::new(response.into_body(), BODY_LIMIT)
-            .collect()
-            .await
-            .map_err(broken)?;
-        let body = body.to_bytes();
-        Ok(RestResponse { status, body })
-    };
-    tokio::pin!(connection);
-    tokio::pin!(exchange);
-    tokio::select! {
-        answer = &mut exchange => answer,
-        // The connection can end before the response has been read.
-        _ = &mut connection => exchange.await,
+            .map_err(|source| EngineError::Transport { path, source })
+    }
+}
+
+impl Drop for Connection {
+    fn drop(&mut self) {
+        self.transfer.abort();
     }
 }
 
 #[cfg(test)]
 mod tests {
     use serde_json::json;
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::net::TcpListener;
 
     use super::*;
+
+    async fn answer(stream: &mut TcpStream, digit: u8) {
+        assert!(stream.read(&mut [0; 1024]).await.unwrap() > 0);
+        let answer = format!("HTTP/1.1 200 OK\r\ncontent-length: 1\r\n\r\n{digit}");
+        stream.write_all(answer.as_bytes()).await.unwrap();
+    }
+
+    #[tokio::test]
+    async fn a_connection_is_kept_until_it_closes_or_a_check_is_cancelled() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let admin = listener.local_addr().unwrap();
+        let (hangs, hung) = tokio::sync::oneshot::channel();
+        let engine = async {
+            let mut first = listener.accept().await.unwrap().0;
+            answer(&mut first, 1).await;
+            answer(&mut first, 2).await;
+            drop(first);
+            let mut second = listener.accept().await.unwrap().0;
+            answer(&mut second, 3).await;
+            second.read_u8().await.unwrap();
+            hangs.send(()).unwrap();
+            second.read_to_end(&mut Vec::new()).await.unwrap();
+            answer(&mut listener.accept().await.unwrap().0, 4).await;
+        };
+        let sidecar = async {
+            let mut reader = InfoReader::default();
+            for expected in 1..=3 {
+                assert_eq!(reader.read(admin).await.unwrap(), expected);
+            }
+            tokio::select! {
+                info = reader.read(admin) => panic!("a hung engine gave {info:?}"),
+                _ = hung => {}
+            }
+            assert_eq!(reader.read(admin).await.unwrap(), 4);
+        };
+        let both = async { tokio::join!(engine, sidecar) };
+        tokio::time::timeout(Duration::from_mins(1), both)
+            .await
+            .unwrap();
+    }
 
     #[test]
     fn every_server_of_the_ring_map_is_seen() {

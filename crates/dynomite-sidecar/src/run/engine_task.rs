@@ -16,7 +16,7 @@ use tokio::sync::mpsc;
 
 use super::tasks::{COMMAND_LIMIT, Inbox, Pace, TaskAction};
 use crate::driver_channels::answer;
-use crate::engine_rest::{EngineError, get, post};
+use crate::engine_rest::{EngineError, InfoReader, get, post};
 use crate::site::Site;
 
 #[derive(Clone, Debug)]
@@ -38,6 +38,7 @@ pub(super) async fn attend(
     mut inbox: Inbox<EngineCommand>,
     events: mpsc::Sender<Event>,
 ) {
+    let mut reader = InfoReader::default();
     loop {
         let event = match inbox.turn().await {
             TaskAction::Command(id, command) => {
@@ -46,7 +47,7 @@ pub(super) async fn attend(
                     Err(_) => Event::Failed(id, "the engine's REST did not answer".to_owned()),
                 }
             }
-            TaskAction::Look(pace) => Event::Engine(look(&site, pace).await),
+            TaskAction::Look(pace) => Event::Engine(look(&site, &mut reader, pace).await),
             TaskAction::End => return,
         };
         if events.send(event).await.is_err() {
@@ -55,8 +56,8 @@ pub(super) async fn attend(
     }
 }
 
-async fn look(site: &Site, pace: Pace) -> EngineObservation {
-    let rest = tokio::time::timeout(pace.timeout, see(site.admin()));
+async fn look(site: &Site, reader: &mut InfoReader, pace: Pace) -> EngineObservation {
+    let rest = tokio::time::timeout(pace.timeout, see(reader, site.admin()));
     let (seen, ping) = tokio::join!(rest, ping(site, pace));
     match seen {
         Ok(Ok(mut sight)) => {
@@ -70,11 +71,15 @@ async fn look(site: &Site, pace: Pace) -> EngineObservation {
     }
 }
 
-async fn see(admin: SocketAddr) -> Result<EngineSight, EngineError> {
-    let state = get(admin, "/state/get_state").await?;
-    let info = get(admin, "/info").await?;
-    let info: Value = serde_json::from_slice(&info).map_err(EngineError::BadInfo)?;
-    let state = parse_state(&String::from_utf8_lossy(&state));
+async fn see(reader: &mut InfoReader, admin: SocketAddr) -> Result<EngineSight, EngineError> {
+    let info = reader.read(admin).await?;
+    let state = match info.get("state").and_then(Value::as_str) {
+        Some(state) => parse_state(state),
+        // Netflix's engine has no state in `/info`.
+        None => parse_state(&String::from_utf8_lossy(
+            &get(admin, "/state/get_state").await?,
+        )),
+    };
     Ok(read_info(&info, state))
 }
 
@@ -90,7 +95,8 @@ fn parse_state(text: &str) -> EngineState {
     }
 }
 
-/// Missing fields get defaults, because Netflix's engine reports less than ours.
+/// Missing fields get defaults, because Netflix's engine reports less than ours. A new field
+/// must be among our engine's `health_fields`.
 fn read_info(info: &Value, state: EngineState) -> EngineSight {
     let text = |name: &str| {
         let value = info.get(name).and_then(Value::as_str);
@@ -128,7 +134,7 @@ fn read_info(info: &Value, state: EngineState) -> EngineSight {
 }
 
 fn field<T: DeserializeOwned>(info: &Value, name: &str) -> Option<T> {
-    serde_json::from_value(info.get(name)?.clone()).ok()
+    T::deserialize(info.get(name)?).ok()
 }
 
 /// The part of `/info` that is about the engine's one pool, whatever its name.
@@ -152,7 +158,9 @@ async fn obey(site: &Site, command: EngineCommand) -> Result<(), EngineError> {
             };
             get(admin, &format!("/state/{word}")).await?;
             // Only our engine reports an incarnation, and it needs no push.
-            if state == EngineState::Resuming && see(admin).await?.facts.incarnation.is_empty() {
+            if state == EngineState::Resuming
+                && InfoReader::default().read(admin).await?["incarnation"].is_null()
+            {
                 push(site.peer()).await.map_err(EngineError::Release)?;
             }
         }

@@ -30,6 +30,19 @@ impl OwnStore {
 
     /// The store's `INFO`, and its error reply to `PING`, if any.
     pub(crate) async fn check(&mut self) -> RedisResult<(String, Option<String>)> {
+        // A healthy store needs one exchange. After an error, single commands find out what is wrong.
+        if let Some(connection) = &mut self.connection {
+            match redis::pipe()
+                .cmd("PING")
+                .cmd("INFO")
+                .query_async(connection)
+                .await
+            {
+                Ok((redis::Value::SimpleString(_), info)) => return Ok((info, None)),
+                Err(error) if error.is_timeout() => return Err(error),
+                _ => {}
+            }
+        }
         let complaint = match self.ask(redis::cmd("PING")).await {
             Ok(redis::Value::SimpleString(_)) => None,
             Ok(other) => Some(format!("PING was answered with {other:?}")),
