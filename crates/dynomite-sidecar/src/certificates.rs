@@ -74,7 +74,7 @@ impl Certificates {
         let watched = credentials.clone();
         tokio::spawn(async move {
             loop {
-                tokio::time::sleep(every).await;
+                crate::rhythm::wait(every).await;
                 if Arc::strong_count(&watched.current) == 1 {
                     return;
                 }

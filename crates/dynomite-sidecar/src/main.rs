@@ -3,6 +3,7 @@
 //! - `launch`: PID 1 of each container; starts and stops one process.
 //! - `site`: the node's paths and ports. `driver_channels`: the driver's inputs, and its view.
 //! - `run`: the driver, which runs the lifecycle, and its tasks for store, engine, donor and disk.
+//! - `rhythm`: makes periodic timers expire together.
 //! - `store`: the seam for a kind of store. `engine_conf`: the engine's configuration file.
 //! - `engine_rest`, `peer_client`: the clients of the engine and of other sidecars.
 //! - `plain_port`: probes, metrics, seeds. `secure_port`: the mutual-TLS port. Both use `http`
@@ -31,6 +32,7 @@ mod launch;
 mod metrics_page;
 mod peer_client;
 mod plain_port;
+mod rhythm;
 mod run;
 mod secure_port;
 mod site;

@@ -89,7 +89,7 @@ impl Reconnector {
             if self.inputs.is_closed() || (orders.is_closed() && orders.is_empty()) {
                 return;
             }
-            tokio::time::sleep(RETRY).await;
+            crate::rhythm::wait(RETRY).await;
         }
     }
 

@@ -16,7 +16,7 @@ use crate::driver_channels::SidecarView;
 /// in a new document within one round.
 const OPERATOR_FRESH: Duration = Duration::from_secs(30);
 
-/// Pause between two rounds of lookups, and so about the age of an engine's seeds.
+/// Time between two rounds of lookups, and so about the age of an engine's seeds.
 const EVERY: Duration = Duration::from_secs(1);
 
 /// Look-ups at a time; each occupies a thread.
@@ -78,7 +78,7 @@ impl Resolver {
             while let Some(known) = known.upgrade() {
                 round(&view, &known).await;
                 drop(known);
-                tokio::time::sleep(EVERY).await;
+                crate::rhythm::wait(EVERY).await;
             }
         });
         resolver

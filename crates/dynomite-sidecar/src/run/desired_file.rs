@@ -45,7 +45,7 @@ impl DesiredFile {
                     tracing::warn!(path, why, "the desired document is not taken");
                 }
             }
-            tokio::time::sleep(PAUSE).await;
+            crate::rhythm::wait(PAUSE).await;
         }
     }
 

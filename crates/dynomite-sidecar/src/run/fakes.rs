@@ -21,6 +21,8 @@ pub(super) struct Pod {
     pub(super) store_starts: u64,
     /// The same for the engine.
     pub(super) engine_starts: u64,
+    /// How often the engine was asked for `/info`.
+    pub(super) engine_checks: u32,
     pub(super) store_runs: bool,
     pub(super) engine_runs: bool,
     pub(super) replica: bool,
@@ -214,6 +216,7 @@ impl Fakes {
 
     fn rest(&self, path: &str) -> String {
         let mut pod = self.pod();
+        pod.engine_checks += u32::from(path == "/info");
         match path {
             "/state/get_state" => format!("State: {}\n", pod.engine_state),
             "/info" => format!(

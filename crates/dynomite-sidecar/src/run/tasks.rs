@@ -6,6 +6,7 @@ use dynomite_lifecycle::CommandId;
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 
+use crate::rhythm;
 use crate::store::Ping;
 
 pub(super) const COMMAND_LIMIT: Duration = Duration::from_secs(4);
@@ -53,7 +54,7 @@ impl<T> Inbox<T> {
         loop {
             let interval = self.pace.borrow_and_update().interval;
             // A shorter interval takes effect at once.
-            self.next = self.next.min(Instant::now() + interval);
+            self.next = self.next.min(rhythm::next(interval));
             tokio::select! {
                 biased;
                 command = self.commands.recv() => {
@@ -61,7 +62,7 @@ impl<T> Inbox<T> {
                     return command.map_or(TaskAction::End, |(id, command)| TaskAction::Command(id, command));
                 }
                 () = tokio::time::sleep_until(self.next) => {
-                    self.next = Instant::now() + interval;
+                    self.next = rhythm::next(interval);
                     return TaskAction::Look(*self.pace.borrow());
                 }
                 changed = self.pace.changed() => if changed.is_err() {

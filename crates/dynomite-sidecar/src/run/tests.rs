@@ -176,6 +176,31 @@ async fn no_copy_begins_until_the_socket_is_withdrawn() {
 }
 
 #[tokio::test]
+async fn a_waiting_node_polls_slowly_and_starts_without_delay() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let mut site = site_in(directory.path());
+    let fakes = Fakes::start(&mut site).await;
+    let mut node = DrivenNode::start(&site);
+    let mut desired = fixture::desired();
+    desired.donors.clear();
+    // A step that waited for a health check would outlast the test.
+    desired.health.interval_ms = 3_600_000;
+    node.desire(&desired).await.expect("is taken");
+    let waits = |view: &SidecarView| view.report.awaiting.is_some() && view.report.engine.is_some();
+    let since = node.until("waiting", waits).await.report.at;
+    let before = fakes.pod().engine_checks;
+    let later = since + Duration::from_secs(1);
+    node.until("still driven", |view| view.report.at >= later)
+        .await;
+    let checks = fakes.pod().engine_checks - before;
+    assert!(checks <= 3, "{checks} checks");
+    (desired.generation, desired.grant) = (2, bootstrap().grant);
+    node.desire(&desired).await.expect("is taken");
+    node.until("ready", |view| view.ready).await;
+    node.driver.abort();
+}
+
+#[tokio::test]
 async fn a_node_lives() {
     let directory = tempfile::tempdir().expect("a directory");
     let mut site = site_in(directory.path());

@@ -9,6 +9,7 @@ use rustix::fs::{StatVfs, statvfs};
 use tokio::sync::{mpsc, watch};
 
 use crate::driver_channels::SidecarView;
+use crate::rhythm;
 use crate::site::Site;
 
 const INTERVAL: Duration = Duration::from_secs(5);
@@ -27,7 +28,7 @@ pub(super) async fn attend(directory: PathBuf, events: mpsc::Sender<Event>) {
             Ok(Err(error)) => tracing::warn!(%error, "cannot measure the data volume"),
             Err(_) => return,
         }
-        tokio::time::sleep(INTERVAL).await;
+        rhythm::wait(INTERVAL).await;
     }
 }
 
@@ -49,7 +50,7 @@ pub(super) async fn keep_up(site: Arc<Site>, mut view: watch::Receiver<SidecarVi
             tracing::error!(%error, "cannot sync or trim the store's files: check the data volume");
         }
         (upkeep, has_failed) = (again, outcome.is_err());
-        tokio::time::sleep(UPKEEP_INTERVAL).await;
+        rhythm::wait(UPKEEP_INTERVAL).await;
     }
 }
 

@@ -1,9 +1,11 @@
 //! The driver: feeds events to the lifecycle, owns its tasks, and publishes the node's report for
-//! the servers. [`effects`] carries out what the lifecycle decides.
+//! the servers. [`effects`] carries out what the lifecycle decides, and [`paces`] sets how often
+//! the tasks poll.
 //!
 //! The node follows a new desired document at once, whether or not the document can be saved.
 
 mod effects;
+mod paces;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -18,19 +20,21 @@ use jiff::Timestamp;
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 
+use self::paces::Paces;
 use super::access_file::AccessFiles;
 use super::disk::{self, DiskError};
 use super::disk_task::{self, WriteRequest};
 use super::donor_task::{self, DonorCommand, PeerAccess};
 use super::engine_task::{self, EngineCommand};
 use super::store_task;
-use super::tasks::{Inbox, Pace};
+use super::tasks::Inbox;
 use super::unreadable_record::load_record;
 use super::volume_task;
 use crate::certificates::Certificates;
 use crate::comparison::Comparer;
 use crate::driver_channels::{Input, RefusedDesired, ReplicationAsk, SidecarView};
 use crate::launch;
+use crate::rhythm;
 use crate::run::disk_task::{DesiredReply, reply};
 use crate::site::Site;
 use crate::snapshot::SnapshotService;
@@ -43,8 +47,6 @@ const QUEUE: usize = 16;
 /// Documents and records that may wait for the disk.
 const RECORD_QUEUE: usize = 64;
 
-/// The polling timeout until the node has a desired document.
-const FIRST_TIMEOUT: Duration = Duration::from_secs(1);
 /// The view is published at least this often, so that its time shows whether the driver is alive.
 const SHOW_AT_LEAST: Duration = Duration::from_secs(1);
 
@@ -93,7 +95,7 @@ pub(super) struct Driver {
     /// The state of a restore's staged data and rollback file, as last sent to the lifecycle.
     data: (DataSight, DataSight),
     disk_requests: mpsc::Sender<WriteRequest>,
-    pace: watch::Sender<Pace>,
+    paces: Paces,
     view: watch::Sender<SidecarView>,
     desired: Option<Arc<NodeDesired>>,
     mark: Option<DesiredMark>,
@@ -127,7 +129,7 @@ impl Driver {
             launch::LauncherClient::spawn(name, site.launcher_socket(name), inputs.clone())
         };
         let (to_driver, events) = mpsc::channel(QUEUE);
-        let pace = watch::Sender::new(pace_of(&life));
+        let paces = Paces::new(&life);
         let desired = desired.map(Arc::new);
         let view = watch::Sender::new(SidecarView::empty(&site));
         let (store_commands, commands) = mpsc::channel(QUEUE);
@@ -135,13 +137,13 @@ impl Driver {
             Arc::clone(&site),
             Arc::clone(&reach.gate),
             view.subscribe(),
-            Inbox::new(commands, pace.subscribe()),
+            Inbox::new(commands, paces.of_store()),
             to_driver.clone(),
         ));
         let (engine_commands, commands) = mpsc::channel(QUEUE);
         tokio::spawn(engine_task::attend(
             Arc::clone(&site),
-            Inbox::new(commands, pace.subscribe()),
+            Inbox::new(commands, paces.of_engine()),
             to_driver.clone(),
         ));
         let (disk_requests, to_write) = mpsc::channel(RECORD_QUEUE);
@@ -184,7 +186,7 @@ impl Driver {
             services,
             data: (DataSight::Missing, DataSight::Missing),
             disk_requests,
-            pace,
+            paces,
             view,
             desired,
             access_files: AccessFiles::default(),
@@ -208,7 +210,7 @@ impl Driver {
     pub(super) async fn run(mut self) {
         let mut next_tick = Instant::now();
         while !self.ended {
-            next_tick = next_tick.min(Instant::now() + self.life.interval());
+            next_tick = next_tick.min(rhythm::next(self.life.interval()));
             tokio::select! {
                 input = self.received_inputs.recv() => match input {
                     Some(input) => self.take(input),
@@ -222,7 +224,7 @@ impl Driver {
                     None => return,
                 },
                 () = tokio::time::sleep_until(next_tick) => {
-                    next_tick = Instant::now() + self.life.interval();
+                    next_tick = rhythm::next(self.life.interval());
                     self.poll_restore_data();
                     self.refresh_access();
                     if self.not_withdrawn.is_some() {
@@ -391,11 +393,8 @@ impl Driver {
         }
     }
 
-    /// Publishes the view and the pace, if they have changed.
+    /// Publishes the view and the paces, if they have changed.
     fn show(&mut self) {
-        let pace = pace_of(&self.life);
-        self.pace
-            .send_if_modified(|shown| std::mem::replace(shown, pace) != pace);
         let view = SidecarView {
             report: self.report(),
             desired: self.desired.clone(),
@@ -408,6 +407,7 @@ impl Driver {
             store_socket: sockets::current(&self.site),
             operator_heard_at: self.operator_heard_at,
         };
+        self.paces.update(&self.life, &view.report);
         if self.view.borrow().report.copies != view.report.copies {
             self.gate.forget_copy();
         }
@@ -454,19 +454,6 @@ impl Driver {
         self.services.snapshots.add_to(&mut report);
         self.services.comparer.add_to(&mut report, desired);
         report
-    }
-}
-
-fn pace_of(life: &Lifecycle) -> Pace {
-    let timeout = life.desired().map_or(FIRST_TIMEOUT, |desired| {
-        Duration::from_millis(u64::from(desired.health.timeout_ms))
-    });
-    Pace {
-        interval: life.interval(),
-        timeout,
-        client_port: life
-            .asks_client_port()
-            .then(|| crate::store::of_node(life.desired()).ping()),
     }
 }
 

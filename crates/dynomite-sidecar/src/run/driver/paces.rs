@@ -1,0 +1,79 @@
+//! How often store and engine are polled.
+//!
+//! A node that does not serve polls at the lifecycle's short interval, because a check may advance
+//! it. Where only a launcher, the operator or the other process can bring news, the interval of
+//! health checks is enough. Otherwise waiting pods would take the processor from starting pods.
+
+use std::time::Duration;
+
+use dynomite_api::contract::{Awaiting, NodeReport, StoreRole, WarmUpStage};
+use dynomite_lifecycle::Lifecycle;
+use tokio::sync::watch;
+
+use crate::run::tasks::Pace;
+use crate::store;
+
+/// The timeout and the interval of health checks until the node has a desired document.
+const FIRST_MS: u32 = 1000;
+
+pub(super) struct Paces {
+    store: watch::Sender<Pace>,
+    engine: watch::Sender<Pace>,
+}
+
+impl Paces {
+    pub(super) fn new(life: &Lifecycle) -> Self {
+        Self {
+            store: watch::Sender::new(pace(life, false)),
+            engine: watch::Sender::new(pace(life, false)),
+        }
+    }
+
+    pub(super) fn of_store(&self) -> watch::Receiver<Pace> {
+        self.store.subscribe()
+    }
+
+    pub(super) fn of_engine(&self) -> watch::Receiver<Pace> {
+        self.engine.subscribe()
+    }
+
+    pub(super) fn update(&self, life: &Lifecycle, report: &NodeReport) {
+        // With donors, or with a home datacenter, the node may go on without a new document.
+        let needs_document = report.awaiting == Some(Awaiting::DonorOrGrant)
+            && life
+                .desired()
+                .is_some_and(|it| it.donors.is_empty() && it.log.home.is_none());
+        let store_rests =
+            !report.store_process.running || (report.store.is_some() && needs_document);
+        let engine_rests = !report.engine_process.running
+            || (report.engine.is_some() && (needs_document || store_copies(report)));
+        for (task, rests) in [(&self.store, store_rests), (&self.engine, engine_rests)] {
+            let pace = pace(life, rests);
+            task.send_if_modified(|shown| std::mem::replace(shown, pace) != pace);
+        }
+    }
+}
+
+/// Whether the store receives its first copy as a replica. The engine has no part in that.
+fn store_copies(report: &NodeReport) -> bool {
+    let stage = report.warm_up.as_ref().map(|it| it.stage);
+    let role = report.store.as_ref().map(|it| it.role);
+    stage == Some(WarmUpStage::Copying) && role == Some(StoreRole::Replica)
+}
+
+fn pace(life: &Lifecycle, rests: bool) -> Pace {
+    let [at_rest, timeout] = life
+        .desired()
+        .map_or([FIRST_MS; 2], |it| {
+            [it.health.interval_ms, it.health.timeout_ms]
+        })
+        .map(|ms| Duration::from_millis(ms.into()));
+    let least = life.interval();
+    Pace {
+        interval: if rests { at_rest.max(least) } else { least },
+        timeout,
+        client_port: life
+            .asks_client_port()
+            .then(|| store::of_node(life.desired()).ping()),
+    }
+}
