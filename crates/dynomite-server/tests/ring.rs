@@ -158,6 +158,16 @@ fn the_admin_port_speaks_as_the_original_does() {
     }
     let ring: serde_json::Value = serde_json::from_str(&get("/cluster_describe")).unwrap();
     assert_eq!(ring["dcs"][0]["racks"][0]["servers"][0]["token"], TOKEN);
+    // A health check gets no statistics and keeps its connection. Any other request ends it.
+    let check = "GET /info HTTP/1.1\r\nPrefer: return=minimal\r\n\r\n";
+    let requests = check.repeat(2) + &"GET /info HTTP/1.1\r\n\r\n".repeat(2);
+    let answers = http(&node.admin, &requests).unwrap();
+    let counts = [
+        "\"store_connected\"",
+        "\"client_read_requests\"",
+        "\"latency_max\"",
+    ];
+    assert_eq!(counts.map(|it| answers.matches(it).count()), [3, 3, 1]);
     let posted = http(&node.admin, "POST /state/standby HTTP/1.0\r\n\r\n").unwrap();
     assert!(posted.ends_with("OK\r\n"));
     assert_eq!(get("/state/get_state"), "State: NORMAL\n");

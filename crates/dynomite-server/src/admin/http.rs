@@ -4,7 +4,7 @@ use std::convert::Infallible;
 
 use http_body_util::{BodyExt as _, Full, Limited};
 use hyper::body::{Bytes, Incoming};
-use hyper::header::CONTENT_TYPE;
+use hyper::header::{CONNECTION, CONTENT_TYPE, HeaderValue};
 use hyper::service::service_fn;
 use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::{TokioIo, TokioTimer};
@@ -17,7 +17,8 @@ use crate::driver_event::{DriverEvent, EventSender};
 use crate::limits::{ACCEPT_PAUSE, ADMIN_TIMEOUT, MAX_ADMIN_BODY};
 use crate::listener::Listener;
 
-/// Serves one request per connection, as Netflix's engine does.
+/// Serves one request per connection, as Netflix's engine does. Only a health check may reuse its
+/// connection, until [`ADMIN_TIMEOUT`] ends the connection.
 pub(crate) async fn serve(listener: Listener, events: EventSender) {
     let Some(Ok(listener)) = listener.into_tcp().map(TcpListener::from_std) else {
         return;
@@ -35,14 +36,13 @@ pub(crate) async fn serve(listener: Listener, events: EventSender) {
         tokio::spawn(async move {
             let service = service_fn(move |request| respond(request, events.clone()));
             let connection = hyper::server::conn::http1::Builder::new()
-                .keep_alive(false)
                 .timer(TokioTimer::new())
                 .header_read_timeout(ADMIN_TIMEOUT)
                 .serve_connection(TokioIo::new(stream), service);
             match timeout(ADMIN_TIMEOUT, connection).await {
                 Ok(Ok(())) => {}
                 Ok(Err(error)) => tracing::debug!(%error, "an admin connection failed"),
-                Err(_) => tracing::debug!("an admin request took too long"),
+                Err(_) => tracing::debug!("an admin connection reached its time limit"),
             }
         });
     }
@@ -55,6 +55,8 @@ async fn respond(
     // Netflix's engine answers OK to unknown requests; scripts rely on that.
     let mut answer = AdminAnswer::text("OK\r\n");
     let path = request.uri().path().to_owned();
+    let prefer = request.headers().get("prefer");
+    let is_health_check = path == "/info" && prefer.is_some_and(|it| it == "return=minimal");
     let posts = request.method() == Method::POST;
     if posts || request.method() == Method::GET {
         let posted = if posts {
@@ -71,7 +73,11 @@ async fn respond(
             None
         };
         let (reply, wanted) = oneshot::channel();
-        let asked = AdminRequest { path, posted };
+        let asked = AdminRequest {
+            path,
+            posted,
+            is_health_check,
+        };
         events.send(DriverEvent::Admin(asked, reply)).await;
         let Ok(found) = wanted.await else {
             let stopping = "stopping\n".to_owned();
@@ -83,11 +89,16 @@ async fn respond(
     if let Ok(kind) = answer.content_type.parse() {
         response.headers_mut().insert(CONTENT_TYPE, kind);
     }
+    if is_health_check {
+        response.headers_mut().remove(CONNECTION);
+    }
     Ok(response)
 }
 
 fn respond_with(status: StatusCode, body: String) -> Response<Full<Bytes>> {
     let mut response = Response::new(Full::new(Bytes::from(body)));
     *response.status_mut() = status;
+    let close = HeaderValue::from_static("close");
+    response.headers_mut().insert(CONNECTION, close);
     response
 }

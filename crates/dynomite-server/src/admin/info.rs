@@ -100,14 +100,12 @@ pub(super) fn render(
     now: Now,
     pool: &str,
 ) -> String {
-    let mut top = Map::new();
+    let mut top = health_fields(report, received, access, now);
     let mut put = |name: &str, value: Value| {
         top.insert(name.to_owned(), value);
     };
     put("service", json!("dynomite"));
     put("source", json!(host_name()));
-    put("version", json!(env!("CARGO_PKG_VERSION")));
-    put("uptime", json!(now.since_start.as_secs()));
     put("timestamp", json!(now.unix_millis / 1000));
     put("rack", json!(report.settings.rack));
     put("dc", json!(report.settings.datacenter));
@@ -125,15 +123,8 @@ pub(super) fn render(
         put(name, json!(0));
     }
     put("dyn_memory", json!(resident_kilobytes()));
-    put("incarnation", json!(report.settings.incarnation));
-    put("received", json!(received));
     put("missing_writes", json!(report.missing_writes));
-    put("state", json!(report.state.name()));
     put("topology_known", json!(report.topology_known));
-    put("quorum_racks", json!(report.quorum_racks));
-    put("order", json!(report.order));
-    put("access", json!(access));
-    put("client_in_flight", json!(report.client_in_flight));
     put("in_flight", json!(report.in_flight));
     put("in_flight_bytes", json!(report.in_flight_bytes));
     put("held_writes", json!(report.held_writes));
@@ -143,9 +134,49 @@ pub(super) fn render(
     );
     put("seeds_applied", json!(report.counters.seeds_applied));
     put("token", json!(report.settings.token.0));
+    put("peers", peers_value(report));
+    put(pool, pool_value(report));
+    pretty(&Value::Object(top))
+}
+
+/// The part of `/info` that the sidecar reads, up to a hundred times a second.
+pub(super) fn render_health(
+    report: &Report<'_>,
+    received: Option<&Received>,
+    access: &AccessFacts,
+    now: Now,
+    pool: &str,
+) -> String {
+    let mut top = health_fields(report, received, access, now);
+    let requests = json!({
+        "client_read_requests": report.counters.client_read_requests,
+        "client_write_requests": report.counters.client_write_requests,
+    });
+    top.insert(pool.to_owned(), requests);
+    Value::Object(top).to_string()
+}
+
+fn health_fields(
+    report: &Report<'_>,
+    received: Option<&Received>,
+    access: &AccessFacts,
+    now: Now,
+) -> Map<String, Value> {
+    let mut top = Map::new();
+    let mut put = |name: &str, value: Value| {
+        top.insert(name.to_owned(), value);
+    };
+    put("version", json!(env!("CARGO_PKG_VERSION")));
+    put("uptime", json!(now.since_start.as_secs()));
+    put("incarnation", json!(report.settings.incarnation));
+    put("received", json!(received));
+    put("state", json!(report.state.name()));
+    put("quorum_racks", json!(report.quorum_racks));
+    put("order", json!(report.order));
+    put("access", json!(access));
+    put("client_in_flight", json!(report.client_in_flight));
     let peers = sum(report.links.iter().filter(|link| link.peer.is_some()));
     put("peers_connected", json!(peers.connected));
-    put("peers", peers_value(report));
     put("unreached", unreached(report, now));
     put(
         "forwarding",
@@ -155,8 +186,7 @@ pub(super) fn render(
         "store_connected",
         json!(store(report).is_some_and(|store| store.connected)),
     );
-    put(pool, pool_value(report));
-    pretty(&Value::Object(top))
+    top
 }
 
 const NOT_MEASURED: &[&str] = &[

@@ -18,6 +18,8 @@ pub(crate) struct AdminRequest {
     pub(crate) path: String,
     /// The body of a POST; a GET has none.
     pub(crate) posted: Option<Vec<u8>>,
+    /// Whether the caller wants `/info` without the statistics.
+    pub(crate) is_health_check: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -102,6 +104,22 @@ pub(crate) fn answer(
         .filter(|word| !word.is_empty())
         .collect();
     match (words.as_slice(), &asked.posted) {
+        (["info"], None) => {
+            let render = if asked.is_health_check {
+                info::render_health
+            } else {
+                info::render
+            };
+            let received = engine.received(now).ok();
+            let text = render(
+                &engine.report(),
+                received.as_ref(),
+                &access.facts,
+                now,
+                pool,
+            );
+            Reply::Now(AdminAnswer::text(text))
+        }
         (["cut"], None) => match engine.handle_cut(now) {
             Ok(id) => Reply::WhenCut(id),
             Err(why) => Reply::Now(refused(&why)),
@@ -119,28 +137,12 @@ pub(crate) fn answer(
             "POST the `received` of a cut\n".to_owned(),
         )),
         (_, Some(_)) => Reply::Now(ok()),
-        (words, None) => Reply::Now(get(engine, now, pool, access, words)),
+        (words, None) => Reply::Now(get(engine, now, access, words)),
     }
 }
 
-fn get(
-    engine: &mut Engine,
-    now: Now,
-    pool: &str,
-    access: &AccessReport,
-    words: &[&str],
-) -> AdminAnswer {
+fn get(engine: &mut Engine, now: Now, access: &AccessReport, words: &[&str]) -> AdminAnswer {
     match words {
-        ["info"] => {
-            let received = engine.received(now).ok();
-            AdminAnswer::text(info::render(
-                &engine.report(),
-                received.as_ref(),
-                &access.facts,
-                now,
-                pool,
-            ))
-        }
         ["help"] => AdminAnswer::text(HELP),
         ["cluster_describe"] => AdminAnswer::text(describe(&engine.report())),
         ["peers"] => AdminAnswer::text(info::peers(&engine.report())),
