@@ -1,8 +1,12 @@
 //! The second thread. It does all that may wait or take long, so that requests never wait for it:
 //! the admin port, the seeds provider, the access file, dialling, handshakes and signals.
 
+use std::sync::LazyLock;
+use std::time::Duration;
+
 use tokio::runtime::{Builder, Handle};
 use tokio::signal::unix::{SignalKind, signal};
+use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
 
 use crate::driver_event::{DriverEvent, EventSender};
 
@@ -14,6 +18,15 @@ pub(crate) fn start() -> anyhow::Result<Handle> {
         .name("background".to_owned())
         .spawn(move || runtime.block_on(std::future::pending::<()>()))?;
     Ok(handle)
+}
+
+/// A timer for a poll, with a first tick at once. Such timers count from one origin, so that they
+/// wake the thread together.
+pub(crate) fn poll_timer(period: Duration) -> Interval {
+    static ORIGIN: LazyLock<Instant> = LazyLock::new(Instant::now);
+    let mut timer = interval_at(*ORIGIN, period);
+    timer.set_missed_tick_behavior(MissedTickBehavior::Skip);
+    timer
 }
 
 /// Reports SIGTERM and SIGINT. Ignores the signals that control the log of Netflix's engine; by

@@ -10,6 +10,7 @@ use anyhow::{Context as _, anyhow, ensure};
 use dynomite_protocol::access::{ACCESS_FILE, AccessFacts, AccessFile};
 use dynomite_protocol::acl::{User, parse_users};
 
+use crate::background::poll_timer;
 use crate::driver_event::{DriverEvent, EventSender};
 use crate::flags::Flags;
 use crate::limits::{ACCESS_INTERVAL, MAX_ACCESS_FILE};
@@ -114,8 +115,9 @@ impl AccessSource {
 
     /// Reports every change. It compares the content, because a file's times can repeat.
     pub(crate) async fn watch(mut self, events: EventSender) {
+        let mut timer = poll_timer(ACCESS_INTERVAL);
         loop {
-            tokio::time::sleep(ACCESS_INTERVAL).await;
+            timer.tick().await;
             let found = self.read();
             if found != self.seen {
                 self.seen = found;

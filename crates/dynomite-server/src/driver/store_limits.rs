@@ -9,6 +9,7 @@ use dynomite_protocol::resp::{Request, reply};
 use dynomite_protocol::store::lifted_limits::{ClientLimits, PATTERN, lift_all};
 
 use super::dialer::ask;
+use crate::background::poll_timer;
 use crate::driver_event::{DriverEvent, EventSender};
 use crate::limits::STORE_LIMITS_INTERVAL;
 use crate::socket::{AsyncSocket, Socket};
@@ -68,10 +69,11 @@ pub(super) async fn watch(endpoint: Endpoint, events: EventSender) {
 async fn watch_connection(endpoint: &Endpoint, events: &EventSender) -> io::Result<()> {
     let store = AsyncSocket::new(Socket::connect(endpoint).await?)?;
     let mut rejected = RejectedLifts::new();
+    let mut timer = poll_timer(STORE_LIMITS_INTERVAL);
     loop {
+        timer.tick().await;
         if let Some(limits) = take_over(&store, &mut rejected).await? {
             events.send(DriverEvent::StoreLimits(limits)).await;
         }
-        tokio::time::sleep(STORE_LIMITS_INTERVAL).await;
     }
 }
