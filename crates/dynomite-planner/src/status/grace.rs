@@ -24,6 +24,8 @@ const PLACED: SignedDuration = SignedDuration::from_secs(10);
 /// How long a wait must last before its command is shown. The command may lose data that waiting
 /// would bring back.
 const HEALS: SignedDuration = SignedDuration::from_secs(15);
+/// How long a follower may be out of step. At a handover, the replicas name different leaders.
+const HANDOVER: SignedDuration = SignedDuration::from_secs(2);
 
 /// The short disturbances of a ring.
 pub(super) struct Calm<'a> {
@@ -205,6 +207,10 @@ impl GracePeriods {
         self.is_within(&unheard(pod_uid), STARTS, now)
     }
 
+    pub(super) fn is_out_of_step_briefly(&self, node: &str, now: Timestamp) -> bool {
+        self.is_within(&out_of_step(node), HANDOVER, now)
+    }
+
     /// Whether something has been waited for only since a moment ago, and may pass.
     pub(crate) fn is_new(&self, wait: &Wait, now: Timestamp) -> bool {
         key(wait).is_some_and(|(key, limit)| self.is_within(&key, limit, now))
@@ -220,12 +226,19 @@ fn unheard(pod_uid: &str) -> String {
     format!("unheard {pod_uid}")
 }
 
+fn out_of_step(node: &str) -> String {
+    format!("out of step {node}")
+}
+
 /// The key and the grace period of a wait; `None` for a wait that is reported at once.
 fn key(wait: &Wait) -> Option<(String, SignedDuration)> {
     let reason = wait.reason();
     match wait {
         Wait::NoProvenReplica(lost) => Some((format!("{reason} {}", lost.token), HEALS)),
         Wait::MayNotReplace { node, .. } => Some((format!("{reason} {node}"), HEALS)),
+        Wait::Notice(_) if reason == reason::NODE_CUT_OFF => {
+            Some((out_of_step(wait.wrong_with()?), HANDOVER))
+        }
         // Other blockers need a change of the spec or of the Kubernetes cluster.
         Wait::Blocked { node, .. }
             if matches!(reason, reason::UNSCHEDULABLE | reason::VOLUME_NOT_BOUND) =>

@@ -184,9 +184,10 @@ impl StatusInput<'_> {
     }
 
     pub(super) fn lags_briefly(&self, name: &str) -> bool {
-        self.ring
-            .node(name)
-            .is_some_and(|node| self.overlooks(Lapse::Lag, node))
+        let patience = self.outcome.patience.as_ref();
+        let lags = |node| self.overlooks(Lapse::Lag, node);
+        patience.is_some_and(|it| it.is_out_of_step_briefly(name, self.now))
+            || self.ring.node(name).is_some_and(lags)
     }
 
     pub(super) fn is_about_short_lag(&self, wait: &Wait) -> bool {

@@ -259,3 +259,15 @@ fn load_changes_no_status_and_a_lasting_lag_is_named() {
     }
     assert_eq!(watch.after(10).tokens[0].behind, [B]);
 }
+
+#[test]
+fn a_follower_is_not_cut_off_in_the_moment_of_a_handover() {
+    // The follower still names the former leader, or knows no leader yet.
+    for (leader, majority) in [("b", true), ("", false)] {
+        let mut watch = WatchedRing::new();
+        let facts = watch.world.order_of(C);
+        (facts.leader, facts.majority) = (leader.to_owned(), majority);
+        let mut warns = |seconds| format!("{:?}", watch.after(seconds)).contains("NodeCutOff");
+        assert_eq!([warns(0), warns(1), warns(1)], [false, false, true]);
+    }
+}
