@@ -1,6 +1,7 @@
 //! `top`: the traffic of each node, and the slow commands and notable keys of the whole ring.
 
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use anyhow::Result;
@@ -20,6 +21,9 @@ use crate::view::{Node, View};
 const SAMPLE: Duration = Duration::from_secs(1);
 /// The length of each ranking.
 const PLACES: usize = 10;
+/// The commands with which sidecars and engines check, configure and copy a store.
+const UPKEEP: &str = "BGREWRITEAOF BGSAVE CLIENT CONFIG INFO PING PSYNC REPLCONF REPLICAOF SAVE \
+                      SLAVEOF _DB_NAME _FETCH_FILE _FETCH_META";
 
 #[derive(Serialize)]
 struct Top {
@@ -59,6 +63,13 @@ struct SlowCommand {
     command: String,
 }
 
+impl SlowCommand {
+    fn is_upkeep(&self) -> bool {
+        let name = self.command.split(' ').next();
+        UPKEEP.split(' ').any(|it| Some(it) == name)
+    }
+}
+
 #[derive(Clone, Serialize, Deserialize)]
 struct KeyFacts {
     key: String,
@@ -75,11 +86,17 @@ struct KeyPage {
 }
 
 impl Rankings {
-    fn absorb(&mut self, other: Self) {
+    fn absorb(&mut self, mut other: Self) {
+        other.slowest.retain(|it| !it.is_upkeep());
         self.examined_keys += other.examined_keys;
         keep_highest(&mut self.slowest, other.slowest, |it| it.microseconds);
         keep_highest(&mut self.largest, other.largest, |it| it.bytes);
-        keep_highest(&mut self.hottest, other.hottest, |it| it.frequency);
+        // A key ranks with the count of its busiest replica.
+        self.hottest.extend(other.hottest);
+        self.hottest.sort_by_key(|it| Reverse(it.frequency));
+        let mut seen = BTreeSet::new();
+        self.hottest
+            .retain(|it| seen.len() < PLACES && seen.insert(it.key.clone()));
     }
 }
 
@@ -117,25 +134,22 @@ async fn rank(ring: &Ring, view: &View, keys_max: u64, gaps: &mut Vec<String>) -
         gaps.push(format!("no commands and keys: {why}"));
         return Ok(Rankings::default());
     }
-    // One replica of each token is searched: the leader, which sees every use of a key.
-    let keys_at = |node: &Node| {
+    let is_measured = |node: &Node| {
         let chosen = view
             .replicas(node.token)
             .max_by_key(|it| (it.ready, it.leader));
-        if chosen.is_some_and(|it| it.name == node.name) {
-            keys_max
-        } else {
-            0
-        }
+        chosen.is_some_and(|it| it.name == node.name)
     };
-    let expected = view
-        .nodes
-        .iter()
-        .map(|node| keys_at(node).min(node.keys.unwrap_or(keys_max)));
+    let measured = view.nodes.iter().filter(|node| is_measured(node));
+    let expected = measured.map(|node| keys_max.min(node.keys.unwrap_or(keys_max)));
     let style = ProgressStyle::with_template("{bar:30.green/dim} {pos} keys, about {eta} left")?;
     let bar = ProgressBar::new(expected.sum()).with_style(style);
-    let searches = stream::iter(&view.nodes)
-        .map(async |node| (node, search(ring, node, keys_at(node), &bar).await));
+    let searches = stream::iter(&view.nodes).map(async |node| {
+        (
+            node,
+            search(ring, node, keys_max, is_measured(node), &bar).await,
+        )
+    });
     let mut rankings = Rankings::default();
     for (node, found) in searches.buffered(SESSIONS_MAX).collect::<Vec<_>>().await {
         match found {
@@ -150,20 +164,33 @@ async fn rank(ring: &Ring, view: &View, keys_max: u64, gaps: &mut Vec<String>) -
     Ok(rankings)
 }
 
-async fn search(ring: &Ring, node: &Node, keys_max: u64, bar: &ProgressBar) -> Result<Rankings> {
+/// One replica of each token `is_measured` for the sizes of its keys. Every replica is searched for
+/// hot keys, because a read counts only at the replica that answers it.
+async fn search(
+    ring: &Ring,
+    node: &Node,
+    keys_max: u64,
+    is_measured: bool,
+    bar: &ProgressBar,
+) -> Result<Rankings> {
     anyhow::ensure!(node.ready, "the node is not ready");
     let mut store = StoreSession::open(ring.api(), &node.name)?;
-    let mut found = Rankings {
+    let mut found = Rankings::default();
+    found.absorb(Rankings {
         slowest: store.eval(include_str!("top_commands.lua"), "").await?,
         ..Rankings::default()
-    };
+    });
     for command in &mut found.slowest {
         command.node.clone_from(&node.name);
     }
     let mut cursor = "0".to_owned();
     while found.examined_keys < keys_max {
         let page: KeyPage = store.eval(include_str!("top_keys.lua"), &cursor).await?;
-        bar.inc(page.keys.len() as u64);
+        if is_measured {
+            bar.inc(page.keys.len() as u64);
+        } else if page.keys.iter().any(|it| it.frequency.is_none()) {
+            break;
+        }
         found.absorb(Rankings {
             examined_keys: page.keys.len() as u64,
             slowest: Vec::new(),
@@ -179,6 +206,9 @@ async fn search(ring: &Ring, node: &Node, keys_max: u64, bar: &ProgressBar) -> R
         if cursor == "0" {
             break;
         }
+    }
+    if !is_measured {
+        (found.examined_keys, found.largest) = (0, Vec::new());
     }
     Ok(found)
 }
@@ -247,4 +277,45 @@ fn draw(top: &Top) -> String {
     footer.extend(top.gaps.iter().map(|gap| format!("Gap: {}", plain(gap))));
     parts.push(footer.join("\n"));
     parts.join("\n\n")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_key_ranks_once_with_the_count_of_its_busiest_replica() {
+        let mut rankings = Rankings::default();
+        for replica in [[("a", 6), ("b", 5)], [("a", 5), ("b", 14)]] {
+            let hottest = replica.map(|(key, frequency)| KeyFacts {
+                key: key.to_owned(),
+                bytes: 1,
+                frequency: Some(frequency),
+            });
+            rankings.absorb(Rankings {
+                hottest: hottest.into(),
+                ..Rankings::default()
+            });
+        }
+        let found = rankings.hottest.iter().map(|it| (&*it.key, it.frequency));
+        assert_eq!(found.collect::<Vec<_>>(), [("b", Some(14)), ("a", Some(6))]);
+    }
+
+    #[test]
+    fn the_upkeep_of_a_store_is_not_among_the_slowest_commands() {
+        let commands = ["CONFIG SET", "INFO ", "_FETCH_META ", "GET INFO"];
+        let slowest = commands.map(|command| SlowCommand {
+            node: String::new(),
+            unix_time: 0,
+            microseconds: 1,
+            command: command.to_owned(),
+        });
+        let mut rankings = Rankings::default();
+        rankings.absorb(Rankings {
+            slowest: slowest.into(),
+            ..Rankings::default()
+        });
+        let found: Vec<_> = rankings.slowest.iter().map(|it| &it.command).collect();
+        assert_eq!(found, ["GET INFO"]);
+    }
 }
