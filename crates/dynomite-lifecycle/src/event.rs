@@ -25,6 +25,8 @@ impl ProcessName {
 
 /// Names the signal that ended a process. Launchers of earlier releases send only this text.
 pub const KILLED_BY: &str = "killed by signal";
+/// Ends the description of a SIGKILL that the sidecar has not ordered.
+pub const MEMORY_SUSPECTED: &str = "out of memory is the usual cause";
 
 /// A message of a launcher about its process.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -175,6 +177,8 @@ pub struct FillProgress {
     pub bytes_done: u64,
     /// `None` while the donor lists its keys.
     pub bytes_total: Option<u64>,
+    /// The share of the donor's items that found no room in the store. Only the last report has it.
+    pub lost_percent: Option<u64>,
 }
 
 /// The donor's answer to a request for a cut.
@@ -277,6 +281,8 @@ pub enum Event {
         donor: String,
         why: String,
     },
+    /// The data volume is too small for a copy of the donor.
+    NoRoomForCopy(String),
     /// A person stops or starts a process with one of the old REST calls.
     ProcessCall {
         call: ProcessCall,

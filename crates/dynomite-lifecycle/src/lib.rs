@@ -82,8 +82,8 @@ pub use desired::{DesiredRefusal, accept};
 pub use effect::{Addressee, Command, NodeEffect, Note};
 pub use event::{
     CommandId, CutSight, DataSight, DonorSight, EngineObservation, EngineSight, Event,
-    FillProgress, KILLED_BY, NotRendered, PingAnswer, ProcessEvent, ProcessName, Provided,
-    ReplicaLink, SettingFault, StoreObservation, StoreSight, WhichData,
+    FillProgress, KILLED_BY, MEMORY_SUSPECTED, NotRendered, PingAnswer, ProcessEvent, ProcessName,
+    Provided, ReplicaLink, SettingFault, StoreObservation, StoreSight, WhichData,
 };
 pub use health::report::Outline;
 pub use hold::{HaltedProcesses, HeldRecord, ProcessCall, Stopped};

@@ -193,6 +193,7 @@ impl Lifecycle {
                 self.sought_donor_refused(now, &donor, &why);
                 self.source_failed(now, &donor, &why);
             }
+            Event::NoRoomForCopy(why) => self.give_up_donor(now, reason::COPY_NOT_TAKEN, &why),
             Event::Data(which, sight) => self.saw_data(now, which, sight),
             Event::Provided(id, provided) => {
                 if self.answered(id).is_some() {

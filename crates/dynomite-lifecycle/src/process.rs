@@ -18,7 +18,7 @@ use dynomite_protocol::backoff::doubled;
 use jiff::Timestamp;
 
 use crate::effect::NodeEffect;
-use crate::event::{ProcessEvent, ProcessName};
+use crate::event::{MEMORY_SUSPECTED, ProcessEvent, ProcessName};
 use crate::lifecycle::Lifecycle;
 use crate::reason;
 use crate::state::State;
@@ -130,7 +130,12 @@ impl Process {
     }
 
     fn ended(&mut self, now: Timestamp, how: String) -> ProcessChange {
-        self.last_exit = how;
+        self.last_exit = if how.ends_with(MEMORY_SUSPECTED) {
+            let part = self.name.name();
+            format!("{how}: raise spec.{part}.resources.limits.memory")
+        } else {
+            how
+        };
         let restart_at = match &self.state {
             // An ordered stop is no failure.
             ProcessState::Stopping { .. } => now,
@@ -325,6 +330,26 @@ mod tests {
     fn exited() -> ProcessEvent {
         ProcessEvent::Exited {
             how: "signal 9".to_owned(),
+        }
+    }
+
+    #[test]
+    fn a_kill_for_memory_names_the_field_to_raise() {
+        for (name, field) in [
+            (ProcessName::Store, "spec.store.resources.limits.memory"),
+            (ProcessName::Engine, "spec.dynomite.resources.limits.memory"),
+        ] {
+            for how in [MEMORY_SUSPECTED, "exit status 1"] {
+                let mut process = Process::new(name);
+                process.absorb(at(0), started("one"));
+                process.absorb(at(1), ProcessEvent::Exited { how: how.into() });
+                let (_, message) = process.why_down();
+                assert_eq!(
+                    message.contains(field),
+                    how == MEMORY_SUSPECTED,
+                    "{message}"
+                );
+            }
         }
     }
 

@@ -36,6 +36,8 @@ pub const COPY_NOT_TAKEN: &str = "CopyNotTaken";
 pub const COPY_OUTRUN: &str = "CopyOutrun";
 /// The donor has keys, but the copy has none.
 pub const COPY_EMPTY: &str = "CopyEmpty";
+/// A cache had no room for most of its donor's items. A person checks its memory and settings.
+pub const COPY_EVICTED: &str = "CopyEvicted";
 /// The copy differs from its donor at the same offset.
 pub const COPY_DIFFERS: &str = "CopyDiffers";
 /// The donor did not name the point at which the copy takes over.

@@ -52,6 +52,8 @@ pub(crate) enum Input {
         /// The reason; the donor's own text if it sent one.
         why: String,
     },
+    /// The data volume is too small for a copy of the donor.
+    NoRoomForCopy(String),
     /// A call of the manager's API stops or starts a process. Has the caller's name; the reply
     /// follows once the change is saved.
     ProcessCall(ProcessCall, String, oneshot::Sender<SaveResult>),

@@ -232,7 +232,11 @@ impl Lifecycle {
         {
             let all = self.warm_ups.failed as usize >= desired.donors.len();
             let (cause, aside) = (&failure.message, self.set_aside_hint());
-            let remedy = remedy(desired.donors.is_empty());
+            let remedy = if failure.reason == reason::COPY_NOT_TAKEN && !desired.donors.is_empty() {
+                "; it is tried again"
+            } else {
+                remedy(desired.donors.is_empty())
+            };
             let why = (failure.reason, format!("{cause}{aside}{remedy}"));
             let awaiting = all.then_some(Awaiting::DonorOrGrant);
             return (NodePhase::Failed, why, awaiting);

@@ -27,6 +27,9 @@ use crate::warm_up::copy::STALL_LIMIT;
 /// The pause after a store has failed to remove its items.
 const EMPTY_PAUSE: Duration = Duration::from_secs(1);
 
+/// A full cache loses some items in every fill. A greater loss than this causes a warning.
+const LOSS_LIMIT_PERCENT: u64 = 50;
+
 /// The steps of a warm-up after its engine has begun to apply writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum FillStep {
@@ -108,6 +111,16 @@ impl Lifecycle {
 
     pub(crate) fn fill_advanced(&mut self, now: Timestamp, id: CommandId, step: FillStep) {
         if self.awaits_fill(id) {
+            if let FillStep::Running(_, progress) = step
+                && let Some(lost) = progress.lost_percent
+                && lost > LOSS_LIMIT_PERCENT
+            {
+                let message = format!(
+                    "the store had no room for {lost} % of its donor's items: raise \
+                     spec.store.resources.limits.memory, or correct the sizes in spec.store.settings"
+                );
+                self.remedied(now, reason::COPY_EVICTED, message);
+            }
             self.turn_copy(now, |copy| {
                 copy.progress.at = now;
                 Turn::Advance(WarmUpStep::Fill(step))

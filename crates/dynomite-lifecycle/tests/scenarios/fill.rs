@@ -1,10 +1,10 @@
 //! The warm-up of a cache, which is copied key by key.
 
 use dynomite_api::contract::{EngineState, ProofKind, StoreKind};
-use dynomite_lifecycle::{Event, ProcessName, reason};
+use dynomite_lifecycle::{Event, FillProgress, ProcessName, reason};
 
 use crate::world::{World, accept_local, desired};
-use crate::{copies, distrust, kind, ordered};
+use crate::{copies, distrust, kind, ordered, remedied};
 
 fn cache() -> World {
     let mut desired = desired();
@@ -121,5 +121,20 @@ fn a_cache_without_a_donor_serves_none_of_its_old_items() {
         world.desire(|desired| desired.grant = Some(accept_local()));
         world.until_ready();
         assert_eq!(world.store.as_ref().map(|it| it.has.len()), Some(0));
+    }
+}
+
+#[test]
+fn a_cache_that_lost_most_of_its_copy_serves_with_a_warning() {
+    for (percent, expected) in [(50, &[][..]), (93, &[reason::COPY_EVICTED])] {
+        let mut world = half_filled();
+        let (id, _) = world.fill.expect("a fill runs");
+        let last = FillProgress {
+            lost_percent: Some(percent),
+            ..FillProgress::default()
+        };
+        world.send(Event::Filling(id, last));
+        world.until_ready();
+        assert_eq!(remedied(&world), expected);
     }
 }

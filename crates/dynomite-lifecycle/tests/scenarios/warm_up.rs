@@ -280,3 +280,18 @@ fn a_cluster_made_again_takes_over_without_a_restart() {
     let why = may("cluster-1").expect_err("it is half-way").to_string();
     assert!(why.contains("cluster-2"), "{why}");
 }
+
+#[test]
+fn a_volume_without_room_for_a_copy_is_not_blamed_on_the_donor() {
+    let mut world = World::new(desired());
+    world.until("a donor", |world| world.life.donor().is_some());
+    world.send(Event::NoRoomForCopy("raise spec.storage.size".to_owned()));
+    world.steps(20);
+    let outline = world.outline();
+    assert_eq!(outline.reason, reason::COPY_NOT_TAKEN);
+    assert_eq!(
+        outline.message,
+        "copying b: raise spec.storage.size; it is tried again"
+    );
+    world.until_ready();
+}

@@ -157,6 +157,7 @@ impl World {
                 let progress = FillProgress {
                     bytes_done: self.step - began,
                     bytes_total: Some(self.fill_steps),
+                    lost_percent: None,
                 };
                 Event::Filling(id, progress)
             }

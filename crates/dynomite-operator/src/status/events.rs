@@ -32,7 +32,7 @@ pub enum EventReason {
     NodeFinding,
     /// A finding ends.
     NodeFindingOver,
-    /// Warning: a node restarted a hung process, or moved files aside.
+    /// Warning: a node restarted a hung process, moved files aside, or evicted most of a copy.
     NodeRemedy,
     /// Warning: a token cannot be served.
     Unavailable,

@@ -6,7 +6,7 @@ use std::io::{self, BufRead, BufReader, PipeReader, PipeWriter, Read, Write};
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::time::Duration;
 
-use dynomite_lifecycle::KILLED_BY;
+use dynomite_lifecycle::{KILLED_BY, MEMORY_SUSPECTED};
 use dynomite_protocol::store::log;
 use rustix::process::WaitStatus;
 
@@ -145,7 +145,7 @@ impl Exit {
         match self {
             Self::Code(code) => format!("exit status {code}"),
             Self::Signal(9) if !ordered => {
-                format!("{KILLED_BY} 9; out of memory is the usual cause")
+                format!("{KILLED_BY} 9; {MEMORY_SUSPECTED}")
             }
             Self::Signal(signal) => format!("{KILLED_BY} {signal}"),
         }

@@ -164,8 +164,8 @@ impl Tunnel {
         {
             tracing::debug!(donor = donor.name, %error, "the stream from the donor ended");
             if error.kind() == std::io::ErrorKind::StorageFull {
-                let (donor, why) = (donor.name.clone(), error.to_string());
-                let _ = self.inputs.send(Input::DonorRefused { donor, why }).await;
+                let why = error.to_string();
+                let _ = self.inputs.send(Input::NoRoomForCopy(why)).await;
             }
         }
     }

@@ -259,6 +259,7 @@ impl Driver {
                     .may_be_copied_remotely(self.clock.now(), ask.token);
                 let _ = answer.send(self.allow_copy(&ask, begun, outcome));
             }
+            Input::NoRoomForCopy(why) => self.handle(Event::NoRoomForCopy(why)),
             Input::DonorRefused { donor, why } => self.handle(Event::DonorRefused { donor, why }),
             Input::ProcessCall(call, by, answer) => {
                 self.handle(Event::ProcessCall { call, by });

@@ -87,6 +87,7 @@ pub(super) async fn run(
     watch: &dyn FillWatch,
 ) -> io::Result<()> {
     own.empty().await?;
+    let evicted_before = Stats::read(&mut own).await?.evictions()?;
     // That has also removed the writes since the cut, so the listing must include them.
     watch.await_donor().await?;
     donor.say(LIST).await?;
@@ -102,6 +103,7 @@ pub(super) async fn run(
         let progress = FillProgress {
             bytes_done: bytes / keys * done,
             bytes_total: Some(bytes),
+            lost_percent: None,
         };
         watch.report(progress).await;
         let batch = Batch::copy(&mut donor, &mut own).await?;
@@ -116,7 +118,17 @@ pub(super) async fn run(
             "the store refused copied items: check its memory and max-item-size"
         );
     }
-    tracing::info!(keys, bytes, "copied the donor's items");
+    let stats = Stats::read(&mut own).await?;
+    let evicted = stats.evictions()?.saturating_sub(evicted_before);
+    // Neither figure suffices alone: the clients' writes also evict items, and items also expire.
+    let lost = (evicted + refused).min(keys.saturating_sub(stats.items()?));
+    let progress = FillProgress {
+        bytes_done: bytes,
+        bytes_total: Some(bytes),
+        lost_percent: (lost * 100).checked_div(keys),
+    };
+    watch.report(progress).await;
+    tracing::info!(keys, bytes, lost, "copied the donor's items");
     Ok(())
 }
 

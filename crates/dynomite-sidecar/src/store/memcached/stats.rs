@@ -86,6 +86,14 @@ impl Stats {
         self.number("time")
     }
 
+    pub(super) fn items(&self) -> io::Result<u64> {
+        self.number("curr_items")
+    }
+
+    pub(super) fn evictions(&self) -> io::Result<u64> {
+        self.number("evictions")
+    }
+
     /// The process and the second of its start. Both times come from one reading of the clock.
     fn run_id(&self) -> io::Result<String> {
         let started = self.time()?.saturating_sub(self.number("uptime")?);
@@ -93,7 +101,7 @@ impl Stats {
     }
 
     pub(super) fn store(&self) -> io::Result<StoreSight> {
-        let keys = self.number("curr_items")?;
+        let keys = self.items()?;
         Ok(StoreSight {
             facts: StoreFacts {
                 run_id: self.run_id()?,
@@ -118,7 +126,7 @@ impl Stats {
             run_id: format!("donor-{}", self.run_id()?),
             replication_id: HISTORY.to_owned(),
             offset: 0,
-            keys: self.number("curr_items")?,
+            keys: self.items()?,
             primary: true,
             data_bytes: self.number("bytes")?,
             refuses: None,

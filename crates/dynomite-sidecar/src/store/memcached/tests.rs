@@ -342,12 +342,30 @@ async fn a_large_copy_shows_progress_and_blocks_no_client_of_its_donor() {
         }
     };
     let mut progress = copy(&donor, &own, act).await.unwrap();
+    assert_eq!(progress.pop().unwrap().lost_percent, Some(0));
     progress.dedup_by_key(|it| it.bytes_done);
     assert_eq!(progress.len(), batches);
     assert_eq!(
         sight(&mut *own.client()).await.facts.keys,
         (batches * BATCH_KEYS) as u64
     );
+}
+
+#[tokio::test]
+async fn a_copy_reports_the_share_that_found_no_room() {
+    let Some((donor, own)) = Server::pair() else {
+        return;
+    };
+    assert_eq!(own.ask("cache_memlimit 8\r\n"), "OK");
+    let value = "x".repeat(100_000);
+    for key in 0..320 {
+        assert_eq!(
+            donor.ask(format!("ms key{key} 100000\r\n{value}\r\n")),
+            "HD"
+        );
+    }
+    let last = copy(&donor, &own, |_| ()).await.unwrap().pop().unwrap();
+    assert!(matches!(last.lost_percent, Some(70..90)), "{last:?}");
 }
 
 #[tokio::test]
