@@ -3,6 +3,9 @@
 //! All racks are scaled to zero together. Each node finishes its requests, saves its data and notes
 //! its last write. At the next start, `recovery` lets the freshest replica of each token serve.
 //! No other step runs in between, because each would take the missing pods for a failure.
+//!
+//! A rack keeps its former template until its nodes have proven their data. Nodes that start
+//! together fail to copy each other at first, and a roll replaces all failed pods without a check.
 
 use dynomite_api::annotations::ANNOTATION_STOPPED;
 use k8s_openapi::api::apps::v1::{StatefulSet, StatefulSetSpec};
@@ -11,9 +14,14 @@ use kube::ResourceExt;
 
 use crate::ownership::is_ours;
 use crate::plan::{Object, ObjectKind, Plan};
+use crate::ring::Node;
 use crate::step::{Pass, Step};
 use crate::wait::{Notice, Wait};
 use crate::{backup, objects, reason, restore, safety};
+
+/// The values of [`ANNOTATION_STOPPED`]. The annotation goes when the set gets the spec's template.
+const STOPPED: &str = "true";
+const WAKING: &str = "waking";
 
 pub(crate) fn hibernate(pass: &Pass<'_>) -> Step {
     let sets = pass.observed.stateful_sets.values();
@@ -78,6 +86,30 @@ fn start(pass: &Pass<'_>, sets: &[&StatefulSet]) -> Step {
     step
 }
 
+/// Whether a set still has the template with which it hibernated.
+pub(crate) fn is_waking(set: &StatefulSet) -> bool {
+    mark(set) == Some(WAKING)
+}
+
+/// Why a rack that starts may not get the template of `wanted` yet.
+pub(crate) fn delays_template(pass: &Pass<'_>, rack: &str, wanted: &StatefulSet) -> Option<Notice> {
+    let nodes = || pass.ring.of_rack(rack);
+    let set = nodes().find_map(|node| node.set)?;
+    let is_edited = is_waking(set) && objects::changes_template(set, wanted);
+    // The edit may cure a crash. A blocker often passes by itself, as when machines are added.
+    let crashes = |node: &Node<'_>| node.cannot_serve() && node.blocker.is_none();
+    if !is_edited || nodes().any(crashes) || pass.cluster.skips_checks() {
+        return None;
+    }
+    let node = nodes().find(|node| !node.proven() && !node.poised())?;
+    let message = format!(
+        "rack {rack} gets the changed pods when node {} has started. If it cannot start without the change: {}",
+        node.name,
+        pass.cluster.skip_checks_command()
+    );
+    Some(Notice::waits(reason::CHECKING_CHANGE, message))
+}
+
 /// Why the ring may not stop yet. A node that is down is no obstacle: its volume stays as it is.
 fn obstacle(pass: &Pass<'_>) -> Option<Notice> {
     let (cluster, observed) = (pass.cluster, pass.observed);
@@ -115,17 +147,21 @@ fn obstacle(pass: &Pass<'_>) -> Option<Notice> {
 }
 
 fn is_stopped(set: &StatefulSet) -> bool {
-    set.annotations().contains_key(ANNOTATION_STOPPED)
+    mark(set) == Some(STOPPED)
+}
+
+fn mark(set: &StatefulSet) -> Option<&str> {
+    set.annotations()
+        .get(ANNOTATION_STOPPED)
+        .map(String::as_str)
 }
 
 /// The set with another number of pods. Its template stays, so that a change of the spec never
 /// reaches all pods at once without its checks.
 fn scaled(pass: &Pass<'_>, set: &StatefulSet, pods: usize) -> Object {
     let mut annotations = set.annotations().clone();
-    annotations.remove(ANNOTATION_STOPPED);
-    if pods == 0 {
-        annotations.insert(ANNOTATION_STOPPED.to_owned(), "true".to_owned());
-    }
+    let mark = if pods == 0 { STOPPED } else { WAKING };
+    annotations.insert(ANNOTATION_STOPPED.to_owned(), mark.to_owned());
     Object::StatefulSet(objects::seal(StatefulSet {
         metadata: ObjectMeta {
             uid: set.uid(),
@@ -143,7 +179,8 @@ fn scaled(pass: &Pass<'_>, set: &StatefulSet, pods: usize) -> Object {
 
 #[cfg(test)]
 mod tests {
-    use dynomite_api::contract::{Account, Persistence, Source};
+    use dynomite_api::annotations::ANNOTATION_SKIP_CHECKS;
+    use dynomite_api::contract::{Account, FINDING_STORE_CRASHING, NodePhase, Persistence, Source};
     use dynomite_api::crd::{ClusterPhase, ConditionType, condition};
     use serde_json::json;
 
@@ -236,6 +273,94 @@ mod tests {
         });
         world.pass();
         assert_eq!(pods(&world), before);
+    }
+
+    /// A ring that was edited during its hibernation, and whose nodes have no proof yet.
+    fn edited_and_waking() -> FakeCluster {
+        let mut world = FakeCluster::settled(3, 1);
+        world.slow = world.observed.pods.keys().cloned().collect();
+        hibernate(&mut world);
+        world.edit(|spec| {
+            spec.pod.priority_class_name = Some("edited".to_owned());
+            spec.hibernated = false;
+        });
+        world.pass();
+        world
+    }
+
+    /// Nodes that start together fail to copy each other, until the operator chooses the freshest.
+    fn fail_to_copy(world: &mut FakeCluster, outdated_settings: &[String]) {
+        for _ in 0..8 {
+            for report in world.observed.reports.values_mut() {
+                if let crate::Seen::Known(report) = report {
+                    report.phase = NodePhase::Failed;
+                    report.restart_required = outdated_settings.to_vec();
+                    report.store_process.running = report.store.is_some();
+                    report.engine_process.running = true;
+                }
+            }
+            world.pass();
+        }
+    }
+
+    fn edited_pods(world: &FakeCluster) -> usize {
+        let specs = world.observed.pods.values().flat_map(|pod| &pod.spec);
+        specs.filter(|it| it.priority_class_name.is_some()).count()
+    }
+
+    #[test]
+    fn an_edit_waits_for_the_start_and_then_rolls_pod_by_pod() {
+        let mut world = edited_and_waking();
+        let woken = world.uids();
+        fail_to_copy(&mut world, &["dynomite.timeout".to_owned()]);
+        assert_eq!(world.uids(), woken);
+        world.slow.clear();
+        for _ in 0..40 {
+            let plan = world.pass();
+            world.accept_proposals(&plan);
+            let proven = world.lives.values().filter(|it| it.proof.is_some());
+            assert!(edited_pods(&world) == 0 || proven.count() >= 2);
+        }
+        assert_eq!(
+            (edited_pods(&world), phase(&world)),
+            (3, Some(ClusterPhase::Ready))
+        );
+        assert!(
+            world
+                .observed
+                .stateful_sets
+                .values()
+                .all(|set| mark(set).is_none())
+        );
+    }
+
+    #[test]
+    fn an_edit_reaches_a_rack_that_crashes_without_it_and_a_person_can_force_it() {
+        let mut world = edited_and_waking();
+        world
+            .broken
+            .insert("ring-b-0".to_owned(), FINDING_STORE_CRASHING);
+        fail_to_copy(&mut world, &[]);
+        assert_eq!(edited_pods(&world), 1);
+        let command = world.cluster().skip_checks_command();
+        assert!(
+            world
+                .waits()
+                .iter()
+                .any(|it| it.message().contains(&command))
+        );
+        let generation = world.cluster().generation.to_string();
+        world
+            .resource
+            .annotations_mut()
+            .insert(ANNOTATION_SKIP_CHECKS.to_owned(), generation);
+        fail_to_copy(&mut world, &[]);
+        assert_eq!(edited_pods(&world), 3);
+    }
+
+    #[test]
+    fn a_ring_that_is_waking_can_hibernate_again() {
+        hibernate(&mut edited_and_waking());
     }
 
     #[test]

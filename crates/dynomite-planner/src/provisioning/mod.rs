@@ -81,6 +81,10 @@ pub(crate) fn provision(pass: &Pass<'_>) -> Step {
             template,
             pass.now,
         );
+        if let Some(notice) = crate::hibernation::delays_template(pass, &rack.name, &set) {
+            step.wait(notice);
+            continue;
+        }
         if !crate::rescale::accepts_engine(pass, rack, &mut step)
             || !lacks_memory
                 && !crate::roll::successor_check::accepts_template(pass, rack, &set, &mut step)

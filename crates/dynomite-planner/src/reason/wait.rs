@@ -29,7 +29,7 @@ pub(crate) const CERTIFICATE_LACKS_NAME: &str = "CertificateLacksName";
 pub(crate) const CERTIFICATE_PENDING: &str = "CertificatePending";
 /// The Secrets with the ring's certificates cannot be read.
 pub(crate) const CERTIFICATES_UNKNOWN: &str = "CertificatesUnknown";
-/// A changed pod is tried in a dry run before its rack gets the change.
+/// A rack gets a changed pod only after a dry run, and after its start from hibernation.
 pub(crate) const CHECKING_CHANGE: &str = "CheckingChange";
 /// Changed images are tried in a pod of their own before any node gets them.
 pub(crate) const CHECKING_IMAGES: &str = "CheckingImages";

@@ -131,6 +131,7 @@ fn is_outdated(pass: &Pass<'_>, node: &Node<'_>) -> Option<String> {
     node.pod.filter(|_| !node.terminating())?;
     match pod_resources::fit(pass, node) {
         Fit::Replace(why) => Some(why),
+        _ if node.set.is_some_and(crate::hibernation::is_waking) => None,
         _ if runs_older_settings(pass.cluster, node) => {
             Some("it runs with older settings".to_owned())
         }
