@@ -14,7 +14,7 @@ use crate::stage::{Stage, Stages};
 use crate::{filesystem, image, process, suite, workspace};
 
 const MEASUREMENT: Measurement = Measurement {
-    test: "measured::",
+    test: "measured::a_client_counts_on",
     variable: "DYNOMITE_BENCH_ORDER",
     is_optimised: false,
 };
