@@ -10,6 +10,7 @@ mod rings;
 mod roll;
 mod snapshot;
 mod stores;
+mod writes;
 
 use std::fmt::Write as _;
 use std::fs;
@@ -81,6 +82,9 @@ pub(crate) enum Command {
     /// Each kind of store against its bare store, and memcached against nutcracker: throughput and
     /// processor time.
     Stores(stores::StoresBenchOptions),
+    /// Quorum writes against a primary with two replicas and `WAIT 1`: throughput, processor time,
+    /// and latency.
+    Writes(writes::WritesBenchOptions),
 }
 
 /// One round of `dynomite-bench`; times in seconds, memory in MiB.
@@ -128,6 +132,7 @@ pub(crate) fn run(command: &Command) -> Result<()> {
             program,
         } => snapshot::run(*mebibytes, *rounds, program.as_deref()),
         Command::Stores(options) => stores::run(options),
+        Command::Writes(options) => writes::run(options),
     }
 }
 

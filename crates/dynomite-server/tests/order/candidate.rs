@@ -1,29 +1,35 @@
-//! The programs that `cargo xtask bench engine` and `bench stores` compare. Each candidate has its own store.
+//! The programs that `cargo xtask bench engine`, `stores` and `writes` compare. Each candidate has its own store.
 
 use std::any::Any;
 use std::fs;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::process::{Child, Command};
+use std::rc::Rc;
 
 use rustix::process::Pid;
 
+use crate::client::Caller;
 use crate::connection::{Connection, Reply};
 use crate::rig::{Node, Provider, eventually, ports, socket_dir};
 use crate::ring::{Ring, Shape, TOKEN, free_port};
 use crate::server::Server;
+use crate::tls::Credentials;
 use crate::uniform_load::Protocol;
 
+#[derive(Clone)]
 pub struct Candidate {
     pub name: &'static str,
     /// Where clients connect.
     pub address: SocketAddr,
     /// The processes between clients and stores.
     pub proxies: Vec<Pid>,
-    /// The store of the node at `address`.
-    pub store: Pid,
+    /// The store at `address` comes first.
+    pub stores: Vec<Pid>,
+    pub protocol: Protocol,
+    credentials: Option<Rc<Credentials>>,
     /// The processes and directories; they end with the candidate.
-    _running: Box<dyn Any>,
+    _running: Rc<dyn Any>,
 }
 
 impl Candidate {
@@ -35,19 +41,75 @@ impl Candidate {
         Self::ready("bare", address, Vec::new(), store.pid(), (store, dir))
     }
 
-    /// Our engine. With several racks, clients connect to a follower, which is the slower case.
+    /// A primary with two replicas. With credentials, the stores also keep append-only files.
+    pub fn primary(program: &Path, credentials: Option<Rc<Credentials>>) -> Self {
+        let ports = [(); 3].map(|()| free_port());
+        let stores = ports.map(|port| {
+            let dir = socket_dir(&format!("store{port}"));
+            // Redis' default, because nothing slows the primary down for its slower replica.
+            let mut settings = vec!["client-output-buffer-limit replica 256mb 64mb 60".to_owned()];
+            if port != ports[0] {
+                settings.push(format!("replicaof 127.0.0.1 {}", ports[0]));
+            }
+            if let Some(credentials) = &credentials {
+                settings.push(credentials.store_settings(&dir, port) + "appendonly yes");
+            }
+            let settings = settings.join("\n") + "\n";
+            (
+                Server::start_with(program, &dir, "store", port, &settings),
+                dir,
+            )
+        });
+        let primary = Self {
+            name: "primary",
+            address: SocketAddr::from(([127, 0, 0, 1], ports[0])),
+            proxies: Vec::new(),
+            stores: stores.iter().map(|(store, _)| store.pid()).collect(),
+            protocol: Protocol::RedisWithWait,
+            credentials,
+            _running: Rc::new(stores),
+        };
+        let mut caller = primary.caller();
+        eventually("both replicas confirm a write", || {
+            caller.ask(&["SET", "ready", "yes"]) == "+OK"
+                && caller.ask(&["WAIT", "2", "100"]) == ":2"
+        });
+        primary
+    }
+
+    /// Our engine.
     pub fn ring(name: &'static str, store: &Path, shape: Shape) -> Self {
-        let ring = Ring::start_with(store, shape);
+        Self::at_follower(name, &Rc::new(Ring::start_with(store, shape))).once_writable()
+    }
+
+    /// With several racks, clients connect to a follower, which is the slower case.
+    pub fn at_follower(name: &'static str, ring: &Rc<Ring>) -> Self {
         let leader = ring.leader();
-        let rack = ring.racks_without(leader).pop().unwrap_or(leader);
-        let engines = ring.racks().into_iter().map(|it| ring.node(it).pid());
-        Self::ready(
+        Self::at_rack(
             name,
-            ring.node(rack).clients,
-            engines.collect(),
-            ring.store_pid(rack),
             ring,
+            ring.racks_without(leader).pop().unwrap_or(leader),
         )
+    }
+
+    pub fn at_rack(name: &'static str, ring: &Rc<Ring>, rack: usize) -> Self {
+        let racks = [vec![rack], ring.racks_without(rack)].concat();
+        Self {
+            name,
+            address: ring.node(rack).clients,
+            proxies: racks.iter().map(|it| ring.node(*it).pid()).collect(),
+            stores: racks.iter().map(|it| ring.store_pid(*it)).collect(),
+            protocol: Protocol::Redis,
+            credentials: None,
+            _running: Rc::<Ring>::clone(ring),
+        }
+    }
+
+    pub fn with_credentials(self, credentials: Option<Rc<Credentials>>) -> Self {
+        Self {
+            credentials,
+            ..self
+        }
     }
 
     /// One node of Netflix's engine. `Ring` needs settings and reports that only our engine has.
@@ -136,8 +198,10 @@ impl Candidate {
             name,
             address,
             proxies,
-            store: Pid::from_child(&stores[0].0),
-            _running: Box::new((stores, running)),
+            stores: stores.iter().map(|it| Pid::from_child(&it.0)).collect(),
+            protocol: Protocol::Memcached,
+            credentials: None,
+            _running: Rc::new((stores, running)),
         }
     }
 
@@ -148,17 +212,32 @@ impl Candidate {
         store: Pid,
         running: impl Any,
     ) -> Self {
-        eventually(&format!("the candidate {name} accepts a write"), || {
-            Connection::to_node(address)
-                .and_then(|mut client| client.pipeline(&[&["SET", "ready", "yes"]]))
-                .is_ok_and(|replies| replies == [Reply::of("OK")])
-        });
-        Self {
+        let candidate = Self {
             name,
             address,
             proxies,
-            store,
-            _running: Box::new(running),
+            stores: vec![store],
+            protocol: Protocol::Redis,
+            credentials: None,
+            _running: Rc::new(running),
+        };
+        candidate.once_writable()
+    }
+
+    fn once_writable(self) -> Self {
+        eventually(&format!("{} accepts a write", self.name), || {
+            Connection::to_node(self.address)
+                .and_then(|mut client| client.pipeline(&[&["SET", "ready", "yes"]]))
+                .is_ok_and(|replies| replies == [Reply::of("OK")])
+        });
+        self
+    }
+
+    /// A client with TLS and a password, if the candidate requires them.
+    pub fn caller(&self) -> Caller {
+        match &self.credentials {
+            Some(credentials) => credentials.log_in(self.address),
+            None => Caller::clear(self.address),
         }
     }
 

@@ -41,6 +41,7 @@ mod load;
 mod measured;
 mod measured_datacenters;
 mod measured_stores;
+mod measured_writes;
 mod races;
 mod rescale;
 mod side_by_side;

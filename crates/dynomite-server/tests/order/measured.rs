@@ -16,7 +16,7 @@ const WANTED: &str = "DYNOMITE_BENCH_ORDER";
 /// Connections to all nodes together.
 pub const CONNECTIONS: u32 = 48;
 /// The time of a message between far racks, in one direction.
-const BETWEEN_RACKS: Duration = Duration::from_millis(1);
+pub const BETWEEN_RACKS: Duration = Duration::from_millis(1);
 
 #[test]
 fn a_client_counts_on_through_a_failover() {

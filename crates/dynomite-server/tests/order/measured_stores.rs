@@ -8,7 +8,7 @@ use crate::candidate::Candidate;
 use crate::ring::Shape;
 use crate::server::programs;
 use crate::side_by_side::processor_seconds;
-use crate::uniform_load::{Protocol, UniformLoad};
+use crate::uniform_load::{UniformLoad, Workload};
 use crate::usage;
 
 /// The variable with the parameters: `engine`, `kvrocks`, `memcached`, `nutcracker` and `libyaml`
@@ -24,8 +24,8 @@ fn a_load_counts_the_requests_that_its_store_has_served() {
         return measure(&redis, &serde_json::from_str(&wanted).unwrap());
     }
     let bare = Candidate::bare(&redis);
-    UniformLoad::connect(bare.address, Protocol::Redis, "SET", 16).run(0);
-    let (requests, _) = UniformLoad::connect(bare.address, Protocol::Redis, "GET", 16).run(20);
+    UniformLoad::connect(&bare, Workload::typical("SET", 16)).run(0);
+    let (requests, _) = UniformLoad::connect(&bare, Workload::typical("GET", 16)).run(20);
     assert_eq!(bare.client().info("keyspace_hits"), requests.to_string());
 }
 
@@ -38,7 +38,7 @@ fn measure(redis: &Path, wanted: &Value) {
     for _ in 0..number("rounds") {
         for (kind, store) in [("Redis", redis), ("Kvrocks", Path::new(path("kvrocks")))] {
             let ring = |name, shape: Shape| Candidate::ring(name, store, shape.with_engine(engine));
-            let run = |candidates: &[_]| run_loads(kind, Protocol::Redis, candidates, millis);
+            let run = |candidates: &[_]| run_loads(kind, candidates, millis);
             // Only one ring runs at a time.
             run(&[Candidate::bare(store), ring("one node", Shape::ONE_NODE)]);
             run(&[ring("three racks", Shape::THREE_AT_QUORUM)]);
@@ -49,19 +49,19 @@ fn measure(redis: &Path, wanted: &Value) {
             Candidate::memcached_ring("one node", memcached, engine, 1),
             Candidate::memcached_ring("three racks", memcached, engine, 3),
         ];
-        run_loads("memcached", Protocol::Memcached, &candidates, millis);
+        run_loads("memcached", &candidates, millis);
     }
 }
 
 /// Runs each load on all candidates before the next load, so that noise hits them alike.
-fn run_loads(kind: &str, protocol: Protocol, candidates: &[Candidate], millis: u64) {
+fn run_loads(kind: &str, candidates: &[Candidate], millis: u64) {
     for (command, pipeline) in [("SET", 1), ("SET", 16), ("GET", 1), ("GET", 16)] {
         for candidate in candidates {
-            let mut load = UniformLoad::connect(candidate.address, protocol, command, pipeline);
+            let mut load = UniformLoad::connect(candidate, Workload::typical(command, pipeline));
             load.run(millis / 10);
             let used = || {
                 if candidate.proxies.is_empty() {
-                    usage::processor_seconds(candidate.store)
+                    usage::processor_seconds(candidate.stores[0])
                 } else {
                     processor_seconds(candidate)
                 }

@@ -1,9 +1,9 @@
 //! A ring of one token with a node in each rack, and the faults that tests inject.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::net::{SocketAddr, TcpListener};
 use std::path::Path;
-use std::rc::Rc;
+use std::rc::{Rc, Weak};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -29,6 +29,16 @@ const OWN_ENGINE: &str = env!("CARGO_BIN_EXE_dynomite");
 /// Two rings at once starve a small machine, and a starved leader is replaced.
 pub static ONE_RING: Mutex<()> = Mutex::new(());
 
+/// The rings of one test share its turn.
+fn take_turn() -> Rc<MutexGuard<'static, ()>> {
+    thread_local!(static HELD: RefCell<Weak<MutexGuard<'static, ()>>> = RefCell::default());
+    HELD.with_borrow(Weak::upgrade).unwrap_or_else(|| {
+        let turn = Rc::new(ONE_RING.lock().unwrap_or_else(PoisonError::into_inner));
+        HELD.set(Rc::downgrade(&turn));
+        turn
+    })
+}
+
 /// The kind of ring that a test wants.
 #[derive(Clone, Copy)]
 pub struct Shape {
@@ -44,6 +54,7 @@ pub struct Shape {
     skew: usize,
     /// Whether the stores keep append-only files, and the engines their logs.
     has_volumes: bool,
+    seeds_interval: Duration,
 }
 
 impl Shape {
@@ -57,6 +68,7 @@ impl Shape {
         engine: OWN_ENGINE,
         skew: 0,
         has_volumes: false,
+        seeds_interval: Duration::from_millis(250),
     };
     pub const THREE_AT_QUORUM: Self = Self {
         racks: 3,
@@ -109,6 +121,14 @@ impl Shape {
         }
     }
 
+    /// The engines ask for their seeds as seldom as in pods, so the ring starts more slowly.
+    pub fn polling_as_in_pods(self) -> Self {
+        Self {
+            seeds_interval: Duration::from_secs(1),
+            ..self
+        }
+    }
+
     pub fn skewed(self, seconds: usize) -> Self {
         Self {
             skew: seconds,
@@ -134,14 +154,15 @@ impl Member {
         engine: &str,
         program: &Path,
         dir: &Path,
-        datacenter: &str,
+        shape: Shape,
         rack: usize,
         state: &str,
     ) -> Self {
         let name = name_of(rack);
+        let (datacenter, interval) = (shape.datacenter, shape.seeds_interval.as_millis());
         let mut extra = format!(
             "  datacenter: {datacenter}\n  dyn_seed_provider: florida_provider\n  \
-             gos_interval: 250\n  start_state: {state}\n"
+             gos_interval: {interval}\n  start_state: {state}\n"
         );
         // Earlier engines refuse this key.
         if engine == OWN_ENGINE {
@@ -185,7 +206,7 @@ pub struct Ring {
     shape: Shape,
     /// The seeds of another datacenter, for a ring without a home.
     remote_seeds: Vec<String>,
-    turn: Rc<MutexGuard<'static, ()>>,
+    _turn: Rc<MutexGuard<'static, ()>>,
 }
 
 impl Ring {
@@ -194,25 +215,22 @@ impl Ring {
         Some(Self::start_with(programs().first()?, shape))
     }
 
-    pub fn start_with(program: &Path, shape: Shape) -> Self {
-        let turn = ONE_RING.lock().unwrap_or_else(PoisonError::into_inner);
-        Self::start_in_turn(program, shape, Rc::new(turn))
-    }
-
     /// Starts a ring in another datacenter.
     pub fn neighbour(&self, datacenter: &'static str, program: &Path, shape: Shape) -> Self {
-        Self::start_in_turn(
+        assert_ne!(datacenter, self.shape.datacenter);
+        Self::start_with(
             program,
             Shape {
                 datacenter,
                 ..shape
             },
-            Rc::clone(&self.turn),
         )
     }
 
-    fn start_in_turn(program: &Path, shape: Shape, turn: Rc<MutexGuard<'static, ()>>) -> Self {
-        let dir = socket_dir(shape.datacenter);
+    pub fn start_with(program: &Path, shape: Shape) -> Self {
+        static STARTED: AtomicU32 = AtomicU32::new(0);
+        let turn = take_turn();
+        let dir = socket_dir(&format!("ring{}", STARTED.fetch_add(1, Ordering::Relaxed)));
         let follows = shape.home.is_some_and(|it| it.name() != shape.datacenter);
         let start = |rack| {
             if shape.has_volumes {
@@ -224,7 +242,7 @@ impl Ring {
                 engine.to_str().unwrap(),
                 &store,
                 &dir,
-                shape.datacenter,
+                shape,
                 rack,
                 if follows { "standby" } else { "normal" },
             )
@@ -243,7 +261,7 @@ impl Ring {
             dir,
             shape,
             remote_seeds: Vec::new(),
-            turn,
+            _turn: turn,
         };
         ring.set_level(shape.level);
         if follows {
@@ -531,14 +549,7 @@ impl Ring {
     pub fn restart(&mut self, rack: usize, program: &Path, harm: impl FnOnce(&Path)) {
         drop(self.members.remove(rack));
         harm(&self.dir.join(name_of(rack)));
-        let member = Member::start(
-            OWN_ENGINE,
-            program,
-            &self.dir,
-            self.shape.datacenter,
-            rack,
-            "standby",
-        );
+        let member = Member::start(OWN_ENGINE, program, &self.dir, self.shape, rack, "standby");
         for (.., relay) in self.relays.iter_mut().filter(|it| it.1 == rack) {
             *relay = Relay::start(member.node.peers, Duration::ZERO);
         }

@@ -104,7 +104,7 @@ fn run_loads(candidates: &[Candidate], program: &str, requests: u32) -> Vec<Valu
 }
 
 fn run_load(candidate: &Candidate, load: &BenchmarkLoad) -> Value {
-    let of_store = || usage::processor_seconds(candidate.store);
+    let of_store = || usage::processor_seconds(candidate.stores[0]);
     let before = (processor_seconds(candidate), of_store());
     let client = load.start(candidate.address, 1);
     let of_client = usage::processor_seconds_at_end(Pid::from_child(&client));

@@ -10,8 +10,12 @@ use std::time::{Duration, Instant};
 use dynomite_protocol::resp::Request;
 use serde_json::{Value, json};
 
+use crate::candidate::Candidate;
+use crate::client::Caller;
+use crate::measured::CONNECTIONS;
 use crate::rig::PATIENCE;
 use crate::ring::Ring;
+use crate::uniform_load::{Protocol, WAIT};
 
 /// Every fifth write of one connection sets this key to the microseconds since the start of the load.
 pub const CLOCK: &str = "clock";
@@ -19,8 +23,47 @@ pub const CLOCK: &str = "clock";
 /// The times are in milliseconds.
 pub fn percentiles(mut times: Vec<Duration>) -> Value {
     times.sort();
-    let at = |percent: usize| times[(times.len() - 1) * percent / 100].as_secs_f64() * 1e3;
-    json!({"count": times.len(), "p50": at(50), "p99": at(99), "max": at(100)})
+    let at = |permille: usize| times[(times.len() - 1) * permille / 1000].as_secs_f64() * 1e3;
+    json!({"count": times.len(), "p50": at(500), "p99": at(990), "p999": at(999), "max": at(1000)})
+}
+
+/// Writes at a fixed rate over many connections in turn, because `WAIT` blocks its connection.
+/// Returns the latency of each write, from the time at which it was due.
+pub fn write_through_pool(candidate: &Candidate, rate: u32, time: Duration) -> Vec<Duration> {
+    /// The time for starting the threads.
+    const LEAD: Duration = Duration::from_millis(30);
+    let (protocol, interval) = (candidate.protocol, Duration::from_secs(1) / rate);
+    let mut callers: Vec<_> = (0..CONNECTIONS).map(|_| candidate.caller()).collect();
+    let start = Instant::now() + LEAD;
+    let write_share = |caller: &mut Caller, first: u32| {
+        let counts = (first..).step_by(CONNECTIONS as usize);
+        let latencies = counts.take_while(|it| interval * *it < time).map(|count| {
+            let due = start + interval * count;
+            set_at(due, caller, protocol, count % 1000);
+            due.elapsed()
+        });
+        latencies.collect::<Vec<_>>()
+    };
+    thread::scope(|scope| {
+        let spawn = |(caller, first)| scope.spawn(move || write_share(caller, first));
+        let threads: Vec<_> = callers.iter_mut().zip(0..).map(spawn).collect();
+        threads
+            .into_iter()
+            .flat_map(|it| it.join().unwrap())
+            .collect()
+    })
+}
+
+fn set_at(due: Instant, caller: &mut Caller, protocol: Protocol, key: u32) {
+    let waits = protocol == Protocol::RedisWithWait;
+    let request = protocol.exchange("SET", key, 100).0 + if waits { WAIT } else { "" };
+    thread::sleep(due.saturating_duration_since(Instant::now()));
+    caller.write(&request).unwrap();
+    assert_eq!(caller.answer().unwrap(), "+OK");
+    if waits {
+        let replicas = caller.answer().unwrap();
+        assert!(matches!(&*replicas, ":1" | ":2"), "{replicas}");
+    }
 }
 
 /// Writes at a fixed rate, over one connection to each node. No write waits for an earlier answer, so a

@@ -20,6 +20,7 @@ use crate::server::Server;
 use crate::side_by_side::{KEYS, fill};
 use crate::usage;
 
+const PASSWORD: &str = "secret";
 const BYTES: usize = 512;
 const PIPELINE: u32 = 16;
 /// Each idle client needs a handshake, so there are fewer than without TLS.
@@ -31,6 +32,49 @@ fn file(id: &str, ca: &Authority, peers_required: bool) -> AccessFile {
         clients: Some(ca.issue("ring").for_clients(false)),
         peers: Some(ca.issue(PEER).for_peers(&[ca], peers_required)),
         ..AccessFile::default()
+    }
+}
+
+/// The settings of a store that serves TLS at `port`.
+fn tls_settings(ca: &Authority, dir: &Path, port: u16) -> String {
+    let (own, path) = (ca.issue("store"), dir.join("store.pem"));
+    fs::write(&path, own.certificate + &own.key).unwrap();
+    let path = path.display();
+    format!("tls-port {port}\ntls-cert-file {path}\ntls-key-file {path}\ntls-auth-clients no\n")
+}
+
+/// A password for clients, and TLS for clients and for replication.
+pub struct Credentials(Authority);
+
+impl Credentials {
+    pub fn new() -> Self {
+        Self(Authority::new("ca"))
+    }
+
+    pub fn require_at(&self, ring: &Ring) {
+        ring.secure(&AccessFile {
+            users: format!("user default on >{PASSWORD} ~* &* +@all").into(),
+            clients: Some(self.0.issue("ring").for_clients(true)),
+            ..file("required", &self.0, true)
+        });
+    }
+
+    /// The store has no clear port.
+    pub fn store_settings(&self, dir: &Path, port: u16) -> String {
+        let trusted = dir.join("ca.pem");
+        fs::write(&trusted, self.0.pem()).unwrap();
+        format!(
+            "port 0\n{}tls-replication yes\ntls-ca-cert-file {}\n\
+             requirepass {PASSWORD}\nmasterauth {PASSWORD}\n",
+            tls_settings(&self.0, dir, port),
+            trusted.display()
+        )
+    }
+
+    pub fn log_in(&self, address: SocketAddr) -> Caller {
+        let mut caller = Caller::tls(address, &self.0, None);
+        assert_eq!(caller.ask(&["AUTH", PASSWORD]), "+OK");
+        caller
     }
 }
 
@@ -149,13 +193,8 @@ pub fn costs(
     };
     let (ca, clients) = (Authority::new("ca"), clients.min(MAX_IDLE));
     let dir = socket_dir("tls");
-    let (own, port) = (ca.issue("store"), free_port());
-    let path = dir.join("store.pem");
-    fs::write(&path, own.certificate + &own.key).unwrap();
-    let path = path.display();
-    let settings = format!(
-        "tls-port {port}\ntls-cert-file {path}\ntls-key-file {path}\ntls-auth-clients no\n"
-    );
+    let port = free_port();
+    let settings = tls_settings(&ca, &dir, port);
     let bare = Server::start_with(store, &dir, "store", free_port(), &settings);
     let pid = Pid::from_raw(bare.client().info("process_id").parse().unwrap()).unwrap();
     let at = |port| SocketAddr::from(([127, 0, 0, 1], port));

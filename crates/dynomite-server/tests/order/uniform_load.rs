@@ -6,43 +6,67 @@ use std::io::{self, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::{Duration, Instant};
 
+use crate::candidate::Candidate;
 use crate::measured::CONNECTIONS;
 use crate::rig::PATIENCE;
 
-const BYTES: usize = 512;
+/// It has no timeout, so its reply counts one replica or both.
+pub const WAIT: &str = "*3\r\n$4\r\nWAIT\r\n$1\r\n1\r\n$1\r\n0\r\n";
+
+#[derive(Clone, Copy)]
+pub struct Workload<'a> {
+    pub command: &'a str,
+    pub connections: u32,
+    pub pipeline: u32,
+    /// The size of a value.
+    pub bytes: usize,
+}
+
+impl<'a> Workload<'a> {
+    pub fn typical(command: &'a str, pipeline: u32) -> Self {
+        Self {
+            command,
+            connections: CONNECTIONS,
+            pipeline,
+            bytes: 512,
+        }
+    }
+}
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Protocol {
     Redis,
+    /// Each pipeline of writes ends with [`WAIT`].
+    RedisWithWait,
     Memcached,
 }
 
 impl Protocol {
     /// A request and its reply.
-    fn exchange(self, command: &str, key: u32) -> (String, String) {
-        let (key, value) = (format!("key:{key:012}"), "x".repeat(BYTES));
+    pub fn exchange(self, command: &str, key: u32, bytes: usize) -> (String, String) {
+        let (key, value) = (format!("key:{key:012}"), "x".repeat(bytes));
         match (self, command) {
-            (Self::Redis, "SET") => (
-                format!("*3\r\n$3\r\nSET\r\n$16\r\n{key}\r\n${BYTES}\r\n{value}\r\n"),
+            (Self::Redis | Self::RedisWithWait, "SET") => (
+                format!("*3\r\n$3\r\nSET\r\n$16\r\n{key}\r\n${bytes}\r\n{value}\r\n"),
                 "+OK\r\n".to_owned(),
             ),
-            (Self::Redis, _) => (
+            (Self::Redis | Self::RedisWithWait, _) => (
                 format!("*2\r\n$3\r\nGET\r\n$16\r\n{key}\r\n"),
-                format!("${BYTES}\r\n{value}\r\n"),
+                format!("${bytes}\r\n{value}\r\n"),
             ),
             (Self::Memcached, "SET") => (
-                format!("set {key} 0 0 {BYTES}\r\n{value}\r\n"),
+                format!("set {key} 0 0 {bytes}\r\n{value}\r\n"),
                 "STORED\r\n".to_owned(),
             ),
             (Self::Memcached, _) => (
                 format!("get {key}\r\n"),
-                format!("VALUE {key} 0 {BYTES}\r\n{value}\r\nEND\r\n"),
+                format!("VALUE {key} 0 {bytes}\r\n{value}\r\nEND\r\n"),
             ),
         }
     }
 
     pub fn accepts_write(self, address: SocketAddr) -> bool {
-        let client = Client::connect(address, self.exchange("SET", 0));
+        let client = Client::connect(address, self.exchange("SET", 0, 1));
         client
             .and_then(|mut it| it.send().and_then(|()| it.receive()))
             .is_ok()
@@ -69,13 +93,19 @@ impl Client {
         })
     }
 
+    fn append_wait(&mut self) {
+        self.requests += WAIT;
+        self.buffer.extend(b":1\r\n");
+    }
+
     fn send(&mut self) -> io::Result<()> {
         self.stream.write_all(self.requests.as_bytes())
     }
 
     fn receive(&mut self) -> io::Result<()> {
         self.stream.read_exact(&mut self.buffer)?;
-        if self.buffer == self.replies.as_bytes() {
+        let of_wait = self.buffer.strip_prefix(self.replies.as_bytes());
+        if matches!(of_wait, Some(b"" | b":1\r\n" | b":2\r\n")) {
             return Ok(());
         }
         Err(io::Error::other(String::from_utf8_lossy(&self.buffer)))
@@ -88,18 +118,25 @@ pub struct UniformLoad {
 }
 
 impl UniformLoad {
-    /// A `GET` load needs the keys of an earlier `SET` load with the same pipeline.
-    pub fn connect(address: SocketAddr, protocol: Protocol, command: &str, pipeline: u32) -> Self {
+    /// A `GET` load needs the keys of an earlier `SET` load with the same sizes.
+    pub fn connect(candidate: &Candidate, workload: Workload) -> Self {
+        let Workload {
+            command,
+            connections,
+            pipeline,
+            bytes,
+        } = workload;
         let connect = |client| {
             let keys = client * pipeline..(client + 1) * pipeline;
-            Client::connect(
-                address,
-                keys.map(|key| protocol.exchange(command, key)).unzip(),
-            )
-            .unwrap()
+            let exchanges = keys.map(|key| candidate.protocol.exchange(command, key, bytes));
+            let mut client = Client::connect(candidate.address, exchanges.unzip()).unwrap();
+            if candidate.protocol == Protocol::RedisWithWait && command == "SET" {
+                client.append_wait();
+            }
+            client
         };
         Self {
-            clients: (0..CONNECTIONS).map(connect).collect(),
+            clients: (0..connections).map(connect).collect(),
             pipeline,
         }
     }

@@ -80,7 +80,7 @@ pub(super) fn run(engine: Option<&Path>, from: &str, requests: u32, rounds: usiz
 }
 
 /// Builds the engine of an earlier commit, and returns its path.
-fn build_earlier(commit: &str, stage: &Stage) -> Result<PathBuf> {
+pub(super) fn build_earlier(commit: &str, stage: &Stage) -> Result<PathBuf> {
     let checkout = image::check_out(commit, stage)?;
     let engine = checkout.with_extension("dynomite");
     if !engine.is_file() {
