@@ -244,7 +244,7 @@ fn bars(unit: &str, values: &[(&str, f64)]) -> String {
     let mut text = String::new();
     let mut y = 10.0;
     for (name, value) in values {
-        let length = value / longest * (WIDTH - LABELS - 70.0);
+        let length = value / longest * (WIDTH - LABELS - 85.0);
         // Writing to memory does not fail.
         let _ = writeln!(
             text,
