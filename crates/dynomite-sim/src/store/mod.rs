@@ -373,8 +373,13 @@ impl Store {
             // No copy has unread bytes here.
             ["CLIENT", "LIST", ..] => write::bulk_reply(b""),
             ["GET", BOOKMARK_KEY] => bulk(self.bookmark.as_deref()),
+            ["ROLE"] if matches!(self.feed, Some(Feed::Up(_))) => format!(
+                "*5\r\n+slave\r\n+127.0.0.1\r\n:{FEED_PORT}\r\n+connected\r\n:{}\r\n",
+                self.offset()
+            )
+            .into(),
             ["INFO", ..] => write::bulk_reply(self.info().as_bytes()),
-            ["CONFIG", "GET", ..] => Bytes::from_static(b"*0\r\n"),
+            ["ROLE"] | ["CONFIG", "GET", ..] => Bytes::from_static(b"*0\r\n"),
             ["REPLCONF", "ACK", ..] | ["CLIENT", "REPLY" | "SETNAME", _] => Bytes::new(),
             ["CONFIG" | "REPLCONF" | "SELECT", ..] => ok(),
             ["CLIENT", "PAUSE", time, "WRITE"] => {

@@ -69,7 +69,7 @@ impl StoreLinks {
         (self.inbox, self.expected, self.refused_markers) = Default::default();
     }
 
-    pub(super) fn set_feed_address(&mut self, address: (String, u16)) {
+    pub(in crate::store) fn set_feed_address(&mut self, address: (String, u16)) {
         self.feed_at = Some(address);
     }
 

@@ -4,6 +4,9 @@
 //! A replica executes exactly what it is sent, and neither expires nor evicts keys on its own. Its
 //! offset also passes a command that it rejects. So an entry counts as executed only after the store's
 //! count of rejected commands was read again.
+//!
+//! After a few effects, the engine asks for offset and count at once, on its other connection. The store has
+//! mostly read the effects by then. Otherwise the feed asks for the offset, and the count follows.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -11,7 +14,7 @@ use bytes::{Buf as _, Bytes, BytesMut};
 use dynomite_order::{StoreEvent, StorePhase};
 use dynomite_protocol::limits::Limits;
 use dynomite_protocol::replication::Handshake;
-use dynomite_protocol::resp::{Request, RequestParser};
+use dynomite_protocol::resp::{Request, RequestParser, reply};
 use dynomite_protocol::store::Info;
 
 use super::Redis;
@@ -22,6 +25,9 @@ use crate::interface::{Conn, Output, SessionId};
 use crate::store::own::StoreLinks;
 
 const ASK_OFFSET: &[u8] = b"*3\r\n$8\r\nREPLCONF\r\n$6\r\nGETACK\r\n$1\r\n*\r\n";
+
+/// A store reads so many bytes from the feed before it turns to its other connections.
+const READ_BYTES: u64 = 16 << 10;
 
 /// A connection to the feed address.
 #[derive(Debug, Default)]
@@ -43,6 +49,8 @@ pub(super) struct Feed {
     /// The sent bytes that the store may not have executed: a new connection gets them again.
     unconfirmed: VecDeque<Bytes>,
     end: u64,
+    /// The offset of the last request for the offset in the feed.
+    asked: u64,
     /// The offsets at which the store has executed an entry, with its number.
     marks: VecDeque<(u64, u64)>,
     /// The number of the last entry that the store has executed.
@@ -161,6 +169,7 @@ impl Feed {
         if self.start.is_none() {
             (self.start, self.end) = (Some(offset), offset);
             self.send(vec![Bytes::from_static(SELECT_ZERO)], self.applied, out);
+            self.ask_for_offset(out);
         } else {
             self.confirmed(offset);
             out.extend(self.unconfirmed.iter().map(|bytes| to(id, bytes.clone())));
@@ -180,10 +189,11 @@ impl Feed {
         }
     }
 
-    /// The store's offset, if it has passed entries that do not count as executed yet.
-    fn unchecked(&self) -> Option<u64> {
-        let (end, _) = self.marks.front()?;
-        self.start.filter(|offset| offset >= end)
+    /// Whether the store has passed entries that do not count as executed yet.
+    fn has_unchecked(&self) -> bool {
+        self.marks
+            .front()
+            .is_some_and(|(end, _)| self.start >= Some(*end))
     }
 
     /// The store has rejected no command up to this offset.
@@ -195,13 +205,31 @@ impl Feed {
 
     /// Sends the effects of the entries up to `number`. Without effects it keeps the connection alive.
     pub(super) fn send(&mut self, effects: Vec<Bytes>, number: u64, out: &mut Vec<Output>) {
-        self.end += effects.iter().map(|bytes| bytes.len() as u64).sum::<u64>();
-        self.marks.push_back((self.end, number));
-        self.end += ASK_OFFSET.len() as u64;
-        for bytes in effects.into_iter().chain([Bytes::from_static(ASK_OFFSET)]) {
-            out.extend(self.store.map(|store| to(store, bytes.clone())));
-            self.unconfirmed.push_back(bytes);
+        let before = self.end;
+        for bytes in effects {
+            self.write(bytes, out);
         }
+        self.marks.push_back((self.end, number));
+        if self.end == before || self.end - self.start.unwrap_or(0) > READ_BYTES {
+            self.ask_for_offset(out);
+        }
+    }
+
+    fn ask_for_offset(&mut self, out: &mut Vec<Output>) {
+        self.asked = self.end;
+        self.write(Bytes::from_static(ASK_OFFSET), out);
+    }
+
+    fn write(&mut self, bytes: Bytes, out: &mut Vec<Output>) {
+        self.end += bytes.len() as u64;
+        out.extend(self.store.map(|store| to(store, bytes.clone())));
+        self.unconfirmed.push_back(bytes);
+    }
+
+    /// The end of the last effects, unless the store has reported it or will report it in the feed.
+    fn unasked(&self) -> Option<u64> {
+        let &(end, _) = self.marks.back()?;
+        (end > self.asked.max(self.start?)).then_some(end)
     }
 
     /// Takes entries without effects: they are executed when the earlier entries are.
@@ -228,12 +256,42 @@ fn to(session: SessionId, bytes: Bytes) -> Output {
     }
 }
 
+/// The executed offset in an answer to `ROLE`, if the store follows the feed at `port`.
+fn offset_in(role: &Bytes, port: u16) -> Option<u64> {
+    let [_, _, primary, _, offset] = &reply::elements(role)?[..] else {
+        return None;
+    };
+    let offset = reply::integer(offset)?.try_into().ok()?;
+    (reply::integer(primary)? == i64::from(port)).then_some(offset)
+}
+
 impl Redis {
     pub(super) fn ask_for_rejections(&mut self, links: &mut StoreLinks) {
-        if let Some(offset) = self.feed.unchecked()
+        let unasked = self.feed.unasked();
+        if let Some(offset) = self.feed.start
+            && (unasked.is_some() || self.feed.has_unchecked())
             && !self.awaits(|it| matches!(it, Expected::Rejections(_)))
         {
+            if let Some(end) = unasked {
+                self.ask(links, &["ROLE"], Expected::Offset(end));
+            }
             self.ask(links, &["INFO", "stats"], Expected::Rejections(offset));
+        }
+    }
+
+    /// Takes the answer to `ROLE`, which was asked after the effects up to `end`.
+    pub(super) fn note_offset(&mut self, links: &mut StoreLinks, end: u64, role: &Bytes) {
+        let offset = links
+            .feed_address()
+            .and_then(|(_, port)| offset_in(role, *port));
+        if let (Some(offset), Some(Expected::Rejections(reached))) =
+            (offset, self.expected.front_mut())
+        {
+            *reached = offset;
+            self.feed.confirmed(offset);
+        }
+        if offset < Some(end) && self.feed.unasked().is_some() {
+            self.feed.ask_for_offset(links.outputs());
         }
     }
 
@@ -269,4 +327,43 @@ impl Redis {
 pub(super) fn ask_to_follow(links: &mut StoreLinks) {
     let (host, port) = links.feed_address().cloned().unwrap_or_default();
     links.demand(&["REPLICAOF", &host, &port.to_string()]);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::store::own::Backend as _;
+
+    const PORT: u16 = 7;
+
+    /// Feeds entry 1, which ends at offset 110, and answers the two questions. Returns the executed entry, and
+    /// whether the feed has asked for the offset.
+    fn outcome(port: u16, offset: i64, rejected: u64) -> Result<(u64, bool), String> {
+        let (mut redis, mut links) = (Redis::default(), StoreLinks::default());
+        links.set_feed_address((String::new(), PORT));
+        (redis.feed.start, redis.feed.end) = (Some(100), 100);
+        redis.feed(
+            &mut links,
+            vec![vec![0; 10].into()],
+            1,
+            dynomite_order::Marking::Keep,
+        );
+        let role = format!("*5\r\n+slave\r\n+host\r\n:{port}\r\n+connected\r\n:{offset}\r\n");
+        for answer in [role, format!("unexpected_error_replies:{rejected}")] {
+            assert_eq!(redis.applied(), 0);
+            redis.take_reply(&mut links, crate::Now::default(), &answer.into())?;
+        }
+        assert!(redis.expected.is_empty());
+        Ok((redis.applied(), redis.feed.asked > 0))
+    }
+
+    #[test]
+    fn an_entry_counts_after_one_exchange_only_if_the_store_has_executed_it() {
+        assert_eq!(outcome(PORT, 110, 0), Ok((1, false)));
+        assert!(outcome(PORT, 110, 1).is_err());
+        // The store is behind, has lost the feed, or copies another store.
+        for (port, offset) in [(PORT, 109), (PORT, -1), (PORT + 1, 110)] {
+            assert_eq!(outcome(port, offset, 0), Ok((0, true)));
+        }
+    }
 }

@@ -195,6 +195,7 @@ impl Backend for Redis {
             self.feed.skip_to(number);
         } else {
             self.feed.send(effects, number, links.outputs());
+            self.ask_for_rejections(links);
         }
     }
 

@@ -29,6 +29,8 @@ pub(super) enum Expected {
     Limit,
     /// The list of the store's replicas.
     Copies,
+    /// `ROLE` after the effects up to this offset were sent.
+    Offset(u64),
     /// `INFO` after a follower's store has reached this offset.
     Rejections(u64),
     Cut(CutId, Box<OrderPosition>),
@@ -82,15 +84,15 @@ impl Redis {
             // A store that runs a long script answers BUSY, and is asked again later.
             Expected::Check { .. } | Expected::Rejections(_) if reply::is_error(answer) => {}
             Expected::Rejections(offset) => {
-                self.note_rejections(
-                    links,
-                    offset,
-                    &Info::parse(&String::from_utf8_lossy(answer)),
-                )?;
+                // This follows every batch, and the lossy conversion is slow.
+                let text = str::from_utf8(answer)
+                    .map_or_else(|_| String::from_utf8_lossy(answer), Into::into);
+                self.note_rejections(links, offset, &Info::parse(&text))?;
             }
             Expected::Check { leads } => {
                 self.checked(links, &Info::parse(&String::from_utf8_lossy(answer)), leads)?;
             }
+            Expected::Offset(end) => self.note_offset(links, end, answer),
             Expected::Limit => self.note_limit(links, answer),
             Expected::Copies => self.end_slow_copies(links, answer),
 
