@@ -9,6 +9,7 @@ use crate::PeerId;
 
 /// The settings of a replica. They may change at any time.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "independent settings")]
 pub struct Config {
     /// `None` asks for no order: a leader then writes the last entry.
     pub wish: Option<OrderWish>,
@@ -20,6 +21,8 @@ pub struct Config {
     pub serves: bool,
     /// Whether the process ends as soon as the replica is [at rest](crate::Replica::is_at_rest).
     pub leaves: bool,
+    /// Whether reads usually go to the leader. Only then may a follower get entries a moment later.
+    pub reads_at_leader: bool,
 }
 
 /// The replicas of a group, as one of them sees it.

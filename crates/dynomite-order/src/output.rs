@@ -12,6 +12,8 @@ use crate::{CallerId, CutId, PeerId, Reply, StoreCut, VolumeJob, Waiter};
 pub enum Output {
     /// Send this to a peer, or drop it if the peer is not connected.
     Send(PeerId, Message),
+    /// The same for a message that no client waits for. It may wait a moment, but not be overtaken.
+    Defer(PeerId, Message),
     /// Send this over a [channel](crate::Replica::open_channel), or drop it if that has ended.
     Relay(CallerId, Message),
     /// End this channel.
@@ -36,6 +38,15 @@ impl Outbox {
 
     pub(crate) fn send(&mut self, to: PeerId, body: Body) {
         self.push(Output::Send(to, Message(body)));
+    }
+
+    pub(crate) fn send_or_defer(&mut self, to: PeerId, body: Body, may_wait: bool) {
+        let output = if may_wait {
+            Output::Defer
+        } else {
+            Output::Send
+        };
+        self.push(output(to, Message(body)));
     }
 
     pub(crate) fn relay(&mut self, over: CallerId, body: Body) {

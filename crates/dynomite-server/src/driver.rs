@@ -25,7 +25,7 @@ mod transfer;
 
 use std::collections::HashMap;
 use std::io;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use bytes::BytesMut;
 use dynomite_engine::{Conn, CutId, Engine, LinkId, Now, Output, SessionId};
@@ -161,6 +161,21 @@ impl Driver {
         self.connections.end_lingering(now);
         self.end_forbidden(now);
         self.try_tls(now);
+    }
+
+    /// How long deferred messages may still wait.
+    fn deferral(&self) -> Option<Duration> {
+        Some(
+            self.engine
+                .deferred_until()?
+                .saturating_sub(self.clock.now().since_start),
+        )
+    }
+
+    fn send_deferred(&mut self) {
+        if self.engine.deferred_until().is_some() {
+            self.engine.send_deferred(self.clock.now());
+        }
     }
 
     /// Takes note of what the system reports, and accepts new connections.

@@ -27,6 +27,9 @@ pub(crate) const ACCEPTS_PER_TURN: usize = 64;
 
 pub(crate) const READ_BYTES: usize = 64 * 1024;
 
+/// How long messages between replicas are collected while no client waits for them.
+pub(crate) const DEFERRAL: Duration = Duration::from_millis(2);
+
 /// Bytes of a connection's first read. A handshake that waits for its turn holds them.
 pub(crate) const FIRST_READ_BYTES: usize = 2 * 1024;
 

@@ -370,6 +370,16 @@ impl Engine {
         self.settle(now);
     }
 
+    /// When to call [`send_deferred`](Self::send_deferred), as a time since the start.
+    pub fn deferred_until(&self) -> Option<Duration> {
+        self.links.deferred_until()
+    }
+
+    /// Turns the messages that have waited long enough into outputs.
+    pub fn send_deferred(&mut self, now: Now) {
+        self.links.send_deferred(now);
+    }
+
     /// Reconnects links, probes peers and expires requests. Call it every [`crate::limits::TICK`].
     pub fn handle_tick(&mut self, now: Now) {
         self.links.tick(now, self.timeout, &mut self.counters);

@@ -33,6 +33,9 @@ pub struct Settings {
     pub read_consistency: Consistency,
     pub write_consistency: Consistency,
     pub start_state: RunState,
+    /// How long messages that no client waits for may be collected. Unless it is zero, the driver must call
+    /// [`send_deferred`](crate::Engine::send_deferred).
+    pub deferral: Duration,
     /// Whether writes are given absolute times before they fan out.
     pub deterministic_writes: bool,
     /// Whether the ring has nodes of Netflix's engine, which must get only requests that they
@@ -74,6 +77,7 @@ impl Settings {
             timeout: config.timeout,
             read_consistency: config.read_consistency,
             write_consistency: config.write_consistency,
+            deferral: Duration::ZERO,
             start_state: match config.start_state {
                 StartState::Normal => RunState::Normal,
                 StartState::Standby => RunState::Standby,

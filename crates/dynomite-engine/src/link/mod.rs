@@ -9,12 +9,14 @@
 //! | `mod` | all links: sending, receiving, connecting |
 //! | `connection`, `codec`, `renewal` | one link, its bytes, and its move to a new connection |
 //! | `message`, `order_message`, `notice` | what links carry |
+//! | `deferral` | messages that wait for a larger write |
 //! | `seeds` | which peers there are |
 //! | `health`, `load`, `busy_store` | links that are silent or full, and a store that runs a long script |
 
 mod busy_store;
 mod codec;
 mod connection;
+mod deferral;
 mod health;
 mod load;
 mod message;
@@ -34,6 +36,7 @@ use dynomite_protocol::token::Token;
 use self::busy_store::BusyStore;
 use self::codec::Codec;
 use self::connection::{Heard, LinkState};
+use self::deferral::Deferrals;
 use crate::answer::is_missed_write;
 use crate::command::Access;
 use crate::error_text;
@@ -86,6 +89,7 @@ pub(crate) struct Links {
     next_message: u64,
     load: Load,
     busy: BusyStore,
+    deferrals: Deferrals,
     /// The connections that have bytes to send.
     listed: Vec<(LinkId, Attempt)>,
     outputs: VecDeque<Output>,
@@ -101,6 +105,7 @@ impl Links {
             next_message: 1,
             load: Load::default(),
             busy: BusyStore::new(settings.store.clone()),
+            deferrals: Deferrals::new(settings.deferral),
             listed: Vec::new(),
             outputs: VecDeque::new(),
             events: VecDeque::new(),
@@ -190,16 +195,23 @@ impl Links {
 
     /// Sends a message of the order, or drops it: the order sends again what a peer lacks.
     pub(crate) fn send_order(&mut self, now: Now, id: LinkId, message: &OrderMessage) {
+        if self.write_order(now, id, message) {
+            self.list(id);
+        }
+    }
+
+    /// Returns whether the link has taken the message.
+    fn write_order(&mut self, now: Now, id: LinkId, message: &OrderMessage) -> bool {
         let link = self.get_mut(id).filter(|link| link.takes_order_messages());
         let is_notice = matches!(message, OrderMessage::Notice(..));
         let Some(link) = link.filter(|link| is_notice || !link.is_between_connections()) else {
-            return;
+            return false;
         };
         link.tell_time(now.since_start);
         let before = link.out.unsent();
         message.write(&mut link.out);
         link.counters.request_bytes += (link.out.unsent() - before) as u64;
-        self.list(id);
+        true
     }
 
     pub(crate) fn notify(&mut self, now: Now, peer: LinkId, notice: Notice) {

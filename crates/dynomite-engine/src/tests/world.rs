@@ -535,6 +535,7 @@ pub(super) fn settings(own: &Seed, seeds: &[Seed]) -> Settings {
         read_consistency: Consistency::DcOne,
         write_consistency: Consistency::DcOne,
         start_state: RunState::Normal,
+        deferral: Duration::ZERO,
         deterministic_writes: true,
         netflix_peers: false,
         max_request_bytes: 1024 * 1024,

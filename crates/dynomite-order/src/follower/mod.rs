@@ -45,6 +45,8 @@ pub(crate) struct Follower {
     goal: Option<(u64, Duration)>,
     /// The leader's last entry at a moment after this replica had joined.
     end_after_join: Option<u64>,
+    /// The last entry whose confirmation the leader waits for.
+    awaited: u64,
 }
 
 impl Follower {
@@ -55,6 +57,7 @@ impl Follower {
             stage: Stage::Preparing,
             goal: None,
             end_after_join: None,
+            awaited: 0,
         }
     }
 
@@ -163,6 +166,10 @@ impl Follower {
             && log.term_at(applied) == self.term
     }
 
+    pub(crate) fn note_awaited(&mut self, number: u64) {
+        self.awaited = number;
+    }
+
     /// Tells the leader how far the store is, if that is news.
     pub(crate) fn confirm(&mut self, applied: u64, group: &Group, lag: &mut Lag, out: &mut Outbox) {
         let Stage::Joined {
@@ -175,16 +182,18 @@ impl Follower {
         if let Some((_, at)) = self.goal.take_if(|(number, _)| applied >= *number) {
             lag.note_in_sync(at);
         }
+        let may_wait = *confirmed >= Some(self.awaited);
         if confirmed.replace(applied) != Some(applied) {
             let status = self.leader_in(group).and_then(Peer::status);
             let echo = status.map_or(0, |it| it.stamp);
-            out.send(
+            out.send_or_defer(
                 self.leader,
                 Body::Confirm {
                     attempt,
                     applied,
                     echo,
                 },
+                may_wait,
             );
         }
     }

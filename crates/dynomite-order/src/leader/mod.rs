@@ -6,12 +6,14 @@ mod joins;
 mod progress;
 
 use std::collections::VecDeque;
+use std::ops::Range;
 use std::time::Duration;
 
 use dynomite_protocol::order::Term;
 use smallvec::SmallVec;
 
 use self::joins::Repair;
+use self::progress::Delivery;
 pub(crate) use self::progress::{Application, Progress};
 use crate::group::{Group, Peer};
 use crate::limits::{ALONE, RECENTLY_HEARD, SILENT, WINDOW_BYTES};
@@ -46,6 +48,8 @@ pub(crate) struct Leader {
     repairs: VecDeque<Repair>,
     /// The last entry with large effects or answers.
     last_large: u64,
+    /// The latest run of entries that have only requests of followers.
+    forwarded: Range<u64>,
     /// Ticks since a majority last heard it.
     unheard: u32,
     /// Ticks since it stopped executing requests, in order to hand over.
@@ -256,9 +260,52 @@ impl Leader {
         }
     }
 
-    pub(crate) fn send_entries(&mut self, group: &mut Group, log: &Log, out: &mut Outbox) {
+    /// Records who waits for an entry: the attempt of a follower, or `None` for this replica.
+    pub(crate) fn note_requests(
+        &mut self,
+        number: u64,
+        senders: impl Iterator<Item = Option<u64>>,
+    ) {
+        let mut are_forwarded = None;
+        for sender in senders {
+            let follower = self
+                .followers
+                .iter_mut()
+                .find(|it| Some(it.attempt()) == sender);
+            *are_forwarded.get_or_insert(true) &= follower.is_some();
+            if let Some(follower) = follower {
+                follower.note_awaited(number);
+            }
+        }
+        if are_forwarded == Some(true) {
+            let start = if self.forwarded.end == number {
+                self.forwarded.start
+            } else {
+                number
+            };
+            self.forwarded = start..number + 1;
+        }
+    }
+
+    pub(crate) fn send_entries(
+        &mut self,
+        group: &mut Group,
+        log: &Log,
+        may_lag: bool,
+        out: &mut Outbox,
+    ) {
         // With two or three racks, a follower that counts and has an entry knows it to be committed.
         let two_suffice = group.majority() <= 2 && group.votes();
+        let commits_alone = |peer: &Peer| {
+            two_suffice && peer.votes() && peer.status().is_some_and(|it| it.stance.admitted)
+        };
+        // Its clients then need neither the third replica nor another word from the leader.
+        let is_unawaited = self.forwarded.contains(&log.last()) && group.peers().all(commits_alone);
+        let awaited = if is_unawaited {
+            self.forwarded.start - 1
+        } else {
+            u64::MAX
+        };
         for peer in group.peers_mut() {
             let Some(follower) = self.progress_mut(peer.id()) else {
                 continue;
@@ -267,8 +314,16 @@ impl Leader {
                 self.forget(peer.id());
                 peer.owe_status();
             } else {
-                let counts = peer.votes() && peer.status().is_some_and(|it| it.stance.admitted);
-                follower.send(log, !(two_suffice && counts), out);
+                let tells_commits = !commits_alone(peer);
+                follower.send(
+                    log,
+                    Delivery {
+                        tells_commits,
+                        awaited,
+                        may_lag,
+                    },
+                    out,
+                );
             }
         }
     }

@@ -19,6 +19,17 @@ pub(crate) enum Application {
     Granted,
 }
 
+/// What a follower must be sent, and how soon.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Delivery {
+    /// A commit is news on its own.
+    pub(super) tells_commits: bool,
+    /// The last entry whose confirmation the leader waits for.
+    pub(super) awaited: u64,
+    /// Whether the later entries may wait, unless they have requests of this follower.
+    pub(super) may_lag: bool,
+}
+
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Progress {
     peer: PeerId,
@@ -30,6 +41,8 @@ pub(crate) struct Progress {
     /// The last entry that its store has executed; `None` before its first confirmation.
     confirmed: Option<u64>,
     announced_committed: u64,
+    /// The last entry with one of its own requests.
+    awaited: u64,
     /// Ticks for which it has confirmed nothing although it lags, and ticks since it joined.
     stalled: u32,
     age: u32,
@@ -113,8 +126,12 @@ impl Progress {
         self.sent.is_some_and(|sent| sent < log.first())
     }
 
-    /// Sends the entries that fit into its window. With `tells_commits`, a commit is news on its own.
-    pub(super) fn send(&mut self, log: &Log, tells_commits: bool, out: &mut Outbox) {
+    pub(super) fn note_awaited(&mut self, number: u64) {
+        self.awaited = number;
+    }
+
+    /// Sends the entries that fit into its window.
+    pub(super) fn send(&mut self, log: &Log, delivery: Delivery, out: &mut Outbox) {
         let (attempt, committed) = (self.attempt, log.committed());
         while let Some(sent) = self.sent {
             let lag = log.bytes_after(self.matched().min(sent)) - log.bytes_after(sent);
@@ -123,19 +140,23 @@ impl Progress {
                 .take_while(|_| lag < WINDOW_BYTES)
                 .cloned()
                 .collect();
-            let has_news = tells_commits && self.announced_committed < committed;
+            let has_news = delivery.tells_commits && self.announced_committed < committed;
             if entries.is_empty() && !has_news {
                 break;
             }
             self.sent = Some(sent + entries.len() as u64);
             self.announced_committed = committed;
-            out.send(
+            let is_unawaited = delivery.awaited <= sent;
+            let may_wait = is_unawaited && delivery.may_lag && self.awaited <= sent;
+            out.send_or_defer(
                 self.peer,
                 Body::Append {
                     attempt,
                     committed,
                     entries,
+                    is_unawaited,
                 },
+                may_wait,
             );
         }
     }

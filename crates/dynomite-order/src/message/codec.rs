@@ -134,11 +134,13 @@ impl Message {
                 attempt,
                 committed,
                 entries,
+                is_unawaited,
             } => to
                 .letter(b'e')
                 .field(attempt)
                 .field(committed)
-                .field(entries),
+                .field(entries)
+                .field(is_unawaited),
             Body::Confirm {
                 attempt,
                 applied,
@@ -167,6 +169,7 @@ impl Message {
                     attempt,
                     committed,
                     entries,
+                    is_unawaited: later_flag(from),
                 }),
                 b'c' => Field::take(from).map(|(attempt, (applied, echo))| Body::Confirm {
                     attempt,
@@ -257,6 +260,7 @@ mod tests {
                 attempt: 1,
                 committed: 2,
                 entries: vec![entry.clone(), entry],
+                is_unawaited: true,
             },
             Body::Status(Box::new(status)),
         ] {

@@ -199,6 +199,8 @@ pub(crate) enum Body {
         attempt: u64,
         committed: u64,
         entries: Vec<Entry>,
+        /// No client waits for the confirmation of these entries.
+        is_unawaited: bool,
     },
     /// Leader to follower: answers that wait for the entry with this number.
     Direct {

@@ -194,9 +194,15 @@ impl<S: Store> Replica<S> {
                     attempt,
                     committed,
                     entries,
+                    is_unawaited,
                 },
                 Role::Follower(follower),
-            ) if follower.accepts(attempt) => self.take_entries(from, committed, entries),
+            ) if follower.accepts(attempt) => {
+                if !is_unawaited && let Some(last) = entries.last() {
+                    follower.note_awaited(last.id.number);
+                }
+                self.take_entries(from, committed, entries);
+            }
             // These arrive before their entry. They are forgotten if another entry gets its number.
             (
                 Body::Direct {

@@ -89,6 +89,9 @@ impl<S: Store> Replica<S> {
             }
         });
         let Some(log) = self.life.log() else { return };
+        if let Role::Leader(leader) = &mut self.role {
+            leader.note_requests(log.last() + 1, answers.iter().map(|(it, _)| it.attempt));
+        }
         let (answers, direct_bytes) = answers::distribute::<S::Dialect>(
             answers,
             self.role.leader(),
@@ -155,7 +158,12 @@ impl<S: Store> Replica<S> {
 
     pub(super) fn send_entries(&mut self) {
         if let (Role::Leader(leader), Some(log)) = (&mut self.role, self.life.log()) {
-            leader.send_entries(&mut self.group, log, &mut self.out);
+            leader.send_entries(
+                &mut self.group,
+                log,
+                self.config.reads_at_leader,
+                &mut self.out,
+            );
         }
     }
 

@@ -112,7 +112,11 @@ impl Shared {
 
     fn sleep<'a>(&self, mut state: Locked<'a>) -> Result<Locked<'a>, End> {
         state.awake -= 1;
-        let woken = self.work.wait(state).ok();
+        // The polling thread may not know of the deferred messages.
+        let woken = match state.driver.deferral().filter(|_| state.count.wanted() > 1) {
+            Some(time) => self.work.wait_timeout(state, time).ok().map(|it| it.0),
+            None => self.work.wait(state).ok(),
+        };
         let mut state = woken.filter(|it| !it.has_ended).ok_or(End::Stopped)?;
         state.awake += 1;
         state.is_calling = false;
@@ -182,6 +186,7 @@ impl<'a> Worker<'a> {
             state.driver.tick(now);
             state.count.review(now);
         }
+        state.driver.send_deferred();
         state.driver.carry_out();
         // Later writes wait for the next turn, or a busy link would never be read.
         let mut left = state.driver.connections.queued_to_write();
@@ -244,6 +249,7 @@ impl<'a> Worker<'a> {
             return self.shared.sleep(state);
         };
         let mut wait = state.ticks.next.saturating_duration_since(Instant::now());
+        wait = wait.min(state.driver.deferral().unwrap_or(wait));
         if has_work || state.driver.listeners.have_callers() {
             wait = Duration::ZERO;
         }

@@ -160,6 +160,10 @@ impl Ordered {
                     cx.links
                         .send_order(cx.now, peer.into(), &OrderMessage::Replica(message));
                 }
+                Action::Defer(peer, message) => {
+                    cx.links
+                        .defer_order(cx.now, peer.into(), &OrderMessage::Replica(message));
+                }
                 Action::Reply(Waiter::Caller(id), reply) => cx
                     .sessions
                     .send_order(id.into(), &OrderMessage::Reply(reply)),

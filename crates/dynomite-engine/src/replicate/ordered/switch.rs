@@ -13,6 +13,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use dynomite_order::{Beginning, Config, Store as _};
+use dynomite_protocol::consistency::Consistency;
 use dynomite_protocol::dnode::OrderState;
 use dynomite_protocol::order::OrderWish;
 use dynomite_protocol::token::Token;
@@ -144,6 +145,7 @@ impl Switch {
             is_opposed: self.hellos.values().any(|(it, _)| !it.wants),
             timeout: cx.timeout,
             serves,
+            reads_at_leader: cx.settings.read_consistency != Consistency::DcOne,
             leaves: cx.is_leaving(),
         });
         self.agreed = wish.is_some()

@@ -167,3 +167,31 @@ fn each_protection_of_the_volume_is_needed() {
         assert_eq!(play(World::lasting(3, None), &schedule), Ok(()));
     }
 }
+
+#[test]
+fn no_client_waits_for_a_deferred_message() -> Result<(), Violation> {
+    for size in 2..=5 {
+        let mut world = World::new(size, None);
+        world.run(FAILOVER)?;
+        for first in 0..size {
+            let mut world = world.clone();
+            // The follower's confirmation waits, and so does the entry for a third replica.
+            let deferred = if world.is_leader(first) || size > 3 {
+                0
+            } else {
+                size - 1
+            };
+            assert_eq!(
+                world.write_in_no_time(&[first])?,
+                deferred,
+                "{size} {first}"
+            );
+            for second in 0..size {
+                for replicas in [&[second][..], &[first, second], &[first]] {
+                    world.write_in_no_time(replicas)?;
+                }
+            }
+        }
+    }
+    Ok(())
+}

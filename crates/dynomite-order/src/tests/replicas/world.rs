@@ -32,6 +32,7 @@ const CONFIG: Config = Config {
     timeout: Duration::from_secs(5),
     serves: true,
     leaves: false,
+    reads_at_leader: true,
 };
 const STANDBY: Config = Config {
     serves: false,
@@ -64,6 +65,8 @@ struct Connection {
     is_up: bool,
     is_delayed: bool,
     messages: VecDeque<Message>,
+    /// So many of the last messages wait for another message.
+    deferred: usize,
 }
 
 #[derive(Clone)]
@@ -87,6 +90,8 @@ pub(super) struct World {
     /// The ids of its starts and its coordinators begin here.
     first_id: u64,
     remote_outputs: Vec<Output>,
+    /// When the clock was stopped. No heartbeat and no timer sends deferred messages after that.
+    stopped_at: Option<u32>,
     without: Option<Protection>,
 }
 
@@ -139,6 +144,7 @@ impl World {
             datacenter: DatacenterId::of(name),
             first_id,
             remote_outputs: Vec::new(),
+            stopped_at: None,
             without,
         };
         for index in 0..size {
@@ -358,6 +364,23 @@ impl World {
         id
     }
 
+    /// Stops the clock, and completes a quorum write at each of these replicas. Returns how many messages are
+    /// still deferred.
+    pub(super) fn write_in_no_time(&mut self, replicas: &[usize]) -> Result<usize, Violation> {
+        self.stopped_at.get_or_insert(self.round);
+        let ids: Vec<_> = replicas
+            .iter()
+            .map(|it| self.submit(*it, true, true))
+            .collect();
+        self.run_until(|world| ids.iter().all(|id| world.judge.has_succeeded(*id)))?;
+        Ok(self
+            .nodes
+            .iter()
+            .flat_map(|it| &it.incoming)
+            .map(|it| it.deferred)
+            .sum())
+    }
+
     /// Gives each replica a write at each level, and a read at quorum.
     pub(super) fn load(&mut self) {
         for index in 0..self.size {
@@ -381,8 +404,11 @@ impl World {
                 self.take_turn(index);
                 let Node { replica, disk, .. } = &mut self.nodes[index];
                 while let Some(output) = replica.poll_output() {
+                    let waits = matches!(output, Output::Defer(..)) && self.stopped_at.is_some();
                     match output {
-                        Output::Send(to, message) => sent.push((index, to.0 as usize, message)),
+                        Output::Send(to, message) | Output::Defer(to, message) => {
+                            sent.push((index, to.0 as usize, message, waits));
+                        }
                         Output::Relay(..) | Output::HangUp(_) => self.remote_outputs.push(output),
                         Output::Volume(job) => disk.as_mut().unwrap().give(job),
                         Output::Reply(_, Reply::Answers(answers)) => {
@@ -398,10 +424,11 @@ impl World {
                     self.copy_if_needed(index);
                 }
             }
-            for (from, to, message) in sent {
+            for (from, to, message, waits) in sent {
                 let connection = &mut self.nodes[to].incoming[from];
                 if connection.is_up {
                     connection.messages.push_back(message);
+                    connection.deferred = if waits { connection.deferred + 1 } else { 0 };
                 }
             }
         }
@@ -425,7 +452,7 @@ impl World {
     }
 
     fn now(&self) -> Now {
-        let since_start = TICK * self.round / ROUNDS_PER_TICK;
+        let since_start = TICK * self.stopped_at.unwrap_or(self.round) / ROUNDS_PER_TICK;
         Now {
             since_start,
             unix_millis: millis(since_start),
@@ -439,13 +466,16 @@ impl World {
         } = &mut self.nodes[index];
         replica.set_time(now);
         for (from, connection) in (0..).zip(incoming).filter(|(_, it)| !it.is_delayed) {
-            for message in connection.messages.drain(..) {
+            for message in connection
+                .messages
+                .drain(..connection.messages.len() - connection.deferred)
+            {
                 replica.note_bytes(CallerId(from));
                 replica.receive(CallerId(from), message);
             }
         }
         replica.store_mut().work();
-        if self.round.is_multiple_of(ROUNDS_PER_TICK) {
+        if self.round.is_multiple_of(ROUNDS_PER_TICK) && self.stopped_at.is_none() {
             replica.tick(now);
         }
         replica.advance();
