@@ -124,6 +124,10 @@ pub async fn add_strangers(
     let namespace = cluster.id.namespace.as_str();
     for name in cluster.object_names() {
         for kind in NAMED {
+            // Unpacking the ring's own objects again would cost much, and add nothing.
+            if is_shown(observed, kind, &name) {
+                continue;
+            }
             let there = watched(ctx, namespace, kind, &name);
             if let Some(there) = there.filter(|o| !is_ours(cluster, kind, o.metadata())) {
                 show(observed, there);
@@ -168,6 +172,16 @@ async fn look_again(ctx: &Context, memory: &mut Memory, namespace: &str, now: In
             Ok(None) => drop(memory.strangers.remove(&(kind, name))),
             Err(error) => drop(ctx.failed("observe", &error)),
         }
+    }
+}
+
+fn is_shown(observed: &Observed, kind: ObjectKind, name: &str) -> bool {
+    match kind {
+        ObjectKind::StatefulSet => observed.stateful_sets.contains_key(name),
+        ObjectKind::Service => observed.services.contains_key(name),
+        ObjectKind::ConfigMap => observed.config_maps.contains_key(name),
+        ObjectKind::PodDisruptionBudget => observed.pod_disruption_budgets.contains_key(name),
+        _ => false,
     }
 }
 

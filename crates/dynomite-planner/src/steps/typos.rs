@@ -1,5 +1,7 @@
 //! Typing errors that pass admission. Each gets a message with the right form, and none stops the operator from healing the ring.
 
+use std::sync::LazyLock;
+
 use dynomite_api::annotations::{
     ANNOTATION_ACCEPT_LOSS, ANNOTATION_ACCEPT_MISSED_WRITES, ANNOTATION_BACKUP, ANNOTATION_CATALOG,
     ANNOTATION_LOAD_AGAIN, ANNOTATION_MAINTENANCE_UNTIL, ANNOTATION_NO_LEADERS_IN,
@@ -73,14 +75,14 @@ fn floating_tag(cluster: &Cluster) -> Option<Notice> {
 
 /// An annotation of ours that is misspelled, or on the wrong kind of object.
 fn wrong_key(key: &str, kind: &str, object: &str) -> Option<String> {
-    let letters = |key: &str| {
+    fn letters(key: &str) -> String {
         let letters = key.to_ascii_lowercase().replace(['-', '_'], "");
         letters.trim_end_matches('s').to_owned()
-    };
+    }
+    static OURS: LazyLock<[String; ANNOTATIONS.len()]> =
+        LazyLock::new(|| ANNOTATIONS.map(|(ours, _)| letters(ours)));
     let typed = letters(key);
-    let &(right, home) = ANNOTATIONS
-        .iter()
-        .find(|(ours, _)| letters(ours) == typed)?;
+    let (right, home) = ANNOTATIONS[OURS.iter().position(|ours| *ours == typed)?];
     (key != right || kind != home).then(|| {
         format!("annotation {key} on {object} has no effect: remove it, and set {right} on {home}")
     })
