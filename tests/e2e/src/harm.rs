@@ -148,6 +148,19 @@ pub fn memory_kib(pid: u32, name: &str) -> Result<u64> {
     number.with_context(|| format!("process {pid} reports no {name}"))
 }
 
+/// The processor time that the living threads of a process have had.
+pub fn processor_time(pid: u32) -> Result<Duration> {
+    let threads = fs::read_dir(format!("/proc/{pid}/task"));
+    let mut nanoseconds = 0;
+    for thread in threads.with_context(|| format!("process {pid} has ended"))? {
+        // A thread may exit meanwhile; it is then skipped.
+        if let Ok(text) = fs::read_to_string(thread?.path().join("schedstat")) {
+            nanoseconds += text.split(' ').next().unwrap_or_default().parse::<u64>()?;
+        }
+    }
+    Ok(Duration::from_nanos(nanoseconds))
+}
+
 /// `cargo xtask cluster ...` on the embedded cluster.
 pub fn cluster(args: &[&str]) -> Result<String> {
     let mut command = Command::new(variable("DYNOMITE_E2E_XTASK")?);

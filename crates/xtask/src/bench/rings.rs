@@ -40,6 +40,9 @@ pub(crate) struct Arguments {
     /// Measures only the rings, and no warm-up.
     #[arg(long)]
     pub(super) only_rings: bool,
+    /// Leaves out the rings whose pods find no room.
+    #[arg(long)]
+    only_serving: bool,
     /// The operator's binary; by default the binary built for the image.
     #[arg(long, value_name = "PATH")]
     operator: Option<PathBuf>,
@@ -66,7 +69,7 @@ pub(crate) fn run(
     let cluster = cluster::ensure_up(&options, &mut stages)?;
     let rounds = stages.run("rings without room, then serving", |stage| {
         prepare(&cluster, stage)?;
-        play(&cluster, &player, &operator, arguments.rings, stage)
+        play(&cluster, &player, &operator, arguments, stage)
     });
     stages.run("cluster down", |stage| suite::down(&options, stage))?;
     Ok(Some(table(arguments.rings, &rounds?)))
@@ -113,28 +116,37 @@ fn play(
     cluster: &RunningCluster,
     player: &Path,
     operator: &Path,
-    rings: usize,
+    arguments: &Arguments,
     stage: &Stage,
-) -> Result<[RingsRound; 2]> {
+) -> Result<Vec<RingsRound>> {
     // In the network of the cluster the sidecars' port is free.
     let mut command = cluster.command(player)?;
-    command.args(["--rings", &rings.to_string(), "--namespace", NAMESPACE]);
+    command.args([
+        "--rings",
+        &arguments.rings.to_string(),
+        "--namespace",
+        NAMESPACE,
+    ]);
+    command.args(arguments.only_serving.then_some("--only-serving"));
     command.arg("--operator").arg(operator);
     let printed = process::run(&mut command, stage)?;
     let line = printed.lines().rfind(|line| line.starts_with('['));
-    serde_json::from_str(line.unwrap_or_default()).context("dynomite-rings prints two rounds")
+    serde_json::from_str(line.unwrap_or_default()).context("dynomite-rings prints its rounds")
 }
 
-fn table(rings: usize, rounds: &[RingsRound; 2]) -> String {
-    let mut text = format!(
-        "| {rings} rings of six nodes | pods find no room | rings serve |\n|---|---|---|\n"
-    );
+fn table(rings: usize, rounds: &[RingsRound]) -> String {
+    let head = match rounds {
+        [_] => "rings serve |\n|---|---|",
+        _ => "pods find no room | rings serve |\n|---|---|---|",
+    };
+    let mut text = format!("| {rings} rings of six nodes | {head}\n");
     let mut row = |what: &str, unit: &str, figure: fn(&RingsRound) -> f64| {
-        let [without_room, serving] = rounds.each_ref().map(figure);
+        let cells = rounds.iter().map(|it| format!("{:.1} {unit}", figure(it)));
         // Writing to memory does not fail.
         let _ = writeln!(
             text,
-            "| {what} | {without_room:.1} {unit} | {serving:.1} {unit} |"
+            "| {what} | {} |",
+            cells.collect::<Vec<_>>().join(" | ")
         );
     };
     row(

@@ -29,8 +29,10 @@ const METRICS: &str = "127.0.0.1:18080";
 const SERVE_WITHIN: Duration = Duration::from_mins(20);
 /// How long nothing changes before the operator is measured, for its last waits to be over.
 const SETTLE: Duration = Duration::from_secs(70);
-/// How long it is measured.
+/// How long it is measured at least.
 const MEASURED: Duration = Duration::from_mins(1);
+/// Each resting ring adds this to the operator's cycle over all rings.
+const CYCLE_PER_RING: Duration = Duration::from_millis(100);
 
 #[derive(Parser)]
 struct Arguments {
@@ -40,6 +42,9 @@ struct Arguments {
     /// How many rings.
     #[arg(long)]
     rings: usize,
+    /// Leaves out the round in which pods find no room.
+    #[arg(long)]
+    only_serving: bool,
     /// The namespace, which exists and has a default service account.
     #[arg(long, default_value = "bench-rings")]
     namespace: String,
@@ -99,13 +104,7 @@ impl OperatorProcess {
 
     /// The processor time it has had, seconds.
     fn spent(&self) -> Result<f64> {
-        let mut nanoseconds = 0_u64;
-        for thread in std::fs::read_dir(format!("/proc/{}/task", self.0.id()))? {
-            let text = std::fs::read_to_string(thread?.path().join("schedstat"))?;
-            let first = text.split(' ').next().unwrap_or_default();
-            nanoseconds += first.parse::<u64>()?;
-        }
-        Ok(Duration::from_nanos(nanoseconds).as_secs_f64())
+        Ok(dynomite_e2e::harm::processor_time(self.0.id())?.as_secs_f64())
     }
 }
 
@@ -131,12 +130,14 @@ async fn main() -> Result<()> {
     let nodes = Nodes::listen().await?;
     let mut player = Player::new(&arguments.namespace, nodes).await?;
     player.make_rings(arguments.rings).await?;
-    let without_room = round(&arguments, &player, arguments.rings).await?;
-    eprintln!("without room: {without_room:?}");
+    let mut rounds = Vec::new();
+    if !arguments.only_serving {
+        rounds.push(round(&arguments, &player, arguments.rings).await?);
+        eprintln!("without room: {rounds:?}");
+    }
     player.make_room();
-    // The first round has added a ring.
-    let serving = round(&arguments, &player, arguments.rings + 1).await?;
-    let rounds = [without_room, serving];
+    // Each round adds a ring.
+    rounds.push(round(&arguments, &player, arguments.rings + rounds.len()).await?);
     println!("{}", serde_json::to_string(&rounds)?);
     Ok(())
 }
@@ -170,8 +171,11 @@ async fn round(arguments: &Arguments, player: &Player, rings: usize) -> Result<R
     player.play_until_settled(SERVE_WITHIN).await?;
     sleep(SETTLE).await;
     let (spent, passes) = (operator.spent()?, metric(PASSES).await?.0);
-    sleep(MEASURED).await;
-    let measured = MEASURED.as_secs_f64();
+    // The checks bunch up after a restart, so only whole cycles give the average.
+    let cycle = CYCLE_PER_RING * u32::try_from(rings + 1)?;
+    let measured = cycle.mul_f64(MEASURED.div_duration_f64(cycle).ceil());
+    sleep(measured).await;
+    let measured = measured.as_secs_f64();
     Ok(Round {
         rush,
         resident: operator.memory("VmRSS")?,
