@@ -3,6 +3,7 @@
 
 mod datacenters;
 mod engine;
+mod idle;
 mod measurement;
 mod order;
 mod rescale;
@@ -32,7 +33,7 @@ pub(crate) enum Command {
     /// processor time, throughput, and memory with idle clients.
     Engine(engine::EngineBenchOptions),
     /// Warm-ups against a bare `REPLICAOF`, how soon a dead node leaves the endpoints, and what a
-    /// roll and many rings cost.
+    /// roll, an idle ring and many rings cost.
     Operator {
         /// Data of one token, MiB.
         #[arg(long, default_value_t = 1024)]
@@ -43,6 +44,9 @@ pub(crate) enum Command {
         /// Uses the development image, which builds sooner and runs slower. Only the roll's table is written.
         #[arg(long)]
         quick: bool,
+        /// Measures only the idle ring.
+        #[arg(long, conflicts_with = "only_rings")]
+        only_idle: bool,
         #[command(flatten)]
         rings: rings::Arguments,
         #[command(flatten)]
@@ -106,10 +110,15 @@ pub(crate) fn run(command: &Command) -> Result<()> {
             mebibytes,
             rounds,
             quick,
+            only_idle,
             rings,
             cluster,
         } => {
+            if *only_idle {
+                return idle::run(*quick, cluster);
+            }
             if !rings.only_rings {
+                idle::run(*quick, cluster)?;
                 operator(*mebibytes, *rounds, *quick, cluster)?;
             }
             let Some(table) = rings::run(rings, cluster)? else {

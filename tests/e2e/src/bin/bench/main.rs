@@ -4,6 +4,7 @@
 //! `docs/reference/performance.md`. Figures of one machine mean little: the ratios of one
 //! run do.
 
+mod idle;
 mod roll;
 
 use std::time::{Duration, Instant};
@@ -32,6 +33,9 @@ struct Arguments {
     /// Number of rounds; medians are reported.
     #[arg(long, default_value_t = 3)]
     rounds: usize,
+    /// Measures an idle ring instead.
+    #[arg(long)]
+    idle: bool,
 }
 
 /// Bytes of one value.
@@ -56,7 +60,12 @@ fn main() -> Result<()> {
     let arguments = Arguments::parse();
     let keys = (arguments.mebibytes << 20) / VALUE_BYTES;
     let cluster = TestCluster::from_env()?;
-    let _operator = Operator::ensure(&cluster)?;
+    let operator = Operator::ensure(&cluster)?;
+    if arguments.idle {
+        let parts = idle::measure(&cluster, &operator)?;
+        println!("{}", serde_json::to_string(&parts)?);
+        return Ok(());
+    }
     let namespace = Namespace::create(&cluster, NAMESPACE)?;
     let bench = Bench {
         cluster: &cluster,
