@@ -29,6 +29,8 @@ pub(crate) const READ_BYTES: usize = 64 * 1024;
 
 /// How long messages between replicas are collected while no client waits for them.
 pub(crate) const DEFERRAL: Duration = Duration::from_millis(2);
+/// How long a follower's tick may wait for the leader's heartbeat. The two soon share one wake-up.
+pub(crate) const TICK_SLACK: Duration = Duration::from_millis(8);
 
 /// Bytes of a connection's first read. A handshake that waits for its turn holds them.
 pub(crate) const FIRST_READ_BYTES: usize = 2 * 1024;

@@ -380,6 +380,11 @@ impl Engine {
         self.links.send_deferred(now);
     }
 
+    /// Whether a leader's heartbeat will wake the driver about once in each tick.
+    pub fn expects_heartbeat(&self) -> bool {
+        self.replication.ordered().expects_heartbeat()
+    }
+
     /// Reconnects links, probes peers and expires requests. Call it every [`crate::limits::TICK`].
     pub fn handle_tick(&mut self, now: Now) {
         self.links.tick(now, self.timeout, &mut self.counters);

@@ -8,6 +8,15 @@ use crate::state::{Life, Role};
 use crate::{CallerId, Config, LogReader, Now, PeerId, Store, StorePhase, report};
 
 impl<S: Store> Replica<S> {
+    /// Whether it follows a leader whose heartbeats arrive with every tick.
+    pub fn expects_heartbeat(&self) -> bool {
+        let leader = self
+            .role
+            .follower()
+            .and_then(|it| it.leader_in(&self.group));
+        leader.is_some_and(|it| it.silent_ticks() <= 1)
+    }
+
     /// The id that it was created with.
     pub fn id(&self) -> u64 {
         self.incarnation.id()

@@ -19,7 +19,7 @@ use super::Driver;
 use super::connections::ConnectionKey;
 use super::ticks::Ticks;
 use super::transfer::{Reading, Writing};
-use crate::limits::{EVENTS_PER_TURN, LEAST_SHARE, READ_BYTES, SPIN};
+use crate::limits::{EVENTS_PER_TURN, LEAST_SHARE, READ_BYTES, SPIN, TICK_SLACK};
 use crate::thread_count::ThreadCount;
 
 pub(super) fn serve(driver: Driver, poll: Poll, count: ThreadCount) -> io::Result<()> {
@@ -248,7 +248,8 @@ impl<'a> Worker<'a> {
             }
             return self.shared.sleep(state);
         };
-        let mut wait = state.ticks.next.saturating_duration_since(Instant::now());
+        let slack = TICK_SLACK * u32::from(state.driver.engine.expects_heartbeat());
+        let mut wait = (state.ticks.next + slack).saturating_duration_since(Instant::now());
         wait = wait.min(state.driver.deferral().unwrap_or(wait));
         if has_work || state.driver.listeners.have_callers() {
             wait = Duration::ZERO;

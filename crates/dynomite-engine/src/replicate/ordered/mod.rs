@@ -509,6 +509,10 @@ impl Ordered {
         self.replica.is_at_rest()
     }
 
+    pub(crate) fn expects_heartbeat(&self) -> bool {
+        self.replica.expects_heartbeat()
+    }
+
     pub(crate) fn awaits_store(&self) -> bool {
         self.replica.store().is_awaited()
     }
