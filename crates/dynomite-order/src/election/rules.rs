@@ -43,10 +43,13 @@ pub(crate) fn is_superseded(view: &View) -> bool {
         Role::Leader(leader) => {
             // A replica with a higher promise cannot follow this leader: a new term brings it back.
             let comparable = |at: &OrderPosition| at.history == view.history() || at.committed == 0;
+            // A replica that resumes is active only after it has followed.
+            let wants_to_follow =
+                |it: &Stance| it.active || it.away && view.is_followed_by_majority();
             let peers = view
                 .group
                 .with_logs()
-                .filter(|(stance, at)| stance.active && comparable(at));
+                .filter(|(stance, at)| wants_to_follow(stance) && comparable(at));
             let theirs = peers.map(|(stance, _)| stance.promised);
             (leader.term(), theirs.fold(promised, Term::max))
         }
