@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use super::{Links, OrderMessage};
-use crate::{LinkId, Now};
+use crate::interface::{LinkId, Now};
 
 #[derive(Debug, Default)]
 pub(super) struct Deferrals {

@@ -351,7 +351,7 @@ mod tests {
         let role = format!("*5\r\n+slave\r\n+host\r\n:{port}\r\n+connected\r\n:{offset}\r\n");
         for answer in [role, format!("unexpected_error_replies:{rejected}")] {
             assert_eq!(redis.applied(), 0);
-            redis.take_reply(&mut links, crate::Now::default(), &answer.into())?;
+            redis.take_reply(&mut links, crate::interface::Now::default(), &answer.into())?;
         }
         assert!(redis.expected.is_empty());
         Ok((redis.applied(), redis.feed.asked > 0))
