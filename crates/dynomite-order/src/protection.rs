@@ -25,6 +25,26 @@ pub enum Protection {
     Seal,
     /// Every leader after a seal names the same heir.
     Heir,
+    /// A local quorum write waits for a majority of its datacenter.
+    Sharing,
+    /// Local writes are kept on the volume.
+    Journal,
+    /// The home executes a local write once.
+    Ledger,
+    /// The home drops a delivery whose predecessor it lacks.
+    Sequence,
+    /// A delivered write is kept until the home has saved it.
+    Keeping,
+    /// A local write gives way to a later write of another datacenter.
+    Rivals,
+    /// A late write does not outlive the key that it was meant for.
+    Lifetime,
+    /// The value of a key whose lifetime was extended locally goes to the home.
+    Rescue,
+    /// A draft is built again after a write that it lacks.
+    Drafts,
+    /// A request for the home waits for the pending writes of its keys.
+    Precedence,
 }
 
 /// The protections that are on: all of them, except in tests.

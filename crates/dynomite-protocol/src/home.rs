@@ -225,6 +225,31 @@ pub struct HomeFacts {
     pub undelivered: Option<(Epoch, u64)>,
     /// The datacenters that the engine has heard since its start.
     pub remotes: Vec<RemoteFacts>,
+    /// Absent at earlier engines, and with a store that cannot write locally.
+    pub local_writes: Option<LocalWriteFacts>,
+}
+
+/// A replica's report on the writes that its datacenter has answered without the home. All replicas of a
+/// token there report on the same writes.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(feature = "serde", serde(rename_all = "camelCase", default))]
+pub struct LocalWriteFacts {
+    /// Whether the replica answers plain writes locally now.
+    pub is_on: bool,
+    /// The writes that have not come back in the home's log, and the memory that they take.
+    pub pending: u64,
+    pub pending_bytes: u64,
+    /// The age of the oldest of them.
+    pub oldest_millis: u64,
+    /// The keys of these writes, which wait for the home's value.
+    pub waiting_keys: u64,
+    /// Writes that gave way to a write of another datacenter, since the engine's start.
+    pub overwritten: u64,
+    /// Writes that this replica has refused since its start, because too many were pending.
+    pub refused: u64,
+    /// Why local writes cannot be executed here, or why the home refuses them; empty otherwise.
+    pub obstacle: String,
 }
 
 impl HomeFacts {

@@ -20,6 +20,15 @@ pub const FEED_HEADER: &str = "dynomite-store-feed";
 pub const BOOKMARK_KEY: &str = "dynomite.io/position";
 pub const BOOKMARK_DATABASE: u32 = 1;
 
+/// The key beside the bookmark that says which local writes of other datacenters the data has.
+pub const LEDGER_KEY: &str = "dynomite.io/delivered";
+
+/// The database in which a following store shows the result of local writes until the home has them.
+pub const DRAFT_DATABASE: u32 = 2;
+
+/// How the names of the files with local writes begin, in the folder of the backlog.
+pub const JOURNAL_PREFIX: &str = "pending-";
+
 /// The variable that names the directory for an engine's votes and its backlog.
 pub const LOG_DIR_VARIABLE: &str = "DYNOMITE_LOG_DIR";
 /// That directory on a node's data volume, and the folder of the backlog in it.
@@ -213,11 +222,14 @@ pub struct OrderWish {
     /// The replica leads only while no other can.
     pub yields: bool,
     pub home: Option<HomeWish>,
+    /// Outside the home, plain writes are answered locally, until so many bytes of them are pending.
+    pub local_writes: Option<u64>,
 }
 
 impl OrderWish {
     /// Reads `one`, with the parameters `wait=<seconds>`, `volume=<bytes>` or `memory=<bytes>`,
-    /// `home=<datacenter>:<epoch>[:forced]` and `yields`, each behind a semicolon. Unknown parameters are ignored.
+    /// `home=<datacenter>:<epoch>[:forced]`, `local=<bytes>` and `yields`, each behind a semicolon.
+    /// Unknown parameters are ignored.
     pub fn parse(text: &str) -> Option<Self> {
         let parts = || text.split(';').map(str::trim);
         let number = |name| parts().find_map(|part| part.strip_prefix(name)?.parse().ok());
@@ -226,6 +238,7 @@ impl OrderWish {
             wait: number("wait=").map(Duration::from_secs),
             backlog: number("volume=").map_or(in_memory, BacklogSize::OnVolume),
             yields: parts().any(|part| part == "yields"),
+            local_writes: number("local="),
             home: parts().find_map(|part| HomeWish::parse(part.strip_prefix("home=")?)),
         })
     }
@@ -245,6 +258,9 @@ impl fmt::Display for OrderWish {
         if let Some(home) = self.home {
             write!(f, "; home={home}")?;
         }
+        if let Some(bytes) = self.local_writes {
+            write!(f, "; local={bytes}")?;
+        }
         f.write_str(if self.yields { "; yields" } else { "" })
     }
 }
@@ -262,6 +278,7 @@ mod tests {
                 backlog,
                 yields: wait.is_some(),
                 home: None,
+                local_writes: None,
             };
             assert_eq!(OrderWish::parse(&wish.to_string()), Some(wish));
         }

@@ -73,6 +73,7 @@ impl NodeDesired {
             },
             yields: self.log.yields,
             home: self.log.home,
+            local_writes: None,
         })
     }
 

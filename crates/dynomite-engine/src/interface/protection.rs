@@ -44,4 +44,6 @@ pub enum Protection {
     StalePeers,
     /// Only the leader that the operator has named copies a range.
     SourceTerm,
+    /// A rule of local writes.
+    Local(dynomite_order::Protection),
 }

@@ -148,6 +148,7 @@ impl Observations {
             misses_datacenter: view.role.reader().is_some() && reader::misses_datacenter(view),
             undelivered: self.undelivered,
             remotes: remotes.collect(),
+            local_writes: None,
         })
     }
 }

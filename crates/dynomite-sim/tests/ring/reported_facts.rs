@@ -45,6 +45,7 @@ fn the_reported_silence_tells_when_the_wait_for_admission_ends() {
         yields: false,
         wait: Some(ms(30_000)),
         home: None,
+        local_writes: None,
     });
     let mut world = Testbed::new(Plan {
         wish,

@@ -436,6 +436,7 @@ impl Ordered {
             Protection::Repair => OfOrder::Repair,
             Protection::Admission => OfOrder::Admission,
             Protection::Duplicates => OfOrder::Duplicates,
+            Protection::Local(rule) => rule,
             Protection::MoveFence => return self.replica.store_mut().moves_mut().ignore_stamps(),
 
             _ => return,

@@ -27,6 +27,7 @@ const CONFIG: Config = Config {
         backlog: BacklogSize::OnVolume(1 << 20),
         yields: false,
         home: None,
+        local_writes: None,
     }),
     is_opposed: false,
     timeout: Duration::from_secs(5),
