@@ -39,6 +39,7 @@ pub enum Ability {
     Comparison,
     Passwords,
     Datacenters,
+    LocalWrites,
     NetflixEngine,
     /// Without it, a reported number of keys only tells an empty store from any other.
     KeyCount,
@@ -64,6 +65,7 @@ impl Ability {
             Self::Comparison => "comparing replicas",
             Self::Passwords => "passwords",
             Self::Datacenters => "several datacenters",
+            Self::LocalWrites => "local writes",
             Self::NetflixEngine => "Netflix's engine",
             Self::KeyCount => "counting keys",
             Self::RedisReplication => "Redis' replication protocol",
@@ -177,6 +179,7 @@ const KVROCKS: Row = Row {
         ),
         (Ability::Resharding, "Kvrocks cannot dump every type of key"),
         (Ability::NetflixEngine, "that engine has no order of writes"),
+        (Ability::LocalWrites, "Kvrocks has only one database"),
         (Ability::KeyCount, "a count would read the whole volume"),
         (
             Ability::RedisReplication,
@@ -216,6 +219,7 @@ const MEMCACHED: Row = Row {
             "memcached does not report its changes",
         ),
         (Ability::Resharding, "moves need one order of writes"),
+        (Ability::LocalWrites, "they need a home datacenter"),
         (Ability::Comparison, "each memcached evicts other keys"),
         (
             Ability::Passwords,
