@@ -1128,6 +1128,19 @@ spec:
                     maximum: 16383.0
                     minimum: 1.0
                     type: integer
+                  journalSize:
+                    description: |-
+                      How much of its local writes each token keeps for the home before it refuses more; 64Mi when
+                      absent. The operator lowers it to fit the engine's memory limit and the volume.
+                    x-kubernetes-int-or-string: true
+                    x-kubernetes-validations:
+                    - message: home.journalSize must be a quantity of at least 1Mi, such as 256Mi
+                      rule: isQuantity(string(self)) && !quantity(string(self)).isLessThan(quantity('1Mi'))
+                  localWrites:
+                    description: |-
+                      While this ring follows, it answers plain writes and reads itself, also without the home, and
+                      delivers the writes afterwards. Quorum reads may then miss the latest writes of other datacenters.
+                    type: boolean
                 required:
                 - datacenter
                 type: object
@@ -3305,6 +3318,8 @@ spec:
               rule: self.store.kind != 'kvrocks' || !(has(self.store.persistence) && self.store.persistence == 'none')
             - message: 'store.persistence: a store of kind kvrocks lacks the ability "periodic saves", because Kvrocks logs every write: remove this field'
               rule: self.store.kind != 'kvrocks' || !(has(self.store.persistence) && self.store.persistence == 'rdb')
+            - message: 'home.localWrites: a store of kind kvrocks lacks the ability "local writes", because Kvrocks has only one database: remove this field'
+              rule: self.store.kind != 'kvrocks' || !(has(self.home) && has(self.home.localWrites) && self.home.localWrites)
             - message: 'remoteDatacenters: a store of kind kvrocks lacks the ability "a classical ring", because every restart would copy the whole node: link the datacenters, and name their home'
               rule: self.store.kind != 'kvrocks' || !(size(self.remoteDatacenters) > 0 && !has(self.home))
             - message: 'tls.netflix: a store of kind kvrocks lacks the ability "Netflix''s engine", because that engine has no order of writes: remove this field'
@@ -3337,6 +3352,8 @@ spec:
               rule: self.store.kind != 'memcached' || !(size(self.remoteDatacenters) > 0)
             - message: 'home: a store of kind memcached lacks the ability "several datacenters", because only one replica can decide `cas`, `add` and `incr`: remove this field'
               rule: self.store.kind != 'memcached' || !(has(self.home))
+            - message: 'home.localWrites: a store of kind memcached lacks the ability "local writes", because they need a home datacenter: remove this field'
+              rule: self.store.kind != 'memcached' || !(has(self.home) && has(self.home.localWrites) && self.home.localWrites)
             - message: 'gateway: a store of kind memcached lacks the ability "several datacenters", because only one replica can decide `cas`, `add` and `incr`: remove this field'
               rule: self.store.kind != 'memcached' || !(has(self.gateway))
             - message: 'tls.netflix: a store of kind memcached lacks the ability "Netflix''s engine", because that engine crashes on memcached''s `get`: remove this field'
@@ -3494,6 +3511,56 @@ spec:
                       promotion loses all later writes.
                     format: date-time
                     type: string
+                  localWrites:
+                    description: Present while local writes are enabled or pending.
+                    properties:
+                      changedAt:
+                        description: When these figures last changed.
+                        format: date-time
+                        type: string
+                      journalBytes:
+                        description: The size of each token's journal; absent once local writes are switched off.
+                        format: int64
+                        minimum: 0.0
+                        type: integer
+                      journalPercent:
+                        description: How much of the fullest journal the pending writes take.
+                        format: int64
+                        minimum: 0.0
+                        type: integer
+                      oldestSeconds:
+                        description: The age of the oldest pending write.
+                        format: int64
+                        minimum: 0.0
+                        type: integer
+                      overwritten:
+                        description: The writes that lost against a write of another datacenter, since the engines started.
+                        format: int64
+                        minimum: 0.0
+                        type: integer
+                      pending:
+                        description: The writes that the home has not confirmed; 0 while all are younger than 5 s.
+                        format: int64
+                        minimum: 0.0
+                        type: integer
+                      refused:
+                        description: The writes that a full journal has refused, since the engines started.
+                        format: int64
+                        minimum: 0.0
+                        type: integer
+                      waitingKeys:
+                        description: The keys of the pending writes, which wait for the home's value.
+                        format: int64
+                        minimum: 0.0
+                        type: integer
+                    required:
+                    - journalPercent
+                    - oldestSeconds
+                    - overwritten
+                    - pending
+                    - refused
+                    - waitingKeys
+                    type: object
                   promotionRisk:
                     description: Why this following ring should not become the home now.
                     type: string

@@ -102,6 +102,7 @@ pub(crate) fn desired_log(cluster: &Cluster, ring: &Ring<'_>, node: &Node<'_>) -
         backlog_bytes: declared_backlog(cluster).or(default),
         yields: cluster.no_leaders_in.contains(&node.rack.name),
         home: ring.home.wish(),
+        local_writes: ring.home.journal_bytes(),
     }
 }
 

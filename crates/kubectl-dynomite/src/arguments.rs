@@ -145,6 +145,9 @@ pub(crate) enum Command {
         target: Target,
         #[command(flatten)]
         other: OtherRing,
+        /// Let this ring answer plain writes itself, also while the home is unreachable
+        #[arg(long)]
+        local_writes: bool,
         #[command(flatten)]
         consent: Consent,
         #[command(flatten)]

@@ -32,7 +32,7 @@ pub use desired::{
 pub use dynomite_protocol::access::{AccessFacts, ClientTls, Hidden};
 pub use dynomite_protocol::config::{ConfigError, check_directive};
 pub use dynomite_protocol::home::{
-    DatacenterId, Epoch, HomeFacts, HomeRole, HomeWish, RemoteFacts, RemoteLag,
+    DatacenterId, Epoch, HomeFacts, HomeRole, HomeWish, LocalWriteFacts, RemoteFacts, RemoteLag,
 };
 pub use dynomite_protocol::order::{OrderFacts, OrderPosition, OrderRole};
 pub use dynomite_protocol::received::{Received, Source};

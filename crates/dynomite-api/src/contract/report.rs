@@ -116,6 +116,7 @@ impl NodeReport {
             super::BackupPlace::FEATURE_PROXY,
             super::BucketAction::FEATURE_EXPIRE,
             super::DesiredLog::FEATURE_HOME,
+            super::DesiredLog::FEATURE_LOCAL_WRITES,
             super::NodeDesired::FEATURE_RESCALE,
         ];
         let kinds = StoreKind::ALL.into_iter().filter_map(StoreKind::feature);

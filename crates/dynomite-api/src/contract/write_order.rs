@@ -46,11 +46,16 @@ pub struct DesiredLog {
     /// The datacenter whose replicas write the log.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub home: Option<HomeWish>,
+    /// The [`OrderWish::local_writes`].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub local_writes: Option<u64>,
 }
 
 impl DesiredLog {
     /// The feature of a sidecar that knows homes, links and donors in other datacenters.
     pub const FEATURE_HOME: &str = "home";
+    /// The feature of a sidecar that passes local writes on to its engine.
+    pub const FEATURE_LOCAL_WRITES: &str = "localWrites";
 
     /// Whether a document can leave it out.
     pub fn is_default(&self) -> bool {
@@ -73,7 +78,7 @@ impl NodeDesired {
             },
             yields: self.log.yields,
             home: self.log.home,
-            local_writes: None,
+            local_writes: self.log.local_writes,
         })
     }
 

@@ -1,6 +1,7 @@
 //! The home: the datacenter that orders the writes of all linked datacenters.
 
 use dynomite_protocol::home::{HomeRole, HomeWish};
+use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::KubeSchema;
 use schemars::JsonSchema;
@@ -9,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use crate::Token;
 
 /// The datacenter that orders all writes. The others follow it.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
 #[x_kube(
     validation = Rule::new("self.epoch >= oldSelf.epoch").message("home.epoch cannot fall: keep it, or raise it to name another home"),
@@ -30,6 +31,15 @@ pub struct HomeSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 16_383))]
     pub force_epoch: Option<u16>,
+    /// While this ring follows, it answers plain writes and reads itself, also without the home, and
+    /// delivers the writes afterwards. Quorum reads may then miss the latest writes of other datacenters.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub local_writes: bool,
+    /// How much of its local writes each token keeps for the home before it refuses more; 64Mi when
+    /// absent. The operator lowers it to fit the engine's memory limit and the volume.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[x_kube(validation = Rule::new("isQuantity(string(self)) && !quantity(string(self)).isLessThan(quantity('1Mi'))").message("home.journalSize must be a quantity of at least 1Mi, such as 256Mi"))]
+    pub journal_size: Option<Quantity>,
 }
 
 fn first_epoch() -> u16 {
@@ -80,6 +90,33 @@ pub struct HomeStatus {
     /// When remotes last changed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub remotes_changed_at: Option<Time>,
+    /// Present while local writes are enabled or pending.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub local_writes: Option<LocalWritesStatus>,
+}
+
+/// The writes that this ring has answered without the home. The figures change every 10 s at most.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct LocalWritesStatus {
+    /// The size of each token's journal; absent once local writes are switched off.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub journal_bytes: Option<u64>,
+    /// How much of the fullest journal the pending writes take.
+    pub journal_percent: u64,
+    /// The writes that the home has not confirmed; 0 while all are younger than 5 s.
+    pub pending: u64,
+    /// The age of the oldest pending write.
+    pub oldest_seconds: u64,
+    /// The keys of the pending writes, which wait for the home's value.
+    pub waiting_keys: u64,
+    /// The writes that lost against a write of another datacenter, since the engines started.
+    pub overwritten: u64,
+    /// The writes that a full journal has refused, since the engines started.
+    pub refused: u64,
+    /// When these figures last changed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub changed_at: Option<Time>,
 }
 
 /// The writes of one token that one forced promotion has left behind.

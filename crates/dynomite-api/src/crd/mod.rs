@@ -59,7 +59,7 @@ pub use dynomite_cluster::{
     PodSpec, RackSpec, RemoteDatacenter, StoreSpec, WarmUpSpec, WriteOrder,
 };
 pub use gateway::GatewaySpec;
-pub use home::{HomeSpec, HomeStatus, RemoteLagStatus, UndeliveredStatus};
+pub use home::{HomeSpec, HomeStatus, LocalWritesStatus, RemoteLagStatus, UndeliveredStatus};
 pub use maintenance::MaintenanceWindow;
 pub use missed_writes::{EngineCountStatus, MissedWritesStatus};
 pub use recovery::{Afterwards, RecoverySpec};

@@ -131,6 +131,13 @@ const DEMANDS: &[Demand] = &[
         remedy: REMOVE,
     },
     Demand {
+        field: "home.localWrites",
+        ability: Ability::LocalWrites,
+        cel: "has(self.home) && has(self.home.localWrites) && self.home.localWrites",
+        is_made: |spec| spec.home.as_ref().is_some_and(|home| home.local_writes),
+        remedy: REMOVE,
+    },
+    Demand {
         field: "gateway",
         ability: Ability::Datacenters,
         cel: "has(self.gateway)",

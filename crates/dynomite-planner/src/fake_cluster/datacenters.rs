@@ -1,8 +1,8 @@
 //! Another datacenter, and what the engines report on it.
 
 use dynomite_api::contract::{
-    DatacenterId, Epoch, HomeFacts, HomeRole, OrderFacts, OrderPosition, OrderRole, ProofKind,
-    RemoteFacts, RemoteLag,
+    DatacenterId, Epoch, HomeFacts, HomeRole, LocalWriteFacts, OrderFacts, OrderPosition,
+    OrderRole, ProofKind, RemoteFacts, RemoteLag,
 };
 use serde_json::json;
 
@@ -131,6 +131,10 @@ impl Far {
                     .then_some(seen)
                     .into_iter()
                     .collect(),
+                local_writes: Some(LocalWriteFacts {
+                    is_on: !is_home && desired.log.local_writes.is_some(),
+                    ..before.local_writes.unwrap_or_default()
+                }),
                 ..before
             }),
             ..OrderFacts::default()

@@ -5,10 +5,13 @@
 //!
 //! - `naming`: when a home first goes into the documents
 //! - `data`: which node copies the home, and when a home may be empty
-//! - `lag`, `notices`, `status`: the reports to people
+//! - `local_writes`: when the engines may write locally, and how much
+//! - `lag`, `journals`, `notices`, `status`: the reports to people
 
 pub(crate) mod data;
+mod journals;
 pub(crate) mod lag;
+mod local_writes;
 pub(crate) mod naming;
 pub(crate) mod notices;
 pub(crate) mod status;
@@ -16,7 +19,7 @@ pub(crate) mod status;
 use std::collections::BTreeMap;
 
 use dynomite_api::Token;
-use dynomite_api::contract::{DatacenterId, Epoch, HomeFacts, HomeWish};
+use dynomite_api::contract::{DatacenterId, Epoch, HomeFacts, HomeWish, LocalWriteFacts};
 use dynomite_api::crd::HomeSpec;
 
 use crate::cluster::Cluster;
@@ -33,6 +36,7 @@ pub(crate) struct Home {
     epoch: Epoch,
     /// The tokens that follow, each with its home.
     following: BTreeMap<Token, DatacenterId>,
+    journal_bytes: Option<u64>,
 }
 
 impl Home {
@@ -68,12 +72,18 @@ impl Home {
             obstacle,
             epoch,
             following: following.collect(),
+            journal_bytes: local_writes::desired(cluster, ring),
         }
     }
 
     /// The home for the nodes' documents.
     pub(crate) fn wish(&self) -> Option<HomeWish> {
         self.wish
+    }
+
+    /// The limit of pending writes for the nodes' documents; `None` without local writes.
+    pub(crate) fn journal_bytes(&self) -> Option<u64> {
+        self.journal_bytes
     }
 
     /// Whether a token gets its data and its writes from another datacenter.
@@ -139,6 +149,15 @@ impl Cluster {
 impl Node<'_> {
     fn home(&self) -> Option<&HomeFacts> {
         facts(self)?.home.as_ref()
+    }
+
+    fn local_writes(&self) -> Option<&LocalWriteFacts> {
+        self.home()?.local_writes.as_ref()
+    }
+
+    /// Whether it has local writes that the home should have confirmed by now.
+    pub(crate) fn has_overdue_writes(&self) -> bool {
+        self.local_writes().is_some_and(journals::is_overdue)
     }
 
     /// Whether its engine reads the log of another datacenter. It then has no leader and no vote.

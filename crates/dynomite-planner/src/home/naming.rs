@@ -112,6 +112,9 @@ fn request_for_consent(cluster: &Cluster, ring: &Ring<'_>, wish: HomeWish) -> Op
 
 /// A sidecar that would drop the home gets no way to its data, so that it never serves outside the home's order.
 pub(crate) fn fit_to_sidecar(desired: &mut NodeDesired, report: &NodeReport) {
+    if !report.has_feature(DesiredLog::FEATURE_LOCAL_WRITES) {
+        desired.log.local_writes = None;
+    }
     if !report.has_feature(DesiredLog::FEATURE_HOME) && desired.log.home.take().is_some() {
         (desired.donors, desired.grant) = (Vec::new(), None);
     }

@@ -4,7 +4,7 @@ use dynomite_api::Token;
 use dynomite_api::contract::{DatacenterId, HomeRole};
 
 use super::lag::{DatacenterLag, is_heard};
-use super::{data, naming, status};
+use super::{data, journals, local_writes, naming, status};
 use crate::access::links;
 use crate::cluster::Cluster;
 use crate::reason;
@@ -58,14 +58,22 @@ fn troubles(cluster: &Cluster, ring: &Ring<'_>) -> Vec<Notice> {
         two_homes(cluster, ring),
         naming::too_old(ring),
         new_tokens.find_map(|token| data::risk_of_beginning(cluster, ring, *token)),
-        outage(cluster, ring),
+        journals::full(ring),
+        journals::nearly_full(ring),
+        home_unreachable(cluster, ring),
+        journals::obstacle(ring),
         awaited_copy(cluster, ring),
         switchover(cluster, ring),
     ];
     let remote = cluster
         .remote_names()
         .filter_map(|name| distance(ring, name));
-    own.into_iter().flatten().chain(remote).collect()
+    own.into_iter()
+        .flatten()
+        .chain(remote)
+        .chain(journals::overdue(ring))
+        .chain(local_writes::held_back(cluster, ring))
+        .collect()
 }
 
 fn the_home(cluster: &Cluster, id: DatacenterId) -> String {
@@ -138,23 +146,44 @@ fn two_homes(cluster: &Cluster, ring: &Ring<'_>) -> Option<Notice> {
     Some(Notice::asks_person(reason::TWO_HOMES, message))
 }
 
-/// Says that the writes of a token fail, because none of its replicas reaches a home that serves.
+/// Says that all writes of a token fail for lack of the home.
 pub(crate) fn outage(cluster: &Cluster, ring: &Ring<'_>) -> Option<Notice> {
-    let is_cut_off = |token: Token| {
-        let proven = ring.holders(token).filter(|node| node.proven());
-        let mut readers = proven
-            .filter_map(Node::order)
-            .filter(|it| !it.needs_copy)
-            .peekable();
-        readers.peek().is_some() && readers.all(|it| it.refuses_quorum)
+    home_unreachable(cluster, ring)
+        .filter(|_| !serves_without_home(ring))
+        .or_else(|| journals::full(ring))
+}
+
+/// Whether none of a token's replicas reaches a home that serves.
+fn is_cut_off(ring: &Ring<'_>, token: Token) -> bool {
+    let proven = ring.holders(token).filter(|node| node.proven());
+    let mut readers = proven
+        .filter_map(Node::order)
+        .filter(|it| !it.needs_copy)
+        .peekable();
+    readers.peek().is_some() && readers.all(|it| it.refuses_quorum)
+}
+
+fn serves_without_home(ring: &Ring<'_>) -> bool {
+    let mut tokens = ring.tokens.by_ordinal.iter();
+    tokens.all(|token| journals::writes_locally(ring, *token) || !is_cut_off(ring, *token))
+}
+
+pub(super) fn home_unreachable(cluster: &Cluster, ring: &Ring<'_>) -> Option<Notice> {
+    let (failing, working) = if serves_without_home(ring) {
+        (
+            "locks, pops, scripts and transactions",
+            "reads and local writes",
+        )
+    } else {
+        ("writes and quorum reads", "DC_ONE reads")
     };
     let has_stopped = |token: &Token| {
         let mut reports = ring.holders(*token).filter_map(Node::home);
-        reports.any(|it| it.role == HomeRole::HandingOver) && is_cut_off(*token)
+        reports.any(|it| it.role == HomeRole::HandingOver) && is_cut_off(ring, *token)
     };
     if ring.tokens.by_ordinal.iter().any(has_stopped) {
         let message = format!(
-            "writes and quorum reads fail, because this ring has handed the home over, and hears no new home. Check that ring and the link. If the new home is lost: {}",
+            "{failing} fail, because this ring has handed the home over, and hears no new home. Check that ring and the link. If the new home is lost: {}",
             promotion(cluster)
         );
         return Some(Notice::informs(reason::HOME_UNREACHABLE, message));
@@ -163,9 +192,9 @@ pub(crate) fn outage(cluster: &Cluster, ring: &Ring<'_>) -> Option<Notice> {
         .home
         .following
         .iter()
-        .find(|(token, _)| is_cut_off(**token))?;
+        .find(|(token, _)| is_cut_off(ring, **token))?;
     let message = format!(
-        "writes and quorum reads fail, because {} is unreachable, has no majority or is far ahead; DC_ONE reads go on. Check that ring and the link{}",
+        "{failing} fail, because {} is unreachable, has no majority or is far ahead; {working} go on. Check that ring and the link{}",
         the_home(cluster, *home),
         last_resort(cluster, ring, *home)
     );

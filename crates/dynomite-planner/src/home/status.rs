@@ -8,7 +8,7 @@ use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
 use super::lag::DatacenterLag;
-use super::{highest_epoch, notices};
+use super::{highest_epoch, journals, notices};
 use crate::cluster::Cluster;
 use crate::ring::{Node, Ring};
 
@@ -35,8 +35,8 @@ pub(crate) fn status(
     let hears_home = remotes
         .iter()
         .any(|it| it.name == datacenter && it.reachable && it.lag_seconds.is_some());
-    let is_cut_off =
-        ring.home.is_followed() && !hears_home || notices::outage(cluster, ring).is_some();
+    let is_cut_off = ring.home.is_followed() && !hears_home
+        || notices::home_unreachable(cluster, ring).is_some();
     let undelivered = undelivered(ring, &before);
     let (remotes, remotes_changed_at) = if is_news(&remotes, &before, now) {
         (remotes, whole_second(now.as_second()))
@@ -59,6 +59,7 @@ pub(crate) fn status(
         undelivered,
         remotes,
         remotes_changed_at,
+        local_writes: journals::status(ring, before.local_writes, now),
     })
 }
 
@@ -132,15 +133,16 @@ fn is_news(remotes: &[RemoteLagStatus], before: &HomeStatus, now: Timestamp) -> 
             it.lag_seconds.map(|it| it > 0),
         )
     };
-    let is_due = before
-        .remotes_changed_at
-        .as_ref()
-        .is_none_or(|at| now.duration_since(at.0).abs() >= FIGURES_STAY);
+    let is_due = are_figures_due(before.remotes_changed_at.as_ref(), now);
     remotes
         .iter()
         .map(state)
         .ne(before.remotes.iter().map(state))
         || is_due && remotes != before.remotes
+}
+
+pub(super) fn are_figures_due(changed_at: Option<&Time>, now: Timestamp) -> bool {
+    changed_at.is_none_or(|at| now.duration_since(at.0).abs() >= FIGURES_STAY)
 }
 
 /// The newest write among the tokens that get no more writes.
@@ -157,7 +159,7 @@ fn last_write(ring: &Ring<'_>) -> Option<Time> {
 }
 
 /// The API server keeps whole seconds, and a finer time would look like a change.
-fn whole_second(second: i64) -> Option<Time> {
+pub(super) fn whole_second(second: i64) -> Option<Time> {
     Timestamp::from_second(second).ok().map(Time)
 }
 

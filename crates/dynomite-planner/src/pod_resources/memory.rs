@@ -30,14 +30,14 @@ pub(crate) fn store_settings(cluster: &Cluster, ring: &Ring<'_>, node: &Node<'_>
         // The next pod starts with the document on the volume, and must not need a second restart.
         return settings;
     }
-    let mut limit = node.pod.and_then(memory_limit);
+    let mut limit = node.pod.and_then(|pod| memory_limit(pod, "store"));
     if kind.has(Ability::MemoryOnly) && crate::write_order::is_wanted(cluster, ring) {
         // A follower takes all that its leader has, whatever its own `maxmemory` says.
         let running = ring
             .replicas(node.token)
             .filter(|it| it.address().is_some());
         limit = running
-            .filter_map(|it| memory_limit(it.pod?))
+            .filter_map(|it| memory_limit(it.pod?, "store"))
             .chain(limit)
             .min();
     }
@@ -50,18 +50,18 @@ pub(crate) fn store_settings(cluster: &Cluster, ring: &Ring<'_>, node: &Node<'_>
     settings
 }
 
-/// The memory limit of a pod's store as the kubelet enforces it, or else as it is asked for.
-pub(super) fn memory_limit(pod: &Pod) -> Option<u64> {
+/// The memory limit of a container as the kubelet enforces it, or else as it is asked for.
+pub(crate) fn memory_limit(pod: &Pod, container: &str) -> Option<u64> {
     let limit = |resources: Option<&ResourceRequirements>| {
         let limit = resources?.limits.as_ref()?.get("memory")?;
         quantity::bytes(&limit.0)
     };
-    let enforced = pod_status::container(pod, "store");
-    let is_store = |c: &&Container| c.name == "store";
+    let enforced = pod_status::container(pod, container);
+    let is_meant = |c: &&Container| c.name == container;
     let asked = pod
         .spec
         .as_ref()
-        .and_then(|s| s.containers.iter().find(is_store));
+        .and_then(|s| s.containers.iter().find(is_meant));
     limit(enforced.and_then(|c| c.resources.as_ref()))
         .or_else(|| limit(asked.and_then(|c| c.resources.as_ref())))
 }
@@ -133,7 +133,7 @@ pub(crate) fn lacks_memory(cluster: &Cluster, ring: &Ring<'_>, node: &Node<'_>) 
     ring.replicas(node.token).find_map(|replica| {
         let store = replica.store()?;
         let used = store.used_memory_bytes;
-        let granted = replica.pod.and_then(memory_limit);
+        let granted = replica.pod.and_then(|pod| memory_limit(pod, "store"));
         let granted = granted.map_or(0, |limit| cluster.share_of(limit));
         let keeps = match store.max_memory_bytes {
             0 => 0,

@@ -36,7 +36,7 @@ use crate::step::{Pass, Step};
 use crate::wait::Wait;
 use memory::{give, lacks_memory};
 
-pub(crate) use memory::{keeps_stateful_sets, store_settings};
+pub(crate) use memory::{keeps_stateful_sets, memory_limit, store_settings};
 
 /// The label in which the `StatefulSet` controller writes a pod's revision.
 pub(crate) const REVISION: &str = "controller-revision-hash";
@@ -274,7 +274,6 @@ mod tests {
     use crate::fake_cluster::{FakeCluster, resource, targets};
     use crate::observed::ResizeRefused;
     use crate::plan::{Action, StepName};
-    use crate::pod_resources::memory::memory_limit;
     use crate::pod_resources::template;
 
     const GIB: u64 = 1 << 30;
@@ -294,7 +293,7 @@ mod tests {
     }
 
     fn has(world: &FakeCluster, pod: &str) -> Option<u64> {
-        memory_limit(&world.observed.pods[pod])
+        memory_limit(&world.observed.pods[pod], "store")
     }
 
     fn max_memory(world: &FakeCluster, pod: &str) -> u64 {

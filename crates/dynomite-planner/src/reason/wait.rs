@@ -76,10 +76,14 @@ pub(crate) const HOME_EMPTY: &str = "HomeEmpty";
 pub(crate) const HOME_HELD_BACK: &str = "HomeHeldBack";
 /// `spec.home` differs from the home that is in force.
 pub(crate) const HOME_SPEC_STALE: &str = "HomeSpecStale";
-/// A following ring fails writes, because it reaches no home with a majority.
+/// A following ring reaches no home with a majority, so all writes fail except local writes.
 pub(crate) const HOME_UNREACHABLE: &str = "HomeUnreachable";
 /// An image cannot be pulled.
 pub(crate) const IMAGE_NOT_PULLED: &str = "ImageNotPulled";
+/// A token refuses writes, because its pending local writes have reached `spec.home.journalSize`.
+pub(crate) const JOURNAL_FULL: &str = "JournalFull";
+/// Pending local writes take three quarters of a token's journal.
+pub(crate) const JOURNAL_NEARLY_FULL: &str = "JournalNearlyFull";
 /// Leaving one node per rack can break requests with several keys, and needs `spec.rescale.allowSeparateKeys`.
 pub(crate) const KEYS_WOULD_SEPARATE: &str = "KeysWouldSeparate";
 /// The ring's CA is renewed within 30 days, and linked datacenters then need its link Secret again.
@@ -90,6 +94,12 @@ pub(crate) const LINK_DOWN: &str = "LinkDown";
 pub(crate) const LINK_PENDING: &str = "LinkPending";
 /// A link Secret is damaged, or describes a ring that does not fit this ring.
 pub(crate) const LINK_REFUSED: &str = "LinkRefused";
+/// A node cannot execute local writes, or the home refuses them. The message has the cause.
+pub(crate) const LOCAL_WRITES_BLOCKED: &str = "LocalWritesBlocked";
+/// `spec.home.localWrites` waits for a node that is too old or silent.
+pub(crate) const LOCAL_WRITES_HELD_BACK: &str = "LocalWritesHeldBack";
+/// The home has not confirmed local writes for 5 s. Changes that could lose them wait.
+pub(crate) const LOCAL_WRITES_PENDING: &str = "LocalWritesPending";
 /// The Kubernetes node of a pod is down.
 pub(crate) const MACHINE_DOWN: &str = "MachineDown";
 /// A store keeps its memory, because its data does not fit into the new limit.

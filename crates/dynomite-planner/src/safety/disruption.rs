@@ -31,10 +31,29 @@ pub fn may_leave(cluster: &Cluster, ring: &Ring<'_>, node: &Node<'_>) -> Result<
         let other = other.clone();
         return Err(LeaveRefusal::OtherBehind { other });
     }
+    keeps_journal(cluster, node)?;
     if cluster.racks.len() == 1 {
         return survives_restart(cluster, node);
     }
     has_headroom(cluster, ring, node)
+}
+
+/// Without persistence, a restart drops the node's journal.
+pub(super) fn keeps_journal(cluster: &Cluster, node: &Node<'_>) -> Result<(), LeaveRefusal> {
+    if cluster.persistent() {
+        Ok(())
+    } else {
+        has_delivered(node)
+    }
+}
+
+/// The reports count pending writes, and do not show whether another replica has the same writes.
+fn has_delivered(node: &Node<'_>) -> Result<(), LeaveRefusal> {
+    if node.has_overdue_writes() {
+        let holder = node.name.clone();
+        return Err(LeaveRefusal::WritesPending { holder });
+    }
+    Ok(())
 }
 
 /// Whether enough replicas of a node's token stay that count for a quorum.
@@ -82,6 +101,7 @@ pub fn may_do_without(cluster: &Cluster, ring: &Ring<'_>) -> Result<(), LeaveRef
         return Ok(());
     }
     have_all(cluster, ring).map_err(|gap| of_gap(cluster, &gap))?;
+    ring.leaving.iter().try_for_each(has_delivered)?;
     let mut racks = ring.leaving.iter().map(|node| &node.rack.name);
     match racks.find(|rack| ring.counted.counts(rack)) {
         Some(rack) => Err(LeaveRefusal::StillCounted { rack: rack.clone() }),

@@ -1,7 +1,7 @@
 //! A store that is too old to follow its leader gets the new image next, in place of a copy.
 
 use super::LeaveRefusal;
-use super::disruption::{has_headroom, no_peer_copies};
+use super::disruption::{has_headroom, keeps_journal, no_peer_copies};
 use crate::cluster::Cluster;
 use crate::ring::{Node, Ring};
 use crate::roll::same_shape;
@@ -68,8 +68,8 @@ pub(super) fn may_upgrade(
 ) -> Result<(), LeaveRefusal> {
     no_peer_copies(ring, node)?;
     if node.follows_home() {
-        // The home has every write.
-        return Ok(());
+        // The home has every write, except pending local writes.
+        return keeps_journal(cluster, node);
     }
     let peers = || ring.holders(node.token).filter(|it| it.name != node.name);
     let reference = ring.sync.behind(&node.name).map(|it| &it.reference);

@@ -35,6 +35,8 @@ pub enum LeaveRefusal {
     },
     /// Its data would not survive the restart, and there is no replica.
     WouldLoseData,
+    /// A node would lose local writes that the home has not confirmed.
+    WritesPending { holder: String },
     /// A node's copied data is not on its disk yet.
     NotOnDisk { other: String },
     /// No replica of its token is known to hold its data.
@@ -69,6 +71,7 @@ impl LeaveRefusal {
             Self::SettingRefused => FINDING_SETTING_REFUSED,
             Self::NotOnDisk { .. } => reason::NOT_ON_DISK,
             Self::OtherUnknown { .. } => reason::OTHER_NODE_UNKNOWN,
+            Self::WritesPending { .. } => reason::LOCAL_WRITES_PENDING,
             Self::OnlyCopy => reason::ONLY_COPY,
             Self::StillCounted { .. } => reason::STILL_COUNTED,
         }
@@ -131,6 +134,10 @@ impl fmt::Display for LeaveRefusal {
             Self::StillCounted { rack } => {
                 write!(f, "not every engine has taken rack {rack} off the racks that count for a quorum")
             }
+            Self::WritesPending { holder } => write!(
+                f,
+                "node {holder} has local writes that the home has not confirmed: repair the link, or promote this ring if the home is lost"
+            ),
             Self::OnlyCopy => f.write_str("no other node is known to hold its data"),
             Self::WouldLoseData => f.write_str(
                 "its data would not survive the restart and no other rack holds it: delete the pod yourself to accept the loss",

@@ -17,6 +17,7 @@ const INTERVAL: Duration = Duration::from_millis(500);
 pub(super) async fn join(
     ring: &Ring,
     to: &OtherRing,
+    local_writes: bool,
     consent: Consent,
     waiting: Waiting,
 ) -> Result<()> {
@@ -54,6 +55,15 @@ pub(super) async fn join(
     }
     link(other, &ring.spec().datacenter, own, &home).await?;
     link(ring, &other.spec().datacenter, theirs, &home).await?;
+    if local_writes {
+        let change = json!({"spec": {"home": {"localWrites": true}}});
+        let changed = ring.read_again().await?.patch(change).await?;
+        // The API server drops a field that the installed definition lacks.
+        ensure!(
+            changed["spec"]["home"]["localWrites"] == true,
+            "the rings are linked, but this operator has no local writes: upgrade it and its definitions, and join again"
+        );
+    }
     progress::follow("the link", waiting, async || {
         activity(&other.read_again().await?)?;
         look(&ring.read_again().await?, &other.spec().datacenter)
@@ -96,6 +106,8 @@ fn shared_home(ring: &Ring, other: &Ring) -> Result<HomeSpec> {
             datacenter: datacenter.clone(),
             epoch,
             force_epoch: None,
+            local_writes: false,
+            journal_size: None,
         }),
     }
 }

@@ -47,10 +47,11 @@ pub(crate) async fn run(arguments: Arguments) -> Result<ExitCode> {
         Command::Ui { port, .. } => page::serve(ring, port).await,
         Command::Join {
             other,
+            local_writes,
             consent,
             waiting,
             ..
-        } => links::join(ring, &other, consent, waiting).await,
+        } => links::join(ring, &other, local_writes, consent, waiting).await,
         Command::Backup {
             name,
             store,
@@ -109,6 +110,9 @@ fn needed_ability(command: &Command) -> Option<Ability> {
         Command::Backup { .. } | Command::Backups { .. } | Command::Restore { .. } => {
             Some(Ability::Backups)
         }
+        Command::Join {
+            local_writes: true, ..
+        } => Some(Ability::LocalWrites),
         Command::Join { .. } | Command::Promote { .. } => Some(Ability::Datacenters),
         Command::Scale { .. } => Some(Ability::Resharding),
         Command::Switchover { clear: false, .. } => Some(Ability::OneOrder),

@@ -85,3 +85,18 @@ fn a_slip_changes_neither_ring() {
     }
     regions()[1].expect(JOIN.trim_end_matches(" --yes"), 1, "add --yes");
 }
+
+#[test]
+fn local_writes_outlast_another_join_and_a_promotion() {
+    let [near, far] = regions();
+    far.expect(&format!("{JOIN} --local-writes"), 0, "Requested the link");
+    far.expect(JOIN, 0, "Requested the link");
+    let home = json!({"datacenter": "dc1", "epoch": 1, "role": "Following"});
+    far.put(RING, &json!({"status": {"home": home}}));
+    far.expect("promote ring --force --no-wait --yes", 0, "Requested");
+    assert_eq!(
+        far.get(RING)["spec"]["home"],
+        json!({"datacenter": "dc2", "epoch": 2, "forceEpoch": 2, "localWrites": true})
+    );
+    assert_eq!(near.get(RING)["spec"]["home"]["localWrites"], Value::Null);
+}

@@ -143,6 +143,8 @@ fn with_own_certificate(mut example: Value, side: usize) -> Value {
 fn with_home(mut example: Value, side: usize) -> Value {
     let (spec, epoch) = (&mut example["spec"], side + 1);
     spec["home"] = json!({"datacenter": spec["datacenter"], "epoch": epoch, "forceEpoch": epoch});
+    spec["home"]["localWrites"] = json!(side == 0);
+    spec["home"]["journalSize"] = json!(["32Mi", "48Mi"][side]);
     spec["consistency"]["order"] = json!("One");
     spec["remoteDatacenters"] = json!([]);
     example

@@ -150,6 +150,11 @@ fn wrong_at_creation() -> Vec<(&'static str, Value, &'static [&'static str])> {
             &["at least 1Mi"],
         ),
         (
+            "a journal without a unit",
+            spec(json!({"home": {"datacenter": "dc1", "journalSize": 64}})),
+            &["home.journalSize", "at least 1Mi"],
+        ),
+        (
             "a class that cannot be",
             spec(json!({"storage": {"className": "Bad Class!"}})),
             &["spec.storage.className", "kubectl get storageclass"],

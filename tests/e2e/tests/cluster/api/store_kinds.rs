@@ -56,6 +56,10 @@ fn cases() -> Vec<(Value, &'static str)> {
             "memcached",
         ),
         (
+            json!({"home": {"datacenter": "dc1", "localWrites": true}}),
+            "kvrocks memcached",
+        ),
+        (
             json!({"remoteDatacenters": [{"name": "dc2", "seeds": ["host:8101:a:dc2:1"]}]}),
             "kvrocks memcached",
         ),

@@ -1,5 +1,7 @@
 //! Rings with a home, from their first copy to a failover.
 
+mod local_writes;
+
 use dynomite_api::contract::{
     DatacenterId, Epoch, Grant, HomeFacts, HomeRole, NodeDesired, NodeReport, Persistence,
     RemoteLag,
