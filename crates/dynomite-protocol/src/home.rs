@@ -39,6 +39,10 @@ impl DatacenterId {
         Self(u16::from_be_bytes([digest[0], digest[1]]) % MAX_EPOCH + 1)
     }
 
+    pub fn number(self) -> u16 {
+        self.0
+    }
+
     /// Its place in a set of datacenters, which it may share with another.
     pub fn bit(self) -> u64 {
         1 << (self.0 % 64)
