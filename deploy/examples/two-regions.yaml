@@ -42,6 +42,9 @@ spec:
     write: DC_QUORUM
   home:
     datacenter: dc1
+    # With true, dc2 answers plain writes itself, also while dc1 is unreachable.
+    # docs/guides/local-writes.md says what happens when both write one key.
+    localWrites: false
   remoteDatacenters:
     - name: dc1
       linkSecret: near-link
