@@ -220,6 +220,7 @@ fn details(view: &View) -> String {
         ("Size", view.rescale.clone()),
         ("Shares", shares(view).into_iter().collect()),
         ("Home", view.home.iter().cloned().collect()),
+        ("Local writes", view.local_writes.clone()),
         ("Datacenters", datacenters.collect()),
         ("Backups", vec![view.backups.clone()]),
         ("Operator", plan),

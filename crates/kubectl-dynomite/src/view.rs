@@ -7,9 +7,9 @@ use std::time::Duration;
 use dynomite_api::Token;
 use dynomite_api::contract::{HomeRole, NodePhase, StoreKind};
 use dynomite_api::crd::{
-    ClusterPhase, ConditionType, DynomiteClusterStatus, HomeStatus, MoveStatus, NodeStatus,
-    PlanStatus, RangeStatus, RemoteDatacenter, RemoteLagStatus, RescaleStatus, WarmUpStatus,
-    condition,
+    ClusterPhase, ConditionType, DynomiteClusterStatus, HomeStatus, LocalWritesStatus, MoveStatus,
+    NodeStatus, PlanStatus, RangeStatus, RemoteDatacenter, RemoteLagStatus, RescaleStatus,
+    WarmUpStatus, condition,
 };
 use dynomite_protocol::store::Ability;
 use indicatif::HumanDuration;
@@ -40,6 +40,7 @@ pub(crate) struct View {
     pub rescale: Vec<String>,
     pub nodes: Vec<Node>,
     pub home: Option<String>,
+    pub local_writes: Vec<String>,
     pub datacenters: Vec<Datacenter>,
     pub backups: String,
     pub plan: Vec<PlanStatus>,
@@ -121,6 +122,12 @@ impl View {
             rescale: status.rescale.as_ref().map(rescale).unwrap_or_default(),
             nodes,
             home: status.home.as_ref().map(home),
+            local_writes: status
+                .home
+                .iter()
+                .flat_map(|it| &it.local_writes)
+                .flat_map(local_writes)
+                .collect(),
             datacenters: spec
                 .remote_datacenters
                 .iter()
@@ -326,6 +333,28 @@ fn home(home: &HomeStatus) -> String {
         ));
     }
     parts.join(", ")
+}
+
+fn local_writes(writes: &LocalWritesStatus) -> [String; 2] {
+    let pending = match writes.pending {
+        0 => "the home confirms all writes within 5 s".to_owned(),
+        count => format!(
+            "{count} pending for up to {} s, {} keys wait for the home's value",
+            writes.oldest_seconds, writes.waiting_keys
+        ),
+    };
+    let journal = writes
+        .journal_bytes
+        .map_or("switched off".to_owned(), |size| {
+            format!("journal {} % of {} MiB", writes.journal_percent, size >> 20)
+        });
+    [
+        pending,
+        format!(
+            "{} overwritten, {} refused, {journal}",
+            writes.overwritten, writes.refused
+        ),
+    ]
 }
 
 fn lag(remote: &RemoteLagStatus) -> String {

@@ -51,7 +51,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<ExitCode> {
             consent,
             waiting,
             ..
-        } => links::join(ring, &other, local_writes, consent, waiting).await,
+        } => Box::pin(links::join(ring, &other, local_writes, consent, waiting)).await,
         Command::Backup {
             name,
             store,

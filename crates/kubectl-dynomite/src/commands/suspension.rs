@@ -54,6 +54,11 @@ async fn request_hibernation(ring: &Ring, consent: Consent) -> Result<()> {
         if home.tokens_at_home > 0 && !home.remotes.is_empty() {
             stake.push_str(" This ring is the home, so writes fail in all datacenters: promote another ring first.");
         }
+        if home.local_writes.as_ref().is_some_and(|it| it.pending > 0) {
+            stake.push_str(
+                " Its pending local writes reach the home only after the ring has started again.",
+            );
+        }
     } else if !spec.remote_datacenters.is_empty() {
         stake.push_str(" Writes in the other datacenters are not sent again afterwards.");
     }

@@ -158,6 +158,7 @@ function details(view) {
     Nodes: view.nodes.flatMap((node) => node.problems.filter(isNews).map((problem) => `${node.name}: ${problem}`)),
     Size: view.rescale,
     Home: view.home ? [view.home] : [],
+    'Local writes': view.localWrites,
     Datacenters: view.datacenters.map(({ name, nodes, state }) => `${name}${nodes === null ? '' : ` (${nodes} nodes)`}: ${state}`),
     Backups: [view.backups],
     Operator: plan.length ? plan : ['waits for nothing'],

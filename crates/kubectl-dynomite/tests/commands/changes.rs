@@ -190,6 +190,19 @@ fn promote_outbids_the_epoch_in_force_and_waits_for_every_token() {
 }
 
 #[test]
+fn pending_local_writes_show_in_the_status_and_before_hibernation() {
+    let server = follower(false);
+    let writes = json!({
+        "journalBytes": 64 << 20, "journalPercent": 12, "pending": 900, "oldestSeconds": 30,
+        "waitingKeys": 40, "overwritten": 7, "refused": 0,
+    });
+    server.put(RING, &json!({"status": {"home": {"localWrites": writes}}}));
+    server.expect("status", 0, "900 pending for up to 30 s, 40 keys wait");
+    server.expect("status", 0, "7 overwritten, 0 refused, journal 12 % of 64");
+    server.expect("hibernate ring", 1, "pending local writes");
+}
+
+#[test]
 fn a_risk_stops_a_switchover_and_is_shown_before_a_forced_promotion() {
     let server = follower(true);
     server.put(
