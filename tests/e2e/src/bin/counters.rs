@@ -1,6 +1,6 @@
 //! A client that increments counters in pipelines, and fails if an answer skips or repeats a number.
 //!
-//! After an error it goes on with new keys, so each key has at most one `INCR` of unknown outcome.
+//! After an error it goes on with new keys, so each key has at most one `INCR` of unknown outcome from this client.
 
 use std::sync::atomic::Ordering;
 use std::thread;
@@ -17,6 +17,16 @@ const PACE: Duration = Duration::from_millis(50);
 /// The pause after a failed retry.
 const BACKOFF: Duration = Duration::from_millis(500);
 
+/// Every kind of plain write, on keys that are also replaced and deleted. `@` is the prefix, `$` is a
+/// value of this client, and `#` is a small number.
+const PLAIN_WRITES: &str = "SET @text $, SETEX @text 9000 $, PSETEX @text 9000000 $, MSET @text $ @other $,
+    EXPIRE @text 8000 GT, PEXPIRE @hash 8000000, PERSIST @text, GETEX @other EX 7000, DEL @text @list,
+    INCRBY @number #, DECR @number, DECRBY @number #, SET @number #, LPUSH @list $, RPUSH @list $,
+    HSET @hash # $, HMSET @hash a $ b $, HINCRBY @hash sum #, HDEL @hash #, SADD @set # $, SREM @set #,
+    ZADD @ranks # # 1 $, ZREM @ranks #, PFADD @visitors $, SETBIT @bits # 1, UNLINK @set @bits";
+/// How many of them go with each pipeline.
+const PLAIN_WIDTH: usize = 7;
+
 /// Counts until its input ends.
 #[derive(Parser)]
 struct Arguments {
@@ -24,6 +34,9 @@ struct Arguments {
     prefix: String,
     /// The keys of one pipeline
     width: usize,
+    /// Another client has the same prefix: accept any count, and send all kinds of plain write too
+    #[arg(long)]
+    shared: bool,
 }
 
 fn main() -> Result<()> {
@@ -31,18 +44,21 @@ fn main() -> Result<()> {
         target,
         prefix,
         width,
+        shared,
     } = Arguments::parse();
     let ended = stop_flag::until_input_ends(3600);
     let mut connection = Some(client::connect(&target)?);
     println!("started");
     let (mut seen, mut answered) = (Counters::default(), Instant::now());
     let (mut errors, mut count) = (0_u64, 0);
+    let mut plain = plain_writes(&prefix, &target);
     while !ended.load(Ordering::Relaxed) {
         let began = Instant::now();
         let keys: Vec<_> = (0..width)
             .map(|slot| format!("{prefix}:{errors}:{slot}"))
             .collect();
-        let answers = increment(&mut connection, &target, &keys);
+        let others = plain.by_ref().take(if shared { PLAIN_WIDTH } else { 0 });
+        let answers = increment(&mut connection, &target, &keys, others);
         let range = (count + u64::from(answers.is_ok()), count + 1);
         seen.keys.extend(keys.into_iter().map(|key| (key, range)));
         seen.pause = seen.pause.max(answered.elapsed());
@@ -50,7 +66,7 @@ fn main() -> Result<()> {
             Ok(answers) => {
                 (count, answered) = (count + 1, Instant::now());
                 ensure!(
-                    answers == vec![count; width],
+                    shared || answers == vec![count; width],
                     "{prefix}:{errors} answered {answers:?}, and not {count}"
                 );
                 thread::sleep(PACE.saturating_sub(began.elapsed()));
@@ -68,11 +84,33 @@ fn main() -> Result<()> {
     Ok(())
 }
 
-fn increment(kept: &mut Option<Connection>, target: &str, keys: &[String]) -> Result<Vec<u64>> {
+fn plain_writes(prefix: &str, client: &str) -> impl Iterator<Item = String> {
+    PLAIN_WRITES
+        .split(',')
+        .cycle()
+        .enumerate()
+        .map(move |(serial, write)| {
+            write
+                .replace('@', &format!("mixed:{prefix}:"))
+                .replace('$', &format!("{client}-{serial}"))
+                .replace('#', &(serial % 5).to_string())
+        })
+}
+
+fn increment(
+    kept: &mut Option<Connection>,
+    target: &str,
+    keys: &[String],
+    others: impl Iterator<Item = String>,
+) -> Result<Vec<u64>> {
     let mut connection = kept.take().map_or_else(|| client::connect(target), Ok)?;
     let mut pipeline = redis::pipe();
     for key in keys {
         pipeline.cmd("INCR").arg(key);
+    }
+    for write in others {
+        let words: Vec<_> = write.split_whitespace().collect();
+        pipeline.cmd(words[0]).arg(&words[1..]).ignore();
     }
     let answers = pipeline.query(&mut connection)?;
     *kept = Some(connection);

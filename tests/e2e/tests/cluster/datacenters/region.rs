@@ -119,6 +119,34 @@ impl<'a> Region<'a> {
         )
     }
 
+    /// Starts a client with all kinds of plain write, whose keys are the same in every region.
+    pub fn start_sharing(&self, stage: &str) -> Result<Load> {
+        let target = service(self.namespace, "ring", 8102)?;
+        Load::start_program(
+            "dynomite-counters",
+            &[&target, &format!("count:{stage}"), "10", "--shared"],
+        )
+    }
+
+    fn report(&self, pod: &str) -> Result<Value> {
+        self.cluster.read(&format!(
+            "/api/v1/namespaces/{}/pods/{pod}:8080/proxy/REST/v1/admin/info",
+            self.namespace.name
+        ))
+    }
+
+    /// Waits until each engine's report on its local writes is as wanted.
+    pub fn wait_journals(&self, what: &str, is_wanted: impl Fn(&Value) -> bool) -> Result<()> {
+        self.ring.pod_uids()?.keys().try_for_each(|pod| {
+            wait_for(what, LIMIT, || {
+                let facts = self.report(pod)?["engine"]["order"]["home"]["localWrites"].take();
+                Ok(is_wanted(&facts)
+                    .then_some(())
+                    .ok_or(format!("{pod} reports {facts}")))
+            })
+        })
+    }
+
     /// The counters in the stores of one rack.
     pub fn counters(&self) -> Result<BTreeMap<String, u64>> {
         let mut all = BTreeMap::new();
@@ -135,11 +163,7 @@ impl<'a> Region<'a> {
     pub fn copies(&self) -> Result<BTreeMap<String, Value>> {
         let mut copies = BTreeMap::new();
         for pod in self.ring.pod_uids()?.into_keys() {
-            let path = format!(
-                "/api/v1/namespaces/{}/pods/{pod}:8080/proxy/REST/v1/admin/info",
-                self.namespace.name
-            );
-            let last = self.cluster.read(&path)?["lastWarmUp"].take();
+            let last = self.report(&pod)?["lastWarmUp"].take();
             if last["reason"] == dynomite_api::contract::REASON_COPIED {
                 copies.insert(pod, last);
             }

@@ -1,11 +1,13 @@
 //! Two regions with a home, 50 ms apart: joining, faults, switchovers and a forced promotion.
 
+mod local_writes;
+
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use dynomite_e2e::load::Counters;
-use dynomite_e2e::{Namespace, Operator, TestCluster, data, harm, long, order, wait_for};
+use dynomite_e2e::{Load, Namespace, Operator, TestCluster, data, harm, long, order, wait_for};
 use jiff::Timestamp;
 
 use super::region::{LIMIT, Partition, Region, tokens};
@@ -23,18 +25,28 @@ struct Regions<'a> {
 
 #[test]
 fn regions_with_a_home_lose_no_write_and_end_up_equal() -> Result<()> {
+    with_regions("e2e", |regions| {
+        regions.survive_faults()?;
+        regions.write_locally().context("local writes")?;
+        regions.fail_over()?;
+        regions.stage("new-home", |_| Ok(())).map(drop)
+    })
+}
+
+/// Runs a test on two regions that have joined.
+fn with_regions(prefix: &str, test: fn(&mut Regions<'_>) -> Result<()>) -> Result<()> {
     let cluster = TestCluster::from_env()?;
     let _operator = Operator::ensure(&cluster)?;
     let (near, far) = (
-        Namespace::create(&cluster, "e2e-near")?,
-        Namespace::create(&cluster, "e2e-far")?,
+        Namespace::create(&cluster, &format!("{prefix}-near"))?,
+        Namespace::create(&cluster, &format!("{prefix}-far"))?,
     );
     let mut regions = Regions {
         near: Region::create(&cluster, &near, "dc1", 18441)?,
         far: Region::create(&cluster, &far, "dc2", 18442)?,
         counted: BTreeMap::new(),
     };
-    let outcome = regions.run(&cluster);
+    let outcome = regions.join(&cluster).and_then(|()| test(&mut regions));
     outcome.inspect_err(|_| regions.both().into_iter().for_each(Region::print_state))
 }
 
@@ -43,8 +55,7 @@ impl Regions<'_> {
         [&self.near, &self.far]
     }
 
-    fn run(&mut self, cluster: &TestCluster) -> Result<()> {
-        self.join(cluster)?;
+    fn survive_faults(&mut self) -> Result<()> {
         let copies = [self.near.copies()?, self.far.copies()?];
         self.stage("partition", Self::partition)?;
         for client in self.stage("switchovers", Self::switch_over_and_back)? {
@@ -70,8 +81,7 @@ impl Regions<'_> {
                 })?;
             }
         }
-        self.fail_over()?;
-        self.stage("new-home", |_| Ok(())).map(drop)
+        Ok(())
     }
 
     /// Runs a fault while a client counts in each region, and then checks all data.
@@ -84,20 +94,7 @@ impl Regions<'_> {
         fault(self)
             .and_then(|()| self.wait_level())
             .context(name.to_owned())?;
-        let mut clients = Vec::new();
-        for load in loads {
-            let mut client: Counters = serde_json::from_slice(&load.end()?)?;
-            ensure!(
-                client
-                    .keys
-                    .values()
-                    .any(|(acknowledged, _)| *acknowledged > 0),
-                "{name}: {:?}",
-                client.failures
-            );
-            self.counted.append(&mut client.keys);
-            clients.push(client);
-        }
+        let clients = self.count(loads).context(name.to_owned())?;
         self.check().context(name.to_owned())?;
         let seen: Vec<_> = clients
             .iter()
@@ -108,6 +105,28 @@ impl Regions<'_> {
             began.elapsed(),
             self.acknowledged()
         );
+        Ok(clients)
+    }
+
+    /// Ends the clients, and adds their `INCR`s to the expected counts.
+    fn count(&mut self, loads: impl IntoIterator<Item = Load>) -> Result<Vec<Counters>> {
+        let mut clients = Vec::new();
+        for load in loads {
+            let client: Counters = serde_json::from_slice(&load.end()?)?;
+            ensure!(
+                client
+                    .keys
+                    .values()
+                    .any(|(acknowledged, _)| *acknowledged > 0),
+                "no write succeeded: {:?}",
+                client.failures
+            );
+            for (key, (acknowledged, sent)) in &client.keys {
+                let sum = self.counted.entry(key.clone()).or_default();
+                *sum = (sum.0 + acknowledged, sum.1 + sent);
+            }
+            clients.push(client);
+        }
         Ok(clients)
     }
 
@@ -147,8 +166,10 @@ impl Regions<'_> {
         data::fill(cluster, &self.near.ring, "ring-a-0", "before", 200)?;
         let data = data::level(&self.near.ring)?;
         let pods = [self.near.ring.pod_uids()?, self.far.ring.pod_uids()?];
-        self.far
-            .plugin("join --to ring --to-namespace e2e-near --yes --timeout 2m")?;
+        self.far.plugin(&format!(
+            "join --to ring --to-namespace {} --yes --timeout 2m",
+            self.near.namespace.name
+        ))?;
         self.wait_level()?;
         ensure!(data::level(&self.far.ring)? == data, "the copy differs");
         ensure!(
