@@ -199,6 +199,28 @@ tests:
       - eval_time: 5h
         expr: count by (alertname, cluster) (ALERTS{alertstate="firing"})
         exp_samples: [{labels: '{alertname="DynomiteWritesUndelivered",cluster="ring"}', value: 1}]
+  - name: DynomiteLocalWritesPending
+    interval: 1m
+    input_series:
+      - {series: 'dynomite_cluster_local_writes_oldest_seconds{cluster="ring"}', values: 0x9 90x299 0x120}
+    alert_rule_test:
+      - {eval_time: 10m, alertname: DynomiteLocalWritesPending, exp_alerts: []}
+      - {eval_time: 7h, alertname: DynomiteLocalWritesPending, exp_alerts: []}
+    promql_expr_test:
+      - eval_time: 5h
+        expr: count by (alertname, cluster) (ALERTS{alertstate="firing"})
+        exp_samples: [{labels: '{alertname="DynomiteLocalWritesPending",cluster="ring"}', value: 1}]
+  - name: DynomiteJournalNearlyFull
+    interval: 1m
+    input_series:
+      - {series: 'dynomite_cluster_local_writes_journal_ratio{cluster="ring"}', values: 0x9 0.8x299 0x120}
+    alert_rule_test:
+      - {eval_time: 10m, alertname: DynomiteJournalNearlyFull, exp_alerts: []}
+      - {eval_time: 7h, alertname: DynomiteJournalNearlyFull, exp_alerts: []}
+    promql_expr_test:
+      - eval_time: 5h
+        expr: count by (alertname, cluster) (ALERTS{alertstate="firing"})
+        exp_samples: [{labels: '{alertname="DynomiteJournalNearlyFull",cluster="ring"}', value: 1}]
   - name: DynomiteRescaleStuck
     interval: 1m
     input_series:

@@ -100,6 +100,20 @@ groups:
         annotations:
           summary: Ring {{ $labels.namespace }}/{{ $labels.cluster }} had writes that a forced promotion left behind.
           runbook_url: datacenters.md
+      - alert: DynomiteLocalWritesPending
+        expr: dynomite_cluster_local_writes_oldest_seconds > 60
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: Ring {{ $labels.namespace }}/{{ $labels.cluster }} has local writes that its home has not confirmed.
+          runbook_url: datacenters.md
+      - alert: DynomiteJournalNearlyFull
+        expr: dynomite_cluster_local_writes_journal_ratio > 0.75
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: Ring {{ $labels.namespace }}/{{ $labels.cluster }} has used over 75 % of its journal, and will soon refuse writes.
+          runbook_url: datacenters.md
       - alert: DynomiteBackupFails
         expr: dynomite_cluster_backup_healthy == 0 unless dynomite_cluster_hibernated == 1
         for: 1h

@@ -459,7 +459,7 @@ impl Metrics {
         if !shown.follows {
             self.order.update(key, &order::replicas(status, observed));
             self.datacenters
-                .update(key, status, &datacenters::lags(status, observed));
+                .update(key, status, &datacenters::Reported::new(status, observed));
         }
     }
 

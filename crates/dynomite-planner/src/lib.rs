@@ -96,6 +96,7 @@ pub use orphans::{Orphaned, orphaned_backup, orphaned_restore};
 pub use bucket_tasks::TaskState;
 pub use cluster::{Cluster, DeclaredRack, Defaults, Violation, Violations};
 pub use digest::digest;
+pub use home::journals::local_write_figures;
 pub use home::lag::DatacenterLag;
 pub use objects::knows_same_zone;
 pub use observed::{

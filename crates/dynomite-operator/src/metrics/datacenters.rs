@@ -1,12 +1,12 @@
-//! The home and the lag of other datacenters. The lag comes from the nodes' reports, because the status rounds it.
+//! The home, the lag of other datacenters, and local writes. Figures that the status rounds come from the nodes' reports.
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;
 use std::sync::atomic::AtomicU64;
 
 use dynomite_api::contract::HomeRole;
-use dynomite_api::crd::{ConditionType, DynomiteClusterStatus, condition};
-use dynomite_planner::{DatacenterLag, Observed};
+use dynomite_api::crd::{ConditionType, DynomiteClusterStatus, LocalWritesStatus, condition};
+use dynomite_planner::{DatacenterLag, Observed, local_write_figures};
 use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
@@ -76,6 +76,39 @@ const OF_REMOTE: [Figure<DatacenterLag>; 5] = [
     ),
 ];
 
+const OF_LOCAL_WRITES: [Figure<LocalWritesStatus>; 6] = [
+    (
+        "local_writes_pending",
+        "Local writes that the home has not confirmed",
+        |it| Some(float(it.pending)),
+    ),
+    (
+        "local_writes_oldest_seconds",
+        "The age of the oldest pending local write",
+        |it| Some(float(it.oldest_seconds)),
+    ),
+    (
+        "local_writes_waiting_keys",
+        "Keys with pending local writes, which wait for the home's value",
+        |it| Some(float(it.waiting_keys)),
+    ),
+    (
+        "local_writes_journal_ratio",
+        "The share of the fullest journal that pending local writes take",
+        |it| Some(float(it.journal_percent) / 100.0),
+    ),
+    (
+        "local_writes_overwritten",
+        "Local writes that lost against a write of another datacenter, since the engines started",
+        |it| Some(float(it.overwritten)),
+    ),
+    (
+        "local_writes_refused",
+        "Writes that a full journal has refused, since the engines started",
+        |it| Some(float(it.refused)),
+    ),
+];
+
 #[expect(clippy::cast_precision_loss, reason = "Prometheus keeps floats")]
 fn float(count: u64) -> f64 {
     count as f64
@@ -88,31 +121,45 @@ struct RemoteLabels {
     remote: String,
 }
 
-/// The lag of each linked datacenter, by its name.
-pub(super) type Lags = BTreeMap<String, DatacenterLag>;
+/// The exact figures from the nodes' reports.
+#[derive(Default)]
+pub(super) struct Reported {
+    /// The lag of each linked datacenter, by its name.
+    lags: BTreeMap<String, DatacenterLag>,
+    local_writes: Option<LocalWritesStatus>,
+}
 
-pub(super) fn lags(status: &DynomiteClusterStatus, observed: &Observed) -> Lags {
-    let nodes = status.racks.iter().flat_map(|rack| &rack.nodes);
-    let engines = nodes.filter_map(|node| {
-        Some((
-            node.token,
-            observed.reports.get(&node.name)?.known()?.engine.as_ref()?,
-        ))
-    });
-    let remotes = status.home.iter().flat_map(|home| &home.remotes);
-    remotes
-        .map(|it| {
+impl Reported {
+    pub(super) fn new(status: &DynomiteClusterStatus, observed: &Observed) -> Self {
+        let Some(home) = &status.home else {
+            return Self::default();
+        };
+        let nodes = status.racks.iter().flat_map(|rack| &rack.nodes);
+        let engines = nodes.filter_map(|node| {
+            Some((
+                node.token,
+                observed.reports.get(&node.name)?.known()?.engine.as_ref()?,
+            ))
+        });
+        let lags = home.remotes.iter().map(|it| {
             (
                 it.name.clone(),
                 DatacenterLag::of(&it.name, engines.clone()),
             )
-        })
-        .collect()
+        });
+        let is_heard = engines.clone().next().is_some();
+        let local_writes = home.local_writes.as_ref().filter(|_| is_heard);
+        Self {
+            lags: lags.collect(),
+            local_writes: local_writes.map(|it| local_write_figures(engines, it.journal_bytes)),
+        }
+    }
 }
 
 pub(super) struct DatacenterMetrics {
     of_ring: [Gauges<ClusterLabels>; OF_RING.len()],
     of_remote: [Gauges<RemoteLabels>; OF_REMOTE.len()],
+    of_local_writes: [Gauges<ClusterLabels>; OF_LOCAL_WRITES.len()],
     /// The remote datacenters that have samples.
     shown: Mutex<BTreeMap<ClusterKey, Vec<String>>>,
 }
@@ -122,11 +169,25 @@ impl DatacenterMetrics {
         Self {
             of_ring: OF_RING.map(|(name, help, _)| add(registry, name, help)),
             of_remote: OF_REMOTE.map(|(name, help, _)| add(registry, name, help)),
+            of_local_writes: OF_LOCAL_WRITES.map(|(name, help, _)| add(registry, name, help)),
             shown: Mutex::default(),
         }
     }
 
-    pub(super) fn update(&self, key: &ClusterKey, status: &DynomiteClusterStatus, lags: &Lags) {
+    pub(super) fn update(
+        &self,
+        key: &ClusterKey,
+        status: &DynomiteClusterStatus,
+        reported: &Reported,
+    ) {
+        let Reported { lags, local_writes } = reported;
+        for (gauges, (.., read)) in self.of_local_writes.iter().zip(OF_LOCAL_WRITES) {
+            set(
+                gauges,
+                &ClusterLabels::of(key),
+                local_writes.as_ref().and_then(read),
+            );
+        }
         for (gauges, (.., read)) in self.of_ring.iter().zip(OF_RING) {
             set(gauges, &ClusterLabels::of(key), read(status));
         }
@@ -144,7 +205,7 @@ impl DatacenterMetrics {
     }
 
     pub(super) fn forget(&self, key: &ClusterKey) {
-        self.update(key, &DynomiteClusterStatus::default(), &Lags::new());
+        self.update(key, &DynomiteClusterStatus::default(), &Reported::default());
         lock(&self.shown).remove(key);
     }
 
@@ -152,6 +213,7 @@ impl DatacenterMetrics {
         lock(&self.shown).clear();
         self.of_ring.iter().for_each(Family::clear);
         self.of_remote.iter().for_each(Family::clear);
+        self.of_local_writes.iter().for_each(Family::clear);
     }
 }
 
@@ -195,7 +257,13 @@ pub(super) mod tests {
         metrics.datacenters.update(
             key,
             &serde_json::from_value(status).expect("a status"),
-            &lags.into(),
+            &Reported {
+                lags: lags.into(),
+                local_writes: Some(LocalWritesStatus {
+                    journal_percent: 80,
+                    ..LocalWritesStatus::default()
+                }),
+            },
         );
     }
 
@@ -214,6 +282,7 @@ pub(super) mod tests {
         assert!(has(
             r#"backlog_ratio{namespace="n",cluster="c",remote="dc2"} 0.25"#
         ));
+        assert!(has(r#"journal_ratio{namespace="n",cluster="c"} 0.8"#));
         metrics.forget(&key);
         assert!(!has("cluster="));
     }

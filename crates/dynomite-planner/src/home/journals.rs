@@ -1,7 +1,9 @@
 //! The status and the warnings about pending local writes.
 
+use std::collections::BTreeMap;
+
 use dynomite_api::Token;
-use dynomite_api::contract::LocalWriteFacts;
+use dynomite_api::contract::{EngineFacts, LocalWriteFacts};
 use dynomite_api::crd::LocalWritesStatus;
 use jiff::Timestamp;
 
@@ -27,43 +29,60 @@ pub(super) fn writes_locally(ring: &Ring<'_>, token: Token) -> bool {
         .any(|it| it.is_on)
 }
 
-/// A figure of each token. Its replicas report on the same writes, so the highest report counts.
-fn by_token(ring: &Ring<'_>, figure: fn(&LocalWriteFacts) -> u64) -> impl Iterator<Item = u64> {
-    let highest = move |token: &Token| {
-        ring.holders(*token)
-            .filter_map(Node::local_writes)
-            .map(figure)
-            .max()
+/// The exact figures of a ring. A token's replicas report on the same writes, so its highest report counts.
+pub fn local_write_figures<'a>(
+    engines: impl Iterator<Item = (Token, &'a EngineFacts)>,
+    journal_bytes: Option<u64>,
+) -> LocalWritesStatus {
+    let mut tokens: BTreeMap<Token, Vec<&LocalWriteFacts>> = BTreeMap::new();
+    for (token, engine) in engines {
+        let facts = engine
+            .order
+            .as_ref()
+            .and_then(|it| it.home.as_ref()?.local_writes.as_ref());
+        tokens.entry(token).or_default().extend(facts);
+    }
+    let by_token = |figure: fn(&LocalWriteFacts) -> u64| {
+        tokens
+            .values()
+            .filter_map(move |reports| reports.iter().copied().map(figure).max())
     };
-    ring.tokens.by_ordinal.iter().filter_map(highest)
-}
-
-fn fullest_percent(ring: &Ring<'_>) -> u64 {
-    let bytes = by_token(ring, |it| it.pending_bytes).max().unwrap_or(0);
-    ring.home
-        .journal_bytes
-        .map_or(0, |size| bytes.saturating_mul(100) / size)
-}
-
-fn figures(ring: &Ring<'_>) -> LocalWritesStatus {
-    let sum = |figure| by_token(ring, figure).fold(0, u64::saturating_add);
-    let reports = ring.all().filter_map(Node::local_writes);
-    let counts = LocalWritesStatus {
+    let sum = |figure| by_token(figure).fold(0, u64::saturating_add);
+    let most = |figure| by_token(figure).max().unwrap_or(0);
+    let fullest = most(|it| it.pending_bytes).saturating_mul(100);
+    LocalWritesStatus {
+        journal_bytes,
+        journal_percent: journal_bytes
+            .and_then(|size| fullest.checked_div(size))
+            .unwrap_or(0),
+        pending: sum(|it| it.pending),
+        oldest_seconds: most(|it| it.oldest_millis / 1000),
+        waiting_keys: sum(|it| it.waiting_keys),
         overwritten: sum(|it| it.overwritten),
-        refused: reports.map(|it| it.refused).fold(0, u64::saturating_add),
-        ..LocalWritesStatus::default()
-    };
-    if !ring.all().any(Node::has_overdue_writes) {
-        return counts;
+        refused: tokens
+            .values()
+            .flatten()
+            .map(|it| it.refused)
+            .fold(0, u64::saturating_add),
+        changed_at: None,
+    }
+}
+
+/// The figures without the writes that are on their way under any load.
+fn figures(ring: &Ring<'_>) -> LocalWritesStatus {
+    let engines = ring
+        .all()
+        .filter_map(|node| Some((node.token, node.engine()?)));
+    let exact = local_write_figures(engines, ring.home.journal_bytes);
+    if ring.all().any(Node::has_overdue_writes) {
+        return exact;
     }
     LocalWritesStatus {
-        journal_percent: fullest_percent(ring),
-        pending: sum(|it| it.pending),
-        oldest_seconds: by_token(ring, |it| it.oldest_millis / 1000)
-            .max()
-            .unwrap_or(0),
-        waiting_keys: sum(|it| it.waiting_keys),
-        ..counts
+        journal_percent: 0,
+        pending: 0,
+        oldest_seconds: 0,
+        waiting_keys: 0,
+        ..exact
     }
 }
 
@@ -78,13 +97,15 @@ pub(super) fn status(
         ..before.unwrap_or_default()
     };
     let seen = LocalWritesStatus {
-        journal_bytes: shown.journal_bytes,
         changed_at: shown.changed_at.clone(),
         ..figures(ring)
     };
     // A token whose engines are all silent may still have its pending writes.
-    let is_known =
-        seen.pending > 0 || by_token(ring, |it| it.pending).count() == ring.tokens.by_ordinal.len();
+    let is_reported = |token: &Token| {
+        ring.holders(*token)
+            .any(|node| node.local_writes().is_some())
+    };
+    let is_known = seen.pending > 0 || ring.tokens.by_ordinal.iter().all(is_reported);
     let is_due = (seen.pending > 0) != (shown.pending > 0)
         || are_figures_due(shown.changed_at.as_ref(), now);
     if is_known && is_due && seen != shown {
@@ -97,14 +118,15 @@ pub(super) fn status(
 }
 
 pub(super) fn full(ring: &Ring<'_>) -> Option<Notice> {
-    (fullest_percent(ring) >= FULL_PERCENT).then(|| {
+    ring.home.journal_bytes?;
+    (figures(ring).journal_percent >= FULL_PERCENT).then(|| {
         let message = format!("writes fail, because a token's journal is full of local writes that the home has not confirmed. {MORE_ROOM}");
         Notice::informs(reason::JOURNAL_FULL, message)
     })
 }
 
 pub(super) fn nearly_full(ring: &Ring<'_>) -> Option<Notice> {
-    (NEARLY_FULL_PERCENT..FULL_PERCENT).contains(&fullest_percent(ring)).then(|| {
+    (NEARLY_FULL_PERCENT..FULL_PERCENT).contains(&figures(ring).journal_percent).then(|| {
         let message = format!("pending local writes take over {NEARLY_FULL_PERCENT} % of a token's journal, and writes fail when it is full. {MORE_ROOM}");
         Notice::informs(reason::JOURNAL_NEARLY_FULL, message)
     })

@@ -9,7 +9,7 @@
 //! - `lag`, `journals`, `notices`, `status`: the reports to people
 
 pub(crate) mod data;
-mod journals;
+pub(crate) mod journals;
 pub(crate) mod lag;
 mod local_writes;
 pub(crate) mod naming;

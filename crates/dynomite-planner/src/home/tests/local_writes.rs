@@ -58,7 +58,7 @@ fn an_old_or_silent_node_holds_local_writes_back_but_never_withdraws_them() {
     let oddities: [fn(&mut NodeReport); 3] = [
         |it| {
             it.features
-                .retain(|it| it != DesiredLog::FEATURE_LOCAL_WRITES)
+                .retain(|it| it != DesiredLog::FEATURE_LOCAL_WRITES);
         },
         |it| {
             let home = it
@@ -69,7 +69,8 @@ fn an_old_or_silent_node_holds_local_writes_back_but_never_withdraws_them() {
         },
         |it| it.pod_uid.clear(),
     ];
-    for (world, bytes) in [(follower(3, 1), None), (writing(follower(3, 1)), DEFAULT)] {
+    let (off, on) = (follower(3, 1), writing(follower(3, 1)));
+    for (world, bytes) in [(&off, None), (&on, DEFAULT)] {
         for (place, oddity) in oddities.iter().enumerate() {
             let mut world = world.clone();
             switch(&mut world, true);

@@ -26,6 +26,7 @@ fn needs_another_ring(query: &str) -> bool {
         "cluster_remote_",
         "cluster_datacenters_",
         "cluster_undelivered_",
+        "cluster_local_writes_",
         "store_block_cache_",
         "store_compaction_",
         "store_disk_",
