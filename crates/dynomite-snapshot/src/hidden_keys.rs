@@ -1,10 +1,11 @@
 //! Takes the keys that no client sees out of a snapshot while it streams, so that no backup has them.
-//! These are a follower's bookmark and, in a rescaled ring, the keys of other groups and of moves.
+//! These are a follower's bookmark, the ledger and the drafts of local writes and, in a rescaled ring,
+//! the keys of other groups and of moves.
 //!
 //! All other bytes stay as they are, except for the checksum.
 
 use dynomite_protocol::hash::Placement;
-use dynomite_protocol::order::{BOOKMARK_DATABASE, BOOKMARK_KEY};
+use dynomite_protocol::order::{BOOKMARK_DATABASE, BOOKMARK_KEY, DRAFT_DATABASE, LEDGER_KEY};
 use dynomite_protocol::rescale::MOVE_KEY_PREFIX;
 
 use crate::limits::MAX_HELD;
@@ -22,6 +23,7 @@ enum Fate {
 pub struct HiddenKeyRemover {
     /// The keys of the node's group, in a rescaled ring.
     range: Option<(Placement, Ownership)>,
+    has_home: bool,
     reader: Reader,
     digest: crc_fast::Digest,
     database: u32,
@@ -31,10 +33,11 @@ pub struct HiddenKeyRemover {
 }
 
 impl HiddenKeyRemover {
-    /// Without a `range`, only the bookmark is removed.
-    pub fn new(range: Option<(Placement, Ownership)>) -> Self {
+    /// Only a ring with a home has drafts. In other rings, their database may hold imported keys.
+    pub fn new(range: Option<(Placement, Ownership)>, has_home: bool) -> Self {
         Self {
             range,
+            has_home,
             reader: Reader::new(),
             digest: crc64(),
             database: 0,
@@ -43,11 +46,16 @@ impl HiddenKeyRemover {
         }
     }
 
+    fn is_among_drafts(&self) -> bool {
+        self.has_home && self.database == DRAFT_DATABASE
+    }
+
     /// Takes the next bytes, and replaces `out` by the next bytes of the copy. The copy of an RDB that is
     /// cut short has no end either.
     pub fn push(&mut self, mut bytes: &[u8], out: &mut Vec<u8>) -> Result<(), RdbError> {
         out.clear();
         loop {
+            let is_among_drafts = self.is_among_drafts();
             let (taken, event) = self.reader.read(bytes)?;
             let (piece, rest) = bytes.split_at(taken);
             bytes = rest;
@@ -64,6 +72,10 @@ impl HiddenKeyRemover {
                     self.held.clear();
                     self.fate = Fate::Removed;
                 }
+                Some(RdbEvent::Began(RecordKind::Entry)) if is_among_drafts => {
+                    self.held.clear();
+                    self.fate = Fate::Removed;
+                }
                 // Only the checksum follows.
                 Some(RdbEvent::Began(RecordKind::End)) => {
                     out.append(&mut self.held);
@@ -76,22 +88,21 @@ impl HiddenKeyRemover {
                     }
                     self.fate = Fate::Kept;
                 }
-                Some(RdbEvent::Key(_)) => self.fate = Fate::Kept,
+                Some(RdbEvent::Key(_)) if !is_among_drafts => self.fate = Fate::Kept,
                 None | Some(RdbEvent::Began(_)) if self.held.len() > MAX_HELD => {
                     self.fate = Fate::Kept;
                 }
-                None | Some(RdbEvent::Began(_)) => {}
+                None | Some(RdbEvent::Began(_) | RdbEvent::Key(_)) => {}
                 // A record has ended.
                 Some(event) => {
                     if let RdbEvent::Database(database) = event {
                         self.database = database;
                     }
                     out.append(&mut self.held);
-                    self.fate = if self.database == BOOKMARK_DATABASE || self.range.is_some() {
-                        Fate::Unknown
-                    } else {
-                        Fate::Kept
-                    };
+                    let may_hide = self.database == BOOKMARK_DATABASE
+                        || self.is_among_drafts()
+                        || self.range.is_some();
+                    self.fate = if may_hide { Fate::Unknown } else { Fate::Kept };
                 }
             }
             if self.fate == Fate::Kept {
@@ -108,7 +119,9 @@ impl HiddenKeyRemover {
 /// A key whose name is too long to find its owner stays.
 fn is_hidden(key: &RdbKey, range: Option<&(Placement, Ownership)>) -> bool {
     match (key.database, range) {
-        (BOOKMARK_DATABASE, _) => key.name == BOOKMARK_KEY.as_bytes(),
+        (BOOKMARK_DATABASE, _) => {
+            key.name == BOOKMARK_KEY.as_bytes() || key.name == LEDGER_KEY.as_bytes()
+        }
         (0, Some((placement, owned))) => {
             key.name.starts_with(MOVE_KEY_PREFIX)
                 || key.whole && !owned.owns(placement.token(&key.name))
@@ -132,8 +145,15 @@ mod tests {
         owned: Option<Ownership>,
     ) -> Result<Vec<u8>, RdbError> {
         let range = owned.map(|it| (Placement::default(), it));
-        let (mut remover, mut all, mut out) =
-            (HiddenKeyRemover::new(range), Vec::new(), Vec::new());
+        copy_with(HiddenKeyRemover::new(range, false), source, piece)
+    }
+
+    fn copy_with(
+        mut remover: HiddenKeyRemover,
+        source: &[u8],
+        piece: usize,
+    ) -> Result<Vec<u8>, RdbError> {
+        let (mut all, mut out) = (Vec::new(), Vec::new());
         for piece in source.chunks(piece) {
             remover.push(piece, &mut out)?;
             all.extend_from_slice(&out);
@@ -167,15 +187,38 @@ mod tests {
     }
 
     #[test]
-    fn only_the_bookmark_goes_in_whatever_pieces_it_comes() {
+    fn only_the_bookmark_and_the_ledger_go_in_whatever_pieces_they_come() {
         let real = include_bytes!("../fixtures/valkey-9.1.rdb");
         for piece in [1, 2, 7, 100_000] {
             assert_eq!(copy(&rdb(&[BOOKMARK_KEY]), piece), Ok(rdb(&[])));
             assert_eq!(
-                copy(&rdb(&["a", BOOKMARK_KEY, "b"]), piece),
+                copy(&rdb(&["a", BOOKMARK_KEY, LEDGER_KEY, "b"]), piece),
                 Ok(rdb(&["a", "b"]))
             );
             assert!(copy(real, piece).is_ok_and(|copy| copy == real));
+        }
+    }
+
+    #[test]
+    fn only_a_ring_with_a_home_leaves_out_the_database_of_the_drafts() {
+        let with = |drafts: &[u8]| {
+            let mut bytes = [
+                b"REDIS0009\xfe\0\0\x01a\x01v\xfe\x02",
+                drafts,
+                b"\xfe\x03\0\x01c\x01v\xff",
+            ]
+            .concat();
+            bytes.extend(crc64_of(&bytes).to_le_bytes());
+            bytes
+        };
+        let expiring = b"\xfc\x01\0\0\0\0\0\0\0\0\x01a\x01w".to_vec();
+        let length = u32::try_from(2 * MAX_HELD).unwrap().to_be_bytes();
+        let long_name = [b"\0\x80", &length[..], &vec![b'k'; 2 * MAX_HELD], b"\x01w"].concat();
+        for (draft, piece) in [(&expiring, 1), (&expiring, 100), (&long_name, 10_000)] {
+            let source = with(&draft.repeat(2));
+            let copy = |has_home| copy_with(HiddenKeyRemover::new(None, has_home), &source, piece);
+            assert!(copy(true).is_ok_and(|it| it == with(b"")));
+            assert!(copy(false).is_ok_and(|it| it == source));
         }
     }
 

@@ -5,7 +5,7 @@
 //! |---|---|
 //! | `rdb/` | reading and verifying an RDB stream |
 //! | `archive`, `contents` | the files of a disk store as one stream, and the choice between the two formats |
-//! | `hidden_keys` | leaving a follower's position, and what a move has left behind, out of a snapshot |
+//! | `hidden_keys` | leaving the engine's own keys, and what a move has left behind, out of a snapshot |
 //! | `envelope`, `transfer`, `sha256` | compression and encryption, to an object and back |
 //! | `manifest`, `layout` | the manifest of a backup, and the keys of its objects |
 //! | `catalog`, `retention` | the backups in a bucket, and which may be deleted |

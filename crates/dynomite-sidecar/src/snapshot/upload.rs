@@ -267,8 +267,9 @@ impl SnapshotJob {
         let persistence = self.desired.store.persistence;
         let mut snapshot = store.snapshot(site, self.order.source, persistence).await?;
         let mut throttle = Throttle::new(self.order.bytes_per_second);
+        let has_home = self.desired.log.home.is_some();
         let mut remover = (store.format() == SnapshotFormat::Rdb)
-            .then(|| HiddenKeyRemover::new(range_of(&self.desired)));
+            .then(|| HiddenKeyRemover::new(range_of(&self.desired), has_home));
         let (mut kept, mut packed) = (Vec::new(), Vec::new());
         while let Some(piece) = snapshot.next().await? {
             throttle.pass(piece.len()).await;
