@@ -1,9 +1,10 @@
 //! Whether the data volume has room for a restore, or for a saved snapshot.
 
+use std::fs::DirEntry;
 use std::path::Path;
 
 use dynomite_api::contract::{RestoreOrder, RestorePart};
-use dynomite_protocol::order::{BACKLOG_FOLDER, LOG_FOLDER};
+use dynomite_protocol::order::{BACKLOG_FOLDER, JOURNAL_PREFIX, LOG_FOLDER};
 use dynomite_snapshot::archive;
 use dynomite_snapshot::token_ranges::Ownership;
 use rustix::fs::statvfs;
@@ -69,16 +70,29 @@ pub(crate) fn make_room(site: &Site, needed: u64) -> std::io::Result<u64> {
     // The store's folder is missing until the store has started.
     let facts = statvfs(site.store_dir()).or_else(|_| statvfs(&site.data_dir))?;
     let free = facts.f_bavail.saturating_mul(facts.f_frsize);
-    let backlog = site.data_dir.join(LOG_FOLDER).join(BACKLOG_FOLDER);
-    let room = free.saturating_add(bytes_below(&backlog));
+    let backlog = backlog_files(&site.data_dir);
+    let sizes = backlog
+        .iter()
+        .flat_map(DirEntry::metadata)
+        .map(|it| it.len());
+    let room = sizes.fold(free, u64::saturating_add);
     if free < needed && needed <= room {
         tracing::info!(needed, free, "deleting the backlog to make room");
-        for file in std::fs::read_dir(backlog)?.flatten() {
+        for file in backlog {
             // The engine may have removed it meanwhile.
             let _ = std::fs::remove_file(file.path());
         }
     }
     Ok(room)
+}
+
+/// The journal shares the backlog's folder, but holds acknowledged writes.
+fn backlog_files(data_dir: &Path) -> Vec<DirEntry> {
+    let folder = data_dir.join(LOG_FOLDER).join(BACKLOG_FOLDER);
+    let files = std::fs::read_dir(folder).into_iter().flatten().flatten();
+    files
+        .filter(|it| !it.file_name().to_string_lossy().starts_with(JOURNAL_PREFIX))
+        .collect()
 }
 
 /// Extra bytes that a load needs on the volume: the rewritten append-only file, and the store's RDB
@@ -126,4 +140,32 @@ pub(super) fn kept_of(order: &RestoreOrder, part: &RestorePart, bytes: u64) -> u
     let (shared, all) = (owned.shared(&ownership(keep)), owned.shared(&owned).max(1));
     let kept = u128::from(bytes) * u128::from(shared) / u128::from(all) * 5 / 4;
     u64::try_from(kept).unwrap_or(bytes).min(bytes)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs::{File, create_dir_all};
+
+    use super::*;
+
+    #[test]
+    fn the_backlog_makes_room_and_the_journal_does_not() {
+        /// The files are sparse, and so large that other users of the volume do not matter.
+        const SIZE: u64 = 64 << 30;
+        let directory = tempfile::tempdir().expect("a directory");
+        let mut site = crate::fixture::site();
+        site.data_dir = directory.path().to_owned();
+        let free = make_room(&site, 0).expect("has a volume");
+        let folder = site.data_dir.join("log/backlog");
+        create_dir_all(&folder).expect("can be made");
+        let files = ["0000000001-1-0.log", "pending-0000000001"].map(|it| folder.join(it));
+        for path in &files {
+            File::create(path)
+                .and_then(|it| it.set_len(SIZE))
+                .expect("can be written");
+        }
+        let room = make_room(&site, free + SIZE / 2).expect("has a volume");
+        assert!(room.abs_diff(free + SIZE) < SIZE / 2);
+        assert_eq!(files.map(|it| it.exists()), [false, true]);
+    }
 }
