@@ -78,7 +78,7 @@ pub enum StoreObservation {
 )]
 pub struct StoreSight {
     pub facts: StoreFacts,
-    /// Whether no database holds a key.
+    /// Whether no database holds a key. With a home, the lifecycle looks only at database 0.
     pub empty: bool,
     pub all_keys: u64,
     /// Whether it is a replica of its own engine. Its role then counts as primary.

@@ -187,7 +187,10 @@ impl Lifecycle {
         let settled = self.commands.is_settled(Addressee::Store);
         self.slow_request.note(now, &observation);
         match observation {
-            StoreObservation::Facts(sight) => {
+            StoreObservation::Facts(mut sight) => {
+                // The ledger and the drafts of local writes are no data.
+                let has_home = self.desired().is_some_and(|it| it.log.home.is_some());
+                sight.empty |= has_home && sight.facts.keys == 0;
                 if !sight.facts.loading {
                     self.files.unloadable = None;
                 }

@@ -163,3 +163,20 @@ fn a_donor_needs_no_copy_and_a_remote_donor_is_the_home() {
         );
     }
 }
+
+#[test]
+fn keys_of_other_databases_are_data_only_without_a_home() {
+    let mut world = World::unborn(crate::world::desired());
+    world.has_other_keys = true;
+    world.desire(|it| {
+        it.donors.clear();
+        it.grant = Some(bootstrap());
+    });
+    world.steps(40);
+    assert_eq!(kind(&world), ProofKind::Unproven);
+    follow(&mut world);
+    home(&mut world).role = HomeRole::Home;
+    world.desire(|it| it.donors.clear());
+    world.until("a proof", |it| kind(it) != ProofKind::Unproven);
+    assert_eq!(copies(&world), 0);
+}

@@ -190,7 +190,7 @@ Command::Resume => assert!(self.is_fed, "only a store that its engine feeds can 
                 complaint: store.complaint.clone(),
                 ..StoreFacts::default()
             },
-            empty: store.has.is_empty(),
+            empty: store.has.is_empty() && !self.has_other_keys,
             all_keys: store.has.len() as u64,
             durable: store.durable_at.is_none_or(|at| at <= self.step),
             changes: store.has.len() as u64,

@@ -140,6 +140,8 @@ pub struct World {
     pub settings_time_out: bool,
     /// The store cannot load its files.
     pub files_spoilt: bool,
+    /// The store has keys outside database 0.
+    pub has_other_keys: bool,
     /// The further settings in the store's file.
     pub file: BTreeMap<String, String>,
     /// The files that are kept for a while.
@@ -357,6 +359,7 @@ impl World {
             moves_fail: false,
             settings_time_out: false,
             files_spoilt: false,
+            has_other_keys: false,
             file: BTreeMap::new(),
             kept: None,
             set_aside: Vec::new(),

@@ -81,10 +81,12 @@ fn store_directives(desired: &NodeDesired, site: &Site) -> Result<Vec<Directive>
             &[&feed.ip().to_string(), &feed.port().to_string()],
         ));
     }
-    // A bookmark needs a second database, also if it only comes with a copy or with old files.
+    // The bookmark and the drafts each need a database, also if they only come with a copy or with old files.
     for directive in &mut directives {
-        if *directive == Directive::new("databases", &["1"]) {
-            *directive = Directive::new("databases", &["2"]);
+        if directive.name == "databases"
+            && (directive.arguments == ["1"] || directive.arguments == ["2"])
+        {
+            *directive = Directive::new("databases", &["3"]);
         }
     }
     Ok(directives)
@@ -201,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn a_store_that_keeps_its_position_starts_as_a_replica_with_two_databases() {
+    fn a_store_that_keeps_its_position_starts_as_a_replica_with_three_databases() {
         let mut desired = desired();
         desired.store.settings = [("databases".to_owned(), "1".to_owned())].into();
         desired.order = DesiredWriteOrder::One { wait_seconds: None };
@@ -210,7 +212,7 @@ mod tests {
             desired.store.persistence = persistence;
             let text = store_conf(&desired, &site()).unwrap();
             assert_eq!(text.contains("\nreplicaof "), follows, "{text}");
-            assert!(text.contains("\ndatabases 2\n"), "{text}");
+            assert!(text.contains("\ndatabases 3\n"), "{text}");
         }
     }
 
