@@ -11,6 +11,7 @@
 //! | `netflix_cipher/` | the encryption of Netflix's engine, for peers without TLS |
 //! | `seeds_provider` | polling for the list of peers |
 //! | `volume` | the saved votes and the backlog |
+//! | `journal_files` | writing and syncing the files with local writes |
 //! | `admin/` | the admin port: routes, `/info` and metrics |
 //! | `limits` | limits and timeouts |
 
@@ -22,6 +23,7 @@ mod driver;
 mod driver_event;
 mod environment;
 mod flags;
+mod journal_files;
 mod limits;
 mod listener;
 mod logging;

@@ -1,20 +1,23 @@
 //! The engine's directory on the data volume: the file `ballot`, and the folder `backlog`.
 //!
 //! Each has a thread, so that no request waits for the volume, and no vote waits for the backlog.
+//! The journal of local writes shares the backlog's folder and thread. A third thread syncs the journal.
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read as _, Write as _};
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
-use std::thread;
+use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use dynomite_engine::{Backlog, BacklogJob, Files, VolumeEvent, VolumeJob};
-use dynomite_protocol::order::BACKLOG_FOLDER;
+use dynomite_protocol::order::{BACKLOG_FOLDER, JOURNAL_PREFIX};
+
+use crate::journal_files::JournalFiles;
 
 const BALLOT: &str = "ballot";
 /// The ballot is overwritten in place: one sector needs no new room, and no commit of the file system.
@@ -22,15 +25,28 @@ const SECTOR: usize = 512;
 /// Bytes of entries that may wait for a slow volume, beside twice the largest job. Further entries leave a
 /// gap in the backlog.
 const QUEUED_BYTES: usize = 16 << 20;
-/// The pause between two looks at the free room, and between two tries to save a ballot.
+/// The pause between two looks at the free room, two syncs of the journal, and two tries to save a ballot.
 const PAUSE: Duration = Duration::from_secs(1);
 /// How long the end of the process waits for the last entries.
 const LAST_WRITES: Duration = Duration::from_millis(300);
+/// How long it then waits for the journal.
+const LAST_SYNC: Duration = Duration::from_secs(10);
+
+/// The jobs that the backlog's thread has not finished.
+#[derive(Default)]
+struct Queue {
+    bytes: AtomicUsize,
+    /// The process ends, so only the jobs that must not be dropped are carried out.
+    is_ending: AtomicBool,
+}
 
 pub(crate) struct Volume {
     ballots: Sender<Bytes>,
-    jobs: Sender<BacklogJob>,
-    queued: Arc<AtomicUsize>,
+    /// `None` follows the last job.
+    jobs: Sender<Option<BacklogJob>>,
+    queue: Arc<Queue>,
+    /// It ends after the backlog's thread.
+    syncing: JoinHandle<()>,
     /// Since the queue was last empty: the largest job, and whether a job was dropped.
     largest: usize,
     has_gap: bool,
@@ -49,14 +65,21 @@ impl Volume {
             tracing::warn!(dir = %dir.display(), %error, "cannot read the saved votes");
         }
         let ((ballots, new_ballots), (jobs, new_jobs)) = (channel::<Bytes>(), channel());
+        let journal = Arc::new(JournalFiles::new(dir.join(BACKLOG_FOLDER)));
+        let (is_open, closing) = channel();
         let folder = Folder {
+            journal: Arc::clone(&journal),
             path: dir.join(BACKLOG_FOLDER),
             has_failed: false,
         };
-        let queued = Arc::<AtomicUsize>::default();
-        let (counter, report_piece) = (Arc::clone(&queued), report.clone());
+        let queue = Arc::<Queue>::default();
+        let (shared, report_piece) = (Arc::clone(&queue), report.clone());
         let named = |name: &str| thread::Builder::new().name(name.to_owned());
-        named("backlog").spawn(move || keep_backlog(folder, &new_jobs, &counter, report_piece))?;
+        named("backlog").spawn(move || {
+            keep_backlog(folder, &new_jobs, &shared, report_piece);
+            drop(is_open);
+        })?;
+        let syncing = named("journal").spawn(move || keep_synced(&journal, &closing))?;
         named("ballot").spawn(move || {
             for ballot in new_ballots {
                 replace_ballot(&dir, &ballot);
@@ -67,7 +90,8 @@ impl Volume {
             Self {
                 ballots,
                 jobs,
-                queued,
+                queue,
+                syncing,
                 largest: 0,
                 has_gap: false,
             },
@@ -80,14 +104,14 @@ impl Volume {
         match job {
             VolumeJob::SaveBallot(ballot) => drop(self.ballots.send(ballot)),
             VolumeJob::Backlog(job) => {
-                let (bytes, queued) = (job.bytes(), self.queued.load(Ordering::Relaxed));
+                let (bytes, queued) = (job.bytes(), self.queue.bytes.load(Ordering::Relaxed));
                 if queued == 0 {
                     (self.largest, self.has_gap) = (0, false);
                 }
                 self.largest = self.largest.max(bytes);
                 if bytes == 0 || queued + bytes <= QUEUED_BYTES + 2 * self.largest {
-                    self.queued.fetch_add(bytes, Ordering::Relaxed);
-                    drop(self.jobs.send(job));
+                    self.queue.bytes.fetch_add(bytes, Ordering::Relaxed);
+                    drop(self.jobs.send(Some(job)));
                 } else if !std::mem::replace(&mut self.has_gap, true) {
                     tracing::warn!(
                         queued,
@@ -101,9 +125,33 @@ impl Volume {
 
 impl Drop for Volume {
     fn drop(&mut self) {
-        let end = Instant::now() + LAST_WRITES;
-        while self.queued.load(Ordering::Relaxed) > 0 && Instant::now() < end {
-            thread::sleep(Duration::from_millis(2));
+        let ends_within = |patience| {
+            let end = Instant::now() + patience;
+            while !self.syncing.is_finished() && Instant::now() < end {
+                thread::sleep(Duration::from_millis(2));
+            }
+            self.syncing.is_finished()
+        };
+        drop(self.jobs.send(None));
+        ends_within(LAST_WRITES);
+        self.queue.is_ending.store(true, Ordering::Relaxed);
+        if !ends_within(LAST_SYNC) {
+            tracing::warn!(
+                "the engine ends before its last writes are saved: check the data volume"
+            );
+        }
+    }
+}
+
+/// Syncs a last time when the sender of `closing` is dropped.
+fn keep_synced(journal: &JournalFiles, closing: &Receiver<()>) {
+    let (mut is_open, mut began) = (true, Instant::now());
+    while is_open {
+        let pause = PAUSE.saturating_sub(began.elapsed());
+        is_open = closing.recv_timeout(pause) == Err(RecvTimeoutError::Timeout);
+        began = Instant::now();
+        if let Err(error) = journal.sync() {
+            tracing::warn!(%error, "cannot sync the local writes, so a power cut may lose them: check the data volume");
         }
     }
 }
@@ -142,34 +190,39 @@ fn write_ballot(dir: &Path, ballot: &[u8]) -> io::Result<()> {
 
 fn keep_backlog(
     mut folder: Folder,
-    jobs: &Receiver<BacklogJob>,
-    queued: &AtomicUsize,
+    jobs: &Receiver<Option<BacklogJob>>,
+    queue: &Queue,
     report: impl Fn(VolumeEvent),
 ) {
     let mut backlog = Backlog::open(&folder);
     loop {
         match jobs.recv_timeout(PAUSE) {
-            Ok(job) => {
+            Ok(Some(job)) if queue.is_ending.load(Ordering::Relaxed) && job.bytes() > 0 => {}
+            Ok(Some(job)) => {
                 let bytes = job.bytes();
                 if let Some(piece) = backlog.carry_out(job, &mut folder) {
                     report(VolumeEvent::Read(piece));
                 }
-                queued.fetch_sub(bytes, Ordering::Relaxed);
+                queue.bytes.fetch_sub(bytes, Ordering::Relaxed);
             }
             Err(RecvTimeoutError::Timeout) => backlog.trim(&mut folder),
-            Err(RecvTimeoutError::Disconnected) => return,
+            Ok(None) | Err(RecvTimeoutError::Disconnected) => return,
         }
     }
 }
 
 struct Folder {
     path: PathBuf,
+    journal: Arc<JournalFiles>,
     /// Only the first of many failed writes is logged.
     has_failed: bool,
 }
 
 impl Folder {
     fn write(&self, name: &str, pieces: &[Bytes]) -> io::Result<()> {
+        if name.starts_with(JOURNAL_PREFIX) {
+            return self.journal.append(name, pieces);
+        }
         fs::create_dir_all(&self.path)?;
         let mut file = File::options()
             .append(true)
@@ -203,7 +256,9 @@ impl Files for Folder {
     fn read(&self, name: &str) -> Bytes {
         let content = fs::read(self.path.join(name));
         content
-            .inspect_err(|error| tracing::warn!(name, %error, "cannot read the backlog"))
+            .inspect_err(
+                |error| tracing::warn!(name, %error, "cannot read the backlog or the journal"),
+            )
             .unwrap_or_default()
             .into()
     }
@@ -213,12 +268,13 @@ impl Files for Folder {
         if !std::mem::replace(&mut self.has_failed, error.is_some())
             && let Some(error) = error
         {
-            tracing::warn!(name, %error, "cannot write the backlog: check the data volume");
+            tracing::warn!(name, %error, "cannot write the backlog or the journal: check the data volume");
         }
         !self.has_failed
     }
 
     fn remove(&mut self, name: &str) {
+        self.journal.forget(name);
         let removed = fs::remove_file(self.path.join(name));
         if let Some(error) = removed.err().filter(|it| it.kind() != ErrorKind::NotFound) {
             tracing::warn!(name, %error, "cannot remove a file of the backlog");

@@ -1,0 +1,103 @@
+//! The files with local writes. They hold acknowledged writes, so they are synced, unlike the backlog.
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io::{self, BufWriter, Write as _};
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use bytes::Bytes;
+
+/// The folder, the engine's directory, and the volume's root. Each may have a new entry.
+const DIRECTORIES: usize = 3;
+
+/// One thread appends while another thread syncs.
+pub(crate) struct JournalFiles {
+    folder: PathBuf,
+    /// The files that were written since the last sync began.
+    unsynced: Mutex<BTreeMap<String, Arc<File>>>,
+}
+
+impl JournalFiles {
+    pub(crate) fn new(folder: PathBuf) -> Self {
+        Self {
+            folder,
+            unsynced: Mutex::default(),
+        }
+    }
+
+    fn unsynced(&self) -> MutexGuard<'_, BTreeMap<String, Arc<File>>> {
+        self.unsynced.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn append(&self, name: &str, pieces: &[Bytes]) -> io::Result<()> {
+        let open = self.unsynced().get(name).cloned();
+        let file = open.map_or_else(|| self.open(name), Ok)?;
+        let mut writer = BufWriter::new(&*file);
+        pieces
+            .iter()
+            .try_for_each(|piece| writer.write_all(piece))?;
+        writer.flush()?;
+        // A sync may have taken the file meanwhile.
+        self.unsynced().insert(name.to_owned(), Arc::clone(&file));
+        Ok(())
+    }
+
+    fn open(&self, name: &str) -> io::Result<Arc<File>> {
+        fs::create_dir_all(&self.folder)?;
+        File::options()
+            .append(true)
+            .create(true)
+            .open(self.folder.join(name))
+            .map(Arc::new)
+    }
+
+    /// Closes a file that is about to be removed.
+    pub(crate) fn forget(&self, name: &str) {
+        self.unsynced().remove(name);
+    }
+
+    /// Syncs all earlier appends. Without any, it does not touch the volume.
+    pub(crate) fn sync(&self) -> io::Result<()> {
+        let files = std::mem::take(&mut *self.unsynced());
+        if files.is_empty() {
+            return Ok(());
+        }
+        let mut outcome = Ok(());
+        for file in files.values() {
+            outcome = outcome.and(file.sync_data());
+        }
+        for directory in std::path::absolute(&self.folder)?
+            .ancestors()
+            .take(DIRECTORIES)
+        {
+            File::open(directory)?.sync_all()?;
+        }
+        outcome
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_append_is_followed_by_one_sync() {
+        let folder = std::env::temp_dir().join(format!("dyn-{}-journal", std::process::id()));
+        let files = JournalFiles::new(folder.clone());
+        for piece in ["a", "b"] {
+            files.append("kept", &[piece.into(), "-".into()]).unwrap();
+            files.sync().unwrap();
+        }
+        assert_eq!(fs::read(folder.join("kept")).unwrap(), b"a-b-");
+
+        // This device takes writes and refuses syncs, which makes a sync visible.
+        std::os::unix::fs::symlink("/dev/null", folder.join("device")).unwrap();
+        for _ in 0..2 {
+            files.append("device", &["c".into()]).unwrap();
+            assert!(files.sync().is_err());
+            files.sync().unwrap();
+        }
+        fs::remove_dir_all(folder).unwrap();
+    }
+}
