@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use dynomite_api::Token;
 use dynomite_protocol::consistency::Consistency;
 
+use crate::history::regions::{Origin, Regions};
 use crate::history::{Mix, send_pipeline};
 use crate::ring::Reply;
 use crate::world::{World, WorldConfig};
@@ -15,6 +16,8 @@ use crate::world::{World, WorldConfig};
 pub(crate) struct Application {
     /// The racing requests; `None` once the ring does not promise a linearizable history.
     pub(crate) races: Option<Mix>,
+    /// The requests of datacenters with local writes. Their judge also takes the keys `w…`.
+    pub(crate) regions: Option<Regions>,
     /// The connections to each node.
     pools: BTreeMap<usize, Vec<usize>>,
     open: Vec<Call>,
@@ -34,6 +37,7 @@ impl Application {
         let mix = config.grows_to.map_or_else(Mix::default, |_| Mix::wide());
         Self {
             races: (config.quorum && !config.classical).then_some(mix),
+            regions: None,
             pools: BTreeMap::new(),
             open: Vec::new(),
             writes: 0,
@@ -50,6 +54,27 @@ impl World {
         if self.config.write_every > 0 && self.random.one_in(self.config.write_every) {
             self.send_requests();
         }
+        if self.config.write_every > 0
+            && self.application.regions.is_some()
+            && let Some((_, client)) = self.connection()
+            && let Some(regions) = &mut self.application.regions
+            && let Some(request) = regions.any_request(&mut self.ring, self.config.datacenter)
+        {
+            self.call(client, &request);
+        }
+    }
+
+    pub(crate) fn call(&mut self, client: usize, request: &str) -> usize {
+        let operation = self.ring.call(client, request);
+        if let Some(regions) = &mut self.application.regions {
+            let origin = Origin {
+                datacenter: self.config.datacenter,
+                is_quorum: self.config.quorum,
+                writes_locally: self.config.follows && self.config.writes_locally,
+            };
+            regions.note(operation, origin);
+        }
+        operation
     }
 
     pub(crate) fn send_requests(&mut self) {
@@ -101,7 +126,7 @@ impl World {
         let engine = self.ring.nodes[node].engine();
         let is_quorum =
             engine.is_some_and(|it| it.report().write_consistency != Consistency::DcOne);
-        let operation = self.ring.call(client, &format!("{command} {key}"));
+        let operation = self.call(client, &format!("{command} {key}"));
         self.application.open.push(Call {
             operation,
             node,
@@ -128,7 +153,9 @@ impl World {
             Reply::Text(count) if count != "1" => self
                 .oracle
                 .fail(format!("one write of {key} was executed {count} times")),
-            Reply::Text(_) if is_write => self.note_acknowledged(token, key, call.is_quorum),
+            Reply::Text(_) if is_write && self.application.regions.is_none() => {
+                self.note_acknowledged(token, key, call.is_quorum);
+            }
             Reply::Nil => self.check_missed_read(call.node, token, &key),
             _ => {}
         }

@@ -5,7 +5,7 @@
 
 use std::mem::swap;
 
-use dynomite_api::crd::{DynomiteClusterStatus, HomeStatus};
+use dynomite_api::crd::{DynomiteClusterStatus, HomeSpec, HomeStatus};
 use dynomite_protocol::home::{DatacenterId, HomeRole};
 use serde_json::json;
 
@@ -14,11 +14,12 @@ use crate::history::check;
 use crate::oracle::Ledger;
 use crate::random::Random;
 use crate::ring::{Node, Ring};
-use crate::scenario::SETTLES_MS;
+use crate::scenario::{SETTLES_MS, Scenario};
 use crate::time::ms;
 use crate::world::{DATACENTERS, STEP_MS, World, WorldConfig, new_ring};
 
 pub(crate) struct Federation {
+    pub(crate) seed: u64,
     /// The time since the first world began, milliseconds.
     pub(crate) now: u64,
     pub(crate) random: Random,
@@ -32,12 +33,14 @@ pub(crate) struct Federation {
 
 impl Federation {
     /// Room for three datacenters with the tokens of this configuration.
-    pub(crate) fn new(seed: u64, config: &WorldConfig) -> Self {
-        let mut ring = new_ring(seed, config, DATACENTERS.len());
+    pub(crate) fn new(scenario: Scenario, seed: u64, config: &WorldConfig) -> Self {
+        let mixed = seed ^ ((scenario as u64) << 32);
+        let mut ring = new_ring(mixed, config, DATACENTERS.len());
         ring.spread_over(DATACENTERS.len());
         Self {
+            seed,
             now: 0,
-            random: Random::new(seed),
+            random: Random::new(mixed),
             ring,
             application: Application::new(config),
             ledger: Ledger::default(),
@@ -125,8 +128,15 @@ impl Federation {
             "the spec of {} names the home {named}",
             DATACENTERS[within]
         ));
-        let named = serde_json::from_value(named).expect("a field of the schema");
-        self.at(within, |world| world.edit(|spec| spec.home = named));
+        let mut named: HomeSpec = serde_json::from_value(named).expect("a field of the schema");
+        self.at(within, |world| {
+            world.edit(|spec| {
+                if let Some(old) = spec.home.take() {
+                    (named.local_writes, named.journal_size) = (old.local_writes, old.journal_size);
+                }
+                spec.home = Some(named);
+            });
+        });
         self.home = home;
         for world in &mut self.worlds {
             world.config.follows = world.config.datacenter != home;

@@ -76,6 +76,10 @@ fn without_counters(mut report: NodeReport) -> NodeReport {
             (order.position, order.unheard_seconds) = (None, None);
             if let Some(home) = &mut order.home {
                 home.last_write_at = 0;
+                if let Some(local) = &mut home.local_writes {
+                    (local.pending, local.pending_bytes, local.waiting_keys) = (0, 0, 0);
+                    (local.oldest_millis, local.overwritten) = (0, 0);
+                }
                 for remote in &mut home.remotes {
                     (remote.lag, remote.silent_seconds) =
                         (None, remote.silent_seconds.and(Some(0)));

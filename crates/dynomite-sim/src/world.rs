@@ -34,6 +34,8 @@ pub struct WorldConfig {
     pub datacenter: usize,
     /// Whether another datacenter is the home, so that the loss of these stores excuses nothing.
     pub follows: bool,
+    /// Whether the spec asks for local writes.
+    pub writes_locally: bool,
     pub racks: usize,
     /// Nodes in each.
     pub nodes: u32,
@@ -79,6 +81,7 @@ impl Default for WorldConfig {
         Self {
             datacenter: 0,
             follows: false,
+            writes_locally: false,
             racks: 3,
             nodes: 2,
             grows_to: None,

@@ -13,6 +13,7 @@
 mod checker;
 mod mix;
 mod private_keys;
+pub(crate) mod regions;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -21,7 +22,6 @@ pub use self::checker::Checker;
 pub use self::mix::Mix;
 pub use self::private_keys::send_pipeline;
 use crate::ring::{Operation, Ring};
-use crate::store::Value;
 
 pub fn check(holds: bool, fault: impl FnOnce() -> String) -> Result<(), String> {
     if holds { Ok(()) } else { Err(fault()) }
@@ -43,10 +43,9 @@ fn judge_operations(ring: &Ring, counts: fn(&&Operation) -> bool) -> Result<(), 
         by_key.entry(operation.word(1)).or_default().push(operation);
     }
     for (key, operations) in by_key {
-        let elements: Vec<&str> = match ring.item(key).map(|item| &item.value) {
-            Some(Value::List(all) | Value::Set(all)) => all.iter().map(String::as_str).collect(),
-            _ => Vec::new(),
-        };
+        let elements = ring
+            .item(key)
+            .map_or_else(Vec::new, |it| it.value.elements());
         match key {
             _ if key.starts_with("list") => judge_list(&operations, &elements)?,
             _ if key.starts_with("pool") => judge_pool(&operations, &elements)?,

@@ -24,7 +24,14 @@ impl Reply {
         Self::Text(text.into())
     }
 
-    fn parse(bytes: &Bytes) -> Self {
+    pub fn text(&self) -> Option<&str> {
+        match self {
+            Self::Text(text) => Some(text),
+            _ => None,
+        }
+    }
+
+    pub(crate) fn parse(bytes: &Bytes) -> Self {
         if let Some(elements) = elements(bytes) {
             let texts = elements.iter().map(|it| match Self::parse(it) {
                 Self::Nil => Ok(String::new()),
@@ -64,11 +71,14 @@ impl Operation {
         matches!(self.reply, Some(Reply::Nil | Reply::Text(_)))
     }
 
+    /// Whether a store has answered, if only that the key has another type.
+    pub(crate) fn is_served(&self) -> bool {
+        self.is_acknowledged()
+            || matches!(&self.reply, Some(Reply::Error(it)) if it.starts_with("WRONGTYPE"))
+    }
+
     pub fn text(&self) -> Option<&str> {
-        match &self.reply {
-            Some(Reply::Text(text)) => Some(text),
-            _ => None,
-        }
+        self.reply.as_ref()?.text()
     }
 
     pub fn number(&self) -> Option<usize> {

@@ -106,7 +106,7 @@ impl Node {
     /// The keys of the store; none while it is down.
     pub fn keys(&self) -> &Keys {
         static NONE: Keys = Keys::new();
-        self.store.as_ref().map_or(&NONE, |store| &store.keys)
+        self.store.as_ref().map_or(&NONE, |store| &store.data.keys)
     }
 
     /// The files that the store would find after a crash at this time.

@@ -145,6 +145,8 @@ impl Ring {
             .stop_by
             .is_some_and(|end| self.now >= end || server.engine.is_drained())
         {
+            // The real server also waits for its volume before it ends.
+            self.end_volume_jobs(node);
             if let Some(event) = self.exit(node, ProcessName::Engine, "exit status 0") {
                 self.tell(node, event);
             }

@@ -12,6 +12,7 @@ use std::fmt;
 
 use dynomite_api::contract::OrderRole;
 
+pub use self::datacenters::seeds_of_local_trouble;
 use crate::mutation::Without;
 use crate::random::Random;
 use crate::world::{World, WorldConfig};
@@ -108,6 +109,10 @@ pub enum Scenario {
     RescaleSecondThoughts,
     /// A roll, a replacement, a restart of all pods or a lost record interrupts a change of size.
     RescaleOtherWork,
+    /// Three datacenters write the same keys locally, through three troubles.
+    LocalWrites,
+    /// The same with the usual rings and one trouble, which the seed names.
+    LocalTrouble,
 }
 
 pub const SCENARIOS: &[(&str, Scenario)] = &[
@@ -154,6 +159,8 @@ pub const SCENARIOS: &[(&str, Scenario)] = &[
     ("rescale_stale_reads", Scenario::RescaleStaleReads),
     ("rescale_second_thoughts", Scenario::RescaleSecondThoughts),
     ("rescale_other_work", Scenario::RescaleOtherWork),
+    ("local_writes", Scenario::LocalWrites),
+    ("local_trouble", Scenario::LocalTrouble),
 ];
 
 impl Scenario {

@@ -13,6 +13,7 @@ pub(crate) struct Snapshot {
     files: StoreFiles,
     history: String,
     offset: usize,
+    selected: Option<usize>,
 }
 
 impl Store {
@@ -31,17 +32,20 @@ impl Store {
 
     pub(crate) fn snapshot(&mut self) -> Snapshot {
         self.stream.get_or_insert_default();
-        self.must_select = true;
+        if self.is_primary() {
+            self.selected = None;
+        }
         Snapshot {
             files: self.files(),
             history: self.id.clone(),
             offset: self.offset(),
+            selected: self.selected,
         }
     }
 
     /// Replaces the data. Clients stay connected, and replicas do not.
     pub(crate) fn load(&mut self, snapshot: Snapshot) {
-        (self.keys, self.bookmark) = (snapshot.files.keys, snapshot.files.bookmark);
+        (self.data, self.selected) = (snapshot.files, snapshot.selected);
         (self.id, self.start) = (snapshot.history, snapshot.offset);
         (self.old_id, self.stream) = (None, Some(Vec::new()));
         for id in self.replicas().collect::<Vec<_>>() {
@@ -77,7 +81,7 @@ impl Store {
 
     /// The answer to a health check. A store that follows its own engine counts as a primary.
     pub(crate) fn sight(&self, link: ReplicaLink) -> StoreSight {
-        let (keys, offset) = (self.keys.len() as u64, self.offset() as u64);
+        let (keys, offset) = (self.data.keys.len() as u64, self.offset() as u64);
         let left = self.old_id.clone().filter(|_| self.is_primary());
         StoreSight {
             facts: StoreFacts {
@@ -112,7 +116,7 @@ impl Store {
             run_id: self.run_id.clone(),
             replication_id: self.id.clone(),
             offset: self.offset() as u64,
-            keys: self.keys.len() as u64,
+            keys: self.data.keys.len() as u64,
             primary: !self.follows_tunnel(),
             data_bytes: 0,
             refuses: refuses.map(str::to_owned),

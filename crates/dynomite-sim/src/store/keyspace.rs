@@ -14,6 +14,8 @@ pub enum Value {
     List(VecDeque<String>),
     /// Sorted, without duplicates.
     Set(VecDeque<String>),
+    /// Entries `field=value`, sorted by field.
+    Hash(VecDeque<String>),
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -32,6 +34,8 @@ pub(super) enum Expiry {
     Delete,
     /// A replica, or a paused primary, hides the key from clients.
     Hide,
+    /// A client's write at a writable replica deletes the key, and has no effects for the stream.
+    Overwrite,
     /// The replication stream still sees the key.
     Ignore,
 }
@@ -45,9 +49,10 @@ pub(super) struct Execution<'a> {
     pub(super) effects: Vec<Request>,
 }
 
-type Outcome = Result<Bytes, &'static str>;
+pub(super) type Outcome = Result<Bytes, &'static str>;
 
-const WRONG_TYPE: &str = "WRONGTYPE Operation against a key holding the wrong kind of value";
+pub(super) const WRONG_TYPE: &str =
+    "WRONGTYPE Operation against a key holding the wrong kind of value";
 const NO_NUMBER: &str = "ERR value is not an integer or out of range";
 /// A page of `SCAN` is short, so that clients change keys between the pages.
 const PAGE_KEYS: usize = 24;
@@ -74,6 +79,16 @@ pub(super) fn is_write(name: &str) -> bool {
             | "SREM"
             | "SPOP"
             | "RESTORE"
+            | "PSETEX"
+            | "GETEX"
+            | "PERSIST"
+            | "INCRBY"
+            | "DECRBY"
+            | "HSET"
+            | "HDEL"
+            | "HINCRBY"
+            | "COPY"
+            | "FLUSHDB"
     )
 }
 
@@ -87,7 +102,7 @@ pub(super) fn bulk(text: Option<&str>) -> Bytes {
     })
 }
 
-fn count(count: usize) -> Bytes {
+pub(super) fn count(count: usize) -> Bytes {
     write::integer_reply(i64::try_from(count).unwrap())
 }
 
@@ -98,17 +113,45 @@ fn array(elements: Vec<Bytes>) -> Bytes {
     reply.freeze()
 }
 
-fn number(word: &str) -> Result<i64, &'static str> {
+pub(super) fn number(word: &str) -> Result<i64, &'static str> {
     word.parse().map_err(|_| NO_NUMBER)
 }
 
+fn has(options: &[&str], name: &str) -> bool {
+    options.iter().any(|it| it.eq_ignore_ascii_case(name))
+}
+
+/// The reply of a single store with these keys, which oracles compare with the replies of a ring.
+pub(crate) fn execute_alone(keys: &mut Keys, clock: i64, request: &str) -> Bytes {
+    let mut execution = Execution {
+        keys,
+        random: &mut Random::new(0),
+        clock,
+        expiry: Expiry::Delete,
+        effects: Vec::new(),
+    };
+    let words: Vec<_> = request.split(' ').collect();
+    execution.run(&words).unwrap_or_else(write::error_reply)
+}
+
 impl Value {
+    /// The elements of a collection; none for a text.
+    pub fn elements(&self) -> Vec<&str> {
+        match self {
+            Self::Text(_) => Vec::new(),
+            Self::List(all) | Self::Set(all) | Self::Hash(all) => {
+                all.iter().map(String::as_str).collect()
+            }
+        }
+    }
+
     fn dump(&self) -> String {
         let joined = |items: &VecDeque<String>| Vec::from(items.clone()).join(",");
         match self {
             Self::Text(text) => format!("T{text}"),
             Self::List(items) => format!("L{}", joined(items)),
             Self::Set(items) => format!("S{}", joined(items)),
+            Self::Hash(items) => format!("H{}", joined(items)),
         }
     }
 
@@ -118,6 +161,7 @@ impl Value {
             Some(("T", text)) => Ok(Self::Text(text.to_owned())),
             Some(("L", items)) => Ok(Self::List(split(items))),
             Some(("S", items)) => Ok(Self::Set(split(items))),
+            Some(("H", items)) => Ok(Self::Hash(split(items))),
             _ => Err("ERR DUMP payload version or checksum are wrong"),
         }
     }
@@ -138,8 +182,11 @@ impl Execution<'_> {
                 self.set(key, value, &[])?;
                 Ok(bulk(old.as_deref()))
             }
-            ["INCR", key] => {
-                let new = self.text(key)?.map_or(Ok(0), |old| number(&old))? + 1;
+            ["PSETEX", key, time, value] => self.set(key, value, &["PX", time]),
+            [name @ ("INCR" | "INCRBY" | "DECRBY"), key, ref amount @ ..] => {
+                let amount = amount.first().map_or(Ok(1), |it| number(it))?;
+                let amount = if name == "DECRBY" { -amount } else { amount };
+                let new = self.text(key)?.map_or(Ok(0), |old| number(&old))? + amount;
                 let expires = self.item(key).and_then(|item| item.expires);
                 self.put(key, Value::Text(new.to_string()), expires);
                 self.effect(words);
@@ -163,58 +210,35 @@ impl Execution<'_> {
                 let gone = |key: &&&str| self.item(key).is_some() && self.delete(key);
                 Ok(count(keys.iter().filter(gone).count()))
             }
-            ["PEXPIRE", key, time] => Ok(self.expire(key, self.clock + number(time)?)),
-            ["PEXPIREAT", key, time] => Ok(self.expire(key, number(time)?)),
+            ["PEXPIRE", key, time, ref options @ ..] => {
+                Ok(self.expire(key, self.clock + number(time)?, options))
+            }
+            ["PEXPIREAT", key, time, ref options @ ..] => {
+                Ok(self.expire(key, number(time)?, options))
+            }
+            ["PERSIST", key] => {
+                let old = self.item(key).and_then(|it| it.expires.take());
+                if old.is_some() {
+                    self.effect(words);
+                }
+                Ok(count(old.is_some().into()))
+            }
+            ["GETEX", key, ref options @ ..] => {
+                let text = self.text(key)?;
+                if let Some(at) = self.expiry_time(options)? {
+                    self.expire(key, at, &[]);
+                }
+                Ok(bulk(text.as_deref()))
+            }
+            ["FLUSHDB", ..] => {
+                self.keys.clear();
+                self.effect(words);
+                Ok(ok())
+            }
             [name @ ("PTTL" | "PEXPIRETIME"), key] => {
                 let from = if name == "PTTL" { self.clock } else { 0 };
                 let time = |item: &mut Item| item.expires.map_or(-1, |at| at - from);
                 Ok(write::integer_reply(self.item(key).map_or(-2, time)))
-            }
-            [name @ ("LPUSH" | "RPUSH"), key, element] => {
-                let length = self.change_list(key, |list| {
-                    let place = if name == "LPUSH" { 0 } else { list.len() };
-                    list.insert(place, element.to_owned());
-                    list.len()
-                })?;
-                self.effect(words);
-                Ok(count(length))
-            }
-            ["LPOP", key] => {
-                let element = self.change_list(key, VecDeque::pop_front)?;
-                if element.is_some() {
-                    self.effect(words);
-                }
-                Ok(bulk(element.as_deref()))
-            }
-            ["RPOPLPUSH", from, to] => {
-                let element = self.change_list(from, VecDeque::pop_back)?;
-                if let Some(element) = &element {
-                    self.change_list(to, |list| list.push_front(element.clone()))?;
-                    self.effect(words);
-                }
-                Ok(bulk(element.as_deref()))
-            }
-            [name @ ("SADD" | "SREM"), key, member] => {
-                let changed = self.change_set(key, |set| {
-                    match (name, set.binary_search(&member.to_owned())) {
-                        ("SADD", Err(at)) => set.insert(at, member.to_owned()),
-                        ("SREM", Ok(at)) => drop(set.remove(at)),
-                        _ => return false,
-                    }
-                    true
-                })?;
-                if changed {
-                    self.effect(words);
-                }
-                Ok(count(changed.into()))
-            }
-            ["SPOP", key] => {
-                let choice = usize::try_from(self.random.below(1 << 30)).unwrap();
-                let member = self.change_set(key, |set| set.remove(choice % set.len().max(1)))?;
-                if let Some(member) = &member {
-                    self.effect(&["SREM", key, member]);
-                }
-                Ok(bulk(member.as_deref()))
             }
             ["DUMP", key] => Ok(bulk(self.item(key).map(|it| it.value.dump()).as_deref())),
             ["RESTORE", key, time, dump, ref options @ ..] => {
@@ -244,7 +268,7 @@ impl Execution<'_> {
                 .item(key)
                 .map_or(bulk(None), |it| count(it.value.dump().len()))),
             ["FUNCTION" | "HPEXPIRETIME", ..] => Err("ERR unknown command"),
-            _ => panic!("the model store does not know {words:?}"),
+            _ => self.run_on_collection(words),
         }
     }
 
@@ -261,22 +285,21 @@ impl Execution<'_> {
         array(vec![bulk(Some(&next)), write::strings_reply(page)])
     }
 
-    /// Deletes every expired key.
-    pub(super) fn sweep(&mut self) {
-        let over =
-            |(key, item): (&String, &Item)| (item.expires? < self.clock).then(|| key.clone());
+    /// Deletes every key that has expired by this time.
+    pub(super) fn sweep(&mut self, time: i64) {
+        let over = |(key, item): (&String, &Item)| (item.expires? < time).then(|| key.clone());
         for key in self.keys.iter().filter_map(over).collect::<Vec<_>>() {
             self.delete(&key);
         }
     }
 
     pub(super) fn effect(&mut self, words: &[&str]) {
-        if self.expiry != Expiry::Ignore {
+        if !matches!(self.expiry, Expiry::Ignore | Expiry::Overwrite) {
             self.effects.push(Request::from_args(words));
         }
     }
 
-    fn item(&mut self, key: &str) -> Option<&mut Item> {
+    pub(super) fn item(&mut self, key: &str) -> Option<&mut Item> {
         if self
             .keys
             .get(key)?
@@ -284,7 +307,7 @@ impl Execution<'_> {
             .is_some_and(|at| at < self.clock)
         {
             match self.expiry {
-                Expiry::Delete => drop(self.delete(key)),
+                Expiry::Delete | Expiry::Overwrite => drop(self.delete(key)),
                 Expiry::Hide => return None,
                 Expiry::Ignore => {}
             }
@@ -300,7 +323,7 @@ impl Execution<'_> {
         }
     }
 
-    fn put(&mut self, key: &str, value: Value, expires: Option<i64>) {
+    pub(super) fn put(&mut self, key: &str, value: Value, expires: Option<i64>) {
         self.keys.insert(key.to_owned(), Item { value, expires });
     }
 
@@ -312,17 +335,23 @@ impl Execution<'_> {
         existed
     }
 
-    fn set(&mut self, key: &str, value: &str, options: &[&str]) -> Outcome {
+    fn expiry_time(&self, options: &[&str]) -> Result<Option<i64>, &'static str> {
         let find = |name| options.iter().position(|it| it.eq_ignore_ascii_case(name));
-        let expires = match (find("PX"), find("PXAT")) {
+        Ok(match (find("PX"), find("PXAT")) {
             (Some(at), _) => Some(self.clock + number(options[at + 1])?),
             (_, Some(at)) => Some(number(options[at + 1])?),
             _ => None,
-        };
-        if self.item(key).is_some() && find("NX").is_some() {
+        })
+    }
+
+    fn set(&mut self, key: &str, value: &str, options: &[&str]) -> Outcome {
+        let expires = self.expiry_time(options)?;
+        let old = self.item(key).map(|it| it.expires);
+        if old.is_some() && has(options, "NX") {
             return Ok(bulk(None));
         }
-        self.put(key, Value::Text(value.to_owned()), expires);
+        let kept = old.flatten().filter(|_| has(options, "KEEPTTL"));
+        self.put(key, Value::Text(value.to_owned()), expires.or(kept));
         match expires {
             Some(at) => self.effect(&["SET", key, value, "PXAT", &at.to_string()]),
             None => self.effect(&[&["SET", key, value], options].concat()),
@@ -330,10 +359,23 @@ impl Execution<'_> {
         Ok(ok())
     }
 
-    fn expire(&mut self, key: &str, at: i64) -> Bytes {
+    fn expire(&mut self, key: &str, at: i64, options: &[&str]) -> Bytes {
         let Some(item) = self.item(key) else {
             return count(0);
         };
+        let old = item.expires.unwrap_or(i64::MAX);
+        let conditions = [
+            ("NX", item.expires.is_none()),
+            ("XX", item.expires.is_some()),
+            ("GT", at > old),
+            ("LT", at < old),
+        ];
+        if conditions
+            .iter()
+            .any(|(name, holds)| has(options, name) && !holds)
+        {
+            return count(0);
+        }
         item.expires = Some(at);
         if at <= self.clock && self.expiry == Expiry::Delete {
             self.delete(key);
@@ -344,15 +386,18 @@ impl Execution<'_> {
     }
 
     fn restore(&mut self, key: &str, time: i64, dump: &str, options: &[&str]) -> Outcome {
-        let has = |name| options.iter().any(|it| it.eq_ignore_ascii_case(name));
-        if self.item(key).is_some() && !has("REPLACE") {
+        if self.item(key).is_some() && !has(options, "REPLACE") {
             return Err("BUSYKEY Target key name already exists.");
         }
         if time < 0 {
             return Err("ERR Invalid TTL value, must be >= 0");
         }
         let value = Value::restore(dump)?;
-        let from = if has("ABSTTL") { 0 } else { self.clock };
+        let from = if has(options, "ABSTTL") {
+            0
+        } else {
+            self.clock
+        };
         let expires = (time > 0).then_some(from + time);
         if self.expiry == Expiry::Delete && expires.is_some_and(|at| at <= self.clock) {
             self.delete(key);
@@ -362,45 +407,5 @@ impl Execution<'_> {
             self.effect(&["RESTORE", key, &at, dump, "REPLACE", "ABSTTL"]);
         }
         Ok(ok())
-    }
-
-    fn change_list<T>(
-        &mut self,
-        key: &str,
-        change: impl FnOnce(&mut VecDeque<String>) -> T,
-    ) -> Result<T, &'static str> {
-        self.change(key, Value::List(VecDeque::new()), change)
-    }
-
-    fn change_set<T>(
-        &mut self,
-        key: &str,
-        change: impl FnOnce(&mut VecDeque<String>) -> T,
-    ) -> Result<T, &'static str> {
-        self.change(key, Value::Set(VecDeque::new()), change)
-    }
-
-    /// Changes a list or a set. A missing key counts as `empty`, and an empty key is removed.
-    fn change<T>(
-        &mut self,
-        key: &str,
-        empty: Value,
-        change: impl FnOnce(&mut VecDeque<String>) -> T,
-    ) -> Result<T, &'static str> {
-        let is_list = matches!(empty, Value::List(_));
-        if self.item(key).is_none() {
-            self.put(key, empty, None);
-        }
-        let value = self.keys.get_mut(key).map(|item| &mut item.value);
-        let ((Some(Value::List(items)), true) | (Some(Value::Set(items)), false)) =
-            (value, is_list)
-        else {
-            return Err(WRONG_TYPE);
-        };
-        let result = change(items);
-        if items.is_empty() {
-            self.keys.remove(key);
-        }
-        Ok(result)
     }
 }

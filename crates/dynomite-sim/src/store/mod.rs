@@ -5,18 +5,23 @@
 //!   replica:  feed ─▶ keys, and the same bytes ─▶ stream
 //! ```
 
+mod collections;
 mod copy;
+mod databases;
 mod keyspace;
 
 use std::collections::BTreeMap;
 
 use bytes::{Bytes, BytesMut};
 use dynomite_protocol::limits::Limits;
-use dynomite_protocol::order::BOOKMARK_KEY;
+use dynomite_protocol::order::{BOOKMARK_DATABASE, DRAFT_DATABASE};
 use dynomite_protocol::resp::{Request, RequestParser, write};
 
 pub(crate) use self::copy::Snapshot;
-use self::keyspace::{Execution, Expiry, bulk, is_write, ok};
+pub use self::databases::StoreFiles;
+use self::databases::{DATABASES, Effect, database};
+pub(crate) use self::keyspace::execute_alone;
+use self::keyspace::{Expiry, bulk, is_write, ok};
 pub use self::keyspace::{Item, Keys, Value};
 use crate::random::Random;
 
@@ -57,21 +62,15 @@ struct Connection {
     /// The requests since `MULTI`.
     transaction: Option<Vec<Request>>,
     is_replica: bool,
-}
-
-/// The data in a store's files.
-#[derive(Clone, Debug, Default)]
-pub struct StoreFiles {
-    pub keys: Keys,
-    /// The only key of database 1.
-    pub bookmark: Option<String>,
+    database: usize,
 }
 
 /// One run of a store.
 pub struct Store {
     pub(crate) run_id: String,
-    pub(crate) keys: Keys,
-    bookmark: Option<String>,
+    pub(crate) data: StoreFiles,
+    /// The setting `replica-read-only`.
+    is_read_only: bool,
     /// A store that has started as a replica has no history that a primary could continue.
     wants_copy: bool,
     pub(crate) actions: Vec<Action>,
@@ -88,7 +87,8 @@ pub struct Store {
     start: usize,
     /// A new store has no stream, and its offset stays 0, until it takes part in a replication.
     stream: Option<Vec<u8>>,
-    must_select: bool,
+    /// The database that the stream has selected; `None` if a primary must select it again.
+    selected: Option<usize>,
     /// `None` for a primary.
     feed: Option<Feed>,
     connections: BTreeMap<usize, Connection>,
@@ -108,11 +108,11 @@ fn name(request: &Request) -> String {
 }
 
 impl Store {
-    pub(crate) fn new(seed: u64, StoreFiles { keys, bookmark }: StoreFiles) -> Self {
+    pub(crate) fn new(seed: u64, data: StoreFiles) -> Self {
         let mut store = Self {
             run_id: format!("{seed:x}"),
-            keys,
-            bookmark,
+            data,
+            is_read_only: true,
             wants_copy: false,
             actions: Vec::new(),
             refusal: None,
@@ -123,7 +123,7 @@ impl Store {
             old_id: None,
             start: 0,
             stream: None,
-            must_select: true,
+            selected: None,
             feed: None,
             connections: BTreeMap::new(),
             paused_until: 0,
@@ -139,10 +139,7 @@ impl Store {
     }
 
     pub(crate) fn files(&self) -> StoreFiles {
-        StoreFiles {
-            keys: self.keys.clone(),
-            bookmark: self.bookmark.clone(),
-        }
+        self.data.clone()
     }
 
     fn new_id(&mut self) -> String {
@@ -169,13 +166,15 @@ impl Store {
     pub(crate) fn tick(&mut self) {
         self.ticks += 1;
         self.resume();
+        if !self.is_primary() && !self.is_read_only {
+            // A writable replica expires the keys that its own clients have written.
+            self.sweep(DRAFT_DATABASE as usize, Expiry::Overwrite);
+        }
         match self.feed {
             None if self.is_paused() => {}
             None => {
-                let mut execution = self.execution(Expiry::Delete);
-                execution.sweep();
-                for effect in execution.effects {
-                    self.propagate(&[effect]);
+                for database in 0..DATABASES {
+                    self.sweep(database, Expiry::Delete);
                 }
                 if self.ticks.is_multiple_of(100) && self.replicas().next().is_some() {
                     self.append(Request::from_args(&["PING"]).raw());
@@ -184,6 +183,14 @@ impl Store {
             Some(Feed::Down(retry)) if retry <= self.clock => self.connect_to_feed(),
             Some(Feed::Up(id)) if self.ticks.is_multiple_of(10) => self.acknowledge(id),
             Some(_) => {}
+        }
+    }
+
+    fn sweep(&mut self, database: usize, expiry: Expiry) {
+        let mut effects = Vec::new();
+        self.within(database, expiry, &mut effects, |it| it.sweep(it.clock));
+        for effect in effects {
+            self.propagate(&[effect]);
         }
     }
 
@@ -323,13 +330,13 @@ impl Store {
             words[0] = &name;
             match (words[0], feed) {
                 ("REPLCONF", Some(feed)) => self.acknowledge(feed),
-                ("MULTI" | "EXEC" | "SELECT" | "PING" | "PUBLISH" | "REPLCONF", _) => {}
-                ("SET" | "DEL", _) if words[1] == BOOKMARK_KEY => {
-                    self.bookmark = words.get(2).map(|it| (*it).to_owned());
-                }
+                ("MULTI" | "EXEC" | "PING" | "PUBLISH" | "REPLCONF", _) => {}
+                ("SELECT", _) => self.selected = Some(database(words[1])),
                 _ => {
-                    self.changes += 1;
-                    if let Err(error) = self.execution(Expiry::Ignore).run(&words) {
+                    let selected = self.selected.unwrap_or(0);
+                    self.changes += u64::from(selected != BOOKMARK_DATABASE as usize);
+                    if let Err(error) = self.run(selected, Expiry::Ignore, &words, &mut Vec::new())
+                    {
                         self.complaints.push(format!("{words:?}: {error}"));
                     }
                 }
@@ -357,7 +364,8 @@ impl Store {
         self.propagate(&effects);
     }
 
-    fn execute(&mut self, id: usize, request: &Request, effects: &mut Vec<Request>) -> Bytes {
+    fn execute(&mut self, id: usize, request: &Request, effects: &mut Vec<Effect>) -> Bytes {
+        let selected = self.connections.get(&id).map_or(0, |it| it.database);
         let name = name(request);
         let mut words = words(request);
         words[0] = &name;
@@ -372,7 +380,6 @@ impl Store {
             ["CLIENT", "NO-EVICT", _] => write::status_reply("OK"),
             // No copy has unread bytes here.
             ["CLIENT", "LIST", ..] => write::bulk_reply(b""),
-            ["GET", BOOKMARK_KEY] => bulk(self.bookmark.as_deref()),
             ["ROLE"] if matches!(self.feed, Some(Feed::Up(_))) => format!(
                 "*5\r\n+slave\r\n+127.0.0.1\r\n:{FEED_PORT}\r\n+connected\r\n:{}\r\n",
                 self.offset()
@@ -381,7 +388,17 @@ impl Store {
             ["INFO", ..] => write::bulk_reply(self.info().as_bytes()),
             ["ROLE"] | ["CONFIG", "GET", ..] => Bytes::from_static(b"*0\r\n"),
             ["REPLCONF", "ACK", ..] | ["CLIENT", "REPLY" | "SETNAME", _] => Bytes::new(),
-            ["CONFIG" | "REPLCONF" | "SELECT", ..] => ok(),
+            ["CONFIG", "SET", "replica-read-only", value] => {
+                self.is_read_only = value == "yes";
+                ok()
+            }
+            ["CONFIG" | "REPLCONF", ..] => ok(),
+            ["SELECT", number] => {
+                if let Some(connection) = self.connections.get_mut(&id) {
+                    connection.database = database(number);
+                }
+                ok()
+            }
             ["CLIENT", "PAUSE", time, "WRITE"] => {
                 let until = self.clock + time.parse::<i64>().unwrap();
                 self.paused_until = self.paused_until.max(until);
@@ -414,11 +431,11 @@ impl Store {
             }
             ["PUBLISH", _, _] => {
                 if self.is_primary() {
-                    effects.push(request.clone());
+                    effects.push((selected, request.clone()));
                 }
                 write::integer_reply(0)
             }
-            _ if is_write(&name) && !self.is_primary() => {
+            _ if is_write(&name) && !self.is_primary() && self.is_read_only => {
                 write::error_reply("READONLY You can't write against a read only replica.")
             }
             _ => {
@@ -428,25 +445,15 @@ impl Store {
                 let deletes = self.is_primary() && !self.is_paused();
                 let expiry = if deletes {
                     Expiry::Delete
+                } else if is_write(&name) && !self.is_primary() {
+                    Expiry::Overwrite
                 } else {
                     Expiry::Hide
                 };
-                let mut execution = self.execution(expiry);
-                let reply = execution.run(&words).unwrap_or_else(write::error_reply);
-                effects.append(&mut execution.effects);
                 self.changes += u64::from(is_write(&name));
-                reply
+                self.run(selected, expiry, &words, effects)
+                    .unwrap_or_else(write::error_reply)
             }
-        }
-    }
-
-    fn execution(&mut self, expiry: Expiry) -> Execution<'_> {
-        Execution {
-            keys: &mut self.keys,
-            random: &mut self.random,
-            clock: self.clock,
-            expiry,
-            effects: Vec::new(),
         }
     }
 
@@ -469,11 +476,7 @@ impl Store {
         let second = self.old_id.as_ref();
         let former = second.map_or("", |old| &old.0);
         let second = second.map_or("-1".to_owned(), |old| old.1.to_string());
-        let expiring = self.keys.values().filter(|it| it.expires.is_some());
-        let keyspace = match self.keys.len() {
-            0 => String::new(),
-            keys => format!("db0:keys={keys},expires={},avg_ttl=0\r\n", expiring.count()),
-        };
+        let keyspace = self.data.info();
         format!(
             "redis_version:7.0.15\r\nmaxmemory:0\r\nmaxmemory_policy:noeviction\r\n\
              unexpected_error_replies:{}\r\n{role}\r\nconnected_slaves:{}\r\nmaster_replid:{}\r\n\
@@ -525,7 +528,7 @@ impl Store {
         self.wants_copy = false;
         let new = self.new_id();
         self.old_id = Some((std::mem::replace(&mut self.id, new), self.offset() + 1));
-        self.must_select = true;
+        self.selected = None;
         for id in self.replicas().collect::<Vec<_>>() {
             self.close(id);
         }
@@ -542,20 +545,21 @@ impl Store {
         self.actions.push(Action::ConnectToFeed);
     }
 
-    fn propagate(&mut self, effects: &[Request]) {
-        if effects.is_empty() {
+    fn propagate(&mut self, effects: &[Effect]) {
+        let (Some(first), Some(last)) = (effects.first(), effects.last()) else {
             return;
-        }
+        };
+        let [multi, exec] = [(first.0, "MULTI"), (last.0, "EXEC")].map(|(database, name)| {
+            (effects.len() > 1).then(|| (database, Request::from_args(&[name])))
+        });
         let mut bytes = Vec::new();
-        if std::mem::take(&mut self.must_select) {
-            bytes.extend_from_slice(Request::from_args(&["SELECT", "0"]).raw());
-        }
-        if let [effect] = effects {
+        for (database, effect) in multi.iter().chain(effects).chain(&exec) {
+            if self.selected.replace(*database) != Some(*database) {
+                bytes.extend_from_slice(
+                    Request::from_args(&["SELECT", &database.to_string()]).raw(),
+                );
+            }
             bytes.extend_from_slice(effect.raw());
-        } else {
-            bytes.extend_from_slice(Request::from_args(&["MULTI"]).raw());
-            bytes.extend(effects.iter().flat_map(|effect| effect.raw().iter()));
-            bytes.extend_from_slice(Request::from_args(&["EXEC"]).raw());
         }
         self.append(&bytes.into());
     }

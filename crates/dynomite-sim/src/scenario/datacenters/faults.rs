@@ -12,18 +12,13 @@ use crate::scenario::changes::set_zone;
 use crate::world::{RACKS, World};
 
 const BACKLOG_BYTES: usize = 1 << 20;
-const LARGE_VALUE_BYTES: usize = 1 << 16;
+pub(super) const LARGE_VALUE_BYTES: usize = 1 << 16;
 
 type Fault = fn(&mut Federation) -> Result<(), String>;
 
 pub(super) fn faults(all: &mut Federation, configs: Configs) -> Result<(), String> {
     all.begin(configs)?;
-    for datacenter in all.all() {
-        let size = Some(Quantity(BACKLOG_BYTES.to_string()));
-        all.at(datacenter, |world| {
-            world.edit(|spec| spec.storage.backlog_size = size);
-        });
-    }
+    all.shrink_backlogs();
     let mut faults: [(&str, Fault); 9] = [
         ("a short outage", short_outage),
         ("an outage beyond the backlog", long_outage),
@@ -58,8 +53,9 @@ fn short_outage(all: &mut Federation) -> Result<(), String> {
     all.expect_no_copy_since(copies)
 }
 
-fn long_outage(all: &mut Federation) -> Result<(), String> {
-    let (copies, side) = (all.ring.distant_copies, all.any_side());
+/// Cuts a side off for so long that it begins to copy the home.
+pub(super) fn overflow_backlog(all: &mut Federation, side: usize) -> Result<(), String> {
+    let copies = all.ring.distant_copies;
     all.cut_off(side);
     let request = format!("SET large {}", "x".repeat(LARGE_VALUE_BYTES));
     for _ in 0..2 * BACKLOG_BYTES / LARGE_VALUE_BYTES {
@@ -75,7 +71,12 @@ fn long_outage(all: &mut Federation) -> Result<(), String> {
     all.ring.heal_network();
     all.until("the side copies the home", SETTLES_MS, |all| {
         all.ring.distant_copies > copies
-    })?;
+    })
+}
+
+fn long_outage(all: &mut Federation) -> Result<(), String> {
+    let side = all.any_side();
+    overflow_backlog(all, side)?;
     if all.random.one_in(2) {
         all.pause(0, 1500)?;
         let victim = all.random.choose(&[all.home(), side]);
@@ -105,7 +106,7 @@ fn expect_no_distant_copy_since(all: &Federation, copies: usize) -> Result<(), S
     })
 }
 
-fn roll(all: &mut Federation, rolled: &[usize]) -> Result<(), String> {
+pub(super) fn roll(all: &mut Federation, rolled: &[usize]) -> Result<(), String> {
     let mut before = Vec::new();
     for &datacenter in rolled {
         all.at(datacenter, |world| world.change_settings(world.now));
@@ -195,6 +196,15 @@ fn damaged_files(all: &mut Federation) -> Result<(), String> {
 }
 
 impl Federation {
+    pub(super) fn shrink_backlogs(&mut self) {
+        for datacenter in self.all() {
+            let size = Some(Quantity(BACKLOG_BYTES.to_string()));
+            self.at(datacenter, |world| {
+                world.edit(|spec| spec.storage.backlog_size = size);
+            });
+        }
+    }
+
     /// One fault that leaves a datacenter its majority. A partition lasts until the network is healed.
     pub(super) fn trouble(&mut self, datacenter: usize) {
         match self.random.below(5) {
@@ -252,7 +262,7 @@ impl World {
     }
 
     /// A following datacenter has no leader, and loses any node.
-    fn kill_leader(&mut self) {
+    pub(super) fn kill_leader(&mut self) {
         let any = self.any_node();
         let leader = self
             .nodes()

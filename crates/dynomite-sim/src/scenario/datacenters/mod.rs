@@ -2,9 +2,11 @@
 
 mod faults;
 mod joining;
+mod local_writes;
 mod promotion;
 mod switchover;
 
+pub use self::local_writes::seeds_of_local_trouble;
 use super::{FailedRun, FinishedRun, Scenario, conclude};
 use crate::federation::Federation;
 use crate::history::check;
@@ -51,11 +53,22 @@ pub(super) fn run(
         Scenario::ForcedPromotion => promotion::promotion,
         Scenario::TwoHomes => promotion::two_homes,
         Scenario::EmptiedHome => promotion::emptied_home,
+        Scenario::LocalWrites => local_writes::many_troubles,
+        Scenario::LocalTrouble => local_writes::one_trouble,
         _ => return None,
     };
-    let configs = configs(seed, without);
-    let mut federation = Federation::new(seed ^ ((scenario as u64) << 32), &configs[0]);
-    let went = play(&mut federation, configs).and_then(|()| federation.ends_equal());
+    let configs = configs(
+        if scenario == Scenario::LocalTrouble {
+            1
+        } else {
+            seed
+        },
+        without,
+    );
+    let mut federation = Federation::new(scenario, seed, &configs[0]);
+    let went = play(&mut federation, configs)
+        .and_then(|()| federation.ends_equal())
+        .and_then(|()| federation.judge_local_writes());
     federation.at(federation.home(), |world| {
         let went = went.and_then(|()| world.check_history(seed));
         Some(conclude(scenario, seed, world, went))
@@ -94,7 +107,7 @@ impl Federation {
         self.steps(3000)?;
         let failed = self.ring.operations[first..]
             .iter()
-            .find(|it| !it.is_acknowledged());
+            .find(|it| !it.is_served());
         check(failed.is_none(), || {
             format!("settled datacenters fail a request: {failed:?}")
         })?;

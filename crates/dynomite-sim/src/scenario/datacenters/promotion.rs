@@ -13,7 +13,7 @@ use crate::time::{ms, shown};
 use crate::world::{DATACENTERS, World};
 
 /// Older writes have reached all datacenters, milliseconds.
-const LAG_MS: u64 = 500;
+pub(super) const LAG_MS: u64 = 500;
 /// The time within which a status or a promotion must follow, milliseconds.
 const FOLLOWS_MS: u64 = 30_000;
 
@@ -41,7 +41,7 @@ pub(super) fn promotion(all: &mut Federation, configs: Configs) -> Result<(), St
         all.at(heir, World::remove_all_pods);
         all.pause(0, 12_000)?;
     }
-    all.promote(heir)?;
+    all.promote(heir, 2)?;
     all.at(0, |world| world.set_zones(true));
     // The old home's pods return before the network, or after it.
     let alone = all.random.choose(&[0, 20_000]);
@@ -103,8 +103,8 @@ pub(super) fn two_homes(all: &mut Federation, configs: Configs) -> Result<(), St
     let mut rivals = [1, 2];
     rivals.sort_by_key(|it| DatacenterId::of(DATACENTERS[*it]));
     let [loser, winner] = rivals;
-    all.promote(loser)?;
-    all.promote(winner)?;
+    all.promote(loser, 2)?;
+    all.promote(winner, 2)?;
     let lost = [0, loser].map(|it| (it, &all.keys(it) - &all.keys(winner)));
     all.pause(1000, 5000)?;
     all.ring.heal_network();
@@ -143,14 +143,14 @@ pub(super) fn emptied_home(all: &mut Federation, configs: Configs) -> Result<(),
         "the emptied home asks no person".to_owned()
     })?;
     let heir = all.any_side();
-    all.promote(heir)?;
+    all.promote(heir, 2)?;
     all.settle()
 }
 
 impl Federation {
     /// Promotes a datacenter by force, and lets it take writes.
-    fn promote(&mut self, heir: usize) -> Result<(), String> {
-        self.name_home(heir, heir, 2, true);
+    pub(super) fn promote(&mut self, heir: usize, epoch: u16) -> Result<(), String> {
+        self.name_home(heir, heir, epoch, true);
         self.until("the promoted datacenter is the home", FOLLOWS_MS, |all| {
             all.at(heir, |world| world.all_ready())
                 && all.has_home(heir, heir)

@@ -309,7 +309,7 @@ fn doubled(keys: &Keys) -> impl Iterator<Item = &str> {
     keys.values().flat_map(|item| {
         let elements: Vec<&str> = match &item.value {
             Value::Text(text) => text.split_inclusive(';').collect(),
-            Value::List(all) | Value::Set(all) => all.iter().map(String::as_str).collect(),
+            other => other.elements(),
         };
         let mut seen = BTreeSet::new();
         elements.into_iter().filter(move |it| !seen.insert(*it))

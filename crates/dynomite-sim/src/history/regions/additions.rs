@@ -1,0 +1,55 @@
+//! Each increment, element, field and member counts once, until a request removes it.
+//!
+//! Each increment of a key has a digit of its own in base 4, so the sum shows how often each has counted.
+
+use super::{Call, Sight};
+use crate::history::check;
+
+pub(super) const BASE: u64 = 4;
+
+/// How often a value has the result of a write; `None` for a write that adds nothing.
+fn count(write: &Call, text: &str) -> Option<u64> {
+    let digit = |amount: &str| {
+        let amount: u64 = amount.trim_start_matches('-').parse().ok()?;
+        Some(text.parse().unwrap_or(0) / amount % BASE)
+    };
+    match write.word(0) {
+        "INCR" => digit("1"),
+        "INCRBY" | "DECRBY" => digit(write.word(2)),
+        "HINCRBY" => digit(write.word(3)),
+        "LPOP" | "HDEL" | "SREM" => None,
+        _ => Some(text.split(',').filter(|it| *it == write.word(2)).count() as u64),
+    }
+}
+
+pub(super) fn judge(writes: &[Call], sight: &Sight) -> Result<(), String> {
+    let pops = || {
+        writes
+            .iter()
+            .filter(|it| it.word(0) == "LPOP" && sight.may_show(it))
+    };
+    // Each of these pops may have taken any element.
+    let mut unknown_pops = pops().filter(|it| !it.is_acknowledged());
+    for write in writes {
+        let Some(count) = count(write, sight.text.unwrap_or_default()) else {
+            continue;
+        };
+        let element = write.word(2);
+        let pops = || pops().filter(|it| it.text() == Some(element));
+        let popped = pops().filter(|it| sight.must_show(it)).count() as u64;
+        check(count + popped <= 1, || format!("repeats {write}"))?;
+        let removal = writes
+            .iter()
+            .find(|it| matches!(it.word(0), "HDEL" | "SREM") && it.word(2) == element);
+        if count == 1 {
+            let is_removed = removal.is_some_and(|it| sight.must_show(it) && write.precedes(it));
+            check(!is_removed, || format!("has the removed {write}"))?;
+        } else if sight.must_show(write) {
+            let may_be_removed = removal.is_some_and(|it| sight.may_show(it))
+                || pops().next().is_some()
+                || unknown_pops.next().is_some();
+            check(may_be_removed, || format!("lacks {write}"))?;
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,98 @@
+//! Local writes while a person restarts rings, switches the field, or moves the home.
+
+use super::super::faults::roll;
+use super::super::promotion::LAG_MS;
+use super::{FOLLOWS_MS, at_home, local_in};
+use crate::federation::Federation;
+use crate::history::regions::Excuse;
+
+pub(super) fn rolls(all: &mut Federation) -> Result<(), String> {
+    let side = all.any_side_with_racks();
+    // Without volumes, a roll waits for the pending writes.
+    if all.config(side).persistent && all.random.one_in(2) {
+        all.cut_off(side);
+        roll(all, &[side])
+    } else {
+        roll(all, &[all.home(), side])
+    }
+}
+
+/// All pods of a datacenter end in order, while a side has pending writes.
+pub(super) fn restart(all: &mut Federation) -> Result<(), String> {
+    if !all.config(0).persistent {
+        return rolls(all);
+    }
+    let (side, since) = all.cut_off_any_side()?;
+    let restarted = all.random.choose(&[side, all.home()]);
+    all.delete_all_pods(restarted)?;
+    all.excuse(Excuse::NoRescue, since, local_in(restarted));
+    all.pause(0, 12_000)
+}
+
+pub(super) fn switching(all: &mut Federation) -> Result<(), String> {
+    let side = if all.random.one_in(2) {
+        all.cut_off_any_side()?.0
+    } else {
+        all.any_side()
+    };
+    all.set_local_writes(side, false);
+    all.until("local writes are off", FOLLOWS_MS, |all| {
+        all.local_facts(side).all(|it| !it.is_on)
+    })?;
+    all.ring.heal_network();
+    all.until("the journal is drained", FOLLOWS_MS, |all| {
+        all.local_facts(side).all(|it| it.pending == 0)
+    })?;
+    all.pause(0, 2000)?;
+    all.set_local_writes(side, true);
+    Ok(())
+}
+
+pub(super) fn switchover(all: &mut Federation) -> Result<(), String> {
+    let heir = all.any_side_with_racks();
+    if all.random.one_in(2) {
+        all.cut_off_any_side()?;
+    }
+    all.name_home(heir, heir, all.next_epoch(), false);
+    all.pause(0, 6000)
+}
+
+/// Only writes that the lost home has answered may be lost. The sides still have their own.
+pub(super) fn promotion(all: &mut Federation) -> Result<(), String> {
+    let (lost, heir, since) = (all.home(), all.any_side_with_racks(), all.now - LAG_MS);
+    all.cut_off(lost);
+    all.excuse(Excuse::Loss, since, at_home);
+    all.pause(1000, 6000)?;
+    all.promote(heir, all.next_epoch())?;
+    all.ring.heal_network();
+    all.until("the lost home gives way", FOLLOWS_MS, |all| {
+        all.nodes(lost).all(|it| {
+            it.facts()
+                .home
+                .is_none_or(|it| it.epoch.number + 1 == all.next_epoch())
+        })
+    })?;
+    all.excuse(Excuse::Loss, since, |it| it.origin.datacenter == lost);
+    Ok(())
+}
+
+impl Federation {
+    /// A single rack loses writes in any crash, so it is no home and is not rolled.
+    fn any_side_with_racks(&mut self) -> usize {
+        let side = self.any_side();
+        if self.config(side).racks > 1 {
+            side
+        } else {
+            1 - self.home()
+        }
+    }
+
+    fn next_epoch(&self) -> u16 {
+        let epochs = self
+            .ring
+            .nodes
+            .iter()
+            .filter_map(|it| Some(it.facts().home?.epoch.number));
+        epochs.max().unwrap_or(0) + 1
+    }
+}

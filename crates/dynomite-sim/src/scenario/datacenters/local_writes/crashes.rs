@@ -1,0 +1,166 @@
+//! Local writes while processes, volumes and the power fail.
+
+use dynomite_protocol::order::JOURNAL_PREFIX;
+
+use super::super::promotion::LAG_MS;
+use super::{at_home, local_in};
+use crate::federation::Federation;
+use crate::history::regions::Excuse;
+use crate::ring::Disk;
+use crate::world::World;
+
+/// An answered write is on its author's volume and at its peers after this time, milliseconds.
+const SAVED_MS: u64 = 50;
+/// Stores and journals are synced this often, milliseconds.
+const SYNC_MS: u64 = 1000;
+
+pub(super) fn killed_leaders(all: &mut Federation) -> Result<(), String> {
+    for follows_partition in [false, true] {
+        if follows_partition {
+            all.cut_off(all.home());
+            all.pause(500, 4000)?;
+            all.ring.heal_network();
+            all.pause(0, 1000)?;
+        }
+        let since = all.now;
+        all.at(all.home(), World::kill_leader);
+        all.recover()?;
+        all.excuse_dc_one(all.home(), since);
+    }
+    Ok(())
+}
+
+pub(super) fn side_crash(all: &mut Federation) -> Result<(), String> {
+    let (side, since) = all.cut_off_any_side()?;
+    all.at(side, World::kill_something);
+    if !all.config(side).quorum {
+        let is_alone = all.config(side).racks == 1;
+        let is_emptied = is_alone && !all.config(side).persistent;
+        let unsaved = if is_emptied {
+            since
+        } else {
+            all.now - SAVED_MS
+        };
+        all.steps(if is_emptied { 10_000 } else { 0 })?;
+        all.excuse(Excuse::Loss, unsaved, local_in(side));
+        if is_alone {
+            all.excuse(Excuse::NoRescue, since, local_in(side));
+        }
+    }
+    all.pause(0, 8000)
+}
+
+/// A node that nobody hears takes writes, and is then lost for good.
+pub(super) fn lost_volume(all: &mut Federation) -> Result<(), String> {
+    let (side, since) = (all.any_side(), all.now);
+    let name = all.at(side, World::any_node);
+    all.at(side, |world| world.ring.isolate(world.index(&name)));
+    all.pause(1000, 3000)?;
+    all.at(side, |world| {
+        world.remove_pod(&name);
+        world.node_mut(&name).disk = Disk::default();
+    });
+    all.excuse_dc_one(side, since);
+    Ok(())
+}
+
+pub(super) fn side_power_cut(all: &mut Federation) -> Result<(), String> {
+    all.await_files()?;
+    let (side, since) = all.cut_off_any_side()?;
+    let unsaved = if all.config(side).persistent {
+        all.now - SAVED_MS
+    } else {
+        since
+    };
+    all.cut_power(side)?;
+    all.excuse(Excuse::Loss, unsaved, local_in(side));
+    all.excuse(Excuse::NoRescue, since, local_in(side));
+    all.pause(0, 12_000)
+}
+
+/// The home loses its own last writes, but none that a side has delivered. The sides then copy it.
+pub(super) fn home_power_cut(all: &mut Federation) -> Result<(), String> {
+    // A home without volumes would return empty, and ask for a person.
+    if !all.config(all.home()).persistent {
+        return killed_leaders(all);
+    }
+    all.await_files()?;
+    let since = all.now;
+    all.cut_power(all.home())?;
+    all.excuse(Excuse::Loss, since - SAVED_MS, at_home);
+    all.recover()?;
+    all.excuse(Excuse::UnknownRivals, since - LAG_MS, |it| !at_home(it));
+    Ok(())
+}
+
+pub(super) fn two_troubles(all: &mut Federation) -> Result<(), String> {
+    let (mut places, since) = ([0, 1, 2], all.now);
+    all.random.shuffle(&mut places);
+    if all.random.one_in(2) {
+        all.cut_off(places[0]);
+    }
+    for datacenter in &places[..2] {
+        all.trouble(*datacenter);
+        all.pause(0, 5000)?;
+    }
+    all.recover()?;
+    for datacenter in &places[..2] {
+        all.excuse_dc_one(*datacenter, since);
+    }
+    Ok(())
+}
+
+impl Federation {
+    /// Lets a side gather pending writes. Returns the side, and a time before the first of them.
+    pub(super) fn cut_off_any_side(&mut self) -> Result<(usize, u64), String> {
+        let (side, since) = (self.any_side(), self.now - LAG_MS);
+        self.cut_off(side);
+        self.pause(1000, 4000)?;
+        Ok((side, since))
+    }
+
+    /// At `DC_ONE`, a node that is cut off or killed may be the only holder of a write.
+    pub(super) fn excuse_dc_one(&mut self, datacenter: usize, since: u64) {
+        if self.config(datacenter).quorum {
+            return;
+        }
+        if datacenter == self.home() {
+            return self.excuse(Excuse::Loss, since - LAG_MS, at_home);
+        }
+        for excuse in [Excuse::Loss, Excuse::Overtaking] {
+            self.excuse(excuse, since - LAG_MS, local_in(datacenter));
+        }
+    }
+
+    fn await_files(&mut self) -> Result<(), String> {
+        self.until("all copies are saved", 2 * self.ring.pace.rewrite, |all| {
+            all.ring
+                .nodes
+                .iter()
+                .all(|it| it.durable_at <= all.ring.now)
+        })
+    }
+
+    /// Stores and journals are synced now. Before the next sync, the datacenter loses its power.
+    fn cut_power(&mut self, datacenter: usize) -> Result<(), String> {
+        let nodes = self.at(datacenter, |world| world.own());
+        let synced: Vec<_> = nodes
+            .map(|it| (it, self.ring.snapshot_volume(it)))
+            .collect();
+        self.pause(0, SYNC_MS)?;
+        self.at(datacenter, World::remove_all_pods);
+        for (node, synced) in synced {
+            let disk = &mut self.ring.nodes[node].disk;
+            disk.files = synced.files;
+            for (name, file) in disk
+                .backlog
+                .iter_mut()
+                .filter(|it| it.0.starts_with(JOURNAL_PREFIX))
+            {
+                let torn = self.random.choose(&[0, 9, 100, 1000]);
+                file.truncate(synced.backlog.get(name).map_or(0, Vec::len) + torn);
+            }
+        }
+        Ok(())
+    }
+}

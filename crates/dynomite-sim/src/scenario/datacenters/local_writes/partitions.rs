@@ -1,0 +1,100 @@
+//! Local writes while the links between datacenters fail.
+
+use super::super::faults::{LARGE_VALUE_BYTES, overflow_backlog};
+use super::super::promotion::LAG_MS;
+use super::{JOURNAL_BYTES, local_in};
+use crate::federation::Federation;
+use crate::history::check;
+use crate::history::regions::Excuse;
+use crate::ring::Reply;
+use crate::time::ms;
+use crate::world::DATACENTERS;
+
+/// A plain write takes less than this, even with the slowest network inside a datacenter.
+const ANSWERS_MS: u64 = 250;
+
+pub(super) fn partition(all: &mut Federation) -> Result<(), String> {
+    let (home, side, since) = (all.home(), all.any_side(), all.now);
+    let [lease, counter, queue, lock] =
+        ["solo-1", "solo-2", "solo-3", "lock"].map(|it| format!("{it}-{since}"));
+    all.ask(side, &format!("RPUSH {queue} job"))?;
+    all.ask(side, &format!("LPOP {queue}"))?;
+    for key in [&lease, &counter] {
+        all.ask(home, &format!("SET {key} 7 PX 2500"))?;
+    }
+    all.steps(LAG_MS)?;
+    match all.random.below(3) {
+        0 => all.cut_off(home),
+        1 => all.cut_off(side),
+        _ => all.separate([home, side]),
+    }
+    // The home expires both keys before it hears of these writes.
+    all.ask(side, &format!("PEXPIRE {lease} 3600000"))?;
+    all.ask(side, &format!("INCR {counter}"))?;
+    all.pause(3000, 8000)?;
+    let lock = all.ask(side, &format!("SET {lock} 1 NX"))?;
+    let reply = &all.ring.operations[lock].reply;
+    check(
+        matches!(reply, Some(Reply::Error(it)) if it.contains(DATACENTERS[home])),
+        || format!("a lock without the home gives {reply:?}"),
+    )?;
+    all.recover()?;
+    expect_answers_since(all, since)
+}
+
+pub(super) fn flapping_links(all: &mut Federation) -> Result<(), String> {
+    let since = all.now;
+    for _ in 0..6 {
+        let datacenter = all.random.choose(&[0, 1, 2]);
+        all.cut_off(datacenter);
+        all.pause(50, 2500)?;
+        all.ring.heal_network();
+        all.pause(50, 1200)?;
+    }
+    expect_answers_since(all, since)
+}
+
+/// No plain write and no read has failed, or waited for another datacenter.
+fn expect_answers_since(all: &Federation, since: u64) -> Result<(), String> {
+    let times = ms(since)..ms(all.now - ANSWERS_MS);
+    let mut plain = all
+        .calls()
+        .filter(|it| times.contains(&it.called) && !it.goes_home());
+    plain.try_for_each(|call| {
+        check(
+            call.is_served() && call.returned < call.called + ms(ANSWERS_MS),
+            || format!("a partition holds up {call}"),
+        )
+    })
+}
+
+/// The side copies the home. It cannot know the rivals of its writes, but it loses none.
+pub(super) fn full_backlog(all: &mut Federation) -> Result<(), String> {
+    let (side, since) = (all.any_side(), all.now);
+    overflow_backlog(all, side)?;
+    all.recover()?;
+    all.excuse(Excuse::UnknownRivals, since - LAG_MS, local_in(side));
+    Ok(())
+}
+
+pub(super) fn full_journal(all: &mut Federation) -> Result<(), String> {
+    let side = all.any_side();
+    all.cut_off(side);
+    let (since, padding) = (all.now, "x".repeat(LARGE_VALUE_BYTES));
+    let mut accepted = 0;
+    for number in 0..JOURNAL_BYTES / LARGE_VALUE_BYTES + 4 {
+        let write = all.ask(side, &format!("SET last-{since} {number}{padding}"))?;
+        accepted += LARGE_VALUE_BYTES * usize::from(all.ring.operations[write].is_acknowledged());
+    }
+    let refused: u64 = all.local_facts(side).map(|it| it.refused).sum();
+    check(
+        refused > 0 && (JOURNAL_BYTES / 2..=JOURNAL_BYTES + LARGE_VALUE_BYTES).contains(&accepted),
+        || format!("a journal takes {accepted} bytes, and counts {refused} refusals"),
+    )?;
+    all.pause(0, 3000)?;
+    all.recover()?;
+    let write = all.ask(side, &format!("INCR sum-{since}"))?;
+    check(all.ring.operations[write].is_acknowledged(), || {
+        "a drained journal refuses a write".to_owned()
+    })
+}

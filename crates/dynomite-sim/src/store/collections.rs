@@ -1,0 +1,154 @@
+//! The commands of a model store on lists, sets and hashes.
+
+use std::collections::VecDeque;
+use std::mem::discriminant;
+
+use dynomite_protocol::resp::write;
+
+use super::Value;
+use super::keyspace::{Execution, Outcome, WRONG_TYPE, bulk, count, number};
+
+type Kind = fn(VecDeque<String>) -> Value;
+
+fn is_of(value: &Value, kind: Kind) -> bool {
+    discriminant(value) == discriminant(&kind(VecDeque::new()))
+}
+
+fn split(entry: &str) -> (&str, &str) {
+    entry.split_once('=').expect("a field has a value")
+}
+
+impl Execution<'_> {
+    pub(super) fn run_on_collection(&mut self, words: &[&str]) -> Outcome {
+        match *words {
+            [name @ ("LPUSH" | "RPUSH"), key, element] => {
+                let length = self.change(key, Value::List, |list| {
+                    let place = if name == "LPUSH" { 0 } else { list.len() };
+                    list.insert(place, element.to_owned());
+                    list.len()
+                })?;
+                self.effect(words);
+                Ok(count(length))
+            }
+            ["LPOP", key] => {
+                let element = self.change(key, Value::List, VecDeque::pop_front)?;
+                if element.is_some() {
+                    self.effect(words);
+                }
+                Ok(bulk(element.as_deref()))
+            }
+            ["RPOPLPUSH", from, to] => {
+                let element = self.change(from, Value::List, VecDeque::pop_back)?;
+                if let Some(element) = &element {
+                    self.change(to, Value::List, |list| list.push_front(element.clone()))?;
+                    self.effect(words);
+                }
+                Ok(bulk(element.as_deref()))
+            }
+            [name @ ("SADD" | "SREM"), key, member] => {
+                let changed = self.change(key, Value::Set, |set| {
+                    match (name, set.binary_search(&member.to_owned())) {
+                        ("SADD", Err(at)) => set.insert(at, member.to_owned()),
+                        ("SREM", Ok(at)) => drop(set.remove(at)),
+                        _ => return false,
+                    }
+                    true
+                })?;
+                if changed {
+                    self.effect(words);
+                }
+                Ok(count(changed.into()))
+            }
+            ["SPOP", key] => {
+                let choice = usize::try_from(self.random.below(1 << 30)).unwrap();
+                let member =
+                    self.change(key, Value::Set, |set| set.remove(choice % set.len().max(1)))?;
+                if let Some(member) = &member {
+                    self.effect(&["SREM", key, member]);
+                }
+                Ok(bulk(member.as_deref()))
+            }
+            ["HSET", key, field, value] => {
+                let old = self.replace_field(key, field, Some(value))?;
+                self.effect(words);
+                Ok(count(old.is_none().into()))
+            }
+            ["HDEL", key, field] => {
+                let old = self.replace_field(key, field, None)?;
+                if old.is_some() {
+                    self.effect(words);
+                }
+                Ok(count(old.is_some().into()))
+            }
+            ["HINCRBY", key, field, amount] => {
+                let new = self.field(key, field)?.map_or(Ok(0), number)? + number(amount)?;
+                self.replace_field(key, field, Some(&new.to_string()))?;
+                self.effect(words);
+                Ok(write::integer_reply(new))
+            }
+            ["HGET", key, field] => Ok(bulk(self.field(key, field)?)),
+            ["HKEYS", key] => {
+                let entries = self.read(key, Value::Hash)?;
+                Ok(write::strings_reply(entries.iter().map(|it| split(it).0)))
+            }
+            ["SMEMBERS", key] => Ok(write::strings_reply(self.read(key, Value::Set)?.iter())),
+            ["LRANGE", key, "0", "-1"] => {
+                Ok(write::strings_reply(self.read(key, Value::List)?.iter()))
+            }
+            _ => panic!("the model store does not know {words:?}"),
+        }
+    }
+
+    fn read(&mut self, key: &str, kind: Kind) -> Result<Vec<&str>, &'static str> {
+        match self.item(key) {
+            None => Ok(Vec::new()),
+            Some(item) if is_of(&item.value, kind) => Ok(item.value.elements()),
+            Some(_) => Err(WRONG_TYPE),
+        }
+    }
+
+    fn field(&mut self, key: &str, field: &str) -> Result<Option<&str>, &'static str> {
+        let mut entries = self.read(key, Value::Hash)?.into_iter().map(split);
+        Ok(entries.find(|it| it.0 == field).map(|it| it.1))
+    }
+
+    /// Returns the old entry.
+    fn replace_field(
+        &mut self,
+        key: &str,
+        field: &str,
+        value: Option<&str>,
+    ) -> Result<Option<String>, &'static str> {
+        self.change(key, Value::Hash, |entries| {
+            let found = entries.binary_search_by(|it| split(it).0.cmp(field));
+            let old = found.ok().and_then(|at| entries.remove(at));
+            if let (Ok(at) | Err(at), Some(value)) = (found, value) {
+                entries.insert(at, format!("{field}={value}"));
+            }
+            old
+        })
+    }
+
+    /// A missing key counts as empty, and an empty key is removed.
+    fn change<T>(
+        &mut self,
+        key: &str,
+        kind: Kind,
+        change: impl FnOnce(&mut VecDeque<String>) -> T,
+    ) -> Result<T, &'static str> {
+        if self.item(key).is_none() {
+            self.put(key, kind(VecDeque::new()), None);
+        }
+        let value = self.keys.get_mut(key).map(|item| &mut item.value);
+        let Some(Value::List(items) | Value::Set(items) | Value::Hash(items)) =
+            value.filter(|it| is_of(it, kind))
+        else {
+            return Err(WRONG_TYPE);
+        };
+        let result = change(items);
+        if items.is_empty() {
+            self.keys.remove(key);
+        }
+        Ok(result)
+    }
+}
