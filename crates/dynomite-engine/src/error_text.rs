@@ -38,6 +38,9 @@ pub const NO_ROOM: &[u8] =
 pub const VOLUME_FULL: &[u8] =
     b"-OOM Dynomite: Not executed: the store's volume is nearly full: delete keys, or grow the volume (spec.storage.size)\r\n";
 
+/// The journal of local writes has reached its limit.
+pub const JOURNAL_FULL: &[u8] = b"-OOM Dynomite: Not executed: the writes that wait for the home datacenter would exceed spec.home.journalSize: repair the link to the home, or raise that size\r\n";
+pub const NO_DRAFTS: &[u8] = b"-ERR Dynomite: Not executed: local writes need a store with 3 databases: raise the store's setting databases\r\n";
 pub const PEER_NOT_CONNECTED: &[u8] = b"-ERR Peer: Peer Node is not connected\r\n";
 
 /// The connection to the peer broke, or it did not answer in time.
@@ -106,7 +109,7 @@ pub fn no_home(name: Option<&str>) -> Bytes {
     let name = name.map(|it| format!(" {it}")).unwrap_or_default();
     dynomite_protocol::resp::write::error_reply(&format!(
         "ERR Dynomite: the home datacenter{name} is unreachable, or this datacenter has not caught up \
-         with it; only reads at DC_ONE work here until then"
+         with it; only reads at DC_ONE work here until then, and plain writes with spec.home.localWrites"
     ))
 }
 

@@ -36,6 +36,7 @@
 //! | `request/` | operations that wait, and what their answers promise |
 //! | `volume/`, `resume` | what outlasts a restart, and how a replica goes on from it |
 //! | `remote/` | other datacenters, which read the log or take it over |
+//! | `local/` | the writes that those datacenters answer themselves |
 //! | `store/` | the seam to the data |
 //! | `group/`, `report`, `message/` | what replicas know of each other, and how they say it |
 //! | `workload`, `limits` | every wait and size |
@@ -48,6 +49,7 @@ mod group;
 mod id;
 mod leader;
 pub mod limits;
+mod local;
 mod log;
 mod message;
 mod now;
@@ -75,8 +77,9 @@ pub use protection::Protection;
 pub use replica::Replica;
 pub use request::{Operation, Reply, Waiter, in_messages};
 pub use store::{
-    Dialect, EffectFormat, Failure, Marking, Requester, Store, StoreCut, StoreEvent, StoreHealth,
-    StorePhase, Unit,
+    Dialect, Effect, EffectFormat, Expiry, Failure, KeyWrite, LocalFormat, Marking, Outcome,
+    Outcomes, PlainWrite, Requester, Step, Store, StoreCut, StoreEvent, StoreHealth, StorePhase,
+    Ticket, Transaction, Unit, WriteKind,
 };
 pub use volume::{Backlog, BacklogJob, BacklogPiece, Files, VolumeEvent, VolumeJob};
 

@@ -60,3 +60,13 @@ pub(crate) const SMALL_ANSWER_BYTES: usize = 128;
 pub const MESSAGE_BYTES: usize = 1 << 20;
 /// Keys of an uncommitted suffix that are repaired; a store with a longer suffix is copied.
 pub(crate) const REPAIR_KEYS: usize = 100_000;
+
+/// Transactions of local requests in a store at a time, and writes in one delivery.
+pub(crate) const LOCAL_TRANSACTIONS: usize = 256;
+pub(crate) const DELIVERED_WRITES: usize = 1024;
+/// Ticks without progress after which pending writes are delivered again, and by every replica.
+pub(crate) const REDELIVERY: u32 = 2 * SECOND;
+/// For how long a journal keeps delivered writes while the home serves, and so saves them.
+pub(crate) const DELIVERED_KEPT_SECONDS: usize = 60;
+/// How long before its old expiry time a key with a pending extension is rescued.
+pub(crate) const RESCUE_AHEAD_MS: u64 = 1000;

@@ -5,6 +5,7 @@ mod deterministic;
 pub(crate) mod glob;
 mod keys;
 mod netflix;
+mod plain;
 mod refusal;
 mod table;
 mod vocabulary;
@@ -22,6 +23,7 @@ pub(crate) use self::deterministic::{
 };
 pub(crate) use self::keys::{all_keys_of, is, key_error, keys_of, sort_pattern, stream_option};
 pub(crate) use self::netflix::may_send;
+pub(crate) use self::plain::{may_be_local, plain_kind};
 pub(crate) use self::refusal::{Refusal, unknown, unknown_subcommand};
 pub(crate) use self::table::row;
 pub(crate) use self::vocabulary::Vocabulary;

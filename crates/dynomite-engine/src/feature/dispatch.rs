@@ -156,13 +156,15 @@ impl Features {
             _ if may_send(cx.settings, request) => request,
             _ => return Err(not_for_netflix(command.name)),
         };
-        let job = match command.class {
+        let mut job = match command.class {
             Class::Keyed(keys) => cx.router().plan_keyed(command, keys, request, reach),
             Class::Split(split) => cx.router().plan_split(command, split, request, reach),
             Class::Script => self.scripts.plan(cx, command, request, reach),
             Class::Everywhere => self.scripts.plan_everywhere(cx, command, request),
             _ => Err(command::unknown(request)),
         }?;
+        job.may_be_local = cx.replication.ordered().is_local(command.access)
+            && command::may_be_local(command, request);
         if command.access == Access::Write {
             let (replication, cx) = cx.replication();
             replication.note_own_write(&cx, command, request);

@@ -43,6 +43,8 @@ pub(crate) struct JobPlan {
     pub copies: SmallVec<[usize; 1]>,
     /// How many parts count in the metric of fragments.
     pub fragments: usize,
+    /// Whether a following datacenter may answer it without the home.
+    pub may_be_local: bool,
 }
 
 impl JobPlan {
@@ -55,6 +57,7 @@ impl JobPlan {
             merge,
             copies: SmallVec::new(),
             fragments: 0,
+            may_be_local: false,
         }
     }
 

@@ -1,4 +1,4 @@
-//! Keeps the requests of one connection in order, although they take two ways.
+//! Keeps the requests of one connection in order, although they take several ways.
 //!
 //! Writes go through the leader, and reads at `DC_ONE` go straight to a store. In a pipeline, a read
 //! behind a write follows it through the leader, and a write behind a read waits for its answer.
@@ -6,6 +6,9 @@
 //! A new leader executes a read again, because its answer is not in the log. The read must not see a
 //! later write of its own connection, so that write waits too. A connection that mixes reads and writes
 //! in its pipelines waits only once: its next reads are logged like writes.
+//!
+//! With local writes, each change between the local way and the home waits for a round trip. A connection that
+//! mixes both in its pipelines would fall behind, so its plain requests follow an open request to the home.
 
 use std::collections::VecDeque;
 
@@ -21,6 +24,8 @@ const LOGGED_READS: u16 = 256;
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) enum Way {
     Leader,
+    /// To the replica in the own rack, which answers without the home.
+    Local,
     #[default]
     Direct,
 }
@@ -41,6 +46,8 @@ struct Lane {
     /// How many have no answer yet, and the way that they take.
     open: usize,
     way: Way,
+    /// How many jobs that may be local have started since the last other job.
+    plain: usize,
     /// Of the last open read through a leader: whether it may be executed again.
     repeatable_read: Option<bool>,
     /// How many more reads are logged.
@@ -89,6 +96,13 @@ impl Lanes {
             .get(id)
             .filter(|lane| lane.open > 0)
             .map(|lane| lane.way)
+    }
+
+    /// Whether a job is open that only the leader can answer.
+    pub(super) fn awaits_leader(&self, id: SessionId) -> bool {
+        self.by_session
+            .get(id)
+            .is_some_and(|lane| lane.way == Way::Leader && lane.open > lane.plain)
     }
 
     pub(super) fn waiting_bytes(&self, id: SessionId) -> usize {
@@ -162,13 +176,18 @@ impl Lanes {
     }
 
     /// A job starts. Returns whether it is a read that a leader may execute again.
-    pub(super) fn enter(&mut self, id: SessionId, way: Way, access: Access) -> bool {
+    pub(super) fn enter(&mut self, id: SessionId, way: Way, plan: &JobPlan) -> bool {
         let Some(lane) = self.by_session.get_mut(id) else {
             return false;
         };
         lane.open += 1;
         lane.way = way;
-        if way == Way::Direct || access == Access::Write {
+        lane.plain = if plan.may_be_local {
+            lane.plain.saturating_add(1)
+        } else {
+            0
+        };
+        if way != Way::Leader || plan.access == Access::Write {
             return false;
         }
         let repeatable = lane.logged_reads == 0 || lane.repeatable_read == Some(true);

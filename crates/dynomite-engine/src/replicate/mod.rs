@@ -4,6 +4,7 @@
 //! | way | for | folder |
 //! |---|---|---|
 //! | through the token's leader | writes and quorum reads, by default | `ordered/` |
+//! | to the replica in the own rack | plain requests of a following datacenter with local writes | `ordered/` |
 //! | straight to the stores | reads at `DC_ONE`, and all requests of a classical ring | `classical/` |
 //! | one copy to each other datacenter | writes of a ring without a home, in addition | `remote/` |
 //!
@@ -12,7 +13,7 @@
 //! | files | contents |
 //! |---|---|
 //! | `mod` | the choice, and the events of links |
-//! | `lanes` | a connection's requests stay in order, although they take two ways |
+//! | `lanes` | a connection's requests stay in order, although they take several ways |
 //! | `timeout` | jobs that wait too long |
 //! | `earlier_jobs` | jobs that were planned by an earlier ring map |
 //! | `peers` | other coordinators that have connected to this node |
@@ -37,7 +38,7 @@ use dynomite_protocol::token::Token;
 
 use self::classical::Classical;
 use self::lanes::{Lanes, Waiting, Way};
-use self::ordered::{OrderEvent, Ordered};
+use self::ordered::{Handling, OrderEvent, Ordered};
 use self::remote::{Remote, note_outcome};
 use crate::answer::Merge;
 use crate::command::{Access, Command, StreamClock, rewrite};
@@ -88,6 +89,12 @@ impl Replication {
     }
 
     fn way_of(&self, cx: &Context<'_>, id: SessionId, plan: &JobPlan) -> Way {
+        let is_local = plan.may_be_local
+            && !cx.sessions.is_in(id, Mode::Watch)
+            && !(self.lanes.awaits_leader(id) && self.ordered.has_quorum());
+        if is_local {
+            return Way::Local;
+        }
         // A follower may still have the value from before a `WATCH`, or before an open write.
         let needs_leader = plan.access == Access::Write
             || self.lanes.open_way(id) == Some(Way::Leader)
@@ -125,13 +132,16 @@ impl Replication {
         };
         let has_remotes = cx.ring.topology().datacenters().len() > 1;
         let copies = std::mem::take(&mut plan.copies);
-        let is_repeatable = self.lanes.enter(id, way, plan.access);
+        let handling = Handling {
+            is_repeatable: self.lanes.enter(id, way, &plan),
+            is_local: way == Way::Local,
+        };
         let (parts, from_client) = (plan.parts.len(), cx.sessions.client(id).is_some());
         let job = cx
             .jobs
             .insert(cx.now, id, sequence, from_client, plan, charge);
         for index in 0..parts {
-            let part = cx.jobs.part(job, index).filter(|_| way == Way::Leader);
+            let part = cx.jobs.part(job, index).filter(|_| way != Way::Direct);
             let token = part.and_then(|part| self.leaders_token(cx, part));
             match (copies.get(index).filter(|_| has_remotes), token) {
                 (Some(_), Some(token)) => {
@@ -142,7 +152,7 @@ impl Replication {
                 (None, _) => {}
             }
             match token {
-                Some(token) => self.ordered.submit(cx, token, job, index, is_repeatable),
+                Some(token) => self.ordered.submit(cx, token, job, index, handling),
                 None => self.classical.distribute(cx, &self.ordered, job, index),
             }
         }

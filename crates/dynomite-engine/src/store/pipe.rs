@@ -75,6 +75,13 @@ struct Exception {
     error: Option<Bytes>,
 }
 
+/// How a request that has waited is sent.
+#[derive(Debug, Clone, Copy)]
+enum Sending {
+    Alone { is_fenced: bool },
+    Transaction { commands: u64 },
+}
+
 #[derive(Debug)]
 enum Detour {
     /// The block waits for the earlier answers.
@@ -92,8 +99,8 @@ pub(crate) struct StorePipe {
     fenced: VecDeque<u64>,
     reader: AnswerReader,
     detour: Option<Detour>,
-    /// Requests behind the detour, and whether each needs a fence.
-    waiting: VecDeque<(Bytes, bool)>,
+    /// Requests behind the detour.
+    waiting: VecDeque<(Bytes, Sending)>,
     waiting_bytes: usize,
     watches: WatchConnections,
     adapter: Option<Adapter>,
@@ -160,7 +167,8 @@ impl StorePipe {
     fn push_request(&mut self, payload: &Bytes, is_fenced: bool, out: &mut Outgoing) {
         if self.detour.is_some() {
             self.waiting_bytes += payload.len();
-            self.waiting.push_back((payload.clone(), is_fenced));
+            self.waiting
+                .push_back((payload.clone(), Sending::Alone { is_fenced }));
         } else if is_block(payload) {
             self.push_block(payload, out);
         } else {
@@ -170,6 +178,20 @@ impl StorePipe {
                 self.push_fence(out);
             }
         }
+    }
+
+    /// Sends so many `commands` between `MULTI` and `EXEC`, as one request.
+    pub(super) fn push_transaction(&mut self, payload: &Bytes, commands: u64, out: &mut Outgoing) {
+        if self.detour.is_some() {
+            self.waiting_bytes += payload.len();
+            self.waiting
+                .push_back((payload.clone(), Sending::Transaction { commands }));
+            return;
+        }
+        for bytes in [&MULTI, payload, &EXEC] {
+            out.push(bytes);
+        }
+        self.expect(commands + 2, None);
     }
 
     fn push_fence(&mut self, out: &mut Outgoing) {
@@ -185,10 +207,7 @@ impl StorePipe {
             adapter.adapt_block(&mut block, &mut content);
         }
         if block.verb == Verb::Exec && block.watch.is_empty() {
-            for bytes in [&MULTI, &block.requests, &EXEC] {
-                out.push(bytes);
-            }
-            self.expect(content.requests + 2, None);
+            self.push_transaction(&block.requests, content.requests, out);
             if content.needs_fence {
                 self.push_fence(out);
             }
@@ -231,10 +250,13 @@ impl StorePipe {
 
     fn push_waiting(&mut self, out: &mut Outgoing) {
         while self.detour.is_none()
-            && let Some((payload, is_fenced)) = self.waiting.pop_front()
+            && let Some((payload, sending)) = self.waiting.pop_front()
         {
             self.waiting_bytes -= payload.len();
-            self.push_request(&payload, is_fenced, out);
+            match sending {
+                Sending::Alone { is_fenced } => self.push_request(&payload, is_fenced, out),
+                Sending::Transaction { commands } => self.push_transaction(&payload, commands, out),
+            }
         }
     }
 

@@ -240,17 +240,17 @@ impl Leader {
         }
     }
 
-    /// Gives the store the queued operations, as far as followers and commits keep up.
+    pub(crate) fn followers_keep_up(&self, group: &Group, log: &Log) -> bool {
+        log.traffic_after(self.lowest_followed(group)) < WINDOW_BYTES
+    }
+
+    /// Gives the store the queued operations, as far as commits keep up.
     pub(crate) fn execute<S: Store>(
         &mut self,
-        group: &Group,
         log: &Log,
         driver: &mut Driver<S>,
         protections: Protections,
     ) {
-        if log.traffic_after(self.lowest_followed(group)) >= WINDOW_BYTES {
-            return;
-        }
         let awaits_commit = log.traffic_after(log.committed()) >= WINDOW_BYTES;
         let may_go = |it: &mut Queued| !(it.operation.quorum && awaits_commit);
         while driver.store().has_room()

@@ -6,10 +6,13 @@ use dynomite_protocol::order::EntryId;
 
 use crate::EffectFormat;
 use crate::limits::MESSAGE_BYTES;
+use crate::local::Receipt;
 use crate::wire::Field;
 
 /// The coordinator under which an entry has its tally, as its first answer. No request has the id 0.
 const TALLY: (u64, u64) = (u64::MAX, 0);
+/// The same for the receipt of a delivery, which is the only other answer of its entry.
+const RECEIPT: (u64, u64) = (u64::MAX - 1, 0);
 
 /// The effects and answers of the leader's store for some requests.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -32,9 +35,24 @@ impl Entry {
     }
 
     pub(crate) fn set_tally(&mut self, tally: Tally) {
+        self.prepend(TALLY, &tally);
+    }
+
+    pub(crate) fn receipt(&self) -> Option<Receipt> {
+        let (.., mut receipt) = answers_in(&self.answers)
+            .take(2)
+            .find(|it| (it.0, it.1) == RECEIPT)?;
+        Receipt::take(&mut receipt)
+    }
+
+    pub(crate) fn set_receipt(&mut self, receipt: &Receipt) {
+        self.prepend(RECEIPT, receipt);
+    }
+
+    fn prepend(&mut self, (origin, id): (u64, u64), content: &impl Field) {
         let (mut encoded, mut answer) = (BytesMut::new(), BytesMut::new());
-        tally.put(&mut encoded);
-        put_answer(&mut answer, TALLY.0, TALLY.1, &encoded);
+        content.put(&mut encoded);
+        put_answer(&mut answer, origin, id, &encoded);
         self.answers = [&answer[..], &self.answers].concat().into();
     }
 

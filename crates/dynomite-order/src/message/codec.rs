@@ -1,15 +1,20 @@
 //! The layout of each message and saved record. All releases share it, so fields are only added at the end.
 
-use bytes::Bytes;
+use std::sync::Arc;
+
+use bytes::{Buf, Bytes};
 use dynomite_protocol::home::Tally;
 use dynomite_protocol::order::{EntryId, OrderPosition, Term};
 
 use super::wire::{Field, Sink, Truncated};
 use super::{Beacon, Body, DirectAnswer, Join, Message, Piece, Stance, Status, Subscribe, Welcome};
 use crate::admission::Debt;
+use crate::local::{
+    Author, Delivery, Item, Ledger, LocalWrite, Receipt, Record, Rivals, Row, Share, WriteId,
+};
 use crate::log::Entry;
 use crate::volume::{Ballot, Run};
-use crate::{Cursor, Operation};
+use crate::{Cursor, Expiry, Operation, WriteKind};
 
 /// A struct is its fields, in this order. The fields behind `+` are unknown to earlier releases, so
 /// they stand at the end of the message.
@@ -31,7 +36,7 @@ fields! {
     EntryId { term number }
     OrderPosition { history base term last elected committed unconfirmed level + tally }
     Entry { id ends effects answers }
-    Operation { origin id quorum write payload + repeatable }
+    Operation { origin id quorum write payload + repeatable + local }
     DirectAnswer { origin id reply }
     Cursor { history entry }
     Run { after entries }
@@ -52,7 +57,63 @@ fields! {
     Beacon { serves asks reads hears tally }
     Subscribe { attempt after copied_at }
     Piece { attempt run origins }
+    Author { number }
+    WriteId { stamp author }
+    LocalWrite { id time key kind command before after includes }
+    Record { writes delivered }
+    Share { from to after end record has_more round confirms wants }
+    Rivals { replaced_at changed_at touched_at expiry has_expired }
+    Item { write rivals until is_own_life is_rescued deadline missed }
+    Delivery { sender seen ledger after items }
+    Row { id key kind expiry is_executed is_overwritten }
+    Receipt { ledger rows }
+}
 
+impl Field for Expiry {
+    fn put(&self, to: &mut impl Sink) {
+        self.0.put(to);
+    }
+    fn take(from: &mut Bytes) -> Option<Self> {
+        Field::take(from).map(Self)
+    }
+}
+
+impl Field for WriteKind {
+    fn put(&self, to: &mut impl Sink) {
+        to.letter(match self {
+            Self::Replace => b'r',
+            Self::Change => b'c',
+            Self::Expire => b'e',
+            Self::Rescue => b's',
+        });
+    }
+    fn take(from: &mut Bytes) -> Option<Self> {
+        match from.try_get_u8().ok()? {
+            b'r' => Some(Self::Replace),
+            b'c' => Some(Self::Change),
+            b'e' => Some(Self::Expire),
+            b's' => Some(Self::Rescue),
+            _ => None,
+        }
+    }
+}
+
+impl Field for Ledger {
+    fn put(&self, to: &mut impl Sink) {
+        self.ids().collect::<Vec<_>>().put(to);
+    }
+    fn take(from: &mut Bytes) -> Option<Self> {
+        Vec::<WriteId>::take(from).map(Self::from_iter)
+    }
+}
+
+impl Field for Arc<LocalWrite> {
+    fn put(&self, to: &mut impl Sink) {
+        (**self).put(to);
+    }
+    fn take(from: &mut Bytes) -> Option<Self> {
+        Some(Self::new(LocalWrite::take(from)?.detached()))
+    }
 }
 
 fn later_flag(from: &mut Bytes) -> bool {
@@ -97,9 +158,17 @@ impl Operation {
     pub fn write_list<'a, W: Sink>(operations: &[Self], to: &'a mut W) -> &'a mut W {
         to.field(&(operations.len() as u64));
         let to = operations.iter().fold(to, Sink::field);
-        operations
+        let to = operations
             .iter()
-            .fold(to, |to, it| to.field(&it.repeatable))
+            .fold(to, |to, it| to.field(&it.repeatable));
+        // Missing flags count as false, so other rings send none.
+        let flagged = operations
+            .iter()
+            .rposition(|it| it.local)
+            .map_or(0, |last| last + 1);
+        operations[..flagged]
+            .iter()
+            .fold(to, |to, it| to.field(&it.local))
     }
 
     /// Decodes what [`write_list`](Self::write_list) has encoded.
@@ -108,18 +177,24 @@ impl Operation {
         for operation in &mut operations {
             operation.repeatable = later_flag(from);
         }
+        for operation in &mut operations {
+            operation.local = later_flag(from);
+        }
         Some(operations)
     }
 }
 
 impl Message {
-    /// Encodes the message. It begins with one of the letters `bcdefjwBEFLPS`; the host may use others.
+    /// Encodes the message. It begins with one of the letters `bcdefjwBDEFLPSUW`; the host may use others.
     pub fn write<'a, W: Sink>(&self, to: &'a mut W) -> &'a mut W {
         match &self.0 {
             Body::Status(status) => put_status(status, to.letter(b'b')),
             Body::Beacon(it) => put_status(&it.1, to.letter(b'B').field(&it.0)),
             Body::Subscribe(request) => to.letter(b'S').field(request),
             Body::Piece(piece) => to.letter(b'P').field(&**piece),
+            Body::Share(share) => to.letter(b'W').field(&**share),
+            Body::Deliver(delivery) => to.letter(b'D').field(&**delivery),
+            Body::Undelivered(error) => to.letter(b'U').field(error),
             Body::Lacks(after) => to.letter(b'L').field(after),
             Body::Fetch(after) => to.letter(b'F').field(after),
             Body::Fetched(run) => to.letter(b'E').field(run),
@@ -190,6 +265,9 @@ impl Message {
                 b'S' => Field::take(from).map(Body::Subscribe),
                 b'P' => Field::take(from).map(Box::new).map(Body::Piece),
                 b'L' => Field::take(from).map(Body::Lacks),
+                b'W' => Field::take(from).map(Box::new).map(Body::Share),
+                b'D' => Field::take(from).map(Box::new).map(Body::Deliver),
+                b'U' => Field::take(from).map(Body::Undelivered),
                 _ => return Ok(None),
             };
         body.map(|body| Some(Self(body))).ok_or(Truncated)
@@ -239,6 +317,7 @@ mod tests {
             ..Status::default()
         };
         let operation = |repeatable| Operation {
+            local: false,
             origin: 1,
             id: 2,
             quorum: true,

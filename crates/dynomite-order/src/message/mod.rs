@@ -7,6 +7,7 @@ use bytes::Bytes;
 use dynomite_protocol::home::Tally;
 use dynomite_protocol::order::{EntryId, OrderPosition, Term};
 
+use crate::local::{Delivery, Share};
 use crate::log::Entry;
 use crate::volume::Run;
 use crate::{Cursor, Operation};
@@ -219,6 +220,11 @@ pub(crate) enum Body {
         attempt: u64,
         operations: Vec<Operation>,
     },
+    /// Between the replicas of a following datacenter.
+    Share(Box<Share>),
+    /// To the home's leader, from any datacenter, and the error of its store in return.
+    Deliver(Box<Delivery>),
+    Undelivered(Bytes),
     /// Only over a channel, here and below. `Forward` and `Direct` also go there, between reader and source.
     Beacon(Box<(Beacon, Status)>),
     Subscribe(Subscribe),

@@ -92,6 +92,17 @@ impl Remotes {
         self.channels_mut().find(|it| it.caller() == caller)
     }
 
+    /// A client behind this channel waits for an entry. Its next read may go to any rack of its datacenter.
+    pub(crate) fn hurry(&mut self, caller: CallerId) {
+        let datacenter = self.get(caller).map(Channel::datacenter);
+        let channels = self
+            .channels_mut()
+            .filter(|it| Some(it.datacenter()) == datacenter);
+        for stream in channels.filter_map(Channel::stream_mut) {
+            stream.hurry();
+        }
+    }
+
     /// Ends the channels that are dead, or all of them if no home is named.
     pub(crate) fn prune(&mut self, has_home: bool, out: &mut Outbox) {
         for channel in self.channels.extract_if(.., |it| !has_home || it.is_dead()) {

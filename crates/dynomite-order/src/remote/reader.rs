@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use dynomite_protocol::order::EntryId;
+use dynomite_protocol::order::{EntryId, Term};
 
 use super::{Channel, epoch};
 use crate::follower::Lag;
@@ -169,6 +169,14 @@ pub(super) fn sources<'a>(view: &View<'a>) -> impl Iterator<Item = &'a Channel> 
             is_valid && stance.active && at.committed > 0 && channel.peer().clock_shift().is_some()
         })
     })
+}
+
+/// The channel to the home's leader, and its term.
+pub(crate) fn leader(view: &View) -> Option<(CallerId, Term)> {
+    let serving = sources(view).filter(|it| it.serves());
+    serving
+        .filter_map(|it| Some((it.caller(), it.peer().heard()?.stance.leads?)))
+        .max_by_key(|(_, term)| *term)
 }
 
 pub(crate) fn hears_home(view: &View) -> bool {

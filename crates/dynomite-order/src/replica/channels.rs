@@ -9,7 +9,7 @@ use crate::message::{Beacon, Body, Piece, Subscribe};
 use crate::remote::{Channel, Reader, epoch, reader};
 use crate::request::Sender;
 use crate::state::Role;
-use crate::volume::Volume;
+use crate::volume::{Recipient, Volume};
 use crate::{CallerId, Operation, Store, StorePhase};
 
 impl<S: Store> Replica<S> {
@@ -42,6 +42,11 @@ impl<S: Store> Replica<S> {
                 }
                 self.must_review = true;
             }
+            (Body::Deliver(delivery), _) => {
+                let shift = channel.peer().clock_shift();
+                self.take_delivery(Recipient::Channel(caller), *delivery, shift);
+            }
+            (Body::Undelivered(error), _) => self.take_refusal(error),
             (Body::Subscribe(request), _) => channel.begin_stream(request),
             (Body::Forward { .. }, Role::Reader(_)) => channel.end_stream(),
             (
@@ -54,9 +59,7 @@ impl<S: Store> Replica<S> {
                 .stream_mut()
                 .is_some_and(|it| it.attempt() == attempt) =>
             {
-                if let Some(stream) = channel.stream_mut() {
-                    stream.hurry();
-                }
+                self.remotes.hurry(caller);
                 for operation in operations {
                     // The reader sees only committed entries, so an earlier answer is of no use.
                     self.pending.submit(
@@ -158,6 +161,7 @@ impl<S: Store> Replica<S> {
             && let Some(log) = self.life.log_mut()
         {
             log.truncate(common);
+            self.forget_transactions();
             self.driver
                 .repair(common.number, Bytes::new(), common.number);
             self.role = Role::Reader(Reader::default());

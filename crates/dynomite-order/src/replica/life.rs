@@ -17,6 +17,9 @@ impl<S: Store> Replica<S> {
     pub fn configure(&mut self, config: Config) {
         let old = std::mem::replace(&mut self.config, config);
         self.must_review |= old != config;
+        if config.wish.is_some_and(|it| it.home.is_some()) {
+            self.local.get_or_insert_default();
+        }
         if config.serves {
             self.resume = Resume::Off;
         }
@@ -135,6 +138,7 @@ impl<S: Store> Replica<S> {
         self.remotes.channels_mut().for_each(Channel::end_stream);
         self.group.note_loss(self.now);
         self.driver.detach(&mut self.out);
+        self.forget_transactions();
         self.step_down();
         self.election.end_candidacy();
         self.lag = Lag::default();

@@ -2,6 +2,7 @@
 
 mod channels;
 mod life;
+mod local;
 mod queries;
 mod replication;
 mod restart;
@@ -17,22 +18,20 @@ use crate::follower::Lag;
 use crate::group::{Group, has_jumped};
 use crate::id::Incarnation;
 use crate::limits::SECOND;
+use crate::local::{LocalWrites, Reception};
 use crate::message::{Body, Stance, Status};
 use crate::output::Outbox;
 use crate::protection::Protections;
 use crate::remote::{Observations, Remotes};
 use crate::report::Heartbeat;
-use crate::request::{Pending, Sender};
+use crate::request::Pending;
 use crate::resume::Resume;
 use crate::state::{Life, Role, Source};
 use crate::store::Driver;
 use crate::view::View;
-use crate::volume::Volume;
+use crate::volume::{Recipient, Volume};
 use crate::workload::Workload;
-use crate::{
-    CallerId, Config, CutId, Membership, Message, Now, Operation, Output, PeerId, Store,
-    StoreEvent, Waiter,
-};
+use crate::{CallerId, Config, CutId, Membership, Message, Now, Output, PeerId, Store, StoreEvent};
 
 /// One replica of a group, on its store.
 ///
@@ -69,6 +68,10 @@ pub struct Replica<S> {
     volume: Option<Volume>,
     resume: Resume,
     pending: Pending,
+    local: Option<Box<LocalWrites>>,
+    reception: Reception,
+    /// See [`Ticket`](crate::Ticket).
+    generation: u64,
     workload: Workload,
     heartbeat: Heartbeat,
     out: Outbox,
@@ -101,23 +104,14 @@ impl<S: Store> Replica<S> {
             volume: None,
             resume: Resume::Off,
             pending: Pending::default(),
+            local: None,
+            reception: Reception::default(),
+            generation: 0,
             workload: Workload::default(),
             heartbeat: Heartbeat::default(),
             out: Outbox::default(),
             protections: Protections::default(),
         }
-    }
-
-    /// Takes an operation, which ends in an [`Output::Reply`] or times out silently. A coordinator
-    /// that turns to another replica must submit all its unanswered operations again, in order.
-    pub fn submit(&mut self, waiter: Waiter, operation: Operation) {
-        let log = self.life.answering_log();
-        self.pending.submit(
-            self.now,
-            Sender::Coordinator(waiter),
-            operation,
-            log.as_deref(),
-        );
     }
 
     /// Does all that the last inputs have made possible.
@@ -132,6 +126,7 @@ impl<S: Store> Replica<S> {
         self.join_leader();
         self.confirm();
         self.commit();
+        self.advance_local_writes();
         self.answer_pending();
         self.forward_pending();
         self.execute();
@@ -216,6 +211,15 @@ impl<S: Store> Replica<S> {
                     self.pending.note_answer(number, answer);
                 }
             }
+            (Body::Share(share), _) => {
+                let peer = peer.id();
+                self.with_local(|local, view, _, _| local.take_share(view, peer, *share));
+            }
+            (Body::Deliver(delivery), _) => {
+                let (sender, shift) = (Recipient::Peer(peer.id()), peer.clock_shift());
+                self.take_delivery(sender, *delivery, shift);
+            }
+            (Body::Undelivered(error), _) => self.take_refusal(error),
             (Body::Fetch(after), _) => self.read_backlog(self.group[from].id(), after),
             (Body::Fetched(run), Role::Waiting) => self.take_fetched(from, run),
             // The message is for a role or an attempt that has ended.
@@ -280,6 +284,7 @@ impl<S: Store> Replica<S> {
                     leader.finish_repair(attempt, values, log, &mut self.out);
                 }
             }
+            StoreEvent::Transacted(ticket, outcomes) => self.take_outcomes(ticket, outcomes),
             StoreEvent::Cut(id, cut) => self.driver.finish_cut(id, cut, &mut self.out),
             StoreEvent::NotRepeated(why) => self.driver.note_not_repeated(&why),
             StoreEvent::Deviated(why) => self.deviate(why),
@@ -311,6 +316,7 @@ impl<S: Store> Replica<S> {
         self.watch_slow_requests();
         self.lag.backfill_mut().tick();
         self.tick_channels();
+        self.with_local(|local, view, _, _| local.tick(view));
         self.watch_resume();
         self.update_volume(true);
         if self.ticks.is_multiple_of(SECOND) {
@@ -417,6 +423,9 @@ impl<S: Store> Replica<S> {
 
     /// Messages to or from a peer may have been lost, so the follower of the two must join again.
     fn start_over_with(&mut self, index: usize) {
+        if let Some(local) = &mut self.local {
+            local.note_lost_messages(&self.group);
+        }
         let peer = &mut self.group[index];
         peer.owe_status();
         self.lag.backfill_mut().ask_again(peer.id());

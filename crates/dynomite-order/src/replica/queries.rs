@@ -138,12 +138,22 @@ impl<S: Store> Replica<S> {
         let is_marked = view.lineage().is_none() || self.driver.has_current_bookmark();
         let is_replaced =
             self.role.leader().is_none() && (self.election.successor() == 0 || view.hears_leader());
-        is_replaced && is_done && is_marked && view.has_saved_ballot() || view.health.is_stuck
+        let has_answered = self.local.as_ref().is_none_or(|it| it.is_at_rest());
+        is_replaced && is_done && has_answered && is_marked && view.has_saved_ballot()
+            || view.health.is_stuck
     }
 
     /// The report of this replica, which is in `rack`. The host fills in `obstacle` and `dropped`.
     pub fn facts(&self, rack: &str) -> OrderFacts {
-        report::facts(&self.view(), &self.driver, &self.observations, rack)
+        let mut facts = report::facts(&self.view(), &self.driver, &self.observations, rack);
+        if let Some(home) = facts
+            .home
+            .as_mut()
+            .filter(|_| self.store().local_format().is_some())
+        {
+            home.local_writes = self.local.as_ref().map(|it| it.facts(&self.view()));
+        }
+        facts
     }
 
     /// See [`OrderFacts::dropped`]. `answers` says whether the host gets answers from a peer.

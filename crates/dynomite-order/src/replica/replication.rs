@@ -46,6 +46,9 @@ impl<S: Store> Replica<S> {
         });
         let driver = &mut self.driver;
         driver.store_mut().set_substitute(has_substitute);
+        if driver.store().phase() != StorePhase::Leading {
+            self.reception.close();
+        }
         let (Role::Leader(leader), Some(log)) = (&mut self.role, self.life.log()) else {
             return;
         };
@@ -57,10 +60,14 @@ impl<S: Store> Replica<S> {
             return;
         }
         if self.config.wish.is_some() {
-            if may_execute {
-                leader.execute(&self.group, log, driver, self.protections);
+            if may_execute
+                && leader.followers_keep_up(&self.group, log)
+                && self.execute_deliveries()
+                && let (Role::Leader(leader), Some(log)) = (&mut self.role, self.life.log())
+            {
+                leader.execute(log, &mut self.driver, self.protections);
             }
-            driver.end_batch();
+            self.driver.end_batch();
         } else if driver.store().is_idle() {
             self.write_entry(
                 Entry {
@@ -75,8 +82,14 @@ impl<S: Store> Replica<S> {
     /// Makes an entry of a batch that the own store has executed.
     pub(super) fn log_batch(&mut self, effects: Bytes, answers: Vec<(Requester, Bytes)>) {
         let merged = self.driver.finish_merge();
+        let receipt = self.reception.take_receipt();
+        let delivered = receipt
+            .iter()
+            .flat_map(|it| &it.rows)
+            .filter(|it| it.is_executed)
+            .count();
         let tally = self.tally().filter(|_| !effects.is_empty()).map(|before| {
-            let writes = answers.iter().filter(|(it, _)| it.writes()).count() as u64;
+            let writes = (answers.iter().filter(|(it, _)| it.writes()).count() + delivered) as u64;
             let written_at = if writes > 0 {
                 self.now.unix_millis
             } else {
@@ -100,13 +113,16 @@ impl<S: Store> Replica<S> {
             &mut self.pending,
             &mut self.out,
         );
-        let entry = Entry {
+        let mut entry = Entry {
             effects,
             answers: merged
                 .as_deref()
                 .map_or(answers, answers::of_merge::<S::Dialect>),
             ..Entry::default()
         };
+        if let Some(receipt) = &receipt {
+            entry.set_receipt(receipt);
+        }
         if let Role::Leader(leader) = &mut self.role
             && entry.bytes() + direct_bytes >= LARGE_BYTES
         {
@@ -199,6 +215,9 @@ impl<S: Store> Replica<S> {
         {
             self.driver.ask_for_cuts(position);
         }
+        if self.local_writes_hold_store() {
+            return;
+        }
         // After a seal not even a key may expire, so the store goes on following.
         let leads = self
             .role
@@ -276,7 +295,8 @@ impl<S: Store> Replica<S> {
             .leader()
             .map_or(u64::MAX, |it| it.lowest_followed(&self.group));
         if let Some(log) = self.life.log_mut() {
-            let needed = followed.min(self.driver.applied());
+            let observed = self.local.as_ref().map_or(u64::MAX, |it| it.needed_entry());
+            let needed = followed.min(self.driver.applied()).min(observed);
             let archived = self
                 .volume
                 .as_ref()

@@ -9,7 +9,7 @@ use crate::log::Entry;
 use crate::message::Body;
 use crate::remote::Channel;
 use crate::resume::{self, Refusal, Resume};
-use crate::volume::{Bookmark, Recipient, Run, Volume};
+use crate::volume::{Bookmark, Finding, Recipient, Run, Volume};
 use crate::{BacklogPiece, Cursor, PeerId, Protection, Store, StorePhase, VolumeEvent};
 
 impl<S: Store> Replica<S> {
@@ -27,7 +27,12 @@ impl<S: Store> Replica<S> {
     /// Takes the outcome of an [`Output::Volume`](crate::Output::Volume).
     pub fn take_volume_event(&mut self, event: VolumeEvent) {
         match (event, &mut self.volume) {
-            (VolumeEvent::Read(BacklogPiece(recipient, run)), _) => {
+            (VolumeEvent::Read(BacklogPiece(Finding::Journal(event))), _) => {
+                if let Some(local) = &mut self.local {
+                    local.take_journal_event(event, &self.group);
+                }
+            }
+            (VolumeEvent::Read(BacklogPiece(Finding::Entries(recipient, run))), _) => {
                 self.take_from_backlog(recipient, run);
             }
             (VolumeEvent::BallotSaved, Some(volume)) => {

@@ -223,6 +223,7 @@ impl<S: Store> Replica<S> {
             );
         }
         log.truncate(common);
+        self.forget_transactions();
         self.append(welcome.entries, clock_shift);
         let Some(log) = self.life.log() else { return };
         let mut commands = repair::replay(format, log, common.number, damaged);

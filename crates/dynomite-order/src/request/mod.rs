@@ -13,6 +13,7 @@ use crate::limits::MESSAGE_BYTES;
 
 /// A request that needs a place in the order.
 #[derive(Debug, Clone, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "the format of the message")]
 pub struct Operation {
     /// The coordinator.
     pub origin: u64,
@@ -26,6 +27,9 @@ pub struct Operation {
     pub payload: Bytes,
     /// A read that may be executed again, whatever its id: no write of its client follows it.
     pub repeatable: bool,
+    /// A following datacenter answers it without the home. Such a write has no guard against duplicates, so
+    /// it goes to another replica only after [`Reply::NOT_EXECUTED`].
+    pub local: bool,
 }
 
 /// Where the replies to a coordinator go.
@@ -54,6 +58,11 @@ pub enum Reply {
     Refused,
     /// There is no order, and no operation after this id was executed.
     Returned(u64),
+}
+
+impl Reply {
+    /// The answer to a local operation that this replica will never execute. No store gives an empty answer.
+    pub const NOT_EXECUTED: Bytes = Bytes::new();
 }
 
 /// Cuts requests into lists of a moderate size.

@@ -191,6 +191,7 @@ mod tests {
             let outcome = entry.map(|number| (number, reply.clone()));
             let verdicts = [true, false].map(|quorum| {
                 let operation = Operation {
+                    local: false,
                     origin: 1,
                     id: 1,
                     quorum,

@@ -39,6 +39,8 @@ pub enum Failure {
     AnswerLost,
     /// It is heavy, and a store failed while it was open. It may have been executed.
     NotSentAgain,
+    /// A local write was not executed, because too many are pending.
+    JournalFull,
 }
 
 /// Commands that take effect together: one command, or a transaction.

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use dynomite_protocol::order::OrderPosition;
 
 use super::{Marking, Requester, Store, StoreCut, StorePhase, Unit};
+use crate::local::Feed;
 use crate::log::Log;
 use crate::output::{Outbox, Output};
 use crate::protection::Protections;
@@ -66,6 +67,16 @@ impl<S: Store> Driver<S> {
 
     pub(crate) fn applied(&self) -> u64 {
         self.applied
+    }
+
+    pub(crate) fn feed_state(&self, last: u64) -> Feed {
+        if self.applied < self.fed {
+            Feed::Busy
+        } else if self.fed < last {
+            Feed::Due
+        } else {
+            Feed::Level
+        }
     }
 
     pub(crate) fn read_progress(&mut self) {

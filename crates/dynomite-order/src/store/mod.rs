@@ -2,12 +2,18 @@
 
 mod dialect;
 mod driver;
+mod transaction;
 
 use bytes::Bytes;
 use dynomite_protocol::order::OrderPosition;
 
 pub use self::dialect::{Dialect, EffectFormat, Failure, Unit};
 pub(crate) use self::driver::Driver;
+pub(crate) use self::transaction::Owner;
+pub use self::transaction::{
+    Effect, Expiry, KeyWrite, LocalFormat, Outcome, Outcomes, PlainWrite, Step, Ticket,
+    Transaction, WriteKind,
+};
 use crate::{CutId, Now, Operation};
 
 /// The data of one replica. No method waits: a store works through its calls in order, and shows its
@@ -95,6 +101,14 @@ pub trait Store {
 
     /// While it is idle at `position`: finds the point for a copy, for [`StoreEvent::Cut`].
     fn cut(&mut self, id: CutId, position: OrderPosition);
+
+    /// `None` if the store can neither keep drafts nor take deliveries.
+    fn local_format(&self) -> Option<&'static dyn LocalFormat> {
+        None
+    }
+
+    /// Executes steps, for [`StoreEvent::Transacted`]. Called only if the store has a [`LocalFormat`].
+    fn transact(&mut self, _ticket: Ticket, _transaction: Transaction) {}
 }
 
 /// What becomes of a store's bookmark with some effects.
@@ -198,6 +212,8 @@ pub enum StoreEvent {
     Executed(Bytes, Vec<(Requester, Bytes)>),
     /// The ticket of a dump, and the effects that restore its keys; `None` if they are too large.
     Dumped(u64, Option<Bytes>),
+    /// The end of a transaction.
+    Transacted(Ticket, Outcomes),
     /// The outcome of a cut; `None` if it has failed.
     Cut(CutId, Option<StoreCut>),
     /// The store has refused a write from the other side of a partition, with this error.

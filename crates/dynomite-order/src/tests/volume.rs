@@ -8,8 +8,8 @@ use dynomite_protocol::order::{EntryId, Term};
 use crate::admission::Debt;
 use crate::log::Entry;
 use crate::output::Outbox;
-use crate::volume::{Ballot, Bookmark, Job, Recipient, Run, Volume};
-use crate::{Backlog, BacklogJob, Cursor, Files, Output, VolumeJob};
+use crate::volume::{Ballot, Bookmark, Finding, Job, Recipient, Run, Volume};
+use crate::{Backlog, BacklogJob, BacklogPiece, Cursor, Files, Output, VolumeJob};
 
 const BALLOT: &[u8] = include_bytes!("recorded/ballot");
 const SEGMENT: &[u8] = include_bytes!("recorded/0000000000-9-0.log");
@@ -49,8 +49,15 @@ fn read(segment: &[u8], after: Cursor) -> Run {
     let mut files = BTreeMap::from([(SEGMENT_NAME.to_owned(), segment.to_vec())]);
     Backlog::open(&files)
         .carry_out(BacklogJob(Job::Read(Recipient::Own, after)), &mut files)
+        .map(entries)
         .unwrap()
-        .1
+}
+
+fn entries(piece: BacklogPiece) -> Run {
+    match piece.0 {
+        Finding::Entries(_, run) => run,
+        Finding::Journal(event) => panic!("{event:?}"),
+    }
 }
 
 /// The file with each byte changed in turn, and torn at each byte.
@@ -125,11 +132,7 @@ fn uncommitted_entries_are_read_only_after_a_committed_entry_has_followed_them()
             backlog.carry_out(BacklogJob(job), &mut files);
         }
         let (mut backlog, mut next) = (Backlog::open(&files), run(4, 5));
-        let mut carry_out = |job| {
-            backlog
-                .carry_out(BacklogJob(job), &mut files)
-                .map(|it| it.1)
-        };
+        let mut carry_out = |job| backlog.carry_out(BacklogJob(job), &mut files).map(entries);
         assert_eq!(
             carry_out(Job::Read(Recipient::Own, cursor(2))),
             Some(run(2, 2))

@@ -8,6 +8,7 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 
 use super::record;
+use crate::local::{JournalEvent, JournalJob};
 use crate::log::Entry;
 use crate::{CallerId, Cursor, PeerId};
 
@@ -76,9 +77,11 @@ pub(crate) enum Job {
     Read(Recipient, Cursor),
     /// Finds the last record that has a tally.
     Recall,
+    /// The journal of local writes shares the backlog's directory.
+    Journal(JournalJob),
 }
 
-/// For whom the backlog is read.
+/// A replica of the same token.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Recipient {
     Peer(PeerId),
@@ -95,14 +98,20 @@ impl BacklogJob {
                 .iter()
                 .map(|it| it.bytes() + size_of::<Entry>())
                 .sum(),
-            Job::Limit(_) | Job::Read(..) | Job::Recall => 0,
+            Job::Limit(_) | Job::Read(..) | Job::Recall | Job::Journal(_) => 0,
         }
     }
 }
 
-/// The entries that were read from a backlog.
+/// What a job has found.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct BacklogPiece(pub(crate) Recipient, pub(crate) Run);
+pub struct BacklogPiece(pub(crate) Finding);
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Finding {
+    Entries(Recipient, Run),
+    Journal(JournalEvent),
+}
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Segment {
@@ -176,9 +185,20 @@ impl Backlog {
                 files.append(UNCOMMITTED, &record::seal(&run));
             }
             Job::Read(recipient, after) => {
-                return Some(BacklogPiece(recipient, self.read(after, files)));
+                return Some(BacklogPiece(Finding::Entries(
+                    recipient,
+                    self.read(after, files),
+                )));
             }
-            Job::Recall => return Some(BacklogPiece(Recipient::Own, self.last_with_tally(files)?)),
+            Job::Recall => {
+                return Some(BacklogPiece(Finding::Entries(
+                    Recipient::Own,
+                    self.last_with_tally(files)?,
+                )));
+            }
+            Job::Journal(job) => {
+                return job.carry_out(files).map(Finding::Journal).map(BacklogPiece);
+            }
         }
         None
     }

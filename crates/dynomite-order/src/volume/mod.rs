@@ -9,12 +9,12 @@
 mod backlog;
 mod ballot;
 mod bookmark;
-mod record;
+pub(crate) mod record;
 
 use bytes::Bytes;
 
 pub use self::backlog::{Backlog, BacklogJob, BacklogPiece, Files};
-pub(crate) use self::backlog::{Job, Recipient, Run};
+pub(crate) use self::backlog::{Finding, Job, Recipient, Run};
 pub(crate) use self::ballot::{Ballot, BallotFile};
 pub(crate) use self::bookmark::Bookmark;
 use crate::limits::MESSAGE_BYTES;
@@ -155,6 +155,6 @@ impl Volume {
     }
 }
 
-fn give(job: Job, out: &mut Outbox) {
+pub(crate) fn give(job: Job, out: &mut Outbox) {
     out.push(Output::Volume(VolumeJob::Backlog(BacklogJob(job))));
 }

@@ -55,7 +55,7 @@ pub(super) fn length(pieces: &[Bytes]) -> u64 {
 }
 
 /// The record of `content`, in pieces.
-pub(super) fn seal(content: &impl Field) -> Vec<Bytes> {
+pub(crate) fn seal(content: &impl Field) -> Vec<Bytes> {
     let mut sink = Pieces::default();
     content.put(&mut sink);
     let mut pieces = sink.closed;
@@ -66,7 +66,7 @@ pub(super) fn seal(content: &impl Field) -> Vec<Bytes> {
 }
 
 /// Takes the next record; `None` if it is torn, damaged, or of a later release.
-pub(super) fn unseal<T: Field>(from: &mut Bytes) -> Option<T> {
+pub(crate) fn unseal<T: Field>(from: &mut Bytes) -> Option<T> {
     let whole = from.clone();
     let (format, mut content) = <(u64, Bytes)>::take(from)?;
     let covered = whole.slice(..whole.len() - from.len());

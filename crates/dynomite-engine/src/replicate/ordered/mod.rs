@@ -42,6 +42,7 @@ use self::membership::membership;
 use self::routes::{Routes, replicas_of};
 use self::switch::{Switch, own_obstacle};
 use super::context::{Context, View};
+use crate::command::Access;
 #[cfg(any(test, feature = "mutations"))]
 use crate::interface::Protection;
 use crate::interface::{
@@ -53,6 +54,7 @@ use crate::ring::Ring;
 use crate::session::{Peer, Sessions};
 use crate::store::{ChangedKeys, Fence, OwnStore, SideEvent};
 
+pub(super) use self::routes::Handling;
 pub(crate) use self::switch::StoreUse;
 
 /// This node's replica, on the local store.
@@ -113,11 +115,11 @@ impl Ordered {
         token: Token,
         job: JobId,
         index: usize,
-        is_repeatable: bool,
+        handling: Handling,
     ) {
         self.touch(cx.now);
         self.routes
-            .push(cx, self.replica.id(), token, job, index, is_repeatable);
+            .push(cx, self.replica.id(), token, job, index, handling);
     }
 
     /// The id of the operation that the next [`submit`](Self::submit) makes.
@@ -306,6 +308,9 @@ impl Ordered {
         if let Some(feed) = feed {
             self.replica.store_mut().set_feed_address(feed);
         }
+        self.replica
+            .store_mut()
+            .set_has_home(wish.is_some_and(|it| it.home.is_some()));
         self.switch.set_wish(wish);
     }
 
@@ -530,6 +535,19 @@ impl Ordered {
                 .config()
                 .wish
                 .is_some_and(|it| it.home.is_some())
+    }
+
+    /// Whether this datacenter answers such plain requests without its home. The own replica stands for all tokens.
+    pub(crate) fn is_local(&self, access: Access) -> bool {
+        match access {
+            Access::Read => self.replica.reads_locally(),
+            Access::Write => self.replica.writes_locally(),
+        }
+    }
+
+    /// Whether the own replica reaches a leader with a majority.
+    pub(super) fn has_quorum(&self) -> bool {
+        self.replica.has_quorum()
     }
 
     /// Whether the own store executes requests as the leader's.

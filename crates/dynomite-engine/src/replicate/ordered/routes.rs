@@ -1,7 +1,8 @@
 //! The coordinator's part: it sends a token's requests to one replica, the nearest that works.
 //!
 //! When it turns to another replica, it sends all unanswered requests again, in order. So the leader
-//! sees the ids of a coordinator only rise, and executes each of them once.
+//! sees the ids of a coordinator only rise, and executes each of them once. A local write passes no leader,
+//! so it is sent again only if its replica says that it was not executed.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -30,8 +31,17 @@ const PATIENCE: Duration = Duration::from_millis(500);
 /// How long a replica is not asked after it has refused.
 const REFUSAL_HOLDS: Duration = Duration::from_millis(250);
 
+/// See [`Operation::repeatable`] and [`Operation::local`].
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Handling {
+    pub is_repeatable: bool,
+    pub is_local: bool,
+}
+
 #[derive(Debug)]
 struct Submitted {
+    /// It is a local write that a replica may have executed.
+    is_bound: bool,
     operation: Operation,
     job: JobId,
     part: usize,
@@ -42,6 +52,8 @@ struct Route {
     requests: VecDeque<Submitted>,
     bytes: usize,
     target: Option<LinkId>,
+    /// The target gets nothing more, and may still answer its local writes.
+    is_leaving: bool,
     /// The last id that the target was sent.
     sent: u64,
     /// Since when the target has owed an answer.
@@ -110,7 +122,7 @@ impl Routes {
         token: Token,
         job: JobId,
         part: usize,
-        repeatable: bool,
+        handling: Handling,
     ) {
         let Some(found) = cx.jobs.launch(job, part, true) else {
             return;
@@ -122,7 +134,8 @@ impl Routes {
             quorum: found.needs_quorum(),
             write: found.question.access == Access::Write,
             // A watch has a state at its store.
-            repeatable: repeatable && !is_block(&found.payload),
+            local: handling.is_local,
+            repeatable: handling.is_repeatable && !is_block(&found.payload),
             payload: if found.needs_effects() {
                 ask_for_effects(&found.payload)
             } else {
@@ -135,6 +148,7 @@ impl Routes {
         }
         route.bytes += operation.payload.len();
         route.requests.push_back(Submitted {
+            is_bound: false,
             operation,
             job,
             part,
@@ -161,7 +175,10 @@ impl Routes {
             .filter(|(_, it)| !it.requests.is_empty())
         {
             let best = route.best_replica(cx, own, token);
-            if best != route.target {
+            if best != route.target || route.is_leaving {
+                if route.awaits_local_writes(cx.now.since_start) {
+                    continue;
+                }
                 route.turn_to(cx, best);
             }
             let Some(target) = best else {
@@ -173,7 +190,10 @@ impl Routes {
             let next = route
                 .requests
                 .partition_point(|it| it.operation.id <= route.sent);
-            let unsent = route.requests.range(next..).map(|it| it.operation.clone());
+            let unsent = route.requests.range_mut(next..).map(|it| {
+                it.is_bound = it.operation.local && it.operation.write;
+                it.operation.clone()
+            });
             if target == LinkId::STORE {
                 unsent.for_each(|operation| own.submit(Waiter::Own, operation));
             } else {
@@ -200,22 +220,29 @@ impl Routes {
         match reply {
             Reply::Answers(answers) => {
                 route.since = now;
+                self.is_due |= route.is_leaving;
                 for (id, answer) in answers {
-                    if let Some(request) = route.remove(id) {
+                    if answer == Reply::NOT_EXECUTED {
+                        route.take_back(id, from, now);
+                        self.is_due = true;
+                    } else if let Some(request) = route.remove(id) {
                         cx.finish_part(request.job, request.part, answer);
                     }
                 }
             }
             _ if route.target != Some(from) => {}
             Reply::Refused => {
-                route.refused.retain(|(who, _)| *who != from);
-                route.refused.push((from, now));
-                (route.target, self.is_due) = (None, true);
+                route.note_refusal(from, now);
+                self.is_due = true;
             }
             // The replica has not yet heard all that this engine has. Other replicas may have begun,
             // and they would never execute a distributed write. So the next tick sends these again.
-            Reply::Returned(_) if is_agreed && now < route.since + PATIENCE => route.sent = 0,
+            Reply::Returned(_) if is_agreed && now < route.since + PATIENCE => {
+                route.give_up_local_writes(cx);
+                route.sent = 0;
+            }
             Reply::Returned(after) => {
+                route.give_up_local_writes(cx);
                 let executed = route
                     .requests
                     .partition_point(|it| it.operation.id <= after);
@@ -273,6 +300,45 @@ impl Route {
         })
     }
 
+    fn note_refusal(&mut self, from: LinkId, now: Duration) {
+        self.refused.retain(|(who, _)| *who != from);
+        self.refused.push((from, now));
+        self.is_leaving = true;
+    }
+
+    fn take_back(&mut self, id: u64, from: LinkId, now: Duration) {
+        if self.target == Some(from)
+            && let Ok(at) = self
+                .requests
+                .binary_search_by_key(&id, |it| it.operation.id)
+        {
+            self.requests[at].is_bound = false;
+            self.note_refusal(from, now);
+        }
+    }
+
+    /// Whether the turn to another replica waits, so that an orderly stop fails no local write.
+    fn awaits_local_writes(&mut self, now: Duration) -> bool {
+        self.is_leaving = self.target.is_some()
+            && now < self.since + PATIENCE
+            && self.requests.iter().any(|it| it.is_bound);
+        self.is_leaving
+    }
+
+    fn give_up_local_writes(&mut self, cx: &mut Context<'_>) {
+        self.requests.retain(|it| {
+            if it.is_bound {
+                self.bytes -= it.operation.payload.len();
+                cx.finish_part(
+                    it.job,
+                    it.part,
+                    error_text::reply(error_text::UNKNOWN_OUTCOME),
+                );
+            }
+            !it.is_bound
+        });
+    }
+
     /// A new copy guards against duplicates only for as long as the timeout. So a request that has
     /// waited longer, behind a slow request, goes to no other replica.
     fn turn_to(&mut self, cx: &mut Context<'_>, target: Option<LinkId>) {
@@ -285,6 +351,7 @@ impl Route {
                 error_text::reply(error_text::UNKNOWN_OUTCOME),
             );
         }
+        self.give_up_local_writes(cx);
         (self.target, self.sent, self.since) = (target, 0, now);
     }
 

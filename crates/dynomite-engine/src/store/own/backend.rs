@@ -3,7 +3,7 @@
 use std::fmt::Debug;
 
 use bytes::{Bytes, BytesMut};
-use dynomite_order::{CutId, EffectFormat, Marking, StorePhase};
+use dynomite_order::{CutId, EffectFormat, LocalFormat, Marking, StorePhase};
 use dynomite_protocol::order::OrderPosition;
 
 use super::{ChangedKeys, StoreLinks};
@@ -14,6 +14,9 @@ use crate::interface::{Now, SessionId};
 /// Methods without a comment are those of [`dynomite_order::Store`]. An error says why the store is lost.
 pub(in crate::store) trait Backend: Debug + Send {
     fn effect_format(&self) -> &'static dyn EffectFormat;
+    fn local_format(&self) -> Option<&'static dyn LocalFormat> {
+        None
+    }
     fn phase(&self) -> StorePhase;
     fn is_idle(&self) -> bool;
     fn applied(&self) -> u64;

@@ -25,6 +25,8 @@ struct Answers {
     bytes: usize,
     /// Whether the batch is a write that asks for its effects.
     reports_effects: bool,
+    /// Effects that the store does not report.
+    further_effects: Vec<Bytes>,
 }
 
 #[derive(Debug, Default)]
@@ -90,6 +92,10 @@ impl Batches {
         answers.list.push((requester, answer));
     }
 
+    pub(super) fn add_effect(&mut self, effect: Option<Bytes>) {
+        self.answers.further_effects.extend(effect);
+    }
+
     pub(super) fn note_last_answer(&mut self) {
         self.answered.push_back(std::mem::take(&mut self.answers));
     }
@@ -97,7 +103,7 @@ impl Batches {
     /// The oldest batch, once it has its answers, and `marked` has its effects.
     pub(super) fn finish(&mut self, marked: impl FnOnce() -> Option<Bytes>) -> Option<StoreEvent> {
         self.answered.front()?;
-        let effects = if self.ended.front()?.may_have_effects {
+        let mut effects = if self.ended.front()?.may_have_effects {
             marked()?
         } else {
             Bytes::new()
@@ -109,6 +115,10 @@ impl Batches {
             && let [(_, answer)] = &mut answers.list[..]
         {
             *answer = with_effects(answer, &effects);
+        }
+        if !answers.further_effects.is_empty() {
+            answers.further_effects.insert(0, effects);
+            effects = answers.further_effects.concat().into();
         }
         Some(StoreEvent::Executed(effects, answers.list))
     }

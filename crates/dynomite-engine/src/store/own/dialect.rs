@@ -22,6 +22,7 @@ impl Dialect for Resp {
 
     fn error(failure: Failure) -> Bytes {
         error_text::reply(match failure {
+            Failure::JournalFull => error_text::JOURNAL_FULL,
             Failure::NoQuorum => error_text::NO_QUORUM,
             Failure::UnknownOutcome => error_text::UNKNOWN_OUTCOME,
             Failure::AnswerLost => error_text::ANSWER_LOST,

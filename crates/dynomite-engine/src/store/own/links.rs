@@ -89,6 +89,17 @@ impl StoreLinks {
         self.expected.push_back(expected);
     }
 
+    /// Sends `count` commands between `MULTI` and `EXEC`. They have one reply.
+    pub(super) fn send_transaction(&mut self, commands: &Bytes, count: u64, expected: Expected) {
+        self.pipe
+            .push_transaction(commands, count, &mut self.commands.out);
+        self.expected.push_back(expected);
+    }
+
+    pub(in crate::store) fn ask_in_transaction(&mut self, commands: &Bytes, count: u64) {
+        self.send_transaction(commands, count, Expected::Backend);
+    }
+
     pub(super) fn ping(&mut self, expected: Expected) {
         self.send_as_it_is(&Bytes::from_static(b"*1\r\n$4\r\nPING\r\n"), expected);
     }

@@ -7,14 +7,17 @@ mod backend;
 mod backlog_read;
 mod batches;
 mod changed_keys;
+mod deletion;
 mod dialect;
 pub(super) mod limits;
 mod links;
+mod local_writes;
 mod moves;
 mod pace;
 mod replies;
 mod request_window;
 mod seam;
+mod transaction;
 
 use bytes::Bytes;
 use dynomite_order::{Requester, Store, StoreEvent};
@@ -25,6 +28,7 @@ use self::backlog_read::BacklogRead;
 use self::batches::Batches;
 use self::limits::LARGE_BYTES;
 use self::links::Arrival;
+use self::local_writes::Databases;
 use self::moves::Moves;
 use self::pace::StorePace;
 use self::replies::Expected;
@@ -41,6 +45,7 @@ pub(super) use self::links::StoreLinks;
 pub(super) use self::replies::refusal;
 
 #[derive(Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(crate) struct OwnStore {
     links: StoreLinks,
     backend: Box<dyn Backend>,
@@ -59,6 +64,9 @@ pub(crate) struct OwnStore {
     /// Whether answers are left out of entries, so that their requests go to the next leader.
     declines: bool,
     moves: Moves,
+    databases: Databases,
+    /// See [`deletion`].
+    traces_deletions: bool,
 }
 
 impl OwnStore {
@@ -76,6 +84,8 @@ impl OwnStore {
             has_substitute: false,
             declines: false,
             moves: Moves::default(),
+            databases: Databases::default(),
+            traces_deletions: false,
         }
     }
 
@@ -88,6 +98,10 @@ impl OwnStore {
                 .is_some_and(BacklogRead::has_several_pieces)
             || self.batches.are_large(self.links.unread_bytes())
             || self.backend.open_bytes() >= LARGE_BYTES
+    }
+
+    pub(crate) fn set_has_home(&mut self, has_home: bool) {
+        self.traces_deletions = has_home;
     }
 
     pub(crate) fn set_feed_address(&mut self, address: (String, u16)) {

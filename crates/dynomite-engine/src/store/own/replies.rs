@@ -1,10 +1,12 @@
 //! The store's replies on the connection for commands, each by what was asked.
 
 use bytes::Bytes;
-use dynomite_order::{Requester, Store as _, StoreEvent, StorePhase};
+use dynomite_order::{Requester, Store as _, StoreEvent, StorePhase, Ticket};
 use dynomite_protocol::resp::reply;
 
 use super::OwnStore;
+use super::deletion::Deletion;
+use super::transaction::Commands;
 use crate::error_text;
 use crate::interface::Now;
 
@@ -15,6 +17,9 @@ pub(super) enum Expected {
     /// The answer to a client's request.
     Answer(Requester),
     AnswerWithEffects(Requester),
+    Deletion(Requester, Deletion),
+    Transaction(Ticket, Box<Commands>),
+    Databases,
     /// The answer to a piece of a client's `XREADGROUP`.
     Piece(Requester),
     /// `PING` in place of a request that gets this error.
@@ -51,6 +56,15 @@ impl OwnStore {
                 }
                 Expected::Answer(requester) => self.take_answer(requester, answer, false),
                 Expected::AnswerWithEffects(requester) => self.take_answer(requester, answer, true),
+                Expected::Deletion(requester, deletion) => {
+                    self.batches.add_effect(deletion.trace(&answer));
+                    self.take_answer(requester, answer, false);
+                }
+                Expected::Transaction(ticket, commands) => {
+                    self.links
+                        .report(StoreEvent::Transacted(ticket, commands.outcomes(answer)));
+                }
+                Expected::Databases => self.note_databases(answer),
                 Expected::Piece(requester) => self.take_piece(requester, &answer),
                 Expected::Refused(requester, error) => {
                     self.take_answer(requester, error_text::reply(error), false);

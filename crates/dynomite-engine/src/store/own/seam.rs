@@ -2,13 +2,14 @@
 
 use bytes::Bytes;
 use dynomite_order::{
-    CutId, EffectFormat, Marking, Now, Operation, Requester, Store, StoreEvent, StoreHealth,
-    StorePhase,
+    CutId, EffectFormat, LocalFormat, Marking, Now, Operation, Requester, Store, StoreEvent,
+    StoreHealth, StorePhase, Ticket, Transaction,
 };
 use dynomite_protocol::order::OrderPosition;
 
 use super::OwnStore;
 use super::backlog_read::BacklogRead;
+use super::deletion::Deletion;
 use super::dialect::Resp;
 use super::replies::Expected;
 use crate::error_text;
@@ -20,6 +21,14 @@ impl Store for OwnStore {
 
     fn effect_format(&self) -> &'static dyn EffectFormat {
         self.backend.effect_format()
+    }
+
+    fn local_format(&self) -> Option<&'static dyn LocalFormat> {
+        self.backend.local_format()
+    }
+
+    fn transact(&mut self, ticket: Ticket, transaction: Transaction) {
+        self.begin_transaction(ticket, transaction);
     }
 
     fn health(&self) -> StoreHealth {
@@ -102,7 +111,13 @@ impl Store for OwnStore {
     fn reset(&mut self) {
         self.links.reset();
         self.backend.reset(&mut self.links);
-        (self.batches, self.window, self.backlog_read, self.pace) = Default::default();
+        (
+            self.batches,
+            self.window,
+            self.backlog_read,
+            self.pace,
+            self.databases,
+        ) = Default::default();
         (self.ticks, self.cannot_save, self.declines) = (0, false, false);
         self.rewinds += 1;
     }
@@ -157,6 +172,15 @@ impl Store for OwnStore {
             && let Some(read) = BacklogRead::of(payload)
         {
             return self.ask_for_piece(read, requester);
+        }
+        if self.traces_deletions
+            && operation.write
+            && self.local_format().is_some()
+            && let Some(deletion) = Deletion::of(payload)
+        {
+            return self
+                .links
+                .send(payload, Expected::Deletion(requester, deletion));
         }
         match Stamp::take_off(payload) {
             None => self.links.send(payload, Expected::Answer(requester)),

@@ -80,6 +80,7 @@ impl Judge {
             quorum,
             write,
             payload,
+            local: false,
             repeatable: !write,
         }
     }

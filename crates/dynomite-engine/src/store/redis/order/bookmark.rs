@@ -45,11 +45,15 @@ fn length(effects: &[Bytes]) -> usize {
     effects.iter().map(Bytes::len).sum()
 }
 
+/// A command in the bookmark's database, between two `SELECT`s.
+pub(super) fn in_own_database(words: &[&[u8]]) -> Vec<u8> {
+    let select = Request::from_args(&["SELECT", &BOOKMARK_DATABASE.to_string()]);
+    [select.raw(), Request::from_args(words).raw(), SELECT_ZERO].concat()
+}
+
 /// The effects, and then `change` in the bookmark's database.
 fn transaction(effects: &[Bytes], change: &[&[u8]]) -> Bytes {
-    let select = Request::from_args(&["SELECT", &BOOKMARK_DATABASE.to_string()]);
-    let change = Request::from_args(change);
-    let end = [select.raw(), change.raw(), SELECT_ZERO, EXEC].concat();
+    let end = [&in_own_database(change), EXEC].concat();
     let mut out = BytesMut::with_capacity(MULTI.len() + length(effects) + end.len());
     out.extend_from_slice(MULTI);
     for effects in effects {

@@ -69,7 +69,7 @@ impl EffectFormat for Commands {
     }
 }
 
-fn key_places(effect: &Request) -> Vec<usize> {
+pub(super) fn key_places(effect: &Request) -> Vec<usize> {
     let keyless = [
         "multi", "exec", "select", "publish", "spublish", "script", "function",
     ];
@@ -84,7 +84,7 @@ fn key_places(effect: &Request) -> Vec<usize> {
 
 /// The place of an absolute expiry time, and the milliseconds of its unit. Stores write no relative
 /// expiry times.
-fn expiry_place(effect: &Request) -> Option<(usize, i64)> {
+pub(super) fn expiry_place(effect: &Request) -> Option<(usize, i64)> {
     let find = |from: usize, word: &str| (from..effect.len()).find(|&at| effect.arg_is(at, word));
     let option = |from: usize| {
         let places = [("pxat", 1), ("exat", 1000)].into_iter();

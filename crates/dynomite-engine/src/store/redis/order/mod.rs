@@ -6,6 +6,7 @@ mod effect_stream;
 mod effects;
 mod feed;
 mod info;
+mod local_format;
 mod replica_buffer;
 mod replies;
 mod role;
@@ -15,11 +16,11 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use dynomite_order::{CutId, EffectFormat, Marking, StorePhase};
-use dynomite_protocol::order::OrderPosition;
+use dynomite_order::{CutId, EffectFormat, LocalFormat, Marking, StorePhase};
+use dynomite_protocol::order::{LEDGER_KEY, OrderPosition};
 use dynomite_protocol::store::lifted_limits::UnreadLimit;
 
-use self::bookmark::marked;
+use self::bookmark::{in_own_database, marked};
 use self::effect_stream::EffectStream;
 use self::effects::{Commands, LIBRARIES};
 use self::feed::Feed;
@@ -54,6 +55,7 @@ struct Redis {
     rejected_effects: u64,
     largest_write: Option<u64>,
     rank: u32,
+    is_before_redis_7: bool,
     is_copied: bool,
 }
 
@@ -84,6 +86,10 @@ impl Redis {
 impl Backend for Redis {
     fn effect_format(&self) -> &'static dyn EffectFormat {
         &Commands
+    }
+
+    fn local_format(&self) -> Option<&'static dyn LocalFormat> {
+        (!self.is_before_redis_7).then_some(&Commands)
     }
 
     fn phase(&self) -> StorePhase {
@@ -179,6 +185,7 @@ impl Backend for Redis {
         self.feed.stop(links.outputs());
         let old = std::mem::take(self);
         (self.feed, self.usual_limit, self.rank) = (old.feed, old.usual_limit, old.rank);
+        self.is_before_redis_7 = old.is_before_redis_7;
     }
 
     /// Sends a following store the effects of the entries up to `number`.
@@ -209,6 +216,12 @@ impl Backend for Redis {
 
     fn dump(&mut self, links: &mut StoreLinks, ticket: u64, keys: Vec<Bytes>) {
         for key in keys {
+            // The ledger must go back with the writes of an uncommitted delivery.
+            if key == LEDGER_KEY {
+                let commands = in_own_database(&[b"GET", &key]);
+                links.ask_in_transaction(&commands.into(), 3);
+                self.expected.push_back(Expected::Ledger);
+            }
             if key == LIBRARIES {
                 self.ask(links, &["FUNCTION", "DUMP"], Expected::Libraries);
             }

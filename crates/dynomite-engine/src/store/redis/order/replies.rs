@@ -2,11 +2,12 @@
 
 use bytes::Bytes;
 use dynomite_order::{CutId, StoreCut, StoreEvent, StorePhase};
-use dynomite_protocol::order::OrderPosition;
+use dynomite_protocol::order::{LEDGER_KEY, OrderPosition};
 use dynomite_protocol::resp::{Request, reply};
 use dynomite_protocol::store::{Info, Release};
 
 use super::Redis;
+use super::bookmark::in_own_database;
 use super::info::{deletes_keys, largest_write, rejected_effects};
 use crate::interface::Now;
 use crate::store::own::limits::REPAIR_BYTES;
@@ -39,6 +40,7 @@ pub(super) enum Expected {
     TimeToLive(Option<i64>),
     Value(Bytes, i64),
     Libraries,
+    Ledger,
     Dumped(u64),
 }
 
@@ -123,6 +125,7 @@ impl Redis {
             }
             Expected::Value(..) if reply::is_error(answer) => return Err(refusal(answer)),
             Expected::Value(key, expiry) => self.note_value(&key, expiry, answer),
+            Expected::Ledger => self.note_ledger(answer)?,
             Expected::Libraries => self.note_libraries(answer),
             Expected::Dumped(ticket) => {
                 let values = std::mem::take(&mut self.dumped).freeze();
@@ -153,6 +156,18 @@ impl Redis {
             None => Request::from_args(&[&b"DEL"[..], key]),
         };
         self.dumped.extend_from_slice(command.raw());
+    }
+
+    fn note_ledger(&mut self, answer: &Bytes) -> Result<(), String> {
+        let key = LEDGER_KEY.as_bytes();
+        let value = reply::elements(answer)
+            .and_then(|it| it.into_iter().nth(1))
+            .ok_or_else(|| refusal(answer))?;
+        self.dumped.extend(match reply::string(&value) {
+            Some(text) => in_own_database(&[b"SET", key, &text]),
+            None => in_own_database(&[b"DEL", key]),
+        });
+        Ok(())
     }
 
     /// A store without functions answers with an error.
@@ -187,6 +202,7 @@ impl Redis {
         self.rejected_effects = rejected_effects(info);
         self.largest_write = largest_write(info);
         self.rank = info.release().map_or(0, Release::rank);
+        self.is_before_redis_7 = info.text("redis_version").starts_with("6.");
         let id = Bytes::from(self.replication_id.clone());
         self.feed.expect(id, self.attached_at, links.outputs());
         let keys = (!deletes_keys(info)).then(|| info.count("keys"));

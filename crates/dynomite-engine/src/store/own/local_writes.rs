@@ -1,0 +1,95 @@
+//! Gives the store the transactions of local writes.
+//!
+//! `SELECT` of a missing database fails only inside `EXEC`, and the commands behind it would then change
+//! database 0. So no transaction leaves before the store has shown that it has all databases.
+
+use bytes::Bytes;
+use dynomite_order::{Store, StoreEvent, Ticket, Transaction};
+use dynomite_protocol::resp::reply;
+
+use super::OwnStore;
+use super::replies::Expected;
+use super::transaction::Commands;
+use crate::error_text;
+
+#[derive(Debug, Default)]
+pub(super) enum Databases {
+    #[default]
+    Unknown,
+    /// These transactions wait for the answer.
+    Asked(Vec<(Ticket, Transaction)>),
+    Present,
+}
+
+impl OwnStore {
+    pub(super) fn begin_transaction(&mut self, ticket: Ticket, transaction: Transaction) {
+        let needs_drafts = matches!(
+            transaction,
+            Transaction::ResetDrafts { .. } | Transaction::Drafts(_)
+        );
+        match &mut self.databases {
+            Databases::Asked(waiting) => waiting.push((ticket, transaction)),
+            Databases::Unknown if needs_drafts => {
+                self.databases = Databases::Asked(vec![(ticket, transaction)]);
+                let mut probe = Commands::probe();
+                self.links.send_transaction(
+                    &probe.take_bytes(),
+                    probe.count(),
+                    Expected::Databases,
+                );
+            }
+            // A batch follows a successful read of the ledger's database.
+            _ => self.send_transaction(ticket, transaction),
+        }
+    }
+
+    pub(super) fn note_databases(&mut self, answer: Bytes) {
+        let Databases::Asked(waiting) = std::mem::take(&mut self.databases) else {
+            return;
+        };
+        let is_refused = reply::is_error(&answer);
+        let error = Commands::probe().outcomes(answer).err();
+        let error = error.map(|it| {
+            if is_refused {
+                it
+            } else {
+                error_text::reply(error_text::NO_DRAFTS)
+            }
+        });
+        if error.is_none() {
+            self.databases = Databases::Present;
+        }
+        for (ticket, transaction) in waiting {
+            match &error {
+                None => self.send_transaction(ticket, transaction),
+                Some(error) => self
+                    .links
+                    .report(StoreEvent::Transacted(ticket, Err(error.clone()))),
+            }
+        }
+    }
+
+    fn send_transaction(&mut self, ticket: Ticket, transaction: Transaction) {
+        let is_batch = matches!(transaction, Transaction::Batch(_));
+        let ends_drafts = transaction == Transaction::ResetDrafts { allows: false };
+        if let Transaction::ResetDrafts { .. } = transaction {
+            self.links
+                .tell(&["CONFIG", "SET", "replica-read-only", "no"]);
+        }
+        let mut commands = Commands::of(transaction);
+        let bytes = commands.take_bytes();
+        self.links.send_transaction(
+            &bytes,
+            commands.count(),
+            Expected::Transaction(ticket, Box::new(commands)),
+        );
+        if is_batch {
+            self.batches.add(&bytes, Some(true), true);
+            self.end_batch();
+        }
+        if ends_drafts {
+            self.links
+                .tell(&["CONFIG", "SET", "replica-read-only", "yes"]);
+        }
+    }
+}

@@ -1,0 +1,161 @@
+//! The steps of local writes as commands, and the store's answer as their outcomes.
+//!
+//! Each `SELECT` stands inside the transaction. A store that refuses it executes nothing, so a write
+//! for a draft never reaches the replicated data.
+
+use bytes::{Bytes, BytesMut};
+use dynomite_order::{Expiry, Outcome, Outcomes, Step, Transaction};
+use dynomite_protocol::order::{BOOKMARK_DATABASE, DRAFT_DATABASE, LEDGER_KEY};
+use dynomite_protocol::resp::{Request, reply, write};
+
+/// How to read the answer to one command.
+#[derive(Debug)]
+enum Reading {
+    /// It is no step, and must succeed.
+    Success,
+    Answer,
+    Text,
+    Number,
+    Expiry,
+    Value(Bytes),
+}
+
+/// The commands between `MULTI` and `EXEC`.
+#[derive(Debug, Default)]
+pub(super) struct Commands {
+    bytes: BytesMut,
+    readings: Vec<Reading>,
+    database: u32,
+}
+
+impl Commands {
+    pub(super) fn of(transaction: Transaction) -> Self {
+        let mut commands = Self {
+            bytes: BytesMut::with_capacity(512),
+            ..Self::default()
+        };
+        let (steps, database) = match transaction {
+            Transaction::ResetDrafts { .. } => {
+                commands.add(DRAFT_DATABASE, &[b"FLUSHDB", b"ASYNC"], Reading::Success);
+                (Vec::new(), 0)
+            }
+            Transaction::Drafts(steps) => (steps, DRAFT_DATABASE),
+            Transaction::Read(steps) | Transaction::Batch(steps) => (steps, 0),
+        };
+        for step in steps {
+            commands.add_step(step, database);
+        }
+        commands.select(0);
+        commands
+    }
+
+    /// Succeeds only at a store that has all the databases, and changes nothing.
+    pub(super) fn probe() -> Self {
+        let mut commands = Self::default();
+        commands.select(DRAFT_DATABASE);
+        commands.select(0);
+        commands
+    }
+
+    fn select(&mut self, database: u32) {
+        if std::mem::replace(&mut self.database, database) != database {
+            self.add(
+                database,
+                &[b"SELECT", database.to_string().as_bytes()],
+                Reading::Success,
+            );
+        }
+    }
+
+    fn add(&mut self, database: u32, words: &[&[u8]], reading: Reading) {
+        self.select(database);
+        write::array(&mut self.bytes, words.len());
+        for word in words {
+            write::bulk(&mut self.bytes, word);
+        }
+        self.readings.push(reading);
+    }
+
+    fn add_step(&mut self, step: Step, database: u32) {
+        let ledger = LEDGER_KEY.as_bytes();
+        match step {
+            Step::Run(command) => {
+                self.select(database);
+                self.bytes.extend_from_slice(&command);
+                self.readings.push(Reading::Answer);
+            }
+            Step::Delete(key) => self.add(database, &[b"UNLINK", &key], Reading::Answer),
+            Step::SetExpiry(key, Expiry::NEVER) => {
+                self.add(database, &[b"PERSIST", &key], Reading::Answer);
+            }
+            Step::SetExpiry(key, time) => self.add(
+                database,
+                &[b"PEXPIREAT", &key, time.0.to_string().as_bytes()],
+                Reading::Answer,
+            ),
+            Step::ReadExpiry(key) => self.add(database, &[b"PEXPIRETIME", &key], Reading::Expiry),
+            Step::ReadHomeExpiry(key) => self.add(0, &[b"PEXPIRETIME", &key], Reading::Expiry),
+            Step::ReadSize(key) => {
+                self.add(database, &[b"MEMORY", b"USAGE", &key], Reading::Number);
+            }
+            Step::ReadValue(key) => {
+                self.add(database, &[b"DUMP", &key], Reading::Value(key.clone()));
+            }
+            Step::Copy(key) => self.add(
+                0,
+                &[
+                    b"COPY",
+                    &key,
+                    &key,
+                    b"DB",
+                    DRAFT_DATABASE.to_string().as_bytes(),
+                ],
+                Reading::Answer,
+            ),
+            Step::ReadLedger => self.add(BOOKMARK_DATABASE, &[b"GET", ledger], Reading::Text),
+            Step::WriteLedger(text) => {
+                self.add(BOOKMARK_DATABASE, &[b"SET", ledger, &text], Reading::Answer);
+            }
+        }
+    }
+
+    pub(super) fn count(&self) -> u64 {
+        self.readings.len() as u64
+    }
+
+    pub(super) fn take_bytes(&mut self) -> Bytes {
+        std::mem::take(&mut self.bytes).freeze()
+    }
+
+    pub(super) fn outcomes(self, answer: Bytes) -> Outcomes {
+        let answers = reply::elements(&answer)
+            .filter(|it| it.len() == self.readings.len())
+            .ok_or(answer)?;
+        let mut outcomes = Vec::with_capacity(answers.len());
+        for (reading, answer) in self.readings.into_iter().zip(answers) {
+            let number = reply::integer(&answer);
+            outcomes.push(match reading {
+                Reading::Answer | Reading::Text if reply::is_error(&answer) => {
+                    Outcome::Error(answer)
+                }
+                _ if reply::is_error(&answer) => return Err(answer),
+                Reading::Success => continue,
+                Reading::Answer => Outcome::Answer(answer),
+                Reading::Text => Outcome::Answer(reply::string(&answer).unwrap_or_default()),
+                Reading::Expiry if number == Some(-1) => Outcome::Number(Expiry::NEVER.0),
+                Reading::Expiry | Reading::Number => {
+                    Outcome::Number(number.and_then(|it| it.try_into().ok()).unwrap_or(0))
+                }
+                Reading::Value(key) => {
+                    let restore = |dump: Bytes| {
+                        Request::from_args(&[&b"RESTORE"[..], &key, b"0", &dump, b"REPLACE"])
+                            .raw()
+                            .clone()
+                    };
+                    Outcome::Answer(reply::string(&answer).map(restore).unwrap_or_default())
+                }
+            });
+        }
+        Ok(outcomes)
+    }
+}

@@ -1,0 +1,200 @@
+//! What the requests and effects of Redis mean for local writes.
+
+use bytes::Bytes;
+use dynomite_order::{Effect, Expiry, KeyWrite, LocalFormat, PlainWrite, WriteKind};
+use dynomite_protocol::order::LEDGER_KEY;
+use dynomite_protocol::resp::Request;
+
+use super::effects::{Commands, expiry_place, key_places};
+use crate::command::{self, Class};
+use crate::store::{commands, is_any};
+
+/// No store refuses a positive time below this.
+const SAFE_TIME: i64 = i64::MAX / 4000;
+
+impl LocalFormat for Commands {
+    fn keys(&self, request: &Bytes) -> Option<Vec<Bytes>> {
+        let request = commands(request).next()?;
+        // Scripts and the patterns of `SORT` may use keys that the request does not name.
+        let command = command::lookup(request.arg(0))
+            .filter(|it| it.class != Class::Script && !it.name.starts_with("sort"))?;
+        Some(
+            command::all_keys_of(command, &request)?
+                .into_iter()
+                .map(|at| arg(&request, at))
+                .collect(),
+        )
+    }
+
+    fn plain_write(&self, payload: &Bytes) -> Option<PlainWrite> {
+        let request = commands(payload).next()?;
+        let command = command::lookup(request.arg(0))?;
+        let kind = command::plain_kind(command, &request)?;
+        let set = |key, value| {
+            Request::from_args(&[b"SET", request.arg(key), request.arg(value)])
+                .raw()
+                .clone()
+        };
+        let write = |at| KeyWrite {
+            key: Bytes::copy_from_slice(request.arg(at)),
+            kind,
+            command: match command.name {
+                "set" | "mset" => set(at, at + 1),
+                "setex" | "psetex" => set(at, at + 2),
+                _ if kind == WriteKind::Change => payload.clone(),
+                _ => Bytes::new(),
+            },
+        };
+        let is_time = |at| {
+            request
+                .number(at)
+                .is_some_and(|it| (1..SAFE_TIME).contains(&it))
+        };
+        let is_blind = match command.name {
+            "set" => request.len() == 3 || is_time(4),
+            "setex" | "psetex" => is_time(2),
+            "mset" => !request.len().is_multiple_of(2),
+            _ => false,
+        };
+        Some(PlainWrite {
+            writes: command::all_keys_of(command, &request)?
+                .into_iter()
+                .map(write)
+                .collect(),
+            is_blind,
+        })
+    }
+
+    fn effects(&self, effects: &[u8]) -> Vec<Effect> {
+        let (mut found, mut is_data) = (Vec::new(), true);
+        for effect in commands(effects) {
+            if effect.arg_is(0, "select") {
+                is_data = effect.arg(1) == b"0";
+            } else if effect.arg_is(0, "flushall") || is_data && effect.arg_is(0, "flushdb") {
+                found.push(Effect::Flush);
+            } else if is_data {
+                add_writes(&effect, &mut found);
+            } else if is_any(&effect, &["del", "unlink"]) && effect.arg(1) == LEDGER_KEY.as_bytes()
+            {
+                found.push(Effect::LedgerLost);
+            }
+        }
+        found
+    }
+}
+
+fn arg(request: &Request, at: usize) -> Bytes {
+    request.raw().slice_ref(request.arg(at))
+}
+
+fn add_writes(effect: &Request, found: &mut Vec<Effect>) {
+    let places = key_places(effect);
+    let name = command::lookup(effect.arg(0)).map_or("", |it| it.name);
+    let time = expiry_place(effect)
+        .and_then(|(at, unit)| u64::try_from(effect.number(at)?.saturating_mul(unit)).ok());
+    let expiry = Some(time.filter(|it| *it > 0).map_or(Expiry::NEVER, Expiry));
+    let is_store = name.ends_with("store") || name == "bitop";
+    for (index, &at) in places.iter().enumerate() {
+        let (kind, expiry) = match (name, index) {
+            ("del" | "unlink", _) | ("rename" | "renamenx", 0) => {
+                (WriteKind::Replace, Some(Expiry::ABSENT))
+            }
+            // See `Deletion`.
+            ("exists", _) => (WriteKind::Replace, None),
+            ("set", _) if (3..effect.len()).any(|at| effect.arg_is(at, "keepttl")) => {
+                (WriteKind::Replace, None)
+            }
+            ("pexpireat" | "expireat" | "persist", _) => (WriteKind::Expire, expiry),
+            // These keys are only read.
+            ("copy" | "sort" | "georadius" | "georadiusbymember", 0)
+            | ("pfmerge", 1..)
+            | ("pfcount", _) => continue,
+            (_, 1..) if is_store => continue,
+            (_, 0) if is_store => (WriteKind::Replace, expiry),
+            (
+                "set" | "setnx" | "mset" | "msetnx" | "msetex" | "rename" | "renamenx" | "copy"
+                | "sort" | "georadius" | "georadiusbymember",
+                _,
+            ) => (WriteKind::Replace, expiry),
+            _ => (WriteKind::Change, None),
+        };
+        let is_alone = kind == WriteKind::Change && places.len() == 1;
+        let command = if is_alone {
+            effect.raw().clone()
+        } else {
+            Bytes::new()
+        };
+        found.push(Effect::Write(
+            KeyWrite {
+                key: arg(effect, at),
+                kind,
+                command,
+            },
+            expiry,
+        ));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn raw(commands: &str) -> Bytes {
+        commands
+            .split("; ")
+            .flat_map(|it| {
+                Request::from_args(&it.split(' ').collect::<Vec<_>>())
+                    .raw()
+                    .clone()
+            })
+            .collect()
+    }
+
+    #[test]
+    fn conditions_and_pops_are_no_plain_writes() {
+        for text in [
+            "SET k v NX",
+            "SET k v PX 5 NX",
+            "SET k v GET",
+            "ZADD k CH XX 1 m",
+            "ZADD k INCR 1 m",
+            "LPOP k",
+            "INCRBYFLOAT k 1",
+        ] {
+            assert!(Commands.plain_write(&raw(text)).is_none(), "{text}");
+        }
+        for (text, is_blind) in [
+            ("SET k nx", true),
+            ("SET k v EX 0", false),
+            ("SET k v KEEPTTL", false),
+            ("ZADD k GT 1 nx", false),
+        ] {
+            assert_eq!(
+                Commands.plain_write(&raw(text)).unwrap().is_blind,
+                is_blind,
+                "{text}"
+            );
+        }
+    }
+
+    #[test]
+    fn effects_name_only_the_keys_that_they_change() {
+        let effects = raw(
+            "SUNIONSTORE a x y; COPY x b; RESTORE c 7 v ABSTTL; SELECT 2; DEL x; FLUSHDB; SELECT 0; HPEXPIREAT d 9 FIELDS 1 f",
+        );
+        let found = Commands
+            .effects(&effects)
+            .into_iter()
+            .map(|effect| match effect {
+                Effect::Write(write, expiry) => (write.key, write.kind, expiry),
+                other => panic!("{other:?}"),
+            });
+        let expected = [
+            ("a".into(), WriteKind::Replace, Some(Expiry::NEVER)),
+            ("b".into(), WriteKind::Replace, Some(Expiry::NEVER)),
+            ("c".into(), WriteKind::Replace, Some(Expiry(7))),
+            ("d".into(), WriteKind::Change, None),
+        ];
+        assert_eq!(found.collect::<Vec<_>>(), expected);
+    }
+}

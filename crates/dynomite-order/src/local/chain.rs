@@ -1,0 +1,238 @@
+//! The pending writes of one key, and the lives into which they fall.
+//!
+//! A write is repeated later than it was answered, when an expiry time may have passed. So no write
+//! is repeated with its own expiry time, but with the last one of its life.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use super::rivals::Rivals;
+use super::write::{LocalWrite, WriteId};
+use crate::{Expiry, Step, WriteKind};
+
+#[derive(Debug, Clone, Default)]
+pub(super) struct Chain {
+    writes: VecDeque<Arc<LocalWrite>>,
+    rivals: Rivals,
+    /// The last write that has the whole value.
+    last_whole: WriteId,
+}
+
+impl Chain {
+    pub(super) fn new(rivals: Rivals) -> Self {
+        Self {
+            rivals,
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.writes.len()
+    }
+
+    pub(super) fn last(&self) -> Option<&LocalWrite> {
+        self.writes.back().map(Arc::as_ref)
+    }
+
+    pub(super) fn rivals(&self) -> Rivals {
+        self.rivals
+    }
+
+    pub(super) fn rivals_mut(&mut self) -> &mut Rivals {
+        &mut self.rivals
+    }
+
+    pub(super) fn insert(&mut self, write: Arc<LocalWrite>) {
+        if has_whole_value(&write) {
+            self.last_whole = self.last_whole.max(write.id);
+        }
+        self.writes
+            .insert(self.writes.partition_point(|it| it.id < write.id), write);
+    }
+
+    pub(super) fn remove(&mut self, id: WriteId) {
+        if let Ok(at) = self.writes.binary_search_by_key(&id, |it| it.id) {
+            self.writes.remove(at);
+        }
+    }
+
+    /// Whether this write would be in vain if the home let the key expire first.
+    pub(super) fn needs_rescue(&self, write: &LocalWrite) -> bool {
+        write.is_extension() && self.last_whole < write.id && !self.rivals.overwrite(write)
+    }
+
+    /// The writes that no rival has overwritten, oldest first.
+    pub(super) fn lives(&self) -> Vec<Life<'_>> {
+        self.lives_from(0)
+    }
+
+    /// The last life, and whether it goes on from the home's value.
+    pub(super) fn last_life(&self) -> Option<(Life<'_>, bool)> {
+        // A key that is set again and again must not cost the length of its chain.
+        let replaces =
+            |it: &Arc<LocalWrite>| it.kind == WriteKind::Replace && !self.rivals.overwrite(it);
+        let start = self.writes.iter().rposition(replaces);
+        let mut lives = self.lives_from(start.unwrap_or(0));
+        lives
+            .pop()
+            .map(|life| (life, start.is_none() && lives.is_empty()))
+    }
+
+    fn lives_from(&self, start: usize) -> Vec<Life<'_>> {
+        let mut lives: Vec<Life> = Vec::new();
+        for write in self
+            .writes
+            .range(start..)
+            .filter(|it| !self.rivals.overwrite(it))
+        {
+            match lives.last_mut().filter(|it| it.goes_on_with(write)) {
+                Some(life) => life.push(write),
+                None => lives.push(Life::new(write)),
+            }
+        }
+        if let [life] = &mut lives[..] {
+            life.follow_home(&self.rivals);
+        }
+        lives
+    }
+
+    /// The steps that give an empty draft the key's value.
+    pub(super) fn draft(&self, key: &Bytes, unix_millis: u64) -> Vec<Step> {
+        let copy = Step::Copy(key.clone());
+        let Some((life, is_on_home)) = self.last_life() else {
+            return vec![copy];
+        };
+        if life.until.has_passed(unix_millis) {
+            let leaves_home_value = is_on_home && (life.is_own() || life.expiry_set_at.is_none());
+            return leaves_home_value.then_some(copy).into_iter().collect();
+        }
+        let start = life.writes.iter().rposition(|it| has_whole_value(it));
+        let mut steps: Vec<Step> = (is_on_home && start.is_none())
+            .then_some(copy)
+            .into_iter()
+            .collect();
+        for write in life.writes[start.unwrap_or(0)..]
+            .iter()
+            .filter(|it| !it.command.is_empty())
+        {
+            steps.push(Step::Run(write.command.clone()));
+            steps.extend(life.missed_by(write).into_iter().map(Step::Run));
+        }
+        if life.expiry_set_at.is_some() || life.until != Expiry::NEVER {
+            steps.push(Step::SetExpiry(key.clone(), life.until));
+        }
+        steps
+    }
+}
+
+fn has_whole_value(write: &LocalWrite) -> bool {
+    matches!(write.kind, WriteKind::Replace | WriteKind::Rescue)
+}
+
+/// The writes of a key from its creation or replacement to its end.
+#[derive(Debug)]
+pub(super) struct Life<'a> {
+    /// Never empty.
+    writes: Vec<&'a LocalWrite>,
+    until: Expiry,
+    expiry_set_at: Option<u64>,
+    last_rescue: WriteId,
+}
+
+impl<'a> Life<'a> {
+    fn new(write: &'a LocalWrite) -> Self {
+        let until = if write.before == Expiry::ABSENT {
+            Expiry::NEVER
+        } else {
+            write.before
+        };
+        let mut life = Self {
+            writes: Vec::new(),
+            until,
+            expiry_set_at: None,
+            last_rescue: WriteId::default(),
+        };
+        life.push(write);
+        life
+    }
+
+    /// Two racks may both find the key missing, so that alone begins no life.
+    fn goes_on_with(&self, write: &LocalWrite) -> bool {
+        let has_expired = write.before == Expiry::ABSENT && self.until.has_passed(write.time);
+        let is_deleted = self
+            .writes
+            .last()
+            .is_some_and(|it| it.after == Expiry::ABSENT);
+        write.kind != WriteKind::Replace && !has_expired && !is_deleted
+    }
+
+    fn push(&mut self, write: &'a LocalWrite) {
+        self.writes.push(write);
+        if matches!(write.kind, WriteKind::Replace | WriteKind::Expire) {
+            (self.until, self.expiry_set_at) = (write.after, Some(write.time));
+        } else if self.expiry_set_at.is_none() && write.after != Expiry::ABSENT {
+            self.until = write.after;
+        }
+        if write.kind == WriteKind::Rescue {
+            self.last_rescue = write.id;
+        }
+    }
+
+    /// Takes an expiry time that another datacenter has set.
+    fn follow_home(&mut self, rivals: &Rivals) {
+        if rivals.touched_at == 0
+            || rivals.expiry == Expiry::ABSENT
+            || rivals.has_expired && !self.is_own()
+        {
+            return;
+        }
+        match self.expiry_set_at {
+            None => self.until = rivals.expiry,
+            Some(time)
+                if rivals.touched_at > time && rivals.expiry != Expiry::NEVER && !self.is_own() =>
+            {
+                self.until = self.until.max(rivals.expiry);
+            }
+            Some(_) => {}
+        }
+    }
+
+    pub(super) fn first(&self) -> &'a LocalWrite {
+        self.writes[0]
+    }
+
+    pub(super) fn ids(&self) -> impl Iterator<Item = WriteId> {
+        self.writes.iter().map(|it| it.id)
+    }
+
+    pub(super) fn until(&self) -> Expiry {
+        self.until
+    }
+
+    /// Whether a pending write has begun it.
+    pub(super) fn is_own(&self) -> bool {
+        self.first().kind == WriteKind::Replace || self.first().before == Expiry::ABSENT
+    }
+
+    pub(super) fn has_rescue_after(&self, id: WriteId) -> bool {
+        self.last_rescue > id
+    }
+
+    /// The earlier changes that were still on their way from other racks when a rescue read its value.
+    pub(super) fn missed_by(&self, rescue: &LocalWrite) -> Vec<Bytes> {
+        let earlier = self
+            .writes
+            .iter()
+            .take_while(|it| rescue.kind == WriteKind::Rescue && it.id < rescue.id);
+        earlier
+            .filter(|it| {
+                it.kind == WriteKind::Change
+                    && it.id.author != rescue.id.author
+                    && !rescue.includes.has(it.id)
+            })
+            .map(|it| it.command.clone())
+            .collect()
+    }
+}

@@ -1,0 +1,113 @@
+//! Pending writes on their way to the home, and what the home makes of each.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use super::ledger::Ledger;
+use super::rivals::Rivals;
+use super::write::{Author, LocalWrite};
+use crate::{Cursor, Expiry, Step, WriteKind};
+
+/// A key with less time left may expire between the home's question and its transaction: probably, and at worst.
+const EXPIRES_NOW_MS: u64 = 50;
+const EXPIRES_SOON_MS: u64 = 60_000;
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Delivery {
+    pub(crate) sender: Author,
+    /// The sender's last entry, and its ledger there.
+    pub(crate) seen: Cursor,
+    pub(crate) ledger: Ledger,
+    /// The writes of its earlier deliveries, which the home must have first.
+    pub(crate) after: Ledger,
+    pub(crate) items: Vec<Item>,
+}
+
+/// A write, with what the sender knows of its key. See [`Life`](super::chain::Life).
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Item {
+    pub(crate) write: Arc<LocalWrite>,
+    pub(crate) rivals: Rivals,
+    pub(crate) until: Expiry,
+    pub(crate) is_own_life: bool,
+    /// A later rescue has the result of this write.
+    pub(crate) is_rescued: bool,
+    /// An extension that gets a rescue unless it arrives before this time.
+    pub(crate) deadline: Expiry,
+    pub(crate) missed: Vec<Bytes>,
+}
+
+impl Item {
+    /// Converts its expiry times to a clock that is `ahead_ms` ahead of the sender's.
+    pub(super) fn shift(&mut self, ahead_ms: i64) {
+        for time in [&mut self.until, &mut self.deadline, &mut self.rivals.expiry] {
+            if ![Expiry::ABSENT, Expiry::NEVER].contains(time) {
+                time.0 = time.0.saturating_add_signed(ahead_ms);
+            }
+        }
+    }
+
+    pub(super) fn is_late(&self, unix_millis: u64) -> bool {
+        self.deadline.has_passed(unix_millis + EXPIRES_NOW_MS)
+    }
+
+    /// The steps that execute the write at the home, where its key has this `expiry`. That changes with them.
+    pub(super) fn steps(
+        &self,
+        rivals: &Rivals,
+        expiry: &mut Expiry,
+        unix_millis: u64,
+    ) -> Vec<Step> {
+        let (write, until) = (&*self.write, self.until);
+        let (is_over, is_absent) = (until.has_passed(unix_millis), *expiry == Expiry::ABSENT);
+        let run = Step::Run(write.command.clone());
+        let set = |time| Step::SetExpiry(write.key.clone(), time);
+        let is_ending = expiry.has_passed(unix_millis + EXPIRES_NOW_MS);
+        let creates = match write.kind {
+            WriteKind::Replace if is_over => {
+                *expiry = Expiry::ABSENT;
+                return vec![Step::Delete(write.key.clone())];
+            }
+            WriteKind::Replace => true,
+            WriteKind::Rescue if is_ending && !is_over => true,
+            WriteKind::Rescue => return Vec::new(),
+            _ if self.is_rescued && is_ending && !self.is_own_life => return Vec::new(),
+            // Otherwise the key lives on at the home, because another datacenter has extended its life.
+            _ if is_over && (is_absent || self.is_own_life || rivals.has_expired) => {
+                return Vec::new();
+            }
+            WriteKind::Expire if is_absent => return Vec::new(),
+            WriteKind::Expire => {
+                let is_outdated =
+                    rivals.touched_at > write.time && (is_over || *expiry != Expiry::NEVER);
+                let time = if write.is_extension() || is_outdated {
+                    until.max(*expiry)
+                } else {
+                    until
+                };
+                *expiry = if time.has_passed(unix_millis) {
+                    Expiry::ABSENT
+                } else {
+                    time
+                };
+                return vec![set(time)];
+            }
+            WriteKind::Change => is_absent,
+        };
+        let mut steps = vec![run];
+        steps.extend(self.missed.iter().cloned().map(Step::Run));
+        if creates {
+            *expiry = until;
+        }
+        // If the key has expired since the question, the change has created a key that would stay for ever.
+        if creates && until != Expiry::NEVER || expiry.has_passed(unix_millis + EXPIRES_SOON_MS) {
+            steps.push(set(*expiry));
+        }
+        // The change has emptied the key, so the next one must not bring the old expiry time back.
+        if write.after == Expiry::ABSENT {
+            *expiry = Expiry::NEVER;
+        }
+        steps
+    }
+}

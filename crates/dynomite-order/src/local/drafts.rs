@@ -1,0 +1,143 @@
+//! Which drafts the store has, and whether each still shows the home's value with the pending writes.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use super::chain::Chain;
+use super::journal::Journal;
+use crate::{Now, Step};
+
+/// Estimates of a store's speed, for the cost of building a draft.
+const MICROS_PER_WRITE: u64 = 2;
+const BYTES_PER_MICRO: u64 = 100;
+/// A draft that costs less is built again after each write that it lacks.
+const CHEAP: Duration = Duration::from_micros(20);
+/// Any other lasts so many times its cost, which bounds the share of the store's time.
+const LASTS: u32 = 50;
+const UNUSED: Duration = Duration::from_secs(1);
+
+#[derive(Debug, Clone, Default)]
+struct Draft {
+    /// Unknown until the store has built it.
+    bytes: Option<u64>,
+    /// Writes since its last whole value, and how many of them the journal does not have yet.
+    writes: usize,
+    open: usize,
+    is_stale: bool,
+    /// Since when it may have had its writes in the wrong order.
+    mixed_at: Option<Duration>,
+    used_at: Duration,
+}
+
+impl Draft {
+    fn cost(&self, chain: Option<&Chain>) -> Duration {
+        let writes = self.writes.min(chain.map_or(0, Chain::len)) as u64;
+        Duration::from_micros(writes * MICROS_PER_WRITE + self.bytes.unwrap_or(0) / BYTES_PER_MICRO)
+    }
+}
+
+#[derive(Debug, Clone, Default)]
+pub(super) struct Drafts {
+    by_key: BTreeMap<Bytes, Draft>,
+    /// What the store must execute before it uses a draft again.
+    upkeep: Vec<Step>,
+}
+
+impl Drafts {
+    pub(super) fn take_upkeep(&mut self) -> Vec<Step> {
+        std::mem::take(&mut self.upkeep)
+    }
+
+    pub(super) fn has_open_write(&self, key: &[u8]) -> bool {
+        self.by_key.get(key).is_some_and(|it| it.open > 0)
+    }
+
+    pub(super) fn bytes_of(&self, key: &[u8]) -> Option<u64> {
+        self.by_key.get(key)?.bytes
+    }
+
+    /// Returns false if the draft must be built first.
+    pub(super) fn try_use(&mut self, now: Now, key: &[u8], chain: Option<&Chain>) -> bool {
+        self.by_key.get_mut(key).is_some_and(|it| {
+            it.used_at = now.since_start;
+            !it.is_stale
+                && it
+                    .mixed_at
+                    .is_none_or(|at| now.since_start < at + it.cost(chain) * LASTS)
+        })
+    }
+
+    /// The store was sent a whole value, and so many writes on top of it.
+    pub(super) fn note_whole(&mut self, now: Now, key: &[u8], writes: usize, bytes: Option<u64>) {
+        let draft = self.by_key.entry(Bytes::copy_from_slice(key)).or_default();
+        *draft = Draft {
+            bytes,
+            writes,
+            open: draft.open,
+            used_at: now.since_start,
+            ..Draft::default()
+        };
+    }
+
+    pub(super) fn note_bytes(&mut self, key: &[u8], bytes: u64) {
+        if let Some(draft) = self.by_key.get_mut(key) {
+            draft.bytes = Some(bytes);
+        }
+    }
+
+    pub(super) fn begin_write(&mut self, key: &[u8]) {
+        if let Some(draft) = self.by_key.get_mut(key) {
+            draft.open += 1;
+            draft.writes += 1;
+        }
+    }
+
+    pub(super) fn end_write(&mut self, key: &[u8]) {
+        if let Some(draft) = self.by_key.get_mut(key) {
+            draft.open -= 1;
+        }
+    }
+
+    /// The key has a write that its draft lacks. `step` adds that write, if one step can.
+    pub(super) fn note_missing(
+        &mut self,
+        now: Now,
+        key: &[u8],
+        chain: Option<&Chain>,
+        step: Option<Step>,
+    ) {
+        let Some(draft) = self.by_key.get_mut(key).filter(|it| !it.is_stale) else {
+            return;
+        };
+        // A draft of unknown size may be large, and must not be copied for each write.
+        let Some(step) = step.filter(|_| draft.bytes.is_none() || draft.cost(chain) > CHEAP) else {
+            draft.is_stale = true;
+            return;
+        };
+        draft.writes += 1;
+        if chain.is_some() || draft.open > 0 {
+            draft.mixed_at.get_or_insert(now.since_start);
+        }
+        self.upkeep.push(step);
+    }
+
+    pub(super) fn make_all_stale(&mut self) {
+        self.by_key.values_mut().for_each(|it| it.is_stale = true);
+    }
+
+    /// Gives the store's memory back.
+    pub(super) fn drop_unused(&mut self, now: Now, journal: &Journal) {
+        self.by_key.retain(|key, it| {
+            let idle = now.since_start.saturating_sub(it.used_at);
+            let stays = it.open > 0
+                || idle < UNUSED
+                || !it.is_stale && idle < it.cost(journal.chain(key)) * LASTS;
+            if !stays {
+                self.upkeep.push(Step::Delete(key.clone()));
+            }
+            stays
+        });
+    }
+}

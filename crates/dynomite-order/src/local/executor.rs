@@ -1,0 +1,321 @@
+//! Executes local requests and rescues on the store's drafts, and enters their writes into the journal.
+//!
+//! A write counts only once it is in the journal. Until then it may be executed again, here or at another replica.
+
+use std::collections::{BTreeSet, VecDeque};
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use super::drafts::Drafts;
+use super::journal::Journal;
+use super::ledger::Ledger;
+use super::request::Request;
+use super::write::{LocalWrite, WriteId};
+use crate::limits::LOCAL_TRANSACTIONS;
+use crate::{Expiry, Now, Outcome, Outcomes, Step, Transaction, WriteKind};
+
+/// What a transaction in the store is for.
+#[derive(Debug, Clone)]
+enum Purpose {
+    Reset,
+    Upkeep,
+    Build(Bytes),
+    Request(Request),
+    /// See [`LocalWrite`] for the fields.
+    Rescue {
+        key: Bytes,
+        time: u64,
+        includes: Ledger,
+    },
+}
+
+/// How far the store is with the log.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum Feed {
+    #[default]
+    Level,
+    /// It has executed all that it was sent, and further entries wait.
+    Due,
+    Busy,
+}
+
+#[derive(Debug, Clone, Default)]
+pub(super) struct Executor {
+    /// Whether the store allows drafts.
+    is_open: bool,
+    drafts: Drafts,
+    unsent: Vec<Transaction>,
+    open: VecDeque<Purpose>,
+    /// The room that the open requests need in the journal.
+    open_bytes: u64,
+    /// The store has failed to prepare the drafts, so all open transactions fail with this error.
+    failure: Option<Bytes>,
+    obstacle: Option<Bytes>,
+    rescues: BTreeSet<Bytes>,
+    /// A draft must be built from known entries, so builds and the feed take turns.
+    builds: usize,
+    may_build: bool,
+    awaits_feed: bool,
+}
+
+impl Executor {
+    pub(super) fn drafts_mut(&mut self) -> &mut Drafts {
+        &mut self.drafts
+    }
+
+    pub(super) fn is_open(&self) -> bool {
+        self.is_open
+    }
+
+    pub(super) fn is_idle(&self) -> bool {
+        self.open.is_empty()
+    }
+
+    pub(super) fn open_bytes(&self) -> u64 {
+        self.open_bytes
+    }
+
+    pub(super) fn obstacle(&self) -> Option<&Bytes> {
+        self.obstacle.as_ref()
+    }
+
+    pub(super) fn holds_feed(&self) -> bool {
+        self.builds > 0 || self.awaits_feed
+    }
+
+    pub(super) fn take_transactions(&mut self) -> Vec<Transaction> {
+        std::mem::take(&mut self.unsent)
+    }
+
+    fn send(&mut self, transaction: Transaction, purpose: Purpose) {
+        self.unsent.push(transaction);
+        self.open.push_back(purpose);
+    }
+
+    /// Begins or ends the use of drafts. A copy or a restart may have brought old ones.
+    pub(super) fn set_open(&mut self, allows: bool) {
+        if self.is_open != allows && self.is_idle() {
+            (self.is_open, self.drafts, self.awaits_feed) = (allows, Drafts::default(), false);
+            self.send(Transaction::ResetDrafts { allows }, Purpose::Reset);
+        }
+    }
+
+    /// The store's answers will not come. Returns the requests that it had.
+    pub(super) fn give_up(&mut self) -> impl DoubleEndedIterator<Item = Request> + use<> {
+        std::mem::take(self)
+            .open
+            .into_iter()
+            .filter_map(|it| match it {
+                Purpose::Request(request) => Some(request),
+                _ => None,
+            })
+    }
+
+    /// Must come before the other work of a turn.
+    pub(super) fn begin_turn(&mut self, feed: Feed) {
+        self.may_build = feed == Feed::Level || feed == Feed::Due && self.awaits_feed;
+        self.awaits_feed = false;
+        let upkeep = self.drafts.take_upkeep();
+        if !upkeep.is_empty() {
+            self.send(Transaction::Drafts(upkeep), Purpose::Upkeep);
+        }
+    }
+
+    fn has_room(&self) -> bool {
+        self.is_open && self.failure.is_none() && self.open.len() < LOCAL_TRANSACTIONS
+    }
+
+    /// Returns whether the key's draft is right for the next transaction.
+    fn prepare_key(&mut self, now: Now, key: &Bytes, journal: &Journal) -> bool {
+        let chain = journal.chain(key);
+        if self.drafts.try_use(now, key, chain) {
+            return true;
+        }
+        if self.drafts.has_open_write(key) {
+            return false;
+        }
+        if !self.may_build {
+            self.awaits_feed = self.builds == 0;
+            return false;
+        }
+        let mut steps = vec![Step::Delete(key.clone())];
+        steps.extend(chain.map_or_else(
+            || vec![Step::Copy(key.clone())],
+            |it| it.draft(key, now.unix_millis),
+        ));
+        steps.push(Step::ReadSize(key.clone()));
+        self.drafts.note_whole(now, key, steps.len(), None);
+        self.builds += 1;
+        self.send(Transaction::Drafts(steps), Purpose::Build(key.clone()));
+        true
+    }
+
+    fn uses_drafts(&self, request: &Request, journal: &Journal) -> bool {
+        request.operation().write
+            || request
+                .keys
+                .iter()
+                .any(|it| journal.chain(it).is_some() || self.drafts.has_open_write(it))
+    }
+
+    /// Builds the drafts that a request needs. Returns whether it may be executed now.
+    pub(super) fn prepare(&mut self, now: Now, request: &Request, journal: &Journal) -> bool {
+        self.has_room()
+            && (request.plain.is_blind
+                || !self.uses_drafts(request, journal)
+                || request
+                    .keys
+                    .iter()
+                    .all(|key| self.prepare_key(now, key, journal)))
+    }
+
+    pub(super) fn execute(&mut self, now: Now, request: Request, journal: &Journal) {
+        for write in &request.plain.writes {
+            if request.plain.is_blind {
+                self.drafts
+                    .note_whole(now, &write.key, 0, Some(write.command.len() as u64));
+            }
+            self.drafts.begin_write(&write.key);
+        }
+        self.open_bytes += request.bytes();
+        let kind = if self.uses_drafts(&request, journal) {
+            Transaction::Drafts
+        } else {
+            Transaction::Read
+        };
+        self.send(kind(request.steps()), Purpose::Request(request));
+    }
+
+    pub(super) fn add_rescues(&mut self, keys: BTreeSet<Bytes>) {
+        self.rescues.extend(keys);
+    }
+
+    /// Reads the values of the keys that wait for a rescue, if the journal has `room` for them.
+    pub(super) fn rescue(&mut self, now: Now, journal: &Journal, mut room: u64) {
+        // Clients keep the other half of the store's transactions.
+        let most = (LOCAL_TRANSACTIONS / 2).saturating_sub(self.open.len());
+        for key in self.rescues.iter().take(most).cloned().collect::<Vec<_>>() {
+            let is_ready = self.has_room() && self.prepare_key(now, &key, journal);
+            let Some(bytes) = self.drafts.bytes_of(&key).filter(|_| is_ready) else {
+                continue;
+            };
+            self.rescues.remove(&key);
+            let Some((chain, (life, _))) = journal
+                .chain(&key)
+                .and_then(|it| Some((it, it.last_life()?)))
+            else {
+                continue;
+            };
+            let Some(left) = room.checked_sub(bytes) else {
+                tracing::warn!(
+                    bytes,
+                    "the pending writes leave no room for a value whose lifetime was extended: the home may let it expire"
+                );
+                continue;
+            };
+            room = left;
+            let time =
+                chain
+                    .rivals()
+                    .replaced_at
+                    .max(if life.is_own() { life.first().time } else { 0 });
+            let steps = vec![Step::ReadValue(key.clone()), Step::ReadExpiry(key.clone())];
+            self.send(
+                Transaction::Drafts(steps),
+                Purpose::Rescue {
+                    key,
+                    time,
+                    includes: life.ids().collect(),
+                },
+            );
+        }
+    }
+
+    /// Takes the outcomes of the oldest transaction. Returns its request with the answer, if it has one.
+    pub(super) fn finish(
+        &mut self,
+        outcomes: Outcomes,
+        journal: &mut Journal,
+        next_id: impl Fn(&Journal) -> WriteId,
+    ) -> Option<(Request, Bytes)> {
+        let purpose = self.open.pop_front()?;
+        let outcomes = self.failure.clone().map_or(outcomes, Err);
+        self.builds -= usize::from(matches!(purpose, Purpose::Build(_)));
+        let mut answered = None;
+        match (purpose, outcomes) {
+            (Purpose::Request(request), outcomes) => {
+                let answer = self.finish_request(&request, outcomes, journal, next_id);
+                answered = Some((request, answer));
+            }
+            (Purpose::Build(key), Ok(outcomes)) => self
+                .drafts
+                .note_bytes(&key, outcomes.last().map_or(0, Outcome::number)),
+            (
+                Purpose::Rescue {
+                    key,
+                    time,
+                    includes,
+                },
+                Ok(outcomes),
+            ) => {
+                if let [Outcome::Answer(command), Outcome::Number(expiry @ 1..)] = &outcomes[..] {
+                    let (id, kind, command, expiry) = (
+                        next_id(journal),
+                        WriteKind::Rescue,
+                        command.clone(),
+                        Expiry(*expiry),
+                    );
+                    journal.insert(
+                        &Arc::new(LocalWrite {
+                            id,
+                            time,
+                            key,
+                            kind,
+                            command,
+                            before: expiry,
+                            after: expiry,
+                            includes,
+                        }),
+                        0,
+                    );
+                }
+            }
+            (Purpose::Reset | Purpose::Upkeep, Ok(_)) => self.obstacle = None,
+            (_, Err(error)) => self.failure = Some(error),
+        }
+        if self.is_idle() && self.failure.is_some() {
+            (self.obstacle, self.is_open, self.drafts) =
+                (self.failure.take(), false, Drafts::default());
+        }
+        answered
+    }
+
+    fn finish_request(
+        &mut self,
+        request: &Request,
+        outcomes: Outcomes,
+        journal: &mut Journal,
+        next_id: impl Fn(&Journal) -> WriteId,
+    ) -> Bytes {
+        self.open_bytes -= request.bytes();
+        for write in &request.plain.writes {
+            self.drafts.end_write(&write.key);
+        }
+        let outcomes = match outcomes {
+            Ok(outcomes) => outcomes,
+            // Later requests have counted on the drafts of this write.
+            Err(error) if request.operation().write => return self.failure.insert(error).clone(),
+            Err(error) => return error,
+        };
+        let answer = request.answer(&outcomes);
+        if let Outcome::Answer(_) = answer {
+            for index in 0..request.plain.writes.len() {
+                if let Some(write) = request.write(index, next_id(journal), &outcomes, journal) {
+                    journal.insert(&Arc::new(write.detached()), 0);
+                }
+            }
+        }
+        answer.bytes()
+    }
+}

@@ -1,0 +1,267 @@
+//! The journal on the volume: a row of files, each of which goes when all its writes are forgotten.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use dynomite_protocol::order::JOURNAL_PREFIX;
+
+use super::journal::Journal;
+use super::ledger::Ledger;
+use super::write::LocalWrite;
+use crate::Files;
+use crate::output::Outbox;
+use crate::volume::{Job, give, record};
+
+const FILE_BYTES: u64 = 4 << 20;
+
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct Record {
+    pub(crate) writes: Vec<Arc<LocalWrite>>,
+    /// See [`Journal::remembered`]; empty if it has not changed.
+    pub(crate) delivered: Ledger,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum JournalJob {
+    Load,
+    Append {
+        serial: u64,
+        place: u64,
+        record: Record,
+    },
+    Remove(u64),
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum JournalEvent {
+    /// The serial and the content of each file.
+    Loaded(Vec<(u64, Record)>),
+    /// The writes from this place on may not be on the volume.
+    Failed(u64),
+}
+
+fn name(serial: u64) -> String {
+    format!("{JOURNAL_PREFIX}{serial:010}")
+}
+
+impl JournalJob {
+    pub(crate) fn carry_out(self, files: &mut impl Files) -> Option<JournalEvent> {
+        match self {
+            Self::Load => {
+                let names = files.list().into_iter();
+                let mut serials: Vec<u64> = names
+                    .filter_map(|(it, _)| it.strip_prefix(JOURNAL_PREFIX)?.parse().ok())
+                    .collect();
+                serials.sort_unstable();
+                Some(JournalEvent::Loaded(
+                    serials
+                        .into_iter()
+                        .map(|it| (it, read(files, &name(it))))
+                        .collect(),
+                ))
+            }
+            Self::Append {
+                serial,
+                place,
+                record,
+            } => (!files.append(&name(serial), &record::seal(&record)))
+                .then_some(JournalEvent::Failed(place)),
+            Self::Remove(serial) => {
+                files.remove(&name(serial));
+                None
+            }
+        }
+    }
+}
+
+/// All intact records of a file, also those behind a damaged one.
+fn read(files: &impl Files, name: &str) -> Record {
+    let (mut content, mut whole, mut damaged) = (files.read(name), Record::default(), 0_u64);
+    while !content.is_empty() {
+        let mut rest = content.clone();
+        if let Some(record) = record::unseal::<Record>(&mut rest) {
+            whole.writes.extend(record.writes);
+            whole.delivered.merge(&record.delivered);
+            content = rest;
+        } else {
+            (content, damaged) = (content.slice(1..), damaged + 1);
+        }
+    }
+    if damaged > 0 {
+        tracing::warn!(
+            file = name,
+            bytes = damaged,
+            "some saved local writes are damaged: only the other racks have them now"
+        );
+    }
+    whole
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+enum Stage {
+    #[default]
+    Unread,
+    Loading,
+    Open,
+    /// An append has failed, and the next one waits a second.
+    Resting,
+    Retrying,
+}
+
+#[derive(Debug, Clone, Default)]
+pub(super) struct JournalFiles {
+    stage: Stage,
+    /// The serial of each file, and the place after its last write.
+    ends: VecDeque<(u64, u64)>,
+    /// The file that is appended to. One of an earlier start may be torn, and is not continued.
+    serial: u64,
+    bytes: u64,
+    saved: u64,
+    saved_ledger: Ledger,
+}
+
+impl JournalFiles {
+    pub(super) fn is_loaded(&self) -> bool {
+        !matches!(self.stage, Stage::Unread | Stage::Loading)
+    }
+
+    pub(super) fn has_failed(&self) -> bool {
+        matches!(self.stage, Stage::Resting | Stage::Retrying)
+    }
+
+    pub(super) fn load(&mut self, out: &mut Outbox) {
+        if self.stage == Stage::Unread {
+            self.stage = Stage::Loading;
+            give(Job::Journal(JournalJob::Load), out);
+        }
+    }
+
+    pub(super) fn take_event(&mut self, event: JournalEvent, journal: &mut Journal) {
+        match event {
+            JournalEvent::Loaded(files) => {
+                for (serial, record) in files {
+                    journal.settle(&record.delivered);
+                    for write in &record.writes {
+                        journal.insert(write, 0);
+                    }
+                    self.ends.push_back((serial, journal.end()));
+                    self.serial = serial;
+                }
+                (self.stage, self.saved) = (Stage::Open, journal.end());
+            }
+            JournalEvent::Failed(place) => {
+                (self.stage, self.saved) = (Stage::Resting, self.saved.min(place));
+            }
+        }
+        self.begin_file();
+    }
+
+    fn begin_file(&mut self) {
+        (self.serial, self.bytes, self.saved_ledger) =
+            (self.serial.saturating_add(1), 0, Ledger::default());
+    }
+
+    pub(super) fn note_second(&mut self) {
+        self.stage = match self.stage {
+            Stage::Resting => Stage::Retrying,
+            Stage::Retrying => Stage::Open,
+            stage => stage,
+        };
+    }
+
+    /// Brings the files up to date.
+    pub(super) fn save(&mut self, journal: &Journal, out: &mut Outbox) {
+        while matches!(self.stage, Stage::Open | Stage::Retrying)
+            && !journal.is_empty()
+            && (self.saved < journal.end() || self.saved_ledger != *journal.remembered())
+        {
+            if self.bytes >= FILE_BYTES {
+                self.begin_file();
+            }
+            let (writes, end) = journal.piece(self.saved, None);
+            let mut record = Record {
+                writes,
+                ..Record::default()
+            };
+            if self.saved_ledger != *journal.remembered() {
+                self.saved_ledger = journal.remembered().clone();
+                record.delivered = self.saved_ledger.clone();
+            }
+            self.bytes += record.writes.iter().map(|it| it.bytes()).sum::<u64>();
+            let (serial, place) = (self.serial, std::mem::replace(&mut self.saved, end));
+            self.ends.pop_back_if(|(it, _)| *it == serial);
+            self.ends.push_back((serial, end));
+            give(
+                Job::Journal(JournalJob::Append {
+                    serial,
+                    place,
+                    record,
+                }),
+                out,
+            );
+        }
+        while let Some((serial, _)) = self.ends.pop_front_if(|(_, end)| *end <= journal.first()) {
+            give(Job::Journal(JournalJob::Remove(serial)), out);
+            if serial == self.serial {
+                self.begin_file();
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use super::*;
+    use crate::local::{Author, WriteId};
+    use crate::{Expiry, WriteKind};
+
+    const RECORDED: &[u8] = include_bytes!("../tests/recorded/pending-0000000001");
+
+    fn writes() -> Vec<Arc<LocalWrite>> {
+        let id = |stamp| WriteId {
+            stamp,
+            author: Author { number: 7 },
+        };
+        let kinds = [
+            WriteKind::Replace,
+            WriteKind::Change,
+            WriteKind::Expire,
+            WriteKind::Rescue,
+        ];
+        let write = |(kind, stamp)| LocalWrite {
+            id: id(stamp),
+            time: 50,
+            key: "key".into(),
+            kind,
+            command: format!("write {stamp}").into(),
+            before: Expiry(60),
+            after: Expiry::NEVER,
+            includes: std::iter::once(id(stamp - 1)).collect(),
+        };
+        kinds
+            .into_iter()
+            .zip(11..)
+            .map(write)
+            .map(Arc::new)
+            .collect()
+    }
+
+    fn writes_in(file: Vec<u8>) -> Vec<Arc<LocalWrite>> {
+        read(&BTreeMap::from([(name(1), file)]), &name(1)).writes
+    }
+
+    #[test]
+    fn the_recorded_journal_opens_and_a_damaged_byte_costs_only_its_record() {
+        assert_eq!(writes_in(RECORDED.to_vec()), writes());
+        for at in 0..RECORDED.len() {
+            let (mut file, mut intact) = (RECORDED.to_vec(), writes());
+            let record = at * intact.len() / file.len();
+            assert_eq!(writes_in(file[..at].to_vec()), intact[..record]);
+            file[at] ^= 0xff;
+            intact.remove(record);
+            assert_eq!(writes_in(file), intact);
+        }
+    }
+}

@@ -1,0 +1,310 @@
+//! The local writes of a datacenter that one replica has, in their order of arrival, and which of them are pending.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use super::chain::Chain;
+use super::ledger::Ledger;
+use super::rivals::Rivals;
+use super::write::{Author, LocalWrite, WriteId};
+use crate::limits::{MESSAGE_BYTES, RESCUE_AHEAD_MS};
+
+#[derive(Debug, Clone)]
+struct Slot {
+    write: Arc<LocalWrite>,
+    /// The incarnation of the peer that has sent it, or 0.
+    from: u64,
+}
+
+#[derive(Debug, Clone, Default)]
+pub(super) struct Journal {
+    /// How many slots were forgotten. A *place* counts slots from the replica's start.
+    first: u64,
+    slots: VecDeque<Slot>,
+    ids: BTreeSet<WriteId>,
+    newest: WriteId,
+    bytes: u64,
+    /// The place of the first pending write in each of the last seconds in which the home served.
+    delivered: VecDeque<u64>,
+    /// The writes that the own store has, and all that any store is known to have had.
+    ledger: Ledger,
+    remembered: Ledger,
+    pending: BTreeMap<Author, BTreeMap<u64, Arc<LocalWrite>>>,
+    pending_bytes: u64,
+    chains: BTreeMap<Bytes, Chain>,
+    /// The pending extensions, by the expiry time that they replace.
+    extensions: BTreeSet<(u64, WriteId)>,
+}
+
+impl Journal {
+    pub(super) fn is_empty(&self) -> bool {
+        self.slots.is_empty()
+    }
+
+    pub(super) fn first(&self) -> u64 {
+        self.first
+    }
+
+    pub(super) fn end(&self) -> u64 {
+        self.first + self.slots.len() as u64
+    }
+
+    pub(super) fn next_id(&self, author: Author, unix_millis: u64) -> WriteId {
+        // A clock that has gone back must not make a write that counts as delivered.
+        let delivered = WriteId {
+            stamp: self.remembered.last_of(author),
+            author,
+        };
+        WriteId::after(self.newest.max(delivered), author, unix_millis)
+    }
+
+    /// Returns whether the write is new and pending.
+    pub(super) fn insert(&mut self, write: &Arc<LocalWrite>, from: u64) -> bool {
+        if !self.ids.insert(write.id) {
+            return false;
+        }
+        self.newest = self.newest.max(write.id);
+        self.bytes += write.bytes();
+        self.slots.push_back(Slot {
+            write: Arc::clone(write),
+            from,
+        });
+        self.add_if_pending(write)
+    }
+
+    fn add_if_pending(&mut self, write: &Arc<LocalWrite>) -> bool {
+        if self.ledger.has(write.id) {
+            return false;
+        }
+        self.pending
+            .entry(write.id.author)
+            .or_default()
+            .insert(write.id.stamp, Arc::clone(write));
+        self.pending_bytes += write.bytes();
+        let chain = self.chains.entry(write.key.clone());
+        chain
+            .or_insert_with(|| {
+                Chain::new(Rivals {
+                    expiry: write.before,
+                    ..Rivals::default()
+                })
+            })
+            .insert(Arc::clone(write));
+        if write.is_extension() {
+            self.extensions.insert((write.before.0, write.id));
+        }
+        true
+    }
+
+    fn remove_pending(&mut self, id: WriteId) {
+        let Some(write) = self
+            .pending
+            .get_mut(&id.author)
+            .and_then(|it| it.remove(&id.stamp))
+        else {
+            return;
+        };
+        self.pending.retain(|_, it| !it.is_empty());
+        self.pending_bytes -= write.bytes();
+        self.extensions.remove(&(write.before.0, id));
+        match self.chains.get_mut(&write.key) {
+            Some(chain) if chain.len() > 1 => chain.remove(id),
+            _ => drop(self.chains.remove(&write.key)),
+        }
+    }
+
+    fn slots_from(&self, place: u64) -> impl Iterator<Item = &Slot> {
+        let index = usize::try_from(place.saturating_sub(self.first)).unwrap_or(usize::MAX);
+        self.slots.range(index.min(self.slots.len())..)
+    }
+
+    /// The writes from a place on that fill one message, without those that this peer has sent, and the place after them.
+    pub(super) fn piece(&self, place: u64, peer: Option<u64>) -> (Vec<Arc<LocalWrite>>, u64) {
+        let (mut writes, mut bytes, mut end) = (Vec::new(), 0, place.clamp(self.first, self.end()));
+        for slot in self.slots_from(place) {
+            if bytes >= MESSAGE_BYTES as u64 {
+                break;
+            }
+            end += 1;
+            if peer != Some(slot.from) {
+                bytes += slot.write.bytes();
+                writes.push(Arc::clone(&slot.write));
+            }
+        }
+        (writes, end)
+    }
+
+    pub(super) fn ledger(&self) -> &Ledger {
+        &self.ledger
+    }
+
+    pub(super) fn remembered(&self) -> &Ledger {
+        &self.remembered
+    }
+
+    pub(super) fn remember(&mut self, ledger: &Ledger) {
+        self.remembered.merge(ledger);
+    }
+
+    /// The own store has these writes now.
+    pub(super) fn settle(&mut self, ledger: &Ledger) {
+        self.ledger.merge(ledger);
+        self.remember(ledger);
+        let settled = self
+            .pending
+            .iter()
+            .flat_map(|(author, it)| it.range(..=ledger.last_of(*author)));
+        let mut ids: Vec<WriteId> = settled.map(|(_, it)| it.id).collect();
+        // A chain gives up its first write most cheaply.
+        ids.sort_unstable();
+        for id in ids {
+            self.remove_pending(id);
+        }
+    }
+
+    /// The own store has other data, so delivered writes may be pending again.
+    pub(super) fn start_from(&mut self, ledger: &Ledger) {
+        let former = std::mem::replace(&mut self.ledger, ledger.clone());
+        let delivered = self.slots.iter().filter(|it| former.has(it.write.id));
+        for write in delivered
+            .map(|it| Arc::clone(&it.write))
+            .collect::<Vec<_>>()
+        {
+            self.add_if_pending(&write);
+        }
+        self.delivered.clear();
+        self.settle(ledger);
+    }
+
+    /// Counts a second in which the home has served, and forgets the writes that it has had for `kept` of them.
+    pub(super) fn age(&mut self, kept: usize) {
+        let known = self
+            .delivered
+            .back()
+            .map_or(self.first, |it| self.first.max(*it));
+        let more = self
+            .slots_from(known)
+            .take_while(|it| self.ledger.has(it.write.id))
+            .count();
+        self.delivered.push_back(known + more as u64);
+        if self.delivered.len() > kept
+            && let Some(place) = self.delivered.pop_front()
+        {
+            self.forget_while(|journal, _| journal.first < place);
+        }
+    }
+
+    /// Forgets delivered writes early. A replica whose own store has fallen far behind trusts its peers.
+    pub(super) fn make_room(&mut self, limit: u64) {
+        self.forget_while(|it, id| {
+            it.bytes > limit && it.ledger.has(id)
+                || it.bytes > with_reserve(limit) && it.remembered.has(id)
+        });
+    }
+
+    fn forget_while(&mut self, may_go: impl Fn(&Self, WriteId) -> bool) {
+        while let Some((id, bytes)) = self.slots.front().map(|it| (it.write.id, it.write.bytes()))
+            && may_go(self, id)
+        {
+            self.slots.pop_front();
+            self.ids.remove(&id);
+            self.remove_pending(id);
+            (self.first, self.bytes) = (self.first + 1, self.bytes - bytes);
+        }
+    }
+
+    pub(super) fn pending(&self, id: WriteId) -> Option<&LocalWrite> {
+        self.pending
+            .get(&id.author)?
+            .get(&id.stamp)
+            .map(Arc::as_ref)
+    }
+
+    pub(super) fn pending_count(&self) -> usize {
+        self.pending.values().map(BTreeMap::len).sum()
+    }
+
+    pub(super) fn pending_bytes(&self) -> u64 {
+        self.pending_bytes
+    }
+
+    pub(super) fn oldest_pending(&self) -> Option<WriteId> {
+        self.pending
+            .values()
+            .filter_map(|it| it.values().next())
+            .map(|it| it.id)
+            .min()
+    }
+
+    /// The last pending write of each author.
+    pub(super) fn last_pending(&self) -> impl Iterator<Item = WriteId> {
+        self.pending
+            .values()
+            .filter_map(|it| it.values().next_back())
+            .map(|it| it.id)
+    }
+
+    /// The oldest pending writes that were not `sent`.
+    pub(super) fn next_pending(&self, sent: &Ledger, most: usize) -> Vec<&Arc<LocalWrite>> {
+        let unsent = self.pending.iter().flat_map(|(author, it)| {
+            it.range(sent.last_of(*author).saturating_add(1)..)
+                .take(most)
+        });
+        let mut writes: Vec<_> = unsent.map(|(_, it)| it).collect();
+        writes.sort_by_key(|it| it.id);
+        writes.truncate(most);
+        writes
+    }
+
+    pub(super) fn chain(&self, key: &[u8]) -> Option<&Chain> {
+        self.chains.get(key)
+    }
+
+    pub(super) fn key_count(&self) -> usize {
+        self.chains.len()
+    }
+
+    pub(super) fn rivals_mut(&mut self, key: &[u8]) -> Option<&mut Rivals> {
+        self.chains.get_mut(key).map(Chain::rivals_mut)
+    }
+
+    pub(super) fn note_flush(&mut self, time: Option<u64>) {
+        for chain in self.chains.values_mut() {
+            chain.rivals_mut().note_flush(time);
+        }
+    }
+
+    /// The keys that need a rescue now. The author of an extension comes first, and the others step in for it.
+    pub(super) fn take_due_rescues(&mut self, own: Author, unix_millis: u64) -> BTreeSet<Bytes> {
+        let near = ..(unix_millis + RESCUE_AHEAD_MS, WriteId::default());
+        let is_due = |(time, id): &&(u64, WriteId)| {
+            id.author == own
+                || unix_millis + RESCUE_AHEAD_MS / 2
+                    >= (*time).max(id.unix_millis() + RESCUE_AHEAD_MS)
+        };
+        let due: Vec<_> = self
+            .extensions
+            .range(near)
+            .filter(is_due)
+            .copied()
+            .collect();
+        for extension in &due {
+            self.extensions.remove(extension);
+        }
+        let writes = due.iter().filter_map(|(_, id)| self.pending(*id));
+        writes
+            .filter(|it| {
+                self.chain(&it.key)
+                    .is_some_and(|chain| chain.needs_rescue(it))
+            })
+            .map(|it| it.key.clone())
+            .collect()
+    }
+}
+
+/// Rescues and the writes of peers may exceed the limit for clients.
+pub(super) fn with_reserve(limit: u64) -> u64 {
+    limit.saturating_add(limit / 4)
+}

@@ -1,0 +1,245 @@
+//! The operations that wait at a replica with local writes: for the store, for a majority, or for a delivery.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use super::executor::Executor;
+use super::journal::Journal;
+use super::request::{Request, Submission};
+use super::sharing::Sharing;
+use super::write::WriteId;
+use crate::group::Group;
+use crate::limits::SILENT;
+use crate::output::Outbox;
+use crate::view::View;
+use crate::{Dialect, Failure, LocalFormat, Output, Protection, Reply, Waiter, WriteKind};
+
+/// An operation for the home.
+#[derive(Debug, Clone)]
+struct Held {
+    submission: Submission,
+    /// After this round the journal has all acknowledged writes.
+    round: Option<u64>,
+    /// The writes that must get to the home first.
+    awaited: Option<Vec<WriteId>>,
+}
+
+#[derive(Debug, Clone, Default)]
+pub(super) struct Queues {
+    unexecuted: VecDeque<Request>,
+    /// Each with its answer, and the id of its first write.
+    unconfirmed: VecDeque<(Request, Bytes, WriteId)>,
+    held: VecDeque<Held>,
+    answers: Vec<(Waiter, Vec<(u64, Bytes)>)>,
+    ticks_without_majority: u32,
+    refused: u64,
+}
+
+impl Queues {
+    pub(super) fn has_requests(&self) -> bool {
+        !self.unexecuted.is_empty() || !self.unconfirmed.is_empty()
+    }
+
+    pub(super) fn has_held(&self) -> bool {
+        !self.held.is_empty()
+    }
+
+    pub(super) fn refused(&self) -> u64 {
+        self.refused
+    }
+
+    /// Until a majority has confirmed this write, the journal may lack acknowledged writes that precede it.
+    pub(super) fn first_unconfirmed(&self) -> Option<WriteId> {
+        self.unconfirmed.front().map(|(.., id)| *id)
+    }
+
+    pub(super) fn push(&mut self, mut request: Request, sharing: &mut Sharing) {
+        let operation = request.operation();
+        // A change of expiry leaves no write if it finds no key, so it must see what a read would see.
+        let reads = request
+            .plain
+            .writes
+            .iter()
+            .all(|it| it.kind == WriteKind::Expire);
+        request.round = (operation.quorum && reads).then(|| sharing.next_round());
+        self.unexecuted.push_back(request);
+    }
+
+    pub(super) fn take_back(&mut self, executor: &mut Executor) {
+        for request in executor.give_up().rev() {
+            self.unexecuted.push_front(request);
+        }
+    }
+
+    pub(super) fn hold(&mut self, submission: Submission, round: Option<u64>) {
+        self.held.push_back(Held {
+            submission,
+            round,
+            awaited: None,
+        });
+    }
+
+    /// This datacenter has become the home, so its leader executes all requests.
+    pub(super) fn hold_all(&mut self) {
+        while let Some(request) = self.unexecuted.pop_front() {
+            self.hold(request.submission, None);
+        }
+    }
+
+    /// Lets the coordinators try another replica.
+    pub(super) fn return_all(&mut self) {
+        while let Some(request) = self.unexecuted.pop_front() {
+            self.answer(&request, Reply::NOT_EXECUTED);
+        }
+    }
+
+    /// The operations that may go to the home, or that are about to be refused.
+    pub(super) fn release(
+        &mut self,
+        view: &View,
+        format: &dyn LocalFormat,
+        sharing: &Sharing,
+        journal: &Journal,
+    ) -> Vec<Submission> {
+        if self.held.is_empty() {
+            return Vec::new();
+        }
+        // The home does not need this datacenter's majority, so its requests go on without one.
+        let is_alone = self.lacks_majority(view.group);
+        let unknown = self.held.partition_point(|it| it.awaited.is_some());
+        let is_ready = |it: &&mut Held| {
+            is_alone
+                || it
+                    .round
+                    .is_none_or(|it| sharing.is_confirmed(it, view.group))
+        };
+        for held in self.held.range_mut(unknown..).take_while(is_ready) {
+            held.awaited = Some(match format.keys(&held.submission.operation.payload) {
+                Some(keys) => keys
+                    .iter()
+                    .filter_map(|it| journal.chain(it)?.last())
+                    .map(|it| it.id)
+                    .collect(),
+                None => journal.last_pending().collect(),
+            });
+        }
+        let is_hopeless = view.refuses_quorum() || !view.is_available();
+        let goes_anyway = is_hopeless || !view.protections.has(Protection::Precedence);
+        let are_delivered =
+            |ids: &Vec<WriteId>| ids.iter().all(|it| journal.pending(*it).is_none());
+        let may_go = |it: &mut Held| goes_anyway || it.awaited.as_ref().is_some_and(are_delivered);
+        std::iter::from_fn(|| self.held.pop_front_if(may_go))
+            .map(|it| it.submission)
+            .collect()
+    }
+
+    pub(super) fn execute<D: Dialect>(
+        &mut self,
+        view: &View,
+        executor: &mut Executor,
+        sharing: &Sharing,
+        journal: &Journal,
+        limit: u64,
+    ) {
+        while let Some(request) = self.unexecuted.pop_front() {
+            let operation = request.operation();
+            if operation.quorum && self.lacks_majority(view.group) {
+                self.answer(&request, D::error(Failure::NoQuorum));
+            } else if operation.write
+                && journal.pending_bytes() + executor.open_bytes() + request.bytes() > limit
+            {
+                self.refused += 1;
+                self.answer(&request, D::error(Failure::JournalFull));
+            } else if request
+                .round
+                .is_none_or(|it| sharing.is_confirmed(it, view.group))
+                && executor.prepare(view.now, &request, journal)
+            {
+                executor.execute(view.now, request, journal);
+            } else {
+                return self.unexecuted.push_front(request);
+            }
+        }
+    }
+
+    /// Takes a request that the store has executed. Its writes have the ids from `first` on.
+    pub(super) fn note_executed(
+        &mut self,
+        view: &View,
+        (mut request, answer): (Request, Bytes),
+        first: WriteId,
+        sharing: &mut Sharing,
+    ) {
+        if request.operation().write
+            && request.operation().quorum
+            && view.protections.has(Protection::Sharing)
+        {
+            request.round = Some(sharing.next_round());
+            self.unconfirmed.push_back((request, answer, first));
+        } else {
+            self.answer(&request, answer);
+        }
+    }
+
+    fn lacks_majority(&self, group: &Group) -> bool {
+        self.ticks_without_majority >= SILENT && !hears_majority(group)
+    }
+
+    fn answer(&mut self, request: &Request, answer: Bytes) {
+        let (waiter, answer) = (request.submission.waiter, (request.operation().id, answer));
+        match self.answers.iter_mut().find(|(it, _)| *it == waiter) {
+            Some((_, answers)) => answers.push(answer),
+            None => self.answers.push((waiter, vec![answer])),
+        }
+    }
+
+    pub(super) fn send_answers<D: Dialect>(
+        &mut self,
+        group: &Group,
+        sharing: &Sharing,
+        out: &mut Outbox,
+    ) {
+        let is_confirmed = |request: &Request| {
+            request
+                .round
+                .is_none_or(|it| sharing.is_confirmed(it, group))
+        };
+        let is_hopeless = self.lacks_majority(group);
+        while let Some((request, answer, _)) = self
+            .unconfirmed
+            .pop_front_if(|(it, ..)| is_hopeless || is_confirmed(it))
+        {
+            self.answer(
+                &request,
+                if is_confirmed(&request) {
+                    answer
+                } else {
+                    D::error(Failure::NoQuorum)
+                },
+            );
+        }
+        for (waiter, answers) in self.answers.drain(..) {
+            out.push(Output::Reply(waiter, Reply::Answers(answers)));
+        }
+    }
+
+    /// Drops the operations from before `timed_out`, which their coordinators have given up.
+    pub(super) fn tick(&mut self, group: &Group, timed_out: Duration) {
+        self.ticks_without_majority = if hears_majority(group) {
+            0
+        } else {
+            self.ticks_without_majority.saturating_add(1)
+        };
+        let is_awaited = |it: &Submission| it.at.since_start >= timed_out;
+        self.unexecuted.retain(|it| is_awaited(&it.submission));
+        self.unconfirmed
+            .retain(|(it, ..)| is_awaited(&it.submission));
+        self.held.retain(|it| is_awaited(&it.submission));
+    }
+}
+
+fn hears_majority(group: &Group) -> bool {
+    group.is_majority(|peer| peer.heard().is_some())
+}

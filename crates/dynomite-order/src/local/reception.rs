@@ -1,0 +1,229 @@
+//! The home's leader executes deliveries, one at a time.
+//!
+//! ```text
+//!   Idle ─ the store is idle ─▶ Asking ─ the ledger and the keys' expiry times ─▶ Ready ─▶ Writing ─ its entry ─▶ Idle
+//! ```
+//!
+//! The store gets no other write between the question and the transaction.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use bytes::Bytes;
+
+use super::delivery::Delivery;
+use super::ledger::Ledger;
+use super::rivals::{Receipt, Rivals, Row, written_at};
+use crate::log::Log;
+use crate::view::View;
+use crate::volume::Recipient;
+use crate::{
+    Effect, Expiry, LocalFormat, Outcome, Outcomes, Protection, Step, Transaction, WriteKind,
+};
+
+/// Further deliveries are dropped, and their senders repeat them.
+const MOST_WAITING: usize = 64;
+
+#[derive(Debug, Clone, Default)]
+enum Stage {
+    #[default]
+    Idle,
+    Asking(Recipient, Delivery),
+    Ready(Recipient, Delivery, Vec<Outcome>),
+    /// With the index of each row's first step.
+    Writing(Recipient, Receipt, Vec<usize>),
+    /// The next entry has this receipt.
+    Written(Receipt),
+}
+
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Reception {
+    waiting: VecDeque<(Recipient, Delivery)>,
+    stage: Stage,
+}
+
+impl Reception {
+    pub(crate) fn push(&mut self, from: Recipient, mut delivery: Delivery, clock_shift: i64) {
+        for item in &mut delivery.items {
+            item.shift(clock_shift);
+        }
+        if self.waiting.len() < MOST_WAITING {
+            self.waiting.push_back((from, delivery));
+        }
+    }
+
+    pub(crate) fn is_idle(&self) -> bool {
+        self.waiting.is_empty() && matches!(self.stage, Stage::Idle)
+    }
+
+    /// Whether the leader must give its store no other request now. Those follow each delivery's transaction.
+    pub(crate) fn needs_store(&self) -> bool {
+        !self.is_idle() && !matches!(self.stage, Stage::Writing(..) | Stage::Written(_))
+    }
+
+    /// The replica does not lead. A transaction that its store has still becomes an entry.
+    pub(crate) fn close(&mut self) {
+        self.waiting.clear();
+        if matches!(self.stage, Stage::Ready(..)) {
+            self.stage = Stage::Idle;
+        }
+    }
+
+    /// The next transaction for an idle store whose effects are all in the log.
+    pub(crate) fn next(
+        &mut self,
+        view: &View,
+        log: &Log,
+        format: &dyn LocalFormat,
+    ) -> Option<Transaction> {
+        match std::mem::take(&mut self.stage) {
+            Stage::Idle => {
+                let (from, delivery) = self.waiting.pop_front()?;
+                let keys = delivery
+                    .items
+                    .iter()
+                    .map(|it| Step::ReadExpiry(it.write.key.clone()));
+                let steps = keys.chain([Step::ReadLedger]).collect();
+                self.stage = Stage::Asking(from, delivery);
+                Some(Transaction::Read(steps))
+            }
+            Stage::Ready(from, delivery, outcomes) => self
+                .decide(view, log, format, from, &delivery, &outcomes)
+                .or_else(|| self.next(view, log, format)),
+            stage => {
+                self.stage = stage;
+                None
+            }
+        }
+    }
+
+    fn decide(
+        &mut self,
+        view: &View,
+        log: &Log,
+        format: &dyn LocalFormat,
+        from: Recipient,
+        delivery: &Delivery,
+        outcomes: &[Outcome],
+    ) -> Option<Transaction> {
+        let (now, has) = (view.now.unix_millis, |rule| view.protections.has(rule));
+        let stored = Ledger::parse(&outcomes.last()?.bytes());
+        let (mut ledger, rivals) = catch_up(delivery, log, format)?;
+        if let Some(stored) = &stored {
+            ledger.merge(stored);
+        }
+        if !ledger.has_all(&delivery.after) && has(Protection::Sequence) {
+            return None;
+        }
+        let (mut steps, mut rows, mut starts, mut expiries) =
+            (Vec::new(), Vec::new(), Vec::new(), BTreeMap::new());
+        for (item, found) in delivery.items.iter().zip(outcomes) {
+            let write = &*item.write;
+            if ledger.has(write.id) && has(Protection::Ledger) {
+                continue;
+            }
+            if item.is_late(now) {
+                break;
+            }
+            let (rivals, start) = (&rivals[&write.key], steps.len());
+            let expiry = expiries.entry(&write.key).or_insert(Expiry(found.number()));
+            let is_overwritten = rivals.overwrite(write) && has(Protection::Rivals);
+            if write.kind == WriteKind::Change && !is_overwritten && !has(Protection::Lifetime) {
+                steps.push(Step::Run(write.command.clone()));
+            } else if !is_overwritten {
+                steps.extend(item.steps(rivals, expiry, now));
+            }
+            ledger.add(write.id);
+            starts.push(start);
+            let (id, key, kind) = (write.id, write.key.clone(), write.kind);
+            rows.push(Row {
+                id,
+                key,
+                kind,
+                expiry: *expiry,
+                is_executed: steps.len() > start,
+                is_overwritten,
+            });
+        }
+        if rows.is_empty() && stored.is_some() {
+            return None;
+        }
+        ledger.fold_old_authors(delivery.sender.datacenter());
+        steps.push(Step::WriteLedger(ledger.text()));
+        self.stage = Stage::Writing(from, Receipt { ledger, rows }, starts);
+        Some(Transaction::Batch(steps))
+    }
+
+    /// Returns the sender of a delivery that the store has refused, with the error.
+    pub(crate) fn finish(&mut self, outcomes: Outcomes) -> Option<(Recipient, Bytes)> {
+        self.stage = match (std::mem::take(&mut self.stage), outcomes) {
+            (Stage::Asking(from, _) | Stage::Writing(from, ..), Err(error)) => {
+                return Some((from, error));
+            }
+            (Stage::Asking(from, delivery), Ok(outcomes)) => Stage::Ready(from, delivery, outcomes),
+            (Stage::Writing(_, mut receipt, starts), Ok(outcomes)) => {
+                for (row, start) in receipt
+                    .rows
+                    .iter_mut()
+                    .zip(starts)
+                    .filter(|(it, _)| it.is_executed)
+                {
+                    // Another datacenter has given the key a value of another type.
+                    row.is_overwritten = matches!(outcomes[start], Outcome::Error(_));
+                    row.is_executed = !row.is_overwritten;
+                }
+                Stage::Written(receipt)
+            }
+            (stage, _) => stage,
+        };
+        None
+    }
+
+    pub(crate) fn take_receipt(&mut self) -> Option<Receipt> {
+        match std::mem::take(&mut self.stage) {
+            Stage::Written(receipt) => return Some(receipt),
+            stage => self.stage = stage,
+        }
+        None
+    }
+}
+
+/// The sender's ledger and rivals, with the entries that it has not seen; `None` if the log lacks some of those.
+fn catch_up(
+    delivery: &Delivery,
+    log: &Log,
+    format: &dyn LocalFormat,
+) -> Option<(Ledger, BTreeMap<Bytes, Rivals>)> {
+    if delivery.seen.history != log.history() || !log.reaches(delivery.seen.entry) {
+        return None;
+    }
+    let mut ledger = delivery.ledger.clone();
+    let mut rivals: BTreeMap<_, _> = delivery
+        .items
+        .iter()
+        .map(|it| (it.write.key.clone(), it.rivals))
+        .collect();
+    for entry in log.after(delivery.seen.entry.number) {
+        if let Some(receipt) = entry.receipt() {
+            ledger.merge(&receipt.ledger);
+            for row in &receipt.rows {
+                if let Some(rivals) = rivals.get_mut(&row.key) {
+                    rivals.note_row(row, delivery.sender);
+                }
+            }
+            continue;
+        }
+        let time = written_at(log, entry.id.number);
+        for effect in format.effects(&entry.effects) {
+            match effect {
+                Effect::Write(write, expiry) => {
+                    if let Some(rivals) = rivals.get_mut(&write.key) {
+                        rivals.note_effect(write.kind, expiry, time);
+                    }
+                }
+                Effect::Flush => rivals.values_mut().for_each(|it| it.note_flush(time)),
+                Effect::LedgerLost => {}
+            }
+        }
+    }
+    Some((ledger, rivals))
+}

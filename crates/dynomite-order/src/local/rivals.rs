@@ -1,0 +1,96 @@
+//! What other datacenters have done to a key while it had pending writes, as the log shows it.
+
+use bytes::Bytes;
+
+use super::ledger::Ledger;
+use super::write::{Author, LocalWrite, WriteId};
+use crate::log::Log;
+use crate::{Expiry, WriteKind};
+
+/// What the home has made of a delivery. It is a part of the delivery's entry.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Receipt {
+    pub(crate) ledger: Ledger,
+    pub(crate) rows: Vec<Row>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Row {
+    pub(crate) id: WriteId,
+    pub(crate) key: Bytes,
+    pub(crate) kind: WriteKind,
+    /// The key's expiry time afterwards.
+    pub(crate) expiry: Expiry,
+    /// A write with neither flag has come after the end of its key's life, or a rescue has taken its place.
+    pub(crate) is_executed: bool,
+    pub(crate) is_overwritten: bool,
+}
+
+/// When the home executed the writes of an entry; `None` if the entry has only expiries and evictions.
+pub(super) fn written_at(log: &Log, number: u64) -> Option<u64> {
+    let tally = log.tally_at(number);
+    (tally.writes != log.tally_at(number - 1).writes).then_some(tally.written_at)
+}
+
+/// Each time is that of the latest such write, and includes the kinds above it.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct Rivals {
+    pub(crate) replaced_at: u64,
+    pub(crate) changed_at: u64,
+    pub(crate) touched_at: u64,
+    /// The key's expiry time at the home. An expiry looks like a deletion, and only this tells them apart.
+    pub(crate) expiry: Expiry,
+    pub(crate) has_expired: bool,
+}
+
+impl Rivals {
+    /// Takes an effect with its [`written_at`]. Returns false if it is an expiry or an eviction.
+    pub(super) fn note_effect(
+        &mut self,
+        kind: WriteKind,
+        expiry: Option<Expiry>,
+        time: Option<u64>,
+    ) -> bool {
+        let has_expired =
+            expiry == Some(Expiry::ABSENT) && time.is_none_or(|it| self.expiry.has_passed(it));
+        let kept = Some(self.expiry).filter(|it| *it != Expiry::ABSENT);
+        self.expiry = expiry.or(kept).unwrap_or(Expiry::NEVER);
+        self.has_expired |= has_expired;
+        if let Some(time) = time.filter(|_| !has_expired) {
+            self.note(kind, time);
+        }
+        !has_expired
+    }
+
+    pub(super) fn note_flush(&mut self, time: Option<u64>) {
+        self.expiry = Expiry::ABSENT;
+        self.note(WriteKind::Replace, time.unwrap_or(0));
+    }
+
+    /// Takes a delivered write. Those from the datacenter of `own` are no rivals.
+    pub(super) fn note_row(&mut self, row: &Row, own: Author) {
+        self.expiry = row.expiry;
+        if row.is_executed && row.id.author.datacenter() != own.datacenter() {
+            self.note(row.kind, row.id.unix_millis());
+        }
+    }
+
+    fn note(&mut self, kind: WriteKind, time: u64) {
+        self.touched_at = self.touched_at.max(time);
+        if matches!(kind, WriteKind::Replace | WriteKind::Change) {
+            self.changed_at = self.changed_at.max(time);
+        }
+        if kind == WriteKind::Replace {
+            self.replaced_at = self.replaced_at.max(time);
+        }
+    }
+
+    pub(super) fn overwrite(&self, write: &LocalWrite) -> bool {
+        let latest = if write.kind == WriteKind::Replace {
+            self.changed_at
+        } else {
+            self.replaced_at
+        };
+        latest > write.time
+    }
+}

@@ -1,0 +1,154 @@
+//! Passes the journal on to the other replicas of the datacenter, in its order and without gaps.
+//!
+//! A request that needs a quorum begins a *round*. A peer confirms a round when each of the two has all that the other had.
+
+use std::collections::BTreeMap;
+
+use super::files::Record;
+use super::journal::Journal;
+use crate::PeerId;
+use crate::group::Group;
+use crate::message::Body;
+use crate::output::Outbox;
+
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct Share {
+    /// The incarnations of the sender, and of the receiver that `wants` and `confirms` are meant for.
+    pub(crate) from: u64,
+    pub(crate) to: u64,
+    /// The places in the sender's journal before and after the record.
+    pub(crate) after: u64,
+    pub(crate) end: u64,
+    pub(crate) record: Record,
+    /// The sender has more, and waits until it is asked. Its rounds do not count yet.
+    pub(crate) has_more: bool,
+    pub(crate) round: u64,
+    pub(crate) confirms: u64,
+    /// The place in the receiver's journal from which it is to send.
+    pub(crate) wants: Option<u64>,
+}
+
+/// The exchange with one peer.
+#[derive(Debug, Clone, Default)]
+struct Exchange {
+    incarnation: Option<u64>,
+    sent: u64,
+    awaits_demand: bool,
+    confirmed: u64,
+    /// The place in its journal up to which all has arrived, and the last place that it was asked for.
+    received: u64,
+    demanded: Option<u64>,
+    wants: Option<u64>,
+    its_round: u64,
+    is_owed: bool,
+    has_ledger: bool,
+}
+
+#[derive(Debug, Clone, Default)]
+pub(super) struct Sharing {
+    exchanges: BTreeMap<PeerId, Exchange>,
+    round: u64,
+    sent_round: u64,
+}
+
+impl Sharing {
+    /// The round that covers all that the journal has now.
+    pub(super) fn next_round(&mut self) -> u64 {
+        self.round = self.sent_round + 1;
+        self.round
+    }
+
+    pub(super) fn is_confirmed(&self, round: u64, group: &Group) -> bool {
+        group.is_majority(|peer| {
+            self.exchanges
+                .get(&peer.id())
+                .is_some_and(|it| it.confirmed >= round)
+        })
+    }
+
+    /// Whether a peer has ever shared.
+    pub(super) fn is_asked(&self) -> bool {
+        self.exchanges.values().any(|it| it.incarnation.is_some())
+    }
+
+    /// Messages may have been lost. The next one lets each peer find that out.
+    pub(super) fn repeat(&mut self, group: &Group) {
+        self.exchanges.retain(|id, _| group.index_of(*id).is_some());
+        for it in self.exchanges.values_mut() {
+            (it.is_owed, it.has_ledger, it.awaits_demand, it.demanded) = (true, false, false, None);
+        }
+    }
+
+    /// Returns the record if it continues the earlier ones. The caller must put it into the journal.
+    pub(super) fn take(&mut self, peer: PeerId, share: Share, own: u64) -> Option<Record> {
+        let it = self.exchanges.entry(peer).or_default();
+        if it.incarnation != Some(share.from) {
+            *it = Exchange {
+                incarnation: Some(share.from),
+                is_owed: true,
+                ..Exchange::default()
+            };
+        }
+        if let Some(place) = share.wants.filter(|_| share.to == own) {
+            (it.sent, it.awaits_demand, it.is_owed, it.has_ledger) = (place, false, true, false);
+        }
+        let continues = share.after <= it.received;
+        if continues {
+            it.received = it.received.max(share.end);
+        }
+        if continues && !share.has_more {
+            it.is_owed |= std::mem::replace(&mut it.its_round, share.round) != share.round;
+            if share.to == own {
+                it.confirmed = share.confirms;
+            }
+        } else if it.demanded.replace(it.received) != Some(it.received) {
+            it.wants = Some(it.received);
+        }
+        continues.then_some(share.record)
+    }
+
+    /// Sends what peers wait for, and with `flushes` all other new writes too.
+    pub(super) fn send(
+        &mut self,
+        own: u64,
+        group: &Group,
+        journal: &Journal,
+        flushes: bool,
+        out: &mut Outbox,
+    ) {
+        let has_new_round = std::mem::replace(&mut self.sent_round, self.round) != self.round;
+        for peer in group.peers() {
+            let it = self.exchanges.entry(peer.id()).or_default();
+            it.is_owed |= has_new_round || flushes && it.sent < journal.end();
+            let is_due = it.is_owed && !it.awaits_demand || it.wants.is_some();
+            if !is_due || peer.heard().is_none() {
+                continue;
+            }
+            let (writes, end) = if it.awaits_demand {
+                (Vec::new(), it.sent)
+            } else {
+                journal.piece(it.sent, it.incarnation)
+            };
+            let mut record = Record {
+                writes,
+                ..Record::default()
+            };
+            if !std::mem::replace(&mut it.has_ledger, true) {
+                record.delivered = journal.remembered().clone();
+            }
+            (it.is_owed, it.awaits_demand) = (false, end < journal.end());
+            let share = Share {
+                from: own,
+                to: it.incarnation.unwrap_or(0),
+                after: std::mem::replace(&mut it.sent, end),
+                end,
+                record,
+                has_more: it.awaits_demand,
+                round: self.round,
+                confirms: it.its_round,
+                wants: it.wants.take(),
+            };
+            out.send(peer.id(), Body::Share(Box::new(share)));
+        }
+    }
+}

@@ -1,0 +1,144 @@
+//! What [local writes](crate::local) need of a store: a few kinds of step, and the meaning of its commands.
+
+use bytes::Bytes;
+
+/// When a key expires, in milliseconds since 1970. A longer life compares as greater.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Expiry(pub u64);
+
+impl Expiry {
+    /// The key does not exist.
+    pub const ABSENT: Self = Self(0);
+    pub const NEVER: Self = Self(u64::MAX);
+
+    pub(crate) fn has_passed(self, unix_millis: u64) -> bool {
+        self.0 <= unix_millis
+    }
+}
+
+/// What a write does to its key.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum WriteKind {
+    /// It replaces or deletes the whole key.
+    Replace,
+    /// It changes a part of the value, and keeps the expiry time.
+    Change,
+    /// It changes only the expiry time.
+    Expire,
+    /// It brings the whole value back if the key has expired. No client sends it.
+    Rescue,
+}
+
+/// The part of a request or an effect that concerns one key.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct KeyWrite {
+    pub key: Bytes,
+    pub kind: WriteKind,
+    /// Repeats the change of the value, without an expiry time. Empty if there is no such command.
+    pub command: Bytes,
+}
+
+/// A request that a following datacenter may execute itself.
+#[derive(Debug, Clone, Default)]
+pub struct PlainWrite {
+    pub writes: Vec<KeyWrite>,
+    /// Neither its result nor its answer depends on what the keys held, and it cannot fail.
+    pub is_blind: bool,
+}
+
+/// One effect in an entry.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Effect {
+    /// With the key's new expiry time, if the effect sets one.
+    Write(KeyWrite, Option<Expiry>),
+    Flush,
+    /// The ledger was evicted.
+    LedgerLost,
+}
+
+/// The meaning of a store's requests and effects.
+pub trait LocalFormat {
+    /// All keys of a request; `None` if it may concern any key.
+    fn keys(&self, request: &Bytes) -> Option<Vec<Bytes>>;
+
+    /// `None` if the request needs the home's decision.
+    fn plain_write(&self, request: &Bytes) -> Option<PlainWrite>;
+
+    /// What these effects do to the keys of clients.
+    fn effects(&self, effects: &[u8]) -> Vec<Effect>;
+}
+
+/// One command of a [`Transaction`]. The steps that read have an [`Outcome::Number`], or say otherwise.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Step {
+    Run(Bytes),
+    Delete(Bytes),
+    SetExpiry(Bytes, Expiry),
+    ReadExpiry(Bytes),
+    /// The expiry time in the replicated data, also in a transaction on the drafts.
+    ReadHomeExpiry(Bytes),
+    /// About how many bytes the key takes.
+    ReadSize(Bytes),
+    /// Its answer is the command that restores the value; empty for a missing key.
+    ReadValue(Bytes),
+    /// Copies a key of the replicated data to the drafts.
+    Copy(Bytes),
+    /// Its answer is the ledger's text; empty if the store has none.
+    ReadLedger,
+    WriteLedger(Bytes),
+}
+
+/// Steps that a store executes at one moment, or not at all.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Transaction {
+    /// While it follows: deletes all drafts, and says whether drafts may be written afterwards.
+    ResetDrafts { allows: bool },
+    /// While it follows. These steps never change the replicated data.
+    Drafts(Vec<Step>),
+    /// On the replicated data.
+    Read(Vec<Step>),
+    /// While it leads and is idle. The steps are a batch of their own, which is reported after their outcomes.
+    Batch(Vec<Step>),
+}
+
+/// The result of a [`Step`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Outcome {
+    Answer(Bytes),
+    Error(Bytes),
+    Number(u64),
+}
+
+impl Outcome {
+    pub(crate) fn number(&self) -> u64 {
+        match self {
+            Self::Number(number) => *number,
+            Self::Answer(_) | Self::Error(_) => 0,
+        }
+    }
+
+    pub(crate) fn bytes(&self) -> Bytes {
+        match self {
+            Self::Answer(bytes) | Self::Error(bytes) => bytes.clone(),
+            Self::Number(_) => Bytes::new(),
+        }
+    }
+}
+
+/// One outcome for each step, or the error with which the store has refused them all.
+pub type Outcomes = Result<Vec<Outcome>, Bytes>;
+
+/// Names a transaction. The store hands it back with the outcomes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Ticket {
+    /// Outcomes from before the store's data was replaced are dropped.
+    pub(crate) generation: u64,
+    pub(crate) owner: Owner,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Owner {
+    Ledger,
+    Requests,
+    Reception,
+}
